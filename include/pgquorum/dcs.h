@@ -16,8 +16,9 @@
 enum { /* what `changed` reports besides STATE_* bits (shifted above them) */
     DCS_QUORUM = 1 << 16, /* contact with a Raft leader won or lost */
     DCS_LEASE = 1 << 17,  /* our lease was counted, prolonged for the first time, or dropped */
-    DCS_PEERS = 1 << 18,  /* a status arrived or a connection changed */
+    DCS_PEERS = 1 << 18,  /* a status arrived that differs in more than positions, or a connection changed */
     DCS_READY = 1 << 19,  /* formed or joined: the replicated state is live */
+    DCS_POSITIONS = 1 << 20, /* any other status arrived: only with dcs_want_every_status() */
 };
 
 struct dcs_hooks {

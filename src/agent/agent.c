@@ -15,7 +15,8 @@
 enum {
     FENCE_EVERY_MS = 100,
     LOOK_EVERY_MS = 5000,   /* a data directory that could not be used is looked at again */
-    HURRY_MS = 20,          /* positions are asked for so often while a decision needs them */
+    HURRY_MS = 20,          /* positions are asked for so often while a decision needs them, ... */
+    HURRY_LONGEST_MS = 1000, /* ... and in the end so often, when that goes on and nothing happens */
     PROPOSAL_RETRY_MS = 500,
     STRANDED_MS = 1000,
     SAY_START_MS = 600000,       /* a start that always fails in the same way is spoken of so often */
@@ -704,11 +705,13 @@ static void agent_carry_out(struct agent *a, const struct ha_view *v, const stru
 static void agent_publish(struct agent *a, bool hurry)
 {
     const struct member_status before = a->status; /* what it points to is gone then, and is not compared */
-    bool moved = agent_make_status(a), now;
+    bool moved = agent_make_status(a), now = member_status_differs(&before, &a->status);
 
+    if (now)
+        a->news_ms = a->view.now_ms;
     /* Positions after a crash of the primary must be newer than it, and it may have noticed its crash after the
      * standbys did: each answer counts, also one that says the same as before. */
-    now = member_status_differs(&before, &a->status) || (hurry && a->answer_ms != a->view.pg->query_ms);
+    now = now || (hurry && a->answer_ms != a->view.pg->query_ms);
     a->answer_ms = a->view.pg->query_ms;
     dcs_publish(a->cfg.dcs, &a->status, now || moved);
     if (now)
@@ -913,6 +916,21 @@ static void agent_mind_standby(struct agent *a)
                              "takes that up at its start only");
 }
 
+/* What is waited for comes within milliseconds of some news, or perhaps in hours: a standby that is cut off is not to be
+ * asked fifty times a second for so long. The pause grows with the wait, which it thus lengthens by a half at most. */
+static void agent_hurry(struct agent *a, uint64_t now_ms)
+{
+    uint64_t pause_ms = a->refresh_ms > a->news_ms ? (a->refresh_ms - a->news_ms) / 2 : 0;
+
+    pause_ms = pause_ms < HURRY_MS ? HURRY_MS : pause_ms > HURRY_LONGEST_MS ? HURRY_LONGEST_MS : pause_ms;
+    if (now_ms >= a->refresh_ms + pause_ms) {
+        a->refresh_ms = now_ms;
+        a->cfg.postgres.refresh(a->cfg.postgres.ctx);
+    }
+    if (a->wake_ms > a->refresh_ms + pause_ms)
+        a->wake_ms = a->refresh_ms + pause_ms;
+}
+
 void agent_run(struct agent *a)
 {
     uint64_t now_ms = agent_now(a);
@@ -948,14 +966,8 @@ void agent_run(struct agent *a)
     a->wake_ms = a->plan.wake_ms;
     agent_run_scheduled(a);
     agent_run_sync(a, &a->view, &a->plan);
-    if (hurry) {
-        if (now_ms >= a->refresh_ms + HURRY_MS) {
-            a->refresh_ms = now_ms;
-            a->cfg.postgres.refresh(a->cfg.postgres.ctx);
-        }
-        if (a->wake_ms > now_ms + HURRY_MS)
-            a->wake_ms = now_ms + HURRY_MS;
-    }
+    if (hurry)
+        agent_hurry(a, now_ms);
     for (unsigned i = 0; i < PROPOSALS; i++) {
         if (!a->pending[i].out && a->pending[i].retry_ms > now_ms && a->pending[i].retry_ms < a->wake_ms)
             a->wake_ms = a->pending[i].retry_ms;
@@ -980,6 +992,8 @@ void agent_dcs_changed(struct agent *a, unsigned what)
         a->cfg.notify(a->cfg.ctx);
     if (what & STATE_SLOTS)
         agent_say_generations(a);
+    if (what != DCS_POSITIONS)
+        a->news_ms = agent_now(a);
     agent_touch(a);
 }
 

@@ -92,6 +92,7 @@ struct agent {
     bool dirty;
     uint64_t wake_ms;
     uint64_t refresh_ms; /* last refresh that was asked for in a hurry */
+    uint64_t news_ms;    /* when more than a position changed last, here or elsewhere */
     uint64_t answer_ms;  /* PostgreSQL's answer that was published last */
     bool stopping, exited;
     uint64_t stopping_since_ms;

@@ -74,8 +74,10 @@ static void dcs_take_status(struct dcs *d, uint64_t from, const void *bytes, siz
         member_status_close(&next);
         return;
     }
-    if (d->every_status || !known->has_status || member_status_differs(&known->status, &next))
+    if (!known->has_status || member_status_differs(&known->status, &next))
         d->changed |= DCS_PEERS;
+    else if (d->every_status)
+        d->changed |= DCS_POSITIONS;
     member_status_close(&known->status);
     known->status = next; /* its texts with it */
     known->has_status = true;

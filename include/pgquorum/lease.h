@@ -14,7 +14,8 @@
 /* Failsafe mode (decisions.md): for clusters in which witnesses vote and the database nodes do not. While the voters
  * are away, H may go on as long as *everybody who could be granted the lock* has promised not to take it.
  *
- *  F1 The `failsafe` record names by node id who may be granted the lock; the state machine grants it to nobody else.
+ *  F1 The `failsafe` record names by node id who may be granted the lock; the state machine grants it to nobody else,
+ *     unless an operator names H as unfenced, and so answers for it.
  *  F2 A node answers a RENEW by the rules (a) and (b) above; without a vote it answers YIELDED, which counts for no
  *     majority. Whoever has promised asks for the lock only when it has applied the end of the epoch and the promise,
  *     lengthened by the allowance, is over; after a restart it waits for the longest promise it may have forgotten

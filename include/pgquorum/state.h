@@ -213,6 +213,12 @@ const struct state_member *state_find_member_address(const struct state *s, cons
 /* A removed or replaced node, by its id or by its incarnation; 0 matches nothing. NULL: none. */
 const struct state_removed *state_find_removed(const struct state *s, uint64_t node_id, uint64_t incarnation);
 bool state_failsafe_has(const struct state *s, uint64_t node_id);
+/* F1 (lease.h): the lock may be granted to this node, as far as failsafe mode is concerned. */
+bool state_failsafe_allows(const struct state *s, uint64_t node_id);
+/* The pending order names the holder as unfenced: the operator answers for its PostgreSQL. */
+bool state_unfenced(const struct state *s);
+/* All other members have said that they want no vote. */
+bool state_last_voter(const struct state *s, const char *name);
 bool state_sync_has(const struct state *s, const char *name); /* primary or standby of `sync` */
 const char *lock_phase_name(enum lock_phase phase);
 /* Turns of a Raft directory: the upper half counts, the lower one is random, for two copies count alike. The next one

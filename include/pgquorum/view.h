@@ -54,6 +54,7 @@ struct ha_view {
     bool quorum, caught_up, has_space;
     uint64_t no_quorum_ms; /* since when this node sees no quorum, 0 it does */
     bool superseded; /* the cluster was recovered without this node */
+    bool barred;     /* the failsafe record does not allow this node the lock */
     bool unmet;      /* since the start, members were neither heard nor found unreachable: they may know more */
     char waiting[REASON_LEN]; /* formation: for whom */
     unsigned founders_nr;     /* nodes of the first list, ourselves included; 0 unknown */

@@ -90,7 +90,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->final = st->seen_free && st->seen_epoch == v->epoch;
     /* Final only when its WAL receiver is gone: until then it may be writing what had arrived. */
     p->after_crash = a->crashed_ms != 0 && from->status_ms > a->crashed_ms && !st->streaming;
-    p->can_lead = st->can_lead;
+    p->can_lead = st->can_lead && state_failsafe_allows(s, from->info->id);
     p->nofailover = st->nofailover;
     p->watchdog_failed = st->watchdog_failed;
     p->priority = st->failover_priority;
@@ -497,6 +497,7 @@ void agent_gather(struct agent *a, struct ha_view *v)
     v->joined = a->joined_at_start;
     v->superseded = dcs_superseded(d);
     v->unmet = !dcs_met(d);
+    v->barred = !state_failsafe_allows(dcs_state(d), v->node_id);
     v->has_space = dcs_has_space(d);
     dcs_waiting(d, v->waiting, sizeof(v->waiting));
     if (v->waiting[0] == 0 && !v->ready)

@@ -159,6 +159,13 @@ static bool race_self_ok(const struct ha_view *v, char reason[REASON_LEN])
         race_say(reason, HA_RACE_NO, "the lock is free; the data of this node is to be replaced");
         return false;
     }
+    if (v->barred) {
+        race_say(reason, HA_RACE_NO,
+                 "the lock is free; this node is newer than the failsafe record: if nobody else can lead and the old "
+                 "primary is down for sure, run `pgquorum failover --candidate %s --unfenced %s`",
+                 v->name, v->holder);
+        return false;
+    }
     if (v->unmet) {
         race_say(reason, HA_RACE_NO, "the lock is free; this node has just started and is still calling the others");
         return false;

@@ -159,7 +159,8 @@ static int order_confirm(const struct cli *cli, const struct cluster *c, const s
 }
 
 /* In pause a holder does not stop its PostgreSQL at the end of its lease: taking the lock away from one
- * that does not answer may leave two writable servers. Its name, given by hand, is the confirmation. */
+ * that does not answer may leave two writable servers. So may, in failsafe mode, a successor that the holder
+ * has not heard of. Its name, given by hand, is the confirmation. */
 static int order_unfenced(const struct cli *cli, const struct cluster *c, struct order *o)
 {
     const json_t *lock = json_object_get(c->state, "lock");
@@ -171,7 +172,7 @@ static int order_unfenced(const struct cli *cli, const struct cluster *c, struct
     if (holder == NULL || strcmp(given, holder) != 0)
         return cli_error(cli, "--unfenced must name the holder of the lock (%s), not %s",
                          holder != NULL ? holder : "nobody holds it", given);
-    if (!json_is_true(json_object_get(lock, "unenforced")))
+    if (!json_is_true(json_object_get(lock, "unenforced")) && !json_is_object(json_object_get(c->state, "failsafe")))
         return cli_error(cli,
                          "--unfenced is not needed: %s stops its PostgreSQL by itself when its lease ends; "
                          "repeat without it",

@@ -30,7 +30,7 @@ static const struct cli_option switchover_options[] = {
 };
 static const struct cli_option failover_options[] = {
     {0, "candidate", "NAME", "Name of the new leader"},
-    {0, "unfenced", "HOLDER", "In pause: take the lock from HOLDER, whose PostgreSQL may stay writable"},
+    {0, "unfenced", "HOLDER", "In pause or failsafe mode: take the lock from HOLDER, which may stay writable"},
     FORCE_OPTION,
     GROUP_OPTION,
     OPTIONS_END,

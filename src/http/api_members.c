@@ -99,6 +99,10 @@ void api_delete_member(struct http_request *r)
         reply_textf(r, 404, "there is no member %.60s", name);
         return;
     }
+    if (state_last_voter(s, name)) { /* its record would be gone for good, and its vote could never follow */
+        reply_textf(r, 409, "%s is the last voter: set raft.voter: true on another member first", name);
+        return;
+    }
     m = pending_new(r, sizeof *m, remove_step);
     if (m == NULL)
         return;

@@ -71,7 +71,7 @@ static const char *impossible(struct http *h, const struct order *o,
     if (o->leader[0] != 0 &&
         (lock_of(h)->phase == LOCK_FREE || strcmp(lock_of(h)->holder, o->leader) != 0))
         return "leader name does not match";
-    if (o->unfenced[0] != 0 && !lock_of(h)->unenforced)
+    if (o->unfenced[0] != 0 && !lock_of(h)->unenforced && agent_state(h->agent)->failsafe.ids_nr == 0)
         return "unfenced is not needed: the holder of the lock stops its PostgreSQL by itself when its "
                "lease ends; repeat without it";
     if (o->unfenced[0] != 0 && strcmp(lock_of(h)->holder, o->unfenced) != 0)

@@ -134,12 +134,14 @@ static uint64_t dcs_taker_patience_ms(const struct dcs *d)
 }
 
 /* In failsafe mode the holder may go on although no voter hears it. As long as nobody is there who could take the
- * lock, it is left alone: else it would have to stop when the voters are back. */
+ * lock, it is left alone: else it would have to stop when the voters are back. Unless the holder is known to be gone: an
+ * operator says so, or it asks for a new place. */
 static bool dcs_nobody_to_take(const struct dcs *d)
 {
     const struct state_failsafe *record = &d->state.failsafe;
 
-    if (record->ids_nr == 0 || d->state.lock.phase != LOCK_HELD)
+    if (record->ids_nr == 0 || d->state.lock.phase != LOCK_HELD || state_unfenced(&d->state) ||
+        d->members.orphaned_epoch == d->state.lock.epoch)
         return false;
     for (unsigned i = 0; i < record->ids_nr; i++) {
         const struct peer_info *peer = peers_find(d->peers, record->ids[i]);
@@ -191,8 +193,7 @@ void dcs_run_taker(struct dcs *d, uint64_t now_ms)
                         d->state.lock.holder, d->state.lock.epoch);
             c = (struct command){.type = COMMAND_SEAL};
             c.seal.epoch = d->taker.epoch;
-            c.seal.unfenced = d->state.request.id != 0 && d->state.lock.holder[0] != 0 &&
-                              strcmp(d->state.request.unfenced, d->state.lock.holder) == 0;
+            c.seal.unfenced = state_unfenced(&d->state);
             if (dcs_propose_as_leader(d, &c, dcs_taker_proposed) != 0)
                 lease_taker_proposed(&d->taker);
             return;

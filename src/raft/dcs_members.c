@@ -380,6 +380,9 @@ void members_take_join(struct dcs_members *m, uint64_t from, struct reader *r)
         return;
     }
     record = state_find_member(m->state, guest->name);
+    if (record != NULL && record->incarnation == m->state->lock.incarnation && guest->incarnation != record->incarnation &&
+        strcmp(guest->address, record->raft_addr) == 0)
+        m->orphaned_epoch = m->state->lock.epoch;
     if (record != NULL && record->incarnation == guest->incarnation)
         members_answer(m, from, guest->name, guest->incarnation, "");
     else

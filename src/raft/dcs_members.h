@@ -48,6 +48,7 @@ struct dcs_members {
     unsigned met_nr;
 
     struct join_answer answers[JOIN_ANSWERS_MAX];
+    uint64_t orphaned_epoch; /* its holder has asked to be admitted with another Raft directory, 0 none */
 
     bool changing;   /* the engine works on a change of ours */
     uint64_t due_ms; /* look at the membership again */

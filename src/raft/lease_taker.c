@@ -63,8 +63,7 @@ static uint64_t suspect_at_ms(const struct lease_taker *t, const struct lease_vo
  * unfenced, and an agent stopped on purpose has given up the enforcement for good. */
 static bool may_seal(const struct state *s)
 {
-    return !s->lock.unenforced || s->lock.abandoned ||
-           (s->request.id != 0 && strcmp(s->request.unfenced, s->lock.holder) == 0);
+    return !s->lock.unenforced || s->lock.abandoned || state_unfenced(s);
 }
 
 static enum taker_todo ask(struct lease_taker *t, enum taker_phase phase, uint64_t epoch,

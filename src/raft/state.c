@@ -296,6 +296,21 @@ bool state_failsafe_has(const struct state *s, uint64_t node_id)
     return false;
 }
 
+bool state_unfenced(const struct state *s)
+{
+    return s->request.id != 0 && s->lock.holder[0] != 0 && strcmp(s->request.unfenced, s->lock.holder) == 0;
+}
+
+bool state_failsafe_allows(const struct state *s, uint64_t node_id)
+{
+    const struct state_member *ordered;
+
+    if (s->failsafe.ids_nr == 0 || state_failsafe_has(s, node_id))
+        return true;
+    ordered = state_unfenced(s) ? state_find_member(s, s->request.candidate) : NULL;
+    return ordered != NULL && ordered->node_id == node_id;
+}
+
 bool state_sync_has(const struct state *s, const char *name)
 {
     if (!s->sync.active)

@@ -81,7 +81,7 @@ static bool grant_allowed(const struct state *s, const struct command *c, struct
     else if (member != NULL && member->role == MEMBER_WITNESS)
         state_reject(ret, "%s is a witness: it has no PostgreSQL", c->grant.name);
     else if (s->failsafe.ids_nr > 0 &&
-             (member == NULL || member->incarnation != c->grant.incarnation || !state_failsafe_has(s, member->node_id)))
+             (member == NULL || member->incarnation != c->grant.incarnation || !state_failsafe_allows(s, member->node_id)))
         state_reject(ret, "%s is not in the failsafe record of %s, who may go on by it: start a node that is",
                      c->grant.name, lock->holder);
     else if (s->sync.active && !c->grant.override && !state_sync_has(s, c->grant.name))

@@ -1,6 +1,8 @@
 """Failsafe mode (include/pgquorum/lease.h): witnesses alone vote, and the primary goes on without them as long as every other
 database node promises not to take its place."""
 
+import shutil
+
 import pytest
 
 from processes import wait_for
@@ -71,3 +73,30 @@ def test_one_that_does_not_promise_stops_the_primary(databases):
         cluster.wait_healthy()
         writers.wait_writes(20)
     cluster.verify(writers, lost_is_allowed=True)  # asynchronous
+
+
+def test_primary_loses_its_raft_directory_and_no_other_is_left(databases):
+    """It is another node then, which the record does not name: it leads again on the operator's word."""
+    cluster, witnesses = databases
+    leader = cluster.primary()
+    others = cluster.standbys()
+    lose(others + [leader])
+    shutil.rmtree(leader.raft)
+    leader.start()
+    advice = f"failover --candidate {leader.name} --unfenced {leader.name}"
+    wait_for(lambda: advice in leader.log(), "it is taken in, and says what to do")
+    assert leader.status("/primary") == 503
+    cluster.cli(*advice.split(), "--force", node=leader)
+    wait_for(lambda: leader.status("/primary") == 200, "it leads")
+    for node in others:
+        node.start()
+    assert cluster.wait_healthy() is leader
+
+
+def test_last_voter_stays(databases):
+    cluster, witnesses = databases
+    leader = cluster.primary()
+    for witness in witnesses[:2]:
+        cluster.cli("remove", witness.name, "--force", node=leader)
+    status, text = leader.rest(f"/members/{witnesses[2].name}", "DELETE")
+    assert status == 409 and "the last voter" in text

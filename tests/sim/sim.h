@@ -53,7 +53,9 @@ struct sim_node {
     bool up;       /* the host has power */
     bool agent_up;
     bool touched;         /* something happened to it: its agent is asked whether it is due */
-    bool fatal;
+    bool fatal;    /* its agent ends at once */
+    bool stopping; /* its agent ends in order, and is away for ... */
+    uint64_t stopped_ms;
     uint64_t core_due_ms; /* when its agent wants to run, as of its last run */
     uint64_t frozen_until_ms;       /* the whole host */
     uint64_t agent_frozen_until_ms; /* the agent alone */
@@ -69,6 +71,8 @@ struct sim_node {
     uint64_t disk_stalled_until_ms; /* no work ends before */
     uint64_t lives;                 /* starts of the agent */
     struct sim_guard guard;
+    bool watchdog_fed;   /* by this life of the agent, and not stopped since */
+    uint64_t leaving_ms; /* when an operator last did something that may cost it its vote, 0: that is over */
     struct sim_pg pg;
     int (*pg_order)(void *ctx, const struct pg_order *order); /* the model's own */
     char name[NAME_LEN];
@@ -80,6 +84,7 @@ struct sim_node {
     struct port_work work_port;
     bool disk_full;
     bool disk_failed; /* in this life of the agent, or about to fail: it may end for that */
+    bool damaged;     /* its Raft directory is: it may refuse to start */
     int exit_code;
     bool exited;
     bool pg_said, pg_ended; /* what PostgreSQL told a frozen agent: it hears it when it thaws */
@@ -105,6 +110,7 @@ enum sim_moment {
     SIM_SYNCED,    /* the synchronous set changed */
     SIM_CONFIGURED, /* the dynamic configuration changed */
     SIM_MARKED,     /* the holder began or ended a time without enforcing its deadline */
+    SIM_REGROUPED,  /* the Raft membership changed */
     SIM_MOMENT_NR
 };
 
@@ -165,6 +171,7 @@ void sim_touch(struct sim_node *n);
 bool sim_reachable(const struct sim *s, unsigned from, unsigned to);
 
 void sim_start_agent(struct sim_node *n);
+void sim_stop_agent(struct sim_node *n, uint64_t ms); /* SIGTERM; it is started again so long after its end */
 void sim_kill_agent(struct sim_node *n);    /* kill -9 of the agent alone */
 void sim_kill_postgres(struct sim_node *n); /* kill -9 of the postmaster */
 void sim_power_off(struct sim_node *n);     /* everything, unsynced writes lost */
@@ -185,6 +192,7 @@ bool sim_repeat(struct sim_node *n);
 /* A paused holder without its Raft directory has no place in the cluster, and nobody may take the lock from it:
  * the operator sees that its PostgreSQL is stopped, and says so. False: nobody else may lead. */
 bool sim_unfence(struct sim *s);
+void sim_follow_advice(struct sim_node *n); /* if only the failsafe record keeps it from the free lock */
 bool sim_configure(struct sim_node *n, const char *patch); /* merged into the dynamic configuration */
 bool sim_restart(struct sim_node *n);
 void sim_copy_anew(struct sim_node *n); /* a standby, if the WAL that it needs is gone */
@@ -193,7 +201,9 @@ bool sim_switchover(struct sim *s, const char *candidate); /* of the primary, th
 void sim_move(struct sim_node *n, unsigned port, bool told);
 
 /* ---- questions ---- */
-bool sim_healthy(struct sim *s); /* one open primary, everybody else streams from it */
+struct sim_node *sim_node_named(struct sim *s, const char *name); /* NULL none */
+bool sim_follows(const struct sim_node *n, const struct sim_node *primary); /* at rest, and streaming if it is to */
+bool sim_healthy(struct sim *s); /* one open primary, every other database streams from it */
 bool sim_writable(struct sim *s);
 struct sim_node *sim_primary(struct sim *s); /* the open one, NULL none */
 struct sim_node *sim_raft_leader(struct sim *s); /* of the newest term, NULL none */

@@ -1,6 +1,7 @@
 #include "sim_check.h"
 
 #include "sim.h"
+#include "sim_fault.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -8,7 +9,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { IN_FLIGHT_MS = 3000 /* the longest time-out of a proposal, and a lease's first confirmation */ };
+enum {
+    IN_FLIGHT_MS = 3000, /* the longest time-out of a proposal, and a lease's first confirmation */
+    AFTERMATH_MS = 6000, /* of a fault: hosts come back, connections are made anew, the log is caught up with */
+};
 
 /* A list that grows, addressed by a number that starts small (log index, epoch, term). */
 struct list {
@@ -29,7 +33,7 @@ struct node_seen {
     bool leads;              /* it answered as the primary when its agent ran last */
     uint64_t id; /* Raft id of its present Raft directory, 0 none yet */
     bool open;
-    bool excused;
+    struct sim_pos rival; /* its WAL when the lock became free, if it could have taken that; else branch 0 */
     bool wiped; /* and no voter again yet */
     bool outside; /* the cluster was recovered without it */
 };
@@ -49,6 +53,7 @@ struct sim_check {
     struct list lost;                       /* ids of Raft directories that are gone */
     size_t lost_nr;
     struct state_sync sync;     /* as of `index` */
+    bool sync_was_off;          /* at some time, by the configuration or a recovery */
     bool sync_changed;          /* since S13 was looked at last, ... */
     struct sim_pos sync_judged; /* ... when so much was acknowledged */
     struct state_lock lock; /* as of that index */
@@ -62,6 +67,8 @@ struct sim_check {
     uint32_t ttl_ms;
     bool paused;
     uint64_t paused_ms, granted_ms; /* since when */
+    uint64_t freed_ms;
+    uint64_t troubled_ms[SIM_NODES][SIM_NODES]; /* until when a fault lasts between two nodes, or on one */
     uint64_t recovered_ms, generation; /* the newest recovery, 0 never */
 };
 
@@ -133,6 +140,11 @@ bool sim_check_sealed(const struct sim *s)
     return s->check->lock.phase == LOCK_SEALED;
 }
 
+bool sim_check_synchronous(const struct sim *s)
+{
+    return s->check->sync.active;
+}
+
 bool sim_check_paused(const struct sim *s)
 {
     return s->check->paused;
@@ -202,7 +214,11 @@ static void check_promises(struct sim *s, const struct sim_node *n)
         voters++;
         bound += voter_bound(s, c->membership.servers[i].id, n->pg.epoch);
     }
-    if ((voters - bound) * 2 > voters && !failsafe_bound(s, n->pg.epoch))
+    if ((voters - bound) * 2 <= voters)
+        return;
+    if (failsafe_bound(s, n->pg.epoch))
+        s->stats.situations[SIM_FAILSAFE_USED]++;
+    else
         sim_fail(s, "S10: %s is open in epoch %" PRIu64 ", but only %u of %u voters are bound by a promise",
                  n->name, n->pg.epoch, bound, voters);
 }
@@ -305,6 +321,7 @@ void sim_check_step(struct sim *s)
         sim_note(s, n, open ? "OPEN: epoch %" PRIu64 ", timeline %u" : "CLOSED: epoch %" PRIu64 ", timeline %u",
                  n->pg.epoch, (unsigned)n->pg.facts.timeline);
         s->stats.situations[SIM_PRIMARY_NOT_RAFT_LEADER] += open && sim_raft_leader(s) != n;
+        s->stats.situations[SIM_NONVOTER_OPENED] += open && !sim_check_votes(n);
         if (open && !c->nodes[i].outside && removed(c, c->nodes[i].id) && n->pg.epoch == c->lock.epoch &&
             c->lock.granted_index > c->membership.index)
             sim_fail(s, "S16: %s opens PostgreSQL, and was no member when it got the lock", n->name);
@@ -409,13 +426,68 @@ static void check_released(struct sim *s, const struct state_lock *lock)
     }
 }
 
+/* By the world's facts, and by its own word on what only an agent knows, such as a promotion that has just failed. */
+static bool eligible(const struct sim *s, const struct sim_node *n)
+{
+    const struct sim_check *c = s->check;
+
+    return n->agent_up && n->pg.server == SIM_SERVER_UP && n->pg.recovery && !n->config.tags.nofailover &&
+           sim_check_member(n) && strcmp(n->name, c->lock.holder) != 0 && (!c->sync.active || listed(&c->sync, n->name)) &&
+           agent_self(n->agent)->can_lead && !n->guard.dead;
+}
+
+/* Nothing has hit anybody but the former holder since well before its lock was free. */
+static bool fair_race(struct sim *s)
+{
+    const struct sim_check *c = s->check;
+    const struct sim_node *former = sim_node_named(s, c->lock.holder);
+
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        for (unsigned k = 0; k < s->nodes_nr; k++) {
+            bool gone = former != NULL && !former->agent_up && (i == former->index || k == former->index);
+
+            if (!gone && c->troubled_ms[i][k] + AFTERMATH_MS > c->freed_ms)
+                return false;
+        }
+    }
+    return s->setup.loss_permille == 0 && c->request_id == 0 && c->failsafe.ids_nr == 0;
+}
+
+/* S12: the winner of a race is not behind an eligible standby that it could reach. */
+static void check_winner(struct sim *s, const struct sim_node *winner)
+{
+    struct sim_pos won = sim_pg_pos(&winner->pg);
+
+    if (!sim_agenda_planned(s) || !fair_race(s))
+        return;
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        struct sim_pos rival = s->check->nodes[i].rival;
+
+        if (rival.branch != won.branch || rival.lsn == won.lsn || i == winner->index || !eligible(s, &s->nodes[i]))
+            continue;
+        s->stats.situations[SIM_RACE_JUDGED]++;
+        if (rival.lsn > won.lsn)
+            sim_fail(s, "S12: %s got the lock, and lacks %" PRIu64 " bytes that %s has", winner->name, rival.lsn - won.lsn,
+                     s->nodes[i].name);
+    }
+}
+
+static void note_rivals(struct sim *s)
+{
+    s->check->freed_ms = s->world.now_ms;
+    for (unsigned i = 0; i < s->nodes_nr; i++)
+        s->check->nodes[i].rival = eligible(s, &s->nodes[i]) ? sim_pg_durable(&s->nodes[i].pg) : (struct sim_pos){0};
+}
+
 static void note_lock(struct sim *s, const struct state_lock *lock)
 {
     const struct state_lock *was = &s->check->lock;
 
     if (was->epoch != lock->epoch) {
-        if (was->phase == LOCK_FREE)
+        if (was->phase == LOCK_FREE) {
             check_lease_over(s, was);
+            check_winner(s, sim_node_named(s, lock->holder));
+        }
         sim_moment(s, SIM_GRANTED);
         s->check->granted_ms = s->world.now_ms;
     } else if (was->phase == lock->phase) {
@@ -431,6 +503,7 @@ static void note_lock(struct sim *s, const struct state_lock *lock)
     if (s->check->failsafe.ids_nr == 0)
         check_lease_over(s, lock);
     check_released(s, lock);
+    note_rivals(s);
     sim_moment(s, lock->released ? SIM_RELEASED : SIM_FREED);
     s->stats.situations[lock->released ? SIM_FAILOVER_BY_RELEASE : SIM_FAILOVER_BY_SEAL]++;
 }
@@ -451,6 +524,9 @@ static void check_newest(struct sim_node *n, const struct state *state)
     c->config_version = state->config.version;
     if (state->lock.unenforced != c->lock.unenforced)
         sim_moment(s, SIM_MARKED);
+    /* Whoever stops a paused holder's agent answers for its PostgreSQL: this operator ends it before it is replaced. */
+    if (c->lock.abandoned && c->lock.phase == LOCK_HELD && state->lock.phase != LOCK_HELD)
+        sim_kill_postgres(sim_node_named(s, c->lock.holder));
     c->failsafe = state->failsafe;
     c->failsafe.names = NULL; /* the state's */
     note_lock(s, &state->lock);
@@ -462,9 +538,15 @@ static void check_newest(struct sim_node *n, const struct state *state)
         sync_hash = hash_text(sync_hash, state->sync.standbys[i]);
     if (sync_hash != c->sync_hash)
         sim_moment(s, SIM_SYNCED);
+    c->sync_was_off = c->sync_was_off || dynconf->sync_mode == SYNC_OFF || c->recovered_ms != 0;
     if (state->sync.version != c->sync.version) {
+        s->stats.situations[SIM_SYNC_SWITCHED] += c->sync.version != 0 && c->sync.active != state->sync.active;
         c->sync = state->sync;
         c->sync_changed = true;
+        if (!c->sync.active && s->clients.acked_sync.branch != 0 && !c->sync_was_off)
+            sim_fail(s, "S13: the synchronous set was given up, and nobody has switched the mode off");
+        if (!c->sync.active)
+            sim_clients_asynchronous(s);
     }
     c->sync_hash = sync_hash;
     if (dynconf->pause && !c->paused)
@@ -525,6 +607,7 @@ static void check_raft(struct sim_node *n)
     if (*leader == 0) {
         sim_note(n->sim, n, "Raft leader of term %" PRIu64, engine_term(e));
         sim_moment(n->sim, SIM_ELECTED);
+        n->sim->stats.situations[SIM_WITNESS_LED] += n->config.witness;
     }
     *leader = leader_life(n);
     if (engine_term(e) > c->term)
@@ -612,6 +695,7 @@ static void note_membership(struct sim_node *n)
         check->nodes[i].lacks_from = check->nodes[i].lacks_to = 0;
     check->membership = *c;
     say_members(n, c);
+    sim_moment(n->sim, SIM_REGROUPED);
     for (unsigned i = 0; i < n->sim->nodes_nr; i++) {
         if (!check->nodes[i].wiped || !sim_check_votes(&n->sim->nodes[i]))
             continue;
@@ -684,6 +768,7 @@ static void check_log(struct sim_node *n)
 {
     struct node_seen *seen = &n->sim->check->nodes[n->index];
     uint64_t last = engine_last_index(dcs_engine(n->dcs));
+    const struct sim_setup *setup = &n->sim->setup;
     bool first = !seen->looked;
 
     seen->looked = true;
@@ -694,6 +779,9 @@ static void check_log(struct sim_node *n)
         seen->applied = dcs_state(n->dcs)->index;
     if (!first || last >= n->sim->check->index)
         return;
+    /* L9: the audit sees that it has caught up. */
+    n->sim->stats.situations[SIM_SNAPSHOT_NEEDED] += setup->snapshot_entries != 0 && setup->whole_log == 0 &&
+                                                     n->sim->check->index > last + 2 * setup->snapshot_entries;
     seen->lacks_from = last + 1;
     seen->lacks_to = n->sim->check->index;
     check_kept(n->sim, seen->lacks_from);
@@ -751,10 +839,12 @@ void sim_check_order(struct sim_node *n, const struct pg_order *order)
                  n->name, order->epoch, s->check->lock.epoch);
     if (opens && agent_lease_left_ms(n->agent) == 0)
         sim_fail(s, "S11: %s opens PostgreSQL without a lease", n->name);
+    if (opens && !n->watchdog_fed)
+        sim_fail(s, "S21: %s opens PostgreSQL without its watchdog", n->name);
     if (order->kind == PG_ORDER_PROMOTE) {
         sim_moment(s, SIM_PROMOTING);
         /* S12: never a node that must not lead. */
-        if ((s->setup.nofailover >> n->index & 1) != 0)
+        if (n->config.tags.nofailover)
             sim_fail(s, "S12: %s is promoted, although it is tagged not to be", n->name);
         if (agent_dynconf(n->agent)->pause && !allowed_in_pause(s, state, order->epoch))
             sim_fail(s, "S24: %s is promoted in pause, and nobody ordered it", n->name);
@@ -776,13 +866,25 @@ void sim_check_fatal(struct sim_node *n, int err, const char *errmsg)
         return; /* the others heard its former self a moment ago: started again a little later */
     if ((err == ERR_IO && n->disk_failed) || (err == ERR_NOSPACE && n->disk_full))
         return;
-    if (!seen->excused)
+    if (err != ERR_CORRUPT || !n->damaged)
         sim_fail(n->sim, "S15: %s cannot go on (%s): %s", n->name, err_text(err), errmsg);
 }
 
-void sim_check_excuse(struct sim_node *n)
+bool sim_check_member(const struct sim_node *n)
 {
-    n->sim->check->nodes[n->index].excused = true;
+    const struct sim_check *c = n->sim->check;
+
+    return c->nodes[n->index].id != 0 && !removed(c, c->nodes[n->index].id);
+}
+
+void sim_check_trouble(struct sim *s, const struct sim_node *n, const struct sim_node *other, uint64_t ms)
+{
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        uint64_t *until_ms = &s->check->troubled_ms[i][other == NULL ? i : other->index];
+
+        if ((n == NULL || n->index == i) && *until_ms < s->world.now_ms + ms)
+            *until_ms = s->world.now_ms + ms;
+    }
 }
 
 bool sim_check_votes(const struct sim_node *n)
@@ -799,7 +901,6 @@ bool sim_check_votes(const struct sim_node *n)
 bool sim_check_intact(const struct sim *s)
 {
     const struct sim_check *c = s->check;
-    unsigned voters = 0;
 
     for (unsigned i = 0; i < c->membership.n; i++) {
         unsigned k = 0;
@@ -808,9 +909,8 @@ bool sim_check_intact(const struct sim *s)
             k++;
         if (k == s->nodes_nr)
             return false;
-        voters += c->membership.servers[i].role == ENGINE_VOTER;
     }
-    return voters >= 4; /* one of them may just be leaving */
+    return true;
 }
 
 /* S14: a change of the configuration is accepted only on top of the version that it was made from. */

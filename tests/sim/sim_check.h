@@ -26,8 +26,8 @@ void sim_check_order(struct sim_node *n, const struct pg_order *order);
 void sim_check_fatal(struct sim_node *n, int err, const char *errmsg);
 /* Its process is gone: what it knew in memory is, too. */
 void sim_check_stopped(struct sim_node *n);
-/* From now on this node may refuse to start: its disk was damaged on purpose. */
-void sim_check_excuse(struct sim_node *n);
+/* A fault lasts so long: between two nodes, on one (other NULL), or on all (both NULL). */
+void sim_check_trouble(struct sim *s, const struct sim_node *n, const struct sim_node *other, uint64_t ms);
 /* A change of the configuration, made from one version, was accepted as another. */
 void sim_check_configured(struct sim *s, uint64_t version, uint64_t from);
 /* Its Raft directory is empty now, or an older image of itself: still the same node then, which the others must refuse. */
@@ -36,9 +36,10 @@ void sim_check_wiped(struct sim_node *n, bool empty);
  * are outside until their Raft directories are new. */
 void sim_check_recovered(struct sim_node *survivor, const struct state *state);
 bool sim_check_outside(const struct sim_node *n);
-/* It is a voter of the newest membership that anybody has applied. */
+/* It is in the newest membership that anybody has applied; and a voter there. */
+bool sim_check_member(const struct sim_node *n);
 bool sim_check_votes(const struct sim_node *n);
-/* Every member has its Raft directory, and a majority of the voters is left without any one of them. */
+/* Every member has its Raft directory. */
 bool sim_check_intact(const struct sim *s);
 /* At the end, with everything healed: nothing committed is missing anywhere (S15). */
 void sim_check_audit(struct sim *s);
@@ -49,6 +50,7 @@ uint64_t sim_check_epoch(const struct sim *s);
 uint64_t sim_check_index(const struct sim *s); /* greatest log index that anybody has applied */
 bool sim_check_ordered(const struct sim *s);   /* an order for a switchover or failover is pending */
 bool sim_check_sealed(const struct sim *s);
+bool sim_check_synchronous(const struct sim *s);
 bool sim_check_paused(const struct sim *s);
 
 #endif

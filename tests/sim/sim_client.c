@@ -34,10 +34,9 @@ static bool way(const struct sim *s, unsigned from, unsigned to)
            (from == to || !s->world.links[from][to].blocked);
 }
 
-/* Is the record of synchronous replication active, as far as this node knows? */
-static bool synchronous(const struct sim_node *n)
+void sim_clients_asynchronous(struct sim *s)
 {
-    return n->agent_up && dcs_state(n->dcs)->sync.active;
+    s->clients.acked_sync = s->clients.read = (struct sim_pos){0};
 }
 
 uint64_t sim_clients_missing(struct sim *s, const struct sim_pg *pg)
@@ -86,7 +85,7 @@ static void lose(struct sim_pg *pg)
                      pg->node->name, pg->epoch,
                      c->acked_sync.lsn - sim_wal_common(&s->wals, there, c->acked_sync).lsn);
     }
-    if (!sim_wal_has(&s->wals, there, c->read) && synchronous(pg->node) && !c->forgiven)
+    if (!sim_wal_has(&s->wals, there, c->read) && !c->forgiven)
         sim_fail(s, "S5: %s opened in epoch %" PRIu64 " without what a read had returned",
                  pg->node->name, pg->epoch);
     /* Accounted for: from here on the line goes on where this server is. */
@@ -136,14 +135,14 @@ void sim_clients_acknowledged(struct sim_pg *pg)
                      c->acked)) { /* it was begun in time, on a line that is given up */
         c->losses++;
         c->lost_bytes += SIM_PG_RECORD;
-        if (synchronous(pg->node))
+        if (sim_check_synchronous(s))
             sim_fail(s,
                      "S3: %s acknowledged a synchronous commit beside the line of a newer primary",
                      pg->node->name);
         return;
     }
     c->acked = end;
-    if (synchronous(pg->node))
+    if (sim_check_synchronous(s))
         c->acked_sync = end;
 }
 
@@ -198,7 +197,7 @@ static void read_what_shows(struct sim *s, struct sim_pg *pg)
                         */
         return;
     }
-    if (sim_wal_has(&s->wals, end, c->read))
+    if (sim_check_synchronous(s) && sim_wal_has(&s->wals, end, c->read))
         c->read = end;
 }
 
@@ -276,6 +275,6 @@ void sim_clients_audit(struct sim *s)
                  "S3/S4: %s is open and lacks %" PRIu64
                  " acknowledged bytes that no failover has cost",
                  primary->name, missing);
-    if (!sim_wal_has(&s->wals, sim_pg_pos(&primary->pg), s->clients.read) && synchronous(primary))
+    if (!sim_wal_has(&s->wals, sim_pg_pos(&primary->pg), s->clients.read))
         sim_fail(s, "S5: %s is open and lacks what a read had returned", primary->name);
 }

@@ -23,7 +23,7 @@ struct sim_clients {
     uint64_t patience_ms;      /* then a client gives a wait for standbys up */
     struct sim_pos acked;      /* end of the newest acknowledged commit */
     struct sim_pos acked_sync; /* the same, of those in synchronous mode */
-    struct sim_pos read;       /* end of what a read has returned, and was confirmed */
+    struct sim_pos read;       /* end of what a read has returned in that mode, and was confirmed */
     uint64_t acked_epoch;      /* greatest epoch of an acknowledged commit */
     uint64_t release_epoch;    /* the newest release with a successor, ... */
     char successor[NAME_LEN];  /* ... and who that is (S20) */
@@ -47,6 +47,8 @@ void sim_clients_init(struct sim *s);
 void sim_clients_step(struct sim *s);
 /* Operators may throw data away (failover to an asynchronous standby), and disks may be lost. */
 void sim_clients_forgive(struct sim *s);
+/* Synchronous replication was switched off: any standby may take over, whatever it lacks. */
+void sim_clients_asynchronous(struct sim *s);
 /* The cluster was recovered: what the survivor lacks is the operator's will, and epochs go on from those that it knew. */
 void sim_clients_recovered(struct sim *s);
 /* The final audit on the one open primary: S3/S4 nothing acknowledged is missing that was not

@@ -1,6 +1,9 @@
 #include "sim_fault.h"
 
 #include "sim_check.h"
+#include "sim_members.h"
+
+#include "../../src/raft/frame.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -13,7 +16,7 @@
  * same time while PostgreSQL runs there. Nobody is left to keep the lease's promise then; only a watchdog
  * device could. */
 
-enum undo { UNDO_NOTHING, UNDO_CUT, UNDO_LINK, UNDO_DISK, UNDO_PAUSE, UNDO_FLAP };
+enum undo { UNDO_NOTHING, UNDO_CUT, UNDO_LINK, UNDO_DISK, UNDO_PAUSE, UNDO_FLAP, UNDO_VOTE };
 
 struct entry {
     uint64_t due_ms;
@@ -80,7 +83,7 @@ const char *sim_moment_name(enum sim_moment moment)
         [SIM_CLOSED] = "closed",         [SIM_GRANTED] = "granted",     [SIM_SEALED] = "sealed",
         [SIM_FREED] = "freed",           [SIM_RELEASED] = "released",   [SIM_ELECTED] = "elected",
         [SIM_REQUESTED] = "requested",   [SIM_SYNCED] = "synced",
-        [SIM_CONFIGURED] = "configured", [SIM_MARKED] = "marked",
+        [SIM_CONFIGURED] = "configured", [SIM_MARKED] = "marked",       [SIM_REGROUPED] = "regrouped",
     };
 
     assert(moment < SIM_MOMENT_NR);
@@ -88,15 +91,6 @@ const char *sim_moment_name(enum sim_moment moment)
 }
 
 /* ---- who is meant ---- */
-
-static struct sim_node *find_node(struct sim *s, const char *name)
-{
-    for (unsigned i = 0; i < s->nodes_nr; i++) {
-        if (strcmp(s->nodes[i].name, name) == 0)
-            return &s->nodes[i];
-    }
-    return NULL;
-}
 
 static struct sim_node *resolve(struct sim *s, unsigned target)
 {
@@ -108,7 +102,7 @@ static struct sim_node *resolve(struct sim *s, unsigned target)
     case SIM_PRIMARY:
         return sim_primary(s);
     case SIM_HOLDER:
-        return find_node(s, sim_check_holder(s));
+        return sim_node_named(s, sim_check_holder(s));
     case SIM_RAFT_LEADER:
         return sim_raft_leader(s);
     case SIM_CANDIDATE:
@@ -162,6 +156,11 @@ void sim_agenda_begin(struct sim *s, const struct sim_item *items, size_t nr)
     a->next = 0;
     a->begin_ms = s->world.now_ms;
     find_due(a);
+}
+
+bool sim_agenda_planned(const struct sim *s)
+{
+    return s->agenda->items != NULL;
 }
 
 uint64_t sim_agenda_due(const struct sim *s)
@@ -291,14 +290,33 @@ static bool partition(struct sim *s, const struct sim_item *item, unsigned at, u
     }
 }
 
-static void links_of(struct sim *s, unsigned at, unsigned latency_ms, unsigned loss_permille)
+/* A message that is sent in one piece; no hello, no fragment. */
+static bool is_message(const uint8_t *bytes, size_t len)
 {
+    uint8_t whole[FRAGMENT_SIZE];
+
+    if (len <= FRAME_HEADER || len > FRAGMENT_SIZE || bytes[4] == 0 || bytes[4] >= FRAME_KINDS)
+        return false;
+    for (unsigned cls = 0; cls < CLASS_NR; cls++) {
+        frame_whole((enum frame_kind)bytes[4], (enum frame_class)cls, bytes + FRAME_HEADER, len - FRAME_HEADER, whole);
+        if (memcmp(whole, bytes, FRAME_HEADER) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* item NULL: as they are without a fault. */
+static void links_of(struct sim *s, unsigned at, const struct sim_item *item)
+{
+    enum sim_fault fault = item == NULL ? SIM_FAULT_HEAL : item->fault;
+
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         for (unsigned way = 0; way < 2; way++) {
             struct fake_link *link = way == 0 ? &s->world.links[i][at] : &s->world.links[at][i];
 
-            link->latency_ms = latency_ms;
-            link->loss_permille = loss_permille;
+            link->latency_ms = fault == SIM_FAULT_SLOW_LINK ? (unsigned)item->number : 0;
+            link->loss_permille = fault == SIM_FAULT_LOSSY_LINK ? (unsigned)item->number : s->setup.loss_permille;
+            link->doubles = fault == SIM_FAULT_DOUBLING_LINK ? is_message : NULL;
         }
     }
 }
@@ -332,10 +350,10 @@ static bool freeze_agent(const struct sim_item *item, struct sim_node *n)
     return true;
 }
 
-/* Its agent may be about to end, because of its disk. */
+/* Its agent may be about to end. */
 static bool agent_endangered(const struct sim_node *n)
 {
-    return n->disk_failed || n->disk_full;
+    return n->disk_failed || n->disk_full || n->stopping;
 }
 
 static bool kill_guard(struct sim_node *n)
@@ -395,6 +413,11 @@ static bool process(struct sim *s, const struct sim_item *item, struct sim_node 
     switch (item->fault) {
     case SIM_FAULT_KILL_AGENT:
         return kill_agent(s, item, n);
+    case SIM_FAULT_STOP_AGENT:
+        if (agent_away(n) || guard_away(n) || sim_frozen(n))
+            return false;
+        sim_stop_agent(n, item->ms);
+        return true;
     case SIM_FAULT_KILL_GUARD:
         return kill_guard(n);
     case SIM_FAULT_KILL_POSTGRES:
@@ -425,26 +448,59 @@ static void stall(struct sim *s, const struct sim_item *item, struct sim_node *n
         n->disk_stalled_until_ms = until;
 }
 
-/* Only one at a time, and only where a majority is left: what a majority has forgotten, nobody knows. */
-static bool may_forget(struct sim *s, const struct sim_node *n)
+/* Voters besides n that are not about to lose their vote. */
+static unsigned staying(const struct sim *s, const struct sim_node *n)
 {
-    bool all = true;
+    unsigned nr = 0;
 
-    for (unsigned i = 0; i < s->nodes_nr; i++)
-        all = all && (i == n->index || sim_check_votes(&s->nodes[i]));
-    return all || sim_check_intact(s);
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        const struct sim_node *other = &s->nodes[i];
+
+        nr += other != n && sim_check_votes(other) && other->config.raft.voter && other->leaving_ms == 0;
+    }
+    return nr;
+}
+
+/* Only one at a time, and only where a majority is left: what a majority has forgotten, nobody knows. */
+static bool may_forget(const struct sim *s, const struct sim_node *n)
+{
+    return n->up && sim_check_member(n) && sim_check_intact(s) && staying(s, n) >= 2;
 }
 
 static bool wipe(struct sim *s, const struct sim_item *item, struct sim_node *n)
 {
-    if (s->nodes_nr < 3 || !n->up || !sim_check_votes(n))
+    bool forced = item->fault == SIM_FAULT_WIPE && item->number != 0 && s->nodes_nr >= 3; /* for a test that must fail */
+
+    if (!forced && !may_forget(s, n))
         return false;
-    if (item->number == 0 && !may_forget(s, n))
-        return false; /* a number: beyond the fault model, for a test that must fail */
-    sim_power_off(n);
-    n->power_on_ms = item->ms > 0 ? s->world.now_ms + item->ms : UINT64_MAX;
+    power(n, item->ms);
     sim_wipe(n);
     return true;
+}
+
+/* S15: a flipped bit in the Raft log. The node refuses to start, and an operator empties its directory; or it was in a
+ * torn write, and check_log() sees that nothing is missing. */
+static bool damage(struct sim *s, const struct sim_item *item, struct sim_node *n)
+{
+    const uint8_t *bytes;
+    size_t end = 0;
+
+    if (!may_forget(s, n))
+        return false;
+    sim_power_off(n);
+    sim_disk_heal(n);
+    bytes = fake_fs_file(n->fs, "log", &end);
+    while (end > 0 && bytes[end - 1] == 0)
+        end--;
+    assert(end > 0);
+    fake_fs_flip(n->fs, "log", end - 1 - item->number / 8 % end, (uint8_t)(1u << item->number % 8));
+    n->damaged = true;
+    sim_power_on(n);
+    n->damaged = false;
+    if (n->agent_up)
+        return true;
+    s->stats.situations[SIM_DAMAGE_REFUSED]++;
+    return wipe(s, item, n);
 }
 
 static bool disk(struct sim *s, const struct sim_item *item, struct sim_node *n)
@@ -459,6 +515,8 @@ static bool disk(struct sim *s, const struct sim_item *item, struct sim_node *n)
         return true;
     case SIM_FAULT_WIPE:
         return wipe(s, item, n);
+    case SIM_FAULT_DAMAGE:
+        return damage(s, item, n);
     case SIM_FAULT_DISK_SLOW:
         n->disk_slow_ms = item->number;
         undo_later(s, item, UNDO_DISK, n->index, 0);
@@ -481,11 +539,75 @@ static bool disk(struct sim *s, const struct sim_item *item, struct sim_node *n)
     }
 }
 
+/* ---- members ---- */
+
+/* As it is in the setup, or the other way round; false: its agent cannot be restarted now. */
+static bool set_vote(struct sim *s, struct sim_node *n, bool other_way)
+{
+    bool voter = ((s->setup.nonvoters >> n->index & 1) == 0) != other_way;
+
+    if (n->config.raft.voter == voter)
+        return true;
+    if (n->agent_up && !kill_agent(s, &(struct sim_item){.ms = 100}, n))
+        return false;
+    sim_check_trouble(s, n, NULL, 0);
+    n->config.raft.voter = voter;
+    n->leaving_ms = s->world.now_ms;
+    return true;
+}
+
+static unsigned leaving(const struct sim *s)
+{
+    unsigned bits = 0;
+
+    for (unsigned i = 0; i < s->nodes_nr; i++)
+        bits |= (unsigned)(s->nodes[i].leaving_ms != 0) << i;
+    return bits;
+}
+
+static bool members(struct sim *s, const struct sim_item *item, struct sim_node *n)
+{
+    struct sim_node *primary = sim_primary(s);
+
+    if (!sim_check_intact(s) || !sim_check_member(n))
+        return false;
+    if (item->fault == SIM_FAULT_VOTE) {
+        if (n->config.witness || !set_vote(s, n, true))
+            return false;
+        undo_later(s, item, UNDO_VOTE, n->index, 0);
+        return true;
+    }
+    if (primary == NULL || primary == n || agent_away(primary))
+        return false;
+    if (item->fault == SIM_FAULT_REMOVE) {
+        if ((~s->setup.nonvoters & ~leaving(s) & ~(1u << n->index) & ((1u << s->nodes_nr) - 1)) == 0)
+            return false; /* the last voter, now or when all have their own roles again */
+        n->leaving_ms = s->world.now_ms;
+        return sim_propose_removal(primary, n->name);
+    }
+    /* The open primary has all that was acknowledged, so one copy is left. */
+    if (!wipe(s, item, n))
+        return false;
+    return sim_pg_fault(&n->pg, SIM_PG_DISK_LOST, 0);
+}
+
 /* ---- operators ---- */
+
+/* One key of the dynamic configuration; takes the value over. */
+static bool set(struct sim_node *n, const char *key, json_t *value)
+{
+    json_t *patch = json_pack("{s:o}", key, value);
+    char *text = json_dumps(patch, JSON_COMPACT);
+    bool done = sim_configure(n, text);
+
+    free(text);
+    json_decref(patch);
+    return done;
+}
 
 static bool ordered(struct sim *s, const struct sim_item *item, struct sim_node *n, struct sim_node *other)
 {
-    char patch[64], errmsg[ERRMSG_LEN];
+    char errmsg[ERRMSG_LEN];
 
     if (!n->agent_up || agent_away(n) || sim_frozen(n))
         return false;
@@ -506,11 +628,18 @@ static bool ordered(struct sim *s, const struct sim_item *item, struct sim_node 
         undo_later(s, item, UNDO_PAUSE, n->index, 0);
         return sim_configure(n, "{\"pause\": true}");
     case SIM_FAULT_TTL:
-        snprintf(patch, sizeof(patch), "{\"ttl\": %" PRIu64 "}", item->number);
-        return sim_configure(n, patch);
+        return set(n, "ttl", json_integer((json_int_t)item->number));
     case SIM_FAULT_LOOP_WAIT:
-        snprintf(patch, sizeof(patch), "{\"loop_wait\": %" PRIu64 "}", item->number);
-        return sim_configure(n, patch);
+        return set(n, "loop_wait", json_integer((json_int_t)item->number));
+    case SIM_FAULT_SYNC_MODE:
+        return item->number <= SYNC_QUORUM &&
+               set(n, "synchronous_mode", json_string(sim_sync_mode_name((enum sync_mode)item->number)));
+    case SIM_FAULT_SYNC_STRICT:
+        return set(n, "synchronous_mode_strict", json_boolean(item->number));
+    case SIM_FAULT_SYNC_COUNT:
+        return set(n, "synchronous_node_count", json_integer((json_int_t)item->number));
+    case SIM_FAULT_FAILSAFE:
+        return set(n, "failsafe_mode", json_boolean(item->number));
     default:
         return false;
     }
@@ -532,10 +661,7 @@ static bool apply(struct sim *s, const struct sim_item *item, struct sim_node *n
             fake_reset(&s->world, n->index, other->index);
             return n != other;
         }
-        if (item->fault == SIM_FAULT_SLOW_LINK)
-            links_of(s, n->index, (unsigned)item->number, s->setup.loss_permille);
-        else
-            links_of(s, n->index, 0, (unsigned)item->number);
+        links_of(s, n->index, item);
         undo_later(s, item, UNDO_LINK, n->index, 0);
         return true;
     case SIM_FAMILY_PROCESS:
@@ -551,6 +677,8 @@ static bool apply(struct sim *s, const struct sim_item *item, struct sim_node *n
     case SIM_FAMILY_ORDER:
     case SIM_FAMILY_CONFIG:
         return ordered(s, item, n, other);
+    case SIM_FAMILY_MEMBERS:
+        return members(s, item, n);
     case SIM_FAMILY_POSTGRES:
         return item->number < SIM_PG_FAULTS && n->up &&
                sim_pg_fault(&n->pg, (enum sim_pg_fault)item->number, item->ms);
@@ -609,6 +737,7 @@ bool sim_fault_apply(struct sim *s, const struct sim_item *item)
     count(s, item, n); /* as things are before it */
     if (apply(s, item, n, other)) {
         sim_mix(s, item->fault);
+        sim_check_trouble(s, n, other, (needs & FAULT_LASTS) == 0 ? 0 : item->ms > 0 ? item->ms : UINT32_MAX);
         s->stats.situations[SIM_MAJORITY_AWAY] += (needs & FAULT_ORDER) == 0 && majority_away(s);
         return true;
     }
@@ -634,7 +763,7 @@ static void undo(struct sim *s, struct entry *e)
         block(s, e->from, e->to, false);
         break;
     case UNDO_LINK:
-        links_of(s, e->from, 0, s->setup.loss_permille);
+        links_of(s, e->from, NULL);
         break;
     case UNDO_DISK:
         sim_disk_heal(n);
@@ -645,6 +774,11 @@ static void undo(struct sim *s, struct entry *e)
             if (!agent_away(&s->nodes[i]) && !sim_frozen(&s->nodes[i]))
                 sim_configure(&s->nodes[i], "{\"pause\": null}");
         }
+        break;
+    case UNDO_VOTE:
+        e->due_ms = s->world.now_ms + 1000;
+        if (!sim_check_intact(s) || !set_vote(s, n, false))
+            enter(s, *e);
         break;
     case UNDO_FLAP:
         e->cut = !e->cut;
@@ -725,15 +859,19 @@ void sim_agenda_step(struct sim *s)
 void sim_agenda_heal(struct sim *s)
 {
     struct sim_agenda *a = s->agenda;
+    size_t kept = 0;
 
     sim_note(s, NULL, "HEAL");
-    for (size_t i = a->entries_nr; i-- > 0;) { /* an operator's pause ends, too; delayed items are void */
+    for (size_t i = 0; i < a->entries_nr; i++) { /* operators take their changes back; delayed items are void */
         struct entry e = a->entries[i];
 
-        a->entries_nr--;
+        e.due_ms = s->world.now_ms;
         if (e.undo == UNDO_PAUSE)
             undo(s, &e);
+        if (e.undo == UNDO_VOTE)
+            a->entries[kept++] = e;
     }
+    a->entries_nr = kept;
     a->waiting_nr = 0;
     memset(a->cuts, 0, sizeof(a->cuts));
     sim_heal(s);

@@ -54,7 +54,17 @@ enum { /* what an item needs */
     X(PAUSE, "pause", CONFIG, FAULT_TARGET | FAULT_LASTS | FAULT_ORDER)                                        \
     X(TTL, "ttl", CONFIG, FAULT_TARGET | FAULT_NUMBER | FAULT_ORDER)                                           \
     X(LOOP_WAIT, "loop-wait", CONFIG, FAULT_TARGET | FAULT_NUMBER | FAULT_ORDER)                               \
-    X(HEAL, "heal", PARTITION, FAULT_ORDER)
+    X(HEAL, "heal", PARTITION, FAULT_ORDER) /* test_histories.c draws from those above */                      \
+    X(DOUBLING_LINK, "doubling-link", LINK, FAULT_TARGET | FAULT_LASTS) /* messages come twice */              \
+    X(STOP_AGENT, "stop-agent", PROCESS, FAULT_TARGET | FAULT_LASTS)    /* SIGTERM */                          \
+    X(DAMAGE, "damage", DISK, FAULT_TARGET | FAULT_NUMBER | FAULT_LASTS) /* bits before the end of the log */  \
+    X(SYNC_MODE, "sync-mode", CONFIG, FAULT_TARGET | FAULT_NUMBER | FAULT_ORDER) /* enum sync_mode */          \
+    X(SYNC_STRICT, "sync-strict", CONFIG, FAULT_TARGET | FAULT_NUMBER | FAULT_ORDER)                           \
+    X(SYNC_COUNT, "sync-count", CONFIG, FAULT_TARGET | FAULT_NUMBER | FAULT_ORDER)                             \
+    X(FAILSAFE, "failsafe", CONFIG, FAULT_TARGET | FAULT_NUMBER | FAULT_ORDER)                                 \
+    X(REMOVE, "remove", MEMBERS, FAULT_TARGET)           /* it joins again afterwards */                       \
+    X(VOTE, "vote", MEMBERS, FAULT_TARGET | FAULT_LASTS) /* restarted with the other raft.voter, and back */   \
+    X(NEW_HOST, "new-host", MEMBERS, FAULT_TARGET | FAULT_LASTS) /* an empty machine in its place */
 
 enum sim_fault {
 #define X(id, name, family, needs) SIM_FAULT_##id,
@@ -90,6 +100,7 @@ struct sim_agenda *sim_agenda_new(void);
 void sim_agenda_free(struct sim_agenda *a);
 /* Begin with these items (borrowed, sorted by time) at the present time. */
 void sim_agenda_begin(struct sim *s, const struct sim_item *items, size_t nr);
+bool sim_agenda_planned(const struct sim *s); /* a plan is under way: no test makes faults by hand */
 uint64_t sim_agenda_due(const struct sim *s);
 /* After a step, when its moments are known. */
 void sim_agenda_step(struct sim *s);

@@ -15,7 +15,7 @@
 
 /* The driver: replays one seed or scenario readably, explores many, shrinks a failing one. */
 
-enum { JOBS_MAX = 64, FAILURES_MAX = 32, DOUBLE_EVERY = 64, STUCK_S = 300, FIRST_SEED = 1 };
+enum { JOBS_MAX = 64, FAILURES_MAX = 100, DOUBLE_EVERY = 64, STUCK_S = 300, FIRST_SEED = 1 };
 
 static const char usage[] =
     "usage: sim --seed S [--quiet]        replay one seed; --quiet: only the result\n"

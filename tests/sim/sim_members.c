@@ -40,25 +40,11 @@ bool sim_is_server(struct sim *s, uint64_t id)
     return false;
 }
 
-bool sim_streaming(struct sim *s)
-{
-    struct sim_node *primary = sim_primary(s);
-
-    for (unsigned i = 0; i < s->nodes_nr; i++) {
-        const struct sim_node *n = &s->nodes[i];
-
-        if (!n->up || !n->agent_up || n->pg.facts.order != PG_ORDER_NONE ||
-            (n != primary && !n->config.witness && !n->pg.streaming))
-            return false;
-    }
-    return primary != NULL;
-}
-
 bool sim_complete(struct sim *s)
 {
     unsigned wanted = 0;
 
-    if (!sim_streaming(s))
+    if (!sim_healthy(s))
         return false;
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         const struct sim_node *n = &s->nodes[i];
@@ -102,11 +88,8 @@ struct sim_node *sim_add_node(struct sim *s, bool voter)
 
 void sim_set_role(struct sim_node *n, enum member_role role)
 {
-    unsigned bit = 1u << n->index;
-
     n->config.witness = n->config.tags.nofailover = role == MEMBER_WITNESS;
     n->config.raft.voter = role != MEMBER_NONVOTER;
-    n->sim->setup.nofailover = role == MEMBER_WITNESS ? n->sim->setup.nofailover | bit : n->sim->setup.nofailover & ~bit;
 }
 
 void sim_new_disk(struct sim_node *n, bool data)
@@ -136,11 +119,15 @@ static bool let_go(struct sim *s, struct sim_node *through, const char *name)
 
 bool sim_remove(struct sim *s, const char *name)
 {
-    struct command c = {.type = COMMAND_MEMBER_REMOVE};
     struct sim_node *through = sim_primary(s);
 
-    if (through == NULL || !through->agent_up || !let_go(s, through, name))
-        return false;
+    return through != NULL && through->agent_up && let_go(s, through, name) && sim_propose_removal(through, name);
+}
+
+bool sim_propose_removal(struct sim_node *through, const char *name)
+{
+    struct command c = {.type = COMMAND_MEMBER_REMOVE};
+
     snprintf(c.member_remove.name, sizeof(c.member_remove.name), "%s", name);
     sim_touch(through);
     return dcs_propose(through->dcs, &c, 5000, NULL, NULL) == 0;
@@ -188,4 +175,41 @@ bool sim_recover(struct sim_node *n)
     recovery_close(&r);
     fake_fs_release(n->fs);
     return whole;
+}
+
+/* What its file asks for is recorded, is so, and nothing else is on its way. */
+static bool has_its_place(struct sim *s, const struct sim_node *n)
+{
+    const struct sim_node *leader = sim_raft_leader(s);
+    const struct state_member *record = leader == NULL ? NULL : state_find_member(dcs_state(leader->dcs), n->name);
+
+    return record != NULL && s->world.now_ms > n->leaving_ms + LET_GO_MS && sim_complete(s) &&
+           (record->role != MEMBER_NONVOTER) == n->config.raft.voter && sim_check_votes(n) == n->config.raft.voter &&
+           engine_last_index(dcs_engine(leader->dcs)) == sim_check_index(s);
+}
+
+void sim_mind_members(struct sim *s)
+{
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        struct sim_node *n = &s->nodes[i];
+
+        if (n->leaving_ms != 0 && has_its_place(s, n))
+            n->leaving_ms = 0;
+        if (!n->agent_up || !agent_removed(n->agent) || sim_check_votes(n))
+            continue;
+        sim_note(s, n, "ORDER raft reseed: it was removed, and is to join again");
+        s->stats.situations[SIM_REMOVED_REJOINS]++;
+        sim_check_trouble(s, n, NULL, 0);
+        sim_new_disk(n, false);
+        sim_power_on(n);
+    }
+}
+
+bool sim_must_hand_over(struct sim *s)
+{
+    const struct sim_node *primary = sim_primary(s);
+
+    return primary != NULL && primary->agent_up &&
+           (strcmp(dcs_state(primary->dcs)->replace.old_name, primary->name) == 0 ||
+            (!primary->config.raft.voter && sim_check_votes(primary)));
 }

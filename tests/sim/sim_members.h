@@ -9,10 +9,10 @@
 const struct engine_configuration *sim_membership(struct sim *s);
 unsigned sim_voters(struct sim *s);
 bool sim_is_server(struct sim *s, uint64_t id);
-/* One open primary, and every database streams from it. */
-bool sim_streaming(struct sim *s);
-/* And everybody who wants a vote has one. */
+/* Healthy, and everybody who wants a vote has one. */
 bool sim_complete(struct sim *s);
+/* A leader is neither replaced nor does it lose its vote before it has handed over. */
+bool sim_must_hand_over(struct sim *s);
 
 /* One more host, whose file names all that are there; theirs do not name it. */
 struct sim_node *sim_add_node(struct sim *s, bool voter);
@@ -24,9 +24,12 @@ void sim_set_role(struct sim_node *n, enum member_role role);
 void sim_new_disk(struct sim_node *n, bool data);
 /* Through the primary, which lets a synchronous standby go first; false: there is none, or it takes nothing now. */
 bool sim_remove(struct sim *s, const char *name);
+bool sim_propose_removal(struct sim_node *through, const char *name); /* no time passes */
 bool sim_replace(struct sim *s, const char *old_name, const char *new_name);
 /* `pgquorum recover` on a node without power: all others are gone for good, and are to be switched off. False: its
  * Raft directory holds no cluster. */
 bool sim_recover(struct sim_node *n);
+/* An operator's round: whoever was removed gets an empty Raft directory, to join again. */
+void sim_mind_members(struct sim *s);
 
 #endif

@@ -246,6 +246,34 @@ void sim_guard_step(struct sim_node *n)
         memset(&n->guard, 0, sizeof(n->guard)); /* nothing is left to guard, and nobody to serve */
 }
 
+/* ---- watchdog: the device is behind the port, so only what the agent does with it is judged (S21) ---- */
+
+static bool watchdog_port_feed(void *ctx, uint64_t until_ms, uint32_t ttl_ms)
+{
+    struct sim_node *n = ctx;
+
+    (void)ttl_ms;
+    if (until_ms > dcs_lease_until(n->dcs))
+        sim_fail(n->sim, "S21: %s feeds its watchdog beyond its lease", n->name);
+    n->watchdog_fed = true;
+    return true;
+}
+
+static void watchdog_port_stop(void *ctx)
+{
+    struct sim_node *n = ctx;
+
+    if (n->watchdog_fed && n->pg.open && n->guard.page.unenforced == 0)
+        sim_fail(n->sim, "S21: %s stops its watchdog while PostgreSQL is open", n->name);
+    n->watchdog_fed = false;
+}
+
+static bool watchdog_port_usable(void *ctx)
+{
+    (void)ctx;
+    return true;
+}
+
 /* ---- hooks ---- */
 
 static void hook_dcs_changed(void *ctx, unsigned what)
@@ -271,7 +299,10 @@ static void hook_dcs_fatal(void *ctx, int err, const char *errmsg)
     struct sim_node *n = ctx;
 
     sim_note(n->sim, n, "FATAL %s", errmsg);
-    n->fatal = true;
+    if (err == ERR_EXISTS || n->agent == NULL) /* as node_dcs_fatal() */
+        n->fatal = true;
+    else
+        sim_stop_agent(n, RESTART_MS);
     sim_touch(n);
     sim_check_fatal(n, err, errmsg);
 }
@@ -414,6 +445,7 @@ static void open_agent(struct sim_node *n)
                   .disarm = guard_port_disarm,
                   .unenforce = guard_port_unenforce,
                   .alive = guard_port_alive},
+        .watchdog = {.ctx = n, .feed = watchdog_port_feed, .stop = watchdog_port_stop, .usable = watchdog_port_usable},
         .notify = hook_notify,
         .exit = hook_exit,
         .ctx = n,
@@ -439,6 +471,7 @@ void sim_start_agent(struct sim_node *n)
         memset(&n->guard, 0, sizeof(n->guard)); /* the new agent brings a new one */
     guard_alone(n);
     n->exited = n->fatal = n->disk_failed = false;
+    n->stopped_ms = RESTART_MS;
     n->said[0] = 0;
     n->lives++;
     if (n->pg.open)
@@ -458,7 +491,7 @@ static void node_stop_agent(struct sim_node *n)
 {
     if (!n->agent_up)
         return;
-    n->agent_up = n->pg_ended = n->pg_said = n->configuring = false;
+    n->agent_up = n->pg_ended = n->pg_said = n->configuring = n->stopping = n->watchdog_fed = false;
     fake_crash(&n->sim->world, n->index);
     node_cut_work(n);
     node_drop_works(n);
@@ -470,6 +503,14 @@ static void node_stop_agent(struct sim_node *n)
     fake_fs_release(n->fs); /* locks and descriptors of the process are gone */
     n->agent_frozen_until_ms = 0;
     sim_check_stopped(n);
+}
+
+void sim_stop_agent(struct sim_node *n, uint64_t ms)
+{
+    n->stopping = true;
+    n->stopped_ms = ms;
+    agent_stop(n->agent);
+    sim_touch(n);
 }
 
 void sim_kill_agent(struct sim_node *n)
@@ -563,6 +604,7 @@ void sim_heal(struct sim *s)
             struct fake_link *link = &s->world.links[i][k];
 
             link->latency_ms = 0;
+            link->doubles = NULL;
             link->loss_permille = s->setup.loss_permille;
             if (i != k)
                 fake_block(&s->world, i, k, false);
@@ -576,6 +618,7 @@ void sim_heal(struct sim *s)
         if (sim_frozen(n))
             n->frozen_until_ms = s->world.now_ms + 1; /* thaws in a step of its own: the guard first */
         n->agent_frozen_until_ms = n->guard.frozen_until_ms = 0;
+        n->stopped_ms = RESTART_MS;
         sim_pg_heal(&n->pg);
         sim_touch(n);
         if (!n->up)
@@ -600,7 +643,6 @@ static char *text_of(const char *fmt, unsigned number)
 
 static void make_config(struct sim_node *n)
 {
-    static const char *const modes[] = {[SYNC_OFF] = "off", [SYNC_ON] = "on", [SYNC_QUORUM] = "quorum"};
     const struct sim_setup *setup = &n->sim->setup;
     struct config *c = &n->config;
     unsigned k = 0;
@@ -610,10 +652,11 @@ static void make_config(struct sim_node *n)
     c->name = strdup(n->name);
     c->namespace_ = strdup("/service");
     c->raft.self_addr = text_of("127.0.0.1:%u", PORT + n->index);
-    c->raft.voter = true;
+    c->witness = (setup->witnesses >> n->index & 1) != 0;
+    c->raft.voter = (setup->nonvoters >> n->index & 1) == 0;
     c->raft.partner_addrs.items = calloc(setup->nodes, sizeof(char *));
     for (unsigned i = 0; i < setup->nodes; i++) {
-        if (i != n->index)
+        if (i != n->index && (setup->nonvoters >> i & 1) == 0)
             c->raft.partner_addrs.items[k++] = text_of("127.0.0.1:%u", PORT + i);
     }
     c->raft.partner_addrs.n = k;
@@ -621,14 +664,14 @@ static void make_config(struct sim_node *n)
     c->postgresql.settings = json_pack("{s:b, s:b, s:b}", "use_pg_rewind", 1, "remove_data_directory_on_rewind_failure",
                                       1, "remove_data_directory_on_diverged_timelines", 1);
     c->restapi.listen = text_of("127.0.0.1:%u", 8008 + n->index);
-    c->tags.nofailover = (setup->nofailover >> n->index & 1) != 0;
+    c->tags.nofailover = c->witness || (setup->nofailover >> n->index & 1) != 0;
     c->tags.failover_priority = 1;
     c->tags.sync_priority = 1;
-    c->bootstrap = json_pack("{s:{s:i, s:i, s:i, s:b, s:s, s:b}}", "dcs", "ttl", (int)setup->ttl_s,
+    c->bootstrap = json_pack("{s:{s:i, s:i, s:i, s:b, s:s, s:b, s:b}}", "dcs", "ttl", (int)setup->ttl_s,
                              "loop_wait", (int)setup->loop_wait_s, "retry_timeout",
                              (int)setup->retry_timeout_s, "crash_handover", (int)setup->crash_handover,
-                             "synchronous_mode", modes[setup->sync_mode], "synchronous_mode_strict",
-                             (int)setup->sync_strict);
+                             "synchronous_mode", sim_sync_mode_name(setup->sync_mode), "synchronous_mode_strict",
+                             (int)setup->sync_strict, "failsafe_mode", (int)setup->failsafe);
     assert(c->bootstrap != NULL);
     if (setup->slots)
         json_object_set_new(json_object_get(c->bootstrap, "dcs"), "slots",
@@ -723,7 +766,7 @@ static void run_agent(struct sim_node *n)
     sim_check_node(n);
     if (n->exited || n->fatal) {
         node_stop_agent(n);
-        n->start_ms = n->sim->world.now_ms + RESTART_MS;
+        n->start_ms = n->sim->world.now_ms + n->stopped_ms;
         return;
     }
     due = dcs_due_ms(n->dcs, false);

@@ -59,12 +59,12 @@ bool sim_unfence(struct sim *s)
         struct sim_node *n = &s->nodes[i];
 
         if (strcmp(n->name, holder) == 0) {
-            if (sim_check_votes(n) || sim_pg_lives(&n->pg))
+            if (sim_check_member(n) || sim_pg_lives(&n->pg))
                 return true;
         } else if (n->agent_up && strcmp(dcs_state(n->dcs)->request.unfenced, holder) == 0) {
             return true; /* said */
         } else if (n->agent_up && dcs_state(n->dcs)->lock.unenforced && n->pg.facts.run == PG_RUN_UP &&
-                   (s->setup.nofailover >> i & 1) == 0 &&
+                   !n->config.tags.nofailover &&
                    (best == NULL || sim_pg_end(&n->pg) > sim_pg_end(&best->pg))) {
             best = n;
         }
@@ -75,6 +75,20 @@ bool sim_unfence(struct sim *s)
     sim_clients_forgive(s);
     request(best, REQUEST_FAILOVER, "", best->name, holder);
     return true;
+}
+
+void sim_follow_advice(struct sim_node *n)
+{
+    const char *holder = sim_check_holder(n->sim);
+
+    if (!n->agent_up || strstr(agent_reason(n->agent), "newer than the failsafe record") == NULL)
+        return;
+    for (unsigned i = 0; i < n->sim->nodes_nr; i++) {
+        if (n->sim->nodes[i].pg.open)
+            return;
+    }
+    sim_note(n->sim, n, "ORDER failover --unfenced %s: the failsafe record names nobody who can lead", holder);
+    request(n, REQUEST_FAILOVER, "", n->name, holder);
 }
 
 bool sim_repeat(struct sim_node *n)

@@ -94,7 +94,7 @@ static unsigned draw_target(struct draw *d)
     return (unsigned)below(d, d->setup->nodes);
 }
 
-/* Log-uniform from a tenth of a lease to five: short ones pass unnoticed, long ones cost the lease. */
+/* Log-uniform from a tenth of a lease to seven: short ones pass unnoticed, long ones cost the lease. */
 static uint64_t draw_length(struct draw *d)
 {
     uint64_t ms = d->setup->ttl_s * 100;
@@ -123,6 +123,14 @@ static uint64_t draw_number(struct draw *d, enum sim_fault fault)
         return 10 + below(d, 400);
     case SIM_FAULT_DISK_FULL:
         return below(d, 2) == 0 ? 0 : below(d, 2 << 20);
+    case SIM_FAULT_DAMAGE: /* mostly in the last records */
+        return below(d, below(d, 4) == 0 ? 1 << 20 : 2000);
+    case SIM_FAULT_SYNC_MODE:
+        return below(d, SYNC_QUORUM + 1);
+    case SIM_FAULT_SYNC_COUNT:
+        return 1 + below(d, 3);
+    case SIM_FAULT_SYNC_STRICT:
+    case SIM_FAULT_FAILSAFE:
     case SIM_FAULT_DISK_ERROR:
         return below(d, 2);
     case SIM_FAULT_DISK_SLOW:
@@ -153,6 +161,8 @@ static struct sim_item draw_item(struct draw *d, uint64_t at_ms)
     item.ms = draw_length(d);
     if (item.fault == SIM_FAULT_DISK_STALL || item.fault == SIM_FAULT_DISK_STALL_ALL)
         item.ms = 100 + below(d, 10000);
+    if (sim_fault_family(item.fault) == SIM_FAMILY_STALL && below(d, 16) == 0)
+        item.ms = d->setup->ttl_s * (5000 + below(d, 5001));
     return item;
 }
 

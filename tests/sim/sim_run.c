@@ -1,6 +1,7 @@
 #include "sim_run.h"
 
 #include "sim_check.h"
+#include "sim_members.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -60,12 +61,7 @@ static bool core_healthy(struct sim *s)
     if (primary == NULL || broken(s, primary->index))
         return false;
     for (unsigned i = 0; i < s->nodes_nr; i++) {
-        struct sim_node *n = &s->nodes[i];
-
-        if (broken(s, i))
-            continue;
-        if (!n->up || !n->agent_up || (n != primary && !n->pg.streaming) ||
-            n->pg.facts.order != PG_ORDER_NONE)
+        if (!broken(s, i) && !sim_follows(&s->nodes[i], primary))
             return false;
     }
     return true;
@@ -105,7 +101,7 @@ static bool may_lead(const struct sim *s)
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         const char *name = s->nodes[i].name;
 
-        if (broken(s, i) || (s->setup.nofailover >> i & 1) != 0)
+        if (broken(s, i) || s->nodes[i].config.tags.nofailover)
             continue;
         left++;
         if (state == NULL || !state->sync.active || strcmp(state->sync.primary, name) == 0)
@@ -119,7 +115,10 @@ static bool may_lead(const struct sim *s)
 static bool whole(struct sim *s)
 {
     for (unsigned i = 0; i < s->nodes_nr; i++) {
-        if (!sim_check_votes(&s->nodes[i]))
+        const struct sim_node *n = &s->nodes[i];
+
+        if (!sim_check_member(n) || sim_check_votes(n) == ((s->setup.nonvoters >> i & 1) != 0) || n->leaving_ms != 0 ||
+            !n->agent_up || !(n->config.witness || state_failsafe_allows(dcs_state(n->dcs), dcs_identity(n->dcs)->id)))
             return false;
     }
     return s->setup.end == SIM_END_HEAL || sim_healthy(s);
@@ -145,6 +144,14 @@ static void describe(struct sim *s, char *ret, size_t len)
     size_t at = 0;
 
     ret[0] = 0;
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        const struct sim_node *n = &s->nodes[i];
+        char pg[512];
+
+        sim_pg_describe(&n->pg, pg, sizeof(pg));
+        sim_note(s, n, "END %s%s; %s; %s", sim_check_votes(n) ? "voter" : sim_check_member(n) ? "no vote" : "no member",
+                 n->leaving_ms != 0 ? ", may be leaving" : "", n->agent_up ? dcs_membership(n->dcs) : "no agent", pg);
+    }
     for (unsigned i = 0; i < s->nodes_nr && at < len; i++) {
         const struct sim_node *n = &s->nodes[i];
 
@@ -185,9 +192,12 @@ static bool with_operator(struct sim *s, uint64_t limit_ms, bool (*done)(struct 
         if (sim_until(s, OPERATOR_MS, done))
             return true;
         for (unsigned i = 0; s->failure[0] == 0 && i < s->nodes_nr; i++) {
-            if (!broken(s, i))
-                sim_copy_anew(&s->nodes[i]);
+            sim_copy_anew(&s->nodes[i]);
+            sim_follow_advice(&s->nodes[i]);
         }
+        sim_mind_members(s);
+        if (sim_must_hand_over(s))
+            (void)sim_switchover(s, "");
     }
     return false;
 }
@@ -220,7 +230,12 @@ static void check_liveness(struct sim *s)
     sim_run(s, 3000); /* orders that are on their way take effect now or never */
     if (!resume(s, 30000))
         return;
-    with_operator(s, 30000, whole);
+    if (!with_operator(s, REJOIN_MS, whole) && !sim_must_hand_over(s)) {
+        describe(s, words, sizeof(words));
+        sim_fail(s, "L2: not everybody has its place %d ms after all faults had ended: %s", REJOIN_MS, words);
+    }
+    if (!whole(s)) /* the only node that may lead keeps a vote that the setup has not counted with */
+        s->setup.end = SIM_END_HEAL;
     break_for_ever(s);
     bound_ms = recovery_bound_ms(s) > bound_ms ? recovery_bound_ms(s) : bound_ms;
     begin_ms = s->world.now_ms;
@@ -273,9 +288,10 @@ static void find_untrue(struct sim *s, char *words, size_t len)
 
         for (unsigned k = 0; k < n; k++) {
             const struct agent_member *m = &members[k];
-            bool leads = strcmp(m->name, primary->name) == 0;
+            const struct sim_node *of = sim_node_named(s, m->name);
+            bool leads = of == primary;
 
-            if (m->leader != leads || (!broken(s, (unsigned)atoi(m->name + 1) - 1) &&
+            if (m->leader != leads || (!broken(s, of->index) && !of->config.witness &&
                                        strcmp(m->state, leads ? "running" : "streaming") != 0))
                 snprintf(words, len, "%.40s is the primary, and %.40s tells of %.40s as %.20s, %.20s", primary->name, s->nodes[i].name,
                          m->name, m->role, m->state);
@@ -323,11 +339,17 @@ void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *r
     assert(s != NULL);
     sim_open(s, &plan->setup);
     s->trace = trace;
-    if (!sim_until(s, START_MS, sim_healthy))
+    if (!sim_until(s, START_MS, sim_complete))
         sim_fail(s, "L1: the cluster was not formed within %d ms", START_MS);
     if (s->failure[0] == 0) {
+        for (unsigned i = 0; i < s->nodes_nr; i++)
+            sim_tell_addresses(&s->nodes[i]); /* the first list had the voters only */
         sim_agenda_begin(s, plan->items, plan->items_nr);
-        sim_run(s, plan->setup.safety_s * UINT64_C(1000));
+    }
+    for (unsigned second = 1; second <= plan->setup.safety_s && s->failure[0] == 0; second++) {
+        sim_run(s, 1000);
+        if (second % (OPERATOR_MS / 1000) == 0)
+            sim_mind_members(s);
     }
     /* L5: nothing fails over by itself. */
     if (s->failure[0] == 0 && s->promotions > s->faults + s->stats.orders + 1)

@@ -198,10 +198,9 @@ bool sim_plan_read(struct sim_plan *plan, FILE *in, char *words, size_t len)
         sim_plan_close(plan);
         return false;
     }
-    if (plan->setup.nodes >= 1 && plan->setup.nodes <= SIM_NODES && plan->setup.heartbeat_ms > 0 &&
-        plan->setup.write_ms > 0)
+    if (sim_setup_flaw(&plan->setup) == NULL)
         return true;
-    snprintf(words, len, "nodes must be 1 to %d, heartbeat_ms and write_ms at least 1", SIM_NODES);
+    snprintf(words, len, "%s", sim_setup_flaw(&plan->setup));
     sim_plan_close(plan);
     return false;
 }

@@ -13,6 +13,7 @@ const char *sim_family_name(enum sim_family family)
         [SIM_FAMILY_STALL] = "stalls",         [SIM_FAMILY_CLOCK] = "clocks",
         [SIM_FAMILY_DISK] = "disks",           [SIM_FAMILY_POSTGRES] = "postgres",
         [SIM_FAMILY_ORDER] = "orders",         [SIM_FAMILY_CONFIG] = "configuration",
+        [SIM_FAMILY_MEMBERS] = "members",
     };
 
     return names[family];
@@ -80,6 +81,44 @@ static void draw_end(struct sim_setup *setup, uint64_t *state)
     }
 }
 
+const char *sim_setup_flaw(const struct sim_setup *setup)
+{
+    unsigned all, voters, lost;
+
+    if (setup->nodes < 1 || setup->nodes > SIM_NODES)
+        return "nodes must be 1 to 7";
+    if (setup->heartbeat_ms == 0 || setup->write_ms == 0)
+        return "heartbeat_ms and write_ms must be at least 1";
+    all = (1u << setup->nodes) - 1;
+    voters = all & ~setup->nonvoters;
+    lost = setup->end == SIM_END_HEAL ? 0 : voters & setup->end_mask;
+    if ((setup->witnesses & setup->nonvoters) != 0)
+        return "a witness has a vote";
+    if ((all & ~setup->witnesses & ~setup->nofailover) == 0)
+        return "no node may be the primary";
+    if (2 * __builtin_popcount(lost) >= __builtin_popcount(voters))
+        return "no majority of voters is left in the end";
+    return NULL;
+}
+
+/* Half of the seeds try for witnesses and members without a vote. */
+static void draw_roles(struct sim_setup *setup, uint64_t *state)
+{
+    struct sim_setup with = *setup;
+
+    if (draw(state, 2) == 0)
+        return;
+    for (unsigned i = 0; i < setup->nodes; i++) {
+        uint64_t role = draw(state, 4);
+
+        with.witnesses |= (unsigned)(role == 0) << i;
+        with.nonvoters |= (unsigned)(role == 1) << i;
+    }
+    with.failsafe = draw(state, 2) == 0;
+    if (sim_setup_flaw(&with) == NULL)
+        *setup = with;
+}
+
 void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
 {
     uint64_t state = seed * UINT64_C(0x2545f4914f6cdd1d) + 1;
@@ -101,7 +140,7 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     setup->nofailover = draw(&state, 4) == 0 && setup->nodes > 1 ? 1u << draw(&state, setup->nodes) : 0;
     setup->fault_ms = PICK(&state, 1000, 2000, 3000, 4000);
     setup->aimed = draw(&state, 2) == 0;
-    for (unsigned i = 0; i < SIM_FAMILY_NR; i++)
+    for (unsigned i = 0; i < SIM_FAMILY_MEMBERS; i++)
         setup->weights[i] = PICK(&state, 0, 3, 10, 10, 30);
     if (setup->weights[SIM_FAMILY_PARTITION] + setup->weights[SIM_FAMILY_PROCESS] +
             setup->weights[SIM_FAMILY_STALL] + setup->weights[SIM_FAMILY_POWER] ==
@@ -114,6 +153,8 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     setup->sync_strict = setup->sync_mode != SYNC_OFF && draw(&state, 3) == 0;
     setup->slots = draw(&state, 4) == 0;
     setup->whole_log = draw(&state, 4) == 0 ? 1u << draw(&state, setup->nodes) : 0;
+    setup->weights[SIM_FAMILY_MEMBERS] = PICK(&state, 0, 0, 3, 10);
+    draw_roles(setup, &state);
 }
 
 /* ---- as text ---- */
@@ -139,6 +180,9 @@ static const struct {
     {"drift_ppm", FORM_NUMBER, offsetof(struct sim_setup, drift_ppm)},
     {"write_ms", FORM_NUMBER, offsetof(struct sim_setup, write_ms)},
     {"nofailover", FORM_NUMBER, offsetof(struct sim_setup, nofailover)},
+    {"witnesses", FORM_NUMBER, offsetof(struct sim_setup, witnesses)},
+    {"nonvoters", FORM_NUMBER, offsetof(struct sim_setup, nonvoters)},
+    {"failsafe", FORM_BOOL, offsetof(struct sim_setup, failsafe)},
     {"crash_handover", FORM_BOOL, offsetof(struct sim_setup, crash_handover)},
     {"sync_mode", FORM_SYNC, offsetof(struct sim_setup, sync_mode)},
     {"sync_strict", FORM_BOOL, offsetof(struct sim_setup, sync_strict)},
@@ -155,6 +199,11 @@ enum { FIELDS_NR = sizeof(fields) / sizeof(fields[0]) };
 
 static const char *const sync_modes[] = {"off", "on", "quorum"};
 static const char *const ends[SIM_END_NR] = {"heal", "lose", "core", "one-way"};
+
+const char *sim_sync_mode_name(enum sync_mode mode)
+{
+    return sync_modes[mode];
+}
 
 void sim_setup_print(const struct sim_setup *setup, FILE *out)
 {

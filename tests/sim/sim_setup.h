@@ -22,6 +22,7 @@ enum sim_family {
     SIM_FAMILY_POSTGRES,
     SIM_FAMILY_ORDER, /* operators */
     SIM_FAMILY_CONFIG,
+    SIM_FAMILY_MEMBERS,
     SIM_FAMILY_NR
 };
 const char *sim_family_name(enum sim_family family);
@@ -45,6 +46,8 @@ struct sim_setup {
     unsigned drift_ppm;                            /* clocks go apart by up to so much */
     unsigned write_ms;                             /* between two rounds of writes */
     unsigned nofailover;                           /* bit per node */
+    unsigned witnesses, nonvoters;                 /* bit per node */
+    bool failsafe;
     bool crash_handover;
     enum sync_mode sync_mode;
     bool sync_strict;
@@ -59,9 +62,12 @@ struct sim_setup {
     unsigned end_mask; /* the nodes that stay broken */
 };
 
+const char *sim_sync_mode_name(enum sync_mode mode); /* as in the configuration */
 void sim_setup_default(struct sim_setup *setup);
 /* A configuration of its own for each seed. */
 void sim_setup_draw(struct sim_setup *setup, uint64_t seed);
+/* NULL, or why no cluster can be made of it. */
+const char *sim_setup_flaw(const struct sim_setup *setup);
 /* As "set KEY VALUE" lines, and one of them back; false: no such key or value. */
 void sim_setup_print(const struct sim_setup *setup, FILE *out);
 bool sim_setup_read(struct sim_setup *setup, const char *key, const char *value);

@@ -103,6 +103,7 @@ static void simpler_setup(struct shrink *k)
         {"latency_ms", "1"},  {"disk_ms", "2"},       {"drift_ppm", "0"},    {"nofailover", "0"},
         {"write_ms", "100"},  {"loop_wait_s", "1"},   {"ttl_s", "3"},        {"retry_timeout_s", "1"},
         {"election_ms", "500"}, {"heartbeat_ms", "150"}, {"crash_handover", "1"}, {"sync_mode", "off"},
+        {"witnesses", "0"},   {"nonvoters", "0"},     {"failsafe", "0"},     {"slots", "0"},
     };
     struct sim_plan candidate;
 
@@ -110,7 +111,7 @@ static void simpler_setup(struct shrink *k)
         sim_plan_copy(&candidate, &k->best);
         if (sim_setup_read(&candidate.setup, defaults[i][0], defaults[i][1]) &&
             memcmp(&candidate.setup, &k->best.setup, sizeof(candidate.setup)) != 0 &&
-            candidate.setup.nodes <= k->best.setup.nodes)
+            candidate.setup.nodes <= k->best.setup.nodes && sim_setup_flaw(&candidate.setup) == NULL)
             attempt(k, &candidate);
         else
             sim_plan_close(&candidate);

@@ -24,6 +24,14 @@
     X(SWITCHOVER_REFUSED, "a switchover was refused or withdrawn")                                             \
     X(PAUSED_HOLDER_HIT, "a fault hit the primary while the cluster was paused")                               \
     X(TTL_CHANGED_HELD, "ttl changed under a holder")                                                          \
+    X(REMOVED_REJOINS, "a member that was removed began to join again")                                        \
+    X(DAMAGE_REFUSED, "a node refused its damaged Raft directory")                                             \
+    X(NONVOTER_OPENED, "a member without a vote was the primary")                                              \
+    X(WITNESS_LED, "a witness was the Raft leader")                                                            \
+    X(FAILSAFE_USED, "steps in which failsafe mode alone kept the primary open")                               \
+    X(SYNC_SWITCHED, "synchronous replication was switched on or off")                                         \
+    X(RACE_JUDGED, "the winner of a race was compared with a standby of another position")                     \
+    X(SNAPSHOT_NEEDED, "a node came back behind the others' snapshots")                                        \
     X(FROZEN_PAST_LEASE, "a host was frozen for longer than its lease")
 
 enum sim_situation {
@@ -34,7 +42,7 @@ enum sim_situation {
 };
 const char *sim_situation_text(enum sim_situation situation);
 
-enum { SIM_STATS_FAULTS = 64, SIM_STATS_TIMES = 512 };
+enum { SIM_STATS_FAULTS = 80, SIM_STATS_TIMES = 512 };
 
 struct sim_stats {
     uint64_t runs, failed, doubled; /* doubled: run twice to compare the digests */

@@ -223,6 +223,21 @@ bool sim_writable(struct sim *s)
     return sim_primary(s) != NULL;
 }
 
+struct sim_node *sim_node_named(struct sim *s, const char *name)
+{
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        if (strcmp(s->nodes[i].name, name) == 0)
+            return &s->nodes[i];
+    }
+    return NULL;
+}
+
+bool sim_follows(const struct sim_node *n, const struct sim_node *primary)
+{
+    return n->agent_up && !n->stopping &&
+           (n->config.witness || (n->pg.facts.order == PG_ORDER_NONE && (n == primary || n->pg.streaming)));
+}
+
 bool sim_healthy(struct sim *s)
 {
     struct sim_node *primary = sim_primary(s);
@@ -230,13 +245,7 @@ bool sim_healthy(struct sim *s)
     if (primary == NULL)
         return false;
     for (unsigned i = 0; i < s->nodes_nr; i++) {
-        struct sim_node *n = &s->nodes[i];
-
-        if (!n->up || !n->agent_up)
-            return false;
-        if (n != primary && !n->pg.streaming)
-            return false;
-        if (n->pg.facts.order != PG_ORDER_NONE)
+        if (!sim_follows(&s->nodes[i], primary))
             return false;
     }
     return true;

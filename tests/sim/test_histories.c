@@ -93,7 +93,7 @@ static void fault(struct history *h, struct sim_item *item)
     unsigned needs;
 
     do {
-        item->fault = (enum sim_fault)draw(h, SIM_FAULT_NR);
+        item->fault = (enum sim_fault)draw(h, SIM_FAULT_HEAL + 1);
         needs = sim_fault_needs(item->fault);
     } while ((needs & FAULT_ORDER) != 0 || ((needs & FAULT_RARE) != 0 && draw(h, 10) != 0));
     item->target = draw(h, SIM_TARGETS);
@@ -364,16 +364,6 @@ static void say_that_it_is_the_same(struct sim *s, struct sim_node *n)
     sim_power_on(n);
 }
 
-/* A leader is neither replaced nor does it lose its vote before it has handed over. */
-static bool must_hand_over(struct sim *s)
-{
-    const struct sim_node *primary = sim_primary(s);
-
-    return primary != NULL && primary->agent_up &&
-           (strcmp(dcs_state(primary->dcs)->replace.old_name, primary->name) == 0 ||
-            (!primary->config.raft.voter && sim_check_votes(primary)));
-}
-
 /* Everything is well again; operators do what only they can: hand over from a leader that is to go, and
  * take in again who was put out. */
 static bool recovers(struct history *h)
@@ -389,7 +379,7 @@ static bool recovers(struct history *h)
             if (sim_until(s, 1000, sim_complete))
                 return true;
         }
-        if (must_hand_over(s))
+        if (sim_must_hand_over(s))
             (void)sim_switchover(s, "");
         for (unsigned k = 0; k < s->nodes_nr; k++) {
             say_that_it_is_the_same(s, &s->nodes[k]);
@@ -443,8 +433,8 @@ static void start(struct history *h, uint64_t seed)
     sim_setup_draw(&setup, seed); /* times, snapshots, the disks' speed */
     setup.nodes = 3 + (unsigned)seed % 3;
     setup.sync_mode = (enum sync_mode)(seed / 3 % 3);
-    setup.nofailover = 0;
-    setup.slots = false;
+    setup.nofailover = setup.witnesses = setup.nonvoters = 0;
+    setup.slots = setup.failsafe = false;
     setup.end = SIM_END_HEAL;
     sim_open(s, &setup);
     s->trace = getenv("SIM_TRACE") != NULL;
@@ -497,7 +487,7 @@ static void say_counts(const struct counts *c)
     print_message("changes of the Raft membership: %" PRIu64 "\n", c->stats.memberships);
     for (unsigned i = 0; i < STEP_NR; i++)
         print_message("%s: %u, in %u histories\n", steps[i].words, c->done[i], c->in[i]);
-    for (unsigned i = 0; i < SIM_FAULT_NR; i++) {
+    for (unsigned i = 0; i < SIM_FAULT_HEAL; i++) {
         if ((sim_fault_needs((enum sim_fault)i) & FAULT_ORDER) == 0 && i != SIM_FAULT_POSTGRES)
             print_message("%s: %" PRIu64 "\n", sim_fault_name((enum sim_fault)i), c->stats.faults[i]);
     }

@@ -453,7 +453,7 @@ enum { CUT_JOIN, CUT_REPLACE, CUT_REMOVE, CUT_NR };
 
 static bool three_left(struct sim *s)
 {
-    return gone(s) && sim_voters(s) == 3 && dcs_state(sim_raft_leader(s)->dcs)->replace.old_name[0] == 0 && sim_streaming(s);
+    return gone(s) && sim_voters(s) == 3 && dcs_state(sim_raft_leader(s)->dcs)->replace.old_name[0] == 0 && sim_healthy(s);
 }
 
 /* The operation begins, `steps` events pass, `victim` loses power, and comes back after a while. True: the

@@ -235,7 +235,8 @@ static void push(struct net_conn *to, const void *bytes, size_t len, uint64_t du
 
 static int net_send(void *ctx, struct net_conn *c, const void *bytes, size_t len)
 {
-    (void)ctx;
+    const struct fake_link *link = &c->world->links[c->node->index][c->remote->index];
+
     assert(!c->closed);
     assert(c->opened);
     assert(len > 0);
@@ -248,6 +249,8 @@ static int net_send(void *ctx, struct net_conn *c, const void *bytes, size_t len
     if (c->other == NULL || c->other->closed) /* lost, the end is on its way to us */
         return 0;
     push(c->other, bytes, len, arrival_ms(c->world, c->node, c->remote));
+    if (link->doubles != NULL && link->doubles(bytes, len))
+        push(c->other, bytes, len, arrival_ms(c->world, c->node, c->remote));
     c->full = net_queued(ctx, c) > 0;
     return 0;
 }

@@ -19,6 +19,7 @@ struct fake_link {
     uint32_t latency_ms;    /* on top of the world's */
     uint32_t jitter_ms;     /* up to so much more, drawn per message */
     uint32_t loss_permille; /* lost segments come FAKE_RETRANSMIT_MS later, twice that when lost again */
+    bool (*doubles)(const uint8_t *bytes, size_t len); /* whether what is sent arrives twice; NULL: nothing does */
 };
 
 struct fake_node {

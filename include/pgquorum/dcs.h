@@ -38,6 +38,7 @@ struct dcs_config {
     bool witness; /* a voter without PostgreSQL */
     uint32_t election_timeout_ms, heartbeat_ms;
     unsigned snapshot_threshold, snapshot_trailing; /* entries; 0: the engine's own */
+    uint64_t preallocate;                           /* bytes ahead of the log's end; 0: the storage's own */
     const char *directory; /* path of the Raft directory, for messages; borrowed */
     const struct port_clock *clock;
     const struct port_fs *fs;

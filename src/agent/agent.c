@@ -355,7 +355,7 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
         if (a->dynconf.ttl_ms >= 10000)
             log_info(a->cfg.log, "ttl is %u s: a lost primary host is replaced after about that time",
                      a->dynconf.ttl_ms / 1000);
-        a->cfg.postgres.want_settings(a->cfg.postgres.ctx, &a->dynconf);
+        agent_use_settings(a);
         trace_event(a->cfg.trace, "cfg.apply", "\"version\":%" PRIu64,
                     dcs_state(a->cfg.dcs)->config.version);
     }
@@ -729,6 +729,8 @@ static void agent_say(struct agent *a, const struct ha_plan *plan)
     const char *problem = a->view.pg->problem;
     char text[REASON_LEN], shown[2 * REASON_LEN + 2];
 
+    if (problem[0] == 0 && strcmp(plan->reason, a->reason) == 0)
+        return; /* shown and logged */
     if (a->view.pg->order != PG_ORDER_NONE && plan->role == HA_KEEP &&
         strcmp(plan->reason, "in progress") == 0)
         snprintf(text, sizeof(text), "%s in progress", a->status.task[0] != 0 ? a->status.task : "task");
@@ -1214,7 +1216,7 @@ void agent_reload(struct agent *a, const struct config *config)
     a->config = config;
     a->slots.told_version = 0; /* tags may have changed */
     agent_set_member(a);
-    a->cfg.postgres.want_settings(a->cfg.postgres.ctx, &a->dynconf);
+    agent_use_settings(a);
     agent_touch(a);
 }
 
@@ -1336,7 +1338,7 @@ int agent_new(const struct agent_config *cfg, struct agent **ret)
     a->dynconf_version = 1; /* no version of a configuration: the first load takes effect */
     agent_load_dynconf(a);
     agent_set_member(a);
-    a->cfg.postgres.want_settings(a->cfg.postgres.ctx, &a->dynconf);
+    agent_use_settings(a);
     rv = a->cfg.postgres.order(a->cfg.postgres.ctx, &look);
     if (rv != 0) {
         agent_free(a);

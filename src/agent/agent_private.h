@@ -81,6 +81,7 @@ struct agent {
     const struct config *config;
     struct dynconf dynconf;
     uint64_t dynconf_version; /* config version it was made from; UINT64_MAX: none is stored yet */
+    bool use_pg_rewind, replace_on_diverged, replace_on_rewind_failure; /* of both, as in ha_view */
     bool founding; /* our used data directory founds the cluster: its patroni.dynamic.json was looked at ... */
     bool founding_found; /* ... and is in use */
     char *known_members; /* known_members.h: as of known_index, looked at again from known_ms on */
@@ -205,6 +206,7 @@ void agent_callback_stopped(struct agent *a);
 void agent_run_callbacks(struct agent *a);
 
 /* gather.c */
+void agent_use_settings(struct agent *a); /* after each change of `config` or `dynconf` */
 void agent_gather(struct agent *a, struct ha_view *v);
 bool agent_make_status(struct agent *a); /* as agent_tell_slots() */
 bool agent_holds(const struct agent *a); /* held, ours, and the guard's page agrees */

@@ -49,10 +49,13 @@ static void gather_address(const char *conn_url, struct pg_upstream *ret)
 /* Tags that the decisions of others depend on. */
 static void gather_tags(const struct state_member *record, struct ha_peer *p)
 {
-    json_t *tags = record->tags != NULL && strcmp(record->tags, "{}") != 0 ? json_loads(record->tags, 0, NULL)
-                                                                          : NULL;
-    const char *from = json_string_value(json_object_get(tags, "replicatefrom"));
+    const char *from;
+    json_t *tags;
 
+    if (record->tags == NULL || strcmp(record->tags, "{}") == 0)
+        return;
+    tags = json_loads(record->tags, 0, NULL);
+    from = json_string_value(json_object_get(tags, "replicatefrom"));
     p->clonefrom = json_object_get(tags, "clonefrom") != NULL; /* published only when it is true */
     p->nostream = json_object_get(tags, "nostream") != NULL;
     snprintf(p->replicatefrom, sizeof(p->replicatefrom), "%s", from != NULL ? from : "");
@@ -297,6 +300,14 @@ static bool gather_setting(const struct agent *a, const char *key)
     return local != NULL && value_parse_bool(local, &value) && value;
 }
 
+void agent_use_settings(struct agent *a)
+{
+    a->use_pg_rewind = gather_setting(a, "use_pg_rewind");
+    a->replace_on_diverged = gather_setting(a, "remove_data_directory_on_diverged_timelines");
+    a->replace_on_rewind_failure = gather_setting(a, "remove_data_directory_on_rewind_failure");
+    a->cfg.postgres.want_settings(a->cfg.postgres.ctx, &a->dynconf);
+}
+
 /* Crashes count together until PostgreSQL has been up for a while, or somebody else leads. */
 static void gather_steady(struct agent *a, struct ha_view *v, const struct pg_facts *pg)
 {
@@ -522,9 +533,9 @@ void agent_gather(struct agent *a, struct ha_view *v)
     snprintf(v->replicatefrom, sizeof(v->replicatefrom), "%s",
              c->tags.replicatefrom != NULL ? c->tags.replicatefrom : "");
     v->has_backup = (v->phase == LOCK_FREE || a->dynconf.standby_cluster != NULL) && gather_has_backup(a);
-    v->use_pg_rewind = gather_setting(a, "use_pg_rewind");
-    v->replace_on_diverged = gather_setting(a, "remove_data_directory_on_diverged_timelines");
-    v->replace_on_rewind_failure = gather_setting(a, "remove_data_directory_on_rewind_failure");
+    v->use_pg_rewind = a->use_pg_rewind;
+    v->replace_on_diverged = a->replace_on_diverged;
+    v->replace_on_rewind_failure = a->replace_on_rewind_failure;
     v->guard_dead = !a->cfg.guard.alive(a->cfg.guard.ctx);
     v->watchdog_failed =
         v->guard_dead || (a->cfg.watchdog.feed != NULL && !a->cfg.watchdog.usable(a->cfg.watchdog.ctx));

@@ -394,14 +394,18 @@ void member_status_encode(const struct member_status *s, struct buf *out)
 /* The text of a JSON object, or "" for none. */
 static int decode_object(struct reader *r, char **ret)
 {
-    char *text = reader_str_dup(r, STATUS_OBJECT_LEN_MAX);
+    struct reader empty = *r;
     json_t *object;
+    char *text;
     bool valid;
 
-    if (text == NULL || text[0] == 0) {
-        free(text);
+    if (reader_u32(&empty) == 0) { /* nearly always: no memory is needed for that */
+        *r = empty;
         return r->failed ? ERR_MALFORMED : 0;
     }
+    text = reader_str_dup(r, STATUS_OBJECT_LEN_MAX);
+    if (text == NULL)
+        return ERR_MALFORMED;
     object = json_loads(text, 0, NULL);
     valid = json_is_object(object);
     json_decref(object);
@@ -479,7 +483,7 @@ static int field_decode(const struct field *field, struct reader *r, struct memb
     switch (field->type) {
     case FIELD_TEXT:
         reader_str(r, at, field->size);
-        return !r->failed && text_valid(at) ? 0 : ERR_MALFORMED;
+        return !r->failed && (at[0] == 0 || text_valid(at)) ? 0 : ERR_MALFORMED;
     case FIELD_OBJECT:
         return decode_object(r, (char **)(void *)at);
     case FIELD_U64:

@@ -26,7 +26,7 @@ static int dcs_check_identity(struct dcs *d, const char *scope, const char *name
 static int dcs_open_storage(struct dcs *d, const struct dcs_config *cfg, char *errmsg)
 {
     struct storage_config storage_cfg = {
-        .fs = cfg->fs, .work = cfg->work, .directory = cfg->directory};
+        .fs = cfg->fs, .work = cfg->work, .directory = cfg->directory, .preallocate = cfg->preallocate};
     const struct storage_loaded *loaded;
     int rv = storage_open(&storage_cfg, &d->storage, &d->identity, errmsg);
 

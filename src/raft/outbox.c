@@ -18,7 +18,6 @@ void outbox_message_free(struct outbox_message *m)
 {
     if (m == NULL)
         return;
-    free(m->address);
     free(m->bytes);
     free(m);
 }
@@ -37,6 +36,7 @@ void outbox_close(struct outbox *o)
 int outbox_add(struct outbox *o, uint64_t after, uint64_t id, const char *address, bool bulk,
                struct buf *bytes)
 {
+    size_t address_size = strlen(address) + 1;
     struct outbox_message *m;
 
     if (bytes->failed) {
@@ -47,14 +47,13 @@ int outbox_add(struct outbox *o, uint64_t after, uint64_t id, const char *addres
         buf_close(bytes);
         return 0;
     }
-    m = calloc(1, sizeof *m);
-    if (m != NULL)
-        m->address = strdup(address);
-    if (m == NULL || m->address == NULL) {
-        free(m);
+    m = malloc(sizeof *m + address_size);
+    if (m == NULL) {
         buf_close(bytes);
         return ERR_NOMEM;
     }
+    m->next = NULL;
+    m->address = memcpy(m + 1, address, address_size);
     m->after = after;
     m->id = id;
     m->bulk = bulk;

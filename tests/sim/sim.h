@@ -34,8 +34,7 @@ enum sim_stream { SIM_STREAM_PG, SIM_STREAM_DISK, SIM_STREAM_CORE, SIM_STREAM_FA
 
 struct sim_guard {
     struct guard_facts page;
-    uint64_t quit_ms, kill_ms; /* local time */
-    uint64_t due_ms;           /* when the clock shows quit_ms */
+    uint64_t due_ms; /* when the clock shows page.quit_ms */
     uint64_t frozen_until_ms;
     bool dead;
     uint64_t pg_life; /* of the server that page.unenforced is about */
@@ -62,6 +61,7 @@ struct sim_node {
     uint64_t power_on_ms, start_ms; /* when it comes back by itself, UINT64_MAX not */
     int64_t drift_ppm;            /* of this node's clock rate */
     uint64_t offset_ms;
+    uint64_t read_ms, run_ms; /* when its clock was read last, and how far that had run then */
     int64_t wall_jump_us;
     struct fake_node *net;
     struct dcs *dcs;

@@ -60,6 +60,7 @@ struct sim_check {
     struct state_failsafe failsafe;
     uint64_t request_id, config_version;
     uint64_t leased_epoch, leased_to_ms; /* the latest end, in world time, of a lease counted in that epoch */
+    uint64_t leased_local_ms;            /* the newest one, by its holder's clock */
     bool any_wiped;
     uint64_t system_id;
     uint64_t sync_hash;
@@ -504,6 +505,7 @@ static void note_lock(struct sim *s, const struct state_lock *lock)
         check_lease_over(s, lock);
     check_released(s, lock);
     note_rivals(s);
+    sim_clients_freed(s, lock);
     sim_moment(s, lock->released ? SIM_RELEASED : SIM_FREED);
     s->stats.situations[lock->released ? SIM_FAILOVER_BY_RELEASE : SIM_FAILOVER_BY_SEAL]++;
 }
@@ -728,7 +730,10 @@ static void note_lease(struct sim_node *n)
 
     if (epoch < c->leased_epoch || epoch == 0 || !dcs_lease_counted(n->dcs))
         return;
-    end_ms = sim_world_of(n, dcs_lease_until(n->dcs));
+    if (epoch == c->leased_epoch && dcs_lease_until(n->dcs) == c->leased_local_ms)
+        return;
+    c->leased_local_ms = dcs_lease_until(n->dcs);
+    end_ms = sim_world_of(n, c->leased_local_ms);
     if (epoch > c->leased_epoch || end_ms > c->leased_to_ms)
         c->leased_to_ms = end_ms;
     c->leased_epoch = epoch;

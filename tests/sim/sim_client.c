@@ -168,22 +168,12 @@ void sim_clients_destroyed(struct sim_pg *pg, struct sim_pos keep, const char *h
 
 /* ---- time ---- */
 
-static void note_release(struct sim *s)
+void sim_clients_freed(struct sim *s, const struct state_lock *lock)
 {
-    struct sim_clients *c = &s->clients;
-
-    for (unsigned i = 0; i < s->nodes_nr; i++) {
-        const struct state_lock *lock;
-
-        if (!s->nodes[i].agent_up || sim_check_outside(&s->nodes[i]))
-            continue;
-        lock = &dcs_state(s->nodes[i].dcs)->lock;
-        if (lock->phase != LOCK_FREE || !lock->released || lock->epoch <= c->release_epoch ||
-            lock->successor[0] == 0)
-            continue;
-        c->release_epoch = lock->epoch;
-        memcpy(c->successor, lock->successor, sizeof(c->successor));
-    }
+    if (!lock->released || lock->successor[0] == 0)
+        return;
+    s->clients.release_epoch = lock->epoch;
+    memcpy(s->clients.successor, lock->successor, sizeof(s->clients.successor));
 }
 
 static void read_what_shows(struct sim *s, struct sim_pg *pg)
@@ -248,7 +238,6 @@ static void write_to(struct sim *s, struct sim_pg *pg)
 
 void sim_clients_step(struct sim *s)
 {
-    note_release(s);
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         struct sim_pg *pg = &s->nodes[i].pg;
 

@@ -11,6 +11,7 @@
  * once), the end of that line stands for all of them: memory does not grow with the run. */
 
 struct sim;
+struct state_lock;
 
 struct sim_loss { /* what a newly opened primary lacks of what was acknowledged */
     uint64_t at_ms, bytes, epoch;
@@ -45,6 +46,8 @@ struct sim_clients {
 void sim_clients_init(struct sim *s);
 /* Once per event, after the servers: all commits that were begun since the last. */
 void sim_clients_step(struct sim *s);
+/* The lock is free: a successor that its holder has named must lack nothing (S20). */
+void sim_clients_freed(struct sim *s, const struct state_lock *lock);
 /* Operators may throw data away (failover to an asynchronous standby), and disks may be lost. */
 void sim_clients_forgive(struct sim *s);
 /* Synchronous replication was switched off: any standby may take over, whatever it lacks. */

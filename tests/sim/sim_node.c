@@ -26,24 +26,28 @@ uint64_t sim_local_of(const struct sim_node *n, uint64_t world_ms)
 
 uint64_t sim_world_of(const struct sim_node *n, uint64_t local_ms)
 {
-    uint64_t world;
+    uint64_t world, now_ms = n->sim->world.now_ms;
 
     if (local_ms == UINT64_MAX)
         return UINT64_MAX;
-    if (local_ms <= sim_local_of(n, n->sim->world.now_ms))
-        return n->sim->world.now_ms;
-    world = (uint64_t)((double)(local_ms - n->offset_ms) / (1.0 + (double)n->drift_ppm / 1e6));
-    world = world > 2 ? world - 2 : 0;
+    if (local_ms <= n->offset_ms)
+        return now_ms;
+    world = (local_ms - n->offset_ms - 1) * 1000000 / (uint64_t)(1000000 + n->drift_ppm);
     while (sim_local_of(n, world) < local_ms)
         world++;
-    return world;
+    return world > now_ms ? world : now_ms;
 }
 
+/* Read a dozen times in each event. */
 static uint64_t node_now_ms(void *ctx)
 {
-    const struct sim_node *n = ctx;
+    struct sim_node *n = ctx;
 
-    return sim_local_of(n, n->sim->world.now_ms);
+    if (n->read_ms != n->sim->world.now_ms) {
+        n->read_ms = n->sim->world.now_ms;
+        n->run_ms = sim_local_of(n, n->read_ms) - n->offset_ms;
+    }
+    return n->offset_ms + n->run_ms;
 }
 
 static uint64_t node_wall_us(void *ctx)
@@ -194,9 +198,9 @@ static void guard_port_arm(void *ctx, uint64_t until_ms, uint64_t quit_ms, uint6
     n->guard.page.armed = true;
     n->guard.page.unenforced = 0;
     n->guard.page.until_ms = until_ms;
-    n->guard.page.quit_ms = n->guard.quit_ms = quit_ms;
+    n->guard.page.quit_ms = quit_ms;
     n->guard.due_ms = sim_world_of(n, quit_ms);
-    n->guard.kill_ms = kill_ms;
+    (void)kill_ms; /* its first blow is the end here */
 }
 
 static void guard_port_disarm(void *ctx)
@@ -234,7 +238,7 @@ static bool guard_acts(const struct sim_node *n)
 
 void sim_guard_step(struct sim_node *n)
 {
-    if (!guard_acts(n) || sim_local_of(n, n->sim->world.now_ms) < n->guard.quit_ms)
+    if (n->sim->world.now_ms < n->guard.due_ms || !guard_acts(n))
         return;
     /* It stays armed, as the real one does: what is started with the same times is killed again. */
     sim_note(n->sim, n, "GUARD fires");
@@ -416,6 +420,7 @@ static int open_dcs(struct sim_node *n)
         .heartbeat_ms = n->sim->setup.heartbeat_ms,
         .snapshot_threshold = entries,
         .snapshot_trailing = entries / 2,
+        .preallocate = n->sim->setup.preallocate_kb * UINT64_C(1024),
         .clock = &n->clock,
         .fs = &n->fs_port,
         .work = &n->work_port,

@@ -822,7 +822,7 @@ static void primary_step(struct sim_pg *pg)
         if (pg->senders[i].connected)
             sender_step(pg, i);
     }
-    if (pg->open)
+    if (pg->open && pg->ack_lsn < pg->data.flush_lsn)
         acknowledge(pg);
     if (pg->open && pg_now(pg) >= pg->checkpoint_due_ms && !pg_storage_hangs(pg))
         pg_checkpoint(pg);

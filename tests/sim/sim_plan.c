@@ -298,6 +298,15 @@ static uint64_t story_rereads(struct draw *d, struct sim_plan *plan, uint64_t at
     return at_ms + percent_of_ttl(d, 300, 500);
 }
 
+/* After a calm time, a standby falls behind just before the primary is gone: statuses have not told of it yet. */
+static uint64_t story_race(struct draw *d, struct sim_plan *plan, uint64_t at_ms)
+{
+    at_ms += 6000;
+    tell(plan, at_ms, SIM_FAULT_CUT, SIM_HOLDER, (unsigned)below(d, d->setup->nodes), percent_of_ttl(d, 100, 200));
+    tell(plan, at_ms + 100 + below(d, 600), SIM_FAULT_POWER, SIM_HOLDER, 0, 2000 + percent_of_ttl(d, 150, 300));
+    return at_ms + 1000 + percent_of_ttl(d, 100, 150);
+}
+
 static uint64_t draw_story(struct draw *d, struct sim_plan *plan, uint64_t at_ms)
 {
     switch (below(d, 6)) {
@@ -312,7 +321,7 @@ static uint64_t draw_story(struct draw *d, struct sim_plan *plan, uint64_t at_ms
     case 4:
         return story_rereads(d, plan, at_ms);
     default:
-        return draw_chain(d, plan, at_ms);
+        return below(d, 4) == 0 ? story_race(d, plan, at_ms) : draw_chain(d, plan, at_ms);
     }
 }
 

@@ -155,6 +155,7 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     setup->whole_log = draw(&state, 4) == 0 ? 1u << draw(&state, setup->nodes) : 0;
     setup->weights[SIM_FAMILY_MEMBERS] = PICK(&state, 0, 0, 3, 10);
     draw_roles(setup, &state);
+    setup->preallocate_kb = PICK(&state, 0, 4, 4, 8, 16, 16, 64, 64);
 }
 
 /* ---- as text ---- */
@@ -188,6 +189,7 @@ static const struct {
     {"sync_strict", FORM_BOOL, offsetof(struct sim_setup, sync_strict)},
     {"snapshot_entries", FORM_NUMBER, offsetof(struct sim_setup, snapshot_entries)},
     {"whole_log", FORM_NUMBER, offsetof(struct sim_setup, whole_log)},
+    {"preallocate_kb", FORM_NUMBER, offsetof(struct sim_setup, preallocate_kb)},
     {"safety_s", FORM_NUMBER, offsetof(struct sim_setup, safety_s)},
     {"fault_ms", FORM_NUMBER, offsetof(struct sim_setup, fault_ms)},
     {"aimed", FORM_BOOL, offsetof(struct sim_setup, aimed)},

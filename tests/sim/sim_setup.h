@@ -54,6 +54,7 @@ struct sim_setup {
     bool slots;                /* a logical slot is declared, and has a consumer */
     unsigned snapshot_entries; /* a snapshot after so many, half of them stay in the log; 0: as in production */
     unsigned whole_log;        /* bit per node: its snapshots are as in production, whatever the others do */
+    unsigned preallocate_kb;   /* of the Raft log: with little, a full disk is felt soon; 0: as in production */
     unsigned safety_s; /* length of the time with faults */
     unsigned fault_ms; /* mean time between two faults */
     bool aimed;        /* faults pick the interesting node and moment */

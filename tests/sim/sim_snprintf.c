@@ -14,21 +14,23 @@ static int put_texts(char *to, size_t size, const char *fmt, va_list args)
 {
     size_t len = 0;
 
-    for (; *fmt != 0; fmt++) {
-        const char *text;
+    while (*fmt != 0) {
+        const char *text = fmt;
+        size_t n;
 
-        if (*fmt != '%') {
-            if (len < size)
-                to[len] = *fmt;
-            len++;
-            continue;
-        }
-        if (*++fmt != 's')
+        if (fmt[0] != '%') {
+            fmt = strchrnul(fmt, '%');
+            n = (size_t)(fmt - text);
+        } else if (fmt[1] == 's') {
+            fmt += 2;
+            text = va_arg(args, const char *);
+            n = strlen(text);
+        } else {
             return -1;
-        for (text = va_arg(args, const char *); *text != 0; text++, len++) {
-            if (len < size)
-                to[len] = *text;
         }
+        if (len < size)
+            memmove(to + len, text, n < size - len ? n : size - len);
+        len += n;
     }
     to[len < size ? len : size - 1] = 0;
     return (int)len;

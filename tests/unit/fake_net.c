@@ -201,13 +201,14 @@ static void deliver_at(struct net_conn *c, uint64_t due_ms)
 static void digest_sent(struct fake_world *w, const struct net_conn *to, const uint8_t *bytes, size_t len)
 {
     uint64_t h = w->digest ^ (w->now_ms << 8) ^ (uint64_t)(to->remote->index << 4 | to->node->index), word;
+    size_t at = 0;
 
-    for (size_t at = 0; at < len; at += sizeof word) {
-        word = 0;
-        memcpy(&word, bytes + at, len - at < sizeof word ? len - at : sizeof word);
-        h = (h ^ word) * UINT64_C(0x9e3779b97f4a7c15);
-        h ^= h >> 32;
+    for (; at + sizeof word <= len; at += sizeof word) {
+        memcpy(&word, bytes + at, sizeof word);
+        h = (h << 7 | h >> 57) + word;
     }
+    for (; at < len; at++)
+        h = (h << 7 | h >> 57) + bytes[at];
     w->digest = (h ^ len) * UINT64_C(0x9e3779b97f4a7c15);
 }
 

@@ -206,6 +206,7 @@ void lock_model_locate(struct lock_model *m, const struct model_state *s, struct
 static bool alike(const struct lock_scope *scope, unsigned a, unsigned b)
 {
     bool same = (scope->candidates >> a & 1) == (scope->candidates >> b & 1) &&
+                (scope->behind >> a & 1) == (scope->behind >> b & 1) &&
                 (scope->restarting >> a & 1) == (scope->restarting >> b & 1);
 
     for (unsigned i = 0; i < scope->memberships_nr; i++)
@@ -1048,7 +1049,7 @@ static void step_apply(struct lock_model *m, const struct model_state *s, unsign
     struct model_node *n = &next.nodes[node];
     const struct model_lock *before = &m->log.locks[n->applied], *after = before + 1;
 
-    if (n->applied == s->entries_nr)
+    if (n->applied == s->entries_nr || m->scope->behind >> node & 1)
         return;
     n->applied++;
     if (after->epoch != before->epoch)

@@ -32,6 +32,7 @@ struct lock_scope {
     bool leftovers; /* also those that are counted, too old, or of an earlier life of the agent */
     unsigned candidates; /* nodes that ask for the lock, as bits */
     bool held;           /* the lock is held in the first state, by the only candidate */
+    unsigned behind;     /* nodes that apply nothing while faults last, as bits */
     unsigned restarting; /* nodes that may restart, as bits */
     unsigned faults;     /* restarts and reboots in one run */
     unsigned memberships_nr;

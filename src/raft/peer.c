@@ -508,11 +508,11 @@ void peers_recorded(struct peers *p, uint64_t id)
 void peers_judge_guests(struct peers *p)
 {
     peers_enter(p);
-    for (unsigned i = p->n; i-- > 0;) {
-        struct link *l = i < p->n && !p->peers[i]->listed ? p->peers[i]->current : NULL;
-        const struct hello *h = l != NULL ? &l->hello : NULL;
+    for (struct link *l = p->links; l != NULL; l = l->next) {
+        const struct hello *h = &l->hello;
+        bool accepted = l->state == LINK_UP || l->state == LINK_VERDICT; /* also while our verdict is on its way */
 
-        if (h != NULL && h->id != 0 && p->hooks.judge != NULL &&
+        if (accepted && !l->peer->listed && h->id != 0 && p->hooks.judge != NULL &&
             p->hooks.judge(p->hooks.ctx, h->id, h->name, h->incarnation, h->turn, h->fresh, l->cert_name) != HELLO_OK)
             link_end(l, false, "it belongs to the cluster no more");
     }

@@ -85,6 +85,7 @@ struct sim_node {
     bool disk_full;
     bool disk_failed; /* in this life of the agent, or about to fail: it may end for that */
     bool damaged;     /* its Raft directory is: it may refuse to start */
+    bool outdated;    /* its binary is: it may end at a command that it does not know */
     int exit_code;
     bool exited;
     bool pg_said, pg_ended; /* what PostgreSQL told a frozen agent: it hears it when it thaws */

@@ -869,10 +869,10 @@ void sim_check_fatal(struct sim_node *n, int err, const char *errmsg)
 
     if (err == ERR_EXISTS && seen->wiped)
         return; /* the others heard its former self a moment ago: started again a little later */
-    if ((err == ERR_IO && n->disk_failed) || (err == ERR_NOSPACE && n->disk_full))
+    if ((err == ERR_IO && n->disk_failed) || (err == ERR_NOSPACE && n->disk_full) || (err == ERR_CORRUPT && n->damaged) ||
+        (err == ERR_NEWER && n->outdated))
         return;
-    if (err != ERR_CORRUPT || !n->damaged)
-        sim_fail(n->sim, "S15: %s cannot go on (%s): %s", n->name, err_text(err), errmsg);
+    sim_fail(n->sim, "S15: %s cannot go on (%s): %s", n->name, err_text(err), errmsg);
 }
 
 bool sim_check_member(const struct sim_node *n)

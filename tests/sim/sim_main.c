@@ -26,7 +26,7 @@ static const char usage[] =
     "  --first A     with --minutes or --hours: the first seed\n"
     "  --jobs N      processes (default: one per core)\n"
     "  --first-failure  explore no further than to the first seed that fails\n"
-  "  --complete    fail when a listed situation was never reached, or in less than 1,000 cluster-hours and 700,000 faults\n"
+    "  --complete    fail when a listed situation was never reached, or in less than 1,000 cluster-hours and 700,000 faults\n"
     "  --shrink      with --seed or --scenario: print the smallest scenario that fails alike\n"
     "  --plan        with --seed: print the plan as a scenario, do not run it\n"
     "  --digest      with --seed or --scenario: print the digest of the run\n";
@@ -255,8 +255,8 @@ static int run_one(struct sim_plan *plan, const struct options *o, bool trace)
         printf("digest %016" PRIx64 "\n", outcome->digest);
     code = strcmp(property, plan->expect) == 0 ? 0 : 1;
     if (outcome->failure[0] != 0)
-        printf("seed %" PRIu64 ", commit %s, at %.3f s: %s\n", plan->setup.seed, commit_id(),
-               (double)outcome->at_ms / 1000, outcome->failure);
+        printf("seed %" PRIu64 ", commit %s; events %" PRIu64 ", at %.3f s: %s\n", plan->setup.seed, commit_id(),
+               outcome->stats.events, (double)outcome->at_ms / 1000, outcome->failure);
     else if (!o->digest)
         printf("seed %" PRIu64 ": sound\n", plan->setup.seed);
     if (plan->expect[0] != 0 && code != 0)

@@ -118,24 +118,35 @@ static bool whole(struct sim *s)
         const struct sim_node *n = &s->nodes[i];
 
         if (!sim_check_member(n) || sim_check_votes(n) == ((s->setup.nonvoters >> i & 1) != 0) || n->leaving_ms != 0 ||
-            !n->agent_up || !(n->config.witness || state_failsafe_allows(dcs_state(n->dcs), dcs_identity(n->dcs)->id)))
+            !n->agent_up || dcs_state(n->dcs)->index < sim_check_index(s) ||
+            !(n->config.witness || state_failsafe_allows(dcs_state(n->dcs), dcs_identity(n->dcs)->id)))
             return false;
     }
     return s->setup.end == SIM_END_HEAL || sim_healthy(s);
 }
 
+/* What stays broken, and the property by which the others must go on. */
+static const struct {
+    const char *property;
+    struct sim_item item;
+} ends[SIM_END_NR] = {
+    [SIM_END_HEAL] = {"L1", {.fault = SIM_FAULT_HEAL}},
+    [SIM_END_LOSE] = {"L3", {.fault = SIM_FAULT_POWER}},
+    [SIM_END_CORE] = {"L4", {.fault = SIM_FAULT_ISOLATE}},
+    [SIM_END_ONE_WAY] = {"L8", {.fault = SIM_FAULT_DEAF}},
+    [SIM_END_NO_START] = {"L6", {.fault = SIM_FAULT_POSTGRES, .number = SIM_PG_WAL_FULL, .ms = UINT32_MAX}},
+};
+
 static void break_for_ever(struct sim *s)
 {
-    struct sim_item item = {0};
+    struct sim_item item = ends[s->setup.end].item;
 
-    for (unsigned i = 0; i < s->nodes_nr; i++) {
-        if (!broken(s, i))
+    for (item.target = 0; item.target < s->nodes_nr; item.target++) {
+        if (!broken(s, item.target))
             continue;
-        item.target = i;
-        item.fault = s->setup.end == SIM_END_LOSE      ? SIM_FAULT_POWER
-                     : s->setup.end == SIM_END_ONE_WAY ? SIM_FAULT_DEAF
-                                                       : SIM_FAULT_ISOLATE;
         sim_fault_apply(s, &item);
+        if (s->setup.end == SIM_END_NO_START)
+            sim_kill_postgres(&s->nodes[item.target]);
     }
 }
 
@@ -219,7 +230,8 @@ static bool settled(struct sim *s)
     return core_healthy(s);
 }
 
-/* L1, L3, L4, L8: what is left serves within T_rec; L2: everybody streams; L4, L5: and it stays calm. */
+/* L1, L3, L4, L6, L8: what is left serves within T_rec; L2, L7: everybody streams, also whose disk was full;
+ * L4, L5: and it stays calm. */
 static void check_liveness(struct sim *s)
 {
     uint64_t bound_ms = recovery_bound_ms(s), begin_ms, promotions;
@@ -246,11 +258,7 @@ static void check_liveness(struct sim *s)
             return;
         describe(s, words, sizeof(words));
         sim_fail(s, "%s: no writable primary %" PRIu64 " ms after all faults had ended: %s",
-                 s->setup.end == SIM_END_LOSE    ? "L3"
-                 : s->setup.end == SIM_END_HEAL  ? "L1"
-                 : s->setup.end == SIM_END_CORE  ? "L4"
-                                                 : "L8",
-                 bound_ms, words);
+                 ends[s->setup.end].property, bound_ms, words);
         return;
     }
     sim_stats_recovery(&s->stats, s->world.now_ms - begin_ms);

@@ -200,7 +200,7 @@ static const struct {
 enum { FIELDS_NR = sizeof(fields) / sizeof(fields[0]) };
 
 static const char *const sync_modes[] = {"off", "on", "quorum"};
-static const char *const ends[SIM_END_NR] = {"heal", "lose", "core", "one-way"};
+static const char *const ends[SIM_END_NR] = {"heal", "lose", "core", "one-way", "no-start"};
 
 const char *sim_sync_mode_name(enum sync_mode mode)
 {

@@ -33,6 +33,7 @@ enum sim_end {
     SIM_END_LOSE,    /* one node stays away (L3) */
     SIM_END_CORE,    /* a majority is well, the others stay cut off (L4) */
     SIM_END_ONE_WAY, /* one node hears nobody and is heard by all (L8) */
+    SIM_END_NO_START, /* PostgreSQL of one node dies, and never starts again; its agent is well (L6) */
     SIM_END_NR
 };
 

@@ -217,8 +217,6 @@ bool state_failsafe_has(const struct state *s, uint64_t node_id);
 bool state_failsafe_allows(const struct state *s, uint64_t node_id);
 /* The pending order names the holder as unfenced: the operator answers for its PostgreSQL. */
 bool state_unfenced(const struct state *s);
-/* All other members have said that they want no vote. */
-bool state_last_voter(const struct state *s, const char *name);
 bool state_sync_has(const struct state *s, const char *name); /* primary or standby of `sync` */
 const char *lock_phase_name(enum lock_phase phase);
 /* Turns of a Raft directory: the upper half counts, the lower one is random, for two copies count alike. The next one

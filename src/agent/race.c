@@ -159,13 +159,6 @@ static bool race_self_ok(const struct ha_view *v, char reason[REASON_LEN])
         race_say(reason, HA_RACE_NO, "the lock is free; the data of this node is to be replaced");
         return false;
     }
-    if (v->barred) {
-        race_say(reason, HA_RACE_NO,
-                 "the lock is free; this node is newer than the failsafe record: if nobody else can lead and the old "
-                 "primary is down for sure, run `pgquorum failover --candidate %s --unfenced %s`",
-                 v->name, v->holder);
-        return false;
-    }
     if (v->unmet) {
         race_say(reason, HA_RACE_NO, "the lock is free; this node has just started and is still calling the others");
         return false;
@@ -281,7 +274,7 @@ static bool race_position_ok(const struct ha_view *v, char reason[REASON_LEN])
     return true;
 }
 
-enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t *ret_wake_ms)
+static enum ha_race race(const struct ha_view *v, char reason[REASON_LEN], uint64_t *ret_wake_ms)
 {
     uint64_t mine, delay_ms = 0;
     unsigned rank = 0;
@@ -356,4 +349,17 @@ enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t 
                                       : "another node of the same position comes first");
     }
     return race_say(reason, HA_RACE_TAKE, "taking the lock: it is free and this node has the most WAL");
+}
+
+enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t *ret_wake_ms)
+{
+    enum ha_race result = race(v, reason, ret_wake_ms);
+
+    /* Last: the order that is advised would set all the other rules aside. */
+    if (result == HA_RACE_TAKE && v->barred)
+        return race_say(reason, HA_RACE_NO,
+                        "the lock is free; this node is newer than the failsafe record: if no other has more WAL and the "
+                        "old primary is down, run `pgquorum failover --candidate %s --unfenced %s`",
+                        v->name, v->holder);
+    return result;
 }

@@ -82,6 +82,24 @@ static void remove_step(struct http_op *op, bool expired)
     }
 }
 
+/* No other member has a vote that it is going to keep. */
+static bool is_last_voter(const struct http *h, const struct state_member *member)
+{
+    const struct engine_configuration *c = members_configuration(h);
+    bool votes = false;
+
+    for (unsigned i = 0; c != NULL && i < c->n; i++) {
+        const struct state_member *m = state_find_member_id(agent_state(h->agent), c->servers[i].id);
+
+        if (c->servers[i].role != ENGINE_VOTER)
+            continue;
+        if (m != NULL && m != member && m->role != MEMBER_NONVOTER)
+            return false;
+        votes = votes || m == member;
+    }
+    return votes;
+}
+
 void api_delete_member(struct http_request *r)
 {
     static const char prefix[] = "/members/";
@@ -99,7 +117,7 @@ void api_delete_member(struct http_request *r)
         reply_textf(r, 404, "there is no member %.60s", name);
         return;
     }
-    if (state_last_voter(s, name)) { /* its record would be gone for good, and its vote could never follow */
+    if (is_last_voter(r->http, member)) { /* its record would be gone for good, and its vote could never follow */
         reply_textf(r, 409, "%s is the last voter: set raft.voter: true on another member first", name);
         return;
     }

@@ -53,15 +53,6 @@ const struct state_removed *state_find_removed(const struct state *s, uint64_t n
     return NULL;
 }
 
-bool state_last_voter(const struct state *s, const char *name)
-{
-    for (unsigned i = 0; i < s->members_nr; i++) {
-        if (s->members[i].role != MEMBER_NONVOTER && strcmp(s->members[i].name, name) != 0)
-            return false;
-    }
-    return true;
-}
-
 const char *member_role_name(enum member_role role)
 {
     switch (role) {

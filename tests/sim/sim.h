@@ -193,7 +193,9 @@ bool sim_repeat(struct sim_node *n);
 /* A paused holder without its Raft directory has no place in the cluster, and nobody may take the lock from it:
  * the operator sees that its PostgreSQL is stopped, and says so. False: nobody else may lead. */
 bool sim_unfence(struct sim *s);
-void sim_follow_advice(struct sim_node *n); /* if only the failsafe record keeps it from the free lock */
+/* Who says that only the failsafe record keeps it from the free lock, NULL nobody; and the order that it asks for. */
+struct sim_node *sim_adviser(struct sim *s);
+void sim_follow_advice(struct sim *s);
 bool sim_configure(struct sim_node *n, const char *patch); /* merged into the dynamic configuration */
 bool sim_restart(struct sim_node *n);
 void sim_copy_anew(struct sim_node *n); /* a standby, if the WAL that it needs is gone */

@@ -53,7 +53,7 @@ struct sim_check {
     struct list lost;                       /* ids of Raft directories that are gone */
     size_t lost_nr;
     struct state_sync sync;     /* as of `index` */
-    bool sync_was_off;          /* at some time, by the configuration or a recovery */
+    uint64_t sync_off_index;    /* greatest at which an agent has seen the mode off */
     bool sync_changed;          /* since S13 was looked at last, ... */
     struct sim_pos sync_judged; /* ... when so much was acknowledged */
     struct state_lock lock; /* as of that index */
@@ -434,24 +434,25 @@ static bool eligible(const struct sim *s, const struct sim_node *n)
 
     return n->agent_up && n->pg.server == SIM_SERVER_UP && n->pg.recovery && !n->config.tags.nofailover &&
            sim_check_member(n) && strcmp(n->name, c->lock.holder) != 0 && (!c->sync.active || listed(&c->sync, n->name)) &&
-           agent_self(n->agent)->can_lead && !n->guard.dead;
+           agent_self(n->agent)->can_lead && !n->guard.dead && state_failsafe_allows(dcs_state(n->dcs), c->nodes[n->index].id);
 }
 
 /* Nothing has hit anybody but the former holder since well before its lock was free. */
 static bool fair_race(struct sim *s)
 {
     const struct sim_check *c = s->check;
+    uint64_t aftermath_ms = AFTERMATH_MS + (c->failsafe.ids_nr > 0 ? c->lock.ttl_ms : 0); /* F2 of lease.h */
     const struct sim_node *former = sim_node_named(s, c->lock.holder);
 
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         for (unsigned k = 0; k < s->nodes_nr; k++) {
             bool gone = former != NULL && !former->agent_up && (i == former->index || k == former->index);
 
-            if (!gone && c->troubled_ms[i][k] + AFTERMATH_MS > c->freed_ms)
+            if (!gone && c->troubled_ms[i][k] + aftermath_ms > c->freed_ms)
                 return false;
         }
     }
-    return s->setup.loss_permille == 0 && c->request_id == 0 && c->failsafe.ids_nr == 0;
+    return s->setup.loss_permille == 0 && c->request_id == 0;
 }
 
 /* S12: the winner of a race is not behind an eligible standby that it could reach. */
@@ -464,10 +465,10 @@ static void check_winner(struct sim *s, const struct sim_node *winner)
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         struct sim_pos rival = s->check->nodes[i].rival;
 
-        if (rival.branch != won.branch || rival.lsn == won.lsn || i == winner->index || !eligible(s, &s->nodes[i]))
+        if (rival.branch == 0 || rival.lsn == won.lsn || i == winner->index || !eligible(s, &s->nodes[i]))
             continue;
         s->stats.situations[SIM_RACE_JUDGED]++;
-        if (rival.lsn > won.lsn)
+        if (sim_wal_has(&s->wals, rival, won))
             sim_fail(s, "S12: %s got the lock, and lacks %" PRIu64 " bytes that %s has", winner->name, rival.lsn - won.lsn,
                      s->nodes[i].name);
     }
@@ -540,13 +541,12 @@ static void check_newest(struct sim_node *n, const struct state *state)
         sync_hash = hash_text(sync_hash, state->sync.standbys[i]);
     if (sync_hash != c->sync_hash)
         sim_moment(s, SIM_SYNCED);
-    c->sync_was_off = c->sync_was_off || dynconf->sync_mode == SYNC_OFF || c->recovered_ms != 0;
     if (state->sync.version != c->sync.version) {
         s->stats.situations[SIM_SYNC_SWITCHED] += c->sync.version != 0 && c->sync.active != state->sync.active;
+        if (!state->sync.active && s->clients.acked_sync.branch != 0 && c->sync_off_index < c->sync.version)
+            sim_fail(s, "S13: the synchronous set was given up, and nobody has switched the mode off");
         c->sync = state->sync;
         c->sync_changed = true;
-        if (!c->sync.active && s->clients.acked_sync.branch != 0 && !c->sync_was_off)
-            sim_fail(s, "S13: the synchronous set was given up, and nobody has switched the mode off");
         if (!c->sync.active)
             sim_clients_asynchronous(s);
     }
@@ -580,6 +580,8 @@ static void check_applied(struct sim_node *n, const struct state *state)
     check_lock(n, state);
     check_config(n, state);
     check_system_id(n, state);
+    if (agent_dynconf(n->agent)->sync_mode == SYNC_OFF && state->index > s->check->sync_off_index)
+        s->check->sync_off_index = state->index;
     if (state->index > s->check->index)
         check_newest(n, state);
 }

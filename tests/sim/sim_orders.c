@@ -77,18 +77,29 @@ bool sim_unfence(struct sim *s)
     return true;
 }
 
-void sim_follow_advice(struct sim_node *n)
+struct sim_node *sim_adviser(struct sim *s)
 {
-    const char *holder = sim_check_holder(n->sim);
+    struct sim_node *adviser = NULL;
 
-    if (!n->agent_up || strstr(agent_reason(n->agent), "newer than the failsafe record") == NULL)
-        return;
-    for (unsigned i = 0; i < n->sim->nodes_nr; i++) {
-        if (n->sim->nodes[i].pg.open)
-            return;
+    for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (n->pg.open)
+            return NULL;
+        if (n->agent_up && strstr(agent_reason(n->agent), "newer than the failsafe record") != NULL)
+            adviser = n;
     }
-    sim_note(n->sim, n, "ORDER failover --unfenced %s: the failsafe record names nobody who can lead", holder);
-    request(n, REQUEST_FAILOVER, "", n->name, holder);
+    return adviser;
+}
+
+void sim_follow_advice(struct sim *s)
+{
+    struct sim_node *n = sim_adviser(s);
+    bool forgiven = s->clients.forgiven;
+
+    if (n == NULL)
+        return;
+    sim_note(s, n, "ORDER failover --unfenced %s, as advised", sim_check_holder(s));
+    request(n, REQUEST_FAILOVER, "", n->name, sim_check_holder(s));
+    s->clients.forgiven = forgiven; /* good advice loses nothing that was promised */
 }
 
 bool sim_repeat(struct sim_node *n)

@@ -657,6 +657,7 @@ static void receiver_try(struct sim_pg *pg)
 
     pg->receiver_due_ms = pg_now(pg) + pg_takes(pg, RETRY_MS);
     pg->streams_rest = false;
+    receiver_settle(pg); /* the storage may have hung when the last receiver ended */
     if (from == NULL || !may_stream(pg, from))
         return;
     pg->streaming = pg->received_once = true;

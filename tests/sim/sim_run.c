@@ -17,6 +17,7 @@ enum {
     STUCK_S = 300,     /* real time: far more than any run needs, so that one that spins ends */
     PROMOTION_MS = 3000, /* bound of start, promotion or hand-over in the model, redialling included */
     OPERATOR_MS = 10000,
+    ADMISSION_MS = 15000, /* of a node with an empty Raft directory, which asks again every five seconds */
     REJOIN_MS = 90000, /* L2: also clones after a few failed attempts */
     SETTLED_MS = 70000, /* a primary that has crashed again and again is watched for a minute */
 };
@@ -93,7 +94,7 @@ static const struct state *core_state(const struct sim *s)
 
 /* Is there anything to wait for? Not when all that is left must not lead, or may lack what was acknowledged in
  * synchronous mode: one of the listed nodes must be there, and as many more as the record asks for. */
-static bool may_lead(const struct sim *s)
+static bool may_lead(const struct sim *s, unsigned without)
 {
     const struct state *state = core_state(s);
     unsigned left = 0, listed = 0;
@@ -101,7 +102,7 @@ static bool may_lead(const struct sim *s)
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         const char *name = s->nodes[i].name;
 
-        if (broken(s, i) || s->nodes[i].config.tags.nofailover)
+        if ((without >> i & 1) != 0 || s->nodes[i].config.tags.nofailover)
             continue;
         left++;
         if (state == NULL || !state->sync.active || strcmp(state->sync.primary, name) == 0)
@@ -111,18 +112,30 @@ static bool may_lead(const struct sim *s)
     return left > 0 && listed > state->sync.quorum;
 }
 
-/* Nothing is left of a pause, and who lost its vote has it again: from here on a minority may go. */
+/* It has the vote that the setup gives it, or as a primary that nobody could follow, cannot give one up. */
+static bool has_place(struct sim *s, const struct sim_node *n)
+{
+    if (n == sim_primary(s) && sim_must_hand_over(s) && !may_lead(s, 1u << n->index))
+        return true;
+    return sim_check_member(n) && sim_check_votes(n) == ((s->setup.nonvoters >> n->index & 1) == 0) &&
+           (n->leaving_ms == 0 || sim_must_hand_over(s));
+}
+
+/* Everybody has its place and knows that it follows the primary: from here on a minority may go. */
 static bool whole(struct sim *s)
 {
-    for (unsigned i = 0; i < s->nodes_nr; i++) {
-        const struct sim_node *n = &s->nodes[i];
-
-        if (!sim_check_member(n) || sim_check_votes(n) == ((s->setup.nonvoters >> i & 1) != 0) || n->leaving_ms != 0 ||
-            !n->agent_up || dcs_state(n->dcs)->index < sim_check_index(s) ||
-            !(n->config.witness || state_failsafe_allows(dcs_state(n->dcs), dcs_identity(n->dcs)->id)))
+    if (!sim_healthy(s))
+        return false;
+    for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (!has_place(s, n) || dcs_state(n->dcs)->index < sim_check_index(s))
+            return false;
+        if (n->config.witness)
+            continue;
+        if (!state_failsafe_allows(dcs_state(n->dcs), dcs_identity(n->dcs)->id) ||
+            n->pg.facts.timeline != sim_wal_timeline(&s->wals, sim_pg_pos(&sim_primary(s)->pg)))
             return false;
     }
-    return s->setup.end == SIM_END_HEAL || sim_healthy(s);
+    return true;
 }
 
 /* What stays broken, and the property by which the others must go on. */
@@ -202,10 +215,9 @@ static bool with_operator(struct sim *s, uint64_t limit_ms, bool (*done)(struct 
     for (uint64_t waited_ms = 0; waited_ms < limit_ms; waited_ms += OPERATOR_MS) {
         if (sim_until(s, OPERATOR_MS, done))
             return true;
-        for (unsigned i = 0; s->failure[0] == 0 && i < s->nodes_nr; i++) {
+        for (unsigned i = 0; s->failure[0] == 0 && i < s->nodes_nr; i++)
             sim_copy_anew(&s->nodes[i]);
-            sim_follow_advice(&s->nodes[i]);
-        }
+        sim_follow_advice(s);
         sim_mind_members(s);
         if (sim_must_hand_over(s))
             (void)sim_switchover(s, "");
@@ -230,11 +242,42 @@ static bool settled(struct sim *s)
     return core_healthy(s);
 }
 
+static bool any_outside(const struct sim *s)
+{
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        if (!sim_check_member(&s->nodes[i]))
+            return true;
+    }
+    return false;
+}
+
+static bool writable_or_advised(struct sim *s)
+{
+    return sim_writable(s) || sim_adviser(s) != NULL;
+}
+
+/* With no operator's help. False: it has not, or those who are left without these nodes (bits) must not. */
+static bool recovers(struct sim *s, const char *property, uint64_t bound_ms, unsigned without, bool (*done)(struct sim *s))
+{
+    uint64_t begin_ms = s->world.now_ms;
+    char words[400];
+
+    if (sim_until(s, bound_ms, done)) {
+        sim_stats_recovery(&s->stats, s->world.now_ms - begin_ms);
+        return true;
+    }
+    if (without == 0 || may_lead(s, without)) {
+        describe(s, words, sizeof(words));
+        sim_fail(s, "%s: no writable primary %" PRIu64 " ms after all faults had ended: %s", property, bound_ms, words);
+    }
+    return false;
+}
+
 /* L1, L3, L4, L6, L8: what is left serves within T_rec; L2, L7: everybody streams, also whose disk was full;
  * L4, L5: and it stays calm. */
 static void check_liveness(struct sim *s)
 {
-    uint64_t bound_ms = recovery_bound_ms(s), begin_ms, promotions;
+    uint64_t bound_ms = recovery_bound_ms(s), promotions;
     char words[400];
 
     sim_agenda_begin(s, NULL, 0); /* what the plan still had is void */
@@ -242,26 +285,19 @@ static void check_liveness(struct sim *s)
     sim_run(s, 3000); /* orders that are on their way take effect now or never */
     if (!resume(s, 30000))
         return;
-    if (!with_operator(s, REJOIN_MS, whole) && !sim_must_hand_over(s)) {
+    bound_ms = recovery_bound_ms(s) > bound_ms ? recovery_bound_ms(s) : bound_ms;
+    if (!recovers(s, "L1", bound_ms + (any_outside(s) ? ADMISSION_MS : 0), 0, writable_or_advised))
+        return;
+    if (!with_operator(s, REJOIN_MS, whole)) {
         describe(s, words, sizeof(words));
         sim_fail(s, "L2: not everybody has its place %d ms after all faults had ended: %s", REJOIN_MS, words);
+        return;
     }
-    if (!whole(s)) /* the only node that may lead keeps a vote that the setup has not counted with */
+    if (sim_must_hand_over(s)) /* it keeps a vote, so the setup's minority may be none */
         s->setup.end = SIM_END_HEAL;
     break_for_ever(s);
-    bound_ms = recovery_bound_ms(s) > bound_ms ? recovery_bound_ms(s) : bound_ms;
-    begin_ms = s->world.now_ms;
-    if (s->failure[0] != 0 || !may_lead(s))
+    if (s->setup.end != SIM_END_HEAL && !recovers(s, ends[s->setup.end].property, bound_ms, s->setup.end_mask, core_writable))
         return;
-    if (!sim_until(s, bound_ms, core_writable)) {
-        if (!may_lead(s)) /* the set was just about to change */
-            return;
-        describe(s, words, sizeof(words));
-        sim_fail(s, "%s: no writable primary %" PRIu64 " ms after all faults had ended: %s",
-                 ends[s->setup.end].property, bound_ms, words);
-        return;
-    }
-    sim_stats_recovery(&s->stats, s->world.now_ms - begin_ms);
     if (!with_operator(s, REJOIN_MS, core_healthy)) { /* L2 */
         describe(s, words, sizeof(words));
         sim_fail(s, "L2: not everybody streams %d ms after the primary was there: %s", REJOIN_MS, words);

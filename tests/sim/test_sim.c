@@ -261,6 +261,27 @@ static void test_majority_lost_and_back(void **state)
 
 /* ---- seeds: the plans that scripts/sim explores ---- */
 
+/* It waits for a primary for as long as it is cut off, and leaves its PostgreSQL in peace meanwhile. */
+static void test_cut_off_standby_rests(void **state)
+{
+    struct sim *s = test_malloc(sizeof(*s));
+    const struct sim_node *standby;
+    uint64_t answer_ms = 0;
+    unsigned queries = 0;
+
+    (void)state;
+    sim_init(s, 1, 3, 3);
+    assert_true(sim_until(s, 30000, sim_healthy));
+    standby = sim_candidate(s);
+    sim_isolate(s, standby->index, true);
+    for (uint64_t end_ms = s->world.now_ms + 100000; sim_step(s, end_ms); answer_ms = standby->pg.facts.query_ms)
+        queries += standby->pg.facts.query_ms != answer_ms;
+    assert_string_equal(s->failure, "");
+    assert_in_range(queries, 90, 300);
+    sim_close(s);
+    test_free(s);
+}
+
 static void test_seeds(void **state)
 {
     uint64_t first = number("SIM_FIRST", 1), n = number("SIM_SEEDS", 20);
@@ -442,6 +463,7 @@ int main(void)
         cmocka_unit_test(test_unguarded_primary_is_seen),
         cmocka_unit_test(test_scheduled_restart),
         cmocka_unit_test(test_shrinks),
+        cmocka_unit_test(test_cut_off_standby_rests),
         cmocka_unit_test(test_seeds),
     };
 

@@ -731,6 +731,33 @@ static void test_failsafe(void **unused)
     state_close(&s);
 }
 
+/* The operator's word opens the record for the one candidate, and only if it names the holder. */
+static void test_failsafe_unfenced(void **unused)
+{
+    struct command order = request(7, REQUEST_FAILOVER), named = grant("n2", 2), other = grant("n3", 2);
+    struct state s;
+
+    (void)unused;
+    lock_at(&s, LOCK_HELD, 1);
+    ACCEPT(&s, STATE_MEMBERS, member("n1", 1));
+    ACCEPT(&s, STATE_FAILSAFE, failsafe(1, 0, "{}"));
+    ACCEPT(&s, STATE_MEMBERS, member("n2", 2));
+    ACCEPT(&s, STATE_MEMBERS, member("n3", 3));
+    ACCEPT(&s, STATE_LOCK, seal(1));
+    ACCEPT(&s, STATE_LOCK, free_(1));
+    named.grant.incarnation = state_find_member(&s, "n2")->incarnation;
+    other.grant.incarnation = state_find_member(&s, "n3")->incarnation;
+    strcpy(order.request.unfenced, "n3");
+    ACCEPT(&s, STATE_REQUEST, order);
+    REJECT(&s, "n2 is not in the failsafe record", named);
+    order.request.id++;
+    strcpy(order.request.unfenced, "n1");
+    ACCEPT(&s, STATE_REQUEST, order);
+    REJECT(&s, "n3 is not in the failsafe record", other);
+    ACCEPT(&s, STATE_LOCK, named);
+    state_close(&s);
+}
+
 static struct command slot(uint64_t epoch, const char *name, uint64_t generation)
 {
     struct command c = {.type = COMMAND_SLOT,
@@ -1627,6 +1654,7 @@ int main(void)
         cmocka_unit_test(test_status),
         cmocka_unit_test(test_history),
         cmocka_unit_test(test_failsafe),
+        cmocka_unit_test(test_failsafe_unfenced),
         cmocka_unit_test(test_cluster),
         cmocka_unit_test(test_config),
         cmocka_unit_test(test_members),

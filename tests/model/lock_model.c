@@ -537,7 +537,8 @@ static void hold(struct lock_model *m, struct model_state *s, const struct model
     note(m, "; n%u renews epoch %u from now on", node + 1, lock->epoch);
 }
 
-/* The promises that were sent arrive: all, as fewer than a majority change nothing. */
+/* The promises that were sent arrive: all, as fewer than a majority change nothing. Of every other
+ * node a refusal arrives, which must be worth no more than silence. */
 static bool count(struct lock_model *m, struct model_state *s, unsigned at)
 {
     const struct model_renew *r = &s->renews[at];
@@ -552,8 +553,9 @@ static bool count(struct lock_model *m, struct model_state *s, unsigned at)
         struct lease_promise promise = {
             .epoch = msg.epoch, .life = msg.life, .seq = msg.seq, .verdict = LEASE_PROMISED};
 
-        if (r->promised >> i & 1)
-            counted |= lease_holder_promise(&h, lock_model_id(i), &promise, MODEL_NOW_MS);
+        if (!(r->promised >> i & 1))
+            promise.verdict = LEASE_REFUSED_LOCK;
+        counted |= lease_holder_promise(&h, lock_model_id(i), &promise, MODEL_NOW_MS);
     }
     if (!counted)
         return false;

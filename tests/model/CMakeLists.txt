@@ -15,8 +15,8 @@ function(lock_model label)
 endfunction()
 lock_model(model pair voters outside ttl move lives shrink)
 lock_model(model-long clocks leave join)
-# About five minutes: by hand, ctest -L model-hand.
-lock_model(model-hand endless)
+# A minute or more: by hand, ctest -L model-hand.
+lock_model(model-hand endless grow)
 
 # Every rule that is dropped must be missed.
 add_test(NAME model_lock_mutants

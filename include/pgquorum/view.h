@@ -119,7 +119,7 @@ struct ha_view {
     uint32_t rest_timeline;
     uint64_t rest_ms;             /* since when */
     enum pg_finding divergence;   /* result of the check against the holder of this epoch */
-    bool maybe_promoting;         /* an earlier life of the agent may have ordered a promotion that is not over */
+    bool maybe_promoting;         /* a promotion may go on that `pg` does not show: its order has ended, or its agent */
     bool wal_gone;                /* the primary has removed WAL that this standby needs */
     bool copied;                  /* the data was copied anew and has not been started since */
     bool was_demoted;             /* was a primary since the last successful start as a standby */

@@ -578,6 +578,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
                     v->pg->received_lsn > v->pg->replayed_lsn ? v->pg->received_lsn : v->pg->replayed_lsn);
         if (agent_order(a, &order) != 0)
             break;
+        a->promoting = true;
         a->pending_epoch = a->unused_epoch;
         a->unused_epoch = 0;
         break;
@@ -1149,6 +1150,7 @@ static void agent_done_failed(struct agent *a, const struct pg_result *r)
         if (!r->number_used && !r->may_open)
             a->unused_epoch = a->pending_epoch;
         if (r->may_open) {
+            a->maybe_promoting = true;
             log_warning(a->cfg.log, "the promotion did not end in time: stopping PostgreSQL, it might "
                                     "still open");
             agent_fence(a);
@@ -1184,6 +1186,7 @@ void agent_pg_done(struct agent *a, const struct pg_result *r)
 {
     const char *text = r->errmsg[0] != 0 ? r->errmsg : err_text(r->err);
 
+    a->promoting = false;
     if (r->err == 0) {
         log_debug(a->cfg.log, "order %d done", (int)r->kind);
         agent_done_ok(a, r);

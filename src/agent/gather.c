@@ -365,7 +365,7 @@ static void gather_postgres(struct agent *a, struct ha_view *v)
     if ((pg->data != PG_DATA_UNKNOWN && pg->order != PG_ORDER_LOOK && pg->run == PG_RUN_NONE) ||
         (pg->run == PG_RUN_UP && pg->query_ms != 0 && !pg->recovery))
         a->maybe_promoting = false;
-    v->maybe_promoting = a->maybe_promoting;
+    v->maybe_promoting = a->maybe_promoting || a->promoting;
     if (pg->run == PG_RUN_UP && pg->query_ms != 0 && !pg->recovery) {
         a->uncompared = false; /* the primary: others compare with it ... */
         a->was_open = true;
@@ -669,7 +669,7 @@ bool agent_make_status(struct agent *a)
     s->can_lead = v->ready && v->quorum && v->has_space && !pg->disk_full && pg->data == PG_DATA_USED &&
                   pg->run == PG_RUN_UP && pg->recovery && pg->order == PG_ORDER_NONE && !v->stopping &&
                   !v->reinit_asked && !pg_found_diverged(a->divergence) &&
-                  !v->promote_failed_recently &&
+                  !v->promote_failed_recently && !ha_sits_out(v) &&
                   (!v->initialized || pg->system_id == v->system_id);
     s->raft_full = !v->has_space;
     s->seen_epoch = v->epoch;

@@ -10,7 +10,8 @@
 enum {
     RACE_ANSWER_MS = 200,     /* decisions.md: the race waits at most so long for answers */
     RACE_RANK_MS = 100,       /* rank k proposes after k times this */
-    RACE_BEHIND_MS = 1000,    /* more, when somebody reachable has more WAL: losing it is worse */
+    RACE_BEHIND_MS = 4000,    /* more, while somebody reachable has more WAL: losing it is worse. If that one has just
+                                 started, it first calls the lost primary for three seconds */
     SUCCESSOR_MS = 1000,      /* head start of a named successor */
 };
 
@@ -133,6 +134,11 @@ static enum ha_race race_say(char reason[REASON_LEN], enum ha_race result, const
     return result;
 }
 
+bool ha_sits_out(const struct ha_view *v)
+{
+    return v->phase == LOCK_FREE && !decide_failover_ordered(v) && v->uncompared && v->pg->timeline < v->cluster_timeline;
+}
+
 /* Conditions of this node alone. */
 static bool race_self_ok(const struct ha_view *v, char reason[REASON_LEN])
 {
@@ -167,8 +173,7 @@ static bool race_self_ok(const struct ha_view *v, char reason[REASON_LEN])
         race_say(reason, HA_RACE_NO, "the lock is free; a promotion of this node failed a moment ago");
         return false;
     }
-    /* Its last WAL may never have reached the primary that came after it. */
-    if (!wanted && v->uncompared && v->pg->timeline < v->cluster_timeline) {
+    if (ha_sits_out(v)) {
         race_say(reason, HA_RACE_NO,
                  "the lock is free; this former primary is on timeline %u, the cluster on %u: it must be "
                  "compared with a later primary first",

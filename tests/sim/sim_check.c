@@ -441,14 +441,13 @@ static bool eligible(const struct sim *s, const struct sim_node *n)
 static bool fair_race(struct sim *s)
 {
     const struct sim_check *c = s->check;
-    uint64_t aftermath_ms = AFTERMATH_MS + (c->failsafe.ids_nr > 0 ? c->lock.ttl_ms : 0); /* F2 of lease.h */
     const struct sim_node *former = sim_node_named(s, c->lock.holder);
 
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         for (unsigned k = 0; k < s->nodes_nr; k++) {
             bool gone = former != NULL && !former->agent_up && (i == former->index || k == former->index);
 
-            if (!gone && c->troubled_ms[i][k] + aftermath_ms > c->freed_ms)
+            if (!gone && c->troubled_ms[i][k] + AFTERMATH_MS > c->freed_ms)
                 return false;
         }
     }
@@ -479,6 +478,15 @@ static void note_rivals(struct sim *s)
     s->check->freed_ms = s->world.now_ms;
     for (unsigned i = 0; i < s->nodes_nr; i++)
         s->check->nodes[i].rival = eligible(s, &s->nodes[i]) ? sim_pg_durable(&s->nodes[i].pg) : (struct sim_pos){0};
+}
+
+/* It must be able to take the lock all along. */
+static void note_rival(struct sim_node *n)
+{
+    struct sim_check *c = n->sim->check;
+
+    if (c->lock.phase == LOCK_FREE && c->nodes[n->index].rival.branch != 0 && (!eligible(n->sim, n) || dcs_bound(n->dcs)))
+        c->nodes[n->index].rival = (struct sim_pos){0};
 }
 
 static void note_lock(struct sim *s, const struct state_lock *lock)
@@ -810,6 +818,7 @@ void sim_check_node(struct sim_node *n)
     n->sim->check->nodes[n->index].leads = agent_is_leader(n->agent);
     if (is_outside(n))
         return; /* its log is of another generation */
+    note_rival(n);
     note_promise(n); /* also one that it gave just before its disk failed */
     if (dcs_ready(n->dcs)) {
         check_log(n);

@@ -883,7 +883,8 @@ static void deliver(struct sim_pg *pg)
         pg->changed = false;
         pg->hooks.changed(pg->hooks.ctx);
     }
-    if (pg->ended && pg->hooks.changed != NULL) {
+    /* The real port tells of an order's end in a later turn of the loop: the agent may decide in between. */
+    if (pg->ended && pg->hooks.changed != NULL && pg_random(pg, 4) != 0) {
         struct pg_result result = pg->result;
 
         pg->ended = false;

@@ -481,8 +481,10 @@ static void test_race(void **state)
     s.v.free_since_ms = NOW - 100;
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* rank 1 after 100 ms */
     n2->lsn = 1001;
-    assert_false(decide(&s).also & HA_TAKE_LOCK); /* ahead: a second more */
-    s.v.free_since_ms = NOW - 1100;
+    assert_false(decide(&s).also & HA_TAKE_LOCK); /* ahead: four seconds more */
+    s.v.free_since_ms = NOW - 4099;
+    assert_false(decide(&s).also & HA_TAKE_LOCK);
+    s.v.free_since_ms = NOW - 4100;
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     scene_free(&s);
     n2 = scene_peer(&s, "n2");

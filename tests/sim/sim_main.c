@@ -25,6 +25,7 @@ static const char usage[] =
     "options:\n"
     "  --first A     with --minutes or --hours: the first seed\n"
     "  --jobs N      processes (default: one per core)\n"
+    "  --small       only seeds with up to three nodes, and ttl and heartbeat no shorter than by default\n"
     "  --first-failure  explore no further than to the first seed that fails\n"
     "  --complete    fail when a listed situation was never reached, or in less than 1,000 cluster-hours and 700,000 faults\n"
     "  --shrink      with --seed or --scenario: print the smallest scenario that fails alike\n"
@@ -36,7 +37,7 @@ struct options {
     double minutes, hours;
     const char *scenario;
     unsigned jobs;
-    bool one, range, quiet, trace, complete, shrink, plan, digest, first_failure;
+    bool one, range, quiet, trace, complete, shrink, plan, digest, first_failure, small;
 };
 
 struct failed {
@@ -116,6 +117,16 @@ static void explore_seed(struct shared *shared, unsigned worker, const struct op
     free(outcome);
 }
 
+/* Most of the time goes into messages that say nothing new. These clusters have as many faults, and fewer of those. */
+static bool is_small(uint64_t seed)
+{
+    struct sim_setup setup, usual;
+
+    sim_setup_default(&usual);
+    sim_setup_draw(&setup, seed);
+    return setup.nodes <= usual.nodes && setup.ttl_s >= usual.ttl_s && setup.heartbeat_ms >= usual.heartbeat_ms;
+}
+
 static void work(struct shared *shared, unsigned worker, const struct options *o, double until)
 {
     /* Each start of a node reads its preallocated log: that memory is kept, not asked of the kernel again. */
@@ -128,6 +139,8 @@ static void work(struct shared *shared, unsigned worker, const struct options *o
             (o->hours > 0 && (double)atomic_load(&shared->world_ms) >= o->hours * 3600000) ||
             atomic_load(&shared->failures_nr) >= FAILURES_MAX)
             return;
+        if (o->small && !is_small(seed))
+            continue;
         atomic_store(&shared->workers[worker].seed, seed);
         explore_seed(shared, worker, o, seed);
         atomic_store(&shared->workers[worker].seed, 0);
@@ -347,7 +360,7 @@ static bool parse_flag(const char *arg, struct options *o)
         bool *flag;
     } flags[] = {{"--quiet", &o->quiet},   {"--trace", &o->trace}, {"--complete", &o->complete},
                  {"--shrink", &o->shrink}, {"--plan", &o->plan},   {"--digest", &o->digest},
-                 {"--first-failure", &o->first_failure}};
+                 {"--first-failure", &o->first_failure}, {"--small", &o->small}};
 
     for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
         if (strcmp(arg, flags[i].name) == 0) {

@@ -136,7 +136,9 @@ static enum ha_race race_say(char reason[REASON_LEN], enum ha_race result, const
 
 bool ha_sits_out(const struct ha_view *v)
 {
-    return v->phase == LOCK_FREE && !decide_failover_ordered(v) && v->uncompared && v->pg->timeline < v->cluster_timeline;
+    bool chosen = decide_failover_ordered(v) || v->sync_primary; /* now, or before a promotion that failed */
+
+    return v->phase == LOCK_FREE && !chosen && v->uncompared && v->pg->timeline < v->cluster_timeline;
 }
 
 /* Conditions of this node alone. */

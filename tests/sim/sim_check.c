@@ -50,6 +50,7 @@ struct sim_check {
     uint64_t index; /* greatest applied anywhere */
     struct engine_configuration membership; /* newest applied anywhere */
     uint64_t membership_term;               /* greatest with a Raft leader by then */
+    bool changing;                          /* a newer one has been in some log */
     struct list lost;                       /* ids of Raft directories that are gone */
     size_t lost_nr;
     struct state_sync sync;     /* as of `index` */
@@ -697,6 +698,7 @@ static void note_membership(struct sim_node *n)
 
     note_id(n);
     check_latest(n);
+    check->changing = check->changing || engine_latest_configuration(dcs_engine(n->dcs))->index > check->membership.index;
     if (c->index <= check->membership.index)
         return;
     check_change(n->sim, &check->membership, c);
@@ -706,6 +708,7 @@ static void note_membership(struct sim_node *n)
     for (unsigned i = 0; i < n->sim->nodes_nr; i++)
         check->nodes[i].lacks_from = check->nodes[i].lacks_to = 0;
     check->membership = *c;
+    check->changing = engine_latest_configuration(dcs_engine(n->dcs))->index > c->index;
     say_members(n, c);
     sim_moment(n->sim, SIM_REGROUPED);
     for (unsigned i = 0; i < n->sim->nodes_nr; i++) {
@@ -761,7 +764,8 @@ static bool lacks(const struct sim *s, uint64_t id, uint64_t index)
 }
 
 /* S15: what is committed was on the disks of a majority of voters. Who comes back without it, did not have it
- * then either. */
+ * then either. Raft counts by a new membership before that is committed: a majority of one voter less may be just half
+ * of these. */
 static void check_kept(struct sim *s, uint64_t index)
 {
     const struct sim_check *c = s->check;
@@ -773,7 +777,7 @@ static void check_kept(struct sim *s, uint64_t index)
         voters++;
         lacking += lacks(s, c->membership.servers[i].id, index);
     }
-    if (!c->any_wiped && lacking * 2 >= voters && voters > 0)
+    if (!c->any_wiped && lacking * 2 >= voters + c->changing && voters > 0)
         sim_fail(s, "S15: entry %" PRIu64 " was committed, and %u of %u voters came back without it", index, lacking,
                  voters);
 }

@@ -548,6 +548,8 @@ static bool set_vote(struct sim *s, struct sim_node *n, bool other_way)
 
     if (n->config.raft.voter == voter)
         return true;
+    if (n->guard.dead && !sim_agenda_planned(s) && !other_way)
+        power(n, 100); /* it stays so where no standby can take over; no fault is left that would end it */
     if (n->agent_up && !kill_agent(s, &(struct sim_item){.ms = 100}, n))
         return false;
     sim_check_trouble(s, n, NULL, 0);

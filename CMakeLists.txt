@@ -16,7 +16,8 @@ endif()
 string(REPLACE "-DNDEBUG" "" CMAKE_C_FLAGS_RELWITHDEBINFO "${CMAKE_C_FLAGS_RELWITHDEBINFO}")
 string(REPLACE "-DNDEBUG" "" CMAKE_C_FLAGS_RELEASE "${CMAKE_C_FLAGS_RELEASE}")
 add_compile_options(-Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wvla -Werror
-                    -fno-common -fstack-protector-strong -ffunction-sections -fdata-sections)
+                    -fno-common -ffunction-sections -fdata-sections)
+string(APPEND CMAKE_C_FLAGS " -fstack-protector-strong") # before the build type's: scripts/sim takes it back
 add_compile_definitions(_GNU_SOURCE PGQUORUM_VERSION="${PROJECT_VERSION}")
 add_link_options(-Wl,--gc-sections -Wl,-z,relro,-z,now)
 if(PGQUORUM_FUZZ)

@@ -71,6 +71,8 @@ static bool core_healthy(struct sim *s)
 static bool resumed(struct sim *s)
 {
     for (unsigned i = 0; i < s->nodes_nr; i++) {
+        if (s->nodes[i].agent_up && agent_removed(s->nodes[i].agent))
+            continue; /* it hears of nothing any more */
         if (!s->nodes[i].agent_up || agent_dynconf(s->nodes[i].agent)->pause ||
             dcs_state(s->nodes[i].dcs)->lock.unenforced)
             return false;
@@ -194,7 +196,7 @@ static bool resume(struct sim *s, uint64_t limit_ms)
 
     while (s->failure[0] == 0 && s->world.now_ms < end_ms && !resumed(s)) {
         for (unsigned i = 0; i < s->nodes_nr; i++) {
-            if (s->nodes[i].agent_up && agent_dynconf(s->nodes[i].agent)->pause) {
+            if (s->nodes[i].agent_up && !agent_removed(s->nodes[i].agent) && agent_dynconf(s->nodes[i].agent)->pause) {
                 sim_configure(&s->nodes[i], "{\"pause\": null}");
                 break;
             }

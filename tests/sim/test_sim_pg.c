@@ -141,6 +141,15 @@ static struct sim_pg *open_short(struct sim *s)
     return &n->pg;
 }
 
+static bool replicated(struct sim *s)
+{
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        if (sim_clients_missing(s, &s->nodes[i].pg) > 0)
+            return false;
+    }
+    return true;
+}
+
 static void test_judges(void **state)
 {
     struct sim s;
@@ -167,6 +176,7 @@ static void test_judges(void **state)
     expect_failure(&s, "S20");
 
     start(&s, 4);
+    assert_true(sim_until(&s, 3000, replicated));
     for (unsigned i = 0; i < 3; i++)
         sim_clients_destroyed(&s.nodes[i].pg, (struct sim_pos){0}, "wiped");
     assert_string_equal(s.failure, ""); /* two others have it */

@@ -1229,6 +1229,13 @@ static void one_server(struct rig *rig, uint64_t id)
         (struct engine_server){.id = id, .address = "127.0.0.1:7009", .role = ENGINE_VOTER};
 }
 
+static void beside_n0(struct rig *rig, uint64_t id, enum engine_role role_of_n0)
+{
+    one_server(rig, id);
+    rig->agent.dcs.configuration.servers[rig->agent.dcs.configuration.n++] =
+        (struct engine_server){.id = state_find_member(&rig->agent.state, "n0")->node_id, .role = role_of_n0};
+}
+
 /* The answer waits for the Raft membership, and not for ever. */
 static void test_remove_member(void **state)
 {
@@ -1240,7 +1247,10 @@ static void test_remove_member(void **state)
     rig_open(&rig);
     rig_start(&rig);
     id = state_find_member(&rig.agent.state, "n1")->node_id;
-    one_server(&rig, id);
+    beside_n0(&rig, id, ENGINE_STANDBY);
+    rig_begin(&rig, &c, "DELETE", "/members/n1", NULL);
+    finish(&rig, &c, 409, "n1 is the last voter: set raft.voter: true on another member first");
+    beside_n0(&rig, id, ENGINE_VOTER);
     rig_begin(&rig, &c, "DELETE", "/members/n1", NULL);
     settle(&rig);
     assert_null(state_find_member(&rig.agent.state, "n1"));
@@ -1249,7 +1259,7 @@ static void test_remove_member(void **state)
     http_notify(rig.http);
     finish(&rig, &c, 200, "n1 is removed: stop pgquorum there");
 
-    one_server(&rig, state_find_member(&rig.agent.state, "n2")->node_id);
+    beside_n0(&rig, state_find_member(&rig.agent.state, "n2")->node_id, ENGINE_VOTER);
     rig_begin(&rig, &c, "DELETE", "/members/n2", NULL);
     settle(&rig);
     rig.now_ms += 10000;

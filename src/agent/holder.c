@@ -344,6 +344,9 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
         } else if (v->config_bootstrapping && !v->post_bootstrap_done) {
             plan->role = HA_POST_BOOTSTRAP;
             say(plan, "running post_bootstrap");
+        } else if (!v->leased || v->now_ms >= v->fast_ms) {
+            /* An adopted primary needs no lease until the cluster exists, and would be killed at that moment. */
+            say(plan, "founding the cluster: waiting for the lease to be renewed");
         } else {
             plan->also |= HA_SET_SYSTEM_ID;
             say(plan, "initialized a new cluster");

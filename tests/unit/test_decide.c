@@ -1168,6 +1168,12 @@ static void test_bootstrap_sequence(void **state)
     assert_int_equal(decide(&s).role, HA_POST_BOOTSTRAP);
     s.v.post_bootstrap_done = true;
     assert_true(decide(&s).also & HA_SET_SYSTEM_ID);
+    s.pg.adopted = true; /* it runs without a lease, which the cluster would not let it once it exists */
+    s.v.leased = false;
+    p = decide(&s);
+    assert_false(p.also & HA_SET_SYSTEM_ID);
+    assert_true(p.also & HA_HOLD);
+    assert_int_not_equal(p.role, HA_FENCE);
 }
 
 /* ---- orderly stop ---- */

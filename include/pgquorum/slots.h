@@ -21,6 +21,7 @@ struct slots_view {
     const char *self;          /* name of this member's own slot on the others */
     bool logical;              /* wal_level allows logical slots */
     bool behind;               /* a standby: consumers may have seen more than it has (slots_behind) */
+    bool newcomer;             /* a standby: it was no member when its agent started, so nothing may have been kept for it */
     const struct slot_want *wanted;
     unsigned wanted_nr;
     const json_t *ignore;      /* `ignore_slots`, NULL none */

@@ -609,6 +609,7 @@ void agent_run_slots(struct agent *a)
     slot_name(s->lock.holder, last);
     view.self = self;
     view.behind = slots_behind(&s->status, self, last);
+    view.newcomer = !v->joined && strcmp(self, last) != 0;
     view.wanted = wants.slots;
     view.wanted_nr = wants.nr;
     if (!holder && v->epoch != 0 && a->slots.heard_epoch == v->epoch)

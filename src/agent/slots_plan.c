@@ -468,7 +468,7 @@ static enum slot_condition follow_logical(struct planner *p, const struct slot_w
         return condition;
     if (proof == NULL)
         return SLOT_UNPROVEN;
-    if (missed_a_primary(p, slot)) {
+    if (missed_a_primary(p, slot) || (p->first && p->v->newcomer)) {
         proof->doubt = true;
         proof->proven = false;
         proof->xmin = 0;

@@ -471,6 +471,25 @@ static void test_second_failover(void **state)
     }
 }
 
+/* 4: the primary has dropped the slot of a member that was removed, and with it the rows that its copies need. */
+static void test_joined_again(void **state)
+{
+    (void)state;
+    for (int newcomer = 0; newcomer <= 1; newcomer++) {
+        struct rig *r = rig(false);
+
+        have_all(r);
+        r->view.newcomer = newcomer;
+        r->view.primary = NULL;
+        plan(r);
+        assert_int_equal(condition(r, "cdc"), newcomer ? SLOT_UNPROVEN : SLOT_READY);
+        r->view.primary = &r->primary;
+        plan(r);
+        assert_int_equal(condition(r, "cdc"), SLOT_READY);
+        free(r);
+    }
+}
+
 /* 1 and 4: a missing copy comes with a restart, where that helps. */
 static void test_copy(void **state)
 {
@@ -1105,6 +1124,7 @@ int main(void)
         cmocka_unit_test(test_cascading),
         cmocka_unit_test(test_doubted),
         cmocka_unit_test(test_second_failover),
+        cmocka_unit_test(test_joined_again),
         cmocka_unit_test(test_copy),
         cmocka_unit_test(test_being_made),
         cmocka_unit_test(test_promoted_unready),

@@ -544,7 +544,7 @@ static bool disk(struct sim *s, const struct sim_item *item, struct sim_node *n)
 /* As it is in the setup, or the other way round; false: its agent cannot be restarted now. */
 static bool set_vote(struct sim *s, struct sim_node *n, bool other_way)
 {
-    bool voter = ((s->setup.nonvoters >> n->index & 1) == 0) != other_way;
+    bool voter = sim_setup_votes(&s->setup, n->index) != other_way;
 
     if (n->config.raft.voter == voter)
         return true;

@@ -658,10 +658,10 @@ static void make_config(struct sim_node *n)
     c->namespace_ = strdup("/service");
     c->raft.self_addr = text_of("127.0.0.1:%u", PORT + n->index);
     c->witness = (setup->witnesses >> n->index & 1) != 0;
-    c->raft.voter = (setup->nonvoters >> n->index & 1) == 0;
+    c->raft.voter = sim_setup_votes(setup, n->index);
     c->raft.partner_addrs.items = calloc(setup->nodes, sizeof(char *));
     for (unsigned i = 0; i < setup->nodes; i++) {
-        if (i != n->index && (setup->nonvoters >> i & 1) == 0)
+        if (i != n->index && sim_setup_votes(setup, i))
             c->raft.partner_addrs.items[k++] = text_of("127.0.0.1:%u", PORT + i);
     }
     c->raft.partner_addrs.n = k;

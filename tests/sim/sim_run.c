@@ -119,7 +119,7 @@ static bool has_place(struct sim *s, const struct sim_node *n)
 {
     if (n == sim_primary(s) && sim_must_hand_over(s) && !may_lead(s, 1u << n->index))
         return true;
-    return sim_check_member(n) && sim_check_votes(n) == ((s->setup.nonvoters >> n->index & 1) == 0) &&
+    return sim_check_member(n) && sim_check_votes(n) == sim_setup_votes(&s->setup, n->index) &&
            (n->leaving_ms == 0 || sim_must_hand_over(s));
 }
 

@@ -81,10 +81,16 @@ static void draw_end(struct sim_setup *setup, uint64_t *state)
     }
 }
 
+bool sim_setup_votes(const struct sim_setup *setup, unsigned node)
+{
+    return (setup->nonvoters >> node & 1) == 0;
+}
+
 const char *sim_setup_flaw(const struct sim_setup *setup)
 {
     unsigned all, voters, lost;
 
+    _Static_assert(SIM_NODES == 7, "the text below names it");
     if (setup->nodes < 1 || setup->nodes > SIM_NODES)
         return "nodes must be 1 to 7";
     if (setup->heartbeat_ms == 0 || setup->write_ms == 0)

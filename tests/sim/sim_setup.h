@@ -68,6 +68,7 @@ const char *sim_sync_mode_name(enum sync_mode mode); /* as in the configuration 
 void sim_setup_default(struct sim_setup *setup);
 /* A configuration of its own for each seed. */
 void sim_setup_draw(struct sim_setup *setup, uint64_t seed);
+bool sim_setup_votes(const struct sim_setup *setup, unsigned node); /* unless a fault changes its role */
 /* NULL, or why no cluster can be made of it. */
 const char *sim_setup_flaw(const struct sim_setup *setup);
 /* As "set KEY VALUE" lines, and one of them back; false: no such key or value. */

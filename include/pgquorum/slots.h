@@ -22,6 +22,7 @@ struct slots_view {
     bool logical;              /* wal_level allows logical slots */
     bool behind;               /* a standby: consumers may have seen more than it has (slots_behind) */
     bool newcomer;             /* a standby: it was no member when its agent started, so nothing may have been kept for it */
+    bool dropped;              /* a standby: its slot on the primary is gone, and `primary` is from before that */
     const struct slot_want *wanted;
     unsigned wanted_nr;
     const json_t *ignore;      /* `ignore_slots`, NULL none */

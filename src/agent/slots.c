@@ -45,14 +45,17 @@ static struct slot_want *add(struct agent *a, struct wants *wants, const char *n
     return want;
 }
 
+static uint64_t member_slots_ttl_ms(const struct agent *a)
+{
+    return a->dynconf.member_slots_ttl_ms > a->dynconf.ttl_ms ? a->dynconf.member_slots_ttl_ms : a->dynconf.ttl_ms;
+}
+
 /* Not heard of for member_slots_ttl, as far as this agent has lived long enough to say so. */
 static bool expired(const struct agent *a, const struct dcs_peer *peer, uint64_t since_ms)
 {
-    uint64_t ttl_ms = a->dynconf.member_slots_ttl_ms > a->dynconf.ttl_ms ? a->dynconf.member_slots_ttl_ms
-                                                                          : a->dynconf.ttl_ms;
     uint64_t seen_ms = peer != NULL && peer->status != NULL && peer->status_ms > since_ms ? peer->status_ms : since_ms;
 
-    return a->view.now_ms > seen_ms + ttl_ms;
+    return a->view.now_ms > seen_ms + member_slots_ttl_ms(a);
 }
 
 static const struct dcs_peer *peer_find(const struct dcs_peer *peers, unsigned n, uint64_t id)
@@ -415,6 +418,15 @@ static const struct member_status *hear_primary(struct agent *a, const struct dc
     return peer->status;
 }
 
+/* S19. The primary has recorded its slots without this member's, and has not been heard here since it may have dropped it. */
+static bool own_slot_dropped(const struct agent *a, const char *self)
+{
+    const struct state_status *status = &dcs_state(a->cfg.dcs)->status;
+
+    return (a->slots.heard_ms == 0 || a->view.now_ms > a->slots.heard_ms + member_slots_ttl_ms(a)) &&
+           status->slots_nr > 0 && recorded_position(status, self) == NULL;
+}
+
 /* Told to PostgreSQL's port: the declared slots, since a standby takes its copies over before it starts; and whom
  * consumers shall not get ahead of. */
 static void tell(struct agent *a, const char *const *awaited, unsigned awaited_nr)
@@ -610,6 +622,7 @@ void agent_run_slots(struct agent *a)
     view.self = self;
     view.behind = slots_behind(&s->status, self, last);
     view.newcomer = !v->joined && strcmp(self, last) != 0;
+    view.dropped = own_slot_dropped(a, self) && strcmp(self, last) != 0;
     view.wanted = wants.slots;
     view.wanted_nr = wants.nr;
     if (!holder && v->epoch != 0 && a->slots.heard_epoch == v->epoch)

@@ -468,12 +468,12 @@ static enum slot_condition follow_logical(struct planner *p, const struct slot_w
         return condition;
     if (proof == NULL)
         return SLOT_UNPROVEN;
-    if (missed_a_primary(p, slot) || (p->first && p->v->newcomer)) {
+    if (missed_a_primary(p, slot) || p->v->dropped || (p->first && p->v->newcomer)) {
         proof->doubt = true;
         proof->proven = false;
         proof->xmin = 0;
     }
-    if (theirs == NULL || theirs->generation == 0) {
+    if (theirs == NULL || theirs->generation == 0 || p->v->dropped) {
         if (proof->doubt)
             note(p, slot, 0);
         return slot->generation != 0 && !proof->doubt ? SLOT_READY : SLOT_UNPROVEN;

@@ -125,10 +125,54 @@ static void test_member_slots_ttl(void **state)
     }
 }
 
+/* With that slot go the catalog rows that the member's copies of logical slots need, and it can replay their removal from
+ * any standby or the archive. It comes back when no primary is there to tell it. */
+static void test_copies_after_member_slots_ttl(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 4; i++) {
+        bool expires = i % 2 == 0, cut_off = i / 2 == 0;
+        struct sim_node *primary, *away;
+        struct sim_setup setup;
+        struct sim s;
+
+        sim_setup_default(&setup);
+        setup.slots = true;
+        sim_open(&s, &setup);
+        s.trace = getenv("SIM_TRACE") != NULL;
+        expect_complete(&s, 3);
+        primary = sim_primary(&s);
+        away = &s.nodes[(primary->index + 1) % s.nodes_nr];
+        assert_true(sim_configure(primary, expires ? "{\"member_slots_ttl\": 5}" : "{\"member_slots_ttl\": 600}"));
+        sim_run(&s, MINUTE);
+        assert_int_not_equal(away->pg.data.logical.generation, 0);
+        if (cut_off)
+            sim_isolate(&s, away->index, true);
+        else
+            sim_power_off(away);
+        sim_run(&s, 2 * MINUTE);
+        assert_int_equal(primary->pg.data.slots[away->index].exists, !expires);
+        assert_true(sim_pg_fault(&s.nodes[(away->index + 1) % s.nodes_nr].pg, SIM_PG_SLOW_PROMOTE, MINUTE));
+        sim_power_off(primary);
+        if (cut_off)
+            sim_isolate(&s, away->index, false);
+        else
+            sim_power_on(away);
+        sim_run(&s, 10000);
+        assert_null(sim_primary(&s));
+        assert_int_equal(away->pg.data.logical.generation == 0, expires);
+        sim_run(&s, 2 * MINUTE); /* the next primary proves it again */
+        assert_int_not_equal(away->pg.data.logical.generation, 0);
+        assert_string_equal(s.failure, "");
+        sim_close(&s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_primary_goes_on), cmocka_unit_test(test_storage_timeout),
-                                       cmocka_unit_test(test_member_slots_ttl)};
+                                       cmocka_unit_test(test_member_slots_ttl),
+                                       cmocka_unit_test(test_copies_after_member_slots_ttl)};
 
     return cmocka_run_group_tests_name("ttl", tests, NULL, NULL);
 }

@@ -17,6 +17,7 @@ enum {
     STUCK_S = 300,     /* real time: far more than any run needs, so that one that spins ends */
     PROMOTION_MS = 3000, /* bound of start, promotion or hand-over in the model, redialling included */
     OPERATOR_MS = 10000,
+    RESUME_MS = 30000,
     ADMISSION_MS = 15000, /* of a node with an empty Raft directory, which asks again every five seconds */
     REJOIN_MS = 90000, /* L2: also clones after a few failed attempts */
     SETTLED_MS = 70000, /* a primary that has crashed again and again is watched for a minute */
@@ -186,27 +187,34 @@ static void describe(struct sim *s, char *ret, size_t len)
     }
 }
 
+/* A member that knows of a pause, NULL none. */
+static struct sim_node *find_paused(struct sim *s)
+{
+    for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (n->agent_up && !agent_removed(n->agent) && agent_dynconf(n->agent)->pause)
+            return n;
+    }
+    return NULL;
+}
+
 /* Operators end the pause: a cluster that is paused does not heal by itself, that is what pause is. False: nor
  * does it by them, as the holder has lost its Raft directory and all others are tagged nofailover. */
-static bool resume(struct sim *s, uint64_t limit_ms)
+static bool resume(struct sim *s)
 {
-    uint64_t end_ms = s->world.now_ms + limit_ms;
+    uint64_t end_ms = s->world.now_ms + RESUME_MS;
     char words[400];
     bool can = true;
 
     while (s->failure[0] == 0 && s->world.now_ms < end_ms && !resumed(s)) {
-        for (unsigned i = 0; i < s->nodes_nr; i++) {
-            if (s->nodes[i].agent_up && !agent_removed(s->nodes[i].agent) && agent_dynconf(s->nodes[i].agent)->pause) {
-                sim_configure(&s->nodes[i], "{\"pause\": null}");
-                break;
-            }
-        }
+        struct sim_node *paused = find_paused(s);
+
+        if (paused != NULL)
+            sim_configure(paused, "{\"pause\": null}");
         can = sim_until(s, 1000, resumed) || sim_unfence(s);
     }
     if (s->failure[0] == 0 && can && !resumed(s)) {
         describe(s, words, sizeof(words));
-        sim_fail(s, "L1: the pause could not be ended %" PRIu64 " ms after all faults had ended: %s", limit_ms,
-                 words);
+        sim_fail(s, "L1: the pause could not be ended %d ms after all faults had ended: %s", RESUME_MS, words);
     }
     return can;
 }
@@ -258,13 +266,21 @@ static bool writable_or_advised(struct sim *s)
     return sim_writable(s) || sim_adviser(s) != NULL;
 }
 
-/* With no operator's help. False: it has not, or those who are left without these nodes (bits) must not. */
+/* With no operator's help but the end of a pause. False: it has not, or those who are left without these nodes (bits) must not. */
 static bool recovers(struct sim *s, const char *property, uint64_t bound_ms, unsigned without, bool (*done)(struct sim *s))
 {
     uint64_t begin_ms = s->world.now_ms;
+    bool recovered = sim_until(s, bound_ms, done);
     char words[400];
 
-    if (sim_until(s, bound_ms, done)) {
+    /* A pause that was in a minority's log when the faults ended is committed when there is a majority again. */
+    if (!recovered && find_paused(s) != NULL) {
+        if (!resume(s))
+            return false;
+        begin_ms = s->world.now_ms;
+        recovered = sim_until(s, bound_ms, done);
+    }
+    if (recovered) {
         sim_stats_recovery(&s->stats, s->world.now_ms - begin_ms);
         return true;
     }
@@ -284,8 +300,8 @@ static void check_liveness(struct sim *s)
 
     sim_agenda_begin(s, NULL, 0); /* what the plan still had is void */
     sim_agenda_heal(s);
-    sim_run(s, 3000); /* orders that are on their way take effect now or never */
-    if (!resume(s, 30000))
+    sim_run(s, 3000); /* orders that are on their way take effect now, if there is a majority */
+    if (!resume(s))
         return;
     bound_ms = recovery_bound_ms(s) > bound_ms ? recovery_bound_ms(s) : bound_ms;
     if (!recovers(s, "L1", bound_ms + (any_outside(s) ? ADMISSION_MS : 0), 0, writable_or_advised))

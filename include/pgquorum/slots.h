@@ -18,6 +18,7 @@ struct slots_view {
     bool holder;               /* it is the primary, with the lease */
     bool paused;               /* nothing is dropped */
     uint64_t epoch;
+    uint32_t timeline_top;     /* the newest that a promotion was given */
     const char *self;          /* name of this member's own slot on the others */
     bool logical;              /* wal_level allows logical slots */
     bool behind;               /* a standby: consumers may have seen more than it has (slots_behind) */

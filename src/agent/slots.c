@@ -587,6 +587,7 @@ void agent_run_slots(struct agent *a)
                               .holder = holder,
                               .paused = a->dynconf.pause || v->uncompared, /* a demotion may be taken back */
                               .epoch = v->epoch,
+                              .timeline_top = s->lock.timeline_top,
                               .logical = v->pg->wal_logical,
                               .ignore = a->dynconf.ignore_slots,
                               .elsewhere = a->dynconf.slots_elsewhere,

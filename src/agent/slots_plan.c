@@ -381,6 +381,16 @@ static bool outdated(const struct planner *p, const struct member_status *primar
     return primary != NULL && primary->timeline != 0 && primary->timeline < p->v->pg->timeline;
 }
 
+/* S19. A primary whose server starts or stops names the timeline of its last checkpoint, which may be from before its
+ * promotion, beside positions from after it. */
+static bool on_primarys_timeline(const struct planner *p)
+{
+    const struct member_status *primary = p->v->primary;
+    bool exact = primary->state == PG_RUNNING && primary->timeline != 0;
+
+    return p->v->pg->timeline >= primary->timeline && (exact || p->v->pg->timeline >= p->v->timeline_top);
+}
+
 /* The copy needs older rows than the primary's own slot. */
 static bool passed(const struct pg_slot *slot, const struct slot_status *theirs)
 {
@@ -491,7 +501,7 @@ static enum slot_condition follow_logical(struct planner *p, const struct slot_w
     }
     /* A standby that has not come to the primary's timeline may have other changes at those positions, and lead next. */
     target = theirs->confirmed_lsn < pg->replayed_lsn ? theirs->confirmed_lsn : pg->replayed_lsn;
-    if (pg->timeline < p->v->primary->timeline)
+    if (!on_primarys_timeline(p))
         target = slot->confirmed_lsn;
     /* Clause 2: never past what the consumer has confirmed. A copy without proof is moved to where it is
      * already: PostgreSQL looks at the WAL once more and lets go of older rows. */
@@ -506,7 +516,7 @@ static enum slot_condition follow_logical(struct planner *p, const struct slot_w
         advance(p, slot, target);
     /* A new copy begins where the consumer is, and that may be beyond the WAL that has come here: promoted now, this member
      * would write other changes there. */
-    if (slot->generation == 0 && (slot->confirmed_lsn > pg->replayed_lsn || pg->timeline < p->v->primary->timeline))
+    if (slot->generation == 0 && (slot->confirmed_lsn > pg->replayed_lsn || !on_primarys_timeline(p)))
         return SLOT_UNPROVEN;
     note(p, slot, theirs->generation);
     return slot->generation == theirs->generation ? SLOT_READY : SLOT_UNPROVEN; /* without its note it would go */

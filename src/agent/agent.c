@@ -601,8 +601,8 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         break;
     case HA_CHECK_DIVERGENCE:
         order.kind = PG_ORDER_CHECK_DIVERGENCE;
-        a->check_epoch = v->epoch;
-        agent_order(a, &order);
+        if (agent_order(a, &order) == 0)
+            a->check_epoch = v->epoch;
         break;
     case HA_CHECK_LOSSLESS: {
         const struct ha_peer *p = ha_view_peer(v, plan->upstream.name);
@@ -612,9 +612,10 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.lsn = p->replayed_lsn;
         order.lsn_end = p->received_lsn > p->replayed_lsn ? p->received_lsn : p->replayed_lsn;
         order.timeline = p->timeline;
+        if (agent_order(a, &order) != 0)
+            break; /* S20: the answer that is still to come is about the standby that was named before */
         memcpy(a->lossless_for, p->name, sizeof(a->lossless_for));
         a->lossless_lsn = order.lsn_end;
-        agent_order(a, &order);
         break;
     }
     case HA_RESTART:

@@ -274,7 +274,7 @@ static bool recovers(struct sim *s, const char *property, uint64_t bound_ms, uns
     char words[400];
 
     /* A pause that was in a minority's log when the faults ended is committed when there is a majority again. */
-    if (!recovered && find_paused(s) != NULL) {
+    if (!recovered && without == 0 && find_paused(s) != NULL) {
         if (!resume(s))
             return false;
         begin_ms = s->world.now_ms;

@@ -149,7 +149,7 @@ struct pg_facts {
     uint64_t storage_ms;   /* last success */
     bool disk_low, disk_full; /* of the data directory or of pg_wal: little space is left; next to none */
     /* the running order */
-    unsigned order; /* enum pg_order_kind, 0 none */
+    unsigned order; /* enum pg_order_kind until `done` is called, 0 none */
     uint64_t order_started_ms;
     unsigned progress_percent; /* 255 unknown */
     uint64_t progress_bytes, progress_total;

@@ -40,7 +40,7 @@ struct node {
     struct config config;
     struct pg *pg;
     struct port_postgres api;
-    bool done, closed;
+    bool ordered, done, closed;
     unsigned changes;
     struct pg_result result;
 };
@@ -120,7 +120,11 @@ static bool order_done(struct node *node)
 
 static void on_changed(void *ctx)
 {
-    ((struct node *)ctx)->changes++;
+    struct node *node = ctx;
+
+    node->changes++;
+    if (node->ordered) /* or the agent would decide without its result */
+        assert_int_not_equal(node->api.facts(node->api.ctx)->order, PG_ORDER_NONE);
 }
 
 static void on_done(void *ctx, const struct pg_result *result)
@@ -132,6 +136,7 @@ static void on_done(void *ctx, const struct pg_result *result)
     if (result->rest.len > 0)
         memcpy(f.rest, result->rest.bytes, result->rest.len);
     node->done = true;
+    node->ordered = false;
 }
 
 static int run(struct node *node, const struct pg_order *order)
@@ -140,6 +145,7 @@ static int run(struct node *node, const struct pg_order *order)
     assert_int_equal(node->api.order(node->api.ctx, order), 0);
     assert_int_equal(node->api.order(node->api.ctx, order), ERR_BUSY);
     assert_false(node->done); /* never from inside the call */
+    node->ordered = true;
     wait_for(node, order_done, "the order's end");
     assert_int_equal(node->result.kind, order->kind);
     return node->result.err;

@@ -137,7 +137,6 @@ void op_end(struct pg *pg, int err)
         op->result.errmsg[0] = '\0';
     else
         keep_words(op, err_text(err));
-    pg->facts.order = PG_ORDER_NONE;
     if (op->order.kind == PG_ORDER_CLONE || op->order.kind == PG_ORDER_REWIND)
         kept_files_again(pg);
     op->ended = true;

@@ -74,6 +74,7 @@ static void kick_cb(uv_timer_t *timer)
     if (pg->op.ended && !pg->closing) {
         struct pg_result result = pg->op.result;
 
+        pg->facts.order = PG_ORDER_NONE; /* no earlier: a stop without its position would pass for one that was forced */
         pg->op.running = false;
         pg->op.ended = false;
         pg->hooks.done(pg->hooks.ctx, &result);

@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import time
+import weakref
 
 import psycopg2
 import yaml
@@ -161,6 +162,19 @@ class Node:
         """Lines of the log since the last start that are warnings or worse."""
         levels = (" WARNING: ", " ERROR: ", " CRITICAL: ")
         return [line for line in self.log().splitlines() if any(level in line for level in levels)]
+
+    # ---- the data directory ----
+    def watch_data(self):
+        """A function that tells whether the data are still those of this moment, rewound or not, and no new copy."""
+        path = os.path.join(self.data, "PG_VERSION")  # pg_rewind leaves it alone
+        # Kept open: the inode number of a file that is removed and closed may go to its successor.
+        descriptor = os.open(path, os.O_RDONLY)
+
+        def same():
+            return os.path.samestat(os.fstat(descriptor), os.stat(path))
+
+        weakref.finalize(same, os.close, descriptor)
+        return same
 
     # ---- processes ----
     def postmaster(self):

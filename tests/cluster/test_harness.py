@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import time
+import types
 
 import psycopg2
 import pytest
@@ -11,6 +12,7 @@ import pytest
 import checkers
 import processes
 from clients import Writers, create_table
+from pgquorum_cluster import Node
 from plain_postgres import PlainPostgres, temporary_directory
 from ports import free_ports
 
@@ -22,6 +24,16 @@ def directory():
     path = temporary_directory()
     yield path
     shutil.rmtree(path)
+
+
+def test_new_data_are_told_from_the_old(tmp_path):
+    version = tmp_path / "PG_VERSION"
+    version.touch()
+    same_data = Node.watch_data(types.SimpleNamespace(data=tmp_path))
+    assert same_data()
+    version.unlink()
+    version.touch()  # ext4 gives it the number of the other, if that is free
+    assert not same_data()
 
 
 def sleeper(**kwargs):

@@ -77,11 +77,11 @@ def test_large_data(make_cluster):
         cluster.wait_healthy(limit=LIMIT)
         step("switched over")
 
-        inode = os.stat(os.path.join(leader.data, "PG_VERSION")).st_ino
+        same_data = leader.watch_data()
         diverge(cluster, leader, writers)
         new = cluster.wait_healthy(limit=LIMIT)
         cluster.wait_caught_up(LIMIT)
-        assert "pg_rewind" in leader.log() and os.stat(os.path.join(leader.data, "PG_VERSION")).st_ino == inode
+        assert "pg_rewind" in leader.log() and same_data()
         step("diverged and rewound")
 
         # Without pg_rewind nothing is removed unless it is allowed.

@@ -43,10 +43,10 @@ def test_own_settings(make_cluster):
     assert new.rest("/reload", "POST", {})[0] == 202
     wait_for(lambda: new.value("select count(*) from kept") == 2, "the row")
 
-    inode = os.stat(os.path.join(new.data, "PG_VERSION")).st_ino
+    same_data = new.watch_data()
     cluster.cli("reinit", cluster.scope, new.name, "--force", "--wait")
     cluster.wait_healthy()
-    assert os.stat(os.path.join(new.data, "PG_VERSION")).st_ino != inode
+    assert not same_data(), "copied anew"
 
     def settings(node):
         names = ("work_mem", "maintenance_work_mem")

@@ -1,7 +1,6 @@
 """Too few nodes, power cuts, rejoining."""
 
 import itertools
-import os
 import shutil
 import time
 
@@ -114,7 +113,7 @@ def test_rejoin_by_rewind(shared):
         # The walsenders stand still: what comes now reaches nobody.
         processes.freeze(lambda: leader.backends("walsender"))
         leader.sql("create table diverged as select generate_series(1, 1000) as a")
-        inode = os.stat(os.path.join(leader.data, "PG_VERSION")).st_ino
+        same_data = leader.watch_data()
         leader.kill_all()
         shared.wait_primary(other_than=leader)
         writers.resume()
@@ -123,7 +122,7 @@ def test_rejoin_by_rewind(shared):
         shared.wait_healthy()
     shared.verify(writers)
     assert leader.value("select to_regclass('diverged') is null"), "the diverged table is gone"
-    assert os.stat(os.path.join(leader.data, "PG_VERSION")).st_ino == inode, "rewound, not cloned"
+    assert same_data(), "rewound, not cloned"
     assert "pg_rewind" in leader.log()
 
 

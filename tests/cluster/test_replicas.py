@@ -150,7 +150,7 @@ def test_rewind_with_archived_wal(make_cluster):
     leader.sql("checkpoint")
     archive = os.path.join(cluster.directory, "archive")
     wait_for(lambda: os.path.exists(os.path.join(archive, last)), f"{last} in the archive")
-    inode = os.stat(os.path.join(leader.data, "PG_VERSION")).st_ino
+    same_data = leader.watch_data()
     leader.kill_all()
     for name in os.listdir(archive):
         if name <= last and os.path.exists(os.path.join(leader.data, "pg_wal", name)):
@@ -159,7 +159,7 @@ def test_rewind_with_archived_wal(make_cluster):
     leader.start()
     cluster.wait_healthy()
     assert leader.value("select to_regclass('diverged') is null"), "the diverged table is gone"
-    assert os.stat(os.path.join(leader.data, "PG_VERSION")).st_ino == inode, "rewound, not cloned"
+    assert same_data(), "rewound, not cloned"
 
 
 def test_rewind_without_the_former_archive(make_cluster):

@@ -148,7 +148,7 @@ def test_wal_is_gone(make_cluster):
     cluster.start()
     leader = cluster.wait_healthy()
     absent = cluster.standbys()[0]
-    directory = os.stat(absent.data).st_ino
+    same_data = absent.watch_data()
     absent.stop()
     segment = os.path.join(leader.data, "pg_wal", leader.value("select pg_walfile_name(pg_current_wal_lsn())"))
     leader.sql("create table filler (i int)")
@@ -167,7 +167,7 @@ def test_wal_is_gone(make_cluster):
         lambda: "has removed WAL that this node needs" in cluster.cli("list", node=leader).stdout, "the reason in list"
     )
     assert "pgquorum reinit" in absent.whole_log()
-    assert os.stat(absent.data).st_ino == directory
+    assert same_data()
     cluster.cli("reinit", cluster.scope, absent.name, "--force", node=leader)
     assert cluster.wait_healthy() is leader
     wait_for(lambda: not wal_gone(absent), "the metric")

@@ -578,7 +578,6 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
                     v->pg->received_lsn > v->pg->replayed_lsn ? v->pg->received_lsn : v->pg->replayed_lsn);
         if (agent_order(a, &order) != 0)
             break;
-        a->promoting = true;
         a->pending_epoch = a->unused_epoch;
         a->unused_epoch = 0;
         break;
@@ -1187,7 +1186,6 @@ void agent_pg_done(struct agent *a, const struct pg_result *r)
 {
     const char *text = r->errmsg[0] != 0 ? r->errmsg : err_text(r->err);
 
-    a->promoting = false;
     if (r->err == 0) {
         log_debug(a->cfg.log, "order %d done", (int)r->kind);
         agent_done_ok(a, r);

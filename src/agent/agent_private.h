@@ -121,7 +121,6 @@ struct agent {
     uint64_t lossless_lsn;
     char lossless_for[NAME_LEN];
     uint64_t rest_ms; /* since when `status.rest` is told */
-    bool promoting;       /* ordered, and its outcome is not heard yet: the facts show its end a moment earlier */
     bool maybe_promoting; /* by an order that is over, or was an earlier agent's: see gather_postgres() */
     bool was_demoted;
     bool copied; /* anew, and not up since */

@@ -365,7 +365,7 @@ static void gather_postgres(struct agent *a, struct ha_view *v)
     if ((pg->data != PG_DATA_UNKNOWN && pg->order != PG_ORDER_LOOK && pg->run == PG_RUN_NONE) ||
         (pg->run == PG_RUN_UP && pg->query_ms != 0 && !pg->recovery))
         a->maybe_promoting = false;
-    v->maybe_promoting = a->maybe_promoting || a->promoting;
+    v->maybe_promoting = a->maybe_promoting;
     if (pg->run == PG_RUN_UP && pg->query_ms != 0 && !pg->recovery) {
         a->uncompared = false; /* the primary: others compare with it ... */
         a->was_open = true;

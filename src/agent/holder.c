@@ -153,12 +153,13 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
                       : "starting primary after failure: no standby is known to have all of its WAL");
 }
 
-/* Does p have all that was acknowledged here? Without an orderly end, after primary_stop_timeout, only a listed
- * synchronous standby is known to. */
-static bool has_everything(const struct ha_view *v, const struct ha_peer *p)
+/* S20: is nothing that was acknowledged here lost by handing over to p? Without an orderly end, after primary_stop_timeout,
+ * that is known of a listed synchronous standby only. One of a quorum may lack what another has confirmed: in a switchover it
+ * needs the votes of the others to take the lock, but in a failover it would ask nobody (race_request()). */
+static bool loses_nothing(const struct ha_view *v, const struct ha_peer *p)
 {
     if (v->stopped_lsn == 0)
-        return v->sync_active && p->in_sync;
+        return v->sync_active && p->in_sync && (v->sync_quorum == 0 || v->request.kind == REQUEST_SWITCHOVER);
     if (decide_other_timeline(p->timeline, v->stopped_timeline))
         return false;
     return p->lsn >= v->stopped_lsn && decide_sync_allows(v, p);
@@ -191,7 +192,7 @@ static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
             continue;
         if ((wanted == NULL || decide_preferred(p, wanted)) && decide_sync_allows(v, p))
             wanted = p;
-        if (has_everything(v, p) && (to == NULL || decide_better_planned(p, to)))
+        if (loses_nothing(v, p) && (to == NULL || decide_better_planned(p, to)))
             to = p;
     }
     if (to != NULL && wanted != NULL && decide_preferred(wanted, to) && v->now_ms < v->switching_since_ms + SWITCHOVER_WANTED_MS) {
@@ -202,7 +203,9 @@ static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
     }
     if (to != NULL) {
         decide_release(v, plan, to->name, v->stopped_lsn);
-        say(plan, "switchover: %s has everything and takes over", to->name);
+        say(plan, "switchover: %s %s", to->name,
+            v->stopped_lsn == 0 && v->sync_quorum > 0 ? "takes over if the quorum confirms that it has everything"
+                                                      : "has everything and takes over");
         return;
     }
     if (v->now_ms < v->switching_since_ms + SWITCHOVER_CATCHUP_MS) {
@@ -212,7 +215,7 @@ static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
     }
     plan->also |= HA_CLEAR_REQUEST;
     plan->request_id = v->request.id;
-    start_primary(v, plan, "switchover failed: no candidate received the last WAL; going on as primary");
+    start_primary(v, plan, "switchover failed: no candidate is known to have the last WAL; going on as primary");
 }
 
 static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)

@@ -446,3 +446,30 @@ def test_primary_that_does_not_stop(sync):
         cluster.patch({"primary_stop_timeout": None})
     cluster.verify(writers)
     assert "does not stop within primary_stop_timeout" in leader.log()
+
+
+def test_failover_from_a_quorum_that_does_not_stop(sync):
+    """S20: a standby of a quorum may lack what another has confirmed. The primary that was ended by force goes on."""
+    cluster = sync("quorum")
+    leader = cluster.wait_primary()
+    standbys = wait_standbys(cluster, 2, quorum=1)
+    wait_any_1(leader, standbys)
+    cluster.patch({"primary_stop_timeout": 1})
+    behind = standbys[0]
+    pid = leader.value("select pid from pg_stat_replication where application_name = %s", behind.name)
+    processes.freeze(lambda: [pid])  # sends nothing, and holds up the stop
+    try:
+        leader.sql("create table confirmed_by_the_other ()")
+        before = len(leader.log())
+        cluster.cli("failover", "--candidate", behind.name, "--force", check=False)
+        wait_for(lambda: not processes.alive(pid), "the stop by force")
+        assert cluster.wait_primary().value("select to_regclass('confirmed_by_the_other') is not null")
+        assert "going on as primary" in leader.log()[before:]
+    finally:
+        processes.thaw([pid] if processes.alive(pid) else [])
+        cluster.patch({"primary_stop_timeout": None})
+    # The order can be given again, and loses nothing now.
+    assert cluster.wait_healthy() is leader
+    cluster.cli("failover", "--candidate", behind.name, "--force")
+    assert cluster.wait_healthy() is behind
+    behind.sql("drop table confirmed_by_the_other")

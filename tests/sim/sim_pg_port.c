@@ -328,7 +328,6 @@ order_end(struct sim_pg *pg, int err, const char *fmt, ...)
     va_start(args, fmt);
     vsnprintf(pg->result.errmsg, sizeof(pg->result.errmsg), fmt, args);
     va_end(args);
-    pg->facts.order = PG_ORDER_NONE;
     pg->facts.progress_percent = 255;
     pg->order_due_ms = pg->order_deadline_ms = UINT64_MAX;
     pg->ended = true;
@@ -887,6 +886,7 @@ static void deliver(struct sim_pg *pg)
     if (pg->ended && pg->hooks.changed != NULL && pg_random(pg, 4) != 0) {
         struct pg_result result = pg->result;
 
+        pg->facts.order = PG_ORDER_NONE;
         pg->ended = false;
         pg->hooks.done(pg->hooks.ctx, &result);
     }
@@ -979,7 +979,7 @@ static int port_order(void *ctx, const struct pg_order *order)
     struct sim_pg *pg = ctx;
     uint64_t timeout_ms = order_timeout_ms(order->kind);
 
-    if (pg->facts.order != PG_ORDER_NONE || pg->ended)
+    if (pg->facts.order != PG_ORDER_NONE)
         return ERR_BUSY;
     pg->order = *order;
     pg->phase = 0;
@@ -995,7 +995,7 @@ static void port_cancel(void *ctx)
 {
     struct sim_pg *pg = ctx;
 
-    if (pg->facts.order != PG_ORDER_NONE)
+    if (pg->facts.order != PG_ORDER_NONE && !pg->ended)
         order_end(pg, ERR_CANCELED, "canceled");
 }
 
@@ -1007,8 +1007,7 @@ static void port_fence(void *ctx)
     pg->expected_end = true;
     if (pg->seen_life != 0 && !sim_pg_lives(pg))
         sees_end(pg);
-    if (pg->facts.order != PG_ORDER_NONE)
-        order_end(pg, ERR_CANCELED, "canceled");
+    port_cancel(pg);
     changed(pg);
 }
 

@@ -263,6 +263,13 @@ static void test_switchover_after_a_kill(void **state)
     plan = decide(&s);
     assert_true(plan.also & HA_RELEASE);
     assert_string_equal(plan.successor, "n3");
+    /* Of a quorum it may lack something, and only a switchover makes it ask the others (seed 27861). */
+    s.v.sync_quorum = 1;
+    assert_non_null(strstr(decide(&s).reason, "n3 takes over if the quorum confirms"));
+    s.v.request.kind = REQUEST_FAILOVER;
+    assert_false(decide(&s).also & HA_RELEASE);
+    s.v.sync_quorum = 0;
+    assert_string_equal(decide(&s).successor, "n3");
 }
 
 static void test_crash_loop(void **state)

@@ -45,6 +45,7 @@ struct slot_proof {
     bool giving;    /* ... and the slot has not been seen with it */
     const char *reason; /* why the holder makes it anew; static, NULL nothing known */
     uint32_t xmin; /* a standby: what the primary kept itself when it began to keep rows for us, 0 not seen yet */
+    uint64_t xmin_lsn; /* ... and what was confirmed there then */
     bool proven;   /* the copy has come so far, and is covered: it needs nothing that may be gone */
     bool doubt;    /* until then: something that it needs may be gone */
     bool read;     /* a standby: the consumer has read from this primary */

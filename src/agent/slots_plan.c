@@ -437,11 +437,16 @@ static bool proven(struct planner *p, const struct pg_slot *slot, const struct s
 {
     if (outdated(p, p->v->primary))
         return proof->proven;
+    if (proof->xmin == 0 || theirs->confirmed_lsn < proof->xmin_lsn) /* a crash there sets it back */
+        proof->xmin_lsn = theirs->confirmed_lsn;
     if (!covered(p, slot))
         proof->xmin = 0;
     else if (proof->xmin == 0)
         proof->xmin = theirs->catalog_xmin;
-    proof->proven = proof->xmin != 0 && !precedes(slot->catalog_xmin, proof->xmin);
+    /* A slot that is made anew inherits the oldest catalog_xmin of any other (GetOldestSafeDecodingTransactionId()), be those
+     * rows there or not. It vouches for nothing before its own position. */
+    proof->proven = proof->xmin != 0 && !precedes(slot->catalog_xmin, proof->xmin) &&
+                    (!proof->doubt || slot->confirmed_lsn >= proof->xmin_lsn);
     /* While the primary's own slot needs what the copy needs, that is there. */
     proof->doubt = !proof->proven && (proof->doubt || passed(slot, theirs));
     return proof->proven;

@@ -77,19 +77,23 @@ void sim_slots_fill(struct sim_pg *pg)
 
 bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
 {
+    struct sim *s = pg->node->sim;
     struct sim_logical *slot = &pg->data.logical;
 
     if (strcmp(step->name, name) != 0)
         return false;
     switch (step->action) {
     case SLOT_CREATE:
-        if (slot->made == 0 && !pg->recovery)
-            *slot = (struct sim_logical){.made = ++pg->node->sim->consumer.slots,
-                                         .lsn = pg->data.flush_lsn,
-                                         .rows_lsn = oldest_rows(pg, pg->data.flush_lsn),
-                                         .begun_lsn = pg->data.vacuumed_lsn,
-                                         .generation = step->generation,
-                                         .timeline = step->timeline};
+        if (slot->made != 0 || pg->recovery)
+            break;
+        *slot = (struct sim_logical){.made = ++s->consumer.slots,
+                                     .lsn = pg->data.flush_lsn,
+                                     .rows_lsn = oldest_rows(pg, pg->data.flush_lsn),
+                                     .begun_lsn = pg->data.vacuumed_lsn,
+                                     .generation = step->generation,
+                                     .timeline = step->timeline};
+        s->consumer.newest_at = sim_pg_durable(pg);
+        s->consumer.newest_begun_lsn = slot->begun_lsn;
         break;
     case SLOT_DROP:
         memset(slot, 0, sizeof(*slot));
@@ -98,6 +102,9 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
         if (slot->made == 0 || step->lsn < slot->lsn)
             break;
         slot->lsn = step->lsn;
+        /* From there on an older slot decodes the same transactions as the newest, and needs no other rows. */
+        if (slot->lsn >= s->consumer.newest_at.lsn && sim_wal_has(&s->wals, sim_pg_pos(pg), s->consumer.newest_at))
+            slot->begun_lsn = s->consumer.newest_begun_lsn;
         if (rows_of(slot->lsn) > slot->rows_lsn)
             slot->rows_lsn = rows_of(slot->lsn);
         break;
@@ -109,7 +116,7 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
         break;
     }
     if (step->action != SLOT_ADVANCE)
-        sim_note(pg->node->sim, pg->node, "  slot: action %d, now made %" PRIu64 " at %" PRIu64 ", generation %" PRIu64,
+        sim_note(s, pg->node, "  slot: action %d, now made %" PRIu64 " at %" PRIu64 ", generation %" PRIu64,
                  (int)step->action, slot->made, slot->lsn, slot->generation);
     return true;
 }

@@ -35,6 +35,8 @@ struct sim_consumer {
     uint64_t before_ms; /* how long the primary before it was open */
     uint64_t excused_lsn; /* rows before it went in too short a time for anybody to know */
     uint64_t slots; /* that were made */
+    struct sim_pos newest_at;  /* where the last of them began, ... */
+    uint64_t newest_begun_lsn; /* ... and its begun_lsn */
     uint64_t calm_ms; /* since when nothing disturbs the members, 0 something may */
     struct {
         uint64_t ms, lsn;

@@ -380,6 +380,27 @@ static void test_cascading(void **state)
     free(r);
 }
 
+/* 4: the primary had no slot for a moment, and the one it made has inherited the catalog_xmin of our feedback. */
+static void test_made_anew_with_old_xmin(void **state)
+{
+    struct rig *r = rig(false);
+    struct pg_slot *cdc = have_all(r);
+
+    (void)state;
+    r->pg.timeline = 2;
+    cdc->generation = 0;
+    r->pg.replayed_lsn = cdc->confirmed_lsn = 790 * MB;
+    plan(r);
+    assert_null(find_step(r, SLOT_NOTE, "cdc"));
+    r->pg.replayed_lsn = 1000 * MB;
+    plan(r);
+    assert_null(find_step(r, SLOT_NOTE, "cdc"));
+    cdc->confirmed_lsn = find_step(r, SLOT_ADVANCE, "cdc")->lsn;
+    r->theirs[2].confirmed_lsn += MB; /* it need not keep up with a busy consumer */
+    plan_noted(r, cdc);
+    free(r);
+}
+
 /* 4: ready under one primary, and not proven under the next. It loses its note, and with that its place after a failover,
  * once rows that it needs may be gone: that primary's own slot does not need them any more, or nobody was here to see. */
 static void test_doubted(void **state)
@@ -1123,6 +1144,7 @@ int main(void)
         cmocka_unit_test(test_decodable),
         cmocka_unit_test(test_cascading),
         cmocka_unit_test(test_doubted),
+        cmocka_unit_test(test_made_anew_with_old_xmin),
         cmocka_unit_test(test_second_failover),
         cmocka_unit_test(test_joined_again),
         cmocka_unit_test(test_copy),

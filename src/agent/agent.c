@@ -1136,6 +1136,8 @@ static void agent_done_failed(struct agent *a, const struct pg_result *r)
     case PG_ORDER_START_PRIMARY:
     case PG_ORDER_START_STANDBY:
         a->start_failed_ms = now_ms;
+        if (r->kind == PG_ORDER_START_PRIMARY)
+            a->switching = false; /* L6: also after a switchover that was given up, others may take over now */
         if (a->restart_asked && a->dynconf.pause)
             agent_end_restart(a, r->err, "restart failed");
         break;

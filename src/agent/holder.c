@@ -155,11 +155,14 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
 
 /* S20: is nothing that was acknowledged here lost by handing over to p? Without an orderly end, after primary_stop_timeout,
  * that is known of a listed synchronous standby only. One of a quorum may lack what another has confirmed: in a switchover it
- * needs the votes of the others to take the lock, but in a failover it would ask nobody (race_request()). */
+ * needs the votes of the others to take the lock, but in a failover it would ask nobody (race_request()), and in pause nobody
+ * would step in for it. */
 static bool loses_nothing(const struct ha_view *v, const struct ha_peer *p)
 {
+    bool by_votes = v->request.kind == REQUEST_SWITCHOVER && !v->dynconf->pause;
+
     if (v->stopped_lsn == 0)
-        return v->sync_active && p->in_sync && (v->sync_quorum == 0 || v->request.kind == REQUEST_SWITCHOVER);
+        return v->sync_active && p->in_sync && (v->sync_quorum == 0 || by_votes);
     if (decide_other_timeline(p->timeline, v->stopped_timeline))
         return false;
     return p->lsn >= v->stopped_lsn && decide_sync_allows(v, p);

@@ -448,28 +448,25 @@ def test_primary_that_does_not_stop(sync):
     assert "does not stop within primary_stop_timeout" in leader.log()
 
 
-def test_failover_from_a_quorum_that_does_not_stop(sync):
-    """S20: a standby of a quorum may lack what another has confirmed. The primary that was ended by force goes on."""
-    cluster = sync("quorum")
-    leader = cluster.wait_primary()
-    standbys = wait_standbys(cluster, 2, quorum=1)
-    wait_any_1(leader, standbys)
-    cluster.patch({"primary_stop_timeout": 1})
-    behind = standbys[0]
+@pytest.mark.parametrize("starts_again", [True, False])
+def test_failover_from_a_quorum_that_does_not_stop(make_cluster, starts_again):
+    """S20: a standby of a quorum may lack what another has confirmed. The primary that was ended by force goes on; L6: if it
+    cannot, it does not stand in the way of the next order."""
+    cluster = make_cluster(ttl=10, dcs={"synchronous_mode": "quorum", "primary_stop_timeout": 1}).start()
+    leader = cluster.wait_healthy()
+    behind, other = wait_standbys(cluster, 2, quorum=1)
+    wait_any_1(leader, (behind, other))
     pid = leader.value("select pid from pg_stat_replication where application_name = %s", behind.name)
     processes.freeze(lambda: [pid])  # sends nothing, and holds up the stop
-    try:
-        leader.sql("create table confirmed_by_the_other ()")
-        before = len(leader.log())
-        cluster.cli("failover", "--candidate", behind.name, "--force", check=False)
-        wait_for(lambda: not processes.alive(pid), "the stop by force")
-        assert cluster.wait_primary().value("select to_regclass('confirmed_by_the_other') is not null")
-        assert "going on as primary" in leader.log()[before:]
-    finally:
-        processes.thaw([pid] if processes.alive(pid) else [])
-        cluster.patch({"primary_stop_timeout": None})
-    # The order can be given again, and loses nothing now.
-    assert cluster.wait_healthy() is leader
-    cluster.cli("failover", "--candidate", behind.name, "--force")
-    assert cluster.wait_healthy() is behind
-    behind.sql("drop table confirmed_by_the_other")
+    leader.sql("create table confirmed_by_the_other ()")
+    if not starts_again:
+        leader.sql("alter system set shared_preload_libraries = 'missing'")
+    cluster.cli("failover", "--candidate", behind.name, "--force", check=False)
+    wait_for(lambda: not processes.alive(pid), "the stop by force")
+    if not starts_again:  # it has emptied the synchronous set for its recovery: nobody takes over unasked
+        wait_for(lambda: "PostgreSQL failed to start" in leader.log(), "the start to fail")
+        cluster.cli("failover", "--candidate", other.name, "--force", check=False)
+    primary = cluster.wait_primary()
+    assert primary.value("select to_regclass('confirmed_by_the_other') is not null")
+    assert "going on as primary" in leader.log()
+    assert primary is (leader if starts_again else other)

@@ -266,6 +266,9 @@ static void test_switchover_after_a_kill(void **state)
     /* Of a quorum it may lack something, and only a switchover makes it ask the others (seed 27861). */
     s.v.sync_quorum = 1;
     assert_non_null(strstr(decide(&s).reason, "n3 takes over if the quorum confirms"));
+    s.dynconf.pause = true;
+    assert_non_null(strstr(decide(&s).reason, "waiting for the candidate"));
+    s.dynconf.pause = false;
     s.v.request.kind = REQUEST_FAILOVER;
     assert_false(decide(&s).also & HA_RELEASE);
     s.v.sync_quorum = 0;

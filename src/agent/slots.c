@@ -297,15 +297,35 @@ static uint64_t generation_of(const struct agent *a, const struct slot_status *s
     return member_is_away(a, slot->name) ? SLOT_RETAINED : SLOT_MEMBER;
 }
 
+/* S19. The record names a member's slot that is gone. That cannot wait: by it the member trusts its copies (own_slot_dropped()). */
+static bool recorded_slot_gone(const struct agent *a)
+{
+    const struct state_status *status = &dcs_state(a->cfg.dcs)->status;
+    const struct slots_plan *plan = &a->slots.plan;
+    char self[NAME_LEN];
+
+    slot_name(a->view.name, self);
+    for (const struct slot_position *slot = status->slots; slot < status->slots + status->slots_nr; slot++) {
+        bool gone = slot->generation != 0 && slot->generation < GENERATION_MIN && strcmp(slot->name, self) != 0;
+
+        for (unsigned i = 0; gone && i < plan->slots_nr; i++)
+            gone = strcmp(plan->slots[i].name, slot->name) != 0;
+        if (gone)
+            return true;
+    }
+    return false;
+}
+
 static void agent_run_status(struct agent *a, const struct awaited_plan *awaited, bool managed)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
     const struct slots_plan *plan = &a->slots.plan;
     struct command c = {.type = COMMAND_STATUS};
     struct slot_position slots[SLOTS_MAX];
+    bool urgent = awaited->propose || recorded_slot_gone(a);
     unsigned n = 1;
 
-    if ((a->view.now_ms < a->status_proposed_ms + STATUS_EVERY_MS && !awaited->propose) || a->view.pg->flush_lsn == 0)
+    if ((a->view.now_ms < a->status_proposed_ms + STATUS_EVERY_MS && !urgent) || a->view.pg->flush_lsn == 0)
         return;
     memset(slots, 0, sizeof(slots[0]));
     slot_name(a->view.name, slots[0].name);
@@ -323,7 +343,7 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
         n++;
     }
     /* Behind the recorded position: an operator has promoted a member that lacked it. */
-    if (a->view.pg->flush_lsn >= s->status.lsn && a->view.pg->flush_lsn < s->status.lsn + STATUS_WAL_BYTES && !awaited->propose &&
+    if (a->view.pg->flush_lsn >= s->status.lsn && a->view.pg->flush_lsn < s->status.lsn + STATUS_WAL_BYTES && !urgent &&
         !positions_matter(&s->status, slots, n))
         return;
     c.status.epoch = a->view.epoch;

@@ -146,11 +146,17 @@ static void test_copies_after_member_slots_ttl(void **state)
         assert_true(sim_configure(primary, expires ? "{\"member_slots_ttl\": 5}" : "{\"member_slots_ttl\": 600}"));
         sim_run(&s, MINUTE);
         assert_int_not_equal(away->pg.data.logical.generation, 0);
-        if (cut_off)
+        if (cut_off) {
             sim_isolate(&s, away->index, true);
-        else
+        } else { /* the connection is closed: the slot goes soon after the absence was recorded */
+            sim_kill_agent(away);
+            sim_kill_postgres(away);
+            sim_run(&s, 100);
             sim_power_off(away);
-        sim_run(&s, 2 * MINUTE);
+        }
+        for (unsigned ms = 0; ms < 2 * MINUTE && primary->pg.data.slots[away->index].exists; ms += 100)
+            sim_run(&s, 100);
+        sim_run(&s, 1000); /* enough to record it (seed 47187) */
         assert_int_equal(primary->pg.data.slots[away->index].exists, !expires);
         assert_true(sim_pg_fault(&s.nodes[(away->index + 1) % s.nodes_nr].pg, SIM_PG_SLOW_PROMOTE, MINUTE));
         sim_power_off(primary);

@@ -74,6 +74,7 @@ postgresql:
   pg_hba:                           # the whole of pg_hba.conf
   - local all all peer
   - host all all 127.0.0.1/32 scram-sha-256
+  - host replication replicator 127.0.0.1/32 scram-sha-256
   - host replication replicator 10.0.0.0/24 scram-sha-256
   - host all all 10.0.0.0/24 scram-sha-256
   # parameters:                     # of this node only; the cluster's are in the dynamic configuration

@@ -118,6 +118,13 @@ struct pg_facts {
     bool recovery;  /* pg_is_in_recovery() */
     uint64_t query_ms; /* when it last answered, 0 never since the start */
     bool query_failing;
+    /* While the query fails: when `recovery`, `timeline` and a standby's `received_lsn` were last read from the running
+     * server's files, 0 never since the start. `replayed_lsn` is then a lower bound. Such a server is PG_RUN_UP and can
+     * be promoted, even if it has never accepted a connection. */
+    uint64_t files_ms;
+    /* Last sign, seen without SQL, that a starting or promoting server replays, fetches or syncs WAL. Set when a server
+     * or an operation starts, and kept fresh while pre_promote runs. */
+    uint64_t progress_ms;
     char problem[REASON_LEN]; /* why the server cannot be asked and what to do about it, "" nothing known */
     uint32_t timeline;  /* of the newest WAL that is here, also when nobody sends any: votes go by it */
     uint64_t flush_lsn; /* primary */
@@ -154,6 +161,12 @@ struct pg_facts {
     unsigned progress_percent; /* 255 unknown */
     uint64_t progress_bytes, progress_total;
 };
+
+/* When the running server's role and position were last read, by SQL or from its files; 0 never. */
+static inline uint64_t pg_position_ms(const struct pg_facts *facts)
+{
+    return facts->query_ms > facts->files_ms ? facts->query_ms : facts->files_ms;
+}
 
 struct pg_upstream {
     char name[NAME_LEN]; /* member name; "" = follow nobody */

@@ -1,0 +1,66 @@
+"""scripts/lint with the real linters, on a small project that has none of this repository's history."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+UNTYPED = "def twice(value):\n    return 2 * value\n"
+
+
+@pytest.fixture
+def project(tmp_path):
+    for directory in ("scripts", "build", "tests"):
+        (tmp_path / directory).mkdir()
+    for name in ("scripts/lint", ".clang-format", ".clang-tidy", ".flake8"):
+        shutil.copy(ROOT / name, tmp_path / name)
+    commands = [{"directory": str(tmp_path), "file": "new.c", "command": "cc -c new.c"}]
+    (tmp_path / "build/compile_commands.json").write_text(json.dumps(commands))
+    (tmp_path / "old.sh").write_text("#!/bin/sh\necho $1\n")
+    (tmp_path / ".lint-exempt").write_text("scripts/lint\nold.sh\n")
+    subprocess.run(["git", "init", "-q", tmp_path], check=True)
+    return tmp_path
+
+
+def failed_checks(project):
+    result = subprocess.run([project / "scripts/lint"], capture_output=True, text=True)
+    failed = [line.split()[1] for line in result.stdout.splitlines() if line.startswith("FAILED")]
+    assert result.returncode == bool(failed), result
+    return failed
+
+
+@pytest.mark.parametrize(
+    "path, text, expected",
+    [
+        ("new.c", "int a;\n", []),
+        ("new.c", "int  a;\n", ["clang-format"]),
+        ("new.c", f"int {'a' * 120};\n", ["clang-format"]),
+        ("new.c", "int f(void)\n{\n    int *p = 0;\n\n    return *p;\n}\n", ["clang-tidy"]),
+        ("new.h", "#define TWICE(a) a * 2\n", ["clang-tidy"]),
+        ("scripts/new", "#!/bin/sh\necho $1\n", ["shellcheck"]),
+        ("scripts/new", "#!/usr/bin/python3\n" + UNTYPED, ["mypy"]),
+        ("tests/new.py", UNTYPED, []),
+        ("tests/new.py", "import os\n", ["flake8"]),
+    ],
+)
+def test_new_file(project, path, text, expected):
+    (project / path).write_text(text)
+    assert failed_checks(project) == expected
+
+
+def test_moved_file_stays_exempt(project):
+    (project / "old.sh").rename(project / "moved.sh")
+    assert failed_checks(project) == [".lint-exempt", "shellcheck"]
+    (project / ".lint-exempt").write_text("scripts/lint\nold.sh -> moved.sh\n")
+    assert failed_checks(project) == []
+
+
+def test_source_archive_without_git(project):
+    shutil.rmtree(project / ".git")
+    shutil.copy(project / "old.sh", project / "build/generated.sh")
+    assert failed_checks(project) == []
+    shutil.copy(project / "old.sh", project / "new.sh")
+    assert failed_checks(project) == ["shellcheck"]

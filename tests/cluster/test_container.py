@@ -21,7 +21,7 @@ def processes_of(pid):
     return found
 
 
-@pytest.mark.only_if(os.geteuid() == 0)  # who may make a namespace for processes
+@pytest.mark.skipif(os.geteuid() != 0, reason="creating a PID namespace needs root")
 def test_process_1(make_cluster):
     cluster = make_cluster(size=1)
     node = cluster.nodes[0]

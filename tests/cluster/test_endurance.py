@@ -12,7 +12,7 @@ from processes import wait_for
 
 ROUNDS = int(os.environ.get("PGQUORUM_ENDURANCE", "0"))
 SETTLED = ROUNDS // 2  # buffers and the heap's holes have about their sizes; they come and go by a megabyte
-pytestmark = pytest.mark.only_if(ROUNDS > 0)  # it takes long
+pytestmark = pytest.mark.skipif(ROUNDS == 0, reason="takes long: set PGQUORUM_ENDURANCE to the number of rounds")
 
 
 def agent_uses(node):

@@ -13,9 +13,10 @@ from pgquorum_cluster import PASSWORD
 from processes import environment, run, wait_for
 
 
-@pytest.mark.parametrize(
-    "path, on_primary, on_standby",
-    [
+def test_get(shared):
+    leader = shared.wait_primary()
+    standby = shared.standbys()[0]
+    for path, on_primary, on_standby in [
         ("/", 200, 503),
         ("/primary", 200, 503),
         ("/master", 200, 503),
@@ -41,13 +42,9 @@ from processes import environment, run, wait_for
         ("/explain", 200, 200),
         ("/dashboard", 200, 200),
         ("/failsafe", 502, 502),
-    ],
-)
-def test_get(shared, path, on_primary, on_standby):
-    leader = shared.wait_primary()
-    standby = shared.standbys()[0]
-    assert leader.rest(path)[0] == on_primary
-    wait_for(lambda: standby.rest(path)[0] == on_standby, f"{on_standby} at {path} of a standby")
+    ]:
+        assert leader.rest(path)[0] == on_primary, path
+        wait_for(lambda: standby.rest(path)[0] == on_standby, f"{on_standby} at {path} of a standby")
 
 
 @pytest.mark.parametrize("method", ["HEAD", "OPTIONS"])

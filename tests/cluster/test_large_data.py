@@ -13,7 +13,7 @@ from processes import wait_for
 from test_custom_bootstrap import sql
 
 MB = int(os.environ.get("PGQUORUM_DATA_MB", "0"))
-pytestmark = pytest.mark.only_if(MB > 0)  # it takes long
+pytestmark = pytest.mark.skipif(MB == 0, reason="takes long: set PGQUORUM_DATA_MB to the size of the database")
 LIMIT = 600
 
 

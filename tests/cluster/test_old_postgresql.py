@@ -1,5 +1,5 @@
 """PostgreSQL 12 and 13 take up some settings of a standby at its start only. No Debian that we build for has them:
-PGQUORUM_TEST_OLD_BIN names the directory with the programs of version 12; scripts/test --full gets them where it can."""
+PGQUORUM_TEST_OLD_BIN names the directory with the programs of version 12; scripts/test gets them where it can."""
 
 import os
 import signal
@@ -16,7 +16,7 @@ from test_standby_cluster import CALLER, ROLES, leads
 OLD_BIN = os.environ.get("PGQUORUM_TEST_OLD_BIN")
 
 
-pytestmark = pytest.mark.only_if(OLD_BIN is not None)
+pytestmark = pytest.mark.skipif(OLD_BIN is None, reason=os.environ.get("PGQUORUM_TEST_OLD_ERROR", "PGQUORUM_TEST_OLD_BIN is not set"))
 
 
 def configure(cluster, **more):

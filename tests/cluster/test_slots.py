@@ -150,7 +150,7 @@ def test_lost_slot_is_told(make_cluster):
     assert "cdc" in slots(primary)
 
 
-@pytest.mark.only_if(not FAILOVER_SLOTS)  # which makes the copies itself
+@pytest.mark.skipif(FAILOVER_SLOTS, reason="PostgreSQL 17 and newer copy the slots themselves")
 def test_made_anew_with_older_rows(make_cluster):
     """Clause 4: a slot that is made anew can need older rows than the one before it, when a standby still keeps them. The
     primary's slot for the other standby does not go back to them by itself: its copy is ready all the same."""
@@ -204,7 +204,7 @@ def test_second_failover_at_once(make_cluster):
         assert wait_copied(cluster) == generation, f"the slot was made anew, {delay} s after a switchover"
 
 
-@pytest.mark.only_if(not FAILOVER_SLOTS)  # which are not synchronised from a standby
+@pytest.mark.skipif(FAILOVER_SLOTS, reason="PostgreSQL 17 and newer do not synchronise slots from a standby")
 def test_cascading_copy(make_cluster):
     """Clause 4 for a standby that streams from another one (`replicatefrom`)."""
     cluster = make_cluster(dcs=LOGICAL)
@@ -287,7 +287,7 @@ def test_crash_in_place(make_cluster):
     assert told(primary)["generation"] == generation
 
 
-@pytest.mark.only_if(FAILOVER_SLOTS)
+@pytest.mark.skipif(not FAILOVER_SLOTS, reason="needs PostgreSQL 17 or newer")
 def test_consumers_wait_for_standbys(make_cluster):
     """Clause 5, PostgreSQL 17 and newer: consumers get only what every member has that may take over. One that is gone
     is waited for no longer after a while, and again when it has caught up; until then it is not ready."""

@@ -11,6 +11,7 @@ import time
 
 MARK = "CLUSTER_TEST_NODE"  # environment variable that every process of a node inherits
 PATIENCE = float(os.environ.get("PGQUORUM_TEST_PATIENCE", "1"))  # e.g. 4 for sanitizer builds
+POLL = 0.03  # seconds between two checks of a condition
 
 
 class Timeout(AssertionError):
@@ -34,7 +35,7 @@ def wait_for(condition, what, limit=60.0):
             problem = f"{type(error).__name__}: {error}"
         if time.monotonic() > deadline:
             raise Timeout(f"waited {limit * PATIENCE:.0f} s for: {what}; last: {problem}")
-        time.sleep(0.03)
+        time.sleep(POLL)
 
 
 def run_user():

@@ -273,6 +273,9 @@ struct port_postgres {
     /* Slots this member keeps: the declared ones, which a standby takes over from its upstream when it starts, and
      * those `awaited`, for synchronized_standby_slots. */
     void (*want_slots)(void *ctx, const struct slot_want *slots, unsigned n);
+    /* Names of the other members: their walsenders and slots stay in the facts when the server has more than fit. NULL in a
+     * port whose server never has. */
+    void (*want_members)(void *ctx, const char *const *names, unsigned n);
     /* A standby tells its upstream which rows of the catalogs its slots need (hot_standby_feedback); true at first. */
     void (*want_feedback)(void *ctx, bool on);
     /* Change slots, in this order, in the background; ignored while an earlier call is under way. The

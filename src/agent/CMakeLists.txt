@@ -14,6 +14,7 @@ target_sources(core PRIVATE
   postgres/waldump.c
   postgres/conninfo.c
   postgres/pgconf.c
+  postgres/session.c
   postgres/slotname.c)
 add_library(guard STATIC
   guard.c
@@ -39,6 +40,7 @@ add_library(agent STATIC
   postgres/sqlrun.c
   postgres/process.c
   postgres/monitor.c
+  postgres/rows.c
   postgres/settings.c
   postgres/look.c
   postgres/start.c

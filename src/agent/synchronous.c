@@ -266,12 +266,24 @@ static void say_blocked(struct agent *a)
     a->sync.blocked = a->sync.step.blocked;
 }
 
+static void want_members(struct agent *a, const struct ha_view *v)
+{
+    const char *names[MEMBERS_MAX];
+
+    if (a->cfg.postgres.want_members == NULL)
+        return;
+    for (unsigned i = 0; i < v->peers_nr; i++)
+        names[i] = v->peers[i].name;
+    a->cfg.postgres.want_members(a->cfg.postgres.ctx, names, v->peers_nr);
+}
+
 void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
 {
     const struct sync_step *step = &a->sync.step;
     /* Nothing is acknowledged in a standby cluster. What was agreed on before would keep others from leading it. */
     bool obsolete = a->dynconf.standby_cluster != NULL && v->pg->run == PG_RUN_UP && v->pg->recovery;
 
+    want_members(a, v);
     if (!v->ready || v->stopping)
         return;
     if (!v->lock_ours) { /* nobody waits for anybody on a standby; what counts is set before it opens */

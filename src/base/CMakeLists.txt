@@ -2,6 +2,7 @@
 add_library(core STATIC
   err.c
   buf.c
+  utf8.c
   value.c
   dynconf.c
   status.c)

@@ -7,6 +7,7 @@
 #include "pgquorum/status.h"
 
 #include "pgquorum/err.h"
+#include "pgquorum/utf8.h"
 
 #include <assert.h>
 #include <jansson.h>
@@ -253,72 +254,15 @@ uint64_t member_status_lsn(const struct member_status *s)
     return s->received_lsn > s->replayed_lsn ? s->received_lsn : s->replayed_lsn;
 }
 
-/* Length of the valid UTF-8 sequence that begins the `left` bytes at s, 0 when there is none. A text cut by snprintf may end in
- * the middle of one, and a file name may hold anything. */
-static size_t utf8_len(const unsigned char *s, size_t left)
-{
-    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-    size_t len = s[0] < 0x80                   ? 1
-                 : s[0] >= 0xc2 && s[0] < 0xe0 ? 2
-                 : s[0] >= 0xe0 && s[0] < 0xf0 ? 3
-                 : s[0] >= 0xf0 && s[0] < 0xf5 ? 4
-                                               : 0;
-    uint32_t code;
-
-    if (len < 2 || len > left)
-        return len < 2 ? len : 0;
-    code = s[0] & (0xffu >> (len + 1));
-    for (size_t i = 1; i < len; i++) {
-        if ((s[i] & 0xc0) != 0x80)
-            return 0;
-        code = code << 6 | (s[i] & 0x3fu);
-    }
-    return code < least[len] || code > 0x10ffff || (code >= 0xd800 && code < 0xe000) ? 0 : len;
-}
-
-/* How many bytes at its beginning are plain: nearly every text is nothing else, and many are looked at. */
-static size_t ascii_len(const unsigned char *s, size_t left)
-{
-    size_t len = 0;
-    uint64_t word;
-
-    for (; len + sizeof(word) <= left; len += sizeof(word)) {
-        memcpy(&word, s + len, sizeof(word));
-        if ((word & UINT64_C(0x8080808080808080)) != 0)
-            break;
-    }
-    while (len < left && s[len] < 0x80)
-        len++;
-    return len;
-}
-
 /* HTTP and log take it for UTF-8: every byte that is none becomes a question mark. */
 static void put_text(struct buf *out, const char *text)
 {
-    size_t at = out->len + sizeof(uint32_t), len;
+    size_t at = out->len + sizeof(uint32_t);
 
     buf_str(out, text);
     if (out->failed)
         return;
-    at += ascii_len(out->bytes + at, out->len - at);
-    while (at < out->len) {
-        len = utf8_len(out->bytes + at, out->len - at);
-        if (len == 0)
-            out->bytes[at] = '?';
-        at += len == 0 ? 1 : len;
-    }
-}
-
-static bool text_valid(const char *text)
-{
-    size_t left = strlen(text), len = ascii_len((const unsigned char *)text, left);
-
-    for (left -= len, text += len; left > 0; left -= len, text += len) {
-        len = utf8_len((const unsigned char *)text, left);
-        if (len == 0)
-            return false;
-    }
-    return true;
+    utf8_sanitize(out->bytes + at, out->len - at);
 }
 
 static void put_slots(struct buf *out, const struct member_status *s)
@@ -448,7 +392,7 @@ static int decode_slots(struct reader *r, struct member_status *s)
         slot->confirmed_lsn = reader_u64(r);
         slot->generation = reader_u64(r);
         flags |= logical | active;
-        if (r->failed || flags > 1 || !text_valid(slot->name))
+        if (r->failed || flags > 1 || !utf8_valid(slot->name))
             return ERR_MALFORMED;
     }
     return 0;
@@ -483,7 +427,7 @@ static int field_decode(const struct field *field, struct reader *r, struct memb
     switch (field->type) {
     case FIELD_TEXT:
         reader_str(r, at, field->size);
-        return !r->failed && (at[0] == 0 || text_valid(at)) ? 0 : ERR_MALFORMED;
+        return !r->failed && (at[0] == 0 || utf8_valid(at)) ? 0 : ERR_MALFORMED;
     case FIELD_OBJECT:
         return decode_object(r, (char **)(void *)at);
     case FIELD_U64:

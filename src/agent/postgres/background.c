@@ -25,6 +25,8 @@ static void statement_end(struct statement *statement, int err)
 {
     if (err != 0)
         log_warning(statement->pg->cfg.log, "%.40s: %s", statement->text, sql_errmsg(statement->sql));
+    else
+        statement->succeeded_ms = statement->began_ms;
     sql_free(statement->sql);
     statement->sql = NULL;
     monitor_refresh(statement->pg); /* shows what it has changed */
@@ -55,12 +57,12 @@ static void statement_run(struct pg *pg, struct statement *statement, const char
 
     assert(statement->sql == NULL);
     statement->pg = pg;
+    statement->began_ms = pg_now_ms(pg);
     statement->timeout_ms = timeout_ms;
     statement->sql = sql_new(pg->loop, &pg->open_handles);
     if (statement->sql == NULL)
         return;
-    settings_local_params(pg, &params, application_name,
-                          "-c statement_timeout=0 -c search_path=pg_catalog");
+    settings_local_params(pg, &params, application_name, NULL);
     if (sql_open(statement->sql, &params, 5000, statement_open_cb, statement) != 0)
         statement_end(statement, ERR_NOMEM);
 }
@@ -89,7 +91,7 @@ void sync_wake(struct pg *pg)
 
     if (!statement_may_run(pg, statement) || pg->facts.recovery)
         return;
-    snprintf(statement->text, sizeof(statement->text), "SELECT set_config('synchronous_commit', 'local', true), txid_current()");
+    snprintf(statement->text, sizeof(statement->text), "SELECT txid_current()");
     statement_run(pg, statement, "pgquorum synchronous", SYNC_WAKE_MS);
 }
 

@@ -9,6 +9,7 @@
 
 #include "pg_internal.h"
 #include "pgquorum/view.h"
+#include "rows.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -43,6 +44,7 @@ enum {
     COL_RECEIVER,
     COL_SYNC_NAMES,
     COL_CHECKPOINTER,
+    COL_WAL_BLOCKED,
     COL_EPOCH,
     COL_ARCHIVE_MODE,
     COL_RESTORE,
@@ -59,8 +61,8 @@ enum {
 /* Without a WAL receiver the control file names the timeline of the last restart point, and a standby that had received
  * more would pass for one that has nothing of the newer timeline: its vote for a successor would lose what it had
  * acknowledged. Its WAL files tell.
- * What the checkpointer does is asked for only while it matters (read_sync_names). */
-#define STATUS_QUERY(checkpointer)                                                                 \
+ * pg_stat_activity is read only while it matters (read_sync_names, probe_wal). */
+#define STATUS_QUERY(activity)                                                                     \
     "SELECT pg_is_in_recovery(),"                                                                  \
     " (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint,"                         \
     " CASE WHEN pg_is_in_recovery() THEN NULL"                                                     \
@@ -77,7 +79,7 @@ enum {
     " (extract(epoch FROM pg_last_xact_replay_timestamp()) * 1000000)::bigint,"                    \
     " (SELECT json_build_object('status', status, 'tli', received_tli, 'end', latest_end_lsn::text," \
     "   'host', sender_host) FROM pg_stat_wal_receiver LIMIT 1),"                                  \
-    " current_setting('synchronous_standby_names')," checkpointer ","                              \
+    " current_setting('synchronous_standby_names')," activity ","                                  \
     " current_setting('pgquorum.epoch', true),"                                                    \
     " current_setting('archive_mode'),"                                                            \
     " current_setting('restore_command', true) <> '',"                                             \
@@ -97,13 +99,17 @@ enum {
     " current_setting('synchronized_standby_slots', true),"                                        \
     " current_setting('archive_command'),"                                                         \
     " CASE WHEN pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)"             \
-    "  THEN (SELECT ('x' || max(substr(name, 1, 8)))::bit(32)::bigint FROM pg_ls_waldir()"         \
+    "  THEN (SELECT ('x' || max(left(name, 8) COLLATE \"C\"))::bit(32)::bigint FROM pg_ls_waldir()" \
     "        WHERE name ~ '^[0-9A-F]{24}$') END"
 
-static const char status_query[] = STATUS_QUERY("NULL");
-static const char status_query_sync[] =
-    STATUS_QUERY("(SELECT wait_event = 'CheckpointerMain' FROM pg_stat_activity"
-                 " WHERE backend_type = 'checkpointer')");
+static const char status_query[] = STATUS_QUERY("NULL, NULL");
+/* The checkpointer reloads its configuration before either wait. The case of wait events differs between versions. */
+static const char status_query_activity[] =
+    STATUS_QUERY("(SELECT wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay') FROM pg_stat_activity"
+                 " WHERE backend_type = 'checkpointer'),"
+                 " CASE WHEN NOT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_stat_activity"
+                 "  WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event COLLATE \"C\" ~* '^wal(write|sync|init)')"
+                 "  THEN pg_current_wal_lsn() END");
 
 /* ---- reading the answer ---- */
 
@@ -151,9 +157,7 @@ static uint64_t member_lsn(const json_t *object, const char *key)
 
 static json_t *column_json(const PGresult *res, int col)
 {
-    const char *text = column(res, col);
-
-    return text != NULL ? json_loads(text, 0, NULL) : NULL;
+    return rows_parse(column(res, col));
 }
 
 static void read_receiver(const PGresult *res, struct pg_facts *facts, uint32_t *ret_timeline)
@@ -168,11 +172,13 @@ static void read_receiver(const PGresult *res, struct pg_facts *facts, uint32_t 
     json_decref(receiver);
 }
 
-static void read_senders(const PGresult *res, struct pg_facts *facts)
+static void read_senders(struct pg *pg, const PGresult *res)
 {
+    struct pg_facts *facts = &pg->facts;
     json_t *list = column_json(res, COL_SENDERS), *row;
     size_t i;
 
+    rows_trim_senders(pg, list);
     facts->senders_nr = 0;
     json_array_foreach(list, i, row)
     {
@@ -224,11 +230,13 @@ static enum slot_wal wal_of(const char *text)
     return wal;
 }
 
-static void read_slots(const PGresult *res, struct pg_facts *facts)
+static void read_slots(struct pg *pg, const PGresult *res)
 {
+    struct pg_facts *facts = &pg->facts;
     json_t *list = column_json(res, COL_SLOTS), *row;
     size_t i;
 
+    rows_trim_slots(pg, list);
     facts->slots_nr = 0;
     json_array_foreach(list, i, row)
     {
@@ -266,17 +274,23 @@ static void read_sync_names(struct pg *pg, const PGresult *res)
     const char *text = column(res, COL_SYNC_NAMES);
     bool same = strcmp(monitor->sync_names, text != NULL ? text : "") == 0, other;
 
+    if (!same)
+        monitor->sync_changed_ms = pg_now_ms(pg);
     if (!same && text != NULL && text[0] != '\0' && monitor->sync_names[0] != '\0')
         sync_wake(pg);
     snprintf(monitor->sync_names, sizeof(monitor->sync_names), "%s", text != NULL ? text : "");
     other = pg->sync_known && pg->sync_names != NULL && strcmp(pg->sync_names, monitor->sync_names) != 0;
     if (pg->facts.sync_names[0] != '\0' || monitor->sync_names[0] == '\0' ||
-        (same && column_bool(res, COL_CHECKPOINTER)))
+        (same && column_bool(res, COL_CHECKPOINTER)) || pg->background.checkpoint.succeeded_ms > monitor->sync_changed_ms)
         memcpy(pg->facts.sync_names, monitor->sync_names, sizeof(pg->facts.sync_names));
     if (strcmp(pg->facts.sync_names, monitor->sync_names) != 0 || other)
         monitor->sync_looks++;
     else
         monitor->sync_looks = 0;
+    /* Before 14 the checkpointer shows no wait event during a spread checkpoint, and none at all with track_activities off.
+     * A checkpoint that is requested after the change proves the reload too. */
+    if (!other && pg->major < 14 && !pg->facts.recovery && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1)
+        checkpoint_want(pg);
     if (other && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1) {
         log_warning(pg->cfg.log,
                     "synchronous_standby_names is still '%.200s', not '%.200s' as synchronous mode needs it: setting it "
@@ -299,7 +313,7 @@ static void read_status(struct pg *pg, const PGresult *res)
     facts->was_primary = !facts->recovery;
     facts->postmaster_start_us = column_number(res, COL_STARTED_US);
     facts->flush_lsn = column_lsn(res, COL_FLUSH);
-    probe_wal(pg, column_lsn(res, COL_INSERT));
+    probe_wal(pg, column_lsn(res, COL_INSERT), column_lsn(res, COL_WAL_BLOCKED));
     facts->received_lsn = column_lsn(res, COL_RECEIVED);
     facts->replayed_lsn = column_lsn(res, COL_REPLAYED);
     /* A receiver that was just started asks from the beginning of a segment: what was replayed is here. */
@@ -326,9 +340,9 @@ static void read_status(struct pg *pg, const PGresult *res)
     archive_set_command(pg, text != NULL ? text : "");
     facts->archive_recovery = facts->recovery && !facts->receiver_streaming && column_bool(res, COL_RESTORE);
     facts->server_version = sql_server_version(pg->monitor.sql);
-    read_senders(res, facts);
+    read_senders(pg, res);
     snapshot_check(pg);
-    read_slots(res, facts);
+    read_slots(pg, res);
     slots_hurry(pg);
     facts->wal_logical = column_bool(res, COL_WAL_LEVEL);
     text = column(res, COL_AWAITED); /* NULL before 17 */
@@ -465,7 +479,7 @@ static void lost_cb(void *ctx)
 
 static void query(struct pg *pg)
 {
-    const char *text = pg->monitor.sync_looks > 0 ? status_query_sync : status_query;
+    const char *text = pg->monitor.sync_looks > 0 || pg->probe.wal_pending ? status_query_activity : status_query;
 
     pg->monitor.asked_ms = pg_now_ms(pg);
     if (sql_query(pg->monitor.sql, text, QUERY_MS, status_cb, pg) == 0)
@@ -520,9 +534,7 @@ static void ask(struct pg *pg)
     drop(pg);
     monitor->attempts++;
     monitor->sql = sql_new(pg->loop, &pg->open_handles);
-    settings_local_params(pg, &params, "pgquorum heartbeat",
-                          "-c statement_timeout=2000 -c search_path=pg_catalog "
-                          "-c synchronous_commit=local -c log_min_error_statement=fatal");
+    settings_local_params(pg, &params, "pgquorum heartbeat", "-c statement_timeout=2000 -c log_min_error_statement=fatal");
     if (monitor->sql == NULL || sql_open(monitor->sql, &params, CONNECT_MS, open_cb, pg) != 0) {
         drop(pg);
         ask_later(pg);

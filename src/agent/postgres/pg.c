@@ -336,6 +336,16 @@ static void port_want_slots(void *ctx, const struct slot_want *slots, unsigned n
     slots_want(ctx, slots, n);
 }
 
+static void port_want_members(void *ctx, const char *const *names, unsigned n)
+{
+    struct pg *pg = ctx;
+
+    assert(n <= MEMBERS_MAX);
+    for (unsigned i = 0; i < n; i++)
+        snprintf(pg->members[i], NAME_LEN, "%s", names[i]);
+    pg->members_nr = n;
+}
+
 static void port_want_feedback(void *ctx, bool on)
 {
     struct pg *pg = ctx;
@@ -422,6 +432,7 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .want_settings = port_want_settings,
         .want_upstream = port_want_upstream,
         .want_slots = port_want_slots,
+        .want_members = port_want_members,
         .want_feedback = port_want_feedback,
         .change_slots = port_change_slots,
         .want_sync_names = port_want_sync_names,

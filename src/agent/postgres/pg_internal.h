@@ -8,6 +8,7 @@
 #include "pgquorum/ports.h"
 #include "pgquorum/postgres.h"
 #include "pgquorum/trace.h"
+#include "session.h"
 #include <libpq-fe.h>
 #include <uv.h>
 
@@ -45,6 +46,7 @@ struct sql_params { /* borrowed texts; a NULL value is left out */
     const char *keys[PG_PARAMS_MAX];
     const char *values[PG_PARAMS_MAX];
     char host_text[ADDR_LEN], port_text[PORT_LEN]; /* room for what two of the values point to */
+    char options[SESSION_OPTIONS_LEN];             /* pinned settings; sql_open() requires them */
     unsigned n;
 };
 void sql_param(struct sql_params *p, const char *key, const char *value);
@@ -324,6 +326,7 @@ struct monitor {
     char archive_mode[16];
     char sync_names[SYNC_NAMES_LEN]; /* as loaded by our backend; the facts' value follows */
     unsigned sync_looks;             /* since the two, or the wanted one, differ */
+    uint64_t sync_changed_ms;        /* when our backend first showed this value */
 };
 int monitor_init(struct pg *pg);
 void monitor_server_started(struct pg *pg);
@@ -368,10 +371,13 @@ void settings_close(struct pg *pg);
 /* Connection strings: the upstream as role (replication or rewind). */
 void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up,
                        bool with_name, struct buf *out);
+/* The string for pg_basebackup or pg_rewind: the order's upstream, with pinned settings. */
+void settings_program_conninfo(struct pg *pg, const struct config_role *role, enum session_kind kind, struct buf *out);
 /* Environment for a program that gets such a string: where the passwords of client keys are. NULL: there are none, and the
  * operator's own service file counts. */
 const char *const *settings_service(struct pg *pg);
 const struct config_role *settings_rewind_role(const struct pg *pg);
+/* A superuser connection to the local server. `options` override the pinned settings (session.h); NULL none. */
 void settings_local_params(struct pg *pg, struct sql_params *params, const char *application_name,
                            const char *options);
 /* A replication connection to the local server. */
@@ -420,15 +426,17 @@ struct probe {
     bool failed;        /* the last write that came back */
     uint64_t began_ms;  /* of the running write */
     uint64_t disk_ms;   /* last write that succeeded */
-    bool wal_stuck;     /* much WAL waited in two answers, and none of it was flushed in between */
-    uint64_t wal_ms;    /* last answer in which no WAL waited, or some of it had been flushed */
-    uint64_t wal_flush; /* flush position then */
+    bool wal_pending;   /* WAL is unflushed, and the flush position is that of the answer before */
+    bool wal_stuck;     /* in consecutive answers a process waited for WAL I/O at the same position */
+    uint64_t wal_ms;    /* last answer in which it was not stuck */
+    uint64_t wal_flush, wal_blocked; /* positions of the last answer; see probe_wal() */
     uv_timer_t timer;
 };
 int probe_init(struct pg *pg);
 void probe_want(struct pg *pg, bool on);
-/* The primary's WAL insert position, together with facts.flush_lsn of the same answer. */
-void probe_wal(struct pg *pg, uint64_t insert_lsn);
+/* The primary's WAL insert position, together with facts.flush_lsn of the same answer. blocked_lsn: the write position
+ * if a process waits for WAL I/O, else 0; needed only while probe.wal_pending. */
+void probe_wal(struct pg *pg, uint64_t insert_lsn, uint64_t blocked_lsn);
 void probe_close(struct pg *pg);
 
 /* ---- consumers.c: a stop does not wait for consumers of logical slots that do not confirm ---- */
@@ -516,6 +524,7 @@ struct statement { /* one that runs beside everything else; its result is not as
     struct pg *pg;
     struct sql *sql; /* NULL: none runs */
     char text[256];
+    uint64_t began_ms, succeeded_ms; /* start of the newest run, and of the newest one that succeeded */
     uint64_t timeout_ms;
 };
 
@@ -693,6 +702,8 @@ struct pg {
     uint64_t loop_wait_ms;
     struct pg_upstream upstream;
     char *sync_names; /* NULL: the user's own */
+    unsigned members_nr;
+    char members[MEMBERS_MAX][NAME_LEN];
     uint64_t epoch;
 
     struct job *jobs; /* in turn: the running one and those behind it */

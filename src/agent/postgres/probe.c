@@ -27,7 +27,7 @@ enum {
 
 /* Full is less than two WAL segments: PostgreSQL can still be stopped in order. Low is a twentieth of the disk,
  * at most this. */
-static const uint64_t space_full = UINT64_C(32) << 20, space_low_max = UINT64_C(10) << 30;
+static const uint64_t space_full_min = UINT64_C(32) << 20, space_low_max = UINT64_C(10) << 30;
 
 struct probe_job {
     struct job job;
@@ -115,6 +115,8 @@ static void judge_space(struct pg *pg, const struct probe_job *probe)
 {
     struct pg_facts *facts = &pg->facts;
     uint64_t low = probe->disk / 20 < space_low_max ? probe->disk / 20 : space_low_max;
+    uint64_t segments = 2 * (uint64_t)pg->control.control.wal_segment_size;
+    uint64_t space_full = segments > space_full_min ? segments : space_full_min;
     bool is_full = probe->space < (facts->disk_full ? 2 * space_full : space_full);
     bool is_low = is_full || probe->space < (facts->disk_low ? low + low / 4 : low);
 
@@ -154,16 +156,19 @@ static void probe_done(struct pg *pg, struct job *job)
     judge(pg, job->errmsg);
 }
 
-void probe_wal(struct pg *pg, uint64_t insert_lsn)
+/* Unflushed WAL alone proves nothing: without a synchronous commit it stays in the buffers until the WAL writer wakes, which
+ * may take 25 times wal_writer_delay. */
+void probe_wal(struct pg *pg, uint64_t insert_lsn, uint64_t blocked_lsn)
 {
     struct probe *probe = &pg->probe;
     uint64_t flush_lsn = pg->facts.flush_lsn;
 
-    probe->wal_stuck = insert_lsn > flush_lsn + WAL_WAITS && flush_lsn == probe->wal_flush;
-    if (probe->wal_stuck)
-        return;
+    probe->wal_pending = insert_lsn > flush_lsn + WAL_WAITS && flush_lsn == probe->wal_flush;
+    probe->wal_stuck = probe->wal_pending && blocked_lsn != 0 && blocked_lsn == probe->wal_blocked;
     probe->wal_flush = flush_lsn;
-    probe->wal_ms = pg_now_ms(pg);
+    probe->wal_blocked = blocked_lsn;
+    if (!probe->wal_stuck)
+        probe->wal_ms = pg_now_ms(pg);
 }
 
 static void timer_cb(uv_timer_t *timer)
@@ -176,6 +181,8 @@ static void timer_cb(uv_timer_t *timer)
      * judged. */
     if (pg->facts.run != PG_RUN_UP || pg->facts.recovery || pg->facts.query_failing)
         probe->wal_stuck = false;
+    else if (probe->wal_pending)
+        monitor_refresh(pg); /* the verdict must not wait for loop_wait */
     judge(pg, "");
     if (probe->running || pg->facts.data != PG_DATA_USED)
         return;

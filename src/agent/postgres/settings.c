@@ -35,8 +35,14 @@ static const char *database(const struct pg *pg)
     return name != NULL ? name : "postgres";
 }
 
-static void role_params(const struct pg *pg, const struct config_role *role, struct sql_params *params)
+/* Every connection of the agent gets its login and its pinned settings here. */
+static void session_params(const struct pg *pg, const struct config_role *role, enum session_kind kind, const char *overrides,
+                           struct sql_params *params)
 {
+    session_options(kind, pg->major, overrides, params->options);
+    sql_param(params, "options", params->options);
+    sql_param(params, "client_encoding", SESSION_ENCODING);
+    sql_param(params, "target_session_attrs", "any"); /* whatever the environment says */
     sql_param(params, "user", role->username);
     sql_param(params, "password", role->password);
     sql_param(params, "sslmode", role->sslmode);
@@ -61,10 +67,8 @@ void settings_local_params(struct pg *pg, struct sql_params *params, const char 
         sql_param(params, "host", pg->local_host);
     sql_param(params, "port", pg->port_text);
     sql_param(params, "dbname", database(pg));
-    role_params(pg, &pg->config->postgresql.superuser, params);
+    session_params(pg, &pg->config->postgresql.superuser, SESSION_SUPERUSER, options, params);
     sql_param(params, "application_name", application_name);
-    sql_param(params, "options", options);
-    sql_param(params, "client_encoding", "UTF8");
 }
 
 void settings_local_replication_params(struct pg *pg, struct sql_params *params)
@@ -73,7 +77,7 @@ void settings_local_replication_params(struct pg *pg, struct sql_params *params)
         sql_param(params, "host", pg->replication_host);
     sql_param(params, "port", pg->port_text);
     sql_param(params, "replication", "true");
-    role_params(pg, &pg->config->postgresql.replication, params);
+    session_params(pg, &pg->config->postgresql.replication, SESSION_REPLICATION, NULL, params);
     sql_param(params, "application_name", "pgquorum check");
 }
 
@@ -86,7 +90,6 @@ static const char *upstream_ports(const struct pg_upstream *up, char number[PORT
 
 bool settings_upstream_params(struct pg *pg, const struct config_role *role, unsigned n, struct sql_params *params)
 {
-    static const char options[] = "-c statement_timeout=5000 -c search_path=pg_catalog";
     const struct pg_upstream *up = &pg->op.order.upstream;
     char number[PORT_LEN];
 
@@ -95,10 +98,8 @@ bool settings_upstream_params(struct pg *pg, const struct config_role *role, uns
     sql_param(params, "host", params->host_text);
     sql_param(params, "port", params->port_text);
     sql_param(params, "dbname", database(pg));
-    role_params(pg, role, params);
+    session_params(pg, role, SESSION_SQL, "-c statement_timeout=5000", params);
     sql_param(params, "application_name", "pgquorum check");
-    sql_param(params, "options", options);
-    sql_param(params, "client_encoding", "UTF8");
     return true;
 }
 
@@ -191,6 +192,16 @@ void settings_conninfo(struct pg *pg, const struct config_role *role, const stru
     put_method(pg, role, out);
     if (strchr(up->host, ',') != NULL)
         conninfo_append(out, "target_session_attrs", "read-write");
+}
+
+void settings_program_conninfo(struct pg *pg, const struct config_role *role, enum session_kind kind, struct buf *out)
+{
+    char options[SESSION_OPTIONS_LEN];
+
+    settings_conninfo(pg, role, &pg->op.order.upstream, false, out);
+    session_options(kind, pg->major, NULL, options);
+    conninfo_append(out, "options", options);
+    conninfo_append(out, "client_encoding", SESSION_ENCODING);
 }
 
 void settings_local_conninfo(struct pg *pg, struct buf *out)
@@ -564,7 +575,7 @@ static void pending_open_cb(void *ctx, int err, const PGresult *res)
      * left the file again it says for ever that it is to change, also when that leads back to the value in use. */
     static const char query[] =
         "SELECT s.name, current_setting(s.name), coalesce(f.setting, s.boot_val) FROM pg_settings s LEFT JOIN LATERAL"
-        " (SELECT setting FROM pg_file_settings WHERE lower(name) = s.name ORDER BY seqno DESC LIMIT 1) f ON true"
+        " (SELECT setting FROM pg_file_settings WHERE lower(name COLLATE \"C\") = s.name ORDER BY seqno DESC LIMIT 1) f ON true"
         " WHERE s.pending_restart AND (f.setting IS NOT NULL OR"
         " s.source NOT IN ('default', 'override') AND s.boot_val IS DISTINCT FROM s.setting)"
         " OR (s.context = 'postmaster' AND s.source = 'command line' AND lower(f.setting) <> lower(s.setting))";
@@ -591,8 +602,7 @@ static void pending_timer_cb(uv_timer_t *timer)
         return;
     }
     pg->settings.sql = sql_new(pg->loop, &pg->open_handles);
-    settings_local_params(pg, &params, "pgquorum settings",
-                          "-c statement_timeout=2000 -c search_path=pg_catalog");
+    settings_local_params(pg, &params, "pgquorum settings", "-c statement_timeout=2000");
     if (pg->settings.sql != NULL &&
         sql_open(pg->settings.sql, &params, PENDING_QUERY_MS, pending_open_cb, pg) != 0) {
         sql_free(pg->settings.sql);

@@ -201,8 +201,7 @@ static void open_database(struct slots_lane *lane, const struct slot_step *step)
         failed(lane, "out of memory");
         return;
     }
-    settings_local_params(pg, &params, "pgquorum slots",
-                          "-c statement_timeout=0 -c search_path=pg_catalog -c synchronous_commit=local");
+    settings_local_params(pg, &params, "pgquorum slots", NULL);
     memcpy(lane->database, step->database, sizeof(lane->database));
     if (step->database[0] != '\0')
         sql_param(&params, "dbname", lane->database);

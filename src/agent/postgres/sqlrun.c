@@ -8,6 +8,7 @@
  * anew. */
 
 #include "pg_internal.h"
+#include "pgquorum/utf8.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
@@ -135,6 +136,7 @@ static void step_end(struct sql *sql, int err)
 
     assert(cb != NULL);
     uv_timer_stop(sql->deadline);
+    utf8_sanitize(sql->errmsg, strlen(sql->errmsg)); /* it is in the server's encoding, and goes into JSON */
     sql->cb = NULL;
     sql->result = NULL;
     if (err == ERR_CONN || err == ERR_TIMEOUT) {
@@ -438,6 +440,7 @@ int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_
     int rv = 0;
 
     assert(sql->state == SQL_NEW);
+    assert(params->options[0] != '\0');
     assert(cb != NULL);
     for (unsigned i = 0; i < params->n && rv == 0; i++)
         rv = param_set(sql, params->keys[i], params->values[i]);

@@ -1,0 +1,25 @@
+#ifndef PGQUORUM_SESSION_H
+#define PGQUORUM_SESSION_H
+
+/* The settings that the agent's database sessions rely on. They are sent in the startup packet,
+ * which overrides postgresql.conf, ALTER SYSTEM, ALTER DATABASE and ALTER ROLE. */
+
+/* Each kind also gets the settings of the kinds before it. */
+enum session_kind {
+    SESSION_REPLICATION, /* physical replication protocol */
+    SESSION_SQL,         /* SQL, as a role that need not be a superuser */
+    SESSION_SUPERUSER,
+};
+
+enum { SESSION_OPTIONS_LEN = 1024 };
+
+/* No conversion. Role names, database names, file names and shell commands are byte strings, and
+ * need not be valid in the encoding of the database that the agent connects to. */
+#define SESSION_ENCODING "SQL_ASCII"
+
+/* The value of libpq's `options` for a server of this major version (0: unknown). `overrides` are
+ * further "-c name=value" words that take precedence, or NULL. */
+void session_options(enum session_kind kind, unsigned major, const char *overrides,
+                     char ret[SESSION_OPTIONS_LEN]);
+
+#endif

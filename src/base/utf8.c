@@ -1,0 +1,67 @@
+#include "pgquorum/utf8.h"
+
+#include <stdint.h>
+#include <string.h>
+
+/* Length of the well-formed sequence at s, 0 if there is none. */
+static size_t utf8_len(const unsigned char *s, size_t left)
+{
+    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
+    size_t len = s[0] < 0x80                   ? 1
+                 : s[0] >= 0xc2 && s[0] < 0xe0 ? 2
+                 : s[0] >= 0xe0 && s[0] < 0xf0 ? 3
+                 : s[0] >= 0xf0 && s[0] < 0xf5 ? 4
+                                               : 0;
+    uint32_t code;
+
+    if (len < 2 || len > left)
+        return len < 2 ? len : 0;
+    code = s[0] & (0xffu >> (len + 1));
+    for (size_t i = 1; i < len; i++) {
+        if ((s[i] & 0xc0) != 0x80)
+            return 0;
+        code = code << 6 | (s[i] & 0x3fu);
+    }
+    return code < least[len] || code > 0x10ffff || (code >= 0xd800 && code < 0xe000) ? 0 : len;
+}
+
+/* Length of the ASCII prefix: the fast path for nearly every text. */
+static size_t ascii_len(const unsigned char *s, size_t left)
+{
+    size_t len = 0;
+    uint64_t word;
+
+    for (; len + sizeof(word) <= left; len += sizeof(word)) {
+        memcpy(&word, s + len, sizeof(word));
+        if ((word & UINT64_C(0x8080808080808080)) != 0)
+            break;
+    }
+    while (len < left && s[len] < 0x80)
+        len++;
+    return len;
+}
+
+bool utf8_valid(const char *text)
+{
+    size_t left = strlen(text), len = ascii_len((const unsigned char *)text, left);
+
+    for (left -= len, text += len; left > 0; left -= len, text += len) {
+        len = utf8_len((const unsigned char *)text, left);
+        if (len == 0)
+            return false;
+    }
+    return true;
+}
+
+void utf8_sanitize(void *bytes, size_t len)
+{
+    unsigned char *text = bytes;
+
+    for (size_t at = ascii_len(text, len); at < len;) {
+        size_t valid = utf8_len(text + at, len - at);
+
+        if (valid == 0)
+            text[at++] = '?';
+        at += valid;
+    }
+}

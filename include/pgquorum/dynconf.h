@@ -19,6 +19,7 @@ struct dynconf {
     uint32_t primary_start_timeout_ms; /* 300000 */
     uint32_t primary_stop_timeout_ms;  /* 0 = off */
     uint32_t storage_timeout_ms;       /* ours, 10000 */
+    uint32_t promotion_timeout_ms;     /* ours, 10000 */
     enum sync_mode sync_mode;    /* off in a standby cluster, whatever is set */
     bool sync_strict;
     int sync_node_count; /* 1 */

@@ -50,6 +50,7 @@ static const struct field fields[] = {
     {"primary_stop_timeout", "master_stop_timeout", FIELD_MS, AT(primary_stop_timeout_ms), 0, 0,
      SECONDS_MAX},
     {"storage_timeout", NULL, FIELD_MS, AT(storage_timeout_ms), 10, 1, 3600},
+    {"promotion_timeout", NULL, FIELD_MS, AT(promotion_timeout_ms), 10, 1, 3600},
     {"synchronous_mode_strict", NULL, FIELD_BOOL, AT(sync_strict), 0, 0, 1},
     {"synchronous_node_count", NULL, FIELD_INT, AT(sync_node_count), 1, INT32_MIN, INT32_MAX},
     {"failsafe_mode", NULL, FIELD_BOOL, AT(failsafe_mode), 0, 0, 1},

@@ -81,6 +81,9 @@ unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned
 /* What the Raft leader does about the membership, or why it waits; "" when there is nothing to do. Borrowed until the
  * next turn of the loop. */
 const char *agent_membership(const struct agent *a);
+/* The view of the last decision, with the newest statuses of the other members. Valid for this turn of the loop. */
+struct ha_view;
+void agent_view(const struct agent *a, struct ha_view *ret);
 const struct config *agent_config(const struct agent *a);
 const struct dynconf *agent_dynconf(const struct agent *a);
 const struct state *agent_state(const struct agent *a);

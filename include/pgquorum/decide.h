@@ -59,14 +59,8 @@ struct ha_plan {
 void ha_decide(const struct ha_view *view, struct ha_plan *ret_plan);
 const char *ha_role_action_name(enum ha_role_action role);
 
-/* Of two that may take the lock: does a come before b? More WAL, then all declared slots, then priority, then name. */
-bool ha_peer_better(const struct ha_peer *a, const struct ha_peer *b);
-
 /* The race (behaviour.md 4, decisions.md "The race"): may this node take the free lock, and when? */
 enum ha_race { HA_RACE_NO, HA_RACE_WAIT, HA_RACE_TAKE };
 enum ha_race ha_race(const struct ha_view *view, char ret_reason[REASON_LEN], uint64_t *ret_wake_ms);
-/* A former primary that keeps out of the race for the free lock: its last WAL may never have reached the primary that
- * came after it. */
-bool ha_sits_out(const struct ha_view *v);
 
 #endif

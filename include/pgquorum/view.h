@@ -20,6 +20,10 @@ struct ha_peer { /* another member, known by its record or its status */
     bool final;        /* it has answered with positions taken after the lock became free */
     bool after_crash;  /* its newest status arrived after our PostgreSQL crashed */
     bool can_lead, nofailover, watchdog_failed;
+    uint32_t obstacles; /* its local obstacles (eligibility.h) */
+    bool witness;
+    bool barred;       /* the failsafe record does not allow it the lock */
+    bool sync_primary; /* the primary of the sync record */
     bool streaming;
     bool primary;      /* runs PostgreSQL out of recovery, as last heard */
     bool standby_leader;
@@ -37,6 +41,8 @@ struct ha_peer { /* another member, known by its record or its status */
     uint32_t timeline;
     uint64_t system_id;
     uint64_t lsn, received_lsn, replayed_lsn;
+    uint64_t fork_lsn; /* where the cluster's history leaves its timeline; 0 if it does not */
+    uint64_t lag_reference_lsn; /* as in member_status */
     uint64_t epoch; /* under which it runs as holder */
     uint64_t holder_lsn; /* greatest position of the holder of this epoch that it has heard of */
 };
@@ -109,6 +115,7 @@ struct ha_view {
 
     /* own PostgreSQL */
     const struct pg_facts *pg;
+    uint64_t fork_lsn, lag_reference_lsn; /* as in ha_peer */
     uint64_t crashed_ms;          /* when the crash was noticed; 0 none */
     unsigned crashes;             /* as the holder, each soon after the one before */
     uint64_t start_deadline_ms;   /* crash restart: primary_start_timeout ends; 0 none */

@@ -1,6 +1,9 @@
 target_sources(core PRIVATE
   view.c
   decide.c
+  candidate.c
+  eligibility.c
+  ranking.c
   race.c
   holder.c
   standby_cluster.c

@@ -116,6 +116,7 @@ struct agent {
     uint64_t fresh_at_free[MEMBERS_MAX]; /* node ids */
     unsigned fresh_at_free_nr;
     uint64_t holder_lsn, holder_lsn_epoch;
+    uint64_t lag_reference_lsn, lag_reference_ms; /* holder_lsn at the last reading of our position, and its time */
     uint64_t crashed_ms, start_deadline_ms;
     enum pg_finding lossless, divergence;
     uint64_t lossless_lsn;

@@ -2,6 +2,7 @@
 #define PGQUORUM_DECIDE_PRIVATE_H
 
 #include "pgquorum/decide.h"
+#include "pgquorum/eligibility.h"
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -30,22 +31,16 @@ static inline void follow_peer(struct ha_plan *plan, enum ha_role_action role, c
 }
 
 enum { SWITCHOVER_CATCHUP_MS = 5000 };
+enum { CANDIDATE_ANSWER_MS = 1500 }; /* statuses come at least every second */
 
 /* ---- race.c ---- */
 
 uint64_t decide_own_lsn(const struct pg_facts *pg);
-/* By what it says of itself it can take over now. */
-bool decide_able(const struct ha_peer *p);
-/* Synchronous replication does not speak against it, or an operator has ordered it all the same. */
-bool decide_sync_allows(const struct ha_view *v, const struct ha_peer *p);
-/* Of two with the same WAL, a is the one that is wanted more: slots, then failover_priority. */
-bool decide_preferred(const struct ha_peer *a, const struct ha_peer *b);
-/* It could take the lock after us. */
-bool decide_eligible(const struct ha_view *v, const struct ha_peer *p);
-/* Of two for a planned hand-over, before which everybody gets all WAL: what is missing now counts less than a slot. */
-bool decide_better_planned(const struct ha_peer *a, const struct ha_peer *b);
 /* The best standby for a planned hand-over, `only` of that name unless "". */
 const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only);
+/* Sets the reason for refusing the pending request, with the obstacle of each candidate. */
+void decide_no_candidate(const struct ha_view *v, struct ha_plan *plan, const char *action);
+/* Another member would win the election if this node released the lock. */
 bool decide_failover_possible(const struct ha_view *v);
 /* An operator has ordered a failover to this node, now, and answers for what it may lack. */
 bool decide_failover_ordered(const struct ha_view *v);

@@ -1,4 +1,5 @@
 #include "agent_private.h"
+#include "pgquorum/eligibility.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/upstream.h"
 
@@ -86,6 +87,9 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
         gather_tags(record, p);
     }
     p->in_sync = state_sync_has(s, p->name);
+    p->sync_primary = p->in_sync && strcmp(s->sync.primary, p->name) == 0;
+    p->witness = record != NULL && record->role == MEMBER_WITNESS;
+    p->barred = !state_failsafe_allows(s, from->info->id);
     p->fresh_at_free = was_fresh_at_free(a, from->info->id);
     if (st == NULL)
         return;
@@ -93,7 +97,8 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->final = st->seen_free && st->seen_epoch == v->epoch;
     /* Final only when its WAL receiver is gone: until then it may be writing what had arrived. */
     p->after_crash = a->crashed_ms != 0 && from->status_ms > a->crashed_ms && !st->streaming;
-    p->can_lead = st->can_lead && state_failsafe_allows(s, from->info->id);
+    p->can_lead = st->can_lead;
+    p->obstacles = st->obstacles;
     p->nofailover = st->nofailover;
     p->watchdog_failed = st->watchdog_failed;
     p->priority = st->failover_priority;
@@ -116,6 +121,8 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->received_lsn = st->received_lsn;
     p->replayed_lsn = st->replayed_lsn;
     p->lsn = member_status_lsn(st);
+    p->fork_lsn = candidate_fork_lsn(s, st->timeline);
+    p->lag_reference_lsn = st->lag_reference_lsn;
     p->epoch = st->epoch;
     p->holder_lsn = st->seen_epoch == v->epoch ? st->holder_lsn : 0;
 }
@@ -136,7 +143,7 @@ static void gather_replaced(const struct state *s, struct ha_view *v)
         old->sync_usable = false;
 }
 
-static void gather_peers(struct agent *a, struct ha_view *v)
+static void gather_peers(const struct agent *a, struct ha_view *v)
 {
     struct dcs_peer list[MEMBERS_MAX];
     unsigned n = dcs_peers(a->cfg.dcs, list, MEMBERS_MAX);
@@ -164,6 +171,11 @@ static void gather_holder_lsn(struct agent *a, struct ha_view *v)
         if (v->peers[i].holder_lsn > a->holder_lsn)
             a->holder_lsn = v->peers[i].holder_lsn;
     }
+    /* A standby leader's position can also fall within an epoch, when it is rewound. */
+    if (holder != NULL && holder->fresh && holder->epoch == v->epoch && holder->standby_leader)
+        a->holder_lsn = holder->lsn;
+    else if (v->lock_ours && a->status.role == ROLE_STANDBY_LEADER)
+        a->holder_lsn = member_status_lsn(&a->status);
     v->holder_lsn = a->holder_lsn > s->status.lsn ? a->holder_lsn : s->status.lsn;
 }
 
@@ -345,7 +357,7 @@ static void gather_postgres(struct agent *a, struct ha_view *v)
     if (streams(v, pg, origin) || pg->run != PG_RUN_UP || !pg->recovery || a->streaming_ms == 0 ||
         origin == NULL || !origin->fresh || !origin->primary)
         a->streaming_ms = v->now_ms;
-    if (v->ready && !a->origin_known && pg->run == PG_RUN_UP && pg->query_ms != 0) {
+    if (v->ready && !a->origin_known && pg->run == PG_RUN_UP && pg_position_ms(pg) != 0) {
         const struct state_member *self = state_find_member(dcs_state(a->cfg.dcs), v->name);
 
         a->origin_known = true; /* what an earlier agent had not compared yet, only the replicated state knows */
@@ -363,10 +375,10 @@ static void gather_postgres(struct agent *a, struct ha_view *v)
     /* An armed page is a holder's. If its agent died while PostgreSQL was being promoted, what still shows as
      * a standby opens in a moment: it counts as open until it is seen to be, or is gone. */
     if ((pg->data != PG_DATA_UNKNOWN && pg->order != PG_ORDER_LOOK && pg->run == PG_RUN_NONE) ||
-        (pg->run == PG_RUN_UP && pg->query_ms != 0 && !pg->recovery))
+        (pg->run == PG_RUN_UP && pg_position_ms(pg) != 0 && !pg->recovery))
         a->maybe_promoting = false;
     v->maybe_promoting = a->maybe_promoting;
-    if (pg->run == PG_RUN_UP && pg->query_ms != 0 && !pg->recovery) {
+    if (pg->run == PG_RUN_UP && pg_position_ms(pg) != 0 && !pg->recovery) {
         a->uncompared = false; /* the primary: others compare with it ... */
         a->was_open = true;
         a->start_deadline_ms = 0;
@@ -478,7 +490,7 @@ static void gather_by_hand(struct agent *a, struct ha_view *v)
     struct guard_facts page;
     bool stranger, about_to;
 
-    if (pg->run == PG_RUN_UP && pg->query_ms != 0 && pg->recovery && pg->standby_signal)
+    if (pg->run == PG_RUN_UP && pg_position_ms(pg) != 0 && pg->recovery && pg->standby_signal)
         a->standby_pid = pg->pid;
     a->cfg.guard.facts(a->cfg.guard.ctx, &page);
     stranger = pg->adopted && pg->pid != 0 && pg->pid != a->standby_pid && !page.armed && page.unenforced == 0 &&
@@ -486,6 +498,16 @@ static void gather_by_hand(struct agent *a, struct ha_view *v)
     about_to = v->phase == LOCK_FREE || (a->by_hand && ha_view_holds(v) && !v->leased);
     a->by_hand = v->ready && (v->quorum || pg->run == PG_RUN_STARTING) && v->initialized && v->dynconf->pause && stranger && about_to;
     v->by_hand = a->by_hand;
+}
+
+static void gather_lag(struct agent *a, struct ha_view *v)
+{
+    if (a->lag_reference_ms != pg_position_ms(v->pg)) {
+        a->lag_reference_ms = pg_position_ms(v->pg);
+        a->lag_reference_lsn = v->holder_lsn;
+    }
+    v->lag_reference_lsn = a->lag_reference_lsn;
+    v->fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), v->pg->timeline);
 }
 
 void agent_gather(struct agent *a, struct ha_view *v)
@@ -521,6 +543,7 @@ void agent_gather(struct agent *a, struct ha_view *v)
     gather_holder_lsn(a, v);
     gather_remote(a, v);
     gather_postgres(a, v);
+    gather_lag(a, v);
     gather_by_hand(a, v);
     v->nofailover = c->tags.nofailover; /* which a priority of 0 sets, too */
     v->priority = c->tags.failover_priority;
@@ -547,6 +570,15 @@ void agent_gather(struct agent *a, struct ha_view *v)
         a->stopping_since_ms = v->now_ms;
     v->stopping_since_ms = a->stopping_since_ms;
     agent_gather_sync(a, v);
+}
+
+void agent_view(const struct agent *a, struct ha_view *ret)
+{
+    memcpy(ret, &a->view, offsetof(struct ha_view, peers));
+    ret->now_ms = a->cfg.clock->now_ms(a->cfg.clock->ctx);
+    ret->pg = agent_facts(a); /* these two are not set before the first decision */
+    ret->dynconf = &a->dynconf;
+    gather_peers(a, ret);
 }
 
 uint32_t agent_ttl_ms(const struct agent *a)
@@ -608,7 +640,7 @@ static enum pg_role status_role(const struct agent *a)
 
     if (pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF || pg->data == PG_DATA_UNKNOWN)
         return ROLE_UNINITIALIZED;
-    if (pg->run == PG_RUN_UP && pg->query_ms != 0)
+    if (pg->run == PG_RUN_UP && pg_position_ms(pg) != 0)
         return pg->recovery ? agent_standby_role(a) : ROLE_PRIMARY;
     if (pg->standby_signal)
         return ROLE_REPLICA;
@@ -634,6 +666,23 @@ static const char *task_name(unsigned order)
     };
 
     return order < sizeof(names) / sizeof(names[0]) ? names[order] : "unknown task";
+}
+
+static void status_candidate(const struct ha_view *v, struct member_status *s)
+{
+    const struct pg_facts *pg = v->pg;
+    struct ha_peer self;
+
+    candidate_self(v, &self);
+    s->can_lead = self.can_lead;
+    s->obstacles = self.obstacles;
+    s->lag_reference_lsn = self.lag_reference_lsn;
+    s->query_error[0] = 0;
+    s->query_age_ms = 0;
+    if (candidate_query_broken(v)) {
+        snprintf(s->query_error, sizeof(s->query_error), "%s", pg->problem[0] != 0 ? pg->problem : "no answer");
+        s->query_age_ms = pg->query_ms != 0 ? v->now_ms - pg->query_ms : 0;
+    }
 }
 
 bool agent_make_status(struct agent *a)
@@ -666,22 +715,18 @@ bool agent_make_status(struct agent *a)
     s->nosync = a->config->tags.nosync || a->sync.asked_ms != 0;
     s->sync_priority = a->config->tags.sync_priority;
     s->watchdog_failed = v->watchdog_failed;
-    s->can_lead = v->ready && v->quorum && v->has_space && !pg->disk_full && pg->data == PG_DATA_USED &&
-                  pg->run == PG_RUN_UP && pg->recovery && pg->order == PG_ORDER_NONE && !v->stopping &&
-                  !v->reinit_asked && !pg_found_diverged(a->divergence) &&
-                  !v->promote_failed_recently && !ha_sits_out(v) &&
-                  (!v->initialized || pg->system_id == v->system_id);
+    status_candidate(v, s);
     s->raft_full = !v->has_space;
     s->seen_epoch = v->epoch;
     s->holder_lsn = a->holder_lsn;
     s->seen_free = v->ready && v->phase == LOCK_FREE && v->free_since_ms != 0 &&
-                   (pg->run != PG_RUN_UP || pg->query_ms >= v->free_since_ms);
+                   (pg->run != PG_RUN_UP || pg_position_ms(pg) >= v->free_since_ms);
     s->epoch = v->lock_ours && v->phase == LOCK_HELD ? v->epoch : 0;
     /* Whose data it is, is read last: a place in the cluster depends on it. */
     s->data_known = pg->data != PG_DATA_UNKNOWN && pg->data != PG_DATA_UNREADABLE &&
                     (pg->data != PG_DATA_USED || pg->system_id != 0 || pg->order != PG_ORDER_LOOK);
     s->data_empty = pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF;
-    s->data_standby = pg->run == PG_RUN_UP && pg->query_ms != 0 ? pg->recovery : pg->standby_signal;
+    s->data_standby = pg->run == PG_RUN_UP && pg_position_ms(pg) != 0 ? pg->recovery : pg->standby_signal;
     snprintf(s->upstream, sizeof(s->upstream), "%s",
              pg->run == PG_RUN_UP && pg->recovery ? a->upstream : "");
     snprintf(s->task, sizeof(s->task), "%s", task_name(pg->order));

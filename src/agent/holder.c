@@ -12,7 +12,6 @@ enum {
     CRASH_ANSWERS_MS = 150,   /* a crash waits so long for fresh positions of all standbys, */
     CRASH_ANSWER_MS = 500,    /* and so long for that of one: a restart takes longer */
     REST_MS = 1000,           /* until a standby has replayed the rest of the WAL: some 50, more where all is slow */
-    CANDIDATE_ANSWER_MS = 1500, /* statuses come at least every second */
     FAILOVER_START_MS = 10000,
     SWITCHOVER_WANTED_MS = 500, /* who would lose a slot, or has less priority, lets others come first */
     READONLY_MS = 2000,       /* without a majority: connections are made anew within a second */
@@ -81,8 +80,8 @@ static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
     for (unsigned i = 0; i < v->peers_nr; i++) {
         const struct ha_peer *p = &v->peers[i];
 
-        if (decide_eligible(v, p) && p->after_crash && p->timeline == v->rest_timeline &&
-            p->replayed_lsn >= v->rest_lsn && (to == NULL || ha_peer_better(p, to)))
+        if (eligible_for(v, p, LEAD_HANDOVER) && p->after_crash && p->timeline == v->rest_timeline &&
+            p->replayed_lsn >= v->rest_lsn && (to == NULL || ranking_before(p, to)))
             to = p;
     }
     if (to != NULL) {
@@ -106,11 +105,11 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
     for (unsigned i = 0; i < v->peers_nr; i++) {
         const struct ha_peer *p = &v->peers[i];
 
-        if (!decide_eligible(v, p))
+        if (!eligible_for(v, p, LEAD_HANDOVER))
             continue;
         if (!p->after_crash)
             answers_missing = true;
-        else if (best == NULL || ha_peer_better(p, best))
+        else if (best == NULL || ranking_before(p, best))
             best = p;
     }
     answers_ms = v->crashed_ms + (best != NULL ? CRASH_ANSWERS_MS : CRASH_ANSWER_MS);
@@ -120,6 +119,12 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
         say(plan, "stopped PostgreSQL to fail over after a crash (primary_start_timeout is 0)");
         return;
     }
+    /* A standby may only seem to lag because its position is from before the crash. */
+    if (v->dynconf->primary_start_timeout_ms == 0 && answers_missing && v->now_ms < answers_ms) {
+        wake_at(plan, answers_ms);
+        say(plan, "PostgreSQL crashed; checking whether a standby is within maximum_lag_on_failover");
+        return;
+    }
     if (!v->dynconf->crash_handover) {
         start_primary(v, plan, "starting primary after failure");
         return;
@@ -127,7 +132,7 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
     if (v->lossless == PG_FOUND_LOSSLESS) {
         const struct ha_peer *to = ha_view_peer(v, v->lossless_for);
 
-        if (to != NULL && decide_eligible(v, to)) {
+        if (to != NULL && eligible_for(v, to, LEAD_HANDOVER)) {
             decide_release(v, plan, to->name, v->lossless_lsn);
             say(plan, "PostgreSQL crashed; %s has all of its WAL and takes over, nothing is lost",
                 to->name);
@@ -165,7 +170,7 @@ static bool loses_nothing(const struct ha_view *v, const struct ha_peer *p)
         return v->sync_active && p->in_sync && (v->sync_quorum == 0 || by_votes);
     if (decide_other_timeline(p->timeline, v->stopped_timeline))
         return false;
-    return p->lsn >= v->stopped_lsn && decide_sync_allows(v, p);
+    return p->lsn >= v->stopped_lsn;
 }
 
 /* Whom an operator has named to take over, whatever the former primary has that nobody else does. A primary that is open
@@ -175,7 +180,7 @@ static const struct ha_peer *ordered_successor(const struct ha_view *v)
     const struct ha_peer *to = ha_view_peer(v, v->request.candidate);
 
     return v->request_due && v->now_ms >= v->request_due_ms + FAILOVER_START_MS && !v->request_missed &&
-                   v->request.kind == REQUEST_FAILOVER && to != NULL && decide_able(to)
+                   v->request.kind == REQUEST_FAILOVER && to != NULL && eligible_for(v, to, LEAD_FAILOVER)
                ? to
                : NULL;
 }
@@ -189,16 +194,15 @@ static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
     for (unsigned i = 0; i < v->peers_nr; i++) {
         const struct ha_peer *p = &v->peers[i];
 
-        if ((!any && strcmp(p->name, v->request.candidate) != 0) || !p->fresh || !p->can_lead || p->nofailover)
+        if ((!any && strcmp(p->name, v->request.candidate) != 0) ||
+            !eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER))
             continue;
-        if (v->dynconf->slots_strict && p->slots_missing && v->request.kind != REQUEST_FAILOVER)
-            continue;
-        if ((wanted == NULL || decide_preferred(p, wanted)) && decide_sync_allows(v, p))
+        if (wanted == NULL || ranking_preferred(p, wanted))
             wanted = p;
-        if (loses_nothing(v, p) && (to == NULL || decide_better_planned(p, to)))
+        if (loses_nothing(v, p) && (to == NULL || ranking_before_planned(p, to)))
             to = p;
     }
-    if (to != NULL && wanted != NULL && decide_preferred(wanted, to) && v->now_ms < v->switching_since_ms + SWITCHOVER_WANTED_MS) {
+    if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) && v->now_ms < v->switching_since_ms + SWITCHOVER_WANTED_MS) {
         wake_at(plan, v->switching_since_ms + SWITCHOVER_WANTED_MS);
         say(plan, "switchover: waiting for %s, which has %s", wanted->name,
             to->slots_missing && !wanted->slots_missing ? "all replication slots" : "a higher failover_priority");
@@ -329,7 +333,7 @@ static void holder_switchover(const struct ha_view *v, struct ha_plan *plan)
     }
     if (to == NULL) {
         plan->also |= HA_CLEAR_REQUEST;
-        say(plan, "%s: no healthy members found, %s is not possible", action, action);
+        decide_no_candidate(v, plan, action);
         return;
     }
     plan->role = HA_STOP;

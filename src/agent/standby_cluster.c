@@ -25,7 +25,6 @@ static void leader_switchover(const struct ha_view *v, struct ha_plan *plan)
     const struct ha_peer *to = decide_candidate(v, v->request.candidate);
     bool other = v->request.leader[0] != 0 && strcmp(v->request.leader, v->name) != 0;
     const char *refused = v->request_missed ? "its time has passed, for example in pause; not carried out"
-                          : to == NULL      ? "no healthy members found, switchover is not possible"
                           : other           ? "leader name does not match"
                                             : NULL;
 
@@ -33,6 +32,18 @@ static void leader_switchover(const struct ha_view *v, struct ha_plan *plan)
         plan->also |= HA_CLEAR_REQUEST;
         plan->request_id = v->request.id;
         say(plan, "switchover: %s", refused);
+        return;
+    }
+    if (to == NULL && v->now_ms < v->request_due_ms + CANDIDATE_ANSWER_MS) { /* its position may be old */
+        plan->also |= HA_HURRY;
+        wake_at(plan, v->request_due_ms + CANDIDATE_ANSWER_MS);
+        say(plan, "switchover: waiting for a healthy candidate");
+        return;
+    }
+    if (to == NULL) {
+        plan->also |= HA_CLEAR_REQUEST;
+        plan->request_id = v->request.id;
+        decide_no_candidate(v, plan, "switchover");
         return;
     }
     decide_release(v, plan, to->name, 0);

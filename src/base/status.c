@@ -140,6 +140,10 @@ static const struct field fields[] = {
     FIELD(slots_version, FIELD_U64, 0, 0),
     FIELD(raft_full, FIELD_BOOL, 0, 1),
     FIELD(holder_lsn, FIELD_U64, 0, 0),
+    FIELD(obstacles, FIELD_U32, 0, UINT32_MAX),
+    FIELD(lag_reference_lsn, FIELD_U64, 0, 0),
+    FIELD(query_error, FIELD_TEXT, 0, 0),
+    FIELD(query_age_ms, FIELD_U64, 0, 0),
 };
 
 #define FIELDS_NR (sizeof(fields) / sizeof(fields[0]))
@@ -500,6 +504,7 @@ bool member_status_differs(const struct member_status *x, const struct member_st
            x->nofailover != y->nofailover || x->failover_priority != y->failover_priority ||
            x->nosync != y->nosync || x->sync_priority != y->sync_priority ||
            x->watchdog_failed != y->watchdog_failed || x->slots_restart != y->slots_restart ||
+           x->obstacles != y->obstacles || strcmp(x->query_error, y->query_error) != 0 ||
            x->rest.len != y->rest.len || x->rest.lsn != y->rest.lsn ||
            strcmp(x->slots_turn, y->slots_turn) != 0 || strcmp(x->task, y->task) != 0 ||
            strcmp(x->membership, y->membership) != 0;

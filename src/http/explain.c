@@ -1,6 +1,6 @@
 #include "internal.h"
 
-#include "pgquorum/decide.h"
+#include "pgquorum/eligibility.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -65,7 +65,7 @@ static const struct explain_member *successor(const struct explain_facts *f, con
         memcpy(peer.name, m->name, sizeof peer.name);
         peer.priority = m->status->failover_priority;
         peer.slots_missing = m->slots_missing;
-        if (best != NULL && !ha_peer_better(&peer, &best_peer))
+        if (best != NULL && !ranking_before(&peer, &best_peer))
             continue;
         best = m;
         best_peer = peer;

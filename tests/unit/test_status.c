@@ -47,6 +47,10 @@ static void fill(struct member_status *s)
     s->slots_version = 17;
     s->raft_full = true;
     s->holder_lsn = UINT64_MAX - 1;
+    s->obstacles = UINT32_MAX;
+    s->lag_reference_lsn = 18;
+    strcpy(s->query_error, "too many clients");
+    s->query_age_ms = 19;
     s->slots_nr = 2;
     s->slots = calloc(2, sizeof(*s->slots));
     s->slots[0] = (struct slot_status){.name = "node2", .active = true, .restart_lsn = 9, .generation = SLOT_MEMBER};
@@ -306,7 +310,7 @@ static void test_rest_too_long(void **state)
     member_status_init(&t);
     buf_init(&b, 131072);
     member_status_encode(&s, &b);
-    at = b.len - 8 - 1 - 8 - 4; /* its length, before the last three fields */
+    at = b.len - (8 + 1 + 8 + 4 + 8 + 4 + 8) - 4; /* its length, before the fields that follow it */
     for (uint32_t len = 1; len != 0; len = len == 1 ? WAL_REST_MAX + 1 : 0) {
         memcpy(b.bytes + at, &len, sizeof(len));
         assert_int_equal(member_status_decode(b.bytes, b.len, &t), ERR_MALFORMED);

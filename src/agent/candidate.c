@@ -1,0 +1,121 @@
+/* The facts by which a member is judged as a candidate. A node judges itself by the same facts
+ * that it publishes, so all members reach the same result. */
+
+#include "decide_private.h"
+
+#include <string.h>
+
+enum { OVERDUE_MS = 2000 }; /* a reading is due every loop_wait, and stale this much later */
+
+_Static_assert(OBSTACLE_LOCAL_END < 32, "local obstacles are the bits of a 32-bit field");
+
+static bool overdue(const struct ha_view *v, uint64_t read_ms)
+{
+    return v->now_ms > read_ms + v->dynconf->loop_wait_ms + OVERDUE_MS;
+}
+
+bool candidate_query_broken(const struct ha_view *v)
+{
+    return v->pg->query_failing && overdue(v, v->pg->query_ms);
+}
+
+/* A former primary's last WAL may never have reached the primary that followed it. */
+static bool needs_comparison(const struct ha_view *v)
+{
+    /* An operator chose this node: now, or before a promotion that failed. */
+    bool chosen = decide_failover_ordered(v) || v->sync_primary;
+
+    return !chosen && v->uncompared && v->pg->timeline < v->cluster_timeline;
+}
+
+static uint32_t local_obstacles(const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    const bool present[OBSTACLE_LOCAL_END] = {
+        [OBSTACLE_RAFT_FULL] = !v->has_space,
+        [OBSTACLE_RAFT_BEHIND] = !v->ready || !v->caught_up,
+        [OBSTACLE_NO_MAJORITY] = !v->quorum,
+        [OBSTACLE_CONTACTING_PEERS] = v->unmet,
+        [OBSTACLE_STOPPING] = v->stopping,
+        [OBSTACLE_BUSY] = pg->order != PG_ORDER_NONE,
+        [OBSTACLE_WRONG_DATA] =
+            pg->data != PG_DATA_USED || (v->initialized && pg->system_id != v->system_id),
+        [OBSTACLE_REINIT] = v->reinit_asked,
+        [OBSTACLE_DIVERGED] = pg_found_diverged(v->divergence),
+        [OBSTACLE_UNCOMPARED] = needs_comparison(v),
+        [OBSTACLE_PROMOTION_FAILED] = v->promote_failed_recently,
+        [OBSTACLE_DISK_FULL] = pg->disk_full,
+        [OBSTACLE_STALE_POSITION] = pg->query_failing && overdue(v, pg_position_ms(pg)),
+    };
+    uint32_t bits = 0;
+
+    for (unsigned i = 0; i < OBSTACLE_LOCAL_END; i++)
+        bits |= present[i] ? OBSTACLE_BIT(i) : 0;
+    return bits;
+}
+
+void candidate_self(const struct ha_view *v, struct ha_peer *ret)
+{
+    const struct pg_facts *pg = v->pg;
+    bool running = pg->run == PG_RUN_UP;
+
+    *ret = (struct ha_peer){
+        .fresh = true,
+        .final = v->phase == LOCK_FREE && pg_position_ms(pg) >= v->free_since_ms,
+        .obstacles = local_obstacles(v),
+        .witness = v->witness,
+        .barred = v->barred,
+        .nofailover = v->nofailover,
+        .watchdog_failed = v->watchdog_failed,
+        .running = running,
+        .primary = running && !pg->recovery,
+        .streaming = running && pg->recovery && pg->receiver_streaming,
+        .in_sync = v->sync_member,
+        .sync_primary = v->sync_primary,
+        .priority = v->priority,
+        .slots_missing = v->slots_missing,
+        .slots_unready = v->slots_unready,
+        .timeline = pg->timeline,
+        .lsn = pg->recovery ? decide_own_lsn(pg) : pg->flush_lsn,
+        .received_lsn = pg->received_lsn,
+        .replayed_lsn = pg->replayed_lsn,
+        .fork_lsn = v->fork_lsn,
+        .lag_reference_lsn = v->lag_reference_lsn,
+    };
+    ret->can_lead = running && pg->recovery &&
+                    (ret->obstacles & ~OBSTACLE_BIT(OBSTACLE_CONTACTING_PEERS)) == 0;
+    memcpy(ret->name, v->name, sizeof(ret->name));
+}
+
+void candidate_named(const struct ha_view *v, const char *name, struct ha_peer *ret)
+{
+    const struct ha_peer *peer = ha_view_peer(v, name);
+
+    if (strcmp(name, v->name) == 0) {
+        candidate_self(v, ret);
+    } else if (peer != NULL) {
+        *ret = *peer;
+    } else {
+        *ret = (struct ha_peer){0};
+        snprintf(ret->name, sizeof(ret->name), "%s", name);
+    }
+}
+
+uint64_t candidate_fork_lsn(const struct state *s, uint32_t timeline)
+{
+    unsigned i = s->history_nr;
+
+    if (i == 0 || timeline > s->history[i - 1].timeline)
+        return 0;
+    /* A timeline that the history skips shares at most the WAL of the entry before it. */
+    while (i > 0 && s->history[i - 1].timeline > timeline)
+        i--;
+    return i > 0 ? s->history[i - 1].lsn : 0;
+}
+
+uint64_t candidate_lag(uint64_t leader_lsn, uint64_t lsn, uint64_t fork_lsn)
+{
+    uint64_t shared_lsn = fork_lsn != 0 && fork_lsn < lsn ? fork_lsn : lsn;
+
+    return leader_lsn > shared_lsn ? leader_lsn - shared_lsn : 0;
+}

@@ -1,0 +1,342 @@
+/* The rules that keep a member from leading, and the purposes for which each rule counts. */
+
+#include "decide_private.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <string.h>
+
+enum { /* sets of purposes */
+    ELECTION = 1 << LEAD_ELECTION,
+    RIVAL = 1 << LEAD_RIVAL,
+    STEP_DOWN = 1 << LEAD_STEP_DOWN,
+    HANDOVER = 1 << LEAD_HANDOVER,
+    BEGIN_SWITCHOVER = 1 << LEAD_BEGIN_SWITCHOVER,
+    SWITCHOVER = 1 << LEAD_SWITCHOVER,
+    FAILOVER = 1 << LEAD_FAILOVER,
+    ALWAYS = (1 << LEAD_PURPOSES) - 1,
+    ACTING = ALWAYS & ~(1 << LEAD_REQUEST),
+    BEGIN = BEGIN_SWITCHOVER | 1 << LEAD_BEGIN_FAILOVER,
+    AUTOMATIC = ELECTION | RIVAL | STEP_DOWN | HANDOVER,
+};
+
+/* In the order in which they are reported: causes before their symptoms. */
+static const struct rule {
+    enum obstacle obstacle;
+    unsigned purposes;
+    const char *code;
+    const char *text; /* NULL: formatted by eligibility_describe() */
+} rules[] = {
+    {OBSTACLE_WITNESS, ALWAYS, "witness", "it is a witness: it votes and has no PostgreSQL"},
+    {OBSTACLE_UNREACHABLE, ALWAYS, "unreachable", "it is unreachable"},
+    {OBSTACLE_NOFAILOVER, ALWAYS, "nofailover",
+     "it is tagged nofailover, or its failover_priority is 0 or less"},
+    {OBSTACLE_WATCHDOG, ALWAYS, "watchdog", "its guard or the required watchdog is not usable"},
+    {OBSTACLE_REINIT, ACTING & ~FAILOVER, "reinit", "its data directory is being reinitialized"},
+    {OBSTACLE_DIVERGED, ACTING & ~FAILOVER, "diverged",
+     "its WAL has diverged from the leader's timeline"},
+    {OBSTACLE_NOT_RUNNING, ACTING, "not_running", "its PostgreSQL is not running"},
+    {OBSTACLE_NOT_STANDBY, ACTING, "not_standby", "it runs as a primary or holds the leader lock"},
+    {OBSTACLE_WRONG_DATA, ACTING, "wrong_data",
+     "its data directory is unusable or belongs to another cluster"},
+    {OBSTACLE_RAFT_FULL, ACTING, "raft_full", "it has no space in raft.data_dir"},
+    {OBSTACLE_RAFT_BEHIND, ACTING, "raft_behind", "its Raft log is still catching up"},
+    {OBSTACLE_NO_MAJORITY, ACTING, "no_majority", "it cannot reach a majority of the voters"},
+    {OBSTACLE_STOPPING, ACTING, "stopping", "its agent is shutting down"},
+    {OBSTACLE_PROMOTION_FAILED, ACTING, "promotion_failed", "its promotion failed a moment ago"},
+    {OBSTACLE_UNCOMPARED, ACTING & ~FAILOVER, "uncompared", NULL},
+    /* A member with more WAL is worth a bounded wait: its next query may succeed. */
+    {OBSTACLE_STALE_POSITION, ACTING & ~RIVAL, "stale_position",
+     "its WAL position is unknown because the status query keeps failing"},
+    /* Better than no leader, so it runs in an election, where it ranks last. */
+    {OBSTACLE_DISK_FULL, STEP_DOWN | HANDOVER | BEGIN, "disk_full", "its data or WAL disk is full"},
+    /* Ends within seconds, so it only delays taking the lock. */
+    {OBSTACLE_CONTACTING_PEERS, ELECTION | SWITCHOVER | FAILOVER, "contacting_peers",
+     "it is still contacting its peers after startup"},
+    {OBSTACLE_NOT_SYNCHRONOUS, AUTOMATIC | BEGIN_SWITCHOVER | SWITCHOVER, "not_synchronous",
+     "it is not a synchronous standby, so it may lack acknowledged writes"},
+    {OBSTACLE_NOT_STREAMING, BEGIN, "not_streaming", "it is not streaming WAL"},
+    {OBSTACLE_OTHER_TIMELINE, BEGIN, "other_timeline", "it is not on the leader's timeline"},
+    {OBSTACLE_LAG, ELECTION | STEP_DOWN | BEGIN, "lag", NULL},
+    {OBSTACLE_OLD_TIMELINE, AUTOMATIC, "old_timeline", NULL},
+    {OBSTACLE_SLOTS, AUTOMATIC | BEGIN_SWITCHOVER, "slots",
+     "a replication slot would be lost (slots_strict; see `pgquorum slots`, or override with "
+     "`pgquorum failover --candidate`)"},
+    {OBSTACLE_BUSY, ACTING, "busy", "an operation on its PostgreSQL is in progress"},
+    {OBSTACLE_NOT_READY, ACTING, "not_ready", "it reports that it is not ready to lead"},
+    {OBSTACLE_VOTES, ELECTION | STEP_DOWN | SWITCHOVER, "quorum_votes", NULL},
+    /* Last, because the command that its text advises overrides other rules too. */
+    {OBSTACLE_FAILSAFE, ACTING, "failsafe", NULL},
+};
+
+enum { RULES_NR = sizeof(rules) / sizeof(rules[0]) };
+
+static bool holds_lock(const struct ha_view *v, const struct ha_peer *p)
+{
+    return v->phase == LOCK_HELD && strcmp(p->name, v->holder) == 0;
+}
+
+/* ---- lag ---- */
+
+static uint64_t greater(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+/* The leader's position against which the candidate's lag is measured. */
+static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
+                              enum lead_purpose purpose)
+{
+    uint64_t lsn = v->holder_lsn;
+
+    if (v->phase == LOCK_FREE)
+        return v->released && v->release_lsn != 0 ? v->release_lsn : lsn;
+    if (v->lock_ours) {
+        if ((1U << purpose & BEGIN) != 0)
+            return v->pg->recovery ? decide_own_lsn(v->pg) : v->pg->flush_lsn;
+        lsn = v->stopped_lsn != 0 ? v->stopped_lsn : greater(lsn, v->pg->flush_lsn);
+        if (v->pg->crashed)
+            return lsn;
+    }
+    /* A streaming standby has advanced since its position was read. Against a newer position of
+     * the leader, every standby of a busy cluster would seem to lag. */
+    if (p->streaming && p->lag_reference_lsn != 0 && p->lag_reference_lsn < lsn)
+        return p->lag_reference_lsn;
+    return lsn;
+}
+
+static uint64_t lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
+{
+    return candidate_lag(lag_reference(v, p, purpose), p->lsn, p->fork_lsn);
+}
+
+static bool lags(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
+{
+    /* As in Patroni, a pending request lifts the limit for the election that follows it. */
+    if (v->request_due && (1U << purpose & BEGIN) == 0)
+        return false;
+    return lag(v, p, purpose) > v->dynconf->maximum_lag_on_failover;
+}
+
+/* ---- rules about one member ---- */
+
+/* False for OBSTACLE_VOTES, which depends on the other members. */
+static bool has_obstacle(const struct ha_view *v, const struct ha_peer *p,
+                         enum lead_purpose purpose, enum obstacle obstacle)
+{
+    switch (obstacle) {
+    case OBSTACLE_WITNESS:
+        return p->witness;
+    case OBSTACLE_UNREACHABLE:
+        return !p->fresh;
+    case OBSTACLE_NOFAILOVER:
+        return p->nofailover;
+    case OBSTACLE_WATCHDOG:
+        return p->watchdog_failed;
+    case OBSTACLE_NOT_RUNNING:
+        return !p->running;
+    case OBSTACLE_NOT_STANDBY:
+        return p->primary || holds_lock(v, p);
+    case OBSTACLE_NOT_READY:
+        return !p->can_lead && (p->obstacles == 0 || p->obstacles >> OBSTACLE_LOCAL_END != 0);
+    case OBSTACLE_NOT_SYNCHRONOUS:
+        return v->sync_active && !p->in_sync;
+    case OBSTACLE_NOT_STREAMING:
+        return !p->streaming;
+    case OBSTACLE_OTHER_TIMELINE:
+        return decide_other_timeline(p->timeline,
+                                     v->lock_ours ? v->pg->timeline : v->cluster_timeline);
+    case OBSTACLE_LAG:
+        return lags(v, p, purpose);
+    case OBSTACLE_OLD_TIMELINE:
+        return v->dynconf->check_timeline && v->dynconf->standby_cluster == NULL &&
+               p->timeline < v->cluster_timeline;
+    case OBSTACLE_SLOTS:
+        return v->dynconf->slots_strict && p->slots_missing;
+    case OBSTACLE_FAILSAFE:
+        return p->barred;
+    default:
+        return obstacle < OBSTACLE_LOCAL_END && (p->obstacles & OBSTACLE_BIT(obstacle)) != 0;
+    }
+}
+
+static bool counts_for(const struct rule *rule, enum lead_purpose purpose)
+{
+    return (rule->purposes & 1U << purpose) != 0;
+}
+
+/* ---- quorum votes ---- */
+
+struct votes {
+    unsigned confirming; /* synchronous standbys that have no WAL that the candidate lacks */
+    unsigned ahead;      /* those that have, ... */
+    unsigned electable;  /* ... and how many of these could be elected instead */
+};
+
+/* A vote needs a received position: a standby that has just started has more WAL than it shows. */
+static bool may_vote(const struct ha_view *v, const struct ha_peer *p)
+{
+    bool current = v->phase == LOCK_FREE
+                       ? p->final
+                       : (p->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0;
+
+    return p->in_sync && p->fresh && current && p->running && !p->primary && !holds_lock(v, p) &&
+           !p->nofailover && !p->watchdog_failed && p->received_lsn != 0 && p->timeline != 0;
+}
+
+static bool electable(const struct ha_view *v, const struct ha_peer *p)
+{
+    for (const struct rule *rule = rules; rule < rules + RULES_NR; rule++) {
+        if (counts_for(rule, LEAD_STEP_DOWN) && has_obstacle(v, p, LEAD_STEP_DOWN, rule->obstacle))
+            return false;
+    }
+    return true;
+}
+
+static struct votes count_votes(const struct ha_view *v, const struct ha_peer *candidate)
+{
+    struct votes votes = {0};
+    struct ha_peer self;
+
+    candidate_self(v, &self);
+    for (unsigned i = 0; i <= v->peers_nr; i++) {
+        const struct ha_peer *p = i < v->peers_nr ? &v->peers[i] : &self;
+
+        if (strcmp(p->name, candidate->name) == 0 || !may_vote(v, p))
+            continue;
+        if (p->timeline > candidate->timeline || ranking_compare_wal(p, candidate) > 0) {
+            votes.ahead++;
+            votes.electable += electable(v, p);
+        } else {
+            votes.confirming++;
+        }
+    }
+    return votes;
+}
+
+static bool has_released_wal(const struct ha_view *v, const struct ha_peer *p)
+{
+    return v->phase == LOCK_FREE && v->released && v->release_lsn != 0 &&
+           p->lsn >= v->release_lsn && p->timeline == v->release_timeline;
+}
+
+static bool has_votes(const struct ha_view *v, const struct ha_peer *p)
+{
+    struct votes votes;
+
+    if (!v->sync_active || v->sync_quorum == 0 || has_released_wal(v, p))
+        return true;
+    votes = count_votes(v, p);
+    /* In a forecast, streaming standbys overtake each other all the time. A voter that is ahead
+     * now will either confirm the candidate or be elected itself. */
+    if (v->phase != LOCK_FREE && p->streaming)
+        votes.confirming += votes.electable;
+    return votes.confirming >= v->sync_quorum || (p->sync_primary && votes.ahead == 0);
+}
+
+bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate)
+{
+    if (has_released_wal(v, candidate))
+        return true;
+    if (!v->sync_active || !candidate->in_sync)
+        return false;
+    /* Votes prove nothing while the primary may still acknowledge commits. */
+    return v->sync_quorum == 0 || (v->phase == LOCK_FREE && has_votes(v, candidate));
+}
+
+/* ---- the result ---- */
+
+enum obstacle eligibility(const struct ha_view *v, const struct ha_peer *candidate,
+                          enum lead_purpose purpose)
+{
+    assert(purpose < LEAD_PURPOSES);
+    for (const struct rule *rule = rules; rule < rules + RULES_NR; rule++) {
+        if (!counts_for(rule, purpose))
+            continue;
+        if (rule->obstacle == OBSTACLE_VOTES ? !has_votes(v, candidate)
+                                             : has_obstacle(v, candidate, purpose, rule->obstacle))
+            return rule->obstacle;
+    }
+    return OBSTACLE_NONE;
+}
+
+bool eligible_for(const struct ha_view *v, const struct ha_peer *candidate,
+                  enum lead_purpose purpose)
+{
+    return eligibility(v, candidate, purpose) == OBSTACLE_NONE;
+}
+
+bool eligibility_successor(const struct ha_view *v, enum lead_purpose purpose, struct ha_peer *ret)
+{
+    const struct ha_peer *best = NULL;
+    struct ha_peer self;
+
+    candidate_self(v, &self);
+    for (unsigned i = 0; i <= v->peers_nr; i++) {
+        const struct ha_peer *p = i < v->peers_nr ? &v->peers[i] : &self;
+
+        if (eligible_for(v, p, purpose) && (best == NULL || ranking_before(p, best)))
+            best = p;
+    }
+    if (best != NULL)
+        *ret = *best;
+    return best != NULL;
+}
+
+static const struct rule *rule_of(enum obstacle obstacle)
+{
+    unsigned i = 0;
+
+    while (i < RULES_NR && rules[i].obstacle != obstacle)
+        i++;
+    assert(i < RULES_NR);
+    return &rules[i];
+}
+
+const char *obstacle_code(enum obstacle obstacle)
+{
+    return rule_of(obstacle)->code;
+}
+
+enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer *candidate,
+                                   enum lead_purpose purpose, char ret_text[REASON_LEN])
+{
+    enum obstacle obstacle = eligibility(v, candidate, purpose);
+
+    switch (obstacle) {
+    case OBSTACLE_NONE:
+        ret_text[0] = 0;
+        break;
+    case OBSTACLE_UNCOMPARED:
+        snprintf(ret_text, REASON_LEN,
+                 "it is a former primary on timeline %u, the cluster on %u: it may have diverged "
+                 "and must be compared with a later primary first",
+                 candidate->timeline, v->cluster_timeline);
+        break;
+    case OBSTACLE_LAG:
+        snprintf(ret_text, REASON_LEN,
+                 "it is %" PRIu64 " bytes behind, more than maximum_lag_on_failover",
+                 lag(v, candidate, purpose));
+        break;
+    case OBSTACLE_OLD_TIMELINE:
+        snprintf(ret_text, REASON_LEN, "it is on timeline %u, the cluster on %u (check_timeline)",
+                 candidate->timeline, v->cluster_timeline);
+        break;
+    case OBSTACLE_VOTES:
+        snprintf(ret_text, REASON_LEN,
+                 "only %u of the %u synchronous standbys that are needed can confirm that it has "
+                 "every acknowledged write",
+                 count_votes(v, candidate).confirming, v->sync_quorum);
+        break;
+    case OBSTACLE_FAILSAFE:
+        snprintf(ret_text, REASON_LEN,
+                 "it is newer than the failsafe record: if none has more WAL and no primary "
+                 "runs, use `pgquorum failover --candidate %s --unfenced %s`",
+                 candidate->name, v->holder);
+        break;
+    default:
+        snprintf(ret_text, REASON_LEN, "%s", rule_of(obstacle)->text);
+        break;
+    }
+    return obstacle;
+}

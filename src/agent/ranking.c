@@ -1,0 +1,48 @@
+/* The order in which eligible members take the leader lock. */
+
+#include "decide_private.h"
+
+#include <string.h>
+
+/* Any WAL on a newer timeline outranks all WAL on an older one: the member that was promoted last
+ * had the most WAL at that time, and later commits exist only on its timeline. */
+int ranking_compare_wal(const struct ha_peer *a, const struct ha_peer *b)
+{
+    if (decide_other_timeline(a->timeline, b->timeline))
+        return a->timeline > b->timeline ? 1 : -1;
+    return a->lsn != b->lsn ? (a->lsn > b->lsn ? 1 : -1) : 0;
+}
+
+bool ranking_preferred(const struct ha_peer *a, const struct ha_peer *b)
+{
+    if (a->slots_missing != b->slots_missing)
+        return b->slots_missing;
+    if (a->slots_unready != b->slots_unready)
+        return a->slots_unready < b->slots_unready;
+    return a->priority > b->priority;
+}
+
+static bool disk_full(const struct ha_peer *p)
+{
+    return (p->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0;
+}
+
+bool ranking_before(const struct ha_peer *a, const struct ha_peer *b)
+{
+    int more = ranking_compare_wal(a, b);
+
+    if (disk_full(a) != disk_full(b))
+        return disk_full(b);
+    if (more != 0)
+        return more > 0;
+    if (ranking_preferred(a, b) || ranking_preferred(b, a))
+        return ranking_preferred(a, b);
+    if (a->replayed_lsn != b->replayed_lsn) /* a promotion first replays all received WAL */
+        return a->replayed_lsn > b->replayed_lsn;
+    return strcmp(a->name, b->name) < 0;
+}
+
+bool ranking_before_planned(const struct ha_peer *a, const struct ha_peer *b)
+{
+    return a->slots_missing != b->slots_missing ? b->slots_missing : ranking_before(a, b);
+}

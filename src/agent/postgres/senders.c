@@ -10,6 +10,7 @@
 
 #include "pg_internal.h"
 
+#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +18,36 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { SENDERS_STUCK_MS = 2000, ARCHIVER_MS = 2000 };
+enum {
+    SENDERS_STUCK_MS = 2000,
+    SENDERS_UNSEEN_MS = 10000, /* instead, when a walsender may advance without showing it */
+    ARCHIVER_MS = 2000,
+};
+
+struct progress {
+    uint64_t digest; /* changes when any of the processes advances; 0: there is none */
+    bool partial;    /* it may miss an advance */
+};
+
+/* With update_process_title off, what a walsender has read is the only sign of its progress. In pages: wakeups are reads too.
+ * False without CONFIG_TASK_IO_ACCOUNTING. */
+static bool pages_read(int pid, uint64_t *ret)
+{
+    char path[64];
+    uint64_t bytes;
+    FILE *file;
+    bool found;
+
+    snprintf(path, sizeof(path), "/proc/%d/io", pid);
+    file = fopen(path, "re");
+    if (file == NULL)
+        return false;
+    found = fscanf(file, "rchar: %" SCNu64, &bytes) == 1;
+    fclose(file);
+    if (found)
+        *ret = bytes / 8192;
+    return found;
+}
 
 /* "postgres: CLUSTER: walsender USER ADDRESS streaming LSN", "postgres: CLUSTER: archiver ...". False: it is none, or gone. */
 static bool child_title(int pid, const char *kind, char *ret, size_t size)
@@ -58,21 +88,28 @@ static void archiver_end(struct pg *pg, int pid, const char *title)
     (void)kill(-pid, SIGQUIT);
 }
 
-/* Calls each() for every process of a kind; returns a digest of how far they all are, 0 when there is none. */
-static uint64_t children_walk(struct pg *pg, const char *kind, void (*each)(struct pg *pg, int pid, const char *title))
+/* Calls each() for every process of a kind; returns how far they all are. */
+static struct progress children_walk(struct pg *pg, const char *kind, void (*each)(struct pg *pg, int pid, const char *title))
 {
     char path[64], title[256];
     uint64_t digest = 0;
+    bool partial = false;
     FILE *file;
     int pid;
 
     snprintf(path, sizeof(path), "/proc/%d/task/%d/children", pg->process.pid, pg->process.pid);
     file = fopen(path, "re");
     if (file == NULL) /* a kernel without CONFIG_PROC_CHILDREN: wal_sender_timeout counts */
-        return 0;
+        return (struct progress){0};
     while (fscanf(file, "%d", &pid) == 1) {
+        uint64_t pages = 0;
+
         if (!child_title(pid, kind, title, sizeof(title)))
             continue;
+        /* From 17 on the newest WAL is sent from wal_buffers, without a read. */
+        if (strstr(title, " streaming ") == NULL && strstr(title, " START_REPLICATION") == NULL)
+            partial |= !pages_read(pid, &pages) || pg->major >= 17;
+        digest += pages;
         digest = (digest ^ (uint64_t)pid) * UINT64_C(0x100000001b3) + 1;
         for (const char *at = title; *at != '\0'; at++)
             digest = (digest ^ (uint8_t)*at) * UINT64_C(0x100000001b3);
@@ -80,13 +117,14 @@ static uint64_t children_walk(struct pg *pg, const char *kind, void (*each)(stru
             each(pg, pid, title);
     }
     fclose(file);
-    return digest;
+    return (struct progress){.digest = digest, .partial = partial};
 }
 
 void senders_check(struct pg *pg)
 {
     struct background *background = &pg->background;
-    uint64_t now_ms = pg_now_ms(pg), digest;
+    uint64_t now_ms = pg_now_ms(pg);
+    struct progress progress;
 
     if (pg->process.pid == 0 || pg->facts.run != PG_RUN_STOPPING || !pg->facts.control.valid ||
         pg->facts.control.state != PG_CONTROL_SHUTDOWN) {
@@ -98,11 +136,12 @@ void senders_check(struct pg *pg)
         background->archiver_ms = now_ms;
     if (now_ms - background->archiver_ms >= ARCHIVER_MS)
         children_walk(pg, ": archiver", archiver_end);
-    digest = children_walk(pg, " walsender ", NULL);
-    if (digest != background->senders) {
-        background->senders = digest;
+    progress = children_walk(pg, " walsender ", NULL);
+    if (progress.digest != background->senders) {
+        background->senders = progress.digest;
         background->senders_ms = now_ms;
-    } else if (digest != 0 && now_ms - background->senders_ms >= SENDERS_STUCK_MS) {
+    } else if (progress.digest != 0 &&
+               now_ms - background->senders_ms >= (progress.partial ? SENDERS_UNSEEN_MS : SENDERS_STUCK_MS)) {
         children_walk(pg, " walsender ", sender_end);
         background->senders_ms = now_ms;
     }

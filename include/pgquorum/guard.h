@@ -24,6 +24,13 @@ struct guard_facts {
     bool fired;        /* the guard killed PostgreSQL since the last arm */
 };
 
+/* Identity of a data directory. Its path may name another directory in a container, and changes with a rename. */
+struct guard_inode {
+    uint64_t device, number; /* number 0: unknown, so the path is compared */
+};
+/* From cached attributes; unknown on any error. */
+struct guard_inode guard_inode_of(const char *path);
+
 struct guard; /* the agent's handle */
 
 /* Fork the spare guard. First thing in main(): no threads, no libuv, no OpenSSL, no open files. */
@@ -38,7 +45,7 @@ void guard_note_epoch(struct guard *g, uint64_t epoch);
 void guard_note_released(struct guard *g);
 /* Which processes to kill; data_dir is the real path. pid 0: nothing runs. */
 void guard_set_postmaster(struct guard *g, int pid, uint64_t start_ticks, const char *data_dir,
-                          const char *postgres_exe);
+                          struct guard_inode inode, const char *postgres_exe);
 /* Firing times on CLOCK_BOOTTIME: quit_ms SIGQUIT, kill_ms SIGKILL. Lock-free, never blocks. */
 void guard_arm(struct guard *g, uint64_t until_ms, uint64_t quit_ms, uint64_t kill_ms);
 /* Nothing is to be enforced and nothing is left open on purpose: neither armed nor unenforced. */
@@ -58,8 +65,8 @@ void guard_leave(struct guard *g);
 /* Kill order used by agent and guard alike: stop the postmaster, list children, kill them, kill it,
  * check that none is left. Returns the number of processes still found after up to rounds tries.
  * Allocation-free. pid 0: only orphans of data_dir. */
-int guard_kill_postgres(int pid, uint64_t start_ticks, const char *data_dir, const char *postgres_exe,
-                        int rounds);
+int guard_kill_postgres(int pid, uint64_t start_ticks, const char *data_dir, struct guard_inode inode,
+                        const char *postgres_exe, int rounds);
 
 /* Lease end and ttl to the times of decisions.md: ttl/5 fast stop, ttl/8 SIGQUIT, ttl/16 (at least
  * 50 ms) SIGKILL. */

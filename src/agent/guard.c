@@ -537,7 +537,7 @@ static void path_copy(char ret[GUARD_PATH_LEN], const char *path)
 }
 
 void guard_set_postmaster(struct guard *g, int pid, uint64_t start_ticks, const char *data_dir,
-                          const char *postgres_exe)
+                          struct guard_inode inode, const char *postgres_exe)
 {
     struct guard_slot slot;
 
@@ -550,6 +550,7 @@ void guard_set_postmaster(struct guard *g, int pid, uint64_t start_ticks, const 
     slot.postmaster_pid = (uint64_t)pid;
     slot.postmaster_start = start_ticks;
     path_copy(slot.data_dir, data_dir);
+    slot.data_inode = inode;
     path_copy(slot.postgres_exe, postgres_exe);
     /* When the times of an armed page have passed already, the new postmaster is due at once. */
     guard_publish(g, &slot, slot.armed != 0);

@@ -8,12 +8,13 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
-/* The kill order. Everything is read from /proc: names of links are compared as text, so nothing
- * here touches a file system that may hang. Nothing is allocated.
+/* The kill order. Everything is read from /proc and from cached inode attributes, so nothing here
+ * waits for a file system that may hang. Nothing is allocated.
  *
  * A pid is only a number until a pidfd is held and the facts in /proc are looked at after that:
  * what is signalled is then the process that was looked at. */
@@ -22,10 +23,12 @@ enum {
     GUARD_DENTS_LEN = 4096,
     GUARD_STAT_LEN = 512,
     GUARD_LINK_LEN = GUARD_PATH_LEN + 16, /* room for " (deleted)" */
+    GUARD_NAME_MAX = 15,                  /* the kernel cuts a process name here */
     GUARD_ROUND_MS = 2,
 };
 
 struct proc_stat {
+    char name[GUARD_NAME_MAX + 1]; /* of the executable at the time of exec */
     char state;
     int ppid;
     uint64_t start_ticks;
@@ -73,7 +76,7 @@ static uint64_t stat_number(const char *text)
 static bool proc_stat(int pid, struct proc_stat *ret)
 {
     char path[64], text[GUARD_STAT_LEN];
-    const char *after, *start;
+    const char *name, *after, *start;
     ssize_t n;
     int fd;
 
@@ -87,8 +90,12 @@ static bool proc_stat(int pid, struct proc_stat *ret)
         return false;
     text[n] = '\0';
     after = strrchr(text, ')'); /* the command may contain anything, parentheses too */
-    if (after == NULL || after[1] != ' ')
+    name = strchr(text, '(');
+    if (name == NULL || after == NULL || after[1] != ' ')
         return false;
+    memset(ret->name, 0, sizeof(ret->name));
+    for (size_t i = 0; i < GUARD_NAME_MAX && ++name < after; i++)
+        ret->name[i] = *name;
     after += 2;
     start = stat_field(after, 22);
     if (start == NULL)
@@ -143,26 +150,58 @@ static void pidfd_signal(int pidfd, int signo)
     (void)syscall(SYS_pidfd_send_signal, pidfd, signo, NULL, 0);
 }
 
+struct guard_inode guard_inode_of(const char *path)
+{
+    struct statx found;
+
+    if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_INO, &found) != 0 || (found.stx_mask & STATX_INO) == 0)
+        return (struct guard_inode){0};
+    return (struct guard_inode){.device = (uint64_t)found.stx_dev_major << 32 | found.stx_dev_minor, .number = found.stx_ino};
+}
+
 struct kill_target {
     int postmaster; /* 0: known to be dead, and its children have another parent */
     const char *data_dir, *postgres_exe;
+    struct guard_inode inode;
     int self;
 };
+
+/* The process name outlasts an upgrade that replaces or moves the executable. */
+static bool runs_postgres(const struct kill_target *t, int pid, const char *name)
+{
+    const char *slash = strrchr(t->postgres_exe, '/');
+
+    return strcmp(name, "postgres") == 0 || strcmp(name, "postmaster") == 0 ||
+           strncmp(name, slash != NULL ? slash + 1 : t->postgres_exe, GUARD_NAME_MAX) == 0 ||
+           proc_link_is(pid, "exe", t->postgres_exe);
+}
+
+/* A failed file system may not report an inode; its server must be fenced all the same. */
+static bool works_in_data_dir(const struct kill_target *t, int pid, const char *cwd_link)
+{
+    struct guard_inode found = t->inode.number != 0 ? guard_inode_of(cwd_link) : t->inode;
+
+    if (found.number == 0)
+        return proc_link_is(pid, "cwd", t->data_dir);
+    return found.device == t->inode.device && found.number == t->inode.number;
+}
 
 static bool target_matches(const struct kill_target *t, int pid)
 {
     struct proc_stat facts;
+    char cwd_link[64], first[2];
 
     if (pid == t->self)
         return false;
-    /* First what tells most of a machine's processes apart at once: a new primary waits for this. */
-    if (t->postmaster == 0 && !proc_link_is(pid, "exe", t->postgres_exe))
+    proc_path(cwd_link, pid, "cwd");
+    /* A new primary waits for this: one call rules out other users' processes, and those that work in "/". */
+    if (t->postmaster == 0 && readlink(cwd_link, first, sizeof(first)) <= 1)
         return false;
     if (!proc_stat(pid, &facts) || proc_dead(facts.state))
         return false;
     if (t->postmaster > 0 && (facts.ppid == t->postmaster || pid == t->postmaster))
         return true;
-    return proc_link_is(pid, "exe", t->postgres_exe) && proc_link_is(pid, "cwd", t->data_dir);
+    return runs_postgres(t, pid, facts.name) && works_in_data_dir(t, pid, cwd_link);
 }
 
 /* SIGKILL one process if it is ours to kill; true when it was alive. */
@@ -216,10 +255,10 @@ static int target_sweep(const struct kill_target *t)
     return n < 0 ? -1 : found;
 }
 
-int guard_kill_postgres(int pid, uint64_t start_ticks, const char *data_dir,
+int guard_kill_postgres(int pid, uint64_t start_ticks, const char *data_dir, struct guard_inode inode,
                         const char *postgres_exe, int rounds)
 {
-    struct kill_target target = {.data_dir = data_dir, .postgres_exe = postgres_exe};
+    struct kill_target target = {.data_dir = data_dir, .inode = inode, .postgres_exe = postgres_exe};
     int left = 0;
 
     assert(data_dir != NULL);

@@ -16,7 +16,7 @@
 static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "the shared memory needs lock-free 64-bit atomics");
 
 enum {
-    GUARD_LAYOUT = 2, /* grows when struct guard_slot or a message changes */
+    GUARD_LAYOUT = 3, /* grows when struct guard_slot or a message changes */
     GUARD_BUILD_ID_LEN = 20,
     GUARD_PAGE_LEN = 8192,
 };
@@ -30,6 +30,7 @@ struct guard_slot {
     char data_dir[GUARD_PATH_LEN];
     char postgres_exe[GUARD_PATH_LEN];
     uint64_t unenforced; /* layout 2 */
+    struct guard_inode data_inode; /* layout 3 */
 };
 enum { GUARD_SLOT_WORDS = sizeof(struct guard_slot) / sizeof(uint64_t) };
 static_assert(sizeof(struct guard_slot) % sizeof(uint64_t) == 0, "a slot is whole words");

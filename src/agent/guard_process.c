@@ -137,7 +137,8 @@ static void lock_memory(struct guard_page *page)
     for (size_t i = 0; i < sizeof(stack); i += 1024)
         stack[i] = 0;
     /* A walk over everything that firing needs, so that it is in memory: matches nothing. */
-    (void)guard_kill_postgres(0, 0, "", "", 0);
+    (void)guard_kill_postgres(0, 0, "", (struct guard_inode){0}, "", 0);
+    (void)guard_inode_of("/proc");
 }
 
 static void raise_priority(void)
@@ -295,7 +296,7 @@ static uint64_t process_enforce(struct guard_process *p, uint64_t now_ms)
     if (p->kill_period == s->period && p->kill_done_ms == s->kill_ms)
         return 0;
     p->firing = guard_kill_postgres((int)s->postmaster_pid, s->postmaster_start, s->data_dir,
-                                    s->postgres_exe, 5) != 0;
+                                    s->data_inode, s->postgres_exe, 5) != 0;
     if (!p->firing) {
         p->kill_period = s->period;
         p->kill_done_ms = s->kill_ms;

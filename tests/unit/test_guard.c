@@ -292,7 +292,7 @@ static void arm_in(struct guard *g, uint64_t ms)
 
 static void name_postmaster(const struct fixture *f, struct guard *g)
 {
-    guard_set_postmaster(g, f->postmaster, f->postmaster_start, f->data_dir, f->exe);
+    guard_set_postmaster(g, f->postmaster, f->postmaster_start, f->data_dir, guard_inode_of(f->data_dir), f->exe);
 }
 
 static void body_short(struct fixture *f, struct guard *g)
@@ -573,7 +573,7 @@ static void other_build_is_replaced(void **state)
 
 static void body_stale(struct fixture *f, struct guard *g)
 {
-    guard_set_postmaster(g, f->postmaster, f->postmaster_start + 1, "/nonexistent", f->exe);
+    guard_set_postmaster(g, f->postmaster, f->postmaster_start + 1, "/nonexistent", (struct guard_inode){0}, f->exe);
     arm_in(g, 200);
 }
 
@@ -597,11 +597,38 @@ static void orphans_are_found(void **state)
     WAIT_FOR(gone(f->postmaster));
     assert_false(gone(f->board->children[0]));
     assert_int_equal(
-        guard_kill_postgres(f->postmaster, f->postmaster_start, f->data_dir, f->exe, 5000), 0);
+        guard_kill_postgres(f->postmaster, f->postmaster_start, f->data_dir, guard_inode_of(f->data_dir), f->exe, 5000), 0);
     WAIT_FOR(gone(f->board->children[0]));
     WAIT_FOR(gone(f->board->children[1]));
     /* of another directory, and its parent is gone: nothing says that it is ours */
     assert_false(gone(f->board->children[CHILDREN_NR - 1]));
+    tree_remove(f);
+}
+
+static void directory_is_matched_by_inode(void **state)
+{
+    struct fixture *f = *state;
+    struct guard_inode inode = guard_inode_of(f->data_dir);
+    struct guard_inode other_device = {.device = UINT64_MAX, .number = inode.number};
+    struct guard_inode other_number = {.device = inode.device, .number = UINT64_MAX};
+
+    postmaster_start(f);
+    assert_int_equal(guard_kill_postgres(0, 0, f->data_dir, other_device, f->exe, 1), 0);
+    assert_int_equal(guard_kill_postgres(0, 0, f->data_dir, other_number, f->exe, 1), 0);
+    assert_true(tree_whole(f));
+    assert_int_equal(guard_kill_postgres(0, 0, "/its/former/path", inode, f->exe, 5000), 0);
+    WAIT_FOR(gone(f->board->children[0]));
+    tree_remove(f);
+}
+
+/* The facts that a guard of layout 2 hands over have no inode. */
+static void path_counts_without_an_inode(void **state)
+{
+    struct fixture *f = *state;
+
+    postmaster_start(f);
+    assert_int_equal(guard_kill_postgres(0, 0, f->data_dir, (struct guard_inode){0}, f->exe, 5000), 0);
+    WAIT_FOR(gone(f->board->children[0]));
     tree_remove(f);
 }
 
@@ -611,9 +638,9 @@ static void kill_order_leaves_nothing(void **state)
 
     postmaster_start(f);
     assert_int_equal(
-        guard_kill_postgres(f->postmaster, f->postmaster_start, f->data_dir, f->exe, 5000), 0);
+        guard_kill_postgres(f->postmaster, f->postmaster_start, f->data_dir, guard_inode_of(f->data_dir), f->exe, 5000), 0);
     WAIT_FOR(tree_gone(f));
-    assert_int_equal(guard_kill_postgres(0, 0, f->data_dir, f->exe, 1), 0);
+    assert_int_equal(guard_kill_postgres(0, 0, f->data_dir, guard_inode_of(f->data_dir), f->exe, 1), 0);
 }
 
 static void body_unenforced(struct fixture *f, struct guard *g)
@@ -686,12 +713,12 @@ static void body_unenforced_of_another(struct fixture *f, struct guard *g)
     guard_facts(g, &facts);
     if (facts.unenforced != 7)
         return;
-    guard_set_postmaster(g, f->postmaster, f->postmaster_start + 1, f->data_dir, f->exe);
+    guard_set_postmaster(g, f->postmaster, f->postmaster_start + 1, f->data_dir, guard_inode_of(f->data_dir), f->exe);
     guard_facts(g, &facts);
     if (facts.unenforced != 0)
         return;
     guard_unenforce(g, 8);
-    guard_set_postmaster(g, 0, 0, f->data_dir, f->exe);
+    guard_set_postmaster(g, 0, 0, f->data_dir, guard_inode_of(f->data_dir), f->exe);
     guard_unenforce(g, 9);
 }
 
@@ -902,6 +929,8 @@ int main(void)
         TEST(other_build_is_replaced),
         TEST(stale_pid_is_left_alone),
         TEST(orphans_are_found),
+        TEST(directory_is_matched_by_inode),
+        TEST(path_counts_without_an_inode),
         TEST(kill_order_leaves_nothing),
         TEST(unenforced_guard_lives_with_the_postmaster),
         TEST(unenforced_ends),

@@ -63,9 +63,10 @@ static struct fixture {
 
 /* Stands in for the guard process: the port must tell it each pid. */
 void guard_set_postmaster(struct guard *g, int pid, uint64_t start_ticks, const char *data_dir,
-                          const char *postgres_exe)
+                          struct guard_inode inode, const char *postgres_exe)
 {
     (void)g;
+    (void)inode;
     f.guard_pid = pid;
     f.guard_ticks = start_ticks;
     snprintf(f.guard_dir, sizeof(f.guard_dir), "%s", data_dir);
@@ -362,7 +363,7 @@ static void node_end(struct node *node)
         node_close(node);
     }
     snprintf(exe, sizeof(exe), "%s/postgres", f.bin_dir);
-    guard_kill_postgres(0, 0, node->data_dir, exe, 100);
+    guard_kill_postgres(0, 0, node->data_dir, guard_inode_of(node->data_dir), exe, 100);
     json_decref(node->config.postgresql.settings);
     json_decref(node->config.bootstrap);
 }

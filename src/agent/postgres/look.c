@@ -20,6 +20,7 @@ struct look {
     enum pg_data data;
     char words[REASON_LEN];
     char real_dir[PG_PATH_LEN];
+    struct guard_inode inode;
     unsigned major;
     bool standby_signal, recovery_signal, half_rewound;
     const char *foreign; /* marker of a copy that was made into another directory, NULL none */
@@ -92,6 +93,23 @@ static bool runs(int pid, const char *program)
            (at[strlen(program)] == '\0' || at[strlen(program)] == ' ');
 }
 
+/* Whatever its executable is called, a server attaches a System V segment as the interlock of its data directory. */
+static bool has_interlock(int pid)
+{
+    char path[64], line[256];
+    bool found = false;
+    FILE *file;
+
+    snprintf(path, sizeof(path), "/proc/%d/maps", pid);
+    file = fopen(path, "re");
+    if (file == NULL)
+        return false;
+    while (!found && fgets(line, sizeof(line), file) != NULL)
+        found = strstr(line, " /SYSV") != NULL;
+    fclose(file);
+    return found;
+}
+
 /* The lock file names a process; it is a server when it runs PostgreSQL inside this directory. */
 int server_in(const char *dir, uint64_t *ret_ticks, bool *ret_stale)
 {
@@ -108,7 +126,7 @@ int server_in(const char *dir, uint64_t *ret_ticks, bool *ret_stale)
         return 0;
     *ret_ticks = process_start_ticks((int)pid);
     if (works_in((int)pid, dir, &other) && *ret_ticks != 0 && pid != getpid() &&
-        (runs((int)pid, "postgres") || runs((int)pid, "postmaster")))
+        (runs((int)pid, "postgres") || runs((int)pid, "postmaster") || has_interlock((int)pid)))
         return (int)pid;
     *ret_stale = other || process_zombie((int)pid);
     return 0;
@@ -149,6 +167,7 @@ static void look_at_directory(struct look *look)
     int empty = directory_empty(look->data_dir), error = errno;
 
     real_path(look->data_dir, look->real_dir);
+    look->inode = guard_inode_of(look->data_dir);
     if (empty < 0) {
         look->data = PG_DATA_UNREADABLE;
         snprintf(look->words, sizeof(look->words), "cannot read %.150s: %s", look->data_dir, strerror(error));
@@ -188,14 +207,14 @@ static void sweep(struct look *look)
     char text[32];
     int left, single = read_head(look->real_dir, "postmaster.pid", text, sizeof(text)) ? -atoi(text) : 0;
 
-    if (look->pid != 0 || look->data == PG_DATA_EMPTY || strchr(look->exe, '/') == NULL)
+    if (look->pid != 0 || look->data == PG_DATA_EMPTY)
         return;
     if (single > 0 && process_start_ticks(single) != 0)
         return; /* an operator's `postgres --single` has no postmaster */
-    look->swept = guard_kill_postgres(0, 0, look->real_dir, look->exe, 1) > 0;
+    look->swept = guard_kill_postgres(0, 0, look->real_dir, look->inode, look->exe, 1) > 0;
     if (!look->swept)
         return;
-    left = guard_kill_postgres(0, 0, look->real_dir, look->exe, KILL_ROUNDS);
+    left = guard_kill_postgres(0, 0, look->real_dir, look->inode, look->exe, KILL_ROUNDS);
     if (left == 0)
         return;
     look->job.err = ERR_BUSY;
@@ -328,8 +347,10 @@ static void looked(struct pg *pg, int err)
     facts->standby_signal = look->standby_signal;
     facts->recovery_signal = look->recovery_signal;
     snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", look->real_dir);
-    if (pg->process.pid == 0)
+    if (pg->process.pid == 0) {
         snprintf(pg->exe, sizeof(pg->exe), "%s", look->exe);
+        pg->data_inode = look->inode;
+    }
     if (look->data == PG_DATA_EMPTY) {
         facts->system_id = 0;
         facts->control = (struct pg_control){0};

@@ -298,6 +298,8 @@ int process_init(struct pg *pg);
 int process_start(struct pg *pg, const char *const *argv, char *errmsg);
 /* A server found running. ERR_NOTFOUND when it is gone meanwhile. */
 int process_adopt(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg);
+/* The server has answered, so its executable is final. */
+void process_server_up(struct pg *pg);
 void process_signal(struct pg *pg, int sig);
 void process_fence(struct pg *pg);
 void process_close(struct pg *pg);
@@ -677,6 +679,7 @@ struct pg {
 
     char data_dir[PG_PATH_LEN]; /* as configured */
     char real_dir[PG_PATH_LEN]; /* real path, once known; else as configured */
+    struct guard_inode data_inode;
     char config_dir[PG_PATH_LEN];
     char exe[PG_PATH_LEN]; /* postgres binary, real path once known */
     char pgpass[PG_PATH_LEN];

@@ -85,6 +85,8 @@ bool process_zombie(int pid)
 
 static void learn_exe(struct pg *pg, int pid)
 {
+    static const char deleted[] = " (deleted)";
+    const ssize_t deleted_len = sizeof(deleted) - 1;
     char path[64], exe[PG_PATH_LEN];
     ssize_t n;
 
@@ -93,7 +95,15 @@ static void learn_exe(struct pg *pg, int pid)
     if (n <= 0)
         return;
     exe[n] = '\0';
+    if (n > deleted_len && strcmp(exe + n - deleted_len, deleted) == 0)
+        exe[n - deleted_len] = '\0';
     snprintf(pg->exe, sizeof(pg->exe), "%s", exe);
+}
+
+void process_server_up(struct pg *pg)
+{
+    learn_exe(pg, pg->process.pid);
+    guard_set_postmaster(pg->cfg.guard, pg->process.pid, pg->process.start_ticks, pg->real_dir, pg->data_inode, pg->exe);
 }
 
 static void poll_closed_cb(uv_handle_t *handle)
@@ -135,7 +145,7 @@ static void gone(struct pg *pg)
     forget(pg);
     pg_new_address(pg);
     monitor_server_gone(pg);
-    guard_set_postmaster(pg->cfg.guard, 0, 0, pg->real_dir, pg->exe);
+    guard_set_postmaster(pg->cfg.guard, 0, 0, pg->real_dir, pg->data_inode, pg->exe);
     pg->facts.pid = 0;
     pg->facts.start_ticks = 0;
     pg->facts.crashed = !ordered;
@@ -151,7 +161,7 @@ static void gone(struct pg *pg)
 static bool kill_all(struct pg *pg)
 {
     struct process *process = &pg->process;
-    int left = guard_kill_postgres(process->pid, process->start_ticks, pg->real_dir, pg->exe,
+    int left = guard_kill_postgres(process->pid, process->start_ticks, pg->real_dir, pg->data_inode, pg->exe,
                                    process->survivors > 0 ? 1 : KILL_ROUNDS);
 
     if (left > 0 && left != process->survivors)
@@ -212,8 +222,10 @@ static int watch(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
         errmsg_set(errmsg, "process %d is gone", pid);
         goto err_after_pidfd;
     }
-    learn_exe(pg, pid);
-    guard_set_postmaster(pg->cfg.guard, pid, start_ticks, pg->real_dir, pg->exe);
+    if (process->child == NULL) /* our own child may still be a wrapper script's shell */
+        learn_exe(pg, pid);
+    pg->data_inode = guard_inode_of(pg->data_dir); /* cached: a job has just used the directory */
+    guard_set_postmaster(pg->cfg.guard, pid, start_ticks, pg->real_dir, pg->data_inode, pg->exe);
     poll = malloc(sizeof(*poll));
     if (poll == NULL || uv_poll_init(pg->loop, poll, process->pidfd) != 0) {
         free(poll);

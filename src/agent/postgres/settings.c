@@ -681,6 +681,7 @@ void settings_apply(struct pg *pg)
 
 void settings_server_up(struct pg *pg)
 {
+    process_server_up(pg);
     if (pg->facts.adopted) {
         if (pg->epoch == 0)
             pg->epoch = pg->facts.epoch_loaded;

@@ -23,6 +23,7 @@ enum ha_role_action { /* at most one */
     HA_CHECK_DIVERGENCE,
     HA_CHECK_LOSSLESS,  /* against plan.upstream */
     HA_RESTART,
+    HA_INSPECT,         /* read the signal files and pg_control again */
     HA_EXIT,            /* orderly stop is complete */
     HA_ROLES
 };
@@ -53,6 +54,7 @@ struct ha_plan {
     uint64_t lsn;
     uint32_t timeline;
     bool checkpoint, may_replace, bootstrap, override;
+    bool timeline_spent; /* RELEASE: the reserved timeline ID is not returned */
     uint64_t request_id; /* TAKE_LOCK: order it consumes; CLEAR_REQUEST: order it ends */
 };
 

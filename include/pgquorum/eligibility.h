@@ -19,6 +19,7 @@ enum lead_purpose {
     LEAD_BEGIN_FAILOVER,   /* the same for a manual failover */
     LEAD_SWITCHOVER,       /* take the free lock as the candidate of a switchover */
     LEAD_FAILOVER,         /* the same for a manual failover: the operator accepts data loss */
+    LEAD_YIELD,            /* replace a stuck holder, which checks the synchronous set itself */
     LEAD_PURPOSES
 };
 

@@ -6,6 +6,7 @@
 #include "pgquorum/postgres.h"
 #include "pgquorum/state.h"
 #include "pgquorum/status.h"
+#include "pgquorum/yield.h"
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -14,6 +15,7 @@
 
 struct ha_peer { /* another member, known by its record or its status */
     char name[NAME_LEN];
+    uint64_t id; /* in Raft */
     struct pg_upstream address; /* how to reach its PostgreSQL; host "" unknown */
     bool fresh;        /* its newest status is at most 2 s old */
     bool fresh_at_free;/* it was fresh when the lock became free */
@@ -71,6 +73,7 @@ struct ha_view {
     bool holder_known;
     char holder[NAME_LEN];
     uint64_t epoch;
+    uint64_t grant_lsn; /* the holder's position when it got the lock */
     bool unenforced;
     bool abandoned;     /* the last holder was left open on purpose (pause) */
     bool released;      /* free by release */
@@ -118,7 +121,7 @@ struct ha_view {
     uint64_t fork_lsn, lag_reference_lsn; /* as in ha_peer */
     uint64_t crashed_ms;          /* when the crash was noticed; 0 none */
     unsigned crashes;             /* as the holder, each soon after the one before */
-    uint64_t start_deadline_ms;   /* crash restart: primary_start_timeout ends; 0 none */
+    uint64_t start_deadline_ms;   /* a starting primary: primary_start_timeout ends; 0 none */
     enum pg_finding lossless;     /* result of the check since the crash */
     uint64_t lossless_lsn;
     char lossless_for[NAME_LEN];
@@ -142,6 +145,9 @@ struct ha_view {
     uint32_t stopped_timeline;
     bool switching;               /* stopped for the pending request */
     uint64_t switching_since_ms;
+    struct yield yield;
+    uint64_t inspected_ms;        /* when the data directory was last inspected successfully */
+    uint64_t up_since_ms;         /* since when PostgreSQL has been running */
     bool post_bootstrap_done;
     bool storage_stalled;         /* no progress for storage_timeout */
     bool reinit_asked, restart_asked;
@@ -162,6 +168,8 @@ struct ha_view {
     bool witness; /* no PostgreSQL here, only a vote */
     bool stopping; /* the process was asked to end */
     uint64_t stopping_since_ms;
+    uint64_t stop_asked_ms;
+    bool stop_restarted; /* the primary was started since then, to send its WAL */
 
     unsigned peers_nr;
     struct ha_peer peers[MEMBERS_MAX]; /* last, and large: what is behind the first peers_nr is never read */

@@ -6,6 +6,9 @@ target_sources(core PRIVATE
   ranking.c
   race.c
   holder.c
+  yield.c
+  yield_successor.c
+  stop_handover.c
   standby_cluster.c
   upstream.c
   restart.c

@@ -170,7 +170,7 @@ static void agent_release(struct agent *a, const struct ha_view *v, const struct
     if (a->release.release.epoch == v->epoch) {
         c = a->release; /* repeated: as it was first said */
     } else {
-        if (a->unused_epoch == v->epoch)
+        if (a->unused_epoch == v->epoch && !plan->timeline_spent)
             c.type = COMMAND_RELEASE_UNUSED;
         c.release.epoch = v->epoch;
         c.release.incarnation = dcs_identity(a->cfg.dcs)->incarnation;
@@ -499,8 +499,7 @@ static void agent_fence(struct agent *a)
 static void agent_start_primary(struct agent *a, const struct ha_view *v, struct pg_order *order)
 {
     order->kind = PG_ORDER_START_PRIMARY;
-    if (a->start_deadline_ms == 0 && v->crashed_ms != 0 && a->dynconf.primary_start_timeout_ms > 0)
-        a->start_deadline_ms = v->now_ms + a->dynconf.primary_start_timeout_ms;
+    a->stop_restarted = v->stopping;
     trace_event(a->cfg.trace, "pg.start", "\"primary\":true");
     agent_order(a, order);
 }
@@ -620,6 +619,10 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
     case HA_RESTART:
         agent_restart_order(a, v, &order);
         break;
+    case HA_INSPECT:
+        order.kind = PG_ORDER_LOOK;
+        agent_order(a, &order);
+        break;
     case HA_EXIT:
         if (!a->exited) {
             a->exited = true;
@@ -732,8 +735,7 @@ static void agent_say(struct agent *a, const struct ha_plan *plan)
 
     if (problem[0] == 0 && strcmp(plan->reason, a->reason) == 0)
         return; /* shown and logged */
-    if (a->view.pg->order != PG_ORDER_NONE && plan->role == HA_KEEP &&
-        strcmp(plan->reason, "in progress") == 0)
+    if (a->view.pg->order != PG_ORDER_NONE && strcmp(plan->reason, "in progress") == 0)
         snprintf(text, sizeof(text), "%s in progress", a->status.task[0] != 0 ? a->status.task : "task");
     else
         snprintf(text, sizeof(text), "%s", plan->reason);
@@ -1121,8 +1123,10 @@ static void agent_done_ok(struct agent *a, const struct pg_result *r)
         agent_callback(a, "on_restart", a->callback_role);
         agent_end_restart(a, 0, "restarted successfully");
         break;
-    case PG_ORDER_INITDB:
     case PG_ORDER_LOOK:
+        a->inspected_ms = agent_now(a);
+        break;
+    case PG_ORDER_INITDB:
     case PG_ORDER_NONE:
         break;
     }
@@ -1207,7 +1211,7 @@ void agent_stop(struct agent *a)
     if (a->stopping)
         return;
     a->stopping = true;
-    a->stopping_since_ms = agent_now(a);
+    a->stopping_since_ms = a->stop_asked_ms = agent_now(a);
     /* Half a rewind would leave data that cannot be used; the end of a whole one is waited for. */
     rewinding = pg != NULL && pg->order == PG_ORDER_REWIND && pg->progress_percent <= 100;
     if (pg != NULL && pg->order != PG_ORDER_NONE && pg->order != PG_ORDER_STOP && pg->order != PG_ORDER_LOOK && !rewinding)

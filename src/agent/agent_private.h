@@ -96,7 +96,8 @@ struct agent {
     uint64_t news_ms;    /* when more than a position changed last, here or elsewhere */
     uint64_t answer_ms;  /* PostgreSQL's answer that was published last */
     bool stopping, exited;
-    uint64_t stopping_since_ms;
+    uint64_t stopping_since_ms, stop_asked_ms;
+    bool stop_restarted; /* ha_view */
     struct agent_pending pending[PROPOSALS];
     struct agent_sync sync;
     struct agent_slots slots;
@@ -145,6 +146,8 @@ struct agent {
     uint32_t stopped_timeline;
     bool switching;
     uint64_t switching_since_ms;
+    struct yield yield;
+    uint64_t inspected_ms;
     bool post_bootstrap_done;
     uint64_t request_id, request_due_ms; /* first seen due then */
     uint64_t request_open_ms;            /* and this primary open then, 0 not yet */

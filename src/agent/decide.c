@@ -61,7 +61,7 @@ const char *decide_unfit_to_hold(const struct ha_view *v)
 }
 
 /* While something else than the holder's own decision is due. */
-static void keep_lease(const struct ha_view *v, struct ha_plan *plan)
+void decide_keep_lease(const struct ha_view *v, struct ha_plan *plan)
 {
     if (decide_must_hand_over(v))
         plan->also |= HA_DROP;
@@ -250,6 +250,13 @@ static bool may_compare(const struct ha_view *v, const struct ha_peer *from)
            !v->order_failed_recently;
 }
 
+/* A stuck candidate can only yield to a running standby, and a former primary may be the only other member. */
+static bool holder_is_late(const struct ha_view *v, const struct ha_peer *holder)
+{
+    return v->dynconf->standby_cluster == NULL && holder != NULL && holder->fresh && holder->data_standby &&
+           v->now_ms >= v->yield.epoch_ms + v->dynconf->promotion_timeout_ms;
+}
+
 void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *from = ha_origin(v);
@@ -266,6 +273,11 @@ void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (former_primary && v->divergence != PG_FOUND_SAME) {
+        if (holder_is_late(v, from) && !v->start_failed_recently) {
+            plan->role = HA_START_STANDBY;
+            say(plan, "starting as a standby: %s has not completed its promotion and may yield", from->name);
+            return;
+        }
         if (!up) {
             say(plan, "waiting for the new primary before this former primary can rejoin");
             return;
@@ -629,6 +641,8 @@ static void decide_stopping(const struct ha_view *v, struct ha_plan *plan)
         stopping_in_pause(v, plan, held);
         return;
     }
+    if (decide_stop_handover(v, plan))
+        return;
     if (v->pg->run != PG_RUN_NONE || v->pg->order != PG_ORDER_NONE) { /* the order's end tells the LSN */
         if (held)
             plan->also |= HA_HOLD;
@@ -679,7 +693,7 @@ static bool decide_safety(const struct ha_view *v, struct ha_plan *plan)
         wake_at(plan, v->fast_ms);
         return false;
     }
-    keep_lease(v, plan);
+    decide_keep_lease(v, plan);
     wake_at(plan, v->kill_ms);
     if (decide_must_hand_over(v)) {
         plan->role = HA_FENCE;
@@ -700,7 +714,7 @@ static void decide_foreign_data(const struct ha_view *v, struct ha_plan *plan)
         if (v->lock_ours && !ha_view_writable(v))
             decide_release(v, plan, "", 0);
         else
-            keep_lease(v, plan);
+            decide_keep_lease(v, plan);
     } else if (v->pg->run == PG_RUN_NONE) {
         plan->also |= HA_FATAL;
     } else if (v->pg->order == PG_ORDER_NONE) {
@@ -737,13 +751,17 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         plan->also |= HA_FATAL;
         say(plan, "the guard process has died: ending, to be started anew with another one; PostgreSQL "
                   "is left running as a standby");
+    } else if (decide_yield(v, plan)) {
+        /* said */
     } else if (v->pg->order != PG_ORDER_NONE) {
-        keep_lease(v, plan);
+        decide_keep_lease(v, plan);
         say(plan, "%s", "in progress"); /* the agent puts the task's name in front */
         if (v->switching || v->request.id != 0)
             plan->also |= HA_HURRY;
-        if (v->lock_ours && v->pg->order == PG_ORDER_START_PRIMARY)
-            (void)decide_start_overdue(v, plan);
+        /* A starting standby may need the WAL of a new leader to become consistent. */
+        if (held_elsewhere && v->pg->order == PG_ORDER_START_STANDBY && v->pg->run == PG_RUN_STARTING &&
+            ha_upstream(v, &plan->upstream))
+            plan->role = HA_FOLLOW;
     } else if (v->lock_ours && v->phase == LOCK_SEALED) {
         decide_sealed_holder(v, plan);
     } else if (v->lock_ours && (v->page_epoch != v->epoch || v->page_released)) {
@@ -787,6 +805,7 @@ const char *ha_role_action_name(enum ha_role_action role)
         [HA_CHECK_DIVERGENCE] = "check divergence",
         [HA_CHECK_LOSSLESS] = "check lossless",
         [HA_RESTART] = "restart",
+        [HA_INSPECT] = "inspect",
         [HA_EXIT] = "exit",
     };
 

@@ -31,6 +31,7 @@ static inline void follow_peer(struct ha_plan *plan, enum ha_role_action role, c
 }
 
 enum { SWITCHOVER_CATCHUP_MS = 5000 };
+enum { FAILOVER_START_MS = 10000 }; /* a manual failover waits this long for the holder to open */
 enum { CANDIDATE_ANSWER_MS = 1500 }; /* statuses come at least every second */
 
 /* ---- race.c ---- */
@@ -50,15 +51,31 @@ bool decide_other_timeline(uint32_t a, uint32_t b);
 /* ---- holder.c: the lock is ours ---- */
 
 void decide_as_holder(const struct ha_view *v, struct ha_plan *plan);
-/* A crashed primary has had primary_start_timeout, and somebody else can lead: it is ended. */
-bool decide_start_overdue(const struct ha_view *v, struct ha_plan *plan);
+/* Start it as soon as the lease, the watchdog and the synchronous set allow. */
+void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, const char *why);
+/* Hand the lock of a dead primary to a standby. False: only a local start keeps all of its WAL. */
+bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan);
 void decide_as_forgetful_holder(const struct ha_view *v, struct ha_plan *plan);
 void decide_sealed_holder(const struct ha_view *v, struct ha_plan *plan);
 /* Give the lock up; nothing writable is left here. */
 void decide_release(const struct ha_view *v, struct ha_plan *plan, const char *successor, uint64_t lsn);
 
+/* ---- yield.c, yield_successor.c, stop_handover.c ---- */
+
+/* True: this node is yielding the lock, and the plan is complete. */
+bool decide_yield(const struct ha_view *v, struct ha_plan *plan);
+/* The member that an operator's pending failover names, if it can take over; else NULL. */
+const struct ha_peer *yield_requested(const struct ha_view *v);
+/* The member to yield to; NULL if this node is the last possible candidate. */
+const struct ha_peer *yield_successor(const struct ha_view *v);
+/* The lock was handed to this node without loss, and only members that lack some of that WAL could take it next. */
+bool decide_release_loses_handover(const struct ha_view *v);
+/* True: the agent's stop waits until a standby has the primary's WAL, and the plan is complete. */
+bool decide_stop_handover(const struct ha_view *v, struct ha_plan *plan);
+
 /* ---- decide.c ---- */
 
+void decide_keep_lease(const struct ha_view *v, struct ha_plan *plan);
 bool decide_must_hand_over(const struct ha_view *v);
 bool decide_left_alone(const struct ha_view *v);
 const char *decide_unfit_to_hold(const struct ha_view *v);

@@ -14,6 +14,7 @@ enum { /* sets of purposes */
     BEGIN_SWITCHOVER = 1 << LEAD_BEGIN_SWITCHOVER,
     SWITCHOVER = 1 << LEAD_SWITCHOVER,
     FAILOVER = 1 << LEAD_FAILOVER,
+    YIELD = 1 << LEAD_YIELD,
     ALWAYS = (1 << LEAD_PURPOSES) - 1,
     ACTING = ALWAYS & ~(1 << LEAD_REQUEST),
     BEGIN = BEGIN_SWITCHOVER | 1 << LEAD_BEGIN_FAILOVER,
@@ -49,7 +50,7 @@ static const struct rule {
     {OBSTACLE_STALE_POSITION, ACTING & ~RIVAL, "stale_position",
      "its WAL position is unknown because the status query keeps failing"},
     /* Better than no leader, so it runs in an election, where it ranks last. */
-    {OBSTACLE_DISK_FULL, STEP_DOWN | HANDOVER | BEGIN, "disk_full", "its data or WAL disk is full"},
+    {OBSTACLE_DISK_FULL, STEP_DOWN | YIELD | HANDOVER | BEGIN, "disk_full", "its data or WAL disk is full"},
     /* Ends within seconds, so it only delays taking the lock. */
     {OBSTACLE_CONTACTING_PEERS, ELECTION | SWITCHOVER | FAILOVER, "contacting_peers",
      "it is still contacting its peers after startup"},
@@ -57,9 +58,9 @@ static const struct rule {
      "it is not a synchronous standby, so it may lack acknowledged writes"},
     {OBSTACLE_NOT_STREAMING, BEGIN, "not_streaming", "it is not streaming WAL"},
     {OBSTACLE_OTHER_TIMELINE, BEGIN, "other_timeline", "it is not on the leader's timeline"},
-    {OBSTACLE_LAG, ELECTION | STEP_DOWN | BEGIN, "lag", NULL},
-    {OBSTACLE_OLD_TIMELINE, AUTOMATIC, "old_timeline", NULL},
-    {OBSTACLE_SLOTS, AUTOMATIC | BEGIN_SWITCHOVER, "slots",
+    {OBSTACLE_LAG, ELECTION | YIELD | STEP_DOWN | BEGIN, "lag", NULL},
+    {OBSTACLE_OLD_TIMELINE, AUTOMATIC | YIELD, "old_timeline", NULL},
+    {OBSTACLE_SLOTS, AUTOMATIC | YIELD | BEGIN_SWITCHOVER, "slots",
      "a replication slot would be lost (slots_strict; see `pgquorum slots`, or override with "
      "`pgquorum failover --candidate`)"},
     {OBSTACLE_BUSY, ACTING, "busy", "an operation on its PostgreSQL is in progress"},
@@ -89,6 +90,8 @@ static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
 {
     uint64_t lsn = v->holder_lsn;
 
+    if (purpose == LEAD_YIELD)
+        return yield_reference_lsn(v);
     if (v->phase == LOCK_FREE)
         return v->released && v->release_lsn != 0 ? v->release_lsn : lsn;
     if (v->lock_ours) {

@@ -79,7 +79,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     const struct state_member *record = state_find_member_id(s, from->info->id);
     const struct member_status *st = from->status;
 
-    *p = (struct ha_peer){.priority = 1};
+    *p = (struct ha_peer){.id = from->info->id, .priority = 1};
     snprintf(p->name, sizeof(p->name), "%s",
              record != NULL ? record->name : st != NULL ? st->name : from->info->name);
     if (record != NULL) {
@@ -196,6 +196,7 @@ static void gather_lock(struct agent *a, struct ha_view *v)
     v->holder_known = lock->holder[0] != 0;
     v->lock_ours = lock->phase != LOCK_FREE && strcmp(lock->holder, v->name) == 0 &&
                    lock->incarnation == dcs_identity(a->cfg.dcs)->incarnation;
+    v->grant_lsn = lock->grant_lsn;
     v->unenforced = lock->unenforced;
     v->abandoned = lock->abandoned;
     v->released = lock->released;
@@ -328,6 +329,7 @@ static void gather_steady(struct agent *a, struct ha_view *v, const struct pg_fa
     if (v->now_ms - a->steady_ms >= STEADY_MS || !v->lock_ours)
         a->crashes = 0;
     v->crashes = a->crashes;
+    v->up_since_ms = a->steady_ms;
 }
 
 /* What diverged within a segment also streams, for a moment and again and again: the beginning of that segment, on the
@@ -338,20 +340,38 @@ static bool streams(const struct ha_view *v, const struct pg_facts *pg, const st
            (origin == NULL || pg->timeline >= origin->timeline);
 }
 
+/* primary_start_timeout also covers a recovery that the postmaster or an earlier agent began. Its value 0 asks for a
+ * failover instead of a recovery; a start that happens anyway gets promotion_timeout. */
+static void gather_start_deadline(struct agent *a, struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    uint32_t timeout_ms = a->dynconf.primary_start_timeout_ms;
+    bool starting = pg->order == PG_ORDER_START_PRIMARY ||
+                    (pg->order == PG_ORDER_NONE && pg->run == PG_RUN_STARTING && !pg->standby_signal);
+
+    if (!v->lock_ours)
+        a->start_deadline_ms = 0;
+    else if (starting && a->start_deadline_ms == 0)
+        a->start_deadline_ms = v->now_ms + (timeout_ms != 0 ? timeout_ms : a->dynconf.promotion_timeout_ms);
+    v->start_deadline_ms = a->start_deadline_ms;
+}
+
 static void gather_postgres(struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = a->cfg.postgres.facts(a->cfg.postgres.ctx);
     const struct ha_peer *origin = ha_origin(v);
+    /* Even a requested stop may leave WAL that no standby has (stop_handover.c). */
+    bool crashed = pg->crashed || (a->stopping && v->lock_ours && pg->run == PG_RUN_NONE);
 
     v->pg = pg;
-    if (pg->crashed && a->crashed_ms == 0) {
+    if (crashed && a->crashed_ms == 0) {
         a->crashed_ms = v->now_ms;
-        a->crashes += v->lock_ours;
+        a->crashes += v->lock_ours && pg->crashed;
     }
     gather_steady(a, v, pg);
-    if (!pg->crashed)
+    if (!crashed)
         a->crashed_ms = 0;
-    if (a->status.rest.len > 0 && (!pg->crashed || !v->lock_ours))
+    if (a->status.rest.len > 0 && (!crashed || !v->lock_ours))
         member_status_set_rest(&a->status, &(struct wal_rest){0});
     /* Not streaming counts only against a primary that is there to stream from. */
     if (streams(v, pg, origin) || pg->run != PG_RUN_UP || !pg->recovery || a->streaming_ms == 0 ||
@@ -392,7 +412,7 @@ static void gather_postgres(struct agent *a, struct ha_view *v)
         a->request_open_ms = v->now_ms;
     v->request_open_ms = a->request_open_ms;
     v->crashed_ms = a->crashed_ms;
-    v->start_deadline_ms = a->start_deadline_ms;
+    gather_start_deadline(a, v);
     v->lossless = a->lossless;
     v->lossless_lsn = a->lossless_lsn;
     memcpy(v->lossless_for, a->lossless_for, sizeof(v->lossless_for));
@@ -510,6 +530,22 @@ static void gather_lag(struct agent *a, struct ha_view *v)
     v->fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), v->pg->timeline);
 }
 
+static void gather_yield(struct agent *a, struct ha_view *v)
+{
+    v->inspected_ms = a->inspected_ms;
+    v->yield = a->yield;
+    yield_advance(v);
+    a->yield = v->yield;
+    v->promote_failed_recently = v->promote_failed_recently || yield_sits_out(v);
+    if (v->yield.phase != YIELD_RELEASING)
+        return;
+    a->holder_lsn = yield_reference_lsn(v); /* the next election measures lag against the lost primary */
+    if (yield_sync_record(v, &a->sync.step.record)) {
+        a->sync.step.action = SYNC_PUBLISH;
+        snprintf(a->sync.step.reason, sizeof(a->sync.step.reason), "passing the synchronous set on to a successor");
+    }
+}
+
 void agent_gather(struct agent *a, struct ha_view *v)
 {
     const struct config *c = a->config;
@@ -569,7 +605,10 @@ void agent_gather(struct agent *a, struct ha_view *v)
         (v->pg->run != PG_RUN_NONE || v->pg->order != PG_ORDER_NONE))
         a->stopping_since_ms = v->now_ms;
     v->stopping_since_ms = a->stopping_since_ms;
+    v->stop_asked_ms = a->stop_asked_ms;
+    v->stop_restarted = a->stop_restarted;
     agent_gather_sync(a, v);
+    gather_yield(a, v);
 }
 
 void agent_view(const struct agent *a, struct ha_view *ret)

@@ -12,7 +12,6 @@ enum {
     CRASH_ANSWERS_MS = 150,   /* a crash waits so long for fresh positions of all standbys, */
     CRASH_ANSWER_MS = 500,    /* and so long for that of one: a restart takes longer */
     REST_MS = 1000,           /* until a standby has replayed the rest of the WAL: some 50, more where all is slow */
-    FAILOVER_START_MS = 10000,
     SWITCHOVER_WANTED_MS = 500, /* who would lose a slot, or has less priority, lets others come first */
     READONLY_MS = 2000,       /* without a majority: connections are made anew within a second */
 };
@@ -42,7 +41,7 @@ static void start_readonly(const struct ha_view *v, struct ha_plan *plan)
     say(plan, "starting as readonly: too few nodes answer for a primary");
 }
 
-static void start_primary(const struct ha_view *v, struct ha_plan *plan, const char *why)
+void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, const char *why)
 {
     if (!v->leased && !v->quorum && v->initialized) {
         start_readonly(v, plan);
@@ -96,7 +95,7 @@ static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
     return true;
 }
 
-static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
+bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *best = NULL;
     bool answers_missing = false;
@@ -117,18 +116,16 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
     if (v->dynconf->primary_start_timeout_ms == 0 && decide_failover_possible(v)) {
         decide_release(v, plan, "", 0);
         say(plan, "stopped PostgreSQL to fail over after a crash (primary_start_timeout is 0)");
-        return;
+        return true;
     }
     /* A standby may only seem to lag because its position is from before the crash. */
     if (v->dynconf->primary_start_timeout_ms == 0 && answers_missing && v->now_ms < answers_ms) {
         wake_at(plan, answers_ms);
         say(plan, "PostgreSQL crashed; checking whether a standby is within maximum_lag_on_failover");
-        return;
+        return true;
     }
-    if (!v->dynconf->crash_handover) {
-        start_primary(v, plan, "starting primary after failure");
-        return;
-    }
+    if (!v->dynconf->crash_handover)
+        return false;
     if (v->lossless == PG_FOUND_LOSSLESS) {
         const struct ha_peer *to = ha_view_peer(v, v->lossless_for);
 
@@ -136,26 +133,35 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
             decide_release(v, plan, to->name, v->lossless_lsn);
             say(plan, "PostgreSQL crashed; %s has all of its WAL and takes over, nothing is lost",
                 to->name);
-            return;
+            return true;
         }
     }
     if (crashed_rest(v, plan))
-        return;
+        return true;
     if (v->lossless == PG_FOUND_NOTHING && answers_missing && v->now_ms < answers_ms) {
         wake_at(plan, answers_ms);
         say(plan, "PostgreSQL crashed; asking the standbys how much WAL they have");
-        return;
+        return true;
     }
     if (v->lossless == PG_FOUND_NOTHING && best != NULL && !v->order_failed_recently) {
         follow_peer(plan, HA_CHECK_LOSSLESS, best);
         plan->lsn = best->replayed_lsn;
         say(plan, "PostgreSQL crashed; looking whether %s has all of its WAL", best->name);
-        return;
+        return true;
     }
-    start_primary(v, plan,
-                  v->lossless == PG_FOUND_MORE
-                      ? "starting primary after failure: not shown that a standby has all of its WAL"
-                      : "starting primary after failure: no standby is known to have all of its WAL");
+    return false;
+}
+
+static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
+{
+    if (decide_crash_handover(v, plan))
+        return;
+    if (!v->dynconf->crash_handover)
+        decide_start_primary(v, plan, "starting primary after failure");
+    else if (v->lossless == PG_FOUND_MORE)
+        decide_start_primary(v, plan, "starting primary after failure: not shown that a standby has all of its WAL");
+    else
+        decide_start_primary(v, plan, "starting primary after failure: no standby is known to have all of its WAL");
 }
 
 /* S20: is nothing that was acknowledged here lost by handing over to p? Without an orderly end, after primary_stop_timeout,
@@ -177,12 +183,7 @@ static bool loses_nothing(const struct ha_view *v, const struct ha_peer *p)
  * again in a moment hands over without loss, so it is given that moment. */
 static const struct ha_peer *ordered_successor(const struct ha_view *v)
 {
-    const struct ha_peer *to = ha_view_peer(v, v->request.candidate);
-
-    return v->request_due && v->now_ms >= v->request_due_ms + FAILOVER_START_MS && !v->request_missed &&
-                   v->request.kind == REQUEST_FAILOVER && to != NULL && eligible_for(v, to, LEAD_FAILOVER)
-               ? to
-               : NULL;
+    return v->now_ms >= v->request_due_ms + FAILOVER_START_MS ? yield_requested(v) : NULL;
 }
 
 static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
@@ -222,7 +223,7 @@ static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
     }
     plan->also |= HA_CLEAR_REQUEST;
     plan->request_id = v->request.id;
-    start_primary(v, plan, "switchover failed: no candidate is known to have the last WAL; going on as primary");
+    decide_start_primary(v, plan, "switchover failed: no candidate is known to have the last WAL; going on as primary");
 }
 
 static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
@@ -244,11 +245,11 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
             holder_switching(v, plan);
             return;
         }
-        start_primary(v, plan, "switchover was withdrawn; going on as primary");
+        decide_start_primary(v, plan, "switchover was withdrawn; going on as primary");
         return;
     }
     if (v->dynconf->pause && v->restart_asked && v->quorum && !pg->standby_signal) {
-        start_primary(v, plan, "restarting PostgreSQL on request");
+        decide_start_primary(v, plan, "restarting PostgreSQL on request");
         return;
     }
     if (ordered_successor(v) != NULL) {
@@ -294,7 +295,7 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
         holder_crashed(v, plan);
         return;
     }
-    start_primary(v, plan, "starting as primary");
+    decide_start_primary(v, plan, "starting as primary");
 }
 
 static void holder_switchover(const struct ha_view *v, struct ha_plan *plan)
@@ -444,6 +445,10 @@ static void holder_standby(const struct ha_view *v, struct ha_plan *plan)
         say(plan, "stopping PostgreSQL before the lock is released: it may be opening by an order of an earlier agent");
         return;
     }
+    if (v->promote_failed_recently && decide_release_loses_handover(v)) {
+        say(plan, "the promotion failed; keeping the leader lock because no other member has all WAL of the handover");
+        return;
+    }
     if (why != NULL) {
         decide_release(v, plan, "", 0);
         say(plan, "%s", why);
@@ -461,20 +466,6 @@ static void holder_standby(const struct ha_view *v, struct ha_plan *plan)
     }
     plan->role = HA_PROMOTE;
     say(plan, "promoted self to leader by acquiring session lock");
-}
-
-bool decide_start_overdue(const struct ha_view *v, struct ha_plan *plan)
-{
-    if (ordered_successor(v) != NULL) {
-        plan->role = HA_FENCE;
-        say(plan, "manual failover: stopping PostgreSQL, which is still starting up");
-        return true;
-    }
-    if (v->start_deadline_ms == 0 || v->now_ms < v->start_deadline_ms || !decide_failover_possible(v))
-        return false;
-    plan->role = HA_FENCE;
-    say(plan, "stopped PostgreSQL because of startup timeout");
-    return true;
 }
 
 void decide_as_holder(const struct ha_view *v, struct ha_plan *plan)
@@ -517,7 +508,7 @@ void decide_as_holder(const struct ha_view *v, struct ha_plan *plan)
             plan->role = HA_STOP_IMMEDIATE;
             say(plan, "PostgreSQL does not stop in time: stopping it at once");
         }
-        if (!decide_start_overdue(v, plan) && v->start_deadline_ms != 0 && v->now_ms >= v->start_deadline_ms)
+        if (v->start_deadline_ms != 0 && v->now_ms >= v->start_deadline_ms)
             say(plan, "primary start has timed out, but continuing to wait because failover is not possible");
     } else if (pg->recovery) {
         holder_standby(v, plan);

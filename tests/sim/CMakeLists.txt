@@ -28,6 +28,7 @@ add_library(sim STATIC
   sim_shrink.c
   sim_slots.c
   sim_stats.c
+  sim_stuck.c
   sim_world.c
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_fs.c
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_net.c)
@@ -57,7 +58,7 @@ function(sim_test name source)
 endfunction()
 sim_test(test_sim test_sim.c)
 sim_test(test_sim_pg test_sim_pg.c)
-foreach(topic membership failsafe ttl histories formats)
+foreach(topic membership failsafe ttl histories formats yield)
   sim_test(test_sim_${topic} test_${topic}.c)
 endforeach()
 target_link_options(test_sim_formats PRIVATE -Wl,--wrap=state_apply)

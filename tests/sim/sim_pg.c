@@ -612,7 +612,9 @@ static void receiver_settle(struct sim_pg *pg)
 {
     if (pg_storage_hangs(pg))
         return;
-    pg->data.flush_lsn = pg->data.replay_lsn = pg->data.wal.lsn;
+    pg->data.flush_lsn = pg->data.wal.lsn;
+    if (!pg_on(pg, SIM_PG_REPLAY_STALLS))
+        pg->data.replay_lsn = pg->data.wal.lsn;
 }
 
 static void receiver_off(struct sim_pg *pg, uint64_t again_ms)
@@ -725,7 +727,7 @@ static void receiver_flow(struct sim_pg *pg)
         receiver_off(pg, RETRY_MS);
         return;
     }
-    if (d->replay_lsn < d->flush_lsn && !pg_storage_hangs(pg))
+    if (d->replay_lsn < d->flush_lsn && !pg_storage_hangs(pg) && !pg_on(pg, SIM_PG_REPLAY_STALLS))
         d->replay_lsn = d->flush_lsn;
 }
 
@@ -846,13 +848,16 @@ static void server_step(struct sim_pg *pg)
     if (now_ms >= pg->server_due_ms) {
         if (pg->server == SIM_SERVER_STARTING && wal_full(pg))
             server_gone(pg);
-        else if (pg->server == SIM_SERVER_STARTING && pg_storage_hangs(pg))
+        else if (pg->server == SIM_SERVER_STARTING && (pg_storage_hangs(pg) || pg_on(pg, SIM_PG_NEVER_OPENS)))
             pg->server_due_ms = now_ms + 50;
         else if (pg->server == SIM_SERVER_STARTING)
             server_up(pg);
         else if (pg->server == SIM_SERVER_STOPPING)
             server_stopping(pg);
     }
+    if (now_ms >= pg->promote_due_ms &&
+        (pg_on(pg, SIM_PG_PROMOTE_HANGS) || pg_on(pg, SIM_PG_REPLAY_STALLS) || pg_on(pg, SIM_PG_LONG_REPLAY)))
+        pg->promote_due_ms = now_ms + 50;
     if (now_ms >= pg->promote_due_ms && !pg_storage_hangs(pg))
         server_promoted(pg);
     if (pg->server == SIM_SERVER_NONE && !pg->open)
@@ -926,6 +931,10 @@ const char *sim_pg_fault_name(enum sim_pg_fault fault)
         [SIM_PG_WAL_GONE] = "wal-gone",
         [SIM_PG_RECEIVER_DIES] = "receiver-dies",
         [SIM_PG_DISK_LOST] = "disk-lost",
+        [SIM_PG_NEVER_OPENS] = "never-opens",
+        [SIM_PG_REPLAY_STALLS] = "replay-stalls",
+        [SIM_PG_PROMOTE_HANGS] = "promote-hangs",
+        [SIM_PG_LONG_REPLAY] = "long-replay",
     };
 
     assert(fault < SIM_PG_FAULTS);
@@ -992,6 +1001,10 @@ bool sim_pg_fault(struct sim_pg *pg, enum sim_pg_fault fault, uint64_t ms)
     case SIM_PG_STORAGE_HANGS:
     case SIM_PG_DATA_FULL:
     case SIM_PG_WAL_FULL:
+    case SIM_PG_NEVER_OPENS:
+    case SIM_PG_REPLAY_STALLS:
+    case SIM_PG_PROMOTE_HANGS:
+    case SIM_PG_LONG_REPLAY:
         pg->until_ms[fault] = pg_now(pg) + ms;
         return true;
     case SIM_PG_PROMOTE_FAILS:

@@ -79,6 +79,10 @@ enum sim_pg_fault {
     SIM_PG_WAL_GONE,      /* a checkpoint that keeps nothing, whatever slots say */
     SIM_PG_RECEIVER_DIES, /* the walreceiver ends, and tries again a little later */
     SIM_PG_DISK_LOST,     /* the data directory is empty: only without a server */
+    SIM_PG_NEVER_OPENS,   /* no start ends or shows progress for ms */
+    SIM_PG_REPLAY_STALLS, /* WAL is received, but the startup process neither replays nor promotes for ms */
+    SIM_PG_PROMOTE_HANGS, /* no promotion ends or shows progress for ms */
+    SIM_PG_LONG_REPLAY,   /* no promotion ends for ms, but it shows progress */
     SIM_PG_FAULTS
 };
 const char *sim_pg_fault_name(enum sim_pg_fault fault);

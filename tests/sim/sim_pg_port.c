@@ -498,6 +498,8 @@ static void step_promote(struct sim_pg *pg)
         f->standby_signal = false;
         order_done(pg);
     } else {
+        if (pg_on(pg, SIM_PG_LONG_REPLAY))
+            f->progress_ms = pg_local(pg);
         wait_more(pg, PROMOTE_POLL_MS * 2);
     }
 }
@@ -985,7 +987,7 @@ static int port_order(void *ctx, const struct pg_order *order)
     pg->phase = 0;
     memset(&pg->result, 0, sizeof(pg->result));
     pg->facts.order = order->kind;
-    pg->facts.order_started_ms = pg_local(pg);
+    pg->facts.order_started_ms = pg->facts.progress_ms = pg_local(pg);
     pg->order_due_ms = pg_now(pg) + order_first_ms(pg, order->kind);
     pg->order_deadline_ms = timeout_ms == 0 ? UINT64_MAX : pg_now(pg) + timeout_ms;
     return 0;
@@ -1126,7 +1128,7 @@ static void port_add_wal(void *ctx, const struct wal_rest *rest)
         return;
     pg->data.wal = pos;
     pg->data.flush_lsn = pos.lsn;
-    if (pg->server == SIM_SERVER_UP && pg->recovery && !pg_frozen(pg))
+    if (pg->server == SIM_SERVER_UP && pg->recovery && !pg_frozen(pg) && !pg_on(pg, SIM_PG_REPLAY_STALLS))
         pg->data.replay_lsn = pos.lsn;
     query_later(pg, QUERY_MS);
 }

@@ -143,7 +143,7 @@ static uint64_t draw_number(struct draw *d, enum sim_fault fault)
         return 1 + below(d, 5);
     case SIM_FAULT_POSTGRES: /* a lost data directory is an operator's case */
         do
-            number = below(d, SIM_PG_FAULTS);
+            number = below(d, SIM_PG_DISK_LOST + 1); /* the later ones: draw_stuck() */
         while (number == SIM_PG_DISK_LOST);
         return number;
     default:
@@ -325,6 +325,25 @@ static uint64_t draw_story(struct draw *d, struct sim_plan *plan, uint64_t at_ms
     }
 }
 
+/* Candidates that get stuck for longer than promotion_timeout, amid the other faults. Drawn last and only for some
+ * seeds, so that the low seeds that tests/mutants/list records keep their plans. */
+static void draw_stuck(struct draw *d, struct sim_plan *plan, uint64_t end_ms)
+{
+    static const enum sim_pg_fault faults[] = {SIM_PG_NEVER_OPENS, SIM_PG_QUERY_FAILS, SIM_PG_REPLAY_STALLS,
+                                               SIM_PG_PROMOTE_HANGS, SIM_PG_LONG_REPLAY};
+
+    if (d->setup->seed <= 100 || below(d, 3) != 0)
+        return;
+    for (uint64_t at_ms = below(d, 60000); at_ms < end_ms; at_ms += below(d, 120000)) {
+        struct sim_item item = {.at_ms = at_ms, .fault = SIM_FAULT_POSTGRES, .target = SIM_HOLDER};
+
+        item.moment = below(d, 2) == 0 ? SIM_GRANTED : SIM_PROMOTING;
+        item.number = faults[below(d, sizeof(faults) / sizeof(faults[0]))];
+        item.ms = 9000 + below(d, 20000);
+        sim_plan_add(plan, &item);
+    }
+}
+
 void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
 {
     struct draw d = {.state = seed ^ UINT64_C(0x6c62272e07bb0142), .setup = &plan->setup};
@@ -342,7 +361,7 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
 
         at_ms += plan->setup.fault_ms / 5 + below(&d, plan->setup.fault_ms * 8 / 5);
         if (at_ms >= end_ms)
-            return;
+            break;
         if (below(&d, rests ? 8 : 40) == 0) {
             item = (struct sim_item){.at_ms = at_ms, .fault = SIM_FAULT_HEAL};
             at_ms += rest_ms;
@@ -356,4 +375,5 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
         }
         sim_plan_add(plan, &item);
     }
+    draw_stuck(&d, plan, end_ms);
 }

@@ -2,6 +2,7 @@
 
 #include "sim_check.h"
 #include "sim_members.h"
+#include "sim_stuck.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -394,6 +395,18 @@ static bool applied_alike(struct sim *s)
     return true;
 }
 
+/* L10. Last, because it leaves the cluster damaged. */
+static void check_stuck(struct sim *s)
+{
+    unsigned dispensable = 0;
+
+    if (s->failure[0] != 0 || s->setup.end != SIM_END_HEAL || !whole(s) || !settled(s))
+        return;
+    for (unsigned i = 0; i < s->nodes_nr; i++)
+        dispensable |= (unsigned)may_lead(s, 1u << i | 1u << sim_primary(s)->index) << i;
+    sim_stuck_check(s, recovery_bound_ms(s), dispensable);
+}
+
 void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *ret)
 {
     struct sim *s = malloc(sizeof(*s));
@@ -428,6 +441,7 @@ void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *r
     }
     if (s->failure[0] == 0 && sim_primary(s) != NULL)
         sim_clients_audit(s);
+    check_stuck(s);
     *ret = (struct sim_outcome){.at_ms = s->world.now_ms, .digest = s->digest ^ s->world.digest};
     memcpy(ret->failure, s->failure, sizeof(ret->failure));
     ret->stats = s->stats;

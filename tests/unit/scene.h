@@ -47,6 +47,7 @@ static inline void scene_init(struct scene *s)
     s->dynconf.loop_wait_ms = 1000;
     s->dynconf.maximum_lag_on_failover = 1048576;
     s->dynconf.primary_start_timeout_ms = 300000;
+    s->dynconf.promotion_timeout_ms = 10000;
     s->dynconf.crash_handover = true;
     s->pg.data = PG_DATA_USED;
     s->pg.system_id = 77;
@@ -75,9 +76,11 @@ static inline void scene_init(struct scene *s)
 
 static inline struct ha_plan decide(const struct scene *s)
 {
+    struct ha_view v = s->v;
     struct ha_plan plan;
 
-    ha_decide(&s->v, &plan);
+    yield_advance(&v);
+    ha_decide(&v, &plan);
     return plan;
 }
 

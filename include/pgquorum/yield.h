@@ -1,0 +1,73 @@
+#ifndef PGQUORUM_YIELD_H
+#define PGQUORUM_YIELD_H
+
+#include "pgquorum/postgres.h"
+#include "pgquorum/state.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+/* A lock holder whose PostgreSQL does not become writable yields the lock to another member.
+ *
+ *   IDLE <-> WATCHING -> FENCING -> INSPECTING -> RELEASING -> IDLE
+ *                                                     |
+ *                                                 RESUMING -> IDLE
+ *
+ * Losing the lock leads to IDLE from any phase. The machine is pure: it reads only the view. */
+enum yield_phase {
+    YIELD_IDLE,       /* not the holder, or PostgreSQL runs in its final role */
+    YIELD_WATCHING,   /* PostgreSQL is starting, recovering or being promoted */
+    YIELD_FENCING,    /* it is overdue and a successor exists: it is being killed */
+    YIELD_INSPECTING, /* it is dead: its files show whether it accepted writes */
+    YIELD_RELEASING,  /* the synchronous set is passed on, then the lock is released */
+    YIELD_RESUMING,   /* no safe successor is left: a fenced standby starts again */
+    YIELD_PHASES
+};
+
+/* What this node learned while the lock was free. The grant erases it from the lock record. */
+struct yield_legacy {
+    uint64_t epoch;       /* the epoch that inherits it */
+    uint64_t primary_lsn; /* last known position of the lost primary */
+    uint64_t release_lsn; /* end of its WAL if it released the lock, else 0 */
+    uint32_t release_timeline;
+    bool named; /* it named this node as its successor */
+    bool stale; /* a server may have accepted writes beyond release_lsn since */
+};
+
+/* One attempt to make PostgreSQL writable. */
+struct yield_attempt {
+    bool standby;         /* a promotion; otherwise the start of a primary */
+    int pid;              /* 0 until the server runs */
+    uint64_t progress_ms; /* last sign of progress */
+    uint64_t replayed_lsn;
+    uint64_t end_lsn; /* end of a standby's WAL, 0 unknown */
+    uint32_t timeline;
+    bool began_stopped;
+    struct pg_control control; /* of a primary before it was started */
+    /* The other members of the synchronous set before the attempt replaced that set. A member that
+     * loses its Raft directory gets a new ID and so drops out. */
+    uint64_t sync_ids[MEMBERS_MAX];
+    unsigned sync_nr, sync_quorum;
+    bool never_opened; /* proven by inspection: the attempt acknowledged no commit */
+};
+
+struct yield {
+    enum yield_phase phase;
+    uint64_t phase_ms;        /* when the phase began */
+    uint64_t epoch, epoch_ms; /* the newest epoch, and when it was first seen */
+    uint64_t yielded_ms;      /* when this node yielded; 0 once a leader runs again */
+    struct yield_legacy legacy;
+    struct yield_attempt attempt;
+};
+
+struct ha_view;
+
+/* Advance v->yield, which holds the state after the previous view. */
+void yield_advance(struct ha_view *v);
+/* This node yielded recently and leaves the election to the other members. */
+bool yield_sits_out(const struct ha_view *v);
+/* True if `ret` must become the synchronous set before the lock is released. */
+bool yield_sync_record(const struct ha_view *v, struct state_sync *ret);
+/* The position against which a successor's lag is measured. */
+uint64_t yield_reference_lsn(const struct ha_view *v);
+
+#endif

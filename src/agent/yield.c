@@ -1,0 +1,290 @@
+/* When a lock holder yields, and the steps it takes (yield.h). yield_successor.c decides to whom. */
+
+#include "decide_private.h"
+
+#include <assert.h>
+#include <string.h>
+
+enum {
+    REQUEST_STALL_MS = 2000, /* an operator's failover ends a promotion that stalls this long */
+    INSPECT_MS = 2000,       /* then the server counts as having accepted writes */
+    TURN_MS = 5000,          /* allowance for one fence, release and election */
+    UNCLAIMED_MS = 3000,     /* a lock that stays free this long has no better candidate */
+};
+
+#define BIT(phase) (1U << (phase))
+
+static const unsigned next_phases[YIELD_PHASES] = {
+    [YIELD_IDLE] = BIT(YIELD_WATCHING),
+    [YIELD_WATCHING] = BIT(YIELD_FENCING),
+    [YIELD_FENCING] = BIT(YIELD_INSPECTING),
+    [YIELD_INSPECTING] = BIT(YIELD_RELEASING),
+    [YIELD_RELEASING] = BIT(YIELD_RESUMING),
+};
+
+static void move(struct ha_view *v, enum yield_phase next)
+{
+    assert(next == YIELD_IDLE || (next_phases[v->yield.phase] & BIT(next)));
+    v->yield.phase = next;
+    v->yield.phase_ms = v->now_ms;
+    if (next == YIELD_IDLE) {
+        v->yield.attempt = (struct yield_attempt){0};
+        v->yield.legacy.stale = true;
+    }
+}
+
+static bool invariant(const struct ha_view *v)
+{
+    const struct yield *y = &v->yield;
+    bool dead = v->pg->run == PG_RUN_NONE && !ha_view_writable(v);
+
+    return (y->phase == YIELD_IDLE || ha_view_holds(v)) && (y->phase < YIELD_INSPECTING || dead) &&
+           (y->phase >= YIELD_RELEASING || !y->attempt.never_opened);
+}
+
+/* ---- watching ---- */
+
+static bool role_known(const struct pg_facts *pg)
+{
+    return pg->run == PG_RUN_UP && pg_position_ms(pg) != 0;
+}
+
+static bool is_standby(const struct pg_facts *pg)
+{
+    return role_known(pg) ? pg->recovery
+                          : pg->standby_signal || pg->order == PG_ORDER_START_STANDBY;
+}
+
+static bool leads(const struct ha_view *v)
+{
+    return role_known(v->pg) && (!v->pg->recovery || v->dynconf->standby_cluster != NULL);
+}
+
+static bool is_candidate(const struct ha_view *v)
+{
+    if (!v->initialized || v->pg->data != PG_DATA_USED || leads(v))
+        return false;
+    /* A stopped standby leader may be rewinding or waiting for the remote primary. */
+    return v->dynconf->standby_cluster == NULL || v->pg->run == PG_RUN_STARTING;
+}
+
+static void note_lock(struct ha_view *v)
+{
+    struct yield *y = &v->yield;
+    const struct ha_peer *holder = ha_view_peer(v, v->holder);
+    bool named = strcmp(v->successor, v->name) == 0;
+
+    if (y->epoch != v->epoch) {
+        y->epoch = v->epoch;
+        y->epoch_ms = v->now_ms;
+    }
+    if (v->phase == LOCK_FREE && named && holder == NULL && y->legacy.epoch >= v->epoch) {
+        y->legacy.epoch = v->epoch + 1; /* retaken only to reserve a timeline ID */
+        y->legacy.primary_lsn = yield_reference_lsn(v);
+    } else if (v->phase == LOCK_FREE) {
+        y->legacy = (struct yield_legacy){.epoch = v->epoch + 1,
+                                          .primary_lsn = v->holder_lsn,
+                                          .release_lsn = v->released ? v->release_lsn : 0,
+                                          .release_timeline = v->release_timeline,
+                                          .named = named};
+    } else if (v->lock_ours && leads(v)) {
+        y->legacy = (struct yield_legacy){.epoch = v->epoch};
+        y->yielded_ms = 0;
+    } else if (v->lock_ours && y->legacy.epoch != v->epoch) {
+        /* The agent restarted after the grant: assume that it was a handover. */
+        y->legacy = (struct yield_legacy){
+            .epoch = v->epoch, .release_lsn = v->grant_lsn, .stale = true};
+    } else if (holder != NULL && holder->epoch == v->epoch &&
+               (holder->primary || holder->standby_leader)) {
+        y->yielded_ms = 0;
+    }
+}
+
+static void begin(struct ha_view *v)
+{
+    struct yield_attempt *a = &v->yield.attempt;
+
+    a->standby = is_standby(v->pg);
+    a->progress_ms = v->now_ms;
+    a->began_stopped = v->pg->run == PG_RUN_NONE;
+    a->sync_quorum = v->sync_quorum;
+    for (unsigned i = 0; i < v->peers_nr && v->sync_active; i++) {
+        if (v->peers[i].in_sync)
+            a->sync_ids[a->sync_nr++] = v->peers[i].id;
+    }
+    move(v, YIELD_WATCHING);
+}
+
+/* never_opened() covers one postmaster of a standby, because each start recreates standby.signal.
+ * For a primary it covers every start since pg_control was noted. */
+static bool attempt_over(const struct ha_view *v)
+{
+    const struct yield_attempt *a = &v->yield.attempt;
+
+    return !is_candidate(v) || a->standby != is_standby(v->pg) ||
+           (a->pid != 0 && a->pid != v->pg->pid && !a->control.valid);
+}
+
+static void observe(struct ha_view *v)
+{
+    struct yield_attempt *a = &v->yield.attempt;
+    const struct pg_facts *pg = v->pg;
+
+    if (a->pid == 0) {
+        a->pid = pg->pid;
+        if (!a->standby && a->began_stopped)
+            a->control = pg->control;
+    }
+    if (pg->progress_ms > a->progress_ms)
+        a->progress_ms = pg->progress_ms;
+    if (!v->leased || pg->replayed_lsn != a->replayed_lsn) /* no lease: it waits for the voters */
+        a->progress_ms = v->now_ms;
+    a->replayed_lsn = pg->replayed_lsn;
+    /* Without a received position, pg_wal may hold more than was replayed. */
+    if (role_known(pg) && pg->received_lsn != 0) {
+        a->end_lsn = decide_own_lsn(pg);
+        a->timeline = pg->timeline;
+    }
+}
+
+static uint64_t deadline_ms(const struct ha_view *v)
+{
+    const struct yield_attempt *a = &v->yield.attempt;
+    uint64_t at_ms = v->start_deadline_ms != 0 ? v->start_deadline_ms : UINT64_MAX;
+    bool requested = yield_requested(v) != NULL;
+
+    if (a->standby)
+        at_ms = a->progress_ms + (requested ? REQUEST_STALL_MS : v->dynconf->promotion_timeout_ms);
+    else if (v->pg->run != PG_RUN_STARTING && v->pg->order != PG_ORDER_START_PRIMARY)
+        return v->switching || v->pg->run != PG_RUN_NONE ? UINT64_MAX : at_ms;
+    if (requested && v->request_due_ms + FAILOVER_START_MS < at_ms)
+        return v->request_due_ms + FAILOVER_START_MS;
+    return at_ms;
+}
+
+/* ---- yielding ---- */
+
+/* PostgreSQL durably removes standby.signal before it leaves recovery. A primary changes the state
+ * in pg_control before it accepts connections, and completes a checkpoint after crash recovery. */
+static bool never_opened(const struct yield_attempt *a, const struct pg_facts *pg)
+{
+    if (a->standby)
+        return pg->standby_signal;
+    return a->control.valid && pg->control.valid &&
+           a->control.checkpoint_lsn == pg->control.checkpoint_lsn &&
+           (a->control.state != PG_CONTROL_SHUTDOWN || pg->control.state == PG_CONTROL_SHUTDOWN);
+}
+
+static bool phase_over(const struct ha_view *v)
+{
+    const struct yield *y = &v->yield;
+
+    if (!v->ready || !ha_view_holds(v) || v->stopping || y->epoch != v->epoch)
+        return true;
+    if (y->phase == YIELD_WATCHING)
+        return attempt_over(v);
+    if (y->phase == YIELD_RESUMING && v->pg->standby_signal)
+        return true;
+    return y->phase > YIELD_FENCING && v->pg->run != PG_RUN_NONE;
+}
+
+void yield_advance(struct ha_view *v)
+{
+    struct yield *y = &v->yield;
+    const struct pg_facts *pg = v->pg;
+
+    if (y->phase != YIELD_IDLE && phase_over(v))
+        move(v, YIELD_IDLE);
+    if (!v->ready || v->stopping)
+        return;
+    note_lock(v);
+    if (y->phase == YIELD_IDLE && ha_view_holds(v) && is_candidate(v))
+        begin(v);
+    if (y->phase == YIELD_WATCHING) {
+        observe(v);
+        if (v->leased && v->now_ms >= deadline_ms(v) && yield_successor(v) != NULL)
+            move(v, YIELD_FENCING);
+    }
+    if (y->phase == YIELD_FENCING && pg->run == PG_RUN_NONE && pg->order == PG_ORDER_NONE)
+        move(v, YIELD_INSPECTING);
+    if (y->phase == YIELD_INSPECTING &&
+        (v->inspected_ms > y->phase_ms || v->now_ms >= y->phase_ms + INSPECT_MS)) {
+        y->attempt.never_opened = v->inspected_ms > y->phase_ms && never_opened(&y->attempt, pg);
+        y->yielded_ms = v->now_ms;
+        move(v, YIELD_RELEASING);
+    }
+    if (y->phase == YIELD_RELEASING && yield_successor(v) == NULL) {
+        y->yielded_ms = 0;
+        move(v, y->attempt.standby ? YIELD_RESUMING : YIELD_IDLE);
+    }
+    assert(invariant(v));
+}
+
+/* Long enough for every other member to try: two stuck members must not starve a healthy third. */
+bool yield_sits_out(const struct ha_view *v)
+{
+    uint64_t round_ms = (uint64_t)v->peers_nr * (v->dynconf->promotion_timeout_ms + TURN_MS);
+
+    if (v->yield.yielded_ms == 0 || v->lock_ours || decide_failover_ordered(v))
+        return false;
+    if (v->phase == LOCK_FREE && v->now_ms >= v->free_since_ms + UNCLAIMED_MS)
+        return false;
+    return v->now_ms < v->yield.yielded_ms + round_ms;
+}
+
+/* ---- the plan ---- */
+
+static const char *cause(const struct ha_view *v)
+{
+    if (yield_requested(v) != NULL)
+        return "a manual failover was requested";
+    return v->yield.attempt.standby ? "PostgreSQL made no progress for promotion_timeout"
+                                    : "PostgreSQL did not start within primary_start_timeout";
+}
+
+static void plan_release(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct yield *y = &v->yield;
+    const struct ha_peer *to = yield_successor(v);
+    /* The election takes a released LSN for the end of everything that was acknowledged. */
+    uint64_t lsn = y->attempt.never_opened && !y->legacy.stale ? y->legacy.release_lsn : 0;
+    struct state_sync record;
+
+    if (yield_sync_record(v, &record)) {
+        plan->also |= HA_PREPARE;
+        say(plan, "recording %s as synchronous before yielding: %s", to->name, cause(v));
+        return;
+    }
+    decide_release(v, plan, y->legacy.named && lsn != 0 && to->lsn >= lsn ? to->name : "", lsn);
+    plan->timeline = y->legacy.release_timeline;
+    plan->timeline_spent = true;
+    say(plan, "yielding the leader lock to %s: %s", to->name, cause(v));
+}
+
+bool decide_yield(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct yield *y = &v->yield;
+
+    if (y->phase == YIELD_WATCHING && deadline_ms(v) > v->now_ms)
+        wake_at(plan, deadline_ms(v));
+    if (y->phase < YIELD_FENCING)
+        return false;
+    decide_keep_lease(v, plan);
+    if (y->phase == YIELD_FENCING) {
+        plan->role = HA_FENCE;
+        say(plan, "killing PostgreSQL to yield the leader lock: %s", cause(v));
+    } else if (y->phase == YIELD_INSPECTING) {
+        if (v->pg->order == PG_ORDER_NONE && v->pg->order_started_ms <= y->phase_ms)
+            plan->role = HA_INSPECT;
+        wake_at(plan, y->phase_ms + INSPECT_MS);
+        say(plan, "checking whether the killed PostgreSQL accepted writes");
+    } else if (y->phase == YIELD_RELEASING) {
+        plan_release(v, plan);
+    } else {
+        /* Started as a primary, a half-promoted server would write on the old timeline. */
+        if (v->pg->order == PG_ORDER_NONE && !v->start_failed_recently)
+            plan->role = HA_START_STANDBY;
+        say(plan, "restarting PostgreSQL: no other member can take over safely");
+    }
+    return true;
+}

@@ -1,0 +1,142 @@
+/* To whom a lock holder may yield without losing more than the replication mode allows. */
+
+#include "decide_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+/* A holder replaces the synchronous set before PostgreSQL opens, often by one that lists nobody
+ * else. If it never opened, two other sets are also known to hold every acknowledged commit. */
+enum sync_source {
+    SET_CURRENT,
+    SET_EARLIER,   /* the set before the attempt */
+    SET_CAUGHT_UP, /* the members that have all of this node's WAL */
+    SET_NONE
+};
+
+static bool in_set(const struct ha_view *v, const struct ha_peer *p, enum sync_source set)
+{
+    const struct yield_attempt *a = &v->yield.attempt;
+
+    if (set == SET_CURRENT)
+        return !v->sync_active || p->in_sync;
+    if (set == SET_CAUGHT_UP)
+        return a->end_lsn != 0 && eligible_for(v, p, LEAD_YIELD) && p->timeline == a->timeline &&
+               p->lsn >= a->end_lsn;
+    for (unsigned i = 0; i < a->sync_nr; i++) {
+        if (a->sync_ids[i] == p->id)
+            return true;
+    }
+    return false;
+}
+
+static unsigned quorum_of(const struct ha_view *v, enum sync_source set)
+{
+    if (set == SET_CURRENT)
+        return v->sync_quorum;
+    return set == SET_EARLIER ? v->yield.attempt.sync_quorum : 0;
+}
+
+uint64_t yield_reference_lsn(const struct ha_view *v)
+{
+    const struct yield_legacy *legacy = &v->yield.legacy;
+    uint64_t lsn = legacy->primary_lsn > v->holder_lsn ? legacy->primary_lsn : v->holder_lsn;
+
+    return legacy->release_lsn > lsn ? legacy->release_lsn : lsn;
+}
+
+/* A successor needs as much of a released primary's WAL as this node had at the grant. */
+static bool has_handover_wal(const struct ha_view *v, const struct ha_peer *p)
+{
+    const struct yield_legacy *legacy = &v->yield.legacy;
+
+    return legacy->release_lsn == 0 ||
+           (p->timeline >= v->cluster_timeline &&
+            (p->lsn >= legacy->release_lsn || p->lsn >= v->grant_lsn));
+}
+
+static const struct ha_peer *best_in(const struct ha_view *v, enum sync_source set)
+{
+    const struct ha_peer *best = NULL;
+    unsigned voters = 0;
+
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        const struct ha_peer *p = &v->peers[i];
+
+        if (!in_set(v, p, set) || !eligible_for(v, p, LEAD_YIELD))
+            continue;
+        voters += p->received_lsn != 0;
+        if (has_handover_wal(v, p) && (best == NULL || ranking_before(p, best)))
+            best = p;
+    }
+    return quorum_of(v, set) == 0 || voters > quorum_of(v, set) ? best : NULL;
+}
+
+static enum sync_source choose_set(const struct ha_view *v)
+{
+    const struct yield_attempt *a = &v->yield.attempt;
+    /* Before the inspection, what counts is whether it can give the proof. */
+    bool closed = v->yield.phase < YIELD_RELEASING ? a->standby || a->control.valid : a->never_opened;
+
+    if (v->dynconf->pause)
+        return SET_NONE;
+    if (best_in(v, SET_CURRENT) != NULL)
+        return SET_CURRENT;
+    if (!closed)
+        return SET_NONE;
+    if (best_in(v, SET_EARLIER) != NULL)
+        return SET_EARLIER;
+    return best_in(v, SET_CAUGHT_UP) != NULL ? SET_CAUGHT_UP : SET_NONE;
+}
+
+const struct ha_peer *yield_requested(const struct ha_view *v)
+{
+    const struct ha_peer *to = ha_view_peer(v, v->request.candidate);
+    bool pending = v->request_due && !v->request_missed && v->request.kind == REQUEST_FAILOVER;
+
+    return pending && to != NULL && eligible_for(v, to, LEAD_FAILOVER) ? to : NULL;
+}
+
+const struct ha_peer *yield_successor(const struct ha_view *v)
+{
+    enum sync_source set = choose_set(v);
+
+    if (yield_requested(v) != NULL)
+        return yield_requested(v);
+    return set == SET_NONE ? NULL : best_in(v, set);
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return strcmp(a, b);
+}
+
+bool yield_sync_record(const struct ha_view *v, struct state_sync *ret)
+{
+    enum sync_source set = v->yield.phase == YIELD_RELEASING ? choose_set(v) : SET_NONE;
+
+    if (set == SET_NONE || set == SET_CURRENT)
+        return false;
+    *ret = (struct state_sync){.active = true, .quorum = quorum_of(v, set)};
+    memcpy(ret->primary, v->name, sizeof(ret->primary));
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        if (in_set(v, &v->peers[i], set))
+            memcpy(ret->standbys[ret->standbys_nr++], v->peers[i].name, NAME_LEN);
+    }
+    qsort(ret->standbys, ret->standbys_nr, NAME_LEN, compare_names);
+    return true;
+}
+
+bool decide_release_loses_handover(const struct ha_view *v)
+{
+    bool lacking = false;
+
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        if (!eligible_for(v, &v->peers[i], LEAD_YIELD))
+            continue;
+        if (has_handover_wal(v, &v->peers[i]))
+            return false;
+        lacking = true;
+    }
+    return lacking && v->yield.legacy.named && yield_requested(v) == NULL;
+}

@@ -36,6 +36,7 @@ void pgpass_field(struct buf *out, const char *value);
 struct controldata {
     struct pg_control control;
     uint32_t wal_block_size;
+    bool in_backup;  /* recovery has not reached the end of a base backup or pg_rewind */
     bool has_limits; /* the five below were there */
     int64_t max_connections, max_worker_processes, max_wal_senders, max_prepared_transactions,
         max_locks_per_transaction;

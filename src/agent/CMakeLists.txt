@@ -46,6 +46,11 @@ add_library(agent STATIC
   postgres/sqlrun.c
   postgres/process.c
   postgres/monitor.c
+  postgres/file_status.c
+  postgres/wal_end.c
+  postgres/procfs.c
+  postgres/startup.c
+  postgres/promote_reload.c
   postgres/rows.c
   postgres/settings.c
   postgres/look.c

@@ -122,7 +122,8 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
                             .max_lag = a->dynconf.maximum_lag_on_syncnode,
                             .record = &state->sync,
                             .out = a->pending[PROPOSAL_SYNC].out || state->index < sync->published,
-                            .standby = v->pg->run == PG_RUN_UP && v->pg->recovery,
+                            /* Without SQL the promotion itself proves that the value is loaded. */
+                            .standby = v->pg->run == PG_RUN_UP && v->pg->recovery && !v->pg->query_failing,
                             .open = open,
                             .loaded = v->pg->sync_names,
                             .wanted = sync->wanted_known && !sync->wanted_user ? sync->wanted : NULL,
@@ -169,8 +170,9 @@ void agent_gather_sync(struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
     const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
-    bool up = pg->run == PG_RUN_UP && pg->query_ms != 0;
+    bool up = pg->run == PG_RUN_UP && pg_position_ms(pg) != 0;
     bool open = up && !pg->recovery;
+    bool known = open && pg->flush_lsn != 0; /* SQL has shown the primary's setting and its standbys */
     struct sync_view s;
 
     v->sync_active = record->active;
@@ -178,7 +180,7 @@ void agent_gather_sync(struct agent *a, struct ha_view *v)
     v->sync_primary = record->active && strcmp(record->primary, v->name) == 0;
     v->sync_member = v->sync_primary || listed(record, v->name);
     gather_asked(a, v);
-    note_loaded(a, v, open);
+    note_loaded(a, v, known);
     a->sync.step.action = SYNC_KEEP;
     a->sync.step.blocked = false;
     a->sync.hurry = false;
@@ -191,7 +193,8 @@ void agent_gather_sync(struct agent *a, struct ha_view *v)
     view_init(a, v, open, &s);
     v->sync_open = open;
     if (open) {
-        sync_decide(&s, &a->sync.step);
+        if (known)
+            sync_decide(&s, &a->sync.step);
         a->sync.hurry = in_change(&s, v);
         v->sync_ready = true;
     } else if (pg->run == PG_RUN_NONE || up) {

@@ -130,6 +130,7 @@ int controldata_parse(const char *text, struct controldata *ret, char *errmsg)
     char value[VALUE_LEN];
     const char *missing = NULL;
     uint32_t checksums = 0;
+    uint64_t backup_lsn;
 
     assert(text != NULL);
     if (!find_number(text, "Database system identifier", &control->system_id))
@@ -161,6 +162,7 @@ int controldata_parse(const char *text, struct controldata *ret, char *errmsg)
         control->checksums = checksums != 0;
     if (find_value(text, "wal_log_hints setting", value))
         control->wal_log_hints = strcmp(value, "on") == 0;
+    data.in_backup = !find_lsn(text, "Backup start location", &backup_lsn) || backup_lsn != 0;
     find_limits(text, &data);
     *ret = data;
     return 0;

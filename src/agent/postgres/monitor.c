@@ -367,13 +367,13 @@ static uint64_t interval_ms(const struct pg *pg)
     const struct monitor *monitor = &pg->monitor;
     uint64_t most = ha_look_ms(&pg->facts, pg->loop_wait_ms);
 
-    if (!monitor->was_up) { /* starting: look often at first, then with patience */
+    if (!monitor->was_up && pg->facts.order != PG_ORDER_PROMOTE) { /* starting: look often at first, then with patience */
         if (monitor->attempts < HURRIED)
             return 20;
         return monitor->attempts < SILENT ? 100 : 500;
     }
     if (pg->op.until != NULL && pg->op.poll_ms != 0)
-        return pg->op.poll_ms;
+        return monitor->sql != NULL ? pg->op.poll_ms : 20; /* each attempt to connect forks a process */
     if (monitor->sync_looks > 0 && monitor->sync_looks < SYNC_LOOKS)
         return 20;
     if (pg->facts.run == PG_RUN_STARTING)
@@ -409,6 +409,7 @@ static void answered(struct pg *pg, const PGresult *res)
     read_status(pg, res);
     monitor->facts_ms = monitor->asked_ms;
     monitor->was_up = true;
+    file_status_query_ended(pg, QUERY_ANSWERED);
     monitor->errmsg[0] = '\0';
     monitor->said = (struct log_once){0}; /* what comes back is news */
     pg->facts.problem[0] = '\0';
@@ -432,7 +433,16 @@ static void say_problem(struct pg *pg, const char *problem, const char *words)
         log_warning(pg->cfg.log, "%s%s%s", problem, words[0] != '\0' ? ": " : "", words);
 }
 
-static void failed(struct pg *pg)
+static enum query_failure failure_of(const struct sql *sql, int err)
+{
+    if (sql_refused_for_now(sql))
+        return QUERY_REFUSED;
+    if (sql_server_full(sql))
+        return QUERY_NO_SLOT;
+    return err == ERR_TIMEOUT ? QUERY_TIMED_OUT : QUERY_OTHER;
+}
+
+static void failed(struct pg *pg, int err)
 {
     struct monitor *monitor = &pg->monitor;
     bool refused = sql_refused_for_now(monitor->sql);
@@ -442,14 +452,29 @@ static void failed(struct pg *pg)
     advice = refusal_advice(monitor->errmsg);
     if (advice != NULL)
         say_problem(pg, advice, monitor->errmsg);
-    else if (!refused && (monitor->was_up || monitor->attempts > SILENT))
+    else if (!refused && (pg_position_ms(&pg->facts) != 0 || monitor->attempts > SILENT))
         say_problem(pg, "cannot query the local PostgreSQL", monitor->errmsg);
+    file_status_query_ended(pg, failure_of(monitor->sql, err));
     drop(pg);
-    if (!monitor->was_up)
+    if (pg_position_ms(&pg->facts) == 0)
         return; /* still starting: nothing is known yet */
     pg->facts.query_failing = true;
-    if (refused && pg->facts.run == PG_RUN_UP)
+    if (refused && pg->facts.run == PG_RUN_UP && !pg->file_status.closed)
         pg_run_move(pg, PG_RUN_STARTING); /* crash of a backend: the server recovers */
+}
+
+/* The connection stays. A single error is normal: the server may be promoted between two functions of the query. */
+static void query_rejected(struct pg *pg)
+{
+    char problem[REASON_LEN];
+    const char *error = sql_errmsg(pg->monitor.sql);
+
+    if (pg->file_status.failure == QUERY_OTHER) {
+        snprintf(problem, sizeof(problem), "the status query fails: %.*s", (int)strcspn(error, "\n"), error);
+        say_problem(pg, problem, "");
+    }
+    pg->facts.query_failing = pg_position_ms(&pg->facts) != 0;
+    file_status_query_ended(pg, QUERY_OTHER);
 }
 
 static void status_cb(void *ctx, int err, const PGresult *res)
@@ -458,10 +483,10 @@ static void status_cb(void *ctx, int err, const PGresult *res)
 
     if (err == 0)
         answered(pg, res);
-    else if (err == ERR_SQL) /* e.g. promoted between two functions of the query */
-        pg->facts.query_failing = pg->monitor.was_up;
+    else if (err == ERR_SQL)
+        query_rejected(pg);
     else
-        failed(pg);
+        failed(pg, err);
     pg_changed(pg);
     ask_later(pg);
 }
@@ -471,7 +496,7 @@ static void lost_cb(void *ctx)
     struct pg *pg = ctx;
 
     drop(pg);
-    pg->facts.query_failing = pg->monitor.was_up;
+    pg->facts.query_failing = pg_position_ms(&pg->facts) != 0;
     pg_changed(pg);
     if (!pg->monitor.busy)
         ask(pg);
@@ -484,7 +509,7 @@ static void query(struct pg *pg)
     pg->monitor.asked_ms = pg_now_ms(pg);
     if (sql_query(pg->monitor.sql, text, QUERY_MS, status_cb, pg) == 0)
         return;
-    failed(pg);
+    failed(pg, ERR_CONN);
     pg_changed(pg);
     ask_later(pg);
 }
@@ -510,7 +535,7 @@ static void open_cb(void *ctx, int err, const PGresult *res)
         query(pg);
         return;
     }
-    failed(pg);
+    failed(pg, err);
     pg_changed(pg);
     ask_later(pg);
 }
@@ -562,6 +587,8 @@ void monitor_server_started(struct pg *pg)
     pg->monitor.attempts = 0;
     pg->monitor.was_up = false;
     pg->facts.query_ms = 0;
+    pg->facts.progress_ms = pg_now_ms(pg);
+    file_status_server_started(pg);
     pg->facts.sync_names[0] = '\0';
     pg->monitor.sync_names[0] = '\0';
     pg->monitor.sync_looks = 0;

@@ -111,7 +111,7 @@ int op_begin(struct pg *pg, const struct pg_order *order)
     op->writing = false;
     op->began_ms = now_ms;
     pg->facts.order = order->kind;
-    pg->facts.order_started_ms = now_ms;
+    pg->facts.order_started_ms = pg->facts.progress_ms = now_ms;
     pg->facts.progress_percent = 255;
     pg->facts.progress_bytes = pg->facts.progress_total = 0;
     if (order->deadline_ms != 0)

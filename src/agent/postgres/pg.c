@@ -67,6 +67,7 @@ static void kick_cb(uv_timer_t *timer)
         return;
     }
     pg->changed = false;
+    startup_check(pg);
     if (changed)
         op_check_until(pg);
     if (changed || pg->op.ended)
@@ -287,6 +288,7 @@ static void port_fence(void *ctx)
 static void port_refresh(void *ctx)
 {
     monitor_refresh(ctx);
+    file_status_refresh(ctx);
 }
 
 static int json_replace(json_t **target, const json_t *value)
@@ -314,6 +316,7 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
     pg->paused = dynconf->pause;
     pg->sync_mode = dynconf->sync_mode != SYNC_OFF;
     pg->loop_wait_ms = dynconf->loop_wait_ms;
+    pg->stall_timeout_ms = dynconf->promotion_timeout_ms;
     pg_new_address(pg);
     settings_apply(pg);
 }
@@ -486,6 +489,10 @@ int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg 
         rv = background_init(pg);
     if (rv == 0)
         rv = consumers_init(pg);
+    if (rv == 0)
+        rv = startup_init(pg);
+    if (rv == 0)
+        rv = file_status_init(pg);
     assert(rv == 0); /* timers only: cannot fail */
     *ret = pg;
     return 0;
@@ -511,6 +518,8 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     pg->close_ctx = ctx;
     op_close(pg);
     monitor_close(pg);
+    file_status_close(pg);
+    startup_close(pg);
     settings_close(pg);
     slots_close(pg);
     consumers_close(pg);

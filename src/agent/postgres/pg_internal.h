@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_PG_INTERNAL_H
 #define PGQUORUM_PG_INTERNAL_H
 
+#include "file_status.h"
 #include "pgquorum/config.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/log.h"
@@ -9,6 +10,7 @@
 #include "pgquorum/postgres.h"
 #include "pgquorum/trace.h"
 #include "session.h"
+#include "startup.h"
 #include <libpq-fe.h>
 #include <uv.h>
 
@@ -66,6 +68,7 @@ int sql_server_version(const struct sql *sql);
 int sql_backend_pid(const struct sql *sql); /* process that serves the connection, 0 unknown */
 /* The server refused with cannot_connect_now: it starts, stops or recovers. */
 bool sql_refused_for_now(const struct sql *sql);
+bool sql_server_full(const struct sql *sql); /* it refused with too_many_connections */
 const char *sql_errmsg(const struct sql *sql);
 PGconn *sql_conn(struct sql *sql);
 /* No callback comes any more; NULL is accepted. */
@@ -223,7 +226,7 @@ struct op {
     void (*line)(struct pg *pg, bool is_error, const char *line);
     uv_timer_t timer, deadline;
     /* return addresses of the shared sequences */
-    op_next after_start, after_stop, after_control, after_recover, after_copies, after_scan, after_archive;
+    op_next after_start, after_stop, after_control, after_recover, after_copies, after_scan, after_archive, after_reload;
     bool start_standby, stop_immediate;
     int found_pid; /* LOOK */
     uint64_t found_ticks;
@@ -415,6 +418,8 @@ void role_append(struct buf *out, PGconn *conn, const struct config_role *role, 
 /* Shared sequences; each ends in `after`. */
 void seq_start(struct pg *pg, bool standby, op_next after);
 void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after);
+/* Reload the configuration written for a promotion, and prove that the server uses it. */
+void seq_promote_reload(struct pg *pg, op_next after);
 void seq_control(struct pg *pg, op_next after);
 /* What the server program says of a parameter that is configured on disk: in op.output, a line. */
 void seq_parameter(struct pg *pg, const char *name, op_next after);
@@ -702,7 +707,7 @@ struct pg {
     json_t *dynamic; /* copy of the dynamic postgresql section; NULL none */
     json_t *standby_cluster;
     bool use_slots, sync_mode, paused;
-    uint64_t loop_wait_ms;
+    uint64_t loop_wait_ms, stall_timeout_ms;
     struct pg_upstream upstream;
     char *sync_names; /* NULL: the user's own */
     unsigned members_nr;
@@ -712,6 +717,8 @@ struct pg {
     struct job *jobs; /* in turn: the running one and those behind it */
     struct process process;
     struct monitor monitor;
+    struct file_status file_status;
+    struct startup_watch startup;
     struct settings settings;
     bool vanished; /* the data directory is empty, and a server has run on it in this life of the agent */
     struct op op;

@@ -490,6 +490,12 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
         if (pg->settings.promoting)
             (void)json_object_set_new(parameters, "wal_retrieve_retry_interval",
                                       json_string("5ms"));
+        if (pg->settings.promoting) { /* readers must not delay it; startup.c ends a wait that has begun */
+            (void)json_object_set_new(parameters, "max_standby_streaming_delay", json_string("0"));
+            (void)json_object_set_new(parameters, "max_standby_archive_delay", json_string("0"));
+        }
+        if (pg->startup.suspended_until_ms != 0 && pg->settings.restoring == NULL)
+            (void)json_object_set_new(recovery, "restore_command", json_string(""));
         if (pg->settings.synced && in.major >= 14 && json_object_get(parameters, "recovery_init_sync_method") == NULL)
             (void)json_object_set_new(parameters, "recovery_init_sync_method", json_string("syncfs"));
         pgconf_text(&in, parameters, recovery, &text);
@@ -614,7 +620,10 @@ static void pending_timer_cb(uv_timer_t *timer)
 
 static bool standby_starts(const struct pg *pg)
 {
-    return pg->facts.run == PG_RUN_STARTING && pg->facts.standby_signal;
+    const struct pg_facts *facts = &pg->facts;
+    bool never_answered = facts->run == PG_RUN_UP && facts->recovery && facts->query_ms == 0;
+
+    return (facts->run == PG_RUN_STARTING || never_answered) && facts->standby_signal;
 }
 
 static bool may_apply(const struct pg *pg)

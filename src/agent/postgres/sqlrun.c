@@ -43,7 +43,7 @@ struct sql {
     void *ctx;
     void (*lost)(void *ctx);
     void *lost_ctx;
-    bool refused_for_now;
+    bool refused_for_now, server_full;
     char errmsg[ERRMSG_LEN];
 };
 
@@ -153,6 +153,7 @@ static void connection_failed(struct sql *sql)
 
     /* 57P03 cannot_connect_now; other texts may be in the server's language */
     sql->refused_for_now = strstr(text, "57P03") != NULL;
+    sql->server_full = strstr(text, "53300: ") != NULL;
     errmsg_set(sql->errmsg, "%s", text);
     for (size_t n = strlen(sql->errmsg); n > 0 && sql->errmsg[n - 1] == '\n'; n--)
         sql->errmsg[n - 1] = '\0';
@@ -512,6 +513,11 @@ int sql_server_version(const struct sql *sql)
 bool sql_refused_for_now(const struct sql *sql)
 {
     return sql->refused_for_now;
+}
+
+bool sql_server_full(const struct sql *sql)
+{
+    return sql->server_full;
 }
 
 const char *sql_errmsg(const struct sql *sql)

@@ -12,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { CHECKPOINT_MS = 3600 * 1000, EPOCH_MS = 2000, EPOCH_POLL_MS = 4, PROMOTE_POLL_MS = 4, SLOTS_MS = 300, PRE_PROMOTE_MS = 600 * 1000 };
+enum { CHECKPOINT_MS = 3600 * 1000, PROMOTE_POLL_MS = 4, SLOTS_MS = 300, PRE_PROMOTE_MS = 600 * 1000 };
 
 static void path_in(char ret[PG_PATH_LEN], const char *dir, const char *name)
 {
@@ -71,7 +71,11 @@ static int started(struct pg *pg)
                    pg->monitor.errmsg[0] != '\0' ? "; last answer: " : "", pg->monitor.errmsg);
         return -ERR_CHILD;
     }
-    return pg->facts.run == PG_RUN_UP && pg->facts.query_ms != 0;
+    if (pg->op.order.kind == PG_ORDER_RESTART && pg->file_status.closed) {
+        errmsg_set(pg->op.result.errmsg, "the standby has restarted, but does not accept connections yet");
+        return -ERR_REFUSED;
+    }
+    return pg->facts.run == PG_RUN_UP && pg_position_ms(&pg->facts) != 0;
 }
 
 static void start_end(struct pg *pg, int err)
@@ -474,6 +478,7 @@ static int promoted(struct pg *pg)
 {
     if (pg->facts.replayed_lsn > pg->op.replayed_lsn) {
         pg->op.replayed_lsn = pg->facts.replayed_lsn;
+        pg->facts.progress_ms = pg_now_ms(pg);
         op_limit(pg, pg_ctl_timeout_ms(pg));
     }
     if (pg->process.pid == 0) {
@@ -484,7 +489,7 @@ static int promoted(struct pg *pg)
         errmsg_set(pg->op.result.errmsg, "PostgreSQL restarted itself during its promotion");
         return -ERR_CHILD;
     }
-    return pg->facts.run == PG_RUN_UP && !pg->facts.recovery && !pg->facts.query_failing;
+    return pg->facts.run == PG_RUN_UP && !pg->facts.recovery;
 }
 
 /* S8: the number must be the one that was reserved, or one that PostgreSQL found free above it. */
@@ -522,6 +527,7 @@ static void promote_signal(struct pg *pg, int err)
     }
     assert(pg->facts.epoch_loaded == pg->op.order.epoch);
     pg->op.result.may_open = true;
+    pg->facts.progress_ms = pg_now_ms(pg);
     pg->op.replayed_lsn = pg->facts.replayed_lsn;
     process_signal(pg, SIGUSR1);
     op_until(pg, promoted, PROMOTE_POLL_MS, promote_done);
@@ -562,19 +568,6 @@ static void promote_reserve(struct pg *pg, int err)
     }
 }
 
-static int epoch_loaded(struct pg *pg)
-{
-    if (pg->process.pid == 0)
-        return -ERR_STOPPED;
-    if (pg->facts.epoch_loaded == pg->op.order.epoch && !pg->facts.query_failing)
-        return 1;
-    if (pg_now_ms(pg) - pg->op.began_ms > EPOCH_MS) {
-        errmsg_set(pg->op.result.errmsg, "the server has not loaded pgquorum.epoch: not promoted");
-        return -ERR_TIMEOUT;
-    }
-    return 0;
-}
-
 static void pre_promote(struct pg *pg, int err)
 {
     if (err != 0) {
@@ -593,8 +586,7 @@ static void epoch_written(struct pg *pg, int err)
         return;
     }
     settings_written(pg, (struct files *)(void *)pg->op.done_job);
-    process_signal(pg, SIGHUP);
-    op_until(pg, epoch_loaded, EPOCH_POLL_MS, pre_promote);
+    seq_promote_reload(pg, pre_promote);
 }
 
 static void promote_begin(struct pg *pg, int err)

@@ -145,7 +145,8 @@ struct job *timelines_reserve(const struct pg *pg, uint32_t from, uint32_t numbe
     snprintf(reserve->dir, sizeof(reserve->dir), "%s/pg_wal", pg->data_dir);
     reserve->from = from;
     reserve->number = number;
-    reserve->replayed_lsn = pg->facts.replayed_lsn;
+    /* Without SQL replayed_lsn may be far behind, and received_lsn is exactly where replay ends. */
+    reserve->replayed_lsn = pg->facts.files_ms > pg->facts.query_ms ? pg->facts.received_lsn : pg->facts.replayed_lsn;
     reserve->end_lsn = reserve->replayed_lsn > pg->facts.received_lsn ? reserve->replayed_lsn : pg->facts.received_lsn;
     if (number - from > RESERVED_MAX) {
         reserve->job.err = ERR_TOOBIG; /* nothing is written */

@@ -1,0 +1,282 @@
+/* Role and WAL position of a running server whose status query fails, from pg_control, pg_wal and /proc.
+ *
+ * A standby may be complete and yet give no answer: it has no free connection, or it cannot enable hot standby because a
+ * transaction with more than 64 subtransactions was open at its checkpoint. It takes part in an election with this
+ * position, and a signal promotes it. Nothing is written to its WAL before that. */
+
+#include "pg_internal.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+    POLL_MS = 500,
+    FAST_POLL_MS = 50,
+    SETTLED_MS = 1000, /* a starting standby without progress for so long has replayed what it has */
+    CONTROL_MS = 5000,
+    SCAN_BYTES = 256 << 20,
+};
+
+struct inspect_job {
+    struct job job;
+    char data_dir[PG_PATH_LEN];
+    int postmaster;
+    struct controldata control;
+    struct wal_position end;
+    enum wal_end_result standby; /* WAL_END_FOUND: a standby whose WAL ends at `end` */
+    bool primary;
+    struct procfs_sample receiver;
+};
+
+static void timer_cb(uv_timer_t *timer);
+
+static bool absent(const char *dir, const char *name)
+{
+    char path[PG_PATH_LEN + 32];
+
+    snprintf(path, sizeof(path), "%s/%s", dir, name);
+    return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
+static bool runs(int pid)
+{
+    struct procfs_sample sample;
+
+    procfs_sample(pid, &sample);
+    return sample.state == 'R' || sample.state == 'S' || sample.state == 'D';
+}
+
+static void inspect_run(struct job *job)
+{
+    struct inspect_job *inspect = (struct inspect_job *)(void *)job;
+    const struct pg_control *control = &inspect->control.control;
+    int startup = procfs_auxiliary(inspect->postmaster, "startup");
+    char dir[PG_PATH_LEN + 16];
+
+    if (!runs(inspect->postmaster))
+        return;
+    if (absent(inspect->data_dir, "standby.signal")) {
+        inspect->primary = control->state == PG_CONTROL_IN_PRODUCTION && startup == 0;
+        return;
+    }
+    /* After a base backup or pg_rewind the data is inconsistent until the end of the backup is replayed. */
+    if (control->state != PG_CONTROL_IN_ARCHIVE_RECOVERY || inspect->control.in_backup || !runs(startup) ||
+        !absent(inspect->data_dir, "backup_label"))
+        return;
+    procfs_sample(procfs_auxiliary(inspect->postmaster, "walreceiver"), &inspect->receiver);
+    snprintf(dir, sizeof(dir), "%s/pg_wal", inspect->data_dir);
+    inspect->standby =
+        wal_end_find(dir, control->wal_segment_size, inspect->control.wal_block_size, SCAN_BYTES, &inspect->end);
+}
+
+static bool wanted(const struct pg *pg)
+{
+    enum query_failure failure = pg->file_status.failure;
+    const struct pg_facts *facts = &pg->facts;
+
+    if (facts->run == PG_RUN_UP) /* a primary that hangs must not look healthy */
+        return failure != QUERY_ANSWERED && (facts->recovery || failure != QUERY_TIMED_OUT);
+    if (facts->run != PG_RUN_STARTING)
+        return false;
+    return failure == QUERY_NO_SLOT ||
+           (failure == QUERY_REFUSED && facts->standby_signal && pg->startup.process.state == 'S' &&
+            pg->startup.restore.pid == 0 && pg_now_ms(pg) >= facts->progress_ms + SETTLED_MS);
+}
+
+static struct wal_position control_end(const struct pg_control *control)
+{
+    struct wal_position position = {0};
+    bool exact;
+
+    control_position(control, &position.timeline, &position.lsn, &exact);
+    return position;
+}
+
+static void found_standby(struct pg *pg, const struct inspect_job *inspect)
+{
+    struct pg_facts *facts = &pg->facts;
+    uint64_t replayed_lsn = control_end(&inspect->control.control).lsn;
+    bool known = facts->run == PG_RUN_UP;
+
+    assert(!inspect->control.in_backup);
+    facts->receiver_streaming =
+        inspect->receiver.pid != 0 && (facts->receiver_streaming || (known && inspect->end.lsn > facts->received_lsn) ||
+                                       strstr(inspect->receiver.title, " streaming ") != NULL);
+    if (!known || facts->replayed_lsn < replayed_lsn)
+        facts->replayed_lsn = replayed_lsn;
+    facts->received_lsn = inspect->end.lsn;
+    facts->flush_lsn = 0;
+    pg->file_status.closed = pg->file_status.failure == QUERY_REFUSED;
+    if (pg->file_status.closed && !known)
+        log_warning(pg->cfg.log, "the standby accepts no connections, probably because a transaction with more than 64 "
+                                 "subtransactions was open at its last checkpoint; it can still be promoted");
+    if (pg->file_status.closed)
+        snprintf(facts->problem, sizeof(facts->problem), "the standby does not accept connections yet");
+}
+
+static void found_primary(struct pg *pg)
+{
+    if (pg->facts.run != PG_RUN_UP)
+        pg->facts.flush_lsn = 0; /* not known without SQL */
+    pg->facts.receiver_streaming = pg->facts.archive_recovery = false;
+    pg->file_status.closed = false;
+}
+
+static void publish(struct pg *pg, const struct inspect_job *inspect)
+{
+    struct pg_facts *facts = &pg->facts;
+    bool started = facts->run == PG_RUN_STARTING;
+
+    if (inspect->primary)
+        found_primary(pg);
+    else
+        found_standby(pg, inspect);
+    facts->recovery = !inspect->primary;
+    facts->was_primary = inspect->primary;
+    if (facts->timeline < inspect->end.timeline)
+        facts->timeline = inspect->end.timeline;
+    facts->control.timeline = inspect->control.control.timeline;
+    facts->query_failing = true;
+    facts->files_ms = pg->file_status.began_ms;
+    pg_run_move(pg, PG_RUN_UP);
+    if (started)
+        settings_apply(pg);
+    history_check(pg);
+    pg_changed(pg);
+}
+
+static void schedule(struct pg *pg)
+{
+    struct file_status *status = &pg->file_status;
+    uint64_t due_ms = status->began_ms + (status->again || pg->facts.order == PG_ORDER_PROMOTE ? FAST_POLL_MS : POLL_MS);
+    uint64_t now_ms = pg_now_ms(pg);
+
+    if (!pg->closing && !status->busy && wanted(pg))
+        uv_timer_start(&status->timer, timer_cb, due_ms > now_ms ? due_ms - now_ms : 0, 0);
+}
+
+static void finish(struct pg *pg)
+{
+    pg->file_status.busy = false;
+    schedule(pg);
+}
+
+/* The running inspection is about this server, and no answer by SQL has overtaken it. */
+static bool current(const struct pg *pg)
+{
+    return !pg->closing && pg->file_status.postmaster == pg->process.pid && wanted(pg) &&
+           pg->facts.query_ms < pg->file_status.began_ms;
+}
+
+static void inspect_done(struct pg *pg, struct job *job)
+{
+    const struct inspect_job *inspect = (const struct inspect_job *)(void *)job;
+    struct file_status *status = &pg->file_status;
+
+    if (job->err == 0 && current(pg)) {
+        status->end = inspect->end;
+        status->again = status->again || inspect->standby == WAL_END_MORE;
+        if (inspect->standby == WAL_END_FOUND || (inspect->primary && status->failure != QUERY_REFUSED))
+            publish(pg, inspect);
+    }
+    finish(pg);
+}
+
+/* The latest record boundary known to be on the server's path. */
+static struct wal_position scan_start(const struct pg *pg, const struct pg_control *control)
+{
+    struct wal_position start = control_end(control);
+    const struct wal_position *last = &pg->file_status.end;
+
+    if (pg->facts.run == PG_RUN_UP && pg->facts.timeline == start.timeline && pg->facts.replayed_lsn > start.lsn)
+        start.lsn = pg->facts.replayed_lsn;
+    return last->timeline >= start.timeline && last->lsn >= start.lsn ? *last : start;
+}
+
+static void control_cb(void *ctx, const struct child_result *result)
+{
+    struct pg *pg = ctx;
+    struct controldata control;
+    struct inspect_job *inspect = NULL;
+
+    pg->file_status.control = NULL;
+    /* pg_controldata warns, and still succeeds, when it has read the file in the middle of a write. */
+    if (current(pg) && result->err == 0 && strstr(result->output, "CRC") == NULL &&
+        strstr(result->errors, "CRC") == NULL && controldata_parse(result->output, &control, NULL) == 0)
+        inspect = job_new(sizeof(*inspect), inspect_run);
+    if (inspect == NULL) {
+        finish(pg);
+        return;
+    }
+    memcpy(inspect->data_dir, pg->data_dir, sizeof(inspect->data_dir));
+    inspect->postmaster = pg->process.pid;
+    inspect->control = control;
+    inspect->end = scan_start(pg, &control.control);
+    inspect->standby = WAL_END_UNKNOWN;
+    (void)job_submit(pg, &inspect->job, inspect_done);
+}
+
+static void timer_cb(uv_timer_t *timer)
+{
+    struct pg *pg = timer->data;
+    struct file_status *status = &pg->file_status;
+    char program[PG_PATH_LEN], errmsg[ERRMSG_LEN];
+    const char *argv[] = {program, pg->data_dir, NULL};
+    struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = CONTROL_MS};
+
+    if (!wanted(pg))
+        return;
+    status->busy = true;
+    status->again = false;
+    status->postmaster = pg->process.pid;
+    status->began_ms = pg_now_ms(pg);
+    pg_bin(pg, "pg_controldata", program);
+    if (child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &status->control, errmsg) != 0) {
+        status->control = NULL;
+        finish(pg);
+    }
+}
+
+void file_status_query_ended(struct pg *pg, enum query_failure failure)
+{
+    struct file_status *status = &pg->file_status;
+
+    /* One failure is normal at a crash or promotion, and starting a program then would delay the failover. */
+    if (status->failure == QUERY_ANSWERED && !status->busy)
+        status->began_ms = pg_now_ms(pg);
+    status->failure = failure;
+    if (failure == QUERY_ANSWERED) {
+        status->closed = false;
+        status->end = (struct wal_position){0};
+    }
+    schedule(pg);
+}
+
+void file_status_refresh(struct pg *pg)
+{
+    pg->file_status.again = true;
+    schedule(pg);
+}
+
+void file_status_server_started(struct pg *pg)
+{
+    pg->facts.files_ms = 0;
+    file_status_query_ended(pg, QUERY_ANSWERED);
+}
+
+int file_status_init(struct pg *pg)
+{
+    pg->file_status.timer.data = pg;
+    pg_handle_opened(pg);
+    return uv_timer_init(pg->loop, &pg->file_status.timer);
+}
+
+void file_status_close(struct pg *pg)
+{
+    if (pg->file_status.control != NULL)
+        child_cancel(pg->file_status.control);
+    uv_close((uv_handle_t *)&pg->file_status.timer, pg_handle_closed);
+}

@@ -1,0 +1,28 @@
+#ifndef PGQUORUM_PROCFS_H
+#define PGQUORUM_PROCFS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* PostgreSQL's processes as /proc shows them. Reading another process's title can block: for the thread pool. */
+
+enum { PROCFS_TITLE_LEN = 512 };
+
+struct procfs_sample {
+    int pid;    /* 0: no such process */
+    char state; /* R running, S sleeping, D waiting for I/O, T or t stopped */
+    uint64_t io_bytes, cpu_ticks, switches; /* without those of its children */
+    bool reload_pending;                    /* SIGHUP is not delivered yet */
+    char title[PROCFS_TITLE_LEN];
+};
+
+void procfs_sample(int pid, struct procfs_sample *ret);
+/* The postmaster's child of a kind: "startup", "checkpointer", "walreceiver". 0 none. */
+int procfs_auxiliary(int postmaster, const char *kind);
+int procfs_first_child(int parent); /* 0 none */
+/* The process has received every SIGHUP sent so far and sleeps again, and not on a lock. */
+bool procfs_reloaded(int pid);
+/* Sends SIGTERM, as pg_terminate_backend() does, to the client sessions not shown as idle. Returns their number. */
+unsigned procfs_terminate_sessions(int postmaster, int spared_pid);
+
+#endif

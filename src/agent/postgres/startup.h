@@ -1,0 +1,33 @@
+#ifndef PGQUORUM_STARTUP_H
+#define PGQUORUM_STARTUP_H
+
+#include "procfs.h"
+
+#include <uv.h>
+
+struct pg;
+
+/* A run of restore_command. */
+struct restore_call {
+    int pid; /* 0 none */
+    uint64_t start_ticks, fetched_bytes;
+};
+
+struct startup_watch {
+    uv_timer_t timer;
+    bool busy;
+    int postmaster; /* that the samples belong to */
+    struct procfs_sample process;
+    struct restore_call restore;
+    uint64_t restore_ms;         /* when that run began or last fetched something */
+    bool restore_suspect;        /* silent for half its limit: if the server ends now, the run counts as hung */
+    unsigned restore_hangs;      /* since the server last streamed or was promoted */
+    uint64_t suspended_until_ms; /* restore_command is left out of the configuration; 0 not so */
+};
+
+int startup_init(struct pg *pg);
+/* Called whenever the facts have changed. */
+void startup_check(struct pg *pg);
+void startup_close(struct pg *pg);
+
+#endif

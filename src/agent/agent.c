@@ -321,7 +321,7 @@ static void agent_run_checkpoint(struct agent *a, const struct ha_view *v)
 
 static void agent_run_primary(struct agent *a, const struct ha_view *v)
 {
-    if (v->pg->run != PG_RUN_UP || v->pg->recovery || v->pg->query_ms == 0 || !v->leased)
+    if (v->pg->run != PG_RUN_UP || v->pg->recovery || pg_position_ms(v->pg) == 0 || !v->leased)
         return;
     agent_run_checkpoint(a, v);
     agent_run_timeline(a, v);
@@ -715,8 +715,8 @@ static void agent_publish(struct agent *a, bool hurry)
         a->news_ms = a->view.now_ms;
     /* Positions after a crash of the primary must be newer than it, and it may have noticed its crash after the
      * standbys did: each answer counts, also one that says the same as before. */
-    now = now || (hurry && a->answer_ms != a->view.pg->query_ms);
-    a->answer_ms = a->view.pg->query_ms;
+    now = now || (hurry && a->answer_ms != pg_position_ms(a->view.pg));
+    a->answer_ms = pg_position_ms(a->view.pg);
     dcs_publish(a->cfg.dcs, &a->status, now || moved);
     if (now)
         a->cfg.notify(a->cfg.ctx);

@@ -46,7 +46,7 @@ void agent_run_callbacks(struct agent *a)
     enum pg_role role = pg->recovery ? agent_standby_role(a) : ROLE_PRIMARY;
     bool reloaded = pg->reloads != a->reloads;
 
-    if (!a->view.ready || !a->view.initialized || a->stopping || pg->run != PG_RUN_UP || pg->query_ms == 0 ||
+    if (!a->view.ready || !a->view.initialized || a->stopping || pg->run != PG_RUN_UP || pg_position_ms(pg) == 0 ||
         pg->order != PG_ORDER_NONE)
         return;
     a->reloads = pg->reloads;

@@ -67,6 +67,18 @@ static const struct dcs_peer *peer_find(const struct dcs_peer *peers, unsigned n
     return NULL;
 }
 
+/* Whether the lock holder's WAL reaches this member through another standby. After a change of leader, a member still
+ * reports streaming from the former one for a while. That is not a cascade: the member is about to need its slot. */
+static bool cascades(const struct ha_view *v, const struct ha_peer *p, const struct member_status *st)
+{
+    const struct ha_peer *upstream = ha_view_peer(v, st->upstream);
+    bool promoting = v->pg->recovery && v->dynconf->standby_cluster == NULL;
+
+    if (!st->streaming || strcmp(st->upstream, p->replicatefrom) != 0 || strcmp(st->upstream, v->name) == 0)
+        return false;
+    return upstream != NULL && upstream->fresh && !promoting && st->timeline >= v->pg->timeline;
+}
+
 /* A member that streams from another one, or from nobody, would never move its slot here: it would keep WAL for
  * ever. */
 static bool streams_elsewhere(const struct agent *a, const struct state_member *m, const struct dcs_peer *peer)
@@ -76,8 +88,7 @@ static bool streams_elsewhere(const struct agent *a, const struct state_member *
 
     if (p != NULL && p->nostream)
         return true;
-    return a->view.lock_ours && st != NULL && st->streaming && st->upstream[0] != 0 &&
-           strcmp(st->upstream, a->view.name) != 0 && strcmp(st->upstream, a->view.holder) != 0;
+    return a->view.lock_ours && p != NULL && st != NULL && cascades(&a->view, p, st);
 }
 
 /* A member that has just been taken in says what it is when it has the replicated state: it may be a witness. Until

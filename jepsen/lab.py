@@ -36,12 +36,12 @@ class Host(Node):
         self.address = address
         super().__init__(lab, name, PG_PORT, REST_PORT, PEER_PORT)
         self.disks = {disk: os.path.join(self.directory, "disks", disk) for disk in DISKS}
-        self.data, wal, self.raft = (os.path.join(path, "in-use") for path in self.disks.values())
+        self.data, self.wal, self.raft = (os.path.join(path, "in-use") for path in self.disks.values())
         self.extra = {
             "restapi": {"allow_unauthenticated": True},
-            "bootstrap": {"initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "data-checksums", {"waldir": wal}]},
+            "bootstrap": {"initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "data-checksums", {"waldir": self.wal}]},
             "postgresql": {
-                "basebackup": [{"waldir": wal}],
+                "basebackup": [{"waldir": self.wal}],
                 "use_unix_socket": True,  # does not queue behind the clients, who all come at once after a start
                 # A rewind that a fault interrupts leaves nothing usable: without this the operator decides.
                 "remove_data_directory_on_rewind_failure": True,
@@ -187,10 +187,12 @@ def is_guard(pid):
 class Lab(Cluster):
     """A cluster of hosts. Its directory is in the memory of the run's namespaces."""
 
+    prefix = namespaces.Network.PREFIX
+
     def __init__(self, clocks=False, witness=False, **options):
         """With `clocks` each host's wall clock can be set. With `witness` the last host has no PostgreSQL, only a vote."""
         self.clocks = clocks
-        self.network = namespaces.Network()
+        self.network = namespaces.Network(self.prefix)
         self.thaws = []  # of frozen processes
         super().__init__(**options)
         self.hosts = list(self.nodes)
@@ -202,7 +204,7 @@ class Lab(Cluster):
         return namespaces.STORE
 
     def make_nodes(self, names):
-        return [Host(self, name, f"{self.network.PREFIX}{number + 1}") for number, name in enumerate(names)]
+        return [Host(self, name, f"{self.prefix}{number + 1}") for number, name in enumerate(names)]
 
     def running(self):
         return [node for node in self.nodes if node.running()]
@@ -214,6 +216,13 @@ class Lab(Cluster):
             asked = Counter(re.findall("the data directory cannot be used: .*", host.whole_log()))
             found += [f"{host}, {number} times: {words}" for words, number in asked.items() if number >= 12]
         return found
+
+    def verdicts(self):
+        """Checks of the lab's own at the end of a run: lists of problems, by name."""
+        return {}
+
+    def remarks(self):
+        return []
 
     def loss_limits(self):
         """What bounds the loss of asynchronous replication: seconds of a lease, bytes of WAL."""

@@ -142,7 +142,6 @@ class Network:
     """A bridge with a port for each host, and which of them cannot reach which. The run itself is on it, too."""
 
     PREFIX = "192.0.2."  # for documentation and tests: routed nowhere
-    OWN = PREFIX + "254"
     RULES = """
 table bridge lab {
   set cut { type ipv4_addr . ipv4_addr; }
@@ -158,13 +157,13 @@ table bridge lab {
 }
 """
 
-    def __init__(self):
+    def __init__(self, prefix):
         self.ports = 0
         self.port_of = {}  # by address
         self.cuts = {}  # who cut them: set of (from, to)
         self.cable = None  # the process of a long one
         command("ip", "link", "add", "lab", "type", "bridge", "forward_delay", "0")
-        command("ip", "address", "add", f"{self.OWN}/24", "dev", "lab")
+        command("ip", "address", "add", f"{prefix}254/24", "dev", "lab")
         command("ip", "link", "set", "lab", "up")
         command("nft", "-f", "-", input=self.RULES)
 

@@ -69,22 +69,32 @@ def make_plan(seed, names, seconds, ttl, lasts=None):
     return steps
 
 
+def rounds(steps, seconds):
+    """The plan in parts of about `seconds` each."""
+    parts, total = {}, 0.0
+    for step in steps:
+        parts.setdefault(total // seconds, []).append(step)
+        total += step.after
+    return list(parts.values()) or [[]]
+
+
 class Nemesis:
     """Carries out a plan."""
 
-    def __init__(self, lab, steps, say):
-        self.lab, self.steps, self.say = lab, steps, say
+    def __init__(self, lab, say):
+        self.lab, self.say = lab, say
         self.ops, self.faults = [], []
         self.active = []  # (until when, fault, its operation)
 
-    def run(self):
+    def run(self, steps):
         """Everything is healed afterwards, whatever happens."""
         try:
-            for step in self.steps:
+            for step in steps:
                 self.begin(step)
                 self.wait(step.after)
         finally:
-            for _, fault, op in self.active:
+            while self.active:
+                _, fault, op = self.active.pop(0)
                 self.heal(fault, op)
         for fault in self.faults:
             fault.settle()

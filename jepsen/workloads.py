@@ -78,6 +78,8 @@ class Workload:
     sessions = 4
     interval = 0.01
     enough = 50  # acknowledged operations: with less nothing was tested
+    served = 10  # acknowledged operations that must follow the faults
+    limit = 4.0  # seconds for one operation
     configuration = {}  # of the cluster, dynamic
 
     def __init__(self, lab, synchronous, others):
@@ -88,9 +90,13 @@ class Workload:
         self.clients = []
         self.numbers = itertools.count(1)
 
+    def prepare(self):
+        """Called when all tables exist and no client runs yet."""
+
     def start(self, watch, seed):
         for number in range(self.sessions):
-            self.clients.append(Client(self, Session(watch, self.lab.nodes), f"{seed} {self.name} {number}", self.interval))
+            session = Session(watch, self.lab.nodes, limit=self.limit)
+            self.clients.append(Client(self, session, f"{seed} {self.name} {number}", self.interval))
         for client in self.clients:
             client.start()
 
@@ -113,7 +119,7 @@ class Workload:
             session.found_primary()
         except psycopg2.Error as error:
             sqlstate, op.error = error.pgcode, f"{error.pgcode}: {error}".strip().replace("\n", " ")
-        op.outcome = checkers.classify(bool(committing), sqlstate, session.notices())
+        op.outcome = checkers.classify(bool(committing) or sqlstate == "00000", sqlstate, session.notices())
         if op.outcome != OK:
             op.result = None
             if session.pinned is None or op.outcome == UNKNOWN or session.connection is None or session.connection.closed:
@@ -133,6 +139,10 @@ class Workload:
     def remarks(self):
         """What should be said and is no problem."""
         return []
+
+    def coverage(self):
+        """How often each situation that the workload exists for was observed. A zero fails the run."""
+        return {}
 
     def acknowledged(self):
         return [op for op in self.ops if op.outcome == OK]
@@ -190,7 +200,7 @@ class Writers(Workload):
     def finish(self):
         for node in self.lab.nodes:
             begun = time.monotonic()
-            present = self.present[node.name] = [row[0] for row in node.sql("select id from jepsen_set")]
+            present = self.present[node.name] = [row[0] for row in node.sql(f"select id from jepsen_{self.name}")]
             op = Op(next(Client.processes), "read", None, begun, time.monotonic(), OK, Set(present), node.name)
             self.final_reads.append(op)
 
@@ -403,6 +413,9 @@ class Bank(Workload):
         reads = [op for op in self.acknowledged() if op.f == "read"]
         return [f"the total is not {total}: {op}" for op in reads if sum(op.result.values()) != total]
 
+    def coverage(self):
+        return {f"{f}s": sum(op.f == f for op in self.acknowledged()) for f in ("read", "transfer")}
+
 
 class Configuration(Workload):
     """A key of the cluster's configuration as a register, through the REST API of any node."""
@@ -451,6 +464,15 @@ class Configuration(Workload):
         return problems + undecided  # there is but one key
 
 
+def slot_gaps(lab, name, synchronous):
+    """The gaps of one slot that the agents have logged."""
+    lines = [line for host in lab.hosts for line in host.whole_log().splitlines() if f"slot {name} " in line]
+    gaps = slot.gaps_told("\n".join(lines))
+    if not synchronous:  # the former slot may have stood behind what the failover lost
+        gaps = {replace(gap, begin=0) for gap in gaps}
+    return gaps
+
+
 class Slot(Workload):
     """A consumer of a logical slot that keeps no position of its own: it goes on with whatever comes."""
 
@@ -488,9 +510,7 @@ class Slot(Workload):
 
     def has_all(self):
         """But for what the cluster has said to be lost."""
-        self.gaps = set().union(*(slot.gaps_told(host.whole_log()) for host in self.lab.hosts))
-        if not self.synchronous:  # the former slot may have stood behind what the failover lost
-            self.gaps = {replace(gap, begin=0) for gap in self.gaps}
+        self.gaps = slot_gaps(self.lab, "jepsen", self.synchronous)
         seen = set(self.consumer.seen)
         if not self.gaps:
             return self.present <= seen

@@ -1,0 +1,50 @@
+"""The profiles of jepsen/run: which hosts, workloads and faults a run has, and its pace."""
+
+import math
+from argparse import Namespace
+from typing import Any, Callable, NamedTuple
+
+import workloads
+from lab import Lab
+from nemesis import FAULTS
+from production_lab import ProductionLab
+from production_load import ARCHIVE, Archive, Connections, Readers
+from production_subscriber import Subscriber
+from production_writes import Migrations, Prepared, Savepoints
+
+
+class Profile(NamedTuple):
+    make_lab: Callable[..., Any]
+    workloads: dict[str, Any]
+    faults: list[str]  # unless --faults names others
+    interval: float  # least seconds between a client's operations
+    sessions: float  # most sessions of a workload that follow the primary
+    poll: float  # seconds between two checks of a condition that the run waits for
+    round_seconds: float  # after so many seconds of faults, every node must come back before the next fault
+
+
+def plain_lab(_options: Namespace, **cluster: Any) -> Any:
+    return Lab(**cluster)
+
+
+def production_lab(options: Namespace, **cluster: Any) -> Any:
+    lab = ProductionLab(options.seed, dict(setting.split("=", 1) for setting in options.set), **cluster)
+    lab.make_directory(ARCHIVE)
+    return lab
+
+
+ADDED = (Savepoints, Prepared, Migrations, Readers, Connections, Subscriber, Archive)
+PROFILES = {
+    "plain": Profile(
+        plain_lab, workloads.ALL, list(FAULTS), interval=0, sessions=math.inf, poll=0.03, round_seconds=math.inf
+    ),
+    "production": Profile(
+        production_lab,
+        {**workloads.ALL, **{workload.name: workload for workload in ADDED}},
+        [name for name in FAULTS if name != "busy"],  # it takes every core, also from another run
+        interval=0.4,
+        sessions=2,
+        poll=0.3,
+        round_seconds=120,
+    ),
+}

@@ -68,25 +68,47 @@ static void check_voters(struct doctor *d, const json_t *explained)
 
 static void check_leader(struct doctor *d, const json_t *explained)
 {
-    const json_t *rows = json_object_get(explained, "members"), *row;
-    unsigned successors = 0;
-    size_t i;
-
-    json_array_foreach(rows, i, row) successors += json_is_true(json_object_get(row, "may_take_over"));
-    if (cluster_leader(d->cluster) == NULL)
+    if (cluster_leader(d->cluster) == NULL || json_is_false(json_object_get(explained, "leader_ready")))
         found(d, LEVEL_WRONG, "pgquorum explain says more", "%s", member_text(explained, "summary"));
     else
         found(d, LEVEL_GOOD, NULL, "%s", member_text(explained, "summary"));
+}
+
+static bool is_standby(const json_t *row)
+{
+    return json_object_get(row, "may_take_over") != NULL && strcmp(member_text(row, "role"), "witness") != 0;
+}
+
+static void check_successors(struct doctor *d, const json_t *explained)
+{
+    const json_t *rows = json_object_get(explained, "members"), *row;
+    unsigned standbys = 0, successors = 0;
+    size_t i;
+
+    json_array_foreach(rows, i, row)
+    {
+        standbys += is_standby(row);
+        successors += json_is_true(json_object_get(row, "may_take_over"));
+    }
     if (successors > 0)
         found(d, LEVEL_GOOD, NULL, "%u of the others could take over", successors);
     else
-        found(d, LEVEL_RISK, "pgquorum explain says why for each", "no member could take over from the leader now");
+        found(d, standbys > 0 ? LEVEL_WRONG : LEVEL_RISK, standbys > 0 ? "remove one of the obstacles below" : "add a standby",
+              "no member could take over from the leader now");
+    json_array_foreach(rows, i, row)
+    {
+        const char *code = member_text(row, "obstacle_code");
+        bool intended = strcmp(code, "nofailover") == 0 || strcmp(code, "not_synchronous") == 0;
+
+        if (is_standby(row) && json_is_false(json_object_get(row, "may_take_over")) && (successors == 0 || !intended))
+            found(d, LEVEL_RISK, "pgquorum explain says more", "%s would not take over: %s", member_text(row, "name"),
+                  member_text(row, "obstacle"));
+    }
 }
 
 static void check_member(struct doctor *d, const json_t *member)
 {
     const char *name = member_text(member, "name"), *state = member_text(member, "state");
-    json_int_t lag = json_integer_value(json_object_get(member, "receive_lag"));
 
     if (strcmp(state, "running") != 0 && strcmp(state, "streaming") != 0)
         found(d, LEVEL_WRONG, "its log says why; pgquorum list shows the reason", "%s is %s", name, state);
@@ -94,9 +116,9 @@ static void check_member(struct doctor *d, const json_t *member)
              strcmp(member_text(member, "role"), "witness") != 0)
         found(d, LEVEL_RISK, "look at its PostgreSQL log; pgquorum reinit copies it anew", "%s runs, but does not stream",
               name);
-    if (lag > cluster_setting(d->cluster, "maximum_lag_on_failover", 1048576))
-        found(d, LEVEL_RISK, "wait, or look at its disk and network", "%s is %lld MB behind and would not take over", name,
-              (long long)(lag >> 20));
+    if (member_text(member, "query_error")[0] != '\0')
+        found(d, LEVEL_WRONG, "check its PostgreSQL log, pg_hba.conf and max_connections",
+              "the status query keeps failing on %s: %s", name, member_text(member, "query_error"));
     if (json_is_true(json_object_get(member, "pending_restart")))
         found(d, LEVEL_RISK, "pgquorum restart CLUSTER --pending", "%s uses old values until PostgreSQL is restarted", name);
 }
@@ -188,10 +210,14 @@ int doctor_verb(struct cli *cli)
     }
     d.cluster = &c;
     d.rows = json_array();
-    explained = ask(&d, c.base, "/explain");
+    explained = cli_get_json(cli, c.base, "/explain");
     if (explained != NULL) {
         check_voters(&d, explained);
         check_leader(&d, explained);
+        check_successors(&d, explained);
+    } else {
+        found(&d, LEVEL_WRONG, "try again, or name another node with -d",
+              "%s does not answer /explain, so it is unknown whether a failover is possible", c.base);
     }
     json_array_foreach(cluster_members(&c), i, member) check_member(&d, member);
     check_versions(&d);

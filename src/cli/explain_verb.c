@@ -43,6 +43,10 @@ static void explain_print(const struct cli *cli, const json_t *answer)
                 member_text(member, "state"));
         if (reason[0] != '\0')
             cli_say(cli, "  it says:     %s", reason);
+        if (member_text(member, "query_error")[0] != '\0')
+            cli_say(cli, "  query fails: %s", member_text(member, "query_error"));
+        if (json_object_get(member, "query_age_ms") != NULL)
+            cli_say(cli, "  last answer: %lld s ago", (long long)json_integer_value(json_object_get(member, "query_age_ms")) / 1000);
         if (json_is_true(may))
             cli_say(cli, "  take over:   it could");
         else if (may != NULL)

@@ -342,6 +342,7 @@ static void cluster_take(struct search *s, size_t best, const char *name, struct
     snprintf(ret->name, sizeof(ret->name), "%s", name != NULL ? name : scope != NULL ? scope : "");
     if (scope != NULL && strcmp(scope, ret->name) != 0) { /* nothing is known of that one */
         ret->document = json_pack("{s:[]}", "members");
+        ret->state = json_object();
         ret->quorum = true;
     } else {
         snprintf(ret->base, sizeof(ret->base), "%s", s->nodes[best].base);
@@ -351,10 +352,20 @@ static void cluster_take(struct search *s, size_t best, const char *name, struct
         if (state->err == 0 && state->status == 200)
             ret->state = json_loads(buf_cstr(&s->calls[2 * best + 1].answer), 0, NULL);
     }
-    if (!json_is_object(ret->state)) {
-        json_decref(ret->state);
-        ret->state = json_object();
-    }
+}
+
+/* Subcommands decide by /state, so a missing answer must not pass for an empty state. */
+static int cluster_need_state(const struct cli *cli, struct cluster *c)
+{
+    int rv;
+
+    if (c->state == NULL)
+        c->state = cli_get_json(cli, c->base, "/state");
+    if (json_is_object(c->state))
+        return 0;
+    rv = cli_error(cli, "%s answers /cluster but not /state: try again, or name another node with -d", c->base);
+    cluster_close(c);
+    return rv;
 }
 
 int cluster_find(struct cli *cli, const char *name, struct cluster *ret)
@@ -393,6 +404,8 @@ int cluster_find(struct cli *cli, const char *name, struct cluster *ret)
         rv = search_failed(cli, s, name);
     else
         cluster_take(s, best, name, ret);
+    if (rv == 0)
+        rv = cluster_need_state(cli, ret);
 out:
     for (size_t i = 0; i < s->nodes_nr; i++) {
         json_decref(s->documents[i]);

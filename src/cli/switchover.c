@@ -87,30 +87,33 @@ static int order_candidate(const struct cli *cli, const struct cluster *c, struc
     return 0;
 }
 
-static bool name_listed(const char *list, const char *name)
+/* Warns unless the cluster confirms that the candidate has every acknowledged commit. Returns whether it warned. */
+static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    size_t name_len = strlen(name);
+    struct cluster explained = {.document = cli_get_json(cli, c->base, "/explain")};
+    const json_t *row = cluster_member(&explained, o->candidate);
+    json_int_t lag = json_integer_value(json_object_get(cluster_member(c, o->candidate), "lag"));
+    bool risk = !json_is_true(json_object_get(row, "has_all_commits"));
 
-    for (; list != NULL && *list != '\0'; list += strcspn(list, ",")) {
-        list += *list == ',';
-        if (strncmp(list, name, name_len) == 0 && (list[name_len] == ',' || list[name_len] == '\0'))
-            return true;
-    }
-    return false;
+    if (risk)
+        cli_say(cli, "Warning: %s may lack acknowledged commits, and a failover can lose them.", o->candidate);
+    if (risk && lag > 0)
+        cli_say(cli, "It is %lld bytes behind the leader's last known position.", (long long)lag);
+    if (risk && member_text(row, "obstacle")[0] != '\0')
+        cli_say(cli, "It would not be promoted automatically: %s.", member_text(row, "obstacle"));
+    cluster_close(&explained);
+    return risk;
 }
 
-/* Failover to somebody who may lack acknowledged writes. */
-static int order_asynchronous(const struct cli *cli, const struct cluster *c, const struct order *o)
+/* With asynchronous replication every failover has this risk, and the final confirmation is the question about it. */
+static int order_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    const json_t *sync = json_object_get(c->state, "sync");
-    bool sure;
+    bool asynchronous = strcmp(member_text(cluster_member(c, o->candidate), "role"), "replica") == 0, sure;
 
-    if (!o->failover || forced(cli) || !json_is_object(sync) ||
-        strcmp(member_text(sync, "leader"), o->candidate) == 0 ||
-        name_listed(member_text(sync, "sync_standby"), o->candidate))
+    if (!o->failover || !warn_of_data_loss(cli, c, o) || forced(cli) || !json_is_object(json_object_get(c->state, "sync")))
         return 0;
-    if (prompt_confirm(cli, &sure, "Are you sure you want to failover to the asynchronous node %s?",
-                       o->candidate) != 0)
+    if (prompt_confirm(cli, &sure, "Are you sure you want to failover to the %s node %s?",
+                       asynchronous ? "asynchronous" : "possibly lagging", o->candidate) != 0)
         return 1;
     return sure ? 0 : cli_error(cli, "Aborting failover");
 }
@@ -264,7 +267,7 @@ static int order_run(struct cli *cli, bool failover)
     if (rv == 0)
         rv = order_unfenced(cli, &c, &order);
     if (rv == 0)
-        rv = order_asynchronous(cli, &c, &order);
+        rv = order_data_loss(cli, &c, &order);
     if (rv == 0)
         rv = order_time(cli, &c, &order);
     if (rv == 0)

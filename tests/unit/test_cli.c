@@ -678,7 +678,8 @@ static void examined(void **state)
     on(f, "GET", "/patroni", 503, "", NULL);
     assert_int_equal(run(f, "", "doctor"), 1);
     assert_non_null(strstr(f->out, "risk   no further voter may be lost: 2 of 3 answer\n       -> bring back"));
-    assert_non_null(strstr(f->out, "risk   no member could take over from the leader now\n"));
+    assert_non_null(strstr(f->out, "wrong  no member could take over from the leader now\n"));
+    assert_non_null(strstr(f->out, "risk   n2 would not take over: it is not heard from\n"));
     assert_non_null(strstr(f->out, "wrong  n2 does not answer at http://"));
     assert_int_equal(run(f, "", "doctor -f json"), 1);
     assert_non_null(strstr(f->out, "{\"Level\": \"ok\", \"Finding\": \"n1 is the leader\"}"));
@@ -835,6 +836,50 @@ static void switchover_paused(void **state)
                "Error: Can't schedule switchover in the paused state\n");
 }
 
+#define MAY_LACK "Warning: n2 may lack acknowledged commits, and a failover can lose them.\n"
+
+static void failover_without_state(void **state)
+{
+    struct fixture *f = *state;
+
+    on(f, "GET", "/cluster", 200, CLUSTER, NULL);
+    on(f, "GET", "/state", 503, "", NULL);
+    assert_int_equal(run(f, "y\n", "failover --candidate n2"), 1);
+    assert_non_null(strstr(f->err, "answers /cluster but not /state"));
+    assert_null(request_seen(f, "POST"));
+}
+
+static void failover_with_late_state(void **state)
+{
+    struct fixture *f = *state;
+
+    on(f, "GET", "/state", STUB_SILENT, "", NULL);
+    serve(f, CLUSTER, "{\"sync\": {\"leader\": \"n1\"}}");
+    assert_int_equal(run(f, "n\n", "failover --candidate n2"), 1);
+    assert_non_null(strstr(f->out, MAY_LACK SURE "failover to the asynchronous node n2?"));
+}
+
+static void failover_without_risk(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, "{\"sync\": {\"leader\": \"n1\", \"sync_standby\": \"n2\"}}");
+    on(f, "GET", "/explain", 200, "{\"members\": [{\"name\": \"n2\", \"has_all_commits\": true}]}", NULL);
+    on(f, "POST", "/failover", 200, "done", NULL);
+    assert_int_equal(run(f, "y\n", "failover --candidate n2"), 0);
+    assert_null(strstr(f->out, "Warning"));
+}
+
+static void doctor_without_explanation(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, STATE);
+    on(f, "GET", "/patroni", 200, "{}", NULL);
+    assert_int_equal(run(f, "", "doctor"), 1);
+    assert_non_null(strstr(f->out, "does not answer /explain"));
+}
+
 static void failover_dialogue(void **state)
 {
     struct fixture *f = *state;
@@ -846,11 +891,11 @@ static void failover_dialogue(void **state)
     assert_run(f, 1, "\n", "failover", NULL,
                "Error: Failover could be performed only to a specific candidate\n");
     assert_run(f, 1, "n2\n\n", "failover",
-               "Current cluster topology\n" TABLE "Candidate ['n2'] []: " SURE
+               "Current cluster topology\n" TABLE "Candidate ['n2'] []: " MAY_LACK SURE
                "failover to the asynchronous node n2? [y/N]: ",
                "Error: Aborting failover\n");
     assert_run(f, 0, "n2\ny\ny\n", "failover",
-               "Current cluster topology\n" TABLE "Candidate ['n2'] []: " SURE
+               "Current cluster topology\n" TABLE "Candidate ['n2'] []: " MAY_LACK SURE
                "failover to the asynchronous node n2? [y/N]: " SURE
                "failover cluster demo, demoting current leader n1? [y/N]: 2030-01-01 "
                "09:00:00.12345 Successfully failed over to \"n2\"\n" TABLE,
@@ -1509,6 +1554,10 @@ int main(void)
         TEST(switchover_without_candidates),
         TEST(switchover_paused),
         TEST(failover_dialogue),
+        TEST(failover_without_state),
+        TEST(failover_with_late_state),
+        TEST(failover_without_risk),
+        TEST(doctor_without_explanation),
         TEST(unknown_outcome_is_not_repeated),
         TEST(config_is_shown),
         TEST(config_is_edited),

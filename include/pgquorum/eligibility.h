@@ -20,6 +20,7 @@ enum lead_purpose {
     LEAD_SWITCHOVER,       /* take the free lock as the candidate of a switchover */
     LEAD_FAILOVER,         /* the same for a manual failover: the operator accepts data loss */
     LEAD_YIELD,            /* replace a stuck holder, which checks the synchronous set itself */
+    LEAD_EVER,             /* lead at any time; only the configuration counts */
     LEAD_PURPOSES
 };
 

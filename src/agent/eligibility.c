@@ -7,18 +7,19 @@
 #include <string.h>
 
 enum { /* sets of purposes */
-    ELECTION = 1 << LEAD_ELECTION,
-    RIVAL = 1 << LEAD_RIVAL,
-    STEP_DOWN = 1 << LEAD_STEP_DOWN,
-    HANDOVER = 1 << LEAD_HANDOVER,
-    BEGIN_SWITCHOVER = 1 << LEAD_BEGIN_SWITCHOVER,
-    SWITCHOVER = 1 << LEAD_SWITCHOVER,
-    FAILOVER = 1 << LEAD_FAILOVER,
-    YIELD = 1 << LEAD_YIELD,
-    ALWAYS = (1 << LEAD_PURPOSES) - 1,
-    ACTING = ALWAYS & ~(1 << LEAD_REQUEST),
-    BEGIN = BEGIN_SWITCHOVER | 1 << LEAD_BEGIN_FAILOVER,
-    AUTOMATIC = ELECTION | RIVAL | STEP_DOWN | HANDOVER,
+       ELECTION = 1 << LEAD_ELECTION,
+       RIVAL = 1 << LEAD_RIVAL,
+       STEP_DOWN = 1 << LEAD_STEP_DOWN,
+       HANDOVER = 1 << LEAD_HANDOVER,
+       BEGIN_SWITCHOVER = 1 << LEAD_BEGIN_SWITCHOVER,
+       SWITCHOVER = 1 << LEAD_SWITCHOVER,
+       FAILOVER = 1 << LEAD_FAILOVER,
+       YIELD = 1 << LEAD_YIELD,
+       ALWAYS = (1 << LEAD_PURPOSES) - 1,
+       NOW = ALWAYS & ~(1 << LEAD_EVER),
+       ACTING = NOW & ~(1 << LEAD_REQUEST),
+       BEGIN = BEGIN_SWITCHOVER | 1 << LEAD_BEGIN_FAILOVER,
+       AUTOMATIC = ELECTION | RIVAL | STEP_DOWN | HANDOVER,
 };
 
 /* In the order in which they are reported: causes before their symptoms. */
@@ -29,10 +30,10 @@ static const struct rule {
     const char *text; /* NULL: formatted by eligibility_describe() */
 } rules[] = {
     {OBSTACLE_WITNESS, ALWAYS, "witness", "it is a witness: it votes and has no PostgreSQL"},
-    {OBSTACLE_UNREACHABLE, ALWAYS, "unreachable", "it is unreachable"},
+    {OBSTACLE_UNREACHABLE, NOW, "unreachable", "it is unreachable"},
     {OBSTACLE_NOFAILOVER, ALWAYS, "nofailover",
      "it is tagged nofailover, or its failover_priority is 0 or less"},
-    {OBSTACLE_WATCHDOG, ALWAYS, "watchdog", "its guard or the required watchdog is not usable"},
+    {OBSTACLE_WATCHDOG, NOW, "watchdog", "its guard or the required watchdog is not usable"},
     {OBSTACLE_REINIT, ACTING & ~FAILOVER, "reinit", "its data directory is being reinitialized"},
     {OBSTACLE_DIVERGED, ACTING & ~FAILOVER, "diverged",
      "its WAL has diverged from the leader's timeline"},

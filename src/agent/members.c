@@ -1,4 +1,5 @@
 #include "agent_private.h"
+#include "pgquorum/eligibility.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,7 +32,9 @@ static void member_state(const struct agent *a, struct agent_member *m, bool con
         snprintf(m->state, sizeof(m->state), "running");
         return;
     }
-    if (s->state == PG_RUNNING && s->role != ROLE_PRIMARY && s->streaming)
+    if (s->state == PG_RUNNING && (s->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) != 0)
+        snprintf(m->state, sizeof(m->state), "unknown");
+    else if (s->state == PG_RUNNING && s->role != ROLE_PRIMARY && s->streaming)
         snprintf(m->state, sizeof(m->state), "streaming");
     else if (s->state == PG_RUNNING && s->role != ROLE_PRIMARY && s->in_archive_recovery)
         snprintf(m->state, sizeof(m->state), "in archive recovery");

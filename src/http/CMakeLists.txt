@@ -12,6 +12,7 @@ add_library(http STATIC
   schedule.c
   health.c
   document.c
+  forecast.c
   explain.c
   shell_settings.c
   events.c

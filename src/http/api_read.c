@@ -89,7 +89,7 @@ static void age_members(struct http *h, json_t *object)
 /* ---- /cluster ---- */
 
 static void member_lsn(json_t *row, const char *name, const char *lag_name, uint64_t lsn,
-                       uint64_t leader_lsn)
+                       uint64_t leader_lsn, uint64_t fork_lsn)
 {
     if (lsn == 0) {
         json_add(row, name, json_string("unknown"));
@@ -97,18 +97,20 @@ static void member_lsn(json_t *row, const char *name, const char *lag_name, uint
         return;
     }
     json_add(row, name, json_lsn(lsn));
-    json_add(row, lag_name, json_integer(leader_lsn > lsn ? (json_int_t)(leader_lsn - lsn) : 0));
+    json_add(row, lag_name, json_integer((json_int_t)candidate_lag(leader_lsn, lsn, fork_lsn)));
 }
 
 /* What a member that is not heard said last is no news: it must not look as if it had everything. */
-static void member_positions(json_t *row, const struct agent_member *m, uint64_t leader_lsn)
+static void member_positions(json_t *row, const struct state *state, const struct agent_member *m, uint64_t leader_lsn)
 {
-    bool known = m->status != NULL && strcmp(m->state, "unreachable") != 0 && document_has_positions(m->status);
+    bool known = m->status != NULL && strcmp(m->state, "unreachable") != 0 && document_has_positions(m->status) &&
+                 (m->status->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0;
     const struct member_status *s = known ? m->status : NULL;
+    uint64_t fork_lsn = known ? candidate_fork_lsn(state, s->timeline) : 0;
 
-    member_lsn(row, "receive_lsn", "receive_lag", s != NULL ? s->received_lsn : 0, leader_lsn);
-    member_lsn(row, "replay_lsn", "replay_lag", s != NULL ? s->replayed_lsn : 0, leader_lsn);
-    member_lsn(row, "lsn", "lag", s != NULL ? member_status_lsn(s) : 0, leader_lsn);
+    member_lsn(row, "receive_lsn", "receive_lag", s != NULL ? s->received_lsn : 0, leader_lsn, fork_lsn);
+    member_lsn(row, "replay_lsn", "replay_lag", s != NULL ? s->replayed_lsn : 0, leader_lsn, fork_lsn);
+    member_lsn(row, "lsn", "lag", s != NULL ? member_status_lsn(s) : 0, leader_lsn, fork_lsn);
 }
 
 /* What a member is busy with, and why one that does not run, or does not stream, does not. */
@@ -117,12 +119,13 @@ static void member_doing(json_t *row, const struct agent_member *m)
     if (m->status == NULL || strcmp(m->state, "unreachable") == 0 || strcmp(m->role, "witness") == 0)
         return; /* what it said last is no news, or there is no PostgreSQL */
     document_task(row, m->status);
-    if (m->status->state != PG_RUNNING ||
+    document_query_error(row, m->status);
+    if (m->status->state != PG_RUNNING || m->status->query_error[0] != 0 ||
         (m->status->role == ROLE_REPLICA && !m->status->streaming && !m->status->in_archive_recovery))
         json_add_text(row, "reason", m->status->reason);
 }
 
-static json_t *member_row(const struct agent_member *m, uint64_t leader_lsn)
+static json_t *member_row(const struct state *state, const struct agent_member *m, uint64_t leader_lsn)
 {
     const struct member_status *s = m->status;
     json_t *row = json_object();
@@ -152,7 +155,7 @@ static json_t *member_row(const struct agent_member *m, uint64_t leader_lsn)
             json_decref(tags);
     }
     if (!m->leader)
-        member_positions(row, m, leader_lsn);
+        member_positions(row, state, m, leader_lsn);
     member_doing(row, m);
     return row;
 }
@@ -184,7 +187,7 @@ json_t *cluster_document(struct http *h)
     cluster = json_object();
     rows = json_array();
     for (unsigned i = 0; i < n; i++)
-        json_array_append_new(rows, member_row(&members[i], leader_lsn));
+        json_array_append_new(rows, member_row(agent_state(h->agent), &members[i], leader_lsn));
     free(members);
     json_add_text(cluster, "membership", agent_membership(h->agent));
     json_add(cluster, "members", rows);

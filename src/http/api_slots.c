@@ -8,9 +8,12 @@
 /* GET /slots: every declared replication slot on every member, and whether a failover now would be safe for its
  * consumer (docs/slots.md). */
 
-static bool may_lead(const struct agent_member *m)
+static bool may_lead(const struct ha_view *view, const struct agent_member *m)
 {
-    return m->record != NULL && m->record->role != MEMBER_WITNESS && (m->status == NULL || !m->status->nofailover);
+    struct ha_peer candidate;
+
+    candidate_named(view, m->name, &candidate);
+    return eligible_for(view, &candidate, LEAD_EVER);
 }
 
 static bool reachable(const struct agent_member *m)
@@ -36,7 +39,7 @@ static bool name_in_use(const char *name, const json_t *declared, const struct a
 static json_t *slot_on_member(const struct agent_member *m, const struct slot_status *slot, enum slot_condition missing,
                               bool *ret_ready)
 {
-    enum slot_condition condition = slot != NULL ? slot->condition : may_lead(m) ? missing : SLOT_NOT_HERE;
+    enum slot_condition condition = slot != NULL ? slot->condition : missing;
     json_t *row = json_object();
     uint64_t lsn;
 
@@ -105,7 +108,7 @@ static bool over_budget(struct http *h, const struct slot_status *slot, uint64_t
 
 /* Safe: the primary serves the consumer, whoever takes over does, and there is somebody. */
 static json_t *slot_row(struct http *h, const char *name, const json_t *declared, const struct agent_member *members,
-                        unsigned n, bool *ret_safe)
+                        unsigned n, const struct ha_view *view, bool *ret_safe)
 {
     const struct state_slot *recorded = generation_of(agent_state(h->agent), name);
     json_t *row = json_object(), *on = json_object();
@@ -118,17 +121,18 @@ static json_t *slot_row(struct http *h, const char *name, const json_t *declared
     for (unsigned i = 0; i < n; i++) {
         const struct slot_status *slot =
             members[i].status != NULL && !clash ? member_status_slot(members[i].status, name) : NULL;
+        enum slot_condition missing = !may_lead(view, &members[i]) ? SLOT_NOT_HERE : clash ? SLOT_CLASH : SLOT_ABSENT;
         bool ready;
 
         if (members[i].record == NULL || members[i].record->role == MEMBER_WITNESS)
             continue;
-        json_add(on, members[i].name, slot_on_member(&members[i], slot, clash ? SLOT_CLASH : SLOT_ABSENT, &ready));
+        json_add(on, members[i].name, slot_on_member(&members[i], slot, missing, &ready));
         if (members[i].leader && slot != NULL) {
             over = over_budget(h, slot, member_status_lsn(members[i].status));
             wal = slot->wal;
             json_add(row, "wal_end", json_lsn(member_status_lsn(members[i].status)));
         }
-        if (!members[i].leader && !may_lead(&members[i]))
+        if (!members[i].leader && !may_lead(view, &members[i]))
             continue;
         all = all && ready && up_to_date(h, &members[i], slot, recorded);
         if (!members[i].leader && !reachable(&members[i]))
@@ -174,19 +178,21 @@ static json_t *slots_document(struct http *h)
     struct agent_member *members = calloc(MEMBERS_MAX, sizeof *members);
     json_t *document, *slots, *declared;
     const char *name;
+    struct ha_view view;
     bool all = true;
     unsigned n;
 
     if (members == NULL)
         return NULL;
     n = agent_members(h->agent, members, MEMBERS_MAX);
+    agent_view(h->agent, &view);
     document = json_object();
     slots = json_object();
     json_object_foreach(agent_dynconf(h->agent)->slots, name, declared)
     {
         bool safe;
 
-        json_add(slots, name, slot_row(h, name, declared, members, n, &safe));
+        json_add(slots, name, slot_row(h, name, declared, members, n, &view, &safe));
         all = all && safe;
     }
     json_add(document, "scope", json_string(h->config->scope));

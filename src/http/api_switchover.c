@@ -7,7 +7,7 @@
 
 /* POST /switchover, POST /failover, DELETE /switchover (rest-api.md section 6). The order becomes
  * the `request` record; whoever holds the lock carries it out, and this node waits for what becomes
- * of it: another holder, or a request record that is gone without one. */
+ * of it: another holder that is ready to serve, or a request record that is gone without one. */
 
 struct order {     /* what the client asks for */
     bool failover; /* by the path; decides the texts */
@@ -22,6 +22,8 @@ struct switchover_op {
     struct order order;
     uint64_t id;
     char old_holder[NAME_LEN]; /* "" the lock was free */
+    uint64_t old_epoch;
+    char new_holder[NAME_LEN]; /* the last member that took the lock since, "" none */
     bool written;              /* the request record is known to have come into the replicated state */
     bool deleting;
     unsigned wait_s;
@@ -33,12 +35,6 @@ static const struct state_lock *lock_of(const struct http *h)
 }
 
 /* ---- possibility check (6.2) ---- */
-
-static bool promotable(const struct agent_member *m)
-{
-    return m->status != NULL && (m->self || m->age_ms <= HTTP_FRESH_MS) && !m->status->nofailover &&
-           !m->status->watchdog_failed;
-}
 
 static bool in_sync(const struct state_sync *sync, const char *name)
 {
@@ -61,8 +57,7 @@ static bool considered(struct http *h, const struct order *o, const struct agent
 }
 
 /* NULL when possible, else the text to be filled with the action. */
-static const char *impossible(struct http *h, const struct order *o,
-                              const struct agent_member *members, unsigned n)
+static const char *impossible(struct http *h, const struct order *o, const struct forecast *f)
 {
     bool sync_on = agent_dynconf(h->agent)->sync_mode == SYNC_ON;
     unsigned considered_nr = 0;
@@ -79,11 +74,11 @@ static const char *impossible(struct http *h, const struct order *o,
     if (o->candidate[0] != 0 && strcmp(o->action, "switchover") == 0 && sync_on &&
         !in_sync(&agent_state(h->agent)->sync, o->candidate))
         return "candidate name does not match with sync_standby";
-    for (unsigned i = 0; i < n; i++) {
-        if (!considered(h, o, &members[i]))
+    for (unsigned i = 0; i < f->members_nr; i++) {
+        if (!considered(h, o, &f->members[i].shown))
             continue;
         considered_nr++;
-        good = good || promotable(&members[i]);
+        good = good || eligible_for(&f->view, &f->members[i].candidate, LEAD_REQUEST);
     }
     if (considered_nr == 0 && o->candidate[0] != 0)
         return "candidate does not exists";
@@ -99,17 +94,15 @@ static const char *impossible(struct http *h, const struct order *o,
 /* True, or the request was answered. */
 static bool check_possible(struct http_request *r, const struct order *o)
 {
-    struct agent_member *members = calloc(MEMBERS_MAX, sizeof *members);
+    struct forecast *f = forecast_new(r->http->agent);
     const char *text;
-    unsigned n;
 
-    if (members == NULL) {
+    if (f == NULL) {
         reply_error(r, 500, err_text(ERR_NOMEM));
         return false;
     }
-    n = agent_members(r->http->agent, members, MEMBERS_MAX);
-    text = impossible(r->http, o, members, n);
-    free(members);
+    text = impossible(r->http, o, f);
+    free(f);
     if (text == NULL)
         return true;
     if (strncmp(text, "%s", 2) == 0)
@@ -222,6 +215,34 @@ static void answer_scheduled(struct switchover_op *s)
     reply_text(r, 202, "Switchover scheduled");
 }
 
+static void answer_not_promoted(struct switchover_op *s)
+{
+    const struct switchover_op ended = *s;
+
+    pending_end(&s->op);
+    reply_textf(ended.op.request, 503, "%s failed: \"%s\" was not promoted (see its log), and \"%s\" holds the lock again",
+                ended.order.failover ? "Failover" : "Switchover", ended.new_holder, ended.old_holder);
+}
+
+/* f is NULL when out of memory. */
+static void answer_expired(struct switchover_op *s, const struct forecast *f)
+{
+    const struct switchover_op ended = *s;
+    char cause[EXPLAIN_LEN] = "", obstacle[REASON_LEN];
+    struct ha_peer candidate;
+
+    if (f != NULL && s->written && !forecast_leader_ready(f)) {
+        explain_leader(f, cause);
+        candidate_named(&f->view, s->order.candidate, &candidate);
+        if (f->view.phase == LOCK_FREE && candidate.name[0] != 0 &&
+            eligibility_describe(&f->view, &candidate, s->order.failover ? LEAD_FAILOVER : LEAD_SWITCHOVER, obstacle) != OBSTACLE_NONE)
+            snprintf(cause, sizeof cause, "%s may not lead: %s", candidate.name, obstacle);
+    }
+    pending_end(&s->op);
+    reply_textf(ended.op.request, 503, "%s status unknown after %u seconds; operation may still be in progress%s%s",
+                ended.order.failover ? "Failover" : "Switchover", ended.wait_s, cause[0] != 0 ? "; " : "", cause);
+}
+
 static void switchover_step(struct http_op *op, bool expired)
 {
     struct switchover_op *s = (struct switchover_op *)op;
@@ -229,26 +250,27 @@ static void switchover_step(struct http_op *op, bool expired)
     const struct state_lock *lock = &state->lock;
     bool held = lock->phase == LOCK_HELD;
     bool gone = state->request.id != s->id;
+    bool moved = held && (strcmp(lock->holder, s->old_holder) != 0 ||
+                          (lock->epoch != s->old_epoch && strcmp(lock->holder, s->order.candidate) == 0));
+    struct forecast *f;
 
     if (s->deleting)
         return; /* the proposal has its own deadline */
     s->written = s->written || !gone || state->request.last_id == s->id;
-    if (s->written && s->order.scheduled_at_us != 0) {
+    if (moved)
+        memcpy(s->new_holder, lock->holder, NAME_LEN);
+    f = moved || expired ? forecast_new(op->http->agent) : NULL;
+    if (s->written && s->order.scheduled_at_us != 0)
         answer_scheduled(s);
-    } else if (s->written && held && strcmp(lock->holder, s->old_holder) != 0) {
+    else if (s->written && moved && f != NULL && f->view.epoch == lock->epoch && forecast_leader_ready(f))
         answer_switched(s, lock->holder);
-    } else if (s->written && gone && (held || s->old_holder[0] == 0)) {
+    else if (s->written && gone && s->new_holder[0] != 0 && held && !moved)
+        answer_not_promoted(s);
+    else if (s->written && gone && s->new_holder[0] == 0 && (held || s->old_holder[0] == 0))
         answer_gone(s, &state->request); /* between two holders it is just being carried out */
-    } else if (expired) {
-        struct http_request *r = op->request;
-        const char *what = s->order.failover ? "Failover" : "Switchover";
-        unsigned wait_s = s->wait_s;
-
-        pending_end(op);
-        reply_textf(r, 503,
-                    "%s status unknown after %u seconds; operation may still be in progress", what,
-                    wait_s);
-    }
+    else if (expired)
+        answer_expired(s, f);
+    free(f);
 }
 
 static void switchover_cb(void *ctx, int err, uint64_t index, const char *reason)
@@ -313,6 +335,7 @@ static void switchover_start(struct http_request *r, bool failover)
     if (s == NULL)
         return;
     s->order = order;
+    s->old_epoch = lock_of(r->http)->epoch;
     if (lock_of(r->http)->phase != LOCK_FREE)
         memcpy(s->old_holder, lock_of(r->http)->holder, NAME_LEN);
     switchover_propose(s);

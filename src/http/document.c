@@ -138,6 +138,13 @@ json_t *document_failsafe(const struct http *h)
     return state_failsafe_members(s);
 }
 
+void document_query_error(json_t *object, const struct member_status *s)
+{
+    json_add_text(object, "query_error", s->query_error);
+    if (s->query_age_ms != 0)
+        json_add(object, "query_age_ms", json_integer((json_int_t)s->query_age_ms));
+}
+
 void document_task(json_t *object, const struct member_status *s)
 {
     json_add_text(object, "task", s->task);

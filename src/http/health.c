@@ -18,6 +18,8 @@ static bool lags(const struct health_facts *f, const char *query)
 
     if (!query_get(query, "lag", text, sizeof text) || !value_parse_int_text(text, "B", &limit))
         return false;
+    if (f->diverged)
+        return true;
     if (f->leader_lsn == 0 || f->leader_lsn <= f->replayed_lsn)
         return false;
     return limit < 0 || f->leader_lsn - f->replayed_lsn > (uint64_t)limit;
@@ -39,16 +41,16 @@ static void basic_checks(const struct health_facts *f, const char *query, struct
                    replication_matches(f, query),
     };
     if (!f->view && f->paused) { /* nobody can know: go by the role */
-        ret->primary = f->role == ROLE_PRIMARY;
-        ret->standby_leader = f->role == ROLE_STANDBY_LEADER;
-        ret->leader = ret->primary || ret->standby_leader;
+        ret->primary = f->up && f->role == ROLE_PRIMARY;
+        ret->standby_leader = f->up && f->role == ROLE_STANDBY_LEADER;
+        ret->leader = f->role == ROLE_PRIMARY || f->role == ROLE_STANDBY_LEADER;
     } else if (f->leader && f->standby_cluster) {
         ret->leader = true;
         ret->replica = false;
-        ret->standby_leader = f->role == ROLE_STANDBY_LEADER || f->role == ROLE_REPLICA;
+        ret->standby_leader = f->up && (f->role == ROLE_STANDBY_LEADER || f->role == ROLE_REPLICA);
     } else if (f->leader) {
         ret->leader = true;
-        ret->primary = true;
+        ret->primary = f->up && f->role == ROLE_PRIMARY;
     }
 }
 
@@ -133,7 +135,7 @@ int health_readiness(const struct health_facts *f, const char *query)
 
     if (f->leader)
         return 200;
-    if (!f->running || f->replication_state == NULL ||
+    if (!f->running || f->diverged || f->replication_state == NULL ||
         strcmp(f->replication_state, "streaming") != 0)
         return 503;
     if (!f->view && !f->has_end_lsn) /* nothing to measure against */
@@ -209,6 +211,15 @@ static bool bootstrapping(struct http *h)
            agent_state(h->agent)->cluster.system_id == 0;
 }
 
+static bool diverged(struct http *h)
+{
+    const struct pg_facts *facts = agent_facts(h->agent);
+    uint64_t fork_lsn = candidate_fork_lsn(agent_state(h->agent), facts->timeline);
+
+    return (fork_lsn != 0 && facts->replayed_lsn > fork_lsn) ||
+           (agent_self(h->agent)->obstacles & (OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_UNCOMPARED))) != 0;
+}
+
 void health_facts(struct http *h, struct health_facts *ret)
 {
     const struct pg_facts *facts = agent_facts(h->agent);
@@ -226,6 +237,8 @@ void health_facts(struct http *h, struct health_facts *ret)
         .running = agent_self(h->agent)->state == PG_RUNNING && query_ok,
         /* Its PostgreSQL may stream on for a while, until the server it streams from is not the primary any more. */
         .noloadbalance = h->config->tags.noloadbalance || agent_removed(h->agent),
+        .up = facts->run == PG_RUN_UP && pg_position_ms(facts) != 0,
+        .diverged = diverged(h),
         .role = role,
         .sync_standby = listed && d->sync_mode == SYNC_ON,
         .quorum_standby = listed && d->sync_mode == SYNC_QUORUM,

@@ -3,6 +3,7 @@
 
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/forecast.h"
 #include "pgquorum/http.h"
 
 #include <llhttp.h>
@@ -23,7 +24,8 @@
  *   query.c json.c schedule.c   small parsers and writers, pure
  *   health.c      the checks of section 2, pure, and their facts
  *   document.c    status document, cached
- *   explain.c     why things are as they are, pure, and its facts
+ *   forecast.c    what would follow the loss of a member
+ *   explain.c     a forecast in words
  *   shell_settings.c   which settings can run programs, pure
  *   events.c      the cluster's document as server-sent events
  *   api_read.c api_config.c api_switchover.c api_write.c api_members.c api_slots.c metrics.c   the handlers
@@ -267,6 +269,8 @@ struct health_facts {
     bool leader; /* effective leader at this moment */
     bool view;   /* the view of the replicated state is valid */
     bool paused, standby_cluster, running, noloadbalance;
+    bool up;       /* PostgreSQL has started and its role is known; unlike `running`, this needs no connection */
+    bool diverged; /* it has, or may have, replayed WAL that is not in the leader's history: its lag is unknown */
     enum pg_role role; /* as reported */
     bool sync_standby, quorum_standby;
     uint64_t leader_lsn, replayed_lsn, received_lsn;
@@ -288,37 +292,13 @@ const char *health_replication_state(const struct pg_facts *facts);
 bool health_standby_listed(struct http *h);
 
 /* ---- explain.c ---- */
-struct explain_member {
-    char name[NAME_LEN];
-    const struct member_status *status; /* NULL: never heard */
-    bool reachable, voter, witness, in_sync;
-    bool slots_missing; /* a declared slot would be lost with it as the leader */
-    uint64_t lsn;
-};
-struct explain_facts {
-    const char *name; /* of the node that answers */
-    enum lock_phase phase;
-    const char *holder;
-    bool quorum, paused, sync_active, sync_strict, slots_strict;
-    unsigned sync_standbys;
-    unsigned voters, voters_reachable;
-    char missing[REASON_LEN]; /* the voters that are not reached */
-    char waiting[REASON_LEN]; /* first formation: for whom, "" none */
-    uint32_t ttl_ms;
-    uint64_t maximum_lag, leader_lsn;
-    unsigned members_nr;
-    struct explain_member members[MEMBERS_MAX];
-    struct agent_member shown[MEMBERS_MAX];
-};
 enum { EXPLAIN_LEN = 640 };
-struct explain_facts *explain_facts_new(struct http *h); /* to be freed; NULL: out of memory */
-unsigned explain_successors(const struct explain_facts *f); /* members that could take over from the leader */
-/* NULL: it could take over. Otherwise why it could not; scratch may be used for the words. */
-const char *explain_obstacle(const struct explain_facts *f, const struct explain_member *m, char scratch[REASON_LEN]);
+/* The member's obstacle in an election, and its description ("" for none). */
+enum obstacle explain_obstacle(const struct forecast *f, const struct forecast_member *m, char ret[EXPLAIN_LEN]);
 /* What clients would notice if the member were gone from one moment to the next. */
-void explain_loss(const struct explain_facts *f, const struct explain_member *lost, char ret[EXPLAIN_LEN]);
+void explain_loss(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN]);
 /* Why there is a leader, or none. */
-void explain_leader(const struct explain_facts *f, char ret[EXPLAIN_LEN]);
+void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN]);
 
 /* ---- shell_settings.c ---- */
 /* Dotted path of the first setting that can run programs, or load them into PostgreSQL, and differs between two
@@ -341,6 +321,8 @@ json_t *document_build(struct http *h);
 json_t *document_failsafe(const struct http *h);
 /* Add what a member is busy with: task, and where it is known task_percent, task_bytes, task_total_bytes. */
 void document_task(json_t *object, const struct member_status *s);
+/* Add query_error and query_age_ms if the member's status query keeps failing. */
+void document_query_error(json_t *object, const struct member_status *s);
 bool document_has_positions(const struct member_status *s); /* of a server that does not run they say nothing */
 void document_member_key(json_t *key, const struct agent_member *m); /* state, role, positions, ... */
 void document_close(struct document *d);

@@ -168,7 +168,7 @@ static void metrics_cluster(struct metrics *m, struct http *h)
 /* What a failure now would meet. */
 static void metrics_outlook(struct metrics *m, struct http *h)
 {
-    struct explain_facts *f = explain_facts_new(h);
+    struct forecast *f = forecast_new(h->agent);
     bool alive, armed;
 
     agent_guard(h->agent, &alive, &armed);
@@ -178,7 +178,7 @@ static void metrics_outlook(struct metrics *m, struct http *h)
     gauge(m, "pgquorum_raft_voters_reachable", "Voters that this node is in contact with, itself included.",
           f != NULL ? f->voters_reachable : 0);
     gauge(m, "pgquorum_successors", "Members that could take over from the leader now.",
-          f != NULL ? explain_successors(f) : 0);
+          f != NULL ? forecast_eligible(f) : 0);
     free(f);
 }
 

@@ -1,5 +1,7 @@
 #include "fake_agent.h"
 
+#include "pgquorum/view.h"
+
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
@@ -204,6 +206,23 @@ unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned
 
     memcpy(ret, a->members, n * sizeof ret[0]);
     return n;
+}
+
+void agent_view(const struct agent *a, struct ha_view *ret)
+{
+    *ret = (struct ha_view){.pg = &a->facts, .dynconf = &a->dynconf, .phase = a->state.lock.phase, .epoch = a->state.lock.epoch};
+    snprintf(ret->name, NAME_LEN, "%s", a->config->name);
+    memcpy(ret->holder, a->state.lock.holder, NAME_LEN);
+    for (const struct agent_member *m = a->members; m < a->members + a->members_nr; m++) {
+        struct ha_peer *p = &ret->peers[ret->peers_nr];
+
+        if (m->self || m->status == NULL)
+            continue;
+        *p = (struct ha_peer){.fresh = m->age_ms <= 2000, .running = m->status->state == PG_RUNNING,
+                              .nofailover = m->status->nofailover, .watchdog_failed = m->status->watchdog_failed};
+        memcpy(p->name, m->name, NAME_LEN);
+        ret->peers_nr++;
+    }
 }
 
 const char *agent_membership(const struct agent *a)

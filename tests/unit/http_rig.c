@@ -73,6 +73,7 @@ static void add_member(struct rig *rig, unsigned i)
     member_status_init(&rig->statuses[i]);
     rig->statuses[i].state = PG_RUNNING;
     rig->statuses[i].role = i == 0 ? ROLE_PRIMARY : ROLE_REPLICA;
+    rig->statuses[i].epoch = i == 0 ? 1 : 0;
     rig->statuses[i].timeline = 4;
     rig->statuses[i].streaming = i != 0;
     rig->statuses[i].flush_lsn = i == 0 ? 0x5000060 : 0;

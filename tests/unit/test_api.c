@@ -1330,6 +1330,51 @@ static void begin_switchover(struct rig *rig, struct client *c, const char *path
     assert_int_equal(rig->http->ops_nr, 1);
 }
 
+/* The member takes the lock for the pending request and reports that it is the primary. */
+static void promote(struct rig *rig, unsigned member)
+{
+    rig_switch(rig, rig->agent.members[member].name, rig->agent.state.request.id);
+    rig->statuses[member].role = ROLE_PRIMARY;
+    rig->statuses[member].epoch = rig->agent.state.lock.epoch;
+}
+
+static void expect_waiting(struct rig *rig)
+{
+    http_notify(rig->http);
+    settle(rig);
+    assert_int_equal(rig->http->ops_nr, 1);
+}
+
+static void test_switchover_waits_for_promotion(void **state)
+{
+    struct rig rig;
+    struct client c;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    begin_switchover(&rig, &c, "/switchover", "{\"leader\": \"n0\", \"candidate\": \"n1\"}");
+    rig_switch(&rig, "n1", rig.agent.state.request.id);
+    rig.statuses[1].epoch = rig.agent.state.lock.epoch;
+    expect_waiting(&rig);
+    rig_switch(&rig, NULL, 0);
+    expect_waiting(&rig);
+    rig_switch(&rig, "n0", 0);
+    http_notify(rig.http);
+    finish(&rig, &c, 503, "Switchover failed: \"n1\" was not promoted (see its log), and \"n0\" holds the lock again");
+
+    begin_switchover(&rig, &c, "/failover", "{\"candidate\": \"n1\"}");
+    rig_switch(&rig, "n1", rig.agent.state.request.id);
+    rig.statuses[1].role = ROLE_PRIMARY; /* in an earlier epoch */
+    strcpy(rig.statuses[1].reason, "promote in progress");
+    expect_waiting(&rig);
+    rig.now_ms += 20000;
+    http_notify(rig.http);
+    finish(&rig, &c, 503, "Failover status unknown after 20 seconds; operation may still be in progress; n1 holds the lock, "
+                          "but its PostgreSQL is not running as the leader: promote in progress");
+    rig_close(&rig);
+}
+
 static void test_switchover_done(void **state)
 {
     struct rig rig;
@@ -1350,28 +1395,28 @@ static void test_switchover_done(void **state)
     http_notify(rig.http);
     settle(&rig);
     assert_int_equal(rig.http->ops_nr, 1); /* released, not granted */
-    rig_switch(&rig, "n1", rig.agent.state.request.id);
+    promote(&rig, 1);
     http_notify(rig.http);
     finish(&rig, &c, 200, "Successfully switched over to \"n1\"");
 
     begin_switchover(&rig, &c, "/switchover", "{\"leader\": \"n1\", \"candidate\": \"n0\"}");
-    rig_switch(&rig, "n2", rig.agent.state.request.id);
+    promote(&rig, 2);
     http_notify(rig.http);
     finish(&rig, &c, 200, "Switched over to \"n2\" instead of \"n0\"");
 
     begin_switchover(&rig, &c, "/switchover", "{\"leader\": \"n2\"}");
-    rig_switch(&rig, "n0", rig.agent.state.request.id);
+    promote(&rig, 0);
     http_notify(rig.http);
     finish(&rig, &c, 200, "Successfully switched over to \"n0\"");
 
     begin_switchover(&rig, &c, "/failover", "{\"candidate\": \"n1\"}");
     assert_int_equal(rig.agent.state.request.kind, REQUEST_FAILOVER);
-    rig_switch(&rig, "n1", rig.agent.state.request.id);
+    promote(&rig, 1);
     http_notify(rig.http);
     finish(&rig, &c, 200, "Successfully failed over to \"n1\"");
 
     begin_switchover(&rig, &c, "/failover", "{\"candidate\": \"n2\"}");
-    rig_switch(&rig, "n0", rig.agent.state.request.id);
+    promote(&rig, 0);
     http_notify(rig.http);
     finish(&rig, &c, 200, "Failed over to \"n0\" instead of \"n2\"");
     rig_close(&rig);
@@ -1409,7 +1454,7 @@ static void test_switchover_refused(void **state)
     finish(&rig, &c, 503, "Failover failed: no");
 
     begin_switchover(&rig, &c, "/failover", "{\"candidate\": \"n1\"}");
-    rig_switch(&rig, "n1", rig.agent.state.request.id);
+    promote(&rig, 1);
     http_notify(rig.http);
     finish(&rig, &c, 200, "Successfully failed over to \"n1\"");
     rig_close(&rig);
@@ -1472,7 +1517,7 @@ static void test_switchover_outcome_unknown(void **state)
     http_notify(rig.http);
     settle(&rig);
     assert_int_equal(rig.http->ops_nr, 1); /* written, not carried out */
-    rig_switch(&rig, "n2", rig.agent.state.request.id);
+    promote(&rig, 2);
     http_notify(rig.http);
     finish(&rig, &c, 200, "Successfully switched over to \"n2\"");
     rig_close(&rig);
@@ -1492,7 +1537,7 @@ static void test_switchover_replaced(void **state)
     settle(&rig);
     http_notify(rig.http);
     finish(&rig, &first, 503, NULL); /* "Switchover failed: replaced by order ..." */
-    rig_switch(&rig, "n2", rig.agent.state.request.id);
+    promote(&rig, 2);
     http_notify(rig.http);
     finish(&rig, &second, 200, "Successfully switched over to \"n2\"");
     rig_close(&rig);
@@ -1512,7 +1557,7 @@ static void test_switchover_client_gone(void **state)
     client_close(&c);
     rig.hold = false;
     settle(&rig);
-    rig_switch(&rig, "n1", rig.agent.state.request.id);
+    promote(&rig, 1);
     http_notify(rig.http);
     settle(&rig);
     assert_int_equal(rig_code(&rig, "GET", "/liveness"), 200);
@@ -1614,6 +1659,7 @@ int main(void)
         cmocka_unit_test(test_config_conflict_if_match),
         cmocka_unit_test(test_config_conflict_unseen),
         cmocka_unit_test(test_switchover_done),
+        cmocka_unit_test(test_switchover_waits_for_promotion),
         cmocka_unit_test(test_switchover_refused),
         cmocka_unit_test(test_switchover_time_is_up),
         cmocka_unit_test(test_switchover_outcome_unknown),

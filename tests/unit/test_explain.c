@@ -1,4 +1,5 @@
 #include "http_rig.h"
+#include "scene.h"
 
 #include <signal.h>
 #include <stdlib.h>
@@ -14,60 +15,72 @@
 enum { MB = 1 << 20 };
 
 struct situation {
-    struct explain_facts f;
+    struct forecast f;
+    struct scene scene;
+    struct ha_peer *p; /* the members, in the forecast's view */
     struct member_status s[4];
 };
 
-/* n0 leads, n1 and n2 stream, n3 is a witness; n0, n1 and n3 vote. */
+/* n0 leads, n1 and n2 stream, n3 is a witness; n0, n1 and n3 vote. Another witness, n4, answers. */
 static void situation_init(struct situation *t)
 {
     memset(t, 0, sizeof *t);
-    t->f = (struct explain_facts){.name = "n1", .phase = LOCK_HELD, .holder = "n0", .quorum = true, .voters = 3,
-                                  .voters_reachable = 3, .ttl_ms = 3000, .maximum_lag = MB, .leader_lsn = 10 * MB,
-                                  .members_nr = 4};
+    t->f = (struct forecast){.voters = 3, .voters_reachable = 3, .voters_needed = 2, .ttl_ms = 3000, .members_nr = 4};
+    scene_init(&t->scene);
     for (unsigned i = 0; i < 4; i++) {
-        struct explain_member *m = &t->f.members[i];
+        struct forecast_member *m = &t->f.members[i];
 
         member_status_init(&t->s[i]);
         t->s[i].state = PG_RUNNING;
         t->s[i].role = i == 0 ? ROLE_PRIMARY : ROLE_REPLICA;
-        t->s[i].can_lead = i != 0;
-        t->s[i].failover_priority = 1;
-        snprintf(m->name, sizeof m->name, "n%u", i);
-        m->status = &t->s[i];
-        m->reachable = true;
-        m->voter = i != 2;
-        m->witness = i == 3;
-        m->lsn = 10 * MB;
+        snprintf(m->shown.name, NAME_LEN, "n%u", i);
+        m->shown.status = &t->s[i];
+        m->connected_voter = i != 2;
+        scene_peer(&t->scene, m->shown.name)->lsn = 10 * MB;
     }
+    t->f.view = t->scene.v;
+    t->p = t->f.view.peers;
+    t->p[0].primary = t->p[3].witness = t->f.view.witness = true;
+    t->s[0].epoch = t->f.view.epoch;
+    t->f.leader_lsn = t->f.view.holder_lsn = 10 * MB;
+    t->f.view.phase = LOCK_HELD;
+    strcpy(t->f.view.holder, "n0");
+    strcpy(t->f.view.name, "n4");
 }
 
-static void expect_loss(const struct situation *t, unsigned i, const char *part)
+static const struct forecast *forecast_of(struct situation *t)
+{
+    for (unsigned i = 0; i < 4; i++)
+        t->f.members[i].candidate = t->p[i];
+    return &t->f;
+}
+
+static void expect_loss(struct situation *t, unsigned i, const char *part)
 {
     char text[EXPLAIN_LEN];
 
-    explain_loss(&t->f, &t->f.members[i], text);
+    explain_loss(forecast_of(t), &t->f.members[i], text);
     if (strstr(text, part) == NULL)
         print_error("%s\n", text);
     assert_non_null(strstr(text, part));
 }
 
-static void expect_leader(const struct situation *t, const char *part)
+static void expect_leader(struct situation *t, const char *part)
 {
     char text[EXPLAIN_LEN];
 
-    explain_leader(&t->f, text);
+    explain_leader(forecast_of(t), text);
     if (strstr(text, part) == NULL)
         print_error("%s\n", text);
     assert_non_null(strstr(text, part));
 }
 
-static void expect_obstacle(const struct situation *t, unsigned i, const char *part)
+static void expect_obstacle(struct situation *t, unsigned i, const char *part)
 {
-    char scratch[REASON_LEN];
-    const char *text = explain_obstacle(&t->f, &t->f.members[i], scratch);
+    char text[EXPLAIN_LEN];
+    enum obstacle obstacle = explain_obstacle(forecast_of(t), &t->f.members[i], text);
 
-    assert_int_equal(text == NULL, part == NULL);
+    assert_int_equal(obstacle == OBSTACLE_NONE, part == NULL);
     if (part != NULL)
         assert_non_null(strstr(text, part));
 }
@@ -80,25 +93,26 @@ static void test_obstacles(void **state)
     situation_init(&t);
     expect_obstacle(&t, 1, NULL);
     expect_obstacle(&t, 3, "witness");
-    t.f.members[1].slots_missing = true;
+    t.p[1].slots_missing = true;
     expect_obstacle(&t, 1, NULL);
-    t.f.slots_strict = true;
+    t.scene.dynconf.slots_strict = true;
     expect_obstacle(&t, 1, "slots_strict");
-    t.f.slots_strict = t.f.members[1].slots_missing = false;
-    t.s[1].can_lead = false;
+    t.scene.dynconf.slots_strict = t.p[1].slots_missing = false;
+    t.p[1].can_lead = false;
     expect_obstacle(&t, 1, "not ready to lead");
-    t.f.members[1].lsn = 8 * MB;
+    t.p[1].lsn = 8 * MB;
     expect_obstacle(&t, 1, "2097152 bytes behind");
-    t.f.sync_active = true;
+    t.f.view.sync_active = true;
     expect_obstacle(&t, 1, "not a synchronous standby");
     t.s[1].state = PG_STOPPED;
+    t.p[1].running = false;
     expect_obstacle(&t, 1, "not running (stopped)");
-    t.s[1].watchdog_failed = true;
+    t.p[1].watchdog_failed = true;
     expect_obstacle(&t, 1, "watchdog");
-    t.s[1].nofailover = true;
+    t.p[1].nofailover = true;
     expect_obstacle(&t, 1, "nofailover");
-    t.f.members[1].reachable = false;
-    expect_obstacle(&t, 1, "not heard from");
+    t.p[1].fresh = false;
+    expect_obstacle(&t, 1, "unreachable");
 }
 
 static void test_losses(void **state)
@@ -110,24 +124,28 @@ static void test_losses(void **state)
     expect_loss(&t, 0, "n1 takes over in about 4 s; replication is asynchronous");
     expect_loss(&t, 2, "n0 goes on; nothing else changes");
     expect_loss(&t, 1, "n0 goes on; but no further voter may be lost then");
-    t.f.members[1].lsn -= 7; /* the better one by WAL, then by priority */
+    t.p[1].lsn -= 7; /* the better one by WAL, then by priority */
     expect_loss(&t, 0, "n2 takes over");
-    t.f.members[1].lsn += 7;
-    t.s[2].failover_priority = 2;
+    t.p[1].lsn += 7;
+    t.p[2].priority = 2;
     expect_loss(&t, 0, "n2 takes over");
-    t.f.sync_active = t.f.sync_strict = true;
+    t.f.view.sync_active = t.scene.dynconf.sync_strict = true;
     t.f.sync_standbys = 1;
-    t.f.members[1].in_sync = true;
+    t.p[1].in_sync = true;
     expect_loss(&t, 0, "n1 takes over in about 4 s; no acknowledged write is lost");
     expect_loss(&t, 1, "writes wait until another synchronous standby");
-    t.s[1].nofailover = true;
+    t.p[1].nofailover = true;
     expect_loss(&t, 0, "nobody may take over: writes stop until n0 is back");
-    t.f.paused = true;
+    t.scene.dynconf.pause = true;
     expect_loss(&t, 0, "maintenance mode");
-    t.f.members[3].reachable = false; /* one voter is gone already */
+    t.p[3].fresh = t.f.members[3].connected_voter = false; /* one voter is gone already */
     t.f.voters_reachable = 2;
     expect_loss(&t, 1, "1 of 3 voters would be left, 2 are needed");
     expect_loss(&t, 3, "n0 goes on");
+    t.f.failsafe = true;
+    expect_loss(&t, 1, "1 of 3 voters would be left");
+    t.p[1].witness = true;
+    expect_loss(&t, 1, "n0 goes on in failsafe mode");
 }
 
 static void test_leader(void **state)
@@ -137,20 +155,22 @@ static void test_leader(void **state)
     (void)state;
     situation_init(&t);
     expect_leader(&t, "n0 is the leader");
-    t.f.members[0].reachable = false;
+    t.s[0].role = ROLE_REPLICA;
+    expect_leader(&t, "n0 holds the lock, but its PostgreSQL is not running as the leader");
+    t.p[0].fresh = false;
     expect_leader(&t, "n0 holds the lock, but it is not heard from");
-    t.f.phase = LOCK_SEALED;
+    t.f.view.phase = LOCK_SEALED;
     expect_leader(&t, "being taken away from n0");
-    t.f.phase = LOCK_FREE;
+    t.f.view.phase = LOCK_FREE;
     expect_leader(&t, "n1 is about to take over");
-    t.s[1].nofailover = t.s[2].nofailover = true;
+    t.p[1].nofailover = t.p[2].nofailover = true;
     expect_leader(&t, "no member may take over");
-    t.f.paused = true;
+    t.scene.dynconf.pause = true;
     expect_leader(&t, "maintenance mode");
-    t.f.quorum = false;
+    t.f.view.quorum = false;
     t.f.voters_reachable = 1;
     snprintf(t.f.missing, sizeof t.f.missing, "n0, n3");
-    expect_leader(&t, "n1 reaches 1 of 3 voters and 2 are needed");
+    expect_leader(&t, "n4 reaches 1 of 3 voters and 2 are needed");
     expect_leader(&t, "Missing: n0, n3");
     snprintf(t.f.waiting, sizeof t.f.waiting, "waiting for n0");
     expect_leader(&t, "there is no cluster yet: waiting for n0");

@@ -26,7 +26,7 @@ enum situation {
 
 static struct health_facts facts_of(enum situation situation)
 {
-    struct health_facts f = {.view = true, .running = true, .role = ROLE_REPLICA};
+    struct health_facts f = {.view = true, .up = true, .running = true, .role = ROLE_REPLICA};
 
     switch (situation) {
     case PRIMARY:
@@ -36,7 +36,7 @@ static struct health_facts facts_of(enum situation situation)
     case RESTARTING:
         f.leader = true;
         f.role = ROLE_PRIMARY;
-        f.running = false;
+        f.up = f.running = false;
         break;
     case REPLICA:
         break;
@@ -50,7 +50,7 @@ static struct health_facts facts_of(enum situation situation)
         f.noloadbalance = true;
         break;
     case STARTING:
-        f.running = false;
+        f.up = f.running = false;
         break;
     case STANDBY_LEADER:
         f.leader = f.standby_cluster = true;
@@ -76,7 +76,7 @@ static struct health_facts facts_of(enum situation situation)
 
 #define BIT(situation) (1u << (situation))
 #define REPLICAS (BIT(REPLICA) | BIT(SYNC) | BIT(QUORUM) | BIT(BLIND_SYNC))
-#define LEADERS (BIT(PRIMARY) | BIT(RESTARTING) | BIT(LOST_PAUSED))
+#define LEADERS (BIT(PRIMARY) | BIT(LOST_PAUSED))
 #define RUNNING                                                                                    \
     (BIT(PRIMARY) | REPLICAS | BIT(HIDDEN) | BIT(STANDBY_LEADER) | BIT(LOST) | BIT(LOST_PAUSED))
 
@@ -89,8 +89,8 @@ static const struct {
     {"/master", LEADERS},
     {"/read-write", LEADERS},
     {"/x/primary/y", LEADERS},
-    {"/leader", LEADERS | BIT(STANDBY_LEADER)},
-    {"/leader-foo", LEADERS | BIT(STANDBY_LEADER)},
+    {"/leader", LEADERS | BIT(RESTARTING) | BIT(STANDBY_LEADER)},
+    {"/leader-foo", LEADERS | BIT(RESTARTING) | BIT(STANDBY_LEADER)},
     {"/standby-leader", BIT(STANDBY_LEADER)},
     {"/standby_leader", BIT(STANDBY_LEADER)},
     {"/replica", REPLICAS},
@@ -103,9 +103,9 @@ static const struct {
     {"/async", BIT(REPLICA)},
     {"/asynchronous", BIT(REPLICA)},
     /* with a view only: exact paths */
-    {"/read-only-sync", BIT(PRIMARY) | BIT(RESTARTING) | BIT(STANDBY_LEADER) | BIT(SYNC)},
-    {"/read-only-synchronous", BIT(PRIMARY) | BIT(RESTARTING) | BIT(STANDBY_LEADER) | BIT(SYNC)},
-    {"/read-only-quorum", BIT(PRIMARY) | BIT(RESTARTING) | BIT(STANDBY_LEADER) | BIT(QUORUM)},
+    {"/read-only-sync", BIT(PRIMARY) | BIT(STANDBY_LEADER) | BIT(SYNC)},
+    {"/read-only-synchronous", BIT(PRIMARY) | BIT(STANDBY_LEADER) | BIT(SYNC)},
+    {"/read-only-quorum", BIT(PRIMARY) | BIT(STANDBY_LEADER) | BIT(QUORUM)},
     {"/sync/", 0},
     {"/unknown", 0},
     {"/cluster", 0},
@@ -132,6 +132,18 @@ static void test_paths(void **state)
     }
 }
 
+static void test_primary_means_out_of_recovery(void **state)
+{
+    struct health_facts f = facts_of(PRIMARY);
+
+    (void)state;
+    f.running = false; /* the agent gets no connection */
+    assert_int_equal(health_code(&f, "/primary", ""), 200);
+    f.role = ROLE_REPLICA; /* not promoted yet */
+    assert_int_equal(health_code(&f, "/primary", ""), 503);
+    assert_int_equal(health_code(&f, "/leader", ""), 200);
+}
+
 /* A standby leader that still reports "replica" counts, one that reports "primary" does not. */
 static void test_standby_leader_roles(void **state)
 {
@@ -150,7 +162,7 @@ static void test_standby_leader_roles(void **state)
 static void test_never_primary_without_lease(void **state)
 {
     (void)state;
-    for (unsigned bits = 0; bits < 1u << 7; bits++) {
+    for (unsigned bits = 0; bits < 1u << 8; bits++) {
         for (int role = ROLE_UNINITIALIZED; role <= ROLE_PROMOTED; role++) {
             struct health_facts f = {
                 .view = bits & 1,
@@ -160,6 +172,7 @@ static void test_never_primary_without_lease(void **state)
                 .noloadbalance = bits & 16,
                 .sync_standby = bits & 32,
                 .quorum_standby = bits & 64,
+                .up = bits & 128,
                 .role = (enum pg_role)role,
             };
             bool blind = !f.view && f.paused;
@@ -167,7 +180,7 @@ static void test_never_primary_without_lease(void **state)
             if (!blind)
                 assert_int_equal(health_code(&f, "/primary", ""), 503);
             else
-                assert_int_equal(health_code(&f, "/primary", "") == 200, role == ROLE_PRIMARY);
+                assert_int_equal(health_code(&f, "/primary", "") == 200, f.up && role == ROLE_PRIMARY);
             if (health_code(&f, "/replica", "") == 200) {
                 assert_int_equal(role, ROLE_REPLICA);
                 assert_true(f.running);
@@ -513,6 +526,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_paths),
+        cmocka_unit_test(test_primary_means_out_of_recovery),
         cmocka_unit_test(test_standby_leader_roles),
         cmocka_unit_test(test_never_primary_without_lease),
         cmocka_unit_test(test_lag),

@@ -118,6 +118,8 @@ bool progress_parse(const char *line, uint64_t *ret_bytes, uint64_t *ret_total,
  * postgresql.authentication.superuser with libpq's verbose text; static. NULL: the text tells of no such
  * refusal. */
 const char *refusal_advice(const char *text);
+/* The cause in a connection error of libpq, without the address that precedes it. Points into `text`. */
+const char *login_error(const char *text);
 
 /* Split a command into words as a shell does: blanks, quotes, backslash; nothing is expanded. Words
  * are NUL-terminated one behind the other in `out`. ERR_INVALID for an open quote or no word at

@@ -17,6 +17,7 @@ target_sources(core PRIVATE
   slots_awaited.c
   postgres/controldata.c
   postgres/history.c
+  postgres/server_log.c
   postgres/waldump.c
   postgres/conninfo.c
   postgres/pgconf.c
@@ -61,6 +62,12 @@ add_library(agent STATIC
   postgres/clone.c
   postgres/restore.c
   postgres/rewind.c
+  postgres/rewind_check.c
+  postgres/compare.c
+  postgres/repair.c
+  postgres/start_log.c
+  postgres/failure.c
+  postgres/keep_wal.c
   postgres/check.c
   postgres/rest.c
   postgres/slots.c

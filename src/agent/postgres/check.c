@@ -3,6 +3,7 @@
  * Both read pg_wal with pg_waldump and look at the chain of records it prints. Everything that is
  * not positively known is an error, never a finding. */
 
+#include "compare.h"
 #include "pg_internal.h"
 
 #include <assert.h>
@@ -15,7 +16,7 @@
 #include <unistd.h>
 
 /* Too short a limit would keep a node out for ever, for it would be met again at every try. */
-enum { WALDUMP_MS = 600000, LOSSLESS_MS = 1000, QUERY_MS = 5000, HOST_MS = 2000 /* of several, within one order */ };
+enum { WALDUMP_MS = 600000, LOSSLESS_MS = 1000, QUERY_MS = 5000 };
 
 static void scan_line(struct pg *pg, bool is_error, const char *line)
 {
@@ -269,171 +270,6 @@ void order_check_lossless(struct pg *pg)
 
 /* ---- CHECK_DIVERGENCE ---- */
 
-enum { COL_RECOVERY, COL_TIMELINE, COL_HISTORY, COL_CHECKPOINT, COL_NR };
-
-/* pg_read_binary_file is what the rewind role may execute. */
-static const char leader_query[] =
-    "SELECT pg_is_in_recovery(), t.tli,"
-    " CASE WHEN t.tli > 1 THEN encode(pg_read_binary_file("
-    "  'pg_wal/' || lpad(upper(to_hex(t.tli)), 8, '0') || '.history'), 'escape') ELSE '' END,"
-    " (SELECT timeline_id FROM pg_control_checkpoint())"
-    " FROM (SELECT CASE WHEN pg_is_in_recovery() THEN 0 ELSE"
-    "  ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::bigint END) AS "
-    "t(tli)";
-
-/* Has the primary removed the segment behind our position? Its newest one is counted as there only when
- * the primary is a whole segment ahead: before that it may not have been made yet. What the role may not
- * ask is not known, which is no error: the histories were compared. */
-static void divergence_segment(struct pg *pg, int err)
-{
-    const PGresult *res = pg->op.res;
-
-    if (pg->op.abort_err == 0) {
-        pg->op.result.errmsg[0] = '\0';
-        pg->op.result.wal_gone = err == 0 && PQntuples(res) == 1 && PQgetvalue(res, 0, 0)[0] == 't';
-        err = 0;
-    }
-    op_end(pg, err);
-}
-
-static void divergence_ask_segment(struct pg *pg)
-{
-    uint64_t next = pg->op.local.lsn + 1; /* the segment of the next byte */
-    char query[640];
-
-    snprintf(query, sizeof(query),
-             "SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), lsn) >= size AND NOT EXISTS (SELECT FROM"
-             " pg_ls_dir('pg_wal', false, false) f WHERE length(f) = 24"
-             " AND substr(f, 9) = substr(pg_walfile_name(lsn), 9))"
-             " FROM (SELECT '%" PRIX32 "/%" PRIX32 "'::pg_lsn, setting::bigint FROM pg_settings"
-             " WHERE name = 'wal_segment_size') AS s(lsn, size)",
-             (uint32_t)(next >> 32), (uint32_t)next);
-    op_sql_query(pg, query, QUERY_MS, divergence_segment);
-}
-
-static bool divergence_connect(struct pg *pg, const struct config_role *role, unsigned host);
-
-/* The receiver looks for the primary among several hosts, and so does this. */
-static bool divergence_next_host(struct pg *pg)
-{
-    return divergence_connect(pg, settings_rewind_role(pg), pg->op.host + 1);
-}
-
-static void divergence_say(const struct pg *pg)
-{
-    const struct op *op = &pg->op;
-
-    log_info(pg->cfg.log,
-             "own position: timeline %" PRIu32 " at %" PRIX32 "/%" PRIX32
-             "; %s is on timeline %" PRIu32 ": %s",
-             op->local.timeline, (uint32_t)(op->local.lsn >> 32), (uint32_t)op->local.lsn,
-             op->order.upstream.name, op->result.timeline,
-             op->result.finding == PG_FOUND_SAME   ? "no divergence"
-             : op->result.finding == PG_FOUND_TWIN ? "diverged, and pg_rewind would not see all of it"
-                                                   : "diverged");
-}
-
-static void divergence_checkpoint(struct pg *pg, int err)
-{
-    if (pg->op.abort_err != 0) {
-        op_end(pg, err);
-    } else if (err != 0) {
-        pg->op.result.errmsg[0] = '\0';
-        op_fail(pg, ERR_REFUSED,
-                "this node has diverged from %s, which has written no checkpoint since its promotion: pg_rewind has to wait for it",
-                pg->op.order.upstream.name);
-    } else {
-        divergence_say(pg);
-        op_end(pg, 0);
-    }
-}
-
-/* Up to version 15 pg_rewind takes the timeline of the last checkpoint for the newest one, and would see no divergence. Members
- * say when theirs is written; a remote primary is asked for it. Who may not ask waits for the one that comes by itself. The
- * request goes on there when its answer takes longer than we wait. */
-static bool divergence_too_early(const struct pg *pg, uint32_t checkpoint_timeline)
-{
-    return pg->op.result.finding == PG_FOUND_DIVERGED && pg->standby_cluster != NULL && pg->major < 16 &&
-           checkpoint_timeline != pg->op.result.timeline;
-}
-
-static void divergence_leader(struct pg *pg, int err)
-{
-    struct pg_history_line *lines;
-    const PGresult *res = pg->op.res;
-    struct op *op = &pg->op;
-    uint32_t timeline;
-    unsigned n;
-
-    if (err != 0) {
-        op_end(pg, err);
-        return;
-    }
-    if (PQntuples(res) != 1 || PQnfields(res) != COL_NR ||
-        PQgetvalue(res, 0, COL_RECOVERY)[0] != 'f') {
-        if (!divergence_next_host(pg))
-            op_fail(pg, ERR_REFUSED, "%s is not a primary yet", op->order.upstream.name);
-        return;
-    }
-    timeline = (uint32_t)strtoul(PQgetvalue(res, 0, COL_TIMELINE), NULL, 10);
-    lines = calloc(HISTORY_MAX, sizeof(*lines));
-    if (lines == NULL) {
-        op_fail(pg, ERR_NOMEM, "out of memory");
-        return;
-    }
-    err = history_parse(PQgetvalue(res, 0, COL_HISTORY), timeline, lines, HISTORY_MAX, &n,
-                        op->result.errmsg);
-    if (err == 0) {
-        op->result.finding = history_compare(lines, n, timeline, &op->local);
-        op->result.timeline = pg->compared_timeline = timeline;
-        op->result.lsn = op->local.lsn;
-    }
-    free(lines);
-    if (err == 0 && divergence_too_early(pg, (uint32_t)strtoul(PQgetvalue(res, 0, COL_CHECKPOINT), NULL, 10))) {
-        op_sql_query(pg, "CHECKPOINT", QUERY_MS, divergence_checkpoint);
-        return;
-    }
-    if (err == 0)
-        divergence_say(pg);
-    if (err == 0 && op->result.finding == PG_FOUND_SAME && pg->facts.run == PG_RUN_UP)
-        divergence_ask_segment(pg);
-    else
-        op_end(pg, err);
-}
-
-/* Nothing may have diverged, and then nobody is rewound: a login for pg_rewind that does not work must not keep this
- * server down. */
-static void divergence_ask(struct pg *pg, int err)
-{
-    const struct config_role *superuser = &pg->config->postgresql.superuser;
-    bool vanished = err == ERR_TIMEOUT && strchr(pg->op.order.upstream.host, ',') != NULL; /* no login helps */
-
-    if (err == 0) {
-        op_sql_query(pg, leader_query, QUERY_MS, divergence_leader);
-    } else if (pg->op.abort_err == 0 && pg->op.role != superuser && !vanished) {
-        log_warning(pg->cfg.log, "%s cannot be asked as %s (postgresql.authentication.rewind): %s; asking as %s",
-                    pg->op.order.upstream.name, pg->op.role->username, pg->op.result.errmsg, superuser->username);
-        (void)divergence_connect(pg, superuser, pg->op.host);
-    } else if (pg->op.abort_err != 0 || !divergence_next_host(pg)) {
-        op_end(pg, err);
-    }
-}
-
-/* False: the upstream has no such host. */
-static bool divergence_connect(struct pg *pg, const struct config_role *role, unsigned host)
-{
-    bool several = strchr(pg->op.order.upstream.host, ',') != NULL;
-    struct sql_params params = {.n = 0};
-
-    if (!settings_upstream_params(pg, role, host, &params))
-        return false;
-    pg->op.role = role;
-    pg->op.host = host;
-    pg->op.result.errmsg[0] = '\0';
-    op_sql_open_within(pg, &params, several ? HOST_MS : 5000, divergence_ask);
-    return true;
-}
-
 /* The beginning of our own timeline, if its file is here: one number may name two timelines. */
 static void divergence_forked(struct pg *pg, int err)
 {
@@ -448,7 +284,7 @@ static void divergence_forked(struct pg *pg, int err)
         local->parent = history->lines[history->n - 1].timeline;
         local->fork = history->lines[history->n - 1].lsn;
     }
-    (void)divergence_connect(pg, settings_rewind_role(pg), 0);
+    compare_with_upstream(pg);
 }
 
 static void divergence_history(struct pg *pg, int err)
@@ -592,22 +428,32 @@ static void divergence_identified(struct pg *pg, int err)
     divergence_compare(pg);
 }
 
+static void divergence_from_facts(struct pg *pg, uint64_t lsn)
+{
+    pg->op.result.errmsg[0] = '\0';
+    pg->op.local = (struct history_position){.timeline = pg->facts.timeline, .lsn = lsn};
+    divergence_compare(pg);
+}
+
 static void divergence_identify(struct pg *pg, int err)
 {
     const struct pg_facts *facts = &pg->facts;
+    struct sql_params params = {.n = 0};
 
-    if (err != 0 && pg->op.abort_err == 0 && facts->receiver_streaming && facts->timeline != 0) {
-        /* no replication connection to ourselves is allowed: what streams is on that timeline */
-        pg->op.result.errmsg[0] = '\0';
-        pg->op.local =
-            (struct history_position){.timeline = facts->timeline, .lsn = facts->replayed_lsn};
-        divergence_compare(pg);
-        return;
-    }
-    if (err != 0)
-        op_end(pg, err);
-    else
+    if (err == 0) {
         op_sql_query(pg, "IDENTIFY_SYSTEM", QUERY_MS, divergence_identified);
+    } else if (pg->op.abort_err == 0 && pg->op.method++ == 0) {
+        /* pg_hba.conf treats a logical replication connection like an ordinary one to its database, so this works
+         * wherever the status query does, at any wal_level. */
+        pg->op.result.errmsg[0] = '\0';
+        settings_local_params(pg, &params, "pgquorum check", NULL);
+        sql_param(&params, "replication", "database");
+        op_sql_open(pg, &params, divergence_identify);
+    } else if (pg->op.abort_err == 0 && facts->receiver_streaming && facts->timeline != 0) {
+        divergence_from_facts(pg, facts->replayed_lsn); /* no walsender is free: what streams is on that timeline */
+    } else {
+        op_end(pg, err);
+    }
 }
 
 void order_check_divergence(struct pg *pg)
@@ -621,6 +467,10 @@ void order_check_divergence(struct pg *pg)
     }
     if (facts->run != PG_RUN_UP) {
         seq_control(pg, divergence_control);
+        return;
+    }
+    if (facts->files_ms > facts->query_ms && facts->timeline != 0 && facts->received_lsn != 0) {
+        divergence_from_facts(pg, facts->received_lsn); /* no SQL: the end of its WAL files bounds what it has replayed */
         return;
     }
     settings_local_replication_params(pg, &params);

@@ -135,8 +135,7 @@ static void run_basebackup(struct pg *pg, op_next next)
     pg_bin(pg, "pg_basebackup", program);
     snprintf(directory, sizeof(directory), "--pgdata=%s", pg->data_dir);
     buf_printf(&conninfo, "--dbname=");
-    settings_conninfo(pg, &pg->config->postgresql.replication, &pg->op.order.upstream, false,
-                      &conninfo);
+    settings_program_conninfo(pg, &pg->config->postgresql.replication, SESSION_REPLICATION, &conninfo);
     argv[n++] = buf_cstr(&conninfo);
     pgconf_options(pg_setting(pg, "basebackup"), basebackup_forbidden, &words, &more, &refused);
     if (refused.len > 0)
@@ -234,6 +233,12 @@ static bool kept_before(const struct pg *pg, unsigned method)
     return false;
 }
 
+static bool is_basebackup(const struct pg *pg, const char *name)
+{
+    return strcmp(name, "basebackup") == 0 &&
+           (pg->op.order.from_leader || !json_is_string(json_object_get(pg_setting(pg, name), "command")));
+}
+
 static void run_method(struct pg *pg, int err)
 {
     const char *name = method_name(pg, pg->op.method);
@@ -244,8 +249,7 @@ static void run_method(struct pg *pg, int err)
         return;
     }
     pg->op.result.errmsg[0] = '\0';
-    if (strcmp(name, "basebackup") == 0 &&
-        (pg->op.order.from_leader || !json_is_string(json_object_get(section, "command"))))
+    if (is_basebackup(pg, name))
         run_basebackup(pg, clone_copied);
     else
         run_custom(pg, name, section, clone_copied);
@@ -319,9 +323,34 @@ static void clone_prepare(struct pg *pg, int err)
     op_job(pg, files != NULL ? &files->job : NULL, try_method);
 }
 
+static void clone_logged_in(struct pg *pg, int err)
+{
+    char cause[ERRMSG_LEN];
+
+    sql_free(pg->op.sql);
+    pg->op.sql = NULL;
+    if (err == 0) {
+        seq_stop(pg, true, false, clone_prepare);
+        return;
+    }
+    errmsg_set(cause, "%s", login_error(pg->op.result.errmsg));
+    errmsg_set(pg->op.result.errmsg, "no replication login on %s, the data is kept: %s", pg->op.order.upstream.name, cause);
+    op_end(pg, err);
+}
+
+/* Without a replication login on the one source host, this base backup cannot succeed. */
+static bool needs_login(const struct pg *pg)
+{
+    const char *first = method_name(pg, 0), *host = pg->op.order.upstream.host;
+
+    return first != NULL && is_basebackup(pg, first) && method_name(pg, 1) == NULL && host[0] != '\0' &&
+           strchr(host, ',') == NULL;
+}
+
 void order_clone(struct pg *pg)
 {
     bool used = pg->facts.data == PG_DATA_USED || pg->facts.half_rewound;
+    struct sql_params params = {.n = 0};
 
     if (used && !pg->op.order.may_replace) {
         op_fail(pg, ERR_EXISTS, "the data directory holds data that may not be replaced");
@@ -331,5 +360,8 @@ void order_clone(struct pg *pg)
         op_fail(pg, ERR_INVALID, "the data directory cannot be used: %s", pg->facts.data_errmsg);
         return;
     }
-    seq_stop(pg, true, false, clone_prepare);
+    if (used && needs_login(pg) && settings_upstream_params(pg, &pg->config->postgresql.replication, 0, &params))
+        op_sql_open(pg, &params, clone_logged_in);
+    else
+        seq_stop(pg, true, false, clone_prepare);
 }

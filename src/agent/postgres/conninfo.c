@@ -179,3 +179,11 @@ const char *refusal_advice(const char *text)
     }
     return NULL;
 }
+
+const char *login_error(const char *text)
+{
+    static const char begin[] = "connection to server ", end[] = " failed: ";
+    const char *at = strncmp(text, begin, strlen(begin)) == 0 ? strstr(text, end) : NULL;
+
+    return at != NULL ? at + strlen(end) : text;
+}

@@ -158,6 +158,8 @@ void order_initdb(struct pg *pg)
     if (files != NULL) {
         if (pg->facts.data == PG_DATA_EMPTY)
             files_add(files, FILE_EXPECT_EMPTY, pg->data_dir, NULL, NULL, 0, false);
+        if (!custom)
+            files_add(files, FILE_NO_LOST_FOUND, pg->data_dir, NULL, NULL, 0, false);
         if (pg->facts.data == PG_DATA_HALF) {
             snprintf(failed, sizeof(failed), "%s.failed", pg->data_dir);
             files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);

@@ -133,6 +133,17 @@ err:
     return NULL;
 }
 
+bool file_head(const char *path, char *ret, size_t len)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    ssize_t n = fd >= 0 ? read(fd, ret, len - 1) : -1;
+
+    if (fd >= 0)
+        close(fd);
+    ret[n > 0 ? n : 0] = '\0';
+    return n >= 0;
+}
+
 static int write_all(int fd, const char *text, size_t len)
 {
     while (len > 0) {
@@ -417,8 +428,11 @@ static int tree_remove(struct job *job, const char *path, bool links, unsigned d
         lstat(path, &st);
     }
     if (S_ISDIR(st.st_mode)) {
-        int rv = tree_clear(job, path, links, depth + 1);
+        int rv;
 
+        if (rmdir(path) == 0) /* needs no access to an empty directory, such as lost+found */
+            return 0;
+        rv = tree_clear(job, path, links, depth + 1);
         if (rv != 0)
             return rv;
         return rmdir(path) == 0 ? 0 : file_failed(job, "remove", path);
@@ -562,6 +576,15 @@ static int do_clear_wal(struct files *files, const struct file_action *a)
     return 0;
 }
 
+/* initdb and pg_basebackup refuse a directory with lost+found. An empty one can go, since fsck creates it when needed. */
+static int do_no_lost_found(struct files *files, const struct file_action *a)
+{
+    char path[PG_PATH_LEN + 16];
+
+    snprintf(path, sizeof(path), "%s/lost+found", a->path);
+    return rmdir(path) == 0 || errno == ENOENT ? 0 : file_failed(&files->job, "remove", path);
+}
+
 static int do_expect(struct files *files, const struct file_action *a)
 {
     int empty = directory_empty(a->path);
@@ -621,6 +644,8 @@ static int do_action(struct files *files, const struct file_action *a)
     case FILE_EXPECT_EMPTY:
     case FILE_EXPECT_CLAIMED:
         return do_expect(files, a);
+    case FILE_NO_LOST_FOUND:
+        return do_no_lost_found(files, a);
     case FILE_CLEAR:
         return tree_clear(&files->job, a->path, true, 0);
     case FILE_CLEAR_WAL:

@@ -4,7 +4,9 @@
  * zero milliseconds, runs right after: it lets the running order look at the facts, then tells the
  * user. So no hook is ever called from inside a call of the port. */
 
+#include "failure.h"
 #include "pg_internal.h"
+#include "start_log.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -30,6 +32,7 @@ void pg_run_move(struct pg *pg, enum pg_run next)
         return;
     assert(run_next[pg->facts.run] & BIT(next));
     pg->facts.run = next;
+    start_log_run_changed(pg);
     assert((next == PG_RUN_NONE) == (pg->process.pid == 0));
 }
 
@@ -70,6 +73,7 @@ static void kick_cb(uv_timer_t *timer)
     startup_check(pg);
     if (changed)
         op_check_until(pg);
+    failure_update(pg);
     if (changed || pg->op.ended)
         pg->hooks.changed(pg->hooks.ctx);
     if (pg->op.ended && !pg->closing) {
@@ -528,6 +532,7 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     background_close(pg);
     archive_close(pg);
     process_close(pg);
+    start_log_close(pg);
     pg_kick(pg);
 }
 

@@ -147,6 +147,7 @@ enum file_kind {
     FILE_CLAIM,    /* FILE_MARK of work (`text`) in the directory `other`, NULL any, and in files.waldir: claim.c */
     FILE_EXPECT_EMPTY,   /* ERR_EXISTS when the directory is not */
     FILE_EXPECT_CLAIMED, /* ERR_EXISTS when it is neither empty nor the one that the marker `other` is about */
+    FILE_NO_LOST_FOUND,  /* remove lost+found from the directory; fails unless it is empty */
     FILE_CLEAR,    /* remove everything inside the directory, and in the WAL directory and tablespaces outside */
     FILE_CLEAR_WAL, /* remove what is in files.waldir if the marker `path` says that unfinished work has left it */
     FILE_RENAME,   /* path to other; an older other is removed with everything in it */
@@ -180,6 +181,7 @@ void files_add(struct files *files, enum file_kind kind, const char *path, const
 /* In the pool. Write a temporary file beside and rename it. No sync unless asked: the generated files are compared and
  * written again before every start, and the rename keeps readers from half a file. 0, or job->err with words. */
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync);
+bool file_head(const char *path, char *ret, size_t len); /* in the pool: the first bytes as a string; false: unreadable */
 bool directory_synced(const char *path); /* in the pool; false: it could not be */
 /* The marker that is sure to be written. */
 const char *sure_marker(const struct pg *pg);
@@ -227,6 +229,7 @@ struct op {
     uv_timer_t timer, deadline;
     /* return addresses of the shared sequences */
     op_next after_start, after_stop, after_control, after_recover, after_copies, after_scan, after_archive, after_reload;
+    op_next after_repair, after_rewind_check, after_keep_wal;
     bool start_standby, stop_immediate;
     int found_pid; /* LOOK */
     uint64_t found_ticks;
@@ -236,7 +239,7 @@ struct op {
     uint64_t replayed_lsn; /* PROMOTE: so far */
     struct waldump_scan scan;
     struct history_position local;
-    const struct config_role *role; /* CHECK_DIVERGENCE: the login that is tried, ... */
+    unsigned login;                 /* CHECK_DIVERGENCE: the login that is tried, ... */
     unsigned host;                  /* ... and which of the upstream's hosts */
     struct waldump_record record;
     uint32_t leader_timeline;
@@ -387,7 +390,8 @@ void settings_local_params(struct pg *pg, struct sql_params *params, const char 
                            const char *options);
 /* A replication connection to the local server. */
 void settings_local_replication_params(struct pg *pg, struct sql_params *params);
-/* The order's upstream: its host n, of several. False: it has no more. */
+/* The order's upstream: its host n, of several. False: it has no more. The replication role gets a replication
+ * connection. */
 bool settings_upstream_params(struct pg *pg, const struct config_role *role, unsigned n, struct sql_params *params);
 /* Local superuser connection as text without password. */
 void settings_local_conninfo(struct pg *pg, struct buf *out);
@@ -669,6 +673,8 @@ void kept_files_close(struct pg *pg);
 
 /* ---- the whole ---- */
 
+enum failure_step { FAILURE_NONE, FAILURE_START, FAILURE_COMPARE, FAILURE_DATA };
+
 struct pg {
     struct pg_config cfg;
     struct pg_hooks hooks;
@@ -701,6 +707,9 @@ struct pg {
     unsigned major;             /* of the data directory or the binary, 0 unknown */
     struct controldata control; /* newest */
     uint32_t compared_timeline; /* of the primary that CHECK_DIVERGENCE has asked last */
+    unsigned compared_host;     /* which of the upstream's hosts that was */
+    enum failure_step failure_step; /* what facts.failure is about */
+    struct start_log *start_log;    /* NULL unless a start is being captured */
 
     /* wants */
     bool dynconf_known, upstream_known, sync_known;

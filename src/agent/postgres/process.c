@@ -6,6 +6,7 @@
  * gone: an orphan could still answer a commit. */
 
 #include "pg_internal.h"
+#include "start_log.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -198,15 +199,23 @@ static void again_cb(uv_timer_t *timer)
 
 static void died_cb(uv_poll_t *poll, int status, int events)
 {
+    struct pg *pg = poll->data;
+
     (void)status;
     (void)events;
-    reap(poll->data);
+    /* Killing the logging collector at once could lose the line that says why the start failed. */
+    if (!pg->process.ordered && start_log_collect(pg, reap))
+        uv_poll_stop(poll);
+    else
+        reap(pg);
 }
 
 /* From now on pid is our server: told to the guard first. */
 static int watch(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
 {
     struct process *process = &pg->process;
+    bool own_child = start_ticks == 0;
+    struct stat_line line;
     uv_poll_t *poll;
 
     assert(process->pid == 0);
@@ -215,10 +224,10 @@ static int watch(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
         errmsg_set(errmsg, "pidfd_open(%d): %s", pid, strerror(errno));
         return errno == ESRCH ? ERR_NOTFOUND : ERR_IO;
     }
-    if (start_ticks == 0)
-        start_ticks = process_start_ticks(pid);
+    if (own_child && stat_read(pid, &line)) /* it may have exited already: the pidfd reports that like any other exit */
+        start_ticks = line.start_ticks;
     /* only now: the pidfd holds the process that these facts belong to */
-    if (start_ticks == 0 || process_start_ticks(pid) != start_ticks) {
+    if (start_ticks == 0 || (!own_child && process_start_ticks(pid) != start_ticks)) {
         errmsg_set(errmsg, "process %d is gone", pid);
         goto err_after_pidfd;
     }
@@ -290,7 +299,7 @@ int process_start(struct pg *pg, const char *const *argv, char *errmsg)
         .env = child_environ(NULL, false, true),
     };
     uv_process_t *child = calloc(1, sizeof(*child));
-    int rv;
+    int rv, output;
 
     assert(pg->process.pid == 0);
     if (child == NULL || options.env == NULL) {
@@ -300,9 +309,14 @@ int process_start(struct pg *pg, const char *const *argv, char *errmsg)
         return ERR_NOMEM;
     }
     child->data = pg;
+    output = start_log_open(pg);
+    if (output >= 0)
+        stdio[1].data.fd = stdio[2].data.fd = output;
     child_close_fds();
     pg->open_handles++;
     rv = uv_spawn(pg->loop, child, &options);
+    if (output >= 0)
+        close(output);
     free(options.env);
     if (rv != 0) {
         errmsg_set(errmsg, "cannot start %s: %s", argv[0], uv_strerror(rv));
@@ -311,8 +325,6 @@ int process_start(struct pg *pg, const char *const *argv, char *errmsg)
     }
     pg->process.child = child;
     rv = watch(pg, child->pid, 0, errmsg);
-    if (rv != 0) /* it ended in that very moment */
-        errmsg_set(errmsg, "postmaster ended at once: see PostgreSQL's log");
     return rv == 0 ? 0 : ERR_CHILD;
 }
 

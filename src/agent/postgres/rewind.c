@@ -5,7 +5,10 @@
  * data that must not start. pg_rewind tells when it begins to change things; before that a failure
  * leaves the directory as it was. */
 
+#include "keep_wal.h"
 #include "pg_internal.h"
+#include "repair.h"
+#include "rewind_check.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -27,19 +30,32 @@ static const char *const rewind_forbidden[] = {"target-pgdata",
 
 /* ---- crash recovery in single-user mode ---- */
 
-static void recovered(struct pg *pg, int err)
+static bool needs_recovery(const struct pg_control *control);
+
+/* pg_control decides, not the exit status: the session that follows recovery fails without template1, for example. */
+static void recover_checked(struct pg *pg, int err)
 {
-    if (err != 0)
-        pg->op.after_recover(pg, err);
-    else
-        seq_control(pg, pg->op.after_recover);
+    if (err == 0 && needs_recovery(&pg->facts.control))
+        err = ERR_CHILD;
+    if (err == 0)
+        pg->op.result.errmsg[0] = '\0';
+    pg->op.after_recover(pg, err);
 }
 
+static void recovered(struct pg *pg, int err)
+{
+    if (pg->op.abort_err != 0)
+        pg->op.after_recover(pg, err);
+    else
+        seq_control(pg, recover_checked);
+}
+
+/* Recovery ends with a checkpoint. It must remove no WAL: pg_rewind reads back to the last checkpoint before the fork. */
 static void recover_run(struct pg *pg, int err)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
-    const char *argv[] = {program, "--single", "-D", pg->data_dir, conf, "-c", "archive_mode=on", "-c", "archive_command=false",
-                          "template1", NULL, NULL, NULL};
+    const char *argv[] = {program, "--single", "-D", pg->data_dir, conf, "-c", keep_wal_setting(pg), "-c",
+                          "log_destination=stderr", "template1", NULL, NULL, NULL};
     struct child_options options = {.argv = argv};
 
     if (err != 0) {
@@ -105,7 +121,7 @@ static void rewind_marked_off(struct pg *pg, int err)
     pg->facts.progress_percent = 255;
     if (outcome == 0 && err == 0)
         pg->facts.standby_signal = pg->settings.synced = true;
-    op_end(pg, outcome != 0 ? outcome : err);
+    rewind_end(pg, outcome != 0 ? outcome : err);
 }
 
 static void rewound(struct pg *pg, int err)
@@ -116,7 +132,7 @@ static void rewound(struct pg *pg, int err)
     pg->op.rewind_err = err;
     if (err != 0 && pg->op.writing) {
         log_error(pg->cfg.log, "pg_rewind failed half-way: the data directory is unusable");
-        op_end(pg, err); /* the marker stays */
+        rewind_end(pg, err); /* the marker stays */
         return;
     }
     files = files_new();
@@ -160,7 +176,7 @@ static void rewind_unmarked(struct pg *pg, int err)
         pg->facts.data = PG_DATA_UNKNOWN;
         pg->facts.half_rewound = false;
     }
-    op_end(pg, pg->op.rewind_err);
+    rewind_end(pg, pg->op.rewind_err);
 }
 
 static void rewind_not_marked(struct pg *pg, int err)
@@ -194,8 +210,7 @@ static void rewind_run(struct pg *pg, int err)
     pg_bin(pg, "pg_rewind", program);
     snprintf(directory, sizeof(directory), "--target-pgdata=%s", pg->data_dir);
     buf_printf(&conninfo, "--source-server=");
-    settings_conninfo(pg, settings_rewind_role(pg), &pg->op.order.upstream, false, &conninfo);
-    conninfo_append(&conninfo, "options", "-c jit=off"); /* compiling the query for the list of files takes seconds, it runs 10 ms */
+    settings_program_conninfo(pg, settings_rewind_role(pg), SESSION_SQL, &conninfo);
     argv[n++] = buf_cstr(&conninfo);
     /* Before 15 pg_rewind reads it from postgresql.conf in the data directory, and nowhere else. */
     if (restore && (pg->major >= 15 || (pg->major >= 13 && strcmp(pg->config_dir, pg->data_dir) == 0 &&
@@ -235,7 +250,7 @@ static void rewind_mark(struct pg *pg, int err)
     struct files *files;
 
     if (err != 0) {
-        op_end(pg, err);
+        rewind_end(pg, err);
         return;
     }
     pg->upstream = pg->op.order.upstream; /* for the password file; the next start names the one to follow */
@@ -250,12 +265,28 @@ static void rewind_mark(struct pg *pg, int err)
     op_job(pg, files != NULL ? &files->job : NULL, rewind_marked);
 }
 
+static void rewind_repaired(struct pg *pg, int err)
+{
+    if (err != 0)
+        rewind_end(pg, err);
+    else
+        seq_recover(pg, rewind_mark);
+}
+
+static void rewind_checked(struct pg *pg, int err)
+{
+    if (err != 0)
+        rewind_end(pg, err);
+    else
+        seq_repair(pg, rewind_repaired);
+}
+
 static void rewind_archived(struct pg *pg, int err)
 {
     if (err != 0)
         op_end(pg, err);
     else
-        seq_recover(pg, rewind_mark);
+        seq_rewind_check(pg, rewind_checked);
 }
 
 /* A standby that has come to the upstream's own timeline follows it, whatever was found before it stopped. Recovery would

@@ -98,7 +98,10 @@ bool settings_upstream_params(struct pg *pg, const struct config_role *role, uns
     sql_param(params, "host", params->host_text);
     sql_param(params, "port", params->port_text);
     sql_param(params, "dbname", database(pg));
-    session_params(pg, role, SESSION_SQL, "-c statement_timeout=5000", params);
+    if (role == &pg->config->postgresql.replication)
+        sql_param(params, "replication", "true");
+    session_params(pg, role, role == &pg->config->postgresql.replication ? SESSION_REPLICATION : SESSION_SQL,
+                   "-c statement_timeout=5000 -c default_transaction_read_only=off", params);
     sql_param(params, "application_name", "pgquorum check");
     return true;
 }

@@ -1,6 +1,9 @@
 /* START_*, STOP, RESTART, PROMOTE, and the sequences other orders share with them. */
 
+#include "keep_wal.h"
 #include "pg_internal.h"
+#include "repair.h"
+#include "start_log.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -67,8 +70,8 @@ void seq_parameter(struct pg *pg, const char *name, op_next after)
 static int started(struct pg *pg)
 {
     if (pg->process.pid == 0) {
-        errmsg_set(pg->op.result.errmsg, "PostgreSQL ended during its start: see its log%s%s",
-                   pg->monitor.errmsg[0] != '\0' ? "; last answer: " : "", pg->monitor.errmsg);
+        errmsg_set(pg->op.result.errmsg, "%s",
+                   pg->failure_step == FAILURE_START ? pg->facts.failure : "PostgreSQL ended during its start: see its log");
         return -ERR_CHILD;
     }
     if (pg->op.order.kind == PG_ORDER_RESTART && pg->file_status.closed) {
@@ -247,6 +250,22 @@ static void start_control(struct pg *pg, int err)
         seq_keep_positions(pg, look_for_logical);
 }
 
+static void start_prepared(struct pg *pg, int err)
+{
+    if (err != 0)
+        pg->op.after_start(pg, err);
+    else
+        seq_control(pg, start_control); /* a standby needs the primary's limits from it */
+}
+
+static void start_repaired(struct pg *pg, int err)
+{
+    if (err != 0)
+        pg->op.after_start(pg, err);
+    else
+        seq_start_log(pg, start_prepared);
+}
+
 static void start_refused(struct pg *pg, int err)
 {
     if (err == 0 && pg->process.pid != 0)
@@ -263,7 +282,7 @@ void seq_start(struct pg *pg, bool standby, op_next after)
     if (pg->process.pid != 0 || pg->facts.data != PG_DATA_USED)
         op_wait(pg, 0, start_refused); /* what an interrupted clone or rewind left must never run */
     else
-        seq_control(pg, start_control); /* a standby needs the primary's limits from it */
+        seq_repair(pg, start_repaired);
 }
 
 void order_start(struct pg *pg)
@@ -367,6 +386,10 @@ void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
     consumers_found(pg, NULL);
     if (pg->facts.run != PG_RUN_UP) {
         op_wait(pg, 0, stop_signal);
+        return;
+    }
+    if (!checkpoint && !immediate) {
+        seq_keep_wal(pg, before_stop);
         return;
     }
     if (!checkpoint) {

@@ -1,0 +1,12 @@
+#ifndef PGQUORUM_SERVER_LOG_H
+#define PGQUORUM_SERVER_LOG_H
+
+#include "pgquorum/limits.h"
+#include <stdbool.h>
+
+/* Find the message that ended a start of PostgreSQL in its log, which may be in the stderr, csvlog
+ * or jsonlog format and in any language. `postmaster` is the PID of that start. The result is
+ * "SEVERITY: message". Returns false if the log has no such message. Pure. */
+bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN]);
+
+#endif

@@ -1,0 +1,273 @@
+/* Compares this node's WAL position with the timeline history of the upstream.
+ *
+ * The history is read over a replication connection, the one login that every standby has. An SQL
+ * login is the fallback, for example when no walsender is free. It also answers two questions that the
+ * replication protocol cannot: whether the upstream still has the WAL that this node needs, and
+ * whether a remote primary has written a checkpoint since its promotion. */
+
+#include "compare.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { QUERY_MS = 5000,
+       CONNECT_MS = 5000,
+       CONNECT_ONE_OF_SEVERAL_MS = 2000 };
+enum login { LOGIN_REPLICATION,
+             LOGIN_REWIND,
+             LOGIN_SUPERUSER };
+enum { COL_RECOVERY,
+       COL_TIMELINE,
+       COL_HISTORY,
+       COL_CHECKPOINT,
+       COL_NR };
+
+/* The rewind role may execute pg_read_binary_file. */
+static const char history_query[] =
+    "SELECT pg_is_in_recovery(), t.tli,"
+    " CASE WHEN t.tli > 1 THEN encode(pg_read_binary_file("
+    "  'pg_wal/' || lpad(upper(to_hex(t.tli)), 8, '0') || '.history'), 'escape') ELSE '' END,"
+    " (SELECT timeline_id FROM pg_control_checkpoint())"
+    " FROM (SELECT CASE WHEN pg_is_in_recovery() THEN 0 ELSE"
+    "  ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::bigint END)"
+    " AS t(tli)";
+
+static bool connect_as(struct pg *pg, enum login login, unsigned host);
+
+static bool has_row(const struct pg *pg, int err, int columns)
+{
+    return err == 0 && PQntuples(pg->op.res) == 1 && PQnfields(pg->op.res) >= columns;
+}
+
+static const char *column(const struct pg *pg, int number)
+{
+    return PQgetvalue(pg->op.res, 0, number);
+}
+
+/* ---- the result ---- */
+
+static int judge(struct pg *pg, const char *history)
+{
+    struct pg_history_line *lines = calloc(HISTORY_MAX, sizeof(*lines));
+    struct op *op = &pg->op;
+    unsigned n;
+    int err;
+
+    if (lines == NULL)
+        return ERR_NOMEM;
+    err = history_parse(history, op->leader_timeline, lines, HISTORY_MAX, &n, op->result.errmsg);
+    if (err == 0) {
+        op->result.finding = history_compare(lines, n, op->leader_timeline, &op->local);
+        op->result.timeline = pg->compared_timeline = op->leader_timeline;
+        op->result.lsn = op->local.lsn;
+        pg->compared_host = op->host;
+    }
+    free(lines);
+    return err;
+}
+
+static void finish(struct pg *pg, int err)
+{
+    const struct op *op = &pg->op;
+    const char *verdict = op->result.finding == PG_FOUND_SAME ? "no divergence" : "diverged";
+    char lsn[LSN_LEN];
+
+    lsn_text(op->local.lsn, lsn);
+    if (err == 0)
+        log_info(pg->cfg.log, "own position: timeline %" PRIu32 " at %s; %s is on timeline %" PRIu32 ": %s%s",
+                 op->local.timeline, lsn, op->order.upstream.name, op->result.timeline, verdict,
+                 op->result.finding == PG_FOUND_TWIN ? ", and pg_rewind would not see all of it" : "");
+    op_end(pg, err);
+}
+
+/* Before PostgreSQL 16, pg_rewind takes the source's timeline from its last checkpoint and would find
+ * no divergence. Members publish when that checkpoint is done; a remote primary has to be asked. */
+static bool needs_checkpoint(const struct pg *pg)
+{
+    return pg->op.result.finding == PG_FOUND_DIVERGED && pg->standby_cluster != NULL && pg->major < 16;
+}
+
+static bool may_lack_wal(const struct pg *pg)
+{
+    return pg->op.result.finding == PG_FOUND_SAME && pg->facts.run == PG_RUN_UP;
+}
+
+/* ---- logins and hosts, in turn; op.text holds the first error ---- */
+
+static void next_host(struct pg *pg, int err)
+{
+    if (connect_as(pg, LOGIN_REPLICATION, pg->op.host + 1))
+        return;
+    pg->op.result.finding = PG_FOUND_NOTHING;
+    errmsg_set(pg->op.result.errmsg, "cannot compare timelines with %s: %s", pg->op.order.upstream.name,
+               buf_cstr(&pg->op.text));
+    op_end(pg, err);
+}
+
+static void not_primary(struct pg *pg)
+{
+    buf_clear(&pg->op.text);
+    buf_printf(&pg->op.text, "it is not a primary yet");
+    next_host(pg, ERR_REFUSED);
+}
+
+static void login_failed(struct pg *pg, int err)
+{
+    struct op *op = &pg->op;
+
+    if (op->text.len == 0)
+        buf_printf(&op->text, "%s", err != 0 ? login_error(op->result.errmsg) : "unexpected answer");
+    if (op->abort_err != 0)
+        op_end(pg, op->abort_err);
+    else if (err != ERR_TIMEOUT && op->login != LOGIN_SUPERUSER)
+        connect_as(pg, op->login + 1, op->host);
+    else if (op->result.finding == PG_FOUND_SAME)
+        finish(pg, 0);
+    else
+        next_host(pg, err != 0 ? err : ERR_MALFORMED);
+}
+
+/* ---- over an SQL connection ---- */
+
+static void segment_checked(struct pg *pg, int err)
+{
+    pg->op.result.wal_gone = has_row(pg, err, 1) && column(pg, 0)[0] == 't';
+    finish(pg, pg->op.abort_err);
+}
+
+/* Until the primary is a whole segment ahead, a missing segment may not have been created yet. */
+static void check_next_segment(struct pg *pg)
+{
+    char query[640], lsn[LSN_LEN];
+
+    lsn_text(pg->op.local.lsn + 1, lsn);
+    snprintf(query, sizeof(query),
+             "SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), lsn) >= size AND NOT EXISTS (SELECT FROM"
+             " pg_ls_dir('pg_wal', false, false) f WHERE length(f) = 24"
+             " AND substr(f, 9) = substr(pg_walfile_name(lsn), 9))"
+             " FROM (SELECT '%s'::pg_lsn, setting::bigint FROM pg_settings"
+             " WHERE name = 'wal_segment_size') AS s(lsn, size)",
+             lsn);
+    op_sql_query(pg, query, QUERY_MS, segment_checked);
+}
+
+static void checkpoint_requested(struct pg *pg, int err)
+{
+    if (err != 0 && pg->op.abort_err == 0) {
+        errmsg_set(pg->op.result.errmsg,
+                   "this node has diverged from %s, which has written no checkpoint since its "
+                   "promotion: pg_rewind has to wait for it",
+                   pg->op.order.upstream.name);
+        err = ERR_REFUSED;
+    }
+    finish(pg, err);
+}
+
+static void sql_answered(struct pg *pg, int err)
+{
+    if (!has_row(pg, err, COL_NR)) {
+        login_failed(pg, err);
+        return;
+    }
+    if (column(pg, COL_RECOVERY)[0] != 'f') {
+        not_primary(pg);
+        return;
+    }
+    pg->op.leader_timeline = (uint32_t)strtoul(column(pg, COL_TIMELINE), NULL, 10);
+    err = judge(pg, column(pg, COL_HISTORY));
+    if (err == 0 && needs_checkpoint(pg) && strtoul(column(pg, COL_CHECKPOINT), NULL, 10) != pg->op.leader_timeline)
+        op_sql_query(pg, "CHECKPOINT", QUERY_MS, checkpoint_requested);
+    else if (err == 0 && may_lack_wal(pg))
+        check_next_segment(pg);
+    else
+        finish(pg, err);
+}
+
+/* ---- over a replication connection ---- */
+
+static void history_known(struct pg *pg, const char *history)
+{
+    int err = judge(pg, history);
+
+    if (err == 0 && (needs_checkpoint(pg) || may_lack_wal(pg)))
+        connect_as(pg, LOGIN_REWIND, pg->op.host);
+    else
+        finish(pg, err);
+}
+
+static void history_received(struct pg *pg, int err)
+{
+    if (has_row(pg, err, 2))
+        history_known(pg, column(pg, 1));
+    else
+        login_failed(pg, err);
+}
+
+static void system_identified(struct pg *pg, int err)
+{
+    char command[64];
+
+    if (!has_row(pg, err, 2)) {
+        login_failed(pg, err);
+        return;
+    }
+    if (pg->facts.system_id != 0 && strtoull(column(pg, 0), NULL, 10) != pg->facts.system_id) {
+        op_fail(pg, ERR_REFUSED, "%s belongs to another cluster: its system identifier is %s, not %" PRIu64,
+                pg->op.order.upstream.name, column(pg, 0), pg->facts.system_id);
+        return;
+    }
+    pg->op.leader_timeline = (uint32_t)strtoul(column(pg, 1), NULL, 10);
+    snprintf(command, sizeof(command), "TIMELINE_HISTORY %" PRIu32, pg->op.leader_timeline);
+    if (pg->op.leader_timeline == 1)
+        history_known(pg, "");
+    else
+        op_sql_query(pg, command, QUERY_MS, history_received);
+}
+
+/* The session sets default_transaction_read_only = off, so only recovery makes it read-only. This is
+ * asked first: once a server has left recovery, its timeline is final. */
+static void read_only_shown(struct pg *pg, int err)
+{
+    if (!has_row(pg, err, 1))
+        login_failed(pg, err);
+    else if (strcmp(column(pg, 0), "off") != 0)
+        not_primary(pg);
+    else
+        op_sql_query(pg, "IDENTIFY_SYSTEM", QUERY_MS, system_identified);
+}
+
+static void connected(struct pg *pg, int err)
+{
+    if (err != 0)
+        login_failed(pg, err);
+    else if (pg->op.login == LOGIN_REPLICATION)
+        op_sql_query(pg, "SHOW transaction_read_only", QUERY_MS, read_only_shown);
+    else
+        op_sql_query(pg, history_query, QUERY_MS, sql_answered);
+}
+
+/* Returns false if the upstream has no such host. */
+static bool connect_as(struct pg *pg, enum login login, unsigned host)
+{
+    const struct config_postgresql *postgresql = &pg->config->postgresql;
+    const struct config_role *roles[] = {&postgresql->replication, settings_rewind_role(pg), &postgresql->superuser};
+    bool several = strchr(pg->op.order.upstream.host, ',') != NULL;
+    struct sql_params params = {.n = 0};
+
+    if (!settings_upstream_params(pg, roles[login], host, &params))
+        return false;
+    pg->op.login = roles[login] == &postgresql->superuser ? LOGIN_SUPERUSER : login;
+    pg->op.host = host;
+    pg->op.result.errmsg[0] = '\0';
+    op_sql_open_within(pg, &params, several ? CONNECT_ONE_OF_SEVERAL_MS : CONNECT_MS, connected);
+    return true;
+}
+
+void compare_with_upstream(struct pg *pg)
+{
+    buf_clear(&pg->op.text);
+    if (!connect_as(pg, LOGIN_REPLICATION, 0))
+        op_fail(pg, ERR_INVALID, "the address of %s is not known", pg->op.order.upstream.name);
+}

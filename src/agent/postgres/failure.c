@@ -1,0 +1,59 @@
+/* Maintains facts.failure, the error that keeps this node from starting or rejoining. It stays
+ * during retries, so that an operator sees it whenever they look. */
+
+#include "failure.h"
+
+#include "pgquorum/utf8.h"
+
+#include <stdio.h>
+#include <string.h>
+
+static const enum failure_step steps[] = {
+    [PG_ORDER_INITDB] = FAILURE_DATA,
+    [PG_ORDER_REWIND] = FAILURE_DATA,
+    [PG_ORDER_START_PRIMARY] = FAILURE_START,
+    [PG_ORDER_START_STANDBY] = FAILURE_START,
+    [PG_ORDER_RESTART] = FAILURE_START,
+    [PG_ORDER_CHECK_DIVERGENCE] = FAILURE_COMPARE,
+};
+
+static void set(struct pg *pg, enum failure_step step, const char *errmsg)
+{
+    pg->failure_step = step;
+    snprintf(pg->facts.failure, sizeof(pg->facts.failure), "%.*s", REASON_LEN - 1, errmsg);
+    utf8_sanitize(pg->facts.failure, strlen(pg->facts.failure));
+    for (char *at = pg->facts.failure; *at != '\0'; at++) {
+        if ((unsigned char)*at < ' ')
+            *at = ' ';
+    }
+}
+
+void failure_of_start(struct pg *pg, const char *errmsg)
+{
+    set(pg, FAILURE_START, errmsg);
+}
+
+static void operation_ended(struct pg *pg, const struct pg_result *result)
+{
+    enum failure_step step =
+        result->kind < sizeof(steps) / sizeof(steps[0]) ? steps[result->kind] : FAILURE_NONE;
+    bool still_starting = step == FAILURE_START && pg->process.pid != 0;
+
+    if (result->err == 0) {
+        if (step == pg->failure_step || step == FAILURE_DATA || result->kind == PG_ORDER_CLONE)
+            set(pg, FAILURE_NONE, "");
+    } else if (step != FAILURE_NONE && result->err != ERR_CANCELED && !still_starting) {
+        set(pg, step, result->errmsg);
+    }
+}
+
+void failure_update(struct pg *pg)
+{
+    const struct pg_facts *facts = &pg->facts;
+
+    if (pg->op.ended)
+        operation_ended(pg, &pg->op.result);
+    if (facts->run == PG_RUN_UP &&
+        (pg->failure_step == FAILURE_START || !facts->recovery || facts->receiver_streaming))
+        set(pg, FAILURE_NONE, "");
+}

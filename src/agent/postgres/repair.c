@@ -1,0 +1,208 @@
+/* Repairs before a start: lock files that no server owns, the mode of the data directory, and missing
+ * directories whose contents PostgreSQL discards at startup. */
+
+#include "repair.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+enum { LOCK_LEN = 2 * PG_PATH_LEN,
+       LOCK_WRITE_US = 100 * 1000 };
+
+static const char *const scratch_directories[] = {"pg_dynshmem", "pg_notify", "pg_serial",
+                                                  "pg_snapshots", "pg_stat_tmp"};
+
+struct repair {
+    struct job job;
+    char data_dir[PG_PATH_LEN], program[PG_PATH_LEN], socket_dirs[PG_PATH_LEN];
+    int port;
+    char report[4 * PG_PATH_LEN]; /* one line per repair */
+};
+
+static void note(struct repair *repair, const char *action, const char *path)
+{
+    size_t len = strlen(repair->report);
+
+    snprintf(repair->report + len, sizeof(repair->report) - len, "%s %s\n", action, path);
+}
+
+static bool same_file(const char *a, const char *b)
+{
+    struct stat first, second;
+
+    return stat(a, &first) == 0 && stat(b, &second) == 0 && first.st_dev == second.st_dev &&
+           first.st_ino == second.st_ino;
+}
+
+/* Every PostgreSQL process works in its data directory, from before it creates any lock file. */
+static bool is_server_process(const struct repair *repair, long pid)
+{
+    char path[64], exe[PG_PATH_LEN] = "";
+
+    snprintf(path, sizeof(path), "/proc/%ld/cwd", pid);
+    if (!same_file(path, repair->data_dir))
+        return false;
+    snprintf(path, sizeof(path), "/proc/%ld/exe", pid);
+    return readlink(path, exe, sizeof(exe) - 1) < 0 || same_file(path, repair->program) ||
+           strstr(basename(exe), "postgres") != NULL ||
+           strstr(basename(exe), basename(repair->program)) != NULL;
+}
+
+static bool server_may_run(const struct repair *repair)
+{
+    DIR *proc = opendir("/proc");
+    const struct dirent *entry;
+    bool found = false;
+
+    if (proc == NULL)
+        return true;
+    while (!found && (entry = readdir(proc)) != NULL) {
+        long pid = strtol(entry->d_name, NULL, 10);
+
+        found = pid > 0 && is_server_process(repair, pid);
+    }
+    closedir(proc);
+    return found;
+}
+
+/* A lock file begins with a PID, negative in single-user mode, and the data directory. PostgreSQL
+ * refuses one without a PID, and one whose PID any process of its user has now. It handles a dead PID
+ * itself, with a check of the shared memory segment that must not be bypassed. */
+static bool lock_is_stale(const struct repair *repair, const char *path)
+{
+    char text[LOCK_LEN], cwd[64], *directory;
+    long pid;
+
+    if (!file_head(path, text, sizeof(text)))
+        return false;
+    pid = strtol(text + (text[0] == '-'), &directory, 10);
+    if (pid == 0)
+        return !server_may_run(repair);
+    directory += strspn(directory, "\n");
+    directory[strcspn(directory, "\n")] = '\0';
+    snprintf(cwd, sizeof(cwd), "/proc/%ld/cwd", pid);
+    return access(cwd, F_OK) == 0 && same_file(directory, repair->data_dir) && !server_may_run(repair);
+}
+
+static void remove_stale_lock(struct repair *repair, const char *path)
+{
+    if (!lock_is_stale(repair, path))
+        return;
+    usleep(LOCK_WRITE_US); /* another server may have created the file and not written it yet */
+    if (lock_is_stale(repair, path) && unlink(path) == 0)
+        note(repair, "removed the stale lock file", path);
+}
+
+static bool socket_may_be_in_use(const struct sockaddr_un *address)
+{
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    bool used;
+
+    if (fd < 0)
+        return true;
+    used = connect(fd, (const struct sockaddr *)address, sizeof(*address)) == 0 ||
+           (errno != ECONNREFUSED && errno != ENOENT);
+    close(fd);
+    return used;
+}
+
+static void repair_socket_lock(struct repair *repair, const char *entry)
+{
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    const char *dir = entry + strspn(entry, " \"");
+    char lock[PG_PATH_LEN];
+    int len = (int)strlen(dir);
+
+    while (len > 0 && strchr(" \"", dir[len - 1]) != NULL)
+        len--;
+    len = snprintf(address.sun_path, sizeof(address.sun_path), "%s%s%.*s/.s.PGSQL.%d",
+                   dir[0] == '/' ? "" : repair->data_dir, dir[0] == '/' ? "" : "/", len, dir, repair->port);
+    snprintf(lock, sizeof(lock), "%s.lock", address.sun_path);
+    if (len < (int)sizeof(address.sun_path) && lock_is_stale(repair, lock) && !socket_may_be_in_use(&address))
+        remove_stale_lock(repair, lock);
+}
+
+/* PostgreSQL accepts 0700 and 0750, and with 0750 makes new files readable by the group. The mode of
+ * PG_VERSION shows which of the two the cluster was created with. */
+static void repair_directories(struct repair *repair)
+{
+    char path[PG_PATH_LEN + 32];
+    struct stat directory, version;
+    mode_t mode;
+
+    snprintf(path, sizeof(path), "%s/PG_VERSION", repair->data_dir);
+    if (stat(repair->data_dir, &directory) != 0 || stat(path, &version) != 0)
+        return;
+    mode = (version.st_mode & directory.st_mode & S_IRGRP) != 0 ? 0750 : 0700;
+    if ((directory.st_mode & (S_IWGRP | S_IRWXO)) != 0 && chmod(repair->data_dir, mode) == 0)
+        note(repair, "restricted the permissions of", repair->data_dir);
+    for (size_t i = 0; i < sizeof(scratch_directories) / sizeof(scratch_directories[0]); i++) {
+        snprintf(path, sizeof(path), "%s/%s", repair->data_dir, scratch_directories[i]);
+        if (mkdir(path, mode) == 0)
+            note(repair, "created the missing directory", path);
+    }
+}
+
+static void repair_run(struct job *job)
+{
+    struct repair *repair = (struct repair *)(void *)job;
+    char path[PG_PATH_LEN + 32], *rest;
+
+    repair_directories(repair);
+    snprintf(path, sizeof(path), "%s/postmaster.pid", repair->data_dir);
+    remove_stale_lock(repair, path);
+    for (const char *dir = strtok_r(repair->socket_dirs, ",\n", &rest); dir != NULL;
+         dir = strtok_r(NULL, ",\n", &rest))
+        repair_socket_lock(repair, dir);
+}
+
+static void repaired(struct pg *pg, int err)
+{
+    struct repair *repair = (struct repair *)(void *)pg->op.done_job;
+    char *rest = NULL;
+
+    for (const char *line = repair != NULL ? strtok_r(repair->report, "\n", &rest) : NULL; line != NULL;
+         line = strtok_r(NULL, "\n", &rest))
+        log_warning(pg->cfg.log, "%s", line);
+    pg->op.after_repair(pg, err);
+}
+
+static void repair_submit(struct pg *pg, const char *socket_dirs)
+{
+    struct repair *repair = job_new(sizeof(*repair), repair_run);
+
+    if (repair != NULL) {
+        snprintf(repair->data_dir, sizeof(repair->data_dir), "%s", pg->data_dir);
+        snprintf(repair->socket_dirs, sizeof(repair->socket_dirs), "%s", socket_dirs);
+        pg_bin(pg, "postgres", repair->program);
+        repair->port = pg->port;
+    }
+    op_job(pg, repair != NULL ? &repair->job : NULL, repaired);
+}
+
+static void socket_dirs_read(struct pg *pg, int err)
+{
+    if (pg->op.abort_err != 0) {
+        pg->op.after_repair(pg, err);
+        return;
+    }
+    pg->op.result.errmsg[0] = '\0'; /* the start reports a broken configuration */
+    repair_submit(pg, err == 0 ? buf_cstr(&pg->op.output) : "");
+}
+
+void seq_repair(struct pg *pg, op_next after)
+{
+    pg->op.after_repair = after;
+    /* Reading the setting takes a process. Skip it if the last start under this agent succeeded. */
+    if (pg->facts.server_version == 0 || pg->failure_step == FAILURE_START)
+        seq_parameter(pg, "unix_socket_directories", socket_dirs_read);
+    else
+        repair_submit(pg, "");
+}

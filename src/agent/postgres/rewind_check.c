@@ -1,0 +1,258 @@
+/* Checks before pg_rewind.
+ *
+ * pg_rewind opens a file only when it gets to it, and a failure at that point leaves a data directory
+ * that cannot be used. So these are checked first: the source can read each of its files, this node
+ * can write each file that will be overwritten, and the result fits on the disk.
+ *
+ * op.text holds the paths that were made writable, each with its NUL, until rewind_end(). */
+
+#include "rewind_check.h"
+
+#include <errno.h>
+#include <fts.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+enum { SOURCE_MS = 600 * 1000 };
+
+/* The parts of a data directory that can be on different file systems. */
+enum area { AREA_DATA,
+            AREA_WAL,
+            AREA_NR };
+enum { COL_OTHER_FILES = AREA_NR,
+       COL_OPENED,
+       COL_NR };
+
+/* Uses only the functions that the rewind role may execute. A read of 0 bytes opens the file. Empty files, which include sockets, are not opened by pg_rewind either. */
+static const char source_query[] =
+    "SET statement_timeout = 0;"
+    " WITH RECURSIVE f(path, size, isdir) AS (SELECT '.', 0::bigint, true UNION ALL"
+    "  SELECT f.path || '/' || name, s.size, s.isdir"
+    "  FROM f, pg_ls_dir(CASE WHEN f.isdir THEN f.path END, true, false) name,"
+    "   pg_stat_file(f.path || '/' || name, true) s"
+    "  WHERE f.isdir AND name !~ '^(pgsql_tmp.*|pg_replslot|pg_dynshmem|pg_stat_tmp)$')"
+    " SELECT sum(size) FILTER (WHERE path !~ '^./(pg_wal|pg_tblspc)/'),"
+    "  sum(size) FILTER (WHERE path ~ '^./pg_wal/'),"
+    "  string_agg(path || chr(10), '') FILTER (WHERE path !~ '^./(base|pg_tblspc)/'),"
+    "  count(pg_read_binary_file(path, 0, 0, true)) FILTER (WHERE size > 0)"
+    " FROM f WHERE NOT isdir";
+
+struct target {
+    struct job job;
+    char data_dir[PG_PATH_LEN];
+    char *source_files;      /* lines of "./PATH", without the directories of databases */
+    int64_t growth[AREA_NR]; /* bytes on the source minus bytes here */
+    struct buf made_writable;
+};
+
+/* ---- in the thread pool ---- */
+
+static bool starts_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* pg_rewind unlinks a file that the source does not have, which needs no access to the file. */
+static bool will_be_removed(const struct target *target, const char *name)
+{
+    char line[PG_PATH_LEN];
+
+    if (starts_with(name, "base/") || starts_with(name, "pg_tblspc/"))
+        return false;
+    snprintf(line, sizeof(line), "./%s\n", name);
+    return strstr(target->source_files, line) == NULL;
+}
+
+static void check_writable(struct target *target, const FTSENT *entry, const char *name)
+{
+    mode_t mode = entry->fts_statp->st_mode & ALLPERMS;
+
+    if ((mode & S_IWUSR) == 0 && chmod(entry->fts_path, mode | S_IWUSR) == 0)
+        buf_append(&target->made_writable, entry->fts_path, strlen(entry->fts_path) + 1);
+    if (access(entry->fts_path, R_OK | W_OK) == 0 || errno == ENOENT)
+        return;
+    int error = errno;
+    if (entry->fts_info == FTS_F && will_be_removed(target, name))
+        return;
+    target->job.err = ERR_IO;
+    errmsg_set(target->job.errmsg, "pg_rewind cannot overwrite %s: %s; change its owner or move it", name,
+               strerror(error));
+}
+
+static void visit(struct target *target, FTS *tree, FTSENT *entry)
+{
+    const char *name = entry->fts_path + strlen(target->data_dir);
+
+    name += strspn(name, "/");
+    if (entry->fts_info == FTS_SL &&
+        (strcmp(name, "pg_wal") == 0 || (entry->fts_level == 2 && starts_with(name, "pg_tblspc/"))))
+        fts_set(tree, entry, FTS_FOLLOW);
+    if (entry->fts_info == FTS_F || entry->fts_info == FTS_D)
+        check_writable(target, entry, name);
+    if (entry->fts_info == FTS_F && !starts_with(name, "pg_tblspc/"))
+        target->growth[starts_with(name, "pg_wal/") ? AREA_WAL : AREA_DATA] -= entry->fts_statp->st_size;
+}
+
+static void check_fits(struct target *target, const char *path, int64_t bytes)
+{
+    struct statvfs disk;
+
+    if (bytes <= 0 || statvfs(path, &disk) != 0 || disk.f_blocks == 0 ||
+        (uint64_t)bytes <= (uint64_t)disk.f_bavail * disk.f_frsize)
+        return;
+    target->job.err = ERR_NOSPACE;
+    errmsg_set(target->job.errmsg, "pg_rewind needs at least %" PRId64 " MB of free space in %s",
+               (bytes >> 20) + 1, path);
+}
+
+static void check_space(struct target *target)
+{
+    char wal_dir[PG_PATH_LEN + 16];
+    struct stat data, wal;
+
+    snprintf(wal_dir, sizeof(wal_dir), "%s/pg_wal", target->data_dir);
+    if (stat(target->data_dir, &data) == 0 && stat(wal_dir, &wal) == 0 && data.st_dev != wal.st_dev) {
+        check_fits(target, target->data_dir, target->growth[AREA_DATA]);
+        check_fits(target, wal_dir, target->growth[AREA_WAL]);
+    } else {
+        check_fits(target, target->data_dir, target->growth[AREA_DATA] + target->growth[AREA_WAL]);
+    }
+}
+
+static void check_run(struct job *job)
+{
+    struct target *target = (struct target *)(void *)job;
+    char *roots[] = {target->data_dir, NULL};
+    FTS *tree = target->source_files != NULL ? fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, NULL) : NULL;
+    FTSENT *entry;
+
+    if (tree == NULL) {
+        job->err = ERR_NOMEM;
+        return;
+    }
+    while (job->err == 0 && (entry = fts_read(tree)) != NULL)
+        visit(target, tree, entry);
+    fts_close(tree);
+    if (job->err == 0)
+        check_space(target);
+}
+
+static void modes_run(struct job *job)
+{
+    const struct buf *paths = &((struct target *)(void *)job)->made_writable;
+
+    for (size_t at = 0; at < paths->len;) {
+        const char *path = (const char *)paths->bytes + at;
+        struct stat file;
+
+        if (stat(path, &file) == 0)
+            (void)chmod(path, file.st_mode & ALLPERMS & ~(mode_t)S_IWUSR);
+        at += strlen(path) + 1;
+    }
+}
+
+/* ---- on the loop ---- */
+
+static void target_close(struct job *job)
+{
+    struct target *target = (struct target *)(void *)job;
+
+    free(target->source_files);
+    buf_close(&target->made_writable);
+}
+
+static struct target *target_new(const struct pg *pg, void (*run)(struct job *job))
+{
+    struct target *target = job_new(sizeof(*target), run);
+
+    if (target != NULL) {
+        target->job.close = target_close;
+        snprintf(target->data_dir, sizeof(target->data_dir), "%s", pg->data_dir);
+        buf_init(&target->made_writable, PG_OUTPUT_MAX);
+    }
+    return target;
+}
+
+static void target_checked(struct pg *pg, int err)
+{
+    const struct target *target = (const struct target *)(void *)pg->op.done_job;
+
+    if (target != NULL)
+        buf_append(&pg->op.text, target->made_writable.bytes, target->made_writable.len);
+    pg->op.after_rewind_check(pg, err);
+}
+
+/* Only a lasting error counts as a failed rewind, after which the data may be replaced. */
+static void source_failed(struct pg *pg, int err)
+{
+    char cause[ERRMSG_LEN];
+
+    errmsg_set(cause, "%s", pg->op.result.errmsg);
+    errmsg_set(pg->op.result.errmsg, "cannot rewind from %s: %s", pg->op.order.upstream.name, login_error(cause));
+    if (pg->op.abort_err == 0)
+        err = err == ERR_SQL || refusal_advice(cause) != NULL ? ERR_REFUSED : ERR_CONN;
+    pg->op.after_rewind_check(pg, err);
+}
+
+static void source_listed(struct pg *pg, int err)
+{
+    const PGresult *res = pg->op.res;
+    struct target *target;
+
+    if (err != 0 || PQntuples(res) != 1 || PQnfields(res) != COL_NR) {
+        source_failed(pg, err);
+        return;
+    }
+    target = target_new(pg, check_run);
+    if (target != NULL) {
+        target->source_files = strdup(PQgetvalue(res, 0, COL_OTHER_FILES));
+        for (int area = 0; area < AREA_NR; area++)
+            target->growth[area] = strtoll(PQgetvalue(res, 0, area), NULL, 10);
+    }
+    sql_free(pg->op.sql); /* pg_rewind may need the connection slot */
+    pg->op.sql = NULL;
+    op_job(pg, target != NULL ? &target->job : NULL, target_checked);
+}
+
+static void source_connected(struct pg *pg, int err)
+{
+    if (err != 0)
+        source_failed(pg, err);
+    else
+        op_sql_query(pg, source_query, SOURCE_MS, source_listed);
+}
+
+void seq_rewind_check(struct pg *pg, op_next after)
+{
+    struct sql_params params = {.n = 0};
+
+    pg->op.after_rewind_check = after;
+    buf_clear(&pg->op.text);
+    if (!settings_upstream_params(pg, settings_rewind_role(pg), pg->compared_host, &params))
+        (void)settings_upstream_params(pg, settings_rewind_role(pg), 0, &params);
+    sql_param(&params, "tcp_user_timeout", "20000");
+    sql_param(&params, "keepalives_idle", "5");
+    sql_param(&params, "keepalives_interval", "5");
+    op_sql_open(pg, &params, source_connected);
+}
+
+static void modes_restored(struct pg *pg, int err)
+{
+    (void)err;
+    op_end(pg, pg->op.rewind_err);
+}
+
+void rewind_end(struct pg *pg, int err)
+{
+    struct target *target = target_new(pg, modes_run);
+
+    pg->op.rewind_err = err;
+    if (target != NULL)
+        buf_append(&target->made_writable, pg->op.text.bytes, pg->op.text.len);
+    op_job(pg, target != NULL ? &target->job : NULL, modes_restored);
+}

@@ -1,0 +1,151 @@
+/* Picks the cause of a failed start from PostgreSQL's log.
+ *
+ * Refused clients and the WAL receiver log FATAL lines too. The cause comes from the postmaster or
+ * from the child whose exit the postmaster reports, so a line with one of these PIDs wins. If
+ * log_line_prefix has no PID, the last line that is not a known routine message is taken. */
+
+#include "pgquorum/server_log.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { LINE_LEN = 2048 };
+
+/* FATAL and PANIC in PostgreSQL's message catalogs. */
+static const char *const severities[] = {
+    "FATAL",
+    "PANIC",
+    "FATALE",
+    "PANICO",
+    "FATALT",
+    "PANIK",
+    "ВАЖНО",
+    "ПАНИКА",
+    "ФАТАЛЬНО",
+    "ПАНІКА",
+    "치명적오류",
+    "손상",
+    "致命错误",
+    "比致命错误还过分的错误",
+    "ფატალური",
+    "პანიკა",
+};
+
+static const char *const routine[] = {
+    ": the database system is ",
+    ": terminating ",
+    "could not connect to the primary server",
+};
+
+static const struct format {
+    const char *after_severity;
+    const char *before_message;
+    char escape; /* precedes a quote inside a quoted message; 0 if the message is not quoted */
+} formats[] = {
+    {":  ", "  ", 0},
+    {",", ",\"", '"'},
+    {"\",", "\"message\":\"", '\\'},
+};
+
+static void copy_message(const char *severity, const char *at, char escape, char ret[REASON_LEN])
+{
+    size_t len = (size_t)snprintf(ret, REASON_LEN, "%s: ", severity);
+
+    for (; *at != '\0' && len < REASON_LEN - 1; at++) {
+        if (*at == escape && (at[1] == '"' || at[1] == escape))
+            at++;
+        else if (escape != 0 && *at == '"')
+            break;
+        ret[len++] = *at;
+    }
+    ret[len] = '\0';
+}
+
+/* Returns the position of the line's first fatal severity, or NULL. */
+static const char *parse_line(const char *line, char ret[REASON_LEN])
+{
+    const char *first = NULL;
+
+    for (size_t s = 0; s < sizeof(severities) / sizeof(severities[0]); s++) {
+        const char *at = strstr(line, severities[s]);
+
+        if (at == NULL || (first != NULL && first < at))
+            continue;
+        for (size_t f = 0; f < sizeof(formats) / sizeof(formats[0]); f++) {
+            const struct format *format = &formats[f];
+            const char *rest = at + strlen(severities[s]);
+            const char *message = strstr(rest, format->before_message);
+
+            if (message == NULL ||
+                strncmp(rest, format->after_severity, strlen(format->after_severity)) != 0)
+                continue;
+            copy_message(severities[s], message + strlen(format->before_message), format->escape, ret);
+            first = at;
+        }
+    }
+    return first;
+}
+
+/* The fields of a timestamp do not count: PIDs in a container are as small as they are. */
+static bool prefix_has_pid(const char *line, const char *end, long pid)
+{
+    for (const char *at = line; at < end && pid > 0; at++) {
+        char *next;
+
+        if (!isdigit((unsigned char)*at))
+            continue;
+        if (strtol(at, &next, 10) == pid && *next != '.' && *next != ':' &&
+            (at == line || (at[-1] != '.' && at[-1] != '-')))
+            return true;
+        at = next - 1;
+    }
+    return false;
+}
+
+static bool is_routine(const char *message)
+{
+    for (size_t i = 0; i < sizeof(routine) / sizeof(routine[0]); i++) {
+        if (strstr(message, routine[i]) != NULL)
+            return true;
+    }
+    return false;
+}
+
+/* "startup process (PID 123) exited with exit code 1". The translations keep the parenthesis. */
+static long exited_child(const char *log)
+{
+    static const char mark[] = "(PID ";
+    long pid = 0;
+
+    for (const char *at = strstr(log, mark); at != NULL; at = strstr(at + 1, mark))
+        pid = strtol(at + strlen(mark), NULL, 10);
+    return pid;
+}
+
+bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN])
+{
+    long child = exited_child(log);
+    bool found = false, found_by_pid = false;
+
+    while (*log != '\0') {
+        size_t len = strcspn(log, "\n");
+        char line[LINE_LEN], message[REASON_LEN];
+        const char *severity;
+        bool by_pid;
+
+        snprintf(line, sizeof(line), "%.*s", (int)len, log);
+        log += len + (log[len] == '\n');
+        severity = parse_line(line, message);
+        if (severity == NULL || is_routine(message))
+            continue;
+        by_pid = prefix_has_pid(line, severity, postmaster) || prefix_has_pid(line, severity, child);
+        if (found_by_pid && !by_pid)
+            continue;
+        snprintf(ret, REASON_LEN, "%s", message);
+        found = true;
+        found_by_pid = by_pid;
+    }
+    return found;
+}

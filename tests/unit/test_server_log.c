@@ -1,0 +1,76 @@
+#include "pgquorum/server_log.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+enum { POSTMASTER = 40 };
+
+static const struct {
+    const char *log, *fatal;
+} cases[] = {
+    {"", NULL},
+    {"[41] FATAL:  the database system is starting up\n[40] LOG:  shut down\n", NULL},
+    {"[40] FATAL:  could not load pg_hba.conf\n", "FATAL: could not load pg_hba.conf"},
+    {"PANIC:  no checkpoint\nFATAL:  the database system is starting up", "PANIC: no checkpoint"},
+    {"10:00:39.001 [42] PANIK:  kein Checkpoint\n"
+     "10:42:40.042 [43] FATAL:  das Datenbanksystem startet\n"
+     "10:42:41.000 [40] LOG:  Startprozess (PID 42) wurde von Signal 6 beendet\n",
+     "PANIK: kein Checkpoint"},
+    {"[40] ВАЖНО:  нет файла\n", "ВАЖНО: нет файла"},
+    {"t,,,40,,0,FATAL,F0000,\"file \"\"a\"\", b\",,\"hint\"\n", "FATAL: file \"a\", b"},
+    {"{\"pid\":40,\"error_severity\":\"FATAL\",\"message\":\"file \\\"a\\\"\",\"hint\":\"b\"}\n",
+     "FATAL: file \"a\""},
+};
+
+static void test_formats_and_languages(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        char fatal[REASON_LEN];
+
+        assert_int_equal(server_log_fatal(cases[i].log, POSTMASTER, fatal), cases[i].fatal != NULL);
+        if (cases[i].fatal != NULL)
+            assert_string_equal(fatal, cases[i].fatal);
+    }
+}
+
+static void test_every_truncation(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        for (size_t len = 0; len < strlen(cases[i].log); len++) {
+            char *log = strndup(cases[i].log, len), fatal[REASON_LEN];
+
+            if (server_log_fatal(log, POSTMASTER, fatal))
+                assert_in_range(strlen(fatal), strlen("FATAL: "), len);
+            free(log);
+        }
+    }
+}
+
+static void test_long_line(void **state)
+{
+    char log[8192] = "FATAL:  ", fatal[REASON_LEN];
+
+    (void)state;
+    memset(log + strlen(log), 'x', 8000);
+    assert_true(server_log_fatal(log, POSTMASTER, fatal));
+    assert_int_equal(strlen(fatal), REASON_LEN - 1);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_formats_and_languages),
+        cmocka_unit_test(test_every_truncation),
+        cmocka_unit_test(test_long_line),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

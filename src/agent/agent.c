@@ -2,6 +2,8 @@
 
 #include "pgquorum/known_members.h"
 
+#include "pgquorum/utf8.h"
+
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -730,7 +732,7 @@ static bool agent_known(struct agent *a, const char *text)
 
 static void agent_say(struct agent *a, const struct ha_plan *plan)
 {
-    const char *problem = a->view.pg->problem;
+    const char *problem = a->view.pg->problem[0] != 0 ? a->view.pg->problem : a->view.pg->failure;
     char text[REASON_LEN], shown[2 * REASON_LEN + 2];
 
     if (problem[0] == 0 && strcmp(plan->reason, a->reason) == 0)
@@ -740,8 +742,12 @@ static void agent_say(struct agent *a, const struct ha_plan *plan)
     else
         snprintf(text, sizeof(text), "%s", plan->reason);
     /* With what only the operator can mend; the port has logged that with more words. */
-    snprintf(shown, sizeof(shown), "%s%s%s", text, problem[0] != 0 ? "; " : "", problem);
+    if (problem == a->view.pg->failure && problem[0] != 0) /* the cause comes first, since the end may be cut off */
+        snprintf(shown, sizeof(shown), "%s; %s", problem, text);
+    else
+        snprintf(shown, sizeof(shown), "%s%s%s", text, problem[0] != 0 ? "; " : "", problem);
     shown[REASON_LEN - 1] = 0;
+    utf8_sanitize(shown, strlen(shown));
     if (strcmp(shown, a->reason) != 0) {
         memcpy(a->reason, shown, sizeof(a->reason));
         a->cfg.notify(a->cfg.ctx);
@@ -1143,7 +1149,7 @@ static void agent_done_failed(struct agent *a, const struct pg_result *r)
         if (r->kind == PG_ORDER_START_PRIMARY)
             a->switching = false; /* L6: also after a switchover that was given up, others may take over now */
         if (a->restart_asked && a->dynconf.pause)
-            agent_end_restart(a, r->err, "restart failed");
+            agent_end_restart(a, r->err, r->errmsg);
         break;
     case PG_ORDER_POST_BOOTSTRAP:
         if (a->restart_asked)
@@ -1180,7 +1186,7 @@ static void agent_done_failed(struct agent *a, const struct pg_result *r)
     case PG_ORDER_RESTART:
         if (r->err == ERR_TIMEOUT && a->restarts_primary) /* it may still be on its way up, but not for longer than this */
             a->start_deadline_ms = now_ms + (a->restart_timeout_ms != 0 ? 0 : a->dynconf.primary_start_timeout_ms);
-        agent_end_restart(a, r->err, "restart failed");
+        agent_end_restart(a, r->err, r->errmsg);
         break;
     default:
         a->order_failed_ms = now_ms;

@@ -303,7 +303,7 @@ void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (v->start_failed_recently) {
-        say(plan, "failed to start postgres; trying again (see its log for the cause)");
+        say(plan, "failed to start postgres; trying again");
         return;
     }
     plan->role = HA_START_STANDBY;
@@ -371,7 +371,11 @@ void decide_standby_running(const struct ha_view *v, struct ha_plan *plan)
             from != NULL ? from->name : v->holder, v->name);
         return;
     }
-    if (v->lock_ours)
+    if (from != NULL && !v->lock_ours && !v->nostream && v->not_streaming_ms >= NOT_STREAMING_MS)
+        say(plan, "not streaming from %s: %s", plan->upstream.name[0] != 0 ? plan->upstream.name : from->name,
+            v->divergence == PG_FOUND_SAME ? "no divergence; PostgreSQL is still replaying or cannot connect (see its log)"
+                                           : "the timelines are not compared yet");
+    else if (v->lock_ours)
         say(plan, "no action. I am (%s), the standby leader with the lock", v->name);
     else
         say(plan, "no action. I am (%s), a secondary, and following a %sleader (%s)", v->name,
@@ -521,7 +525,7 @@ static void free_stopped(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (v->start_failed_recently) {
-        say(plan, "failed to start postgres; trying again (see its log for the cause)");
+        say(plan, "failed to start postgres; trying again");
         return;
     }
     plan->role = HA_START_STANDBY;

@@ -177,7 +177,7 @@ def test_postgresql_port_in_use(make_cluster):
         wait_for(lambda: attempts() >= 5, "some attempts")
         texts = re.findall(r" (?:INFO|WARNING|ERROR): (.*)", node.log())
     said = Counter(re.sub(r"\d+", "N", text) for text in texts)
-    assert any("see its log" in line for line in said) and max(said.values()) <= 2, said
+    assert any("FATAL: could not create any TCP/IP sockets" in line for line in said) and max(said.values()) <= 2, said
     cluster.wait_healthy()
 
 

@@ -81,7 +81,7 @@ def test_rewind_login_that_does_not_work_keeps_nobody_down(make_cluster):
     body = {"leader": leader.name, "candidate": target.name}
     assert leader.rest("/switchover", "POST", body, timeout=60)[0] == 200
     assert cluster.wait_healthy() is target
-    assert "asking as" in leader.log()
+    assert "no divergence" in leader.log()
 
 
 def test_after_a_promotion_only_changes_ask_for_a_restart(shared):

@@ -76,6 +76,7 @@ struct waldump_record {
     uint32_t total_len;
     bool wal_switch;          /* XLOG SWITCH: the rest of its segment is empty */
     bool checkpoint_shutdown; /* the end of an orderly stop */
+    bool user_text;           /* its description holds unescaped text, which may look like further records */
 };
 /* One line of pg_waldump's output; false when it is no record. */
 bool waldump_parse(const char *line, struct waldump_record *ret);
@@ -94,6 +95,8 @@ struct waldump_scan {
     bool met;      /* a record ended or began at lsn */
     bool broken;   /* the records do not follow each other */
     bool shutdown; /* the last record is a shutdown checkpoint */
+    bool suspended;    /* at a record with user_text: later lines are ignored, and the end is not known */
+    uint32_t timeline; /* of the files that are read; set by the caller */
     unsigned records_nr;
     uint64_t last_end;   /* end of the last record seen, 0 none */
     uint64_t last_start; /* and where it begins */
@@ -101,6 +104,8 @@ struct waldump_scan {
 void waldump_scan_init(struct waldump_scan *scan, uint64_t lsn, uint64_t lsn_end,
                        uint32_t block_size, uint32_t segment_size);
 void waldump_scan_line(struct waldump_scan *scan, const char *line);
+/* Move a suspended scan to a later record that was read from the WAL files. `last`: no record follows it. */
+void waldump_scan_advance(struct waldump_scan *scan, uint64_t start, uint64_t end, bool last);
 /* What was found: PG_FOUND_LOSSLESS, PG_FOUND_MORE, or PG_FOUND_NOTHING when anything is unclear (why in
  * errmsg). `all_read`: pg_waldump succeeded, so it came to the end of the last WAL file, its last record
  * perhaps not whole. Else its error text says whether the WAL ends before. */

@@ -69,6 +69,7 @@ add_library(agent STATIC
   postgres/failure.c
   postgres/keep_wal.c
   postgres/check.c
+  postgres/waldump_resume.c
   postgres/rest.c
   postgres/slots.c
   postgres/consumers.c

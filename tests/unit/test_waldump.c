@@ -169,12 +169,37 @@ static void test_scan_to_the_end_of_the_files(void **state)
     assert_int_equal(waldump_scan_end(&s, true, "", errmsg), PG_FOUND_NOTHING);
 }
 
+static void test_lines_after_user_text_are_ignored(void **state)
+{
+    static const char *const kinds[][2] = {{"LogicalMessage", "MESSAGE transactional, prefix \""},
+                                           {"XLOG       ", "RESTORE_POINT "},
+                                           {"Transaction", "PREPARE gid "},
+                                           {"Tablespace ", "CREATE 16384 \"/"}};
+    struct waldump_scan s;
+    char line[256];
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+        snprintf(line, sizeof(line), "rmgr: %s len (rec/tot): 56/ 56, tx: 0, lsn: 0/02000028, prev 0/01FFFF00, desc: %s",
+                 kinds[i][0], kinds[i][1]);
+        waldump_scan_init(&s, 0x2000060, 0x2000088, BLOCK, SEGMENT);
+        waldump_scan_line(&s, line);
+        add(&s, 0x2000060, 0x2000028, 40); /* text that even continues the chain */
+        assert_int_equal(waldump_scan_end(&s, true, "", NULL), PG_FOUND_NOTHING);
+        assert_false(waldump_scan_whole(&s, true, ""));
+        waldump_scan_advance(&s, 0x2000060, 0x20000A0, true);
+        assert_int_equal(waldump_scan_end(&s, true, "", NULL), PG_FOUND_MORE);
+        assert_true(waldump_scan_whole(&s, true, ""));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_lines),
         cmocka_unit_test(test_ends),
         cmocka_unit_test(test_scan),
+        cmocka_unit_test(test_lines_after_user_text_are_ignored),
         cmocka_unit_test(test_scan_to_the_end_of_the_files),
     };
 

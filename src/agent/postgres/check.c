@@ -5,6 +5,7 @@
 
 #include "compare.h"
 #include "pg_internal.h"
+#include "waldump_resume.h"
 
 #include <assert.h>
 #include <fcntl.h>
@@ -115,7 +116,8 @@ static void scan_dump(struct pg *pg, int err)
     if (segments->skipped)
         pg->op.scan.lsn = 0;
     pg->op.line = scan_line;
-    op_child(pg, &options, pg->op.after_scan);
+    pg->op.scan.timeline = segments->timeline;
+    op_child(pg, &options, waldump_resume);
 }
 
 /* Walk the WAL from `start` to its end, or only through the last of it. */

@@ -58,7 +58,7 @@ static bool no_room(const struct pg *pg)
     const char *words = pg->op.result.errmsg;
 
     return strncmp(words, "pg_basebackup: ", 15) == 0 && strstr(words, "No space left on device") != NULL &&
-           strstr(words, "ERROR:") == NULL;
+           strstr(words, ":  ") == NULL; /* follows the severity, in every language */
 }
 
 static void clone_copied(struct pg *pg, int err)

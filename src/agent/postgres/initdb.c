@@ -188,9 +188,11 @@ void order_initdb(struct pg *pg)
 
 /* ---- POST_BOOTSTRAP ---- */
 
-/* Nothing of the statements that follow may reach the log, and nobody is there to wait for. A query
+/* Nothing of the statements that follow may reach the log. A query
  * of its own: log_statement looks at a whole query before it runs. */
-static const char quiet[] = "SET synchronous_commit = local; SET log_statement = 'none';"
+static const char quiet[] = "SET log_statement = 'none'; SET log_transaction_sample_rate = 0;"
+                            " SET debug_print_parse = off; SET debug_print_rewritten = off;"
+                            " SELECT set_config(name, '-1', false) FROM pg_settings WHERE name = 'log_min_duration_sample';"
                             " SET log_min_duration_statement = -1;"
                             " SET log_min_error_statement = 'panic';"
                             " SET pg_stat_statements.track_utility = 'off';"
@@ -351,8 +353,6 @@ void order_post_bootstrap(struct pg *pg)
         op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a primary");
         return;
     }
-    settings_local_params(pg, &params, "pgquorum bootstrap",
-                          "-c statement_timeout=0 -c search_path=pg_catalog"
-                          " -c synchronous_commit=local");
+    settings_local_params(pg, &params, "pgquorum bootstrap", NULL);
     op_sql_open(pg, &params, bootstrap_quiet);
 }

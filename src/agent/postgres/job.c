@@ -236,7 +236,7 @@ static int ask_server(const struct files *files, const char *conf, struct buf *e
 {
     char option[PG_PATH_LEN + 32], bytes[4096];
     const char *argv[] = {files->check_exe, "-C", "data_directory", "-D", files->check_dir,
-                          option,           NULL};
+                          option, "--lc_messages=C", "--log_min_messages=warning", NULL}; /* its messages are parsed */
     posix_spawn_file_actions_t actions;
     char **env = child_environ(NULL, true, false);
     int fds[2], status = -1;

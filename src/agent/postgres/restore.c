@@ -84,6 +84,9 @@ static void recover(struct pg *pg, int err)
         return;
     }
     buf_init(&input, SINGLE_SQL_MAX);
+    /* Unlike the command line, SET overrides what ALTER DATABASE and ALTER ROLE have stored. */
+    buf_printf(&input, "SET statement_timeout = 0; SET default_transaction_read_only = off; SET role = none;"
+                       " SET lc_messages = 'C'; SET log_min_messages = warning\n");
     role_append(&input, NULL, &pg->config->postgresql.superuser, "SUPERUSER LOGIN");
     buf_printf(&input, "\n"); /* ends a statement here */
     if (input.failed) {

@@ -26,6 +26,7 @@ static const struct {
     {"exit_on_error=off", SESSION_SQL, 0},
     {"standard_conforming_strings=on", SESSION_SQL, 0},
     {"bytea_output=hex", SESSION_SQL, 0},
+    {"default_table_access_method=heap", SESSION_SQL, 0}, /* pg_rewind before 14 makes a table */
     /* Compiling a query or starting workers takes far longer than running it. */
     {"jit=off", SESSION_SQL, 0},
     {"max_parallel_workers_per_gather=0", SESSION_SQL, 0},

@@ -396,8 +396,7 @@ void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
         before_stop(pg, 0);
         return;
     }
-    settings_local_params(pg, &params, "pgquorum checkpoint",
-                          "-c statement_timeout=0 -c search_path=pg_catalog");
+    settings_local_params(pg, &params, "pgquorum checkpoint", NULL);
     op_sql_open(pg, &params, stop_checkpoint);
 }
 
@@ -658,6 +657,6 @@ void order_promote(struct pg *pg)
         promote_begin(pg, 0);
         return;
     }
-    settings_local_params(pg, &params, "pgquorum promotion", "-c search_path=pg_catalog");
+    settings_local_params(pg, &params, "pgquorum promotion", NULL);
     op_sql_open_within(pg, &params, SLOTS_MS, promote_drop_slots);
 }

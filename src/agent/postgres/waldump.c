@@ -26,6 +26,19 @@ static bool find_lsn(const char *line, const char *label, uint64_t *ret)
     return lsn_parse(word, ret);
 }
 
+/* A message's prefix, a restore point's name, a prepared transaction's identifier, a tablespace's path. */
+static bool has_user_text(const char *rmgr, const char *desc)
+{
+    static const char *const kinds[][2] = {
+        {"LogicalMessage", ""}, {"XLOG", "RESTORE_POINT"}, {"Transaction", "PREPARE"}, {"Tablespace", "CREATE"}};
+
+    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+        if (strncmp(rmgr, kinds[i][0], strlen(kinds[i][0])) == 0 && strncmp(desc, kinds[i][1], strlen(kinds[i][1])) == 0)
+            return true;
+    }
+    return false;
+}
+
 bool waldump_parse(const char *line, struct waldump_record *ret)
 {
     struct waldump_record record = {0};
@@ -50,6 +63,7 @@ bool waldump_parse(const char *line, struct waldump_record *ret)
     record.total_len = tot;
     record.wal_switch = xlog && strncmp(desc, "SWITCH", 6) == 0;
     record.checkpoint_shutdown = xlog && strncmp(desc, "CHECKPOINT_SHUTDOWN", 19) == 0;
+    record.user_text = has_user_text(line + 6, desc);
     *ret = record;
     return true;
 }
@@ -101,6 +115,8 @@ void waldump_scan_line(struct waldump_scan *scan, const char *line)
     uint64_t wanted = boundary(scan->lsn, scan->block_size, scan->segment_size);
     struct waldump_record record;
 
+    if (scan->suspended)
+        return;
     if (!waldump_parse(line, &record)) {
         if (strncmp(line, "rmgr: ", 6) == 0)
             scan->broken = true; /* a record we cannot read must not be overlooked */
@@ -113,10 +129,23 @@ void waldump_scan_line(struct waldump_scan *scan, const char *line)
     scan->records_nr++;
     scan->last_start = record.lsn;
     scan->last_end = waldump_end(&record, scan->block_size, scan->segment_size);
+    scan->suspended = record.user_text;
     scan->shutdown = record.checkpoint_shutdown;
     if (scan->lsn == 0 || record.lsn == wanted ||
         boundary(scan->last_end, scan->block_size, scan->segment_size) == wanted)
         scan->met = true;
+}
+
+void waldump_scan_advance(struct waldump_scan *scan, uint64_t start, uint64_t end, bool last)
+{
+    uint64_t wanted = boundary(scan->lsn, scan->block_size, scan->segment_size);
+
+    assert(scan->suspended);
+    assert(end >= scan->last_end);
+    scan->last_start = start;
+    scan->last_end = end;
+    scan->met = scan->met || start == wanted || boundary(end, scan->block_size, scan->segment_size) == wanted;
+    scan->suspended = !last;
 }
 
 /* What pg_waldump says when the WAL simply ends, in all supported versions. Everything else (an
@@ -136,6 +165,10 @@ enum pg_finding waldump_scan_end(const struct waldump_scan *scan, bool all_read,
     }
     if (scan->met && scan->last_end > scan->lsn_end)
         return PG_FOUND_MORE; /* a whole record beyond: sure, whatever ended the reading */
+    if (scan->suspended) {
+        errmsg_set(errmsg, "the WAL files could not be read to their end");
+        return PG_FOUND_NOTHING;
+    }
     if (!all_read && !ordinary_end(error_text)) {
         errmsg_set(errmsg, "pg_waldump did not reach the end of WAL: %.200s", error_text);
         return PG_FOUND_NOTHING;
@@ -149,5 +182,5 @@ enum pg_finding waldump_scan_end(const struct waldump_scan *scan, bool all_read,
 
 bool waldump_scan_whole(const struct waldump_scan *scan, bool all_read, const char *error_text)
 {
-    return !scan->broken && scan->records_nr > 0 && (all_read || ordinary_end(error_text));
+    return !scan->broken && !scan->suspended && scan->records_nr > 0 && (all_read || ordinary_end(error_text));
 }

@@ -9,24 +9,15 @@ import pytest
 from pgquorum_cluster import ROOT
 from processes import wait_for
 
-# The neighbour: the last release. Until there is one, a state of the main branch that ran whole clusters.
-NEIGHBOUR = "c400aaa88363489dc9b90aa2c35ca5331fc44795"
 
-
-@pytest.fixture(scope="module")
-def neighbour(tmp_path_factory):
-    """The program of the other release, built from the history of this repository."""
-    directory = tmp_path_factory.mktemp("neighbour")
-    source, built = directory / "source", directory / "build"
-    archive = subprocess.run(["git", "-c", f"safe.directory={ROOT}", "-C", ROOT, "archive", NEIGHBOUR], capture_output=True, check=False)
-    if archive.returncode != 0:
-        pytest.skip(f"this clone does not go back to {NEIGHBOUR[:12]}: {archive.stderr.decode().strip()}")
-    source.mkdir()
-    subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
-    subprocess.run(["cmake", "-S", source, "-B", built, "-G", "Ninja"], stdout=subprocess.DEVNULL, check=True)
-    subprocess.run(["cmake", "--build", built, "--target", "pgquorum"], stdout=subprocess.DEVNULL, check=True)
-    yield built / "src" / "pgquorum"
-    shutil.rmtree(directory)
+@pytest.fixture
+def neighbour():
+    """The program of the last release (03f9f78), built from the history of this repository."""
+    built = subprocess.run([f"{ROOT}/scripts/build", "released"], capture_output=True, text=True, check=False)
+    if built.returncode == 3:
+        pytest.skip(built.stderr.strip())
+    assert built.returncode == 0, built.stderr
+    return f"{ROOT}/build-released/src/pgquorum"
 
 
 def test_upgrade_node_by_node(make_cluster, neighbour):

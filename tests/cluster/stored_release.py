@@ -1,0 +1,74 @@
+"""What a release stored, kept in stored/COMMIT.tar.xz: the Raft directories of three nodes (each with a snapshot and
+later log entries), a `raft backup` file, and the release's own answer to GET /state. Never rewrite an archive.
+To add one for a new release:
+
+    PGQUORUM_BINARY=PROGRAM /usr/bin/python3 tests/cluster/stored_release.py COMMIT
+"""
+
+import json
+import sys
+import tarfile
+from pathlib import Path
+
+import isolation
+from pgquorum_cluster import Cluster
+from processes import wait_for
+
+STORED = Path(__file__).parent / "stored"
+SNAPSHOT_THRESHOLD = 1024  # log entries
+
+
+class StoredCluster(Cluster):
+    """The addresses are part of what is stored, so the ports are fixed."""
+
+    def make_nodes(self, names):
+        return [self.node_type(self, name, 11001 + i, 11011 + i, 11021 + i) for i, name in enumerate(names)]
+
+
+def replicated_state(node):
+    """GET /state without the members' live status, which is not stored."""
+    state = node.rest("/state")[1]
+    for key in state:
+        if key.startswith("members/"):
+            state[key] = {field: state[key][field] for field in ("conn_url", "api_url")}
+    del state["voters"]
+    return state
+
+
+def switch_over(cluster):
+    leader = cluster.wait_healthy()
+    candidate = cluster.standbys()[0]
+    wait_for(lambda: cluster.members(leader)[candidate.name]["role"] == "quorum_standby", "a quorum standby")
+    cluster.cli("switchover", "--force", "--candidate", candidate.name)
+    return cluster.wait_healthy()
+
+
+def record(commit):
+    settings = {"synchronous_mode": "quorum", "failsafe_mode": True, "slots": {"archiver": {"type": "physical"}}}
+    with StoredCluster(dcs=settings) as cluster:
+        leader = switch_over(cluster.start())
+        for number in range(SNAPSHOT_THRESHOLD):
+            assert leader.rest("/config", "PATCH", {"maximum_lag_on_failover": 2000000 + number})[0] == 200
+        leader = switch_over(cluster)
+        cluster.patch({"postgresql": {"parameters": {"work_mem": "7MB"}}})
+        wait_for(lambda: len(leader.rest("/history")[1]) == 2, "both promotions in the history")
+        root = Path(cluster.directory)
+
+        def captured():
+            state = replicated_state(leader)
+            (root / "state.json").write_text(json.dumps(state, indent=1))
+            (root / "backup").unlink(missing_ok=True)
+            cluster.cli("raft", "backup", root / "backup", node=leader)
+            roles = [member["role"] for member in cluster.members(leader).values()]
+            return roles.count("quorum_standby") == 2 and all(replicated_state(n) == state for n in cluster.nodes)
+
+        wait_for(captured, "the same state on every node")
+        for node in cluster.nodes:
+            node.freeze_agent()
+        with tarfile.open(STORED / f"{commit}.tar.xz", "x:xz") as archive:
+            for name in ["state.json", "backup", *(f"{node}/raft" for node in cluster.nodes)]:
+                archive.add(root / name, name)
+
+
+if __name__ == "__main__":
+    isolation.isolated(lambda: record(sys.argv[1]))

@@ -1,0 +1,66 @@
+"""Every version opens the Raft directories and the backup that a release wrote. The nodes get no PostgreSQL data, so
+no primary overwrites the stored state."""
+
+import json
+import shutil
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from processes import wait_for
+from stored_release import STORED, StoredCluster, replicated_state
+
+
+@pytest.fixture(params=["03f9f78"])
+def cluster(request):
+    with StoredCluster() as made, tarfile.open(STORED / f"{request.param}.tar.xz") as archive:
+        archive.extractall(made.directory)
+        for name in archive.getnames():
+            made.give(Path(made.directory, name))
+        yield made
+        assert not made.crashes()
+
+
+def stored_state(cluster):
+    return json.loads(Path(cluster.directory, "state.json").read_text())
+
+
+def current_state(node, stored):
+    wait_for(lambda: node.status("/state") == 200, f"{node} to answer")
+    wait_for(lambda: node.rest("/state")[1]["cluster"]["index"] >= stored["cluster"]["index"], f"{node} to replay")
+    return replicated_state(node)
+
+
+def assert_contains(found, stored, keys):
+    """A later version may add fields."""
+    for key in keys:
+        if isinstance(stored[key], dict):
+            assert_contains(found[key], stored[key], stored[key])
+        else:
+            assert found[key] == stored[key], key
+
+
+def test_raft_directories(cluster):
+    stored = stored_state(cluster)
+    assert all(Path(node.raft, "snapshot").exists() for node in cluster.nodes)
+    cluster.start()
+    for node in cluster.nodes:
+        found = current_state(node, stored)
+        assert_contains(found, stored, stored.keys() - {"cluster", "lock", "leader"})
+        assert_contains(found["cluster"], stored["cluster"], ["id", "generation", "config_version"])
+        assert_contains(found["lock"], stored["lock"], ["epoch", "timeline", "timeline_top"])
+    cluster.patch({"maximum_lag_on_failover": 4711})
+
+
+def test_backup(cluster):
+    stored = stored_state(cluster)
+    node = cluster.node(stored["leader"])
+    shutil.rmtree(node.raft)
+    cluster.cli("raft", "restore", Path(cluster.directory, "backup"), node=node, input="restore demo\n")
+    node.start()
+    found = current_state(node, stored)
+    assert_contains(found, stored, ["initialize", "config", "history", "slots"])
+    assert found["cluster"]["id"] == stored["cluster"]["id"]
+    assert found["lock"]["epoch"] > stored["lock"]["epoch"]
+    cluster.patch({"maximum_lag_on_failover": 4711})

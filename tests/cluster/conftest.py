@@ -3,12 +3,14 @@ and `durable` are healthy three-node clusters."""
 
 import pytest
 
+import gate
 import isolation
 from pgquorum_cluster import Cluster
 
 
 def pytest_configure(config):
     config.pluginmanager.register(isolation)
+    config.pluginmanager.register(gate)
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -653,6 +653,7 @@ static void test_connections_max(void **state)
         setrlimit(RLIMIT_NOFILE, &files);
         if (files.rlim_cur < 2 * CLIENTS + 64) {
             free(clients);
+            print_message("the limit on open files is too low\n");
             skip();
         }
     }

@@ -1,5 +1,6 @@
 # The product without its real ports: what the simulator runs.
 add_library(simagent STATIC
+  ${CMAKE_SOURCE_DIR}/src/http/forecast.c
   ${CMAKE_SOURCE_DIR}/src/agent/agent.c
   ${CMAKE_SOURCE_DIR}/src/agent/gather.c
   ${CMAKE_SOURCE_DIR}/src/agent/known_members.c
@@ -14,6 +15,7 @@ add_library(sim STATIC
   sim_check.c
   sim_client.c
   sim_fault.c
+  sim_forecast.c
   sim_members.c
   sim_node.c
   sim_orders.c

@@ -1,6 +1,7 @@
 #include "sim_run.h"
 
 #include "sim_check.h"
+#include "sim_forecast.h"
 #include "sim_members.h"
 #include "sim_stuck.h"
 
@@ -407,6 +408,15 @@ static void check_stuck(struct sim *s)
     sim_stuck_check(s, recovery_bound_ms(s), dispensable);
 }
 
+/* L11. Only where all running agents hear each other, since a forecast is made from what a node hears. */
+static void check_forecast(struct sim *s)
+{
+    bool connected = s->setup.end != SIM_END_CORE && s->setup.end != SIM_END_ONE_WAY && s->setup.loss_permille == 0;
+
+    if (s->failure[0] == 0 && connected && settled(s))
+        sim_forecast_check(s, recovery_bound_ms(s));
+}
+
 void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *ret)
 {
     struct sim *s = malloc(sizeof(*s));
@@ -441,7 +451,10 @@ void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *r
     }
     if (s->failure[0] == 0 && sim_primary(s) != NULL)
         sim_clients_audit(s);
-    check_stuck(s);
+    if (s->setup.end == SIM_END_HEAL && s->setup.seed % 3 != 0) /* each needs a settled cluster and damages it */
+        check_stuck(s);
+    else
+        check_forecast(s);
     *ret = (struct sim_outcome){.at_ms = s->world.now_ms, .digest = s->digest ^ s->world.digest};
     memcpy(ret->failure, s->failure, sizeof(ret->failure));
     ret->stats = s->stats;

@@ -31,6 +31,8 @@
     X(FAILSAFE_USED, "steps in which failsafe mode alone kept the primary open")                               \
     X(SYNC_SWITCHED, "synchronous replication was switched on or off")                                         \
     X(RACE_JUDGED, "the winner of a race was compared with a standby of another position")                     \
+    X(FORECAST_SUCCESSOR, "a forecast that named a successor was tested")                                      \
+    X(FORECAST_NOBODY, "a forecast that nobody takes over was tested")                                         \
     X(SNAPSHOT_NEEDED, "a node came back behind the others' snapshots")                                        \
     X(FROZEN_PAST_LEASE, "a host was frozen for longer than its lease")
 

@@ -1,0 +1,240 @@
+#include "pgquorum/eligibility.h"
+#include "scene.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+enum { FAR_LSN = 5 << 20 };
+
+/* n1 is a standby of n9. */
+static void scene_standby(struct scene *s)
+{
+    scene_init(s);
+    s->v.phase = LOCK_HELD;
+    snprintf(s->v.holder, NAME_LEN, "n9");
+}
+
+/* n1 holds the lock. */
+static void scene_holder(struct scene *s)
+{
+    scene_standby(s);
+    snprintf(s->v.holder, NAME_LEN, "n1");
+    s->v.lock_ours = s->v.leased = s->v.counted = true;
+    s->v.page_epoch = s->v.epoch;
+    s->v.fast_ms = s->v.kill_ms = s->v.until_ms = NOW + 2000;
+}
+
+static enum obstacle obstacle_of(const struct scene *s, const char *name, enum lead_purpose purpose)
+{
+    struct ha_peer candidate;
+
+    candidate_named(&s->v, name, &candidate);
+    return eligibility(&s->v, &candidate, purpose);
+}
+
+static void expect_successor(const struct scene *s, const char *name)
+{
+    struct ha_peer next;
+
+    assert_string_equal(eligibility_successor(&s->v, LEAD_ELECTION, &next) ? next.name : "", name);
+}
+
+static void test_ranking(void **state)
+{
+    struct scene s;
+    struct ha_peer *n2;
+
+    (void)state;
+    scene_standby(&s);
+    n2 = scene_peer(&s, "n2");
+    expect_successor(&s, "n1");
+    s.pg.replayed_lsn--;
+    expect_successor(&s, "n2");
+    s.v.priority = 2;
+    expect_successor(&s, "n1");
+    n2->lsn++;
+    expect_successor(&s, "n2");
+    s.pg.timeline++;
+    expect_successor(&s, "n1");
+    s.pg.disk_full = true;
+    expect_successor(&s, "n2");
+    n2->fresh = false;
+    expect_successor(&s, "n1");
+}
+
+static void test_every_local_obstacle_counts(void **state)
+{
+    struct scene s;
+    struct ha_peer *n2;
+    char text[REASON_LEN];
+
+    (void)state;
+    scene_standby(&s);
+    n2 = scene_peer(&s, "n2");
+    n2->can_lead = false; /* an older version gives no cause */
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_FAILOVER), OBSTACLE_NOT_READY);
+    n2->obstacles = OBSTACLE_BIT(OBSTACLE_LOCAL_END); /* a newer one gives an unknown cause */
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_FAILOVER), OBSTACLE_NOT_READY);
+    for (unsigned i = OBSTACLE_NONE + 1; i < OBSTACLE_LOCAL_END; i++) {
+        enum lead_purpose purpose = i == OBSTACLE_DISK_FULL ? LEAD_STEP_DOWN : LEAD_ELECTION;
+
+        n2->obstacles = OBSTACLE_BIT(i);
+        assert_int_equal(eligibility_describe(&s.v, n2, purpose, text), i);
+        assert_string_not_equal(text, "");
+        assert_true(eligible_for(&s.v, n2, LEAD_REQUEST));
+    }
+}
+
+static void test_position_has_an_age(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_standby(&s);
+    s.pg.query_failing = true;
+    assert_false(candidate_query_broken(&s.v));
+    expect_successor(&s, "n1");
+    s.pg.query_ms = NOW - 3001;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_STALE_POSITION);
+    s.pg.files_ms = NOW - 1000;
+    assert_true(candidate_query_broken(&s.v));
+    expect_successor(&s, "n1");
+}
+
+static void test_old_position_of_a_streaming_standby_is_not_lag(void **state)
+{
+    struct scene s;
+    struct ha_peer *n2;
+
+    (void)state;
+    scene_standby(&s);
+    s.v.holder_lsn = FAR_LSN;
+    n2 = scene_peer(&s, "n2");
+    n2->lag_reference_lsn = n2->lsn;
+    expect_successor(&s, "n2");
+    n2->streaming = false;
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_LAG);
+    n2->streaming = true;
+    s.v.phase = LOCK_FREE;
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_LAG);
+}
+
+static void test_wal_past_a_fork_does_not_count(void **state)
+{
+    static struct state_history history[] = {{.timeline = 2, .lsn = 200}, {.timeline = 4, .lsn = 400}};
+    static const struct state cluster = {.history = history, .history_nr = 2};
+    static const uint64_t forks[] = {0, 0, 200, 200, 400, 0};
+    struct scene s;
+
+    (void)state;
+    for (uint32_t timeline = 0; timeline < sizeof(forks) / sizeof(forks[0]); timeline++)
+        assert_int_equal(candidate_fork_lsn(&cluster, timeline), forks[timeline]);
+    scene_standby(&s);
+    s.v.holder_lsn = s.pg.received_lsn = FAR_LSN;
+    expect_successor(&s, "n1");
+    s.v.fork_lsn = 200;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+}
+
+static void test_forecast_knows_timeline_and_failsafe(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_standby(&s);
+    s.v.cluster_timeline = s.pg.timeline + 1;
+    expect_successor(&s, "n1");
+    s.dynconf.check_timeline = true;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_OLD_TIMELINE);
+    s.v.uncompared = true;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_UNCOMPARED);
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_FAILOVER), OBSTACLE_NONE);
+    scene_peer(&s, "n2")->barred = true;
+    s.dynconf.check_timeline = false;
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_FAILSAFE);
+}
+
+static void test_quorum_votes(void **state)
+{
+    struct scene s;
+    struct ha_peer *n2;
+
+    (void)state;
+    scene_standby(&s);
+    n2 = scene_peer(&s, "n2");
+    assert_false(eligibility_has_all_commits(&s.v, n2));
+    s.v.sync_active = s.v.sync_member = n2->in_sync = true;
+    assert_true(eligibility_has_all_commits(&s.v, n2));
+    s.v.sync_quorum = 1;
+    assert_false(eligibility_has_all_commits(&s.v, n2));
+    s.pg.received_lsn++; /* n1 is ahead for the moment */
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_NONE);
+    expect_successor(&s, "n1");
+    s.v.has_space = false; /* it neither leads nor confirms */
+    expect_successor(&s, "");
+    s.v.has_space = true;
+    s.v.phase = LOCK_FREE;
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_VOTES);
+    assert_false(eligibility_has_all_commits(&s.v, n2));
+    n2->lsn++;
+    assert_true(eligibility_has_all_commits(&s.v, n2));
+    n2->fresh = false;
+    expect_successor(&s, "");
+}
+
+static void test_no_step_down_for_a_lagging_standby(void **state)
+{
+    struct scene s;
+    struct ha_peer *n2;
+
+    (void)state;
+    scene_holder(&s);
+    s.pg.recovery = s.pg.standby_signal = false;
+    s.pg.flush_lsn = FAR_LSN;
+    s.v.storage_stalled = true;
+    n2 = scene_peer(&s, "n2");
+    assert_int_equal(decide(&s).role, HA_KEEP);
+    n2->lsn = FAR_LSN;
+    assert_int_equal(decide(&s).role, HA_FENCE);
+}
+
+static void test_standby_leader_measures_lag(void **state)
+{
+    struct scene s;
+    struct ha_peer *n2;
+    struct ha_plan plan;
+
+    (void)state;
+    scene_holder(&s);
+    s.dynconf.standby_cluster = json_object();
+    s.pg.received_lsn = FAR_LSN;
+    s.v.request = (struct state_request){.id = 1, .kind = REQUEST_SWITCHOVER, .candidate = "n2"};
+    s.v.request_due = true;
+    n2 = scene_peer(&s, "n2");
+    plan = decide(&s);
+    assert_int_equal(plan.also & (HA_RELEASE | HA_CLEAR_REQUEST), HA_CLEAR_REQUEST);
+    assert_non_null(strstr(plan.reason, "maximum_lag_on_failover"));
+    n2->lsn = FAR_LSN;
+    assert_true(decide(&s).also & HA_RELEASE);
+    json_decref(s.dynconf.standby_cluster);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_ranking),
+        cmocka_unit_test(test_every_local_obstacle_counts),
+        cmocka_unit_test(test_position_has_an_age),
+        cmocka_unit_test(test_old_position_of_a_streaming_standby_is_not_lag),
+        cmocka_unit_test(test_wal_past_a_fork_does_not_count),
+        cmocka_unit_test(test_forecast_knows_timeline_and_failsafe),
+        cmocka_unit_test(test_quorum_votes),
+        cmocka_unit_test(test_no_step_down_for_a_lagging_standby),
+        cmocka_unit_test(test_standby_leader_measures_lag),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

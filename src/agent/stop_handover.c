@@ -25,6 +25,10 @@ static bool hand_over_stopped(const struct ha_view *v, struct ha_plan *plan)
 {
     if (standby_has_shutdown(v))
         return false;
+    if (v->stopped_lsn != 0 && v->now_ms < v->crashed_ms + CANDIDATE_ANSWER_MS) {
+        say(plan, "waiting for a standby to confirm the shutdown checkpoint");
+        return true;
+    }
     if (decide_crash_handover(v, plan))
         return true;
     /* Synchronous standbys have every acknowledged commit, and a start would unlist them. */

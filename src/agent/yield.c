@@ -135,6 +135,7 @@ static void observe(struct ha_view *v)
         if (!a->standby && a->began_stopped)
             a->control = pg->control;
     }
+    a->promoting = a->promoting || pg->order == PG_ORDER_PROMOTE;
     if (pg->progress_ms > a->progress_ms)
         a->progress_ms = pg->progress_ms;
     if (!v->leased || pg->replayed_lsn != a->replayed_lsn) /* no lease: it waits for the voters */
@@ -175,6 +176,11 @@ static bool never_opened(const struct yield_attempt *a, const struct pg_facts *p
            (a->control.state != PG_CONTROL_SHUTDOWN || pg->control.state == PG_CONTROL_SHUTDOWN);
 }
 
+static bool may_yield(const struct ha_view *v)
+{
+    return v->leased && yield_successor(v) != NULL;
+}
+
 static bool phase_over(const struct ha_view *v)
 {
     const struct yield *y = &v->yield;
@@ -182,7 +188,7 @@ static bool phase_over(const struct ha_view *v)
     if (!v->ready || !ha_view_holds(v) || v->stopping || y->epoch != v->epoch)
         return true;
     if (y->phase == YIELD_WATCHING)
-        return attempt_over(v);
+        return attempt_over(v) && !(y->attempt.died && may_yield(v));
     if (y->phase == YIELD_RESUMING && v->pg->standby_signal)
         return true;
     return y->phase > YIELD_FENCING && v->pg->run != PG_RUN_NONE;
@@ -193,6 +199,9 @@ void yield_advance(struct ha_view *v)
     struct yield *y = &v->yield;
     const struct pg_facts *pg = v->pg;
 
+    /* A restart would erase the evidence that is needed to pass the synchronous set on. */
+    if (y->phase == YIELD_WATCHING)
+        y->attempt.died = y->attempt.promoting && pg->run == PG_RUN_NONE;
     if (y->phase != YIELD_IDLE && phase_over(v))
         move(v, YIELD_IDLE);
     if (!v->ready || v->stopping)
@@ -202,7 +211,7 @@ void yield_advance(struct ha_view *v)
         begin(v);
     if (y->phase == YIELD_WATCHING) {
         observe(v);
-        if (v->leased && v->now_ms >= deadline_ms(v) && yield_successor(v) != NULL)
+        if ((y->attempt.died || v->now_ms >= deadline_ms(v)) && may_yield(v))
             move(v, YIELD_FENCING);
     }
     if (y->phase == YIELD_FENCING && pg->run == PG_RUN_NONE && pg->order == PG_ORDER_NONE)
@@ -238,6 +247,8 @@ static const char *cause(const struct ha_view *v)
 {
     if (yield_requested(v) != NULL)
         return "a manual failover was requested";
+    if (v->yield.attempt.died)
+        return "PostgreSQL ended during its promotion";
     return v->yield.attempt.standby ? "PostgreSQL made no progress for promotion_timeout"
                                     : "PostgreSQL did not start within primary_start_timeout";
 }

@@ -300,9 +300,14 @@ static void settings_write(struct sim_pg *pg)
     pg->data.upstream = pg->want_upstream;
 }
 
+static bool may_apply(const struct sim_pg *pg)
+{
+    return pg->facts.order == PG_ORDER_NONE || pg->facts.order == PG_ORDER_START_STANDBY;
+}
+
 static void apply_step(struct sim_pg *pg)
 {
-    if (pg_now(pg) < pg->apply_due_ms || pg->facts.order != PG_ORDER_NONE || pg->seen_life == 0)
+    if (pg_now(pg) < pg->apply_due_ms || !may_apply(pg) || pg->seen_life == 0)
         return;
     pg->apply_due_ms = UINT64_MAX;
     settings_write(pg);
@@ -920,8 +925,7 @@ uint64_t pg_eyes_due_ms(const struct sim_pg *pg)
     if (pg->changed || pg->ended)
         return pg_now(pg);
     if (pg->seen_life != 0)
-        due = earlier(pg->query_due_ms,
-                      pg->facts.order == PG_ORDER_NONE ? pg->apply_due_ms : UINT64_MAX);
+        due = earlier(pg->query_due_ms, may_apply(pg) ? pg->apply_due_ms : UINT64_MAX);
     else
         due = pg->control_due_ms;
     if (pg->storage_probe)

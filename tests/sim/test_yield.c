@@ -93,6 +93,28 @@ static void test_yields_in_every_mode(void **state)
     }
 }
 
+static void test_yields_when_the_promotion_crashes(void **state)
+{
+    (void)state;
+    for (unsigned mode = 0; mode < MODES; mode++) {
+        sim_power_off(start(3, modes[mode]));
+        expect_primary_other_than(hit_next_holder(SIM_PG_PROMOTE_FAILS), ELECTION_MS);
+        finish();
+    }
+}
+
+static void test_clean_stop_does_not_restart(void **state)
+{
+    struct sim_node *old = start(3, "{\"crash_handover\": false}");
+    uint64_t life = old->pg.life;
+
+    (void)state;
+    sim_stop_agent(old, LONG_MS);
+    assert_non_null(sim_next_holder(&sim, ELECTION_MS));
+    assert_int_equal(old->pg.life, life);
+    finish();
+}
+
 static void test_timeout_is_configurable(void **state)
 {
     struct sim_node *stuck;
@@ -181,6 +203,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_yields_in_every_mode),
+        cmocka_unit_test(test_yields_when_the_promotion_crashes),
+        cmocka_unit_test(test_clean_stop_does_not_restart),
         cmocka_unit_test(test_timeout_is_configurable),
         cmocka_unit_test(test_progress_keeps_the_lock),
         cmocka_unit_test(test_last_candidate_keeps_the_lock),

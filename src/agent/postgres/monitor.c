@@ -455,6 +455,8 @@ static void failed(struct pg *pg, int err)
     else if (!refused && (pg_position_ms(&pg->facts) != 0 || monitor->attempts > SILENT))
         say_problem(pg, "cannot query the local PostgreSQL", monitor->errmsg);
     file_status_query_ended(pg, failure_of(monitor->sql, err));
+    if (monitor->attempts == HURRIED)
+        settings_apply(pg); /* a change made early in a slow start may be its remedy */
     drop(pg);
     if (pg_position_ms(&pg->facts) == 0)
         return; /* still starting: nothing is known yet */

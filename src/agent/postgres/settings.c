@@ -447,6 +447,9 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
      * primary_conninfo needs a restart. */
     bool may_end = pg->settings.promoting && pg->major >= 13 && !pg->facts.receiver_streaming;
     bool follows = standby && !may_end && pg->upstream.name[0] != '\0' && pg->upstream.host[0] != '\0';
+    /* The epoch and synchronous_standby_names of an adopted primary are unknown until it answers. Its pg_hba.conf may be
+     * what keeps it from answering. */
+    bool access_only = !standby && pg->process.pid != 0 && pg->facts.adopted && pg->facts.query_ms == 0;
     struct buf text, conninfo, warnings;
     struct pgconf_in in = {
         .local = pg->config->postgresql.settings,
@@ -505,9 +508,10 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
         add_socket_dirs(parameters, files);
         add_lines(pg, files, parameters, "hba_file", pgconf_role(&in), "pg_hba", "pg_hba.conf");
         add_lines(pg, files, parameters, "ident_file", pgconf_role(&in), "pg_ident", "pg_ident.conf");
-        files_add(files, FILE_CONF, conf, NULL, buf_cstr(&text), 0600, false);
+        if (!access_only)
+            files_add(files, FILE_CONF, conf, NULL, buf_cstr(&text), 0600, false);
         join(path, pg->data_dir, "postgresql.auto.conf");
-        if (!pg->settings.keep_auto)
+        if (!pg->settings.keep_auto && !access_only)
             /* what commits wait for is in the replicated state: another value would make that a lie */
             files_add(files, FILE_AUTO, path, NULL, in.sync_names != NULL ? "synchronous_standby_names" : NULL, 0, true);
     }
@@ -636,6 +640,12 @@ static bool may_apply(const struct pg *pg)
     case PG_ORDER_CHECK_DIVERGENCE:
     case PG_ORDER_POST_BOOTSTRAP:
         break;
+    case PG_ORDER_START_STANDBY:
+    case PG_ORDER_RESTART:
+        /* A postmaster that refuses connections has installed its handler for SIGHUP. */
+        if (standby_starts(pg) && pg->file_status.failure == QUERY_REFUSED)
+            break;
+        return false;
     default:
         return false; /* starts, stops and promotions write the files themselves */
     }
@@ -643,7 +653,7 @@ static bool may_apply(const struct pg *pg)
         return false;
     if (standby_starts(pg)) /* it may need WAL of the newest primary to accept connections at all */
         return pg->upstream_known;
-    if (pg->facts.run != PG_RUN_UP || pg->facts.query_ms == 0)
+    if (pg->facts.run != PG_RUN_UP || pg_position_ms(&pg->facts) == 0)
         return false;
     /* Who an adopted standby follows is known only when the agent has said it. What recovers without being one was started by
      * hand, and goes by its operator's settings. */

@@ -5,6 +5,7 @@ import time
 from dataclasses import dataclass
 
 import fault_disk
+import fault_drill
 import fault_hosts
 import fault_network
 import fault_orders
@@ -45,6 +46,7 @@ FAULTS = {
     "pause": fault_orders.Pause,
     "storm": fault_orders.Storm,
 }
+DRILLS = {"failover-drill": fault_drill.FailoverDrill}  # never drawn: they need a healthy cluster
 
 
 @dataclass(frozen=True)
@@ -69,13 +71,13 @@ def make_plan(seed, names, seconds, ttl, lasts=None):
     return steps
 
 
-def rounds(steps, seconds):
-    """The plan in parts of about `seconds` each."""
+def rounds(steps, seconds, drills):
+    """The plan in parts of about `seconds` each, which begin with the named drills."""
     parts, total = {}, 0.0
     for step in steps:
         parts.setdefault(total // seconds, []).append(step)
         total += step.after
-    return list(parts.values()) or [[]]
+    return [[Step(5, name, 0, part[0].seed) for name in drills] + part for part in parts.values()] or [[]]
 
 
 class Nemesis:
@@ -103,7 +105,7 @@ class Nemesis:
         # No fault of a kind at the same time as another of it.
         if any(op.f == step.name for _, _, op in self.active):
             return
-        fault = FAULTS[step.name](self.lab, random.Random(step.seed), step.lasts)
+        fault = (FAULTS | DRILLS)[step.name](self.lab, random.Random(step.seed), step.lasts)
         op = Op(NEMESIS, step.name, begun=time.monotonic())
         self.ops.append(op)
         self.faults.append(fault)

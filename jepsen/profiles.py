@@ -21,6 +21,7 @@ class Profile(NamedTuple):
     sessions: float  # most sessions of a workload that follow the primary
     poll: float  # seconds between two checks of a condition that the run waits for
     round_seconds: float  # after so many seconds of faults, every node must come back before the next fault
+    drills: tuple[str, ...] = ()  # at the start of each round
 
 
 def plain_lab(_options: Namespace, **cluster: Any) -> Any:
@@ -46,5 +47,6 @@ PROFILES = {
         sessions=2,
         poll=0.3,
         round_seconds=120,
+        drills=("failover-drill",),
     ),
 }

@@ -40,6 +40,9 @@ struct agent_sync {
     struct sync_step step; /* of the newest view */
     uint64_t published;    /* version of the record this agent was last told it had written, ... */
     uint64_t published_epoch, proposed_epoch;
+    uint64_t published_from, proposed_from; /* applied index when that record was proposed */
+    struct state_sync trusted;              /* the applied record without members that were admitted again */
+    uint64_t readmission, readmission_ms;   /* log index of the newest such admission, and when it was seen */
     uint64_t reopen_epoch; /* in this one PostgreSQL opens again, not for the first time */
     bool unsettled;        /* ... and an earlier one may still take effect */
     bool wanted_known, wanted_user;
@@ -160,6 +163,7 @@ struct agent {
     uint64_t left_open_epoch;
     bool started_once; /* on_start was fired in this life */
     enum pg_role callback_role; /* last told */
+    uint64_t deposed_ms; /* since when a former primary is down and on_role_change is owed; 0 not so */
     bool callback_up;  /* on_start or the like was fired, and no on_stop since */
     unsigned reloads;  /* of PostgreSQL, as last told */
     unsigned crashes;  /* of PostgreSQL while this node held the lock, in a row ... */
@@ -182,6 +186,8 @@ struct agent {
 };
 
 /* synchronous.c */
+/* RELEASE_UNUSED restores the synchronous set of before the grant under a new version. Is that set still true? */
+bool agent_sync_restorable(const struct agent *a);
 void agent_gather_sync(struct agent *a, struct ha_view *v);
 /* Carry out the step of the newest view. */
 void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);

@@ -3,6 +3,8 @@
 /* When the operator's callbacks run, and with which role (behaviour.md 15). What follows from the end of an order
  * is told by agent.c, here is also what only shows. */
 
+enum { DEMOTED_AFTER_MS = 15000 };
+
 enum pg_role agent_standby_role(const struct agent *a)
 {
     return a->dynconf.standby_cluster != NULL && ha_view_holds(&a->view) ? ROLE_STANDBY_LEADER : ROLE_REPLICA;
@@ -40,12 +42,43 @@ void agent_callback_stopped(struct agent *a)
     a->cfg.postgres.callback(a->cfg.postgres.ctx, "on_stop", pg_role_text(a->callback_role));
 }
 
+/* The callbacks last saw a primary here, perhaps under an earlier agent. */
+static bool announced_as_primary(const struct agent *a)
+{
+    const struct pg_facts *pg = a->view.pg;
+
+    if (a->started_once || a->callback_role == ROLE_DEMOTED)
+        return a->callback_role == ROLE_PRIMARY;
+    return a->deposed_ms != 0 || (pg->control.valid && pg->control.state == PG_CONTROL_IN_PRODUCTION);
+}
+
+/* A former primary may never start again, and an address that callbacks move must not stay on its host. A crash is announced
+ * at once. Otherwise on_stop gets time to finish, and the start as a standby usually comes first. */
+static void announce_demotion(struct agent *a)
+{
+    const struct ha_view *v = &a->view;
+
+    if (!announced_as_primary(a) || (ha_view_holds(v) && v->leased) || ha_view_writable(v) || v->pg->run == PG_RUN_UP ||
+        v->pg->order == PG_ORDER_STOP) {
+        a->deposed_ms = 0;
+        return;
+    }
+    if (a->deposed_ms == 0)
+        a->deposed_ms = v->now_ms;
+    if (!a->callback_up && v->now_ms < a->deposed_ms + DEMOTED_AFTER_MS)
+        return;
+    a->callback_role = ROLE_DEMOTED;
+    a->callback_up = false;
+    a->cfg.postgres.callback(a->cfg.postgres.ctx, "on_role_change", pg_role_text(ROLE_DEMOTED));
+}
+
 void agent_run_callbacks(struct agent *a)
 {
     const struct pg_facts *pg = a->view.pg;
     enum pg_role role = pg->recovery ? agent_standby_role(a) : ROLE_PRIMARY;
     bool reloaded = pg->reloads != a->reloads;
 
+    announce_demotion(a);
     if (!a->view.ready || !a->view.initialized || a->stopping || pg->run != PG_RUN_UP || pg_position_ms(pg) == 0 ||
         pg->order != PG_ORDER_NONE)
         return;
@@ -59,6 +92,8 @@ void agent_run_callbacks(struct agent *a)
         agent_callback(a, "on_start", role_at_start(a, role));
     else if (pg->recovery && a->callback_role != role && a->callback_role != ROLE_PRIMARY)
         agent_callback(a, "on_role_change", role); /* a standby leader is made without a start */
+    else if (a->callback_role == ROLE_DEMOTED && ha_view_holds(&a->view))
+        agent_callback(a, "on_role_change", role); /* started by the operator, in pause */
     else if (reloaded)
         a->cfg.postgres.callback(a->cfg.postgres.ctx, "on_reload", pg_role_text(role));
 }

@@ -129,7 +129,7 @@ def test_crashes_and_a_lost_majority(told):
     old.kill_postmaster()
     assert told.wait_primary(other_than=old) is new
     assert told.wait_healthy() is new
-    heard(old, "on_role_change replica demo")
+    heard(old, "on_role_change demoted demo", "on_role_change replica demo")
     heard(new, "pre_promote", "on_role_change primary demo")
 
     old.kill_all()

@@ -92,3 +92,21 @@ def test_container_with_the_same_paths_survives(make_cluster):
             assert ready()
         finally:
             container.terminate()
+
+
+@pytest.mark.parametrize("agent_survives", [True, False])
+def test_crashed_primary_that_cannot_restart_is_demoted(make_cluster, agent_survives):
+    cluster = make_cluster(size=2, dcs={"primary_start_timeout": 0})
+    for node in cluster.nodes:
+        callback = f"""sh -c 'echo "$1" >> {node.directory}/roles'"""
+        node.extra = {"postgresql": {"callbacks": {"on_role_change": callback}}}
+        node.write_config()
+    old = cluster.start().wait_healthy()
+    Path(old.data, "postgresql.base.conf").write_text("shared_preload_libraries = 'missing'\n")
+    if agent_survives:
+        old.kill_postmaster()
+    else:
+        old.kill_all()
+        old.start()
+    cluster.wait_primary(other_than=old)
+    wait_for(lambda: Path(old.directory, "roles").read_text() == "demoted\n", "the callback", 30)

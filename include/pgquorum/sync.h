@@ -39,6 +39,17 @@ void sync_rule_text(const struct sync_rule *rule, bool any, char ret[SYNC_NAMES_
 /* Every commit quorum of the rule meets every promotion quorum of the record without the primary. */
 bool sync_agree(const struct state_sync *record, const struct sync_rule *rule);
 
+/* A member that returns with an empty Raft directory is admitted again under its name. Its data may be a restored backup, so
+ * a record from before that admission proves nothing about it. */
+
+/* Log index of the member's admission; 0 for a founder, and for an unknown name. */
+uint64_t sync_admission(const struct state *s, const char *name);
+/* The member is in the applied record, and has not been admitted again since. */
+bool sync_trusts(const struct state *s, const char *name);
+/* Remove the members admitted after the log index `index`. The quorum stays, so no new set suffices for a promotion. True if
+ * any was removed. */
+bool sync_remove_admitted(const struct state *s, uint64_t index, struct state_sync *record);
+
 struct sync_peer { /* a member that streams from us */
     char name[NAME_LEN];
     bool usable;    /* its agent says it runs, may be synchronous and does not ask to be released */

@@ -172,7 +172,7 @@ static void agent_release(struct agent *a, const struct ha_view *v, const struct
     if (a->release.release.epoch == v->epoch) {
         c = a->release; /* repeated: as it was first said */
     } else {
-        if (a->unused_epoch == v->epoch && !plan->timeline_spent)
+        if (a->unused_epoch == v->epoch && !plan->timeline_spent && agent_sync_restorable(a))
             c.type = COMMAND_RELEASE_UNUSED;
         c.release.epoch = v->epoch;
         c.release.incarnation = dcs_identity(a->cfg.dcs)->incarnation;

@@ -56,9 +56,9 @@ static void member_fill(const struct agent *a, struct agent_member *m, bool conn
         snprintf(m->role, sizeof(m->role), m->status != NULL && m->status->role == ROLE_STANDBY_LEADER ? "standby_leader" : "leader");
     else if (member_is_witness(m))
         snprintf(m->role, sizeof(m->role), "witness");
-    else if (s->sync.active && state_sync_has(s, m->name) && a->dynconf.sync_mode == SYNC_QUORUM)
+    else if (sync_trusts(s, m->name) && a->dynconf.sync_mode == SYNC_QUORUM)
         snprintf(m->role, sizeof(m->role), "quorum_standby");
-    else if (s->sync.active && state_sync_has(s, m->name) && a->dynconf.sync_mode == SYNC_ON)
+    else if (sync_trusts(s, m->name) && a->dynconf.sync_mode == SYNC_ON)
         snprintf(m->role, sizeof(m->role), "sync_standby");
     else
         snprintf(m->role, sizeof(m->role), "replica");

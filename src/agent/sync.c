@@ -234,6 +234,37 @@ static void rule_of_record(const struct sync_view *v, const struct state_sync *r
         ret->names_nr = 0;
 }
 
+/* ---- members that were admitted again ---- */
+
+uint64_t sync_admission(const struct state *s, const char *name)
+{
+    const struct state_member *member = state_find_member(s, name);
+
+    return member != NULL && member->node_id >> FOUNDER_BIT == 0 ? member->node_id : 0;
+}
+
+bool sync_trusts(const struct state *s, const char *name)
+{
+    return state_sync_has(s, name) && sync_admission(s, name) <= s->sync.version;
+}
+
+bool sync_remove_admitted(const struct state *s, uint64_t index, struct state_sync *record)
+{
+    bool primary = sync_admission(s, record->primary) > index;
+    unsigned before = record->standbys_nr;
+
+    if (primary)
+        record->primary[0] = 0;
+    record->standbys_nr = 0;
+    for (unsigned i = 0; i < before; i++) {
+        if (sync_admission(s, record->standbys[i]) <= index)
+            memmove(record->standbys[record->standbys_nr++], record->standbys[i], NAME_LEN);
+    }
+    if (record->quorum > record->standbys_nr) /* either way no standby is promoted without the primary */
+        record->quorum = record->standbys_nr;
+    return primary || record->standbys_nr < before;
+}
+
 /* ---- candidates ---- */
 
 static int compare_peers(const void *x, const void *y)
@@ -455,7 +486,7 @@ static void first_record(const struct sync_view *v, struct state_sync *ret)
         memset(ret->standbys, 0, sizeof(ret->standbys));
         ret->quorum = 0;
     }
-    if (!old->active || strcmp(old->primary, v->name) == 0)
+    if (v->reopen || !old->active || strcmp(old->primary, v->name) == 0)
         return;
     if (v->mode == SYNC_ON && !v->strict)
         return; /* alone, until standbys have followed: commits do not wait for them */
@@ -463,7 +494,8 @@ static void first_record(const struct sync_view *v, struct state_sync *ret)
         if (strcasecmp(old->standbys[i], v->name) != 0)
             add(ret->standbys, &ret->standbys_nr, old->standbys[i]);
     }
-    add(ret->standbys, &ret->standbys_nr, old->primary);
+    if (old->primary[0] != 0)
+        add(ret->standbys, &ret->standbys_nr, old->primary);
     ret->quorum = old->quorum < ret->standbys_nr ? old->quorum : ret->standbys_nr;
 }
 

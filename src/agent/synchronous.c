@@ -64,6 +64,26 @@ static const struct ha_peer *peer_of(const struct ha_view *v, const char *applic
     return NULL;
 }
 
+/* Log index at which this member (NULL: any member) last returned with an empty Raft directory; 0 never. */
+static uint64_t readmission(const struct agent *a, const char *name)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+
+    for (unsigned i = s->removed_nr; i > 0; i--) {
+        if (s->removed[i - 1].replaced && (name == NULL || strcmp(s->removed[i - 1].name, name) == 0))
+            return s->removed[i - 1].index;
+    }
+    return 0;
+}
+
+bool agent_sync_restorable(const struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    struct state_sync before = s->sync_before;
+
+    return !sync_remove_admitted(s, before.version, &before);
+}
+
 static void view_peers(const struct agent *a, const struct ha_view *v, struct sync_view *s)
 {
     for (unsigned i = 0; i < v->pg->senders_nr; i++) {
@@ -80,6 +100,9 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
                                   .state_rank = state_rank(sender->sync_state),
                                   .lsn = sender_lsn(a, sender),
                                   .flush_lsn = sender->flush_lsn};
+        /* The walsender may still be that of the lost host, until wal_sender_timeout. */
+        if (peer->lsn < next.flush_lsn && readmission(a, peer->name) != 0)
+            next.flush_lsn = peer->lsn;
         next.waited = next.state_rank > state_rank("potential");
         memcpy(next.name, peer->name, sizeof(next.name));
         while (p < s->peers + s->peers_nr && strcmp(p->name, peer->name) != 0)
@@ -97,8 +120,14 @@ static void note_loaded(struct agent *a, const struct ha_view *v, bool open)
 {
     struct agent_sync *sync = &a->sync;
 
-    if (!open) {
+    if (sync->readmission != readmission(a, NULL)) {
+        sync->readmission = readmission(a, NULL);
+        sync->readmission_ms = v->now_ms;
+    }
+    /* A member that was admitted again must also reach what was acknowledged under its name before. */
+    if (!open || v->pg->query_ms <= sync->readmission_ms) {
         sync->loaded_pid = 0;
+        sync->loaded_lsn = 0;
         return;
     }
     if (sync->loaded_pid == v->pg->pid && strcmp(sync->loaded, v->pg->sync_names) == 0)
@@ -112,15 +141,20 @@ static void note_loaded(struct agent *a, const struct ha_view *v, bool open)
 
 static void view_init(struct agent *a, const struct ha_view *v, bool open, struct sync_view *s)
 {
-    const struct agent_sync *sync = &a->sync;
+    struct agent_sync *sync = &a->sync;
     const struct state *state = dcs_state(a->cfg.dcs);
+    /* An admission may have been committed between our proposal and its commit. */
+    uint64_t known_index = sync->published_epoch == v->epoch ? sync->published_from : state->sync.version;
+    bool outdated;
 
+    sync->trusted = state->sync;
+    outdated = sync_remove_admitted(state, known_index, &sync->trusted);
     *s = (struct sync_view){.name = v->name,
                             .mode = a->dynconf.sync_mode,
                             .strict = a->dynconf.sync_strict,
                             .count = a->dynconf.sync_node_count,
                             .max_lag = a->dynconf.maximum_lag_on_syncnode,
-                            .record = &state->sync,
+                            .record = &sync->trusted,
                             .out = a->pending[PROPOSAL_SYNC].out || state->index < sync->published,
                             /* Without SQL the promotion itself proves that the value is loaded. */
                             .standby = v->pg->run == PG_RUN_UP && v->pg->recovery && !v->pg->query_failing,
@@ -131,8 +165,8 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
                             .loaded_lsn = sync->loaded_lsn,
                             .flush_lsn = v->pg->flush_lsn};
     s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
-                sync->published_epoch == v->epoch;
-    s->reopen = !open && v->sync_primary && sync->reopen_epoch == v->epoch;
+                sync->published_epoch == v->epoch && !outdated;
+    s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->epoch;
     if (open)
         view_peers(a, v, s);
 }
@@ -177,8 +211,8 @@ void agent_gather_sync(struct agent *a, struct ha_view *v)
 
     v->sync_active = record->active;
     v->sync_quorum = record->quorum;
-    v->sync_primary = record->active && strcmp(record->primary, v->name) == 0;
-    v->sync_member = v->sync_primary || listed(record, v->name);
+    v->sync_member = sync_trusts(dcs_state(a->cfg.dcs), v->name);
+    v->sync_primary = v->sync_member && strcmp(record->primary, v->name) == 0;
     gather_asked(a, v);
     note_loaded(a, v, known);
     a->sync.step.action = SYNC_KEEP;
@@ -188,7 +222,7 @@ void agent_gather_sync(struct agent *a, struct ha_view *v)
         return;
     /* It was the primary already when it got the lock, or has been one since: what it has written then
      * and nobody acknowledged is in its WAL. */
-    if (open || (v->sync_primary && a->sync.proposed_epoch != v->epoch))
+    if (open || (strcmp(record->primary, v->name) == 0 && a->sync.proposed_epoch != v->epoch))
         a->sync.reopen_epoch = v->epoch;
     view_init(a, v, open, &s);
     v->sync_open = open;
@@ -234,6 +268,7 @@ static void propose(struct agent *a, const struct ha_view *v)
     if (!agent_propose(a, PROPOSAL_SYNC, &c))
         return;
     a->sync.proposed_epoch = v->epoch;
+    a->sync.proposed_from = dcs_state(a->cfg.dcs)->index;
     log_info(a->cfg.log, "%s", a->sync.step.reason);
 }
 
@@ -254,6 +289,7 @@ void agent_sync_proposed(struct agent *a, int err, uint64_t index)
     if (err == 0) { /* the state machine takes none of the earlier ones any more */
         sync->published = index;
         sync->published_epoch = sync->proposed_epoch;
+        sync->published_from = sync->proposed_from;
         sync->unsettled = false;
         trace_published(a->cfg.trace, &dcs_state(a->cfg.dcs)->sync);
     } else if (err != ERR_REJECTED && err != ERR_TIMEOUT) {

@@ -2,6 +2,7 @@
 
 #include "sim.h"
 #include "sim_fault.h"
+#include "pgquorum/sync.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -63,6 +64,7 @@ struct sim_check {
     uint64_t leased_epoch, leased_to_ms; /* the latest end, in world time, of a lease counted in that epoch */
     uint64_t leased_local_ms;            /* the newest one, by its holder's clock */
     bool any_wiped;
+    bool failover_requested; /* in the state before */
     uint64_t system_id;
     uint64_t sync_hash;
     uint64_t term; /* greatest with a Raft leader */
@@ -541,6 +543,10 @@ static void check_newest(struct sim_node *n, const struct state *state)
         sim_kill_postgres(sim_node_named(s, c->lock.holder));
     c->failsafe = state->failsafe;
     c->failsafe.names = NULL; /* the state's */
+    if (state->lock.granted_index == state->index && state->sync.active && !c->failover_requested &&
+        sync_admission(state, state->lock.holder) > state->sync.version)
+        sim_fail(s, "S13: %s was elected as synchronous after it had lost its Raft directory", state->lock.holder);
+    c->failover_requested = state->request.id != 0 && state->request.kind == REQUEST_FAILOVER;
     note_lock(s, &state->lock);
     c->lock = state->lock;
     check_request(s, state);

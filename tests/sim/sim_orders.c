@@ -1,6 +1,7 @@
 #include "sim.h"
 
 #include "sim_check.h"
+#include "pgquorum/sync.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -77,6 +78,36 @@ bool sim_unfence(struct sim *s)
     return true;
 }
 
+/* The synchronous set has no successor left, because a member of it has lost its Raft directory. The operator knows that its
+ * data is intact, and names the member with the most WAL. NULL: not so. */
+static struct sim_node *vouched_for(struct sim *s)
+{
+    const struct state *state = NULL;
+    struct sim_node *best = NULL;
+    unsigned trusted = 0, readmitted = 0;
+
+    for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (n->agent_up && dcs_state(n->dcs)->index >= sim_check_index(s))
+            state = dcs_state(n->dcs);
+    }
+    if (state == NULL || state->lock.phase != LOCK_FREE)
+        return NULL;
+    for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (!state_sync_has(state, n->name) || n->config.tags.nofailover)
+            continue;
+        if (!n->agent_up || (sync_trusts(state, n->name) && strcmp(state->sync.primary, n->name) == 0))
+            return NULL;
+        if (sync_trusts(state, n->name))
+            trusted++;
+        else
+            readmitted++;
+        if (sim_wal_has(&s->wals, sim_pg_durable(&n->pg), s->clients.acked_sync) &&
+            (best == NULL || sim_pg_end(&n->pg) > sim_pg_end(&best->pg)))
+            best = n;
+    }
+    return readmitted > 0 && trusted <= state->sync.quorum ? best : NULL;
+}
+
 struct sim_node *sim_adviser(struct sim *s)
 {
     struct sim_node *adviser = NULL;
@@ -87,7 +118,7 @@ struct sim_node *sim_adviser(struct sim *s)
         if (n->agent_up && strstr(agent_reason(n->agent), "newer than the failsafe record") != NULL)
             adviser = n;
     }
-    return adviser;
+    return adviser != NULL ? adviser : vouched_for(s);
 }
 
 void sim_follow_advice(struct sim *s)
@@ -97,8 +128,13 @@ void sim_follow_advice(struct sim *s)
 
     if (n == NULL)
         return;
-    sim_note(s, n, "ORDER failover --unfenced %s, as advised", sim_check_holder(s));
-    request(n, REQUEST_FAILOVER, "", n->name, sim_check_holder(s));
+    if (state_failsafe_allows(dcs_state(n->dcs), dcs_identity(n->dcs)->id)) {
+        sim_note(s, n, "ORDER failover: a synchronous member has lost its Raft directory");
+        request(n, REQUEST_FAILOVER, "", n->name, "");
+    } else {
+        sim_note(s, n, "ORDER failover --unfenced %s, as advised", sim_check_holder(s));
+        request(n, REQUEST_FAILOVER, "", n->name, sim_check_holder(s));
+    }
     s->clients.forgiven = forgiven; /* good advice loses nothing that was promised */
 }
 

@@ -3,6 +3,7 @@
 #   - job_name: pgquorum
 #     static_configs:
 #     - targets: ['10.0.0.1:8008', '10.0.0.2:8008', '10.0.0.3:8008']
+# `runbook` is a page of the manual, in the repository or under /usr/local/share/doc/pgquorum.
 groups:
 - name: pgquorum
   rules:
@@ -13,6 +14,7 @@ groups:
     annotations:
       summary: "{{ $labels.scope }} has no primary"
       description: "Nothing can be written. `pgquorum explain` says why."
+      runbook: docs/runbooks/no-primary.md
   - alert: PgquorumNodeDown
     expr: up{job="pgquorum"} == 0
     for: 30s
@@ -20,12 +22,14 @@ groups:
     annotations:
       summary: "{{ $labels.instance }} does not answer"
       description: "The agent or the host is down."
+      runbook: docs/runbooks/node-down.md
   - alert: PgquorumNoQuorum
     expr: pgquorum_quorum == 0
     for: 15s
     labels: {severity: critical}
     annotations:
       summary: "{{ $labels.name }} reaches no majority of the voters of {{ $labels.scope }}"
+      runbook: docs/runbooks/no-majority.md
   - alert: PgquorumNoSuccessor
     expr: (pgquorum_successors == 0) and on (scope, name) (patroni_primary == 1)
     for: 1m
@@ -33,18 +37,21 @@ groups:
     annotations:
       summary: "Nobody could take over from {{ $labels.name }} in {{ $labels.scope }}"
       description: "`pgquorum explain` says why for each member."
+      runbook: docs/runbooks/no-successor.md
   - alert: PgquorumNotStreaming
     expr: (patroni_replica == 1) and on (scope, name) (patroni_postgres_streaming == 0)
     for: 1m
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.name }} does not stream"
+      runbook: docs/runbooks/not-streaming.md
   - alert: PgquorumWalGone
     expr: pgquorum_wal_gone == 1
     labels: {severity: warning}
     annotations:
       summary: "The primary has removed WAL that {{ $labels.name }} needs"
       description: "`pgquorum reinit {{ $labels.scope }} {{ $labels.name }}` copies it anew."
+      runbook: docs/runbooks/not-streaming.md
   - alert: PgquorumReplicationLag
     expr: >-
       max by (scope) (patroni_xlog_location) - on (scope) group_right () patroni_xlog_replayed_location{}
@@ -53,33 +60,39 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.name }} is {{ $value | humanize1024 }}B behind"
+      runbook: docs/runbooks/not-streaming.md
   - alert: PgquorumGuardDead
     expr: pgquorum_guard_alive == 0
     labels: {severity: critical}
     annotations:
       summary: "The guard of {{ $labels.name }} is gone"
-      description: "This node will not be promoted. Restart pgquorum there; PostgreSQL goes on meanwhile."
+      description: "This node will not be promoted. Its agent exits, and must be restarted to get a new guard."
+      runbook: docs/runbooks/node-down.md
   - alert: PgquorumSlotRetainsWal
     expr: pgquorum_slot_retained_bytes > 10737418240
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: "Slot {{ $labels.slot }} of {{ $labels.name }} keeps {{ $value | humanize1024 }}B of WAL"
+      runbook: docs/runbooks/disk-full.md
   - alert: PgquorumSlotGap
     expr: max by (scope, slot) (increase(pgquorum_slot_gaps_total[10m])) > 0
     labels: {severity: critical}
     annotations:
       summary: "Slot {{ $labels.slot }} of {{ $labels.scope }} was made anew: its consumer has missed changes"
       description: "`pgquorum slots` says which. The consumer must start over with a snapshot."
+      runbook: docs/runbooks/slot-gap.md
   - alert: PgquorumPaused
     expr: max by (scope) (patroni_is_paused) == 1
     for: 1h
     labels: {severity: info}
     annotations:
       summary: "{{ $labels.scope }} is in maintenance mode: nobody takes over by itself"
+      runbook: docs/runbooks/no-successor.md
   - alert: PgquorumFailover
     expr: changes(pgquorum_epoch[10m]) > 0
     labels: {severity: info}
     annotations:
       summary: "The leader of {{ $labels.scope }} has changed"
-      description: "`pgquorum history` shows when and why."
+      description: "`pgquorum history` shows when; the former primary's log shows why."
+      runbook: docs/runbooks/leader-changed.md

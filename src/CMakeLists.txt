@@ -12,3 +12,7 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/pgquorum.1 DESTINATION share/man/man1)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/pgquorum.bash DESTINATION share/bash-completion/completions RENAME pgquorum)
 # It is looked up by the name of the command, and patronictl may be a link to this one.
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/pgquorum.bash DESTINATION share/bash-completion/completions RENAME patronictl)
+
+# The layout is the repository's, so that links between pages and the paths in messages and alerts hold.
+install(DIRECTORY ../docs ../conf DESTINATION share/doc/pgquorum)
+install(FILES ../README.md ../CHANGELOG.md ../CONTRIBUTING.md ../LICENSE DESTINATION share/doc/pgquorum)

@@ -53,23 +53,29 @@ tests:
       exp_annotations:
         summary: c has no primary
         description: Nothing can be written. `pgquorum explain` says why.
+        runbook: docs/runbooks/no-primary.md
   - eval_time: 4m
     alertname: PgquorumNotStreaming
     exp_alerts:
     - exp_labels: {scope: c, name: b, severity: warning}
-      exp_annotations: {summary: b does not stream}
+      exp_annotations:
+        summary: b does not stream
+        runbook: docs/runbooks/not-streaming.md
   - eval_time: 4m
     alertname: PgquorumReplicationLag
     exp_alerts:
     - exp_labels: {scope: c, name: b, severity: warning}
-      exp_annotations: {summary: b is 512MiB behind}
+      exp_annotations:
+        summary: b is 512MiB behind
+        runbook: docs/runbooks/not-streaming.md
   - eval_time: 4m
     alertname: PgquorumFailover
     exp_alerts:
     - exp_labels: {scope: c, name: b, severity: info}
       exp_annotations:
         summary: The leader of c has changed
-        description: "`pgquorum history` shows when and why."
+        description: "`pgquorum history` shows when; the former primary's log shows why."
+        runbook: docs/runbooks/leader-changed.md
 - name: a replication slot was made anew
   interval: 5s
   input_series:
@@ -84,3 +90,4 @@ tests:
       exp_annotations:
         summary: "Slot cdc of c was made anew: its consumer has missed changes"
         description: "`pgquorum slots` says which. The consumer must start over with a snapshot."
+        runbook: docs/runbooks/slot-gap.md

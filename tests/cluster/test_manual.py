@@ -1,0 +1,115 @@
+"""The manual: its links, its generated reference, and the README's quick start."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pgquorum_cluster
+import yaml
+
+ROOT = Path(pgquorum_cluster.ROOT)
+MANUAL = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
+FENCED = re.compile(r"^ *```.*?^ *```", re.M | re.S)
+
+
+def anchors(page):
+    headings = re.findall(r"^#+ (.*)", FENCED.sub("", page.read_text()), re.M)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def links(page):
+    """The file and anchor of each link into the repository."""
+    for path, anchor in re.findall(r"\]\((?!\w+:)([^)#]*)#?([^)]*)\)", FENCED.sub("", page.read_text())):
+        yield (page.parent / path).resolve() if path else page, anchor
+
+
+def broken_links(page):
+    return [(to, anchor) for to, anchor in links(page) if not to.exists() or (anchor and anchor not in anchors(to))]
+
+
+def reference(root, mode):
+    command = [root / "scripts/reference", mode, "--program", pgquorum_cluster.BINARY]
+    result = subprocess.run(command, capture_output=True, text=True)
+    return result.returncode, result.stderr
+
+
+def test_links():
+    pages = [*MANUAL, *ROOT.glob("tests/*/*.md"), *ROOT.glob("jepsen/*.md")]
+    assert {page: broken for page in pages if (broken := broken_links(page))} == {}
+
+
+def test_broken_links_are_found(tmp_path):
+    page = tmp_path.resolve() / "page.md"
+    page.write_text("# 1. A `title`\n[a](#1-a-title) [b](#comment) [c](gone.md)\n```sh\n# comment\n```\n")
+    assert broken_links(page) == [(page, "comment"), (page.with_name("gone.md"), "")]
+
+
+def test_every_page_is_listed():
+    listed = {to for index in ("README.md", "docs/runbooks/README.md") for to, _ in links(ROOT / index)}
+    assert set(ROOT.glob("docs/**/*.md")) - listed == set()
+
+
+def test_pages_cited_by_the_sources_exist():
+    files = [path for top in ("src", "include", "conf", "scripts") for path in (ROOT / top).rglob("*")]
+    text = "".join(path.read_text(errors="replace") for path in files if path.is_file())
+    cited = set(re.findall(r"\bdocs/[\w/-]+\.md", text))
+    assert cited and [page for page in cited if not (ROOT / page).exists()] == []
+
+
+def test_every_alert_has_a_runbook():
+    (group,) = yaml.safe_load((ROOT / "conf/prometheus-rules.yml").read_text())["groups"]
+    for rule in group["rules"]:
+        for page in (rule["annotations"]["runbook"], "docs/runbooks/README.md"):
+            assert f"`{rule['alert']}`" in (ROOT / page).read_text()
+
+
+def test_reference_is_current():
+    assert reference(ROOT, "--check") == (0, "")
+
+
+def test_a_new_route_makes_the_reference_stale(tmp_path):
+    for top in ("docs", "scripts", "src"):
+        shutil.copytree(ROOT / top, tmp_path / top)
+    router = tmp_path / "src/http/router.c"
+    router.write_text(router.read_text().replace("routes[] = {", 'routes[] = {\n    {HTTP_METHOD_GET, "new", f},'))
+    undescribed = "docs/api.md: fill in the empty cells of `GET /new`\n"
+    stale = "docs/api.md is out of date: run scripts/reference --write\n"
+    assert reference(tmp_path, "--check") == (1, stale + undescribed)
+    assert reference(tmp_path, "--write") == (1, undescribed)
+    assert reference(tmp_path, "--check") == (1, undescribed)
+
+
+def test_reference_has_the_metrics_of_a_running_node(make_cluster):
+    primary = make_cluster(size=1).start().wait_primary()
+    served = re.findall(r"^# TYPE (\w+) (\w+)", primary.rest("/metrics")[1], re.M)
+    listed = re.findall(r"^\| `(\w+)` \| (\w+)", (ROOT / "docs/reference/metrics.md").read_text(), re.M)
+    assert served and sorted(served) == listed
+
+
+def test_quick_start():
+    """Runs the block unchanged, so it uses build/ and Debian's PostgreSQL whatever the other tests use."""
+    commands = re.search(r"## Quick start\n.*?```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1]
+    demo = Path("/tmp/pgquorum-demo")
+    assert not demo.exists(), "a demo is running; end it with scripts/demo --stop"
+    try:
+        result = subprocess.run(["bash", "-euxc", commands], cwd=ROOT, stdin=subprocess.DEVNULL, text=True,
+                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=900)
+        assert result.returncode == 0, result.stdout
+        assert not demo.exists()
+    finally:
+        subprocess.run([ROOT / "scripts/demo", "--stop"], check=True)
+    output = {part.split()[0]: part for part in result.stdout.split("\n+ build/src/pgquorum ")}
+    assert (output["list"].count("| Leader "), output["list"].count("| streaming ")) == (1, 2)
+    assert "takes over in about" in output["explain"]
+    assert "Successfully switched over" in output["switchover"]
+
+
+def test_stopping_the_demo_spares_a_reused_pid(tmp_path):
+    demo = tmp_path / "demo"
+    (demo / "n1").mkdir(parents=True)
+    (demo / ".pgquorum-demo").touch()
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as unrelated:
+        (demo / "n1/pid").write_text(f"{unrelated.pid}\n")
+        subprocess.run([ROOT / "scripts/demo", "--stop", "--dir", demo], check=True)
+    assert unrelated.returncode == 0 and not demo.exists()

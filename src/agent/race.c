@@ -176,6 +176,8 @@ enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t 
             return race_say(reason, HA_RACE_WAIT, "the lock is free; waiting for the position of %s",
                             p->name);
         }
+        if (race_awaits_position(v, p)) /* the turns begin after that wait, or the first three would coincide */
+            delay_ms = RACE_ANSWER_MS;
         if (!eligible_for(v, p, LEAD_RIVAL))
             continue;
         if (ranking_before(p, &self)) {
@@ -184,7 +186,7 @@ enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t 
                 ahead = p;
         }
     }
-    delay_ms = (uint64_t)rank * RACE_RANK_MS + (ahead != NULL ? RACE_BEHIND_MS : 0);
+    delay_ms += (uint64_t)rank * RACE_RANK_MS + (ahead != NULL ? RACE_BEHIND_MS : 0);
     if (v->now_ms < v->free_since_ms + delay_ms) {
         *ret_wake_ms = v->free_since_ms + delay_ms;
         return race_say(reason, HA_RACE_WAIT, "the lock is free; %s",

@@ -24,10 +24,8 @@ static uint64_t draw(struct sim *s, uint64_t below)
     return sim_draw(s, SIM_STREAM_FAULT, below);
 }
 
-static void impair(struct sim_node *n)
+static void impair(struct sim_node *n, uint64_t impairment)
 {
-    uint64_t impairment = draw(n->sim, IMPAIRMENTS + 2);
-
     sim_note(n->sim, n, "FAULT impairment %u before the forecast", (unsigned)impairment);
     switch (impairment) {
     case RECEIVES_NOTHING:
@@ -56,11 +54,12 @@ static void prepare(struct sim *s, struct sim_node *primary)
         "{\"slots_strict\": true}",
     };
     uint64_t loop_wait_ms = agent_dynconf(primary->agent)->loop_wait_ms;
+    bool all_lag = draw(s, 4) == 0;
 
     sim_configure(primary, changes[draw(s, sizeof(changes) / sizeof(changes[0]))]);
     for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
         if (n != primary && n->agent_up && !n->config.witness)
-            impair(n);
+            impair(n, all_lag ? RECEIVES_NOTHING : draw(s, IMPAIRMENTS + 2));
     }
     sim_run(s, WRITING_MS);
     s->clients.every_ms = UINT32_MAX;

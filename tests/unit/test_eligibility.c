@@ -65,6 +65,20 @@ static void test_ranking(void **state)
     expect_successor(&s, "n1");
 }
 
+static void test_silent_member_does_not_void_the_ranking(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_init(&s);
+    scene_peer(&s, "n2")->priority = 2;
+    scene_peer(&s, "n3")->final = false;
+    s.v.free_since_ms = NOW - 200; /* the wait for n3 ends, and it is n2's turn */
+    assert_false(decide(&s).also & HA_TAKE_LOCK);
+    s.v.free_since_ms = NOW - 300;
+    assert_true(decide(&s).also & HA_TAKE_LOCK);
+}
+
 static void test_every_local_obstacle_counts(void **state)
 {
     struct scene s;
@@ -226,6 +240,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_ranking),
+        cmocka_unit_test(test_silent_member_does_not_void_the_ranking),
         cmocka_unit_test(test_every_local_obstacle_counts),
         cmocka_unit_test(test_position_has_an_age),
         cmocka_unit_test(test_old_position_of_a_streaming_standby_is_not_lag),

@@ -1,0 +1,121 @@
+"""The diagnostics, the health checks and the answer to a switchover agree with what the cluster does."""
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import processes
+from processes import wait_for
+from test_candidates import says, tag
+
+
+def explained(node, member):
+    return next(row for row in node.rest("/explain")[1]["members"] if row["name"] == member.name)
+
+
+def fall_behind(primary, standby):
+    """Freezes the standby's walsender, then writes 3 MB."""
+    (sender,) = primary.sql("select pid from pg_stat_replication where application_name = %s", standby.name)
+    processes.freeze(lambda: sender)
+    primary.sql("create table filler as select repeat('x', 1000) from generate_series(1, 3000)")
+    wait_for(lambda: primary.cluster.members(standby)[standby.name]["lag"] > 1048576, f"the lag of {standby}")
+
+
+def assert_no_successor(cluster, node, cause):
+    doctor = cluster.cli("doctor", node=node, check=False)
+    assert doctor.returncode == 1 and "wrong  no member could take over" in doctor.stdout, doctor.stdout
+    assert cause in doctor.stdout, doctor.stdout
+    assert node.rest("/explain")[1]["successor"] is None
+    (sample,) = [line for line in node.rest("/metrics")[1].splitlines() if line.startswith("pgquorum_successors")]
+    assert sample.endswith(" 0")
+
+
+def test_lock_holder_is_not_primary_until_promoted(make_cluster):
+    cluster = make_cluster()
+    gate = os.path.join(cluster.directory, "gate")
+    for node in cluster.nodes:
+        node.extra = {"postgresql": {"pre_promote": f"sh -c 'until test -e {gate}; do sleep 0.1; done'"}}
+        node.write_config()
+    cluster.start().wait_healthy()
+    new = cluster.standbys()[0]
+    with ThreadPoolExecutor() as pool:
+        switchover = pool.submit(cluster.cli, "switchover", "--candidate", new.name, "--force")
+        wait_for(lambda: new.status("/leader") == 200, f"{new} to hold the lock")
+        assert new.status("/primary") == 503
+        assert f"wrong  {new} holds the lock, but" in cluster.cli("doctor", node=new, check=False).stdout
+        assert not switchover.done()
+        os.mkdir(gate)
+        assert "Successfully switched over" in switchover.result().stdout
+    new.sql("create table written ()")
+    assert new.status("/primary") == 200
+
+
+def test_holder_does_not_step_down_for_a_lagging_standby(make_cluster):
+    cluster = make_cluster(dcs={"primary_start_timeout": 0}).start()
+    primary = cluster.wait_healthy()
+    epoch = primary.epoch()
+    never, late = cluster.standbys()
+    tag(never, nofailover=True)
+    fall_behind(primary, late)
+    wait_for(lambda: not explained(primary, late)["may_take_over"], "the lag to be an obstacle")
+    assert_no_successor(cluster, primary, "more than maximum_lag_on_failover")
+    refusal = cluster.cli("switchover", "--candidate", late.name, "--force", check=False)
+    assert refusal.returncode == 1 and "more than maximum_lag_on_failover" in refusal.stdout
+    processes.kill(primary.postgres_pids)
+    wait_for(lambda: not primary.value("select pg_is_in_recovery()"), "crash recovery")
+    assert primary.epoch() == epoch
+
+
+def test_diverged_former_primary_is_no_successor(make_cluster):
+    """The former primary runs as a standby on its old timeline and cannot log in to the new primary."""
+    cluster = make_cluster().start()
+    old = cluster.wait_healthy()
+    senders = [pid for (pid,) in old.sql("select pid from pg_stat_replication")]
+    processes.freeze(lambda: senders)
+    old.sql("create table lost ()")
+    old.kill_all()
+    new = cluster.wait_primary(other_than=old)
+    (other,) = set(cluster.nodes) - {old, new}
+    cluster.wait_healthy([new, other])
+    tag(other, nofailover=True)
+    new.stop()
+    new.extra = {"postgresql": {"pg_hba": ["local all all trust"], "use_unix_socket": True}}
+    new.write_config()
+    old.start()
+    says(old, "must be compared with a later primary")
+    new.start()
+    wait_for(lambda: new.status("/primary") == 200 and new.timeline() == 3, f"{new} to lead again")
+    wait_for(lambda: old.status("/replica") == 200, f"{old} to serve reads")
+    assert old.status("/replica?lag=1GB") == 503
+    assert_no_successor(cluster, new, "it is a former primary on timeline 1")
+    new.kill_all()
+    refusal = "may not lead: it is a former primary on timeline 1, the cluster on 3"
+    wait_for(lambda: refusal in old.log(), f"{old} to refuse the free lock")
+
+
+def test_failing_status_query_is_shown(make_cluster):
+    cluster = make_cluster().start()
+    primary = cluster.wait_healthy()
+    standby = cluster.standbys()[0]
+    primary.sql("alter function pg_catalog.pg_is_wal_replay_paused rename to renamed")
+    error = "pg_is_wal_replay_paused() does not exist"
+    for node in (primary, standby):
+        wait_for(lambda: error in explained(primary, node).get("query_error", ""), f"the error of {node}", limit=30)
+    assert explained(primary, standby)["query_age_ms"] > 0
+    assert primary.status("/primary") == 200
+    for command, code in (("list", 0), ("explain", 0), ("doctor", 1)):
+        result = cluster.cli(command, node=primary, check=False)
+        assert error in result.stdout and result.returncode == code, result.stdout
+    primary.sql("alter function pg_catalog.renamed rename to pg_is_wal_replay_paused")
+    wait_for(lambda: cluster.cli("doctor", check=False).returncode == 0, "doctor to find nothing wrong")
+
+
+def test_failover_to_a_lagging_quorum_standby_asks(make_cluster):
+    cluster = make_cluster(dcs={"synchronous_mode": "quorum"}).start()
+    primary = cluster.wait_healthy()
+    late = cluster.standbys()[0]
+    wait_for(lambda: all(node.status("/quorum") == 200 for node in cluster.standbys()), "two quorum standbys")
+    fall_behind(primary, late)
+    result = cluster.cli("failover", "--candidate", late.name, input="n\n", check=False)
+    assert f"Warning: {late} may lack acknowledged commits" in result.stdout
+    assert f"possibly lagging node {late}?" in result.stdout
+    assert result.returncode == 1 and cluster.primary() is primary

@@ -346,8 +346,9 @@ static void gather_start_deadline(struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
     uint32_t timeout_ms = a->dynconf.primary_start_timeout_ms;
-    bool starting = pg->order == PG_ORDER_START_PRIMARY ||
-                    (pg->order == PG_ORDER_NONE && pg->run == PG_RUN_STARTING && !pg->standby_signal);
+    /* A server that only rejects the agent's login may be serving clients. */
+    bool recovers = pg->run == PG_RUN_STARTING && !pg->standby_signal && pg->problem[0] == 0;
+    bool starting = pg->order == PG_ORDER_START_PRIMARY || (pg->order == PG_ORDER_NONE && recovers);
 
     if (!v->lock_ours)
         a->start_deadline_ms = 0;

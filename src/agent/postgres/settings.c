@@ -633,6 +633,12 @@ static bool standby_starts(const struct pg *pg)
     return (facts->run == PG_RUN_STARTING || never_answered) && facts->standby_signal;
 }
 
+/* It counts as starting only because the agent cannot log in. */
+static bool locked_out(const struct pg *pg)
+{
+    return pg->facts.run == PG_RUN_STARTING && pg->facts.problem[0] != '\0';
+}
+
 static bool may_apply(const struct pg *pg)
 {
     switch (pg->op.running ? pg->op.order.kind : PG_ORDER_NONE) {
@@ -640,10 +646,11 @@ static bool may_apply(const struct pg *pg)
     case PG_ORDER_CHECK_DIVERGENCE:
     case PG_ORDER_POST_BOOTSTRAP:
         break;
+    case PG_ORDER_START_PRIMARY:
     case PG_ORDER_START_STANDBY:
     case PG_ORDER_RESTART:
         /* A postmaster that refuses connections has installed its handler for SIGHUP. */
-        if (standby_starts(pg) && pg->file_status.failure == QUERY_REFUSED)
+        if (locked_out(pg) || (standby_starts(pg) && pg->file_status.failure == QUERY_REFUSED))
             break;
         return false;
     default:
@@ -653,6 +660,8 @@ static bool may_apply(const struct pg *pg)
         return false;
     if (standby_starts(pg)) /* it may need WAL of the newest primary to accept connections at all */
         return pg->upstream_known;
+    if (locked_out(pg))
+        return !pg->facts.recovery_signal;
     if (pg->facts.run != PG_RUN_UP || pg_position_ms(&pg->facts) == 0)
         return false;
     /* Who an adopted standby follows is known only when the agent has said it. What recovers without being one was started by
@@ -697,7 +706,7 @@ void settings_apply(struct pg *pg)
     files = files_new();
     if (files == NULL)
         return;
-    json_decref(settings_files(pg, pg->facts.recovery || standby_starts(pg), files));
+    json_decref(settings_files(pg, pg->facts.run == PG_RUN_UP ? pg->facts.recovery : standby_starts(pg), files));
     settings->running = job_submit(pg, &files->job, applied) == 0;
 }
 

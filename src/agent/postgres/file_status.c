@@ -15,7 +15,6 @@
 enum {
     POLL_MS = 500,
     FAST_POLL_MS = 50,
-    SETTLED_MS = 1000, /* a starting standby without progress for so long has replayed what it has */
     CONTROL_MS = 5000,
     SCAN_BYTES = 256 << 20,
 };
@@ -82,8 +81,7 @@ static bool wanted(const struct pg *pg)
     if (facts->run != PG_RUN_STARTING)
         return false;
     return failure == QUERY_NO_SLOT ||
-           (failure == QUERY_REFUSED && facts->standby_signal && pg->startup.process.state == 'S' &&
-            pg->startup.restore.pid == 0 && pg_now_ms(pg) >= facts->progress_ms + SETTLED_MS);
+           (failure == QUERY_REFUSED && facts->standby_signal && startup_idle(pg));
 }
 
 static struct wal_position control_end(const struct pg_control *control)

@@ -16,8 +16,10 @@ enum {
     OPERATION_POLL_MS = 100,
     POLL_MS = 500,
     BLOCK_BYTES = 8 << 10,
-    IDLE_BYTES = 128 << 10, /* a standby that waits for WAL rereads its last pages, and its configuration */
     BUSY_TICKS = 3,
+    BUSY_MS_PER_TICK = 40, /* a quarter of one CPU */
+    IDLE_MS = 1000,
+    START_RESTORES = 8, /* more than a start needs for history files and its checkpoint */
     CONFLICT_MS = 2000, /* asleep so long in a promotion: a conflict, even if the title does not show it */
     SUSPEND_MS = 60000,
     DOUBLINGS_MAX = 10,
@@ -175,12 +177,18 @@ static void sample_run(struct job *job)
         sample->restore.fetched_bytes = (uint64_t)file.st_size;
 }
 
-static bool process_worked(const struct procfs_sample *before, const struct procfs_sample *now, uint64_t min_bytes)
+/* A standby that waits for WAL rereads its last pages at each retry, so only a high rate counts. In a promotion it
+ * does not retry, and any block counts. */
+static bool process_worked(const struct pg *pg, const struct procfs_sample *now)
 {
-    if (now->pid != before->pid)
+    const struct procfs_sample *before = &pg->startup.process;
+    uint64_t elapsed_ms = promoting(pg) ? 0 : pg_now_ms(pg) - pg->startup.sample_ms;
+    uint64_t min_bytes = BLOCK_BYTES * (1 + elapsed_ms), min_ticks = BUSY_TICKS + elapsed_ms / BUSY_MS_PER_TICK;
+
+    if (now->pid != before->pid || (now->state == 'R' && before->state == 'R' && now->cpu_ticks > before->cpu_ticks))
         return true;
     return now->pid != 0 &&
-           (now->io_bytes >= before->io_bytes + min_bytes || now->cpu_ticks >= before->cpu_ticks + BUSY_TICKS ||
+           (now->io_bytes >= before->io_bytes + min_bytes || now->cpu_ticks >= before->cpu_ticks + min_ticks ||
             (now->state == 'D' && now->switches != before->switches)); /* fsync: I/O completes, but counts no bytes */
 }
 
@@ -194,14 +202,17 @@ static void sample_done(struct pg *pg, struct job *job)
     watch->busy = false;
     if (pg->closing || job->err != 0 || sample->postmaster != pg->process.pid || pg->facts.run == PG_RUN_STOPPING)
         return;
+    watch->empty_restores += other_run && watch->restore.pid != 0;
     if (other_run || fetched)
         watch->restore_ms = pg_now_ms(pg);
     if (fetched || (other_run && promoting(pg)) ||
-        process_worked(&watch->process, &sample->process, promoting(pg) ? BLOCK_BYTES : IDLE_BYTES)) {
+        process_worked(pg, &sample->process)) {
+        watch->empty_restores = 0;
         pg->facts.progress_ms = pg_now_ms(pg);
         if (promoting(pg))
             op_limit(pg, pg_ctl_timeout_ms(pg));
     }
+    watch->sample_ms = pg_now_ms(pg);
     watch->process = sample->process;
     watch->restore = sample->restore;
     end_conflict(pg, sample);
@@ -243,6 +254,15 @@ void startup_check(struct pg *pg)
     } else if (!uv_is_active((uv_handle_t *)&watch->timer) || uv_timer_get_repeat(&watch->timer) != poll_ms) {
         uv_timer_start(&watch->timer, timer_cb, OPERATION_POLL_MS, poll_ms);
     }
+}
+
+bool startup_idle(const struct pg *pg)
+{
+    const struct startup_watch *watch = &pg->startup;
+    bool restoring = watch->restore.pid != 0 || watch->sample_ms < watch->restore_ms + IDLE_MS;
+
+    return watch->process.pid != 0 && watch->process.state == 'S' &&
+           watch->sample_ms >= pg->facts.progress_ms + IDLE_MS && (!restoring || watch->empty_restores >= START_RESTORES);
 }
 
 int startup_init(struct pg *pg)

@@ -18,6 +18,8 @@ struct startup_watch {
     bool busy;
     int postmaster; /* that the samples belong to */
     struct procfs_sample process;
+    uint64_t sample_ms;
+    unsigned empty_restores; /* runs of restore_command since the last progress */
     struct restore_call restore;
     uint64_t restore_ms;         /* when that run began or last fetched something */
     bool restore_suspect;        /* silent for half its limit: if the server ends now, the run counts as hung */
@@ -28,6 +30,8 @@ struct startup_watch {
 int startup_init(struct pg *pg);
 /* Called whenever the facts have changed. */
 void startup_check(struct pg *pg);
+/* The startup process has replayed what it can get, and waits for more WAL. */
+bool startup_idle(const struct pg *pg);
 void startup_close(struct pg *pg);
 
 #endif

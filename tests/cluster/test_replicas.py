@@ -233,7 +233,7 @@ def test_restore_without_leader(make_cluster):
     cluster = make_cluster(size=1)
     node = cluster.nodes[0]
     backup = os.path.join(cluster.directory, "backup")
-    restore = script(cluster, "restore", f"rmdir {node.data}\ncp -a {backup} {node.data}\n")
+    restore = script(cluster, "restore", f"test $# = 0 || exit 1\nrmdir {node.data}\ncp -a {backup} {node.data}\n")
     node.extra = {
         "postgresql": {
             "parameters": archiving(cluster),

@@ -159,12 +159,13 @@ static void run_basebackup(struct pg *pg, op_next next)
 static void run_custom(struct pg *pg, const char *name, const json_t *section, op_next next)
 {
     static const char *const own_keys[] = {"command", "no_params", NULL};
+    static const char *const own_keys_and_flags[] = {"command", "no_params", "keep_data", "no_leader", NULL};
     const char *command = json_string_value(json_object_get(section, "command"));
     struct method method;
     struct buf conninfo;
 
     method_init(&method);
-    method_add_section(&method, section, own_keys);
+    method_add_section(&method, section, method_flag(section, "no_params") ? own_keys_and_flags : own_keys);
     if (!method_flag(section, "no_params")) {
         buf_init(&conninfo, 1 << 15);
         if (pg->op.order.upstream.host[0] != '\0')

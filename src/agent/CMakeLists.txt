@@ -63,6 +63,7 @@ add_library(agent STATIC
   postgres/restore.c
   postgres/rewind.c
   postgres/rewind_check.c
+  postgres/rewind_wal.c
   postgres/compare.c
   postgres/repair.c
   postgres/start_log.c

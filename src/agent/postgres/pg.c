@@ -548,5 +548,6 @@ void pg_free(struct pg *pg)
     free(pg->facts.dynamic_json);
     kept_files_close(pg);
     free(pg->history);
+    free(pg->held_wal);
     free(pg);
 }

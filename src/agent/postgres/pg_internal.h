@@ -229,7 +229,7 @@ struct op {
     uv_timer_t timer, deadline;
     /* return addresses of the shared sequences */
     op_next after_start, after_stop, after_control, after_recover, after_copies, after_scan, after_archive, after_reload;
-    op_next after_repair, after_rewind_check, after_keep_wal;
+    op_next after_repair, after_rewind_check, after_keep_wal, after_release_wal;
     bool start_standby, stop_immediate;
     int found_pid; /* LOOK */
     uint64_t found_ticks;
@@ -709,6 +709,7 @@ struct pg {
     uint32_t compared_timeline; /* of the primary that CHECK_DIVERGENCE has asked last */
     unsigned compared_host;     /* which of the upstream's hosts that was */
     enum failure_step failure_step; /* what facts.failure is about */
+    struct held_wal *held_wal;      /* NULL unless pg_rewind runs */
     struct start_log *start_log;    /* NULL unless a start is being captured */
 
     /* wants */

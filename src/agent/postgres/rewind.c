@@ -9,6 +9,7 @@
 #include "pg_internal.h"
 #include "repair.h"
 #include "rewind_check.h"
+#include "rewind_wal.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -114,7 +115,7 @@ static void rewind_marked_off(struct pg *pg, int err)
 {
     int outcome = pg->op.rewind_err;
 
-    if (err == 0) {
+    if (pg->op.done_job != NULL && pg->op.done_job->err == 0) { /* the marker is gone, even after a cancellation */
         pg->facts.data = PG_DATA_USED;
         pg->facts.half_rewound = false;
     }
@@ -124,12 +125,12 @@ static void rewind_marked_off(struct pg *pg, int err)
     rewind_end(pg, outcome != 0 ? outcome : err);
 }
 
-static void rewound(struct pg *pg, int err)
+static void rewind_released(struct pg *pg, int err)
 {
     char path[PG_PATH_LEN];
     struct files *files;
 
-    pg->op.rewind_err = err;
+    err = pg->op.rewind_err; /* only the result of pg_rewind says what state the data is in */
     if (err != 0 && pg->op.writing) {
         log_error(pg->cfg.log, "pg_rewind failed half-way: the data directory is unusable");
         rewind_end(pg, err); /* the marker stays */
@@ -146,12 +147,19 @@ static void rewound(struct pg *pg, int err)
     op_job(pg, files != NULL ? &files->job : NULL, rewind_marked_off);
 }
 
+static void rewound(struct pg *pg, int err)
+{
+    pg->op.rewind_err = err;
+    seq_release_wal(pg, err == 0, rewind_released);
+}
+
 static void rewind_line(struct pg *pg, bool is_error, const char *line)
 {
     uint64_t bytes, total;
     unsigned percent;
 
     (void)is_error;
+    held_wal_line(pg, line);
     if (strstr(line, "need to copy") != NULL)
         pg->op.writing = true;
     if (progress_parse(line, &bytes, &total, &percent)) {
@@ -201,7 +209,7 @@ static void rewind_run(struct pg *pg, int err)
     const char *at;
 
     if (pg->op.abort_err != 0) {
-        rewind_not_marked(pg, err);
+        rewound(pg, err);
         return;
     }
     pg->op.result.errmsg[0] = '\0'; /* without an answer it is tried without the archive */
@@ -237,12 +245,20 @@ static void rewind_run(struct pg *pg, int err)
 }
 
 /* Told to use restore_command, pg_rewind fails when the files that were just written have none. */
+static void rewind_held(struct pg *pg, int err)
+{
+    if (err != 0)
+        rewound(pg, err);
+    else
+        seq_parameter(pg, "restore_command", rewind_run);
+}
+
 static void rewind_marked(struct pg *pg, int err)
 {
     if (err != 0)
         rewind_not_marked(pg, err);
     else
-        seq_parameter(pg, "restore_command", rewind_run);
+        seq_hold_wal(pg, rewind_held);
 }
 
 static void rewind_mark(struct pg *pg, int err)

@@ -1,0 +1,108 @@
+"""What keeps PostgreSQL from starting is repaired where that is safe, and quoted otherwise."""
+
+import os
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from processes import popen_user, wait_for
+from test_rejoin import wait_listed
+
+
+def single(make_cluster, **parameters):
+    cluster = make_cluster(size=1)
+    (node,) = cluster.nodes
+    node.extra = {"postgresql": {"parameters": parameters}}
+    node.write_config()
+    cluster.start().wait_healthy()
+    return cluster, node
+
+
+def socket_path(node):
+    return os.path.join(node.directory, f".s.PGSQL.{node.pg_port}")
+
+
+def test_leftovers_are_repaired_before_the_first_attempt(make_cluster):
+    cluster, node = single(make_cluster)
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, cwd="/", **popen_user()) as other:
+        reused = f"{other.pid}\n{node.data}\n"
+        for data_lock, socket_lock in (("", "\0" * 60), ("\0" * 90, reused), ("-" + reused, "")):
+            node.kill_all()
+            Path(node.data, "postmaster.pid").write_text(data_lock)
+            Path(socket_path(node) + ".lock").write_text(socket_lock)
+            Path(node.data, "pg_notify").rename(Path(node.directory, f"notify{len(data_lock)}"))
+            os.chmod(node.data, 0o755)
+            node.start()
+            cluster.wait_healthy()
+            assert "PostgreSQL did not start" not in node.log()
+
+
+def test_lock_of_a_socket_in_use_stays(make_cluster):
+    cluster, node = single(make_cluster)
+    node.stop()
+    lock = Path(socket_path(node) + ".lock")
+    lock.touch()
+    cluster.give(lock)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(socket_path(node))
+        cluster.give(socket_path(node))
+        listener.listen()
+        node.start()
+        wait_listed(cluster, '.lock" is empty')
+        assert lock.exists()
+    cluster.wait_healthy()
+
+
+@pytest.mark.parametrize(
+    "parameters", [{}, {"logging_collector": "off"}, {"log_destination": "csvlog"}], ids=["collector", "stderr", "csv"]
+)
+def test_fatal_line_is_quoted(make_cluster, parameters):
+    cluster, node = single(make_cluster, **parameters)
+    obstacle = Path(node.data, "recovery.conf")
+    obstacle.touch()
+    fatal = 'FATAL: using recovery command file "recovery.conf" is not supported'
+    answer = cluster.cli("restart", cluster.scope, node.name, "--force", check=False)
+    assert fatal in answer.stdout + answer.stderr
+    wait_listed(cluster, fatal)
+    assert fatal in node.log()
+    obstacle.unlink()
+    cluster.wait_healthy()
+    wait_for(lambda: "FATAL" not in cluster.cli("list").stdout, "the error to leave the output of list")
+
+
+def test_new_file_systems_as_data_directories(make_cluster):
+    """Each has mode 0755 and an empty lost+found that only root can read."""
+    cluster = make_cluster(size=2)
+    for node in cluster.nodes:
+        cluster.make_directory(node.data)
+        os.chmod(node.data, 0o755)
+        os.mkdir(os.path.join(node.data, "lost+found"), 0)
+    cluster.start().wait_healthy()
+    assert not any(os.path.exists(node.data + ".failed") for node in cluster.nodes)
+
+
+def test_recovered_files_in_lost_and_found_stay(make_cluster):
+    cluster = make_cluster(size=1)
+    recovered = Path(cluster.nodes[0].data, "lost+found", "#1234")
+    cluster.make_directory(recovered.parent)
+    cluster.give(cluster.nodes[0].data)
+    recovered.touch()
+    cluster.start()
+    wait_listed(cluster, "lost+found: Directory not empty")
+    assert recovered.exists()
+
+
+def test_reinit_keeps_the_data_until_the_source_accepts_the_login(make_cluster):
+    cluster = make_cluster(size=2).start()
+    primary = cluster.wait_healthy()
+    (standby,) = cluster.standbys()
+    same_data = standby.watch_data()
+    primary.sql("alter role replicator nologin")
+    cluster.cli("reinit", cluster.scope, standby.name, "--force")
+    wait_for(lambda: "not permitted to log in" in standby.log(), "the refused login")
+    assert same_data()
+    primary.sql("alter role replicator login")
+    cluster.wait_healthy()
+    assert not same_data()

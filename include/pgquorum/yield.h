@@ -42,8 +42,8 @@ struct yield_attempt {
     uint64_t end_lsn; /* end of a standby's WAL, 0 unknown */
     uint32_t timeline;
     bool began_stopped;
-    bool promoting; /* the promotion has begun */
-    bool died;      /* the server ended during it */
+    bool promoting;            /* the promotion has begun */
+    bool died;                 /* the server ended during it */
     struct pg_control control; /* of a primary before it was started */
     /* The other members of the synchronous set before the attempt replaced that set. A member that
      * loses its Raft directory gets a new ID and so drops out. */

@@ -99,12 +99,12 @@ static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
         if ((1U << purpose & BEGIN) != 0)
             return v->pg->recovery ? decide_own_lsn(v->pg) : v->pg->flush_lsn;
         lsn = v->stopped_lsn != 0 ? v->stopped_lsn : greater(lsn, v->pg->flush_lsn);
-        if (v->pg->crashed)
+        if (v->pg->crashed || (v->pg->run != PG_RUN_UP && !p->streaming))
             return lsn;
     }
-    /* A streaming standby has advanced since its position was read. Against a newer position of
+    /* The standby may have advanced since its position was read. Against a newer position of
      * the leader, every standby of a busy cluster would seem to lag. */
-    if (p->streaming && p->lag_reference_lsn != 0 && p->lag_reference_lsn < lsn)
+    if (p->lag_reference_lsn != 0 && p->lag_reference_lsn < lsn)
         return p->lag_reference_lsn;
     return lsn;
 }

@@ -118,7 +118,7 @@ static void test_position_has_an_age(void **state)
     expect_successor(&s, "n1");
 }
 
-static void test_old_position_of_a_streaming_standby_is_not_lag(void **state)
+static void test_old_position_is_not_lag(void **state)
 {
     struct scene s;
     struct ha_peer *n2;
@@ -129,9 +129,9 @@ static void test_old_position_of_a_streaming_standby_is_not_lag(void **state)
     n2 = scene_peer(&s, "n2");
     n2->lag_reference_lsn = n2->lsn;
     expect_successor(&s, "n2");
-    n2->streaming = false;
+    n2->lag_reference_lsn = FAR_LSN;
     assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_LAG);
-    n2->streaming = true;
+    n2->lag_reference_lsn = n2->lsn;
     s.v.phase = LOCK_FREE;
     assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_LAG);
 }
@@ -243,7 +243,7 @@ int main(void)
         cmocka_unit_test(test_silent_member_does_not_void_the_ranking),
         cmocka_unit_test(test_every_local_obstacle_counts),
         cmocka_unit_test(test_position_has_an_age),
-        cmocka_unit_test(test_old_position_of_a_streaming_standby_is_not_lag),
+        cmocka_unit_test(test_old_position_is_not_lag),
         cmocka_unit_test(test_wal_past_a_fork_does_not_count),
         cmocka_unit_test(test_forecast_knows_timeline_and_failsafe),
         cmocka_unit_test(test_quorum_votes),

@@ -53,6 +53,7 @@ struct slot_proof {
 struct slots_memory { /* zeroed at first; kept between calls */
     uint64_t epoch;
     bool standby; /* the last call was for a standby */
+    uint32_t unverified_below; /* slots_unseen(): copies last verified on an earlier timeline are not served */
     unsigned nr;
     struct slot_proof proofs[SLOTS_MAX];
 };
@@ -82,6 +83,9 @@ struct slots_plan {
 };
 
 void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct slots_plan *ret);
+/* Instead of slots_plan() while a standby's slots cannot be queried: it may be promoted in that state. Uses `pg`,
+ * `newcomer` and `dropped` of the view. */
+void slots_unseen(const struct slots_view *v, struct slots_memory *memory);
 
 /* The restart that brings copies is due; one after which some are still missing is repeated, ever later unless their slots
  * were made anew since, and at once when another primary has them now: the former one may have been stopping. */

@@ -607,6 +607,12 @@ static void change(struct agent *a, const struct slot_step *steps, unsigned n)
         a->cfg.postgres.change_slots(a->cfg.postgres.ctx, steps, n);
 }
 
+static void view_losses(struct agent *a, const char *self, const char *holder, struct slots_view *view)
+{
+    view->newcomer = !a->view.joined && strcmp(self, holder) != 0;
+    view->dropped = own_slot_dropped(a, self) && strcmp(self, holder) != 0;
+}
+
 void agent_run_slots(struct agent *a)
 {
     const struct ha_view *v = &a->view;
@@ -635,6 +641,11 @@ void agent_run_slots(struct agent *a)
     primary = hear_primary(a, peers, peers_nr);
     if (v->ready && !(v->pg->run == PG_RUN_UP && v->pg->query_ms != 0 && !v->pg->recovery)) /* an open one: await() */
         tell_recorded(a, self);
+    slot_name(s->lock.holder, last);
+    if (v->ready && v->pg->run == PG_RUN_UP && v->pg->recovery && v->pg->files_ms > v->pg->query_ms) {
+        view_losses(a, self, last, &view);
+        slots_unseen(&view, &a->slots.memory);
+    }
     if (!v->ready || !v->initialized || v->pg->run != PG_RUN_UP || v->pg->query_ms == 0 || v->pg->query_failing ||
         v->pg->order != PG_ORDER_NONE || v->pg->query_ms == a->slots.planned_ms || (!holder && !v->pg->recovery))
         return;
@@ -650,11 +661,9 @@ void agent_run_slots(struct agent *a)
         want_members(a, peers, peers_nr, !holder && v->nofailover, &wants);
     if (a->dynconf.use_slots && (holder || !v->nofailover))
         want_declared(a, &wants);
-    slot_name(s->lock.holder, last);
     view.self = self;
     view.behind = slots_behind(&s->status, self, last);
-    view.newcomer = !v->joined && strcmp(self, last) != 0;
-    view.dropped = own_slot_dropped(a, self) && strcmp(self, last) != 0;
+    view_losses(a, self, last, &view);
     view.wanted = wants.slots;
     view.wanted_nr = wants.nr;
     if (!holder && v->epoch != 0 && a->slots.heard_epoch == v->epoch)

@@ -18,6 +18,7 @@ struct planner {
     struct slots_memory *memory;
     struct slots_plan *plan;
     bool first;  /* since the agent began */
+    uint32_t unverified_below; /* as in slots_memory */
     bool opened; /* a standby the last time, the primary now */
 };
 
@@ -308,6 +309,13 @@ static enum slot_condition hold(struct planner *p, const struct slot_want *want,
     if (slot->generation == 0 && slot->synced && recorded != NULL) { /* PostgreSQL vouches for it */
         note(p, slot, recorded->generation);
         return SLOT_READY;
+    }
+    if (want->logical && recorded != NULL && !slot->synced && slot->generation != 0 &&
+        slot->timeline < p->unverified_below) {
+        note_reason(p, want->name, not_ready);
+        drop(p, slot, not_ready);
+        p->memory->unverified_below = p->unverified_below; /* until it is gone */
+        return SLOT_OTHER;
     }
     /* Clauses 2 and 4: what was not ready at the promotion is not served. */
     if (want->logical && recorded != NULL &&
@@ -627,6 +635,8 @@ static void begin(struct planner *p)
     p->first = memory->epoch == 0;
     p->opened = p->v->holder && memory->standby;
     memory->standby = !p->v->holder;
+    p->unverified_below = memory->unverified_below;
+    memory->unverified_below = 0;
     if (memory->nr == SLOTS_MAX)
         memory->nr = 0; /* names of old configurations among them: what counts is found again */
     if (memory->epoch == p->v->epoch)
@@ -636,6 +646,16 @@ static void begin(struct planner *p)
         memory->proofs[i].xmin = 0;
         memory->proofs[i].proven = memory->proofs[i].read = memory->proofs[i].giving = false;
     }
+}
+
+void slots_unseen(const struct slots_view *v, struct slots_memory *memory)
+{
+    bool rows_may_be_gone = v->dropped || (memory->epoch == 0 && v->newcomer);
+    uint32_t below = v->pg->timeline + rows_may_be_gone;
+
+    memory->standby = true;
+    if (memory->unverified_below < below)
+        memory->unverified_below = below;
 }
 
 bool slots_restart_due(const struct slots_plan *plan, uint64_t now_ms, uint64_t epoch, const struct slots_restart *last)

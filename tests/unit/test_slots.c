@@ -600,6 +600,32 @@ static void test_promoted_unready(void **state)
     free(r);
 }
 
+/* Promoted without SQL: a copy is served only if it was verified on the standby's last timeline. */
+static void test_promoted_unseen(void **state)
+{
+    enum { VERIFIED, NOT_READY, OLD_TIMELINE, MEMBER_SLOT_DROPPED, CASES };
+
+    (void)state;
+    for (unsigned i = 0; i < CASES; i++) {
+        struct rig *r = rig(false);
+        struct pg_slot *copy = have_all(r);
+
+        r->pg.timeline = 5;
+        copy->timeline = i == OLD_TIMELINE ? 4 : 5;
+        if (i == NOT_READY)
+            copy->generation = 0;
+        r->view.dropped = i == MEMBER_SLOT_DROPPED;
+        slots_unseen(&r->view, &r->memory);
+        r->view.holder = true;
+        r->pg.recovery = false;
+        r->pg.timeline++;
+        r->view.primary = NULL;
+        plan(r);
+        assert_int_equal(find_step(r, SLOT_DROP, "cdc") != NULL, i != VERIFIED);
+        free(r);
+    }
+}
+
 /* 3: it went right after its generation was recorded, before its position was looked at: where it began is told. */
 static void test_gone_at_once(void **state)
 {
@@ -1150,6 +1176,7 @@ int main(void)
         cmocka_unit_test(test_copy),
         cmocka_unit_test(test_being_made),
         cmocka_unit_test(test_promoted_unready),
+        cmocka_unit_test(test_promoted_unseen),
         cmocka_unit_test(test_promoted_without_copy),
         cmocka_unit_test(test_hygiene),
         cmocka_unit_test(test_elsewhere),

@@ -26,7 +26,7 @@ struct inspect_job {
     struct controldata control;
     struct wal_position end;
     enum wal_end_result standby; /* WAL_END_FOUND: a standby whose WAL ends at `end` */
-    bool primary;
+    bool primary, incomplete;
     struct procfs_sample receiver;
 };
 
@@ -69,6 +69,17 @@ static void inspect_run(struct job *job)
     snprintf(dir, sizeof(dir), "%s/pg_wal", inspect->data_dir);
     inspect->standby =
         wal_end_find(dir, control->wal_segment_size, inspect->control.wal_block_size, SCAN_BYTES, &inspect->end);
+    inspect->incomplete = inspect->standby == WAL_END_FOUND &&
+                          (inspect->end.lsn < control->min_recovery_lsn || inspect->end.timeline < control->min_recovery_timeline);
+    if (inspect->incomplete)
+        inspect->standby = WAL_END_UNKNOWN;
+}
+
+/* Until a WAL receiver has run, SQL does not tell how much WAL a standby has, and it could not vote in a quorum. */
+static bool lacks_received_lsn(const struct pg *pg)
+{
+    return pg->facts.recovery && pg->facts.received_lsn == 0 && pg->sync_mode && pg->upstream_known &&
+           pg->upstream.name[0] == '\0' && !pg->config->tags.nostream && pg->facts.order == PG_ORDER_NONE;
 }
 
 static bool wanted(const struct pg *pg)
@@ -76,8 +87,10 @@ static bool wanted(const struct pg *pg)
     enum query_failure failure = pg->file_status.failure;
     const struct pg_facts *facts = &pg->facts;
 
+    if (failure == QUERY_ANSWERED)
+        return facts->run == PG_RUN_UP && lacks_received_lsn(pg);
     if (facts->run == PG_RUN_UP) /* a primary that hangs must not look healthy */
-        return failure != QUERY_ANSWERED && (facts->recovery || failure != QUERY_TIMED_OUT);
+        return facts->recovery || failure != QUERY_TIMED_OUT;
     if (facts->run != PG_RUN_STARTING)
         return false;
     return failure == QUERY_NO_SLOT ||
@@ -99,7 +112,7 @@ static void found_standby(struct pg *pg, const struct inspect_job *inspect)
     uint64_t replayed_lsn = control_end(&inspect->control.control).lsn;
     bool known = facts->run == PG_RUN_UP;
 
-    assert(!inspect->control.in_backup);
+    assert(!inspect->control.in_backup && inspect->end.lsn >= inspect->control.control.min_recovery_lsn);
     facts->receiver_streaming =
         inspect->receiver.pid != 0 && (facts->receiver_streaming || (known && inspect->end.lsn > facts->received_lsn) ||
                                        strstr(inspect->receiver.title, " streaming ") != NULL);
@@ -166,7 +179,7 @@ static void finish(struct pg *pg)
 static bool current(const struct pg *pg)
 {
     return !pg->closing && pg->file_status.postmaster == pg->process.pid && wanted(pg) &&
-           pg->facts.query_ms < pg->file_status.began_ms;
+           (pg->file_status.failure == QUERY_ANSWERED || pg->facts.query_ms < pg->file_status.began_ms);
 }
 
 static void inspect_done(struct pg *pg, struct job *job)
@@ -176,9 +189,16 @@ static void inspect_done(struct pg *pg, struct job *job)
 
     if (job->err == 0 && current(pg)) {
         status->end = inspect->end;
+        if (inspect->incomplete && log_changed(&pg->monitor.said, pg_now_ms(pg), 0, "incomplete"))
+            log_info(pg->cfg.log, "the standby's WAL ends before its minimum recovery point: it cannot accept "
+                                  "connections or be promoted until it receives more");
         status->again = status->again || inspect->standby == WAL_END_MORE;
-        if (inspect->standby == WAL_END_FOUND || (inspect->primary && status->failure != QUERY_REFUSED))
+        if (status->failure == QUERY_ANSWERED) {
+            status->local_end_lsn = inspect->standby == WAL_END_FOUND ? inspect->end.lsn : 0;
+            monitor_refresh(pg);
+        } else if (inspect->standby == WAL_END_FOUND || (inspect->primary && status->failure != QUERY_REFUSED)) {
             publish(pg, inspect);
+        }
     }
     finish(pg);
 }
@@ -189,7 +209,9 @@ static struct wal_position scan_start(const struct pg *pg, const struct pg_contr
     struct wal_position start = control_end(control);
     const struct wal_position *last = &pg->file_status.end;
 
-    if (pg->facts.run == PG_RUN_UP && pg->facts.timeline == start.timeline && pg->facts.replayed_lsn > start.lsn)
+    if (pg->facts.query_ms == 0) /* not known to be consistent: the WAL may end before the minimum recovery point */
+        start = (struct wal_position){.timeline = control->timeline, .lsn = control->checkpoint_lsn};
+    else if (pg->facts.run == PG_RUN_UP && pg->facts.timeline == start.timeline && pg->facts.replayed_lsn > start.lsn)
         start.lsn = pg->facts.replayed_lsn;
     return last->timeline >= start.timeline && last->lsn >= start.lsn ? *last : start;
 }
@@ -243,13 +265,10 @@ void file_status_query_ended(struct pg *pg, enum query_failure failure)
     struct file_status *status = &pg->file_status;
 
     /* One failure is normal at a crash or promotion, and starting a program then would delay the failover. */
-    if (status->failure == QUERY_ANSWERED && !status->busy)
+    if (failure != QUERY_ANSWERED && status->failure == QUERY_ANSWERED && !status->busy)
         status->began_ms = pg_now_ms(pg);
     status->failure = failure;
-    if (failure == QUERY_ANSWERED) {
-        status->closed = false;
-        status->end = (struct wal_position){0};
-    }
+    status->closed = status->closed && failure != QUERY_ANSWERED;
     schedule(pg);
 }
 
@@ -261,7 +280,8 @@ void file_status_refresh(struct pg *pg)
 
 void file_status_server_started(struct pg *pg)
 {
-    pg->facts.files_ms = 0;
+    pg->facts.files_ms = pg->file_status.local_end_lsn = 0;
+    pg->file_status.end = (struct wal_position){0};
     file_status_query_ended(pg, QUERY_ANSWERED);
 }
 

@@ -25,6 +25,7 @@ struct file_status {
     struct child *control;
     int postmaster;          /* that the running inspection is about, ... */
     uint64_t began_ms;       /* ... and when it began */
+    uint64_t local_end_lsn;  /* stands in for pg_last_wal_receive_lsn() while that is NULL; 0 unknown */
     struct wal_position end; /* read so far while this server runs */
 };
 

@@ -9,8 +9,8 @@
 enum { PROCFS_TITLE_LEN = 512 };
 
 struct procfs_sample {
-    int pid;    /* 0: no such process */
-    char state; /* R running, S sleeping, D waiting for I/O, T or t stopped */
+    int pid;                                /* 0: no such process */
+    char state;                             /* R running, S sleeping, D waiting for I/O, T or t stopped */
     uint64_t io_bytes, cpu_ticks, switches; /* without those of its children */
     bool reload_pending;                    /* SIGHUP is not delivered yet */
     char title[PROCFS_TITLE_LEN];

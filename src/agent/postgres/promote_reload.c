@@ -11,7 +11,9 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { QUERY_WAIT_MS = 2000, QUERY_POLL_MS = 4, PROCESS_POLL_MS = 10 };
+enum { QUERY_WAIT_MS = 2000,
+       QUERY_POLL_MS = 4,
+       PROCESS_POLL_MS = 10 };
 
 struct reloaded_job {
     struct job job;

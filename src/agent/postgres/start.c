@@ -75,6 +75,8 @@ static int started(struct pg *pg)
         return -ERR_CHILD;
     }
     if (pg->op.order.kind == PG_ORDER_RESTART && pg->file_status.closed) {
+        if (pg->facts.receiver_streaming) /* it opens when the primary's transaction ends */
+            return 0;
         errmsg_set(pg->op.result.errmsg, "the standby has restarted, but does not accept connections yet");
         return -ERR_REFUSED;
     }

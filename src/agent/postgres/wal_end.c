@@ -51,7 +51,7 @@ struct wal_reader {
     uint32_t file_timeline;
     uint64_t file_number;
     uint64_t previous;         /* start of the last valid record, 0 unknown */
-    uint64_t link; /* the predecessor that this record names */
+    uint64_t link;             /* the predecessor that this record names */
     struct page_header header; /* of `page`; address 0: none is loaded */
     uint8_t page[BLOCK_MAX];
     uint32_t target;               /* the timeline to follow, ... */

@@ -5,7 +5,7 @@
 
 struct wal_position {
     uint32_t timeline;
-    uint64_t lsn; /* a record boundary */
+    uint64_t lsn;      /* a record boundary */
     uint64_t previous; /* start of the record that ends there, 0 unknown */
 };
 

@@ -935,6 +935,7 @@ const char *sim_pg_fault_name(enum sim_pg_fault fault)
         [SIM_PG_REPLAY_STALLS] = "replay-stalls",
         [SIM_PG_PROMOTE_HANGS] = "promote-hangs",
         [SIM_PG_LONG_REPLAY] = "long-replay",
+        [SIM_PG_NO_SQL] = "no-sql",
     };
 
     assert(fault < SIM_PG_FAULTS);
@@ -1005,6 +1006,7 @@ bool sim_pg_fault(struct sim_pg *pg, enum sim_pg_fault fault, uint64_t ms)
     case SIM_PG_REPLAY_STALLS:
     case SIM_PG_PROMOTE_HANGS:
     case SIM_PG_LONG_REPLAY:
+    case SIM_PG_NO_SQL:
         pg->until_ms[fault] = pg_now(pg) + ms;
         return true;
     case SIM_PG_PROMOTE_FAILS:

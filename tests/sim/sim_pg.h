@@ -83,6 +83,7 @@ enum sim_pg_fault {
     SIM_PG_REPLAY_STALLS, /* WAL is received, but the startup process neither replays nor promotes for ms */
     SIM_PG_PROMOTE_HANGS, /* no promotion ends or shows progress for ms */
     SIM_PG_LONG_REPLAY,   /* no promotion ends for ms, but it shows progress */
+    SIM_PG_NO_SQL,        /* the agent gets no connection for ms, and reads the server's files instead */
     SIM_PG_FAULTS
 };
 const char *sim_pg_fault_name(enum sim_pg_fault fault);

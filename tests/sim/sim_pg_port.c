@@ -197,6 +197,33 @@ static void query_failed(struct sim_pg *pg, bool refused)
                                                                  : STARTING_MS);
 }
 
+/* What file_status.c finds out. The other facts keep their last values. */
+static void fill_from_files(struct sim_pg *pg)
+{
+    struct pg_facts *f = &pg->facts;
+
+    if (pg->recovery || f->run != PG_RUN_UP)
+        f->flush_lsn = 0;
+    if (pg->recovery) {
+        f->received_lsn = pg->data.flush_lsn;
+        if (f->run != PG_RUN_UP)
+            f->replayed_lsn = pg->data.min_recovery_lsn;
+        pg->data.min_recovery_lsn = pg->data.replay_lsn;
+        pg->data.control_timeline = pg_timeline(pg);
+    }
+    f->run = PG_RUN_UP;
+    f->recovery = pg->recovery;
+    f->was_primary = !pg->recovery;
+    f->receiver_streaming = pg->recovery && pg->streaming;
+    f->timeline = pg_timeline(pg);
+    f->control.timeline = pg->data.control_timeline;
+    f->query_failing = true;
+    f->files_ms = pg_local(pg);
+    fill_history(pg);
+    query_later(pg, f->order == PG_ORDER_PROMOTE ? 50 : 500);
+    changed(pg);
+}
+
 static void query_step(struct sim_pg *pg)
 {
     uint64_t now_ms = pg_now(pg);
@@ -221,6 +248,10 @@ static void query_step(struct sim_pg *pg)
         query_failed(pg, false);
         return;
     }
+    if (pg_on(pg, SIM_PG_NO_SQL)) {
+        fill_from_files(pg);
+        return;
+    }
     pg->query_tries = 0;
     pg->facts.run = PG_RUN_UP;
     fill(pg);
@@ -239,7 +270,7 @@ static void sees_server(struct sim_pg *pg)
     f->start_ticks = pg->started_ms + 1;
     f->crashed = false;
     f->run = PG_RUN_STARTING;
-    f->query_ms = 0;
+    f->query_ms = f->files_ms = 0;
     f->timeline = 0;
     f->query_failing = false;
     pg->query_tries = 0;
@@ -452,7 +483,7 @@ static void step_start(struct sim_pg *pg, bool standby)
     }
     if (pg->seen_life == 0)
         start_failed(pg);
-    else if (f->run == PG_RUN_UP && f->query_ms != 0)
+    else if (f->run == PG_RUN_UP && pg_position_ms(f) != 0)
         order_done(pg);
     else
         wait_more(pg, STARTING_MS);
@@ -497,7 +528,7 @@ static void step_promote(struct sim_pg *pg)
         order_end(pg, ERR_CHILD, "PostgreSQL ended during its promotion");
     } else if (f->run == PG_RUN_STARTING) {
         order_end(pg, ERR_CHILD, "PostgreSQL restarted itself during its promotion");
-    } else if (f->run == PG_RUN_UP && !f->recovery && !f->query_failing) {
+    } else if (f->run == PG_RUN_UP && !f->recovery) {
         pg->result.timeline = f->timeline;
         pg->result.lsn = f->flush_lsn;
         f->standby_signal = false;

@@ -344,6 +344,20 @@ static void draw_stuck(struct draw *d, struct sim_plan *plan, uint64_t end_ms)
     }
 }
 
+/* Members without SQL amid the other faults. Drawn like draw_stuck(), and after it. */
+static void draw_no_sql(struct draw *d, struct sim_plan *plan, uint64_t end_ms)
+{
+    if (d->setup->seed <= 100 || below(d, 3) != 0)
+        return;
+    for (uint64_t at_ms = below(d, 20000); at_ms < end_ms; at_ms += below(d, 30000)) {
+        struct sim_item item = {.at_ms = at_ms, .fault = SIM_FAULT_POSTGRES, .number = SIM_PG_NO_SQL};
+
+        item.target = (unsigned)below(d, d->setup->nodes);
+        item.ms = 5000 + below(d, 40000);
+        sim_plan_add(plan, &item);
+    }
+}
+
 void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
 {
     struct draw d = {.state = seed ^ UINT64_C(0x6c62272e07bb0142), .setup = &plan->setup};
@@ -376,4 +390,5 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
         sim_plan_add(plan, &item);
     }
     draw_stuck(&d, plan, end_ms);
+    draw_no_sql(&d, plan, end_ms);
 }

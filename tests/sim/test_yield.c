@@ -103,6 +103,22 @@ static void test_yields_when_the_promotion_crashes(void **state)
     }
 }
 
+static void test_failover_without_sql(void **state)
+{
+    (void)state;
+    for (unsigned mode = 0; mode < MODES; mode++) {
+        struct sim_node *old = start(3, modes[mode]);
+
+        for (unsigned i = 0; i < sim.nodes_nr; i++)
+            assert_true(i == old->index || sim_pg_fault(&sim.nodes[i].pg, SIM_PG_NO_SQL, UINT32_MAX));
+        sim_run(&sim, 5000);
+        sim_power_off(old);
+        expect_primary_other_than(old, ELECTION_MS);
+        expect_no_yield(sim_primary(&sim));
+        finish();
+    }
+}
+
 static void test_clean_stop_does_not_restart(void **state)
 {
     struct sim_node *old = start(3, "{\"crash_handover\": false}");
@@ -204,6 +220,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_yields_in_every_mode),
         cmocka_unit_test(test_yields_when_the_promotion_crashes),
+        cmocka_unit_test(test_failover_without_sql),
         cmocka_unit_test(test_clean_stop_does_not_restart),
         cmocka_unit_test(test_timeout_is_configurable),
         cmocka_unit_test(test_progress_keeps_the_lock),

@@ -166,7 +166,7 @@ def test_rewind_keeps_the_wal_from_the_redo_point(make_cluster):
     arguments = "'spread', false" + (", false" if backup == "pg_start_backup" else "")
     with ThreadPoolExecutor() as pool:
         checkpoint = pool.submit(old.sql, f"select {backup}({arguments})")
-        wait_for(lambda: old.sql("select 1 from pg_stat_activity where wait_event = 'CheckpointDone'"), "the checkpoint")
+        wait_for(lambda: old.sql("select 1 from pg_stat_activity where wait_event = 'CheckpointDone'"), "a checkpoint")
         fill_segments(old)
         old.sql("alter system set checkpoint_completion_target = 0")
         old.sql("select pg_reload_conf()")

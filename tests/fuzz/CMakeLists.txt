@@ -42,6 +42,7 @@ fuzz_target(dynconf core)
 # what PostgreSQL's programs print and its files hold
 fuzz_target(control core)
 fuzz_target(history core)
+fuzz_target(server_log core)
 fuzz_target(waldump core)
 fuzz_target(pgconf core)
 fuzz_target(words core)

@@ -1350,6 +1350,9 @@ static void test_interrupted_clone(void **state)
     (void)state;
     NEED_POSTGRES();
     clone.upstream = nowhere;
+    assert_int_equal(run(&f.a, &clone), ERR_CONN);
+    assert_int_equal(facts(&f.a)->data, PG_DATA_USED);
+    strcpy(clone.upstream.host, "127.0.0.1,127.0.0.1"); /* with several hosts the login is left to pg_basebackup */
     assert_int_equal(run(&f.a, &clone), ERR_CHILD);
     assert_int_equal(facts(&f.a)->data, PG_DATA_HALF);
     assert_int_equal(facts(&f.a)->run, PG_RUN_NONE);

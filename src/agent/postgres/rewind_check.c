@@ -28,7 +28,8 @@ enum { COL_OTHER_FILES = AREA_NR,
        COL_OPENED,
        COL_NR };
 
-/* Uses only the functions that the rewind role may execute. A read of 0 bytes opens the file. Empty files, which include sockets, are not opened by pg_rewind either. */
+/* Uses only the functions that the rewind role may execute. A read of 0 bytes opens the file.
+ * Empty files, which include sockets, are not opened by pg_rewind either. */
 static const char source_query[] =
     "SET statement_timeout = 0;"
     " WITH RECURSIVE f(path, size, isdir) AS (SELECT '.', 0::bigint, true UNION ALL"

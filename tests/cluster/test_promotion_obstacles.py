@@ -1,0 +1,193 @@
+"""Failover when a standby accepts no connection, or a reader or restore_command blocks its replay."""
+
+import contextlib
+import pathlib
+
+import psycopg2
+import pytest
+
+import processes
+from processes import wait_for
+
+QUORUM = {"synchronous_mode": "quorum", "synchronous_mode_strict": True}
+RESTORE = "while test -e ../stalled; do sleep 1; done; exit 1"
+
+
+def start(make_cluster, **dcs):
+    cluster = make_cluster(dcs=dcs).start()
+    primary = cluster.wait_healthy()
+    primary.sql("create table t as select 1 as i")
+    cluster.wait_caught_up()
+    if dcs.get("synchronous_mode"):
+        wait_for(lambda: [m["role"] for m in cluster.members().values()].count("quorum_standby") == 2, "the quorum")
+    return cluster, primary, cluster.standbys()
+
+
+def overflow_subtransactions(cluster, primary):
+    """Returns a session whose transaction had 70 subtransactions at every node's last checkpoint."""
+    session = primary.connect()
+    session.cursor().execute("begin;" + "savepoint s; insert into t values (0); release s;" * 70)
+    primary.sql("checkpoint")
+    cluster.wait_caught_up()
+    for node in cluster.standbys():
+        node.sql("checkpoint")
+    return session
+
+
+def take_all_connections(node):
+    pool = [node.connect()]
+    limit = int(node.value("show max_connections"))
+
+    def full():
+        frozen = node.freeze_agent()
+        pool[0].cursor().execute(
+            "select pg_terminate_backend(pid) from pg_stat_activity"
+            " where backend_type = 'client backend' and application_name <> 'test'"
+        )
+        with contextlib.suppress(psycopg2.OperationalError):
+            pool.append(node.connect())
+        processes.thaw(frozen)
+        return len(pool) == limit
+
+    with contextlib.suppress(psycopg2.OperationalError):
+        while True:
+            pool.append(node.connect())
+    wait_for(full, f"all connections of {node}")
+    wait_for(lambda: node.status("/replica") == 503, f"the agent of {node} to lose its connection")
+    return pool
+
+
+def assert_rows(cluster, rows):
+    cluster.wait_healthy()
+    cluster.wait_caught_up()
+    for node in cluster.nodes:
+        assert wait_for(lambda: node.value("select array_agg(i order by i) from t"), f"the rows of {node}") == rows
+
+
+@pytest.mark.parametrize("dcs", [{}, QUORUM], ids=["async", "quorum"])
+def test_power_cut_with_overflowed_subtransactions(make_cluster, dcs):
+    cluster, primary, standbys = start(make_cluster, **dcs)
+    with contextlib.closing(overflow_subtransactions(cluster, primary)):
+        if dcs:
+            processes.freeze(lambda: standbys[0].backends("walreceiver"))  # first by name, but behind
+        primary.sql("insert into t values (2)")
+        if not dcs:
+            cluster.wait_caught_up()
+        for node in cluster.nodes:
+            node.kill_all()
+    for node in standbys if dcs else cluster.nodes:
+        node.start()
+    cluster.wait_primary(limit=40)
+    if dcs:
+        primary.start()
+    assert_rows(cluster, [1, 2])
+
+
+def test_isolated_primary_with_overflowed_subtransactions(make_cluster):
+    cluster, primary, standbys = start(make_cluster)
+    with contextlib.closing(overflow_subtransactions(cluster, primary)):
+        frozen = [pid for node in standbys for pid in node.freeze_agent()]
+        primary.freeze_postgres()  # so that it is killed, and writes no shutdown checkpoint
+        wait_for(lambda: "started PostgreSQL as a standby" in primary.log(), "the read-only start")
+    processes.thaw(frozen)
+    cluster.wait_primary(limit=40)
+    assert_rows(cluster, [1])
+
+
+def test_standby_short_of_its_minimum_recovery_point_is_no_candidate(make_cluster):
+    cluster, primary, (damaged, other) = start(make_cluster)
+    primary.sql("checkpoint")
+    segment, offset = primary.sql("select * from pg_walfile_name_offset(pg_current_wal_insert_lsn())")[0]
+    primary.sql("drop table t")  # its replay advances the minimum recovery point
+    cluster.wait_caught_up()
+    for node in cluster.nodes:
+        node.kill_all()
+    with open(pathlib.Path(damaged.data, "pg_wal", segment), "r+b") as file:
+        file.seek(offset)
+        file.write(bytes(64))
+    other.extra = {"tags": {"nofailover": True}}
+    other.write_config()
+    damaged.start()
+    other.start()
+    wait_for(lambda: "the lock is free" in other.log(), "the election")
+    wait_for(lambda: "before its minimum recovery point" in damaged.log(), "the cause", 30)
+    assert damaged.rest("/patroni")[1]["state"] == "starting"
+    assert "taking the lock" not in damaged.log()
+
+
+def test_standbys_without_a_free_connection(make_cluster):
+    cluster, primary, standbys = start(make_cluster, postgresql={"parameters": {"max_connections": 25}}, **QUORUM)
+    epoch = primary.epoch()
+    pools = {node: take_all_connections(node) for node in standbys}
+    processes.freeze(lambda: standbys[0].backends("walreceiver"))
+    primary.sql("select pg_switch_wal(); insert into t values (2)")  # after the agents' last query
+    primary.kill_all()
+    assert wait_for(cluster.primary, "a primary", 40) is standbys[1]
+    cursor = pools[standbys[1]][0].cursor()
+    cursor.execute(
+        "select pg_is_in_recovery(), current_setting('pgquorum.epoch')::int,"
+        " current_setting('synchronous_standby_names') like 'ANY 1 %', count(*) from t"
+    )
+    assert cursor.fetchone() == (False, epoch + 1, True, 2)
+    processes.thaw(standbys[0].pids())
+    for pool in pools.values():
+        for connection in pool:
+            connection.close()
+    primary.start()
+    assert_rows(cluster, [1, 2])
+
+
+@pytest.mark.parametrize("power_cut", [False, True], ids=["failover", "power_cut"])
+def test_archive_hangs_for_all_members(make_cluster, power_cut):
+    cluster, primary, standbys = start(
+        make_cluster, promotion_timeout=4, postgresql={"recovery_conf": {"restore_command": RESTORE}}, **(QUORUM if power_cut else {})
+    )
+    for node in standbys:
+        pathlib.Path(node.directory, "stalled").touch()
+    primary.kill_all()
+    for node in standbys if power_cut else []:
+        node.kill_all()
+        node.start()
+    cluster.wait_primary(limit=40)
+    leader = cluster.wait_healthy(standbys)
+    assert leader.value("select count(*) from t") == 1
+    assert "check the WAL archive" in leader.log()
+    assert not leader.backends("stalled")
+    wait_for(lambda: "enabling restore_command again" in leader.log(), "the end of the suspension")
+
+
+def test_slow_fetch_from_the_archive_is_not_interrupted(make_cluster):
+    slow = "case %f in *.history) exit 1;; esac; while test -e ../slow; do echo >> %p; echo >> ../bytes; sleep 0.2; done"
+    cluster, primary, standbys = start(
+        make_cluster, promotion_timeout=4, postgresql={"recovery_conf": {"restore_command": slow + "; exit 1"}}
+    )
+    postmasters = [node.postmaster() for node in standbys]
+    for node in standbys:
+        pathlib.Path(node.directory, "slow").touch()
+    primary.kill_all()
+    for node in standbys:
+        wait_for(lambda: pathlib.Path(node.directory, "bytes").stat().st_size > 50, "a long fetch")
+        pathlib.Path(node.directory, "slow").unlink()
+    cluster.wait_primary()
+    assert [node.postmaster() for node in standbys] == postmasters
+
+
+@pytest.mark.parametrize("titles", ["on", "off"])
+def test_readers_do_not_block_a_promotion(make_cluster, titles):
+    parameters = {"max_standby_streaming_delay": -1, "max_standby_archive_delay": -1, "update_process_title": titles}
+    cluster, primary, standbys = start(make_cluster, postgresql={"parameters": parameters})
+    epoch = primary.epoch()
+    idle = {node: node.connect() for node in standbys}
+    readers = [node.connect() for node in standbys]
+    for reader in readers:
+        reader.cursor().execute("begin; select * from t")
+    primary.sql("alter table t add j int default 7")
+    cluster.wait_caught_up(have="receive")
+    for node in standbys:
+        wait_for(lambda: node.sql("select 1 from pg_locks where not granted"), f"the conflict on {node}")
+    primary.kill_all()
+    leader = cluster.wait_primary(limit=40)
+    assert (leader.value("select j from t"), leader.epoch()) == (7, epoch + 1)
+    if titles == "on":
+        idle[leader].cursor().execute("insert into t values (2)")
+    wait_for(lambda: leader.value("show max_standby_streaming_delay") == "-1", "the configured delay")

@@ -56,7 +56,8 @@ struct yield {
     enum yield_phase phase;
     uint64_t phase_ms;        /* when the phase began */
     uint64_t epoch, epoch_ms; /* the newest epoch, and when it was first seen */
-    uint64_t yielded_ms;      /* when this node yielded; 0 once a leader runs again */
+    unsigned fenced;          /* attempts of this node that were ended since a leader last ran */
+    uint64_t yielded_ms;      /* when the last of them yielded; 0 if it resumed */
     struct yield_legacy legacy;
     struct yield_attempt attempt;
 };

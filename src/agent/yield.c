@@ -8,8 +8,9 @@
 enum {
     REQUEST_STALL_MS = 2000, /* an operator's failover ends a promotion that stalls this long */
     INSPECT_MS = 2000,       /* then the server counts as having accepted writes */
-    TURN_MS = 5000,          /* allowance for one fence, release and election */
-    UNCLAIMED_MS = 3000,     /* a lock that stays free this long has no better candidate */
+    DOUBLINGS_MAX = 6,
+    TURN_MS = 5000,      /* allowance for one fence, release and election */
+    UNCLAIMED_MS = 3000, /* a lock that stays free this long has no better candidate */
 };
 
 #define BIT(phase) (1U << (phase))
@@ -89,14 +90,14 @@ static void note_lock(struct ha_view *v)
                                           .named = named};
     } else if (v->lock_ours && leads(v)) {
         y->legacy = (struct yield_legacy){.epoch = v->epoch};
-        y->yielded_ms = 0;
+        y->fenced = 0;
     } else if (v->lock_ours && y->legacy.epoch != v->epoch) {
         /* The agent restarted after the grant: assume that it was a handover. */
         y->legacy = (struct yield_legacy){
             .epoch = v->epoch, .release_lsn = v->grant_lsn, .stale = true};
     } else if (holder != NULL && holder->epoch == v->epoch &&
                (holder->primary || holder->standby_leader)) {
-        y->yielded_ms = 0;
+        y->fenced = 0;
     }
 }
 
@@ -148,6 +149,14 @@ static void observe(struct ha_view *v)
     }
 }
 
+/* It doubles, so that a step that is slow on every member eventually completes on one. */
+static uint64_t stall_limit_ms(const struct ha_view *v)
+{
+    unsigned doublings = v->yield.fenced < DOUBLINGS_MAX ? v->yield.fenced : DOUBLINGS_MAX;
+
+    return (uint64_t)v->dynconf->promotion_timeout_ms << doublings;
+}
+
 static uint64_t deadline_ms(const struct ha_view *v)
 {
     const struct yield_attempt *a = &v->yield.attempt;
@@ -155,7 +164,7 @@ static uint64_t deadline_ms(const struct ha_view *v)
     bool requested = yield_requested(v) != NULL;
 
     if (a->standby)
-        at_ms = a->progress_ms + (requested ? REQUEST_STALL_MS : v->dynconf->promotion_timeout_ms);
+        at_ms = a->progress_ms + (requested ? REQUEST_STALL_MS : stall_limit_ms(v));
     else if (v->pg->run != PG_RUN_STARTING && v->pg->order != PG_ORDER_START_PRIMARY)
         return v->switching || v->pg->run != PG_RUN_NONE ? UINT64_MAX : at_ms;
     if (requested && v->request_due_ms + FAILOVER_START_MS < at_ms)
@@ -220,6 +229,7 @@ void yield_advance(struct ha_view *v)
         (v->inspected_ms > y->phase_ms || v->now_ms >= y->phase_ms + INSPECT_MS)) {
         y->attempt.never_opened = v->inspected_ms > y->phase_ms && never_opened(&y->attempt, pg);
         y->yielded_ms = v->now_ms;
+        y->fenced++;
         move(v, YIELD_RELEASING);
     }
     if (y->phase == YIELD_RELEASING && yield_successor(v) == NULL) {
@@ -232,9 +242,9 @@ void yield_advance(struct ha_view *v)
 /* Long enough for every other member to try: two stuck members must not starve a healthy third. */
 bool yield_sits_out(const struct ha_view *v)
 {
-    uint64_t round_ms = (uint64_t)v->peers_nr * (v->dynconf->promotion_timeout_ms + TURN_MS);
+    uint64_t round_ms = (uint64_t)v->peers_nr * (stall_limit_ms(v) / 2 + TURN_MS);
 
-    if (v->yield.yielded_ms == 0 || v->lock_ours || decide_failover_ordered(v))
+    if (v->yield.fenced == 0 || v->yield.yielded_ms == 0 || v->lock_ours || decide_failover_ordered(v))
         return false;
     if (v->phase == LOCK_FREE && v->now_ms >= v->free_since_ms + UNCLAIMED_MS)
         return false;

@@ -173,6 +173,21 @@ static void test_two_stuck_members_do_not_starve_a_third(void **state)
     finish();
 }
 
+static void test_promotion_that_is_slow_everywhere_completes(void **state)
+{
+    struct sim_node *old = start(3, modes[0]);
+
+    (void)state;
+    sim_power_off(old);
+    for (unsigned second = 0; second < 300 && !sim_writable(&sim); second++) {
+        for (unsigned i = 0; i < sim.nodes_nr; i++)
+            sim_pg_fault(&sim.nodes[i].pg, SIM_PG_SLOW_PROMOTE, 45000);
+        sim_run(&sim, 1000);
+    }
+    assert_true(sim_writable(&sim));
+    finish();
+}
+
 static void test_switchover_falls_back_to_the_old_primary(void **state)
 {
     (void)state;
@@ -226,6 +241,7 @@ int main(void)
         cmocka_unit_test(test_progress_keeps_the_lock),
         cmocka_unit_test(test_last_candidate_keeps_the_lock),
         cmocka_unit_test(test_two_stuck_members_do_not_starve_a_third),
+        cmocka_unit_test(test_promotion_that_is_slow_everywhere_completes),
         cmocka_unit_test(test_switchover_falls_back_to_the_old_primary),
         cmocka_unit_test(test_manual_failover_ends_a_stuck_promotion),
         cmocka_unit_test(test_primary_start_timeout_ends_recovery),

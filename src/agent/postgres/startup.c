@@ -1,7 +1,8 @@
 /* Watches PostgreSQL's startup process through /proc while a server starts, is promoted or does not stream.
  *
  * It provides pg_facts.progress_ms, and ends the two waits in which that process ignores both a reload and a promotion
- * request: a recovery conflict with a reader, and a restore_command that does not return. */
+ * request: a recovery conflict with a reader, and a restore_command that does not return. It also shortens the
+ * wait for the WAL summarizer. */
 
 #include "pg_internal.h"
 
@@ -30,7 +31,7 @@ struct sample_job {
     char data_dir[PG_PATH_LEN];
     int postmaster;
     struct procfs_sample process;
-    bool runs_command;
+    bool wake_summarizer, runs_command;
     struct restore_call restore;
 };
 
@@ -155,6 +156,18 @@ static void resume_restore(struct pg *pg)
     settings_apply(pg);
 }
 
+/* ---- WAL summarizer ---- */
+
+/* With archiving on, a promotion waits until the old timeline is summarized. PostgreSQL does not wake the summarizer
+ * for that, and an idle one sleeps for up to 30 s. SIGUSR1 only sets its latch. */
+static void wake_summarizer(int postmaster)
+{
+    int pid = procfs_auxiliary(postmaster, "walsummarizer");
+
+    if (pid != 0)
+        (void)kill(pid, SIGUSR1);
+}
+
 /* ---- sampling ---- */
 
 static void sample_run(struct job *job)
@@ -164,6 +177,8 @@ static void sample_run(struct job *job)
     struct stat file;
     int command;
 
+    if (sample->wake_summarizer)
+        wake_summarizer(sample->postmaster);
     procfs_sample(procfs_auxiliary(sample->postmaster, "startup"), &sample->process);
     command = procfs_first_child(sample->process.pid);
     sample->runs_command = command != 0;
@@ -236,6 +251,7 @@ static void timer_cb(uv_timer_t *timer)
     if (pg->startup.busy || (sample = job_new(sizeof(*sample), sample_run)) == NULL)
         return;
     sample->postmaster = pg->process.pid;
+    sample->wake_summarizer = promoting(pg) && pg->major >= 17;
     memcpy(sample->data_dir, pg->data_dir, sizeof(sample->data_dir));
     pg->startup.busy = job_submit(pg, &sample->job, sample_done) == 0;
 }

@@ -90,6 +90,7 @@ struct slot_step {
     char name[NAME_LEN];
     bool logical;
     char database[NAME_LEN], plugin[NAME_LEN];
+    bool terminate;      /* DROP: end the session that uses it first (PostgreSQL 14 and newer) */
     uint64_t lsn;        /* ADVANCE: to here */
     uint64_t generation; /* NOTE, and CREATE unless it is 0: what to note in its directory, ... */
     uint32_t timeline;   /* ... as in struct pg_slot */

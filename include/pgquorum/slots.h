@@ -137,5 +137,7 @@ bool slots_behind(const struct state_status *recorded, const char *slot, const c
 
 /* It is one that `ignore_slots` names: all fields given there are equal. */
 bool slot_ignored(const json_t *ignore, const struct pg_slot *slot);
+/* PostgreSQL synchronised this copy from an earlier generation than the recorded one (NULL: none is recorded). */
+bool slot_superseded(const struct pg_slot *slot, const struct state_slot *recorded);
 
 #endif

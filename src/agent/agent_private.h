@@ -68,7 +68,11 @@ struct agent_slots {
     bool restart;           /* a restart would bring copies, and none was tried lately */
     struct slots_restart restarted; /* the last one, .ms 0 none or successful */
     char turn[NAME_LEN];    /* the holder: who may restart now, "" nobody */
-    uint64_t said_generation;
+    struct {
+        char name[NAME_LEN];
+        uint64_t generation;
+    } logged[SLOTS_MAX]; /* by slot: the generations of different slots are in no order */
+    unsigned logged_nr;
     uint64_t told_version;  /* of the configuration whose slots PostgreSQL's port knows */
     struct awaited_memory awaited;
     char told_awaited[AWAITED_LEN]; /* synchronized_standby_slots, as PostgreSQL's port knows it */

@@ -226,6 +226,15 @@ static void propose_generation(struct agent *a)
     agent_propose(a, PROPOSAL_SLOT, &c);
 }
 
+static bool generation_logged(const struct agent_slots *slots, const struct state_slot *slot)
+{
+    for (unsigned i = 0; i < slots->logged_nr; i++) {
+        if (slots->logged[i].generation == slot->generation && strcmp(slots->logged[i].name, slot->name) == 0)
+            return true;
+    }
+    return false;
+}
+
 void agent_say_generations(struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -234,7 +243,7 @@ void agent_say_generations(struct agent *a)
         const struct state_slot *slot = &s->slots[i];
         char from[LSN_LEN], to[LSN_LEN];
 
-        if (slot->generation <= a->slots.said_generation || !a->view.ready)
+        if (generation_logged(&a->slots, slot) || !a->view.ready)
             continue; /* said before, or by an earlier life of this agent */
         lsn_text(slot->lost_lsn, from);
         lsn_text(slot->lsn, to);
@@ -248,9 +257,10 @@ void agent_say_generations(struct agent *a)
                         slot->name, to, slot->generation, slot->previous, slot->reason, from);
     }
     for (unsigned i = 0; i < s->slots_nr; i++) {
-        if (s->slots[i].generation > a->slots.said_generation)
-            a->slots.said_generation = s->slots[i].generation;
+        memcpy(a->slots.logged[i].name, s->slots[i].name, NAME_LEN);
+        a->slots.logged[i].generation = s->slots[i].generation;
     }
+    a->slots.logged_nr = s->slots_nr;
 }
 
 static const struct slot_position *recorded_position(const struct state_status *status, const char *name)
@@ -458,6 +468,21 @@ static bool own_slot_dropped(const struct agent *a, const char *self)
            status->slots_nr > 0 && recorded_position(status, self) == NULL;
 }
 
+static bool has_superseded_copy(const struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const struct pg_facts *pg = a->view.pg;
+
+    for (unsigned i = 0; i < s->slots_nr && a->dynconf.use_slots; i++) {
+        for (unsigned k = 0; k < pg->slots_nr; k++) {
+            if (slot_superseded(&pg->slots[k], &s->slots[i]) &&
+                json_object_get(a->dynconf.slots, s->slots[i].name) != NULL)
+                return true;
+        }
+    }
+    return false;
+}
+
 /* Told to PostgreSQL's port: the declared slots, since a standby takes its copies over before it starts; and whom
  * consumers shall not get ahead of. */
 static void tell(struct agent *a, const char *const *awaited, unsigned awaited_nr)
@@ -465,8 +490,16 @@ static void tell(struct agent *a, const char *const *awaited, unsigned awaited_n
     struct agent_slots *slots = &a->slots;
     struct wants wants; /* large, and rarely needed: not filled with zeros */
     char names[AWAITED_LEN];
+    const char *extended[MEMBERS_MAX + 1] = {"pgquorum_superseded_copy"};
     size_t len = 0;
 
+    /* A synchronised copy can be dropped only after the promotion, when a consumer may have it already. Until then,
+     * consumers wait for a slot that does not exist, so they receive nothing. */
+    if (has_superseded_copy(a)) {
+        memcpy(extended + 1, awaited, awaited_nr * sizeof(*awaited));
+        awaited = extended;
+        awaited_nr++;
+    }
     names[0] = '\0';
     for (unsigned i = 0; i < awaited_nr && len + NAME_LEN + 2 < sizeof(names); i++)
         len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", i > 0 ? ", " : "", awaited[i]);

@@ -79,6 +79,15 @@ bool slot_ignored(const json_t *ignore, const struct pg_slot *slot)
     return false;
 }
 
+bool slot_superseded(const struct pg_slot *slot, const struct state_slot *recorded)
+{
+    if (!slot->synced || slot->temporary || recorded == NULL || strcmp(slot->name, recorded->name) != 0)
+        return false;
+    if (slot->generation != 0)
+        return slot->generation < recorded->generation;
+    return recorded->previous != 0 && slot->confirmed_lsn < recorded->lsn;
+}
+
 static uint64_t position(const struct pg_slot *slot)
 {
     return slot->logical ? slot->confirmed_lsn : slot->restart_lsn;
@@ -287,6 +296,14 @@ static enum slot_condition hold(struct planner *p, const struct slot_want *want,
 
     if (known != NULL && slot != NULL && slot->generation != 0)
         known->giving = false;
+    if (slot != NULL && slot_superseded(slot, recorded)) {
+        struct slot_step *to = step(p, SLOT_DROP, slot->name, not_ready);
+
+        if (to != NULL)
+            to->terminate = true;
+        note_reason(p, want->name, not_ready);
+        return SLOT_OTHER;
+    }
     if (want->logical && !p->v->logical)
         return SLOT_NOT_LOGICAL;
     if (slot == NULL) {
@@ -540,6 +557,7 @@ static enum slot_condition follow_logical(struct planner *p, const struct slot_w
 static enum slot_condition follow_synced(struct planner *p, const struct slot_want *want, const struct pg_slot *slot)
 {
     const struct slot_status *theirs = p->v->primary != NULL ? member_status_slot(p->v->primary, want->name) : NULL;
+    const struct state_slot *recorded = find_recorded(p->v, want->name);
 
     if (!p->v->logical)
         return SLOT_NOT_LOGICAL;
@@ -553,7 +571,10 @@ static enum slot_condition follow_synced(struct planner *p, const struct slot_wa
         return SLOT_LOST;
     if (slot->temporary)
         return SLOT_IDLE;
-    if (theirs != NULL && theirs->generation != 0)
+    /* PostgreSQL matches slots by name, and moves an old copy into the new generation at its next synchronisation. */
+    if (slot_superseded(slot, recorded) && slot->confirmed_lsn < recorded->lsn)
+        return SLOT_OTHER;
+    if (theirs != NULL && recorded != NULL && theirs->generation == recorded->generation)
         note(p, slot, theirs->generation);
     return p->v->behind ? SLOT_BEHIND : SLOT_READY;
 }

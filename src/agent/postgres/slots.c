@@ -136,7 +136,13 @@ static bool statement(struct slots_lane *lane, const struct slot_step *step, cha
 
     switch (step->action) {
     case SLOT_DROP:
-        snprintf(ret, STATEMENT_LEN, "SELECT pg_drop_replication_slot('%s')", step->name);
+        if (step->terminate)
+            snprintf(ret, STATEMENT_LEN,
+                     "SELECT CASE WHEN coalesce(pg_terminate_backend(active_pid, 1000), true)"
+                     " THEN pg_drop_replication_slot(slot_name) END FROM pg_replication_slots WHERE slot_name = '%s'",
+                     step->name);
+        else
+            snprintf(ret, STATEMENT_LEN, "SELECT pg_drop_replication_slot('%s')", step->name);
         return true;
     case SLOT_ADVANCE:
         lsn_text(step->lsn, lsn);

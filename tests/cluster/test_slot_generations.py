@@ -1,0 +1,53 @@
+"""Logical slots that are recreated: each new generation is logged, and no copy of an older one is served."""
+
+import pytest
+
+from plain_postgres import major
+from processes import wait_for
+from slot_consumer import Consumer
+
+
+def start(make_cluster, size, *names):
+    slots = {name: {"type": "logical", "database": "postgres", "plugin": "test_decoding"} for name in names}
+    dcs = {"slots": slots, "postgresql": {"parameters": {"wal_level": "logical"}}}
+    cluster = make_cluster(size=size, ttl=20, dcs=dcs).start()
+    return cluster, cluster.wait_healthy()
+
+
+def test_each_recreated_slot_is_logged(make_cluster):
+    """Slots that are created together get the same generation number."""
+    _, primary = start(make_cluster, 1, "one", "two")
+    for name in ("one", "two"):
+        wait_for(lambda: primary.rest("/slots")[1]["slots"][name]["generation"], f"the generation of {name}", 30)
+    primary.sql("select pg_drop_replication_slot('one'), pg_drop_replication_slot('two')")
+    wait_for(lambda: all(f"slot {name} was made anew" in primary.log() for name in ("one", "two")), "both warnings", 30)
+
+
+@pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronises slots from version 17")
+def test_synchronised_copy_of_an_older_generation_is_not_served(make_cluster):
+    cluster, primary = start(make_cluster, 2, "cdc")
+    (standby,) = cluster.standbys()
+    primary.sql("create table events (id bigint)")
+
+    def synchronised():
+        primary.sql("select pg_current_xact_id(), pg_log_standby_snapshot()")
+        primary.sql("select pg_replication_slot_advance('cdc', pg_current_wal_lsn())")
+        return primary.rest("/slots")[1]["safe_to_fail_over"]
+
+    wait_for(synchronised, "the standby's copy")
+    # The synchronisation worker loses its connection and gets no other, as at max_connections.
+    primary.sql("revoke connect on database postgres from public")
+    primary.sql("select pg_terminate_backend(pid, 9000) from pg_stat_activity where application_name ~ 'slotsync'")
+    primary.sql("insert into events values (1)")
+    primary.sql("select pg_drop_replication_slot('cdc')")
+    wait_for(lambda: "slot cdc was made anew" in standby.log(), "the new generation")
+    wait_for(lambda: not primary.rest("/slots")[1]["safe_to_fail_over"], "the copy to be shown as not ready", 30)
+
+    consumer = Consumer(standby.dsn(target_session_attrs="read-write"), "cdc", "events")
+    consumer.start()
+    try:
+        cluster.cli("switchover", "--force", "--candidate", standby.name)
+        wait_for(lambda: standby.sql("insert into events values (2)") or 2 in consumer.seen, "a new change")
+    finally:
+        consumer.stop()
+    assert 1 not in consumer.seen

@@ -119,6 +119,9 @@ static bool lags(const struct ha_view *v, const struct ha_peer *p, enum lead_pur
     /* As in Patroni, a pending request lifts the limit for the election that follows it. */
     if (v->request_due && (1U << purpose & BEGIN) == 0)
         return false;
+    /* A new standby leader fetches what it lacks from the remote primary, so nothing is lost. */
+    if (v->dynconf->standby_cluster != NULL && (1U << purpose & BEGIN) == 0)
+        return false;
     return lag(v, p, purpose) > v->dynconf->maximum_lag_on_failover;
 }
 

@@ -233,6 +233,11 @@ static void test_standby_leader_measures_lag(void **state)
     assert_non_null(strstr(plan.reason, "maximum_lag_on_failover"));
     n2->lsn = FAR_LSN;
     assert_true(decide(&s).also & HA_RELEASE);
+    n2->lsn = 1000; /* lag does not keep a standby cluster without a leader */
+    s.v.holder_lsn = FAR_LSN;
+    s.v.phase = LOCK_FREE;
+    s.v.lock_ours = s.v.request_due = false;
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_NONE);
     json_decref(s.dynconf.standby_cluster);
 }
 

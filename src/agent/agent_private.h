@@ -47,6 +47,7 @@ struct agent_sync {
     bool unsettled;        /* ... and an earlier one may still take effect */
     bool wanted_known, wanted_user;
     char wanted[SYNC_NAMES_LEN]; /* ordered last */
+    uint64_t wanted_ms;
     char loaded[SYNC_NAMES_LEN]; /* in use by this running primary ... */
     int loaded_pid;              /* ... (0 none), ... */
     uint64_t loaded_lsn;         /* ... and its flush position when that was first seen */

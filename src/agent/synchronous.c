@@ -214,7 +214,8 @@ void agent_gather_sync(struct agent *a, struct ha_view *v)
     v->sync_member = sync_trusts(dcs_state(a->cfg.dcs), v->name);
     v->sync_primary = v->sync_member && strcmp(record->primary, v->name) == 0;
     gather_asked(a, v);
-    note_loaded(a, v, known);
+    /* An old answer may show a value that has been cleared since, and standbys that have fallen behind. */
+    note_loaded(a, v, known && !pg->query_failing && pg->query_ms >= a->sync.wanted_ms);
     a->sync.step.action = SYNC_KEEP;
     a->sync.step.blocked = false;
     a->sync.hurry = false;
@@ -248,6 +249,7 @@ static void want(struct agent *a, const char *names)
         (names == NULL || strcmp(sync->wanted, names) == 0))
         return;
     sync->wanted_known = true;
+    sync->wanted_ms = a->view.now_ms;
     sync->wanted_user = names == NULL;
     snprintf(sync->wanted, sizeof(sync->wanted), "%s", names != NULL ? names : "");
     a->cfg.postgres.want_sync_names(a->cfg.postgres.ctx, names);

@@ -224,6 +224,10 @@ static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, cons
             say(plan, "Waiting for checkpoint on %s before rewind", from->name);
             return;
         }
+        if (v->order_failed_recently) {
+            say(plan, "this node has diverged from %s: trying pg_rewind again", from->name);
+            return;
+        }
         follow_peer(plan, HA_REWIND, from);
         say(plan, "running pg_rewind from %s", from->name);
         return;

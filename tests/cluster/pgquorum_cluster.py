@@ -73,7 +73,7 @@ class Node:
             },
             "bootstrap": {
                 "dcs": self.cluster.dcs,
-                "initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "data-checksums"],
+                "initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "data-checksums", {"auth-host": "scram-sha-256"}],
             },
             "postgresql": {
                 "listen": f"{self.address}:{self.pg_port}",

@@ -1,13 +1,14 @@
 """What keeps PostgreSQL from starting is repaired where that is safe, and quoted otherwise."""
 
 import os
+import signal
 import socket
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from processes import popen_user, wait_for
+from processes import alive, popen_user, wait_for
 from test_rejoin import wait_listed
 
 
@@ -70,6 +71,18 @@ def test_fatal_line_is_quoted(make_cluster, parameters):
     obstacle.unlink()
     cluster.wait_healthy()
     wait_for(lambda: "FATAL" not in cluster.cli("list").stdout, "the error to leave the output of list")
+
+
+def test_log_survives_the_exit_of_tee(make_cluster):
+    """tee also exits after a write error."""
+    _, node = single(make_cluster, logging_collector="off")
+    pipe = os.path.realpath(f"/proc/{node.postmaster()}/fd/2").rsplit("/", 1)[1]
+    readers = [path for path in Path("/proc").glob("[0-9]*") if os.path.realpath(path / "fd/0").endswith(pipe)]
+    (tee,) = [int(path.name) for path in readers if (path / "comm").read_text() == "tee\n"]
+    os.kill(tee, signal.SIGKILL)
+    wait_for(lambda: not alive(tee), "tee to exit")
+    node.sql("do $$ begin raise log 'still logging'; end $$")
+    wait_for(lambda: "still logging" in node.log(), "the message")
 
 
 def test_new_file_systems_as_data_directories(make_cluster):

@@ -1,6 +1,7 @@
 """A former primary rejoins under restrictive pg_hba rules, and pg_rewind starts only when it can finish."""
 
 import os
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -77,13 +78,16 @@ def test_running_standby_without_local_replication_login(make_cluster):
 
 def test_switchover_with_only_a_remote_replication_login(make_cluster):
     rules = [LOCAL, "host template1 all all reject", CLIENTS, REPLICATION]
-    cluster, old, new = start(make_cluster, use_unix_socket=True, database="template1", pg_hba=rules)
+    dcs = {"postgresql": {"remove_data_directory_on_rewind_failure": True}}
+    cluster, old, new = start(make_cluster, dcs, use_unix_socket=True, database="template1", pg_hba=rules)
     cluster.cli("switchover", "--candidate", new.name, "--force")
     assert healthy(cluster) is new
     # pg_rewind does need an SQL login.
     diverge(cluster, new)
     new.start()
     wait_listed(cluster, "pg_hba.conf rejects connection")
+    wait_for(lambda: "trying pg_rewind again" in new.log(), "a pause before the next attempt")
+    assert "reinitializing" not in new.log()
 
 
 def test_failed_comparison_is_reported(make_cluster):
@@ -200,3 +204,29 @@ def test_crash_recovery_without_template1(make_cluster):
     wait_for(lambda: "running pg_rewind" in old.log(), "pg_rewind")
     assert_rewound(cluster, old)
     assert "pg_rewind failed" not in old.log()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small file system")
+def test_rewind_on_a_nearly_full_wal_disk(make_cluster):
+    """The new primary's WAL fits only once pg_rewind has removed the diverged segments."""
+    cluster, old, new = start(make_cluster, dcs={"maximum_lag_on_failover": 10**10})
+    cluster.wait_caught_up()
+    freeze(lambda: old.backends("walsender"))
+    for _ in range(6):
+        old.sql("drop table if exists diverged; create table diverged (); select pg_switch_wal()")
+    old.kill_all()
+    cluster.wait_primary(other_than=old)
+    for number in range(5):
+        new.sql(f"create table t{number} (); select pg_switch_wal()")
+    wal = Path(old.data, "pg_wal")
+    size = sum(path.stat().st_size for path in wal.iterdir()) + (55 << 20)
+    moved = wal.rename(Path(old.directory, "wal"))
+    wal.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "wal", wal], check=True)
+    try:
+        subprocess.run(["cp", "-a", f"{moved}/.", wal], check=True)
+        old.start()
+        assert_rewound(cluster, old)
+        assert "too little free space" in old.log()
+    finally:
+        subprocess.run(["umount", "-l", wal], check=True)

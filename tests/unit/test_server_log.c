@@ -15,6 +15,9 @@ static const struct {
     const char *log, *fatal;
 } cases[] = {
     {"", NULL},
+    {"FATAL:  command \"getkey --token=SECRET\" failed", "FATAL: command \"getkey ..."},
+    {"FATAL:  command \"\"/bin/getkey\" SECRET\" failed", "FATAL: command "},
+    {"FATAL:  Befehl »KEY=SECRET getkey« fehlgeschlagen", "FATAL: Befehl »KEY ..."},
     {"[41] FATAL:  the database system is starting up\n[40] LOG:  shut down\n", NULL},
     {"[40] FATAL:  could not load pg_hba.conf\n", "FATAL: could not load pg_hba.conf"},
     {"PANIC:  no checkpoint\nFATAL:  the database system is starting up", "PANIC: no checkpoint"},

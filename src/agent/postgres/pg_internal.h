@@ -245,6 +245,7 @@ struct op {
     uint32_t leader_timeline;
     bool writing; /* REWIND: the target is being changed */
     bool made_room; /* CLONE: the old data had to go before the copy was whole */
+    bool wal_fits; /* REWIND: the disk has room even if removed WAL segments stay allocated */
     int rewind_err;
     struct buf text;
 };

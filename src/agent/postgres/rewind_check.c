@@ -18,7 +18,10 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-enum { SOURCE_MS = 600 * 1000 };
+enum {
+    SOURCE_MS = 600 * 1000,
+    SPARE_BYTES = 256 << 20, /* for what the source writes until pg_rewind lists its files */
+};
 
 /* The parts of a data directory that can be on different file systems. */
 enum area { AREA_DATA,
@@ -48,6 +51,8 @@ struct target {
     char data_dir[PG_PATH_LEN];
     char *source_files;      /* lines of "./PATH", without the directories of databases */
     int64_t growth[AREA_NR]; /* bytes on the source minus bytes here */
+    int64_t removed_wal;     /* bytes in pg_wal that pg_rewind will unlink */
+    bool wal_fits;
     struct buf made_writable;
 };
 
@@ -95,16 +100,23 @@ static void visit(struct target *target, FTS *tree, FTSENT *entry)
         fts_set(tree, entry, FTS_FOLLOW);
     if (entry->fts_info == FTS_F || entry->fts_info == FTS_D)
         check_writable(target, entry, name);
+    if (entry->fts_info == FTS_F && starts_with(name, "pg_wal/") && will_be_removed(target, name))
+        target->removed_wal += entry->fts_statp->st_size;
     if (entry->fts_info == FTS_F && !starts_with(name, "pg_tblspc/"))
         target->growth[starts_with(name, "pg_wal/") ? AREA_WAL : AREA_DATA] -= entry->fts_statp->st_size;
 }
 
-static void check_fits(struct target *target, const char *path, int64_t bytes)
+static bool fits(const char *path, int64_t bytes)
 {
     struct statvfs disk;
 
-    if (bytes <= 0 || statvfs(path, &disk) != 0 || disk.f_blocks == 0 ||
-        (uint64_t)bytes <= (uint64_t)disk.f_bavail * disk.f_frsize)
+    return bytes <= 0 || statvfs(path, &disk) != 0 || disk.f_blocks == 0 ||
+           (uint64_t)bytes <= (uint64_t)disk.f_bavail * disk.f_frsize;
+}
+
+static void check_fits(struct target *target, const char *path, int64_t bytes)
+{
+    if (fits(path, bytes))
         return;
     target->job.err = ERR_NOSPACE;
     errmsg_set(target->job.errmsg, "pg_rewind needs at least %" PRId64 " MB of free space in %s",
@@ -113,16 +125,17 @@ static void check_fits(struct target *target, const char *path, int64_t bytes)
 
 static void check_space(struct target *target)
 {
+    int64_t on_wal_disk = target->growth[AREA_WAL];
     char wal_dir[PG_PATH_LEN + 16];
     struct stat data, wal;
 
     snprintf(wal_dir, sizeof(wal_dir), "%s/pg_wal", target->data_dir);
-    if (stat(target->data_dir, &data) == 0 && stat(wal_dir, &wal) == 0 && data.st_dev != wal.st_dev) {
+    if (stat(target->data_dir, &data) == 0 && stat(wal_dir, &wal) == 0 && data.st_dev != wal.st_dev)
         check_fits(target, target->data_dir, target->growth[AREA_DATA]);
-        check_fits(target, wal_dir, target->growth[AREA_WAL]);
-    } else {
-        check_fits(target, target->data_dir, target->growth[AREA_DATA] + target->growth[AREA_WAL]);
-    }
+    else
+        on_wal_disk += target->growth[AREA_DATA];
+    check_fits(target, wal_dir, on_wal_disk);
+    target->wal_fits = fits(wal_dir, on_wal_disk + target->removed_wal + SPARE_BYTES);
 }
 
 static void check_run(struct job *job)
@@ -183,12 +196,13 @@ static void target_checked(struct pg *pg, int err)
 {
     const struct target *target = (const struct target *)(void *)pg->op.done_job;
 
+    pg->op.wal_fits = target != NULL && target->wal_fits;
     if (target != NULL)
         buf_append(&pg->op.text, target->made_writable.bytes, target->made_writable.len);
     pg->op.after_rewind_check(pg, err);
 }
 
-/* Only a lasting error counts as a failed rewind, after which the data may be replaced. */
+/* A failed login is no failed rewind, after which the data may be replaced. */
 static void source_failed(struct pg *pg, int err)
 {
     char cause[ERRMSG_LEN];
@@ -196,7 +210,7 @@ static void source_failed(struct pg *pg, int err)
     errmsg_set(cause, "%s", pg->op.result.errmsg);
     errmsg_set(pg->op.result.errmsg, "cannot rewind from %s: %s", pg->op.order.upstream.name, login_error(cause));
     if (pg->op.abort_err == 0)
-        err = err == ERR_SQL || refusal_advice(cause) != NULL ? ERR_REFUSED : ERR_CONN;
+        err = err == ERR_SQL ? ERR_REFUSED : ERR_CONN;
     pg->op.after_rewind_check(pg, err);
 }
 

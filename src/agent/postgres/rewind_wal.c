@@ -181,7 +181,13 @@ void seq_hold_wal(struct pg *pg, op_next after)
         memcpy(pg->held_wal->data_dir, pg->data_dir, PG_PATH_LEN);
         pg->held_wal->segment_size = pg->control.control.wal_segment_size;
     }
-    submit(pg, hold_run, after);
+    if (pg->op.wal_fits) {
+        submit(pg, hold_run, after);
+        return;
+    }
+    log_warning(pg->cfg.log, "too little free space to keep the WAL that pg_rewind removes: "
+                             "this node may need restore_command afterwards");
+    op_wait(pg, 0, after);
 }
 
 void held_wal_line(struct pg *pg, const char *line)

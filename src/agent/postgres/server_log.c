@@ -63,6 +63,42 @@ static void copy_message(const char *severity, const char *at, char escape, char
     ret[len] = '\0';
 }
 
+static size_t quote_length(const char *at)
+{
+    static const char *const quotes[] = {"\"", "« ", " »", "«", "»"};
+
+    for (size_t i = 0; i < sizeof(quotes) / sizeof(quotes[0]); i++) {
+        if (strncmp(at, quotes[i], strlen(quotes[i])) == 0)
+            return strlen(quotes[i]);
+    }
+    return 0;
+}
+
+/* PostgreSQL quotes a failed shell command, which may contain a secret. In any language that is a
+ * quotation with a blank or an equals sign. It may contain quotes itself, so the rest is cut too. */
+static void cut_command(char *message)
+{
+    char *opening = NULL;
+
+    for (char *at = message; *at != '\0'; at++) {
+        size_t len = quote_length(at);
+
+        if (len > 0) {
+            bool nested = opening != NULL && at == opening + 1 && at[len] == '/';
+
+            opening = opening == NULL ? at : NULL;
+            at += len - 1;
+            if (nested) { /* a command that begins with a quoted path */
+                at[-1] = '\0';
+                return;
+            }
+        } else if (opening != NULL && (*at == ' ' || *at == '=')) {
+            snprintf(at, strlen(at) + 1, "%s", " ...");
+            return;
+        }
+    }
+}
+
 /* Returns the position of the line's first fatal severity, or NULL. */
 static const char *parse_line(const char *line, char ret[REASON_LEN])
 {
@@ -143,6 +179,7 @@ bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN])
         by_pid = prefix_has_pid(line, severity, postmaster) || prefix_has_pid(line, severity, child);
         if (found_by_pid && !by_pid)
             continue;
+        cut_command(message);
         snprintf(ret, REASON_LEN, "%s", message);
         found = true;
         found_by_pid = by_pid;

@@ -198,10 +198,13 @@ static void shell_exit_cb(uv_process_t *shell, int64_t status, int signal)
 }
 
 /* The shell exits at once. With SIGPIPE ignored, tee goes on after the agent has closed `copy`. The
- * other signals are ignored so that the messages of a shutdown still reach the log. */
+ * other signals are ignored so that the messages of a shutdown still reach the log.
+ * After a write error, such as a full disk, tee exits and cat takes over: the pipe must keep its
+ * reader, or an archive_command that prints would fail. */
 static bool tee_start(struct pg *pg, int input, int copy)
 {
-    static char script[] = "trap '' PIPE HUP INT TERM; tee /proc/self/fd/3 <&4 &";
+    static char script[] = "trap '' PIPE HUP INT TERM;"
+                           " (tee /proc/self/fd/3; exec 3>&-; until cat; do sleep 0.1; done) <&4 &";
     static char name[] = "sh", option[] = "-c", path[] = "PATH=/usr/bin:/bin";
     char *argv[] = {name, option, script, NULL}, *env[] = {path, NULL};
     uv_stdio_container_t stdio[] = {

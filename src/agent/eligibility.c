@@ -116,8 +116,10 @@ static uint64_t lag(const struct ha_view *v, const struct ha_peer *p, enum lead_
 
 static bool lags(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
 {
-    /* As in Patroni, a pending request lifts the limit for the election that follows it. */
-    if (v->request_due && (1U << purpose & BEGIN) == 0)
+    bool requested = v->request.candidate[0] == 0 || strcmp(v->request.candidate, p->name) == 0;
+
+    /* A pending request lifts the limit, but not for members other than the one it names. */
+    if (v->request_due && requested && (1U << purpose & BEGIN) == 0)
         return false;
     /* A new standby leader fetches what it lacks from the remote primary, so nothing is lost. */
     if (v->dynconf->standby_cluster != NULL && (1U << purpose & BEGIN) == 0)

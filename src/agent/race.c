@@ -101,6 +101,12 @@ static enum lead_purpose race_purpose(const struct ha_view *v, const char *name)
     return v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_SWITCHOVER;
 }
 
+/* A request that arrives while the lock is free restarts the turns. */
+static uint64_t race_start_ms(const struct ha_view *v)
+{
+    return v->request_due && v->request_due_ms > v->free_since_ms ? v->request_due_ms : v->free_since_ms;
+}
+
 /* Another member is the candidate of a request, and may still take the lock. */
 static bool race_awaits_candidate(const struct ha_view *v)
 {
@@ -108,7 +114,7 @@ static bool race_awaits_candidate(const struct ha_view *v)
     enum obstacle obstacle;
 
     if (!v->request_due || v->request.candidate[0] == 0 || p == NULL ||
-        v->now_ms >= v->free_since_ms + SWITCHOVER_CATCHUP_MS)
+        v->now_ms >= race_start_ms(v) + SWITCHOVER_CATCHUP_MS)
         return false;
     obstacle = eligibility(v, p, race_purpose(v, p->name));
     return obstacle == OBSTACLE_NONE || obstacle == OBSTACLE_CONTACTING_PEERS || obstacle == OBSTACLE_VOTES;
@@ -139,7 +145,7 @@ enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t 
         return race_say(reason, HA_RACE_WAIT, "the lock is free; asking PostgreSQL for its position");
     }
     if (race_awaits_candidate(v)) {
-        *ret_wake_ms = v->free_since_ms + SWITCHOVER_CATCHUP_MS;
+        *ret_wake_ms = race_start_ms(v) + SWITCHOVER_CATCHUP_MS;
         return race_say(reason, HA_RACE_WAIT, "the lock is free; waiting for %s, who was ordered to take it",
                         v->request.candidate);
     }
@@ -187,8 +193,8 @@ enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t 
         }
     }
     delay_ms += (uint64_t)rank * RACE_RANK_MS + (ahead != NULL ? RACE_BEHIND_MS : 0);
-    if (v->now_ms < v->free_since_ms + delay_ms) {
-        *ret_wake_ms = v->free_since_ms + delay_ms;
+    if (v->now_ms < race_start_ms(v) + delay_ms) {
+        *ret_wake_ms = race_start_ms(v) + delay_ms;
         return race_say(reason, HA_RACE_WAIT, "the lock is free; %s",
                         ahead != NULL ? "another node has more WAL"
                                       : "another node of the same position comes first");

@@ -108,6 +108,10 @@ void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN])
     else if (reachable(holder))
         snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but its PostgreSQL is not running as the leader: %s", v->holder,
                  holder->shown.status->reason);
+    else if (v->phase == LOCK_HELD && v->unenforced && !v->abandoned)
+        snprintf(ret, EXPLAIN_LEN, "%s holds the lock and is unreachable, and maintenance mode turned its fencing off: make sure "
+                                "it is down, then run `pgquorum failover --candidate NAME --unfenced %s`",
+                 v->holder, v->holder);
     else if (v->phase == LOCK_HELD)
         snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but it is not heard from: the lock is taken away when its lease "
                                 "has surely ended",

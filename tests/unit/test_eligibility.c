@@ -79,6 +79,25 @@ static void test_silent_member_does_not_void_the_ranking(void **state)
     assert_true(decide(&s).also & HA_TAKE_LOCK);
 }
 
+static void test_late_request_is_for_its_candidate_only(void **state)
+{
+    struct scene s;
+    struct ha_peer *n2;
+
+    (void)state;
+    scene_init(&s);
+    n2 = scene_peer(&s, "n2");
+    s.v.free_since_ms = NOW - 60000;
+    s.v.request = (struct state_request){.id = 1, .kind = REQUEST_FAILOVER, .candidate = "n2"};
+    s.v.request_due = true;
+    s.v.request_due_ms = NOW;
+    assert_false(decide(&s).also & HA_TAKE_LOCK);
+    n2->running = false;
+    assert_true(decide(&s).also & HA_TAKE_LOCK);
+    s.v.holder_lsn = FAR_LSN;
+    assert_false(decide(&s).also & HA_TAKE_LOCK);
+}
+
 static void test_every_local_obstacle_counts(void **state)
 {
     struct scene s;
@@ -245,6 +264,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_ranking),
+        cmocka_unit_test(test_late_request_is_for_its_candidate_only),
         cmocka_unit_test(test_silent_member_does_not_void_the_ranking),
         cmocka_unit_test(test_every_local_obstacle_counts),
         cmocka_unit_test(test_position_has_an_age),

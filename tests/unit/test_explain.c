@@ -159,6 +159,8 @@ static void test_leader(void **state)
     expect_leader(&t, "n0 holds the lock, but its PostgreSQL is not running as the leader");
     t.p[0].fresh = false;
     expect_leader(&t, "n0 holds the lock, but it is not heard from");
+    t.f.view.unenforced = true;
+    expect_leader(&t, "--unfenced n0");
     t.f.view.phase = LOCK_SEALED;
     expect_leader(&t, "being taken away from n0");
     t.f.view.phase = LOCK_FREE;

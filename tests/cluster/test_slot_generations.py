@@ -29,19 +29,25 @@ def test_synchronised_copy_of_an_older_generation_is_not_served(make_cluster):
     (standby,) = cluster.standbys()
     primary.sql("create table events (id bigint)")
 
+    def condition(name):
+        return primary.rest("/slots")[1]["slots"][name]["members"][standby.name]["condition"]
+
     def synchronised():
         primary.sql("select pg_current_xact_id(), pg_log_standby_snapshot()")
         primary.sql("select pg_replication_slot_advance('cdc', pg_current_wal_lsn())")
-        return primary.rest("/slots")[1]["safe_to_fail_over"]
+        return condition("cdc") == "ready"
 
     wait_for(synchronised, "the standby's copy")
     # The synchronisation worker loses its connection and gets no other, as at max_connections.
     primary.sql("revoke connect on database postgres from public")
-    primary.sql("select pg_terminate_backend(pid, 9000) from pg_stat_activity where application_name ~ 'slotsync'")
+    worker = "pg_stat_activity where usename = 'replicator' and backend_type = 'client backend'"
+    assert primary.value(f"select pg_terminate_backend(pid, 9000) from {worker}")
     primary.sql("insert into events values (1)")
     primary.sql("select pg_drop_replication_slot('cdc')")
     wait_for(lambda: "slot cdc was made anew" in standby.log(), "the new generation")
-    wait_for(lambda: not primary.rest("/slots")[1]["safe_to_fail_over"], "the copy to be shown as not ready", 30)
+    cluster.patch({"slots": {"later": {"type": "physical"}}})
+    wait_for(lambda: condition("later") in ("ready", "ahead"), "the standby to act on the primary's current status")
+    shown = condition("cdc")
 
     consumer = Consumer(standby.dsn(target_session_attrs="read-write"), "cdc", "events")
     consumer.start()
@@ -51,3 +57,4 @@ def test_synchronised_copy_of_an_older_generation_is_not_served(make_cluster):
     finally:
         consumer.stop()
     assert 1 not in consumer.seen
+    assert shown != "ready"

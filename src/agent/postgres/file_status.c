@@ -48,6 +48,15 @@ static bool runs(int pid)
     return sample.state == 'R' || sample.state == 'S' || sample.state == 'D';
 }
 
+static struct wal_position control_end(const struct pg_control *control)
+{
+    struct wal_position position = {0};
+    bool exact;
+
+    control_position(control, &position.timeline, &position.lsn, &exact);
+    return position;
+}
+
 static void inspect_run(struct job *job)
 {
     struct inspect_job *inspect = (struct inspect_job *)(void *)job;
@@ -67,8 +76,8 @@ static void inspect_run(struct job *job)
         return;
     procfs_sample(procfs_auxiliary(inspect->postmaster, "walreceiver"), &inspect->receiver);
     snprintf(dir, sizeof(dir), "%s/pg_wal", inspect->data_dir);
-    inspect->standby =
-        wal_end_find(dir, control->wal_segment_size, inspect->control.wal_block_size, SCAN_BYTES, &inspect->end);
+    inspect->standby = wal_end_find_through(dir, control->wal_segment_size, inspect->control.wal_block_size,
+                                            SCAN_BYTES, control_end(control), &inspect->end);
     inspect->incomplete = inspect->standby == WAL_END_FOUND &&
                           (inspect->end.lsn < control->min_recovery_lsn || inspect->end.timeline < control->min_recovery_timeline);
     if (inspect->incomplete)
@@ -95,15 +104,6 @@ static bool wanted(const struct pg *pg)
         return false;
     return failure == QUERY_NO_SLOT ||
            (failure == QUERY_REFUSED && facts->standby_signal && startup_idle(pg));
-}
-
-static struct wal_position control_end(const struct pg_control *control)
-{
-    struct wal_position position = {0};
-    bool exact;
-
-    control_position(control, &position.timeline, &position.lsn, &exact);
-    return position;
 }
 
 static void found_standby(struct pg *pg, const struct inspect_job *inspect)

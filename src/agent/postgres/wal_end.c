@@ -247,6 +247,13 @@ static void choose_target(struct wal_reader *r, const struct wal_position *from)
 enum wal_end_result wal_end_find(const char *dir, uint32_t segment_size, uint32_t block_size, uint64_t max_bytes,
                                  struct wal_position *position)
 {
+    return wal_end_find_through(dir, segment_size, block_size, max_bytes, *position, position);
+}
+
+enum wal_end_result wal_end_find_through(const char *dir, uint32_t segment_size, uint32_t block_size,
+                                         uint64_t max_bytes, struct wal_position replayed,
+                                         struct wal_position *position)
+{
     struct wal_reader r = {
         .dir = dir, .segment_size = segment_size, .block_size = block_size, .fd = -1, .previous = position->previous};
     uint64_t from = position->lsn, end;
@@ -254,7 +261,7 @@ enum wal_end_result wal_end_find(const char *dir, uint32_t segment_size, uint32_
     if (block_size < BLOCK_MIN || block_size > BLOCK_MAX || segment_size < block_size || from < segment_size ||
         from % 8 != 0)
         return WAL_END_UNKNOWN;
-    choose_target(&r, position);
+    choose_target(&r, replayed.lsn > position->lsn ? &replayed : position);
     while ((end = next_record(&r, position->lsn)) != 0) {
         if (position->previous == 0 && !first_record_links(&r, position->lsn)) {
             r.failed = true;

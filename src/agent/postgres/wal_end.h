@@ -19,5 +19,10 @@ enum wal_end_result {
  * segment. Blocks: for the thread pool. */
 enum wal_end_result wal_end_find(const char *dir, uint32_t segment_size, uint32_t block_size, uint64_t max_bytes,
                                  struct wal_position *position);
+/* The same, on a path that includes `replayed`. Crash recovery ignores newer timelines, so a former primary can replay
+ * past the point where one forks off. It may still receive that timeline's WAL, but can never replay it. */
+enum wal_end_result wal_end_find_through(const char *dir, uint32_t segment_size, uint32_t block_size,
+                                         uint64_t max_bytes, struct wal_position replayed,
+                                         struct wal_position *position);
 
 #endif

@@ -1,0 +1,37 @@
+"""A crashed primary that starts as a standby can replay past the fork of a timeline that it finds in the archive."""
+
+import glob
+import os
+
+from plain_postgres import bin_dir
+from processes import freeze, run, thaw, wait_for
+
+
+def test_closed_standby_past_the_fork_is_rewound(make_cluster):
+    cluster = make_cluster().start()
+    old = cluster.wait_healthy()
+    old.sql("create table t (id int)")
+    session = old.connect().cursor()  # its subtransactions keep the server closed when it starts as a standby
+    session.execute("begin;" + "savepoint s; insert into t values (0); release s;" * 70)
+    old.sql("checkpoint")
+    cluster.wait_caught_up()
+    freeze(lambda: old.backends("walsender"))
+    old.sql("insert into t values (1)")
+    old.kill_all()
+    new = cluster.wait_primary(other_than=old)
+    new.sql("insert into t select 2 from generate_series(1, 1000)")
+
+    # The start that the agent of an isolated primary makes, after it has fetched the history file.
+    run(["cp", f"{new.data}/pg_wal/00000002.history", f"{old.data}/pg_wal"])
+    run(["touch", os.path.join(old.data, "standby.signal")])
+    options = f"-c restore_command=false -c primary_conninfo= -p {old.pg_port}"
+    run([f"{bin_dir()}/pg_ctl", "start", "-W", "-D", old.data, "-l", f"{old.directory}/start.log", "-o", options])
+    wait_for(lambda: "in archive recovery" in run([f"{bin_dir()}/pg_controldata", old.data]).stdout, "crash recovery")
+    run(["cp", *glob.glob(f"{new.data}/pg_wal/000000020*"), f"{old.data}/pg_wal"])
+    frozen = freeze(lambda: [new.postmaster()])  # no comparison before the position is read from the WAL files
+    old.start()
+    wait_for(lambda: "accepts no connections" in old.log() and "cannot compare" in old.log(), "a failed comparison")
+    thaw(frozen)
+    wait_for(lambda: "own position: " in old.log(), "the comparison of timelines")
+    assert "no divergence" not in old.log()
+    wait_for(lambda: old.sql("select distinct id from t") == [(2,)], f"{old} to follow {new}")

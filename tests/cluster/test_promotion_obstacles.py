@@ -53,7 +53,8 @@ def take_all_connections(node):
         while True:
             pool.append(node.connect())
     wait_for(full, f"all connections of {node}")
-    wait_for(lambda: node.status("/replica") == 503, f"the agent of {node} to lose its connection")
+    wait_for(lambda: "too many clients" in node.rest("/patroni")[1]["pgquorum"]["reason"], f"the error on {node}")
+    assert node.status("/replica") == 503
     return pool
 
 
@@ -139,8 +140,9 @@ def test_standbys_without_a_free_connection(make_cluster):
 
 @pytest.mark.parametrize("power_cut", [False, True], ids=["failover", "power_cut"])
 def test_archive_hangs_for_all_members(make_cluster, power_cut):
+    dcs = QUORUM if power_cut else {}
     cluster, primary, standbys = start(
-        make_cluster, promotion_timeout=4, postgresql={"recovery_conf": {"restore_command": RESTORE}}, **(QUORUM if power_cut else {})
+        make_cluster, promotion_timeout=4, postgresql={"recovery_conf": {"restore_command": RESTORE}}, **dcs
     )
     for node in standbys:
         pathlib.Path(node.directory, "stalled").touch()
@@ -156,11 +158,31 @@ def test_archive_hangs_for_all_members(make_cluster, power_cut):
     wait_for(lambda: "enabling restore_command again" in leader.log(), "the end of the suspension")
 
 
-def test_slow_fetch_from_the_archive_is_not_interrupted(make_cluster):
-    slow = "case %f in *.history) exit 1;; esac; while test -e ../slow; do echo >> %p; echo >> ../bytes; sleep 0.2; done"
+def test_lagging_standbys_use_the_archive_when_it_is_back(make_cluster):
+    restore = RESTORE.replace("exit 1", "cp ../../archive/%f %p")
     cluster, primary, standbys = start(
-        make_cluster, promotion_timeout=4, postgresql={"recovery_conf": {"restore_command": slow + "; exit 1"}}
+        make_cluster, promotion_timeout=4, postgresql={"recovery_conf": {"restore_command": restore}}
     )
+    for node in standbys:
+        processes.freeze(lambda: node.backends("walreceiver"))
+    primary.sql("insert into t select generate_series(2, 50000)")
+    for node in standbys:
+        wait_for(lambda: cluster.members(node)[node.name]["lag"] > 2 << 20, f"the lag of {node}")
+    primary.kill_all()
+    pathlib.Path(cluster.directory, "archive").symlink_to(pathlib.Path(primary.data, "pg_wal"))
+    for node in standbys:
+        pathlib.Path(node.directory, "stalled").touch()
+        node.kill_postmaster()
+    for node in standbys:
+        wait_for(lambda: "check the WAL archive" in node.log(), f"the suspension on {node}")
+        pathlib.Path(node.directory, "stalled").unlink()
+    assert cluster.wait_primary(limit=60).value("select count(*) from t") == 50000
+
+
+def test_slow_archive_commands_are_not_interrupted(make_cluster):
+    slow = "while test -e ../slow; do echo >> %p; echo >> ../bytes; sleep 0.2; done; exit 1"
+    commands = {"restore_command": f"case %f in *.history) exit 1;; esac; {slow}", "recovery_end_command": "sleep 6"}
+    cluster, primary, standbys = start(make_cluster, promotion_timeout=4, postgresql={"recovery_conf": commands})
     postmasters = [node.postmaster() for node in standbys]
     for node in standbys:
         pathlib.Path(node.directory, "slow").touch()
@@ -172,10 +194,10 @@ def test_slow_fetch_from_the_archive_is_not_interrupted(make_cluster):
     assert [node.postmaster() for node in standbys] == postmasters
 
 
-@pytest.mark.parametrize("titles", ["on", "off"])
-def test_readers_do_not_block_a_promotion(make_cluster, titles):
+@pytest.mark.parametrize("titles, dcs", [("on", QUORUM), ("off", {})], ids=["on", "off"])
+def test_readers_do_not_block_a_promotion(make_cluster, titles, dcs):
     parameters = {"max_standby_streaming_delay": -1, "max_standby_archive_delay": -1, "update_process_title": titles}
-    cluster, primary, standbys = start(make_cluster, postgresql={"parameters": parameters})
+    cluster, primary, standbys = start(make_cluster, postgresql={"parameters": parameters}, **dcs)
     epoch = primary.epoch()
     idle = {node: node.connect() for node in standbys}
     readers = [node.connect() for node in standbys]
@@ -189,5 +211,6 @@ def test_readers_do_not_block_a_promotion(make_cluster, titles):
     leader = cluster.wait_primary(limit=40)
     assert (leader.value("select j from t"), leader.epoch()) == (7, epoch + 1)
     if titles == "on":
+        cluster.wait_healthy(standbys, limit=30)
         idle[leader].cursor().execute("insert into t values (2)")
     wait_for(lambda: leader.value("show max_standby_streaming_delay") == "-1", "the configured delay")

@@ -49,6 +49,8 @@ void sim_stuck_check(struct sim *s, uint64_t recovery_ms, unsigned dispensable)
     if (victim == NULL || !majority_without(s, primary))
         return;
     sim_power_off(primary);
+    for (unsigned i = 0; fault == SIM_PG_QUERY_FAILS && i < s->nodes_nr; i++)
+        sim_pg_fault(&s->nodes[i].pg, SIM_PG_NO_SQL, UINT32_MAX); /* the others still have their files */
     if (!before_election)
         victim = sim_next_holder(s, recovery_ms);
     if (victim == NULL)

@@ -1,6 +1,6 @@
 /* Role and WAL position of a running server whose status query fails, from pg_control, pg_wal and /proc.
  *
- * A standby may be complete and yet give no answer: it has no free connection, or it cannot enable hot standby because a
+ * A standby may be complete and yet give no answer: it has no free connection, or cannot enable hot standby because a
  * transaction with more than 64 subtransactions was open at its checkpoint. It takes part in an election with this
  * position, and a signal promotes it. Nothing is written to its WAL before that. */
 
@@ -78,8 +78,14 @@ static void inspect_run(struct job *job)
     snprintf(dir, sizeof(dir), "%s/pg_wal", inspect->data_dir);
     inspect->standby = wal_end_find_through(dir, control->wal_segment_size, inspect->control.wal_block_size,
                                             SCAN_BYTES, control_end(control), &inspect->end);
+    if (inspect->standby == WAL_END_UNKNOWN) { /* the chain of records tells old bytes from new ones */
+        inspect->end = (struct wal_position){.timeline = control->timeline, .lsn = control->checkpoint_lsn};
+        inspect->standby = wal_end_find_through(dir, control->wal_segment_size, inspect->control.wal_block_size,
+                                                UINT64_MAX, control_end(control), &inspect->end);
+    }
     inspect->incomplete = inspect->standby == WAL_END_FOUND &&
-                          (inspect->end.lsn < control->min_recovery_lsn || inspect->end.timeline < control->min_recovery_timeline);
+                          (inspect->end.lsn < control->min_recovery_lsn ||
+                           inspect->end.timeline < control->min_recovery_timeline);
     if (inspect->incomplete)
         inspect->standby = WAL_END_UNKNOWN;
 }
@@ -162,7 +168,10 @@ static void publish(struct pg *pg, const struct inspect_job *inspect)
 static void schedule(struct pg *pg)
 {
     struct file_status *status = &pg->file_status;
-    uint64_t due_ms = status->began_ms + (status->again || pg->facts.order == PG_ORDER_PROMOTE ? FAST_POLL_MS : POLL_MS);
+    uint64_t due_ms = status->began_ms + (status->again ||
+                                                  pg->facts.order == PG_ORDER_PROMOTE
+                                              ? FAST_POLL_MS
+                                              : POLL_MS);
     uint64_t now_ms = pg_now_ms(pg);
 
     if (!pg->closing && !status->busy && wanted(pg))

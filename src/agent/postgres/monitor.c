@@ -8,6 +8,7 @@
  * going. */
 
 #include "pg_internal.h"
+#include "pgquorum/utf8.h"
 #include "pgquorum/view.h"
 #include "rows.h"
 
@@ -435,6 +436,18 @@ static void say_problem(struct pg *pg, const char *problem, const char *words)
         log_warning(pg->cfg.log, "%s%s%s", problem, words[0] != '\0' ? ": " : "", words);
 }
 
+/* Quotes the server's own line if there is one: libpq puts the addresses that it has tried before it. */
+static void say_error(struct pg *pg, const char *error)
+{
+    const char *line = strstr(error, "FATAL:");
+    char problem[REASON_LEN];
+
+    line = line != NULL ? line : error;
+    snprintf(problem, sizeof(problem), "cannot query the local PostgreSQL: %.*s", (int)strcspn(line, "\n"), line);
+    utf8_sanitize(problem, strlen(problem)); /* it may be cut within a character */
+    say_problem(pg, problem, "");
+}
+
 static enum query_failure failure_of(const struct sql *sql, int err)
 {
     if (sql_refused_for_now(sql))
@@ -455,7 +468,7 @@ static void failed(struct pg *pg, int err)
     if (advice != NULL)
         say_problem(pg, advice, monitor->errmsg);
     else if (!refused && (pg_position_ms(&pg->facts) != 0 || monitor->attempts > SILENT))
-        say_problem(pg, "cannot query the local PostgreSQL", monitor->errmsg);
+        say_error(pg, monitor->errmsg);
     file_status_query_ended(pg, failure_of(monitor->sql, err));
     if (monitor->attempts == HURRIED)
         settings_apply(pg); /* a change made early in a slow start may be its remedy */
@@ -470,13 +483,8 @@ static void failed(struct pg *pg, int err)
 /* The connection stays. A single error is normal: the server may be promoted between two functions of the query. */
 static void query_rejected(struct pg *pg)
 {
-    char problem[REASON_LEN];
-    const char *error = sql_errmsg(pg->monitor.sql);
-
-    if (pg->file_status.failure == QUERY_OTHER) {
-        snprintf(problem, sizeof(problem), "the status query fails: %.*s", (int)strcspn(error, "\n"), error);
-        say_problem(pg, problem, "");
-    }
+    if (pg->file_status.failure == QUERY_OTHER)
+        say_error(pg, sql_errmsg(pg->monitor.sql));
     pg->facts.query_failing = pg_position_ms(&pg->facts) != 0;
     file_status_query_ended(pg, QUERY_OTHER);
 }

@@ -22,7 +22,7 @@ enum {
     IDLE_MS = 1000,
     START_RESTORES = 8, /* more than a start needs for history files and its checkpoint */
     CONFLICT_MS = 2000, /* asleep so long in a promotion: a conflict, even if the title does not show it */
-    SUSPEND_MS = 60000,
+    SUSPEND_LIMITS = 4,
     DOUBLINGS_MAX = 10,
 };
 
@@ -61,18 +61,26 @@ static void terminate_done(struct pg *pg, struct job *job)
 
     pg->startup.busy = false;
     if (terminate->terminated > 0)
-        log_warning(pg->cfg.log, "WAL replay is blocked during the promotion: terminated %u read-only session(s)",
+        log_warning(pg->cfg.log, "WAL replay is blocked during a leader change: terminated %u read-only session(s)",
                     terminate->terminated);
+}
+
+/* The new primary may need this standby to acknowledge its commits. */
+static bool commits_may_wait(const struct pg *pg)
+{
+    return pg->sync_mode && !pg->config->tags.nosync && pg->facts.replayed_lsn < pg->startup.backlog_lsn;
 }
 
 static void end_conflict(struct pg *pg, const struct sample_job *sample)
 {
     const char *last_word = strrchr(sample->process.title, ' ');
     bool shown = last_word != NULL && strcmp(last_word, " waiting") == 0;
+    bool replayed_all = pg->facts.replayed_lsn == pg->facts.received_lsn && !pg->facts.archive_recovery;
+    bool asleep = !replayed_all && pg_now_ms(pg) >= pg->facts.progress_ms + CONFLICT_MS;
     struct terminate_job *terminate;
 
-    if (!promoting(pg) || !pg->facts.recovery || sample->process.state != 'S' || sample->runs_command ||
-        (!shown && pg_now_ms(pg) < pg->facts.progress_ms + CONFLICT_MS))
+    if (!pg->facts.recovery || sample->process.state != 'S' || sample->runs_command ||
+        !(promoting(pg) ? shown || asleep : shown && commits_may_wait(pg)))
         return;
     terminate = job_new(sizeof(*terminate), terminate_run);
     if (terminate == NULL)
@@ -84,11 +92,24 @@ static void end_conflict(struct pg *pg, const struct sample_job *sample)
 
 /* ---- restore_command ---- */
 
+static uint64_t doubled_limit_ms(const struct pg *pg)
+{
+    unsigned hangs = pg->startup.restore_hangs;
+
+    return pg->stall_timeout_ms << (hangs < DOUBLINGS_MAX ? hangs : DOUBLINGS_MAX);
+}
+
+/* A suspension ends, because a lagging standby may need the archive to become eligible. It grows with each hang, so
+ * that an election fits into it at any ttl. */
+static uint64_t suspension_end_ms(const struct pg *pg)
+{
+    return pg_now_ms(pg) + SUSPEND_LIMITS * doubled_limit_ms(pg);
+}
+
 /* How long a run may fetch nothing; 0 without limit, where the archive is the only source of WAL. Outside a promotion
  * the limit doubles with each hang, so that an archive that is slow and needed gets its time in the end. */
 static uint64_t restore_limit_ms(const struct pg *pg)
 {
-    unsigned doublings = pg->startup.restore_hangs < DOUBLINGS_MAX ? pg->startup.restore_hangs : DOUBLINGS_MAX;
     bool follows_member = pg->upstream.host[0] != '\0' && !pg->upstream.remote;
     bool starts_for_election =
         pg->facts.run == PG_RUN_STARTING && pg->standby_cluster == NULL && !pg->config->tags.nostream;
@@ -98,7 +119,7 @@ static uint64_t restore_limit_ms(const struct pg *pg)
     if (pg->paused || !pg->upstream_known || pg->facts.order == PG_ORDER_PROMOTE ||
         (!follows_member && !starts_for_election))
         return 0;
-    return pg->stall_timeout_ms << doublings;
+    return doubled_limit_ms(pg);
 }
 
 /* PostgreSQL shuts down when a signal ends restore_command, so the command cannot be ended alone. */
@@ -125,10 +146,11 @@ static void server_changed(struct pg *pg)
                     "restore_command fetched nothing for %" PRIu64 " s: PostgreSQL was stopped and runs without "
                     "restore_command for now; check the WAL archive",
                     (pg_now_ms(pg) - watch->restore_ms) / 1000);
+        watch->suspended_until_ms = suspension_end_ms(pg);
         watch->restore_hangs++;
-        watch->suspended_until_ms = pg_now_ms(pg) + SUSPEND_MS;
     }
     watch->postmaster = pg->process.pid;
+    watch->backlog_lsn = 0;
     watch->process.pid = watch->restore.pid = 0;
     watch->restore_suspect = false;
 }
@@ -138,20 +160,20 @@ static void resume_restore(struct pg *pg)
     struct startup_watch *watch = &pg->startup;
     const struct pg_facts *facts = &pg->facts;
     bool up = facts->run == PG_RUN_UP, needs_restart = pg->major < 14;
-    bool in_election = facts->order == PG_ORDER_PROMOTE || (pg->upstream.name[0] == '\0' && !pg->config->tags.nostream);
 
     if (up && (!facts->recovery || facts->receiver_streaming))
         watch->restore_hangs = 0;
     if (watch->suspended_until_ms == 0 || facts->run == PG_RUN_NONE)
         return;
-    if (up ? facts->recovery && (in_election || (needs_restart && facts->receiver_streaming))
+    if (up ? facts->recovery && (facts->order == PG_ORDER_PROMOTE || (needs_restart && facts->receiver_streaming))
            : pg_now_ms(pg) < facts->progress_ms + POLL_MS)
-        watch->suspended_until_ms = pg_now_ms(pg) + SUSPEND_MS;
+        watch->suspended_until_ms = suspension_end_ms(pg);
     if (pg_now_ms(pg) < watch->suspended_until_ms && !(up && !facts->recovery))
         return;
     watch->suspended_until_ms = 0;
     log_info(pg->cfg.log, "enabling restore_command again");
-    if (needs_restart && facts->run == PG_RUN_STARTING && facts->standby_signal && !pg->paused)
+    if (needs_restart && (facts->run == PG_RUN_STARTING || pg->file_status.closed) && facts->standby_signal &&
+        !pg->paused)
         process_fence(pg); /* it may need the archive to become consistent */
     settings_apply(pg);
 }
@@ -227,6 +249,8 @@ static void sample_done(struct pg *pg, struct job *job)
         if (promoting(pg))
             op_limit(pg, pg_ctl_timeout_ms(pg));
     }
+    if (promoting(pg) && sample->runs_command && sample->restore.pid == 0)
+        pg->facts.progress_ms = pg_now_ms(pg); /* recovery_end_command: pg_ctl_timeout is its limit */
     watch->sample_ms = pg_now_ms(pg);
     watch->process = sample->process;
     watch->restore = sample->restore;
@@ -263,8 +287,14 @@ void startup_check(struct pg *pg)
 
     if (watch->postmaster != pg->process.pid)
         server_changed(pg);
+    if (strcmp(watch->upstream, pg->upstream.name) != 0) {
+        bool switches = watch->upstream[0] != '\0' && pg->facts.run == PG_RUN_UP;
+
+        watch->backlog_lsn = switches ? pg->facts.received_lsn : 0;
+        memcpy(watch->upstream, pg->upstream.name, sizeof(watch->upstream));
+    }
     resume_restore(pg);
-    if (!watched(&pg->facts)) {
+    if (!watched(&pg->facts) && !(pg->facts.recovery && commits_may_wait(pg))) {
         uv_timer_stop(&watch->timer);
         watch->restore_suspect = false;
     } else if (!uv_is_active((uv_handle_t *)&watch->timer) || uv_timer_get_repeat(&watch->timer) != poll_ms) {
@@ -278,7 +308,8 @@ bool startup_idle(const struct pg *pg)
     bool restoring = watch->restore.pid != 0 || watch->sample_ms < watch->restore_ms + IDLE_MS;
 
     return watch->process.pid != 0 && watch->process.state == 'S' &&
-           watch->sample_ms >= pg->facts.progress_ms + IDLE_MS && (!restoring || watch->empty_restores >= START_RESTORES);
+           watch->sample_ms >= pg->facts.progress_ms + IDLE_MS &&
+           (!restoring || watch->empty_restores >= START_RESTORES);
 }
 
 int startup_init(struct pg *pg)

@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_STARTUP_H
 #define PGQUORUM_STARTUP_H
 
+#include "pgquorum/limits.h"
 #include "procfs.h"
 
 #include <uv.h>
@@ -18,6 +19,8 @@ struct startup_watch {
     bool busy;
     int postmaster; /* that the samples belong to */
     struct procfs_sample process;
+    char upstream[NAME_LEN];
+    uint64_t backlog_lsn; /* received before the upstream changed: replay must get there before streaming goes on */
     uint64_t sample_ms;
     unsigned empty_restores; /* runs of restore_command since the last progress */
     struct restore_call restore;

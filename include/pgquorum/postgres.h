@@ -123,6 +123,7 @@ struct pg_facts {
      * server's files, 0 never since the start. `replayed_lsn` is then a lower bound. Such a server is PG_RUN_UP and can
      * be promoted, even if it has never accepted a connection. */
     uint64_t files_ms;
+    uint32_t copies_timeline; /* as of files_ms: lowest pg_slot.timeline of the declared logical slots, UINT32_MAX none */
     /* Last sign, seen without SQL, that a starting or promoting server replays, fetches or syncs WAL. Set when a server
      * or an operation starts, and kept fresh while pre_promote runs. */
     uint64_t progress_ms;

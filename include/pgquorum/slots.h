@@ -53,6 +53,7 @@ struct slot_proof {
 struct slots_memory { /* zeroed at first; kept between calls */
     uint64_t epoch;
     bool standby; /* the last call was for a standby */
+    bool suspect; /* slots_unseen(): a copy may have become invalid, and only SQL could drop it before a promotion */
     uint32_t unverified_below; /* slots_unseen(): copies last verified on an earlier timeline are not served */
     unsigned nr;
     struct slot_proof proofs[SLOTS_MAX];

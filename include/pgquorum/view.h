@@ -158,6 +158,7 @@ struct ha_view {
     int priority;
     bool slots_missing;           /* as in ha_peer, of this node */
     unsigned slots_unready;       /* likewise */
+    bool slots_suspect;           /* logical slot copies must be checked by SQL before a promotion */
     bool nostream;                /* restores from the archive only */
     char replicatefrom[NAME_LEN]; /* "" the leader */
     bool has_backup;              /* a replica method works without a leader */

@@ -586,6 +586,8 @@ void agent_gather(struct agent *a, struct ha_view *v)
     v->priority = c->tags.failover_priority;
     v->slots_missing = agent_slots_missing(a, &a->status);
     v->slots_unready = agent_slots_unready(a, &a->status);
+    v->slots_suspect = v->pg->recovery && v->pg->files_ms > v->pg->query_ms &&
+                       (a->slots.memory.suspect || v->pg->copies_timeline < v->pg->timeline);
     v->may_bootstrap = c->bootstrap != NULL;
     v->initial_primary = c->raft.initial_primary != NULL && strcmp(c->raft.initial_primary, c->name) == 0;
     v->initial_primary_other = c->raft.initial_primary != NULL && !v->initial_primary;

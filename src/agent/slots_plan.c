@@ -658,6 +658,7 @@ static void begin(struct planner *p)
     memory->standby = !p->v->holder;
     p->unverified_below = memory->unverified_below;
     memory->unverified_below = 0;
+    memory->suspect = false;
     if (memory->nr == SLOTS_MAX)
         memory->nr = 0; /* names of old configurations among them: what counts is found again */
     if (memory->epoch == p->v->epoch)
@@ -677,6 +678,7 @@ void slots_unseen(const struct slots_view *v, struct slots_memory *memory)
     memory->standby = true;
     if (memory->unverified_below < below)
         memory->unverified_below = below;
+    memory->suspect = v->pg->copies_timeline < memory->unverified_below;
 }
 
 bool slots_restart_due(const struct slots_plan *plan, uint64_t now_ms, uint64_t epoch, const struct slots_restart *last)

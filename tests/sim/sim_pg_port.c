@@ -219,6 +219,7 @@ static void fill_from_files(struct sim_pg *pg)
     f->control.timeline = pg->data.control_timeline;
     f->query_failing = true;
     f->files_ms = pg_local(pg);
+    f->copies_timeline = pg->wants_logical && pg->data.logical.made != 0 ? pg->data.logical.timeline : UINT32_MAX;
     fill_history(pg);
     query_later(pg, f->order == PG_ORDER_PROMOTE ? 50 : 500);
     changed(pg);

@@ -47,7 +47,7 @@ static bool announced_as_primary(const struct agent *a)
 {
     const struct pg_facts *pg = a->view.pg;
 
-    if (a->started_once || a->callback_role == ROLE_DEMOTED)
+    if (a->started_once || a->callback_role == ROLE_DEMOTED || a->callback_role == ROLE_REPLICA)
         return a->callback_role == ROLE_PRIMARY;
     return a->deposed_ms != 0 || (pg->control.valid && pg->control.state == PG_CONTROL_IN_PRODUCTION);
 }
@@ -58,6 +58,9 @@ static void announce_demotion(struct agent *a)
 {
     const struct ha_view *v = &a->view;
 
+    /* A base backup brings the primary's pg_control along. */
+    if (v->pg->order == PG_ORDER_CLONE && !a->started_once && a->deposed_ms == 0)
+        a->callback_role = ROLE_REPLICA;
     if (!announced_as_primary(a) || (ha_view_holds(v) && v->leased) || ha_view_writable(v) || v->pg->run == PG_RUN_UP ||
         v->pg->order == PG_ORDER_STOP) {
         a->deposed_ms = 0;

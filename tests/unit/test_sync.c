@@ -1018,6 +1018,28 @@ static void test_mutants(void **unused)
     }
 }
 
+static void test_readmitted_member(void **state)
+{
+    static struct state s = {
+        .members_nr = 3,
+        .members = {{.name = "a", .node_id = UINT64_C(1) << FOUNDER_BIT}, {.name = "b", .node_id = 11}, {.name = "c", .node_id = 9}},
+        .sync = {.version = 10, .active = true, .primary = "a", .standbys_nr = 2, .standbys = {"b", "c"}, .quorum = 1}};
+    struct state_sync record = s.sync;
+
+    (void)state;
+    assert_true(sync_trusts(&s, "a") && sync_trusts(&s, "c"));
+    assert_false(sync_trusts(&s, "b"));
+    assert_false(sync_remove_admitted(&s, 11, &record));
+    assert_true(sync_remove_admitted(&s, 10, &record));
+    assert_int_equal(record.standbys_nr, 1);
+    assert_string_equal(record.standbys[0], "c");
+    assert_int_equal(record.quorum, 1); /* c may lack what only b confirmed */
+    s.members[0].node_id = 12;
+    assert_false(sync_trusts(&s, "a"));
+    assert_true(sync_remove_admitted(&s, 10, &record));
+    assert_string_equal(record.primary, "");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest deep[] = {cmocka_unit_test(test_every_state_deep)};
@@ -1032,6 +1054,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_unknown_outcome),
         cmocka_unit_test(test_off),
         cmocka_unit_test(test_new_holder),
+        cmocka_unit_test(test_readmitted_member),
         cmocka_unit_test(test_every_state),
         cmocka_unit_test(test_mutants),
     };

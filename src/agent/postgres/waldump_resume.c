@@ -51,7 +51,8 @@ void waldump_resume(struct pg *pg, int err)
         snprintf(step->dir, sizeof(step->dir), "%s/pg_wal", pg->data_dir);
         step->segment_size = scan->segment_size;
         step->block_size = scan->block_size;
-        step->position = (struct wal_position){.timeline = scan->timeline, .lsn = scan->last_end, .previous = scan->last_start};
+        step->position = (struct wal_position){
+            .timeline = scan->timeline, .lsn = scan->last_end, .previous = scan->last_start};
         step->max_bytes = STEP_BYTES;
         /* Stop at the boundary that the scan must meet. */
         if (scan->lsn > scan->last_end && scan->lsn - scan->last_end < STEP_BYTES)

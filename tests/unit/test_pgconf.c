@@ -743,6 +743,20 @@ static void node_program(const struct node *node, const char *name)
     assert_int_equal(chmod(path, 0700), 0);
 }
 
+/* The programs are scripts and there is no server, so the checks against it pass here. tests/cluster/test_rejoin.py
+ * runs the real ones. */
+void __wrap_seq_rewind_check(struct pg *pg, op_next after)
+{
+    buf_clear(&pg->op.text);
+    after(pg, 0);
+}
+
+void __wrap_op_sql_open(struct pg *pg, const struct sql_params *params, op_next next)
+{
+    (void)params;
+    next(pg, 0);
+}
+
 /* What has run for the order. */
 static const char *node_order(struct node *node, const struct pg_order *order)
 {
@@ -782,7 +796,7 @@ static void test_programs(void **state)
     assert_non_null(strstr(ran, "\nmy-controldata "));
     assert_string_equal(read_text(&node, "data/pg_hba.conf"), "# from initdb\nhost app all samenet trust\n");
 
-    order = (struct pg_order){.kind = PG_ORDER_REWIND, .upstream = {.name = "node2", .host = "10.0.0.2", .port = 5432}};
+    order = (struct pg_order){.kind = PG_ORDER_REWIND, .upstream = {.name = "node2", .host = "/nonexistent", .port = 5432}};
     ran = node_order(&node, &order);
     assert_non_null(strstr(ran, "\nmy-postgres -D ")); /* asked for archive_command */
     assert_non_null(strstr(ran, "\nmy-rewind --target-pgdata="));
@@ -802,7 +816,7 @@ static void test_programs(void **state)
     /* from another cluster by the methods of `standby_cluster`, from a member as ever */
     dynconf_close(&node.dynconf);
     snprintf(dynamic, sizeof(dynamic),
-             "{\"standby_cluster\": {\"host\": \"10.0.0.9\", \"create_replica_methods\": [\"archive\"]},"
+             "{\"standby_cluster\": {\"host\": \"/nonexistent\", \"create_replica_methods\": [\"archive\"]},"
              " \"postgresql\": {\"archive\": {\"command\": \"%s/fetch\"}}}",
              node.dir);
     node_settings(&node, dynamic);

@@ -42,7 +42,7 @@ def test_process_1(make_cluster):
     (first,) = processes.children(node.process.pid)
 
     # Its postmaster is killed: what that leaves behind is process 1's.
-    (postmaster,) = [pid for pid in node.postgres_pids() if processes.parent(pid) not in node.postgres_pids()]
+    (postmaster,) = [pid for pid in node.postgres_pids() if processes.parent(pid) in processes.children(first)]
     os.kill(postmaster, signal.SIGKILL)
     wait_for(lambda: postmaster not in node.postgres_pids(), "its end")
     cluster.wait_primary()

@@ -13,6 +13,7 @@ from pgquorum_cluster import PASSWORD
 from processes import wait_for
 from test_synchronous import names, wait_standbys
 
+SCRAM = {"auth-host": "scram-sha-256"}  # before 14 initdb stores an MD5 password otherwise
 SESSION_DEFAULTS = {
     "default_transaction_isolation": "serializable",
     "default_transaction_read_only": "on",
@@ -55,6 +56,13 @@ def fail_over_and_rewind(cluster, old, last_statement):
     old.kill_all()
     new = cluster.wait_primary(other_than=old, limit=40)
     old.start()
+    database = old.config()["postgresql"].get("database", "postgres")
+    may_create = new.value("select has_database_privilege('rewind_user', %s, 'temporary')", database)
+    if not may_create and int(new.value("show server_version_num")) < 140000:
+        wait_for(lambda: "permission denied to create temporary tables" in old.log(), "the refusal of the rewind")
+        new.sql(f"grant temporary on database {database} to rewind_user")
+        old.stop()
+        old.start()
     assert cluster.wait_healthy() is new
     assert same_data() and "running pg_rewind" in old.log()
 
@@ -136,7 +144,7 @@ def test_more_walsenders_and_slots_than_the_agent_lists(make_cluster):
 def test_bytes_that_are_not_utf8(make_cluster):
     cluster = with_parameters(make_cluster, 2, {})
     for node in cluster.nodes:
-        node.extra = {"bootstrap": {"initdb": [{"encoding": "SQL_ASCII"}, {"locale": "C"}]}}
+        node.extra = {"bootstrap": {"initdb": [{"encoding": "SQL_ASCII"}, {"locale": "C"}, SCRAM]}}
         node.write_config()
     primary = cluster.start().wait_healthy()
     primary.sql(r"do $$ begin execute E'alter role replicator rename to \"r\xe9plica\"'; end $$")
@@ -226,7 +234,7 @@ def test_stop_waits_for_a_slow_receiver_without_process_titles(make_cluster):
 def test_disk_is_full_below_two_large_segments(make_cluster):
     cluster = make_cluster(size=1)
     (node,) = cluster.nodes
-    node.extra["bootstrap"] = {"initdb": [{"wal-segsize": "64"}]}
+    node.extra["bootstrap"] = {"initdb": [{"wal-segsize": "64"}, SCRAM]}
     node.extra["postgresql"] = {"parameters": {"min_wal_size": "128MB"}}
     node.write_config()
     cluster.make_directory(node.data)

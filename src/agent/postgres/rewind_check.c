@@ -234,12 +234,21 @@ static void source_listed(struct pg *pg, int err)
     op_job(pg, target != NULL ? &target->job : NULL, target_checked);
 }
 
-static void source_connected(struct pg *pg, int err)
+static void list_source(struct pg *pg, int err)
 {
     if (err != 0)
         source_failed(pg, err);
     else
         op_sql_query(pg, source_query, SOURCE_MS, source_listed);
+}
+
+/* Before 14 pg_rewind creates a temporary table, and only after it has begun to change the target. */
+static void source_connected(struct pg *pg, int err)
+{
+    if (err == 0 && pg->major < 14)
+        op_sql_query(pg, "BEGIN; CREATE TEMPORARY TABLE pgquorum_check (); ROLLBACK", SOURCE_MS, list_source);
+    else
+        list_source(pg, err);
 }
 
 void seq_rewind_check(struct pg *pg, op_next after)

@@ -1,6 +1,7 @@
 #include "sim.h"
 
 #include "sim_check.h"
+#include "pgquorum/eligibility.h"
 #include "pgquorum/sync.h"
 
 #include <assert.h>
@@ -78,6 +79,19 @@ bool sim_unfence(struct sim *s)
     return true;
 }
 
+/* Its data directory must be replaced, rewound or compared before it may lead. */
+static bool needs_primary(const struct sim_node *n)
+{
+    const uint32_t lasting =
+        OBSTACLE_BIT(OBSTACLE_REINIT) | OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_UNCOMPARED);
+    struct ha_view view;
+    struct ha_peer self;
+
+    agent_view(n->agent, &view);
+    candidate_self(&view, &self);
+    return (self.obstacles & lasting) != 0 || view.pg->data == PG_DATA_EMPTY || view.pg->data == PG_DATA_HALF;
+}
+
 /* The synchronous set has no successor left, because a member of it has lost its Raft directory. The operator knows that its
  * data is intact, and names the member with the most WAL. NULL: not so. */
 static struct sim_node *vouched_for(struct sim *s)
@@ -97,6 +111,8 @@ static struct sim_node *vouched_for(struct sim *s)
             continue;
         if (!n->agent_up || (sync_trusts(state, n->name) && strcmp(state->sync.primary, n->name) == 0))
             return NULL;
+        if (needs_primary(n))
+            continue;
         if (sync_trusts(state, n->name))
             trusted++;
         else

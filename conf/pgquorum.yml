@@ -54,6 +54,7 @@ bootstrap:
   initdb:
   - encoding: UTF8
   - data-checksums
+  - auth-host: scram-sha-256        # PostgreSQL 12 and 13 would store MD5 passwords, which pg_hba below refuses
 
 postgresql:
   listen: 0.0.0.0:5432

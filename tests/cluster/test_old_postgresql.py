@@ -6,8 +6,10 @@ import signal
 from contextlib import closing
 
 import pytest
+import yaml
 
 import plain_postgres
+from pgquorum_cluster import ROOT
 from ports import free_ports
 from processes import wait_for
 from test_custom_bootstrap import sql
@@ -74,3 +76,14 @@ def test_standby_cluster_follows_another_host(make_cluster, monkeypatch):
         cluster.cli("edit-config", "-s", "standby_cluster.host=localhost", "--force")
         wait_for(lambda: "host=localhost " in leader.value("show primary_conninfo"), "PostgreSQL to ask the other host")
         assert leads(cluster) is leader
+
+
+def test_initdb_options_of_the_sample_allow_scram_logins(make_cluster):
+    """Before PostgreSQL 14, initdb stores MD5 passwords by default. The sample's pg_hba accepts only SCRAM."""
+    with open(f"{ROOT}/conf/pgquorum.yml", encoding="utf-8") as file:
+        options = yaml.safe_load(file)["bootstrap"]["initdb"]
+    cluster = make_cluster(size=2)
+    for node in cluster.nodes:
+        node.extra = {"bootstrap": {"initdb": options}, "postgresql": {"bin_dir": OLD_BIN}}
+        node.write_config()
+    assert cluster.start().wait_healthy().value("show password_encryption") == "scram-sha-256"

@@ -127,6 +127,7 @@ struct pg_facts {
     /* Last sign, seen without SQL, that a starting or promoting server replays, fetches or syncs WAL. Set when a server
      * or an operation starts, and kept fresh while pre_promote runs. */
     uint64_t progress_ms;
+    bool login_rejected;      /* the last attempt to connect failed on the role, password, database or pg_hba.conf */
     char problem[REASON_LEN]; /* why the server cannot be asked and what to do about it, "" nothing known */
     uint32_t timeline;  /* of the newest WAL that is here, also when nobody sends any: votes go by it */
     uint64_t flush_lsn; /* primary */

@@ -349,8 +349,10 @@ static void gather_start_deadline(struct agent *a, struct ha_view *v)
     /* A server that only rejects the agent's login may be serving clients. */
     bool recovers = pg->run == PG_RUN_STARTING && !pg->standby_signal && pg->problem[0] == 0;
     bool starting = pg->order == PG_ORDER_START_PRIMARY || (pg->order == PG_ORDER_NONE && recovers);
+    /* The deadline may have been set before the first login. PostgreSQL checks logins only once it has started. */
+    bool was_started = pg->adopted && pg->order == PG_ORDER_NONE && pg->login_rejected;
 
-    if (!v->lock_ours)
+    if (!v->lock_ours || was_started)
         a->start_deadline_ms = 0;
     else if (starting && a->start_deadline_ms == 0)
         a->start_deadline_ms = v->now_ms + (timeout_ms != 0 ? timeout_ms : a->dynconf.promotion_timeout_ms);

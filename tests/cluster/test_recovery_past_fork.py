@@ -7,6 +7,16 @@ from plain_postgres import bin_dir
 from processes import freeze, run, thaw, wait_for
 
 
+def replay_past_the_fork(old, new):
+    """The start that the agent of an isolated primary makes, after it has fetched the history file."""
+    run(["cp", f"{new.data}/pg_wal/00000002.history", f"{old.data}/pg_wal"])
+    run(["touch", os.path.join(old.data, "standby.signal")])
+    options = f"-c restore_command=false -c primary_conninfo= -p {old.pg_port}"
+    run([f"{bin_dir()}/pg_ctl", "start", "-W", "-D", old.data, "-l", f"{old.directory}/start.log", "-o", options])
+    wait_for(lambda: "in archive recovery" in run([f"{bin_dir()}/pg_controldata", old.data]).stdout, "crash recovery")
+    run(["cp", *glob.glob(f"{new.data}/pg_wal/000000020*"), f"{old.data}/pg_wal"])
+
+
 def test_closed_standby_past_the_fork_is_rewound(make_cluster):
     cluster = make_cluster().start()
     old = cluster.wait_healthy()
@@ -21,13 +31,7 @@ def test_closed_standby_past_the_fork_is_rewound(make_cluster):
     new = cluster.wait_primary(other_than=old)
     new.sql("insert into t select 2 from generate_series(1, 1000)")
 
-    # The start that the agent of an isolated primary makes, after it has fetched the history file.
-    run(["cp", f"{new.data}/pg_wal/00000002.history", f"{old.data}/pg_wal"])
-    run(["touch", os.path.join(old.data, "standby.signal")])
-    options = f"-c restore_command=false -c primary_conninfo= -p {old.pg_port}"
-    run([f"{bin_dir()}/pg_ctl", "start", "-W", "-D", old.data, "-l", f"{old.directory}/start.log", "-o", options])
-    wait_for(lambda: "in archive recovery" in run([f"{bin_dir()}/pg_controldata", old.data]).stdout, "crash recovery")
-    run(["cp", *glob.glob(f"{new.data}/pg_wal/000000020*"), f"{old.data}/pg_wal"])
+    replay_past_the_fork(old, new)
     frozen = freeze(lambda: [new.postmaster()])  # no comparison before the position is read from the WAL files
     old.start()
     wait_for(lambda: "accepts no connections" in old.log() and "cannot compare" in old.log(), "a failed comparison")
@@ -35,3 +39,25 @@ def test_closed_standby_past_the_fork_is_rewound(make_cluster):
     wait_for(lambda: "own position: " in old.log(), "the comparison of timelines")
     assert "no divergence" not in old.log()
     wait_for(lambda: old.sql("select distinct id from t") == [(2,)], f"{old} to follow {new}")
+
+
+def test_open_standby_past_the_fork_loses_the_election(make_cluster):
+    cluster = make_cluster().start()
+    old = cluster.wait_healthy()
+    old.sql("create table t (id int)")
+    cluster.wait_caught_up()
+    freeze(lambda: old.backends("walsender"))
+    old.sql("insert into t select 1 from generate_series(1, 5000)")  # further than the next timeline gets
+    old.kill_all()
+    new = cluster.wait_primary(other_than=old)
+    (other,) = (node for node in cluster.nodes if node not in (old, new))
+    new.sql("insert into t values (2)")
+    wait_for(lambda: other.sql("table t") == [(2,)], f"{other} to follow {new}")
+
+    replay_past_the_fork(old, new)
+    wait_for(lambda: old.sql("select distinct id from t") == [(1,)], f"{old} to accept connections")
+    new.kill_all()
+    old.start()
+    assert cluster.wait_primary(other_than=new) is other
+    assert "taking the lock" not in old.log()
+    wait_for(lambda: old.sql("table t") == [(2,)], f"{old} to follow {other}")

@@ -96,3 +96,19 @@ def test_corrected_pg_hba_ends_a_lockout(make_cluster, server):
     reload()
     cluster.wait_healthy(limit=30)
     assert node.epoch() > 0
+
+
+def test_adopted_primary_that_rejects_the_agent_is_not_fenced(make_cluster):
+    cluster, primary, *_ = start(make_cluster, ttl=10, primary_start_timeout=4)
+    session = primary.connect().cursor()
+    primary.extra = {"postgresql": {"database": "missing"}}
+    primary.write_config()
+    primary.kill_agent()
+    frozen = processes.freeze(lambda: [primary.postmaster()])  # the agent knows of its lock before the rejection
+    primary.start()
+    wait_for(lambda: "still starting up" in primary.log(), "the adoption")
+    processes.thaw(frozen)
+    wait_for(lambda: "has no database" in primary.log(), "the rejection")
+    session.execute("select pg_sleep(7); insert into t values ('after primary_start_timeout')")
+    session.execute("create database missing")
+    assert cluster.wait_healthy() is primary

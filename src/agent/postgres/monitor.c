@@ -59,6 +59,15 @@ enum {
     COL_NR,
 };
 
+/* The timeline in the column `tli`, or NULL if it forked off before the minimum recovery point. A standby that has replayed
+ * past the fork still receives WAL of that timeline, but can never replay it and must not win an election with it. */
+#define IF_REACHABLE(tli)                                                                          \
+    " (SELECT " tli " FROM pg_control_recovery() WHERE CASE WHEN " tli " > min_recovery_end_timeline" \
+    "  THEN min_recovery_end_lsn > substring(encode(pg_read_binary_file("                          \
+    "   'pg_wal/' || lpad(upper(to_hex(" tli ")), 8, '0') || '.history', 0, 1048576, true), 'escape')," \
+    "   '(?n)^' || min_recovery_end_timeline || '\t([0-9A-F]{1,8}/[0-9A-F]{1,8})')::pg_lsn"        \
+    "  END IS NOT TRUE)"
+
 /* Without a WAL receiver the control file names the timeline of the last restart point, and a standby that had received
  * more would pass for one that has nothing of the newer timeline: its vote for a successor would lose what it had
  * acknowledged. Its WAL files tell.
@@ -78,8 +87,8 @@ enum {
     " pg_last_wal_replay_lsn(),"                                                                   \
     " CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END,"                \
     " (extract(epoch FROM pg_last_xact_replay_timestamp()) * 1000000)::bigint,"                    \
-    " (SELECT json_build_object('status', status, 'tli', received_tli, 'end', latest_end_lsn::text," \
-    "   'host', sender_host) FROM pg_stat_wal_receiver LIMIT 1),"                                  \
+    " (SELECT json_build_object('status', status, 'tli'," IF_REACHABLE("received_tli") ","         \
+    "   'end', latest_end_lsn::text, 'host', sender_host) FROM pg_stat_wal_receiver LIMIT 1),"     \
     " current_setting('synchronous_standby_names')," activity ","                                  \
     " current_setting('pgquorum.epoch', true),"                                                    \
     " current_setting('archive_mode'),"                                                            \
@@ -100,8 +109,9 @@ enum {
     " current_setting('synchronized_standby_slots', true),"                                        \
     " current_setting('archive_command'),"                                                         \
     " CASE WHEN pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)"             \
-    "  THEN (SELECT ('x' || max(left(name, 8) COLLATE \"C\"))::bit(32)::bigint FROM pg_ls_waldir()" \
-    "        WHERE name ~ '^[0-9A-F]{24}$') END"
+    "  THEN (SELECT" IF_REACHABLE("newest") " FROM"                                                \
+    "   (SELECT ('x' || max(left(name, 8) COLLATE \"C\"))::bit(32)::bigint FROM pg_ls_waldir()"    \
+    "    WHERE name ~ '^[0-9A-F]{24}$') AS segments(newest)) END"
 
 static const char status_query[] = STATUS_QUERY("NULL, NULL");
 /* The checkpointer reloads its configuration before either wait. The case of wait events differs between versions. */
@@ -416,6 +426,7 @@ static void answered(struct pg *pg, const PGresult *res)
     monitor->errmsg[0] = '\0';
     monitor->said = (struct log_once){0}; /* what comes back is news */
     pg->facts.problem[0] = '\0';
+    pg->facts.login_rejected = false;
     if (started)
         pg_run_move(pg, PG_RUN_UP);
     pg->start_again = false; /* whatever happens to this server is new */
@@ -465,6 +476,7 @@ static void failed(struct pg *pg, int err)
 
     errmsg_set(monitor->errmsg, "%s", sql_errmsg(monitor->sql));
     advice = refusal_advice(monitor->errmsg);
+    pg->facts.login_rejected = advice != NULL;
     if (advice != NULL)
         say_problem(pg, advice, monitor->errmsg);
     else if (!refused && (pg_position_ms(&pg->facts) != 0 || monitor->attempts > SILENT))
@@ -619,6 +631,7 @@ void monitor_server_gone(struct pg *pg)
     monitor_stop(pg);
     facts->query_failing = false;
     facts->problem[0] = '\0';
+    facts->login_rejected = false;
     facts->receiver_streaming = false;
     facts->archive_recovery = false;
     facts->senders_nr = 0;

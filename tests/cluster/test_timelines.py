@@ -173,6 +173,16 @@ def test_wal_is_gone(make_cluster):
     wait_for(lambda: not wal_gone(absent), "the metric")
 
 
+def crash_at_the_end_of_a_segment(node, session):
+    wal = os.path.join(node.data, "pg_wal")
+    last = max(name for name in os.listdir(wal) if re.fullmatch("[0-9A-F]{24}", name))
+    obstacle = os.path.join(wal, f"{int(last, 16) + 1:024X}")
+    os.mkdir(obstacle)
+    with pytest.raises(psycopg2.Error):
+        session.cursor().execute("select pg_logical_emit_message(false, 'test', repeat('x', 200 << 20))")
+    os.rmdir(obstacle)
+
+
 def test_record_lost_at_the_end_of_a_segment(make_cluster):
     """The primary dies in the middle of a record because it cannot make the next WAL file, as with a full disk. A
     standby that lacks no whole record takes over at once and writes over that one. The old primary has its beginning
@@ -181,15 +191,12 @@ def test_record_lost_at_the_end_of_a_segment(make_cluster):
     cluster.start()
     old = cluster.wait_healthy()
     epoch = old.epoch()
-    wal = os.path.join(old.data, "pg_wal")
     with cluster.writers() as writers:
         writers.wait_writes(20)
-        last = max(name for name in os.listdir(wal) if re.fullmatch("[0-9A-F]{24}", name))
-        obstacle = os.path.join(wal, f"{int(last, 16) + 1:024X}")
-        os.mkdir(obstacle)
-        with pytest.raises(psycopg2.Error):
-            old.sql("select pg_logical_emit_message(false, 'test', repeat('x', 200 << 20))")
-        os.rmdir(obstacle)
+        # A standby that receives the whole segment waits too, and its switch would also serve the old primary.
+        frozen = processes.freeze(lambda: cluster.standbys()[1].backends("walreceiver"))
+        crash_at_the_end_of_a_segment(old, old.connect())
+        processes.thaw(frozen)
         writers.wait_writes(20, above_epoch=epoch)
         new = cluster.wait_healthy()
     assert new is not old

@@ -28,8 +28,9 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
     struct ha_peer next;
 
     if (f->view.dynconf->pause) {
-        snprintf(ret, EXPLAIN_LEN, "nobody takes over in maintenance mode: writes stop until you run resume, or "
-                                "failover with a candidate");
+        snprintf(ret, EXPLAIN_LEN, "nobody takes over in maintenance mode: writes stop until %s is back or you run "
+                                "`pgquorum failover --candidate NAME --unfenced %s`",
+                 lost->shown.name, lost->shown.name);
         return;
     }
     if (!forecast_successor(f, &next)) {

@@ -191,6 +191,18 @@ def test_dead_holder_is_replaced_only_by_its_name(paused):
     says_left_open(one, leader)
 
 
+def test_explain_names_the_remedy_for_a_holder_lost_in_pause(paused):
+    cluster, leader = paused
+    one, _ = others(cluster, leader)
+    (row,) = (row for row in leader.rest("/explain")[1]["members"] if row["name"] == leader.name)
+    assert f"--unfenced {leader.name}" in row["if_lost"]
+    leader.kill_all()
+    wait_for(lambda: one.rest("/config", "PATCH", {"pause": None})[0] == 200, "the resume")
+    wait_for(lambda: f"--unfenced {leader.name}" in one.rest("/explain")[1]["summary"], "the remedy", 30)
+    cluster.cli("failover", "--candidate", one.name, "--unfenced", leader.name, "--force", node=one)
+    assert cluster.wait_primary() is one
+
+
 def test_switchover_in_pause_needs_a_candidate(paused):
     cluster, leader = paused
     other = cluster.standbys()[0]

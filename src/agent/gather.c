@@ -533,6 +533,12 @@ static void gather_lag(struct agent *a, struct ha_view *v)
     v->fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), v->pg->timeline);
 }
 
+static void gather_own_slots(const struct agent *a, struct ha_view *v)
+{
+    v->slots_missing = agent_slots_missing(a, &a->status);
+    v->slots_unready = agent_slots_unready(a, &a->status);
+}
+
 static void gather_yield(struct agent *a, struct ha_view *v)
 {
     v->inspected_ms = a->inspected_ms;
@@ -586,8 +592,7 @@ void agent_gather(struct agent *a, struct ha_view *v)
     gather_by_hand(a, v);
     v->nofailover = c->tags.nofailover; /* which a priority of 0 sets, too */
     v->priority = c->tags.failover_priority;
-    v->slots_missing = agent_slots_missing(a, &a->status);
-    v->slots_unready = agent_slots_unready(a, &a->status);
+    gather_own_slots(a, v);
     v->slots_suspect = v->pg->recovery && v->pg->files_ms > v->pg->query_ms &&
                        (a->slots.memory.suspect || v->pg->copies_timeline < v->pg->timeline);
     v->may_bootstrap = c->bootstrap != NULL;
@@ -623,6 +628,7 @@ void agent_view(const struct agent *a, struct ha_view *ret)
     ret->pg = agent_facts(a); /* these two are not set before the first decision */
     ret->dynconf = &a->dynconf;
     gather_peers(a, ret);
+    gather_own_slots(a, ret); /* the status was published after the last decision */
 }
 
 uint32_t agent_ttl_ms(const struct agent *a)

@@ -10,7 +10,8 @@
 enum {
     WRITING_MS = 4000, /* long enough to exceed the lowered lag limit at any write rate */
     SETTLING_MS = 8000,
-    RIVAL_MS = 5000, /* a candidate waits this long at most for a member that has more WAL */
+    PROOF_MS = 60000, /* longer than the consumer of a logical slot pauses */
+    RIVAL_MS = 5000,  /* a candidate waits this long at most for a member that has more WAL */
 };
 
 enum impairment { RECEIVES_NOTHING,
@@ -66,8 +67,8 @@ static void prepare(struct sim *s, struct sim_node *primary)
     sim_run(s, SETTLING_MS + 3 * loop_wait_ms);
 }
 
-/* No agent is in the middle of an operation, such as a periodic comparison of timelines. */
-static bool idle(struct sim *s)
+/* Whether any agent sees a reachable member with such a status. */
+static bool any_status(struct sim *s, bool (*matches)(const struct member_status *))
 {
     struct agent_member members[MEMBERS_MAX];
 
@@ -75,12 +76,37 @@ static bool idle(struct sim *s)
         unsigned members_nr = n->agent_up ? agent_members(n->agent, members, MEMBERS_MAX) : 0;
 
         for (unsigned i = 0; i < members_nr; i++) {
-            if (members[i].status != NULL && members[i].status->task[0] != 0 &&
+            if (members[i].status != NULL && matches(members[i].status) &&
                 strcmp(members[i].state, "unreachable") != 0)
-                return false;
+                return true;
         }
     }
-    return true;
+    return false;
+}
+
+static bool has_task(const struct member_status *status)
+{
+    return status->task[0] != 0;
+}
+
+static bool proves_slot(const struct member_status *status)
+{
+    for (unsigned i = 0; i < status->slots_nr; i++) {
+        if (status->slots[i].condition == SLOT_UNPROVEN)
+            return status->streaming && status->query_error[0] == 0;
+    }
+    return false;
+}
+
+/* No agent is in the middle of an operation, such as a periodic comparison of timelines. */
+static bool idle(struct sim *s)
+{
+    return !any_status(s, has_task);
+}
+
+static bool slots_proven(struct sim *s)
+{
+    return !any_status(s, proves_slot);
 }
 
 static const struct sim_node *predicted_by(struct sim_node *n)
@@ -107,6 +133,7 @@ void sim_forecast_check(struct sim *s, uint64_t recovery_ms)
     const struct sim_node *actual;
 
     prepare(s, primary);
+    (void)sim_until(s, PROOF_MS, slots_proven); /* a copy that stays unproven is settled too */
     if (!sim_until(s, SETTLING_MS, idle) || sim_primary(s) != primary)
         return;
     predicted = predicted_by(primary);

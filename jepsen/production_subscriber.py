@@ -18,6 +18,7 @@ TABLE = (
 
 class Subscriber(Workload):
     name = "subscriber"
+    counted_at_finish = True
     tables = ("create publication jepsen for table jepsen_set",)
     configuration = {"postgresql": {"parameters": {"wal_level": "logical"}}}
     sessions = 0

@@ -79,6 +79,7 @@ class Workload:
     interval = 0.01
     enough = 50  # acknowledged operations: with less nothing was tested
     served = 10  # acknowledged operations that must follow the faults
+    counted_at_finish = False  # only finish() collects what was received
     limit = 4.0  # seconds for one operation
     configuration = {}  # of the cluster, dynamic
 
@@ -477,6 +478,7 @@ class Slot(Workload):
     """A consumer of a logical slot that keeps no position of its own: it goes on with whatever comes."""
 
     name = "slot"
+    counted_at_finish = True
     enough = 1
     configuration = {
         "slots": {"jepsen": {"type": "logical", "database": "postgres", "plugin": "test_decoding"}},

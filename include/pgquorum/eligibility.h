@@ -42,6 +42,7 @@ enum obstacle {
     OBSTACLE_PROMOTION_FAILED,
     OBSTACLE_DISK_FULL,
     OBSTACLE_STALE_POSITION,
+    OBSTACLE_UNVERIFIED_SLOT,
     OBSTACLE_LOCAL_END,
 
     /* Derived from the member's status and the replicated state. */

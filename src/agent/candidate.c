@@ -45,7 +45,8 @@ static uint32_t local_obstacles(const struct ha_view *v)
         [OBSTACLE_UNCOMPARED] = needs_comparison(v),
         [OBSTACLE_PROMOTION_FAILED] = v->promote_failed_recently,
         [OBSTACLE_DISK_FULL] = pg->disk_full,
-        [OBSTACLE_STALE_POSITION] = pg->query_failing && (v->slots_suspect || overdue(v, pg_position_ms(pg))),
+        [OBSTACLE_STALE_POSITION] = pg->query_failing && overdue(v, pg_position_ms(pg)),
+        [OBSTACLE_UNVERIFIED_SLOT] = pg->query_failing && v->slots_suspect,
     };
     uint32_t bits = 0;
 

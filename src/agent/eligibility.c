@@ -50,6 +50,8 @@ static const struct rule {
     /* A member with more WAL is worth a bounded wait: its next query may succeed. */
     {OBSTACLE_STALE_POSITION, ACTING & ~RIVAL, "stale_position",
      "its WAL position is unknown because the status query keeps failing"},
+    {OBSTACLE_UNVERIFIED_SLOT, ACTING & ~RIVAL, "unverified_slot",
+     "its copy of a logical slot cannot be verified while the status query fails"},
     /* Better than no leader, so it runs in an election, where it ranks last. */
     {OBSTACLE_DISK_FULL, STEP_DOWN | YIELD | HANDOVER | BEGIN, "disk_full", "its data or WAL disk is full"},
     /* Ends within seconds, so it only delays taking the lock. */
@@ -185,9 +187,8 @@ struct votes {
 /* A vote needs a received position: a standby that has just started has more WAL than it shows. */
 static bool may_vote(const struct ha_view *v, const struct ha_peer *p)
 {
-    bool current = v->phase == LOCK_FREE
-                       ? p->final
-                       : (p->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0;
+    uint32_t needs_query = OBSTACLE_BIT(OBSTACLE_STALE_POSITION) | OBSTACLE_BIT(OBSTACLE_UNVERIFIED_SLOT);
+    bool current = v->phase == LOCK_FREE ? p->final : (p->obstacles & needs_query) == 0;
 
     return p->in_sync && p->fresh && current && p->running && !p->primary && !holds_lock(v, p) &&
            !p->nofailover && !p->watchdog_failed && p->received_lsn != 0 && p->timeline != 0;

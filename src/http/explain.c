@@ -12,11 +12,12 @@ enum obstacle explain_obstacle(const struct forecast *f, const struct forecast_m
     enum obstacle obstacle = eligibility_describe(&f->view, &m->candidate, LEAD_ELECTION, ret);
     const struct member_status *s = m->shown.status;
     size_t at = strlen(ret);
-    const char *detail = s == NULL                             ? ""
-                         : obstacle == OBSTACLE_NOT_RUNNING    ? pg_state_text(s->state)
-                         : obstacle == OBSTACLE_BUSY           ? s->task
-                         : obstacle == OBSTACLE_STALE_POSITION ? s->query_error
-                                                               : "";
+    bool needs_query = obstacle == OBSTACLE_STALE_POSITION || obstacle == OBSTACLE_UNVERIFIED_SLOT;
+    const char *detail = s == NULL                          ? ""
+                         : obstacle == OBSTACLE_NOT_RUNNING ? pg_state_text(s->state)
+                         : obstacle == OBSTACLE_BUSY        ? s->task
+                         : needs_query                      ? s->query_error
+                                                            : "";
 
     if (detail[0] != 0)
         snprintf(ret + at, EXPLAIN_LEN - at, " (%s)", detail);

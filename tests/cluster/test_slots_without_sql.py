@@ -32,7 +32,7 @@ def test_full_standby_with_a_verified_copy_takes_over(make_cluster):
     def obstacles():
         return {row["name"]: row.get("obstacle_code") for row in primary.rest("/explain")[1]["members"]}
 
-    wait_for(lambda: obstacles()[unverified.name] == "stale_position", "the unverified copy to be an obstacle", 30)
+    wait_for(lambda: obstacles()[unverified.name] == "unverified_slot", "the unverified copy to be an obstacle", 30)
     primary.kill_all()
     assert wait_for(cluster.primary, "a primary", 40) is verified
     for connection in connections:

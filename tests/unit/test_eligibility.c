@@ -135,6 +135,10 @@ static void test_position_has_an_age(void **state)
     s.pg.files_ms = NOW - 1000;
     assert_true(candidate_query_broken(&s.v));
     expect_successor(&s, "n1");
+    s.v.slots_suspect = true;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_UNVERIFIED_SLOT);
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_FAILOVER), OBSTACLE_UNVERIFIED_SLOT);
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_RIVAL), OBSTACLE_NONE);
 }
 
 static void test_old_position_is_not_lag(void **state)

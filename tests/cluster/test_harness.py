@@ -55,7 +55,7 @@ def test_processes_are_found_by_mark_and_directory(directory):
 
         stopped = processes.freeze(lambda: processes.with_mark(mark))
         assert len(stopped) == 2 and all(processes.state(pid) == "T" for pid in stopped)
-        assert processes.state(other.pid) == "S"
+        processes.wait_for(lambda: processes.state(other.pid) == "S", "the other process to sleep, not to be stopped")
         processes.thaw(stopped)
         processes.wait_for(lambda: all(processes.state(pid) == "S" for pid in stopped), "thaw")
 

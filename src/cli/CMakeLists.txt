@@ -18,6 +18,7 @@ add_library(cli STATIC
   slots_verb.c
   members.c
   members_verbs.c
+  restart_verb.c
   pause_verb.c
   remove_verb.c
   local.c

@@ -136,6 +136,11 @@ void members_names(const json_t *members, char *ret, size_t len); /* "a, b" */
 int member_call(const struct cli *cli, const json_t *member, const char *method, const char *path,
                 const char *body, unsigned timeout_ms, char *ret_text, size_t len);
 
+/* members_verbs.c */
+int cluster_required(struct cli *cli, struct cluster *ret);
+int witnesses_leave(const struct cli *cli, json_t *members);
+bool restart_is_scheduled(const json_t *member);
+
 /* ---- tables (table.c) ---- */
 
 enum format { FORMAT_PRETTY, FORMAT_TOPOLOGY, FORMAT_TSV, FORMAT_JSON, FORMAT_YAML };

@@ -79,6 +79,7 @@ add_library(agent STATIC
   postgres/probe.c
   postgres/background.c
   postgres/senders.c
+  postgres/history_archive.c
   postgres/timelines.c
   postgres/archive.c
   postgres/kept_file.c

@@ -3,10 +3,8 @@
  *
  *   left     What a primary had not archived when it died or was demoted (archive_status/NAME.ready). With archive_mode = on a
  *            standby archives nothing, and pg_rewind removes it: whoever recovers from the archive would miss it.
- *   counted  Who looks for the newest timeline in an archive counts up and stops at the first number without a history
- *            file. The file of a primary that was lost at once, or of a promotion that broke off, may be missing there. The
- *            next primary has it, or one of timelines.c, which serves as well. Its own comes first: so the newest file there
- *            is always a real one, and an archive that has taken it works. What is refused then is there already. */
+ *
+ * Missing history files are archived by history_archive.c. */
 
 #include "pg_internal.h"
 
@@ -24,8 +22,6 @@ enum { COMMAND_MS = 60000, RETRY_MS = 60000 };
 struct archive_job {
     struct job job;
     char dir[PG_PATH_LEN + 16];      /* pg_wal */
-    uint32_t from, timeline;         /* counted: numbers from that one to below this */
-    bool waits;                      /* the timeline's own file is not archived yet */
     unsigned nr;
     char names[ARCHIVE_FILES][ARCHIVE_NAME]; /* found; the first: to be marked as done */
 };
@@ -72,20 +68,6 @@ static void find_left(struct job *job)
     qsort(a->names, a->nr, ARCHIVE_NAME, by_name);
 }
 
-static void find_counted(struct job *job)
-{
-    struct archive_job *a = (struct archive_job *)(void *)job;
-    char name[ARCHIVE_NAME];
-
-    snprintf(name, sizeof(name), "%08" PRIX32 ".history", a->timeline);
-    a->waits = there(a, "%s/archive_status/%s.ready", name);
-    for (uint32_t number = a->from; !a->waits && number < a->timeline && a->nr < ARCHIVE_FILES; number++) {
-        snprintf(a->names[a->nr], ARCHIVE_NAME, "%08" PRIX32 ".history", number);
-        if (there(a, "%s/%s", a->names[a->nr]))
-            a->nr++;
-    }
-}
-
 static void mark_done(struct job *job)
 {
     struct archive_job *a = (struct archive_job *)(void *)job;
@@ -108,7 +90,7 @@ static struct archive_job *archive_job_new(const struct pg *pg, void (*run)(stru
     return a;
 }
 
-static bool has_command(const struct archive *archive)
+bool archive_has_command(const struct archive *archive)
 {
     return archive->command != NULL && archive->command[0] != '\0' && strcmp(archive->command, "(disabled)") != 0;
 }
@@ -121,7 +103,6 @@ static void end(struct pg *pg)
 
 static void give_next(struct pg *pg);
 static void look_for_left(struct pg *pg);
-static void look_for_counted(struct pg *pg, uint32_t from);
 
 static void marked(struct pg *pg, struct job *job)
 {
@@ -147,10 +128,6 @@ static void given(void *ctx, const struct child_result *result)
         return;
     if (result->err == 0)
         log_info(pg->cfg.log, "archived %s", name);
-    if (archive->counted) {
-        give_next(pg);
-        return;
-    }
     if (result->err != 0 && !is_history(name)) {
         if (!archive->refused && log_changed(&archive->said, pg_now_ms(pg), 0, name))
             log_warning(pg->cfg.log, "archive_command does not take %s, which the server had left when it was a primary: %s",
@@ -172,7 +149,7 @@ static void given(void *ctx, const struct child_result *result)
 }
 
 /* As PostgreSQL does it: %p path, relative to the data directory, %f name, %% percent sign. */
-static void command_append(const char *command, const char *name, struct buf *out)
+void archive_command_expand(const char *command, const char *name, struct buf *out)
 {
     for (const char *at = command; *at != '\0'; at++) {
         if (at[0] == '%' && at[1] == 'p')
@@ -194,19 +171,16 @@ static void give_next(struct pg *pg)
     struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = COMMAND_MS};
     struct buf command;
 
-    if (!has_command(archive) || (archive->at == archive->nr && archive->refused)) {
+    if (!archive_has_command(archive) || (archive->at == archive->nr && archive->refused)) {
         end(pg);
         return;
     }
     if (archive->at == archive->nr) { /* there may be more */
-        if (archive->counted)
-            look_for_counted(pg, (uint32_t)strtoul(archive->names[archive->nr - 1], NULL, 16) + 1);
-        else
-            look_for_left(pg);
+        look_for_left(pg);
         return;
     }
     buf_init(&command, 1 << 16);
-    command_append(archive->command, archive->names[archive->at], &command);
+    archive_command_expand(archive->command, archive->names[archive->at], &command);
     argv[2] = buf_cstr(&command);
     if (child_start(pg->loop, &pg->open_handles, &options, given, pg, &archive->child, errmsg) != 0) {
         log_warning(pg->cfg.log, "archive_command: %s", errmsg);
@@ -228,10 +202,7 @@ static void found(struct pg *pg, struct job *job)
         give_next(pg);
         return;
     }
-    if (!archive->counted)
-        archive->left = false;
-    else if (!a->waits)
-        archive->counted_timeline = a->timeline;
+    archive->left = false;
     end(pg);
 }
 
@@ -242,21 +213,8 @@ static void look(struct pg *pg, struct archive_job *a)
 
 static void look_for_left(struct pg *pg)
 {
-    pg->archive.counted = pg->archive.refused = false;
-    look(pg, archive_job_new(pg, find_left));
-}
-
-static void look_for_counted(struct pg *pg, uint32_t from)
-{
-    struct archive_job *a = archive_job_new(pg, find_counted);
-
-    pg->archive.counted = true;
     pg->archive.refused = false;
-    if (a != NULL) {
-        a->from = from > 1 ? from : 2; /* the first timeline has no file */
-        a->timeline = pg->facts.timeline;
-    }
-    look(pg, a);
+    look(pg, archive_job_new(pg, find_left));
 }
 
 void archive_set_command(struct pg *pg, const char *command)
@@ -274,12 +232,9 @@ void archive_check(struct pg *pg)
     struct archive *archive = &pg->archive;
     uint64_t now_ms = pg_now_ms(pg);
 
-    if (archive->running || pg->closing || !has_command(archive))
+    if (archive->running || pg->closing || !archive_has_command(archive))
         return;
-    if (!pg->facts.recovery && pg->background.history_timeline == pg->facts.timeline &&
-        archive->counted_timeline != pg->facts.timeline) {
-        look_for_counted(pg, pg->history_nr > 0 ? pg->history[pg->history_nr - 1].timeline : pg->facts.timeline);
-    } else if (pg->facts.recovery && archive->left && now_ms >= archive->retry_ms && strcmp(pg->monitor.archive_mode, "on") == 0) {
+    if (pg->facts.recovery && archive->left && now_ms >= archive->retry_ms && strcmp(pg->monitor.archive_mode, "on") == 0) {
         archive->retry_ms = now_ms + RETRY_MS;
         look_for_left(pg);
     }
@@ -303,7 +258,7 @@ static void archive_left(struct pg *pg, int err)
         free(command);
     }
     pg->op.result.errmsg[0] = '\0'; /* the rewind goes on in any case */
-    if (pg->op.abort_err == 0 && !pg->archive.running && has_command(&pg->archive))
+    if (pg->op.abort_err == 0 && !pg->archive.running && archive_has_command(&pg->archive))
         look_for_left(pg);
     op_until(pg, idle, 0, pg->op.after_archive);
 }

@@ -435,6 +435,7 @@ static void answered(struct pg *pg, const PGresult *res)
     else if (started)
         settings_apply(pg); /* what changed while it recovered by itself */
     history_check(pg);
+    history_archive_check(pg);
     rest_check(pg);
     archive_check(pg);
 }

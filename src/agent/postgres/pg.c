@@ -531,6 +531,7 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     callbacks_close(pg);
     background_close(pg);
     archive_close(pg);
+    history_archive_close(pg);
     process_close(pg);
     start_log_close(pg);
     pg_kick(pg);

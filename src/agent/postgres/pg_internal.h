@@ -2,6 +2,7 @@
 #define PGQUORUM_PG_INTERNAL_H
 
 #include "file_status.h"
+#include "history_archive.h"
 #include "pgquorum/config.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/log.h"
@@ -612,14 +613,14 @@ struct archive {
     bool running;
     bool left;                 /* since the start of the server nobody has looked for what a primary left */
     uint64_t retry_ms;         /* ... again then, after an error */
-    uint32_t counted_timeline; /* the numbers up to this one are in the archive, 0 not known */
-    bool counted;              /* what the running round is about */
     bool refused;              /* something was, in this round */
     struct log_once said;
     struct child *child;
     unsigned nr, at;
     char names[ARCHIVE_FILES][ARCHIVE_NAME];
 };
+bool archive_has_command(const struct archive *archive);
+void archive_command_expand(const char *command, const char *name, struct buf *out);
 void archive_set_command(struct pg *pg, const char *command);
 /* After each answer of the server. */
 void archive_check(struct pg *pg);
@@ -741,6 +742,7 @@ struct pg {
     struct kept_file kept_files[PG_FILES];
     struct rest rest;
     struct archive archive;
+    struct history_archive history_archive;
     struct pg_history_line *history;
     unsigned history_nr;
 };

@@ -6,7 +6,7 @@
  * holds a comment only, which PostgreSQL's parser skips. It claims no ancestor, so to a running
  * standby it says "not a child of your timeline": logged and ignored. It is copied to standbys by
  * the streaming protocol, which asks for every number in between. PostgreSQL does not archive it, since
- * there is no .ready file for it: see archive.c.
+ * there is no .ready file for it: see history_archive.c.
  *
  * A server that *starts* as a standby takes the newest number as its target without that question
  * and refuses to start if it is no child. So files above the newest real history are removed before

@@ -3,6 +3,7 @@ add_library(core STATIC
   err.c
   buf.c
   utf8.c
+  nearest.c
   value.c
   dynconf.c
   status.c)

@@ -4,6 +4,7 @@
 
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/nearest.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -274,40 +275,6 @@ const struct config_key *config_key_find(const char *path)
     return NULL;
 }
 
-enum { DISTANCE_LEN_MAX = 63 };
-
-unsigned config_distance(const char *a, const char *b, unsigned limit)
-{
-    size_t a_len = strlen(a), b_len = strlen(b);
-    unsigned rows[3][DISTANCE_LEN_MAX + 1], *before = rows[0], *above = rows[1], *row = rows[2],
-                                            *swap;
-
-    if (a_len > DISTANCE_LEN_MAX || b_len > DISTANCE_LEN_MAX)
-        return limit + 1;
-    for (unsigned j = 0; j <= b_len; j++)
-        above[j] = j;
-    memcpy(before, above, sizeof(rows[0]));
-    for (unsigned i = 1; i <= a_len; i++) {
-        row[0] = i;
-        for (unsigned j = 1; j <= b_len; j++) {
-            unsigned best = above[j - 1] + (a[i - 1] == b[j - 1] ? 0 : 1);
-            if (above[j] + 1 < best)
-                best = above[j] + 1;
-            if (row[j - 1] + 1 < best)
-                best = row[j - 1] + 1;
-            if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] &&
-                before[j - 2] + 1 < best)
-                best = before[j - 2] + 1;
-            row[j] = best;
-        }
-        swap = before;
-        before = above;
-        above = row;
-        row = swap;
-    }
-    return above[b_len] > limit ? limit + 1 : above[b_len];
-}
-
 /* Length of the section part, with the dot. */
 static size_t section_len(const char *path)
 {
@@ -318,23 +285,14 @@ static size_t section_len(const char *path)
 
 const char *config_key_near(const char *path)
 {
-    const char *known = table_path(path), *leaf, *near = NULL;
+    const char *known = table_path(path);
     size_t len = section_len(known);
-    unsigned limit, best, distance;
+    struct nearest search = nearest_begin(known + len);
 
-    leaf = known + len;
-    limit = strlen(leaf) < 4 ? 1 : strlen(leaf) < 9 ? 2 : 3;
-    best = limit + 1;
-    for (size_t i = 0; i < KEYS_NR; i++) {
-        if (section_len(keys[i].path) != len || strncmp(keys[i].path, known, len) != 0)
-            continue;
-        distance = config_distance(leaf, keys[i].path + len, limit);
-        if (distance < best) {
-            best = distance;
-            near = keys[i].path;
-        }
-    }
-    return near;
+    for (size_t i = 0; i < KEYS_NR; i++)
+        if (section_len(keys[i].path) == len && strncmp(keys[i].path, known, len) == 0)
+            nearest_offer(&search, keys[i].path + len);
+    return search.best == NULL ? NULL : search.best - len; /* the whole path of that key */
 }
 
 const char *config_key_elsewhere(const char *path)

@@ -65,8 +65,6 @@ const struct config_key *config_key_at(size_t i);
  * section. */
 const char *config_key_near(const char *path);
 const char *config_key_elsewhere(const char *path);
-/* Edit distance with transpositions, or `limit` + 1 when it is greater than limit. */
-unsigned config_distance(const char *a, const char *b, unsigned limit);
 
 /* Append what the key's value must be ("an integer, 0 to 4096"). */
 void config_key_expected(const struct config_key *key, struct buf *out);

@@ -5,6 +5,7 @@
 
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/nearest.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -302,7 +303,7 @@ static void warn_misspelt(char *const *environ_vars, struct config_report *repor
             tail[len] = 0;
             snprintf(place, sizeof(place), "environment variable %s%s", prefixes[p], tail);
             for (size_t v = 0; v < VARIABLES_NR; v++) {
-                if (config_distance(tail, variables[v].tail, 2) <= 2) {
+                if (nearest_distance(tail, variables[v].tail, 2) <= 2) {
                     config_warning(report, place, tail,
                                    "unknown variable, ignored; did you mean %s%s?", prefixes[p],
                                    variables[v].tail);

@@ -1,6 +1,7 @@
 #include "config_keys.h"
 #include "pgquorum/config.h"
 #include "pgquorum/err.h"
+#include "pgquorum/nearest.h"
 #include "pgquorum/log.h"
 
 #include <setjmp.h>
@@ -977,9 +978,9 @@ static void test_distance(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        assert_int_equal(config_distance(cases[i].a, cases[i].b, 9), cases[i].distance);
-        assert_int_equal(config_distance(cases[i].b, cases[i].a, 9), cases[i].distance);
-        assert_int_equal(config_distance(cases[i].a, cases[i].b, 2),
+        assert_int_equal(nearest_distance(cases[i].a, cases[i].b, 9), cases[i].distance);
+        assert_int_equal(nearest_distance(cases[i].b, cases[i].a, 9), cases[i].distance);
+        assert_int_equal(nearest_distance(cases[i].a, cases[i].b, 2),
                          cases[i].distance > 2 ? 3 : cases[i].distance);
     }
 }

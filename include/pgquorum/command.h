@@ -8,9 +8,12 @@
 
 /* Replicated commands: what stands in the Raft log. Format: u8 format version, u8 type, u64 proposer
  * incarnation, u64 proposal sequence, then the fields of the type in the order of the one table in
- * src/raft/command.c. Little-endian, texts length-prefixed. Decoding accepts the exact length only. */
+ * src/raft/command.c. Little-endian, texts length-prefixed. Decoding accepts the exact length only.
+ *
+ * A command carries the format that introduced its type; COMMAND_FORMAT is the newest one known. To add a type, see
+ * docs/raft-storage.md, "Command formats". */
 
-enum { COMMAND_FORMAT = 1, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
+enum { COMMAND_FORMAT = 2, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
 
 enum command_type { /* on disk: never renumber or reuse */
     COMMAND_NOOP = 1,
@@ -42,6 +45,8 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_TURN = 27,       /* a process that uses the Raft directory of a member from now on */
     COMMAND_GRANT_PRIMARY = 28,  /* GRANT without a promotion: to a primary's data, or to lead a standby cluster */
     COMMAND_RELEASE_UNUSED = 29, /* RELEASE, and no promotion was begun in this epoch */
+    /* format 2 */
+    COMMAND_TTL_LOWER = 30, /* lower the epoch's ttl, after every longer lease has expired */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */
@@ -110,7 +115,8 @@ struct command {
         struct {
             uint64_t epoch;
             uint32_t ttl_ms;
-        } ttl;
+            uint64_t config_version; /* TTL_LOWER: of the dynamic configuration that has this ttl */
+        } ttl; /* TTL, TTL_LOWER */
         struct {
             uint64_t epoch;
             char name[NAME_LEN];
@@ -213,5 +219,8 @@ void command_encode(const struct command *c, struct buf *out);
 int command_decode(const void *bytes, size_t len, struct command *ret);
 void command_close(struct command *c);
 const char *command_type_name(enum command_type type);
+uint32_t command_format(enum command_type type);
+/* The type of a command that was encoded or decoded successfully. */
+enum command_type command_type_of(const uint8_t *bytes, size_t len);
 
 #endif

@@ -100,9 +100,12 @@ unsigned dcs_peers(const struct dcs *d, struct dcs_peer *ret, unsigned max);
  * ERR_REJECTED with the state machine's reason; ERR_UNKNOWN; ERR_TIMEOUT when it certainly was never
  * sent. After 0 this node has NOT necessarily applied it yet unless index <= dcs_state()->index; the
  * callback is delayed until it has (or the deadline). The command is encoded at once, the caller keeps
- * its memory. Bound: 64 in flight, then ERR_BUSY. */
+ * its memory. Bound: 64 in flight, then ERR_BUSY. ERR_NEWER unless dcs_supports(). */
 typedef void (*dcs_cb)(void *ctx, int err, uint64_t index, const char *reason);
 int dcs_propose(struct dcs *d, const struct command *c, uint64_t timeout_ms, dcs_cb cb, void *ctx);
+/* Whether every member can read a command of this type. The first one that is committed raises cluster.format, which
+ * ends the way back to the previous release: propose it only when it is needed. */
+bool dcs_supports(const struct dcs *d, enum command_type type, char why_not[REASON_LEN]);
 /* Linearizable read barrier through the Raft leader; same outcomes. */
 int dcs_barrier(struct dcs *d, uint64_t timeout_ms, dcs_cb cb, void *ctx);
 

@@ -72,6 +72,7 @@ struct peer_info { /* one known peer */
     char name[NAME_LEN];   /* "" until a hello was seen */
     char says_at[ADDR_LEN]; /* its own address by its last hello; "" once that was recorded (peers_recorded) */
     uint64_t incarnation;  /* of the last accepted hello, 0 none */
+    uint32_t format_max;   /* newest command format that it knows, by that hello; 0 stands for 1 */
     bool connected;        /* hello finished both ways */
     bool fresh;            /* said so in its last hello */
     bool joined;           /* said in its last hello that it belongs to the cluster below */
@@ -126,6 +127,8 @@ bool peers_seeds_asked(const struct peers *p); /* whoever answers there has told
 void peers_identity_changed(struct peers *p, uint64_t generation, bool fresh);
 /* The turn of our Raft directory (storage_write_turn) and our address, for new connections: those that are there stay. */
 void peers_turn(struct peers *p, uint64_t turn);
+/* The log has commands of this format: nodes that do not know it are disconnected and refused from now on. */
+void peers_require_format(struct peers *p, uint32_t format);
 /* The address that this node gives is in its record: what its old connection says is no news any more. */
 void peers_recorded(struct peers *p, uint64_t id);
 /* Who belongs to the cluster has changed: guests with an id are judged anew, and those who are refused now lose their

@@ -15,7 +15,7 @@ struct state_cluster {
     uint8_t cluster_id[16];
     uint64_t generation;
     uint64_t system_id; /* 0 = not initialised */
-    uint32_t format;
+    uint32_t format; /* newest command format in the log: every member must know it */
     bool known; /* the CLUSTER command was applied */
 };
 
@@ -24,7 +24,7 @@ struct state_lock {
     char holder[NAME_LEN]; /* last holder while free */
     uint64_t incarnation;
     uint64_t epoch; /* 0: never granted */
-    uint32_t ttl_ms; /* greatest of the epoch */
+    uint32_t ttl_ms; /* no running lease of the epoch is longer */
     bool unenforced;
     bool abandoned;
     uint64_t granted_index; /* log index of the grant */

@@ -44,5 +44,6 @@ add_library(raftdcs STATIC
   dcs.c
   dcs_open.c
   dcs_frames.c
+  dcs_format.c
   dcs_lease.c)
 target_link_libraries(raftdcs PUBLIC base dep_raft)

@@ -48,6 +48,7 @@ static const struct field release_fields[] = {U64(release.epoch), U64(release.in
 static const struct {
     const char *name;
     const struct field *fields;
+    uint8_t format; /* that introduced the type; left out for format 1 */
 } command_table[] = {
     [COMMAND_NOOP] = {"noop", FIELDS{END}},
     [COMMAND_CLUSTER] = {"cluster",
@@ -107,6 +108,7 @@ static const struct {
     [COMMAND_TURN] = {"turn", FIELDS{TEXT(turn.name), U64(turn.node_id), U64(turn.turn), END}},
     [COMMAND_GRANT_PRIMARY] = {"grant_primary", grant_fields},
     [COMMAND_RELEASE_UNUSED] = {"release_unused", release_fields},
+    [COMMAND_TTL_LOWER] = {"ttl_lower", FIELDS{U64(ttl.epoch), U32(ttl.ttl_ms), U64(ttl.config_version), END}, 2},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 
@@ -115,10 +117,22 @@ static bool type_known(enum command_type type)
     return (unsigned)type < COMMAND_TYPES && command_table[type].fields != NULL;
 }
 
+uint32_t command_format(enum command_type type)
+{
+    assert(type_known(type));
+    return command_table[type].format != 0 ? command_table[type].format : 1;
+}
+
+enum command_type command_type_of(const uint8_t *bytes, size_t len)
+{
+    assert(len >= 2 && type_known(bytes[1]));
+    return bytes[1];
+}
+
 void command_encode(const struct command *c, struct buf *out)
 {
     assert(type_known(c->type));
-    buf_u8(out, COMMAND_FORMAT);
+    buf_u8(out, (uint8_t)command_format(c->type));
     buf_u8(out, (uint8_t)c->type);
     buf_u64(out, c->proposer);
     buf_u64(out, c->sequence);
@@ -142,7 +156,7 @@ int command_decode(const void *bytes, size_t len, struct command *ret)
         return ERR_MALFORMED;
     if (type >= COMMAND_TYPES)
         return ERR_NEWER;
-    if (!type_known(type))
+    if (!type_known(type) || format != command_format(type))
         return ERR_MALFORMED;
     c.type = type;
     c.proposer = reader_u64(&r);

@@ -432,7 +432,7 @@ static void dcs_run_forward(struct dcs *d, uint64_t now_ms)
         if (leader == 0) {
             rv = ERR_NOTLEADER;
         } else if (leader == d->identity.id) {
-            rv = engine_propose(d->engine, item->bytes.bytes, item->bytes.len, dcs_ignored, d);
+            rv = dcs_append(d, item->bytes.bytes, item->bytes.len, dcs_ignored);
         } else {
             buf_init(&out, COMMAND_LEN_MAX + 128);
             buf_u64(&out, item->sequence);
@@ -620,6 +620,7 @@ void dcs_run(struct dcs *d)
         engine_run(d->engine);
     if (d->failed)
         return;
+    peers_require_format(d->peers, d->state.cluster.format);
     dcs_run_peers_set(d);
     dcs_run_roll_call(d, now_ms);
     dcs_run_quorum(d, now_ms);
@@ -812,8 +813,12 @@ unsigned dcs_peers(const struct dcs *d, struct dcs_peer *ret, unsigned max)
 
 int dcs_propose(struct dcs *d, const struct command *c, uint64_t timeout_ms, dcs_cb cb, void *ctx)
 {
+    char why_not[REASON_LEN];
+
     if (d->failed)
         return ERR_STOPPED;
+    if (!dcs_supports(d, c->type, why_not))
+        return ERR_NEWER;
     return forward_add(&d->forward, c, dcs_now(d) + timeout_ms, cb, ctx);
 }
 

@@ -170,7 +170,7 @@ static void dcs_take_propose(struct dcs *d, uint64_t from, struct reader *r)
         return;
     command_close(&c);
     if (d->engine != NULL)
-        rv = engine_propose(d->engine, r->at, r->left, dcs_ignored, d);
+        rv = dcs_append(d, r->at, r->left, dcs_ignored);
     if (rv == 0)
         return; /* the proposer sees the outcome in its own log */
     buf_init(&out, 64);

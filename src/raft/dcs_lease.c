@@ -117,7 +117,7 @@ int dcs_propose_as_leader(struct dcs *d, const struct command *c, engine_cb cb)
     buf_init(&out, COMMAND_LEN_MAX);
     command_encode(c, &out);
     if (!out.failed)
-        rv = engine_propose(d->engine, out.bytes, out.len, cb, d);
+        rv = dcs_append(d, out.bytes, out.len, cb);
     buf_close(&out);
     return rv;
 }

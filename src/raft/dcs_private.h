@@ -126,6 +126,11 @@ void dcs_counted(struct dcs *d);
 void dcs_ignored(void *ctx, int err, uint64_t index);
 void dcs_frame(void *ctx, uint64_t from, enum frame_kind kind, const void *bytes, size_t len);
 
+/* ---- dcs_format.c ---- */
+
+/* engine_propose for a valid encoded command. ERR_BUSY while its format may not enter the log. */
+int dcs_append(struct dcs *d, const uint8_t *bytes, size_t len, engine_cb cb);
+
 /* ---- dcs_lease.c ---- */
 
 /* The next renewal, for a process that is awake now, and for its timer. */

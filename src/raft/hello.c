@@ -15,8 +15,8 @@
 /* ---- hello and verdict ----
  *
  * hello: magic 8, version u32, flags u32, cluster id 16, generation u64, id u64, incarnation u64,
- * list digest 16, name NAME_LEN, address ADDR_LEN, life u64, turn u64, zeroes up to HELLO_SIZE. Texts are padded
- * with zeroes and end with one. verdict: magic 4, verdict u8, zeroes. All numbers little-endian. */
+ * list digest 16, name NAME_LEN, address ADDR_LEN, life u64, turn u64, command format u32, zeroes up to
+ * HELLO_SIZE. Texts are padded with zeroes and end with one. verdict: magic 4, verdict u8, zeroes. All numbers little-endian. */
 
 static const char hello_magic[8] = {'p', 'g', 'q', 'u', 'o', 'r', 'u', 'm'};
 static const char verdict_magic[4] = {'p', 'g', 'q', 'v'};
@@ -50,6 +50,7 @@ void hello_encode(const struct hello *h, uint8_t ret[HELLO_SIZE])
     put_text(&out, h->address, ADDR_LEN);
     buf_u64(&out, h->life);
     buf_u64(&out, h->turn);
+    buf_u32(&out, h->format_max);
     memset(ret, 0, HELLO_SIZE);
     if (!out.failed) /* out of memory: zeroes, which the other end takes for garbage */
         memcpy(ret, out.bytes, out.len);
@@ -107,6 +108,7 @@ int hello_decode(const uint8_t bytes[HELLO_SIZE], struct hello *ret)
         return ERR_MALFORMED;
     h.life = reader_u64(&r);
     h.turn = reader_u64(&r);
+    h.format_max = reader_u32(&r);
     if (h.name[0] == 0 || h.incarnation == 0 || h.id >> 63 != 0)
         return ERR_MALFORMED;
     *ret = h;
@@ -134,7 +136,7 @@ const char *hello_verdict_text(enum hello_verdict v)
     case HELLO_OK:
         return "accepted";
     case HELLO_REFUSED_VERSION:
-        return "the versions of pgquorum do not fit together";
+        return "the versions of pgquorum do not fit together: upgrade the node with the older one";
     case HELLO_REFUSED_CLUSTER:
         return "the nodes belong to different clusters";
     case HELLO_REFUSED_GENERATION:

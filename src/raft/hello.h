@@ -21,6 +21,7 @@ struct hello {
     char name[NAME_LEN], address[ADDR_LEN];
     uint64_t life; /* random, of the process; 0: an older version does not say */
     uint64_t turn; /* of the Raft directory (storage_write_turn) */
+    uint32_t format_max; /* newest command format that it knows; 0: 0.1.0, which knows format 1 */
 };
 
 void hello_encode(const struct hello *h, uint8_t ret[HELLO_SIZE]);

@@ -1,5 +1,6 @@
 #include "peer_private.h"
 
+#include "pgquorum/command.h"
 #include "pgquorum/err.h"
 
 #include <assert.h>
@@ -355,7 +356,8 @@ static void make_own_hello(struct peers *p)
                             .id = id->id,
                             .incarnation = id->incarnation,
                             .life = p->life,
-                            .turn = p->turn};
+                            .turn = p->turn,
+                            .format_max = COMMAND_FORMAT};
     assert(id->incarnation != 0);
     if (id->joined)
         memcpy(p->own.cluster_id, id->cluster_id, sizeof p->own.cluster_id);
@@ -495,6 +497,19 @@ void peers_turn(struct peers *p, uint64_t turn)
 {
     p->turn = turn;
     make_own_hello(p);
+}
+
+void peers_require_format(struct peers *p, uint32_t format)
+{
+    if (format < 2 || format <= p->format)
+        return;
+    p->format = format;
+    peers_enter(p);
+    for (struct link *l = p->links; l != NULL; l = l->next) {
+        if ((l->state == LINK_UP || l->state == LINK_VERDICT) && l->hello.format_max < format)
+            link_end(l, false, hello_verdict_text(HELLO_REFUSED_VERSION));
+    }
+    peers_leave(p);
 }
 
 void peers_recorded(struct peers *p, uint64_t id)

@@ -196,6 +196,8 @@ static enum hello_verdict judge(struct peers *p, const struct link *l)
         return HELLO_REFUSED_APART;
     if (is_of_our_cluster(p, h) && h->generation < p->own.generation)
         return HELLO_REFUSED_GENERATION;
+    if (h->format_max < p->format)
+        return HELLO_REFUSED_VERSION;
     if (h->fresh && p->own.fresh && h->id != 0 && p->own.id != 0 &&
         memcmp(h->list_digest, p->own.list_digest, sizeof h->list_digest) != 0)
         return HELLO_REFUSED_LIST;
@@ -356,6 +358,7 @@ static void link_up(struct link *l)
     memcpy(info->says_at, l->hello.address, sizeof info->says_at);
     memcpy(info->cluster_id, l->hello.cluster_id, sizeof info->cluster_id);
     info->incarnation = l->hello.incarnation;
+    info->format_max = l->hello.format_max;
     info->fresh = l->hello.fresh;
     info->joined = l->hello.joined;
     info->generation = l->hello.generation;

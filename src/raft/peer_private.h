@@ -93,6 +93,7 @@ struct peers {
     bool fresh;
     uint64_t life; /* random, of this process */
     uint64_t turn;
+    uint32_t format; /* command format that a peer must know, 0 any */
     struct hello own; /* what we say of ourselves */
     uint8_t own_bytes[HELLO_SIZE];
     unsigned n;

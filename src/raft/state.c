@@ -60,6 +60,7 @@ static const struct {
     [COMMAND_GRANT_PRIMARY] = {state_rule_grant, ORDER_NONE},
     [COMMAND_RELEASE_UNUSED] = {state_rule_release, ORDER_NONE},
     [COMMAND_TTL] = {state_rule_ttl, ORDER_NONE},
+    [COMMAND_TTL_LOWER] = {state_rule_ttl_lower, ORDER_NONE},
     [COMMAND_UNENFORCED] = {state_rule_mark, ORDER_MARK},
     [COMMAND_ENFORCED] = {state_rule_mark, ORDER_MARK},
     [COMMAND_ABANDONED] = {state_rule_mark, ORDER_MARK},
@@ -199,6 +200,9 @@ static void apply_new(struct state *s, uint64_t index, struct command *c, struct
     if (ret->err != 0)
         return;
     ret->index = index;
+    /* Also if the rule rejects the command: its bytes stay in the log. */
+    if (command_format(c->type) > 1 && command_format(c->type) > s->cluster.format)
+        s->cluster.format = command_format(c->type);
     if (p == NULL || in_order(p, c, ret))
         rules[c->type].apply(s, index, c, ret);
     if (p != NULL)

@@ -225,6 +225,23 @@ void state_rule_ttl(struct state *s, uint64_t index, struct command *c, struct s
     s->lock.ttl_ms = c->ttl.ttl_ms;
 }
 
+/* The holder proposes this when none of its leases is longer. It asks for a longer one again only after it has applied
+ * a newer configuration, so a command that arrives after such a change must have no effect. */
+void state_rule_ttl_lower(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+{
+    (void)index;
+    if (!state_held_at(s, c->ttl.epoch, ret) || !ttl_fits(c->ttl.ttl_ms, ret))
+        return;
+    if (c->ttl.config_version != s->config.version) {
+        state_reject(ret, "the dynamic configuration has changed since version %" PRIu64, c->ttl.config_version);
+        return;
+    }
+    if (c->ttl.ttl_ms >= s->lock.ttl_ms)
+        return;
+    s->lock.ttl_ms = c->ttl.ttl_ms;
+    ret->changed = STATE_LOCK;
+}
+
 void state_rule_mark(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
 {
     struct state_lock *lock = &s->lock;

@@ -43,7 +43,7 @@ typedef void state_rule(struct state *s, uint64_t index, struct command *c,
 
 /* state_lock.c */
 state_rule state_rule_grant, state_rule_seal, state_rule_free, state_rule_release, state_rule_ttl,
-    state_rule_mark, state_rule_timeline;
+    state_rule_ttl_lower, state_rule_mark, state_rule_timeline;
 /* "n1 holds the lock in epoch 4" and the like. */
 struct state_words state_lock_words(const struct state_lock *lock);
 /* Held at this epoch, else rejected with words. */

@@ -165,7 +165,8 @@ void state_rule_cluster(struct state *s, uint64_t index, struct command *c,
     }
     memcpy(cluster->cluster_id, c->cluster.cluster_id, sizeof cluster->cluster_id);
     cluster->generation = c->cluster.generation;
-    cluster->format = COMMAND_FORMAT;
+    if (cluster->format == 0)
+        cluster->format = 1;
     cluster->known = true;
     ret->changed = STATE_CLUSTER;
 }

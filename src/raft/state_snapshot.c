@@ -7,9 +7,10 @@
 
 /* A snapshot: u32 magic, u8 version, the fields below, u32 CRC-32C of all before it. The checksum
  * stands last in every version, so damage is told from a newer version. Each later version adds
- * fields behind those of the one before; older ones are still read. */
+ * fields behind those of the one before; older ones are still read. A cluster at command format 1 writes version 10,
+ * which all its members can read. */
 
-enum { SNAPSHOT_MAGIC = 0x74737170 /* "pqst" */, SNAPSHOT_VERSION = 10 };
+enum { SNAPSHOT_MAGIC = 0x74737170 /* "pqst" */, SNAPSHOT_VERSION_FORMAT_1 = 10, SNAPSHOT_VERSION = 11 };
 
 _Static_assert(sizeof(enum lock_phase) == sizeof(uint32_t), "enums are walked as u32");
 _Static_assert(sizeof(enum member_role) == sizeof(uint32_t), "enums are walked as u32");
@@ -252,6 +253,16 @@ static const struct field state_fields_10[] = {
     END,
 };
 
+/* Since version 11: state that only commands of format 2 change. */
+static const struct field state_fields_11[] = {
+    END,
+};
+
+static uint8_t snapshot_version(const struct state *s)
+{
+    return s->cluster.format < 2 ? SNAPSHOT_VERSION_FORMAT_1 : SNAPSHOT_VERSION;
+}
+
 /* ---- what a restored state must satisfy ---- */
 
 static bool lock_valid(const struct state *s)
@@ -370,7 +381,7 @@ void state_snapshot(const struct state *s, struct buf *out)
     size_t start = out->len;
 
     buf_u32(out, SNAPSHOT_MAGIC);
-    buf_u8(out, SNAPSHOT_VERSION);
+    buf_u8(out, snapshot_version(s));
     fields_encode(state_fields, s, out);
     fields_encode(state_fields_2, s, out);
     fields_encode(state_fields_3, s, out);
@@ -381,6 +392,8 @@ void state_snapshot(const struct state *s, struct buf *out)
     fields_encode(state_fields_8, s, out);
     fields_encode(state_fields_9, s, out);
     fields_encode(state_fields_10, s, out);
+    if (snapshot_version(s) >= 11)
+        fields_encode(state_fields_11, s, out);
     if (!out->failed)
         buf_u32(out, crc32c(0, out->bytes + start, out->len - start));
 }
@@ -451,6 +464,10 @@ int state_restore(struct state *s, const void *bytes, size_t len)
         rv = decode_again(state_fields_9, &r, &fresh);
     if (rv == 0 && version >= 10)
         rv = fields_decode(state_fields_10, &r, &fresh);
+    if (rv == 0 && version >= 11)
+        rv = fields_decode(state_fields_11, &r, &fresh);
+    if (rv == 0 && (fresh.cluster.format > COMMAND_FORMAT || (version >= 11) != (fresh.cluster.format >= 2)))
+        rv = ERR_MALFORMED;
     if (rv == 0 && (!reader_done(&r) || !state_valid(&fresh)))
         rv = ERR_MALFORMED;
     if (rv != 0) {

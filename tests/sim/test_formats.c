@@ -29,7 +29,7 @@ void __wrap_state_apply(struct state *s, uint64_t index, const void *bytes, size
     memcpy(known, bytes, len);
     for (unsigned i = 0; i < world.nodes_nr; i++) {
         if (world.nodes[i].dcs != NULL && dcs_state(world.nodes[i].dcs) == s && !world.nodes[i].outdated)
-            known[0] = COMMAND_FORMAT;
+            known[0] = (uint8_t)command_format(command_type_of(known, len));
     }
     __real_state_apply(s, index, known, len, ret);
     test_free(known);

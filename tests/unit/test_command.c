@@ -18,6 +18,8 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
+enum { COMMAND_LAST = COMMAND_TTL_LOWER };
+
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
 {
@@ -167,6 +169,11 @@ static void sample(enum command_type type, struct command *c)
     case COMMAND_REPLACED:
         c->replaced.version = 13;
         break;
+    case COMMAND_TTL_LOWER:
+        c->ttl.epoch = 5;
+        c->ttl.ttl_ms = 3000;
+        c->ttl.config_version = 12;
+        break;
     case COMMAND_TURN:
         strcpy(c->turn.name, "n4");
         c->turn.node_id = 57;
@@ -185,13 +192,13 @@ static void encode(const struct command *c, struct buf *out)
 static void test_round_trip(void **unused)
 {
     (void)unused;
-    for (unsigned type = COMMAND_NOOP; type <= COMMAND_RELEASE_UNUSED; type++) {
+    for (unsigned type = COMMAND_NOOP; type <= COMMAND_LAST; type++) {
         struct command c, back;
         struct buf once, twice;
 
         sample(type, &c);
         encode(&c, &once);
-        assert_int_equal(once.bytes[0], COMMAND_FORMAT);
+        assert_int_equal(once.bytes[0], type <= COMMAND_RELEASE_UNUSED ? 1 : 2);
         assert_int_equal(once.bytes[1], type);
         assert_int_equal(command_decode(once.bytes, once.len, &back), 0);
         assert_int_equal(back.type, type);
@@ -206,7 +213,7 @@ static void test_round_trip(void **unused)
         buf_close(&twice);
         assert_string_not_equal(command_type_name(type), "unknown");
     }
-    assert_string_equal(command_type_name(COMMAND_RELEASE_UNUSED + 1), "unknown");
+    assert_string_equal(command_type_name(COMMAND_LAST + 1), "unknown");
 }
 
 static void test_fields_arrive(void **unused)
@@ -282,7 +289,7 @@ static int decode_copy(const uint8_t *bytes, size_t len, struct command *ret)
 static void test_truncated_or_longer(void **unused)
 {
     (void)unused;
-    for (unsigned type = COMMAND_NOOP; type <= COMMAND_RELEASE_UNUSED; type++) {
+    for (unsigned type = COMMAND_NOOP; type <= COMMAND_LAST; type++) {
         struct command c, back;
         struct buf b;
 
@@ -310,7 +317,7 @@ static void test_newer(void **unused)
     b.bytes[0] = 0;
     assert_int_equal(decode_copy(b.bytes, b.len, &back), ERR_MALFORMED);
     b.bytes[0] = COMMAND_FORMAT;
-    b.bytes[1] = COMMAND_RELEASE_UNUSED + 1;
+    b.bytes[1] = COMMAND_LAST + 1;
     assert_int_equal(decode_copy(b.bytes, b.len, &back), ERR_NEWER);
     b.bytes[1] = 255;
     assert_int_equal(decode_copy(b.bytes, b.len, &back), ERR_NEWER);
@@ -411,12 +418,12 @@ static void test_garbage(void **unused)
         for (size_t i = 0; i < len; i++)
             bytes[i] = (uint8_t)random_next(&seed);
         if (len > 1 && round % 2 == 0) {
-            bytes[0] = COMMAND_FORMAT;
+            bytes[0] = 1;
             bytes[1] = (uint8_t)(1 + random_next(&seed) % COMMAND_REPLACED);
         }
         try_bytes(bytes, len);
     }
-    for (unsigned type = COMMAND_NOOP; type <= COMMAND_RELEASE_UNUSED; type++) {
+    for (unsigned type = COMMAND_NOOP; type <= COMMAND_LAST; type++) {
         struct command c;
         struct buf b;
 

@@ -112,6 +112,7 @@ int dcs_barrier(struct dcs *d, uint64_t timeout_ms, dcs_cb cb, void *ctx);
 /* The holder's side of the lease. hold() begins renewals of the epoch granted to this node; until_ms:
  * the guard page's deadline when this process re-attached, else 0. */
 void dcs_lease_hold(struct dcs *d, uint64_t epoch, uint32_t ttl_ms, uint64_t until_ms);
+bool dcs_lease_may_lower(const struct dcs *d, uint32_t ttl_ms); /* lease_holder_may_lower */
 void dcs_lease_drop(struct dcs *d);
 uint64_t dcs_lease_holding(const struct dcs *d); /* epoch being renewed, 0 none */
 bool dcs_removed(const struct dcs *d); /* a member says that this node was put out of the cluster */

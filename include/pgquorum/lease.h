@@ -105,6 +105,8 @@ struct lease_holder {
     uint64_t until_ms;  /* lease end by the newest counted renewal or the guard's page; 0 none */
     uint32_t until_ttl_ms; /* that renewal's ttl; 0: the page's */
     uint64_t voted_ms;  /* the same by renewals that a majority of the voters has promised */
+    uint64_t asked_ms;  /* latest end of any lease asked for or taken over, counted or not */
+    uint64_t longer_ms; /* until then, one of these may be longer than ttl_ms */
     uint64_t renewed;   /* configuration index of the last counted one */
     uint64_t next_ms;   /* next RENEW due */
     bool counted;       /* at least one renewal of this life was counted */
@@ -129,6 +131,9 @@ void lease_holder_start(struct lease_holder *h, uint64_t epoch, uint64_t life, u
 void lease_holder_drop(struct lease_holder *h);
 /* Change what is asked for (never above the record's ttl). */
 void lease_holder_ttl(struct lease_holder *h, uint32_t ttl_ms);
+/* May the record's ttl be lowered to ttl_ms? Only if no more is asked for, and every longer lease has expired: also
+ * one whose promises are still on their way, and the guard's deadline from before a restart. */
+bool lease_holder_may_lower(const struct lease_holder *h, uint32_t ttl_ms, uint64_t now_ms);
 /* Count by this record from the next renewal on (F3); NULL: by none, from now on. */
 void lease_holder_failsafe(struct lease_holder *h, const struct state_failsafe *record);
 /* The lease rests on the voters alone (F4). */

@@ -23,6 +23,7 @@ enum {
     STRANDED_MS = 1000,
     SAY_START_MS = 600000,       /* a start that always fails in the same way is spoken of so often */
     KNOWN_EVERY_MS = 1000,       /* the file with the members follows them so soon */
+    TTL_SAY_MS = 600000,
     CHECKPOINT_EVERY_MS = 10000, /* ordered anew while the one after a promotion is still missing */
 };
 
@@ -258,15 +259,28 @@ static void agent_run_history(struct agent *a, const struct ha_view *v)
     agent_propose(a, PROPOSAL_HISTORY, &c);
 }
 
+/* The lock record follows the configured ttl: up at once, down when every longer lease has expired. The guard's and the
+ * watchdog's deadlines lie within the lease. */
 static void agent_run_ttl(struct agent *a, const struct ha_view *v)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    struct command c = {.type = COMMAND_TTL};
+    struct command c = {.type = COMMAND_TTL, .ttl = {.epoch = v->epoch, .ttl_ms = a->dynconf.ttl_ms}};
+    char why_not[REASON_LEN];
 
-    if (a->dynconf.ttl_ms <= s->lock.ttl_ms)
+    if (!v->leased || c.ttl.ttl_ms == s->lock.ttl_ms)
         return;
-    c.ttl.epoch = v->epoch;
-    c.ttl.ttl_ms = a->dynconf.ttl_ms;
+    if (c.ttl.ttl_ms < s->lock.ttl_ms) {
+        c.type = COMMAND_TTL_LOWER;
+        c.ttl.config_version = s->config.version;
+        /* Only a ttl that a restarted agent would read from this version again. */
+        if (a->usable_version != s->config.version || !dcs_lease_may_lower(a->cfg.dcs, c.ttl.ttl_ms))
+            return;
+        if (!dcs_supports(a->cfg.dcs, c.type, why_not)) {
+            if (log_changed(&a->pending[PROPOSAL_TTL].said, v->now_ms, TTL_SAY_MS, why_not))
+                log_warning(a->cfg.log, "the lowered ttl waits for an upgrade or a switchover: %s", why_not);
+            return;
+        }
+    }
     agent_propose(a, PROPOSAL_TTL, &c);
 }
 
@@ -328,7 +342,6 @@ static void agent_run_primary(struct agent *a, const struct ha_view *v)
     agent_run_checkpoint(a, v);
     agent_run_timeline(a, v);
     agent_run_history(a, v);
-    agent_run_ttl(a, v);
     agent_run_failsafe(a, v);
     agent_run_stranded(a, v);
 }
@@ -384,7 +397,9 @@ static void agent_load_dynconf(struct agent *a)
     }
     if (text == NULL)
         return;
-    if (!agent_use_dynconf(a, text, errmsg))
+    if (agent_use_dynconf(a, text, errmsg))
+        a->usable_version = a->dynconf_version;
+    else
         log_error(a->cfg.log, "the dynamic configuration is not usable, the old one stays: %s", errmsg);
     free(text);
 }
@@ -968,8 +983,10 @@ void agent_run(struct agent *a)
     agent_look_again(a, now_ms);
     agent_say_progress(a);
     agent_run_rest(a);
-    if (agent_holds(a))
+    if (agent_holds(a)) {
         agent_run_primary(a, &a->view);
+        agent_run_ttl(a, &a->view);
+    }
     if (a->switching && a->view.pg->run == PG_RUN_UP)
         a->switching = a->view.pg->order != PG_ORDER_NONE;
     agent_run_callbacks(a);

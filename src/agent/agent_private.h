@@ -89,6 +89,7 @@ struct agent {
     const struct config *config;
     struct dynconf dynconf;
     uint64_t dynconf_version; /* config version it was made from; UINT64_MAX: none is stored yet */
+    uint64_t usable_version;  /* the newest of them that could be used */
     bool use_pg_rewind, replace_on_diverged, replace_on_rewind_failure; /* of both, as in ha_view */
     bool founding; /* our used data directory founds the cluster: its patroni.dynamic.json was looked at ... */
     bool founding_found; /* ... and is in use */

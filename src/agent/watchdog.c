@@ -164,6 +164,7 @@ bool watchdog_feed(struct watchdog *w, uint64_t until_ms, uint32_t ttl_ms)
         return !required;
     if (wanted_s <= 0) {
         complain(w, "not usable", "ttl is too short for watchdog.safety_margin");
+        watchdog_stop(w); /* it may be running with the timeout of a longer ttl, and would not be fed any more */
         return !required;
     }
     if (!open_device(w))

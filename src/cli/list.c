@@ -425,7 +425,7 @@ static void footer_print(const struct cluster *c, FILE *out)
             fprintf(out, "%24s: %s\n", "to", member_text(scheduled, "to"));
     }
     if (cluster_leader(c) != NULL && lock_ttl_ms > ttl * 1000)
-        fprintf(out, " ttl %d, %d until the next switchover\n", (int)ttl,
+        fprintf(out, " ttl %d, %d until the longer leases have expired and all members are upgraded\n", (int)ttl,
                 (int)(lock_ttl_ms / 1000));
     if (json_is_true(json_object_get(lock, "abandoned")))
         fprintf(out, " PostgreSQL of %s was left open: its agent was stopped in maintenance mode\n",

@@ -60,6 +60,10 @@ static void command_words(const struct command *c, char *ret, size_t len)
         snprintf(ret, len, "epoch %" PRIu64 "%s%s", c->release.epoch, c->release.successor[0] != 0 ? ", successor " : "",
                  c->release.successor);
         break;
+    case COMMAND_TTL:
+    case COMMAND_TTL_LOWER:
+        snprintf(ret, len, "epoch %" PRIu64 ", %" PRIu32 " ms", c->ttl.epoch, c->ttl.ttl_ms);
+        break;
     case COMMAND_UNENFORCED:
     case COMMAND_ENFORCED:
     case COMMAND_ABANDONED:

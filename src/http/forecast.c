@@ -72,7 +72,7 @@ struct forecast *forecast_new(struct agent *agent)
     f->view.quorum = agent_quorum(agent);
     f->failsafe = s->failsafe.ids_nr > 0;
     f->sync_standbys = s->sync.standbys_nr;
-    /* A lowered ttl applies from the next epoch. */
+    /* A lowered ttl applies once the lock record has followed it. */
     f->ttl_ms = s->lock.ttl_ms > ttl_ms ? s->lock.ttl_ms : ttl_ms;
     f->leader_lsn = agent_leader_lsn(agent);
     dcs_waiting(agent_dcs(agent), f->waiting, sizeof(f->waiting));

@@ -217,6 +217,9 @@ void dcs_lease_hold(struct dcs *d, uint64_t epoch, uint32_t ttl_ms, uint64_t unt
 {
     uint32_t ttl = ttl_ms < d->state.lock.ttl_ms ? ttl_ms : d->state.lock.ttl_ms;
 
+    /* An earlier process may have proposed a lower ttl, under a configuration that is not applied again yet. */
+    if (!dcs_caught_up(d))
+        return;
     if (d->holder_lease.holding && d->holder_lease.epoch == epoch) {
         lease_holder_ttl(&d->holder_lease, ttl);
         return;
@@ -224,6 +227,11 @@ void dcs_lease_hold(struct dcs *d, uint64_t epoch, uint32_t ttl_ms, uint64_t unt
     d->counted = false;
     lease_holder_start(&d->holder_lease, epoch, dcs_random(d), ttl, until_ms, dcs_now(d));
     trace_event(d->trace, "lock.acquire", "\"epoch\":%" PRIu64, epoch);
+}
+
+bool dcs_lease_may_lower(const struct dcs *d, uint32_t ttl_ms)
+{
+    return lease_holder_may_lower(&d->holder_lease, ttl_ms, dcs_now(d));
 }
 
 void dcs_lease_drop(struct dcs *d)

@@ -22,6 +22,8 @@ void lease_holder_start(struct lease_holder *h, uint64_t epoch, uint64_t life, u
                                .life = life,
                                .ttl_ms = ttl_ms,
                                .until_ms = until_ms,
+                               .asked_ms = until_ms,
+                               .longer_ms = until_ms, /* its ttl is not known */
                                .next_ms = now_ms};
 }
 
@@ -35,8 +37,17 @@ void lease_holder_ttl(struct lease_holder *h, uint32_t ttl_ms)
     assert(ttl_ms != 0);
     if (h->ttl_ms == ttl_ms)
         return;
+    if (ttl_ms < h->ttl_ms)
+        h->longer_ms = h->asked_ms;
     h->ttl_ms = ttl_ms;
     h->next_ms = 0; /* ask for it at once */
+}
+
+bool lease_holder_may_lower(const struct lease_holder *h, uint32_t ttl_ms, uint64_t now_ms)
+{
+    if (!h->holding || h->ttl_ms > ttl_ms)
+        return false;
+    return now_ms >= h->longer_ms;
 }
 
 void lease_holder_failsafe(struct lease_holder *h, const struct state_failsafe *record)
@@ -62,6 +73,8 @@ void lease_holder_renew(struct lease_holder *h, uint64_t generation, uint64_t in
     assert(voters_nr <= VOTERS_MAX);
     h->seq++;
     h->next_ms = now_ms + (every_ms == 0 ? 1 : every_ms);
+    if (now_ms + h->ttl_ms > h->asked_ms)
+        h->asked_ms = now_ms + h->ttl_ms;
     at = (unsigned)(h->seq % LEASE_OUTSTANDING);
     h->outstanding[at].seq = h->seq;
     h->outstanding[at].sent_ms = now_ms;

@@ -71,7 +71,7 @@ void lease_voter_renew(struct lease_voter *v, const struct state *s, const struc
         promise(v, msg, now_ms);
 }
 
-/* Until then a promise given before the start may run: ttl (the greatest of the epoch) and
+/* Until then a promise given before the start may back a lease: the record's ttl and the
  * allowance. */
 static uint64_t start_wait_end_ms(const struct lease_voter *v, const struct state *s)
 {
@@ -99,7 +99,7 @@ bool lease_voter_expired(const struct lease_voter *v, const struct state *s,
         *ret_wait_ms = UINT64_MAX;
         return false;
     }
-    /* The allowance goes by the record's ttl, which no promise exceeded: of promises with different
+    /* The allowance goes by the record's ttl, which no running lease exceeds: of promises with different
      * ttls, the latest end need not be the one with the greatest allowance of its own. */
     promised_ms = v->promised_to_ms + lease_allowance_ms(s->lock.ttl_ms);
     if (v->epoch == epoch && v->promised_to_ms != 0 && promised_ms > end_ms)

@@ -8,6 +8,7 @@ import pytest
 
 from pgquorum_cluster import ROOT
 from processes import wait_for
+from test_lowered_ttl import state, wait_ttl
 
 
 @pytest.fixture
@@ -64,3 +65,41 @@ def test_upgrade_node_by_node(make_cluster, neighbour):
         writers.wait_writes(20)
     cluster.verify(writers, lost_is_allowed=True)
     wait_for(lambda: len(cluster.wait_primary().rest("/cluster")[1]["voters"]) == 3, "three voters")
+
+
+def test_older_release_holds_format_2_back_and_is_refused_later(make_cluster, neighbour):
+    cluster = make_cluster(ttl=5)
+    old = shutil.copy(neighbour, os.path.join(cluster.directory, "pgquorum-neighbour"))
+    os.chmod(old, 0o755)
+    witness = cluster.nodes[2]
+    databases = cluster.nodes[:2]
+    witness.verb, witness.binary = "witness", old
+    cluster.start()
+    leader = cluster.wait_healthy(databases)
+
+    cluster.patch({"ttl": 3})
+    wait_for(lambda: f"{witness.name} has not reported support for command format 2" in leader.log(), "the reason")
+    assert (state(leader)["cluster"]["format"], state(leader)["lock"]["ttl_ms"]) == (1, 5000)
+    assert "ttl 3, 5 until" in cluster.cli("list").stdout
+    cluster.patch({"maximum_lag_on_failover": 4711})  # the older node still follows the log
+
+    def run_witness(binary):
+        witness.kill_all()
+        witness.binary = binary
+        witness.start()
+
+    run_witness(cluster.binary)
+    wait_ttl(cluster.nodes, 3)
+
+    newcomer = cluster.add_node("n4")
+    newcomer.binary = old
+    newcomer.start()
+    run_witness(old)
+    for node in (newcomer, witness):
+        wait_for(lambda: "the versions of pgquorum do not fit together" in node.log(), f"{node} to be refused")
+    assert "n4" not in cluster.members(leader)
+    cluster.drop_node(newcomer)
+
+    run_witness(cluster.binary)
+    cluster.patch({"maximum_lag_on_failover": 4712})
+    assert cluster.wait_healthy(databases) is leader

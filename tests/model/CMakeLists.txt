@@ -13,8 +13,8 @@ function(lock_model label)
     set_tests_properties(model_lock_${scope} PROPERTIES LABELS ${label} TIMEOUT 600)
   endforeach()
 endfunction()
-lock_model(model pair voters outside ttl move lives shrink)
-lock_model(model-long clocks leave join)
+lock_model(model pair voters outside ttl lower move lives shrink)
+lock_model(model-long clocks leave join lower-three)
 # A minute or more: by hand, ctest -L model-hand.
 lock_model(model-hand endless grow)
 

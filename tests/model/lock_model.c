@@ -30,7 +30,8 @@ const struct state *lock_model_state(struct lock_model *m, const struct model_lo
     m->work->lock = (struct state_lock){.phase = lock->phase,
                                         .incarnation = lock_model_incarnation(lock->holder),
                                         .epoch = lock->epoch,
-                                        .ttl_ms = m->scope->ttl_ms};
+                                        .ttl_ms = lock->low ? m->scope->ttl_low_ms : m->scope->ttl_ms};
+    m->work->config.version = lock->config;
     if (lock->holder != NONE)
         memcpy(m->work->lock.holder, (const char[]){'n', (char)('1' + lock->holder), 0}, 3);
     return m->work;
@@ -56,6 +57,11 @@ static bool apply_command(struct lock_model *m, struct model_lock *lock, enum en
     } else if (type == ENTRY_FREE) {
         c.type = COMMAND_FREE;
         c.free.epoch = epoch;
+    } else if (type == ENTRY_RAISE || type == ENTRY_LOWER) {
+        c.type = type == ENTRY_RAISE ? COMMAND_TTL : COMMAND_TTL_LOWER;
+        c.ttl.epoch = epoch;
+        c.ttl.ttl_ms = type == ENTRY_RAISE ? m->scope->ttl_ms : m->scope->ttl_low_ms;
+        c.ttl.config_version = CONFIG_LOW;
     } else {
         c.type = COMMAND_RELEASE;
         c.release.epoch = epoch;
@@ -73,6 +79,7 @@ static bool apply_command(struct lock_model *m, struct model_lock *lock, enum en
         return false;
     lock->phase = (uint8_t)m->work->lock.phase;
     lock->epoch = (uint8_t)m->work->lock.epoch;
+    lock->low = m->work->lock.ttl_ms != m->scope->ttl_ms;
     if (m->work->lock.phase == LOCK_FREE)
         lock->holder = NONE;
     else if (type == ENTRY_GRANT)
@@ -84,21 +91,27 @@ bool lock_model_apply(struct lock_model *m, struct model_lock *lock, enum entry_
                       unsigned node)
 {
     struct model_lock after = *lock;
-    bool known;
+    struct model_answer *answer;
 
-    node = node == NONE ? 0 : node; /* nobody holds the lock: any name is refused alike */
-    known = m->answers[lock->phase][lock->holder][lock->epoch][type][node].known;
-
-    if (!known) {
-        m->answers[lock->phase][lock->holder][lock->epoch][type][node].accepted = apply_command(
-            m, &after, type, node, type == ENTRY_GRANT ? lock->epoch + 1u : lock->epoch);
-        m->answers[lock->phase][lock->holder][lock->epoch][type][node].lock = after;
-        m->answers[lock->phase][lock->holder][lock->epoch][type][node].known = true;
+    if (type == ENTRY_CONFIG) {
+        lock->config++;
+        return true;
     }
-    if (!m->answers[lock->phase][lock->holder][lock->epoch][type][node].accepted)
-        return false;
-    *lock = m->answers[lock->phase][lock->holder][lock->epoch][type][node].lock;
-    return true;
+    node = node == NONE ? 0 : node; /* nobody holds the lock: any name is refused alike */
+    answer = &m->answers[lock->phase][lock->holder][lock->epoch][lock->low][lock->config][type][node];
+    if (!answer->known) {
+        answer->accepted = apply_command(m, &after, type, node, type == ENTRY_GRANT ? lock->epoch + 1u : lock->epoch);
+        answer->lock = after;
+        answer->known = true;
+    }
+    if (answer->accepted)
+        *lock = answer->lock;
+    return answer->accepted;
+}
+
+uint32_t lock_model_asked_ms(const struct lock_model *m, const struct model_lock *lock)
+{
+    return lock->low || lock->config == CONFIG_LOW ? m->scope->ttl_low_ms : m->scope->ttl_ms;
 }
 
 /* What design section 4 says. */
@@ -347,6 +360,11 @@ void lock_model_holder(const struct lock_model *m, const struct model_state *s, 
     lease_holder_start(ret, n->page_epoch, MODEL_LIFE, m->scope->ttl_ms,
                        n->page_left > 0 ? MODEL_NOW_MS + (uint64_t)n->page_left : 0, MODEL_NOW_MS);
     ret->renewed = n->renewed;
+    if (m->scope->lowering) {
+        ret->ttl_ms = n->asks_low ? m->scope->ttl_low_ms : m->scope->ttl_ms;
+        ret->asked_ms = MODEL_NOW_MS + (uint64_t)n->asked_left;
+        ret->longer_ms = MODEL_NOW_MS + (uint64_t)n->longer_left;
+    }
     for (unsigned i = 0; i < RENEWS_MAX; i++) {
         const struct model_renew *r = &s->renews[i];
         unsigned at = sequence(s, i);
@@ -364,11 +382,25 @@ void lock_model_holder(const struct lock_model *m, const struct model_state *s, 
     }
 }
 
+static uint8_t left_ms(uint64_t until_ms)
+{
+    return until_ms > MODEL_NOW_MS ? (uint8_t)(until_ms - MODEL_NOW_MS) : 0;
+}
+
+static void keep_asked(const struct lock_model *m, const struct lease_holder *h, struct model_node *n)
+{
+    if (!m->scope->lowering)
+        return;
+    n->asks_low = h->ttl_ms != m->scope->ttl_ms;
+    n->asked_left = left_ms(h->asked_ms);
+    n->longer_left = left_ms(h->longer_ms);
+}
+
 static void keep_holder(const struct lease_holder *h, unsigned node, struct model_state *s)
 {
     struct model_node *n = &s->nodes[node];
 
-    n->page_left = h->until_ms > MODEL_NOW_MS ? (uint8_t)(h->until_ms - MODEL_NOW_MS) : 0;
+    n->page_left = left_ms(h->until_ms);
     n->renewed = (uint8_t)h->renewed;
     for (unsigned i = 0; i < RENEWS_MAX; i++) {
         struct model_renew *r = &s->renews[i];
@@ -533,8 +565,36 @@ static void hold(struct lock_model *m, struct model_state *s, const struct model
         return;
     if (n->page_released)
         return;
+    if (m->scope->lowering) {
+        struct lease_holder h;
+
+        if (n->must > 0) /* it may not have applied the configuration under which it proposed ttl_lower */
+            return;
+        lease_holder_start(&h, lock->epoch, MODEL_LIFE, lock_model_asked_ms(m, lock),
+                           MODEL_NOW_MS + (uint64_t)n->page_left, MODEL_NOW_MS);
+        keep_asked(m, &h, n);
+    }
     n->holding = 1;
     note(m, "; n%u renews epoch %u from now on", node + 1, lock->epoch);
+}
+
+/* The holder follows the configuration and the record, and proposes ttl_lower as soon as it may. */
+static void follow_ttl(struct lock_model *m, struct model_state *s, const struct model_log *log, unsigned node)
+{
+    struct model_node *n = &s->nodes[node];
+    const struct model_lock *lock = &log->locks[n->applied], *end = &log->locks[s->entries_nr];
+    struct lease_holder h;
+
+    if (!m->scope->lowering || !n->holding)
+        return;
+    lock_model_holder(m, s, node, &h);
+    lease_holder_ttl(&h, lock_model_asked_ms(m, lock));
+    keep_asked(m, &h, n);
+    if (s->lower_out || lock->config != CONFIG_LOW || lock->low || end->epoch != lock->epoch ||
+        end->phase != LOCK_HELD || !lease_holder_may_lower(&h, m->scope->ttl_low_ms, MODEL_NOW_MS))
+        return;
+    s->lower_out = 1;
+    note(m, "; n%u proposes ttl_lower", node + 1);
 }
 
 /* The promises that were sent arrive: all, as fewer than a majority change nothing. Of every other
@@ -634,6 +694,8 @@ static void steps_at_once(struct lock_model *m, struct model_state *s, const str
 {
     for (unsigned i = 0; i < m->scope->nodes; i++)
         hold(m, s, log, i);
+    for (unsigned i = 0; i < m->scope->nodes; i++)
+        follow_ttl(m, s, log, i);
     for (unsigned i = 0; i < m->scope->renews && m->scope->memberships_nr == 1; i++)
         (void)count(m, s, i);
     for (unsigned i = 0; i < m->scope->nodes; i++)
@@ -666,18 +728,18 @@ static void node_normalize(const struct lock_model *m, struct model_state *s,
         n->must = 0;
     if (log->locks[n->applied].phase == LOCK_FREE)
         n->promise_left = n->heard = n->heard_renewed = 0;
-    /* Of the two waits only the longer one counts. */
+    /* Of the two waits only the longer one counts, unless a lowered ttl can shorten that after the start. */
     start_left = age_enough(m->scope) - n->age;
-    if (n->promise_left <= start_left)
+    if (!m->scope->lowering && n->promise_left <= start_left)
         n->promise_left = 0;
-    else
+    else if (!m->scope->lowering)
         n->age = age_enough(m->scope);
     /* A page that names an epoch as released, or one that was never granted, says as much as an
      * empty one. */
     if (n->page_released || !page_matters(s, log, node))
         n->page_epoch = n->page_left = n->page_released = n->releasing = 0;
     if (!n->holding)
-        n->renewed = 0;
+        n->renewed = n->asks_low = n->asked_left = n->longer_left = 0;
 }
 
 /* A RENEW that can do nothing but lengthen promises is as good as lost: no step becomes possible by
@@ -712,6 +774,8 @@ static void normalize(struct lock_model *m, struct model_state *s, struct model_
         s->expired = s->release_out = s->free_out = 0;
     else
         s->grant = NONE;
+    if (end->phase != LOCK_HELD)
+        s->lower_out = 0;
     for (unsigned i = 0; i < m->scope->nodes; i++)
         node_normalize(m, s, log, i);
     sort_renews(s);
@@ -769,6 +833,9 @@ static const struct {
         {offsetof(struct model_node, page_released), 1},
         {offsetof(struct model_node, renewed), 2},
         {offsetof(struct model_node, releasing), 1},
+        {offsetof(struct model_node, asks_low), 1},
+        {offsetof(struct model_node, asked_left), 2},
+        {offsetof(struct model_node, longer_left), 2},
 },
   renew_fields[] =
       {
@@ -788,6 +855,9 @@ static const struct {
   state_fields[] = {
       {offsetof(struct model_state, base.phase), 2},
       {offsetof(struct model_state, base.holder), 3},
+      {offsetof(struct model_state, base.low), 1},
+      {offsetof(struct model_state, base.config), 2},
+      {offsetof(struct model_state, lower_out), 1},
       {offsetof(struct model_state, base_membership), 2},
       {offsetof(struct model_state, entries_nr), 3},
       {offsetof(struct model_state, tick), 2},
@@ -809,7 +879,7 @@ static unsigned node_bits(const struct model_node *n)
     return (unsigned)p.key.words[0];
 }
 
-enum { NODE_BITS = 26 };
+enum { NODE_BITS = 31 };
 
 static void pack(const struct lock_model *m, const struct model_state *s,
                  const unsigned bits[NODES_MAX], struct state_key *ret)
@@ -976,6 +1046,8 @@ static void tick_node(const struct lock_model *m, struct model_state *s, unsigne
         n->age = age_enough(m->scope);
     n->promise_left = n->promise_left > ms ? (uint8_t)(n->promise_left - ms) : 0;
     n->page_left = n->page_left > ms ? (uint8_t)(n->page_left - ms) : 0;
+    n->asked_left = n->asked_left > ms ? (uint8_t)(n->asked_left - ms) : 0;
+    n->longer_left = n->longer_left > ms ? (uint8_t)(n->longer_left - ms) : 0;
     for (unsigned i = 0; i < RENEWS_MAX; i++) {
         struct model_renew *r = &s->renews[i];
 
@@ -1032,6 +1104,19 @@ static void commit(struct lock_model *m, const struct model_state *s, enum entry
         step(m, &next, "committed: %s", text);
 }
 
+/* A proposal to raise the ttl may be left over from any earlier time. */
+static void steps_of_ttl(struct lock_model *m, const struct model_state *s)
+{
+    const struct model_lock *end = &m->log.locks[s->entries_nr];
+
+    if (end->config + 1 < CONFIGS)
+        commit(m, s, ENTRY_CONFIG, 0, end->config == CONFIG_FIRST ? "a lower ttl is configured" : "it is taken back");
+    if (end->low)
+        commit(m, s, ENTRY_RAISE, end->holder, "ttl");
+    else if (s->lower_out)
+        commit(m, s, ENTRY_LOWER, end->holder, "ttl_lower");
+}
+
 /* Proposals are committed late, by whatever Raft leader, or never. A seal may be proposed at any
  * time: safety must not hang on the good manners of the taker. */
 static void steps_of_log(struct lock_model *m, const struct model_state *s)
@@ -1043,6 +1128,8 @@ static void steps_of_log(struct lock_model *m, const struct model_state *s)
         commit(m, s, ENTRY_FREE, m->log.locks[s->entries_nr].holder, "free");
     if (s->release_out)
         commit(m, s, ENTRY_RELEASE, m->log.locks[s->entries_nr].holder, "release");
+    if (m->scope->lowering)
+        steps_of_ttl(m, s);
 }
 
 static void step_apply(struct lock_model *m, const struct model_state *s, unsigned node)
@@ -1187,6 +1274,7 @@ static void renew(struct lock_model *m, const struct model_state *s, unsigned no
                                            .membership = (uint8_t)(msg.configuration_index - 1),
                                            .renewed = (uint8_t)msg.renewed};
     keep_holder(&h, node, &next);
+    keep_asked(m, &h, n);
     if (!renew_known(s, &next.renews[at]))
         step(m, &next, "n%u sends RENEW of epoch %u for %u ms%s", node + 1, n->page_epoch,
              msg.ttl_ms,
@@ -1202,6 +1290,8 @@ static void steps_of_renewal(struct lock_model *m, const struct model_state *s, 
     while (at < m->scope->renews && s->renews[at].used)
         at++;
     for (unsigned low = 0; low <= (m->scope->ttl_low_ms != 0); low++) {
+        if (m->scope->lowering && low != s->nodes[node].asks_low)
+            continue;
         if (at < m->scope->renews) {
             renew(m, s, node, at, low);
             continue;
@@ -1305,6 +1395,8 @@ void lock_model_print(struct lock_model *m, const struct model_state *s)
         if (log.locks[i].phase != LOCK_FREE)
             printf(" by n%u", log.locks[i].holder + 1u);
         printf(" e%u", log.locks[i].epoch);
+        if (m->scope->lowering)
+            printf(" c%u ttl %u", log.locks[i].config, log.locks[i].low ? m->scope->ttl_low_ms : m->scope->ttl_ms);
         if (m->scope->memberships_nr > 1)
             printf(" m%u", log.memberships[i] + 1u);
         printf(i < s->entries_nr ? "," : "\n");

@@ -25,6 +25,7 @@ struct lock_scope {
     unsigned nodes;
     unsigned ttl_ms,
         ttl_low_ms;          /* of a grant; what a holder may ask for instead, 0: nothing else */
+    bool lowering;           /* the configuration goes to ttl_low_ms and back, and the record follows it */
     unsigned drift_every_ms; /* a clock may gain a ms so often, 0: all run alike */
     unsigned entries;        /* how far a node may lag behind the log */
     unsigned fallback;       /* how many entries older than what was applied a snapshot may be */
@@ -45,13 +46,20 @@ enum entry_type {
     ENTRY_FREE,
     ENTRY_RELEASE,
     ENTRY_MEMBERSHIP,
+    ENTRY_CONFIG,
+    ENTRY_RAISE,
+    ENTRY_LOWER,
     ENTRY_TYPES
 };
 
 /* The lock record, of which the epoch counts from the log's base on. */
 struct model_lock {
     uint8_t phase, holder, epoch;
+    uint8_t low;    /* its ttl is ttl_low_ms */
+    uint8_t config; /* version of the dynamic configuration */
 };
+
+enum { CONFIG_FIRST, CONFIG_LOW, CONFIG_RAISED, CONFIGS }; /* only CONFIG_LOW has ttl_low_ms */
 
 struct model_node {
     uint8_t applied;              /* entries after the base */
@@ -64,6 +72,7 @@ struct model_node {
     uint8_t holding;                              /* the agent renews the page's epoch */
     uint8_t renewed;
     uint8_t releasing; /* the agent has released, whatever the page says */
+    uint8_t asks_low, asked_left, longer_left; /* of the lease holder, in a `lowering` scope */
 };
 
 struct model_renew { /* a RENEW that may still arrive, and its promises, which may as well */
@@ -83,6 +92,7 @@ struct model_state {
     uint8_t faults;
     uint8_t grant; /* whose proposal for the next epoch is on its way and not yet lost, NONE */
     uint8_t release_out, free_out; /* on their way, for the epoch of the log's end */
+    uint8_t lower_out;             /* likewise a ttl_lower, proposed under CONFIG_LOW */
     uint8_t expired;               /* voters that have answered EXPIRED for that epoch */
     struct model_node nodes[NODES_MAX];
     struct model_renew renews[RENEWS_MAX];
@@ -112,10 +122,10 @@ struct lock_model {
     unsigned permutations_nr;
     uint8_t permutations[24][NODES_MAX];
     /* What the product's state machine answered: a pure function is asked once. */
-    struct {
+    struct model_answer {
         bool known, accepted;
         struct model_lock lock;
-    } answers[3][NONE + 1][8][ENTRY_TYPES][NODES_MAX];
+    } answers[3][NONE + 1][8][2][CONFIGS][ENTRY_TYPES][NODES_MAX];
 };
 
 /* False: out of memory. */
@@ -156,6 +166,8 @@ void lock_model_voter(const struct lock_model *m, const struct model_node *n, ui
                       struct lease_voter *ret);
 void lock_model_holder(const struct lock_model *m, const struct model_state *s, unsigned node,
                        struct lease_holder *ret);
+/* What a holder asks for that has applied this much: the ttl of the configuration, at most that of the record. */
+uint32_t lock_model_asked_ms(const struct lock_model *m, const struct model_lock *lock);
 unsigned lock_model_voters(unsigned membership, uint64_t voters[VOTERS_MAX]);
 uint64_t lock_model_id(unsigned node);
 uint64_t lock_model_incarnation(unsigned node);

@@ -16,9 +16,8 @@ void lock_model_settle(struct lock_model *m, const struct model_state *s, struct
     lock_model_locate(m, s, &log);
     end = &log.locks[s->entries_nr];
     gone = (uint8_t)(end->epoch - 1);
-    *ret = (struct model_state){.base = {.phase = end->phase, .holder = end->holder, .epoch = 1},
-                                .base_membership = log.memberships[s->entries_nr],
-                                .grant = NONE};
+    *ret = (struct model_state){.base = *end, .base_membership = log.memberships[s->entries_nr], .grant = NONE};
+    ret->base.epoch = 1;
     for (unsigned i = 0; i < m->scope->nodes; i++) {
         struct model_node *n = &ret->nodes[i];
 
@@ -107,28 +106,45 @@ static bool taken_away(struct rig *r, uint64_t self_id)
 static bool renewed(struct rig *r, unsigned node)
 {
     struct model_state s = *r->s;
+    /* A shorter lease allows a change only once it outlasts the longer one. */
+    uint64_t now_ms = MODEL_NOW_MS + (r->m->scope->lowering ? r->m->scope->ttl_ms : 1);
     struct lease_holder h;
 
     s.nodes[node].holding = 1;
     lock_model_holder(r->m, &s, node, &h);
+    lease_holder_ttl(&h, lock_model_asked_ms(r->m, &r->lock));
     for (unsigned round = 0; round < 2; round++) {
         struct lease_renew msg;
         bool counted = false;
 
         lease_holder_renew(&h, 1, lock_model_incarnation(node), r->facts.configuration_index,
-                           r->voters, r->voters_nr, MODEL_NOW_MS + 1, &msg);
+                           r->voters, r->voters_nr, now_ms, &msg);
         for (unsigned i = 0; i < r->voters_nr; i++) {
             struct lease_promise promise;
 
             lease_voter_renew(&r->memory[r->voters[i] - 1], lock_model_state(r->m, &r->lock),
-                              &r->facts, &msg, MODEL_NOW_MS + 1, &promise);
-            counted |= lease_holder_promise(&h, r->voters[i], &promise, MODEL_NOW_MS + 1);
+                              &r->facts, &msg, now_ms, &promise);
+            counted |= lease_holder_promise(&h, r->voters[i], &promise, now_ms);
         }
-        if (!counted || !lease_running(&h, MODEL_NOW_MS + 1))
+        if (!counted || !lease_running(&h, now_ms))
             return false;
     }
     return lease_change_allowed(&r->memory[r->voters[0] - 1], lock_model_state(r->m, &r->lock),
                                 r->facts.configuration_index);
+}
+
+/* Once the longest lease has had time to expire, does the record follow a lowered ttl? */
+static bool lowered(struct rig *r, unsigned node)
+{
+    struct model_state s = *r->s;
+    struct model_lock lock = r->lock;
+    struct lease_holder h;
+
+    s.nodes[node].holding = 1;
+    lock_model_holder(r->m, &s, node, &h);
+    lease_holder_ttl(&h, lock_model_asked_ms(r->m, &lock));
+    return lease_holder_may_lower(&h, r->m->scope->ttl_low_ms, MODEL_NOW_MS + r->m->scope->ttl_ms) &&
+           lock_model_apply(r->m, &lock, ENTRY_LOWER, node) && lock.low;
 }
 
 static const char *recover_living(struct rig *r)
@@ -139,8 +155,11 @@ static const char *recover_living(struct rig *r)
     if (r->lock.phase != LOCK_HELD)
         return NULL;
     n = &r->s->nodes[node];
-    if (n->page_epoch == r->lock.epoch && !n->page_released && !n->releasing)
+    if (n->page_epoch == r->lock.epoch && !n->page_released && !n->releasing) {
+        if (r->lock.config == CONFIG_LOW && !lowered(r, node))
+            return "dead end: a lowered ttl does not take effect";
         return renewed(r, node) ? NULL : "dead end: a healthy holder's renewal is not counted";
+    }
     if (!lock_model_apply(r->m, &r->lock, ENTRY_RELEASE, node))
         return "dead end: the holder cannot release";
     return NULL;

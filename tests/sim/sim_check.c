@@ -758,6 +758,17 @@ static void note_lease(struct sim_node *n)
     c->leased_epoch = epoch;
 }
 
+/* S28: a restarted voter waits for the record's ttl, and no longer. */
+static void check_lease_length(struct sim *s)
+{
+    const struct sim_check *c = s->check;
+
+    if (c->lock.phase != LOCK_FREE && c->leased_epoch == c->lock.epoch &&
+        c->leased_to_ms > s->world.now_ms + c->lock.ttl_ms + lease_allowance_ms(c->lock.ttl_ms))
+        sim_fail(s, "S28: the lease of %s runs for %" PRIu64 " ms, but the lock record's ttl is %" PRIu32 " ms",
+                 c->lock.holder, c->leased_to_ms - s->world.now_ms, c->lock.ttl_ms);
+}
+
 static bool lacks(const struct sim *s, uint64_t id, uint64_t index)
 {
     for (unsigned i = 0; i < s->nodes_nr; i++) {
@@ -836,6 +847,7 @@ void sim_check_node(struct sim_node *n)
         check_raft(n);
         note_membership(n);
         note_lease(n);
+        check_lease_length(n->sim);
     }
 }
 

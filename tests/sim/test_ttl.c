@@ -73,6 +73,37 @@ static void start(struct sim *s, const char *patch)
     sim_run(s, 3000);
 }
 
+/* The lock record follows a lowered ttl when the longer lease has expired, and the next failover is that much faster. */
+static void test_lowered_ttl_takes_effect(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        struct sim_node *primary;
+        uint64_t epoch;
+        struct sim s;
+
+        sim_init(&s, seed, 3, 30);
+        assert_true(sim_until(&s, 3 * MINUTE, sim_complete));
+        primary = sim_primary(&s);
+        epoch = dcs_state(primary->dcs)->lock.epoch;
+        assert_true(sim_configure(primary, "{\"ttl\": 3}"));
+        sim_run(&s, 10000);
+        if (seed % 2 == 0) {
+            sim_kill_agent(primary);
+            sim_start_agent(primary);
+        }
+        sim_run(&s, 18000);
+        assert_int_equal(dcs_state(primary->dcs)->lock.ttl_ms, 30000);
+        sim_run(&s, 5000);
+        assert_int_equal(dcs_state(primary->dcs)->lock.ttl_ms, 3000);
+        assert_int_equal(dcs_state(primary->dcs)->lock.epoch, epoch);
+        sim_power_off(primary);
+        assert_true(sim_until(&s, 10000, sim_writable));
+        assert_string_equal(s.failure, "");
+        sim_close(&s);
+    }
+}
+
 /* A primary whose disk hangs goes on for that long, and another one takes over then. */
 static void test_storage_timeout(void **state)
 {
@@ -177,6 +208,7 @@ static void test_copies_after_member_slots_ttl(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_primary_goes_on), cmocka_unit_test(test_storage_timeout),
+                                       cmocka_unit_test(test_lowered_ttl_takes_effect),
                                        cmocka_unit_test(test_member_slots_ttl),
                                        cmocka_unit_test(test_copies_after_member_slots_ttl)};
 

@@ -332,7 +332,7 @@ static void list_details(void **state)
         "        |     |\n"
         "+--------+--------+----------------+---------------------+----+-------------+-----+----"
         "--------+-----+\n"
-        " ttl 3, 30 until the next switchover\n",
+        " ttl 3, 30 until the longer leases have expired and all members are upgraded\n",
         "");
 }
 

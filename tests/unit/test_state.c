@@ -487,6 +487,30 @@ static void test_ttl_grows(void **unused)
     state_close(&s);
 }
 
+static struct command ttl_lower(uint64_t epoch, uint32_t ttl_ms, uint64_t config_version)
+{
+    return (struct command){.type = COMMAND_TTL_LOWER, .ttl = {epoch, ttl_ms, config_version}};
+}
+
+static void test_ttl_is_lowered(void **unused)
+{
+    struct state s;
+
+    (void)unused;
+    lock_at(&s, LOCK_HELD, 1);
+    ACCEPT(&s, STATE_LOCK, ttl_lower(1, 2000, 0));
+    assert_int_equal(s.cluster.format, 2);
+    ACCEPT(&s, 0, ttl_lower(1, 2500, 0));
+    REJECT(&s, "outside", ttl_lower(1, 0, 0));
+    REJECT(&s, "not held", ttl_lower(2, 1000, 0));
+    ACCEPT(&s, STATE_CONFIG, config(0, "{}"));
+    REJECT(&s, "configuration has changed", ttl_lower(1, 1000, 0));
+    ACCEPT(&s, STATE_LOCK, seal(1));
+    REJECT(&s, "not held", ttl_lower(1, 1000, s.config.version));
+    assert_int_equal(s.lock.ttl_ms, 2000);
+    state_close(&s);
+}
+
 static void test_pause(void **unused)
 {
     struct command unfenced = seal(1);
@@ -1646,6 +1670,7 @@ int main(void)
         cmocka_unit_test(test_timeline_led),
         cmocka_unit_test(test_release_facts),
         cmocka_unit_test(test_ttl_grows),
+        cmocka_unit_test(test_ttl_is_lowered),
         cmocka_unit_test(test_pause),
         cmocka_unit_test(test_grant_in_sync_mode),
         cmocka_unit_test(test_holder_records),

@@ -104,6 +104,22 @@ static void test_timeouts(void **state)
     }
 }
 
+/* Patroni's usual safety_margin leaves no timeout at our default ttl. A device left running would reset the host. */
+static void test_stopped_when_ttl_becomes_too_short(void **state)
+{
+    struct config_watchdog c = config(1);
+    struct watchdog *w;
+
+    (void)state;
+    c.safety_margin = 5;
+    w = watchdog_new(&c, &port, output, NULL, &fakes);
+    assert_true(watchdog_feed(w, now_ms + 30000, 30000));
+    assert_string_equal(told(), "1");
+    assert_true(watchdog_feed(w, now_ms + 30000, 3000));
+    assert_string_equal(told(), "V");
+    watchdog_free(w);
+}
+
 /* The rule of decisions.md: fed only while it then fires within the lease; and so often that an agent that lives has
  * almost all of the lease to stop PostgreSQL. */
 static void test_fires_at_the_end_of_the_lease(void **state)
@@ -205,6 +221,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_timeouts, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_stopped_when_ttl_becomes_too_short, setup, teardown),
         cmocka_unit_test_setup_teardown(test_fires_at_the_end_of_the_lease, setup, teardown),
         cmocka_unit_test_setup_teardown(test_late_renewal_is_not_fed, setup, teardown),
         cmocka_unit_test_setup_teardown(test_required, setup, teardown),

@@ -82,6 +82,32 @@ groups:
       summary: "Slot {{ $labels.slot }} of {{ $labels.scope }} was made anew: its consumer has missed changes"
       description: "`pgquorum slots` says which. The consumer must start over with a snapshot."
       runbook: docs/runbooks/slot-gap.md
+  - alert: PgquorumCertificateExpiresSoon
+    expr: pgquorum_certificate_expiry_timestamp_seconds - time() < 21 * 86400 >= 3 * 86400
+    labels: {severity: warning}
+    annotations:
+      summary: "The certificate in {{ $labels.setting }} of {{ $labels.name }} expires within 21 days"
+      runbook: docs/runbooks/certificates.md
+  - alert: PgquorumCertificateExpires
+    expr: pgquorum_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+    labels: {severity: critical}
+    annotations:
+      summary: "The certificate in {{ $labels.setting }} of {{ $labels.name }} expires within 3 days, or has expired"
+      runbook: docs/runbooks/certificates.md
+  - alert: PgquorumRaftCredentialsFailing
+    expr: pgquorum_raft_credentials_failing == 1
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.name }} could not reconnect to a member with its reloaded secret or certificate"
+      runbook: docs/runbooks/certificates.md
+  - alert: PgquorumReloadFailed
+    expr: pgquorum_reload_failed == 1
+    for: 2m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.name }} has refused to reload its configuration file"
+      runbook: docs/runbooks/certificates.md
   - alert: PgquorumPaused
     expr: max by (scope) (patroni_is_paused) == 1
     for: 1h

@@ -1,5 +1,7 @@
 #include "node.h"
 
+#include "certificates.h"
+#include "credentials.h"
 #include "pgquorum/agent.h"
 #include "pgquorum/dcs.h"
 #include "pgquorum/http.h"
@@ -16,6 +18,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <openssl/crypto.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -55,7 +58,13 @@ struct node {
     struct work reload_work;
     bool reloading, reload_again;
     struct config *reloaded;
+    struct tls_context *reloaded_tls;
+    char reloaded_tls_errmsg[ERRMSG_LEN];
     struct config_report report;
+
+    struct local_status local;
+    struct credentials_check credentials;
+    struct certificates certificates;
 
     uint64_t watchdog_ms, watchdog_due_ms; /* systemd's: how often, and when next; 0: not at all */
     char status[REASON_LEN];               /* as last told to systemd */
@@ -107,11 +116,24 @@ static uint64_t node_feed_watchdog(struct node *n, uint64_t now_ms)
     return n->watchdog_due_ms;
 }
 
+/* Nothing here is urgent, and heartbeats turn the loop several times a second. */
+static void node_run_local(struct node *n, uint64_t now_ms)
+{
+    const struct pg_tls *server = n->pg != NULL ? &agent_facts(n->agent)->tls : NULL;
+
+    if (certificates_run(&n->certificates, n->config, server, now_ms, &n->local))
+        http_notify(n->http);
+    if (credentials_check_run(&n->credentials, n->dcs, &n->local))
+        http_notify(n->http);
+}
+
 static void node_prepare_cb(uv_prepare_t *prepare)
 {
     struct node *n = prepare->data;
     uint64_t now_ms, due_ms, agent_ms, watchdog_ms;
 
+    if (!n->closing)
+        node_run_local(n, n->clock.now_ms(n->clock.ctx));
     node_turn(n);
     if (n->net != NULL)
         net_uv_flush(n->net);
@@ -336,6 +358,15 @@ static void node_reload_run(struct work *work)
 
     if (config_load(n->config_path, n->environ_vars, use, &n->reloaded, &n->report) != 0)
         n->reloaded = NULL;
+    else if (credentials_load(n->reloaded, &n->reloaded_tls, n->reloaded_tls_errmsg) == 0)
+        n->reloaded_tls_errmsg[0] = 0;
+    OPENSSL_thread_stop();
+}
+
+static void node_note_tls(struct node *n)
+{
+    n->local.expires_s[CERTIFICATE_RAFT] = tls_context_facts(n->tls).certificate.expires_s;
+    n->local.expires_s[CERTIFICATE_RAFT_CA] = tls_context_facts(n->tls).ca.expires_s;
 }
 
 void node_log_config(const struct config *config, struct log_config *ret)
@@ -374,45 +405,76 @@ static int node_readdress(struct node *n, const struct config *next, char *errms
 
 static void node_reload(void *ctx);
 
-static void node_reload_done(struct work *work)
+/* False, with the reason logged: nothing has changed. */
+static bool node_reload_allowed(struct node *n)
 {
-    struct node *n = (struct node *)((char *)work - offsetof(struct node, reload_work));
+    struct tls_context_facts tls = tls_context_facts(n->reloaded_tls);
+    char errmsg[ERRMSG_LEN] = "", keys[REASON_LEN];
+
+    if (n->reloaded == NULL)
+        log_error(n->log, "the configuration was not reloaded, the old one stays:\n%s", buf_cstr(&n->report.errors));
+    else if (config_reload_refused(n->config, n->reloaded, keys))
+        log_error(n->log, "the configuration was not reloaded: a change of %s needs a restart of pgquorum", keys);
+    else if (n->reloaded_tls_errmsg[0] != 0)
+        log_error(n->log, "the configuration was not reloaded: %s", n->reloaded_tls_errmsg);
+    else if (tls.name[0] != 0 && strcmp(tls.name, n->config->name) != 0)
+        log_error(n->log, "the configuration was not reloaded: raft.certfile is for '%s', not for this node", tls.name);
+    else if (node_readdress(n, n->reloaded, errmsg) != 0)
+        log_error(n->log, "the configuration was not reloaded: %s", errmsg);
+    else
+        return true;
+    return false;
+}
+
+static void node_reload_apply(struct node *n)
+{
+    struct config *old = n->config;
+    struct tls_context *old_tls = n->tls;
     struct log_config log_cfg;
     char errmsg[ERRMSG_LEN] = "";
 
-    n->reloading = false;
-    if (n->reloaded == NULL || n->closing) {
-        if (!n->closing)
-            log_error(n->log, "the configuration was not reloaded, the old one stays:\n%s",
-                      buf_cstr(&n->report.errors));
-        config_free(n->reloaded);
-    } else if (strcmp(n->reloaded->name, n->config->name) != 0 ||
-               strcmp(n->reloaded->scope, n->config->scope) != 0 ||
-               (n->pg != NULL &&
-                strcmp(n->reloaded->postgresql.data_dir, n->config->postgresql.data_dir) != 0)) {
-        log_error(n->log, "the configuration was not reloaded: name, scope and postgresql.data_dir need a restart of "
-                          "pgquorum");
-        config_free(n->reloaded);
-    } else if (node_readdress(n, n->reloaded, errmsg) != 0) {
-        log_error(n->log, "the configuration was not reloaded: %s", errmsg);
-        config_free(n->reloaded);
-    } else {
-        struct config *old = n->config;
-
-        n->config = n->reloaded;
-        node_log_config(n->config, &log_cfg);
-        if (log_reconfigure(n->log, &log_cfg, errmsg) != 0)
-            log_error(n->log, "%s", errmsg);
-        if (n->report.warnings_nr > 0) /* they end with a line end */
-            log_warning(n->log, "%.*s", (int)n->report.warnings.len - 1, buf_cstr(&n->report.warnings));
-        if (n->pg != NULL)
-            pg_reconfigure(n->pg, n->config);
-        watchdog_reconfigure(n->watchdog, &n->config->watchdog);
-        agent_reload(n->agent, n->config);
-        http_reconfigure(n->http, n->config);
-        config_free(old);
+    config_reload_keep(old, n->reloaded, n->local.restart_keys);
+    n->config = n->reloaded;
+    n->reloaded = old;
+    n->tls = n->reloaded_tls;
+    n->reloaded_tls = old_tls;
+    node_log_config(n->config, &log_cfg);
+    if (log_reconfigure(n->log, &log_cfg, errmsg) != 0)
+        log_error(n->log, "%s", errmsg);
+    if (n->report.warnings_nr > 0) /* they end with a line end */
+        log_warning(n->log, "%.*s", (int)n->report.warnings.len - 1, buf_cstr(&n->report.warnings));
+    net_uv_set_tls(n->net, n->tls);
+    node_note_tls(n);
+    if (tls_context_facts(n->tls).checksum != tls_context_facts(old_tls).checksum)
+        credentials_check_begin(&n->credentials);
+    n->certificates.due_ms = 0;
+    if (n->pg != NULL)
+        pg_reconfigure(n->pg, n->config);
+    watchdog_reconfigure(n->watchdog, &n->config->watchdog);
+    agent_reload(n->agent, n->config);
+    http_reconfigure(n->http, n->config);
+    if (n->local.restart_keys[0] != 0)
+        log_warning(n->log, "reloaded the configuration, except what needs a restart of pgquorum: %s",
+                    n->local.restart_keys);
+    else
         log_info(n->log, "reloaded the configuration");
+}
+
+static void node_reload_done(struct work *work)
+{
+    struct node *n = (struct node *)((char *)work - offsetof(struct node, reload_work));
+
+    n->reloading = false;
+    if (!n->closing) {
+        n->local.reload_failed = !node_reload_allowed(n);
+        if (!n->local.reload_failed)
+            node_reload_apply(n);
+        http_notify(n->http);
     }
+    /* What was refused, or what it has replaced. */
+    tls_context_free(n->reloaded_tls);
+    n->reloaded_tls = NULL;
+    config_free(n->reloaded);
     n->reloaded = NULL;
     config_report_close(&n->report);
     systemd_notify("READY=1"); /* reloaded, or the old configuration goes on */
@@ -454,21 +516,6 @@ static void node_signal_cb(uv_signal_t *signal, int signum)
 }
 
 /* ---- start ---- */
-
-static int node_open_tls(struct node *n, char *errmsg)
-{
-    const struct config_raft *raft = &n->config->raft;
-    struct tls_files files = {.certfile = raft->certfile,
-                              .keyfile = raft->keyfile,
-                              .keyfile_password = raft->keyfile_password,
-                              .cafile = raft->cafile};
-
-    if (raft->certfile != NULL)
-        return tls_peer_mutual_new(&files, &n->tls, errmsg);
-    if (raft->password != NULL)
-        return tls_peer_psk_new(raft->password, n->config->scope, &n->tls, errmsg);
-    return 0; /* plain: the network port allows it on loopback only */
-}
 
 /* Only a node without a Raft directory looks: no other start waits for the disk of the data here. */
 static void node_remember_members(struct node *n)
@@ -550,9 +597,12 @@ static int node_open(struct node *n, char *errmsg)
     rv = ports_fs_open(c->raft.data_dir, &n->fs, errmsg);
     if (rv != 0)
         return rv;
-    rv = node_open_tls(n, errmsg);
+    rv = credentials_load(c, &n->tls, errmsg);
     if (rv != 0)
         return rv;
+    node_note_tls(n);
+    n->credentials = (struct credentials_check){.clock = &n->clock, .net = &n->net_port, .log = n->log};
+    n->certificates.port = &n->work;
     net_cfg.bind_addr = node_bind_addr(c);
     net_cfg.tls = n->tls;
     rv = net_uv_new(&n->loop, &net_cfg, &n->net, &n->net_port, errmsg);
@@ -588,6 +638,7 @@ static int node_open(struct node *n, char *errmsg)
         return rv;
     }
     http_cfg.agent = n->agent;
+    http_cfg.local = &n->local;
     return http_new(&http_cfg, &n->http, errmsg);
 }
 

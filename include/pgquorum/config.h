@@ -68,6 +68,7 @@ struct config_raft {
     char *bind_addr;     /* default self_addr */
     struct config_list partner_addrs;
     char *password;
+    char *accepted_password; /* also accepted from other nodes, during a rotation */
     char *certfile, *keyfile, *keyfile_password, *cafile;
     bool voter;            /* default true */
     char *initial_primary; /* name of the node whose used data directory founds the cluster */
@@ -137,6 +138,11 @@ void config_free(struct config *config);
 /* The section that bootstrap.method names, when it has a command; NULL: a new cluster is made by initdb. */
 const json_t *config_bootstrap_method(const struct config *config);
 void config_report_close(struct config_report *report);
+
+/* For a reload. refused: whether keys differ that forbid it, and which. keep: moves the values that only a restart can
+ * change from `running`, which is only to be freed afterwards, to `next`, and names those that differ. */
+bool config_reload_refused(const struct config *running, const struct config *next, char ret_keys[REASON_LEN]);
+void config_reload_keep(struct config *running, struct config *next, char ret_keys[REASON_LEN]);
 
 /* Split "host:port" or "[v6]:port" (port optional: default_port then; 0 = required). "*" and "" stay
  * as the host. 0 or ERR_INVALID. */

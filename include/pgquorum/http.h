@@ -3,6 +3,7 @@
 
 #include "pgquorum/agent.h"
 #include "pgquorum/config.h"
+#include "pgquorum/local_status.h"
 #include "pgquorum/log.h"
 #include "pgquorum/ports.h"
 
@@ -18,6 +19,7 @@ struct http_config {
     const struct config *config; /* borrowed until http_reconfigure or the end of http_close */
     struct agent *agent;         /* borrowed until http_close is called */
     struct log *log;
+    const struct local_status *local; /* borrowed like the agent, may be NULL; http_notify() after a change */
     void (*reload)(void *ctx); /* POST /reload: as SIGHUP, carried out later, never from inside */
     void *ctx;
 };

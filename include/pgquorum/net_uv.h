@@ -49,6 +49,9 @@ void net_uv_flush(struct net_uv *net);
  * has no such address, the port is taken (also by the old address, when the new one covers it), or it is a name. */
 int net_uv_listen(struct net_uv *net, const char *bind_addr, char *errmsg);
 
+/* New connections use this context, borrowed like the first; established ones keep theirs. */
+void net_uv_set_tls(struct net_uv *net, struct tls_context *tls);
+
 /* TCP port of the first listener. */
 int net_uv_port(const struct net_uv *net);
 

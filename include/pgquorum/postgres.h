@@ -99,7 +99,14 @@ struct slot_step {
 
 enum { SYNC_NAMES_LEN = 4096, AWAITED_LEN = MEMBERS_MAX * NAME_LEN };
 
+enum { PG_TLS_FILE_LEN = 512 };
+struct pg_tls { /* the server's certificate files, as last seen; all empty while `ssl` is off */
+    uint64_t loaded_us; /* pg_conf_load_time() */
+    char cert_file[PG_TLS_FILE_LEN], ca_file[PG_TLS_FILE_LEN];
+};
+
 struct pg_facts {
+    struct pg_tls tls;
     enum pg_data data;
     char data_errmsg[REASON_LEN];
     char *dynamic_json; /* patroni.dynamic.json as it was found by the last LOOK, NULL none; owned by the port */

@@ -3,6 +3,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 /* TLS without sockets: ciphertext from the network goes in, ciphertext for the network comes out,
  * never blocking. Used by the peer channel, the REST server and the command line's HTTPS client.
@@ -28,7 +29,9 @@ enum tls_verify { TLS_VERIFY_NONE = 0, TLS_VERIFY_OPTIONAL = 1, TLS_VERIFY_REQUI
  * password, salted with the scope. */
 int tls_peer_psk_new(const char *password, const char *scope, struct tls_context **ret_context,
                      char *errmsg);
-/* Peers by certificates of one CA, verified both ways. All of certfile and cafile are needed. */
+/* A second secret that other nodes may connect with. This node connects with the first. */
+int tls_peer_psk_accept(struct tls_context *context, const char *password, const char *scope, char *errmsg);
+/* Peers by certificates of any CA in cafile, verified both ways. All of certfile and cafile are needed. */
 int tls_peer_mutual_new(const struct tls_files *files, struct tls_context **ret_context,
                         char *errmsg);
 /* HTTPS server: TLS 1.2 and newer. ciphers: OpenSSL list for TLS 1.2 or NULL. verify needs cafile.
@@ -41,6 +44,19 @@ int tls_client_new(const struct tls_files *files, bool insecure, struct tls_cont
 void tls_context_free(struct tls_context *context); /* NULL is accepted */
 /* Serial number of our certificate in hex, "" without one: tells on reload whether it changed. */
 const char *tls_context_serial(const struct tls_context *context);
+
+struct tls_file_facts {
+    int64_t expires_s; /* Unix time at which the first of its certificates expires; 0: none could be read */
+    uint32_t checksum; /* of its certificates */
+};
+struct tls_file_facts tls_file_read(const char *path); /* blocking */
+
+struct tls_context_facts { /* as of its creation; of peers and servers only */
+    struct tls_file_facts certificate, ca;
+    uint32_t checksum; /* of all its secrets and certificates */
+    char name[256];    /* common name of the certificate */
+};
+struct tls_context_facts tls_context_facts(const struct tls_context *context); /* NULL: all zero */
 
 struct tls;
 

@@ -19,6 +19,7 @@ add_library(base STATIC
   yaml_dump.c
   config.c
   config_keys.c
+  config_reload.c
   config_source.c
   config_secrets.c
   environment.c
@@ -26,5 +27,6 @@ add_library(base STATIC
   uv_ports.c
   address.c
   tls.c
+  tls_file.c
   net_uv.c)
 target_link_libraries(base PUBLIC core dep_uv dep_yaml dep_ssl)

@@ -516,6 +516,8 @@ static void check_raft_secrets(struct loading *l)
 
     for (size_t i = 0; i < raft->partner_addrs.n; i++)
         local = local && is_loopback_address(raft->partner_addrs.items[i]);
+    if (raft->accepted_password != NULL && (raft->accepted_password[0] == 0 || raft->password == NULL))
+        problem(l, "raft.accepted_password", "expected a second secret that is not empty, together with raft.password");
     if (raft->certfile != NULL && raft->cafile == NULL)
         problem(l, "raft.cafile",
                 "is missing; expected the file of the certificate authority that signed the "

@@ -45,9 +45,9 @@
 /* clang-format off */
 static const struct config_key keys[] = {
     /* path, type, flags, place, default, min, max, words, example */
-    {"name", KEY_TEXT, BOTH, AT(name), 0, 0, 0, NULL, "name: node1"},
-    {"scope", KEY_TEXT, BOTH, AT(scope), 0, 0, 0, NULL, "scope: main"},
-    {"namespace", KEY_TEXT, 0, AT(namespace_), 0, 0, 0, "/service", NULL},
+    {"name", KEY_TEXT, BOTH | KEY_NO_RELOAD, AT(name), 0, 0, 0, NULL, "name: node1"},
+    {"scope", KEY_TEXT, BOTH | KEY_NO_RELOAD, AT(scope), 0, 0, 0, NULL, "scope: main"},
+    {"namespace", KEY_TEXT, KEY_NO_RELOAD, AT(namespace_), 0, 0, 0, "/service", NULL},
     {"thread_pool_size", KEY_INT, KEY_UNUSED, NONE, 5, 5, INT_MAX, NULL, NULL},
     {"thread_stack_size", KEY_SIZE, KEY_UNUSED, NONE, 0, 0, INT64_MAX, NULL, NULL},
 
@@ -65,7 +65,7 @@ static const struct config_key keys[] = {
     {"log.mode", KEY_INT, 0, AT(log.mode), 0, 0, 0777, NULL, NULL},
     {"log.loggers", KEY_MAP, KEY_UNUSED, NONE, 0, 0, 0, NULL, NULL},
     {"log.deduplicate_heartbeat_logs", KEY_BOOL, 0, NONE, 0, 0, 0, NULL, NULL}, /* always so here */
-    {"log.trace", KEY_TEXT, 0, AT(log.trace), 0, 0, 0, NULL, NULL},
+    {"log.trace", KEY_TEXT, KEY_RESTART, AT(log.trace), 0, 0, 0, NULL, NULL},
 
     {"restapi", KEY_SECTION, 0, NONE, 0, 0, 0, NULL, NULL},
     {"restapi.listen", KEY_ADDRESS, BOTH, AT(restapi.listen), 0, 0, 0, NULL, "restapi: {listen: '0.0.0.0:8008'}"},
@@ -84,7 +84,7 @@ static const struct config_key keys[] = {
     {"restapi.allow_unauthenticated", KEY_BOOL, 0, AT(restapi.allow_unauthenticated), 0, 0, 0, NULL, NULL},
     {"restapi.http_extra_headers", KEY_MAP, 0, AT(restapi.http_extra_headers), 0, 0, 0, NULL, NULL},
     {"restapi.https_extra_headers", KEY_MAP, 0, AT(restapi.https_extra_headers), 0, 0, 0, NULL, NULL},
-    {"restapi.request_queue_size", KEY_INT, 0, AT(restapi.request_queue_size), 5, 0, 4096, NULL, NULL},
+    {"restapi.request_queue_size", KEY_INT, KEY_RESTART, AT(restapi.request_queue_size), 5, 0, 4096, NULL, NULL},
     {"restapi.server_tokens", KEY_CHOICE, 0, AT(restapi.server_tokens), 0, 0, 0, "Original|Minimal|ProductOnly", NULL},
     {"restapi.thread_pool_size", KEY_INT, KEY_UNUSED, NONE, 5, 5, INT_MAX, NULL, NULL},
 
@@ -118,16 +118,17 @@ static const struct config_key keys[] = {
     {"raft.self_addr", KEY_ADDRESS, 0, AT(raft.self_addr), 0, 0, 0, NULL, NULL}, /* required: config.c */
     {"raft.bind_addr", KEY_ADDRESS, 0, AT(raft.bind_addr), 0, 0, 0, NULL, NULL},
     {"raft.partner_addrs", KEY_ADDRESSES, 0, AT(raft.partner_addrs), 0, 0, 0, NULL, NULL},
-    {"raft.data_dir", KEY_TEXT, 0, AT(raft.data_dir), 0, 0, 0, NULL, NULL},
+    {"raft.data_dir", KEY_TEXT, KEY_RESTART, AT(raft.data_dir), 0, 0, 0, NULL, NULL},
     {"raft.password", KEY_TEXT, KEY_SECRET, AT(raft.password), 0, 0, 0, NULL, NULL},
+    {"raft.accepted_password", KEY_TEXT, KEY_SECRET, AT(raft.accepted_password), 0, 0, 0, NULL, NULL},
     {"raft.certfile", KEY_TEXT, 0, AT(raft.certfile), 0, 0, 0, NULL, NULL},
     {"raft.keyfile", KEY_TEXT, 0, AT(raft.keyfile), 0, 0, 0, NULL, NULL},
     {"raft.keyfile_password", KEY_TEXT, KEY_SECRET, AT(raft.keyfile_password), 0, 0, 0, NULL, NULL},
     {"raft.cafile", KEY_TEXT, 0, AT(raft.cafile), 0, 0, 0, NULL, NULL},
-    {"raft.voter", KEY_BOOL, 0, AT(raft.voter), 1, 0, 0, NULL, NULL},
+    {"raft.voter", KEY_BOOL, KEY_RESTART, AT(raft.voter), 1, 0, 0, NULL, NULL},
     {"raft.initial_primary", KEY_TEXT, 0, AT(raft.initial_primary), 0, 0, 0, NULL, NULL},
-    {"raft.election_timeout", KEY_MS, 0, AT(raft.election_timeout_ms), 500, 50, 60000, NULL, NULL},
-    {"raft.heartbeat", KEY_MS, 0, AT(raft.heartbeat_ms), 200, 10, 10000, NULL, NULL},
+    {"raft.election_timeout", KEY_MS, KEY_RESTART, AT(raft.election_timeout_ms), 500, 50, 60000, NULL, NULL},
+    {"raft.heartbeat", KEY_MS, KEY_RESTART, AT(raft.heartbeat_ms), 200, 10, 10000, NULL, NULL},
     {"raft.min_timeout", KEY_SCALAR, KEY_TIMING, NONE, 0, 0, 0, NULL, NULL},
     {"raft.max_timeout", KEY_SCALAR, KEY_TIMING, NONE, 0, 0, 0, NULL, NULL},
     {"raft.connection_timeout", KEY_SCALAR, KEY_TIMING, NONE, 0, 0, 0, NULL, NULL},
@@ -147,7 +148,7 @@ static const struct config_key keys[] = {
     {"postgresql.listen", KEY_LISTEN, KEY_RUN | KEY_LOCAL, AT(postgresql.listen), 5432, 0, 0, NULL, "postgresql: {listen: '0.0.0.0:5432'}"},
     {"postgresql.connect_address", KEY_ADDRESS, KEY_LOCAL, AT(postgresql.connect_address), 5432, 0, 0, NULL, NULL},
     {"postgresql.proxy_address", KEY_ADDRESS, KEY_LOCAL, AT(postgresql.proxy_address), 5432, 0, 0, NULL, NULL},
-    {"postgresql.data_dir", KEY_TEXT, KEY_RUN | KEY_LOCAL, AT(postgresql.data_dir), 0, 0, 0, NULL, "postgresql: {data_dir: /var/lib/postgresql/main}"},
+    {"postgresql.data_dir", KEY_TEXT, KEY_RUN | KEY_LOCAL | KEY_RESTART | KEY_NO_RELOAD, AT(postgresql.data_dir), 0, 0, 0, NULL, "postgresql: {data_dir: /var/lib/postgresql/main}"},
     {"postgresql.config_dir", KEY_TEXT, KEY_LOCAL, AT(postgresql.config_dir), 0, 0, 0, NULL, NULL},
     {"postgresql.config_base_name", KEY_TEXT, KEY_LOCAL, AT(postgresql.config_base_name), 0, 0, 0, "postgresql", NULL},
     {"postgresql.custom_conf", KEY_TEXT, KEY_LOCAL, AT(postgresql.custom_conf), 0, 0, 0, NULL, NULL},

@@ -39,6 +39,9 @@ enum {
     KEY_LOCAL = 1 << 7,   /* below `postgresql`: has a place in struct config, not in `settings` */
     KEY_STORE = 1 << 8,   /* section of an external store */
     KEY_TIMING = 1 << 9,  /* one of the six raft timings of the reference */
+    /* A reload applies every key without one of these two. */
+    KEY_RESTART = 1 << 14,   /* a reload keeps the running value, and names the key */
+    KEY_NO_RELOAD = 1 << 15, /* a reload that would change it is refused as a whole */
 };
 
 #define KEY_NOWHERE ((size_t)-1)

@@ -102,6 +102,7 @@ static const struct {
     {"RAFT_PARTNER_ADDRS", "raft.partner_addrs"},
     {"RAFT_DATA_DIR", "raft.data_dir"},
     {"RAFT_PASSWORD", "raft.password"},
+    {"RAFT_ACCEPTED_PASSWORD", "raft.accepted_password"},
     {"RAFT_CERTFILE", "raft.certfile"},
     {"RAFT_KEYFILE", "raft.keyfile"},
     {"RAFT_KEYFILE_PASSWORD", "raft.keyfile_password"},

@@ -1105,6 +1105,11 @@ int net_uv_listen(struct net_uv *net, const char *bind_addr, char *errmsg)
     return rv;
 }
 
+void net_uv_set_tls(struct net_uv *net, struct tls_context *tls)
+{
+    net->tls = tls;
+}
+
 int net_uv_port(const struct net_uv *net)
 {
     struct sockaddr_storage address;

@@ -10,6 +10,7 @@
 #include <openssl/bn.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
+#include <openssl/hmac.h>
 #include <openssl/ssl.h>
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
@@ -24,6 +25,10 @@
 enum {
     PSK_LEN = 32,
     PSK_ITERATIONS = 100000,
+    /* The PSK identity is the same for every secret. So that a server with two can choose, the client names its own in
+     * a private extension, which a server with one ignores. */
+    PSK_HINT_EXTENSION = 0xFF71,
+    PSK_HINT_LEN = 8,
     PSK_TIMEOUT_S = 1 << 30,
     BUFFER_MAX = 32 << 20,
     BUFFER_KEEP = 4 << 10, /* capacity kept while empty */
@@ -33,12 +38,18 @@ enum {
 
 enum tls_kind { TLS_PSK, TLS_MUTUAL, TLS_SERVER, TLS_CLIENT };
 
+struct psk {
+    SSL_SESSION *session; /* NULL none */
+    unsigned char hint[PSK_HINT_LEN];
+};
+
 struct tls_context {
     unsigned users;
     enum tls_kind kind;
     SSL_CTX *ctx;
     BIO_METHOD *method;
-    SSL_SESSION *psk;
+    struct psk psk, accepted;
+    struct tls_context_facts facts;
     char serial[64];
 };
 
@@ -49,6 +60,7 @@ struct tls {
     size_t in_at, out_at; /* consumed so far */
     bool established, failed;
     bool verified;
+    bool by_accepted; /* the client has named the second secret */
     char peer_name[256];
     char errmsg[ERRMSG_LEN];
 };
@@ -185,7 +197,8 @@ void tls_context_free(struct tls_context *c)
     if (c == NULL || --c->users > 0)
         return;
     SSL_CTX_free(c->ctx);
-    SSL_SESSION_free(c->psk);
+    SSL_SESSION_free(c->psk.session);
+    SSL_SESSION_free(c->accepted.session);
     BIO_meth_free(c->method);
     free(c);
 }
@@ -193,6 +206,33 @@ void tls_context_free(struct tls_context *c)
 const char *tls_context_serial(const struct tls_context *c)
 {
     return c->serial;
+}
+
+struct tls_context_facts tls_context_facts(const struct tls_context *c)
+{
+    return c != NULL ? c->facts : (struct tls_context_facts){0};
+}
+
+static void note_file(struct tls_context *c, const char *path, struct tls_file_facts *ret)
+{
+    if (c->kind == TLS_CLIENT)
+        return;
+    *ret = tls_file_read(path);
+    c->facts.checksum = crc32c(c->facts.checksum, &ret->checksum, sizeof ret->checksum);
+}
+
+/* The common name, when it is one text without NUL bytes that fits; else ret stays as it is. */
+static void common_name(const X509 *cert, char *ret, size_t size)
+{
+    int at = X509_NAME_get_index_by_NID(X509_get_subject_name(cert), NID_commonName, -1), len;
+    unsigned char *text = NULL;
+
+    if (at < 0)
+        return;
+    len = ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(X509_get_subject_name(cert), at)));
+    if (len > 0 && (size_t)len < size && strlen((char *)text) == (size_t)len)
+        memcpy(ret, text, (size_t)len + 1);
+    OPENSSL_free(text);
 }
 
 static void note_serial(struct tls_context *c)
@@ -230,6 +270,8 @@ static int load_certificate(struct tls_context *c, const struct tls_files *f, ch
         return ERR_INVALID;
     }
     note_serial(c);
+    note_file(c, f->certfile, &c->facts.certificate);
+    common_name(SSL_CTX_get0_certificate(c->ctx), c->facts.name, sizeof c->facts.name);
     return 0;
 }
 
@@ -243,6 +285,7 @@ static int load_ca(struct tls_context *c, const char *cafile, char *errmsg)
     }
     if (c->kind == TLS_CLIENT)
         return 0;
+    note_file(c, cafile, &c->facts.ca);
     names = SSL_load_client_CA_file(cafile); /* tells clients which certificate to show */
     if (names != NULL)
         SSL_CTX_set_client_CA_list(c->ctx, names);
@@ -252,9 +295,9 @@ static int load_ca(struct tls_context *c, const char *cafile, char *errmsg)
 /* One per connection: a connection that breaks spoils its session. OpenSSL refuses a session that
  * is older than its timeout (5 minutes), also one that stands for an external secret, so it is made
  * young. */
-static SSL_SESSION *psk_session_for_one(const struct tls_context *c)
+static SSL_SESSION *psk_session_for_one(const struct psk *psk)
 {
-    SSL_SESSION *session = SSL_SESSION_dup(c->psk);
+    SSL_SESSION *session = SSL_SESSION_dup(psk->session);
 
     if (session == NULL)
         return NULL;
@@ -277,7 +320,7 @@ static int psk_use_cb(SSL *ssl, const EVP_MD *md, const unsigned char **id, size
     *session = NULL;
     if (md != NULL && !EVP_MD_is_a(md, "SHA256"))
         return 1;
-    *session = psk_session_for_one(c);
+    *session = psk_session_for_one(&c->psk);
     if (*session == NULL)
         return 0;
     *id = (const unsigned char *)PSK_IDENTITY;
@@ -285,21 +328,48 @@ static int psk_use_cb(SSL *ssl, const EVP_MD *md, const unsigned char **id, size
     return 1;
 }
 
+static int psk_hint_add_cb(SSL *ssl, unsigned type, unsigned context, const unsigned char **out, size_t *out_len,
+                           X509 *cert, size_t chain_index, int *alert, void *arg)
+{
+    const struct tls_context *c = arg;
+
+    (void)ssl, (void)type, (void)context, (void)cert, (void)chain_index, (void)alert;
+    *out = c->psk.hint;
+    *out_len = PSK_HINT_LEN;
+    return 1;
+}
+
+/* The hint proves nothing: the handshake then checks the secret that it selects. */
+static int psk_hello_cb(SSL *ssl, int *alert, void *arg)
+{
+    struct tls *tls = BIO_get_data(SSL_get_rbio(ssl));
+    const struct tls_context *c = arg;
+    const unsigned char *hint;
+    size_t len;
+
+    (void)alert;
+    tls->by_accepted = SSL_client_hello_get0_ext(ssl, PSK_HINT_EXTENSION, &hint, &len) == 1 && len == PSK_HINT_LEN &&
+                       CRYPTO_memcmp(hint, c->accepted.hint, PSK_HINT_LEN) == 0;
+    return SSL_CLIENT_HELLO_SUCCESS;
+}
+
 static int psk_find_cb(SSL *ssl, const unsigned char *id, size_t id_len, SSL_SESSION **session)
 {
     struct tls_context *c = SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
+    const struct tls *tls = BIO_get_data(SSL_get_rbio(ssl));
 
     *session = NULL;
     if (id_len != strlen(PSK_IDENTITY) || memcmp(id, PSK_IDENTITY, id_len) != 0)
         return 1; /* goes on without; there is no certificate, so it fails */
-    *session = psk_session_for_one(c);
+    *session = psk_session_for_one(tls->by_accepted ? &c->accepted : &c->psk);
     return *session != NULL;
 }
 
-static int psk_session_new(struct tls_context *c, const char *password, const char *scope)
+static int psk_session_new(struct tls_context *c, const char *password, const char *scope, struct psk *ret)
 {
     static const unsigned char aes_128_gcm_sha256[2] = {0x13, 0x01};
-    unsigned char key[PSK_LEN];
+    static const unsigned char hint_label[] = "pgquorum hint";
+    unsigned char key[PSK_LEN], hint[EVP_MAX_MD_SIZE] = {0};
     const SSL_CIPHER *cipher;
     int rv = ERR_NOMEM;
     SSL *ssl = NULL;
@@ -311,14 +381,17 @@ static int psk_session_new(struct tls_context *c, const char *password, const ch
         return ERR_NOMEM;
     ssl = SSL_new(c->ctx); /* only to look up the cipher */
     cipher = ssl == NULL ? NULL : SSL_CIPHER_find(ssl, aes_128_gcm_sha256);
-    c->psk = SSL_SESSION_new();
-    if (cipher != NULL && c->psk != NULL &&
-        SSL_SESSION_set1_master_key(c->psk, key, PSK_LEN) == 1 &&
-        SSL_SESSION_set_cipher(c->psk, cipher) == 1 &&
-        SSL_SESSION_set_protocol_version(c->psk, TLS1_3_VERSION) == 1 &&
-        SSL_SESSION_set1_id_context(c->psk, (const unsigned char *)PSK_IDENTITY,
+    ret->session = SSL_SESSION_new();
+    if (cipher != NULL && ret->session != NULL &&
+        HMAC(EVP_sha256(), key, PSK_LEN, hint_label, sizeof hint_label, hint, NULL) != NULL &&
+        SSL_SESSION_set1_master_key(ret->session, key, PSK_LEN) == 1 &&
+        SSL_SESSION_set_cipher(ret->session, cipher) == 1 &&
+        SSL_SESSION_set_protocol_version(ret->session, TLS1_3_VERSION) == 1 &&
+        SSL_SESSION_set1_id_context(ret->session, (const unsigned char *)PSK_IDENTITY,
                                     (unsigned)strlen(PSK_IDENTITY)) == 1)
         rv = 0;
+    memcpy(ret->hint, hint, PSK_HINT_LEN);
+    c->facts.checksum = crc32c(c->facts.checksum, hint, PSK_HINT_LEN);
     SSL_free(ssl);
     OPENSSL_cleanse(key, sizeof key);
     return rv;
@@ -333,7 +406,9 @@ int tls_peer_psk_new(const char *password, const char *scope, struct tls_context
     if (rv != 0)
         return rv;
     if (SSL_CTX_set_ciphersuites(c->ctx, "TLS_AES_128_GCM_SHA256") != 1 ||
-        psk_session_new(c, password, scope) != 0) {
+        SSL_CTX_add_custom_ext(c->ctx, PSK_HINT_EXTENSION, SSL_EXT_CLIENT_HELLO, psk_hint_add_cb, NULL, c, NULL,
+                               NULL) != 1 ||
+        psk_session_new(c, password, scope, &c->psk) != 0) {
         errmsg_set(errmsg, "the shared secret cannot be used: %s", openssl_text());
         tls_context_free(c);
         return ERR_INVALID;
@@ -343,6 +418,18 @@ int tls_peer_psk_new(const char *password, const char *scope, struct tls_context
     /* A server that answers with a certificate instead of the secret meets an empty trust store. */
     SSL_CTX_set_verify(c->ctx, SSL_VERIFY_PEER, NULL);
     *ret_context = c;
+    return 0;
+}
+
+int tls_peer_psk_accept(struct tls_context *c, const char *password, const char *scope, char *errmsg)
+{
+    assert(c->kind == TLS_PSK);
+    assert(c->accepted.session == NULL);
+    if (psk_session_new(c, password, scope, &c->accepted) != 0) {
+        errmsg_set(errmsg, "the second shared secret cannot be used: %s", openssl_text());
+        return ERR_INVALID;
+    }
+    SSL_CTX_set_client_hello_cb(c->ctx, psk_hello_cb, c);
     return 0;
 }
 
@@ -493,25 +580,15 @@ void tls_free(struct tls *tls)
     free(tls);
 }
 
-/* The common name, when it is one text without NUL bytes. */
 static void note_peer(struct tls *tls)
 {
     X509 *cert = SSL_get1_peer_certificate(tls->ssl);
-    unsigned char *text = NULL;
-    int at, len;
 
     if (cert == NULL)
         return;
     tls->verified = SSL_get_verify_result(tls->ssl) == X509_V_OK &&
                     SSL_get_verify_mode(tls->ssl) != SSL_VERIFY_NONE;
-    at = X509_NAME_get_index_by_NID(X509_get_subject_name(cert), NID_commonName, -1);
-    if (at >= 0) {
-        len = ASN1_STRING_to_UTF8(
-            &text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(X509_get_subject_name(cert), at)));
-        if (len > 0 && (size_t)len < sizeof tls->peer_name && strlen((char *)text) == (size_t)len)
-            memcpy(tls->peer_name, text, (size_t)len + 1);
-        OPENSSL_free(text);
-    }
+    common_name(cert, tls->peer_name, sizeof tls->peer_name);
     X509_free(cert);
 }
 

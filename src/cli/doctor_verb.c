@@ -2,11 +2,13 @@
 
 #include <stdarg.h>
 #include <string.h>
+#include <time.h>
 
 /* doctor: what is wrong, or will be when something breaks. Each finding says what to do. Exit 1 when something is
  * wrong now. */
 
 enum { SLOW_TTL_S = 10 };
+enum { EXPIRES_SOON_S = 21 * 24 * 3600 }; /* as in conf/prometheus-rules.yml */
 enum level { LEVEL_GOOD, LEVEL_RISK, LEVEL_WRONG };
 
 struct doctor {
@@ -123,6 +125,40 @@ static void check_member(struct doctor *d, const json_t *member)
         found(d, LEVEL_RISK, "pgquorum restart CLUSTER --pending", "%s uses old values until PostgreSQL is restarted", name);
 }
 
+static void check_certificates(struct doctor *d, const char *name, json_t *expiry)
+{
+    time_t now = time(NULL);
+    const char *setting;
+    json_t *value;
+
+    json_object_foreach(expiry, setting, value)
+    {
+        time_t end = (time_t)json_integer_value(value);
+        char date[32];
+        struct tm tm;
+
+        if (end >= now + EXPIRES_SOON_S || gmtime_r(&end, &tm) == NULL)
+            continue;
+        strftime(date, sizeof(date), "%Y-%m-%d %H:%M UTC", &tm);
+        found(d, end <= now ? LEVEL_WRONG : LEVEL_RISK, "renew it, then reload pgquorum on that member",
+              "%s: the certificate in %s %s on %s", name, setting, end <= now ? "expired" : "expires", date);
+    }
+}
+
+/* `ours`: the object "pgquorum" of the member's GET /patroni. */
+static void check_local_file(struct doctor *d, const char *name, const json_t *ours)
+{
+    check_certificates(d, name, json_object_get(ours, "certificate_expiry"));
+    if (member_text(ours, "credentials_problem")[0] != '\0')
+        found(d, LEVEL_WRONG, "finish or undo the change of the Raft secret or certificates before any agent restarts",
+              "%s: %s", name, member_text(ours, "credentials_problem"));
+    if (json_is_true(json_object_get(ours, "reload_failed")))
+        found(d, LEVEL_RISK, "its log says why; correct the file and reload", "%s: its last reload was refused", name);
+    if (member_text(ours, "agent_restart_keys")[0] != '\0')
+        found(d, LEVEL_RISK, "restart pgquorum on that member", "%s: a reload could not apply %s", name,
+              member_text(ours, "agent_restart_keys"));
+}
+
 /* Each node is asked itself: is its API up, and is it the same program? */
 static void check_versions(struct doctor *d)
 {
@@ -143,6 +179,7 @@ static void check_versions(struct doctor *d)
             snprintf(first, sizeof(first), "%s", version);
         else
             differ = differ || strcmp(first, version) != 0;
+        check_local_file(d, member_text(member, "name"), json_object_get(status, "pgquorum"));
         json_decref(status);
     }
     if (differ)

@@ -1,6 +1,7 @@
 add_library(http STATIC
   server.c
   listener.c
+  local_status.c
   connection.c
   parse.c
   reply.c

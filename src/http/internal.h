@@ -387,6 +387,7 @@ struct http {
     const struct config *config;
     struct agent *agent; /* NULL once closing */
     struct log *log;
+    const struct local_status *local;
     void (*reload)(void *ctx);
     void *ctx;
 
@@ -418,6 +419,10 @@ struct http {
     char bytes[HTTP_READ_SIZE]; /* every read ends before the next begins */
     char plain[HTTP_READ_SIZE]; /* decrypted, likewise */
 };
+
+/* local_status.c */
+void local_status_document(const struct http *h, json_t *ours);
+void local_status_metrics(const struct http *h, const char *labels, struct buf *out);
 
 uint64_t http_now(const struct http *h);
 /* Make sure that the timer fires at due_ms or earlier. */

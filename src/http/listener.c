@@ -266,6 +266,7 @@ static void setup_apply(struct setup *s)
     tls_context_free(h->tls); /* connections keep the one they began with */
     h->tls = s->tls;
     s->tls = NULL;
+    h->version++; /* the documents show its expiry */
 }
 
 /* ---- at start, at reload ---- */

@@ -259,6 +259,7 @@ void api_metrics(struct http_request *r)
     metrics_postgres(&m, h, &facts);
     metrics_cluster(&m, h);
     metrics_ours(&m, h);
+    local_status_metrics(h, m.labels, &m.out);
     slots_metrics(h, m.labels, &m.out);
     if (m.out.failed)
         reply_error(r, 500, err_text(ERR_NOMEM));

@@ -168,6 +168,7 @@ int http_new(const struct http_config *cfg, struct http **ret, char *errmsg)
     h->config = cfg->config;
     h->agent = cfg->agent;
     h->log = cfg->log;
+    h->local = cfg->local;
     h->reload = cfg->reload;
     h->ctx = cfg->ctx;
     h->timer_ms = UINT64_MAX;

@@ -76,6 +76,45 @@ tests:
         summary: The leader of c has changed
         description: "`pgquorum history` shows when; the former primary's log shows why."
         runbook: docs/runbooks/leader-changed.md
+- name: certificates expire and reloads fail
+  interval: 1m
+  input_series: # in 22 days, 20 days and 2 days
+  - {series: 'pgquorum_certificate_expiry_timestamp_seconds{name="a",setting="raft.cafile"}', values: '1900800x9'}
+  - {series: 'pgquorum_certificate_expiry_timestamp_seconds{name="a",setting="raft.certfile"}', values: '1728000x9'}
+  - {series: 'pgquorum_certificate_expiry_timestamp_seconds{name="a",setting="ssl_cert_file"}', values: '172800x9'}
+  - {series: 'pgquorum_raft_credentials_failing{name="a"}', values: '0 1x9'}
+  - {series: 'pgquorum_reload_failed{name="a"}', values: '0 1x9'}
+  alert_rule_test:
+  - {eval_time: 2m, alertname: PgquorumRaftCredentialsFailing}
+  - {eval_time: 2m, alertname: PgquorumReloadFailed}
+  - eval_time: 4m
+    alertname: PgquorumCertificateExpiresSoon
+    exp_alerts:
+    - exp_labels: {name: a, setting: raft.certfile, severity: warning}
+      exp_annotations:
+        summary: The certificate in raft.certfile of a expires within 21 days
+        runbook: docs/runbooks/certificates.md
+  - eval_time: 4m
+    alertname: PgquorumCertificateExpires
+    exp_alerts:
+    - exp_labels: {name: a, setting: ssl_cert_file, severity: critical}
+      exp_annotations:
+        summary: The certificate in ssl_cert_file of a expires within 3 days, or has expired
+        runbook: docs/runbooks/certificates.md
+  - eval_time: 4m
+    alertname: PgquorumRaftCredentialsFailing
+    exp_alerts:
+    - exp_labels: {name: a, severity: critical}
+      exp_annotations:
+        summary: a could not reconnect to a member with its reloaded secret or certificate
+        runbook: docs/runbooks/certificates.md
+  - eval_time: 4m
+    alertname: PgquorumReloadFailed
+    exp_alerts:
+    - exp_labels: {name: a, severity: warning}
+      exp_annotations:
+        summary: a has refused to reload its configuration file
+        runbook: docs/runbooks/certificates.md
 - name: a replication slot was made anew
   interval: 5s
   input_series:

@@ -531,6 +531,7 @@ static void test_raft_needs_a_secret_off_loopback(void **state)
 static void test_secrets_stay_out_of_messages(void **state)
 {
     static const char *const secrets[] = {"raft.password",
+                                          "raft.accepted_password",
                                           "raft.keyfile_password",
                                           "restapi.authentication.password",
                                           "restapi.keyfile_password",

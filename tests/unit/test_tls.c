@@ -234,6 +234,31 @@ static void wrong_secret(void **state)
     }
 }
 
+/* A server with two secrets accepts either, and no third. As a client it uses the first. */
+static void second_secret(void **state)
+{
+    static const char *const secrets[] = {"first", "second", "third"};
+    struct tls_context *both = psk("first", "batman");
+    char errmsg[ERRMSG_LEN];
+
+    (void)state;
+    assert_int_equal(tls_peer_psk_accept(both, "second", "batman", errmsg), 0);
+    for (unsigned i = 0; i < 3; i++) {
+        struct tls_context *one = psk(secrets[i], "batman");
+        struct pair p;
+
+        pair_new(&p, one, both, NULL);
+        assert_int_equal(p.server_rv, i < 2 ? 0 : ERR_AUTH);
+        assert_int_equal(tls_established(p.server), i < 2);
+        pair_free(&p);
+        pair_new(&p, both, one, NULL);
+        assert_int_equal(tls_established(p.server), i == 0);
+        pair_free(&p);
+        tls_context_free(one);
+    }
+    tls_context_free(both);
+}
+
 static void not_tls(void **state)
 {
     static const char *const texts[] = {"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -483,7 +508,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(shared_secret), cmocka_unit_test(secret_for_ever),
-        cmocka_unit_test(wrong_secret),  cmocka_unit_test(not_tls),
+        cmocka_unit_test(wrong_secret),
+        cmocka_unit_test(second_secret),  cmocka_unit_test(not_tls),
         cmocka_unit_test(damage),        cmocka_unit_test(mutual_certificates),
         cmocka_unit_test(https),         cmocka_unit_test(expired),
         cmocka_unit_test(bad_files),

@@ -51,6 +51,9 @@ enum {
     COL_RESTORE,
     COL_SENDERS,
     COL_SLOTS,
+    COL_TLS_LOADED_US,
+    COL_TLS_CERT,
+    COL_TLS_CA,
     COL_WAL_LEVEL,
     COL_REDO,
     COL_AWAITED,
@@ -104,6 +107,9 @@ enum {
     "   'status', j->>'wal_status', 'failover', j->>'failover', 'synced', j->>'synced',"           \
     "   'generation', pg_read_file('pg_replslot/' || slot_name || '/" SLOT_NOTE_FILE "', 0, 40, true)))"   \
     "  FROM pg_replication_slots s, LATERAL (SELECT to_json(s) AS j) AS all_of_it),"               \
+    " CASE WHEN current_setting('ssl') = 'on'"                                                     \
+    "  THEN (extract(epoch FROM pg_conf_load_time()) * 1000000)::bigint END,"                      \
+    " current_setting('ssl_cert_file'), current_setting('ssl_ca_file'),"                           \
     " current_setting('wal_level') = 'logical',"                                                   \
     " (SELECT redo_lsn FROM pg_control_checkpoint()),"                                             \
     " current_setting('synchronized_standby_slots', true),"                                        \
@@ -142,6 +148,15 @@ static uint64_t column_number(const PGresult *res, int col)
     const char *text = column(res, col);
 
     return text != NULL ? strtoull(text, NULL, 10) : 0;
+}
+
+static void read_tls(struct pg_tls *tls, const PGresult *res)
+{
+    bool on = column(res, COL_TLS_LOADED_US) != NULL;
+
+    tls->loaded_us = column_number(res, COL_TLS_LOADED_US);
+    snprintf(tls->cert_file, sizeof(tls->cert_file), "%s", on ? PQgetvalue(res, 0, COL_TLS_CERT) : "");
+    snprintf(tls->ca_file, sizeof(tls->ca_file), "%s", on ? PQgetvalue(res, 0, COL_TLS_CA) : "");
 }
 
 static bool column_bool(const PGresult *res, int col)
@@ -357,6 +372,7 @@ static void read_status(struct pg *pg, const PGresult *res)
     snapshot_check(pg);
     read_slots(pg, res);
     slots_hurry(pg);
+    read_tls(&facts->tls, res);
     facts->wal_logical = column_bool(res, COL_WAL_LEVEL);
     text = column(res, COL_AWAITED); /* NULL before 17 */
     snprintf(facts->awaited_slots, sizeof(facts->awaited_slots), "%s", text != NULL ? text : "");

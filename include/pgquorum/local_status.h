@@ -1,0 +1,35 @@
+#ifndef PGQUORUM_LOCAL_STATUS_H
+#define PGQUORUM_LOCAL_STATUS_H
+
+#include "pgquorum/limits.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The state of this node's local configuration, as the REST API and doctor report it. */
+
+enum certificate_use {
+    CERTIFICATE_RAFT,
+    CERTIFICATE_RAFT_CA,
+    CERTIFICATE_API,
+    CERTIFICATE_API_CA,
+    CERTIFICATE_SERVER,
+    CERTIFICATE_SERVER_CA,
+    CERTIFICATE_SUPERUSER,
+    CERTIFICATE_SUPERUSER_CA,
+    CERTIFICATE_REPLICATION,
+    CERTIFICATE_REPLICATION_CA,
+    CERTIFICATE_REWIND,
+    CERTIFICATE_REWIND_CA,
+    CERTIFICATE_CTL,
+    CERTIFICATE_CTL_CA,
+    CERTIFICATE_USES
+};
+
+struct local_status {
+    int64_t expires_s[CERTIFICATE_USES]; /* Unix time, 0 none; the REST server knows its own */
+    bool reload_failed;                  /* the last reload changed nothing */
+    char restart_keys[REASON_LEN];       /* changed in the file, but waiting for a restart of the agent */
+    char peer_problem[REASON_LEN];       /* why a new connection to a member fails with the reloaded credentials */
+};
+
+#endif

@@ -1,0 +1,156 @@
+#include "credentials.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    /* In TLS 1.3 the client's handshake ends before the server has judged its certificate. */
+    REFUSAL_WAIT_MS = 300,
+    AGAIN_MS = 2000,
+};
+
+int credentials_load(const struct config *config, struct tls_context **ret, char *errmsg)
+{
+    const struct config_raft *raft = &config->raft;
+    struct tls_files files = {.certfile = raft->certfile,
+                              .keyfile = raft->keyfile,
+                              .keyfile_password = raft->keyfile_password,
+                              .cafile = raft->cafile};
+    int rv = 0;
+
+    *ret = NULL;
+    if (raft->certfile != NULL)
+        return tls_peer_mutual_new(&files, ret, errmsg);
+    if (raft->password != NULL)
+        rv = tls_peer_psk_new(raft->password, config->scope, ret, errmsg);
+    if (*ret != NULL && raft->accepted_password != NULL)
+        rv = tls_peer_psk_accept(*ret, raft->accepted_password, config->scope, errmsg);
+    if (rv != 0) {
+        tls_context_free(*ret);
+        *ret = NULL;
+    }
+    return rv;
+}
+
+static void trial_opened(void *ctx, struct net_conn *conn, const char *cert_name)
+{
+    struct credentials_trial *trial = ctx;
+
+    (void)conn;
+    (void)cert_name;
+    trial->opened_ms = trial->check->clock->now_ms(trial->check->clock->ctx);
+}
+
+static void trial_received(void *ctx, struct net_conn *conn, const void *bytes, size_t len)
+{
+    (void)ctx;
+    (void)conn;
+    (void)bytes;
+    (void)len;
+}
+
+static void trial_drained(void *ctx, struct net_conn *conn)
+{
+    (void)ctx;
+    (void)conn;
+}
+
+static void trial_closed(void *ctx, struct net_conn *conn, bool ended, const char *reason)
+{
+    struct credentials_trial *trial = ctx;
+    struct credentials_check *check = trial->check;
+
+    (void)conn;
+    (void)ended;
+    trial->conn = NULL;
+    check->failed_ids[check->failed_nr++] = trial->id;
+    if (check->problem[0] == 0)
+        snprintf(check->problem, REASON_LEN, "a new connection to %s fails: %.150s", trial->name, reason);
+}
+
+/* The members to try. For the others, the peer channel keeps trying and logs why it fails. */
+static unsigned select_peers(const struct credentials_check *check, const struct dcs *dcs, struct dcs_peer *ret)
+{
+    unsigned all = dcs_peers(dcs, ret, MEMBERS_MAX);
+    unsigned selected = 0;
+
+    for (unsigned i = 0; i < all; i++) {
+        bool wanted = ret[i].info->connected;
+
+        for (unsigned k = 0; k < check->failed_nr; k++)
+            wanted = wanted || check->failed_ids[k] == ret[i].info->id;
+        if (wanted)
+            ret[selected++] = ret[i];
+    }
+    return selected;
+}
+
+static void begin_round(struct credentials_check *check, const struct dcs *dcs)
+{
+    struct dcs_peer peers[MEMBERS_MAX];
+    unsigned peers_nr = select_peers(check, dcs, peers);
+
+    check->failed_nr = 0;
+    check->due_ms = 0;
+    check->running = true;
+    check->problem[0] = 0;
+    for (unsigned i = 0; i < peers_nr; i++) {
+        struct credentials_trial *trial = &check->trials[i];
+        struct net_user user = {.ctx = trial,
+                                .opened = trial_opened,
+                                .received = trial_received,
+                                .closed = trial_closed,
+                                .drained = trial_drained};
+
+        *trial = (struct credentials_trial){.check = check, .id = peers[i].info->id};
+        memcpy(trial->name, peers[i].info->name, sizeof(trial->name));
+        if (check->net->connect(check->net->ctx, peers[i].info->address, 0, &user, &trial->conn) != 0)
+            trial_closed(trial, NULL, false, "it cannot be started");
+    }
+}
+
+/* Closes the connections that were not refused. The network port's deadline ends the others. */
+static bool round_ended(struct credentials_check *check, uint64_t now_ms)
+{
+    bool ended = true;
+
+    for (struct credentials_trial *trial = check->trials; trial < check->trials + MEMBERS_MAX; trial++) {
+        if (trial->conn != NULL && trial->opened_ms != 0 && now_ms >= trial->opened_ms + REFUSAL_WAIT_MS) {
+            check->net->close(check->net->ctx, trial->conn);
+            trial->conn = NULL;
+        }
+        ended = ended && trial->conn == NULL;
+    }
+    return ended;
+}
+
+void credentials_check_begin(struct credentials_check *check)
+{
+    check->due_ms = check->clock->now_ms(check->clock->ctx);
+}
+
+bool credentials_check_run(struct credentials_check *check, const struct dcs *dcs, struct local_status *status)
+{
+    uint64_t now_ms;
+    bool was_failing = status->peer_problem[0] != 0;
+
+    if (!check->running && check->due_ms == 0)
+        return false;
+    now_ms = check->clock->now_ms(check->clock->ctx);
+    if (!check->running && now_ms >= check->due_ms)
+        begin_round(check, dcs);
+    if (!check->running || !round_ended(check, now_ms))
+        return false;
+    check->running = false;
+    if (check->due_ms != 0) /* changed again meanwhile */
+        return false;
+    if (check->problem[0] == 0)
+        log_info(check->log, "every connected member accepts the reloaded Raft credentials");
+    else if (!was_failing)
+        log_error(check->log, "the reloaded Raft credentials do not work; established connections stay, but %s",
+                  check->problem);
+    if (check->problem[0] != 0)
+        check->due_ms = now_ms + AGAIN_MS;
+    memcpy(status->peer_problem, check->problem, sizeof(status->peer_problem));
+    return true;
+}

@@ -1,0 +1,83 @@
+#include "internal.h"
+
+#include "pgquorum/tls.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+/* The state of the local configuration, in GET /patroni and as metrics. */
+
+/* Each certificate is named by the setting that holds its path. */
+static const char *const settings[CERTIFICATE_USES] = {
+    [CERTIFICATE_RAFT] = "raft.certfile",
+    [CERTIFICATE_RAFT_CA] = "raft.cafile",
+    [CERTIFICATE_API] = "restapi.certfile",
+    [CERTIFICATE_API_CA] = "restapi.cafile",
+    [CERTIFICATE_SERVER] = "ssl_cert_file",
+    [CERTIFICATE_SERVER_CA] = "ssl_ca_file",
+    [CERTIFICATE_SUPERUSER] = "postgresql.authentication.superuser.sslcert",
+    [CERTIFICATE_SUPERUSER_CA] = "postgresql.authentication.superuser.sslrootcert",
+    [CERTIFICATE_REPLICATION] = "postgresql.authentication.replication.sslcert",
+    [CERTIFICATE_REPLICATION_CA] = "postgresql.authentication.replication.sslrootcert",
+    [CERTIFICATE_REWIND] = "postgresql.authentication.rewind.sslcert",
+    [CERTIFICATE_REWIND_CA] = "postgresql.authentication.rewind.sslrootcert",
+    [CERTIFICATE_CTL] = "ctl.certfile",
+    [CERTIFICATE_CTL_CA] = "ctl.cacert",
+};
+
+static struct local_status current_status(const struct http *h)
+{
+    struct local_status status = h->local != NULL ? *h->local : (struct local_status){0};
+
+    status.expires_s[CERTIFICATE_API] = tls_context_facts(h->tls).certificate.expires_s;
+    status.expires_s[CERTIFICATE_API_CA] = tls_context_facts(h->tls).ca.expires_s;
+    return status;
+}
+
+void local_status_document(const struct http *h, json_t *ours)
+{
+    struct local_status status = current_status(h);
+    json_t *expiry = json_object();
+
+    for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
+        if (status.expires_s[use] != 0)
+            json_add(expiry, settings[use], json_integer(status.expires_s[use]));
+    }
+    if (json_object_size(expiry) > 0)
+        json_add(ours, "certificate_expiry", json_incref(expiry));
+    json_decref(expiry);
+    json_add_true(ours, "reload_failed", status.reload_failed);
+    if (status.restart_keys[0] != 0)
+        json_add_text(ours, "agent_restart_keys", status.restart_keys);
+    if (status.peer_problem[0] != 0)
+        json_add_text(ours, "credentials_problem", status.peer_problem);
+}
+
+static void gauge_head(struct buf *out, const char *name, const char *help)
+{
+    buf_printf(out, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name);
+}
+
+static void flag(struct buf *out, const char *labels, const char *name, const char *help, bool value)
+{
+    gauge_head(out, name, help);
+    buf_printf(out, "%s%s %d\n", name, labels, value);
+}
+
+void local_status_metrics(const struct http *h, const char *labels, struct buf *out)
+{
+    const char *name = "pgquorum_certificate_expiry_timestamp_seconds";
+    struct local_status status = current_status(h);
+
+    gauge_head(out, name, "When the first certificate of a file in use expires.");
+    for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
+        if (status.expires_s[use] != 0)
+            buf_printf(out, "%s%.*s,setting=\"%s\"} %" PRId64 "\n", name, (int)strlen(labels) - 1, labels,
+                       settings[use], status.expires_s[use]);
+    }
+    flag(out, labels, "pgquorum_reload_failed", "1 if the last reload of the local file was refused, 0 otherwise.",
+         status.reload_failed);
+    flag(out, labels, "pgquorum_raft_credentials_failing",
+         "1 if a new connection to a member fails with the reloaded credentials, 0 otherwise.",
+         status.peer_problem[0] != 0);
+}

@@ -135,7 +135,7 @@ class ProductionLab(Lab):
 
     def remarks(self) -> list[str]:
         settings = "; ".join(f"{name}={value}" for name, value in self.settings.items())
-        return [f"settings: {settings}", f"manual reinit: {'; '.join(self.operator.steps) or 'none'}"]
+        return [f"settings: {settings}", f"manual steps: {'; '.join(self.operator.steps) or 'none'}"]
 
     def close(self) -> None:
         self.operator.stopping.set()

@@ -1,7 +1,8 @@
 """The operator of the production profile.
 
 The sample configuration never lets pgquorum delete a data directory, so an interrupted pg_rewind needs `reinit`
-(docs/safety.md). The operator takes that step. Any other lasting request for `reinit` fails the run.
+(docs/safety.md). A primary that loses its Raft directory in pause needs `failover --unfenced`. The operator takes these
+steps. Any other lasting request for `reinit` fails the run.
 """
 
 import re
@@ -10,6 +11,7 @@ import time
 from typing import Any
 
 INTERRUPTED = "a rewind of this data directory was interrupted"
+LOST_IN_PAUSE = re.compile(r"not admitted to the cluster: (\S+) holds the lock .*--unfenced")
 # What pg_rewind reports when a fault takes away its source or its disk.
 CAUSED_BY_FAULT = re.compile("connection|SSL SYSCALL|SSL error|No space left|Input/output error|Read-only file system")
 PATIENCE = 60  # seconds; the agent retries a failed rewind, and the archive may supply missing WAL
@@ -19,6 +21,12 @@ def rewind_error(log: str) -> str:
     """The error of the last pg_rewind in an agent's log; empty if it was killed."""
     errors = re.findall("pg_rewind: (?:error|fatal): .*", log.rpartition("running pg_rewind from")[2])
     return str(errors[0]) if errors else ""
+
+
+def wal_position(status: dict[str, Any]) -> tuple[int, int]:
+    """The timeline and the end of the WAL in a standby's answer to GET /patroni."""
+    xlog = status["xlog"]
+    return status.get("timeline") or 0, max(xlog.get("received_location") or 0, xlog.get("replayed_location") or 0)
 
 
 class Operator(threading.Thread):
@@ -44,11 +52,25 @@ class Operator(threading.Thread):
             if error and not CAUSED_BY_FAULT.search(error):
                 self.report(f"{node}: pg_rewind left the data directory unusable, and no fault explains it: {error}")
             if node.rest("/reinitialize", "POST", {})[0] == 200:
-                self.steps.append(f"{node} after an interrupted rewind ({error or 'killed'})")
+                self.steps.append(f"reinit of {node} after an interrupted rewind ({error or 'killed'})")
+        elif (lost := LOST_IN_PAUSE.search(reason)) and lost[1] == node.name:
+            self.replace_paused_holder(node)
         elif "pgquorum reinit" not in reason:
             self.asking_since.pop(node.name, None)
         elif time.monotonic() > self.asking_since.setdefault(node.name, time.monotonic()) + PATIENCE:
             self.report(f"{node} needs a manual step: {reason}")
+
+    def replace_paused_holder(self, holder: Any) -> None:
+        """Fails over to the standby with the most WAL, once the holder's PostgreSQL is down and all standbys answer."""
+        if holder.postgres_pids():
+            return
+        standbys = [node for node in self.nodes if node is not holder]
+        statuses = {node: node.rest("/patroni", timeout=1)[1] for node in standbys}
+        if not all("xlog" in status for status in statuses.values()):
+            return
+        best = max(standbys, key=lambda node: wal_position(statuses[node]))
+        if best.rest("/failover", "POST", {"candidate": best.name, "unfenced": holder.name})[0] == 200:
+            self.steps.append(f"failover to {best} after {holder} was lost in pause")
 
     def report(self, problem: str) -> None:
         if problem not in self.problems:

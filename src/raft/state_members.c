@@ -286,11 +286,10 @@ static bool admit_allowed(const struct state *s, const struct command *c, struct
         state_reject(ret, "%s is a member at %.80s: give the new node another name; or, if that one is gone for good, "
                           "remove %s first", c->admit.name, known->raft_addr, c->admit.name);
     else if (known != NULL && known->incarnation != c->admit.incarnation && is_holder(s, c->admit.name))
-        state_reject(ret, "%s; the new node is admitted when the lock was taken away%s",
-                     state_lock_words(&s->lock).text,
-                     s->lock.unenforced ? ": it was paused, so make sure that its old PostgreSQL is stopped, and "
-                                          "run `pgquorum failover --unfenced` with its name"
-                                        : "");
+        state_reject(ret, "%s; %s", state_lock_words(&s->lock).text,
+                     s->lock.unenforced ? "it was paused: make sure that its PostgreSQL is stopped, then run "
+                                          "`pgquorum failover --candidate NAME --unfenced HOLDER`"
+                                        : "the node is admitted once the lock is revoked");
     else
         return true;
     return false;

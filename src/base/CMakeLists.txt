@@ -17,6 +17,7 @@ add_library(base STATIC
   log_line.c
   yaml.c
   yaml_dump.c
+  yaml_hint.c
   config.c
   config_keys.c
   config_reload.c

@@ -5,11 +5,13 @@
 
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
+#include "yaml_hint.h"
 #include "yaml_read.h"
 
 #include <assert.h>
 #include <dirent.h>
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -88,6 +90,17 @@ static void syntax_error(const char *name, const char *errmsg, struct config_rep
     config_error(report, place, NULL, "%s", words + 2);
 }
 
+static void warn_no_break_space(const char *name, const char *text, size_t len, struct config_report *report)
+{
+    struct yaml_place found;
+    char place[PATH_MAX];
+
+    if (!yaml_find_no_break_space(text, len, &found))
+        return;
+    snprintf(place, sizeof(place), "%s:%zu:%zu", name, found.line + 1, found.column + 1);
+    config_warning(report, place, NULL, "%s", yaml_no_break_space_hint);
+}
+
 static int merge_text(const char *name, const char *text, size_t len, struct config_source *source,
                       struct config_report *report)
 {
@@ -100,6 +113,7 @@ static int merge_text(const char *name, const char *text, size_t len, struct con
             syntax_error(name, errmsg, report);
         return rv;
     }
+    warn_no_break_space(name, text, len, report);
     if (!json_is_object(document) || json_object_size(document) == 0) {
         config_error(report, name, NULL,
                      "invalid config file %s: expected a map of keys such as `scope: main`", name);

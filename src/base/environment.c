@@ -150,10 +150,10 @@ const char *environment_get(char *const *environ_vars, const char *tail, const c
 }
 
 /* "a,b" or "[a, b]"; "{k: v}" or "k: v". NULL when it is neither, or memory is out. */
-static json_t *parse_flow(const char *text, bool list)
+static json_t *parse_flow(const char *text, bool list, char *errmsg)
 {
     size_t len = strlen(text) + 3;
-    char *wrapped = malloc(len), errmsg[ERRMSG_LEN];
+    char *wrapped = malloc(len);
     json_t *value = NULL;
     bool whole = text[strspn(text, " \t\n")] == (list ? '[' : '{');
 
@@ -163,7 +163,7 @@ static json_t *parse_flow(const char *text, bool list)
         snprintf(wrapped, len, "%s", text);
     else
         snprintf(wrapped, len, list ? "[%s]" : "{%s}", text);
-    if (yaml_parse(wrapped, strlen(wrapped), &value, errmsg) != 0)
+    if (yaml_parse(wrapped, strlen(wrapped), &value, whole ? errmsg : NULL) != 0)
         value = NULL;
     free(wrapped);
     if (list ? json_is_array(value) : json_is_object(value))
@@ -172,7 +172,7 @@ static json_t *parse_flow(const char *text, bool list)
     return NULL;
 }
 
-static json_t *variable_value(const struct config_key *key, const char *text)
+static json_t *variable_value(const struct config_key *key, const char *text, char *errmsg)
 {
     json_t *fields;
 
@@ -181,11 +181,11 @@ static json_t *variable_value(const struct config_key *key, const char *text)
     case KEY_ADDRESSES:
     case KEY_LINES:
     case KEY_LIST:
-        return parse_flow(text, true);
+        return parse_flow(text, true, errmsg);
     case KEY_MAP:
-        return parse_flow(text, false);
+        return parse_flow(text, false, errmsg);
     case KEY_ANY: /* log.format: fields in a list, or a text that may also begin with a bracket */
-        fields = text[0] == '[' ? parse_flow(text, true) : NULL;
+        fields = text[0] == '[' ? parse_flow(text, true, NULL) : NULL;
         return fields != NULL ? fields : json_string(text);
     default:
         return json_string(text);
@@ -224,13 +224,13 @@ static json_t *nest(const char *path, json_t *value)
 static int apply(const char *prefix, const char *tail, const char *path, const struct config_key *key,
                  const char *text, json_t *document, json_t *places, struct config_report *report)
 {
-    char place[128];
+    char place[128], cause[ERRMSG_LEN] = "";
     json_t *value, *patch;
 
     snprintf(place, sizeof(place), "environment variable %s%s", prefix, tail);
-    value = key != NULL ? variable_value(key, text) : json_string(text);
+    value = key != NULL ? variable_value(key, text, cause) : json_string(text);
     if (value == NULL) {
-        config_error(report, place, path, "expected %s",
+        config_error(report, place, path, "%s%sexpected %s", cause, cause[0] != 0 ? "; " : "",
                      key != NULL && key->type == KEY_MAP ? "a map such as {k: v}"
                                           : "a list such as 'a:1','b:2', in UTF-8");
         return ERR_INVALID;

@@ -2,6 +2,7 @@
  * that Patroni's users rely on (on/off, 0644). The text comes from an editor or a network, so
  * depth, size and the number of nodes that aliases may unfold to are bounded; an alias is a copy,
  * never shared. */
+#include "yaml_hint.h"
 #include "yaml_read.h"
 
 #include "pgquorum/buf.h"
@@ -25,7 +26,10 @@ struct loader {
     json_t *anchors;                /* object: name -> value (shared; copied at use) */
     json_t *positions, *duplicates; /* NULL when nobody asked */
     struct buf path;                /* of the node being read */
-    size_t nodes_nr;
+    const char *text;
+    size_t len;
+    size_t nodes_nr, expanded;
+    size_t end_line; /* of the "..." that ended the document, from 1; 0 none */
     unsigned depth;
     char *errmsg;
 };
@@ -295,10 +299,34 @@ static int fail(struct loader *l, yaml_mark_t mark, const char *what)
     return ERR_INVALID;
 }
 
+static int fail_after_end(struct loader *l, yaml_mark_t mark)
+{
+    char what[128];
+
+    snprintf(what, sizeof(what), "this comes after the \"...\" on line %zu, which ends the document: remove that line",
+             l->end_line);
+    return fail(l, mark, what);
+}
+
+static int fail_syntax(struct loader *l)
+{
+    const yaml_parser_t *p = &l->parser;
+    const char *problem = p->problem == NULL ? "not valid YAML" : p->problem, *hint;
+    struct yaml_place place = {.line = p->problem_mark.line, .column = p->problem_mark.column};
+
+    if (p->error == YAML_READER_ERROR) /* encoding errors carry an offset only; the mark is then near it */
+        return fail(l, p->mark, problem);
+    if (l->end_line != 0)
+        return fail_after_end(l, p->problem_mark);
+    hint = yaml_hint(l->text, l->len, p->context != NULL ? p->context_mark.line : place.line, &place);
+    errmsg_set(l->errmsg, "%zu:%zu: %s%s%s", place.line + 1, place.column + 1, problem, hint != NULL ? "; " : "",
+               hint != NULL ? hint : "");
+    return ERR_INVALID;
+}
+
 static int next_event(struct loader *l, yaml_event_t *event)
 {
     const yaml_parser_t *p = &l->parser;
-    yaml_mark_t mark;
 
     if (yaml_parser_parse(&l->parser, event))
         return 0;
@@ -306,9 +334,19 @@ static int next_event(struct loader *l, yaml_event_t *event)
         errmsg_set(l->errmsg, "%s", err_text(ERR_NOMEM));
         return ERR_NOMEM;
     }
-    /* encoding errors carry an offset only; the mark is then near it */
-    mark = p->error == YAML_READER_ERROR ? p->mark : p->problem_mark;
-    return fail(l, mark, p->problem == NULL ? "not valid YAML" : p->problem);
+    return fail_syntax(l);
+}
+
+static int count_expanded(struct loader *l, yaml_mark_t mark, size_t len)
+{
+    char what[128];
+
+    l->expanded += len;
+    if (l->expanded <= YAML_EXPANDED_MAX)
+        return 0;
+    snprintf(what, sizeof(what), "the document expands to more than %d MB (aliases count as often as they are used)",
+             YAML_EXPANDED_MAX >> 20);
+    return fail(l, mark, what);
 }
 
 static int count_node(struct loader *l, yaml_mark_t mark)
@@ -325,14 +363,18 @@ static int count_copied(struct loader *l, yaml_mark_t mark, const json_t *value,
 
     if (rv == 0 && l->depth + depth > YAML_DEPTH_MAX)
         return fail(l, mark, "nested too deeply");
-    if (json_is_array(value)) {
+    if (rv == 0 && json_is_string(value)) {
+        rv = count_expanded(l, mark, json_string_length(value));
+    } else if (json_is_array(value)) {
         for (size_t i = 0; i < json_array_size(value) && rv == 0; i++)
             rv = count_copied(l, mark, json_array_get(value, i), depth + 1);
     } else if (json_is_object(value)) {
         for (void *at = json_object_iter((json_t *)(uintptr_t)value); at != NULL && rv == 0;
              at = json_object_iter_next((json_t *)(uintptr_t)value, at)) {
             item = json_object_iter_value(at);
-            rv = count_copied(l, mark, item, depth + 1);
+            rv = count_expanded(l, mark, strlen(json_object_iter_key(at)));
+            if (rv == 0)
+                rv = count_copied(l, mark, item, depth + 1);
         }
     }
     return rv;
@@ -353,17 +395,10 @@ static int alias_value(struct loader *l, const yaml_event_t *event, json_t **ret
     return *ret == NULL ? ERR_NOMEM : 0;
 }
 
-/* Remember a finished node under its anchor; the copy keeps later changes out. */
+/* Remember a finished node under its anchor. It does not change any more, so nested anchors cost no copies. */
 static int keep_anchor(struct loader *l, const yaml_char_t *anchor, json_t *value)
 {
-    json_t *copy;
-
-    if (anchor == NULL)
-        return 0;
-    copy = json_deep_copy(value);
-    return copy == NULL || json_object_set_new(l->anchors, (const char *)anchor, copy) != 0
-               ? ERR_NOMEM
-               : 0;
+    return anchor == NULL || json_object_set(l->anchors, (const char *)anchor, value) == 0 ? 0 : ERR_NOMEM;
 }
 
 static const char *core_tag(const yaml_char_t *tag)
@@ -411,6 +446,8 @@ static int note_position(struct loader *l, yaml_mark_t mark)
 
     if (l->positions == NULL)
         return 0;
+    if (count_expanded(l, mark, l->path.len) != 0)
+        return ERR_INVALID;
     snprintf(text, sizeof(text), "%zu:%zu", mark.line + 1, mark.column + 1);
     return json_object_set_new(l->positions, buf_cstr(&l->path), json_string(text)) == 0
                ? 0
@@ -473,6 +510,8 @@ static int key_text(struct loader *l, const yaml_event_t *event, char **ret, boo
         text = json_string_value(value);
         if (text == NULL)
             return fail(l, event->start_mark, "expected text as the key");
+        if (count_expanded(l, event->start_mark, strlen(text)) != 0)
+            return ERR_INVALID;
     } else if (event->type == YAML_SCALAR_EVENT) {
         text = (const char *)event->data.scalar.value;
         if (strlen(text) != event->data.scalar.length)
@@ -646,6 +685,8 @@ static int stream_value(struct loader *l, json_t **ret)
         if (rv != 0)
             return rv;
         type = event.type;
+        if (type == YAML_DOCUMENT_END_EVENT && !event.data.document_end.implicit)
+            l->end_line = event.start_mark.line + 1;
         if (type == YAML_DOCUMENT_START_EVENT && *ret != NULL)
             rv = fail(l, event.start_mark, "expected one document only");
         else if (type == YAML_DOCUMENT_START_EVENT || type == YAML_DOCUMENT_END_EVENT)
@@ -662,6 +703,8 @@ static int load(struct loader *l, const char *text, size_t len, json_t **ret)
     json_t *value = NULL;
     int rv;
 
+    l->text = text;
+    l->len = len;
     l->anchors = json_object();
     if (l->anchors == NULL || !yaml_parser_initialize(&l->parser)) {
         json_decref(l->anchors);

@@ -8,6 +8,7 @@
 /* What the configuration needs beyond yaml_parse(): where each key stood. */
 
 enum { YAML_LEN_MAX = 1 << 20, YAML_DEPTH_MAX = 64, YAML_NODES_MAX = 65536 };
+enum { YAML_EXPANDED_MAX = 8 << 20 }; /* bytes of what aliases repeat, and of the paths of positions */
 
 /* Like yaml_parse(). *ret_positions is an object: dotted path ("postgresql.pg_hba[2]") -> text
  * "line:column" of the key or list item. *ret_duplicates is an array of texts "line:column: path"

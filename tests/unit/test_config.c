@@ -415,6 +415,19 @@ static void test_warnings(void **state)
     }
 }
 
+static void test_syntax_hints(void **state)
+{
+    char variable[] = "PATRONI_LOG_STATIC_FIELDS={\"a\": 1 \"b\": 2}", *const vars[] = {variable, NULL};
+    struct fixture *f = *state;
+
+    load_env(f, "scope: a\ntags:\n\xc2\xa0\xc2\xa0nofailover: true\n", NULL, CONFIG_CLI); /* it parses, with a key at the top */
+    assert_line(&f->report.warnings, ":3:1: this is a no-break space");
+    load_env(f, "scope: 'a\xc2\xa0z' # b:\xc2\xa0z\n", NULL, CONFIG_CLI);
+    assert_null(strstr(buf_cstr(&f->report.warnings), "no-break"));
+    load_env(f, "scope: a\n", vars, CONFIG_CLI);
+    assert_line(&f->report.errors, "1:12: did not find expected ',' or '}'");
+}
+
 static void test_raft_timings_in_one_warning(void **state)
 {
     struct fixture *f = *state;
@@ -1097,6 +1110,7 @@ int main(void)
         TEST(test_all_problems_of_dcs),
         TEST(test_bad_addresses),
         TEST(test_warnings),
+        TEST(test_syntax_hints),
         TEST(test_raft_timings_in_one_warning),
         TEST(test_required),
         TEST(test_store_sections),

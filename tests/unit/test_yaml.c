@@ -181,6 +181,63 @@ static void test_errors(void **state)
     }
 }
 
+static void test_hints(void **state)
+{
+    static const struct {
+        const char *yaml, *place, *hint;
+    } cases[] = {
+        {"a:\n\tb: 1\n", "2:1: ", "indent with spaces"},
+        {"a:\n  b: 1\n\tc: 2\n", "3:1: ", "indent with spaces"},
+        {"a:\n  - x\n  \t- y: 1\n", "3:3: ", "indent with spaces"},
+        {"\xc3\xa4: @secret\n", "1:4: ", "must be put in quotes"},
+        {"a:\n  - `secret\n", "2:5: ", "must be put in quotes"},
+        {"a: 1\nb:\xc2\xa0secret\nc: 2\n", "2:3: ", "no-break space"},
+        {"a:\n  b:\xc2\xa0secret\n  c: 2\n", "2:5: ", "no-break space"},
+        {"a:\n  b: 1\n\xc2\xa0 c: 2\n  d: 3\n", "3:1: ", "no-break space"},
+        {"a: 1\n...\n\nraft:\n  b: 2\n", "4:1: ", "after the \"...\" on line 2"},
+        {"{\"a\": 1,\n \"b\" 2}", "2:6: ", "expected ',' or '}'"},
+    };
+    char errmsg[ERRMSG_LEN];
+    json_t *value = NULL;
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        assert_int_equal(yaml_parse(cases[i].yaml, strlen(cases[i].yaml), &value, errmsg), ERR_INVALID);
+        if (strstr(errmsg, cases[i].place) != errmsg || strstr(errmsg, cases[i].hint) == NULL ||
+            strstr(errmsg, "secret") != NULL)
+            fail_msg("%s: %s", cases[i].yaml, errmsg);
+    }
+    assert_int_equal(yaml_parse("a: 1\n...\n# end\n", 15, &value, errmsg), 0);
+    json_decref(value);
+}
+
+/* A text of 400 kB is repeated as a value, inside a list, as a key inside a map, and as a key. */
+static void test_expanded_size(void **state)
+{
+    static const char *const shapes[][3] = {
+        {"s: &s ", "", "*s,"}, {"s: &s [", "]", "*s,"}, {"s: &s {? ", " : 1}", "*s,"}, {"s: &s ", "", "{*s : 1},"}};
+    enum { LEN = 400000, FIT = YAML_EXPANDED_MAX / LEN };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(shapes) / sizeof(shapes[0]); i++) {
+        for (unsigned uses = FIT; uses <= FIT + 1; uses++) {
+            char errmsg[ERRMSG_LEN] = "";
+            json_t *value = NULL;
+            struct buf text;
+
+            buf_init(&text, YAML_LEN_MAX);
+            buf_printf(&text, "%sx%0*d%s\nl: [", shapes[i][0], LEN, 0, shapes[i][1]);
+            for (unsigned k = 0; k < uses; k++)
+                buf_printf(&text, "%s", shapes[i][2]);
+            buf_printf(&text, "]");
+            assert_int_equal(yaml_parse(buf_cstr(&text), text.len, &value, errmsg), uses == FIT ? 0 : ERR_INVALID);
+            assert_true(uses == FIT || strstr(errmsg, "expands to more than 8 MB") != NULL);
+            json_decref(value);
+            buf_close(&text);
+        }
+    }
+}
+
 static int parse_repeated(const char *part, size_t n, const char *tail, char *errmsg)
 {
     size_t len = strlen(part);
@@ -512,6 +569,8 @@ int main(void)
         cmocka_unit_test(test_values),
         cmocka_unit_test(test_errors),
         cmocka_unit_test(test_bounds),
+        cmocka_unit_test(test_hints),
+        cmocka_unit_test(test_expanded_size),
         cmocka_unit_test(test_positions),
         cmocka_unit_test(test_dump),
         cmocka_unit_test(test_dump_reads_back),

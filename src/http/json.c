@@ -96,20 +96,37 @@ void json_scalar_text(const json_t *value, char *ret, size_t len)
     }
 }
 
+/* Jansson's cause is followed by a piece of the body, which must not get into an HTML page. */
+static void reply_malformed(struct http_request *r, const json_error_t *error)
+{
+    const char *quote = strstr(error->text, " near '");
+    char message[256];
+
+    snprintf(message, sizeof message, "Bad Request: malformed JSON at line %d, column %d: %.*s", error->line,
+             error->column, quote != NULL ? (int)(quote - error->text) : (int)strlen(error->text), error->text);
+    reply_error(r, 400, message);
+}
+
 json_t *json_body(struct http_request *r, bool optional)
 {
+    json_error_t error;
     json_t *body;
 
     if (!r->has_length || r->body_len == 0) {
         if (optional)
             return json_object();
-        reply_error(r, r->has_length ? 400 : 411, NULL);
+        reply_error(r, r->has_length ? 400 : 411, r->has_length ? "Bad Request: the body is empty" : NULL);
         return NULL;
     }
-    body = json_loadb(r->body, r->body_len, JSON_REJECT_DUPLICATES, NULL);
+    body = json_loadb(r->body, r->body_len, JSON_REJECT_DUPLICATES | JSON_DECODE_ANY, &error);
+    if (body == NULL) {
+        reply_malformed(r, &error);
+        return NULL;
+    }
     if (!json_is_object(body) || (!optional && json_object_size(body) == 0)) {
+        reply_error(r, 400, json_is_object(body) ? "Bad Request: the JSON object is empty"
+                                                 : "Bad Request: the body must be a JSON object");
         json_decref(body);
-        reply_error(r, 400, NULL);
         return NULL;
     }
     return body;

@@ -249,6 +249,21 @@ static void node_dcs_fatal(void *ctx, int err, const char *errmsg)
     agent_stop(n->agent);
 }
 
+static void node_dcs_relayed(void *ctx, uint64_t from, const void *bytes, size_t len)
+{
+    struct node *n = ctx;
+
+    if (n->http != NULL)
+        http_relayed(n->http, from, bytes, len);
+}
+
+static int node_relay(void *ctx, uint64_t to, const void *bytes, size_t len)
+{
+    struct node *n = ctx;
+
+    return dcs_relay(n->dcs, to, bytes, len);
+}
+
 static void node_pg_changed(void *ctx)
 {
     struct node *n = ctx;
@@ -557,7 +572,8 @@ static int node_open(struct node *n, char *errmsg)
         .log = n->log,
     };
     struct dcs_hooks dcs_hooks = {
-        .ctx = n, .changed = node_dcs_changed, .leased = node_dcs_leased, .fatal = node_dcs_fatal};
+        .ctx = n, .changed = node_dcs_changed, .leased = node_dcs_leased, .fatal = node_dcs_fatal,
+        .relayed = node_dcs_relayed};
     struct pg_config pg_cfg = {
         .config = c, .clock = &n->clock, .loop = &n->loop, .guard = n->guard, .log = n->log};
     struct pg_hooks pg_hooks = {.ctx = n, .changed = node_pg_changed, .done = node_pg_done};
@@ -639,6 +655,9 @@ static int node_open(struct node *n, char *errmsg)
     }
     http_cfg.agent = n->agent;
     http_cfg.local = &n->local;
+    http_cfg.socket_dir = c->raft.data_dir;
+    if (c->raft.password != NULL || c->raft.certfile != NULL) /* else any local user can pose as a peer */
+        http_cfg.relay = node_relay;
     return http_new(&http_cfg, &n->http, errmsg);
 }
 

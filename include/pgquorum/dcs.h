@@ -28,6 +28,8 @@ struct dcs_hooks {
     void (*leased)(void *ctx, uint64_t epoch, uint64_t until_ms);
     /* the node cannot go on: say so and exit (duplicate name, damage, disk) */
     void (*fatal)(void *ctx, int err, const char *errmsg);
+    /* what another node sent with dcs_relay(); may be NULL */
+    void (*relayed)(void *ctx, uint64_t from, const void *bytes, size_t len);
 };
 
 struct dcs_config {
@@ -129,6 +131,9 @@ uint64_t dcs_failsafe_version(const struct dcs *d);
 bool dcs_failsafe_active(const struct dcs *d);
 bool dcs_bound(const struct dcs *d);
 const struct lease_voter *dcs_lease_voter(const struct dcs *d); /* what this node has promised */
+
+/* Send a message of the REST API to another node, behind all Raft traffic. It may be lost. Errors as peers_send(). */
+int dcs_relay(struct dcs *d, uint64_t to, const void *bytes, size_t len);
 
 /* Our status: sent at once when it changed materially, with every RENEW, and each second. */
 void dcs_publish(struct dcs *d, const struct member_status *status, bool now);

@@ -21,6 +21,9 @@ struct http_config {
     struct log *log;
     const struct local_status *local; /* borrowed like the agent, may be NULL; http_notify() after a change */
     void (*reload)(void *ctx); /* POST /reload: as SIGHUP, carried out later, never from inside */
+    /* Send to another node, as dcs_relay(). NULL: the peers are not authenticated, so nothing is relayed either way. */
+    int (*relay)(void *ctx, uint64_t to, const void *bytes, size_t len);
+    const char *socket_dir; /* for the Unix socket (api_socket.h), NULL none; borrowed during http_new */
     void *ctx;
 };
 
@@ -38,6 +41,9 @@ int http_port(const struct http *h);
  * are looked at. Also ends requests and connections whose time is up. Cheap; call it on the loop.
  */
 void http_notify(struct http *h);
+
+/* What `relay` of another node has sent. */
+void http_relayed(struct http *h, uint64_t from, const void *bytes, size_t len);
 
 /* New local configuration: credentials, allowlist and headers at once; TLS files and a changed
  * listener in the background (what fails is logged and the old one stays in use). `config` is

@@ -31,6 +31,8 @@ struct http_call {
     const char *method;   /* NULL: GET */
     const char *body;     /* JSON text, NULL none */
     const char *if_match; /* header's value, NULL none */
+    /* Not NULL: ask the agent with this Raft directory to deliver it (api_socket.h). ERR_NOTFOUND: there is none. */
+    const char *socket_dir;
     /* the answer: valid when err is 0; release with http_call_close() */
     bool done;
     int err; /* ERR_TIMEOUT, ERR_CONN, ERR_MALFORMED, ERR_TOOBIG, ERR_INVALID (url), ERR_CANCELED */

@@ -38,6 +38,7 @@ enum frame_kind { /* on the wire: never renumber */
     FRAME_OUTCOME = 9,
     FRAME_JOIN = 10,     /* a node without an id asks a member to take it in */
     FRAME_ADMITTED = 11, /* its id, or why not */
+    FRAME_RELAY = 12,    /* an API request or its answer; only to a peer whose hello says that it knows this kind */
     FRAME_KINDS
 };
 enum frame_class { CLASS_URGENT = 0, CLASS_NORMAL = 1, CLASS_BULK = 2, CLASS_NR };
@@ -140,7 +141,7 @@ void peers_run(struct peers *p);
  * when the connection is replaced within 500 ms. Everything else that was queued is lost with the
  * connection. Frames of one class arrive in order; of several classes they may overtake each other.
  * ERR_CONN when not connected, ERR_BUSY when the queue of that class is full, ERR_TOOBIG above
- * FRAME_LEN_MAX. */
+ * FRAME_LEN_MAX, ERR_NEWER when the peer does not know this kind. */
 int peers_send(struct peers *p, uint64_t to, enum frame_kind kind, enum frame_class cls,
                const void *bytes, size_t len);
 /* Borrowed, until the next call that is not const (guests come and go). */

@@ -27,6 +27,7 @@ add_library(base STATIC
   trace.c
   uv_ports.c
   address.c
+  api_socket.c
   tls.c
   tls_file.c
   net_uv.c)

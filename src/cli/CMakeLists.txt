@@ -5,6 +5,7 @@ add_library(cli STATIC
   options.c
   common.c
   find.c
+  request.c
   table.c
   prompt.c
   when.c
@@ -17,6 +18,7 @@ add_library(cli STATIC
   state_verb.c
   slots_verb.c
   members.c
+  member_args.c
   members_verbs.c
   restart_verb.c
   pause_verb.c

@@ -41,6 +41,8 @@ const char *cli_environ(const struct cli *cli, const char *name)
     return NULL;
 }
 
+#define PERMISSION_DENIED "cannot read %s: permission denied; run this command as root or as the agent's user"
+
 /* The file to use: *ret_path is empty when there is none, which is no error. */
 static int config_path(const struct cli *cli, char *ret_path, size_t len)
 {
@@ -54,6 +56,8 @@ static int config_path(const struct cli *cli, char *ret_path, size_t len)
         snprintf(ret_path, len, "%s", given);
         if (access(given, R_OK) == 0)
             return 0;
+        if (errno == EACCES)
+            return cli_error(cli, PERMISSION_DENIED, given);
         return cli_error(cli,
                          "Provided config file %s not existing or no read rights. Check the "
                          "-c/--config-file parameter",
@@ -66,6 +70,8 @@ static int config_path(const struct cli *cli, char *ret_path, size_t len)
         snprintf(ret_path, len, "%s", usual[i]);
         if (access(ret_path, R_OK) == 0)
             return 0;
+        if (errno == EACCES && cli->nodes == NULL)
+            fprintf(cli->io.err, "Warning: " PERMISSION_DENIED "\n", ret_path);
     }
     ret_path[0] = '\0';
     return 0;

@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "request.h"
 
 #include "pgquorum/dynconf.h"
 
@@ -11,7 +12,7 @@
 /* show-config and edit-config. An edit is a compare-and-set: the version that was read goes back as
  * If-Match. */
 
-/* version NULL: the one in use. */
+/* version NULL: the one in use. True with *ret_config NULL: the node says that there is none. False: the error is printed. */
 static bool config_get(const struct cli *cli, const struct cluster *c, const char *version, struct http_call *ret,
                        json_t **ret_config)
 {
@@ -20,15 +21,10 @@ static bool config_get(const struct cli *cli, const struct cluster *c, const cha
     if (version != NULL)
         snprintf(path, sizeof(path), "/config?version=%llu", strtoull(version, NULL, 10));
     *ret_config = NULL;
-    if (!cluster_read(cli, c, path, ret))
-        return false;
-    if (ret->status == 200)
-        *ret_config = json_loads(buf_cstr(&ret->answer), 0, NULL);
-    if (json_is_object(*ret_config))
+    if (cluster_read(cli, c, path, ret) && (ret->status == 404 || ret->status == 502))
         return true;
-    json_decref(*ret_config);
-    *ret_config = NULL;
-    return true;
+    *ret_config = request_json(cli, ret, JSON_OBJECT, "the configuration");
+    return *ret_config != NULL;
 }
 
 /* The cluster's configuration. 0 or the exit code. */
@@ -43,7 +39,7 @@ static int config_read(struct cli *cli, struct cluster *ret_cluster, struct http
     if (json_object_get(ret_cluster->document, "scope") == NULL) /* another cluster's nodes */
         rv = cli_error(cli, "The config key does not exist in the cluster %s", ret_cluster->name);
     else if (!config_get(cli, ret_cluster, NULL, ret_call, ret_config))
-        rv = cli_error(cli, "the configuration cannot be read: %s", ret_call->errmsg);
+        rv = 1;
     else if (*ret_config == NULL)
         rv = cli_error(cli, "The config key does not exist in the cluster %s", ret_cluster->name);
     if (rv != 0) {
@@ -59,9 +55,7 @@ static json_t *config_earlier(const struct cli *cli, const struct cluster *c, co
     struct http_call call = {0};
     json_t *config = NULL;
 
-    if (!config_get(cli, c, version, &call, &config))
-        (void)cli_error(cli, "the configuration cannot be read: %s", call.errmsg);
-    else if (config == NULL)
+    if (config_get(cli, c, version, &call, &config) && config == NULL)
         (void)cli_error(cli, "There is no version %s; show-config --versions lists them", version);
     http_call_close(&call);
     return config;
@@ -78,10 +72,11 @@ static int versions_print(const struct cli *cli, const struct cluster *c)
 
     if (rv != 0)
         return rv;
-    if (!cluster_read(cli, c, "/config?versions=true", &call) || call.status != 200) {
-        rv = cli_error(cli, "the versions cannot be read: %s", call.errmsg);
+    (void)cluster_read(cli, c, "/config?versions=true", &call);
+    versions = request_json(cli, &call, JSON_ARRAY, "the versions");
+    if (versions == NULL) {
+        rv = 1;
     } else {
-        versions = json_loads(buf_cstr(&call.answer), 0, NULL);
         rows = json_array();
         json_array_foreach(versions, i, version)
             json_array_append_new(rows, json_pack("[O,O,O]", json_object_get(version, "version"),

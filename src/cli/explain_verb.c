@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "request.h"
 
 /* explain: why there is a leader or none, who may take over, what the loss of each member would mean. */
 
@@ -70,10 +71,11 @@ int explain_verb(struct cli *cli)
         rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
     if (rv != 0)
         return rv;
-    if (!cli_call(cli, c.base, "GET", "/explain", NULL, CLI_CALL_MS, &call) || call.status != 200) {
-        rv = cli_error(cli, "%s does not explain itself: %s", c.base[0] != '\0' ? c.base : c.name, call.err != 0 ? call.errmsg : "too old");
+    (void)cli_call(cli, c.base, "GET", "/explain", NULL, CLI_CALL_MS, &call);
+    answer = request_json(cli, &call, JSON_OBJECT, "the explanation");
+    if (answer == NULL) {
+        rv = 1;
     } else {
-        answer = json_loads(buf_cstr(&call.answer), 0, NULL);
         if (format == FORMAT_PRETTY) {
             explain_print(cli, answer);
         } else {

@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "request.h"
 
 #include "pgquorum/dynconf.h"
 
@@ -222,12 +223,17 @@ static uint64_t document_age_ms(const json_t *document)
     return age_ms > 0 ? (uint64_t)age_ms : 0;
 }
 
+static bool has_state(const struct search *s, size_t i)
+{
+    return s->calls[2 * i + 1].err == 0 && s->calls[2 * i + 1].status == 200;
+}
+
 static bool enough_cb(void *ctx, struct http_call *call)
 {
     struct search *s = ctx;
     const json_t *document = node_document(s, call_node(s, call));
 
-    return document != NULL && document_quorum(document);
+    return document != NULL && document_quorum(document) && has_state(s, call_node(s, call));
 }
 
 /* Ask those that were not asked yet. */
@@ -282,6 +288,15 @@ static bool search_better(const json_t *one, const json_t *other)
     return document_age_ms(one) < document_age_ms(other);
 }
 
+/* The first complete answer with a quorum cancels the other calls, and some of those nodes had answered /cluster only. */
+static bool node_better(const struct search *s, size_t one, size_t other)
+{
+    if (document_quorum(s->documents[one]) && document_quorum(s->documents[other]) &&
+        has_state(s, one) != has_state(s, other))
+        return has_state(s, one);
+    return search_better(s->documents[one], s->documents[other]);
+}
+
 /* Index of the best answer, nodes_nr when there is none. */
 static size_t search_best(struct search *s)
 {
@@ -291,7 +306,7 @@ static size_t search_best(struct search *s)
         const json_t *document = node_document(s, i);
 
         if (document != NULL &&
-            (best == s->nodes_nr || search_better(document, s->documents[best])))
+            (best == s->nodes_nr || node_better(s, i, best)))
             best = i;
     }
     return best;
@@ -333,14 +348,14 @@ static int search_failed(const struct cli *cli, const struct search *s, const ch
     return 1;
 }
 
-static void cluster_take(struct search *s, size_t best, const char *name, struct cluster *ret)
+static void cluster_take(const struct cli *cli, struct search *s, size_t best, const char *name, struct cluster *ret)
 {
     const char *scope = json_string_value(json_object_get(s->documents[best], "scope"));
-    const struct http_call *state = &s->calls[2 * best + 1];
 
     memset(ret, 0, sizeof(*ret));
     snprintf(ret->name, sizeof(ret->name), "%s", name != NULL ? name : scope != NULL ? scope : "");
     if (scope != NULL && strcmp(scope, ret->name) != 0) { /* nothing is known of that one */
+        fprintf(cli->io.err, "Warning: the nodes that answer belong to cluster %s, not %s\n", scope, ret->name);
         ret->document = json_pack("{s:[]}", "members");
         ret->state = json_object();
         ret->quorum = true;
@@ -349,7 +364,7 @@ static void cluster_take(struct search *s, size_t best, const char *name, struct
         ret->quorum = document_quorum(s->documents[best]);
         ret->age_ms = document_age_ms(s->documents[best]);
         ret->document = json_incref(s->documents[best]);
-        if (state->err == 0 && state->status == 200)
+        if (has_state(s, best))
             ret->state = json_loads(buf_cstr(&s->calls[2 * best + 1].answer), 0, NULL);
     }
 }
@@ -368,21 +383,16 @@ static int cluster_need_state(const struct cli *cli, struct cluster *c)
     return rv;
 }
 
-int cluster_find(struct cli *cli, const char *name, struct cluster *ret)
+static int cluster_search(struct cli *cli, const char *name, struct cluster *ret)
 {
     uint64_t start_ms = find_now_ms(), now_ms;
     struct search *s;
     size_t best;
     int rv;
 
-    rv = cli_open(cli);
-    if (rv != 0)
-        return rv;
     s = calloc(1, sizeof(*s));
     if (s == NULL)
         return cli_error(cli, "out of memory");
-    if (name == NULL)
-        name = cli->config->scope;
     rv = nodes_first(cli, s);
     if (rv != 0)
         goto out;
@@ -403,7 +413,7 @@ int cluster_find(struct cli *cli, const char *name, struct cluster *ret)
     if (best == s->nodes_nr)
         rv = search_failed(cli, s, name);
     else
-        cluster_take(s, best, name, ret);
+        cluster_take(cli, s, best, name, ret);
     if (rv == 0)
         rv = cluster_need_state(cli, ret);
 out:
@@ -414,6 +424,20 @@ out:
     }
     free(s);
     return rv;
+}
+
+int cluster_find(struct cli *cli, const char *name, struct cluster *ret)
+{
+    int rv = cli_open(cli);
+
+    return rv != 0 ? rv : cluster_search(cli, name != NULL ? name : cli->config->scope, ret);
+}
+
+int cluster_find_any(struct cli *cli, struct cluster *ret)
+{
+    int rv = cli_open(cli);
+
+    return rv != 0 ? rv : cluster_search(cli, NULL, ret);
 }
 
 void cluster_close(struct cluster *c)
@@ -542,6 +566,8 @@ bool cli_call(const struct cli *cli, const char *base, const char *method, const
     ret->method = method;
     ret->body = body;
     http_client_run(cli->http, ret, 1, timeout_ms, NULL, NULL);
+    if (request_refused(ret) && strcmp(method, "GET") != 0)
+        request_retry_locally(cli, ret, timeout_ms);
     ret->url = NULL;
     return ret->err == 0;
 }
@@ -568,9 +594,8 @@ static bool call_try(const struct cli *cli, const char *base, const char *method
     return cli_call(cli, base, method, path, body, timeout_ms, ret) || ret->sent;
 }
 
-bool cluster_call(const struct cli *cli, const struct cluster *c, const json_t *first,
-                  const char *method, const char *path, const char *body, unsigned timeout_ms,
-                  struct http_call *ret)
+static bool call_any(const struct cli *cli, const struct cluster *c, const json_t *first, const char *method,
+                     const char *path, const char *body, unsigned timeout_ms, struct http_call *ret)
 {
     char base[URL_LEN];
     const json_t *member;
@@ -591,6 +616,27 @@ bool cluster_call(const struct cli *cli, const struct cluster *c, const json_t *
             return ret->err == 0;
     }
     return false;
+}
+
+bool cluster_call(const struct cli *cli, const struct cluster *c, const json_t *first,
+                  const char *method, const char *path, const char *body, unsigned timeout_ms,
+                  struct http_call *ret)
+{
+    const json_t *own = cli->config->name != NULL ? cluster_member(c, cli->config->name) : NULL;
+    struct http_call again = {.if_match = ret->if_match};
+    bool answered = call_any(cli, c, first, method, path, body, timeout_ms, ret);
+    char base[URL_LEN];
+
+    /* Any member takes these requests. The local agent may be unable to forward to the one that refused. */
+    if (!answered || !request_refused(ret) || own == NULL || own == first || !member_base(own, base))
+        return answered;
+    if (!call_try(cli, base, method, path, body, timeout_ms, &again) || request_refused(&again)) {
+        http_call_close(&again);
+        return true;
+    }
+    http_call_close(ret);
+    *ret = again;
+    return ret->err == 0;
 }
 
 json_t *cli_get_json(const struct cli *cli, const char *base, const char *path)

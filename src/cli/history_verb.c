@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "request.h"
 
 /* history: one line per timeline that ended. */
 
@@ -43,12 +44,11 @@ int history_verb(struct cli *cli)
     if (rv != 0)
         return rv;
     cluster_say_quorum(cli, &c);
-    if (json_object_get(c.document, "scope") != NULL &&
-        (!cluster_read(cli, &c, "/history", &call) ||
-         call.status != 200)) {
-        rv = cli_error(cli, "the history cannot be read: %s", call.errmsg);
+    (void)cluster_read(cli, &c, "/history", &call);
+    history = request_json(cli, &call, JSON_ARRAY, "the history");
+    if (history == NULL) {
+        rv = 1;
     } else {
-        history = json_loads(buf_cstr(&call.answer), 0, NULL);
         rows = history_rows(history);
         table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
         json_decref(rows);

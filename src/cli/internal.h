@@ -29,6 +29,7 @@ struct cli_args { /* texts are borrowed from argv */
     unsigned options_nr;
     const char *texts[CLI_ARGS_MAX]; /* positional */
     unsigned texts_nr;
+    char cluster_name[NAME_LEN]; /* texts[0] if cluster_find_members() has supplied it */
 };
 
 struct cli {
@@ -83,6 +84,11 @@ struct cluster {
 
 /* Ask all nodes at once. name NULL: the configuration's scope. 0 or the exit code (printed). */
 int cluster_find(struct cli *cli, const char *name, struct cluster *ret);
+/* The same for whichever cluster the nodes serve. */
+int cluster_find_any(struct cli *cli, struct cluster *ret);
+/* The same for [CLUSTER_NAME] [MEMBER_NAMES]..., followed by `trailing` other arguments. Afterwards args.texts[0] is the
+ * cluster's name, also if it was left out (member_args.c). */
+int cluster_find_members(struct cli *cli, unsigned trailing, struct cluster *ret);
 void cluster_close(struct cluster *c);
 /* REST addresses of the nodes that -d names, or else the configuration. How many. */
 unsigned cluster_addresses(const struct cli *cli, char (*ret)[URL_LEN], unsigned max);
@@ -215,6 +221,7 @@ int validate_config_verb(struct cli *cli);
 int generate_config_verb(struct cli *cli);
 int generate_sample_config_verb(struct cli *cli);
 int completion_verb(struct cli *cli);
+int help_verb(struct cli *cli);
 int manual_verb(struct cli *cli);
 
 #endif

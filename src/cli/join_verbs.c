@@ -151,7 +151,7 @@ static int replace_follow(struct cli *cli, const char *scope, const char *old_na
         cli_sleep_ms(FOLLOW_MS);
         if (cluster_find(cli, scope, &c) != 0)
             continue; /* it goes on without us, and we look again */
-        under_way = !c.quorum || json_object_get(c.document, "replacing") != NULL;
+        under_way = !c.quorum || c.base[0] == '\0' || json_object_get(c.document, "replacing") != NULL;
         member = cluster_member(&c, old_name) != NULL;
         follow_say(&f, member_text(c.document, "membership"));
         cluster_close(&c);

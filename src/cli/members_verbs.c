@@ -10,9 +10,7 @@ enum { REINIT_POLL_MS = 500 };
 
 int cluster_required(struct cli *cli, struct cluster *ret)
 {
-    if (cli->args.texts_nr == 0)
-        return cli_usage_error(cli, "Missing argument 'CLUSTER_NAME'.");
-    return cluster_find(cli, cli->args.texts[0], ret);
+    return cluster_find_members(cli, 0, ret);
 }
 
 /* A witness has no PostgreSQL to do anything with. */
@@ -184,10 +182,13 @@ static int reinit_members(const struct cli *cli, json_t *members)
     while (i < json_array_size(members)) {
         json_t *member = json_array_get(members, i);
         json_t *status = cli_flag(cli, "wait") ? reinit_status(cli, member) : NULL;
+        bool unknown = cli_flag(cli, "wait") && status == NULL; /* the old server would pass for the new one */
 
         json_object_set_new(member, "old_start", json_string(member_text(status, "postmaster_start_time")));
         json_decref(status);
-        if (reinit_member(cli, member) == 0) {
+        if (unknown)
+            cli_say(cli, "Failed: reinitialize for member %s, it does not answer /patroni", member_text(member, "name"));
+        if (!unknown && reinit_member(cli, member) == 0) {
             i++;
         } else {
             json_array_remove(members, i);
@@ -285,8 +286,7 @@ static int flush_switchover(const struct cli *cli, const struct cluster *c)
 
 int flush_verb(struct cli *cli)
 {
-    unsigned last = cli->args.texts_nr > 0 ? cli->args.texts_nr - 1 : 0;
-    const char *what = cli->args.texts_nr > 1 ? cli->args.texts[last] : "", *role;
+    const char *what = cli->args.texts_nr > 0 ? cli->args.texts[cli->args.texts_nr - 1] : "", *role;
     json_t *members;
     struct cluster c;
     int rv = role_get(cli, "any", &role);
@@ -298,13 +298,13 @@ int flush_verb(struct cli *cli)
                                "Invalid value for 'TARGET': '%s' is not one of 'restart', "
                                "'switchover'.",
                                what);
-    rv = cluster_required(cli, &c);
+    rv = cluster_find_members(cli, 1, &c);
     if (rv != 0)
         return rv;
     if (strcmp(what, "switchover") == 0) {
         rv = flush_switchover(cli, &c);
     } else {
-        rv = members_select(cli, &c, role, 1, last, &members);
+        rv = members_select(cli, &c, role, 1, cli->args.texts_nr - 1, &members);
         if (rv == 0) {
             rv = members_confirm(cli, members, "flush");
             if (rv == 0)

@@ -1,5 +1,7 @@
 #include "internal.h"
 
+#include "pgquorum/nearest.h"
+
 #include <assert.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -13,7 +15,7 @@ const struct cli_option cli_global_options[] = {
     {'d', "dcs-url", "NODES", "REST addresses of nodes: [http[s]://]host[:port],..."},
     {0, "dcs", "NODES", "The same"},
     {'k', "insecure", NULL, "Do not verify the certificates of nodes"},
-    {0, "help", NULL, "Show this text"},
+    {'h', "help", NULL, "Show this text"},
     {0, NULL, NULL, NULL},
 };
 
@@ -139,6 +141,23 @@ static int option_take(struct parse *p, const struct cli_option *o, const char *
     return 0;
 }
 
+static int no_such_option(const struct cli *cli, const char *text, size_t len)
+{
+    const struct cli_option *lists[] = {cli->verb != NULL ? cli->verb->options : NULL, cli_global_options};
+    char name[CLI_TEXT_LEN];
+    struct nearest search;
+
+    snprintf(name, sizeof(name), "%.*s", (int)len, text);
+    search = nearest_begin(name);
+    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
+        for (const struct cli_option *o = lists[i]; o != NULL && !cli_option_ends(o); o++)
+            if (o->name != NULL)
+                nearest_offer(&search, o->name);
+    if (search.best == NULL)
+        return cli_usage_error(cli, "No such option: --%s", name);
+    return cli_usage_error(cli, "No such option: --%s. Did you mean --%s?", name, search.best);
+}
+
 static int option_long(struct parse *p, const char *text)
 {
     const char *equals = strchr(text, '=');
@@ -146,7 +165,7 @@ static int option_long(struct parse *p, const char *text)
     const struct cli_option *o = option_find(p->cli, 0, text, len);
 
     if (o == NULL)
-        return usage_exit(cli_usage_error(p->cli, "No such option: --%.*s", (int)len, text));
+        return usage_exit(no_such_option(p->cli, text, len));
     if (o->value == NULL && equals != NULL)
         return usage_exit(cli_usage_error(p->cli, "Option '--%s' does not take a value.", o->name));
     if (o->value == NULL)
@@ -178,21 +197,51 @@ static int option_letters(struct parse *p, const char *text)
     return 0;
 }
 
-static int verb_take(struct parse *p, const char *name)
+/* NULL after the usage error, which suggests the only command with the same beginning, or else the nearest. */
+static const struct cli_verb *verb_find(const struct cli *cli, const char *name)
 {
-    size_t n;
+    size_t n, alike_nr = 0;
     const struct cli_verb *verbs = cli_verbs(&n);
+    struct nearest search = nearest_begin(name);
+    const char *alike = NULL;
 
     for (size_t i = 0; i < n; i++) {
-        if (strcmp(verbs[i].name, name) != 0)
-            continue;
-        if (verbs[i].run == NULL)
-            return usage_exit(cli_usage_error(p->cli, "'%s' comes first: %s %s %s", name,
-                                              p->cli->program, name, verbs[i].usage));
-        p->cli->verb = &verbs[i];
-        return 0;
+        if (strcmp(verbs[i].name, name) == 0)
+            return &verbs[i];
+        nearest_offer(&search, verbs[i].name);
+        if (strncmp(verbs[i].name, name, strlen(name)) == 0 ||
+            strncmp(verbs[i].name, name, strlen(verbs[i].name)) == 0) {
+            alike = verbs[i].name;
+            alike_nr++;
+        }
     }
-    return usage_exit(cli_usage_error(p->cli, "No such command '%s'.", name));
+    if (search.best == NULL && alike_nr != 1)
+        cli_usage_error(cli, "No such command '%s'.", name);
+    else
+        cli_usage_error(cli, "No such command '%s'. Did you mean '%s'?", name, alike_nr == 1 ? alike : search.best);
+    return NULL;
+}
+
+int help_verb(struct cli *cli)
+{
+    cli->verb = NULL;
+    if (cli->args.texts_nr > 0 && (cli->verb = verb_find(cli, cli->args.texts[0])) == NULL)
+        return 2;
+    help_print(cli);
+    return 0;
+}
+
+static int verb_take(struct parse *p, const char *name)
+{
+    const struct cli_verb *verb = verb_find(p->cli, name);
+
+    if (verb == NULL)
+        return usage_exit(2);
+    if (verb->run == NULL)
+        return usage_exit(cli_usage_error(p->cli, "'%s' comes first: %s %s %s", name, p->cli->program, name,
+                                          verb->usage));
+    p->cli->verb = verb;
+    return 0;
 }
 
 /* As many arguments as the longest alternative of the usage names. */

@@ -6,25 +6,26 @@
 
 enum { PAUSE_POLL_MS = 200 };
 
-/* Nothing more is to be waited for: it has noticed, or is silent. */
+/* Nothing more is to be waited for: it has noticed, or it is silent and the cluster knows it to be down. */
 static bool member_settled(const struct cli *cli, const json_t *member, bool pause)
 {
     struct http_call call = {0};
     char base[URL_LEN];
-    bool settled = true;
+    const char *state = member_text(member, "state");
+    bool settled = strcmp(state, "unreachable") == 0 || strcmp(state, "stopped") == 0;
 
     if (member_base(member, base) &&
         cli_call(cli, base, "GET", "/patroni", NULL, CLI_FIND_MS, &call)) {
         json_t *status = json_loads(buf_cstr(&call.answer), 0, NULL);
 
-        settled = !json_is_object(status) || json_is_true(json_object_get(status, "pause")) == pause;
+        settled = json_is_object(status) && json_is_true(json_object_get(status, "pause")) == pause;
         json_decref(status);
     }
     http_call_close(&call);
     return settled;
 }
 
-/* Until every member that answers has noticed. */
+/* Until every member has noticed, except those that the cluster knows to be down. */
 static void pause_wait(const struct cli *cli, const struct cluster *c, bool pause)
 {
     int64_t seconds = cluster_setting(c, "loop_wait", 1) + 1;

@@ -1,4 +1,5 @@
 #include "local.h"
+#include "request.h"
 
 #include "pgquorum/recovery.h"
 #include "pgquorum/uv_ports.h"
@@ -172,13 +173,13 @@ static int inspect_node(struct cli *cli)
 
     if (rv != 0)
         return rv;
-    if (cli_call(cli, c.base, "GET", "/raft", NULL, CLI_CALL_MS, &call))
-        raft = json_loads(buf_cstr(&call.answer), 0, NULL);
+    (void)cli_call(cli, c.base, "GET", "/raft", NULL, CLI_CALL_MS, &call);
+    raft = request_json(cli, &call, JSON_OBJECT, "the Raft status");
     if (raft != NULL) {
         json_dumpf(raft, cli->io.out, JSON_INDENT(2));
         fputc('\n', cli->io.out);
     } else {
-        rv = cli_error(cli, "%s does not tell: %s", c.base, call.err != 0 ? call.errmsg : buf_cstr(&call.answer));
+        rv = 1;
     }
     json_decref(raft);
     http_call_close(&call);

@@ -60,7 +60,9 @@ static void say_moved_members(const struct cli *cli, const char *base)
         if (at < sizeof(addresses))
             at += (size_t)snprintf(addresses + at, sizeof(addresses) - at, "%s%s", at > 0 ? ", " : "", address);
     }
-    if (!found && at > 0)
+    if (raft == NULL)
+        cli_say(cli, "Before the start: check that raft.partner_addrs names a member; %s does not answer /raft.", base);
+    else if (!found && at > 0)
         cli_say(cli, "Before the start: raft.partner_addrs names no member any more. They are at %s.", addresses);
     json_decref(raft);
 }

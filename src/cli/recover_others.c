@@ -158,6 +158,9 @@ void others_ask(struct recover *r)
                 other->answers = other->quorum = false;
             json_decref(document);
         }
+        /* Half an answer would read as "no majority" or as "no data". */
+        if (other->answers && !(is_pgquorum(&calls[2 * i]) && is_pgquorum(&calls[2 * i + 1])))
+            snprintf(other->doubt, sizeof(other->doubt), "it did not answer %s", paths[is_pgquorum(&calls[2 * i])]);
         if (other->answers && calls[2 * i + 1].err == 0)
             take_position(other, buf_cstr(&calls[2 * i + 1].answer));
         http_call_close(&calls[2 * i]);

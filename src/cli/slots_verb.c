@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "request.h"
 
 #include "pgquorum/pgparse.h"
 
@@ -162,12 +163,10 @@ static int slots_print(const struct cli *cli, const json_t *answer, enum format 
 static json_t *slots_get(const struct cli *cli, const struct cluster *c)
 {
     struct http_call call = {0};
-    json_t *answer = NULL;
+    json_t *answer;
 
-    if (cli_call(cli, c->base, "GET", "/slots", NULL, CLI_CALL_MS, &call) && call.status == 200)
-        answer = json_loads(buf_cstr(&call.answer), 0, NULL);
-    if (answer == NULL)
-        cli_error(cli, "the slots cannot be read: %s", call.err != 0 ? call.errmsg : buf_cstr(&call.answer));
+    (void)cli_call(cli, c->base, "GET", "/slots", NULL, CLI_CALL_MS, &call);
+    answer = request_json(cli, &call, JSON_OBJECT, "the slots");
     http_call_close(&call);
     return answer;
 }

@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "request.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -36,8 +37,9 @@ int state_verb(struct cli *cli)
         rv = cli_error(cli, "the state cannot be read: %s", call.errmsg);
     } else if (call.status != 200) {
         rv = cli_error(cli, "%s", buf_cstr(&call.answer));
+    } else if ((value = request_json(cli, &call, JSON_NULL, "the state")) == NULL) {
+        rv = 1;
     } else {
-        value = json_loads(buf_cstr(&call.answer), JSON_DECODE_ANY, NULL);
         text = json_dumps(value, JSON_INDENT(2) | JSON_ENCODE_ANY);
         cli_say(cli, "%s", text != NULL ? text : buf_cstr(&call.answer));
         free(text);
@@ -56,7 +58,7 @@ static void version_print(const struct cli *cli, const json_t *member)
     struct http_call call = {0};
     char base[URL_LEN], postgres[48] = "";
     json_t *status = NULL;
-    const char *version;
+    const char *version, *own;
     int number;
 
     if (!member_base(member, base)) {
@@ -66,6 +68,7 @@ static void version_print(const struct cli *cli, const json_t *member)
     if (cli_call(cli, base, "GET", "/patroni", NULL, CLI_CALL_MS / 5, &call))
         status = json_loads(buf_cstr(&call.answer), 0, NULL);
     version = member_text(json_object_get(status, "patroni"), "version");
+    own = member_text(json_object_get(status, "pgquorum"), "version");
     number = (int)json_integer_value(json_object_get(status, "server_version"));
     if (number >= 100000)
         snprintf(postgres, sizeof(postgres), " PostgreSQL %d.%d", number / 10000, number % 10000);
@@ -76,6 +79,8 @@ static void version_print(const struct cli *cli, const json_t *member)
         cli_say(cli, "%s: failed to get version: %s", name, call.errmsg);
     else if (version[0] == '\0')
         cli_say(cli, "%s: failed to get version: status code=%d", name, call.status);
+    else if (own[0] != '\0' && strcmp(cli->program, "patronictl") != 0)
+        cli_say(cli, "%s: pgquorum %s%s", name, own, postgres);
     else
         cli_say(cli, "%s: Patroni %s%s", name, version, postgres);
     json_decref(status);
@@ -102,7 +107,7 @@ int version_verb(struct cli *cli)
             strcmp(cli->program, "patronictl") == 0 ? PATRONI_VERSION : PGQUORUM_VERSION);
     if (cli->args.texts_nr == 0)
         return 0;
-    rv = cluster_find(cli, cli->args.texts[0], &c);
+    rv = cluster_find_members(cli, 0, &c);
     if (rv != 0)
         return rv;
     cli_say(cli, "%s", "");

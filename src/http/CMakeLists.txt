@@ -2,6 +2,10 @@ add_library(http STATIC
   server.c
   listener.c
   local_status.c
+  local_listener.c
+  relay.c
+  relay_send.c
+  relay_serve.c
   connection.c
   parse.c
   reply.c

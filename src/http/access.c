@@ -452,6 +452,8 @@ bool access_authenticated(const struct http_request *r)
 {
     const struct config_restapi *restapi = &r->http->config->restapi;
 
+    if (r->via != HTTP_VIA_NETWORK)
+        return true;
     if (restapi->username != NULL)
         return r->authorization != NULL && /* let in before a reload asked for it */
                access_basic(r->authorization, restapi->username, restapi->password);
@@ -464,6 +466,8 @@ enum access_verdict access_judge(struct access *a, const struct http_request *r,
     bool by_certificate = r->tls && restapi->verify_client != 0;
     uint8_t address[16];
 
+    if (r->via != HTTP_VIA_NETWORK)
+        return ACCESS_GRANTED;
     if (!access_address(r->peer, address) || !allowlisted(a, address, member))
         return ACCESS_DENIED;
     if (foreign_page(r))
@@ -510,8 +514,8 @@ bool access_check(struct access *a, struct http_request *r, bool member)
     default:
         reply_text(r, 403,
                    "Access is denied: restapi.authentication is not configured, so changes "
-                   "are taken from loopback addresses only "
-                   "(restapi.allow_unauthenticated: true lifts this)");
+                   "are taken from loopback addresses only, or from the pgquorum command of root "
+                   "or the agent's user on a member (restapi.allow_unauthenticated: true lifts this)");
         return false;
     }
 }

@@ -90,7 +90,8 @@ static bool config_allowed(struct config_op *c, const char *stored)
     pending_end(&c->op);
     reply_textf(r, 403,
                 "whoever changes %s can run programs on the database hosts: that is for authenticated callers "
-                "(configure restapi.authentication) and for the local configuration files",
+                "(configure restapi.authentication), for the pgquorum command of root or the agent's user on a "
+                "member, and for the local configuration files",
                 path);
     return false;
 }

@@ -10,7 +10,9 @@ void api_author(const struct http_request *r, char *ret, size_t len)
 {
     const char *username = r->http->config->restapi.username;
 
-    if (username != NULL && r->authorization != NULL)
+    if (r->via != HTTP_VIA_NETWORK)
+        snprintf(ret, len, "%.20s@%.40s", r->user, r->peer_text);
+    else if (username != NULL && r->authorization != NULL)
         snprintf(ret, len, "%.20s@%.40s", username, r->peer_text);
     else
         snprintf(ret, len, "%.60s", r->peer_text);

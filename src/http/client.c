@@ -1,5 +1,7 @@
 #include "pgquorum/http_client.h"
 
+#include "pgquorum/api_socket.h"
+
 #include <arpa/inet.h>
 #include <assert.h>
 #include <errno.h>
@@ -413,7 +415,9 @@ static void request_write(struct exchange *x)
     buf_printf(&x->out, x->ipv6 ? "Host: [%s]:%s\r\n" : "Host: %s:%s\r\n", x->host, x->port);
     buf_printf(&x->out, "User-Agent: pgquorum/%s\r\nAccept: */*\r\nConnection: close\r\n",
                PGQUORUM_VERSION);
-    if (x->client->authorization != NULL)
+    if (req->socket_dir != NULL)
+        buf_printf(&x->out, API_SOCKET_MEMBER_HEADER ": %.*s\r\n", (int)(x->path - req->url), req->url);
+    else if (x->client->authorization != NULL)
         buf_printf(&x->out, "Authorization: %s\r\n", x->client->authorization);
     if (req->if_match != NULL)
         buf_printf(&x->out, "If-Match: %s\r\n", req->if_match);
@@ -634,6 +638,20 @@ static void step_resolve(struct exchange *x)
     }
 }
 
+static void step_local(struct exchange *x)
+{
+    int fd = api_socket_connect(x->req->socket_dir);
+
+    if (fd < 0) {
+        exchange_fail(x, fd == -ENOENT ? ERR_NOTFOUND : ERR_CONN, "%s/%s: %s", x->req->socket_dir, API_SOCKET_NAME,
+                      fd == -EACCES ? "permission denied" : strerror(-fd));
+        return;
+    }
+    x->fd = fd;
+    x->tls = false;
+    step_connected(x);
+}
+
 static void exchange_start(struct exchange *x, const struct http_client *c, struct http_call *req)
 {
     memset(x, 0, sizeof(*x));
@@ -657,7 +675,10 @@ static void exchange_start(struct exchange *x, const struct http_client *c, stru
         return;
     }
     parser_start(x);
-    step_resolve(x);
+    if (req->socket_dir != NULL)
+        step_local(x);
+    else
+        step_resolve(x);
 }
 
 static void exchange_step(struct exchange *x)

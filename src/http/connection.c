@@ -6,6 +6,7 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 /* One client connection.
  *
@@ -68,7 +69,8 @@ struct connection {
     struct http_op *op;
     uint64_t began_ms;
     struct sockaddr_storage peer;
-    char peer_text[INET6_ADDRSTRLEN + 8];
+    char peer_text[NAME_LEN];
+    char user[HTTP_USER_LEN];
 };
 
 static void connection_close(struct connection *c);
@@ -570,7 +572,7 @@ static void connection_name_peer(struct connection *c)
     c->request.peer_text = c->peer_text;
 }
 
-static struct connection *connection_new(struct http *h)
+static struct connection *connection_new(struct http *h, bool tls)
 {
     struct connection *c = calloc(1, sizeof *c);
 
@@ -578,10 +580,10 @@ static struct connection *connection_new(struct http *h)
         return NULL;
     c->http = h;
     c->round = h->round - 1;
-    if (h->tls != NULL)
+    if (tls)
         c->tls = tls_new(h->tls, true, NULL);
-    c->request.tls = h->tls != NULL;
-    if ((h->tls != NULL && c->tls == NULL) || uv_tcp_init(h->loop, &c->tcp) != 0) {
+    c->request.tls = tls;
+    if ((tls && c->tls == NULL) || uv_tcp_init(h->loop, &c->tcp) != 0) {
         tls_free(c->tls);
         free(c);
         return NULL;
@@ -606,7 +608,7 @@ static struct connection *connection_new(struct http *h)
 
 bool connection_accept(struct http *h, uv_stream_t *listener)
 {
-    struct connection *c = connection_new(h);
+    struct connection *c = connection_new(h, h->tls != NULL);
 
     if (c == NULL) {
         log_warning(h->log, "API: out of memory for a connection");
@@ -628,6 +630,28 @@ bool connection_accept(struct http *h, uv_stream_t *listener)
     connection_name_peer(c);
     connection_continue(c); /* starts to read */
     return true;
+}
+
+void connection_adopt(struct http *h, int fd, enum http_via via, const char *user, const char *member)
+{
+    struct connection *c = connection_new(h, false);
+
+    assert(via != HTTP_VIA_NETWORK);
+    if (c == NULL || uv_tcp_open(&c->tcp, fd) != 0) { /* libuv takes any stream socket */
+        close(fd);
+        if (c != NULL)
+            connection_close(c);
+        return;
+    }
+    snprintf(c->user, sizeof c->user, "%s", user);
+    snprintf(c->peer_text, sizeof c->peer_text, "%s", member);
+    c->request.via = via;
+    c->request.user = c->user;
+    c->request.peer = (const struct sockaddr *)&c->peer;
+    c->request.peer_text = c->peer_text;
+    if (h->connections_nr > HTTP_CONNECTIONS_MAX)
+        connection_evict(h);
+    connection_continue(c);
 }
 
 /* In rounds, which may take several turns of the loop: new connections come first, and each comes. */

@@ -15,6 +15,8 @@
  *
  *   server.c      life of struct http, the timer
  *   listener.c    listening socket, TLS context, reload of both
+ *   local_listener.c  the Unix socket
+ *   relay*.c      requests from that socket for other members
  *   connection.c  one client: pipelining, deadlines, TLS
  *   parse.c       bytes -> requests (llhttp), limits
  *   reply.c       rendering of answers
@@ -33,6 +35,7 @@
 
 enum {
     HTTP_HEAD_MAX = 16384,
+    HTTP_USER_LEN = 33, /* of the operating system */
     HTTP_BODY_MAX = 262144,
     HTTP_CONNECTIONS_MAX = 512,
     HTTP_OPS_MAX = 64,      /* requests that wait */
@@ -66,6 +69,12 @@ enum http_method {
     HTTP_METHOD_DELETE,
 };
 
+enum http_via {
+    HTTP_VIA_NETWORK,
+    HTTP_VIA_SOCKET, /* root or the agent's user on this host */
+    HTTP_VIA_PEER,   /* the same on another member, whose agent relays the request */
+};
+
 struct http_op;
 
 /* One request, valid until it is answered. */
@@ -82,7 +91,10 @@ struct http_request {
     const char *body;
     size_t body_len;
     const struct sockaddr *peer;
-    const char *peer_text; /* its address */
+    const char *peer_text; /* its address; not from the network: the member where the caller is */
+    enum http_via via;
+    const char *user;   /* not from the network: the caller */
+    const char *member; /* API_SOCKET_MEMBER_HEADER, NULL none */
     bool tls, peer_certificate;
     bool keep_alive, old; /* old: HTTP/1.0 */
 };
@@ -117,6 +129,7 @@ enum header {
     HEADER_EXPECT,
     HEADER_ORIGIN,
     HEADER_HOST,
+    HEADER_MEMBER,
     HEADER_NR
 };
 enum { FIELD_LEN = 24 }; /* longer than any header name we look for */
@@ -151,6 +164,8 @@ struct connection;
 
 /* False: out of memory; libuv does not go on to listen before it was accepted. */
 bool connection_accept(struct http *h, uv_stream_t *listener);
+/* Serve a connected Unix socket of a caller who may do everything. Takes over fd, and closes it on failure. */
+void connection_adopt(struct http *h, int fd, enum http_via via, const char *user, const char *member);
 /* Append answer bytes to the request's connection. */
 struct buf *connection_out(struct http_request *r);
 /* Send what a waiting request has in connection_out(), more will follow. Its operation may have ended when this
@@ -389,9 +404,12 @@ struct http {
     struct log *log;
     const struct local_status *local;
     void (*reload)(void *ctx);
+    int (*relay)(void *ctx, uint64_t to, const void *bytes, size_t len);
     void *ctx;
 
     struct listener *listener; /* the one in use */
+    struct local_listener *local_listener; /* NULL none */
+    struct relay_served *relay_served;     /* list */
     struct tls_context *tls;   /* NULL: plain HTTP */
     bool setting_up, setup_again;
     uv_timer_t timer;  /* the next deadline */

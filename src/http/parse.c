@@ -1,5 +1,7 @@
 #include "internal.h"
 
+#include "pgquorum/api_socket.h"
+
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +16,7 @@ static const char *const header_names[HEADER_NR] = {
     [HEADER_EXPECT] = "expect",
     [HEADER_ORIGIN] = "origin",
     [HEADER_HOST] = "host",
+    [HEADER_MEMBER] = API_SOCKET_MEMBER_HEADER,
 };
 
 static int refuse(struct parser *p, int code)
@@ -251,6 +254,7 @@ void parser_request(struct parser *p, struct http_request *r)
     r->if_match = header_value(p, HEADER_IF_MATCH);
     r->origin = header_value(p, HEADER_ORIGIN);
     r->host = header_value(p, HEADER_HOST);
+    r->member = header_value(p, HEADER_MEMBER);
     r->has_length = p->has_length;
     r->keep_alive = p->keep_alive;
     r->old = p->old;

@@ -31,6 +31,8 @@ const char *reply_reason(int code)
         return "Request Entity Too Large";
     case 414:
         return "Request-URI Too Long";
+    case 421:
+        return "Misdirected Request";
     case 422:
         return "Unprocessable Entity";
     case 431:

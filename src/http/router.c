@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "relay.h"
 
 #include <string.h>
 
@@ -59,6 +60,8 @@ void router_dispatch(struct http_request *r)
     const struct route *route;
     char text[64];
 
+    if (relay_forward(r))
+        return;
     if (r->method == HTTP_METHOD_HEAD || r->method == HTTP_METHOD_OPTIONS) {
         api_health(r);
         return;

@@ -1,4 +1,6 @@
 #include "internal.h"
+#include "local_listener.h"
+#include "relay.h"
 
 #include "pgquorum/tls.h"
 
@@ -62,6 +64,8 @@ static void http_timer_cb(uv_timer_t *timer)
         op_step_all(h);
     }
     listener_resume(h->listener);
+    local_listener_resume(h->local_listener);
+    http_due(h, relay_expire(h, now_ms));
     due_ms = connection_expire_all(h, now_ms);
     ops_due_ms = op_expire_all(h, now_ms);
     http_due(h, due_ms < ops_due_ms ? due_ms : ops_due_ms);
@@ -170,6 +174,7 @@ int http_new(const struct http_config *cfg, struct http **ret, char *errmsg)
     h->log = cfg->log;
     h->local = cfg->local;
     h->reload = cfg->reload;
+    h->relay = cfg->relay;
     h->ctx = cfg->ctx;
     h->timer_ms = UINT64_MAX;
     buf_init(&h->headers, HTTP_HEAD_MAX);
@@ -190,6 +195,8 @@ int http_new(const struct http_config *cfg, struct http **ret, char *errmsg)
     }
     http_configure_headers(h);
     access_configure(h->access);
+    if (cfg->socket_dir != NULL)
+        h->local_listener = local_listener_open(h, cfg->socket_dir);
     *ret = h;
     return 0;
 }
@@ -213,6 +220,8 @@ void http_close(struct http *h, void (*cb)(void *ctx), void *ctx)
     h->open++; /* until this function is through */
     listener_close(h->listener);
     h->listener = NULL;
+    local_listener_close(h->local_listener);
+    (void)relay_expire(h, UINT64_MAX);
     connection_close_all(h);
     op_detach_all(h);
     access_close(h->access);

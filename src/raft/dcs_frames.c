@@ -181,6 +181,11 @@ static void dcs_take_propose(struct dcs *d, uint64_t from, struct reader *r)
     buf_close(&out);
 }
 
+int dcs_relay(struct dcs *d, uint64_t to, const void *bytes, size_t len)
+{
+    return peers_send(d->peers, to, FRAME_RELAY, CLASS_BULK, bytes, len);
+}
+
 void dcs_frame(void *ctx, uint64_t from, enum frame_kind kind, const void *bytes, size_t len)
 {
     struct dcs *d = ctx;
@@ -239,6 +244,10 @@ void dcs_frame(void *ctx, uint64_t from, enum frame_kind kind, const void *bytes
     case FRAME_ADMITTED:
         if (!d->identity_writing && members_take_admitted(&d->members, from, &r))
             dcs_write_identity(d);
+        break;
+    case FRAME_RELAY:
+        if (d->hooks.relayed != NULL)
+            d->hooks.relayed(d->hooks.ctx, from, bytes, len);
         break;
     case FRAME_PING:
     case FRAME_KINDS:

@@ -21,7 +21,7 @@
 static const char hello_magic[8] = {'p', 'g', 'q', 'u', 'o', 'r', 'u', 'm'};
 static const char verdict_magic[4] = {'p', 'g', 'q', 'v'};
 
-enum { FLAG_FRESH = 1, FLAG_JOINED = 2 };
+enum { FLAG_FRESH = 1, FLAG_JOINED = 2, FLAG_RELAYS = 4 };
 
 static void put_text(struct buf *out, const char *text, size_t size)
 {
@@ -40,7 +40,7 @@ void hello_encode(const struct hello *h, uint8_t ret[HELLO_SIZE])
     buf_init(&out, HELLO_SIZE);
     buf_append(&out, hello_magic, sizeof hello_magic);
     buf_u32(&out, h->version);
-    buf_u32(&out, (h->fresh ? FLAG_FRESH : 0u) | (h->joined ? FLAG_JOINED : 0u));
+    buf_u32(&out, (h->fresh ? FLAG_FRESH : 0u) | (h->joined ? FLAG_JOINED : 0u) | (h->relays ? FLAG_RELAYS : 0u));
     buf_append(&out, h->cluster_id, sizeof h->cluster_id);
     buf_u64(&out, h->generation);
     buf_u64(&out, h->id);
@@ -95,6 +95,7 @@ int hello_decode(const uint8_t bytes[HELLO_SIZE], struct hello *ret)
     flags = reader_u32(&r);
     h.fresh = (flags & FLAG_FRESH) != 0;
     h.joined = (flags & FLAG_JOINED) != 0;
+    h.relays = (flags & FLAG_RELAYS) != 0;
     at = reader_bytes(&r, sizeof h.cluster_id);
     assert(at != NULL);
     memcpy(h.cluster_id, at, sizeof h.cluster_id);

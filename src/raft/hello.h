@@ -15,6 +15,7 @@ struct hello {
     uint32_t version;
     bool fresh;  /* empty Raft directory */
     bool joined; /* cluster_id and generation are valid */
+    bool relays; /* knows FRAME_RELAY; 0.1.0 ignores this flag, and closes the connection at such a frame */
     uint8_t cluster_id[16];
     uint64_t generation, id, incarnation;
     uint8_t list_digest[16];

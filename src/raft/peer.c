@@ -352,6 +352,7 @@ static void make_own_hello(struct peers *p)
     p->own = (struct hello){.version = HELLO_VERSION,
                             .fresh = p->fresh,
                             .joined = id->joined,
+                            .relays = true,
                             .generation = p->generation,
                             .id = id->id,
                             .incarnation = id->incarnation,

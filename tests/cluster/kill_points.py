@@ -180,7 +180,7 @@ class Walk:
         for node in self.cluster.nodes:
             node.kill_all()
         image = survivor.raft + ".image"
-        shutil.copytree(survivor.raft, image, ignore=shutil.ignore_patterns("guard.sock"))
+        shutil.copytree(survivor.raft, image, ignore=shutil.ignore_patterns("*.sock"))
         lost = [word for node in self.cluster.nodes if node is not survivor for word in ("--lost", node.name)]
         edge = kills = 0
         while True:

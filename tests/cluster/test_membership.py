@@ -247,7 +247,7 @@ def test_name_is_not_taken_over(cluster):
 
 def copy_raft(cluster, source, target):
     """As an image of a whole disk has it; the socket of the guard is none of it."""
-    shutil.copytree(source, target, ignore=shutil.ignore_patterns("guard.sock", "lock"), dirs_exist_ok=True)
+    shutil.copytree(source, target, ignore=shutil.ignore_patterns("*.sock", "lock"), dirs_exist_ok=True)
     for root, _, names in os.walk(target):
         for path in (root, *(os.path.join(root, name) for name in names)):
             cluster.give(path)

@@ -103,3 +103,21 @@ def test_older_release_holds_format_2_back_and_is_refused_later(make_cluster, ne
     run_witness(cluster.binary)
     cluster.patch({"maximum_lag_on_failover": 4712})
     assert cluster.wait_healthy(databases) is leader
+
+
+def test_requests_are_not_forwarded_to_the_last_release(make_cluster, neighbour):
+    cluster = make_cluster()
+    old, new, _ = cluster.nodes
+    old.binary = shutil.copy(neighbour, os.path.join(cluster.directory, "pgquorum-neighbour"))
+    os.chmod(old.binary, 0o755)
+    for node in cluster.nodes:
+        node.extra = {"restapi": {"allowlist": ["192.0.2.1"]}, "tags": {"nofailover": node is not old}}
+        node.write_config()
+    assert cluster.start().wait_healthy() is old
+    answer = cluster.cli("reload", "--force", node=new, check=False)
+    assert answer.returncode == 1
+    assert "n1 runs an older pgquorum" in answer.stdout
+    assert answer.stdout.count("Reload request received") == 2
+    cluster.cli("pause", node=new)  # the old leader refuses, and this member takes it
+    wait_for(lambda: old.rest("/config")[1].get("pause"), "the pause on the old member")
+    assert "a frame is of a kind" not in old.whole_log()

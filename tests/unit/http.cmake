@@ -8,6 +8,7 @@ target_link_libraries(http_rig PUBLIC base dep_llhttp dashboard m)
 
 unit_test(test_http_server http_rig fail_calloc)
 unit_test(test_http_access http_rig)
+unit_test(test_http_relay http_rig)
 unit_test(test_http_tls http_rig test_certs)
 unit_test(test_health http_rig)
 unit_test(test_api http_rig)

@@ -251,6 +251,7 @@ void rig_start(struct rig *rig)
         .config = &rig->config,
         .agent = &rig->agent,
         .reload = rig_reload,
+        .socket_dir = rig->socket_dir,
         .ctx = rig,
     };
     char errmsg[ERRMSG_LEN] = "";

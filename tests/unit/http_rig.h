@@ -16,6 +16,7 @@ struct rig {
     struct agent agent;
     struct member_status statuses[3];
     struct http *http;
+    const char *socket_dir;
     unsigned reloads, reload_ms; /* how many, and how long each takes */
     bool closed;
     bool hold; /* proposals wait until the test delivers them */

@@ -49,6 +49,8 @@ struct fixture {
     "{\"members\": [" members "], \"scope\": \"demo\", \"quorum\": true, \"age_ms\": 3" more "}"
 #define CLUSTER CLUSTER_OF(N1 ", " N2, "")
 
+#define NOT_OTHER "Warning: the nodes that answer belong to cluster demo, not other\n"
+
 #define TABLE                                                                                      \
     "+ Cluster: demo (7449300000000000001) -----+----+-------------+-----+------------+-----+\n"   \
     "| Member | Host      | Role    | State     | TL | Receive LSN | Lag | Replay LSN | Lag |\n"   \
@@ -233,7 +235,7 @@ static void list_formats(void **state)
                "| Member | Host | Role | State | TL | Receive LSN | Lag | Replay LSN | Lag |\n"
                "+--------+------+------+-------+----+-------------+-----+------------+-----+\n"
                "+--------+------+------+-------+----+-------------+-----+------------+-----+\n",
-               "");
+               NOT_OTHER);
 }
 
 static void list_optional_columns(void **state)
@@ -586,8 +588,8 @@ static void usage_errors(void **state)
                "Try 'pgquorum --help' for help.\n\nError: No such command 'nope'.\n");
     assert_int_equal(run(f, "", "list -f xml"), 2);
     assert_int_equal(run(f, "", "list -w never"), 2);
-    assert_int_equal(run(f, "", "reload"), 2);
-    assert_non_null(strstr(f->err, "Error: Missing argument 'CLUSTER_NAME'.\n"));
+    assert_int_equal(run(f, "", "remove"), 2);
+    assert_non_null(strstr(f->err, "Error: Missing argument 'MEMBER_NAME'.\n"));
     assert_int_equal(run(f, "", "dsn -r chief"), 2);
     assert_int_equal(run(f, "", "--help"), 0);
     assert_non_null(strstr(f->out, "  switchover "));
@@ -813,7 +815,7 @@ static void switchover_errors(void **state)
         f, 1, "", "switchover --force --scheduled yesterday", NULL,
         "Error: Unable to parse scheduled timestamp (yesterday). It should be in an unambiguous "
         "format (e.g. ISO 8601)\n");
-    assert_run(f, 1, "", "switchover other --force", NULL, "Error: This cluster has no leader\n");
+    assert_run(f, 1, "", "switchover other --force", NULL, NOT_OTHER "Error: This cluster has no leader\n");
     assert_null(request_seen(f, "POST"));
 }
 
@@ -936,7 +938,7 @@ static void config_is_shown(void **state)
     assert_run(f, 1, "", "show-config", "",
                "Error: The config key does not exist in the cluster demo\n");
     assert_run(f, 1, "", "show-config other", "",
-               "Error: The config key does not exist in the cluster other\n");
+               NOT_OTHER "Error: The config key does not exist in the cluster other\n");
 }
 
 /* The node that answers first may not have heard yet of a change that another one has acknowledged. */
@@ -1205,11 +1207,12 @@ static void members_are_chosen(void **state)
                "");
     assert_run(f, 1, "\n", "reload demo n2",
                TABLE SURE "reload members n2? [y/N]: ", "Error: Aborted reload\n");
-    assert_run(f, 1, "", "reload demo n9", TABLE, "Error: No 'any' among provided members\n");
+    assert_run(f, 1, "", "reload demo n9", TABLE,
+               "Warning: n9 is not a member of cluster demo; did you mean n1?\nError: No 'any' among provided members\n");
     assert_run(f, 1, "", "reload demo n1 -r replica", TABLE,
                "Error: No 'replica' among provided members\n");
     assert_int_equal(run(f, "", "reload other"), 1);
-    assert_string_equal(f->err, "Error: other cluster doesn't have any members\n");
+    assert_string_equal(f->err, "Error: other is neither the cluster demo nor one of its members\n");
 }
 
 static void restart_dialogue(void **state)
@@ -1337,7 +1340,7 @@ static void pause_waits_for_who_answers(void **state)
 {
     struct fixture *f = *state;
 
-    serve(f, CLUSTER_OF(N1 ", " SILENT("replica", "running"), ""), STATE);
+    serve(f, CLUSTER_OF(N1 ", " SILENT("replica", "unreachable"), ""), STATE);
     on(f, "PATCH", "/config", 200, "{}", NULL);
     on(f, "GET", "/patroni", 200, "{\"pause\": true}", NULL);
     on(f, "GET", "/patroni", 200, "{}", NULL);
@@ -1439,6 +1442,30 @@ static void recover_doubts_who_hangs_up(void **state)
     free(r);
 }
 
+/* Without /patroni it is unknown whether that member has newer data. */
+static void recover_doubts_half_an_answer(void **state)
+{
+    struct fixture *f = *state;
+    struct config config = {.scope = (char *)(uintptr_t) "demo"};
+    struct cli cli = {.config = &config};
+    struct recover *r = calloc(1, sizeof(*r));
+    char errmsg[ERRMSG_LEN];
+
+    assert_non_null(r);
+    on(f, "GET", "/cluster", 200, "{\"members\": [], \"scope\": \"demo\", \"voters\": [\"n1\"]}", NULL);
+    on(f, "GET", "/patroni", STUB_CLOSE, "", NULL);
+    stub_start_on(&f->stub, f->listener, f->port, f->routes, f->routes_nr, NULL);
+    f->running = true;
+    assert_int_equal(http_client_new(&(struct http_client_config){0}, &cli.http, errmsg), 0);
+    r->cli = &cli;
+    r->others_nr = 1;
+    snprintf(r->others[0].base, URL_LEN, "http://127.0.0.1:%d", f->port);
+    others_ask(r);
+    assert_string_equal(r->others[0].doubt, "it did not answer /patroni");
+    http_client_free(cli.http);
+    free(r);
+}
+
 /* The nodes that answer serve `demo`: what is meant for another cluster must not reach them. */
 static void other_cluster_is_left_alone(void **state)
 {
@@ -1452,13 +1479,102 @@ static void other_cluster_is_left_alone(void **state)
     on(f, "POST", "/replace", 200, "done", NULL);
     on(f, "GET", "/explain", 200, EXPLAINED, NULL);
     on(f, "GET", "/slots", 200, "{\"slots\": {}}", NULL);
-    assert_run(f, 1, "", "pause other", "", "Error: Can not find accessible cluster member\n");
+    assert_run(f, 1, "", "pause other", "", NOT_OTHER "Error: Can not find accessible cluster member\n");
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++)
         assert_int_equal(run(f, "", lines[i]), 1);
     assert_null(request_seen(f, "PATCH "));
     assert_null(request_seen(f, "POST "));
     assert_null(request_seen(f, "GET /explain"));
     assert_null(request_seen(f, "GET /slots"));
+}
+
+static void assert_fails(struct fixture *f, int code, const char *line, const char *words)
+{
+    assert_int_equal(run(f, "", line), code);
+    if (strstr(f->err, words) == NULL)
+        fail_msg("%s: %s", line, f->err);
+}
+
+static void typos_and_help(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_fails(f, 2, "swichover", "No such command 'swichover'. Did you mean 'switchover'?\n");
+    assert_fails(f, 2, "reinitialize", "Did you mean 'reinit'?\n");
+    assert_fails(f, 2, "validate", "Did you mean 'validate-config'?\n");
+    assert_fails(f, 2, "xyzzy", "No such command 'xyzzy'.\n");
+    assert_fails(f, 2, "failover --canddate=n2", "Did you mean --candidate?\n");
+    assert_fails(f, 2, "help lsit", "Did you mean 'list'?\n");
+    assert_run(f, 0, "", "help", NULL, "");
+    assert_non_null(strstr(f->out, "Commands:\n  run "));
+    assert_run(f, 0, "", "help run", NULL, "");
+    assert_non_null(strstr(f->out, "Usage: pgquorum run CONFIG_FILE"));
+    assert_run(f, 0, "", "failover -h", NULL, "");
+    assert_non_null(strstr(f->out, "--candidate"));
+}
+
+static void cluster_name_is_optional(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, STATE);
+    on(f, "POST", "/reinitialize", 200, "started", NULL);
+    on(f, "GET", "/patroni", 200,
+       "{\"patroni\": {\"version\": \"4.1.4\"}, \"pgquorum\": {\"version\": \"7.8.9\"}, \"server_version\": 150004}", NULL);
+    assert_run(f, 1, "\n", "reload n2", TABLE SURE "reload members n2? [y/N]: ", "Error: Aborted reload\n");
+    assert_run(f, 1, "\n", "reload", TABLE SURE "reload members n1, n2? [y/N]: ", "Error: Aborted reload\n");
+    assert_run(f, 1, "\n", "restart n2 --scheduled now", NULL, "Error: Aborted restart\n");
+    assert_non_null(strstr(f->out, "restart members n2?"));
+    assert_run(f, 0, "", "reinit n2 --force", TABLE "Success: reinitialize for member n2\n", "");
+    assert_run(f, 0, "", "flush n2 restart --force", TABLE "No scheduled restart for member n2\n", "");
+    assert_run(f, 0, "", "flush switchover", "No pending scheduled switchover\n", "");
+    assert_run(f, 0, "", "version n2", "pgquorum version " PGQUORUM_VERSION "\n\nn2: pgquorum 7.8.9 PostgreSQL 15.4\n", "");
+    assert_fails(f, 1, "restart dmeo n2 --force", "nor one of its members; did you mean demo?\n");
+    assert_fails(f, 1, "flush other switchover", "other is neither");
+    assert_null(request_seen(f, "POST /restart"));
+}
+
+/* Members of different clusters often have the same names. */
+static void member_of_another_cluster(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, STATE);
+    on(f, "POST", "/reload", 202, "reload scheduled", NULL);
+    var_set(f, "PATRONI_SCOPE", "staging");
+    assert_fails(f, 1, "reload n2 --force", "belong to cluster demo, not staging");
+    assert_null(request_seen(f, "POST "));
+    assert_int_equal(run(f, "", "reload demo n2 --force"), 0);
+}
+
+static void missing_answers_are_errors(void **state)
+{
+    static const char *const cases[][2] = {{"history", "/history?consistent=true"},
+                                           {"explain", "/explain"},
+                                           {"slots", "/slots"},
+                                           {"raft inspect", "/raft"},
+                                           {"show-config", "/config?consistent=true"}};
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, STATE);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        on(f, "GET", cases[i][1], 200, "[{\"a\": }]", NULL);
+        on(f, "GET", cases[i][1], 200, "null", NULL);
+        on(f, "GET", cases[i][1], 500, "{}", NULL);
+    }
+    on(f, "GET", "/patroni", STUB_CLOSE, "", NULL);
+    on(f, "PATCH", "/config", 200, "{}", NULL);
+    on(f, "POST", "/reinitialize", 500, "", NULL);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        assert_fails(f, 1, cases[i][0], "cannot be read: malformed JSON at line 1, column 8: unexpected token");
+        assert_fails(f, 1, cases[i][0], "unexpected type");
+        assert_fails(f, 1, cases[i][0], "cannot be read: status 500");
+        f->stub.board->requests_nr = 0;
+    }
+    assert_int_equal(run(f, "", "reinit demo n2 --force --wait"), 1);
+    assert_null(request_seen(f, "POST "));
+    assert_int_equal(run(f, "", "pause --wait"), 0);
+    assert_non_null(strstr(f->out, "n1, n2 members didn't recognized"));
 }
 
 /* ---- parts ---- */
@@ -1580,6 +1696,11 @@ int main(void)
         TEST(own_settings_are_checked),
         TEST(recover_doubts_who_hangs_up),
         TEST(other_cluster_is_left_alone),
+        TEST(typos_and_help),
+        TEST(cluster_name_is_optional),
+        TEST(member_of_another_cluster),
+        TEST(missing_answers_are_errors),
+        TEST(recover_doubts_half_an_answer),
         TEST(every_verb_is_explained),
         TEST(explained),
         TEST(examined),

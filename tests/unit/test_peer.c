@@ -1390,6 +1390,31 @@ static void refuses_version(void **state)
     rig_close(&r);
 }
 
+/* 0.1.0 closes the connection at a frame of an unknown kind. Its hello lacks the flag, as that of raw_hello() does. */
+static void no_relay_frame_for_an_older_peer(void **state)
+{
+    struct raw raw;
+    struct rig r;
+
+    (void)state;
+    rig_init(&r, 1);
+    start_all(&r, 2);
+    r.nodes[1].verdict = HELLO_OK;
+    node_stop(&r.nodes[1]);
+    node_start(&r.nodes[1]);
+    node_set(&r.nodes[1], 3);
+    run_ms(&r, 1500);
+    raw_connect(&r, &raw, 1);
+    raw_hello(&r, &raw, 50);
+    run_ms(&r, 10);
+    assert_int_equal(peers_send(r.nodes[1].peers, 50, FRAME_STATUS, CLASS_NORMAL, "x", 1), 0);
+    assert_int_equal(peers_send(r.nodes[1].peers, 50, FRAME_RELAY, CLASS_BULK, "x", 1), ERR_NEWER);
+    assert_int_equal(peers_send(r.nodes[1].peers, 1, FRAME_RELAY, CLASS_BULK, "x", 1), 0);
+    run_ms(&r, 10);
+    assert_int_equal(r.nodes[0].frames[FRAME_RELAY], 1);
+    rig_close(&r);
+}
+
 static void strangers_get_nothing(void **state)
 {
     struct raw raw[100];
@@ -1707,6 +1732,7 @@ int main(void)
         cmocka_unit_test(knows_end_after_silence),
         cmocka_unit_test(refuses_copy),
         cmocka_unit_test(refuses_version),
+        cmocka_unit_test(no_relay_frame_for_an_older_peer),
         cmocka_unit_test(strangers_get_nothing),
         cmocka_unit_test(garbage_at_every_stage),
         cmocka_unit_test(joining_node),

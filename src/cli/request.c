@@ -1,0 +1,60 @@
+#include "request.h"
+
+#include "pgquorum/api_socket.h"
+
+bool request_refused(const struct http_call *call)
+{
+    return call->err == 0 && (call->status == 401 || call->status == 403);
+}
+
+void request_retry_locally(const struct cli *cli, struct http_call *call, unsigned timeout_ms)
+{
+    struct http_call local = {.url = call->url,
+                              .method = call->method,
+                              .body = call->body,
+                              .if_match = call->if_match,
+                              .socket_dir = cli->config->raft.data_dir};
+
+    if (local.socket_dir == NULL)
+        return;
+    http_client_run(cli->http, &local, 1, timeout_ms, NULL, NULL);
+    if (local.err == 0 && local.status == API_SOCKET_UNDELIVERED) {
+        buf_printf(&call->answer, "; local agent: %s", buf_cstr(&local.answer));
+    } else if (local.err == 0 || local.sent) {
+        http_call_close(call);
+        *call = local;
+        call->socket_dir = NULL;
+        return;
+    } else if (local.err != ERR_NOTFOUND) {
+        buf_printf(&call->answer, "; local agent: %s", local.errmsg);
+    }
+    http_call_close(&local);
+}
+
+json_t *request_json(const struct cli *cli, struct http_call *call, json_type type, const char *what)
+{
+    const char *text = buf_cstr(&call->answer);
+    json_error_t error;
+    json_t *document;
+
+    if (call->err != 0) {
+        cli_error(cli, "%s cannot be read: %s", what, call->errmsg);
+        return NULL;
+    }
+    if (call->status != 200) { /* an HTML error page says no more than its status */
+        cli_error(cli, "%s cannot be read: status %d%s%.300s", what, call->status,
+                  text[0] == '<' || text[0] == '\0' ? "" : ", ", text[0] == '<' ? "" : text);
+        return NULL;
+    }
+    document = json_loads(text, JSON_DECODE_ANY, &error);
+    if (document == NULL) {
+        cli_error(cli, "%s cannot be read: malformed JSON at line %d, column %d: %s", what, error.line, error.column,
+                  error.text);
+        return NULL;
+    }
+    if (type == JSON_NULL || json_typeof(document) == type)
+        return document;
+    json_decref(document);
+    cli_error(cli, "%s cannot be read: the answer is JSON of an unexpected type", what);
+    return NULL;
+}

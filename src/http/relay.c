@@ -1,0 +1,43 @@
+/* The messages of the relay in bytes. */
+#include "relay.h"
+
+int relay_transmit(struct http *h, const struct relay_message *message)
+{
+    struct buf out;
+    int rv;
+
+    buf_init(&out, RELAY_PAYLOAD_MAX + sizeof(uint8_t) + sizeof(uint64_t));
+    buf_u8(&out, (uint8_t)message->type);
+    buf_u64(&out, message->id);
+    if (message->len > 0)
+        buf_append(&out, message->payload, message->len);
+    rv = out.failed ? ERR_TOOBIG : h->relay(h->ctx, message->peer, out.bytes, out.len);
+    buf_close(&out);
+    return rv;
+}
+
+void http_relayed(struct http *h, uint64_t from, const void *bytes, size_t len)
+{
+    struct relay_message message = {.peer = from};
+    struct reader r;
+
+    reader_init(&r, bytes, len);
+    message.type = (enum relay_type)reader_u8(&r);
+    message.id = reader_u64(&r);
+    message.payload = r.at;
+    message.len = r.left;
+    if (r.failed || h->relay == NULL || message.len > RELAY_PAYLOAD_MAX)
+        return;
+    switch (message.type) {
+    case RELAY_REQUEST:
+    case RELAY_PROBE:
+    case RELAY_DONE:
+        relay_take_request(h, &message);
+        break;
+    case RELAY_RUNNING:
+    case RELAY_ANSWER:
+    case RELAY_UNKNOWN:
+        relay_take_reply(h, &message);
+        break;
+    }
+}

@@ -1,0 +1,162 @@
+/* The sending side of the relay: finds the member, transmits the request and waits for the answer. */
+#include "relay.h"
+
+#include "pgquorum/api_socket.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+struct relay_op {
+    struct http_op op;
+    uint64_t peer, id;
+    uint64_t heard_ms;
+    char member[NAME_LEN];
+};
+
+static void give_up(struct relay_op *relay)
+{
+    struct http_request *r = relay->op.request;
+    char member[NAME_LEN];
+
+    memcpy(member, relay->member, sizeof(member));
+    pending_end(&relay->op);
+    reply_textf(r, 503, "the request was forwarded to %s, which did not answer it: %s", member, err_text(ERR_UNKNOWN));
+}
+
+static void relay_step(struct http_op *op, bool expired)
+{
+    struct relay_op *relay = (struct relay_op *)op;
+    struct relay_message probe = {.peer = relay->peer, .type = RELAY_PROBE, .id = relay->id};
+
+    if (!expired)
+        return;
+    if (http_now(op->http) - relay->heard_ms >= RELAY_SILENCE_MS) {
+        give_up(relay);
+        return;
+    }
+    (void)relay_transmit(op->http, &probe); /* the connection may come back */
+    op_set_deadline(op, RELAY_PROBE_MS);
+}
+
+static void pass_answer(struct relay_op *relay, const struct relay_message *answer)
+{
+    struct relay_message done = {.peer = relay->peer, .type = RELAY_DONE, .id = relay->id};
+    struct http_request *r = relay->op.request;
+    char start[sizeof("HTTP/1.1 200")] = "";
+
+    if (answer->len < sizeof(start)) {
+        give_up(relay);
+        return;
+    }
+    memcpy(start, answer->payload, sizeof(start) - 1);
+    (void)relay_transmit(r->http, &done);
+    pending_end(&relay->op);
+    buf_append(connection_out(r), answer->payload, answer->len);
+    connection_answered(r, (int)strtol(start + strlen("HTTP/1.1 "), NULL, 10));
+}
+
+void relay_take_reply(struct http *h, const struct relay_message *message)
+{
+    for (struct http_op *op = h->ops; op != NULL; op = op->next) {
+        struct relay_op *relay = (struct relay_op *)op;
+
+        if (op->step != relay_step || relay->peer != message->peer || relay->id != message->id)
+            continue;
+        relay->heard_ms = http_now(h);
+        if (message->type == RELAY_ANSWER)
+            pass_answer(relay, message);
+        else if (message->type == RELAY_UNKNOWN)
+            give_up(relay);
+        return;
+    }
+}
+
+static int transmit_request(const struct http_request *r, const struct relay_op *relay)
+{
+    struct relay_message message = {.peer = relay->peer, .type = RELAY_REQUEST, .id = relay->id};
+    struct buf out;
+    int rv;
+
+    buf_init(&out, RELAY_PAYLOAD_MAX);
+    buf_str(&out, r->user);
+    buf_printf(&out, "%s %s%s%s HTTP/1.1\r\nConnection: close\r\n", r->method_name, r->path,
+               r->query[0] != '\0' ? "?" : "", r->query);
+    if (r->if_match != NULL)
+        buf_printf(&out, "If-Match: %s\r\n", r->if_match);
+    if (r->has_length)
+        buf_printf(&out, "Content-Length: %zu\r\n", r->body_len);
+    buf_printf(&out, "\r\n");
+    if (r->has_length)
+        buf_append(&out, r->body, r->body_len);
+    message.payload = out.bytes;
+    message.len = out.len;
+    rv = out.failed ? ERR_NOMEM : relay_transmit(r->http, &message);
+    buf_close(&out);
+    return rv;
+}
+
+static void forward(struct http_request *r, const struct state_member *member)
+{
+    struct http *h = r->http;
+    struct relay_op *relay = pending_new(r, sizeof(*relay), relay_step);
+    int rv;
+
+    if (relay == NULL)
+        return;
+    r->keep_alive = false; /* as the member's answer will say */
+    relay->peer = member->node_id;
+    relay->heard_ms = http_now(h);
+    h->clock->random(h->clock->ctx, &relay->id, sizeof(relay->id));
+    memcpy(relay->member, member->name, sizeof(relay->member));
+    rv = transmit_request(r, relay);
+    if (rv == 0) {
+        op_set_deadline(&relay->op, RELAY_PROBE_MS);
+        return;
+    }
+    pending_end(&relay->op);
+    if (rv == ERR_NEWER)
+        reply_textf(r, API_SOCKET_UNDELIVERED, "%s runs an older pgquorum that takes no forwarded requests: upgrade it",
+                    member->name);
+    else
+        reply_textf(r, API_SOCKET_UNDELIVERED, "cannot forward the request to %s: %s", member->name, err_text(rv));
+}
+
+/* The one member whose api_url begins with `base`. NULL if there is none, or if several share the address. */
+static const struct state_member *member_at(const struct state *state, const char *base)
+{
+    const struct state_member *found = NULL;
+    size_t len = strlen(base);
+
+    for (unsigned i = 0; i < state->members_nr; i++) {
+        const char *url = state->members[i].api_url;
+
+        if (len == 0 || strncmp(url, base, len) != 0 || (url[len] != '/' && url[len] != '\0'))
+            continue;
+        if (found != NULL)
+            return NULL;
+        found = &state->members[i];
+    }
+    return found;
+}
+
+bool relay_forward(struct http_request *r)
+{
+    struct http *h = r->http;
+    const struct state_member *member;
+
+    if (r->via != HTTP_VIA_SOCKET || r->member == NULL)
+        return false;
+    member = member_at(agent_state(h->agent), r->member);
+    if (member == NULL)
+        reply_textf(r, API_SOCKET_UNDELIVERED, "%.300s is not the API address of exactly one member of cluster %s",
+                    r->member, h->config->scope);
+    else if (strcmp(member->name, h->config->name) == 0)
+        return false;
+    else if (r->method == HTTP_METHOD_GET) /* it needs no credentials, and /events would never end */
+        reply_text(r, API_SOCKET_UNDELIVERED, "GET requests are not forwarded");
+    else if (h->relay == NULL)
+        reply_text(r, API_SOCKET_UNDELIVERED, "requests are forwarded only with raft.password or raft.certfile");
+    else
+        forward(r, member);
+    return true;
+}

@@ -1,0 +1,269 @@
+/* The API's Unix socket and the relay, with the test as the peer channel and the other member. */
+#include "http_rig.h"
+#include "relay.h"
+
+#include "pgquorum/api_socket.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#define RELOAD "POST /reload HTTP/1.1\r\nConnection: close\r\n\r\n"
+
+static struct fixture {
+    struct rig rig;
+    char directory[PATH_MAX], socket[PATH_MAX + sizeof(API_SOCKET_NAME)];
+    int channel_error;
+    unsigned sent[RELAY_DONE + 1]; /* by type */
+    bool seen[RELAY_DONE + 1];
+    uint64_t to, id;
+    char payload[1024]; /* of the last message, without a request's user name */
+} f;
+
+static int channel(void *ctx, uint64_t to, const void *bytes, size_t len)
+{
+    char user[HTTP_USER_LEN];
+    struct reader r;
+    uint8_t type;
+
+    (void)ctx;
+    if (f.channel_error != 0)
+        return f.channel_error;
+    reader_init(&r, bytes, len);
+    type = reader_u8(&r);
+    f.id = reader_u64(&r);
+    if (type == RELAY_REQUEST)
+        reader_str(&r, user, sizeof(user));
+    snprintf(f.payload, sizeof(f.payload), "%.*s", (int)r.left, (const char *)r.at);
+    f.to = to;
+    f.sent[type]++;
+    f.seen[type] = true;
+    return 0;
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    memset(&f, 0, sizeof(f));
+    /* longer than a socket address */
+    snprintf(f.directory, sizeof(f.directory), "/tmp/test_relay_%0120d_XXXXXX", 0);
+    assert_non_null(mkdtemp(f.directory));
+    snprintf(f.socket, sizeof(f.socket), "%s/%s", f.directory, API_SOCKET_NAME);
+    rig_open(&f.rig);
+    f.rig.socket_dir = f.directory;
+    f.rig.config.restapi.username = strdup("admin");
+    f.rig.config.restapi.password = strdup("secret");
+    rig_start(&f.rig);
+    f.rig.http->relay = channel;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    rig_close(&f.rig);
+    assert_int_equal(unlink(f.socket), 0);
+    assert_int_equal(rmdir(f.directory), 0);
+    return 0;
+}
+
+static struct state_member *member(unsigned i)
+{
+    return &f.rig.agent.state.members[i];
+}
+
+static void begin(struct client *c, const char *method, const char *base)
+{
+    char text[512];
+
+    *c = (struct client){.fd = api_socket_connect(f.directory)};
+    assert_true(c->fd >= 0);
+    buf_init(&c->in, 65536);
+    snprintf(text, sizeof(text), "%s /reload?a=b HTTP/1.1\r\n%s: %s\r\nIf-Match: 7\r\nContent-Length: 2\r\n\r\n{}",
+             method, API_SOCKET_MEMBER_HEADER, base);
+    client_say(&f.rig, c, text);
+}
+
+static void expect(struct client *c, int code, const char *text)
+{
+    struct reply reply;
+
+    assert_true(client_reply(&f.rig, c, &reply));
+    assert_int_equal(reply.code, code);
+    assert_non_null(strstr(reply_body_text(&reply), text));
+    reply_close(&reply);
+    client_close(c);
+}
+
+static void await(enum relay_type type)
+{
+    rig_until(&f.rig, &f.seen[type]);
+    f.seen[type] = false;
+}
+
+static void receive(uint64_t from, enum relay_type type, uint64_t id, const char *text)
+{
+    struct buf bytes;
+
+    buf_init(&bytes, 1024);
+    buf_u8(&bytes, (uint8_t)type);
+    buf_u64(&bytes, id);
+    if (type == RELAY_REQUEST)
+        buf_str(&bytes, "root");
+    buf_printf(&bytes, "%s", text);
+    http_relayed(f.rig.http, from, bytes.bytes, bytes.len);
+    buf_close(&bytes);
+}
+
+static void pass_time(uint64_t ms)
+{
+    f.rig.now_ms += ms;
+    http_notify(f.rig.http);
+    rig_turn(&f.rig);
+}
+
+static void test_socket_needs_no_password(void **state)
+{
+    struct reply reply;
+    struct client c;
+    struct stat st;
+    char header[URL_LEN + 32];
+
+    (void)state;
+    assert_int_equal(stat(f.socket, &st), 0);
+    assert_int_equal(st.st_mode & 0777, 0600);
+    begin(&c, "POST", member(0)->api_url);
+    expect(&c, 202, "reload scheduled");
+    /* The header gives a caller on the network nothing. */
+    snprintf(header, sizeof(header), "%s: %s\r\n", API_SOCKET_MEMBER_HEADER, member(1)->api_url);
+    rig_ask(&f.rig, "POST", "/reload", header, "{}", &reply);
+    assert_int_equal(reply.code, 401);
+    reply_close(&reply);
+    assert_int_equal(f.rig.reloads, 1);
+    assert_int_equal(f.sent[RELAY_REQUEST], 0);
+}
+
+static void test_symbolic_link_is_not_followed(void **state)
+{
+    char other[] = "/tmp/test_relay_XXXXXX", link[sizeof(other) + sizeof(API_SOCKET_NAME)];
+
+    (void)state;
+    assert_non_null(mkdtemp(other));
+    snprintf(link, sizeof(link), "%s/%s", other, API_SOCKET_NAME);
+    assert_int_equal(symlink(f.socket, link), 0);
+    assert_int_equal(api_socket_connect(other), -ENOTSOCK);
+    assert_int_equal(unlink(link), 0);
+    assert_int_equal(rmdir(other), 0);
+}
+
+static void test_undelivered_requests(void **state)
+{
+    struct client c;
+
+    (void)state;
+    begin(&c, "POST", "http://127.0.0.1:1");
+    expect(&c, API_SOCKET_UNDELIVERED, "is not the API address");
+    begin(&c, "GET", member(1)->api_url);
+    expect(&c, API_SOCKET_UNDELIVERED, "GET");
+    f.channel_error = ERR_NEWER;
+    begin(&c, "POST", member(1)->api_url);
+    expect(&c, API_SOCKET_UNDELIVERED, "n1 runs an older pgquorum");
+    f.channel_error = ERR_CONN;
+    begin(&c, "POST", member(1)->api_url);
+    expect(&c, API_SOCKET_UNDELIVERED, "cannot forward");
+    f.rig.http->relay = NULL;
+    begin(&c, "POST", member(1)->api_url);
+    expect(&c, API_SOCKET_UNDELIVERED, "raft.password");
+    receive(member(1)->node_id, RELAY_REQUEST, 1, RELOAD);
+    assert_null(f.rig.http->relay_served);
+    memcpy(member(1)->api_url, member(0)->api_url, URL_LEN);
+    begin(&c, "POST", member(0)->api_url);
+    expect(&c, API_SOCKET_UNDELIVERED, "exactly one member");
+    assert_int_equal(f.rig.reloads, 0);
+}
+
+static void test_long_request_is_sent_once(void **state)
+{
+    struct client c;
+
+    (void)state;
+    begin(&c, "POST", member(1)->api_url);
+    await(RELAY_REQUEST);
+    assert_int_equal(f.to, member(1)->node_id);
+    assert_string_equal(f.payload, "POST /reload?a=b HTTP/1.1\r\nConnection: close\r\nIf-Match: 7\r\n"
+                                   "Content-Length: 2\r\n\r\n{}");
+    for (unsigned ms = 0; ms < 3 * RELAY_SILENCE_MS; ms += RELAY_PROBE_MS) {
+        pass_time(RELAY_PROBE_MS);
+        await(RELAY_PROBE);
+        receive(f.to, RELAY_RUNNING, f.id, "");
+    }
+    receive(member(2)->node_id, RELAY_ANSWER, f.id, "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n");
+    receive(f.to, RELAY_ANSWER, f.id + 1, "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n");
+    receive(f.to, RELAY_ANSWER, f.id, "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone");
+    expect(&c, 200, "done");
+    assert_int_equal(f.sent[RELAY_REQUEST], 1);
+    assert_int_equal(f.sent[RELAY_DONE], 1);
+}
+
+static void test_lost_answer_is_an_unknown_outcome(void **state)
+{
+    struct client c;
+
+    (void)state;
+    begin(&c, "POST", member(1)->api_url);
+    await(RELAY_REQUEST);
+    pass_time(RELAY_SILENCE_MS);
+    expect(&c, 503, "outcome unknown");
+    begin(&c, "POST", member(1)->api_url);
+    await(RELAY_REQUEST);
+    receive(f.to, RELAY_UNKNOWN, f.id, "");
+    expect(&c, 503, "outcome unknown");
+}
+
+static void test_answer_is_kept_for_probes(void **state)
+{
+    uint64_t sender = member(1)->node_id;
+
+    (void)state;
+    receive(sender, RELAY_REQUEST, 5, RELOAD);
+    receive(sender, RELAY_REQUEST, 5, RELOAD);
+    await(RELAY_ANSWER);
+    receive(sender, RELAY_PROBE, 5, "");
+    assert_int_equal(f.sent[RELAY_ANSWER], 2);
+    assert_non_null(strstr(f.payload, "HTTP/1.1 202"));
+    assert_int_equal(f.rig.reloads, 1);
+    receive(sender, RELAY_DONE, 5, "");
+    assert_null(f.rig.http->relay_served);
+
+    receive(sender, RELAY_REQUEST, 6, RELOAD);
+    pass_time(RELAY_KEEP_MS);
+    receive(sender, RELAY_PROBE, 6, "");
+    assert_int_equal(f.sent[RELAY_UNKNOWN], 1);
+    receive(987654, RELAY_REQUEST, 7, RELOAD); /* not a member */
+    assert_int_equal(f.sent[RELAY_UNKNOWN], 2);
+    receive(sender, RELAY_REQUEST, 8, RELOAD); /* still open when the server closes */
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(test_socket_needs_no_password),
+        TEST(test_symbolic_link_is_not_followed),
+        TEST(test_undelivered_requests),
+        TEST(test_long_request_is_sent_once),
+        TEST(test_lost_answer_is_an_unknown_outcome),
+        TEST(test_answer_is_kept_for_probes),
+    };
+
+    signal(SIGPIPE, SIG_IGN);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -14,9 +14,9 @@ function(lock_model label)
   endforeach()
 endfunction()
 lock_model(model pair voters outside ttl lower move lives shrink)
-lock_model(model-long clocks leave join lower-three)
+lock_model(model-long clocks leave join)
 # A minute or more: by hand, ctest -L model-hand.
-lock_model(model-hand endless grow)
+lock_model(model-hand endless grow lower-three)
 
 # Every rule that is dropped must be missed.
 add_test(NAME model_lock_mutants

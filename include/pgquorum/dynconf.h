@@ -51,6 +51,10 @@ void dynconf_close(struct dynconf *d);
 /* What a declared slot may keep of WAL (`keep_max`, 10 GB), and whether it is made anew then (`keep_max_action: drop`). */
 void dynconf_slot_budget(const json_t *slot, uint64_t *ret_max, bool *ret_drop);
 
+/* False, with a message, if the configuration `after` has a slot entry that would be ignored and that `before` (or NULL)
+ * lacks. Entries that are stored already stay ignored. */
+bool dynconf_new_slots_valid(const json_t *before, const json_t *after, char *errmsg);
+
 /* Patroni's merge (rest-api.md 4.4): null removes, object into object recurses, others replace when
  * their text form differs. Changes `target` in place; true when anything changed. */
 bool dynconf_merge(json_t *target, const json_t *patch);

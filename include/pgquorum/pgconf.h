@@ -33,6 +33,7 @@ struct pgconf_in {
     bool remote;                  /* ... as the leader of a standby cluster */
     bool logical_slots;           /* standbys hold copies of logical slots */
     bool no_feedback;             /* ... and say for now that these need no rows */
+    bool no_slot_sync;            /* ... but PostgreSQL does not synchronise them here */
     const char *awaited_slots;    /* ... and consumers do not get ahead of these, with commas; NULL or "" nobody */
     const char *primary_conninfo; /* NULL: follows nobody */
     const char *primary_slot_name;    /* NULL: none */

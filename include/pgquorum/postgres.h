@@ -73,6 +73,9 @@ struct pg_slot {
 struct slot_want {
     char name[NAME_LEN];
     bool declared; /* in `slots` of the configuration; else of another member */
+    bool permanent; /* of a member, and named in `slots` too */
+    bool unused;    /* permanent, but its member does not stream from here; ... */
+    uint64_t member_lsn; /* ... it has this server's WAL up to here, 0 unknown */
     bool logical;
     char database[NAME_LEN], plugin[NAME_LEN]; /* of a logical one */
     bool awaited;      /* of a member whom consumers shall not get ahead of (PostgreSQL 17, docs/slots.md 5) */
@@ -187,6 +190,14 @@ struct pg_upstream {
     bool remote; /* the primary or archive that a standby cluster follows: its own slot and settings count */
 };
 
+/* This member's place in the replication tree, as far as copies of slots depend on it. */
+struct slot_route {
+    struct pg_upstream primary; /* copies are read there; no host: from the upstream */
+    uint64_t replayed_lsn;      /* the running standby has that primary's WAL up to here, 0 unknown */
+    bool cascading;             /* it streams from another standby */
+    bool relay;                 /* it passes on the feedback of a standby that has copies of logical slots */
+};
+
 enum pg_order_kind {
     PG_ORDER_NONE,
     PG_ORDER_LOOK,          /* look at the data directory and for a running server (adoption) */
@@ -281,9 +292,10 @@ struct port_postgres {
      * contradicts; the newest call wins. */
     void (*want_settings)(void *ctx, const struct dynconf *dynconf); /* copies what it needs */
     void (*want_upstream)(void *ctx, const struct pg_upstream *upstream); /* of a running standby */
-    /* Slots this member keeps: the declared ones, which a standby takes over from its upstream when it starts, and
+    /* Slots this member keeps: the declared ones, which a standby copies from the primary when it starts, and
      * those `awaited`, for synchronized_standby_slots. */
     void (*want_slots)(void *ctx, const struct slot_want *slots, unsigned n);
+    void (*want_slot_route)(void *ctx, const struct slot_route *route); /* NULL in a port without cascades */
     /* Names of the other members: their walsenders and slots stay in the facts when the server has more than fit. NULL in a
      * port whose server never has. */
     void (*want_members)(void *ctx, const char *const *names, unsigned n);

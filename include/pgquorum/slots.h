@@ -24,6 +24,10 @@ struct slots_view {
     bool behind;               /* a standby: consumers may have seen more than it has (slots_behind) */
     bool newcomer;             /* a standby: it was no member when its agent started, so nothing may have been kept for it */
     bool dropped;              /* a standby: its slot on the primary is gone, and `primary` is from before that */
+    bool nostream;             /* a standby: its feedback cannot reach the primary, so it gets no logical copies */
+    uint64_t now_ms;
+    const struct state_status *status; /* the holder: the replicated record of its slots, NULL none; ... */
+    bool unsettled;                    /* ... a proposal for it may still take effect */
     const struct slot_want *wanted;
     unsigned wanted_nr;
     const json_t *ignore;      /* `ignore_slots`, NULL none */
@@ -49,6 +53,7 @@ struct slot_proof {
     bool proven;   /* the copy has come so far, and is covered: it needs nothing that may be gone */
     bool doubt;    /* until then: something that it needs may be gone */
     bool read;     /* a standby: the consumer has read from this primary */
+    uint64_t stalled_ms; /* a standby, PostgreSQL 17: since when only a restart seems to help the copy, 0 not */
 };
 struct slots_memory { /* zeroed at first; kept between calls */
     uint64_t epoch;
@@ -67,11 +72,21 @@ enum slots_alarm {
     SLOTS_LOSING,   /* more than max_slot_wal_keep_size: some of it goes at the next checkpoint (10) */
 };
 
+/* How the holder enters a slot in the replicated status. A member that finds its slot there as a member slot trusts its
+ * copies of logical slots. */
+enum slot_entry {
+    ENTRY_USUAL,
+    ENTRY_POSITION, /* a member slot that receives no feedback: only its position */
+    ENTRY_NONE,     /* a member slot that is about to be dropped */
+};
+
 struct slots_plan {
     unsigned steps_nr;
     struct slot_step steps[SLOT_STEPS_MAX];
     unsigned slots_nr; /* of this member, as it tells the others: what is there, and what should be */
     struct slot_status slots[SLOTS_MAX];
+    enum slot_entry entries[SLOTS_MAX]; /* the holder: for each of `slots` */
+    uint64_t replayed_lsn; /* a standby: it has the primary's WAL up to here, 0 unknown */
     bool restart;      /* a standby: copies wait for a restart, which would bring them */
     uint64_t restart_generation; /* the newest one of these */
     enum slots_alarm alarm; /* the holder: the worst of all slots, ... */
@@ -135,6 +150,9 @@ bool slots_awaited(const struct state_status *recorded, const char *slot);
 /* Consumers may have seen changes that the member with this slot lacks. `holder`: the slot of whoever had the lock
  * last. */
 bool slots_behind(const struct state_status *recorded, const char *slot, const char *holder);
+
+/* The status lists this slot as one that protects its member's WAL and catalog rows. */
+bool slots_promised(const struct state_status *recorded, const char *slot);
 
 /* It is one that `ignore_slots` names: all fields given there are equal. */
 bool slot_ignored(const json_t *ignore, const struct pg_slot *slot);

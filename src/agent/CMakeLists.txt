@@ -15,6 +15,7 @@ target_sources(core PRIVATE
   sync.c
   slots_plan.c
   slots_awaited.c
+  slots_members.c
   postgres/controldata.c
   postgres/history.c
   postgres/server_log.c
@@ -22,6 +23,7 @@ target_sources(core PRIVATE
   postgres/conninfo.c
   postgres/pgconf.c
   postgres/session.c
+  postgres/slot_state.c
   postgres/slotname.c)
 add_library(guard STATIC
   guard.c

@@ -1,6 +1,8 @@
 #include "agent_private.h"
 
 #include "pgquorum/pgparse.h"
+#include "pgquorum/slots_members.h"
+#include "pgquorum/upstream.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -29,11 +31,13 @@ struct wants {
 static struct slot_want *add(struct agent *a, struct wants *wants, const char *name)
 {
     struct slot_want *want = &wants->slots[wants->nr];
+    char version[24];
 
     for (unsigned i = 0; i < wants->nr; i++) {
         if (strcmp(wants->slots[i].name, name) != 0)
             continue;
-        if (log_changed(&a->slots.clash, a->view.now_ms, 0, name))
+        snprintf(version, sizeof(version), "%" PRIu64, a->dynconf_version); /* not the name: several would alternate */
+        if (log_changed(&a->slots.clash, a->view.now_ms, 0, version))
             log_error(a->cfg.log, "two replication slots would be named %s: rename the member or the slot", name);
         return NULL;
     }
@@ -110,6 +114,12 @@ static bool follows(const struct agent *a, const struct state_member *m)
     return p != NULL && strcmp(p->replicatefrom, a->view.name) == 0;
 }
 
+/* The declared slot of this name is a member's own. */
+static bool permanent(const struct agent *a, const char *slot)
+{
+    return slots_owner(dcs_state(a->cfg.dcs), a->dynconf.slots, slot) != NULL;
+}
+
 /* `followers`: only those that are told to stream from here (replicatefrom). */
 static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned peers_nr, bool followers,
                          struct wants *wants)
@@ -120,17 +130,27 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
     for (unsigned i = 0; i < s->members_nr; i++) {
         const struct state_member *m = &s->members[i];
         const struct dcs_peer *peer = peer_find(peers, peers_nr, m->node_id);
+        const struct member_status *st = peer != NULL ? peer->status : NULL;
+        bool unused = streams_elsewhere(a, m, peer), kept;
         struct slot_want *want;
 
         if (followers && !follows(a, m))
             continue;
         slot_name(m->name, name); /* nothing else than [a-z0-9_] goes into a statement */
-        if (strcmp(m->name, a->view.name) == 0 || !may_have_postgres(a, m, name) ||
-            expired(a, peer, a->slots.since_ms) || streams_elsewhere(a, m, peer))
+        kept = permanent(a, name);
+        if (strcmp(m->name, a->view.name) == 0 ||
+            (!kept && (!may_have_postgres(a, m, name) || expired(a, peer, a->slots.since_ms) || unused)))
             continue;
         want = name[0] != 0 ? add(a, wants, name) : NULL;
-        if (want != NULL)
-            want->awaited = peer != NULL && peer->status != NULL && !peer->status->nofailover;
+        if (want == NULL)
+            continue;
+        want->awaited = st != NULL && !st->nofailover && !unused;
+        want->permanent = kept;
+        want->unused = unused;
+        if (kept)
+            dynconf_slot_budget(json_object_get(a->dynconf.slots, name), &want->keep_max, &want->keep_drop);
+        if (unused && st != NULL && st->timeline == a->view.pg->timeline)
+            want->member_lsn = member_status_lsn(st);
     }
 }
 
@@ -146,7 +166,7 @@ static void want_declared(struct agent *a, struct wants *wants)
         struct slot_want *want;
 
         type = json_string_value(json_object_get(slot, "type"));
-        if (strcmp(name, self) == 0)
+        if (strcmp(name, self) == 0 || permanent(a, name))
             continue;
         want = add(a, wants, name);
         if (want == NULL)
@@ -172,8 +192,9 @@ static void give_turn(struct agent *a, const struct dcs_peer *peers, unsigned pe
     for (unsigned i = 0; i < peers_nr; i++) {
         const struct state_member *m = state_find_member_id(s, peers[i].info->id);
         const struct member_status *st = peers[i].status;
+        const struct ha_peer *p = m != NULL ? ha_view_peer(&a->view, m->name) : NULL;
 
-        if (m == NULL || m->role == MEMBER_WITNESS || st == NULL || !peers[i].info->connected ||
+        if (p == NULL || p->witness || p->nostream || st == NULL || !peers[i].info->connected ||
             a->view.now_ms > peers[i].status_ms + FRESH_MS)
             continue;
         if (st->state != PG_RUNNING || !st->streaming) {
@@ -318,7 +339,8 @@ static uint64_t generation_of(const struct agent *a, const struct slot_status *s
     return member_is_away(a, slot->name) ? SLOT_RETAINED : SLOT_MEMBER;
 }
 
-/* S19. The record names a member's slot that is gone. That cannot wait: by it the member trusts its copies (own_slot_dropped()). */
+/* S19. The record names a member's slot that is gone or receives no feedback. That cannot wait: by it the member trusts its
+ * copies (own_slot_dropped()). */
 static bool recorded_slot_gone(const struct agent *a)
 {
     const struct state_status *status = &dcs_state(a->cfg.dcs)->status;
@@ -330,11 +352,29 @@ static bool recorded_slot_gone(const struct agent *a)
         bool gone = slot->generation != 0 && slot->generation < GENERATION_MIN && strcmp(slot->name, self) != 0;
 
         for (unsigned i = 0; gone && i < plan->slots_nr; i++)
-            gone = strcmp(plan->slots[i].name, slot->name) != 0;
+            gone = strcmp(plan->slots[i].name, slot->name) != 0 || plan->entries[i] != ENTRY_USUAL;
         if (gone)
             return true;
     }
     return false;
+}
+
+/* A member slot is dropped only after an accepted proposal without it. */
+static bool drop_needs_proposal(const struct agent *a)
+{
+    const struct slots_plan *plan = &a->slots.plan;
+
+    for (unsigned i = 0; i < plan->slots_nr; i++) {
+        if (plan->entries[i] == ENTRY_NONE &&
+            (a->slots.status_index == 0 || slots_promised(&dcs_state(a->cfg.dcs)->status, plan->slots[i].name)))
+            return true;
+    }
+    return false;
+}
+
+static bool status_settled(const struct agent *a)
+{
+    return a->slots.status_index != 0 && dcs_state(a->cfg.dcs)->index >= a->slots.status_index;
 }
 
 static void agent_run_status(struct agent *a, const struct awaited_plan *awaited, bool managed)
@@ -343,7 +383,7 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
     const struct slots_plan *plan = &a->slots.plan;
     struct command c = {.type = COMMAND_STATUS};
     struct slot_position slots[SLOTS_MAX];
-    bool urgent = awaited->propose || recorded_slot_gone(a);
+    bool urgent = awaited->propose || recorded_slot_gone(a) || drop_needs_proposal(a);
     unsigned n = 1;
 
     if ((a->view.now_ms < a->status_proposed_ms + STATUS_EVERY_MS && !urgent) || a->view.pg->flush_lsn == 0)
@@ -355,12 +395,12 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
     for (unsigned i = 0; i < plan->slots_nr && n < SLOTS_MAX; i++) {
         const struct slot_status *slot = &plan->slots[i];
 
-        if (slot->restart_lsn == 0)
+        if (slot->restart_lsn == 0 || plan->entries[i] == ENTRY_NONE)
             continue;
         memset(&slots[n], 0, sizeof(slots[n]));
         memcpy(slots[n].name, slot->name, sizeof(slots[n].name));
         slots[n].lsn = slot->logical ? slot->confirmed_lsn : slot->restart_lsn;
-        slots[n].generation = generation_of(a, slot, awaited);
+        slots[n].generation = plan->entries[i] == ENTRY_POSITION ? 0 : generation_of(a, slot, awaited);
         n++;
     }
     /* Behind the recorded position: an operator has promoted a member that lacked it. */
@@ -393,6 +433,11 @@ static bool slot_serves(const struct slot_status *slot, uint64_t generation)
     return slot->generation >= generation || (slot->generation == 0 && slot->condition == SLOT_READY);
 }
 
+static bool has_consumer(const struct agent *a, const char *slot)
+{
+    return json_object_get(a->dynconf.slots, slot) != NULL && !permanent(a, slot);
+}
+
 /* A slot without a generation in the replicated state was never served: nothing is lost. */
 bool agent_slots_missing(const struct agent *a, const struct member_status *st)
 {
@@ -408,7 +453,7 @@ bool agent_slots_missing(const struct agent *a, const struct member_status *st)
     for (unsigned i = 0; i < s->slots_nr; i++) {
         const struct slot_status *slot = member_status_slot(st, s->slots[i].name);
 
-        if (json_object_get(a->dynconf.slots, s->slots[i].name) != NULL && !slot_serves(slot, s->slots[i].generation))
+        if (has_consumer(a, s->slots[i].name) && !slot_serves(slot, s->slots[i].generation))
             return true;
     }
     return false;
@@ -422,7 +467,7 @@ unsigned agent_slots_unready(const struct agent *a, const struct member_status *
     for (unsigned i = 0; a->dynconf.use_slots && i < s->slots_nr; i++) {
         const struct slot_status *slot = member_status_slot(st, s->slots[i].name);
 
-        if (json_object_get(a->dynconf.slots, s->slots[i].name) != NULL)
+        if (has_consumer(a, s->slots[i].name))
             n += slot == NULL || slot->condition != SLOT_READY;
     }
     return n;
@@ -465,7 +510,7 @@ static bool own_slot_dropped(const struct agent *a, const char *self)
     const struct state_status *status = &dcs_state(a->cfg.dcs)->status;
 
     return (a->slots.heard_ms == 0 || a->view.now_ms > a->slots.heard_ms + member_slots_ttl_ms(a)) &&
-           status->slots_nr > 0 && recorded_position(status, self) == NULL;
+           status->slots_nr > 0 && !slots_promised(status, self);
 }
 
 static bool has_superseded_copy(const struct agent *a)
@@ -534,6 +579,37 @@ static void tell_recorded(struct agent *a, const char *self)
             awaited[nr++] = status->slots[i].name;
     }
     tell(a, awaited, nr);
+}
+
+static bool logical_declared(const struct agent *a)
+{
+    const char *name;
+    json_t *slot;
+
+    json_object_foreach(a->dynconf.slots, name, slot)
+    {
+        if (strcmp(json_string_value(json_object_get(slot, "type")), "logical") == 0)
+            return a->dynconf.use_slots;
+    }
+    return false;
+}
+
+/* Copies come from the primary: an upstream standby may have none. */
+static void tell_route(struct agent *a)
+{
+    const struct ha_view *v = &a->view;
+    const struct ha_peer *holder = ha_view_peer(v, v->holder);
+    struct slot_route route = {.relay = logical_declared(a) && slots_relays_feedback(v)};
+    struct pg_upstream upstream;
+
+    if (a->cfg.postgres.want_slot_route == NULL)
+        return;
+    route.cascading = ha_upstream(v, &upstream) && upstream.name[0] != 0 && strcmp(upstream.name, v->holder) != 0;
+    if (holder != NULL && !slots_behind_nostream(v)) {
+        route.primary = holder->address;
+        route.replayed_lsn = a->slots.memory.epoch == v->epoch ? a->slots.plan.replayed_lsn : 0;
+    }
+    a->cfg.postgres.want_slot_route(a->cfg.postgres.ctx, &route);
 }
 
 /* ---- the holder ---- */
@@ -606,14 +682,13 @@ static void say_undeclared(struct agent *a)
 static void await(struct agent *a, const struct wants *wants, const char *self)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    const struct agent_slots *slots = &a->slots;
     struct awaited_plan awaited = {.propose = false};
     struct awaited_view view = {.pg = a->view.pg,
                                 .wanted = wants->slots,
                                 .wanted_nr = wants->nr,
                                 .recorded = &s->status,
                                 .self = self,
-                                .settled = slots->status_index != 0 && s->index >= slots->status_index,
+                                .settled = status_settled(a),
                                 .now_ms = a->view.now_ms};
 
     if (a->view.pg->server_version >= PG_SYNCS_SLOTS) {
@@ -657,6 +732,9 @@ void agent_run_slots(struct agent *a)
                               .holder = holder,
                               .paused = a->dynconf.pause || v->uncompared, /* a demotion may be taken back */
                               .epoch = v->epoch,
+                              .now_ms = v->now_ms,
+                              .status = &s->status,
+                              .unsettled = !status_settled(a),
                               .timeline_top = s->lock.timeline_top,
                               .logical = v->pg->wal_logical,
                               .ignore = a->dynconf.ignore_slots,
@@ -674,6 +752,8 @@ void agent_run_slots(struct agent *a)
     primary = hear_primary(a, peers, peers_nr);
     if (v->ready && !(v->pg->run == PG_RUN_UP && v->pg->query_ms != 0 && !v->pg->recovery)) /* an open one: await() */
         tell_recorded(a, self);
+    if (v->ready)
+        tell_route(a);
     slot_name(s->lock.holder, last);
     if (v->ready && v->pg->run == PG_RUN_UP && v->pg->recovery && v->pg->files_ms > v->pg->query_ms) {
         view_losses(a, self, last, &view);
@@ -695,6 +775,7 @@ void agent_run_slots(struct agent *a)
     if (a->dynconf.use_slots && (holder || !v->nofailover))
         want_declared(a, &wants);
     view.self = self;
+    view.nostream = slots_behind_nostream(v);
     view.behind = slots_behind(&s->status, self, last);
     view_losses(a, self, last, &view);
     view.wanted = wants.slots;

@@ -1,5 +1,7 @@
 #include "pgquorum/slots.h"
 
+#include "pgquorum/pgparse.h"
+
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
@@ -7,7 +9,10 @@
 
 enum {
     MEMBER_KEEP = 64 << 20, /* bytes of WAL that a standby keeps for the others while nobody says what they need */
-    MEMBER_STEP = 16 << 20, /* their slots move in such steps: nobody reads from them here */
+    MEMBER_STEP = 16 << 20, /* their slots move in such steps while the primary writes: nobody reads from them here */
+    SYNC_IDLE_MS = 5000,    /* PostgreSQL 17 gets so long to synchronise a slot without a consumer, ... */
+    SYNC_ACTIVE_MS = 60000, /* ... and one with a consumer, which must pass two of its snapshots of running transactions */
+    HAND_BACK_MS = 30000,   /* a cascading standby whose upstream restarts streams from the primary for less */
     RESTART_AGAIN_MS = 10000, /* a restart that brought no copy is repeated after this, and then after twice as long, ... */
     RESTART_DOUBLED = 6,      /* ... so often */
     CONFIRMED_MS = 800,        /* between two looks at what consumers have confirmed */
@@ -20,6 +25,7 @@ struct planner {
     bool first;  /* since the agent began */
     uint32_t unverified_below; /* as in slots_memory */
     bool opened; /* a standby the last time, the primary now */
+    enum slot_entry entry; /* of the slot that is being planned */
 };
 
 /* ---- small things ---- */
@@ -86,6 +92,15 @@ bool slot_superseded(const struct pg_slot *slot, const struct state_slot *record
     if (slot->generation != 0)
         return slot->generation < recorded->generation;
     return recorded->previous != 0 && slot->confirmed_lsn < recorded->lsn;
+}
+
+bool slots_promised(const struct state_status *recorded, const char *slot)
+{
+    for (unsigned i = 0; recorded != NULL && i < recorded->slots_nr; i++) {
+        if (strcmp(recorded->slots[i].name, slot) == 0)
+            return recorded->slots[i].generation != 0;
+    }
+    return false;
 }
 
 static uint64_t position(const struct pg_slot *slot)
@@ -159,8 +174,15 @@ static void create(struct planner *p, const struct slot_want *want, uint64_t gen
 
 static void drop(struct planner *p, const struct pg_slot *slot, const char *reason)
 {
-    if (!slot->active) /* else it is tried again when its client has gone */
-        step(p, SLOT_DROP, slot->name, reason);
+    if (slot->active) /* it is tried again when its client has gone */
+        return;
+    /* S19. The member trusts its copies of logical slots while the status lists its slot, so that entry goes first. */
+    if (p->v->holder && slot->generation == SLOT_MEMBER) {
+        p->entry = ENTRY_NONE;
+        if (p->v->unsettled || slots_promised(p->v->status, slot->name))
+            return;
+    }
+    step(p, SLOT_DROP, slot->name, reason);
 }
 
 static void note(struct planner *p, const struct pg_slot *slot, uint64_t generation)
@@ -287,6 +309,30 @@ static bool over_budget(struct planner *p, const struct slot_want *want, const s
     return true;
 }
 
+/* Clause 8: nobody reads from this physical slot, and it still has the xmin of a standby's last feedback. */
+static bool stops_vacuum(const struct pg_slot *slot)
+{
+    return !slot->active && (slot->has_xmin || slot->catalog_xmin != 0);
+}
+
+static enum slot_condition hold_member(struct planner *p, const struct slot_want *want, const struct pg_slot *slot)
+{
+    uint64_t target = want->member_lsn < p->v->pg->flush_lsn ? want->member_lsn : p->v->pg->flush_lsn;
+
+    if (want->unused && !slot->active)
+        p->entry = ENTRY_POSITION;
+    if (want->unused && stops_vacuum(slot)) {
+        drop(p, slot, "its member no longer streams from here, and its xmin would stop vacuum");
+        return SLOT_ABSENT;
+    }
+    if (want->permanent && over_budget(p, want, slot))
+        return SLOT_LOST;
+    if (want->unused && target > slot->restart_lsn)
+        advance(p, slot, target);
+    note(p, slot, SLOT_MEMBER);
+    return SLOT_READY;
+}
+
 static enum slot_condition hold(struct planner *p, const struct slot_want *want, const struct pg_slot *slot)
 {
     static const char not_ready[] = "this member's copy was not ready when it became the primary";
@@ -315,10 +361,8 @@ static enum slot_condition hold(struct planner *p, const struct slot_want *want,
     }
     if (unusable(p, want, slot, &condition))
         return condition;
-    if (!want->declared) {
-        note(p, slot, SLOT_MEMBER);
-        return SLOT_READY;
-    }
+    if (!want->declared)
+        return hold_member(p, want, slot);
     if (want->logical && slot->confirmed_lsn == 0)
         return SLOT_MAKING; /* shown, and nothing that could be copied or served */
     if (over_budget(p, want, slot))
@@ -361,6 +405,20 @@ static enum slot_condition hold(struct planner *p, const struct slot_want *want,
 
 /* ---- a standby: physical slots ---- */
 
+/* This standby has replayed all that the primary had written when it last published its status. */
+static bool primary_idle(const struct planner *p)
+{
+    return p->v->primary != NULL && member_status_lsn(p->v->primary) == p->v->pg->replayed_lsn;
+}
+
+static bool of_the_primary(const struct planner *p, const struct slot_want *want)
+{
+    char name[NAME_LEN];
+
+    slot_name(p->v->primary->name, name);
+    return strcmp(name, want->name) == 0;
+}
+
 static enum slot_condition follow_physical(struct planner *p, const struct slot_want *want, const struct pg_slot *slot)
 {
     const struct pg_facts *pg = p->v->pg;
@@ -374,17 +432,19 @@ static enum slot_condition follow_physical(struct planner *p, const struct slot_
     }
     if (unusable(p, want, slot, &condition))
         return condition;
-    if (!slot->active && (slot->has_xmin || slot->catalog_xmin != 0)) { /* clause 8 */
+    if (stops_vacuum(slot)) {
         drop(p, slot, "it is left from when this member was the primary, and would stop vacuum there");
         return SLOT_ABSENT;
     }
     if (theirs != NULL && theirs->restart_lsn != 0)
         target = theirs->restart_lsn;
+    else if (!want->declared && primary_idle(p) && of_the_primary(p, want))
+        target = pg->replayed_lsn;
     else /* the primary's own, or nothing is known */
         target = want->declared || pg->replayed_lsn < MEMBER_KEEP ? 0 : pg->replayed_lsn - MEMBER_KEEP;
     if (target > pg->replayed_lsn)
         target = pg->replayed_lsn;
-    if (target > slot->restart_lsn && (want->declared || target - slot->restart_lsn >= MEMBER_STEP))
+    if (target > slot->restart_lsn && (want->declared || primary_idle(p) || target - slot->restart_lsn >= MEMBER_STEP))
         advance(p, slot, target);
     if (!want->declared) {
         note(p, slot, SLOT_MEMBER);
@@ -477,16 +537,26 @@ static bool proven(struct planner *p, const struct pg_slot *slot, const struct s
     return proof->proven;
 }
 
-static enum slot_condition copy(struct planner *p, const struct slot_status *theirs)
+static bool can_be_copied(const struct planner *p, const struct slot_status *theirs)
 {
-    if (theirs == NULL || theirs->generation == 0 || theirs->restart_lsn == 0 || theirs->confirmed_lsn == 0 ||
-        theirs->wal == SLOT_WAL_LOST)
-        return SLOT_ABSENT; /* there is nothing to copy yet */
-    if (theirs->restart_lsn + SLOT_WAL_FETCH < p->v->pg->control.redo_lsn)
-        return SLOT_WAL_MISSING; /* WAL since the last restartpoint is here for sure; some more is fetched */
+    return !p->v->nostream && theirs != NULL && theirs->generation != 0 && theirs->restart_lsn != 0 &&
+           theirs->confirmed_lsn != 0 && theirs->wal != SLOT_WAL_LOST;
+}
+
+static void want_restart(struct planner *p, const struct slot_status *theirs)
+{
     p->plan->restart = true;
     if (theirs->generation > p->plan->restart_generation)
         p->plan->restart_generation = theirs->generation;
+}
+
+static enum slot_condition copy(struct planner *p, const struct slot_status *theirs)
+{
+    if (!can_be_copied(p, theirs))
+        return SLOT_ABSENT;
+    if (theirs->restart_lsn + SLOT_WAL_FETCH < p->v->pg->control.redo_lsn)
+        return SLOT_WAL_MISSING; /* WAL since the last restartpoint is here for sure; some more is fetched */
+    want_restart(p, theirs);
     return SLOT_TURN;
 }
 
@@ -552,8 +622,7 @@ static enum slot_condition follow_logical(struct planner *p, const struct slot_w
     return slot->generation == theirs->generation ? SLOT_READY : SLOT_UNPROVEN; /* without its note it would go */
 }
 
-/* PostgreSQL 17 and newer synchronise failover slots themselves. One that was made here, when this member was the
- * primary, stands in the way (clause 8); one that is temporary is not ready. */
+/* PostgreSQL 17 and newer synchronise failover slots themselves. A copy that is still temporary is not ready. */
 static enum slot_condition follow_synced(struct planner *p, const struct slot_want *want, const struct pg_slot *slot)
 {
     const struct slot_status *theirs = p->v->primary != NULL ? member_status_slot(p->v->primary, want->name) : NULL;
@@ -563,10 +632,6 @@ static enum slot_condition follow_synced(struct planner *p, const struct slot_wa
         return SLOT_NOT_LOGICAL;
     if (slot == NULL)
         return SLOT_ABSENT;
-    if (!slot->synced) {
-        drop(p, slot, "PostgreSQL synchronises it with the primary's anew");
-        return SLOT_ABSENT;
-    }
     if (slot->wal == SLOT_WAL_LOST)
         return SLOT_LOST;
     if (slot->temporary)
@@ -576,7 +641,39 @@ static enum slot_condition follow_synced(struct planner *p, const struct slot_wa
         return SLOT_OTHER;
     if (theirs != NULL && recorded != NULL && theirs->generation == recorded->generation)
         note(p, slot, theirs->generation);
-    return p->v->behind ? SLOT_BEHIND : SLOT_READY;
+    return p->v->behind ? SLOT_BEHIND : SLOT_READY; /* also on a cascading standby, where it no longer advances */
+}
+
+/* True once `stalled` has held for `grace_ms`. */
+static bool overdue(struct planner *p, const struct slot_want *want, bool stalled, uint64_t grace_ms)
+{
+    struct slot_proof *proof = remember(p->memory, want->name);
+
+    if (proof == NULL)
+        return false;
+    if (!stalled || proof->stalled_ms == 0)
+        proof->stalled_ms = stalled ? p->v->now_ms : 0;
+    return stalled && p->v->now_ms >= proof->stalled_ms + grace_ms;
+}
+
+/* PostgreSQL 17 cannot synchronise an idle slot for the first time, a slot without `failover`, or any slot of a cascading
+ * standby. A restart then brings a copy, or passes it between PostgreSQL and the agent (postgres/slot_state.h). */
+static enum slot_condition follow_failover_slot(struct planner *p, const struct slot_want *want, const struct pg_slot *slot)
+{
+    const struct slot_status *theirs = p->v->primary != NULL ? member_status_slot(p->v->primary, want->name) : NULL;
+    bool own = slot != NULL && !slot->synced, cascading = p->v->upstream != NULL;
+    enum slot_condition condition = own ? follow_logical(p, want, slot) : follow_synced(p, want, slot);
+    bool missing = condition == SLOT_ABSENT || condition == SLOT_IDLE;
+    bool stalled = own ? slot->failover && !cascading : missing || cascading;
+    uint64_t grace_ms = own ? HAND_BACK_MS : theirs != NULL && theirs->active && !cascading ? SYNC_ACTIVE_MS : SYNC_IDLE_MS;
+
+    if (overdue(p, want, stalled && p->v->logical && can_be_copied(p, theirs), grace_ms)) {
+        if (missing)
+            return copy(p, theirs);
+        want_restart(p, theirs);
+    }
+    /* Consumers never wait for a cascading standby, so clause 5 does not apply to it. */
+    return condition == SLOT_READY && p->v->behind && !cascading ? SLOT_BEHIND : condition;
 }
 
 /* ---- slots that are not wanted ---- */
@@ -610,9 +707,10 @@ static void forget(struct planner *p)
 {
     for (unsigned i = 0; i < p->v->recorded_nr && !p->plan->record; i++) {
         const struct state_slot *slot = &p->v->recorded[i];
+        const struct slot_want *want = find_want(p->v, slot->name);
 
-        if (find_want(p->v, slot->name) != NULL || find(p->v->pg, slot->name) != NULL ||
-            json_object_get(p->v->elsewhere, slot->name) != NULL)
+        if (want != NULL ? !want->permanent /* a member's slot has no generation */
+                         : find(p->v->pg, slot->name) != NULL || json_object_get(p->v->elsewhere, slot->name) != NULL)
             continue;
         p->plan->record = true;
         memset(&p->plan->slot, 0, sizeof(p->plan->slot));
@@ -629,7 +727,7 @@ static void tell(struct planner *p, const char *name, const struct pg_slot *slot
 
     if (p->plan->slots_nr == SLOTS_MAX)
         return;
-    p->plan->slots_nr++;
+    p->plan->entries[p->plan->slots_nr++] = p->entry;
     memset(to, 0, sizeof(*to));
     memcpy(to->name, name, sizeof(to->name));
     to->logical = logical;
@@ -651,6 +749,8 @@ static void begin(struct planner *p)
     p->plan->steps_nr = p->plan->slots_nr = 0;
     p->plan->restart = p->plan->record = p->plan->uncovered = false;
     p->plan->restart_generation = p->plan->over_bytes = 0;
+    p->plan->replayed_lsn =
+        p->v->primary != NULL && on_primarys_timeline(p) && !outdated(p, p->v->primary) ? p->v->pg->replayed_lsn : 0;
     p->plan->alarm = SLOTS_QUIET;
     p->plan->over[0] = p->plan->undeclared[0] = '\0';
     p->first = memory->epoch == 0;
@@ -666,6 +766,7 @@ static void begin(struct planner *p)
     memory->epoch = p->v->epoch; /* another primary: what it has removed is not known */
     for (unsigned i = 0; i < memory->nr; i++) {
         memory->proofs[i].xmin = 0;
+        memory->proofs[i].stalled_ms = 0;
         memory->proofs[i].proven = memory->proofs[i].read = memory->proofs[i].giving = false;
     }
 }
@@ -711,12 +812,19 @@ void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct 
     for (unsigned i = 0; i < v->wanted_nr; i++) {
         const struct slot_want *want = &v->wanted[i];
         const struct pg_slot *slot = find(v->pg, want->name);
-        enum slot_condition condition = v->holder        ? hold(&p, want, slot)
-                                        : !want->logical ? follow_physical(&p, want, slot)
-                                        : v->pg->server_version >= PG_SYNCS_SLOTS
-                                            ? follow_synced(&p, want, slot)
-                                            : follow_logical(&p, want, slot);
+        enum slot_condition condition;
+        struct pg_slot unmarked;
 
+        if (slot != NULL && want->declared && !want->logical && slot->generation == SLOT_MEMBER) {
+            unmarked = *slot; /* its member was removed: it needs a generation now */
+            unmarked.generation = 0;
+            slot = &unmarked;
+        }
+        p.entry = ENTRY_USUAL;
+        condition = v->holder                                  ? hold(&p, want, slot)
+                    : !want->logical                           ? follow_physical(&p, want, slot)
+                    : v->pg->server_version >= PG_SYNCS_SLOTS ? follow_failover_slot(&p, want, slot)
+                                                               : follow_logical(&p, want, slot);
         tell(&p, want->name, slot, want->logical, condition);
     }
     for (unsigned i = 0; i < v->pg->slots_nr; i++) {
@@ -724,6 +832,7 @@ void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct 
 
         if (find_want(v, slot->name) != NULL)
             continue;
+        p.entry = ENTRY_USUAL;
         unwanted(&p, slot);
         if (!slot->temporary)
             tell(&p, slot->name, slot, slot->logical, SLOT_FOREIGN);

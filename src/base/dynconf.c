@@ -305,11 +305,39 @@ static bool slot_kept(const struct dynconf *d, const json_t *slot)
            strcmp(json_string_value(get(slot, "type")), "physical") == 0;
 }
 
+static const char *const slots_keys[] = {"permanent_replication_slots", "permanent_slots", "slots"};
+
+bool dynconf_new_slots_valid(const json_t *before, const json_t *after, char *errmsg)
+{
+    const char *name;
+    json_t *value;
+
+    for (size_t i = 0; i < 3; i++) {
+        json_object_foreach(json_object_get(after, slots_keys[i]), name, value)
+        {
+            json_t *slot = slot_name_valid(name) ? slot_normal(value) : NULL;
+            bool valid = slot != NULL;
+
+            json_decref(slot);
+            if (valid || json_equal(value, json_object_get(json_object_get(before, slots_keys[i]), name)))
+                continue;
+            if (slot_name_valid(name))
+                errmsg_set(errmsg, "%s.%s: expected {type: physical} or {type: logical, database: NAME, plugin: NAME}",
+                           slots_keys[i], name);
+            else
+                errmsg_set(errmsg, "%s: a slot name has 1 to %d of the characters a-z, 0-9 and _, unlike \"%s\"",
+                           slots_keys[i], NAME_LEN - 1, name);
+            return false;
+        }
+    }
+    return true;
+}
+
 /* A copy with the usable slots only; an unusable one must not keep the others from being kept
  * alive. */
 static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
 {
-    static const char *const keys[] = {"permanent_replication_slots", "permanent_slots", "slots"};
+    const char *const *keys = slots_keys;
     const json_t *value = NULL;
     const char *key = "slots", *name;
     json_t *slot;

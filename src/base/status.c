@@ -65,7 +65,7 @@ static const struct {
     [SLOT_LOST] = {"lost", "PostgreSQL has removed WAL that it needs"},
     [SLOT_NOT_LOGICAL] = {"not_logical", "wal_level is not logical on this member"},
     [SLOT_NOT_HERE] = {"not_here", "this member is never promoted"},
-    [SLOT_IDLE] = {"idle", "PostgreSQL finishes the copy when the consumer confirms something: start it, or let it go on"},
+    [SLOT_IDLE] = {"idle", "PostgreSQL finishes the copy when the consumer confirms something; otherwise a restart of this member brings it"},
     [SLOT_BEHIND] = {"behind", "the consumer may have read changes that this member lacks; ready when it has caught up"},
     [SLOT_MAKING] = {"being_made", "being made: PostgreSQL waits for the end of the transactions that are open on the primary"},
     [SLOT_MISMATCH] = {"mismatch", "somebody has made it with another type, database or plugin than declared: correct `slots`, "

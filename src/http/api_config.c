@@ -125,6 +125,22 @@ static bool config_check(struct config_op *c, const char *text)
     return true;
 }
 
+/* A slot that would be ignored is refused, or the caller would rely on WAL that nobody retains. */
+static bool config_slots_check(struct config_op *c, const char *stored)
+{
+    json_t *before = json_from_text(stored);
+    struct http_request *r = c->op.request;
+    char errmsg[ERRMSG_LEN];
+    bool valid = dynconf_new_slots_valid(before, c->next, errmsg);
+
+    json_decref(before);
+    if (valid)
+        return true;
+    pending_end(&c->op);
+    reply_text(r, 400, errmsg);
+    return false;
+}
+
 static void config_propose(struct config_op *c, char *text)
 {
     struct http *h = c->op.http;
@@ -159,7 +175,7 @@ static void config_try(struct config_op *c)
         config_answer(c, stored->version);
         return;
     }
-    if (!config_allowed(c, stored->json))
+    if (!config_allowed(c, stored->json) || !config_slots_check(c, stored->json))
         return;
     text = json_dumps(c->next, JSON_COMPACT);
     if (text == NULL) {

@@ -1,6 +1,7 @@
 #include "internal.h"
 
 #include "pgquorum/pgparse.h"
+#include "pgquorum/slots_members.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -62,12 +63,15 @@ static json_t *slot_on_member(const struct agent_member *m, const struct slot_st
     return row;
 }
 
-/* It has the slot as it is declared now: not one that the newest configuration or generation has done away with. */
-static bool up_to_date(const struct http *h, const struct agent_member *m, const struct slot_status *slot,
-                       const struct state_slot *recorded)
+/* It has the slot as it is declared now: not one that the newest configuration has done away with. */
+static bool up_to_date(const struct http *h, const struct agent_member *m)
 {
-    return slot != NULL && recorded != NULL && slot->generation == recorded->generation &&
-           m->status->slots_version == agent_state(h->agent)->config.version;
+    return m->status->slots_version == agent_state(h->agent)->config.version;
+}
+
+static const struct state_member *owner_of(const struct http *h, const char *name)
+{
+    return slots_owner(agent_state(h->agent), agent_dynconf(h->agent)->slots, name);
 }
 
 static const struct state_slot *generation_of(const struct state *s, const char *name)
@@ -110,7 +114,8 @@ static bool over_budget(struct http *h, const struct slot_status *slot, uint64_t
 static json_t *slot_row(struct http *h, const char *name, const json_t *declared, const struct agent_member *members,
                         unsigned n, const struct ha_view *view, bool *ret_safe)
 {
-    const struct state_slot *recorded = generation_of(agent_state(h->agent), name);
+    const struct state_member *owner = owner_of(h, name); /* a member's own slot has no generation */
+    const struct state_slot *recorded = owner == NULL ? generation_of(agent_state(h->agent), name) : NULL;
     json_t *row = json_object(), *on = json_object();
     bool clash = name_in_use(name, declared, members, n);
     unsigned successors = 0;
@@ -126,7 +131,15 @@ static json_t *slot_row(struct http *h, const char *name, const json_t *declared
 
         if (members[i].record == NULL || members[i].record->role == MEMBER_WITNESS)
             continue;
+        if (owner != NULL && strcmp(owner->name, members[i].name) == 0) { /* it needs no slot for itself */
+            successors += !members[i].leader && may_lead(view, &members[i]) && reachable(&members[i]);
+            continue;
+        }
         json_add(on, members[i].name, slot_on_member(&members[i], slot, missing, &ready));
+        if (owner != NULL)
+            json_object_del(json_object_get(on, members[i].name), "generation");
+        else
+            ready = ready && recorded != NULL && slot->generation == recorded->generation;
         if (members[i].leader && slot != NULL) {
             over = over_budget(h, slot, member_status_lsn(members[i].status));
             wal = slot->wal;
@@ -134,13 +147,15 @@ static json_t *slot_row(struct http *h, const char *name, const json_t *declared
         }
         if (!members[i].leader && !may_lead(view, &members[i]))
             continue;
-        all = all && ready && up_to_date(h, &members[i], slot, recorded);
+        all = all && ready && up_to_date(h, &members[i]);
         if (!members[i].leader && !reachable(&members[i]))
             continue;
         successors += !members[i].leader;
-        safe = safe && ready && recorded != NULL && slot->generation == recorded->generation;
+        safe = safe && ready;
     }
     *ret_safe = safe && successors > 0;
+    if (owner != NULL)
+        json_add_text(row, "member", owner->name);
     if (recorded != NULL)
         add_generation(row, recorded);
     json_add(row, "safe_to_fail_over", json_boolean(*ret_safe));
@@ -211,6 +226,21 @@ void api_slots(struct http_request *r)
     reply_json(r, 200, NULL, slots_document(r->http));
 }
 
+/* The value of the metric with this index in slots_metrics(). */
+static unsigned long long metric_value(struct http *h, const char *name, size_t metric)
+{
+    const struct member_status *self = agent_self(h->agent);
+    const struct state_slot *recorded = generation_of(agent_state(h->agent), name);
+    const struct state_member *owner = owner_of(h, name);
+    const struct slot_status *own = member_status_slot(self, name);
+    uint64_t values[] = {own != NULL ? own->condition == SLOT_READY : owner != NULL && strcmp(owner->name, self->name) == 0,
+                         recorded != NULL ? recorded->generation : 0, recorded != NULL ? recorded->gaps : 0,
+                         own != NULL && over_budget(h, own, member_status_lsn(self)),
+                         own != NULL && own->wal > SLOT_WAL_RESERVED ? own->wal - SLOT_WAL_RESERVED : 0};
+
+    return values[metric];
+}
+
 void slots_metrics(struct http *h, const char *labels, struct buf *out)
 {
     static const struct {
@@ -223,7 +253,6 @@ void slots_metrics(struct http *h, const char *labels, struct buf *out)
         {"pgquorum_slot_wal_alarm", "gauge",
          "The slot's wal_status on this member: 0 reserved, 1 extended, 2 unreserved (about to be lost), 3 lost."},
     };
-    const struct member_status *self = agent_self(h->agent);
     const struct state *s = agent_state(h->agent);
     int len = (int)strlen(labels) - 1; /* without the brace */
     const char *name;
@@ -232,19 +261,16 @@ void slots_metrics(struct http *h, const char *labels, struct buf *out)
     for (size_t i = 0; i < sizeof metrics / sizeof metrics[0]; i++) {
         buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", metrics[i].name, metrics[i].help, metrics[i].name,
                    metrics[i].type);
-        for (unsigned k = 0; k < s->slots_nr; k++) {
-            const struct state_slot *slot = &s->slots[k];
-            const struct slot_status *own = member_status_slot(self, slot->name);
-            uint64_t values[] = {own != NULL && own->condition == SLOT_READY, slot->generation, slot->gaps,
-                                 own != NULL && over_budget(h, own, member_status_lsn(self)),
-                                 own != NULL && own->wal > SLOT_WAL_RESERVED ? own->wal - SLOT_WAL_RESERVED : 0};
-
-            buf_printf(out, "%s%.*s,slot=\"%s\"} %llu\n", metrics[i].name, len, labels, slot->name,
-                       (unsigned long long)values[i]);
-        }
+        for (unsigned k = 0; k < s->slots_nr; k++)
+            buf_printf(out, "%s%.*s,slot=\"%s\"} %llu\n", metrics[i].name, len, labels, s->slots[k].name,
+                       metric_value(h, s->slots[k].name, i));
         json_object_foreach(agent_dynconf(h->agent)->slots, name, declared)
         {
-            if (i == 0 && generation_of(s, name) == NULL) /* never made: an alarm has to see that, too */
+            if (generation_of(s, name) != NULL)
+                continue;
+            if (owner_of(h, name) != NULL)
+                buf_printf(out, "%s%.*s,slot=\"%s\"} %llu\n", metrics[i].name, len, labels, name, metric_value(h, name, i));
+            else if (i == 0) /* never made: an alarm has to see that, too */
                 buf_printf(out, "%s%.*s,slot=\"%s\"} 0\n", metrics[i].name, len, labels, name);
         }
     }

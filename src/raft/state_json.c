@@ -143,14 +143,13 @@ static json_t *sync_json(const struct state *s)
     return object;
 }
 
-/* Slots of members: which are kept for those who are not there, and for which consumers wait, the holder alone
- * knows. The first one is the holder itself. */
-static json_t *member_slots_json(const struct state *s, uint64_t kind)
+/* Member slots of the kinds from `lowest` to SLOT_AWAITED, from entry `first` on. Entry 0 is the holder itself. */
+static json_t *member_slots_json(const struct state *s, unsigned first, uint64_t lowest)
 {
     json_t *list = json_array();
 
-    for (unsigned i = 1; i < s->status.slots_nr; i++) {
-        if (s->status.slots[i].generation == kind)
+    for (unsigned i = first; i < s->status.slots_nr; i++) {
+        if (s->status.slots[i].generation >= lowest && s->status.slots[i].generation <= SLOT_AWAITED)
             json_array_append_new(list, text_json(s->status.slots[i].name));
     }
     return list;
@@ -168,9 +167,9 @@ static json_t *status_json(const struct state *s)
         put_number(slots, s->status.slots[i].name, s->status.slots[i].lsn);
     put_number(object, "optime", s->status.lsn);
     json_object_set_new(object, "slots", slots);
-    json_object_set_new(object, "retain_slots", member_slots_json(s, SLOT_RETAINED));
+    json_object_set_new(object, "retain_slots", member_slots_json(s, 0, SLOT_MEMBER));
     if (s->status.slots_nr > 0 && s->status.slots[0].generation == SLOT_AWAITED)
-        json_object_set_new(object, "awaited_slots", member_slots_json(s, SLOT_AWAITED));
+        json_object_set_new(object, "awaited_slots", member_slots_json(s, 1, SLOT_AWAITED));
     return object;
 }
 

@@ -1,8 +1,16 @@
-"""A new primary keeps the replication slots of the other members."""
+"""The physical replication slots that members keep for each other."""
+
+import os
+import pathlib
+import re
+import time
 
 import pytest
 
+from blows import node_frozen
 from processes import thaw, wait_for
+
+FROZEN_ROUNDS = int(os.environ.get("PGQUORUM_FROZEN_ROUNDS", "3"))
 
 
 def slots(node):
@@ -31,3 +39,98 @@ def test_standby_of_the_former_primary_keeps_its_slot(shared, tagged):
         wait_for(lambda: late.name not in slots(new), f"{new} to drop the slot once {late} cascades from {old}")
     else:
         shared.wait_healthy()
+
+
+def wait_maintained(cluster, nodes, name):
+    """Returns when these nodes have acted on a new declaration, and so on all that they knew before."""
+    cluster.patch({"slots": {name: {"type": "physical"}}}, nodes[0])
+    wait_for(lambda: all(name in slots(node) for node in nodes), f"slot {name}")
+
+
+def test_failovers_from_a_frozen_host_drop_no_slot(shared):
+    for number in range(FROZEN_ROUNDS):
+        primary = shared.wait_healthy()
+        wait_for(lambda: all(len(slots(node)) == 2 for node in shared.nodes), "all member slots")
+        node_frozen(shared, primary)
+        wait_maintained(shared, [shared.wait_healthy()], "probe")
+        shared.patch({"slots": None})
+        wait_for(lambda: not any("probe" in slots(node) for node in shared.nodes), "the probe to go")
+        for node in shared.nodes:
+            assert not re.findall(r"replication slot n\d: dropped.*", node.log()), f"round {number + 1}, {node}"
+
+
+def write(primary):
+    primary.sql("create table if not exists t (i int); insert into t values (1)")
+
+
+def wait_at_the_primary(primary, expected):
+    """Each node has exactly the expected slots, all at the primary's position."""
+
+    def condition():
+        position = primary.value("select pg_current_wal_flush_lsn()")
+        for node, names in expected.items():
+            if slots(node) != {other.name: position for other in names}:
+                raise ValueError(f"{node} has {slots(node)}, the primary is at {position}")
+        return True
+
+    wait_for(condition, "the slots to reach the primary's position", 20)
+
+
+def test_idle_cluster(shared):
+    primary = shared.wait_healthy()
+    names = {node.name for node in shared.nodes}
+    wait_for(lambda: set(primary.rest("/state?key=status")[1]["slots"]) == names, "the slots to be recorded")
+    write(primary)
+    wait_at_the_primary(primary, {node: set(shared.nodes) - {node} for node in shared.nodes})
+
+    def raft_files():
+        return {path: path.stat().st_mtime_ns for node in shared.nodes for path in pathlib.Path(node.raft).iterdir()}
+
+    before = raft_files()
+    write(primary)
+    wait_at_the_primary(primary, {node: set(shared.nodes) - {node} for node in shared.nodes})
+    assert raft_files() == before
+    assert set(primary.rest("/state?key=status")[1]["retain_slots"]) == names
+
+
+def test_slots_declared_under_the_names_of_members(make_cluster):
+    declared = {name: {"type": "physical"} for name in ("n1", "n2", "n3")}
+    cluster = make_cluster(dcs={"slots": declared, "member_slots_ttl": 0}).start()
+    primary = cluster.wait_healthy()
+    upstream, leaf = cluster.standbys()
+    wait_for(lambda: primary.rest("/slots")[1]["safe_to_fail_over"], "a failover to be safe", 20)
+    cluster.cli("slots", "wait")
+    for name, row in primary.rest("/slots")[1]["slots"].items():
+        assert row["member"] == name and set(row["members"]) == set(declared) - {name}
+    ready = re.findall(r"^pgquorum_slot_ready\S+ (\d)", leaf.rest("/metrics")[1], re.MULTILINE)
+    assert ready == ["1", "1", "1"]
+
+    leaf.extra = {"tags": {"replicatefrom": upstream.name}}
+    leaf.write_config()
+    leaf.rest("/reload", "POST")
+    wait_for(lambda: upstream.sql("select 1 from pg_stat_replication"), "the cascade")
+    write(primary)
+    wait_at_the_primary(primary, {node: set(cluster.nodes) - {node} for node in cluster.nodes})
+
+    leaf.stop()
+    time.sleep(cluster.ttl + 1)  # an ordinary member slot has expired by now
+    wait_maintained(cluster, [primary, upstream], "probe")
+    for node in (primary, upstream):
+        assert leaf.name in slots(node)
+        assert f"slot {leaf.name}: dropped" not in node.log()
+    assert not [line for node in cluster.nodes for line in node.complaints() if "slot" in line]
+
+    cluster.cli("remove", leaf.name, "--force", node=primary)
+    wait_for(lambda: primary.rest("/slots")[1]["slots"][leaf.name]["generation"] > 3, "an ordinary declared slot")
+
+
+def test_entry_that_declares_no_slot(make_cluster):
+    """It is refused. One that is stored already stays ignored and blocks no other change."""
+    cluster = make_cluster(size=1, dcs={"slots": {"stored": 0}}).start()
+    primary = cluster.wait_healthy()
+    assert primary.rest("/config")[1]["slots"] == {"stored": 0}
+    for name, value in (("a", 0), ("stored", True), ("a", {"type": "logical"}), ("Upper", {"type": "physical"})):
+        status, answer = primary.rest("/config", "PATCH", {"slots": {name: value}})
+        assert status == 400 and name in answer, answer
+    wait_maintained(cluster, [primary], "valid")
+    assert set(slots(primary)) == {"valid"}

@@ -88,7 +88,7 @@ def wait_ready(cluster, slot="cdc"):
 
 
 def wait_copied(cluster):
-    """The same where nobody consumes: from PostgreSQL 17 on a copy is finished when something is confirmed."""
+    """The same where nobody consumes: from PostgreSQL 17 on a confirmation spares the standbys a restart."""
 
     def condition():
         primary = cluster.wait_primary()
@@ -204,7 +204,6 @@ def test_second_failover_at_once(make_cluster):
         assert wait_copied(cluster) == generation, f"the slot was made anew, {delay} s after a switchover"
 
 
-@pytest.mark.skipif(FAILOVER_SLOTS, reason="PostgreSQL 17 and newer do not synchronise slots from a standby")
 def test_cascading_copy(make_cluster):
     """Clause 4 for a standby that streams from another one (`replicatefrom`)."""
     cluster = make_cluster(dcs=LOGICAL)

@@ -1112,6 +1112,8 @@ static void port_change_slots(void *ctx, const struct slot_step *steps, unsigned
 
         if (sim_slots_change(pg, &steps[i]) || slot == NULL)
             continue;
+        if (steps[i].action == SLOT_DROP)
+            sim_slots_member_dropped(pg, steps[i].name);
         if (steps[i].action == SLOT_CREATE && !slot->exists)
             *slot = (struct sim_pg_slot){.exists = true, .restart_lsn = pg->data.flush_lsn};
         else if (steps[i].action == SLOT_DROP)

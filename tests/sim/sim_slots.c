@@ -43,6 +43,12 @@ static uint64_t oldest_rows(const struct sim_pg *pg, uint64_t keep)
     return keep;
 }
 
+static void confirmed_to(struct sim_consumer *c, uint64_t lsn)
+{
+    if (lsn > c->furthest_lsn)
+        c->furthest_lsn = lsn;
+}
+
 /* ---- the data directory ---- */
 
 void sim_slots_want(struct sim_pg *pg, const struct slot_want *slots, unsigned n)
@@ -92,6 +98,7 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
                                      .begun_lsn = pg->data.vacuumed_lsn,
                                      .generation = step->generation,
                                      .timeline = step->timeline};
+        confirmed_to(&s->consumer, slot->lsn);
         s->consumer.newest_at = sim_pg_durable(pg);
         s->consumer.newest_begun_lsn = slot->begun_lsn;
         break;
@@ -101,6 +108,9 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
     case SLOT_ADVANCE:
         if (slot->made == 0 || step->lsn < slot->lsn)
             break;
+        if (step->lsn > slot->lsn && step->lsn > s->consumer.furthest_lsn)
+            sim_fail(s, "S19: %s advances the slot to %" PRIu64 ", its consumer has never confirmed more than %" PRIu64,
+                     pg->node->name, step->lsn, s->consumer.furthest_lsn);
         slot->lsn = step->lsn;
         /* From there on an older slot decodes the same transactions as the newest, and needs no other rows. */
         if (slot->lsn >= s->consumer.newest_at.lsn && sim_wal_has(&s->wals, sim_pg_pos(pg), s->consumer.newest_at))
@@ -119,6 +129,18 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
         sim_note(s, pg->node, "  slot: action %d, now made %" PRIu64 " at %" PRIu64 ", generation %" PRIu64,
                  (int)step->action, slot->made, slot->lsn, slot->generation);
     return true;
+}
+
+/* S19: a member trusts its copy while the replicated status lists its slot, and the primary may die right after the drop. */
+void sim_slots_member_dropped(const struct sim_pg *pg, const char *slot)
+{
+    const struct state_status *status = &dcs_state(pg->node->dcs)->status;
+
+    for (unsigned i = 0; i < status->slots_nr && !pg->facts.recovery; i++) {
+        if (strcmp(status->slots[i].name, slot) == 0)
+            sim_fail(pg->node->sim, "S19: %s drops the slot %s, which the replicated status still lists", pg->node->name,
+                     slot);
+    }
 }
 
 void sim_slots_copy(struct sim_pg *pg)
@@ -285,6 +307,7 @@ static void consume(struct sim *s, struct sim_pg *pg)
     c->confirm_ms = s->world.now_ms + CONFIRM_MS;
     c->confirmed = sim_pg_durable(pg);
     slot->lsn = c->confirmed.lsn;
+    confirmed_to(c, slot->lsn);
     c->past[c->past_nr % SIM_PAST].ms = s->world.now_ms;
     c->past[c->past_nr++ % SIM_PAST].lsn = slot->lsn;
     slot->rows_lsn = rows_of(slot->lsn) > slot->rows_lsn ? rows_of(slot->lsn) : slot->rows_lsn;

@@ -27,6 +27,7 @@ struct sim_consumer {
     struct sim_pos left[SIM_LEFT]; /* the same on primaries that it left for one which lacked it: a ring, as that WAL
                                       may come back with its primary */
     unsigned left_nr;
+    uint64_t furthest_lsn; /* that it has ever confirmed, or at which a slot was created */
     bool connected;
     unsigned node;
     uint64_t life;
@@ -52,6 +53,7 @@ void sim_slots_audit(struct sim *s);
 void sim_slots_want(struct sim_pg *pg, const struct slot_want *slots, unsigned n);
 void sim_slots_fill(struct sim_pg *pg);
 bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step); /* false: it is of another slot */
+void sim_slots_member_dropped(const struct sim_pg *pg, const char *slot);
 void sim_slots_copy(struct sim_pg *pg);    /* a standby is about to start */
 void sim_slots_promote(struct sim_pg *pg); /* copies without a note go before any client could read from them */
 

@@ -187,7 +187,6 @@ static void test_copies_after_member_slots_ttl(void **state)
         }
         for (unsigned ms = 0; ms < 2 * MINUTE && primary->pg.data.slots[away->index].exists; ms += 100)
             sim_run(&s, 100);
-        sim_run(&s, 1000); /* enough to record it (seed 47187) */
         assert_int_equal(primary->pg.data.slots[away->index].exists, !expires);
         assert_true(sim_pg_fault(&s.nodes[(away->index + 1) % s.nodes_nr].pg, SIM_PG_SLOW_PROMOTE, MINUTE));
         sim_power_off(primary);

@@ -1111,8 +1111,6 @@ static void test_synced(void **state)
     assert_int_equal(condition(r, "cdc"), SLOT_ABSENT);
     assert_false(r->plan.restart);
     cdc = have(r, "cdc");
-    plan(r);
-    assert_non_null(find_step(r, SLOT_DROP, "cdc")); /* from when this member was the primary */
     cdc->synced = cdc->temporary = true;
     cdc->generation = 0;
     plan(r);
@@ -1131,6 +1129,150 @@ static void test_synced(void **state)
     plan(r);
     assert_null(find_step(r, SLOT_DROP, "cdc"));
     assert_int_equal(find_step(r, SLOT_NOTE, "cdc")->generation, GENERATION);
+    free(r);
+}
+
+/* Whether a restart is wanted after so many more seconds. */
+static bool restart_after(struct rig *r, unsigned seconds)
+{
+    r->view.now_ms += seconds * 1000;
+    plan(r);
+    return r->plan.restart;
+}
+
+/* PostgreSQL 17 cannot finish the copy of an idle slot: a restart brings it, later if a consumer may still move it. */
+static void test_synchronisation_stalls(void **state)
+{
+    struct rig *r = rig(false);
+    struct pg_slot *cdc = have_all(r);
+
+    (void)state;
+    r->pg.server_version = 170002;
+    cdc->failover = cdc->synced = cdc->temporary = true;
+    r->theirs[2].active = true;
+    assert_false(restart_after(r, 1));
+    assert_false(restart_after(r, 59));
+    assert_true(restart_after(r, 1));
+    assert_int_equal(condition(r, "cdc"), SLOT_TURN);
+    cdc->temporary = false;
+    assert_false(restart_after(r, 100));
+    r->pg.slots_nr--;
+    r->theirs[2].active = false;
+    assert_false(restart_after(r, 1));
+    assert_true(restart_after(r, 5));
+    assert_true(r->plan.replayed_lsn == r->pg.replayed_lsn);
+    r->primary.timeline++; /* the WAL here may be of another history */
+    plan(r);
+    assert_true(r->plan.replayed_lsn == 0);
+    r->view.nostream = true;
+    assert_false(restart_after(r, 100));
+    free(r);
+}
+
+/* PostgreSQL 17 synchronises nothing on a cascading standby: the agent takes the copy over, and later hands it back. */
+static void test_own_copy_on_17(void **state)
+{
+    struct rig *r = rig(false);
+    struct pg_slot *cdc = have_all(r);
+    struct member_status upstream = {.slots = r->theirs, .slots_nr = 1};
+
+    (void)state;
+    r->pg.server_version = 170002;
+    r->view.upstream = &upstream;
+    r->view.upstream_slot = "n1";
+    r->view.behind = true;
+    cdc->failover = cdc->synced = true;
+    assert_false(restart_after(r, 1));
+    assert_true(restart_after(r, 5));
+    assert_null(find_step(r, SLOT_ADVANCE, "cdc"));
+    cdc->synced = false;
+    r->theirs[2].confirmed_lsn = 810 * MB;
+    assert_false(restart_after(r, 100));
+    assert_true(find_step(r, SLOT_ADVANCE, "cdc")->lsn == 810 * MB);
+    assert_int_equal(condition(r, "cdc"), SLOT_READY);
+    r->view.upstream = NULL;
+    assert_false(restart_after(r, 1));
+    assert_null(find_step(r, SLOT_DROP, "cdc"));
+    assert_int_equal(condition(r, "cdc"), SLOT_BEHIND);
+    assert_true(restart_after(r, 30));
+    cdc->failover = false; /* PostgreSQL would never take it */
+    assert_false(restart_after(r, 100));
+    free(r);
+}
+
+/* The replicated status stops listing a member's slot before the primary drops it, for whatever reason. */
+static void test_drop_is_recorded_first(void **state)
+{
+    static struct state_status status = {.slots = {{"n1", 1, SLOT_MEMBER}, {"n2", 1, SLOT_RETAINED}}};
+
+    (void)state;
+    for (unsigned lost = 0; lost < 2; lost++) {
+        struct rig *r = rig(true);
+
+        have(r, "n2")->wal = lost ? SLOT_WAL_LOST : SLOT_WAL_RESERVED;
+        r->view.wanted_nr = lost;
+        r->view.status = &status;
+        status.slots_nr = 2;
+        plan(r);
+        assert_int_equal(r->plan.steps_nr, 0);
+        assert_int_equal(r->plan.entries[0], ENTRY_NONE);
+        status.slots_nr = 1;
+        r->view.unsettled = true;
+        plan(r);
+        assert_int_equal(r->plan.steps_nr, 0);
+        r->view.unsettled = false;
+        plan(r);
+        assert_non_null(find_step(r, SLOT_DROP, "n2"));
+        free(r);
+    }
+}
+
+/* A slot declared under a member's name follows that member, and is an ordinary declared slot after its removal. */
+static void test_permanent_member_slot(void **state)
+{
+    struct rig *r = rig(true);
+    struct pg_slot *n2 = have(r, "n2");
+
+    (void)state;
+    r->view.wanted_nr = r->view.recorded_nr = 1;
+    strcpy(r->recorded[0].name, "n2"); /* from before the member joined */
+    r->pg.flush_lsn = 1000 * MB;
+    r->wanted[0] = (struct slot_want){.name = "n2", .permanent = true, .unused = true};
+    plan(r);
+    assert_int_equal(r->plan.steps_nr, 0);
+    assert_true(r->plan.record && r->plan.slot.generation == 0);
+    assert_int_equal(r->plan.entries[0], ENTRY_POSITION);
+    r->wanted[0].member_lsn = 997 * MB;
+    plan(r);
+    assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 997 * MB);
+    n2->catalog_xmin = 700;
+    plan(r);
+    assert_non_null(find_step(r, SLOT_DROP, "n2"));
+    r->view.recorded_nr = 0;
+    r->wanted[0] = (struct slot_want){.name = "n2", .declared = true};
+    plan(r);
+    assert_false(r->plan.record);
+    assert_int_equal(find_step(r, SLOT_NOTE, "n2")->generation, 99);
+    free(r);
+}
+
+static void test_members_when_idle(void **state)
+{
+    struct rig *r = rig(false);
+
+    (void)state;
+    have(r, "n2");
+    r->view.wanted_nr = 1;
+    r->primary.flush_lsn = r->pg.replayed_lsn;
+    plan(r);
+    assert_int_equal(r->plan.steps_nr, 0); /* nobody knows what n2 needs */
+    strcpy(r->primary.name, "n2");
+    plan(r);
+    assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 1000 * MB);
+    strcpy(r->primary.name, "n3");
+    r->theirs[0] = (struct slot_status){.name = "n2", .restart_lsn = 996 * MB};
+    plan(r);
+    assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 996 * MB);
     free(r);
 }
 
@@ -1188,6 +1330,11 @@ int main(void)
         cmocka_unit_test(test_member_gone_at_once),
         cmocka_unit_test(test_declared_gone_at_once),
         cmocka_unit_test(test_synced),
+        cmocka_unit_test(test_synchronisation_stalls),
+        cmocka_unit_test(test_own_copy_on_17),
+        cmocka_unit_test(test_drop_is_recorded_first),
+        cmocka_unit_test(test_permanent_member_slot),
+        cmocka_unit_test(test_members_when_idle),
         cmocka_unit_test(test_ignored),
         cmocka_unit_test(test_former_primary_ahead),
         cmocka_unit_test(test_budget),

@@ -1610,7 +1610,7 @@ static void test_json(void **unused)
     json_is(&s, "sync", "{\"leader\":\"n1\",\"quorum\":0,\"sync_standby\":\"n2\"}");
     json_is(&s, "status",
             "{\"optime\":4000,\"slots\":{\"a\":1,\"b\":\"18446744073709551615\"},"
-            "\"retain_slots\":[\"b\"]}");
+            "\"retain_slots\":[\"a\",\"b\"]}");
     json_is(&s, "failover",
             "{\"leader\":\"n1\",\"member\":\"n2\",\"scheduled_at\":\"2026-01-01T00:00:00+00:00\","
             "\"id\":99,\"kind\":\"switchover\",\"author\":\"admin\"}");

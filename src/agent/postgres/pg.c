@@ -343,6 +343,17 @@ static void port_want_slots(void *ctx, const struct slot_want *slots, unsigned n
     slots_want(ctx, slots, n);
 }
 
+static void port_want_slot_route(void *ctx, const struct slot_route *route)
+{
+    struct pg *pg = ctx;
+    bool changed = pg->slots.route.relay != route->relay ||
+                   (pg->slots.logical && pg->slots.route.cascading != route->cascading);
+
+    pg->slots.route = *route;
+    if (changed)
+        settings_apply(pg);
+}
+
 static void port_want_members(void *ctx, const char *const *names, unsigned n)
 {
     struct pg *pg = ctx;
@@ -439,6 +450,7 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .want_settings = port_want_settings,
         .want_upstream = port_want_upstream,
         .want_slots = port_want_slots,
+        .want_slot_route = port_want_slot_route,
         .want_members = port_want_members,
         .want_feedback = port_want_feedback,
         .change_slots = port_change_slots,

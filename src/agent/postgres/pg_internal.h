@@ -395,6 +395,9 @@ void settings_local_replication_params(struct pg *pg, struct sql_params *params)
 /* The order's upstream: its host n, of several. False: it has no more. The replication role gets a replication
  * connection. */
 bool settings_upstream_params(struct pg *pg, const struct config_role *role, unsigned n, struct sql_params *params);
+/* The same for another server than the order's upstream. */
+bool settings_server_params(struct pg *pg, const struct pg_upstream *up, const struct config_role *role, unsigned n,
+                            struct sql_params *params);
 /* Local superuser connection as text without password. */
 void settings_local_conninfo(struct pg *pg, struct buf *out);
 /* The password file for connections to `up` and to the local server. */
@@ -503,6 +506,7 @@ struct slots {
     unsigned wanted_nr;                   /* declared ones */
     struct slot_want wanted[SLOTS_MAX];
     char awaited[AWAITED_LEN];            /* synchronized_standby_slots */
+    struct slot_route route;
     struct copies *copies; /* being asked for, by the running order */
     struct slots_wal wal;
     uint64_t hurried_ms;
@@ -512,7 +516,7 @@ struct slots {
 void slots_hurry(struct pg *pg); /* the slots of a status query are known */
 void slots_want(struct pg *pg, const struct slot_want *slots, unsigned n);
 void slots_change(struct pg *pg, const struct slot_step *steps, unsigned n);
-/* Copy the declared slots of the upstream to this stopped standby, as far as possible; ends in `after`, with an
+/* Copy the declared slots of the primary to this stopped standby, as far as possible; ends in `after`, with an
  * error only when the order was cancelled. */
 void seq_copy_slots(struct pg *pg, op_next after);
 void slots_copy_close(struct pg *pg);

@@ -521,7 +521,7 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
     if (in->logical_slots) { /* the primary keeps rows of its catalogs for the copies (docs/slots.md, 4) */
         rv |= put(out, "hot_standby_feedback", in->no_feedback ? "off" : "on");
         rv |= put_default(out, "wal_receiver_status_interval", "1s");
-        if (in->major >= 17)
+        if (in->major >= 17 && !in->no_slot_sync)
             rv |= put_default(out, "sync_replication_slots", "on");
         if (in->major >= 17 && in->awaited_slots != NULL && in->awaited_slots[0] != '\0')
             rv |= put_default(out, "synchronized_standby_slots", in->awaited_slots);

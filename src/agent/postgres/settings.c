@@ -90,7 +90,12 @@ static const char *upstream_ports(const struct pg_upstream *up, char number[PORT
 
 bool settings_upstream_params(struct pg *pg, const struct config_role *role, unsigned n, struct sql_params *params)
 {
-    const struct pg_upstream *up = &pg->op.order.upstream;
+    return settings_server_params(pg, &pg->op.order.upstream, role, n, params);
+}
+
+bool settings_server_params(struct pg *pg, const struct pg_upstream *up, const struct config_role *role, unsigned n,
+                            struct sql_params *params)
+{
     char number[PORT_LEN];
 
     if (!conninfo_host(up->host, upstream_ports(up, number), n, params->host_text, params->port_text))
@@ -466,7 +471,8 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
         .standby = standby,
         .paused = pg->paused,
         .remote = standby && pg->upstream.remote,
-        .logical_slots = pg->slots.logical,
+        .logical_slots = pg->slots.logical || pg->slots.route.relay,
+        .no_slot_sync = !pg->slots.logical || pg->slots.route.cascading,
         .no_feedback = pg->slots.no_feedback,
         .awaited_slots = pg->slots.awaited,
         .limits = standby && pg->control.has_limits ? &pg->control : NULL,

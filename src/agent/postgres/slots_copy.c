@@ -4,16 +4,19 @@
  * its slots from pg_replslot when it starts, and the primary's state files are fit for it: same databases, same
  * WAL. So before the start of a standby
  *
- *   1. the upstream is asked for the state files of the declared slots, and for the snapshot of running
+ *   1. the primary is asked for the state files of the declared slots, and for the snapshot of running
  *      transactions that decoding begins with (pg_logical/snapshots),
  *   2. WAL from restart_lsn that is missing here is fetched, within limits (slots_wal.c),
  *   3. what is usable is put in place: its WAL is there, and there is room for the slot.
  *
  * A slot that this member has already with the same generation stays: it was the primary's own. Whatever fails,
  * the standby starts all the same: slots_plan() tells what is missing. Copied logical slots get no note of their
- * generation before they are known to be decodable (docs/slots.md, clause 4). */
+ * generation before they are known to be decodable (docs/slots.md, clause 4).
+ *
+ * From PostgreSQL 17 on the same is done where its own synchronisation cannot work (slot_state.h). */
 
 #include "pg_internal.h"
+#include "slot_state.h"
 
 #include <assert.h>
 #include <ctype.h>
@@ -32,6 +35,8 @@ enum {
     QUERY_MS = 3000,
     STATE_MAX = 4096, /* bytes of a state file */
     SNAPSHOT_MAX = 1 << 20,
+    CHECKSUM_AT = 4,
+    VERSION_AT = 8,
     RESTART_LSN_AT = 96, /* in ReplicationSlotOnDisk: behind its head, name, database, persistency and xmins */
 };
 static const uint32_t STATE_MAGIC = 0x1051CA1;
@@ -39,6 +44,7 @@ static const uint32_t STATE_MAGIC = 0x1051CA1;
 struct copy {
     char name[NAME_LEN];
     bool logical;
+    bool synced; /* PostgreSQL advances it, and invalidates it if it loses rows */
     uint64_t generation;
     uint64_t restart_lsn;
     uint64_t confirmed_lsn; /* of our own slot, when the server last told */
@@ -51,6 +57,8 @@ struct copies {
     char data_dir[PG_PATH_LEN];
     uint32_t segment_size, block_size, timeline;
     unsigned slots_max;
+    bool syncs_slots, cascading; /* PostgreSQL 17 or newer; as in slot_route */
+    uint64_t replayed_lsn;       /* as in slot_route */
     unsigned nr, fetched;
     struct copy copies[SLOTS_MAX];
     struct buf said; /* lines for the log */
@@ -99,6 +107,31 @@ static bool read_state(struct copy *copy)
     return magic == STATE_MAGIC && copy->restart_lsn != 0;
 }
 
+static void update_checksum(uint8_t *state, size_t len)
+{
+    uint32_t checksum = crc32c(0, state + VERSION_AT, len - VERSION_AT);
+
+    memcpy(state + CHECKSUM_AT, &checksum, sizeof(checksum));
+}
+
+/* False: the copy is not installed. */
+static bool choose_keeper(const struct copies *copies, struct copy *copy)
+{
+    enum slot_keeper keeper;
+    uint32_t checksum;
+
+    if (!copy->logical || !copies->syncs_slots)
+        return true;
+    keeper = slot_state_copy_keeper(copy->state, copy->state_len, copies->cascading, copies->replayed_lsn);
+    memcpy(&checksum, copy->state + CHECKSUM_AT, sizeof(checksum));
+    if (keeper == KEEPER_NONE || checksum != crc32c(0, copy->state + VERSION_AT, copy->state_len - VERSION_AT))
+        return false;
+    slot_state_set_keeper(copy->state, copy->state_len, keeper);
+    update_checksum(copy->state, copy->state_len);
+    copy->synced = keeper == KEEPER_POSTGRES;
+    return true;
+}
+
 static void read_states(struct copies *copies, const PGresult *res)
 {
     for (int i = 0; i < PQntuples(res) && copies->nr < SLOTS_MAX; i++) {
@@ -109,7 +142,7 @@ static void read_states(struct copies *copies, const PGresult *res)
         copy->logical = PQgetvalue(res, i, 1)[0] == 't';
         copy->generation = strtoull(PQgetvalue(res, i, 2), NULL, 10);
         copy->state = unhex(PQgetvalue(res, i, 3), STATE_MAX, &copy->state_len);
-        if (copy->generation != 0 && read_state(copy))
+        if (copy->generation != 0 && read_state(copy) && choose_keeper(copies, copy))
             copies->nr++;
         else
             free(copy->state);
@@ -195,9 +228,9 @@ static bool install_files(const struct copy *copy, const char *replslot, const c
         return false;
     snprintf(path, sizeof(path), "%s/state", made);
     ok = write_synced(path, copy->state, copy->state_len);
-    if (ok && !copy->logical) {
+    if (ok) {
         snprintf(path, sizeof(path), "%s/" SLOT_NOTE_FILE, made);
-        snprintf(text, sizeof(text), "%" PRIu64 "\n", copy->generation);
+        snprintf(text, sizeof(text), "%" PRIu64 "\n", !copy->logical || copy->synced ? copy->generation : 0);
         ok = write_synced(path, text, strlen(text));
     }
     if (!ok || !directory_synced(made))
@@ -237,8 +270,6 @@ static void install_run(struct job *job)
 
 /* ---- our own slots, changed in place ---- */
 
-enum { CHECKSUM_AT = 4, VERSION_AT = 8 };
-
 static bool state_load(const char *slot_dir, uint8_t state[STATE_MAX], size_t *ret_len)
 {
     char path[PG_PATH_LEN + 128];
@@ -261,10 +292,9 @@ static bool state_load(const char *slot_dir, uint8_t state[STATE_MAX], size_t *r
 
 static bool state_save(const char *slot_dir, uint8_t state[STATE_MAX], size_t len)
 {
-    uint32_t checksum = crc32c(0, state + VERSION_AT, len - VERSION_AT);
     char path[PG_PATH_LEN + 128], made[PG_PATH_LEN + 128];
 
-    memcpy(state + CHECKSUM_AT, &checksum, sizeof(checksum));
+    update_checksum(state, len);
     snprintf(path, sizeof(path), "%s/state", slot_dir);
     snprintf(made, sizeof(made), "%s/state.tmp", slot_dir); /* removed by PostgreSQL when it starts */
     return write_synced(made, state, len) && rename(made, path) == 0 && directory_synced(slot_dir);
@@ -328,22 +358,24 @@ void seq_keep_positions(struct pg *pg, op_next after)
     op_job(pg, &copies->job, after);
 }
 
-/* PostgreSQL 17 and newer synchronise failover slots themselves, but not over one that was made here, when this member
- * was the primary: the worker gives up for a minute. Such a slot is declared a synchronised one, which it is: nothing
- * else of it changes, and it is ready at once. The layout is that of version 5; any other one goes, to be synchronised
- * anew. */
-static bool declare_synced(uint8_t *state, size_t len)
+/* Passes a slot between PostgreSQL's synchronisation and the agent. The worker gives up at a slot that is not its own,
+ * such as a former primary's, and the agent cannot advance one that is. Only a verified copy changes hands; false: it
+ * must be removed. */
+static bool adopt(const char *slot_dir, bool cascading)
 {
-    enum { SYNCED_AT = 193, FAILOVER_AT = 194, STATE_VERSION = 5, STATE_LEN = 200 };
-    uint32_t version;
+    uint8_t state[STATE_MAX];
+    enum slot_keeper keeper;
+    size_t len;
 
-    if (len != STATE_LEN)
+    if (!state_load(slot_dir, state, &len))
         return false;
-    memcpy(&version, state + VERSION_AT, sizeof(version));
-    if (version != STATE_VERSION || state[SYNCED_AT] > 1 || state[FAILOVER_AT] != 1)
+    keeper = slot_state_wanted_keeper(state, len, cascading);
+    if (keeper == slot_state_keeper(state, len))
+        return keeper != KEEPER_NONE;
+    if (noted_generation(slot_dir) == 0)
         return false;
-    state[SYNCED_AT] = 1;
-    return true;
+    slot_state_set_keeper(state, len, keeper);
+    return state_save(slot_dir, state, len);
 }
 
 static void adopt_run(struct job *job)
@@ -352,11 +384,9 @@ static void adopt_run(struct job *job)
 
     for (unsigned i = 0; i < copies->nr; i++) {
         char slot_dir[PG_PATH_LEN + 96];
-        uint8_t state[STATE_MAX];
-        size_t len;
 
         snprintf(slot_dir, sizeof(slot_dir), "%s/pg_replslot/%s", copies->data_dir, copies->copies[i].name);
-        if (!state_load(slot_dir, state, &len) || !declare_synced(state, len) || !state_save(slot_dir, state, len))
+        if (!adopt(slot_dir, copies->cascading))
             remove_flat(slot_dir);
     }
 }
@@ -374,7 +404,7 @@ static void copied(struct pg *pg, int err)
         for (line = strtok_r((char *)copies->said.bytes, "\n", &at); line != NULL; line = strtok_r(NULL, "\n", &at))
             log_info(pg->cfg.log, "%s", line);
     } else if (err != 0 && pg->op.abort_err == 0) {
-        log_info(pg->cfg.log, "replication slots are not copied from the upstream: %s", pg->op.result.errmsg);
+        log_info(pg->cfg.log, "replication slots are not copied from the primary: %s", pg->op.result.errmsg);
     }
     if (pg->op.abort_err == 0)
         pg->op.result.errmsg[0] = '\0';
@@ -495,12 +525,47 @@ static const json_t *parameter(const struct pg *pg, const char *name)
     return json_object_get(json_object_get(pg->dynamic, "parameters"), name);
 }
 
+static struct copies *copies_new(const struct pg *pg, void (*run)(struct job *job))
+{
+    struct copies *copies = job_new(sizeof(*copies), run);
+    int64_t slots_max;
+
+    if (copies == NULL)
+        return NULL;
+    copies->job.close = copies_close;
+    buf_init(&copies->said, 1 << 16);
+    snprintf(copies->data_dir, sizeof(copies->data_dir), "%s", pg->data_dir);
+    copies->segment_size = pg->control.control.wal_segment_size;
+    copies->slots_max = value_parse_int(parameter(pg, "max_replication_slots"), NULL, &slots_max) && slots_max > 0 &&
+                                slots_max < INT32_MAX
+                            ? (unsigned)slots_max
+                            : 10;
+    copies->syncs_slots = pg->major >= PG_SYNCS_SLOTS / 10000;
+    copies->cascading = pg->slots.route.cascading;
+    /* Any other start may follow a rewind or a base backup. */
+    copies->replayed_lsn = pg->op.order.kind == PG_ORDER_RESTART ? pg->slots.route.replayed_lsn : 0;
+    return copies;
+}
+
+static void ask_primary(struct pg *pg, int err)
+{
+    const struct pg_upstream *primary = &pg->slots.route.primary;
+    struct sql_params params = {.n = 0};
+
+    pg->slots.copies = err == 0 ? copies_new(pg, install_run) : NULL;
+    if (pg->slots.copies == NULL) {
+        pg->op.after_copies(pg, pg->op.abort_err);
+        return;
+    }
+    (void)settings_server_params(pg, primary->host[0] != '\0' ? primary : &pg->op.order.upstream, settings_rewind_role(pg),
+                                 0, &params);
+    op_sql_open_within(pg, &params, OPEN_MS, ask_states);
+}
+
 void seq_copy_slots(struct pg *pg, op_next after)
 {
     const char *level = json_string_value(parameter(pg, "wal_level"));
-    struct sql_params params = {.n = 0};
     struct copies *copies;
-    int64_t slots_max;
 
     pg->op.after_copies = after;
     if (pg->op.order.upstream.host[0] == '\0')
@@ -510,30 +575,16 @@ void seq_copy_slots(struct pg *pg, op_next after)
         after(pg, 0);
         return;
     }
-    copies = job_new(sizeof(*copies), pg->major >= PG_SYNCS_SLOTS / 10000 ? adopt_run : install_run);
+    copies = pg->major >= PG_SYNCS_SLOTS / 10000 ? copies_new(pg, adopt_run) : NULL;
     if (copies == NULL) {
-        after(pg, 0);
+        ask_primary(pg, 0);
         return;
     }
-    copies->job.close = copies_close;
-    buf_init(&copies->said, 1 << 16);
-    snprintf(copies->data_dir, sizeof(copies->data_dir), "%s", pg->data_dir);
-    copies->segment_size = pg->control.control.wal_segment_size;
-    copies->slots_max = value_parse_int(parameter(pg, "max_replication_slots"), NULL, &slots_max) && slots_max > 0 &&
-                                slots_max < INT32_MAX
-                            ? (unsigned)slots_max
-                            : 10;
-    for (unsigned i = 0; pg->major >= PG_SYNCS_SLOTS / 10000 && i < pg->slots.wanted_nr; i++) {
+    for (unsigned i = 0; i < pg->slots.wanted_nr; i++) {
         if (pg->slots.wanted[i].logical)
             memcpy(copies->copies[copies->nr++].name, pg->slots.wanted[i].name, NAME_LEN);
     }
-    if (pg->major >= PG_SYNCS_SLOTS / 10000) {
-        op_job(pg, &copies->job, copied);
-        return;
-    }
-    pg->slots.copies = copies;
-    (void)settings_upstream_params(pg, settings_rewind_role(pg), 0, &params);
-    op_sql_open_within(pg, &params, OPEN_MS, ask_states);
+    op_job(pg, &copies->job, ask_primary);
 }
 
 /* ---- before a promotion ---- */

@@ -1,0 +1,22 @@
+#ifndef PGQUORUM_SLOTS_MEMBERS_H
+#define PGQUORUM_SLOTS_MEMBERS_H
+
+#include "pgquorum/state.h"
+
+#include <jansson.h>
+
+/* What membership and the replicatefrom tags mean for replication slots. Pure. */
+
+struct ha_view;
+
+/* The member whose own slot is declared under this name in `declared` (the `slots` map, or NULL). NULL if the slot is
+ * not declared, is logical, or is named after no member with a database. */
+const struct state_member *slots_owner(const struct state *s, const json_t *declared, const char *name);
+
+/* Whether a member that may be promoted streams through this one, which must then pass on its standby feedback. */
+bool slots_relays_feedback(const struct ha_view *v);
+
+/* Whether this member or one upstream of it is tagged nostream, so that its feedback cannot reach the primary. */
+bool slots_behind_nostream(const struct ha_view *v);
+
+#endif

@@ -1,0 +1,30 @@
+#ifndef PGQUORUM_SLOT_STATE_H
+#define PGQUORUM_SLOT_STATE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* Who advances a standby's copy of a logical slot on PostgreSQL 17 and later. The `synced` flag in the slot's state
+ * file decides it, and can be changed only while the server is stopped. Pure. */
+
+enum slot_keeper {
+    KEEPER_NONE,     /* the copy must not be installed */
+    KEEPER_POSTGRES, /* the slot synchronization worker */
+    KEEPER_AGENT,
+};
+
+/* Who has the slot with this state file now. KEEPER_NONE: the layout is unknown. */
+enum slot_keeper slot_state_keeper(const uint8_t *state, size_t len);
+
+/* Who should have it. PostgreSQL synchronizes only failover slots, and only from a primary. */
+enum slot_keeper slot_state_wanted_keeper(const uint8_t *state, size_t len, bool cascading);
+
+/* The same for a state file just read from the primary. A synchronized copy is served after a promotion without
+ * further checks, so it must not be ahead of `replayed_lsn`, up to which the standby has the primary's WAL. */
+enum slot_keeper slot_state_copy_keeper(const uint8_t *state, size_t len, bool cascading, uint64_t replayed_lsn);
+
+/* Sets the flag in a state file of known layout. The caller updates the checksum. */
+void slot_state_set_keeper(uint8_t *state, size_t len, enum slot_keeper keeper);
+
+#endif

@@ -1,0 +1,103 @@
+"""Logical slots reach standbys that cascade, and those whose consumer is idle, on every PostgreSQL version."""
+
+import pytest
+
+from plain_postgres import major
+from processes import thaw, wait_for
+from test_slots import LOGICAL, ready, told
+
+RESTART = "restarting PostgreSQL to take over logical replication slots"
+WAL_LEVEL = {"postgresql": LOGICAL["postgresql"]}
+
+
+def set_tags(node, **tags):
+    node.extra = {"tags": tags}
+    node.write_config()
+    node.rest("/reload", "POST")
+
+
+def confirmed(node):
+    return node.value("select confirmed_flush_lsn from pg_replication_slots where slot_name = 'cdc'")
+
+
+def inserted(node):
+    changes = node.sql("select data from pg_logical_slot_peek_changes('cdc', null, null)")
+    return [int(data.rsplit(":", 1)[1]) for (data,) in changes if "INSERT" in data]
+
+
+def fail_over(cluster, primary, successor, generation):
+    cluster.wait_caught_up()
+    primary.kill_all()
+    assert cluster.wait_primary(other_than=primary) is successor
+    wait_for(lambda: told(successor)["members"][successor.name]["condition"] == "ready", "the slot to be served")
+    assert told(successor)["generation"] == generation
+
+
+def test_cascade_from_a_nofailover_member(make_cluster):
+    cluster = make_cluster(dcs=WAL_LEVEL).start()
+    primary = cluster.wait_healthy()
+    upstream, leaf = cluster.standbys()
+    set_tags(upstream, nofailover=True)
+    set_tags(leaf, replicatefrom=upstream.name)
+    wait_for(lambda: upstream.sql("select 1 from pg_stat_replication"), "the cascade")
+    primary.sql("create table t (i int)")
+    cluster.patch({"slots": LOGICAL["slots"]})
+    wait_for(lambda: told(primary)["ready"], "the copy on the cascading standby", 30)
+    assert leaf.log().count(RESTART) == 1 and RESTART not in upstream.log()
+
+    primary.sql("insert into t values (1)")
+    primary.sql("select pg_logical_slot_get_changes('cdc', null, null)")
+    primary.sql("insert into t values (2)")
+    wait_for(lambda: confirmed(leaf) == confirmed(primary), "the copy to follow the consumer")
+    fail_over(cluster, primary, leaf, told(primary)["generation"])
+    assert inserted(leaf) == [2]
+
+
+@pytest.mark.parametrize("adopted", [False, True], ids=["created", "adopted"])
+def test_slot_without_a_consumer(make_cluster, adopted):
+    """The standby is already past the slot when it first sees it. An adopted slot is no failover slot."""
+    cluster = make_cluster(dcs=WAL_LEVEL).start()
+    primary = cluster.wait_healthy()
+    successor, other = cluster.standbys()
+    set_tags(other, nofailover=True)
+    primary.sql("create table t (i int)")
+    frozen = successor.freeze_agent()
+    try:
+        if adopted:
+            primary.sql("select pg_create_logical_replication_slot('cdc', 'test_decoding')")
+        assert primary.rest("/config", "PATCH", {"slots": LOGICAL["slots"]})[0] == 200
+        generation = wait_for(lambda: told(primary)["generation"], "the slot")
+        start = confirmed(primary)
+        for number in (1, 2):
+            primary.sql("insert into t values (%s)", number)
+        primary.sql("checkpoint")
+        cluster.wait_caught_up()
+    finally:
+        thaw(frozen)
+    wait_for(lambda: told(primary)["ready"], "the copy", 30)
+    assert confirmed(primary) == confirmed(successor) == start
+    if major() >= 17:
+        assert successor.value("select synced from pg_replication_slots where slot_name = 'cdc'") != adopted
+
+    primary.sql("select pg_logical_slot_get_changes('cdc', null, 1)")
+    wait_for(lambda: confirmed(successor) == confirmed(primary), "the copy to follow the consumer")
+    assert successor.log().count(RESTART) == 1
+    expected = inserted(primary)
+    fail_over(cluster, primary, successor, generation)
+    assert inserted(successor) == expected and 2 in expected
+
+
+@pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronises slots from version 17")
+def test_copy_changes_hands_with_the_upstream(make_cluster):
+    cluster = make_cluster(dcs=LOGICAL).start()
+    primary = cluster.wait_healthy()
+    generation = wait_for(lambda: ready(cluster), "the copies")
+    upstream, leaf = cluster.standbys()
+    for number, tags in enumerate(({"replicatefrom": upstream.name}, {})):
+        set_tags(leaf, **tags)
+        synced = "select synced from pg_replication_slots where slot_name = 'cdc'"
+        wait_for(lambda: leaf.value(synced) == (not tags), "the copy to change hands")
+        primary.sql(f"create table t{number} (i int)")
+        primary.sql("select pg_logical_slot_get_changes('cdc', null, null)")
+        wait_for(lambda: confirmed(leaf) == confirmed(primary), "the copy to follow the consumer")
+        assert wait_for(lambda: ready(cluster), "the copies") == generation

@@ -75,6 +75,28 @@ groups:
     annotations:
       summary: "Slot {{ $labels.slot }} of {{ $labels.name }} keeps {{ $value | humanize1024 }}B of WAL"
       runbook: docs/runbooks/disk-full.md
+  - alert: PgquorumArchivingFails
+    expr: pgquorum_archive_failing == 1
+    for: 3m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.name }} of {{ $labels.scope }} cannot archive WAL"
+      description: "Point-in-time recovery falls behind and the disk fills. `pgquorum doctor` says why."
+      runbook: docs/runbooks/archiving.md
+  - alert: PgquorumArchiveBehind
+    expr: pgquorum_archive_age_seconds > 900
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.name }} has WAL that has waited {{ $value | humanizeDuration }} for the archive"
+      runbook: docs/runbooks/archiving.md
+  - alert: PgquorumUnarchivedWalKept
+    expr: pgquorum_archive_kept_bytes > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "The former primary {{ $labels.name }} keeps {{ $value | humanize1024 }}B of unarchived WAL"
+      description: "The archive has a gap until these files arrive. Keep this host and its disk."
+      runbook: docs/runbooks/archiving.md
   - alert: PgquorumSlotGap
     expr: max by (scope, slot) (increase(pgquorum_slot_gaps_total[10m])) > 0
     labels: {severity: critical}

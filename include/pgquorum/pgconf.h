@@ -30,6 +30,7 @@ struct pgconf_in {
     uint64_t epoch;               /* pgquorum.epoch, 0 = none */
     bool standby;                 /* will run as a standby */
     bool paused;                  /* nobody would start it again */
+    bool archive_only;            /* a standby that has not streamed for a while, and has a restore_command */
     bool remote;                  /* ... as the leader of a standby cluster */
     bool logical_slots;           /* standbys hold copies of logical slots */
     bool no_feedback;             /* ... and say for now that these need no rows */

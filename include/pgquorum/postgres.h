@@ -168,6 +168,7 @@ struct pg_facts {
     bool storage_ok;       /* prober: data directory wrote and synced within its deadline */
     uint64_t storage_ms;   /* last success */
     bool disk_low, disk_full; /* of the data directory or of pg_wal: little space is left; next to none */
+    struct archive_status archive;
     char failure[REASON_LEN]; /* why the last start, initdb, timeline comparison or rewind failed; "" once that is over */
     /* the running order */
     unsigned order; /* enum pg_order_kind until `done` is called, 0 none */

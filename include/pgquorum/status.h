@@ -87,6 +87,16 @@ struct wal_rest {
     uint64_t lsn;   /* of the first byte; the last one is of the same segment */
     uint8_t *bytes; /* owned in a status, else borrowed */
 };
+
+/* WAL files on a member that are not archived yet. */
+struct archive_status {
+    uint32_t pending_files, kept_files; /* in pg_wal; set aside when the member stopped being the primary */
+    uint64_t pending_bytes, kept_bytes;
+    uint64_t age_s;            /* of the oldest */
+    char kept_dir[REASON_LEN]; /* where kept files are, "" none */
+    char error[REASON_LEN];    /* why archiving fails, "" it does not */
+};
+
 struct member_status {
     char name[NAME_LEN];
     enum pg_state state;
@@ -133,6 +143,7 @@ struct member_status {
     uint64_t lag_reference_lsn;   /* the holder's position as known when this member's was read, 0 unknown */
     char query_error[REASON_LEN]; /* why the status query keeps failing; "" if it does not */
     uint64_t query_age_ms;        /* with query_error: time since the query last succeeded, 0 if it never did */
+    struct archive_status archive;
 };
 
 void member_status_init(struct member_status *s);

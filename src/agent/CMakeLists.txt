@@ -84,6 +84,10 @@ add_library(agent STATIC
   postgres/history_archive.c
   postgres/timelines.c
   postgres/archive.c
+  postgres/archiver.c
+  postgres/backlog.c
+  postgres/backlog_files.c
+  postgres/wal_retry.c
   postgres/kept_file.c
   postgres/callbacks.c)
 target_link_libraries(agent PUBLIC raftdcs guard dep_pq)

@@ -1192,7 +1192,7 @@ static void agent_done_failed(struct agent *a, const struct pg_result *r)
             *at = ' ';
         break;
     case PG_ORDER_REWIND:
-        if (r->err != ERR_CONN && r->err != ERR_CANCELED)
+        if (r->err != ERR_CONN && r->err != ERR_CANCELED && r->err != ERR_BUSY)
             a->rewind_failed_ms = now_ms;
         else
             a->order_failed_ms = now_ms;

@@ -780,6 +780,7 @@ bool agent_make_status(struct agent *a)
     snprintf(s->upstream, sizeof(s->upstream), "%s",
              pg->run == PG_RUN_UP && pg->recovery ? a->upstream : "");
     snprintf(s->task, sizeof(s->task), "%s", task_name(pg->order));
+    s->archive = pg->archive;
     s->task_percent = pg->progress_percent;
     s->task_bytes = pg->progress_bytes;
     s->task_total_bytes = pg->progress_total;

@@ -144,6 +144,13 @@ static const struct field fields[] = {
     FIELD(lag_reference_lsn, FIELD_U64, 0, 0),
     FIELD(query_error, FIELD_TEXT, 0, 0),
     FIELD(query_age_ms, FIELD_U64, 0, 0),
+    FIELD(archive.pending_files, FIELD_U32, 0, UINT32_MAX),
+    FIELD(archive.kept_files, FIELD_U32, 0, UINT32_MAX),
+    FIELD(archive.pending_bytes, FIELD_U64, 0, 0),
+    FIELD(archive.kept_bytes, FIELD_U64, 0, 0),
+    FIELD(archive.age_s, FIELD_U64, 0, 0),
+    FIELD(archive.kept_dir, FIELD_TEXT, 0, 0),
+    FIELD(archive.error, FIELD_TEXT, 0, 0),
 };
 
 #define FIELDS_NR (sizeof(fields) / sizeof(fields[0]))
@@ -505,6 +512,7 @@ bool member_status_differs(const struct member_status *x, const struct member_st
            x->nosync != y->nosync || x->sync_priority != y->sync_priority ||
            x->watchdog_failed != y->watchdog_failed || x->slots_restart != y->slots_restart ||
            x->obstacles != y->obstacles || strcmp(x->query_error, y->query_error) != 0 ||
+           (x->archive.kept_files == 0) != (y->archive.kept_files == 0) || strcmp(x->archive.error, y->archive.error) != 0 ||
            x->rest.len != y->rest.len || x->rest.lsn != y->rest.lsn ||
            strcmp(x->slots_turn, y->slots_turn) != 0 || strcmp(x->task, y->task) != 0 ||
            strcmp(x->membership, y->membership) != 0;

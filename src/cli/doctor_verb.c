@@ -108,6 +108,26 @@ static void check_successors(struct doctor *d, const json_t *explained)
     }
 }
 
+static void check_archive(struct doctor *d, const json_t *member)
+{
+    enum { BEHIND_S = 60 };
+    static const char runbook[] = "see docs/runbooks/archiving.md; point-in-time recovery needs these files";
+    const json_t *archive = json_object_get(member, "archive");
+    const char *name = member_text(member, "name");
+    int pending = number(archive, "pending_files"), kept = number(archive, "kept_files");
+    bool failing = member_text(archive, "error")[0] != '\0';
+
+    if (failing)
+        found(d, LEVEL_WRONG, runbook, "archiving fails on %s: %s", name, member_text(archive, "error"));
+    if (pending > 0 && (failing || number(archive, "age_seconds") > BEHIND_S))
+        found(d, LEVEL_RISK, "if this grows, pg_wal fills its disk", "%s has %d unarchived WAL file(s), %lld MB, in pg_wal",
+              name, pending, json_integer_value(json_object_get(archive, "pending_bytes")) >> 20);
+    if (kept > 0)
+        found(d, LEVEL_RISK, "keep this host and its disk until they are archived",
+              "the former primary %s keeps %d unarchived WAL file(s), %lld MB, in %s", name, kept,
+              json_integer_value(json_object_get(archive, "kept_bytes")) >> 20, member_text(archive, "kept_directory"));
+}
+
 static void check_member(struct doctor *d, const json_t *member)
 {
     const char *name = member_text(member, "name"), *state = member_text(member, "state");
@@ -123,6 +143,7 @@ static void check_member(struct doctor *d, const json_t *member)
               "the status query keeps failing on %s: %s", name, member_text(member, "query_error"));
     if (json_is_true(json_object_get(member, "pending_restart")))
         found(d, LEVEL_RISK, "pgquorum restart CLUSTER --pending", "%s uses old values until PostgreSQL is restarted", name);
+    check_archive(d, member);
 }
 
 static void check_certificates(struct doctor *d, const char *name, json_t *expiry)

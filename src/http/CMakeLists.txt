@@ -17,6 +17,7 @@ add_library(http STATIC
   schedule.c
   health.c
   document.c
+  archive.c
   forecast.c
   explain.c
   shell_settings.c

@@ -337,6 +337,8 @@ json_t *document_failsafe(const struct http *h);
 /* Add what a member is busy with: task, and where it is known task_percent, task_bytes, task_total_bytes. */
 void document_task(json_t *object, const struct member_status *s);
 /* Add query_error and query_age_ms if the member's status query keeps failing. */
+/* Adds "archive" to a member that has a backlog. */
+void archive_document(json_t *member, const struct archive_status *status);
 void document_query_error(json_t *object, const struct member_status *s);
 bool document_has_positions(const struct member_status *s); /* of a server that does not run they say nothing */
 void document_member_key(json_t *key, const struct agent_member *m); /* state, role, positions, ... */

@@ -200,6 +200,16 @@ static void metric_slots(struct metrics *m, const struct pg_facts *facts, const 
     }
 }
 
+static void metrics_archive(struct metrics *m, const struct archive_status *archive)
+{
+    gauge(m, "pgquorum_archive_failing", "1 if WAL on this node cannot be archived, 0 otherwise.", archive->error[0] != 0);
+    gauge(m, "pgquorum_archive_pending_files", "Files in pg_wal that wait to be archived.", archive->pending_files);
+    gauge(m, "pgquorum_archive_pending_bytes", "Size of the files in pg_wal that wait to be archived.", archive->pending_bytes);
+    gauge(m, "pgquorum_archive_kept_files", "Unarchived files that this former primary keeps.", archive->kept_files);
+    gauge(m, "pgquorum_archive_kept_bytes", "Size of the unarchived files that this former primary keeps.", archive->kept_bytes);
+    gauge(m, "pgquorum_archive_age_seconds", "Age of the oldest unarchived file on this node, 0 without one.", archive->age_s);
+}
+
 static unsigned peers_connected(struct dcs *dcs)
 {
     struct dcs_peer peers[MEMBERS_MAX];
@@ -241,6 +251,7 @@ static void metrics_ours(struct metrics *m, struct http *h)
           agent_quorum(h->agent));
     gauge(m, "pgquorum_peers_connected", "Nodes this node is connected to.", peers_connected(dcs));
     metrics_outlook(m, h);
+    metrics_archive(m, &agent_facts(h->agent)->archive);
     metric_slots(m, agent_facts(h->agent), "pgquorum_slot_active", "1 if the replication slot is in use, 0 otherwise.",
                  false);
     metric_slots(m, agent_facts(h->agent), "pgquorum_slot_retained_bytes", "WAL kept for the replication slot.", true);

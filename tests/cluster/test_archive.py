@@ -90,20 +90,6 @@ def refuse_promotions(cluster, leader):
     leader.start()
 
 
-def test_switchover_does_not_wait_for_the_archive(make_cluster):
-    """PostgreSQL itself would go on until its command has ended; the rest is archived later."""
-    cluster = make_cluster(
-        dcs={"postgresql": {"parameters": {"archive_mode": "on", "archive_command": "test -e /dev/null && sleep 3600"}}}
-    ).start()
-    leader = cluster.wait_healthy()
-    leader.sql("SELECT pg_switch_wal()")
-    wait_for(lambda: leader.backends("archiver"), "the archiver")
-    body = {"leader": leader.name, "candidate": cluster.standbys()[0].name}
-    assert leader.rest("/switchover", "POST", body, timeout=60)[0] == 200
-    cluster.wait_healthy()
-    assert "the rest is archived later" in leader.log()
-
-
 def test_after_failovers_of_every_kind(archived):
     """Switchovers, killed servers, lost hosts, promotions that fail, a stop of all."""
     kinds = []

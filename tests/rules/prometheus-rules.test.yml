@@ -115,6 +115,42 @@ tests:
       exp_annotations:
         summary: a has refused to reload its configuration file
         runbook: docs/runbooks/certificates.md
+- name: the former primary a cannot archive, and b recovers quickly
+  interval: 1m
+  input_series:
+  - {series: 'pgquorum_archive_failing{scope="c",name="a"}', values: '1x20'}
+  - {series: 'pgquorum_archive_failing{scope="c",name="b"}', values: '1 1 0x18'}
+  - {series: 'pgquorum_archive_kept_bytes{scope="c",name="a"}', values: '503316480x20'}
+  - {series: 'pgquorum_archive_kept_bytes{scope="c",name="b"}', values: '16777216 16777216 0x18'}
+  - {series: 'pgquorum_archive_age_seconds{scope="c",name="a"}', values: '0+60x20'}
+  - {series: 'pgquorum_archive_age_seconds{scope="c",name="b"}', values: '0 60 0x18'}
+  alert_rule_test:
+  - {eval_time: 2m, alertname: PgquorumArchivingFails}
+  - {eval_time: 2m, alertname: PgquorumUnarchivedWalKept}
+  - {eval_time: 10m, alertname: PgquorumArchiveBehind}
+  - eval_time: 4m
+    alertname: PgquorumArchivingFails
+    exp_alerts:
+    - exp_labels: {scope: c, name: a, severity: critical}
+      exp_annotations:
+        summary: a of c cannot archive WAL
+        description: "Point-in-time recovery falls behind and the disk fills. `pgquorum doctor` says why."
+        runbook: docs/runbooks/archiving.md
+  - eval_time: 6m
+    alertname: PgquorumUnarchivedWalKept
+    exp_alerts:
+    - exp_labels: {scope: c, name: a, severity: warning}
+      exp_annotations:
+        summary: The former primary a keeps 480MiB of unarchived WAL
+        description: The archive has a gap until these files arrive. Keep this host and its disk.
+        runbook: docs/runbooks/archiving.md
+  - eval_time: 16m
+    alertname: PgquorumArchiveBehind
+    exp_alerts:
+    - exp_labels: {scope: c, name: a, severity: warning}
+      exp_annotations:
+        summary: a has WAL that has waited 16m 0s for the archive
+        runbook: docs/runbooks/archiving.md
 - name: a replication slot was made anew
   interval: 5s
   input_series:

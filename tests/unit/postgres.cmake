@@ -10,6 +10,8 @@ target_link_options(test_pgconf PRIVATE -Wl,--wrap=seq_rewind_check,--wrap=op_sq
 target_include_directories(test_pgconf PRIVATE ${CMAKE_SOURCE_DIR}/src/agent/postgres)
 unit_test(test_wal_end agent)
 target_include_directories(test_wal_end PRIVATE ${CMAKE_SOURCE_DIR}/src/agent/postgres)
+unit_test(test_backlog_files agent)
+target_include_directories(test_backlog_files PRIVATE ${CMAKE_SOURCE_DIR}/src/agent/postgres)
 unit_test(test_pg agent)
 unit_test(test_process agent)
 target_include_directories(test_process PRIVATE ${CMAKE_SOURCE_DIR}/src/agent/postgres)

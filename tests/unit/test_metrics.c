@@ -54,6 +54,12 @@ static const struct {
     {"pgquorum_raft_voters", "gauge", "0", "0"},
     {"pgquorum_raft_voters_reachable", "gauge", "0", "0"},
     {"pgquorum_successors", "gauge", "0", "0"},
+    {"pgquorum_archive_failing", "gauge", "0", "0"},
+    {"pgquorum_archive_pending_files", "gauge", "0", "0"},
+    {"pgquorum_archive_pending_bytes", "gauge", "0", "0"},
+    {"pgquorum_archive_kept_files", "gauge", "0", "0"},
+    {"pgquorum_archive_kept_bytes", "gauge", "0", "0"},
+    {"pgquorum_archive_age_seconds", "gauge", "0", "0"},
 };
 enum { METRICS_NR = sizeof metrics / sizeof metrics[0] };
 

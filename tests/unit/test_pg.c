@@ -518,7 +518,7 @@ static void test_bootstrap(void **state)
     assert_string_equal(sql(&f.a, "SHOW deadlock_timeout"), "1s");
     assert_string_equal(sql(&f.a, "SHOW my.own"), "kept");
     assert_string_equal(sql(&f.a, "SHOW cluster_name"), "test cluster");
-    assert_string_equal(sql(&f.a, "SHOW wal_retrieve_retry_interval"), "200ms");
+    assert_string_equal(sql(&f.a, "SHOW wal_retrieve_retry_interval"), "5s");
     assert_string_equal(sql(&f.a, "SHOW pgquorum.epoch"), "7");
     assert_string_equal(
         sql(&f.a, "SELECT count(*) FROM pg_settings WHERE sourcefile LIKE '%auto.conf'"), "0");
@@ -835,7 +835,7 @@ static void test_crash_and_promote(void **state)
 
 static bool interval_is_back(struct node *node)
 {
-    return strcmp(sql(node, "SHOW wal_retrieve_retry_interval"), "200ms") == 0;
+    return strcmp(sql(node, "SHOW wal_retrieve_retry_interval"), "5s") == 0;
 }
 
 static bool has_history(struct node *node)

@@ -71,7 +71,7 @@ static void test_precedence(void **state)
     assert_string_equal(value(p, "bad name"), "(none)");
     assert_string_equal(value(p, "gone"), "(none)");
     assert_string_equal(value(p, "restore_command"), "(none)"); /* recovery part */
-    assert_string_equal(value(p, "wal_retrieve_retry_interval"), "200ms");
+    assert_string_equal(value(p, "wal_retrieve_retry_interval"), "(none)"); /* a primary */
     assert_string_equal(value(p, "pgquorum.epoch"), "(none)"); /* only the agent's */
     assert_non_null(strstr(buf_cstr(&warnings), "max_wal_senders"));
     assert_non_null(strstr(buf_cstr(&warnings), "bad name"));
@@ -798,7 +798,7 @@ static void test_programs(void **state)
 
     order = (struct pg_order){.kind = PG_ORDER_REWIND, .upstream = {.name = "node2", .host = "/nonexistent", .port = 5432}};
     ran = node_order(&node, &order);
-    assert_non_null(strstr(ran, "\nmy-postgres -D ")); /* asked for archive_command */
+    assert_non_null(strstr(ran, "\nmy-postgres -D ")); /* asked for archive_mode */
     assert_non_null(strstr(ran, "\nmy-rewind --target-pgdata="));
     assert_non_null(strstr(ran, " --debug --sync-method=syncfs\n")); /* and nothing that would undo the order */
     assert_null(strstr(ran, "--restore-target-wal"));

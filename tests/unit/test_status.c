@@ -302,15 +302,20 @@ static void test_versions_mix(void **state)
 static void test_rest_too_long(void **state)
 {
     struct member_status s, t;
-    struct buf b;
-    size_t at;
+    struct buf b, with_rest;
+    size_t at = 0;
 
     (void)state;
     member_status_init(&s);
     member_status_init(&t);
     buf_init(&b, 131072);
+    buf_init(&with_rest, 131072);
     member_status_encode(&s, &b);
-    at = b.len - (8 + 1 + 8 + 4 + 8 + 4 + 8) - 4; /* its length, before the fields that follow it */
+    s.rest = (struct wal_rest){.len = 1, .bytes = (uint8_t[]){0}};
+    member_status_encode(&s, &with_rest);
+    while (b.bytes[at] == with_rest.bytes[at]) /* finds its length */
+        at++;
+    buf_close(&with_rest);
     for (uint32_t len = 1; len != 0; len = len == 1 ? WAL_REST_MAX + 1 : 0) {
         memcpy(b.bytes + at, &len, sizeof(len));
         assert_int_equal(member_status_decode(b.bytes, b.len, &t), ERR_MALFORMED);

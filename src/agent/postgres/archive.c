@@ -1,220 +1,18 @@
-/* What PostgreSQL does not archive by itself is given to its archive_command here, one file after the other, beside
- * everything else:
- *
- *   left     What a primary had not archived when it died or was demoted (archive_status/NAME.ready). With archive_mode = on a
- *            standby archives nothing, and pg_rewind removes it: whoever recovers from the archive would miss it.
- *
- * Missing history files are archived by history_archive.c. */
+/* How the local server archives: its settings, its archive_command for the files that the agent archives (backlog.c,
+ * history_archive.c), and whether its own archiver fails. */
 
 #include "pg_internal.h"
 
-#include <assert.h>
-#include <dirent.h>
-#include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
-enum { COMMAND_MS = 60000, RETRY_MS = 60000 };
-
-struct archive_job {
-    struct job job;
-    char dir[PG_PATH_LEN + 16];      /* pg_wal */
-    unsigned nr;
-    char names[ARCHIVE_FILES][ARCHIVE_NAME]; /* found; the first: to be marked as done */
-};
-
-static bool is_history(const char *name)
-{
-    return strstr(name, ".history") != NULL;
-}
-
-static bool there(const struct archive_job *a, const char *fmt, const char *name)
-{
-    char path[PG_PATH_LEN + 128];
-
-    snprintf(path, sizeof(path), fmt, a->dir, name);
-    return access(path, F_OK) == 0;
-}
-
-static int by_name(const void *a, const void *b)
-{
-    return strcmp(a, b);
-}
-
-static void find_left(struct job *job)
-{
-    struct archive_job *a = (struct archive_job *)(void *)job;
-    char path[PG_PATH_LEN + 64];
-    const struct dirent *entry;
-    DIR *dir;
-
-    snprintf(path, sizeof(path), "%s/archive_status", a->dir);
-    dir = opendir(path);
-    while (dir != NULL && a->nr < ARCHIVE_FILES && (entry = readdir(dir)) != NULL) {
-        size_t len = strlen(entry->d_name), end = strlen(".ready");
-
-        if (len <= end || len - end >= ARCHIVE_NAME || strcmp(entry->d_name + len - end, ".ready") != 0 ||
-            strspn(entry->d_name, "0123456789ABCDEFabcdefhiklprtosyu.") != len)
-            continue;
-        snprintf(a->names[a->nr], ARCHIVE_NAME, "%.*s", (int)(len - end), entry->d_name);
-        if (there(a, "%s/%s", a->names[a->nr]))
-            a->nr++;
-    }
-    if (dir != NULL)
-        closedir(dir);
-    qsort(a->names, a->nr, ARCHIVE_NAME, by_name);
-}
-
-static void mark_done(struct job *job)
-{
-    struct archive_job *a = (struct archive_job *)(void *)job;
-    char from[PG_PATH_LEN + 128], to[PG_PATH_LEN + 128];
-
-    snprintf(from, sizeof(from), "%s/archive_status/%s.ready", a->dir, a->names[0]);
-    snprintf(to, sizeof(to), "%s/archive_status/%s.done", a->dir, a->names[0]);
-    if (rename(from, to) != 0 && errno != ENOENT) {
-        job->err = ERR_IO;
-        errmsg_set(job->errmsg, "cannot rename %s: %s", from, strerror(errno));
-    }
-}
-
-static struct archive_job *archive_job_new(const struct pg *pg, void (*run)(struct job *job))
-{
-    struct archive_job *a = job_new(sizeof(*a), run);
-
-    if (a != NULL)
-        snprintf(a->dir, sizeof(a->dir), "%s/pg_wal", pg->data_dir);
-    return a;
-}
+enum { FAILURE_EVERY_MS = 5000, FAILURE_QUERY_MS = 3000 };
 
 bool archive_has_command(const struct archive *archive)
 {
-    return archive->command != NULL && archive->command[0] != '\0' && strcmp(archive->command, "(disabled)") != 0;
-}
-
-static void end(struct pg *pg)
-{
-    pg->archive.running = false;
-    pg_changed(pg);
-}
-
-static void give_next(struct pg *pg);
-static void look_for_left(struct pg *pg);
-
-static void marked(struct pg *pg, struct job *job)
-{
-    if (job->err != 0) {
-        log_warning(pg->cfg.log, "archiving what was left: %s", job->errmsg);
-        end(pg);
-        return;
-    }
-    give_next(pg);
-}
-
-/* A history file that is refused is there already, or comes there with the next promotion; and PostgreSQL would offer it for
- * ever once this is a primary again, and archive nothing else. */
-static void given(void *ctx, const struct child_result *result)
-{
-    struct pg *pg = ctx;
-    struct archive *archive = &pg->archive;
-    const char *name = archive->names[archive->at++];
-    struct archive_job *a;
-
-    archive->child = NULL;
-    if (pg->closing)
-        return;
-    if (result->err == 0)
-        log_info(pg->cfg.log, "archived %s", name);
-    if (result->err != 0 && !is_history(name)) {
-        if (!archive->refused && log_changed(&archive->said, pg_now_ms(pg), 0, name))
-            log_warning(pg->cfg.log, "archive_command does not take %s, which the server had left when it was a primary: %s",
-                        name, result->errmsg);
-        archive->refused = true;
-        if (result->err == ERR_TIMEOUT)
-            end(pg);
-        else
-            give_next(pg);
-        return;
-    }
-    a = archive_job_new(pg, mark_done);
-    if (a == NULL) {
-        end(pg);
-        return;
-    }
-    memcpy(a->names[0], name, ARCHIVE_NAME);
-    job_submit(pg, &a->job, marked);
-}
-
-/* As PostgreSQL does it: %p path, relative to the data directory, %f name, %% percent sign. */
-void archive_command_expand(const char *command, const char *name, struct buf *out)
-{
-    for (const char *at = command; *at != '\0'; at++) {
-        if (at[0] == '%' && at[1] == 'p')
-            buf_printf(out, "pg_wal/%s", name);
-        else if (at[0] == '%' && at[1] == 'f')
-            buf_printf(out, "%s", name);
-        else
-            buf_append(out, at, 1);
-        if (at[0] == '%' && (at[1] == 'p' || at[1] == 'f' || at[1] == '%'))
-            at++;
-    }
-}
-
-static void give_next(struct pg *pg)
-{
-    struct archive *archive = &pg->archive;
-    char errmsg[ERRMSG_LEN];
-    const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
-    struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = COMMAND_MS};
-    struct buf command;
-
-    if (!archive_has_command(archive) || (archive->at == archive->nr && archive->refused)) {
-        end(pg);
-        return;
-    }
-    if (archive->at == archive->nr) { /* there may be more */
-        look_for_left(pg);
-        return;
-    }
-    buf_init(&command, 1 << 16);
-    archive_command_expand(archive->command, archive->names[archive->at], &command);
-    argv[2] = buf_cstr(&command);
-    if (child_start(pg->loop, &pg->open_handles, &options, given, pg, &archive->child, errmsg) != 0) {
-        log_warning(pg->cfg.log, "archive_command: %s", errmsg);
-        archive->child = NULL;
-        end(pg);
-    }
-    buf_close(&command);
-}
-
-static void found(struct pg *pg, struct job *job)
-{
-    const struct archive_job *a = (const struct archive_job *)(const void *)job;
-    struct archive *archive = &pg->archive;
-
-    archive->nr = a->nr;
-    archive->at = 0;
-    memcpy(archive->names, a->names, sizeof(archive->names));
-    if (a->nr > 0) {
-        give_next(pg);
-        return;
-    }
-    archive->left = false;
-    end(pg);
-}
-
-static void look(struct pg *pg, struct archive_job *a)
-{
-    pg->archive.running = a != NULL && job_submit(pg, &a->job, found) == 0;
-}
-
-static void look_for_left(struct pg *pg)
-{
-    pg->archive.refused = false;
-    look(pg, archive_job_new(pg, find_left));
+    return archive->command != NULL && archive->command[0] != '\0' && strcmp(archive->command, "(disabled)") != 0 &&
+           !archive->library;
 }
 
 void archive_set_command(struct pg *pg, const char *command)
@@ -227,55 +25,112 @@ void archive_set_command(struct pg *pg, const char *command)
     archive->command = strdup(command);
 }
 
-void archive_check(struct pg *pg)
+void archive_set_mode(struct pg *pg, const char *mode)
+{
+    static const char *const modes[] = {[ARCHIVE_OFF] = "off", [ARCHIVE_ON] = "on", [ARCHIVE_ALWAYS] = "always"};
+
+    for (enum archive_mode i = ARCHIVE_OFF; i <= ARCHIVE_ALWAYS; i++) {
+        if (strcmp(mode, modes[i]) == 0)
+            pg->archive.mode = i;
+    }
+}
+
+const char *archive_parameter(struct pg *pg)
+{
+    struct buf *output = &pg->op.output;
+
+    if (output->len > 0 && output->bytes[output->len - 1] == '\n')
+        output->len--;
+    return buf_cstr(output);
+}
+
+/* As PostgreSQL does it: %p path, relative to the data directory, %f name, %% percent sign. */
+static void expand(const char *command, const char *dir, const char *name, struct buf *out)
+{
+    for (const char *at = command; *at != '\0'; at++) {
+        if (at[0] == '%' && at[1] == 'p')
+            buf_printf(out, "%s/%s", dir, name);
+        else if (at[0] == '%' && at[1] == 'f')
+            buf_printf(out, "%s", name);
+        else
+            buf_append(out, at, 1);
+        if (at[0] == '%' && (at[1] == 'p' || at[1] == 'f' || at[1] == '%'))
+            at++;
+    }
+}
+
+void archive_command_expand(const char *command, const char *name, struct buf *out)
+{
+    expand(command, "pg_wal", name, out);
+}
+
+int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret, char *errmsg)
+{
+    static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._+-/";
+    const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
+    struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = ARCHIVE_COMMAND_MS};
+    char cwd[PG_PATH_LEN + BACKLOG_PATH_LEN];
+    struct buf command;
+    int err = ERR_NOMEM;
+
+    if (dir[strspn(dir, plain)] != '\0') { /* commands do not quote %p */
+        snprintf(cwd, sizeof(cwd), "%s/%s", pg->data_dir, dir);
+        options.cwd = cwd;
+        dir = ".";
+    }
+    buf_init(&command, 1 << 16);
+    expand(pg->archive.command, dir, name, &command);
+    argv[2] = buf_cstr(&command);
+    if (command.failed)
+        errmsg_set(errmsg, "the command is too long");
+    else
+        err = child_start(pg->loop, &pg->open_handles, &options, cb, pg, ret, errmsg);
+    buf_close(&command);
+    return err;
+}
+
+/* ---- pg_stat_archiver ---- */
+
+static void failure_read(void *ctx, int err, const PGresult *res)
+{
+    struct archive *archive = &((struct pg *)ctx)->archive;
+
+    if (err == 0)
+        snprintf(archive->failed, sizeof(archive->failed), "%s", PQntuples(res) == 1 ? PQgetvalue(res, 0, 0) : "");
+    sql_free(archive->sql);
+    archive->sql = NULL;
+}
+
+static void failure_ask(void *ctx, int err, const PGresult *res)
+{
+    static const char query[] =
+        "SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')";
+    struct pg *pg = ctx;
+
+    if (err != 0 || sql_query(pg->archive.sql, query, FAILURE_QUERY_MS, failure_read, pg) != 0)
+        failure_read(pg, ERR_CONN, res);
+}
+
+/* Not a part of the status query: before PostgreSQL 15 it waits for the statistics collector. */
+void archive_check_failure(struct pg *pg, bool files_wait)
 {
     struct archive *archive = &pg->archive;
-    uint64_t now_ms = pg_now_ms(pg);
+    struct sql_params params = {.n = 0};
 
-    if (archive->running || pg->closing || !archive_has_command(archive))
+    if (!files_wait)
+        archive->failed[0] = '\0';
+    if (!files_wait || archive->sql != NULL || pg->closing || pg->facts.run != PG_RUN_UP ||
+        pg_now_ms(pg) < archive->asked_ms + FAILURE_EVERY_MS)
         return;
-    if (pg->facts.recovery && archive->left && now_ms >= archive->retry_ms && strcmp(pg->monitor.archive_mode, "on") == 0) {
-        archive->retry_ms = now_ms + RETRY_MS;
-        look_for_left(pg);
-    }
-}
-
-/* ---- before a rewind, as a step of the order ---- */
-
-static int idle(struct pg *pg)
-{
-    return !pg->archive.running;
-}
-
-static void archive_left(struct pg *pg, int err)
-{
-    const char *text = buf_cstr(&pg->op.output);
-    char *command;
-
-    if (err == 0 && pg->archive.command == NULL) {
-        command = strndup(text, strcspn(text, "\n"));
-        archive_set_command(pg, command != NULL ? command : "");
-        free(command);
-    }
-    pg->op.result.errmsg[0] = '\0'; /* the rewind goes on in any case */
-    if (pg->op.abort_err == 0 && !pg->archive.running && archive_has_command(&pg->archive))
-        look_for_left(pg);
-    op_until(pg, idle, 0, pg->op.after_archive);
-}
-
-void seq_archive(struct pg *pg, op_next after)
-{
-    pg->op.after_archive = after;
-    if (pg->archive.command != NULL)
-        archive_left(pg, 0);
-    else /* nobody has seen the server run */
-        seq_parameter(pg, "archive_command", archive_left);
+    archive->asked_ms = pg_now_ms(pg);
+    archive->sql = sql_new(pg->loop, &pg->open_handles);
+    settings_local_params(pg, &params, "pgquorum archive", NULL);
+    if (archive->sql != NULL && sql_open(archive->sql, &params, FAILURE_QUERY_MS, failure_ask, pg) != 0)
+        failure_read(pg, ERR_NOMEM, NULL);
 }
 
 void archive_close(struct pg *pg)
 {
-    if (pg->archive.child != NULL)
-        child_cancel(pg->archive.child);
-    free(pg->archive.command);
-    pg->archive.command = NULL;
+    sql_free(pg->archive.sql);
+    pg->archive.sql = NULL;
 }

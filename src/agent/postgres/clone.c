@@ -272,7 +272,7 @@ static void try_method(struct pg *pg, int err)
         return;
     }
     if (keeps_data(pg, name)) {
-        run_method(pg, 0);
+        seq_backlog_unshare(pg, run_method);
         return;
     }
     files = files_new();
@@ -324,6 +324,14 @@ static void clone_prepare(struct pg *pg, int err)
     op_job(pg, files != NULL ? &files->job : NULL, try_method);
 }
 
+static void clone_stopped(struct pg *pg, int err)
+{
+    if (err != 0)
+        op_end(pg, err);
+    else
+        seq_backlog(pg, BACKLOG_REPLACE, clone_prepare);
+}
+
 static void clone_logged_in(struct pg *pg, int err)
 {
     char cause[ERRMSG_LEN];
@@ -331,7 +339,7 @@ static void clone_logged_in(struct pg *pg, int err)
     sql_free(pg->op.sql);
     pg->op.sql = NULL;
     if (err == 0) {
-        seq_stop(pg, true, false, clone_prepare);
+        seq_stop(pg, true, false, clone_stopped);
         return;
     }
     errmsg_set(cause, "%s", login_error(pg->op.result.errmsg));
@@ -364,5 +372,5 @@ void order_clone(struct pg *pg)
     if (used && needs_login(pg) && settings_upstream_params(pg, &pg->config->postgresql.replication, 0, &params))
         op_sql_open(pg, &params, clone_logged_in);
     else
-        seq_stop(pg, true, false, clone_prepare);
+        seq_stop(pg, true, false, clone_stopped);
 }

@@ -284,6 +284,14 @@ static void adopt(struct pg *pg, int err)
     op_until(pg, adopted_known, 20, ended);
 }
 
+static void find_backlog(struct pg *pg, int err)
+{
+    if (err != 0)
+        adopt(pg, err);
+    else
+        seq_backlog(pg, BACKLOG_FIND, adopt);
+}
+
 static void control(struct pg *pg, int err)
 {
     unsigned binary = 0;
@@ -315,7 +323,7 @@ static void control(struct pg *pg, int err)
         return;
     }
     if (pg->facts.data == PG_DATA_USED || pg->facts.data == PG_DATA_HALF)
-        seq_control(pg, adopt);
+        seq_control(pg, find_backlog);
     else
         adopt(pg, 0);
 }

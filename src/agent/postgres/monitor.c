@@ -58,6 +58,7 @@ enum {
     COL_REDO,
     COL_AWAITED,
     COL_ARCHIVE_COMMAND,
+    COL_ARCHIVE_LIBRARY,
     COL_WAL_TIMELINE,
     COL_NR,
 };
@@ -114,6 +115,7 @@ enum {
     " (SELECT redo_lsn FROM pg_control_checkpoint()),"                                             \
     " current_setting('synchronized_standby_slots', true),"                                        \
     " current_setting('archive_command'),"                                                         \
+    " current_setting('archive_library', true) <> '',"                                             \
     " CASE WHEN pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)"             \
     "  THEN (SELECT" IF_REACHABLE("newest") " FROM"                                                \
     "   (SELECT ('x' || max(left(name, 8) COLLATE \"C\"))::bit(32)::bigint FROM pg_ls_waldir()"    \
@@ -362,8 +364,8 @@ static void read_status(struct pg *pg, const PGresult *res)
     read_sync_names(pg, res);
     facts->epoch_loaded = column_number(res, COL_EPOCH);
     text = column(res, COL_ARCHIVE_MODE);
-    snprintf(pg->monitor.archive_mode, sizeof(pg->monitor.archive_mode), "%s",
-             text != NULL ? text : "");
+    archive_set_mode(pg, text != NULL ? text : "");
+    pg->archive.library = column_bool(res, COL_ARCHIVE_LIBRARY);
     text = column(res, COL_ARCHIVE_COMMAND);
     archive_set_command(pg, text != NULL ? text : "");
     facts->archive_recovery = facts->recovery && !facts->receiver_streaming && column_bool(res, COL_RESTORE);
@@ -453,7 +455,8 @@ static void answered(struct pg *pg, const PGresult *res)
     history_check(pg);
     history_archive_check(pg);
     rest_check(pg);
-    archive_check(pg);
+    backlog_check(pg);
+    wal_retry_check(pg);
 }
 
 /* Logged once per change, and a fact for the operator as long as it lasts. */
@@ -633,8 +636,6 @@ void monitor_server_started(struct pg *pg)
     pg->facts.sync_names[0] = '\0';
     pg->monitor.sync_names[0] = '\0';
     pg->monitor.sync_looks = 0;
-    pg->archive.left = true;
-    pg->archive.retry_ms = 0;
     pg->facts.timeline = 0; /* grows while a server runs, may be lower after a rewind or clone */
     pg->facts.query_failing = false;
     pg->facts.problem[0] = '\0';
@@ -651,6 +652,7 @@ void monitor_server_gone(struct pg *pg)
     facts->login_rejected = false;
     facts->receiver_streaming = false;
     facts->archive_recovery = false;
+    pg->wal_retry = (struct wal_retry){0};
     facts->senders_nr = 0;
     facts->receiver_host[0] = '\0';
     facts->pending_restart = false;

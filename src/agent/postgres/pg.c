@@ -335,6 +335,7 @@ static void port_want_upstream(void *ctx, const struct pg_upstream *upstream)
         return;
     pg->upstream = *upstream;
     pg->upstream_known = true;
+    wal_retry_reset(pg);
     settings_apply(pg);
 }
 
@@ -508,6 +509,10 @@ int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg 
     if (rv == 0)
         rv = startup_init(pg);
     if (rv == 0)
+        rv = archiver_init(pg);
+    if (rv == 0)
+        rv = backlog_init(pg);
+    if (rv == 0)
         rv = file_status_init(pg);
     assert(rv == 0); /* timers only: cannot fail */
     *ret = pg;
@@ -543,6 +548,8 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     callbacks_close(pg);
     background_close(pg);
     archive_close(pg);
+    archiver_close(pg);
+    backlog_close(pg);
     history_archive_close(pg);
     process_close(pg);
     start_log_close(pg);
@@ -557,6 +564,7 @@ void pg_free(struct pg *pg)
     json_decref(pg->dynamic);
     json_decref(pg->standby_cluster);
     free(pg->sync_names);
+    free(pg->archive.command);
     free(pg->facts.pending_restart_reason);
     free(pg->facts.dynamic_json);
     kept_files_close(pg);

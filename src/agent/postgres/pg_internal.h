@@ -1,6 +1,8 @@
 #ifndef PGQUORUM_PG_INTERNAL_H
 #define PGQUORUM_PG_INTERNAL_H
 
+#include "archiver.h"
+#include "backlog.h"
 #include "file_status.h"
 #include "history_archive.h"
 #include "pgquorum/config.h"
@@ -12,6 +14,7 @@
 #include "pgquorum/trace.h"
 #include "session.h"
 #include "startup.h"
+#include "wal_retry.h"
 #include <libpq-fe.h>
 #include <uv.h>
 
@@ -229,7 +232,7 @@ struct op {
     void (*line)(struct pg *pg, bool is_error, const char *line);
     uv_timer_t timer, deadline;
     /* return addresses of the shared sequences */
-    op_next after_start, after_stop, after_control, after_recover, after_copies, after_scan, after_archive, after_reload;
+    op_next after_start, after_stop, after_control, after_recover, after_copies, after_scan, after_reload;
     op_next after_repair, after_rewind_check, after_keep_wal, after_release_wal;
     bool start_standby, stop_immediate;
     int found_pid; /* LOOK */
@@ -333,7 +336,6 @@ struct monitor {
     bool was_up;       /* the running server has answered once */
     char errmsg[ERRMSG_LEN];
     struct log_once said;
-    char archive_mode[16];
     char sync_names[SYNC_NAMES_LEN]; /* as loaded by our backend; the facts' value follows */
     unsigned sync_looks;             /* since the two, or the wanted one, differ */
     uint64_t sync_changed_ms;        /* when our backend first showed this value */
@@ -557,7 +559,6 @@ struct background { /* CHECKPOINT, WAL switches, history, control data */
     uint32_t history_timeline; /* what `history` belongs to */
     uint64_t senders;          /* during a stop: how far the walsenders are, ... */
     uint64_t senders_ms;       /* ... and since when */
-    uint64_t archiver_ms;      /* and since when the archiver alone may hold it up; 0 not so */
 };
 void checkpoint_want(struct pg *pg);
 void sync_wake(struct pg *pg); /* synchronous_standby_names has changed */
@@ -609,28 +610,28 @@ int timelines_drop_unused(struct job *job, const char *dir);
  * (PANIC: "invalid magic number 0000"). Remove such files: nothing of their timeline was ever confirmed or replayed. */
 int timelines_drop_torn(struct job *job, const char *dir);
 
-/* ---- archive.c: what PostgreSQL does not archive by itself ---- */
+/* ---- archive.c: how the server archives ---- */
 
-enum { ARCHIVE_FILES = 64, ARCHIVE_NAME = 48 };
+enum { ARCHIVE_COMMAND_MS = 300000 };
+enum archive_mode { ARCHIVE_UNKNOWN, ARCHIVE_OFF, ARCHIVE_ON, ARCHIVE_ALWAYS };
 struct archive {
+    enum archive_mode mode;
     char *command; /* archive_command, NULL not known yet */
-    bool running;
-    bool left;                 /* since the start of the server nobody has looked for what a primary left */
-    uint64_t retry_ms;         /* ... again then, after an error */
-    bool refused;              /* something was, in this round */
-    struct log_once said;
-    struct child *child;
-    unsigned nr, at;
-    char names[ARCHIVE_FILES][ARCHIVE_NAME];
+    bool library;  /* archive_library is set */
+    char failed[BACKLOG_NAME_LEN]; /* the archiver's last attempt failed on this file, "" not so */
+    struct sql *sql;
+    uint64_t asked_ms;
 };
 bool archive_has_command(const struct archive *archive);
 void archive_command_expand(const char *command, const char *name, struct buf *out);
+/* Runs the command for a file in `dir`, which is relative to the data directory. */
+int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret, char *errmsg);
 void archive_set_command(struct pg *pg, const char *command);
-/* After each answer of the server. */
-void archive_check(struct pg *pg);
-/* No server runs: archive what it has left, as far as the command takes it; `after` gets an error only when the order was
- * cancelled. */
-void seq_archive(struct pg *pg, op_next after);
+void archive_set_mode(struct pg *pg, const char *mode);
+/* The value that seq_parameter() has read. It may have several lines. */
+const char *archive_parameter(struct pg *pg);
+/* Keeps `failed` up to date while files wait for the archiver. */
+void archive_check_failure(struct pg *pg, bool files_wait);
 void archive_close(struct pg *pg);
 
 /* ---- files of pg_wal ---- */
@@ -746,6 +747,9 @@ struct pg {
     struct kept_file kept_files[PG_FILES];
     struct rest rest;
     struct archive archive;
+    struct archiver archiver;
+    struct backlog backlog;
+    struct wal_retry wal_retry;
     struct history_archive history_archive;
     struct pg_history_line *history;
     unsigned history_nr;

@@ -168,6 +168,21 @@ int procfs_auxiliary(int postmaster, const char *kind)
     return pid;
 }
 
+bool procfs_has_walsender(int postmaster)
+{
+    struct children children = children_open(postmaster);
+    char title[PROCFS_TITLE_LEN];
+    bool found = false;
+    int pid;
+
+    while (!found && (pid = children_next(&children)) != 0) {
+        read_title(pid, title);
+        found = strstr(title, ": walsender ") != NULL;
+    }
+    children_close(&children);
+    return found;
+}
+
 static bool terminate_session(int postmaster, int pid)
 {
     int pidfd = (int)syscall(SYS_pidfd_open, pid, 0); /* first, so that the checks are about the signalled process */

@@ -19,6 +19,7 @@ struct procfs_sample {
 void procfs_sample(int pid, struct procfs_sample *ret);
 /* The postmaster's child of a kind: "startup", "checkpointer", "walreceiver". 0 none. */
 int procfs_auxiliary(int postmaster, const char *kind);
+bool procfs_has_walsender(int postmaster);
 int procfs_first_child(int parent); /* 0 none */
 /* The process has received every SIGHUP sent so far and sleeps again, and not on a lock. */
 bool procfs_reloaded(int pid);

@@ -297,7 +297,7 @@ static void rewind_checked(struct pg *pg, int err)
         seq_repair(pg, rewind_repaired);
 }
 
-static void rewind_archived(struct pg *pg, int err)
+static void rewind_backlog_kept(struct pg *pg, int err)
 {
     if (err != 0)
         op_end(pg, err);
@@ -318,7 +318,7 @@ static bool follows_already(const struct pg *pg)
 static void rewind_needed(struct pg *pg, int err)
 {
     if (err == 0 && !follows_already(pg)) {
-        seq_archive(pg, rewind_archived); /* pg_rewind removes what only this server has */
+        seq_backlog(pg, BACKLOG_REPLACE, rewind_backlog_kept);
         return;
     }
     if (err == 0)

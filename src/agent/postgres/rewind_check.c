@@ -100,6 +100,8 @@ static void visit(struct target *target, FTS *tree, FTSENT *entry)
         fts_set(tree, entry, FTS_FOLLOW);
     if (entry->fts_info == FTS_F || entry->fts_info == FTS_D)
         check_writable(target, entry, name);
+    if (entry->fts_info == FTS_F && starts_with(name, "pg_wal/") && entry->fts_statp->st_nlink > 1)
+        return; /* kept for the archive, so its space is not freed */
     if (entry->fts_info == FTS_F && starts_with(name, "pg_wal/") && will_be_removed(target, name))
         target->removed_wal += entry->fts_statp->st_size;
     if (entry->fts_info == FTS_F && !starts_with(name, "pg_tblspc/"))
@@ -154,6 +156,8 @@ static void check_run(struct job *job)
     fts_close(tree);
     if (job->err == 0)
         check_space(target);
+    if (job->err == 0)
+        job->err = backlog_unshare(target->data_dir, target->source_files, job->errmsg);
 }
 
 static void modes_run(struct job *job)

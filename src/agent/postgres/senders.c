@@ -1,12 +1,9 @@
-/* Walsenders and the archiver during a stop.
+/* Walsenders during a stop.
  *
  * A fast stop ends when every connected standby has confirmed all WAL, or has been silent for wal_sender_timeout:
  * a minute. One host that is cut off would keep a switchover, and with it all clients, waiting for so long. So
  * once the shutdown checkpoint is written, walsenders that get no further are ended. What their standbys lack
- * they get from the next primary; whether that one has everything is checked before it is handed the lock.
- *
- * The archiver, too, goes on until everything is archived, or its command has failed three times. What it leaves is
- * archived when this server runs again, or by archive.c. */
+ * they get from the next primary; whether that one has everything is checked before it is handed the lock. */
 
 #include "pg_internal.h"
 
@@ -21,7 +18,6 @@
 enum {
     SENDERS_STUCK_MS = 2000,
     SENDERS_UNSEEN_MS = 10000, /* instead, when a walsender may advance without showing it */
-    ARCHIVER_MS = 2000,
 };
 
 struct progress {
@@ -49,7 +45,7 @@ static bool pages_read(int pid, uint64_t *ret)
     return found;
 }
 
-/* "postgres: CLUSTER: walsender USER ADDRESS streaming LSN", "postgres: CLUSTER: archiver ...". False: it is none, or gone. */
+/* "postgres: CLUSTER: walsender USER ADDRESS streaming LSN". False: it is none, or gone. */
 static bool child_title(int pid, const char *kind, char *ret, size_t size)
 {
     char path[64];
@@ -77,15 +73,6 @@ static void sender_end(struct pg *pg, int pid, const char *title)
         (void)syscall(SYS_pidfd_send_signal, pidfd, SIGTERM, NULL, 0);
     }
     close(pidfd);
-}
-
-/* With its command, which is in its process group: as the postmaster itself does it in an immediate stop. */
-static void archiver_end(struct pg *pg, int pid, const char *title)
-{
-    if (process_parent(pid) != pg->process.pid)
-        return;
-    log_warning(pg->cfg.log, "the stop of PostgreSQL waits for archive_command; ending '%s': the rest is archived later", title);
-    (void)kill(-pid, SIGQUIT);
 }
 
 /* Calls each() for every process of a kind; returns how far they all are. */
@@ -129,13 +116,8 @@ void senders_check(struct pg *pg)
     if (pg->process.pid == 0 || pg->facts.run != PG_RUN_STOPPING || !pg->facts.control.valid ||
         pg->facts.control.state != PG_CONTROL_SHUTDOWN) {
         background->senders = 0;
-        background->archiver_ms = 0;
         return;
     }
-    if (background->archiver_ms == 0)
-        background->archiver_ms = now_ms;
-    if (now_ms - background->archiver_ms >= ARCHIVER_MS)
-        children_walk(pg, ": archiver", archiver_end);
     progress = children_walk(pg, " walsender ", NULL);
     if (progress.digest != background->senders) {
         background->senders = progress.digest;

@@ -470,6 +470,7 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
         .epoch = pg->epoch,
         .standby = standby,
         .paused = pg->paused,
+        .archive_only = pg->wal_retry.relaxed,
         .remote = standby && pg->upstream.remote,
         .logical_slots = pg->slots.logical || pg->slots.route.relay,
         .no_slot_sync = !pg->slots.logical || pg->slots.route.cascading,
@@ -506,6 +507,8 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
             (void)json_object_set_new(parameters, "max_standby_streaming_delay", json_string("0"));
             (void)json_object_set_new(parameters, "max_standby_archive_delay", json_string("0"));
         }
+        if (pg->facts.archive.kept_files > 0) /* they may be hard links of files in pg_wal (backlog.c) */
+            (void)json_object_set_new(parameters, "wal_recycle", json_string("off"));
         if (pg->startup.suspended_until_ms != 0 && pg->settings.restoring == NULL)
             (void)json_object_set_new(recovery, "restore_command", json_string(""));
         if (pg->settings.synced && in.major >= 14 && json_object_get(parameters, "recovery_init_sync_method") == NULL)

@@ -175,13 +175,14 @@ static void keep_wal_level(struct pg *pg, const struct logical_job *logical, jso
 }
 
 /* Whoever follows a cluster that becomes a standby cluster by the archive alone needs the end of its WAL, or the two have
- * diverged (behaviour.md 14.2): archive.c finds the segment. It is a standby from now on, so nobody writes on in it. */
+ * diverged (behaviour.md 14.2): backlog.c finds the segment. It is a standby from now on, so nobody writes on in it. */
 static void archive_end(const struct pg *pg, struct files *files)
 {
     const struct pg_control *control = &pg->facts.control;
     char name[WAL_NAME_LEN], path[PG_PATH_LEN];
 
-    if (pg->standby_cluster == NULL || control->state != PG_CONTROL_SHUTDOWN || strcmp(pg->monitor.archive_mode, "on") != 0)
+    if (pg->standby_cluster == NULL || control->state != PG_CONTROL_SHUTDOWN || pg->archive.mode != ARCHIVE_ON ||
+        pg->facts.server_version == 0) /* data that has not run here may be a copy of a primary that goes on */
         return;
     wal_name(control->timeline, control->checkpoint_lsn / control->wal_segment_size, control->wal_segment_size, name);
     if (snprintf(path, sizeof(path), "%s/pg_wal/archive_status/%s.ready", pg->data_dir, name) < PG_PATH_LEN)
@@ -242,12 +243,20 @@ static void look_for_logical(struct pg *pg, int err)
     op_job(pg, logical != NULL ? &logical->job : NULL, write_files);
 }
 
+static void start_backlog_kept(struct pg *pg, int err)
+{
+    if (err != 0)
+        look_for_logical(pg, err);
+    else
+        seq_copy_slots(pg, look_for_logical);
+}
+
 static void start_control(struct pg *pg, int err)
 {
     if (err != 0)
         look_for_logical(pg, err);
     else if (pg->op.start_standby)
-        seq_copy_slots(pg, look_for_logical);
+        seq_backlog(pg, BACKLOG_STANDBY, start_backlog_kept);
     else
         seq_keep_positions(pg, look_for_logical);
 }
@@ -332,8 +341,7 @@ static void stop_signal(struct pg *pg, int err)
 {
     uint32_t kill_after_ms = pg->op.order.kind == PG_ORDER_STOP ? pg->op.order.kill_after_ms : 0;
 
-    if (err == ERR_TIMEOUT && pg->op.abort_err == 0)
-        log_warning(pg->cfg.log, "before_stop did not end within pg_ctl_timeout: stopping without it");
+    (void)err;
     if (pg->op.abort_err != 0) {
         pg->op.after_stop(pg, pg->op.abort_err);
         return;
@@ -354,6 +362,16 @@ static void stop_signal(struct pg *pg, int err)
         uv_timer_start(&pg->op.timer, stop_harder, kill_after_ms, kill_after_ms);
 }
 
+static void stop_archiver(struct pg *pg, int err)
+{
+    if (err == ERR_TIMEOUT && pg->op.abort_err == 0)
+        log_warning(pg->cfg.log, "before_stop did not end within pg_ctl_timeout: stopping without it");
+    if (pg->op.stop_immediate)
+        stop_signal(pg, 0);
+    else
+        seq_archiver_stop(pg, stop_signal);
+}
+
 static void before_stop(struct pg *pg, int err)
 {
     if (err == 0 && pg->op.res != NULL)
@@ -365,8 +383,8 @@ static void before_stop(struct pg *pg, int err)
     pg->op.result.errmsg[0] = '\0';
     op_limit(pg, 0);
     if (pg->op.abort_err != 0 || pg->process.pid == 0 ||
-        !op_command(pg, pg_setting_text(pg, "before_stop"), NULL, NULL, pg_ctl_timeout_ms(pg), stop_signal))
-        op_wait(pg, 0, stop_signal);
+        !op_command(pg, pg_setting_text(pg, "before_stop"), NULL, NULL, pg_ctl_timeout_ms(pg), stop_archiver))
+        op_wait(pg, 0, stop_archiver);
 }
 
 static void stop_checkpoint(struct pg *pg, int err)
@@ -379,10 +397,17 @@ static void stop_checkpoint(struct pg *pg, int err)
     op_sql_query(pg, "CHECKPOINT; " CONSUMERS_QUERY, CHECKPOINT_MS, before_stop);
 }
 
-void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
+static void stop_connect(struct pg *pg, int err)
 {
     struct sql_params params = {.n = 0};
 
+    (void)err; /* a cancellation ends the next step too */
+    settings_local_params(pg, &params, "pgquorum checkpoint", NULL);
+    op_sql_open(pg, &params, stop_checkpoint);
+}
+
+void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
+{
     pg->op.after_stop = after;
     pg->op.stop_immediate = immediate;
     consumers_found(pg, NULL);
@@ -398,8 +423,7 @@ void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
         before_stop(pg, 0);
         return;
     }
-    settings_local_params(pg, &params, "pgquorum checkpoint", NULL);
-    op_sql_open(pg, &params, stop_checkpoint);
+    seq_archiver_pause(pg, stop_connect);
 }
 
 /* "LSN of the shutdown checkpoint record; but if the record before it is an XLOG SWITCH, the LSN of
@@ -452,7 +476,7 @@ static void stop_control(struct pg *pg, int err)
     pg->op.result.timeline = control->timeline;
     if (control->state == PG_CONTROL_SHUTDOWN) {
         pg->op.result.lsn = control->checkpoint_lsn;
-        if (strcmp(pg->monitor.archive_mode, "off") != 0) {
+        if (pg->archive.mode != ARCHIVE_OFF) {
             waldump_one(pg, control->checkpoint_lsn, stop_checkpoint_record);
             return;
         }

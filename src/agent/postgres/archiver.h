@@ -1,0 +1,30 @@
+#ifndef PGQUORUM_ARCHIVER_H
+#define PGQUORUM_ARCHIVER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <uv.h>
+
+/* PostgreSQL's archiver process while the server stops. */
+
+struct pg;
+
+struct archiver {
+    uv_timer_t timer;
+    bool busy;
+    uint64_t since_ms; /* of the wait before the stop, then of the clean shutdown; 0 not yet */
+    void (*after)(struct pg *pg, int err);
+    int orphan; /* an archive command that outlives its server, 0 none */
+    uint64_t orphan_ticks, orphan_until_ms;
+};
+
+int archiver_init(struct pg *pg);
+/* A step before a planned stop, while clients still write: waits briefly for a running archive command. */
+void seq_archiver_pause(struct pg *pg, void (*after)(struct pg *pg, int err));
+/* A step right before a fast shutdown is signalled. From then on the archiver does not hold the shutdown up. */
+void seq_archiver_stop(struct pg *pg, void (*after)(struct pg *pg, int err));
+/* The command that the stopped server began still runs. Ends it when it is overdue. */
+bool archiver_orphan_runs(struct pg *pg);
+void archiver_close(struct pg *pg);
+
+#endif

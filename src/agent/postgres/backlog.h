@@ -1,0 +1,49 @@
+#ifndef PGQUORUM_BACKLOG_H
+#define PGQUORUM_BACKLOG_H
+
+#include "backlog_files.h"
+#include "pgquorum/log.h"
+
+#include <uv.h>
+
+/* Keeps and archives the WAL that PostgreSQL will not archive, and fills pg_facts.archive. */
+
+struct pg;
+
+enum backlog_step {
+    BACKLOG_FIND,    /* the data directory was inspected */
+    BACKLOG_STANDBY, /* it is about to start as a standby */
+    BACKLOG_REPLACE, /* it is about to be rewound or replaced */
+};
+
+struct backlog {
+    uv_timer_t timer;
+    struct child *child;
+    char name[BACKLOG_NAME_LEN]; /* the file that was last given to the command */
+    unsigned segments;
+    uint64_t retry_ms, pause_ms; /* after a failure */
+    char error[REASON_LEN];      /* of the last run of the command */
+    struct log_once said;
+
+    char oldest[BACKLOG_NAME_LEN];
+    uint64_t oldest_ms;  /* since when that file is the oldest */
+    uint64_t running_ms; /* when a server or an operation last ran */
+    uint64_t close_ms;   /* the agent exits, and archives until then; 0 not so */
+
+    enum backlog_step step;
+    int step_err;
+    void (*after)(struct pg *pg, int err);
+};
+
+int backlog_init(struct pg *pg);
+/* A step of the running operation. Except for BACKLOG_FIND, no server runs, and after an error the data directory must
+ * not be used or changed. It never waits for the archive. */
+void seq_backlog(struct pg *pg, enum backlog_step step, void (*after)(struct pg *pg, int err));
+/* A step before a replica method that overwrites the old files. */
+void seq_backlog_unshare(struct pg *pg, void (*after)(struct pg *pg, int err));
+/* After each answer of the server. */
+void backlog_check(struct pg *pg);
+/* If PostgreSQL is stopped, archiving goes on for a short time: the node may never start again. */
+void backlog_close(struct pg *pg);
+
+#endif

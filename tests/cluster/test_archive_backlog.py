@@ -1,0 +1,221 @@
+"""Every complete segment of a primary reaches the archive whole, however that node stops being the primary."""
+
+import glob
+import hashlib
+import os
+import re
+
+import pytest
+
+from pgquorum_cluster import ROOT
+from plain_postgres import bin_dir
+from processes import run, wait_for
+
+
+class Archive:
+    """A cluster with 1 MB segments that archives with the command of the manual, unless the archive is closed."""
+
+    def __init__(self, make_cluster, command=None, size=3, **parameters):
+        self.cluster = make_cluster(size=size, dcs={"postgresql": {"parameters": {"wal_keep_size": "16MB"}}})
+        self.path = os.path.join(self.cluster.directory, "archive")
+        self.closed = os.path.join(self.cluster.directory, "closed")
+        self.expected = {}
+        self.cluster.make_directory(self.path)
+        with open(os.path.join(ROOT, "docs", "backup.md"), encoding="utf-8") as file:
+            documented = re.search(r"^test -e DIR/%f .*", file.read(), re.M).group()
+        parameters = {"archive_command": command or f"test ! -e CLOSED || exit 1; {documented}", **parameters}
+        parameters = {k: v.replace("CLOSED", self.closed).replace("DIR", self.path) for k, v in parameters.items()}
+        for node in self.cluster.nodes:
+            node.extra = {
+                "bootstrap": {"initdb": ["data-checksums", {"wal-segsize": "1"}]},
+                "postgresql": {"parameters": {"archive_mode": "on", **parameters}},
+            }
+            node.write_config()
+        self.first = self.cluster.start().wait_healthy()
+        self.first.sql("create table t (a int)")
+
+    def close(self):
+        wait_for(lambda: not glob.glob(f"{self.first.data}/pg_wal/archive_status/*.ready"), "an idle archiver")
+        open(self.closed, "w", encoding="utf-8").close()
+
+    def open(self):
+        os.unlink(self.closed)
+
+    def write(self, node, count):
+        """Completes segments and notes their contents."""
+        names = []
+        for _ in range(count):
+            node.sql("insert into t values (1)")
+            names.append(node.value("select pg_walfile_name(pg_switch_wal())"))
+            self.expected[names[-1]] = digest(os.path.join(node.data, "pg_wal", names[-1]))
+        return names
+
+    def wait_complete(self):
+        def complete():
+            return all(digest(os.path.join(self.path, name)) == value for name, value in self.expected.items())
+
+        wait_for(complete, "every segment in the archive, with its contents")
+
+    def switch_over(self):
+        new = self.cluster.standbys()[0]
+        body = {"leader": self.cluster.wait_primary().name, "candidate": new.name}
+        assert new.rest("/switchover", "POST", body, timeout=60)[0] == 200
+        assert self.cluster.wait_healthy() is new
+        return new
+
+    def doctor(self):
+        return self.cluster.cli("doctor", check=False).stdout
+
+
+def digest(path):
+    with open(path, "rb") as file:
+        return hashlib.sha256(file.read()).hexdigest()
+
+
+def metric(node, name):
+    found = re.search(rf"^pgquorum_archive_{name}\S* (\d+)", node.rest("/metrics")[1], re.M)
+    return int(found.group(1))
+
+
+def test_switchover_lets_a_running_command_finish(make_cluster):
+    """The command copies in place and refuses a file that differs, so an interruption would block the archive."""
+    slow = "head -c 4096 %p > DIR/%f; while test -e CLOSED; do sleep 0.1; done; cp %p DIR/%f"
+    archive = Archive(make_cluster, f"test -e DIR/%f || {{ {slow}; }}; cmp %p DIR/%f")
+    archive.close()
+    running = os.path.join(archive.path, archive.write(archive.first, 3)[0])
+    wait_for(lambda: os.path.getsize(running) == 4096, "the command to begin")
+    archive.switch_over()
+    assert os.path.getsize(running) == 4096
+    archive.open()
+    archive.wait_complete()
+    assert "running pg_rewind" not in archive.first.log()
+
+
+def test_backlog_survives_restartpoints_restarts_and_reinit(make_cluster):
+    archive = Archive(make_cluster)
+    cluster, old = archive.cluster, archive.first
+    archive.close()
+    names = archive.write(old, 30)
+    new = archive.switch_over()
+
+    old.kill_agent()  # the next agent adopts the standby
+    old.start()
+    cluster.wait_healthy()
+
+    def removed():
+        archive.write(new, 10)
+        new.sql("checkpoint")
+        cluster.wait_caught_up()
+        old.sql("checkpoint")
+        return not set(names) & set(os.listdir(os.path.join(old.data, "pg_wal")))
+
+    wait_for(removed, "restartpoints to remove the backlog from pg_wal")
+    archive.write(new, 10)  # these would overwrite recycled segments
+    cluster.wait_caught_up()
+    same = old.watch_data()
+    cluster.cli("reinit", cluster.scope, old.name, "--force")
+    wait_for(lambda: not same(), "a new base backup")
+    cluster.wait_healthy()
+    assert old.stop() == 0
+    old.start()
+    cluster.wait_healthy()
+
+    for node in (old, new):
+        wait_for(lambda: f"archiving fails on {node.name}" in archive.doctor(), f"doctor to report {node}")
+        assert metric(node, "failing") == 1
+    assert f"the former primary {old.name} keeps 31 unarchived" in archive.doctor()
+    assert (metric(old, "kept_files"), metric(old, "kept_bytes")) == (31, 31 << 20)
+    assert metric(old, "age_seconds") > 0 and metric(new, "pending_files") >= 20
+    assert "pgquorum cannot run" not in archive.doctor()
+
+    archive.open()
+    archive.write(new, 1)  # wakes the archiver
+    archive.wait_complete()
+    wait_for(lambda: "archiv" not in archive.doctor(), "doctor to be content")
+    wait_for(lambda: old.value("show wal_recycle") == "on", "recycling")
+    assert not glob.glob(f"{old.data}.unarchived-*")
+    assert "was killed" not in old.whole_log()  # an idle archiver exits by itself
+
+
+@pytest.mark.parametrize("mode", ["on", "always"])
+def test_backlog_survives_a_power_cut_and_a_rewind(make_cluster, mode):
+    """The .ready files are lost as well, since PostgreSQL does not sync them."""
+    archive = Archive(make_cluster, archive_mode=mode)
+    cluster, old = archive.cluster, archive.first
+    archive.close()
+    names = archive.write(old, 5)
+    cluster.wait_caught_up()
+    others = cluster.standbys()
+    for node in others:
+        node.kill_all()
+    old.sql("insert into t values (2)")  # its lease runs for a while
+    old.kill_all()
+    for name in names[3:]:
+        os.unlink(os.path.join(old.data, "pg_wal", "archive_status", f"{name}.ready"))
+    for node in others:
+        node.start()
+    cluster.wait_primary(other_than=old)
+    old.start()
+    cluster.wait_healthy()
+    assert "running pg_rewind" in old.log()
+    (kept,) = glob.glob(f"{old.data}.unarchived-*")
+    assert {name: digest(os.path.join(kept, name)) for name in names} == archive.expected
+    assert all(os.stat(os.path.join(kept, name)).st_nlink == 1 for name in names)
+    archive.open()
+    archive.wait_complete()
+    wait_for(lambda: not os.path.exists(kept), "an empty backlog")
+
+
+def test_stopping_agent_archives_the_last_segment(make_cluster):
+    archive = Archive(make_cluster, size=1)
+    archive.first.sql("insert into t values (1)")
+    last = archive.first.value("select pg_walfile_name(pg_current_wal_insert_lsn())")
+    assert archive.first.stop() == 0
+    assert digest(os.path.join(archive.path, last)) == digest(os.path.join(archive.first.data, "pg_wal", last))
+
+
+def test_backlog_of_an_archive_library_is_kept_and_reported(make_cluster):
+    if int(re.search(r"\) (\d+)", run([f"{bin_dir()}/postgres", "--version"]).stdout).group(1)) < 15:
+        pytest.skip("archive_library needs PostgreSQL 15")
+    library = {"archive_command": "", "archive_library": "basic_archive", "basic_archive.archive_directory": "DIR"}
+    archive = Archive(make_cluster, **library)
+    old = archive.first
+    archive.close()
+    os.chmod(archive.path, 0o500)
+    archive.write(old, 3)
+    new = archive.switch_over()
+    wait_for(lambda: "cannot run archive_library" in archive.doctor(), "doctor to report the backlog")
+    os.chmod(archive.path, 0o700)
+
+    # The procedure of the runbook.
+    kept = archive.cluster.members()[old.name]["archive"]["kept_directory"]
+    for path in glob.glob(f"{kept}/0*"):
+        target = f"{new.data}/pg_wal/{os.path.basename(path)}"
+        run(["cp", path, f"{new.data}/pg_wal/incoming"])
+        run(["mv", f"{new.data}/pg_wal/incoming", target])
+        status = f"{new.data}/pg_wal/archive_status/{os.path.basename(path)}"
+        run(["sh", "-c", f"rm -f {status}.done; touch {status}.ready"])
+    archive.write(new, 1)
+    archive.wait_complete()
+    run(["rm", "-r", kept])
+    wait_for(lambda: "archiv" not in archive.doctor(), "doctor to be content")
+
+
+def test_standby_that_lives_on_the_archive_retries_at_the_default_interval(make_cluster):
+    archive = Archive(make_cluster, restore_command="cp DIR/%f %p")
+    cluster = archive.cluster
+    streaming, restoring = cluster.standbys()
+
+    def interval(node):
+        return node.value("show wal_retrieve_retry_interval")
+
+    def set_nostream(value):
+        restoring.extra["tags"] = {"nostream": value}
+        restoring.write_config()
+        assert restoring.rest("/reload", "POST")[0] == 202
+
+    set_nostream(True)
+    wait_for(lambda: interval(restoring) == "5s", "the default interval")
+    assert (interval(archive.first), interval(streaming)) == ("5s", "200ms")
+    set_nostream(False)
+    wait_for(lambda: interval(restoring) == "200ms", "the short interval for a new upstream")

@@ -1,0 +1,194 @@
+/* Where unarchived WAL is kept, and which files count. tests/cluster/test_archive_backlog.py uses real servers. */
+
+#include "backlog_files.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define SEGMENT(n) "00000001000000000000000" #n
+#define KEPT "data.unarchived-7/"
+
+enum { SEGMENT_SIZE = 1 << 20 };
+
+static const struct backlog_keep for_standby = {.unmarked = true}, for_rewind = {.unmarked = true, .outside = true};
+static char root[64], errmsg[ERRMSG_LEN];
+static struct backlog_node node;
+
+static void touch(const char *path)
+{
+    assert_int_equal(close(open(path, O_WRONLY | O_CREAT, 0600)), 0);
+}
+
+static bool exists(const char *path)
+{
+    return access(path, F_OK) == 0;
+}
+
+/* A segment whose first page belongs to segment `content`. */
+static void put_segment(unsigned number, unsigned content, const char *status)
+{
+    uint64_t header[2] = {0, (uint64_t)content * SEGMENT_SIZE};
+    char path[128];
+    int fd;
+
+    snprintf(path, sizeof(path), "data/pg_wal/0000000100000000%08X", number);
+    fd = open(path, O_WRONLY | O_CREAT, 0600);
+    assert_int_equal(write(fd, header, sizeof(header)), sizeof(header));
+    assert_int_equal(ftruncate(fd, SEGMENT_SIZE), 0);
+    close(fd);
+    if (status == NULL)
+        return;
+    snprintf(path, sizeof(path), "data/pg_wal/archive_status/0000000100000000%08X.%s", number, status);
+    touch(path);
+}
+
+static struct backlog_scan scan(const char *after)
+{
+    struct backlog_scan result;
+
+    assert_int_equal(backlog_scan(&node, after, false, &result, errmsg), 0);
+    return result;
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    snprintf(root, sizeof(root), "/tmp/pgquorum-backlog-XXXXXX");
+    if (mkdtemp(root) == NULL || chdir(root) != 0)
+        return -1;
+    node = (struct backlog_node){.system_id = 7, .control.wal_block_size = 8192};
+    node.control.control = (struct pg_control){
+        .valid = true, .state = PG_CONTROL_SHUTDOWN, .timeline = 1, .wal_segment_size = SEGMENT_SIZE};
+    snprintf(node.data_dir, sizeof(node.data_dir), "%s/data", root);
+    snprintf(node.raft_dir, sizeof(node.raft_dir), "%s/raft", root);
+    return mkdir("raft", 0700) || mkdir("data", 0700) || mkdir("data/pg_wal", 0700) ||
+           mkdir("data/pg_wal/archive_status", 0700);
+}
+
+static int remove_one(const char *path, const struct stat *file, int type, struct FTW *walk)
+{
+    (void)file;
+    (void)type;
+    (void)walk;
+    return remove(path);
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    return chdir("/") || nftw(root, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+}
+
+static void test_complete_segments_are_kept_until_archived(void **state)
+{
+    (void)state;
+    put_segment(1, 1, "done");
+    put_segment(2, 2, "ready");
+    put_segment(3, 3, NULL); /* its .ready file was lost */
+    put_segment(4, 4, NULL); /* the current one */
+    put_segment(5, 1, NULL); /* recycled */
+    touch("data/pg_wal/archive_status/" SEGMENT(9) ".ready");
+    assert_int_equal(scan("").status.pending_files, 1);
+    assert_string_equal(scan("").next, "");
+
+    assert_int_equal(backlog_keep(&node, for_standby, errmsg), 0);
+    assert_int_equal(scan("").status.pending_files, 0);
+    assert_int_equal(scan("").status.kept_bytes, 2 * SEGMENT_SIZE);
+    assert_string_equal(scan("").next_dir, "../data.unarchived-7");
+    assert_string_equal(scan("").next, SEGMENT(2));
+    assert_string_equal(scan(SEGMENT(2)).next, SEGMENT(3));
+    assert_string_equal(scan(SEGMENT(3)).next, SEGMENT(2));
+
+    node.system_id = 8;
+    assert_int_equal(scan("").status.kept_files, 0);
+    node.system_id = 7;
+
+    assert_int_equal(backlog_remove(&node, SEGMENT(2), errmsg), 0);
+    assert_int_equal(backlog_remove(&node, SEGMENT(3), errmsg), 0);
+    assert_int_equal(backlog_keep(&node, for_standby, errmsg), 0);
+    assert_false(exists(KEPT));
+    assert_true(exists("data/pg_wal/" SEGMENT(2)));
+}
+
+static void test_overwritten_segment_is_not_archived(void **state)
+{
+    (void)state;
+    put_segment(2, 2, "ready");
+    put_segment(3, 3, "ready");
+    assert_int_equal(backlog_keep(&node, for_rewind, errmsg), 0);
+    assert_int_equal(backlog_unshare(node.data_dir, "./pg_wal/" SEGMENT(2) "\n", errmsg), 0);
+    put_segment(2, 9, NULL);
+    put_segment(3, 9, NULL);
+    assert_false(scan("").next_damaged);
+    assert_true(scan(SEGMENT(2)).next_damaged);
+    assert_int_equal(backlog_unshare(node.data_dir, NULL, errmsg), 0);
+    assert_true(exists("data/pg_wal/" SEGMENT(2)));
+    assert_false(exists("data/pg_wal/" SEGMENT(3)));
+}
+
+static void test_without_room_outside_nothing_is_lost(void **state)
+{
+    (void)state;
+    touch("data.unarchived-7"); /* files in the way of both directories */
+    touch("raft/unarchived-7");
+    put_segment(2, 2, "ready");
+    assert_int_equal(backlog_keep(&node, for_rewind, errmsg), ERR_BUSY);
+    assert_int_equal(scan("").status.pending_files, 1);
+
+    assert_int_equal(backlog_keep(&node, for_standby, errmsg), 0);
+    assert_string_equal(scan("").next_dir, "pg_wal/unarchived-7");
+    assert_int_equal(backlog_keep(&node, for_rewind, errmsg), ERR_BUSY);
+    assert_int_equal(scan("").status.kept_files, 1);
+
+    assert_int_equal(unlink("raft/unarchived-7"), 0);
+    assert_int_equal(backlog_keep(&node, for_rewind, errmsg), 0);
+    assert_string_equal(scan("").next_dir, "../raft/unarchived-7");
+    assert_false(exists("data/pg_wal/unarchived-7"));
+}
+
+static void test_backlog_beside_a_linked_pg_wal_outlives_the_link(void **state)
+{
+    (void)state;
+    assert_int_equal(rename("data/pg_wal", "data-wal"), 0);
+    assert_int_equal(symlink("../data-wal", "data/pg_wal"), 0);
+    put_segment(2, 2, "ready");
+    assert_int_equal(backlog_keep(&node, for_rewind, errmsg), 0);
+    assert_int_equal(scan("").status.kept_files, 1);
+    assert_int_equal(unlink("data/pg_wal"), 0);
+    assert_string_equal(scan("").next_dir, "../data-wal.unarchived-7");
+}
+
+static void test_files_of_a_rewind_source_are_not_kept(void **state)
+{
+    (void)state;
+    put_segment(2, 2, "ready");
+    touch("data/backup_label");
+    touch("data/standby.signal");
+    assert_int_equal(backlog_keep(&node, for_standby, errmsg), 0);
+    assert_string_equal(scan("").oldest, "");
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(test_complete_segments_are_kept_until_archived),
+        TEST(test_overwritten_segment_is_not_archived),
+        TEST(test_without_room_outside_nothing_is_lost),
+        TEST(test_backlog_beside_a_linked_pg_wal_outlives_the_link),
+        TEST(test_files_of_a_rewind_source_are_not_kept),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -769,6 +769,7 @@ static void run_agent(struct sim_node *n)
             break;
     }
     sim_check_node(n);
+    sim_slots_check_node(n);
     if (n->exited || n->fatal) {
         node_stop_agent(n);
         n->start_ms = n->sim->world.now_ms + n->stopped_ms;

@@ -169,6 +169,7 @@ struct sim_pg {
     bool storage_probe, sync_wanted;
     uint64_t loop_wait_ms;
     bool want_checkpoint, wants_logical, no_feedback;
+    bool slots_missing; /* by its agent's status, when that was last checked */
 
     /* faults */
     bool hung_storage;

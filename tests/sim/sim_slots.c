@@ -3,6 +3,7 @@
 #include "sim.h"
 #include "sim_check.h"
 #include "sim_pg_private.h"
+#include "pgquorum/view.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -350,6 +351,22 @@ void sim_slots_step(struct sim *s)
     }
     replay_vacuum(s, pg);
     consume(s, pg);
+}
+
+void sim_slots_check_node(struct sim_node *n)
+{
+    struct ha_view view;
+    bool missing;
+
+    if (!n->sim->setup.slots || !n->agent_up)
+        return;
+    missing = agent_slots_missing(n->agent, agent_self(n->agent));
+    if (missing == n->pg.slots_missing)
+        return;
+    n->pg.slots_missing = missing;
+    agent_view(n->agent, &view);
+    if (view.slots_missing != missing)
+        sim_fail(n->sim, "L11: the forecast of %s judges its slots differently from the status that it has published", n->name);
 }
 
 void sim_slots_audit(struct sim *s)

@@ -9,6 +9,7 @@
  * needs them for its decoding, so an LSN stands for a catalog_xmin, too. */
 
 struct sim;
+struct sim_node;
 struct sim_pg;
 
 struct sim_logical { /* in a data directory */
@@ -46,6 +47,8 @@ struct sim_consumer {
 };
 
 void sim_slots_step(struct sim *s);
+/* L11, after the node's agent ran. */
+void sim_slots_check_node(struct sim_node *n);
 /* S19, when all is well again: the slot is there, and the replicated state knows its generation. */
 void sim_slots_audit(struct sim *s);
 

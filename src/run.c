@@ -6,6 +6,7 @@
 #include "pgquorum/engine.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/log.h"
+#include "pgquorum/postgres.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -41,7 +42,7 @@ int run_main(int argc, char **argv, char *const *environ_vars)
     struct log *log;
     struct log_config log_cfg;
     char errmsg[ERRMSG_LEN];
-    bool adopted = false, witness = strcmp(argv[0], "witness") == 0;
+    bool service_ok, adopted = false, witness = strcmp(argv[0], "witness") == 0;
     int code;
 
     if (argc == 2 && witness && strcmp(argv[1], "--help") == 0) {
@@ -79,6 +80,7 @@ int run_main(int argc, char **argv, char *const *environ_vars)
         guard_end(guard);
         return 1;
     }
+    service_ok = pg_hide_environment();
     node_log_config(config, &log_cfg);
     log = log_new(&log_cfg, errmsg);
     if (log == NULL) {
@@ -94,6 +96,8 @@ int run_main(int argc, char **argv, char *const *environ_vars)
         log_free(log);
         return 1;
     }
+    if (!service_ok)
+        log_warning(log, "PGSERVICE names no usable service: it is not passed to PostgreSQL or to scripts");
     if (adopted)
         log_info(log, "found the guard of an earlier agent (pid %d) and attached to it", guard_pid(guard));
     engine_heap_set();

@@ -339,6 +339,9 @@ struct pg_config {
 };
 struct pg;
 int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg **ret, char *errmsg);
+/* Keeps PGHOSTADDR, PGSERVICE and the like from redirecting the agent's connections; PostgreSQL and scripts still get
+ * them. Call it once, before any thread starts. False: PGSERVICE names no defined service, and nobody gets it. */
+bool pg_hide_environment(void);
 /* New local configuration (reload); borrowed until the next. */
 void pg_reconfigure(struct pg *pg, const struct config *config);
 void pg_port(struct pg *pg, struct port_postgres *ret);

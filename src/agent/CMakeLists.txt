@@ -62,6 +62,10 @@ add_library(agent STATIC
   postgres/method.c
   postgres/claim.c
   postgres/clone.c
+  postgres/clone_result.c
+  postgres/wal_link.c
+  postgres/group_access.c
+  postgres/libpq_environment.c
   postgres/restore.c
   postgres/rewind.c
   postgres/rewind_check.c

@@ -7,6 +7,7 @@
 
 #include "backlog_files.h"
 
+#include "group_access.h"
 #include "pg_internal.h"
 #include "wal_end.h"
 
@@ -93,7 +94,7 @@ static bool has_status(const char *dir, const char *name, const char *status)
 static bool set_status(const char *dir, const char *name, const char *status)
 {
     char path[FILE_PATH_LEN];
-    int fd = open(status_path(path, dir, name, status), O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    int fd = group_access_open(status_path(path, dir, name, status), O_WRONLY);
 
     return fd >= 0 && close(fd) == 0;
 }
@@ -309,8 +310,8 @@ static bool make_place(const char *dir)
 {
     char path[FILE_PATH_LEN];
 
-    return (mkdir(dir, 0700) == 0 || errno == EEXIST) &&
-           (mkdir(file_path(path, dir, "archive_status"), 0700) == 0 || errno == EEXIST);
+    return (group_access_mkdir(dir) == 0 || errno == EEXIST) &&
+           (group_access_mkdir(file_path(path, dir, "archive_status")) == 0 || errno == EEXIST);
 }
 
 static bool keep_in(const char *dir, const char *from, const char *name, bool copy)

@@ -4,6 +4,7 @@
  * end. A grandchild that keeps a pipe open does not hold the callback: it waits DRAIN_MS for that
  * and no longer. Cancel: SIGTERM to the group, SIGKILL after KILL_MS. */
 
+#include "libpq_environment.h"
 #include "pg_internal.h"
 
 #include <assert.h>
@@ -49,13 +50,12 @@ struct child {
 
 /* ---- environment ---- */
 
-/* Ours, other daemons' and what would redirect a client; decided by prefix. */
+/* Ours, other daemons' and the password; decided by prefix. */
 static bool environ_dropped(const char *entry)
 {
     static const char *const prefixes[] = {
         "PATRONI_",  "PGQUORUM_",   "KUBERNETES_", "NOTIFY_SOCKET=", "LISTEN_FDS=", "LISTEN_PID=",
-        "WATCHDOG_", "PGPASSWORD=", "PGPASSFILE=", "PGSERVICE",      "PGHOST",      "PGPORT=",
-        "PGUSER=",   "PGDATABASE=", "PGDATA=",     "PGOPTIONS=",
+        "WATCHDOG_", "PGPASSWORD=",
     };
 
     for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++) {
@@ -76,7 +76,8 @@ static bool environ_overridden(const char *entry, const char *const *extra)
     return false;
 }
 
-char **child_environ(const char *const *extra, bool c_locale, bool postmaster)
+/* `hidden`: entries that the agent was started with and has taken out of its own environment; NULL none. */
+static char **make_environ(const char *const *hidden, const char *const *extra, bool c_locale, bool postmaster)
 {
     static const char locale[] = "LC_ALL=C", arena[] = "PG_MALLOC_ARENA_MAX=";
     size_t n = 4, at = 0;
@@ -85,6 +86,8 @@ char **child_environ(const char *const *extra, bool c_locale, bool postmaster)
     for (char **entry = environ; *entry != NULL; entry++)
         n++;
     for (const char *const *entry = extra; entry != NULL && *entry != NULL; entry++)
+        n++;
+    for (const char *const *entry = hidden; entry != NULL && *entry != NULL; entry++)
         n++;
     ret = calloc(n, sizeof(*ret));
     if (ret == NULL)
@@ -101,12 +104,24 @@ char **child_environ(const char *const *extra, bool c_locale, bool postmaster)
         ret[at++] =
             strncmp(*entry, arena, sizeof(arena) - 1) == 0 && postmaster ? *entry + 3 : *entry;
     }
+    for (const char *const *entry = hidden; entry != NULL && *entry != NULL; entry++) {
+        /* Our service file does not define the user's service. */
+        bool undefined = strncmp(*entry, "PGSERVICE=", 10) == 0 && environ_overridden("PGSERVICEFILE=", extra);
+
+        if (!undefined && !environ_overridden(*entry, extra))
+            ret[at++] = (char *)(uintptr_t)*entry;
+    }
     for (const char *const *entry = extra; entry != NULL && *entry != NULL; entry++)
         ret[at++] = (char *)(uintptr_t)*entry;
     if (c_locale)
         ret[at++] = (char *)(uintptr_t)locale;
     assert(at < n);
     return ret;
+}
+
+char **child_environ(const char *const *extra, bool c_locale, bool postmaster)
+{
+    return make_environ(libpq_environment_hidden(), extra, c_locale, postmaster);
 }
 
 void child_close_fds(void)
@@ -423,7 +438,7 @@ static int spawn(struct child *child, uv_loop_t *loop, const struct child_option
     spawned.args = (char **)(uintptr_t)options->argv;
     spawned.cwd = options->cwd;
     spawned.flags = UV_PROCESS_DETACHED;
-    spawned.env = child_environ(extra, options->c_locale, false);
+    spawned.env = make_environ(options->own_login ? NULL : libpq_environment_hidden(), extra, options->c_locale, false);
     if (spawned.env == NULL)
         return UV_ENOMEM;
     for (unsigned i = 1; i <= 2; i++) {

@@ -79,6 +79,14 @@ static bool same(const struct identity *a, const struct identity *b)
            (a->device == b->device || a->file_system == b->file_system || a->born_ns != 0);
 }
 
+static bool created_since(const struct identity *old, const struct identity *now)
+{
+    bool same_file_system = old->file_system != 0 ? old->file_system == now->file_system : old->device == now->device;
+
+    return same_file_system && old->born_s != 0 &&
+           (now->born_s > old->born_s || (now->born_s == old->born_s && now->born_ns >= old->born_ns));
+}
+
 void claim_write(const char *kind, const char *directory, const char *waldir, char ret[CLAIM_LEN])
 {
     int len = line_write(kind, directory, ret, CLAIM_LEN);
@@ -92,6 +100,8 @@ bool claim_fits(const char *text, const char *directory, bool exactly)
     struct identity old, now;
 
     if (!line_read(text, &old) || !identify(directory, &now))
+        return true;
+    if (strncmp(text, CLAIM_RECREATED " ", strlen(CLAIM_RECREATED " ")) == 0 && created_since(&old, &now))
         return true;
     return (old.device == now.device && !exactly) || same(&old, &now);
 }

@@ -20,6 +20,22 @@ static void aside_path(const struct pg *pg, char ret[PG_PATH_LEN])
     snprintf(ret, PG_PATH_LEN, "%.*s.pgquorum-old", PG_PATH_LEN - 32, pg->data_dir);
 }
 
+/* Where the empty data directory waits, with its owner and mode, while a method runs without it. */
+static void parked_path(const struct pg *pg, char ret[PG_PATH_LEN])
+{
+    snprintf(ret, PG_PATH_LEN, "%.*s.pgquorum-empty", PG_PATH_LEN - 32, pg->data_dir);
+}
+
+/* The configured WAL directory, or else the one that the old data was linked to. False in the second case. */
+static bool wal_directory(const struct pg *pg, char ret[PG_PATH_LEN])
+{
+    pgconf_waldir(pg_setting(pg, "basebackup"), ret, PG_PATH_LEN);
+    if (ret[0] != '\0')
+        return true;
+    snprintf(ret, PG_PATH_LEN, "%.*s", PG_PATH_LEN - 1, pg->clone.wal.target);
+    return false;
+}
+
 /* ---- end ---- */
 
 static void clone_control(struct pg *pg, int err)
@@ -61,23 +77,13 @@ static bool no_room(const struct pg *pg)
            strstr(words, ":  ") == NULL; /* follows the severity, in every language */
 }
 
-static void clone_copied(struct pg *pg, int err)
+static void clone_adjusted(struct pg *pg, int err)
 {
     char path[PG_PATH_LEN];
     struct files *files;
 
-    if (pg->op.abort_err != 0) {
-        op_end(pg, err);
-        return;
-    }
     if (err != 0) {
-        log_warning(pg->cfg.log, "clone failed: %s", pg->op.result.errmsg);
-        if (!pg->op.made_room && no_room(pg)) {
-            make_room(pg);
-            return;
-        }
-        pg->op.method++;
-        try_method(pg, 0);
+        op_end(pg, err);
         return;
     }
     files = files_new();
@@ -90,8 +96,31 @@ static void clone_copied(struct pg *pg, int err)
         files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
         aside_path(pg, path);
         files_add(files, FILE_REMOVE_TREE, path, NULL, NULL, 0, true);
+        parked_path(pg, path);
+        files_add(files, FILE_RMDIR, path, NULL, NULL, 0, true);
+        wal_link_forget(files, pg);
     }
     op_job(pg, files != NULL ? &files->job : NULL, clone_cleaned);
+}
+
+static void clone_copied(struct pg *pg, int err)
+{
+    if (pg->op.abort_err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    if (err == 0) {
+        seq_clone_adjust(pg, clone_adjusted);
+        return;
+    }
+    log_warning(pg->cfg.log, "clone failed: %s", pg->op.result.errmsg);
+    if (!pg->op.made_room && no_room(pg)) {
+        make_room(pg);
+        return;
+    }
+    pg->op.method++;
+    pg->clone.without_directory = false;
+    try_method(pg, 0);
 }
 
 /* ---- pg_basebackup ---- */
@@ -122,13 +151,14 @@ static void progress_line(struct pg *pg, bool is_error, const char *line)
 
 static void run_basebackup(struct pg *pg, op_next next)
 {
-    char program[PG_PATH_LEN], directory[PG_PATH_LEN + 16];
+    char program[PG_PATH_LEN], directory[PG_PATH_LEN + 16], wal[PG_PATH_LEN], wal_option[PG_PATH_LEN + 16];
     const char *argv[PG_ARGV_MAX] = {program, directory, "-X", "stream", "-P"};
     struct child_options options = {.argv = argv, .extra = settings_service(pg), .passfile = pg->pgpass, .c_locale = true};
     struct buf conninfo, words, refused;
     unsigned n = 5, more = 0;
     const char *at;
 
+    options.own_login = true; /* pg_basebackup drops the empty values that would neutralise the environment */
     buf_init(&conninfo, 1 << 16);
     buf_init(&words, 1 << 16);
     buf_init(&refused, 1024);
@@ -142,6 +172,10 @@ static void run_basebackup(struct pg *pg, op_next next)
         log_warning(pg->cfg.log, "postgresql.basebackup: ignored: %s", buf_cstr(&refused));
     at = (const char *)words.bytes;
     argv[n++] = "--checkpoint=fast"; /* an own value comes behind it and wins */
+    if (!wal_directory(pg, wal) && wal[0] != '\0') {
+        snprintf(wal_option, sizeof(wal_option), "--waldir=%s", wal);
+        argv[n++] = wal_option;
+    }
     for (; more > 0 && n < PG_ARGV_MAX - 1; more--) {
         argv[n++] = at;
         at += strlen(at) + 1;
@@ -240,6 +274,44 @@ static bool is_basebackup(const struct pg *pg, const char *name)
            (pg->op.order.from_leader || !json_is_string(json_object_get(pg_setting(pg, name), "command")));
 }
 
+/* Some scripts need an empty data_dir, others create it: `mkdir` then fails, and `cp -a` copies to a subdirectory. */
+static void custom_inspected(struct pg *pg, int err)
+{
+    const char *name = method_name(pg, pg->op.method);
+    struct clone_result result;
+    bool misplaced;
+
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    result = clone_inspected(pg);
+    err = pg->clone.method_err;
+    misplaced = err == 0 && !result.has_cluster;
+    if (misplaced) {
+        errmsg_set(pg->op.result.errmsg, "the replica method succeeded, but %.200s has no global/pg_control", pg->data_dir);
+        err = ERR_CHILD;
+    }
+    if (err != 0 && result.removable && !pg->clone.without_directory &&
+        (result.empty || (misplaced && !keeps_data(pg, name)))) {
+        log_warning(pg->cfg.log, "clone failed: %s; trying again without the data directory, in case the method creates it",
+                    pg->op.result.errmsg);
+        pg->clone.without_directory = true;
+        try_method(pg, 0);
+        return;
+    }
+    clone_copied(pg, err);
+}
+
+static void custom_ended(struct pg *pg, int err)
+{
+    pg->clone.method_err = err;
+    if (pg->op.abort_err != 0)
+        op_end(pg, err);
+    else
+        seq_clone_inspect(pg, custom_inspected);
+}
+
 static void run_method(struct pg *pg, int err)
 {
     const char *name = method_name(pg, pg->op.method);
@@ -253,14 +325,15 @@ static void run_method(struct pg *pg, int err)
     if (is_basebackup(pg, name))
         run_basebackup(pg, clone_copied);
     else
-        run_custom(pg, name, section, clone_copied);
+        run_custom(pg, name, section, custom_ended);
 }
 
 /* Each try starts with an empty directory, unless the method asks to keep what is there. */
 static void try_method(struct pg *pg, int err)
 {
     const char *name = usable_method(pg, &pg->op.method);
-    char aside[PG_PATH_LEN];
+    bool without = pg->clone.without_directory;
+    char aside[PG_PATH_LEN], parked[PG_PATH_LEN];
     struct files *files;
 
     if (err != 0) {
@@ -271,21 +344,27 @@ static void try_method(struct pg *pg, int err)
         op_fail(pg, ERR_CHILD, "every replica method failed");
         return;
     }
-    if (keeps_data(pg, name)) {
+    if (keeps_data(pg, name) && !without) {
         seq_backlog_unshare(pg, run_method);
         return;
     }
     files = files_new();
     if (files != NULL) {
         files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
-        if (kept_before(pg, pg->op.method)) {
+        if (kept_before(pg, pg->op.method) && !without) {
             aside_path(pg, aside);
             files_add_data(files, pg, FILE_ASIDE, aside, true);
         }
         files_add_data(files, pg, FILE_CLEAR, NULL, false);
+        if (pg->clone.wal.linked) /* a method with keep_data may have removed the link */
+            files_add(files, FILE_CLEAR, pg->clone.wal.target, NULL, NULL, 0, false);
+        parked_path(pg, parked);
+        files_add(files, FILE_RENAME, without ? pg->data_dir : parked, without ? parked : pg->data_dir, NULL, 0, true);
         files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
-        pgconf_waldir(pg_setting(pg, "basebackup"), files->waldir, sizeof(files->waldir));
-        files_add_markers(files, pg, FILE_CLAIM, pg->data_dir, "clone");
+        (void)wal_directory(pg, files->waldir);
+        files_add_markers(files, pg, FILE_CLAIM, pg->data_dir, without ? CLAIM_RECREATED : "clone");
+        if (without) /* it was there only to give the marker its file system and time */
+            files_add(files, FILE_RMDIR, pg->data_dir, NULL, NULL, 0, true);
     }
     op_job(pg, files != NULL ? &files->job : NULL, run_method);
 }
@@ -309,7 +388,7 @@ static void clone_prepare(struct pg *pg, int err)
         else if (pg->facts.data == PG_DATA_HALF && !pg->facts.half_rewound)
             files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
         files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
-        pgconf_waldir(pg_setting(pg, "basebackup"), files->waldir, sizeof(files->waldir));
+        (void)wal_directory(pg, files->waldir);
         files_add(files, FILE_CLEAR_WAL, sure_marker(pg), NULL, NULL, 0, false);
         files_add_markers(files, pg, FILE_MARK, NULL, "clone\n");
         settings_add_pgpass(pg, &pg->op.order.upstream, files);
@@ -324,12 +403,21 @@ static void clone_prepare(struct pg *pg, int err)
     op_job(pg, files != NULL ? &files->job : NULL, try_method);
 }
 
+static void clone_wal_kept(struct pg *pg, int err)
+{
+    pg->clone = (struct clone){0};
+    if (err != 0)
+        op_end(pg, err);
+    else
+        seq_wal_link_find(pg, clone_prepare);
+}
+
 static void clone_stopped(struct pg *pg, int err)
 {
     if (err != 0)
         op_end(pg, err);
     else
-        seq_backlog(pg, BACKLOG_REPLACE, clone_prepare);
+        seq_backlog(pg, BACKLOG_REPLACE, clone_wal_kept);
 }
 
 static void clone_logged_in(struct pg *pg, int err)

@@ -3,6 +3,7 @@
  * A marker beside the data directory, synced before initdb begins and removed after everything is
  * written, tells a half-made directory from a whole one, whatever happens in between. */
 
+#include "libpq_environment.h"
 #include "pg_internal.h"
 
 #include <assert.h>
@@ -179,7 +180,7 @@ void order_initdb(struct pg *pg)
         if (password != NULL) {
             pwfile_path(pg, pwfile);
             snprintf(text, sizeof(text), "%s\n", password);
-            files_add(files, FILE_WRITE, pwfile, NULL, text, 0600, false);
+            files_add(files, FILE_WRITE, pwfile, NULL, text, 0600 | FILE_SECRET, false);
             explicit_bzero(text, sizeof(text));
         }
     }
@@ -290,11 +291,12 @@ static void bootstrap_roles(struct pg *pg, int err)
     op_sql_query(pg, buf_cstr(text), SQL_MS, bootstrap_checkpoint);
 }
 
+#define BOOTSTRAP_OPTIONS "-c synchronous_commit=local -c statement_timeout=0"
+
 static void bootstrap_command(struct pg *pg, int err)
 {
     const char *const *service = settings_service(pg);
-    const char *extra[] = {"PGOPTIONS=-c synchronous_commit=local -c statement_timeout=0",
-                           service != NULL ? service[0] : NULL, NULL};
+    const char *extra[] = {"PGOPTIONS=" BOOTSTRAP_OPTIONS, service != NULL ? service[0] : NULL, NULL};
     const char *command =
         json_string_value(json_object_get(pg->config->bootstrap, "post_bootstrap"));
     const char *args[2] = {NULL};
@@ -308,6 +310,8 @@ static void bootstrap_command(struct pg *pg, int err)
         command = json_string_value(json_object_get(pg->config->bootstrap, "post_init"));
     buf_init(&conninfo, 4096);
     settings_local_conninfo(pg, &conninfo);
+    if (libpq_environment_pin("options", NULL) != NULL) /* a service would override PGOPTIONS */
+        conninfo_append(&conninfo, "options", BOOTSTRAP_OPTIONS);
     args[0] = buf_cstr(&conninfo);
     if (!op_command(pg, command, args, extra, 0, bootstrap_roles))
         bootstrap_roles(pg, 0);

@@ -1,6 +1,7 @@
 /* Work in the thread pool, and lists of file actions: what has to happen in the data directory is
  * put together on the loop as plain data and carried out there, where a slow disk hurts nobody. */
 
+#include "group_access.h"
 #include "pg_internal.h"
 
 #include <assert.h>
@@ -84,7 +85,7 @@ int job_submit(struct pg *pg, struct job *job, void (*done)(struct pg *pg, struc
 
 /* ---- file actions: all below runs in the pool ---- */
 
-static int file_failed(struct job *job, const char *what, const char *path)
+int file_failed(struct job *job, const char *what, const char *path)
 {
     job->err = errno == ENOSPC ? ERR_NOSPACE : ERR_IO;
     errmsg_set(job->errmsg, "cannot %s %s: %s", what, path, strerror(errno));
@@ -184,6 +185,11 @@ static void sync_parent(const char *path)
     (void)directory_synced(dir);
 }
 
+static mode_t final_mode(const char *path, int mode)
+{
+    return (mode & FILE_SECRET) != 0 ? (mode_t)(mode & ~FILE_SECRET) : group_access_mode(path, (mode_t)mode);
+}
+
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync)
 {
     char temporary[PG_PATH_LEN + 16];
@@ -191,10 +197,10 @@ int write_atomically(struct job *job, const char *path, const char *text, int mo
 
     snprintf(temporary, sizeof(temporary), "%s.tmp", path);
     (void)unlink(temporary);
-    fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode != 0 ? mode : 0666);
+    fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode != 0 ? 0600 : 0666);
     if (fd < 0)
         return file_failed(job, "create", temporary);
-    if ((mode != 0 && fchmod(fd, (mode_t)mode) != 0) || write_all(fd, text, strlen(text)) != 0 ||
+    if ((mode != 0 && fchmod(fd, final_mode(path, mode)) != 0) || write_all(fd, text, strlen(text)) != 0 ||
         (sync && fsync(fd) != 0)) {
         int rv = file_failed(job, "write", temporary);
 
@@ -221,7 +227,7 @@ static int do_write(struct files *files, const struct file_action *a, bool sync)
     struct stat st;
     bool same =
         old != NULL && strlen(a->text) == len && memcmp(old, a->text, len) == 0 &&
-        (a->mode == 0 || (stat(a->path, &st) == 0 && (st.st_mode & 0777) == (mode_t)a->mode));
+        (a->mode == 0 || (stat(a->path, &st) == 0 && (st.st_mode & 0777) == final_mode(a->path, a->mode)));
 
     free(old);
     if (same && !sync)
@@ -316,7 +322,7 @@ static int do_ensure(struct files *files, const struct file_action *a, int flags
 
     if (a->text != NULL && (stat(a->path, &st) != 0 ? errno == ENOENT : st.st_size == 0))
         return write_atomically(&files->job, a->path, a->text, a->mode, false);
-    fd = open(a->path, O_WRONLY | O_CREAT | O_CLOEXEC | flags, a->mode != 0 ? a->mode : 0600);
+    fd = group_access_open(a->path, O_WRONLY | flags);
     if (fd < 0)
         return file_failed(&files->job, "create", a->path);
     close(fd);
@@ -381,7 +387,7 @@ static int do_append(struct files *files, const struct file_action *a)
     free(text);
     if (there)
         return 0;
-    fd = open(a->path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
+    fd = group_access_open(a->path, O_WRONLY | O_APPEND);
     if (fd < 0 || write_all(fd, a->text, strlen(a->text)) != 0)
         rv = file_failed(&files->job, "append to", a->path);
     if (fd >= 0)
@@ -472,6 +478,11 @@ static int tree_clear(struct job *job, const char *path, bool links, unsigned de
     }
     closedir(dir);
     return rv;
+}
+
+int directory_clear(struct job *job, const char *path)
+{
+    return tree_clear(job, path, false, 0);
 }
 
 /* WAL or tablespaces outside: they cannot be renamed along with the directory. */
@@ -637,6 +648,8 @@ static int do_action(struct files *files, const struct file_action *a)
         return do_auto(files, a);
     case FILE_MKDIR:
         return do_mkdir(files, a);
+    case FILE_RMDIR:
+        return rmdir(a->path) == 0 ? 0 : file_failed(&files->job, "remove", a->path);
     case FILE_APPEND:
         return do_append(files, a);
     case FILE_CLAIM:

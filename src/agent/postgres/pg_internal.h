@@ -3,6 +3,7 @@
 
 #include "archiver.h"
 #include "backlog.h"
+#include "clone_result.h"
 #include "file_status.h"
 #include "history_archive.h"
 #include "pgquorum/config.h"
@@ -87,6 +88,7 @@ struct child_options {
     const char *cwd;
     const char *input;   /* text for its stdin, less than a pipe holds (64 kB); NULL: none */
     bool c_locale;       /* LC_ALL=C: the output is parsed */
+    bool own_login;      /* without the variables of libpq_environment.h */
     bool inherit;        /* no pipes: output goes to our stderr */
     uint64_t timeout_ms; /* 0 none */
     /* Each line as it comes instead of collecting it; stdout and stderr. NULL: collect. */
@@ -146,6 +148,7 @@ enum file_kind {
     FILE_ORIGINAL, /* rename path to other once: not when other exists, not when it was generated */
     FILE_AUTO,     /* drop recovery settings, and the parameter `text`, from postgresql.auto.conf */
     FILE_MKDIR,    /* with parents of one level; existing is fine */
+    FILE_RMDIR,    /* an empty directory */
     FILE_APPEND,   /* text, when the file does not hold it yet */
     FILE_MARK,     /* like FILE_WRITE, and synced with its directory before anything goes on */
     FILE_CLAIM,    /* FILE_MARK of work (`text`) in the directory `other`, NULL any, and in files.waldir: claim.c */
@@ -160,6 +163,8 @@ enum file_kind {
     FILE_UNUSED_TIMELINES, /* path is pg_wal: timelines_drop_unused() */
     FILE_TORN_WAL,         /* same: timelines_drop_torn() */
 };
+/* Modes 0600 and 0700 follow the data directory's group access (group_access.h), unless this flag is added. */
+enum { FILE_SECRET = 1 << 16 };
 struct file_action {
     enum file_kind kind;
     char *path, *other, *text;
@@ -187,6 +192,8 @@ void files_add(struct files *files, enum file_kind kind, const char *path, const
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync);
 bool file_head(const char *path, char *ret, size_t len); /* in the pool: the first bytes as a string; false: unreadable */
 bool directory_synced(const char *path); /* in the pool; false: it could not be */
+int directory_clear(struct job *job, const char *path); /* in the pool; follows no links; 0, or job->err */
+int file_failed(struct job *job, const char *what, const char *path); /* sets and returns job->err, from errno */
 /* The marker that is sure to be written. */
 const char *sure_marker(const struct pg *pg);
 /* The data directory as a whole is moved to `other` or emptied (NULL). Traced: it may hold the only copy. */
@@ -198,6 +205,8 @@ void files_add_markers(struct files *files, const struct pg *pg, enum file_kind 
 /* ---- claim.c: what may be emptied; for jobs ---- */
 
 enum { CLAIM_LEN = 256 };
+/* Kind of a marker that also covers a directory created later under the same name, on the same file system. */
+#define CLAIM_RECREATED "recreated"
 int directory_empty(const char *path); /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
 /* Text of a marker: its kind, which directory it is about when that is there (NULL: any), and the WAL directory
  * outside that the work began with when that was empty (NULL or "": none). */
@@ -739,6 +748,7 @@ struct pg {
     struct settings settings;
     bool vanished; /* the data directory is empty, and a server has run on it in this life of the agent */
     struct op op;
+    struct clone clone;
     struct probe probe;
     struct slots slots;
     struct consumers consumers;

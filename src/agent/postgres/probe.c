@@ -3,6 +3,7 @@
  * the pool and nothing else; that it hangs shows in the time of the last success. On every node, without
  * writing: how much space is left on them? */
 
+#include "group_access.h"
 #include "pg_internal.h"
 
 #include <assert.h>
@@ -51,7 +52,7 @@ static void probe_space(struct probe_job *probe, const char *path)
 
 static int probe_write(struct job *job, const char *path, uint64_t stamp)
 {
-    int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    int fd = group_access_open(path, O_WRONLY);
 
     if (fd < 0 || pwrite(fd, &stamp, sizeof(stamp), 0) != (ssize_t)sizeof(stamp) ||
         fdatasync(fd) != 0) {

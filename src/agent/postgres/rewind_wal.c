@@ -11,6 +11,8 @@
 
 #include "rewind_wal.h"
 
+#include "group_access.h"
+
 #include <assert.h>
 #include <dirent.h>
 #include <errno.h>
@@ -99,7 +101,7 @@ static void hold_run(struct job *job)
 /* Returns 0 or errno. */
 static int write_synced(const char *path, const char *bytes, size_t len)
 {
-    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600), error;
+    int fd = group_access_open(path, O_WRONLY | O_TRUNC), error;
     ssize_t n;
 
     if (fd < 0)

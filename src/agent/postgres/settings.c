@@ -5,6 +5,7 @@
  * said yet (upstream, synchronous names) is taken from the adopted server: adopting must not change
  * it. */
 
+#include "libpq_environment.h"
 #include "pg_internal.h"
 
 #include "pgquorum/dynconf.h"
@@ -181,6 +182,12 @@ static void put_method(const struct pg *pg, const struct config_role *role, stru
         conninfo_append(out, "sslnegotiation", role->sslnegotiation);
 }
 
+/* With a NULL value the keyword is left out, unless the environment would then supply it. */
+static void put_pinned(struct buf *out, const char *keyword, const char *value)
+{
+    conninfo_append(out, keyword, libpq_environment_pin(keyword, value));
+}
+
 /* Keyword order as configuration.md 8 shows it. Without a name it is for a program. */
 void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up,
                        bool with_name, struct buf *out)
@@ -191,15 +198,18 @@ void settings_conninfo(struct pg *pg, const struct config_role *role, const stru
     conninfo_append(out, "dbname", database(pg));
     conninfo_append(out, "user", role->username);
     conninfo_append(out, "passfile", pg->pgpass);
-    conninfo_append(out, "host", up->host[0] != '\0' ? up->host : NULL);
-    conninfo_append(out, "port", ports[0] != '\0' ? ports : NULL);
+    put_pinned(out, "host", up->host[0] != '\0' ? up->host : NULL);
+    put_pinned(out, "port", ports[0] != '\0' ? ports : NULL);
     put_ssl(pg, role, !with_name, out);
     if (with_name)
         conninfo_append(out, "application_name", pg->config->name);
     put_limits(out);
     put_method(pg, role, out);
-    if (strchr(up->host, ',') != NULL)
-        conninfo_append(out, "target_session_attrs", "read-write");
+    put_pinned(out, "target_session_attrs", strchr(up->host, ',') != NULL ? "read-write" : NULL);
+    put_pinned(out, "hostaddr", NULL);
+    put_pinned(out, "password", NULL);
+    if (with_name)
+        put_pinned(out, "options", NULL);
 }
 
 void settings_program_conninfo(struct pg *pg, const struct config_role *role, enum session_kind kind, struct buf *out)
@@ -218,8 +228,11 @@ void settings_local_conninfo(struct pg *pg, struct buf *out)
 
     conninfo_append(out, "dbname", database(pg));
     conninfo_append(out, "user", role->username);
-    conninfo_append(out, "host", pg->local_host[0] != '\0' ? pg->local_host : NULL);
+    put_pinned(out, "host", pg->local_host[0] != '\0' ? pg->local_host : NULL);
     conninfo_append(out, "port", pg->port_text);
+    put_pinned(out, "target_session_attrs", NULL);
+    put_pinned(out, "hostaddr", NULL);
+    put_pinned(out, "password", NULL);
     put_ssl(pg, role, true, out);
     put_method(pg, role, out);
 }
@@ -263,7 +276,7 @@ static void pgpass_text(struct pg *pg, const struct pg_upstream *up, struct buf 
 static void add_secret(struct files *files, const char *path, struct buf *text)
 {
     if (text->len > 0)
-        files_add(files, FILE_WRITE, path, NULL, buf_cstr(text), 0600, false);
+        files_add(files, FILE_WRITE, path, NULL, buf_cstr(text), 0600 | FILE_SECRET, false);
     if (text->failed)
         files->failed = true;
     if (text->len > 0)

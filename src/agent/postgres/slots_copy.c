@@ -15,6 +15,7 @@
  *
  * From PostgreSQL 17 on the same is done where its own synchronisation cannot work (slot_state.h). */
 
+#include "group_access.h"
 #include "pg_internal.h"
 #include "slot_state.h"
 
@@ -169,7 +170,7 @@ static void remove_flat(const char *path)
 
 static bool write_synced(const char *path, const void *bytes, size_t len)
 {
-    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    int fd = group_access_open(path, O_WRONLY | O_TRUNC);
     bool ok = fd >= 0 && write(fd, bytes, len) == (ssize_t)len && fsync(fd) == 0;
 
     if (fd >= 0)
@@ -224,7 +225,7 @@ static bool install_files(const struct copy *copy, const char *replslot, const c
 
     snprintf(made, sizeof(made), "%s.tmp", slot_dir);
     remove_flat(made);
-    if (mkdir(made, 0700) != 0)
+    if (group_access_mkdir(made) != 0)
         return false;
     snprintf(path, sizeof(path), "%s/state", made);
     ok = write_synced(path, copy->state, copy->state_len);

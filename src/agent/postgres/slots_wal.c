@@ -2,6 +2,7 @@
  * slot of an idle consumer keeps older WAL on the primary. It is fetched in pieces before the standby starts, up to
  * SLOT_WAL_FETCH bytes; what is half-fetched has a name that PostgreSQL removes at its start. */
 
+#include "group_access.h"
 #include "pg_internal.h"
 
 #include <assert.h>
@@ -84,7 +85,7 @@ static void write_run(struct job *job)
     int fd;
 
     temporary_path(wal, path);
-    fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | (wal->at == 0 ? O_TRUNC : 0), 0600);
+    fd = group_access_open(path, O_WRONLY | (wal->at == 0 ? O_TRUNC : 0));
     if (fd < 0 || pwrite(fd, wal->bytes, wal->len, (off_t)wal->at) != (ssize_t)wal->len)
         job->err = ERR_IO;
     if (job->err == 0 && wal->at + wal->len == wal->segment_size) {

@@ -88,7 +88,7 @@ class Host(Node):
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=self.cluster.errors,
-            env=processes.environment(HOME=self.directory),
+            env=processes.environment(HOME=self.directory, **self.environ),
             start_new_session=True,
         )
         (self.init,) = wait_for(lambda: processes.children(self.process.pid), f"the first process of {self}")

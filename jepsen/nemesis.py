@@ -4,6 +4,7 @@ import random
 import time
 from dataclasses import dataclass
 
+import fault_backup
 import fault_disk
 import fault_drill
 import fault_hosts
@@ -46,7 +47,7 @@ FAULTS = {
     "pause": fault_orders.Pause,
     "storm": fault_orders.Storm,
 }
-DRILLS = {"failover-drill": fault_drill.FailoverDrill}  # never drawn: they need a healthy cluster
+DRILLS = {"failover-drill": fault_drill.FailoverDrill, **fault_backup.CHANGES}  # never drawn: they need a healthy cluster
 
 
 @dataclass(frozen=True)
@@ -68,6 +69,19 @@ def make_plan(seed, names, seconds, ttl, lasts=None):
         pause = lasts * rng.random() if rng.random() < 0.4 else lasts + rng.uniform(1, 3 * ttl)
         steps.append(Step(pause, rng.choice(names), lasts, rng.getrandbits(32)))
         total += pause
+    return steps
+
+
+def make_backup_plan(seed, count, names, ttl, lasts=None):
+    """`count` switchovers, crashes and host losses in equal shares. One of the faults `names`, if any, follows each."""
+    rng, drills, steps = random.Random(f"plan {seed}"), [], []
+    while len(drills) < count:
+        drills += rng.sample(list(fault_backup.CHANGES), len(fault_backup.CHANGES))
+    for drill in drills[:count]:
+        steps.append(Step(rng.random(), drill, 0, rng.getrandbits(32)))
+        if names:
+            seconds = lasts or rng.uniform(0.1, 2) * ttl
+            steps.append(Step(seconds + 0.1, rng.choice(names), seconds, rng.getrandbits(32)))
     return steps
 
 

@@ -5,6 +5,9 @@ from argparse import Namespace
 from typing import Any, Callable, NamedTuple
 
 import workloads
+from backup_lab import BackupLab
+from backup_restore import Restore
+from backup_tools import PgBackRest, PlainCommand
 from lab import Lab
 from nemesis import FAULTS
 from production_lab import ProductionLab
@@ -22,6 +25,7 @@ class Profile(NamedTuple):
     poll: float  # seconds between two checks of a condition that the run waits for
     round_seconds: float  # after so many seconds of faults, every node must come back before the next fault
     drills: tuple[str, ...] = ()  # at the start of each round
+    counts_changes: bool = False  # the plan is --changes changes of primary, not --time seconds of drawn faults
 
 
 def plain_lab(_options: Namespace, **cluster: Any) -> Any:
@@ -32,6 +36,19 @@ def production_lab(options: Namespace, **cluster: Any) -> Any:
     lab = ProductionLab(options.seed, dict(setting.split("=", 1) for setting in options.set), **cluster)
     lab.make_directory(ARCHIVE)
     return lab
+
+
+def backup_profile(make_tool: Callable[[], Any]) -> Profile:
+    return Profile(
+        lambda _options, **cluster: BackupLab(make_tool(), **cluster),
+        {"set": workloads.ALL["set"], "bank": workloads.ALL["bank"], Restore.name: Restore},
+        [],
+        interval=0.1,
+        sessions=2,
+        poll=0.2,
+        round_seconds=math.inf,
+        counts_changes=True,
+    )
 
 
 ADDED = (Savepoints, Prepared, Migrations, Readers, Connections, Subscriber, Archive)
@@ -49,4 +66,6 @@ PROFILES = {
         round_seconds=120,
         drills=("failover-drill",),
     ),
+    "backup-plain": backup_profile(PlainCommand),
+    "backup-pgbackrest": backup_profile(PgBackRest),
 }

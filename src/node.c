@@ -656,8 +656,7 @@ static int node_open(struct node *n, char *errmsg)
     http_cfg.agent = n->agent;
     http_cfg.local = &n->local;
     http_cfg.socket_dir = c->raft.data_dir;
-    if (c->raft.password != NULL || c->raft.certfile != NULL) /* else any local user can pose as a peer */
-        http_cfg.relay = node_relay;
+    http_cfg.relay = node_relay;
     return http_new(&http_cfg, &n->http, errmsg);
 }
 

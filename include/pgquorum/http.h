@@ -21,7 +21,7 @@ struct http_config {
     struct log *log;
     const struct local_status *local; /* borrowed like the agent, may be NULL; http_notify() after a change */
     void (*reload)(void *ctx); /* POST /reload: as SIGHUP, carried out later, never from inside */
-    /* Send to another node, as dcs_relay(). NULL: the peers are not authenticated, so nothing is relayed either way. */
+    /* Send to another node, as dcs_relay(). NULL: nothing is relayed either way. */
     int (*relay)(void *ctx, uint64_t to, const void *bytes, size_t len);
     const char *socket_dir; /* for the Unix socket (api_socket.h), NULL none; borrowed during http_new */
     void *ctx;

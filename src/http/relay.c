@@ -1,11 +1,19 @@
 /* The messages of the relay in bytes. */
 #include "relay.h"
 
+void relay_configure(struct http *h)
+{
+    if (h->config->raft.password == NULL && h->config->raft.certfile == NULL)
+        h->relay = NULL;
+}
+
 int relay_transmit(struct http *h, const struct relay_message *message)
 {
     struct buf out;
     int rv;
 
+    if (h->relay == NULL)
+        return ERR_AUTH;
     buf_init(&out, RELAY_PAYLOAD_MAX + sizeof(uint8_t) + sizeof(uint64_t));
     buf_u8(&out, (uint8_t)message->type);
     buf_u64(&out, message->id);

@@ -35,7 +35,10 @@ struct relay_message {
 
 /* ---- relay.c ---- */
 
-/* Returns the errors of http_config.relay. */
+/* Call with each configuration. Without authentication any local user can pose as a peer, and such a connection
+ * outlives a reload that sets a secret. So the relay stays off from then on. */
+void relay_configure(struct http *h);
+/* Returns ERR_AUTH if the relay is off, or the errors of http_config.relay. */
 int relay_transmit(struct http *h, const struct relay_message *message);
 
 /* ---- relay_send.c ---- */

@@ -155,7 +155,7 @@ bool relay_forward(struct http_request *r)
     else if (r->method == HTTP_METHOD_GET) /* it needs no credentials, and /events would never end */
         reply_text(r, API_SOCKET_UNDELIVERED, "GET requests are not forwarded");
     else if (h->relay == NULL)
-        reply_text(r, API_SOCKET_UNDELIVERED, "requests are forwarded only with raft.password or raft.certfile");
+        reply_text(r, API_SOCKET_UNDELIVERED, "forwarding needs an agent started with raft.password or raft.certfile");
     else
         forward(r, member);
     return true;

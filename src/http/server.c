@@ -195,6 +195,7 @@ int http_new(const struct http_config *cfg, struct http **ret, char *errmsg)
     }
     http_configure_headers(h);
     access_configure(h->access);
+    relay_configure(h);
     if (cfg->socket_dir != NULL)
         h->local_listener = local_listener_open(h, cfg->socket_dir);
     *ret = h;
@@ -208,6 +209,7 @@ void http_reconfigure(struct http *h, const struct config *config)
     h->version++;
     http_configure_headers(h);
     access_configure(h->access);
+    relay_configure(h);
     listener_reload(h);
 }
 

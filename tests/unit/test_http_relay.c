@@ -178,7 +178,7 @@ static void test_undelivered_requests(void **state)
     f.channel_error = ERR_CONN;
     begin(&c, "POST", member(1)->api_url);
     expect(&c, API_SOCKET_UNDELIVERED, "cannot forward");
-    f.rig.http->relay = NULL;
+    http_reconfigure(f.rig.http, &f.rig.config); /* it has no raft.password */
     begin(&c, "POST", member(1)->api_url);
     expect(&c, API_SOCKET_UNDELIVERED, "raft.password");
     receive(member(1)->node_id, RELAY_REQUEST, 1, RELOAD);

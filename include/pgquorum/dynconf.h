@@ -36,6 +36,7 @@ struct dynconf {
     json_t *standby_cluster; /* object or NULL: only when active */
     json_t *postgresql;      /* object, never NULL after parse */
     json_t *document;        /* the whole object */
+    bool provisional;        /* set by the agent: it may not be the cluster's, so no running server gets it */
 };
 
 /* Defaults for a cluster without a configuration. */

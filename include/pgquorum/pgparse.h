@@ -25,6 +25,8 @@ void slot_name(const char *member, char ret[NAME_LEN]);
 /* Append "key=value" to a connection string, blank between parts; value NULL: nothing. Space, quote
  * and backslash are escaped by a backslash. */
 void conninfo_append(struct buf *out, const char *key, const char *value);
+/* The TCP host of a local server with these listen_addresses: `localhost` if it listens there, else the first. */
+void conninfo_local_host(const char *listen, char ret[ADDR_LEN]);
 enum { PORT_LEN = 16 };
 /* Host n of lists as libpq takes them, divided by commas, where a single port counts for all hosts. False: there are no
  * more. */

@@ -77,6 +77,9 @@ struct sync_view {
     bool wanted_user;     /* the user's own value was ordered last */
     uint64_t loaded_lsn;  /* flush position when `loaded` was first seen in use; 0 unknown */
     uint64_t flush_lsn;
+    unsigned confirming; /* standbys, members or not, that stream and count under `loaded` */
+    unsigned unreported; /* those of them whose agent has not reported yet */
+    bool early;          /* agents that run may not have had the time to report */
     unsigned peers_nr;
     struct sync_peer peers[MEMBERS_MAX];
 };
@@ -94,6 +97,7 @@ struct sync_step {
     char names[SYNC_NAMES_LEN];
     bool ready;              /* sync_prepare: PostgreSQL may open for writes */
     bool blocked;            /* strict, and nobody to wait for: commits wait */
+    bool inherited;          /* the value found in an adopted primary stays for now */
     char reason[REASON_LEN]; /* of an action, or why it is waited; "" nothing to say */
 };
 

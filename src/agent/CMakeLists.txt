@@ -31,6 +31,8 @@ add_library(guard STATIC
   guard_process.c
   guard_kill.c)
 target_link_libraries(guard PUBLIC core)
+add_library(adopted STATIC postgres/adopted.c) # also for `pgquorum migrate`
+target_link_libraries(adopted PUBLIC core dep_pq)
 add_library(agent STATIC
   agent.c
   gather.c
@@ -94,4 +96,4 @@ add_library(agent STATIC
   postgres/wal_retry.c
   postgres/kept_file.c
   postgres/callbacks.c)
-target_link_libraries(agent PUBLIC raftdcs guard dep_pq)
+target_link_libraries(agent PUBLIC raftdcs guard adopted dep_pq)

@@ -431,6 +431,16 @@ static void agent_load_founding(struct agent *a)
     }
 }
 
+/* Until the log has been read to its end, `dynconf` is bootstrap.dcs or an old version. A running server keeps its
+ * settings until the cluster's configuration is known, or this node founds the cluster with its own. */
+static void agent_confirm_dynconf(struct agent *a)
+{
+    if (a->dynconf_confirmed || !a->view.ready || (a->view.config_version == 0 && !a->founding))
+        return;
+    a->dynconf_confirmed = true;
+    agent_use_settings(a);
+}
+
 /* Files in the data directory: of a cluster that exists, and where the data is of this cluster. */
 static void agent_want_files(struct agent *a)
 {
@@ -969,6 +979,7 @@ void agent_run(struct agent *a)
     agent_gather(a, &a->view);
     agent_follow_server(a);
     agent_load_founding(a);
+    agent_confirm_dynconf(a);
     ha_decide(&a->view, &a->plan);
     agent_mind_standby(a);
     agent_run_slots(a);

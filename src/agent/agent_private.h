@@ -93,6 +93,7 @@ struct agent {
     bool use_pg_rewind, replace_on_diverged, replace_on_rewind_failure; /* of both, as in ha_view */
     bool founding; /* our used data directory founds the cluster: its patroni.dynamic.json was looked at ... */
     bool founding_found; /* ... and is in use */
+    bool dynconf_confirmed; /* agent_confirm_dynconf() */
     char *known_members; /* known_members.h: as of known_index, looked at again from known_ms on */
     uint64_t known_index, known_ms;
 

@@ -318,6 +318,7 @@ void agent_use_settings(struct agent *a)
     a->use_pg_rewind = gather_setting(a, "use_pg_rewind");
     a->replace_on_diverged = gather_setting(a, "remove_data_directory_on_diverged_timelines");
     a->replace_on_rewind_failure = gather_setting(a, "remove_data_directory_on_rewind_failure");
+    a->dynconf.provisional = !a->dynconf_confirmed;
     a->cfg.postgres.want_settings(a->cfg.postgres.ctx, &a->dynconf);
 }
 

@@ -438,6 +438,16 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
     assert(sync_agree(ret, wish));
 }
 
+/* An adopted primary goes on waiting for standbys that confirm its commits although their agents have not reported. The
+ * value is replaced once members can take their place, or when commits would hang. */
+static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish,
+                            bool blocked)
+{
+    if (v->wanted != NULL || v->wanted_user || v->unreported == 0 || loaded->n == 0 || v->confirming < loaded->n)
+        return false;
+    return v->early || blocked || wish->n < loaded->n;
+}
+
 void sync_decide(const struct sync_view *v, struct sync_step *ret)
 {
     struct state_sync base, next;
@@ -467,6 +477,12 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
     goal(v, &base, &wish, ret);
     sync_rule_text(&wish, v->mode == SYNC_QUORUM, text);
     sync_rule_parse(v->loaded, &loaded);
+    if (keeps_inherited(v, &loaded, &wish, ret->blocked)) {
+        ret->blocked = false;
+        ret->inherited = true;
+        say(ret, "keeping synchronous_standby_names = '%.100s' until pgquorum runs on those standbys", v->loaded);
+        return;
+    }
     settled = strcmp(text, v->loaded) == 0;
     next_record(v, &base, &loaded, &wish, settled, &next);
     if (!v->fenced || !same_record(&next, &base))

@@ -10,7 +10,7 @@
  * out. The record is a compare-and-set on its version: the applied one counts as ours (fenced) when it is
  * the version that this agent was told it had written in this epoch, and nothing of ours is under way. */
 
-enum { HURRY_MS = 100 };
+enum { HURRY_MS = 100, REPORT_MS = 5000 };
 
 static bool holds(const struct ha_view *v)
 {
@@ -115,6 +115,21 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
     }
 }
 
+/* Known members count as unreported only in a new cluster: later, silence means that their agent or host is lost. */
+static void view_confirming(const struct agent *a, const struct ha_view *v, struct sync_view *s)
+{
+    for (unsigned i = 0; i < v->pg->senders_nr; i++) {
+        const struct pg_sender *sender = &v->pg->senders[i];
+        const struct ha_peer *peer = peer_of(v, sender->application_name);
+
+        if (strcmp(sender->state, "streaming") != 0 || state_rank(sender->sync_state) <= state_rank("potential"))
+            continue;
+        s->confirming++;
+        s->unreported += peer == NULL || (a->founding && !(peer->fresh && peer->running));
+    }
+    s->early = v->now_ms < v->ready_since_ms + REPORT_MS;
+}
+
 /* When the running primary's value was first seen in use. */
 static void note_loaded(struct agent *a, const struct ha_view *v, bool open)
 {
@@ -167,8 +182,10 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
     s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
                 sync->published_epoch == v->epoch && !outdated;
     s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->epoch;
-    if (open)
+    if (open) {
         view_peers(a, v, s);
+        view_confirming(a, v, s);
+    }
 }
 
 /* A listed standby is gone by its own word, but PostgreSQL has not noticed yet; or the other way round. */
@@ -217,7 +234,7 @@ void agent_gather_sync(struct agent *a, struct ha_view *v)
     /* An old answer may show a value that has been cleared since, and standbys that have fallen behind. */
     note_loaded(a, v, known && !pg->query_failing && pg->query_ms >= a->sync.wanted_ms);
     a->sync.step.action = SYNC_KEEP;
-    a->sync.step.blocked = false;
+    a->sync.step.blocked = a->sync.step.inherited = false;
     a->sync.hurry = false;
     if (!holds(v) || pg->data != PG_DATA_USED)
         return;
@@ -328,7 +345,7 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
     if (!v->ready || v->stopping)
         return;
     if (!v->lock_ours) { /* nobody waits for anybody on a standby; what counts is set before it opens */
-        if (!ha_view_writable(v) && v->pg->data != PG_DATA_UNKNOWN)
+        if (!ha_view_writable(v) && v->pg->data != PG_DATA_UNKNOWN && v->pg->order != PG_ORDER_LOOK)
             want(a, a->dynconf.sync_mode == SYNC_OFF ? NULL : "");
         return;
     }
@@ -347,6 +364,11 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
         a->dirty = true;
         break;
     case SYNC_KEEP:
+        if (!step->inherited)
+            break;
+        a->cfg.postgres.want_sync_names(a->cfg.postgres.ctx, v->pg->sync_names); /* also through a restart */
+        if (log_changed(&a->sync.said, v->now_ms, 0, step->reason))
+            log_info(a->cfg.log, "%s", step->reason);
         break;
     }
     if (a->sync.hurry) {

@@ -3,6 +3,7 @@
 #include <string.h>
 
 enum { HEARD_MS = 2000 }; /* by then every member that lives has said how it is */
+enum { CLONE_LAG_BYTES = 128 << 20 }; /* the default of wal_keep_size */
 
 static bool serves(const struct ha_peer *p)
 {
@@ -77,9 +78,11 @@ const struct ha_peer *ha_clone_awaited(const struct ha_view *v)
     return NULL;
 }
 
+/* A member that does not stream and is far behind may be unable to catch up, and so would its copy. */
 static bool may_be_copied(const struct ha_peer *p, const struct ha_peer *holder)
 {
-    return p->clonefrom && p != holder && serves(p) && p->streaming && p->timeline == holder->timeline;
+    return p->clonefrom && p != holder && serves(p) && !p->primary && p->timeline == holder->timeline &&
+           (p->streaming || holder->lsn <= p->lsn + CLONE_LAG_BYTES);
 }
 
 const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_peer *holder)

@@ -21,8 +21,6 @@ def test_2_1_cascade(place):
     n0.add_table("t2_1")
     within(20, lambda: n1.has("t2_1"), "n1 replicates")
     within(12, lambda: batman.member(n1)["state"] == "running", "n1 runs")
-    # More than the reference waits for: only a member that its agent has seen streaming is copied.
-    wait_for(lambda: batman.member(n1).get("replication_state") == "streaming", "n1 to stream")
     mark(n1)
     n2 = batman.join("postgres-2", tags={"replicatefrom": "postgres-1"})
     within(30, lambda: n2.has("t2_1"), "n2 replicates")

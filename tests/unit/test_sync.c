@@ -189,6 +189,35 @@ static void expect_keep(const struct scene *s)
         fail_msg("action %d: %s", (int)step.action, step.reason);
 }
 
+static void test_adopted_primary(void **unused)
+{
+    struct scene s;
+
+    (void)unused;
+    for (int strict = 0; strict < 2; strict++) {
+        scene_init(&s, SYNC_ON);
+        s.v.strict = strict;
+        s.v.loaded = "n2";
+        s.v.wanted = NULL;
+        s.v.confirming = s.v.unreported = 1;
+        expect_keep(&s); /* n2 confirms commits, and has no agent yet */
+        s.v.confirming = s.v.unreported = 0;
+        expect_set(&s, strict ? SYNC_PLACEHOLDER : ""); /* it stopped streaming */
+        s.v.confirming = s.v.unreported = 1;
+        scene_peer(&s, "n3", "");
+        s.v.early = true;
+        expect_keep(&s);
+        s.v.early = false;
+        expect_set(&s, "n3"); /* as strong, and a member that can be promoted */
+        s.v.loaded = "2 (n2,n3)";
+        s.v.count = 2;
+        s.v.confirming = 2;
+        expect_keep(&s);
+        s.v.confirming = 1;
+        expect_set(&s, "n3");
+    }
+}
+
 static void test_mode_on(void **unused)
 {
     struct scene s;
@@ -1046,6 +1075,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_text),
         cmocka_unit_test(test_parse),
+        cmocka_unit_test(test_adopted_primary),
         cmocka_unit_test(test_mode_on),
         cmocka_unit_test(test_mode_on_lost_standby),
         cmocka_unit_test(test_mode_on_two),

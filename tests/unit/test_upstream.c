@@ -97,7 +97,9 @@ static void test_clone_source(void **state)
     assert_string_equal(copied(&s), "n3");
     s.v.node_id = 1;
     assert_string_equal(copied(&s), "n4");
-    s.v.peers[2].streaming = false;
+    s.v.peers[2].streaming = false; /* it has just started */
+    assert_string_equal(copied(&s), "n4");
+    s.v.peers[0].lsn = s.v.peers[2].lsn + (1 << 30);
     assert_string_equal(copied(&s), "n3");
     s.pg.data = PG_DATA_EMPTY;
     s.pg.run = PG_RUN_NONE;

@@ -78,6 +78,24 @@ bool conninfo_host(const char *hosts, const char *ports, unsigned n, char host[A
     return list_item(ports, n, port, PORT_LEN) || list_item(ports, 0, port, PORT_LEN);
 }
 
+void conninfo_local_host(const char *listen, char ret[ADDR_LEN])
+{
+    static const char *const any[] = {"*", "localhost", "0.0.0.0", "127.0.0.1", ""};
+    char list[ADDR_LEN], *at, *word;
+    bool local = false;
+
+    ret[0] = '\0';
+    snprintf(list, sizeof(list), "%s", listen);
+    for (word = strtok_r(list, ", ", &at); word != NULL; word = strtok_r(NULL, ", ", &at)) {
+        if (ret[0] == '\0')
+            snprintf(ret, ADDR_LEN, "%s", word);
+        for (size_t i = 0; i < sizeof(any) / sizeof(any[0]); i++)
+            local = local || strcmp(word, any[i]) == 0;
+    }
+    if (local || ret[0] == '\0')
+        snprintf(ret, ADDR_LEN, "localhost");
+}
+
 void pgpass_field(struct buf *out, const char *value)
 {
     if (value == NULL || value[0] == '\0') {

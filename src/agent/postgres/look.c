@@ -16,7 +16,9 @@ enum { ADOPT_MS = 3000 };
 struct look {
     struct job job;
     char data_dir[PG_PATH_LEN], marker[PG_PATH_LEN], marker2[PG_PATH_LEN], exe[PG_PATH_LEN];
+    char config_option[PG_PATH_LEN + 32];
     /* found */
+    struct adopted adopted;
     enum pg_data data;
     char words[REASON_LEN];
     char real_dir[PG_PATH_LEN];
@@ -232,6 +234,8 @@ static void look_run(struct job *job)
     if (strchr(look->exe, '/') != NULL)
         real_path(look->exe, look->exe);
     sweep(look);
+    if (look->pid != 0)
+        adopted_read(look->real_dir, strchr(look->config_option, '=') + 1, &look->adopted);
 }
 
 static void look_close(struct job *job)
@@ -275,6 +279,7 @@ static void adopt(struct pg *pg, int err)
         op_end(pg, 0);
         return;
     }
+    pg_new_address(pg);
     if (process_adopt(pg, pid, pg->op.found_ticks, errmsg) != 0) {
         log_info(pg->cfg.log, "the server found is not adopted: %s", errmsg);
         op_end(pg, 0);
@@ -358,6 +363,7 @@ static void looked(struct pg *pg, int err)
     if (pg->process.pid == 0) {
         snprintf(pg->exe, sizeof(pg->exe), "%s", look->exe);
         pg->data_inode = look->inode;
+        pg->adopted = look->adopted;
     }
     if (look->data == PG_DATA_EMPTY) {
         facts->system_id = 0;
@@ -382,6 +388,7 @@ void order_look(struct pg *pg)
         snprintf(look->marker, sizeof(look->marker), "%s", pg->marker);
         snprintf(look->marker2, sizeof(look->marker2), "%s", pg->marker2);
         pg_bin(pg, "postgres", look->exe);
+        settings_config_option(pg, look->config_option);
     }
     op_job(pg, look != NULL ? &look->job : NULL, looked);
 }

@@ -162,25 +162,6 @@ static void set_pgpass(struct pg *pg)
         snprintf(pg->pgpass, sizeof(pg->pgpass), "%s/pgpass", home != NULL ? home : "/tmp");
 }
 
-/* `localhost` if it listens there, else the first listen address (configuration.md 3.1). */
-static void set_tcp_host(struct pg *pg)
-{
-    static const char *const any[] = {"*", "localhost", "0.0.0.0", "127.0.0.1", ""};
-    char list[ADDR_LEN], *at, *word;
-    bool local = false;
-
-    pg->tcp_host[0] = '\0';
-    snprintf(list, sizeof(list), "%s", pg->listen);
-    for (word = strtok_r(list, ", ", &at); word != NULL; word = strtok_r(NULL, ", ", &at)) {
-        if (pg->tcp_host[0] == '\0')
-            snprintf(pg->tcp_host, sizeof(pg->tcp_host), "%s", word);
-        for (size_t i = 0; i < sizeof(any) / sizeof(any[0]); i++)
-            local = local || strcmp(word, any[i]) == 0;
-    }
-    if (local || pg->tcp_host[0] == '\0')
-        snprintf(pg->tcp_host, sizeof(pg->tcp_host), "localhost");
-}
-
 /* The first absolute socket directory; none named: "", libpq's default; no absolute one: TCP. */
 static void socket_host(const struct pg *pg, char ret[ADDR_LEN])
 {
@@ -212,8 +193,10 @@ void pg_new_address(struct pg *pg)
     if (pg->process.pid != 0)
         return;
     snprintf(pg->port_text, sizeof(pg->port_text), "%d", pg->port);
-    set_tcp_host(pg);
+    conninfo_local_host(pg->listen, pg->tcp_host);
     socket_host(pg, socket);
+    if (pg->op.running && pg->op.order.kind == PG_ORDER_LOOK && pg->adopted.socket_dir[0] != '\0')
+        snprintf(socket, sizeof(socket), "%s", pg->adopted.socket_dir); /* of the server that is being adopted */
     snprintf(pg->local_host, sizeof(pg->local_host), "%s", postgresql->use_unix_socket ? socket : pg->tcp_host);
     snprintf(pg->replication_host, sizeof(pg->replication_host), "%s",
              postgresql->use_unix_socket_repl ? socket : pg->tcp_host);
@@ -315,7 +298,7 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
         log_error(pg->cfg.log, "out of memory: new settings are not applied");
         return;
     }
-    pg->dynconf_known = true;
+    pg->dynconf_known = !dynconf->provisional;
     pg->use_slots = dynconf->use_slots;
     pg->paused = dynconf->pause;
     pg->sync_mode = dynconf->sync_mode != SYNC_OFF;

@@ -6,6 +6,7 @@
 #include "clone_result.h"
 #include "file_status.h"
 #include "history_archive.h"
+#include "pgquorum/adopted.h"
 #include "pgquorum/config.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/log.h"
@@ -742,6 +743,7 @@ struct pg {
 
     struct job *jobs; /* in turn: the running one and those behind it */
     struct process process;
+    struct adopted adopted;
     struct monitor monitor;
     struct file_status file_status;
     struct startup_watch startup;

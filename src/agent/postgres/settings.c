@@ -500,6 +500,8 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
     if (follows) {
         settings_conninfo(pg, &pg->config->postgresql.replication, &pg->upstream, true, &conninfo);
         in.primary_conninfo = buf_cstr(&conninfo);
+        if (pg->facts.adopted && pg->process.pid != 0)
+            in.primary_conninfo = adopted_conninfo(&pg->adopted, in.primary_conninfo, in.major);
         if (upstream_slot(pg, slot))
             in.primary_slot_name = slot;
     }
@@ -535,7 +537,7 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
         join(path, pg->data_dir, "postgresql.auto.conf");
         if (!pg->settings.keep_auto && !access_only)
             /* what commits wait for is in the replicated state: another value would make that a lie */
-            files_add(files, FILE_AUTO, path, NULL, in.sync_names != NULL ? "synchronous_standby_names" : NULL, 0, true);
+            files_add(files, FILE_AUTO, path, NULL, pg->sync_names != NULL ? "synchronous_standby_names" : NULL, 0, true);
     }
     if (parameters == NULL || recovery == NULL || text.failed || conninfo.failed) {
         files->failed = true;

@@ -134,9 +134,13 @@ int config_load(const char *path, char *const *environ_vars, enum config_use use
 /* Look at what the configuration names on this machine: binaries, data directory. Problems are appended to
  * the report's errors; 0 or ERR_INVALID. Blocking. */
 int config_check_files(const struct config *config, struct config_report *report);
+/* An executable in `dir`; NULL: where exec() looks. Blocking. */
+bool config_program_exists(const char *dir, const char *name);
 void config_free(struct config *config);
 /* The section that bootstrap.method names, when it has a command; NULL: a new cluster is made by initdb. */
 const json_t *config_bootstrap_method(const struct config *config);
+/* Delete the sections of external stores, such as `etcd`. */
+void config_remove_stores(json_t *document);
 void config_report_close(struct config_report *report);
 
 /* For a reload. refused: whether keys differ that forbid it, and which. keep: moves the values that only a restart can
@@ -156,7 +160,7 @@ int yaml_parse(const char *text, size_t len, json_t **ret, char *errmsg);
 /* Block-style YAML of a JSON value, keys sorted, as `show-config` prints it. Appends to out. */
 void yaml_dump(const json_t *value, struct buf *out);
 
-/* Can a node or a cluster be called that? At most NAME_LEN - 1 bytes, no slashes, no control characters. */
+/* Can a node be called that? At most NAME_LEN - 1 bytes, no slashes, no control characters. */
 bool config_name_valid(const char *name);
 
 #endif

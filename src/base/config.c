@@ -334,6 +334,14 @@ static void wrong_list(struct loading *l, const struct config_key *key, const ch
     wrong_value(l, key, path, value);
 }
 
+/* Templates write '' for a value that is not set. An empty credential or namespace is a value. */
+static bool is_left_empty(const struct config_key *key, const json_t *value)
+{
+    return key->type == KEY_TEXT && json_is_string(value) && json_string_length(value) == 0 &&
+           (key->flags & KEY_SECRET) == 0 && strstr(key->path, ".username") == NULL &&
+           strcmp(key->path, "namespace") != 0;
+}
+
 static void walk(struct loading *l, const char *section, unsigned section_flags, json_t *object);
 
 static void walk_key(struct loading *l, const char *section, unsigned section_flags,
@@ -351,6 +359,8 @@ static void walk_key(struct loading *l, const char *section, unsigned section_fl
             problem(l, path, "expected text, a number or a boolean");
         return;
     }
+    if (is_left_empty(key, value))
+        return;
     if (!config_key_valid(key, value))
         rv = ERR_INVALID;
     else if (!below_dcs) /* what stands there has no place of its own */
@@ -480,29 +490,38 @@ static void check_store(struct loading *l)
         require_raft(l, "raft.self_addr", "is missing");
 }
 
+void config_remove_stores(json_t *document)
+{
+    const struct config_key *key;
+
+    for (size_t i = 0; (key = config_key_at(i)) != NULL; i++) {
+        if ((key->flags & KEY_STORE) != 0)
+            (void)json_object_del(document, key->path);
+    }
+}
+
 /* ---- what several keys say together ---- */
+
+static bool scope_valid(const char *scope)
+{
+    for (const char *c = scope; *c != 0; c++) {
+        if ((unsigned char)*c < ' ' || *c == 0x7f)
+            return false;
+    }
+    return strlen(scope) < NAME_LEN;
+}
 
 bool config_name_valid(const char *name)
 {
-    for (const char *c = name; *c != 0; c++) {
-        if ((unsigned char)*c < ' ' || *c == 0x7f || *c == '/')
-            return false;
-    }
-    return strlen(name) < NAME_LEN;
+    return scope_valid(name) && strchr(name, '/') == NULL;
 }
 
 static void check_identity(struct loading *l)
 {
-    const struct {
-        const char *path, *value;
-    } names[] = {{"name", l->config->name}, {"scope", l->config->scope}};
-
-    for (size_t i = 0; i < 2; i++) {
-        if (names[i].value != NULL && !config_name_valid(names[i].value))
-            problem(l, names[i].path,
-                    "expected at most %d bytes without slashes and control characters",
-                    NAME_LEN - 1);
-    }
+    if (l->config->name != NULL && !config_name_valid(l->config->name))
+        problem(l, "name", "expected at most %d bytes without slashes and control characters", NAME_LEN - 1);
+    if (l->config->scope != NULL && !scope_valid(l->config->scope))
+        problem(l, "scope", "expected at most %d bytes without control characters", NAME_LEN - 1);
     if (l->config->name != NULL &&
         strcmp(l->config->name, "__patroni_strict_sync_replica_placeholder__") == 0)
         problem(l, "name", "this name is reserved; expected another");
@@ -748,7 +767,43 @@ static int adopt_legacy_roles(struct loading *l)
     return json_object_set_new(postgresql, "authentication", authentication) == 0 ? 0 : ERR_NOMEM;
 }
 
+/* `postgresql.name`, from before `name` moved to the top. */
+static int adopt_legacy_name(struct loading *l)
+{
+    json_t *name = at_path(l, "postgresql.name"), *top = at_path(l, "name");
+
+    if (name == NULL)
+        return 0;
+    if (top != NULL && !json_equal(top, name))
+        remark(l, "postgresql.name", "ignored; the top-level `name` counts");
+    if (top == NULL &&
+        (json_object_set(l->source.document, "name", name) != 0 ||
+         json_object_set_new(l->source.places, "name",
+                             json_string(config_source_place(&l->source, "postgresql.name"))) != 0))
+        return ERR_NOMEM;
+    (void)json_object_del(at_path(l, "postgresql"), "name");
+    return 0;
+}
+
 /* ---- what follows from the values ---- */
+
+/* Without doubled and trailing slashes and "." parts, as PostgreSQL stores a path. It takes another spelling of hba_file
+ * for a change that needs a restart. */
+static void normalize_directory(char *path)
+{
+    char *to = path;
+
+    if (path == NULL)
+        return;
+    for (const char *at = path; *at != 0; at++) {
+        bool after_slash = to > path && to[-1] == '/';
+
+        if (!after_slash || (*at != '/' && !(*at == '.' && (at[1] == '/' || at[1] == 0))))
+            *to++ = *at;
+    }
+    to -= to > path + 1 && to[-1] == '/';
+    *to = 0;
+}
 
 static int default_text(char **at, const char *text)
 {
@@ -853,13 +908,38 @@ static int copy_role(struct config_role *to, const struct config_role *from)
 
 static int default_raft_dir(struct config *config)
 {
+    static const char parent[] = "/var/lib/pgquorum/";
+    char *slash;
+
     if (config->raft.data_dir != NULL || config->scope == NULL || config->name == NULL)
         return 0;
-    if (asprintf(&config->raft.data_dir, "/var/lib/pgquorum/%s-%s", config->scope, config->name) >=
-        0)
-        return 0;
-    config->raft.data_dir = NULL;
-    return ERR_NOMEM;
+    if (asprintf(&config->raft.data_dir, "%s%s-%s", parent, config->scope, config->name) < 0) {
+        config->raft.data_dir = NULL;
+        return ERR_NOMEM;
+    }
+    while ((slash = strchr(config->raft.data_dir + strlen(parent), '/')) != NULL) /* scope: 15/main */
+        *slash = '-';
+    return 0;
+}
+
+/* PostgreSQL's paths are absolute, and the agent writes this one into hba_file. */
+static int complete_config_dir(struct config_postgresql *postgresql)
+{
+    char *current, *absolute;
+    int rv = default_text(&postgresql->config_dir, postgresql->data_dir);
+
+    if (rv != 0 || postgresql->config_dir == NULL)
+        return rv;
+    current = postgresql->config_dir[0] != '/' ? getcwd(NULL, 0) : NULL;
+    if (current != NULL && asprintf(&absolute, "%s/%s", current, postgresql->config_dir) < 0) {
+        rv = ERR_NOMEM;
+    } else if (current != NULL) {
+        free(postgresql->config_dir);
+        postgresql->config_dir = absolute;
+    }
+    free(current);
+    normalize_directory(postgresql->config_dir);
+    return rv;
 }
 
 static int derive_defaults(struct loading *l)
@@ -867,6 +947,7 @@ static int derive_defaults(struct loading *l)
     struct config *c = l->config;
     int rv = default_text(&c->raft.bind_addr, c->raft.self_addr);
 
+    normalize_directory(c->postgresql.data_dir);
     if (rv == 0)
         rv = default_raft_dir(c);
     if (rv == 0 && c->raft.certfile != NULL) /* one file may hold both */
@@ -889,7 +970,7 @@ static int derive_defaults(struct loading *l)
         rv = default_connect_address(l, "postgresql.connect_address",
                                      &c->postgresql.connect_address, c->postgresql.listen);
     if (rv == 0)
-        rv = default_text(&c->postgresql.config_dir, c->postgresql.data_dir);
+        rv = complete_config_dir(&c->postgresql);
     if (rv == 0 && c->postgresql.rewind.username == NULL)
         rv = copy_role(&c->postgresql.rewind, &c->postgresql.superuser);
     return rv;
@@ -1026,6 +1107,8 @@ static int load(struct loading *l)
 
     if (rv == 0)
         rv = adopt_legacy_roles(l);
+    if (rv == 0)
+        rv = adopt_legacy_name(l);
     if (rv != 0)
         return rv;
     walk(l, "", 0, l->source.document);
@@ -1081,8 +1164,7 @@ static void file_problem(struct config_report *report, const char *key, const ch
     report->errors_nr++;
 }
 
-/* In dir; without one, where exec() looks. */
-static bool program_there(const char *dir, const char *name)
+bool config_program_exists(const char *dir, const char *name)
 {
     const char *at = dir != NULL ? dir : getenv("PATH");
     char path[4096];
@@ -1117,7 +1199,7 @@ int config_check_files(const struct config *config, struct config_report *report
          !config->witness && report->errors_nr == before && i < sizeof(programs) / sizeof(programs[0]); i++) {
         const char *name = json_string_value(json_object_get(config->postgresql.bin_name, programs[i]));
 
-        if (program_there(bin_dir, name != NULL ? name : programs[i]))
+        if (config_program_exists(bin_dir, name != NULL ? name : programs[i]))
             continue;
         snprintf(words, sizeof(words),
                  bin_dir != NULL ? "does not contain %s"

@@ -60,7 +60,7 @@ static const struct config_key keys[] = {
     {"log.static_fields", KEY_MAP, 0, AT(log.static_fields), 0, 0, 0, NULL, NULL},
     {"log.max_queue_size", KEY_INT, KEY_UNUSED, NONE, 1000, 0, INT_MAX, NULL, NULL},
     {"log.dir", KEY_TEXT, 0, AT(log.dir), 0, 0, 0, NULL, NULL},
-    {"log.file_num", KEY_INT, 0, AT(log.file_num), 4, 0, 10000, NULL, NULL},
+    {"log.file_num", KEY_INT, 0, AT(log.file_num), 4, 0, INT_MAX, NULL, NULL},
     {"log.file_size", KEY_SIZE, 0, AT(log.file_size), 25000000, 0, INT64_MAX, NULL, NULL},
     {"log.mode", KEY_INT, 0, AT(log.mode), 0, 0, 0777, NULL, NULL},
     {"log.loggers", KEY_MAP, KEY_UNUSED, NONE, 0, 0, 0, NULL, NULL},

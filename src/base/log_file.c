@@ -45,9 +45,15 @@ static int open_log(const char *path, int mode)
 static void rotate(struct log_file *file)
 {
     char older[PATH_LEN + 16], newer[PATH_LEN + 16];
+    unsigned last = 1; /* the first free number, or the one that is overwritten */
     int fd;
 
-    for (unsigned i = file->file_num; i > 0; i--) {
+    for (; last < file->file_num; last++) {
+        snprintf(older, sizeof(older), "%s.%u", file->path, last);
+        if (access(older, F_OK) != 0)
+            break;
+    }
+    for (unsigned i = last; i > 0; i--) {
         snprintf(older, sizeof(older), "%s.%u", file->path, i);
         if (i == 1)
             snprintf(newer, sizeof(newer), "%s", file->path);

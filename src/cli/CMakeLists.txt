@@ -31,11 +31,18 @@ add_library(cli STATIC
   join_verbs.c
   readdress_verb.c
   validate.c
+  validate_host.c
+  findings.c
+  weak_secrets.c
   dsn_verb.c
   query_verb.c
   doctor_verb.c
   standby_verbs.c
+  migrate_verb.c
+  migrate_patroni.c
+  migrate_file.c
+  migrate_postgres.c
   generate.c
   generate_running.c)
 # Most verbs are clients of the REST API; those for a broken cluster work on the Raft directory itself.
-target_link_libraries(cli PUBLIC httpclient raftdcs dep_pq)
+target_link_libraries(cli PUBLIC httpclient raftdcs adopted dep_pq)

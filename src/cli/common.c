@@ -43,11 +43,26 @@ const char *cli_environ(const struct cli *cli, const char *name)
 
 #define PERMISSION_DENIED "cannot read %s: permission denied; run this command as root or as the agent's user"
 
+static const char *const usual[] = {CLI_NODE_FILE, "/etc/patroni/patroni.yml", "/etc/patroni/config.yml"};
+
+const char *cli_node_file(const struct cli *cli)
+{
+    const char *given = cli->config_file != NULL ? cli->config_file : cli_environ(cli, "PATRONICTL_CONFIG_FILE");
+
+    if (given != NULL && given[0] != '\0')
+        return given;
+    if (cli_environ(cli, "PATRONI_CONFIGURATION") != NULL || cli_environ(cli, "PGQUORUM_CONFIGURATION") != NULL)
+        return NULL;
+    for (size_t i = 0; i < sizeof(usual) / sizeof(usual[0]); i++) {
+        if (access(usual[i], F_OK) == 0 || errno == EACCES)
+            return usual[i];
+    }
+    return cli_environ(cli, "PATRONI_NAME") != NULL || cli_environ(cli, "PGQUORUM_NAME") != NULL ? NULL : usual[0];
+}
+
 /* The file to use: *ret_path is empty when there is none, which is no error. */
 static int config_path(const struct cli *cli, char *ret_path, size_t len)
 {
-    static const char *const usual[] = {"/etc/pgquorum/pgquorum.yml", "/etc/patroni/patroni.yml",
-                                        "/etc/patroni/config.yml"};
     const char *given = cli->config_file, *home = cli_environ(cli, "HOME");
 
     if (given == NULL)

@@ -1,4 +1,4 @@
-#include "internal.h"
+#include "validate.h"
 
 #include <stdarg.h>
 #include <string.h>
@@ -225,6 +225,32 @@ static void check_settings(struct doctor *d)
         found(d, LEVEL_RISK, "set restapi.authentication", "anybody who reaches the REST API may change the cluster");
 }
 
+static void found_weak_secret(void *ctx, const char *text)
+{
+    found(ctx, LEVEL_RISK, "replace it with a long random one on every node", "%s", text);
+}
+
+/* A file that was copied from another host: clients, standbys and this tool would reach the wrong member. */
+static void check_addresses(struct doctor *d)
+{
+    const json_t *members = cluster_members(d->cluster);
+
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        for (size_t k = 0; k < i; k++) {
+            const json_t *a = json_array_get(members, k), *b = json_array_get(members, i);
+            const char *host = member_text(a, "host"), *url = member_text(a, "api_url");
+            const char *advice = "give each member its own address, and reload it";
+
+            if (host[0] != '\0' && strcmp(host, member_text(b, "host")) == 0 && number(a, "port") == number(b, "port"))
+                found(d, LEVEL_WRONG, advice, "%s and %s have the same postgresql.connect_address, %s:%d",
+                      member_text(a, "name"), member_text(b, "name"), host, number(a, "port"));
+            if (url[0] != '\0' && strcmp(url, member_text(b, "api_url")) == 0)
+                found(d, LEVEL_WRONG, advice, "%s and %s have the same restapi.connect_address, %s",
+                      member_text(a, "name"), member_text(b, "name"), url);
+        }
+    }
+}
+
 static void doctor_print(const struct doctor *d)
 {
     const json_t *row;
@@ -280,6 +306,8 @@ int doctor_verb(struct cli *cli)
     json_array_foreach(cluster_members(&c), i, member) check_member(&d, member);
     check_versions(&d);
     check_settings(&d);
+    check_addresses(&d);
+    weak_secrets(cli->config, found_weak_secret, &d);
     if (format == FORMAT_PRETTY)
         doctor_print(&d);
     else

@@ -107,35 +107,49 @@ static void parents_make(const char *path)
     }
 }
 
+void generate_text(json_t *document, struct buf *out)
+{
+    for (size_t i = 0; i < sizeof(sections) / sizeof(sections[0]); i++)
+        section_write(out, document, sections[i]);
+    if (json_object_size(document) > 0)
+        yaml_dump(document, out);
+    json_decref(document);
+}
+
+int generate_file(const char *path, const char *text)
+{
+    ssize_t written;
+    int fd, error = 0;
+
+    parents_make(path);
+    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600); /* passwords will stand in it */
+    if (fd < 0)
+        return errno;
+    written = write(fd, text, strlen(text));
+    if (written != (ssize_t)strlen(text))
+        error = written < 0 ? errno : ENOSPC;
+    close(fd);
+    return error;
+}
+
 int generate_write(const struct cli *cli, json_t *document)
 {
     const char *path = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
     json_t *environment = environment_document(cli);
     struct buf out;
-    int fd, rv = 0;
+    int error = 0;
 
     if (environment != NULL)
         dynconf_merge(document, environment);
     json_decref(environment);
     buf_init(&out, 4 << 20);
-    for (size_t i = 0; i < sizeof(sections) / sizeof(sections[0]); i++)
-        section_write(&out, document, sections[i]);
-    if (json_object_size(document) > 0)
-        yaml_dump(document, &out);
-    json_decref(document);
-    if (path == NULL) {
+    generate_text(document, &out);
+    if (path == NULL)
         fputs(buf_cstr(&out), cli->io.out);
-        buf_close(&out);
-        return 0;
-    }
-    parents_make(path);
-    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600); /* passwords will stand in it */
-    if (fd < 0 || write(fd, buf_cstr(&out), out.len) != (ssize_t)out.len)
-        rv = cli_error(cli, "%s: %s", path, strerror(errno));
-    if (fd >= 0)
-        close(fd);
+    else
+        error = generate_file(path, buf_cstr(&out));
     buf_close(&out);
-    return rv;
+    return error != 0 ? cli_error(cli, "%s: %s", path, strerror(error)) : 0;
 }
 
 static json_t *sample_postgresql(void)

@@ -14,6 +14,10 @@ json_t *generate_parameters(void);
 /* Lay the environment's values over the document and write it to FILE, or standard output. Takes document; returns
  * the exit code. */
 int generate_write(const struct cli *cli, json_t *document);
+/* The two parts of that. The text of a document, which is taken: */
+void generate_text(json_t *document, struct buf *out);
+/* A new private file, and the directories above it; 0 or an errno value. */
+int generate_file(const char *path, const char *text);
 /* "10.0.0.1": first address of this host that others can reach. */
 void generate_address(char *ret, size_t len);
 

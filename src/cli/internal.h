@@ -61,6 +61,9 @@ int cli_error(const struct cli *cli, const char *fmt, ...)
     __attribute__((format(printf, 2, 3))); /* "Error: ..." on err, returns 1 */
 void cli_say(const struct cli *cli, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 const char *cli_environ(const struct cli *cli, const char *name);
+#define CLI_NODE_FILE "/etc/pgquorum/pgquorum.yml"
+/* The configuration file of this host's node, when the verb names none. NULL: the environment holds it. */
+const char *cli_node_file(const struct cli *cli);
 /* Configuration and HTTP client; 0 or the exit code (the error is printed). */
 int cli_open(struct cli *cli);
 void cli_close(struct cli *cli);
@@ -218,6 +221,7 @@ int query_verb(struct cli *cli);
 int demote_cluster_verb(struct cli *cli);
 int promote_cluster_verb(struct cli *cli);
 int validate_config_verb(struct cli *cli);
+int migrate_verb(struct cli *cli);
 int generate_config_verb(struct cli *cli);
 int generate_sample_config_verb(struct cli *cli);
 int completion_verb(struct cli *cli);

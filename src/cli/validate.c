@@ -1,4 +1,4 @@
-#include "internal.h"
+#include "validate.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -52,14 +52,14 @@ static bool port_taken(const char *host, const char *port)
     return taken;
 }
 
-/* address: "host[,host...]:port", well-formed. Returns 1 when its port is taken. */
-static int port_check(const struct cli *cli, const char *path, const char *address, int default_port)
+/* address: "host[,host...]:port", well-formed. */
+static void port_check(struct findings *f, const char *path, const char *address, int default_port)
 {
     const char *colon = address != NULL ? strrchr(address, ':') : NULL, *at = address;
     char host[ADDR_LEN], port[16];
 
     if (address == NULL)
-        return 0;
+        return;
     snprintf(port, sizeof(port), "%d", default_port);
     if (colon != NULL && strchr(colon, ']') == NULL)
         snprintf(port, sizeof(port), "%s", colon + 1);
@@ -76,26 +76,22 @@ static int port_check(const struct cli *cli, const char *path, const char *addre
             host[strcspn(host, "]")] = '\0';
         }
         if (port_taken(host, port)) {
-            fprintf(cli->io.err, "%s %s didn't pass validation: Port %s is already in use.\n", path, address, port);
-            return 1;
+            finding_error(f, "%s %s didn't pass validation: Port %s is already in use.", path, address, port);
+            return;
         }
         at += len + 1;
     }
-    return 0;
 }
 
-static int ports_check(const struct cli *cli, const struct config *config)
+void validate_ports(struct findings *f, const struct config *config, bool raft_only)
 {
-    int taken = 0;
-
-    if (cli_flag(cli, "ignore-listen-port") || node_runs(config))
-        return 0;
-    taken |= port_check(cli, "restapi.listen", config->restapi.listen, CLI_PORT);
-    if (!config->witness)
-        taken |= port_check(cli, "postgresql.listen", config->postgresql.listen, 5432);
-    taken |= port_check(cli, "raft.self_addr",
-                        config->raft.bind_addr != NULL ? config->raft.bind_addr : config->raft.self_addr, 7008);
-    return taken;
+    if (node_runs(config))
+        return;
+    if (!raft_only)
+        port_check(f, "restapi.listen", config->restapi.listen, CLI_PORT);
+    if (!raft_only && !config->witness)
+        port_check(f, "postgresql.listen", config->postgresql.listen, 5432);
+    port_check(f, "raft.self_addr", config->raft.bind_addr, 7008);
 }
 
 /* NULL, or why nothing answers there. */
@@ -127,7 +123,7 @@ static const char *unreachable(const char *host, int port)
 }
 
 /* Only a remark: the others may not have been started yet, and the file is right all the same. */
-static void partners_check(const struct cli *cli, const struct config *config)
+static void partners_check(struct findings *f, const struct config *config)
 {
     char host[ADDR_LEN];
     int port;
@@ -139,7 +135,7 @@ static void partners_check(const struct cli *cli, const struct config *config)
             continue; /* config_load() has said so */
         why = unreachable(host, port);
         if (why != NULL)
-            fprintf(cli->io.err, "raft.partner_addrs %s is not reachable: %s\n", partner, why);
+            finding_warning(f, "raft.partner_addrs %s is not reachable: %s", partner, why);
     }
 }
 
@@ -172,66 +168,81 @@ static int directory_count(const char *path)
     return n - 2; /* itself and its parent */
 }
 
-/* A directory with something in it must be one of PostgreSQL's, of the version that bin_dir has. Returns 1 if not. */
-static int data_check(const struct cli *cli, const struct config *config)
+/* A directory with something in it must be one of PostgreSQL's, of the version that bin_dir has. */
+static void data_check(struct findings *f, const struct config *config)
 {
     const char *data_dir = config->postgresql.data_dir, *bin_dir = config->postgresql.bin_dir;
     char path[CLI_TEXT_LEN], of_data[16], of_program[16];
     int entries_nr = data_dir == NULL || config->witness ? 0 : directory_count(data_dir);
 
     if (entries_nr < 0) {
-        fprintf(cli->io.err, "postgresql.data_dir %s cannot be read: %s; it must belong to the user that runs pgquorum, "
-                             "who should run this check, too\n", data_dir, strerror(errno));
-        return 1;
+        finding_error(f, "postgresql.data_dir %s cannot be read: %s; it must belong to the user that runs pgquorum, "
+                         "who should run this check, too", data_dir, strerror(errno));
+        return;
     }
     if (entries_nr == 0)
-        return 0;
+        return;
     snprintf(path, sizeof(path), "%s/PG_VERSION", data_dir);
     version_read(path, false, of_data);
     if (of_data[0] == '\0') {
-        fprintf(cli->io.err, "postgresql.data_dir %s doesn't look like a valid data directory\n", data_dir);
-        return 1;
+        finding_error(f, "postgresql.data_dir %s doesn't look like a valid data directory", data_dir);
+        return;
     }
     snprintf(path, sizeof(path), "%s/postgres", bin_dir != NULL ? bin_dir : "");
     if (bin_dir == NULL || strchr(path, '\'') != NULL)
-        return 0;
+        return;
     version_read(path, true, of_program);
     if (of_program[0] == '\0' || strcmp(of_data, of_program) == 0)
-        return 0;
-    fprintf(cli->io.err, "postgresql.data_dir %s is of PostgreSQL %s, but bin_dir has PostgreSQL %s\n", data_dir,
-            of_data, of_program);
-    return 1;
+        return;
+    finding_error(f, "postgresql.data_dir %s is of PostgreSQL %s, but bin_dir has PostgreSQL %s", data_dir, of_data,
+                  of_program);
+}
+
+static void warn_of_secret(void *ctx, const char *text)
+{
+    finding_warning(ctx, "%s; choose a long random one", text);
+}
+
+struct config *validate_file(struct findings *f, const char *path, enum config_use use)
+{
+    struct config *config = NULL;
+    struct config_report report;
+    unsigned before = f->errors;
+    int rv = config_load(path, f->cli->io.environ_vars, use, &config, &report);
+
+    if (config != NULL)
+        (void)config_check_files(config, &report);
+    findings_add_report(f, &report);
+    if ((rv != 0 || report.errors_nr > 0) && f->errors == before)
+        finding_error(f, "%s: %s", path != NULL ? path : "environment", err_text(rv != 0 ? rv : ERR_INVALID));
+    config_report_close(&report);
+    if (config == NULL)
+        return NULL;
+    data_check(f, config);
+    validate_host(f, config);
+    weak_secrets(config, warn_of_secret, f);
+    return config;
 }
 
 int validate_config_verb(struct cli *cli)
 {
-    const char *path = cli->args.texts_nr > 0 ? cli->args.texts[0] : cli->config_file;
-    struct config *config = NULL;
-    struct config_report report;
+    const char *path = cli->args.texts_nr > 0 ? cli->args.texts[0] : cli_node_file(cli);
+    struct findings findings = {.cli = cli};
+    struct config *config = validate_file(&findings, path, cli_flag(cli, "witness") ? CONFIG_WITNESS : CONFIG_CHECK);
+    bool print = cli_flag(cli, "print");
     struct buf text;
-    int rv;
 
-    rv = config_load(path, cli->io.environ_vars, cli_flag(cli, "witness") ? CONFIG_WITNESS : CONFIG_CHECK, &config,
-                     &report);
+    if (config != NULL && !cli_flag(cli, "ignore-listen-port"))
+        validate_ports(&findings, config, false);
     if (config != NULL)
-        rv |= config_check_files(config, &report);
-    fputs(buf_cstr(&report.warnings), cli->io.err);
-    fputs(buf_cstr(&report.errors), cli->io.err);
-    if (rv != 0 && report.errors_nr == 0)
-        fprintf(cli->io.err, "%s: %s\n", path != NULL ? path : "environment", err_text(rv));
-    if (config != NULL)
-        rv |= ports_check(cli, config) | data_check(cli, config);
-    if (config != NULL)
-        partners_check(cli, config);
-    if (rv == 0 && cli_flag(cli, "print")) {
+        partners_check(&findings, config);
+    if (config != NULL && findings.errors == 0 && print) {
         buf_init(&text, 4 << 20);
         yaml_dump(config->document, &text);
         fputs(buf_cstr(&text), cli->io.out);
         buf_close(&text);
-    } else if (rv == 0 && cli->terminal) { /* scripts expect silence */
-        cli_say(cli, "%s: OK", path != NULL ? path : "environment");
     }
     config_free(config);
-    config_report_close(&report);
-    return rv == 0 ? 0 : 1;
+    return findings_verdict(&findings, print ? cli->io.err : cli->io.out, path != NULL ? path : "environment", "valid",
+                            "not valid");
 }

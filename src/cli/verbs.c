@@ -133,6 +133,15 @@ static const struct cli_option validate_options[] = {
     {0, "witness", NULL, "It is the file of a witness, which has no PostgreSQL"},
     OPTIONS_END,
 };
+static const struct cli_option migrate_options[] = {
+    {'o', "output", "FILE", "The file to write; default /etc/pgquorum/pgquorum.yml"},
+    {0, "force", NULL, "Replace that file; otherwise an existing one is only checked"},
+    {0, "raft-port", "PORT", "Raft port of every member; default 7008"},
+    {0, "raft-password-file", "FILE", "The shared secret; default raft.password beside the output"},
+    {0, "raft-data-dir", "DIRECTORY", "This node's raft.data_dir"},
+    {0, "witness", "HOST:PORT", "Raft address of an additional voter without PostgreSQL"},
+    OPTIONS_END,
+};
 static const struct cli_option generate_options[] = {
     {0, "dsn", "DSN", "How to connect to the running server as a superuser; default: libpq's variables"},
     OPTIONS_END,
@@ -213,8 +222,10 @@ static const struct cli_verb verbs[] = {
      "demote-cluster --host 10.1.0.1 --port 5432", demote_cluster_verb, demote_options},
     {"promote-cluster", "Make a cluster that follows another one independent", "[OPTIONS] [CLUSTER_NAME]",
      "promote-cluster", promote_cluster_verb, remove_options},
-    {"validate-config", "Check a configuration file", "[OPTIONS] CONFIG_FILE",
+    {"validate-config", "Check a configuration file", "[OPTIONS] [CONFIG_FILE]",
      "validate-config /etc/pgquorum/pgquorum.yml", validate_config_verb, validate_options},
+    {"migrate", "Prepare this node's move from a running Patroni", "[OPTIONS] PATRONI_YML",
+     "migrate /etc/patroni/config.yml", migrate_verb, migrate_options},
     {"generate-config", "Write a configuration for a running PostgreSQL", "[OPTIONS] [FILE]",
      "generate-config --dsn 'host=/tmp user=postgres' /etc/pgquorum/pgquorum.yml", generate_config_verb,
      generate_options},

@@ -872,6 +872,22 @@ static void failover_without_risk(void **state)
     assert_null(strstr(f->out, "Warning"));
 }
 
+static void doctor_finds_copied_files(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER_OF(N1 ", " N2 ", {\"name\": \"n3\", \"host\": \"10.0.0.12\", \"port\": 5432}", ""), STATE);
+    var_set(f, "PATRONI_SCOPE", "demo");
+    var_set(f, "PATRONI_RAFT_PASSWORD", "change-me-long-random");
+    var_set(f, "PATRONI_REPLICATION_PASSWORD", "re");
+    assert_int_equal(run(f, "", "doctor"), 1);
+    assert_non_null(strstr(f->out, "wrong  n2 and n3 have the same postgresql.connect_address, 10.0.0.12:5432\n"));
+    assert_null(strstr(f->out, "n1 and n2 have the same postgresql.connect_address"));
+    assert_non_null(strstr(f->out, "wrong  n1 and n2 have the same restapi.connect_address"));
+    assert_non_null(strstr(f->out, "risk   raft.password is a sample value"));
+    assert_non_null(strstr(f->out, "risk   postgresql.authentication.replication.password is shorter than 8"));
+}
+
 static void doctor_without_explanation(void **state)
 {
     struct fixture *f = *state;
@@ -1409,7 +1425,9 @@ static void file_of_a_witness(void **state)
                "raft: {data_dir: %s, self_addr: '127.0.0.1:7008'}\npostgresql: {data_dir: /proc}\n",
                f->dir);
     snprintf(line, sizeof(line), "validate-config -i --witness %s", path);
-    assert_run(f, 0, "", line, "", "");
+    assert_int_equal(run(f, "", line), 0);
+    assert_string_equal(f->err, "");
+    assert_non_null(strstr(f->out, "witness.yml: valid (0 errors, 0 warnings)\n"));
     snprintf(line, sizeof(line), "validate-config -i %s", path);
     assert_int_equal(run(f, "", line), 1);
     assert_non_null(strstr(f->err, "postgresql.listen: is missing"));
@@ -1674,6 +1692,7 @@ int main(void)
         TEST(failover_with_late_state),
         TEST(failover_without_risk),
         TEST(doctor_without_explanation),
+        TEST(doctor_finds_copied_files),
         TEST(unknown_outcome_is_not_repeated),
         TEST(config_is_shown),
         TEST(config_is_edited),

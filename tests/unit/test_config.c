@@ -628,8 +628,8 @@ static void test_names(void **state)
 {
     struct fixture *f = *state;
 
-    load(f, "scope: a/b\nname: 1\n" RESTAPI RAFT POSTGRESQL);
-    assert_line(&f->report.errors, ":1:1: scope: expected at most 63 bytes without slashes");
+    load(f, "scope: \"a\\tb\"\nname: 1\n" RESTAPI RAFT POSTGRESQL);
+    assert_line(&f->report.errors, ":1:1: scope: expected at most 63 bytes without control characters");
     assert_line(&f->report.errors,
                 ":2:1: name: 1 is not allowed; expected text (put it in quotes)");
     load(f,

@@ -1,0 +1,147 @@
+/* What the running Patroni reports, and whether that cluster can be adopted. */
+
+#include "migrate.h"
+
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+static json_t *ask(struct migration *m, const char *base, const char *path)
+{
+    struct http_call call = {0};
+    json_t *answer = NULL;
+
+    if (!cli_call(m->cli, base, "GET", path, NULL, CLI_CALL_MS, &call)) {
+        finding_error(&m->findings, "Patroni does not answer at %s%s: %s; run this command while Patroni runs here",
+                      base, path, call.errmsg);
+    } else {
+        answer = call.status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
+        if (!json_is_object(answer))
+            finding_error(&m->findings, "%s%s answers with status %d and no usable document; see Patroni's log", base,
+                          path, call.status);
+    }
+    http_call_close(&call);
+    if (json_is_object(answer))
+        return answer;
+    json_decref(answer);
+    return NULL;
+}
+
+static bool check_identity(struct migration *m, const char *base)
+{
+    json_t *status = ask(m, base, "/patroni");
+    const char *scope = member_text(json_object_get(status, "patroni"), "scope");
+
+    if (status == NULL)
+        return false;
+    if (json_object_get(status, "pgquorum") != NULL)
+        finding_error(&m->findings, "pgquorum already runs at %s", base);
+    else if (strcmp(scope, m->cli->config->scope) != 0)
+        finding_error(&m->findings, "%s serves the cluster '%s', but the file is for '%s'", base, scope,
+                      m->cli->config->scope);
+    json_decref(status);
+    return m->findings.errors == 0;
+}
+
+static bool read_members(struct migration *m, const char *base)
+{
+    const json_t *member;
+    size_t i;
+
+    m->cluster = ask(m, base, "/cluster");
+    if (m->cluster == NULL)
+        return false;
+    json_array_foreach(migration_members(m), i, member)
+    {
+        const char *name = member_text(member, "name");
+
+        if (strcmp(name, m->cli->config->name) == 0)
+            m->self = member;
+        if (member_is_leader(member))
+            m->leader = member;
+        if (name[0] == '\0' || !config_name_valid(name))
+            finding_error(&m->findings, "the member name '%s' is too long or has a slash; rename it first", name);
+    }
+    if (json_array_size(migration_members(m)) > MEMBERS_MAX)
+        finding_error(&m->findings, "the cluster has more than %d members", MEMBERS_MAX);
+    if (m->self == NULL)
+        finding_error(&m->findings, "Patroni lists no member named %s", m->cli->config->name);
+    if (m->leader == NULL)
+        finding_error(&m->findings, "the cluster has no leader; repair it under Patroni first");
+    return m->findings.errors == 0;
+}
+
+static bool read_config(struct migration *m, const char *base)
+{
+    json_t *config = ask(m, base, "/config");
+    char errmsg[ERRMSG_LEN] = "out of memory", *text;
+
+    if (config == NULL)
+        return false;
+    (void)json_object_del(config, "pause");
+    text = json_dumps(config, JSON_COMPACT);
+    if (text == NULL || dynconf_parse(text, strlen(text), &m->dynconf, NULL, errmsg) != 0)
+        finding_error(&m->findings, "dynamic configuration: %s; correct it with `patronictl edit-config`", errmsg);
+    free(text);
+    json_decref(config);
+    return m->findings.errors == 0;
+}
+
+bool migrate_read_patroni(struct migration *m)
+{
+    char base[URL_LEN];
+
+    if (!cluster_own_base(m->cli, base)) {
+        finding_error(&m->findings, "restapi.listen is missing, so Patroni cannot be asked");
+        return false;
+    }
+    return check_identity(m, base) && read_members(m, base) && read_config(m, base);
+}
+
+static void check_member(struct migration *m, const json_t *member)
+{
+    const char *name = member_text(member, "name"), *state = member_text(member, "state");
+
+    if (strcmp(state, "running") != 0 && strcmp(state, "streaming") != 0 && strcmp(state, "in archive recovery") != 0)
+        finding_error(&m->findings, "%s is '%s'; repair or remove it under Patroni first", name, state);
+    if (json_is_true(json_object_get(member, "pending_restart")))
+        finding_warning(&m->findings, "%s has a pending restart, which stays pending", name);
+    if (json_object_get(member, "scheduled_restart") != NULL)
+        finding_warning(&m->findings, "the scheduled restart of %s is not carried over", name);
+}
+
+/* The agent prefers this file to bootstrap.dcs. */
+static void check_saved_config(struct migration *m, const struct config *config)
+{
+    char path[PATH_MAX];
+    json_t *saved;
+
+    snprintf(path, sizeof(path), "%s/patroni.dynamic.json", config->postgresql.data_dir);
+    saved = json_load_file(path, 0, NULL);
+    if (saved == NULL)
+        saved = json_deep_copy(json_object_get(config->bootstrap, "dcs"));
+    (void)json_object_del(saved, "pause");
+    if (!json_equal(saved, m->dynconf.document))
+        finding_error(&m->findings,
+                      "the cluster would start with other settings than Patroni's: %s is out of date, or missing "
+                      "while bootstrap.dcs is; wait for Patroni to write it, or delete it and use --force",
+                      path);
+    json_decref(saved);
+}
+
+void migrate_check_patroni(struct migration *m, const struct config *config)
+{
+    size_t voters = config->raft.partner_addrs.n + config->raft.voter, i;
+    const json_t *member;
+
+    json_array_foreach(migration_members(m), i, member) check_member(m, member);
+    if (json_object_get(m->cluster, "scheduled_switchover") != NULL)
+        finding_warning(&m->findings, "the scheduled switchover is not carried over");
+    if (m->self == m->leader)
+        check_saved_config(m, config);
+    if (voters == 2)
+        finding_warning(&m->findings, "with two voters, losing either host stops writes; name a third host with "
+                                      "--witness HOST:PORT and --force");
+    if (m->dynconf.failsafe_mode)
+        finding_warning(&m->findings, "failsafe_mode has no effect where the database hosts vote");
+}

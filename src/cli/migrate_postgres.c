@@ -1,0 +1,342 @@
+/* Tries the agent's logins, and compares the local server's files with those that the agent would write. */
+
+#include "migrate.h"
+
+#include "pgquorum/adopted.h"
+#include "pgquorum/pgconf.h"
+#include "pgquorum/postgres.h"
+
+#include <libpq-fe.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { OLDEST_VERSION = 120000 };
+
+/* ---- connections ---- */
+
+static PGconn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port)
+{
+    char port_text[PORT_LEN];
+    const char *const pairs[][2] = {
+        {"host", host},
+        {"port", port_text},
+        {"dbname", config->postgresql.database},
+        {"replication", role == &config->postgresql.replication ? "true" : NULL},
+        {"user", role->username},
+        {"password", role->password},
+        {"sslmode", role->sslmode},
+        {"sslcert", role->sslcert},
+        {"sslkey", role->sslkey},
+        {"sslpassword", role->sslpassword},
+        {"sslrootcert", role->sslrootcert},
+        {"sslcrl", role->sslcrl},
+        {"sslcrldir", role->sslcrldir},
+        {"gssencmode", role->gssencmode},
+        {"channel_binding", role->channel_binding},
+        {"krbsrvname", config->postgresql.krbsrvname},
+        {"application_name", "pgquorum migrate"},
+        {"connect_timeout", "5"},
+        {"options", "-c statement_timeout=5000 -c search_path=pg_catalog"},
+    };
+    enum { PAIRS = sizeof(pairs) / sizeof(pairs[0]) };
+    const char *keys[PAIRS + 1] = {NULL}, *values[PAIRS + 1] = {NULL};
+
+    snprintf(port_text, sizeof(port_text), "%d", port);
+    for (size_t i = 0; i < PAIRS; i++) {
+        keys[i] = pairs[i][0];
+        values[i] = pairs[i][1];
+    }
+    return PQconnectdbParams(keys, values, 0);
+}
+
+/* By the same route as the agent. */
+static PGconn *connect_locally(const struct config *config)
+{
+    const struct config_postgresql *pg = &config->postgresql;
+    char listen[ADDR_LEN], host[ADDR_LEN];
+    struct adopted found;
+    int port;
+
+    if (pg->listen == NULL || config_split_address(pg->listen, 5432, listen, sizeof(listen), &port) != 0)
+        return NULL;
+    conninfo_local_host(listen, host);
+    adopted_read(pg->data_dir, "", &found);
+    if (pg->use_unix_socket && found.socket_dir[0] != '\0')
+        return connect_as(config, &pg->superuser, found.socket_dir, port);
+    return connect_as(config, &pg->superuser, host, port);
+}
+
+static const char *failure(const PGconn *conn, char ret[CLI_TEXT_LEN])
+{
+    const char *text = login_error(PQerrorMessage(conn));
+
+    snprintf(ret, CLI_TEXT_LEN, "%.*s", (int)strcspn(text, "\n"), text);
+    return ret;
+}
+
+void migrate_passfile(const struct config *config, char ret[CLI_TEXT_LEN])
+{
+    char path[PATH_MAX];
+    PQconninfoOption *options;
+    struct adopted found;
+
+    ret[0] = '\0';
+    snprintf(path, sizeof(path), "%s/%s.conf", config->postgresql.config_dir, config->postgresql.config_base_name);
+    adopted_read(config->postgresql.data_dir, path, &found);
+    options = PQconninfoParse(found.conninfo, NULL);
+    for (const PQconninfoOption *option = options; option != NULL && option->keyword != NULL; option++) {
+        if (strcmp(option->keyword, "passfile") == 0 && option->val != NULL)
+            snprintf(ret, CLI_TEXT_LEN, "%s", option->val);
+    }
+    PQconninfoFree(options);
+}
+
+/* Any member may become this one's upstream. */
+static void check_logins(struct migration *m, const struct config *config, const json_t *member)
+{
+    const struct config_postgresql *pg = &config->postgresql;
+    const char *name = member_text(member, "name"), *host = member_text(member, "host");
+    int port = (int)json_integer_value(json_object_get(member, "port"));
+    char why[CLI_TEXT_LEN];
+    PGconn *conn;
+
+    if (member == m->self || host[0] == '\0')
+        return;
+    conn = connect_as(config, &pg->replication, host, port);
+    if (PQstatus(conn) != CONNECTION_OK)
+        finding_error(&m->findings, "postgresql.authentication.replication cannot log in to %s from here: %s", name,
+                      failure(conn, why));
+    PQfinish(conn);
+    if (!pgconf_setting_bool(pg->settings, m->dynconf.postgresql, "use_pg_rewind", false))
+        return;
+    conn = connect_as(config, &pg->rewind, host, port);
+    if (PQstatus(conn) != CONNECTION_OK)
+        finding_warning(&m->findings, "pg_rewind from %s would fail, because %s cannot log in there: %s", name,
+                        pg->rewind.username, failure(conn, why));
+    PQfinish(conn);
+}
+
+/* The two columns of a query as an object. NULL after an error. */
+static json_t *query_pairs(struct migration *m, PGconn *conn, const char *sql)
+{
+    PGresult *result = PQexec(conn, sql);
+    json_t *pairs = NULL;
+    char why[CLI_TEXT_LEN];
+
+    if (PQresultStatus(result) == PGRES_TUPLES_OK)
+        pairs = json_object();
+    else
+        finding_error(&m->findings, "cannot inspect the local PostgreSQL: %s", failure(conn, why));
+    for (int i = 0; i < PQntuples(result); i++)
+        json_object_set_new_nocheck(pairs, PQgetvalue(result, i, 0), json_string_nocheck(PQgetvalue(result, i, 1)));
+    PQclear(result);
+    return pairs;
+}
+
+/* ---- postgresql.conf ---- */
+
+/* Both managers derive these from the state of the cluster. */
+static bool is_managed(const char *name, const struct migration *m)
+{
+    if (strcmp(name, "synchronous_standby_names") == 0)
+        return m->dynconf.sync_mode != SYNC_OFF;
+    if (strcmp(name, "hot_standby_feedback") == 0)
+        return json_object_size(m->dynconf.slots) > 0;
+    return strncmp(name, "primary_", strlen("primary_")) == 0 || strcmp(name, "hba_file") == 0 ||
+           strcmp(name, "ident_file") == 0 || strncmp(name, "recovery_target", strlen("recovery_target")) == 0 ||
+           strcmp(name, "pgquorum.epoch") == 0;
+}
+
+static bool same_value(const char *name, const json_t *a, const json_t *b)
+{
+    bool truth_a, truth_b;
+
+    if (value_parse_bool(a, &truth_a) && value_parse_bool(b, &truth_b))
+        return truth_a == truth_b;
+    if (strcmp(name, "wal_level") == 0) /* replica has older names */
+        return (strcmp(json_string_value(a), "logical") == 0) == (strcmp(json_string_value(b), "logical") == 0);
+    return json_equal(a, b);
+}
+
+/* Names only: a command may hold a secret. */
+static void compare_parameters(struct migration *m, json_t *found, json_t *wanted, const json_t *defaults)
+{
+    static const char advice[] = "put the value that you want into Patroni's configuration, reload it and use --force";
+    const char *name;
+    json_t *value;
+
+    json_object_foreach(wanted, name, value)
+    {
+        const json_t *old = json_object_get(found, name);
+        bool same = old != NULL ? same_value(name, old, value) : json_equal(value, json_object_get(defaults, name));
+
+        if (!same && !is_managed(name, m))
+            finding_warning(&m->findings, "%s would change, because postgresql.conf has another value; %s", name,
+                            advice);
+    }
+    json_object_foreach(found, name, value)
+    {
+        if (json_object_get(wanted, name) == NULL && !is_managed(name, m) && json_string_length(value) > 0)
+            finding_warning(&m->findings, "%s would be removed from postgresql.conf; %s", name, advice);
+    }
+}
+
+static void check_parameters(struct migration *m, PGconn *conn, struct pgconf_in in)
+{
+    json_t *found = query_pairs(m, conn,
+                                "SELECT lower(name), setting FROM pg_file_settings WHERE name IS NOT NULL AND"
+                                " sourcefile = current_setting('config_file') ORDER BY seqno");
+    json_t *wanted = pgconf_parameters(&in, NULL), *recovery = pgconf_recovery(&in), *defaults;
+    const char *name;
+    json_t *value;
+
+    json_object_foreach(recovery, name, value)
+    {
+        if (in.standby || json_object_get(found, name) != NULL) /* a primary does not use them */
+            json_object_set(wanted, name, value);
+    }
+    in.local = in.dynamic = NULL;
+    defaults = pgconf_parameters(&in, NULL);
+    if (found != NULL)
+        compare_parameters(m, found, wanted, defaults);
+    json_decref(found);
+    json_decref(wanted);
+    json_decref(recovery);
+    json_decref(defaults);
+}
+
+/* ---- pg_hba.conf and pg_ident.conf ---- */
+
+/* Appends the rules of a text, without comments and with single spaces. */
+static void append_rules(struct buf *out, const char *text)
+{
+    while (*(text += strspn(text, " \t\r\n")) != '\0') {
+        size_t len = strcspn(text, *text == '#' ? "\n" : " \t\r\n#");
+
+        if (*text != '#')
+            buf_printf(out, "%.*s ", (int)len, text);
+        text += len;
+    }
+}
+
+/* Patroni leaves an edit in the file until its own list changes. The agent overwrites it at once. */
+static void check_rules(struct migration *m, const struct config *config, const struct pgconf_in *in, const char *key)
+{
+    char role_key[NAME_LEN], path[PATH_MAX], *line = NULL;
+    struct buf listed, wanted, found;
+    const json_t *list;
+    size_t size = 0;
+    FILE *file;
+
+    snprintf(role_key, sizeof(role_key), "%s_%s", key, pgconf_role(in));
+    list = pgconf_setting(in->local, in->dynamic, role_key);
+    if (list == NULL)
+        list = pgconf_setting(in->local, in->dynamic, key);
+    snprintf(path, sizeof(path), "%s/%s.conf", config->postgresql.config_dir, key);
+    file = json_array_size(list) > 0 ? fopen(path, "re") : NULL;
+    if (file == NULL)
+        return;
+    buf_init(&listed, 4 << 20);
+    buf_init(&wanted, 4 << 20);
+    buf_init(&found, 4 << 20);
+    pgconf_plain_lines(list, &listed);
+    append_rules(&wanted, buf_cstr(&listed));
+    while (getline(&line, &size, file) > 0)
+        append_rules(&found, line);
+    if (strcmp(buf_cstr(&wanted), buf_cstr(&found)) != 0)
+        finding_error(&m->findings,
+                      "%s differs from postgresql.%s and would be overwritten; put its rules into Patroni's "
+                      "configuration, reload it and use --force",
+                      path, key);
+    free(line);
+    fclose(file);
+    buf_close(&listed);
+    buf_close(&wanted);
+    buf_close(&found);
+}
+
+static void check_files(struct migration *m, const struct config *config, PGconn *conn, bool standby)
+{
+    char listen[ADDR_LEN] = "";
+    struct pgconf_in in = {.local = config->postgresql.settings,
+                           .dynamic = m->dynconf.postgresql,
+                           .standby_cluster = m->dynconf.standby_cluster,
+                           .major = (unsigned)PQserverVersion(conn) / 10000,
+                           .scope = config->scope,
+                           .listen_addresses = listen,
+                           .standby = standby,
+                           .remote = standby && m->self == m->leader};
+    json_t *parameters;
+
+    (void)config_split_address(config->postgresql.listen, 5432, listen, sizeof(listen), &in.port);
+    check_parameters(m, conn, in);
+    parameters = pgconf_parameters(&in, NULL);
+    if (json_object_get(parameters, "hba_file") == NULL)
+        check_rules(m, config, &in, "pg_hba");
+    if (json_object_get(parameters, "ident_file") == NULL)
+        check_rules(m, config, &in, "pg_ident");
+    json_decref(parameters);
+}
+
+/* ---- replication ---- */
+
+static void check_slots(struct migration *m, const struct config *config, PGconn *conn, bool standby)
+{
+    json_t *slots = query_pairs(m, conn, "SELECT slot_name, slot_type FROM pg_replication_slots"), *slot;
+    bool copies = standby && !config->tags.nofailover && m->dynconf.use_slots && PQserverVersion(conn) < PG_SYNCS_SLOTS;
+    const char *name;
+
+    json_object_foreach(m->dynconf.slots, name, slot)
+    {
+        if (copies && slots != NULL && strcmp(member_text(slot, "type"), "logical") == 0 &&
+            json_object_get(slots, name) == NULL)
+            finding_warning(&m->findings,
+                            "this standby has no copy of the logical slot %s, so pgquorum would restart it once; wait "
+                            "until Patroni has copied the slot",
+                            name);
+    }
+    json_decref(slots);
+}
+
+static void check_server(struct migration *m, const struct config *config, PGconn *conn)
+{
+    json_t *facts = query_pairs(m, conn,
+                                "VALUES ('superuser', current_setting('is_superuser')),"
+                                " ('standby', pg_is_in_recovery()::text),"
+                                " ('receiver', (SELECT status FROM pg_stat_wal_receiver))");
+    bool standby = strcmp(member_text(facts, "standby"), "true") == 0;
+
+    if (facts == NULL)
+        return;
+    if (strcmp(member_text(facts, "superuser"), "on") != 0) {
+        finding_error(&m->findings, "postgresql.authentication.superuser is not a superuser");
+        json_decref(facts);
+        return;
+    }
+    if (m->self != m->leader && !standby)
+        finding_error(&m->findings, "this server is a second primary; repair it under Patroni first");
+    else if (m->self != m->leader && !config->tags.nostream && strcmp(member_text(facts, "receiver"), "streaming") != 0)
+        finding_error(&m->findings, "this standby does not stream; repair it under Patroni first");
+    json_decref(facts);
+    check_files(m, config, conn, standby);
+    check_slots(m, config, conn, standby);
+}
+
+void migrate_check_postgres(struct migration *m, const struct config *config)
+{
+    PGconn *conn = connect_locally(config);
+    char why[CLI_TEXT_LEN];
+    const json_t *member;
+    size_t i;
+
+    if (PQstatus(conn) != CONNECTION_OK)
+        finding_error(&m->findings, "postgresql.authentication.superuser cannot log in to the local server: %s",
+                      failure(conn, why));
+    else if (PQserverVersion(conn) < OLDEST_VERSION)
+        finding_error(&m->findings, "pgquorum needs PostgreSQL %d or newer", OLDEST_VERSION / 10000);
+    else
+        check_server(m, config, conn);
+    PQfinish(conn);
+    json_array_foreach(migration_members(m), i, member) check_logins(m, config, member);
+}

@@ -1,0 +1,87 @@
+"""An agent that finds a running server does not change its settings."""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from pgquorum_cluster import PASSWORD
+from plain_postgres import PlainPostgres
+from processes import wait_for
+
+
+def running_pair(cluster, names):
+    """A primary that waits for `names`, and its standby n2."""
+    primary, standby = [PlainPostgres(node.directory, node.pg_port) for node in cluster.nodes]
+    primary.create()
+    primary.start()
+    with primary.connect().cursor() as cursor:
+        cursor.execute("alter role postgres password %s", (PASSWORD,))
+        cursor.execute("create role replicator login replication password %s", ("replication " + PASSWORD,))
+        standby.clone(primary)
+        with open(os.path.join(standby.data, "postgresql.auto.conf"), "a", encoding="utf-8") as file:
+            file.write("cluster_name = 'n2'\n")
+        standby.start()
+        cursor.execute("alter system set synchronous_standby_names = %s", (names,))
+        cursor.execute("select pg_reload_conf()")
+    wait_for(lambda: cluster.nodes[0].value("select sync_state from pg_stat_replication") == "sync", "the standby")
+
+
+@pytest.mark.parametrize("mode", [True, False])
+def test_standby_without_an_agent_stays_synchronous(make_cluster, mode):
+    """With the mode off, the value is the operator's own, here from ALTER SYSTEM."""
+    cluster = make_cluster(size=2, dcs={"synchronous_mode": mode})
+    primary, standby = cluster.nodes
+    cluster.founders = [primary]
+    for node in cluster.nodes:
+        node.write_config()
+    running_pair(cluster, "n2")
+    primary.start()
+    wait_for(lambda: primary.status("/primary") == 200, "the adopted primary")
+    for value in ("5MB", "6MB"):  # the agent has written its files and decided again since
+        cluster.set_parameter("work_mem", value)
+        assert primary.value("show synchronous_standby_names") == "n2"
+    if mode:
+        assert primary.rest("/restart", "POST", {}, timeout=60)[0] == 200
+        assert "synchronous_standby_names = 'n2'" in Path(primary.data, "postgresql.conf").read_text()
+
+
+def test_restarted_agent_keeps_the_settings(make_cluster):
+    """Without a majority it cannot learn the dynamic configuration, and bootstrap.dcs is no substitute."""
+    first = {"work_mem": "5MB", "unix_socket_directories": "/nonexistent"}
+    cluster = make_cluster(size=2, dcs={"postgresql": {"parameters": {"work_mem": "5MB"}}})
+    cluster.start()
+    primary = cluster.wait_healthy()
+    cluster.set_parameter("work_mem", "6MB")
+    cluster.cli("pause", "--wait")
+    for node in sorted(cluster.nodes, key=lambda node: node is not primary):
+        assert node.stop() == 0
+    conf = Path(primary.data, "postgresql.conf")
+    before = conf.read_text()
+    primary.extra = {"bootstrap": {"dcs": {"postgresql": {"parameters": first}}},
+                     "postgresql": {"use_unix_socket": True, "parameters": {"unix_socket_directories": None}}}
+    primary.write_config()
+    primary.start()
+    wait_for(lambda: primary.rest("/patroni")[1]["xlog"]["location"], "an answer through the server's real socket")
+    primary.sql("create table later ()")
+    position = primary.value("select (pg_current_wal_flush_lsn() - '0/0')::bigint")
+    wait_for(lambda: primary.rest("/patroni")[1]["xlog"]["location"] >= position, "another answer")
+    assert conf.read_text() == before and primary.value("show work_mem") == "6MB"
+
+
+def test_spellings_of_real_files(make_cluster):
+    cluster = make_cluster(size=2, scope="15/main")
+    for node, data_dir in zip(cluster.nodes, (cluster.nodes[0].data + "/", "./data")):
+        node.extra = {"name": None, "log": {"dateformat": "", "file_num": 10080},
+                      "postgresql": {"name": node.name, "data_dir": data_dir}}
+        node.write_config()
+    cluster.start().wait_healthy()
+    cluster.set_parameter("work_mem", "5MB")
+    for node in cluster.nodes:
+        wait_for(lambda: node.value("show work_mem") == "5MB", "the reload")
+        assert node.sql("select name from pg_settings where pending_restart") == []
+        assert node.sql("select name from pg_file_settings where error is not null") == []
+        assert node.value("show cluster_name") == "15/main"
+        assert node.log().splitlines()[-1][:4].isdigit(), "no timestamp"
+    assert len(json.loads(cluster.cli("list", "15/main", "-f", "json").stdout)) == 2

@@ -1,0 +1,242 @@
+"""docs/migration.md, followed step by step on a running Patroni cluster."""
+
+import os
+import re
+import shutil
+import stat
+from pathlib import Path
+
+import yaml
+
+import checkers
+from patroni_cluster import Patroni
+from pgquorum_cluster import ROOT, merge
+from processes import wait_for
+from slot_consumer import Consumer
+from test_lowered_ttl import wait_ttl
+
+# The cluster's first settings, which patroni.yml still has long after they were changed.
+FIRST = {
+    "ttl": 20,
+    "loop_wait": 1,
+    "retry_timeout": 8,
+    "postgresql": {
+        "use_pg_rewind": True,
+        "parameters": {"wal_level": "logical", "archive_mode": "on", "archive_command": "/bin/true"},
+    },
+}
+
+
+def managed_parameters():
+    """The documented list of what adoption may change."""
+    text = Path(ROOT, "docs", "migration.md").read_text().split("## What changes in PostgreSQL")[1].split("\n## ")[0]
+    return {name for row in re.findall(r"^\| (`.*?) \|", text, re.M) for name in re.findall(r"`(.*?)`", row)}
+
+
+def settings(node):
+    return dict(node.sql("select name, setting from pg_settings"))
+
+
+class ServerLog:
+    """PostgreSQL logs every parameter that a reload changes, however briefly."""
+
+    def __init__(self, node):
+        self.path = Path(node.directory, "pglog", "postgresql.log")
+        self.start = self.path.stat().st_size
+
+    def text(self):
+        return self.path.read_bytes()[self.start:].decode()
+
+    def changed(self):
+        return set(re.findall(r'parameter "(.*?)" (?:changed|removed|cannot be changed)', self.text()))
+
+
+def wait_archived(primary, archive):
+    """Ends the current segment, and returns its name once it is in the archive."""
+    primary.sql("select pg_logical_emit_message(true, 'test', '')")
+    name = primary.value("select pg_walfile_name(pg_switch_wal())")
+    wait_for((archive / name).exists, f"{name} in the archive")
+    return name
+
+
+def prepare_patroni(patroni, archive):
+    """Returns the primary. Its members' files are written before the settings that matter are made."""
+    cluster = patroni.cluster
+    primary = patroni.bootstrap()
+    refused = patroni.migrate(cluster.nodes[1], check=False)
+    assert refused.returncode == 1 and "on the leader, n1, first" in refused.stderr
+    for node in cluster.nodes:
+        if node is not primary:
+            cluster.give(shutil.copy(Path(primary.directory, "raft.password"), node.directory))
+        patroni.migrate(node)
+    command = f"cp %p {archive}/%f.tmp && mv {archive}/%f.tmp {archive}/%f"
+    change = {"synchronous_mode": True,
+              "slots": {"cdc": {"type": "logical", "database": "postgres", "plugin": "test_decoding"}},
+              "postgresql": {"parameters": {"archive_command": command, "work_mem": "7MB"}}}
+    assert primary.rest("/config", "PATCH", change)[0] == 200
+    for node in cluster.nodes:
+        wait_for(lambda: node.value("select count(*) from pg_replication_slots where slot_name = 'cdc'"), "the slot")
+        wait_for(lambda: node.value("show archive_command") == command, "archive_command")
+    patroni.wait_members(primary)
+    wait_for(lambda: any(node.status("/sync") == 200 for node in cluster.nodes), "a synchronous standby")
+    for node in cluster.nodes:
+        checked = patroni.migrate(node)
+        assert "ready to migrate (0 errors, 0 warnings)" in checked.stdout, checked.stderr
+    return primary
+
+
+def move_to_pgquorum(patroni, primary, archive):
+    """The synchronous standby's agent comes last, and until then the others must not touch their servers."""
+    cluster = patroni.cluster
+    synchronous = cluster.node(primary.value("show synchronous_standby_names"))
+    order = [primary, next(node for node in cluster.nodes if node not in (primary, synchronous)), synchronous]
+    patroni.ctl("pause", "--wait")
+    for node in order:
+        patroni.stop(node)
+    for node in order:
+        node.start()
+        wait_for(lambda: "adopted the running PostgreSQL" in node.log(), f"adoption on {node}")
+        wait_archived(primary, archive)
+    assert cluster.wait_healthy() is primary
+    wait_for(lambda: synchronous.status("/sync") == 200, "the same synchronous standby")
+
+
+def move_back(patroni, primary):
+    cluster = patroni.cluster
+    standbys = [node for node in cluster.nodes if node is not primary]
+    cluster.cli("pause", "--wait")
+    patroni.ctl("edit-config", "--force", "--replace", "-", input=cluster.cli("show-config").stdout)
+    patroni.ctl("edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10",
+                "-s", "synchronous_mode_strict=true")
+    for node in [primary, *standbys]:
+        assert node.stop() == 0
+    for node in standbys:
+        patroni.start(node)
+        wait_for(lambda: node.status("/health") == 200 and node.name in patroni.ctl("list").stdout, f"{node} listed")
+    patroni.start(primary)
+    patroni.wait_members(primary)
+    patroni.ctl("resume", "--wait")
+    wait_for(lambda: any(node.status("/sync") == 200 for node in standbys), "Patroni's synchronous standby")
+    wait_for(lambda: primary.value("show synchronous_standby_names") in [node.name for node in standbys], "its name")
+    patroni.ctl("edit-config", "--force", "-s", "synchronous_mode_strict=false")
+
+
+def assert_no_client_error(writers):
+    writers.wait_writes()
+    writers.stop()
+    assert [op.error for op in writers.history if op.outcome != checkers.OK] == []
+
+
+def test_live_migration_failover_and_the_way_back(make_cluster):
+    cluster = make_cluster()
+    archive = Path(cluster.directory, "archive")
+    cluster.make_directory(archive)
+    with Patroni(cluster, FIRST) as patroni:
+        primary = prepare_patroni(patroni, archive)
+        pids = [node.postmaster() for node in cluster.nodes]
+        before = {node: settings(node) for node in cluster.nodes}
+        logs = {node: ServerLog(node) for node in cluster.nodes}
+        senders = "select array_agg(pid order by pid) from pg_stat_replication where application_name like 'n_'"
+        walsenders = primary.value(senders)
+        first_segment = wait_archived(primary, archive)
+        writers = cluster.writers(each=False, limit=60)
+        consumer = Consumer(cluster.multi_dsn(), "cdc", writers.table)
+        consumer.start()
+        try:
+            with writers:
+                writers.wait_writes()
+                move_to_pgquorum(patroni, primary, archive)
+                cluster.cli("slots", "wait", "cdc", "--timeout", "100")
+                assert_no_client_error(writers)
+            consumer.wait_for([op.id for op in writers.ok()])
+            assert consumer.errors == []
+            assert [node.postmaster() for node in cluster.nodes] == pids
+            assert primary.value(senders) == walsenders
+            for node in cluster.nodes:
+                changed = {name for name, value in settings(node).items() if before[node].get(name) != value}
+                assert changed | logs[node].changed() <= managed_parameters(), node
+                assert "restart_after_crash" in logs[node].changed(), "the log does not show changes"
+                assert "pending_restart" not in node.rest("/patroni")[1]
+            assert not logs[primary].changed() & {"synchronous_standby_names", "archive_command"}
+            last_segment = wait_archived(primary, archive)
+            for number in range(int(first_segment, 16), int(last_segment, 16)):
+                assert (archive / f"{number:024X}").exists()
+
+            cluster.cli("edit-config", "--force", "-s", "ttl=3", "-s", "loop_wait=1", "-s", "retry_timeout=1")
+            wait_ttl(cluster.nodes, 3)
+            with cluster.writers(each=False) as writers:
+                consumer.prefix = consumer.prefix.replace("writes_1", writers.table)
+                consumer.seen.clear()
+                writers.wait_writes()
+                primary.kill_all()
+                successor = cluster.wait_primary(other_than=primary)
+                writers.wait_writes()
+                primary.start()
+                assert cluster.wait_healthy() is successor
+            present = successor.value(f"select array_agg(id) from {writers.table}")
+            assert checkers.lost_writes(writers.history, present) == []
+            consumer.wait_for([op.id for op in writers.ok()])
+            wait_archived(successor, archive)
+
+            cluster.cli("slots", "wait", "cdc", "--timeout", "100")
+            wait_for(lambda: any(node.status("/sync") == 200 for node in cluster.nodes), "a synchronous standby")
+            pids = [node.postmaster() for node in cluster.nodes]
+            log = ServerLog(successor)
+            with cluster.writers(each=False, limit=60) as writers:
+                move_back(patroni, successor)
+                assert_no_client_error(writers)
+            assert [node.postmaster() for node in cluster.nodes] == pids
+            assert "archive_command" not in log.changed()
+            assert not re.search(r'"synchronous_standby_names" (removed|changed to "")', log.text()), log.text()
+            assert successor.value("select active from pg_replication_slots where slot_name = 'cdc'")
+            wait_archived(successor, archive)
+        finally:
+            consumer.stop()
+
+
+def test_migrate_checks(make_cluster):
+    cluster = make_cluster(size=1)
+    node = cluster.nodes[0]
+    node.extra = {"postgresql": {"use_unix_socket": True}}
+    with Patroni(cluster, FIRST) as patroni:
+        result = patroni.migrate(node, check=False)
+        assert result.returncode == 1 and not os.path.exists(node.config_path)
+        patroni.bootstrap()
+        assert node.rest("/config", "PATCH", {"maximum_lag_on_failover": 4711})[0] == 200
+        wait_for(lambda: "4711" in Path(node.data, "patroni.dynamic.json").read_text(), "Patroni's saved settings")
+        log = ServerLog(node)
+
+        result = patroni.migrate(node, "--witness", "127.0.0.9:7008")
+        assert "two voters" in result.stderr and "pause --wait" in result.stdout
+        written = yaml.safe_load(Path(node.config_path).read_text())
+        assert "etcd3" not in written and written["raft"]["partner_addrs"] == ["127.0.0.9:7008"]
+        assert written["bootstrap"]["dcs"] == merge(FIRST, {"maximum_lag_on_failover": 4711}) == node.rest("/config")[1]
+        password = Path(written["raft"]["password_file"])
+        secret = password.read_text().strip()
+        assert len(secret) == 48 and secret not in result.stdout + result.stderr
+        assert {stat.S_IMODE(os.stat(path).st_mode) for path in (password, node.config_path)} == {0o600}
+        assert {os.stat(path).st_uid for path in (password, node.config_path)} == {os.stat(node.data).st_uid}
+        assert "(0 errors, 0 warnings)" in patroni.migrate(node, "--force").stdout
+        assert password.read_text().strip() == secret
+
+        def finding(path, edit, words):
+            original = Path(path).read_text()
+            Path(path).write_text(edit(original))
+            result = patroni.migrate(node, check=False)
+            Path(path).write_text(original)
+            assert any(line.startswith(words[0]) and words[1] in line for line in result.stderr.splitlines()), result
+            assert result.returncode == (words[0] == "error") and ("Remaining" in result.stdout) != result.returncode
+
+        data = Path(node.data)
+        finding(data / "pg_hba.conf", lambda text: text + "host app app ::1/128 md5\n", ("error", "overwritten"))
+        finding(data / "patroni.dynamic.json", lambda text: text.replace("4711", "1"), ("error", "out of date"))
+        finding(data / "postgresql.conf", lambda text: text + "work_mem = '9MB'\n", ("warning", "work_mem would be"))
+        finding(node.config_path, lambda text: text.replace("16MB", "24MB"), ("warning", "shared_buffers would change"))
+        finding(node.config_path, lambda text: text.replace("username: postgres", "username: x"), ("error", "log in"))
+        finding(node.config_path, lambda text: text.replace(f":{patroni.raft_port}", f":{patroni.etcd_port}"),
+                ("error", "already in use"))
+        finding(patroni.file(node), lambda text: text.replace("scope: demo", "scope: other"), ("error", "'demo'"))
+        assert "own file" in patroni.migrate(node, "--force", "--output", patroni.file(node), check=False).stderr
+        assert "SIGHUP" not in log.text()
+        patroni.stop(node)
+        assert "Patroni does not answer" in patroni.migrate(node, check=False).stderr

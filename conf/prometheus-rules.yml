@@ -130,6 +130,13 @@ groups:
     annotations:
       summary: "{{ $labels.name }} has refused to reload its configuration file"
       runbook: docs/runbooks/certificates.md
+  - alert: PgquorumConfigurationError
+    expr: pgquorum_config_refused == 1 or pgquorum_config_fallback == 1
+    for: 2m
+    labels: {severity: warning}
+    annotations:
+      summary: "PostgreSQL on {{ $labels.name }} does not run with its configuration"
+      runbook: docs/configuration-errors.md
   - alert: PgquorumPaused
     expr: max by (scope) (patroni_is_paused) == 1
     for: 1h

@@ -654,6 +654,7 @@ static int node_open(struct node *n, char *errmsg)
         return rv;
     }
     http_cfg.agent = n->agent;
+    http_cfg.pg = n->pg;
     http_cfg.local = &n->local;
     http_cfg.socket_dir = c->raft.data_dir;
     http_cfg.relay = node_relay;

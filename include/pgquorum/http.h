@@ -18,6 +18,7 @@ struct http_config {
     const struct port_clock *clock;
     const struct config *config; /* borrowed until http_reconfigure or the end of http_close */
     struct agent *agent;         /* borrowed until http_close is called */
+    struct pg *pg;               /* likewise; NULL on a witness */
     struct log *log;
     const struct local_status *local; /* borrowed like the agent, may be NULL; http_notify() after a change */
     void (*reload)(void *ctx); /* POST /reload: as SIGHUP, carried out later, never from inside */

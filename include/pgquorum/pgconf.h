@@ -41,6 +41,7 @@ struct pgconf_in {
     const struct controldata *limits; /* a standby may not have less than these; NULL unknown */
     json_t *held; /* an object or NULL; pgconf_parameters() adds what `limits` keep above the configuration, as
                    * NAME: {old_value, new_value} (configuration.md 9) */
+    json_t *refused; /* an object or NULL; pgconf_parameters() adds the values that it does not accept, as NAME: reason */
 };
 
 /* What the server runs as, as in the names of settings for one role (`pg_hba_replica`). */
@@ -66,11 +67,15 @@ void pgconf_plain_lines(const json_t *list, struct buf *out);
 /* postgresql.auto.conf without the lines that set a recovery parameter or `also` (NULL: none). True when one was dropped.
  */
 bool pgconf_filter_auto(const char *text, const char *also, struct buf *out);
-/* Name of the first parameter that the server complains about in its error text (messages in
+/* Lower-case name of the first parameter that the server complains about in its error text (messages in
  * English); false when there is none that fits. */
 bool pgconf_bad_parameter(const char *errors, char *ret_name, size_t len);
-/* Configuration text without the lines that set `name`. True when one was dropped. */
-bool pgconf_drop(const char *text, const char *name, struct buf *out);
+/* Whether only the dynamic configuration may set the parameter; name in any case. */
+bool pgconf_is_controlled(const char *name);
+/* The value in `control` (0 if that is NULL) that a standby may not go below; -1 if the parameter is no such limit. */
+int64_t pgconf_control_limit(const struct controldata *control, const char *name);
+/* Raise a standby's parameters to in->limits, as pgconf_parameters() does. Not 0 when out of memory. */
+int pgconf_raise_limits(const struct pgconf_in *in, json_t *parameters);
 /* Whether a parameter belongs to recovery; name in any case. */
 bool pgconf_is_recovery(const char *name);
 

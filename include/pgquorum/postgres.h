@@ -158,6 +158,8 @@ struct pg_facts {
     unsigned reloads; /* of its configuration, by us */
     bool pending_restart;
     char *pending_restart_reason; /* JSON object text or NULL; owned by the port */
+    char config_refused[REASON_LEN];  /* settings that PostgreSQL refuses, and why; "" none */
+    char config_fallback[REASON_LEN]; /* why the server runs with the last working configuration; "" if it does not */
     char sync_names[SYNC_NAMES_LEN]; /* synchronous_standby_names as all of the server uses it */
     unsigned senders_nr;
     struct pg_sender senders[MEMBERS_MAX];

@@ -22,6 +22,8 @@ target_sources(core PRIVATE
   postgres/waldump.c
   postgres/conninfo.c
   postgres/pgconf.c
+  postgres/conf_messages.c
+  postgres/fallback_plan.c
   postgres/session.c
   postgres/slot_state.c
   postgres/slotname.c)
@@ -58,6 +60,12 @@ add_library(agent STATIC
   postgres/promote_reload.c
   postgres/rows.c
   postgres/settings.c
+  postgres/server_program.c
+  postgres/conf_judge.c
+  postgres/conf_check.c
+  postgres/conf_report.c
+  postgres/in_effect.c
+  postgres/fallback.c
   postgres/look.c
   postgres/start.c
   postgres/initdb.c

@@ -760,6 +760,8 @@ bool agent_make_status(struct agent *a)
     free(s->pending_restart_reason);
     s->pending_restart_reason =
         pg->pending_restart_reason == NULL ? NULL : strdup(pg->pending_restart_reason);
+    memcpy(s->config_refused, pg->config_refused, sizeof(s->config_refused));
+    memcpy(s->config_fallback, pg->config_fallback, sizeof(s->config_fallback));
     s->checkpoint_pending = a->checkpoint_pending;
     s->nofailover = v->nofailover;
     s->failover_priority = v->priority;

@@ -20,6 +20,7 @@ add_library(base STATIC
   yaml_hint.c
   config.c
   config_keys.c
+  config_changes.c
   config_reload.c
   config_source.c
   config_secrets.c

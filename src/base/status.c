@@ -151,6 +151,8 @@ static const struct field fields[] = {
     FIELD(archive.age_s, FIELD_U64, 0, 0),
     FIELD(archive.kept_dir, FIELD_TEXT, 0, 0),
     FIELD(archive.error, FIELD_TEXT, 0, 0),
+    FIELD(config_refused, FIELD_TEXT, 0, 0),
+    FIELD(config_fallback, FIELD_TEXT, 0, 0),
 };
 
 #define FIELDS_NR (sizeof(fields) / sizeof(fields[0]))
@@ -513,6 +515,7 @@ bool member_status_differs(const struct member_status *x, const struct member_st
            x->watchdog_failed != y->watchdog_failed || x->slots_restart != y->slots_restart ||
            x->obstacles != y->obstacles || strcmp(x->query_error, y->query_error) != 0 ||
            (x->archive.kept_files == 0) != (y->archive.kept_files == 0) || strcmp(x->archive.error, y->archive.error) != 0 ||
+           strcmp(x->config_refused, y->config_refused) != 0 || strcmp(x->config_fallback, y->config_fallback) != 0 ||
            x->rest.len != y->rest.len || x->rest.lsn != y->rest.lsn ||
            strcmp(x->slots_turn, y->slots_turn) != 0 || strcmp(x->task, y->task) != 0 ||
            strcmp(x->membership, y->membership) != 0;

@@ -21,6 +21,8 @@ add_library(cli STATIC
   member_args.c
   members_verbs.c
   restart_verb.c
+  restart_sequence.c
+  config_outcome.c
   pause_verb.c
   remove_verb.c
   local.c

@@ -1,3 +1,4 @@
+#include "config_outcome.h"
 #include "internal.h"
 #include "request.h"
 
@@ -402,7 +403,7 @@ static void changes_print(const struct cli *cli, const char *before, const char 
 }
 
 static int config_put(const struct cli *cli, const struct cluster *c, const char *etag,
-                      const json_t *config)
+                      const json_t *config, uint64_t *ret_version)
 {
     struct http_call call = {.if_match = etag[0] != '\0' ? etag : NULL};
     bool empty = json_object_size(config) == 0; /* PUT takes no empty document */
@@ -422,19 +423,19 @@ static int config_put(const struct cli *cli, const struct cluster *c, const char
                        buf_cstr(&call.answer));
     else
         cli_say(cli, "Configuration changed");
+    *ret_version = strtoull(call.etag + strcspn(call.etag, "0123456789"), NULL, 10);
     http_call_close(&call);
     return rv;
 }
 
-/* The flow after the new document is known; before and after are what is shown. */
-static int edit_finish(const struct cli *cli, const struct cluster *c, const char *etag,
-                       const json_t *config, const char *before, const char *after)
+static int edit_store(const struct cli *cli, const char *etag, const json_t *config, struct config_outcome *outcome)
 {
+    uint64_t version;
     bool sure = false;
+    int rv;
 
-    if (!cli_flag(cli, "quiet"))
-        changes_print(cli, before, after);
     if (!cli_flag(cli, "force")) {
+        config_outcome_print(outcome, false, true);
         if (reads_input(cli)) {
             cli_say(cli, "Use --force option to apply changes");
             return 0;
@@ -444,7 +445,38 @@ static int edit_finish(const struct cli *cli, const struct cluster *c, const cha
         if (!sure)
             return 0;
     }
-    return config_put(cli, c, etag, config);
+    rv = config_put(cli, outcome->cluster, etag, config, &version);
+    if (rv != 0)
+        return rv;
+    fflush(cli->io.out);
+    config_outcome_confirm(outcome, version);
+    config_outcome_print(outcome, true, cli_flag(cli, "quiet"));
+    if (config_outcome_refused(outcome) && !cli_flag(cli, "no-check"))
+        return cli_error(cli, "the change is stored, but PostgreSQL refuses a part of it");
+    return 0;
+}
+
+/* The flow after the new document is known; before and after are what is shown. */
+static int edit_finish(const struct cli *cli, const struct cluster *c, const char *etag, const json_t *old,
+                       const json_t *config, const char *before, const char *after)
+{
+    struct config_outcome outcome;
+    bool dry_run = cli_flag(cli, "dry-run");
+    int rv = 0;
+
+    if (!cli_flag(cli, "quiet"))
+        changes_print(cli, before, after);
+    config_outcome_predict(&outcome, cli, c, old, config);
+    if (dry_run || config_outcome_refused(&outcome))
+        config_outcome_print(&outcome, false, false);
+    if (config_outcome_refused(&outcome) || (dry_run && outcome.invalid))
+        rv = cli_error(cli, "the change is refused, and nothing was stored");
+    else if (dry_run)
+        cli_say(cli, "Dry run: nothing was stored");
+    else
+        rv = edit_store(cli, etag, config, &outcome);
+    config_outcome_close(&outcome);
+    return rv;
 }
 
 int edit_config_verb(struct cli *cli)
@@ -475,7 +507,7 @@ int edit_config_verb(struct cli *cli)
         if (!cli_flag(cli, "quiet"))
             cli_say(cli, "Not changed");
     } else if (rv == 0) {
-        rv = edit_finish(cli, &c, call.etag, config, buf_cstr(&before), buf_cstr(&after));
+        rv = edit_finish(cli, &c, call.etag, old, config, buf_cstr(&before), buf_cstr(&after));
     }
     buf_close(&before);
     buf_close(&after);

@@ -141,9 +141,15 @@ static void check_member(struct doctor *d, const json_t *member)
     if (member_text(member, "query_error")[0] != '\0')
         found(d, LEVEL_WRONG, "check its PostgreSQL log, pg_hba.conf and max_connections",
               "the status query keeps failing on %s: %s", name, member_text(member, "query_error"));
-    if (json_is_true(json_object_get(member, "pending_restart")))
-        found(d, LEVEL_RISK, "pgquorum restart CLUSTER --pending", "%s uses old values until PostgreSQL is restarted", name);
     check_archive(d, member);
+    if (member_text(member, "config_refused")[0] != '\0')
+        found(d, LEVEL_WRONG, "correct it with pgquorum edit-config, or in the member's files and then reload",
+              "%s refuses %s", name, member_text(member, "config_refused"));
+    if (member_text(member, "config_fallback")[0] != '\0')
+        found(d, LEVEL_WRONG, "correct or revert the change, then pgquorum restart --rolling --pending",
+              "%s runs with the last working configuration: %s", name, member_text(member, "config_fallback"));
+    else if (json_is_true(json_object_get(member, "pending_restart")))
+        found(d, LEVEL_RISK, "pgquorum restart --rolling --pending", "%s uses old values until PostgreSQL is restarted", name);
 }
 
 static void check_certificates(struct doctor *d, const char *name, json_t *expiry)

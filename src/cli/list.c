@@ -410,6 +410,11 @@ static void footer_print(const struct cluster *c, FILE *out)
         if (member_text(member, "reason")[0] != '\0' &&
             json_object_get(member, "task_percent") == NULL) /* that says it all */
             fprintf(out, " %s: %s\n", member_text(member, "name"), member_text(member, "reason"));
+        if (member_text(member, "config_fallback")[0] != '\0')
+            fprintf(out, " %s runs with the last working configuration: %s\n", member_text(member, "name"),
+                    member_text(member, "config_fallback"));
+        if (member_text(member, "config_refused")[0] != '\0')
+            fprintf(out, " %s refuses %s\n", member_text(member, "name"), member_text(member, "config_refused"));
     }
     if (member_text(c->document, "membership")[0] != '\0')
         fprintf(out, " Membership: %s\n", member_text(c->document, "membership"));

@@ -1,11 +1,10 @@
 /* The restart subcommand: its options and questions, and the choice of members. */
 
 #include "internal.h"
+#include "restart_sequence.h"
 
 #include <stdlib.h>
 #include <string.h>
-
-enum { RESTART_MS = 3600 * 1000 };
 
 static bool version_valid(const char *text)
 {
@@ -112,14 +111,13 @@ static char *restart_body(const struct cli *cli, const char *scheduled, const ch
     return text;
 }
 
-static int restart_member(const struct cli *cli, const json_t *member, const char *scheduled,
-                          const char *body)
+static int restart_schedule(const struct cli *cli, const json_t *member, const char *body)
 {
     const char *name = member_text(member, "name");
     char text[CLI_TEXT_LEN];
     int status;
 
-    if (scheduled[0] != '\0' && cli_flag(cli, "force") && restart_is_scheduled(member)) {
+    if (cli_flag(cli, "force") && restart_is_scheduled(member)) {
         status =
             member_call(cli, member, "DELETE", "/restart", NULL, CLI_CALL_MS, text, sizeof(text));
         if (status != 200)
@@ -127,15 +125,13 @@ static int restart_member(const struct cli *cli, const json_t *member, const cha
                     name, status, text);
     }
     status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, text, sizeof(text));
-    if (status == 200)
-        cli_say(cli, "Success: restart on member %s", name);
-    else if (status == 202)
+    if (status == 202)
         cli_say(cli, "Success: restart scheduled on member %s", name);
     else if (status == 409)
         cli_say(cli, "Failed: another restart is already scheduled on member %s", name);
     else
         cli_say(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, text);
-    return status == 200 || status == 202 ? 0 : 1;
+    return status == 202 ? 0 : 1;
 }
 
 /* With --any one of them, and with --pending (at once) those where one is pending. */
@@ -177,9 +173,23 @@ static int restart_members(const struct cli *cli, const struct cluster *c, json_
     if (rv != 0)
         return rv;
     body = restart_body(cli, scheduled, version);
-    json_array_foreach(members, i, member) rv |= restart_member(cli, member, scheduled, body);
+    if (scheduled[0] == '\0')
+        rv = restart_in_turn(cli, members, body);
+    else
+        json_array_foreach(members, i, member) rv |= restart_schedule(cli, member, body);
     free(body);
     return rv;
+}
+
+/* --pending is judged later, once the members have loaded the newest configuration. */
+static int rolling_members(const struct cli *cli, const struct cluster *c, const json_t *members)
+{
+    char version[NAME_LEN] = "";
+    int rv = cli_flag(cli, "pg-version") ? restart_version(cli, version, sizeof(version)) : 0;
+
+    if (rv == 0)
+        rv = members_confirm(cli, members, "restart, one at a time and with a switchover,");
+    return rv != 0 ? rv : restart_rolling(cli, c, members, version);
 }
 
 int restart_verb(struct cli *cli)
@@ -189,6 +199,8 @@ int restart_verb(struct cli *cli)
     struct cluster c;
     int rv = role_get(cli, "any", &role);
 
+    if (rv == 0 && cli_flag(cli, "rolling") && (cli_flag(cli, "scheduled") || cli_flag(cli, "any")))
+        return cli_usage_error(cli, "--rolling cannot be combined with --scheduled or --any.");
     if (rv == 0)
         rv = cluster_required(cli, &c);
     if (rv != 0)
@@ -197,7 +209,7 @@ int restart_verb(struct cli *cli)
     if (rv == 0) {
         rv = witnesses_leave(cli, members);
         if (rv == 0)
-            rv = restart_members(cli, &c, members);
+            rv = cli_flag(cli, "rolling") ? rolling_members(cli, &c, members) : restart_members(cli, &c, members);
         json_decref(members);
     }
     cluster_close(&c);

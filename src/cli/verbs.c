@@ -42,6 +42,8 @@ static const struct cli_option edit_config_options[] = {
     {0, "apply", "FILE", "Merge the YAML document in FILE, - for standard input"},
     {0, "replace", "FILE", "Replace everything by the YAML document in FILE, - for standard input"},
     {0, "restore", "VERSION", "Go back to an earlier version (show-config --versions)"},
+    {0, "dry-run", NULL, "Report what the change would do, and store nothing"},
+    {0, "no-check", NULL, "Store the change without asking PostgreSQL first"},
     FORCE_OPTION,
     GROUP_OPTION,
     OPTIONS_END,
@@ -67,6 +69,7 @@ static const struct cli_option dsn_options[] = {
 };
 static const struct cli_option restart_options[] = {
     ROLE_OPTION,
+    {0, "rolling", NULL, "Standbys first, then a switchover in place of the primary's restart"},
     {0, "any", NULL, "One of the members only"},
     {0, "scheduled", "TIME", "When, in an unambiguous format (e.g. ISO 8601)"},
     {0, "pg-version", "VERSION", "Only servers older than this"},

@@ -24,6 +24,7 @@ add_library(http STATIC
   events.c
   api_read.c
   api_config.c
+  api_config_report.c
   api_members.c
   api_slots.c
   api_replace.c

@@ -121,6 +121,8 @@ static void member_doing(json_t *row, const struct agent_member *m)
     document_task(row, m->status);
     document_query_error(row, m->status);
     archive_document(row, &m->status->archive);
+    json_add_text(row, "config_refused", m->status->config_refused);
+    json_add_text(row, "config_fallback", m->status->config_fallback);
     if (m->status->state != PG_RUNNING || m->status->query_error[0] != 0 ||
         (m->status->role == ROLE_REPLICA && !m->status->streaming && !m->status->in_archive_recovery))
         json_add_text(row, "reason", m->status->reason);

@@ -146,7 +146,10 @@ static void restart_cb(void *ctx, int err, const char *words)
     if (!pending_called(op))
         return;
     pending_end(op);
-    if (err == 0)
+    if (err == 0 && agent_facts(r->http->agent)->config_fallback[0] != 0)
+        reply_textf(r, 503, "restart failed: PostgreSQL runs with the last working configuration: %s",
+                    agent_facts(r->http->agent)->config_fallback);
+    else if (err == 0)
         reply_text(r, 200, "restarted successfully");
     else
         reply_restart_refused(r, err, words);

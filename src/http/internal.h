@@ -357,6 +357,8 @@ void api_explain(struct http_request *r);
 void api_dashboard(struct http_request *r);
 void api_history(struct http_request *r);
 void api_config(struct http_request *r);
+void api_config_status(struct http_request *r);
+void api_check_config(struct http_request *r);
 void api_state(struct http_request *r);
 void api_raft(struct http_request *r);
 void api_slots(struct http_request *r);
@@ -403,6 +405,7 @@ struct http {
     const struct port_clock *clock;
     const struct config *config;
     struct agent *agent; /* NULL once closing */
+    struct pg *pg;
     struct log *log;
     const struct local_status *local;
     void (*reload)(void *ctx);

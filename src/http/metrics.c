@@ -238,6 +238,10 @@ static void metrics_ours(struct metrics *m, struct http *h)
     gauge(m, "pgquorum_wal_gone",
           "1 if the primary has removed WAL that this standby needs, 0 otherwise.",
           agent_wal_gone(h->agent));
+    gauge(m, "pgquorum_config_refused", "1 if PostgreSQL refuses a part of its configuration, 0 otherwise.",
+          agent_self(h->agent)->config_refused[0] != 0);
+    gauge(m, "pgquorum_config_fallback", "1 if PostgreSQL runs with the last working configuration, 0 otherwise.",
+          agent_self(h->agent)->config_fallback[0] != 0);
     gauge(m, "pgquorum_epoch", "Epoch of the leader lock: grows by one with each failover and switchover.",
           agent_state(h->agent)->lock.epoch);
     gauge(m, "pgquorum_raft_term", "Raft term.", e != NULL ? engine_term(e) : 0);

@@ -17,6 +17,8 @@ static const struct route routes[] = {
     {HTTP_METHOD_GET, "cluster", api_cluster, false},
     {HTTP_METHOD_GET, "history", api_history, false},
     {HTTP_METHOD_GET, "config", api_config, false},
+    {HTTP_METHOD_GET, "config-status", api_config_status, false},
+    {HTTP_METHOD_POST, "check-config", api_check_config, false},
     {HTTP_METHOD_GET, "metrics", api_metrics, false},
     {HTTP_METHOD_GET, "failsafe", api_failsafe, false},
     {HTTP_METHOD_GET, "state", api_state, false},

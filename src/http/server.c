@@ -173,6 +173,7 @@ int http_new(const struct http_config *cfg, struct http **ret, char *errmsg)
     h->agent = cfg->agent;
     h->log = cfg->log;
     h->local = cfg->local;
+    h->pg = cfg->pg;
     h->reload = cfg->reload;
     h->relay = cfg->relay;
     h->ctx = cfg->ctx;

@@ -143,11 +143,10 @@ static void check_filter(const char *text, const char *name)
 
     buf_init(&once, SIZE_MAX / 2);
     buf_init(&twice, SIZE_MAX / 2);
-    dropped = name == NULL ? pgconf_filter_auto(text, NULL, &once) : pgconf_drop(text, name, &once);
+    dropped = pgconf_filter_auto(text, name, &once);
     assert(once.len <= strlen(text));
     assert(dropped == (once.len < strlen(text)));
-    dropped = name == NULL ? pgconf_filter_auto(buf_cstr(&once), NULL, &twice)
-                           : pgconf_drop(buf_cstr(&once), name, &twice);
+    dropped = pgconf_filter_auto(buf_cstr(&once), name, &twice);
     assert(!dropped);
     assert(twice.len == once.len);
     buf_close(&once);

@@ -1,5 +1,7 @@
 #include "fake_agent.h"
 
+#include "pgquorum/conf_report.h"
+
 #include "pgquorum/view.h"
 
 #include <assert.h>
@@ -385,4 +387,17 @@ void agent_let_go(struct agent *a, const char *name, uint64_t for_ms)
 {
     assert(for_ms > 0);
     snprintf(a->let_go, sizeof a->let_go, "%s", name);
+}
+
+/* The rig has no PostgreSQL, so the server never calls these. */
+json_t *conf_report_current(struct pg *pg)
+{
+    (void)pg;
+    abort();
+}
+
+int conf_report_check(struct pg *pg, const struct dynconf *candidate, void (*cb)(void *ctx, json_t *report), void *ctx)
+{
+    (void)pg, (void)candidate, (void)cb, (void)ctx;
+    abort();
 }

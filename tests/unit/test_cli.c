@@ -994,6 +994,8 @@ static void config_has_versions(void **state)
     assert_non_null(strstr(last_request(f), "If-Match: \"12\"\r\n"));
 }
 
+#define RESTART_NEEDED "  needs a restart: postgresql.parameters.max_connections on n1, n2\n"
+
 static void config_is_edited(void **state)
 {
     static const char diff[] =
@@ -1009,14 +1011,19 @@ static void config_is_edited(void **state)
     on(f, "PUT", "/config", 200, "{}", NULL);
     on(f, "PUT", "/config", 412, "the configuration was changed by somebody else", NULL);
     on(f, "PUT", "/config", 400, "ttl: expected a number", NULL);
-    snprintf(expected, sizeof(expected), "%sApply these changes? [y/N]: Configuration changed\n",
+    on(f, "POST", "/check-config", 200, "{\"contexts\": {\"max_connections\": \"postmaster\"}}", NULL);
+    on(f, "GET", "/config-status", 200, "{\"loaded\": true, \"pending_restart_reason\": {\"max_connections\": {}}}", NULL);
+    snprintf(expected, sizeof(expected),
+             "%s" RESTART_NEEDED "Apply these changes? [y/N]: Configuration changed\n  applied: loop_wait\n" RESTART_NEEDED
+             "  applied: postgresql.parameters.a.b\n  applied: standby_cluster.host\n  applied: standby_cluster.port\n"
+             "To restart the members: pgquorum restart --rolling --pending\n",
              diff);
     assert_run(f, 0, "y\n",
                "edit-config -s loop_wait=null -p max_connections=200 -s "
                "postgresql.parameters.a.b=1 -s standby_cluster.host=h -s standby_cluster.port=5432",
                expected, "");
-    assert_non_null(strstr(last_request(f), "\r\nIf-Match: \"17\"\r\n"));
-    assert_string_equal(request_body(last_request(f)),
+    assert_non_null(strstr(request_seen(f, "PUT"), "\r\nIf-Match: \"17\"\r\n"));
+    assert_string_equal(request_body(request_seen(f, "PUT")),
                         "{\"ttl\": 3, \"postgresql\": {\"use_pg_rewind\": true, \"parameters\": "
                         "{\"max_connections\": 200, \"a.b\": 1}}, \"standby_cluster\": {\"host\": "
                         "\"h\", \"port\": 5432}}");
@@ -1043,8 +1050,13 @@ static void config_is_replaced(void **state)
     file_write(f, "new.yml", path, "ttl: 30\npause: true\n");
     /* replace, then apply, then set */
     snprintf(line, sizeof(line), "edit-config -q --force -s ttl=31 --apply - --replace %s", path);
-    assert_run(f, 0, "ttl: 5\npause: null\nx: {y: 1}\n", line, "Configuration changed\n", "");
-    assert_string_equal(request_body(last_request(f)), "{\"ttl\": 31, \"x\": {\"y\": 1}}");
+    assert_run(f, 0, "ttl: 5\npause: null\nx: {y: 1}\n", line,
+               "Configuration changed\n  unknown: x: it has no effect\n"
+               "  not checked on n1: no such route\n  not checked on n2: no such route\n"
+               "  not confirmed by n1: `pgquorum list` shows its result\n"
+               "  not confirmed by n2: `pgquorum list` shows its result\n",
+               "");
+    assert_string_equal(request_body(request_seen(f, "PUT")), "{\"ttl\": 31, \"x\": {\"y\": 1}}");
     unlink(path);
     snprintf(line, sizeof(line), "edit-config --replace %s", path);
     assert_int_equal(run(f, "", line), 1);
@@ -1067,7 +1079,7 @@ static void config_by_editor(void **state)
     assert_run(f, 0, "y\n", "edit-config",
                "--- \n+++ \n@@ -3,4 +3,4 @@\n   parameters:\n     max_connections: 100\n   "
                "use_pg_rewind: true\n-ttl: 3\n+ttl: 4\nApply these changes? [y/N]: Configuration "
-               "changed\n",
+               "changed\n  applied: ttl\n",
                "");
     unlink(editor);
     free(f->vars[--f->vars_nr]);
@@ -1231,6 +1243,9 @@ static void members_are_chosen(void **state)
     assert_string_equal(f->err, "Error: other is neither the cluster demo nor one of its members\n");
 }
 
+#define STREAMING                                                                                  \
+    "{\"state\": \"running\", \"role\": \"replica\", \"replication_state\": \"streaming\"}"
+
 static void restart_dialogue(void **state)
 {
     struct fixture *f = *state;
@@ -1240,12 +1255,13 @@ static void restart_dialogue(void **state)
     on(f, "POST", "/restart", 503, "restart conditions are not satisfied", NULL);
     on(f, "POST", "/restart", 202, "Restart scheduled", NULL);
     on(f, "POST", "/restart", 409, "", NULL);
+    on(f, "GET", "/patroni", 200, STREAMING, NULL);
     assert_run(f, 1, "\ny\n15.5\n", "restart demo --timeout 10",
                TABLE
                "When should the restart take place (e.g. 2030-01-01T10:00)  [now]: " SURE
                "restart members n1, n2? [y/N]: Restart if the PostgreSQL version is less than "
-               "provided (e.g. 9.5.2)  []: Success: restart on member n1\nFailed: restart for "
-               "member n2, status code=503, (restart conditions are not satisfied)\n",
+               "provided (e.g. 9.5.2)  []: Success: restart on member n2\nFailed: restart for "
+               "member n1, status code=503, (restart conditions are not satisfied)\n",
                "");
     assert_string_equal(request_body(last_request(f)),
                         "{\"postgres_version\": \"15.5\", \"timeout\": \"10\"}");

@@ -1,3 +1,4 @@
+#include "conf_judge.h"
 #include "pg_internal.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/pgconf.h"
@@ -339,10 +340,8 @@ static void test_lines(void **state)
     buf_clear(&out);
     assert_true(pgconf_filter_auto("a = 1\nB = 2\n", "b", &out));
     assert_string_equal(buf_cstr(&out), "a = 1\n");
-    buf_clear(&out);
-    assert_true(pgconf_drop(text, "LAST", &out));
-    assert_null(strstr(buf_cstr(&out), "last"));
-    assert_false(pgconf_drop(text, "las", &out));
+    assert_true(pgconf_bad_parameter("invalid value for parameter \"TimeZone\": \"x\"", name, sizeof(name)));
+    assert_string_equal(name, "timezone");
     assert_true(pgconf_bad_parameter("LOG:  unrecognized configuration parameter \"foo\" in file "
                                      "\"/x\" line 3\nFATAL: ...",
                                      name, sizeof(name)));
@@ -641,7 +640,8 @@ static void write_files(struct node *node, bool standby, bool remote)
 
     node->pg->upstream.remote = remote;
     json_decref(settings_files(node->pg, standby, files));
-    files->check = false; /* there is no server program to ask */
+    conf_judge_free(files->judge); /* there is no server program to ask */
+    files->judge = NULL;
     node->done = false;
     job_submit(node->pg, &files->job, on_written);
     while (!node->done)

@@ -1,6 +1,7 @@
 /* Work in the thread pool, and lists of file actions: what has to happen in the data directory is
  * put together on the loop as plain data and carried out there, where a slow disk hurts nobody. */
 
+#include "conf_judge.h"
 #include "group_access.h"
 #include "pg_internal.h"
 
@@ -9,12 +10,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 enum { FILE_LEN_MAX = 4 << 20, TREE_DEPTH_MAX = 64 };
@@ -92,8 +91,7 @@ int file_failed(struct job *job, const char *what, const char *path)
     return job->err;
 }
 
-/* Whole file as a fresh C string; NULL with errno. */
-static char *file_read(const char *path, size_t *ret_len)
+char *file_read(const char *path, size_t *ret_len)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC), saved;
     char *text = NULL;
@@ -236,82 +234,20 @@ static int do_write(struct files *files, const struct file_action *a, bool sync)
     return write_atomically(&files->job, a->path, a->text, a->mode, sync);
 }
 
-/* What the server program says about a configuration file: 0 fine, 1 with its words, -1 cannot ask.
- */
-static int ask_server(const struct files *files, const char *conf, struct buf *errors)
-{
-    char option[PG_PATH_LEN + 32], bytes[4096];
-    const char *argv[] = {files->check_exe, "-C", "data_directory", "-D", files->check_dir,
-                          option, "--lc_messages=C", "--log_min_messages=warning", NULL}; /* its messages are parsed */
-    posix_spawn_file_actions_t actions;
-    char **env = child_environ(NULL, true, false);
-    int fds[2], status = -1;
-    ssize_t n;
-    pid_t pid;
-
-    snprintf(option, sizeof(option), "--config-file=%s", conf);
-    if (env == NULL || pipe2(fds, O_CLOEXEC) != 0) {
-        free(env);
-        return -1;
-    }
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
-    posix_spawn_file_actions_addopen(&actions, 1, "/dev/null", O_WRONLY, 0);
-    posix_spawn_file_actions_adddup2(&actions, fds[1], 2);
-    if (posix_spawnp(&pid, argv[0], &actions, NULL, (char **)(uintptr_t)argv, env) != 0)
-        pid = -1;
-    posix_spawn_file_actions_destroy(&actions);
-    free(env);
-    close(fds[1]);
-    while (pid > 0 && ((n = read(fds[0], bytes, sizeof(bytes))) > 0 || (n < 0 && errno == EINTR))) {
-        if (n > 0)
-            buf_append(errors, bytes, (size_t)n);
-    }
-    close(fds[0]);
-    if (pid <= 0)
-        return -1;
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        ;
-    return status == 0 ? 0 : 1;
-}
-
-/* "A bad parameter must never keep PostgreSQL from starting" (configuration.md 7): one unknown name
- * makes the server ignore the whole file on a reload and refuse to start. So a new set of
- * parameters is shown to the server program first, and what it names is left out. */
 static int do_conf(struct files *files, const struct file_action *a)
 {
-    struct file_action copy = *a;
-    char candidate[PG_PATH_LEN + 16], name[128];
-    struct buf text, errors, next;
-    int rv = 0;
+    struct file_action accepted = *a;
+    struct buf text;
+    int rv;
 
-    if (!files->check)
+    if (files->judge == NULL)
         return do_write(files, a, false);
     buf_init(&text, FILE_LEN_MAX);
-    buf_init(&errors, 1 << 16);
-    buf_append(&text, a->text, strlen(a->text));
-    snprintf(candidate, sizeof(candidate), "%s.check", a->path);
-    for (unsigned tries = 0; tries < 64 && rv == 0; tries++) {
-        buf_clear(&errors);
-        rv = write_atomically(&files->job, candidate, buf_cstr(&text), 0600, false);
-        if (rv != 0 || ask_server(files, candidate, &errors) != 1 ||
-            !pgconf_bad_parameter(buf_cstr(&errors), name, sizeof(name)))
-            break;
-        buf_init(&next, FILE_LEN_MAX);
-        if (!pgconf_drop(buf_cstr(&text), name, &next)) {
-            buf_close(&next);
-            break; /* not from here: the operator's own file */
-        }
-        buf_append(&files->refused, name, strlen(name) + 1);
-        buf_close(&text);
-        text = next;
-    }
-    (void)unlink(candidate);
-    copy.text = (char *)(uintptr_t)buf_cstr(&text);
-    if (rv == 0 && !text.failed)
-        rv = do_write(files, &copy, false);
+    rv = conf_judge_parameters(files->judge, &files->job, a->path, a->text, &text);
+    accepted.text = (char *)(uintptr_t)buf_cstr(&text);
+    if (rv == 0)
+        rv = do_write(files, &accepted, false);
     buf_close(&text);
-    buf_close(&errors);
     return rv;
 }
 
@@ -625,6 +561,8 @@ static int do_action(struct files *files, const struct file_action *a)
         return do_write(files, a, false);
     case FILE_CONF:
         return do_conf(files, a);
+    case FILE_ACCESS:
+        return files->judge == NULL || conf_judge_access(files->judge, a->other, a->path, a->text) ? do_write(files, a, false) : 0;
     case FILE_MARK:
         return do_write(files, a, true);
     case FILE_ENSURE:
@@ -710,7 +648,7 @@ static void files_close(struct job *job)
         free(a->other);
         free(a->text);
     }
-    buf_close(&files->refused);
+    conf_judge_free(files->judge);
 }
 
 struct files *files_new(void)
@@ -721,7 +659,6 @@ struct files *files_new(void)
         return NULL;
     files->job.in_turn = true; /* two must never write the same file at once */
     files->job.close = files_close;
-    buf_init(&files->refused, 1 << 14);
     return files;
 }
 

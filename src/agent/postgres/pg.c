@@ -33,6 +33,7 @@ void pg_run_move(struct pg *pg, enum pg_run next)
     assert(run_next[pg->facts.run] & BIT(next));
     pg->facts.run = next;
     start_log_run_changed(pg);
+    in_effect_run_changed(pg);
     assert((next == PG_RUN_NONE) == (pg->process.pid == 0));
 }
 
@@ -511,6 +512,7 @@ void pg_reconfigure(struct pg *pg, const struct config *config)
         return;
     }
     pg->settings.reload_forced = true;
+    conf_check_again(pg);
     settings_apply(pg);
 }
 
@@ -546,6 +548,9 @@ void pg_free(struct pg *pg)
     assert(pg->open_handles == 0);
     json_decref(pg->dynamic);
     json_decref(pg->standby_cluster);
+    json_decref(pg->conf_check.refused);
+    in_effect_close(pg);
+    fallback_close(pg);
     free(pg->sync_names);
     free(pg->archive.command);
     free(pg->facts.pending_restart_reason);

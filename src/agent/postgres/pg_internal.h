@@ -4,8 +4,11 @@
 #include "archiver.h"
 #include "backlog.h"
 #include "clone_result.h"
+#include "conf_check.h"
+#include "fallback.h"
 #include "file_status.h"
 #include "history_archive.h"
+#include "in_effect.h"
 #include "pgquorum/adopted.h"
 #include "pgquorum/config.h"
 #include "pgquorum/guard.h"
@@ -139,7 +142,8 @@ int job_submit(struct pg *pg, struct job *job, void (*done)(struct pg *pg, struc
 
 enum file_kind {
     FILE_WRITE,  /* text, atomically, only when the contents differ */
-    FILE_CONF,   /* same for postgresql.conf; what the server would refuse is left out (`check`) */
+    FILE_CONF,   /* same for postgresql.conf; what the server would refuse keeps its value (`judge`) */
+    FILE_ACCESS, /* same for the list `other`, pg_hba or pg_ident; a file that the server would refuse is not written */
     FILE_ENSURE, /* create when missing; it is given `text` while it is empty */
     FILE_TOUCH,  /* create empty or truncate */
     FILE_REMOVE, /* when it exists */
@@ -178,11 +182,8 @@ struct files {
     unsigned n;
     bool failed;         /* an action could not be added: out of memory */
     bool changed;        /* a FILE_WRITE, FILE_ORIGINAL or FILE_AUTO changed something */
-    bool check;          /* FILE_CONF asks the server program first */
-    uint64_t check_hash; /* of the parameters it is asked about */
-    char check_exe[PG_PATH_LEN], check_dir[PG_PATH_LEN];
+    struct conf_judge *judge; /* owned; NULL: the texts have been judged before */
     char waldir[PG_PATH_LEN]; /* where initdb or a copy is told to put the WAL, "" inside the data directory */
-    struct buf refused; /* names it refused, NUL-terminated one behind the other */
 };
 struct files *files_new(void);
 /* Texts are copied. */
@@ -191,6 +192,7 @@ void files_add(struct files *files, enum file_kind kind, const char *path, const
 /* In the pool. Write a temporary file beside and rename it. No sync unless asked: the generated files are compared and
  * written again before every start, and the rename keeps readers from half a file. 0, or job->err with words. */
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync);
+char *file_read(const char *path, size_t *ret_len); /* in the pool: the whole file, to be freed; NULL with errno */
 bool file_head(const char *path, char *ret, size_t len); /* in the pool: the first bytes as a string; false: unreadable */
 bool directory_synced(const char *path); /* in the pool; false: it could not be */
 int directory_clear(struct job *job, const char *path); /* in the pool; follows no links; 0, or job->err */
@@ -375,15 +377,18 @@ struct settings {
     uv_timer_t timer;   /* pending restarts are asked for a while after a reload */
     struct sql *sql;
     uint64_t warned_hash;
-    uint64_t checked_hash; /* parameters that the server program has seen */
-    struct buf refused;    /* ... and what it refused of them */
 };
 int settings_init(struct pg *pg);
 /* Add everything that has to be written for a server in this role. Parameters as used for the
  * command line are returned as a new reference. */
 json_t *settings_files(struct pg *pg, bool standby, struct files *files);
-/* After the files are written: remember what the server program said. */
-void settings_written(struct pg *pg, struct files *files);
+/* The generated postgresql.conf, and the file that it includes. */
+void settings_conf_path(const struct pg *pg, char ret[PG_PATH_LEN]);
+void settings_include(const struct pg *pg, char ret[PG_PATH_LEN]);
+/* The lines of "pg_hba" or "pg_ident" for a role; NULL none. */
+const json_t *settings_access_list(const struct pg *pg, const char *setting, const char *role);
+/* The running server has the newest settings, and has been asked about them. */
+bool settings_loaded(const struct pg *pg);
 /* "--config-file=..." for the server program. */
 void settings_config_option(const struct pg *pg, char ret[PG_PATH_LEN + 32]);
 /* Apply wants to the running server in the background. */
@@ -748,6 +753,9 @@ struct pg {
     struct file_status file_status;
     struct startup_watch startup;
     struct settings settings;
+    struct conf_check conf_check;
+    struct in_effect in_effect;
+    struct fallback fallback;
     bool vanished; /* the data directory is empty, and a server has run on it in this life of the agent */
     struct op op;
     struct clone clone;

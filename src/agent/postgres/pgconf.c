@@ -114,6 +114,11 @@ static const struct controlled *controlled_find(const char *name)
     return NULL;
 }
 
+bool pgconf_is_controlled(const char *name)
+{
+    return controlled_find(name) != NULL;
+}
+
 static bool controlled_known(const struct controlled *parameter, unsigned major)
 {
     return major >= parameter->since && (parameter->until == 0 || major < parameter->until);
@@ -207,6 +212,20 @@ static int put(json_t *object, const char *name, const char *value)
     return json_object_set_new(object, key, json_string(value));
 }
 
+static void refuse_controlled(const struct pgconf_in *in, const struct controlled *parameter)
+{
+    static const char *const expected[] = {[CHECK_BOOL] = "on or off", [CHECK_TRUE] = "on", [CHECK_WAL_LEVEL] = "replica or logical"};
+    bool size = parameter->check == CHECK_SIZE;
+    char text[64];
+
+    if (size || parameter->check == CHECK_INT)
+        snprintf(text, sizeof(text), "expected %s of at least %" PRId64 "%s", size ? "a size" : "an integer", parameter->min,
+                 size ? "MB" : "");
+    else
+        snprintf(text, sizeof(text), "expected %s", expected[parameter->check]);
+    (void)put(in->refused, parameter->name, text);
+}
+
 static int put_controlled(const struct pgconf_in *in, json_t *out, struct buf *warnings)
 {
     const json_t *parameters = json_object_get(in->dynamic, "parameters");
@@ -231,7 +250,8 @@ static int put_controlled(const struct pgconf_in *in, json_t *out, struct buf *w
         if (value != NULL && controlled_accepts(parameter, value))
             (void)controlled_text(parameter, value, text, sizeof(text));
         else if (value != NULL && pgconf_scalar(value, text, sizeof(text))) {
-            warn(warnings, parameter->name, text, "not accepted, the default is used");
+            warn(warnings, parameter->name, text, "not accepted");
+            refuse_controlled(in, parameter);
             snprintf(text, sizeof(text), "%s", parameter->def);
         }
         if (parameter->check == CHECK_WAL_LEVEL && strcasecmp(text, "hot_standby") == 0)
@@ -242,32 +262,43 @@ static int put_controlled(const struct pgconf_in *in, json_t *out, struct buf *w
     return rv;
 }
 
+static const struct {
+    const char *name;
+    size_t at;
+} raised[] = {
+    {"max_connections", offsetof(struct controldata, max_connections)},
+    {"max_worker_processes", offsetof(struct controldata, max_worker_processes)},
+    {"max_wal_senders", offsetof(struct controldata, max_wal_senders)},
+    {"max_prepared_transactions", offsetof(struct controldata, max_prepared_transactions)},
+    {"max_locks_per_transaction", offsetof(struct controldata, max_locks_per_transaction)},
+};
+
+int64_t pgconf_control_limit(const struct controldata *control, const char *name)
+{
+    for (size_t i = 0; i < sizeof(raised) / sizeof(raised[0]); i++) {
+        if (strcmp(raised[i].name, name) == 0)
+            return control != NULL && control->has_limits ? *(const int64_t *)((const char *)control + raised[i].at) : 0;
+    }
+    return -1;
+}
+
 /* "standby: the values of these must not be smaller than on the primary, else it refuses to start."
  */
-static int raise_limits(const struct pgconf_in *in, json_t *out)
+int pgconf_raise_limits(const struct pgconf_in *in, json_t *out)
 {
-    const struct controldata *limits = in->limits;
-    const struct {
-        const char *name;
-        int64_t min;
-    } raised[] = {
-        {"max_connections", limits->max_connections},
-        {"max_worker_processes", limits->max_worker_processes},
-        {"max_wal_senders", limits->max_wal_senders},
-        {"max_prepared_transactions", limits->max_prepared_transactions},
-        {"max_locks_per_transaction", limits->max_locks_per_transaction},
-    };
     int rv = 0;
 
+    if (!in->standby || in->limits == NULL || !in->limits->has_limits)
+        return 0;
     for (size_t i = 0; i < sizeof(raised) / sizeof(raised[0]); i++) {
         const json_t *value = json_object_get(out, raised[i].name);
-        int64_t number;
+        int64_t number, min = pgconf_control_limit(in->limits, raised[i].name);
         char text[32];
         bool configured = value != NULL && value_parse_int(value, NULL, &number);
 
-        if (configured && number >= raised[i].min)
+        if (configured && number >= min)
             continue;
-        snprintf(text, sizeof(text), "%" PRId64, raised[i].min);
+        snprintf(text, sizeof(text), "%" PRId64, min);
         if (configured && in->held != NULL)
             rv |= json_object_set_new(in->held, raised[i].name, json_pack("{s:s, s:o}", "old_value", text, "new_value",
                                                                           json_sprintf("%" PRId64, number)));
@@ -412,7 +443,7 @@ static bool name_is_plain(const char *name)
     return end != NULL && *end == '\0' && end - name <= 100;
 }
 
-static int put_free(json_t *out, const json_t *parameters, struct buf *warnings)
+static int put_free(const struct pgconf_in *in, json_t *out, const json_t *parameters, struct buf *warnings)
 {
     char text[VALUE_LEN];
     const char *key;
@@ -427,12 +458,14 @@ static int put_free(json_t *out, const json_t *parameters, struct buf *warnings)
             continue;
         if (!name_is_plain(key)) {
             warn(warnings, key, "", "no parameter name, left out");
+            (void)put(in->refused, key, "not a valid parameter name");
             continue;
         }
         if (json_is_null(value))
             continue;
         if (!pgconf_scalar(value, text, sizeof(text)) || strpbrk(text, "\n\r") != NULL) {
             warn(warnings, key, "", "no usable value, left out");
+            (void)put(in->refused, key, "expected a single value on one line");
             continue;
         }
         rv |= put(out, key, text);
@@ -463,7 +496,7 @@ static int put_role(const struct pgconf_in *in, json_t *out, struct buf *warning
             if (controlled_find(key) != NULL)
                 warn(warnings, key, "", "must be the same in every role, ignored for one");
         }
-        rv |= put_free(out, parameters, warnings);
+        rv |= put_free(in, out, parameters, warnings);
     }
     return rv;
 }
@@ -505,14 +538,13 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
     assert(in->listen_addresses != NULL);
     if (out == NULL)
         return NULL;
-    rv |= put_free(out, json_object_get(in->dynamic, "parameters"), warnings);
-    rv |= put_free(out, json_object_get(in->local, "parameters"), warnings);
+    rv |= put_free(in, out, json_object_get(in->dynamic, "parameters"), warnings);
+    rv |= put_free(in, out, json_object_get(in->local, "parameters"), warnings);
     rv |= put_role(in, out, warnings);
     rv |= put_controlled(in, out, warnings);
     if (rv == 0)
         warn_local(in, out, warnings);
-    if (in->standby && in->limits != NULL && in->limits->has_limits)
-        rv |= raise_limits(in, out);
+    rv |= pgconf_raise_limits(in, out);
     if (in->standby && !in->archive_only)
         rv |= put_default(out, "wal_retrieve_retry_interval", "200ms");
     /* A crashed backend ends the server. The agent hears of it at once and hands over to a standby that has
@@ -691,11 +723,6 @@ bool pgconf_filter_auto(const char *text, const char *also, struct buf *out)
     return filter_lines(text, drop_ours, also, out);
 }
 
-bool pgconf_drop(const char *text, const char *name, struct buf *out)
-{
-    return filter_lines(text, drop_name, name, out);
-}
-
 bool pgconf_bad_parameter(const char *errors, char *ret_name, size_t len)
 {
     const char *at = strstr(errors, "parameter \"");
@@ -707,7 +734,8 @@ bool pgconf_bad_parameter(const char *errors, char *ret_name, size_t len)
     word = strcspn(at, "\"\n");
     if (word == 0 || word >= len || at[word] != '"')
         return false;
-    memcpy(ret_name, at, word);
+    for (size_t i = 0; i < word; i++) /* TimeZone, DateStyle */
+        ret_name[i] = (char)tolower((unsigned char)at[i]);
     ret_name[word] = '\0';
     return name_is_plain(ret_name);
 }

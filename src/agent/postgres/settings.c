@@ -323,19 +323,23 @@ static void add_socket_dirs(const json_t *parameters, struct files *files)
     }
 }
 
+const json_t *settings_access_list(const struct pg *pg, const char *setting, const char *role)
+{
+    char key[64];
+
+    snprintf(key, sizeof(key), "%s_%s", setting, role);
+    return pg_setting(pg, pg_setting(pg, key) != NULL ? key : setting);
+}
+
 static void add_lines(struct pg *pg, struct files *files, const json_t *parameters,
                       const char *parameter, const char *role, const char *setting, const char *file)
 {
-    const json_t *list;
+    const json_t *list = settings_access_list(pg, setting, role);
     char path[PG_PATH_LEN];
     struct buf text;
 
     if (json_object_get(parameters, parameter) != NULL)
         return; /* the operator's own file */
-    snprintf(path, sizeof(path), "%s_%s", setting, role);
-    list = pg_setting(pg, path);
-    if (list == NULL)
-        list = pg_setting(pg, setting);
     join(path, pg->config_dir, file);
     buf_init(&text, TEXT_MAX);
     if (!json_is_array(list) || json_array_size(list) == 0) {
@@ -347,33 +351,48 @@ static void add_lines(struct pg *pg, struct files *files, const json_t *paramete
         return;
     }
     pgconf_lines(list, &text);
-    files_add(files, FILE_WRITE, path, NULL, buf_cstr(&text), 0600, false);
+    if (!conf_check_keeps(pg, files, setting))
+        files_add(files, FILE_ACCESS, path, setting, buf_cstr(&text), 0600, false);
     buf_close(&text);
+}
+
+static const char *base_name(const struct pg *pg)
+{
+    const char *base = pg->config->postgresql.config_base_name;
+
+    return base != NULL ? base : "postgresql";
+}
+
+void settings_conf_path(const struct pg *pg, char ret[PG_PATH_LEN])
+{
+    snprintf(ret, PG_PATH_LEN, "%.900s/%.80s.conf", pg->config_dir, base_name(pg));
+}
+
+void settings_include(const struct pg *pg, char ret[PG_PATH_LEN])
+{
+    if (pg->config->postgresql.custom_conf != NULL)
+        snprintf(ret, PG_PATH_LEN, "%s", pg->config->postgresql.custom_conf);
+    else
+        snprintf(ret, PG_PATH_LEN, "%.900s.base.conf", base_name(pg));
 }
 
 void settings_config_option(const struct pg *pg, char ret[PG_PATH_LEN + 32])
 {
-    const char *base = pg->config->postgresql.config_base_name;
+    char conf[PG_PATH_LEN];
 
-    snprintf(ret, PG_PATH_LEN + 32, "--config-file=%.900s/%.80s.conf", pg->config_dir,
-             base != NULL ? base : "postgresql");
+    settings_conf_path(pg, conf);
+    snprintf(ret, PG_PATH_LEN + 32, "--config-file=%s", conf);
 }
 
 static void add_base(struct pg *pg, struct files *files, char ret_include[PG_PATH_LEN],
                      char ret_conf[PG_PATH_LEN])
 {
-    const struct config_postgresql *postgresql = &pg->config->postgresql;
-    const char *base =
-        postgresql->config_base_name != NULL ? postgresql->config_base_name : "postgresql";
-    char name[PG_PATH_LEN], path[PG_PATH_LEN];
+    char path[PG_PATH_LEN];
 
-    snprintf(name, sizeof(name), "%s.conf", base);
-    join(ret_conf, pg->config_dir, name);
-    if (postgresql->custom_conf != NULL) {
-        snprintf(ret_include, PG_PATH_LEN, "%s", postgresql->custom_conf);
+    settings_conf_path(pg, ret_conf);
+    settings_include(pg, ret_include);
+    if (pg->config->postgresql.custom_conf != NULL)
         return;
-    }
-    snprintf(ret_include, PG_PATH_LEN, "%.900s.base.conf", base);
     join(path, pg->config_dir, ret_include);
     files_add(files, FILE_ORIGINAL, ret_conf, path, NULL, 0600, false);
 }
@@ -390,51 +409,6 @@ static void remark(struct pg *pg, struct buf *warnings)
     for (line = strtok_r((char *)warnings->bytes, "\n", &at); line != NULL;
          line = strtok_r(NULL, "\n", &at))
         log_warning(pg->cfg.log, "%s", line);
-}
-
-/* What the server program has refused of these very parameters is left out from the start;
- * parameters it has not seen are shown to it first. The agent's own change often and are always
- * right. */
-static void add_check(struct pg *pg, json_t *parameters, struct files *files)
-{
-    struct settings *settings = &pg->settings;
-    json_t *shown = json_copy(parameters);
-    char *text;
-
-    (void)json_object_del(shown, "pgquorum.epoch");
-    (void)json_object_del(shown, "synchronous_standby_names");
-    (void)json_object_del(shown, "synchronized_standby_slots");
-    text = json_dumps(shown, JSON_COMPACT | JSON_SORT_KEYS);
-    json_decref(shown);
-    if (text == NULL)
-        return;
-    files->check_hash = (uint64_t)crc32c(1, text, strlen(text)) << 32 | (uint32_t)strlen(text);
-    free(text);
-    if (files->check_hash == settings->checked_hash) {
-        const char *name = (const char *)settings->refused.bytes;
-
-        for (size_t at = 0; at < settings->refused.len; at += strlen(name + at) + 1)
-            (void)json_object_del(parameters, name + at);
-        return;
-    }
-    files->check = true;
-    pg_bin(pg, "postgres", files->check_exe);
-    snprintf(files->check_dir, sizeof(files->check_dir), "%s", pg->data_dir);
-}
-
-void settings_written(struct pg *pg, struct files *files)
-{
-    struct settings *settings = &pg->settings;
-    const char *name = (const char *)files->refused.bytes;
-
-    if (!files->check || files->job.err != 0)
-        return;
-    settings->checked_hash = files->check_hash;
-    buf_clear(&settings->refused);
-    buf_append(&settings->refused, files->refused.bytes, files->refused.len);
-    for (size_t at = 0; at < files->refused.len; at += strlen(name + at) + 1)
-        log_warning(pg->cfg.log, "PostgreSQL refuses parameter %s as configured: left out",
-                    name + at);
 }
 
 /* Ours on the upstream; none there unless it is named, when it is of another cluster. */
@@ -491,6 +465,7 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
         .awaited_slots = pg->slots.awaited,
         .limits = standby && pg->control.has_limits ? &pg->control : NULL,
         .held = json_object(),
+        .refused = json_object(),
     };
     json_t *parameters, *recovery;
 
@@ -512,7 +487,7 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
     parameters = pgconf_parameters(&in, &warnings);
     recovery = pg->settings.restoring != NULL ? json_incref(pg->settings.restoring) : pgconf_recovery(&in);
     if (parameters != NULL && recovery != NULL) {
-        add_check(pg, parameters, files);
+        conf_check_plan(pg, &in, parameters, recovery, files);
         /* the startup process sleeps that long now and then after it has taken the promotion
          * request */
         if (pg->settings.promoting)
@@ -546,6 +521,7 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
     }
     remark(pg, &warnings);
     hold(&pg->settings, in.held);
+    json_decref(in.refused);
     json_decref(recovery);
     buf_close(&text);
     buf_close(&conninfo);
@@ -592,6 +568,7 @@ static void pending_cb(void *ctx, int err, const PGresult *res)
                 reason, PQgetvalue(res, i, 0),
                 json_pack("{s:s, s:s}", "old_value", PQgetvalue(res, i, 1), "new_value", wanted));
         }
+        fallback_pending(pg, reason);
         json_object_update_missing(reason, pg->settings.held);
         free(facts->pending_restart_reason);
         facts->pending_restart = json_object_size(reason) > 0;
@@ -606,7 +583,7 @@ static void pending_cb(void *ctx, int err, const PGresult *res)
     pg->settings.sql = NULL;
 }
 
-static void pending_open_cb(void *ctx, int err, const PGresult *res)
+static void pending_query(struct pg *pg)
 {
     /* The server does not say of a parameter on its command line that the file has another value; and of one that has
      * left the file again it says for ever that it is to change, also when that leads back to the value in use. */
@@ -616,14 +593,17 @@ static void pending_open_cb(void *ctx, int err, const PGresult *res)
         " WHERE s.pending_restart AND (f.setting IS NOT NULL OR"
         " s.source NOT IN ('default', 'override') AND s.boot_val IS DISTINCT FROM s.setting)"
         " OR (s.context = 'postmaster' AND s.source = 'command line' AND lower(f.setting) <> lower(s.setting))";
-    struct pg *pg = ctx;
 
-    (void)res;
-    if (err == 0 && sql_query(pg->settings.sql, query, PENDING_QUERY_MS, pending_cb, pg) == 0)
-        return;
-    sql_free(pg->settings.sql);
-    pg->settings.sql = NULL;
-    pending_failed(pg);
+    if (sql_query(pg->settings.sql, query, PENDING_QUERY_MS, pending_cb, pg) != 0)
+        pending_cb(pg, ERR_CONN, NULL);
+}
+
+static void pending_open_cb(void *ctx, int err, const PGresult *res)
+{
+    if (err == 0)
+        in_effect_read(ctx, pending_query);
+    else
+        pending_cb(ctx, err, res);
 }
 
 /* A second after a reload every process of the server has seen it. */
@@ -701,7 +681,7 @@ static void applied(struct pg *pg, struct job *job)
     settings->running = false;
     if (pg->closing)
         return;
-    settings_written(pg, files);
+    (void)conf_check_written(pg, files);
     if (job->err != 0) {
         log_error(pg->cfg.log, "PostgreSQL's configuration is not written: %s", job->errmsg);
     } else if (pg->process.pid != 0 && (files->changed || settings->reload_forced)) {
@@ -734,6 +714,14 @@ void settings_apply(struct pg *pg)
     settings->running = job_submit(pg, &files->job, applied) == 0;
 }
 
+bool settings_loaded(const struct pg *pg)
+{
+    const struct settings *settings = &pg->settings;
+
+    return pg->facts.run == PG_RUN_UP && pg->in_effect.contexts != NULL && may_apply(pg) && !settings->running &&
+           settings->sql == NULL && !uv_is_active((const uv_handle_t *)&settings->timer);
+}
+
 void settings_server_up(struct pg *pg)
 {
     process_server_up(pg);
@@ -751,7 +739,6 @@ int settings_init(struct pg *pg)
     int rv = uv_timer_init(pg->loop, &pg->settings.timer);
 
     pg->settings.timer.data = pg;
-    buf_init(&pg->settings.refused, 1 << 14);
     pg_handle_opened(pg);
     return rv;
 }
@@ -761,6 +748,5 @@ void settings_close(struct pg *pg)
     sql_free(pg->settings.sql);
     pg->settings.sql = NULL;
     json_decref(pg->settings.held);
-    buf_close(&pg->settings.refused);
     uv_close((uv_handle_t *)&pg->settings.timer, pg_handle_closed);
 }

@@ -83,8 +83,22 @@ static int started(struct pg *pg)
     return pg->facts.run == PG_RUN_UP && pg_position_ms(&pg->facts) != 0;
 }
 
+static void look_for_logical(struct pg *pg, int err);
+
+static void start_retry(struct pg *pg, int err)
+{
+    if (err != 0) {
+        pg->op.after_start(pg, err);
+        return;
+    }
+    pg->op.result.errmsg[0] = '\0';
+    seq_start_log(pg, look_for_logical);
+}
+
 static void start_end(struct pg *pg, int err)
 {
+    if (fallback_retry(pg, err, start_retry))
+        return;
     if (err == ERR_TIMEOUT && pg->monitor.errmsg[0] != '\0')
         errmsg_set(pg->op.result.errmsg, "PostgreSQL did not accept connections in time: %s",
                    pg->monitor.errmsg);
@@ -103,7 +117,10 @@ static void spawn(struct pg *pg, int err)
         op->after_start(pg, err);
         return;
     }
-    settings_written(pg, (struct files *)(void *)op->done_job);
+    if (conf_check_written(pg, (struct files *)(void *)op->done_job)) {
+        look_for_logical(pg, 0); /* the arguments may have a value that has just been refused */
+        return;
+    }
     pg->settings.synced = false;
     pg->facts.standby_signal = op->start_standby;
     pg->facts.recovery_signal = false;
@@ -125,6 +142,7 @@ static void spawn(struct pg *pg, int err)
     }
     log_write(pg->cfg.log, pg->start_again ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO, "started PostgreSQL as %s (pid %d)",
               op->start_standby ? "a standby" : "a primary", pg->process.pid);
+    fallback_started(pg);
     op_until(pg, started, 0, start_end);
 }
 
@@ -209,6 +227,7 @@ static void write_files(struct pg *pg, int err)
         keep_wal_level(pg, logical, parameters);
         buf_clear(&op->text);
         op->arguments_nr = pgconf_arguments(parameters, &op->text);
+        op->arguments_nr += fallback_arguments(pg, &op->text);
         json_decref(parameters);
         path_in(path, pg->data_dir, "standby.signal");
         files_add(files, op->start_standby ? FILE_ENSURE : FILE_REMOVE, path, NULL, NULL, 0600,
@@ -290,6 +309,8 @@ void seq_start(struct pg *pg, bool standby, op_next after)
 {
     pg->op.after_start = after;
     pg->op.start_standby = standby;
+    fallback_reset(pg);
+    conf_check_again(pg);
     if (pg->process.pid != 0 || pg->facts.data != PG_DATA_USED)
         op_wait(pg, 0, start_refused); /* what an interrupted clone or rewind left must never run */
     else
@@ -633,7 +654,7 @@ static void epoch_written(struct pg *pg, int err)
         op_end(pg, err);
         return;
     }
-    settings_written(pg, (struct files *)(void *)pg->op.done_job);
+    (void)conf_check_written(pg, (struct files *)(void *)pg->op.done_job);
     seq_promote_reload(pg, pre_promote);
 }
 

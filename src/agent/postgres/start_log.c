@@ -9,6 +9,7 @@
 
 #include "start_log.h"
 
+#include "conf_messages.h"
 #include "failure.h"
 #include "pgquorum/server_log.h"
 
@@ -114,8 +115,11 @@ static void report(struct start_log *log, const char *collector_text)
     void (*done)(struct pg * pg) = log->done;
     char fatal[REASON_LEN], errmsg[ERRMSG_LEN];
     bool found = server_log_fatal(collector_text, pg->process.pid, fatal) ||
-                 server_log_fatal(buf_cstr(&log->text), pg->process.pid, fatal);
+                 server_log_fatal(buf_cstr(&log->text), pg->process.pid, fatal) ||
+                 conf_contradiction(buf_cstr(&log->text), fatal);
+    bool suspect = found && conf_may_be_cause(collector_text, fatal) && conf_may_be_cause(buf_cstr(&log->text), fatal);
 
+    fallback_start_failed(pg, suspect ? fatal : "");
     errmsg_set(errmsg, "PostgreSQL did not start: %s", found ? fatal : "see its log");
     failure_of_start(pg, errmsg);
     if (pg->op.until == NULL) /* no operation waits for this start and would log its failure */

@@ -1,0 +1,120 @@
+#include "conf_check.h"
+
+#include "conf_judge.h"
+#include "pgquorum/utf8.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* The agent's own values change often and are always valid, so they do not count. */
+static uint64_t input_hash(const struct pg *pg, const struct pgconf_in *in, json_t *parameters, json_t *recovery)
+{
+    static const char *const own[] = {"pgquorum.epoch", "synchronized_standby_slots", "primary_conninfo",
+                                      "primary_slot_name"};
+    json_t *values = json_copy(parameters), *all;
+    uint64_t hash = 0;
+    char *text;
+
+    json_object_update(values, recovery);
+    for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++)
+        json_object_del(values, own[i]);
+    if (in->sync_names != NULL)
+        json_object_del(values, "synchronous_standby_names");
+    all = json_pack("[o, O?, O?, O?]", values, in->refused, settings_access_list(pg, "pg_hba", pgconf_role(in)),
+                    settings_access_list(pg, "pg_ident", pgconf_role(in)));
+    text = json_dumps(all, JSON_COMPACT | JSON_SORT_KEYS);
+    if (text != NULL)
+        hash = (uint64_t)crc32c(1, text, strlen(text)) << 32 | (uint32_t)strlen(text);
+    free(text);
+    json_decref(all);
+    return hash;
+}
+
+void conf_check_plan(struct pg *pg, const struct pgconf_in *in, json_t *parameters, json_t *recovery,
+                     struct files *files)
+{
+    uint64_t hash = input_hash(pg, in, parameters, recovery);
+    const char *name;
+    json_t *refusal;
+
+    if (hash != 0 && hash == pg->conf_check.hash) {
+        json_object_foreach(pg->conf_check.refused, name, refusal)
+            json_object_del(in->held, name);
+        conf_judge_apply(pg->conf_check.refused, parameters, recovery);
+        (void)pgconf_raise_limits(in, parameters);
+        return;
+    }
+    files->judge = conf_judge_new(pg, in, ".check");
+    if (files->judge == NULL) {
+        files->failed = true;
+        files->job.err = ERR_NOMEM;
+    } else if (!pg->settings.promoting) { /* a promotion overrides some values, which then go unjudged */
+        files->judge->hash = hash;
+    }
+}
+
+bool conf_check_keeps(const struct pg *pg, const struct files *files, const char *setting)
+{
+    return files->judge == NULL && json_object_get(pg->conf_check.refused, setting) != NULL;
+}
+
+bool conf_check_written(struct pg *pg, const struct files *files)
+{
+    struct conf_check *check = &pg->conf_check;
+    const struct conf_judge *judge = files->judge;
+    const char *name;
+    json_t *refusal;
+
+    if (judge == NULL || files->job.err != 0)
+        return false;
+    json_object_foreach(judge->refused, name, refusal)
+    {
+        if (!json_equal(refusal, json_object_get(check->refused, name)))
+            log_warning(pg->cfg.log, "PostgreSQL refuses %s as configured, so the change is not applied: %s", name,
+                        json_string_value(json_object_get(refusal, "error")));
+    }
+    check->hash = judge->complete ? judge->hash : 0;
+    json_decref(check->refused);
+    check->refused = json_incref(judge->refused);
+    conf_check_publish(pg);
+    return check->hash != 0 && json_object_size(check->refused) > 0;
+}
+
+void conf_check_again(struct pg *pg)
+{
+    if (json_object_size(pg->conf_check.refused) > 0)
+        pg->conf_check.hash = 0;
+}
+
+json_t *conf_check_errors(const struct pg *pg)
+{
+    json_t *errors = json_object(), *refusal;
+    const char *name;
+
+    json_object_foreach(pg->conf_check.refused, name, refusal)
+        json_object_set(errors, name, json_object_get(refusal, "error"));
+    json_object_update_missing(errors, pg->in_effect.errors);
+    return errors;
+}
+
+void conf_check_publish(struct pg *pg)
+{
+    json_t *errors = conf_check_errors(pg), *error;
+    const char *name, *first = NULL;
+    struct buf text;
+
+    buf_init(&text, 1 << 20);
+    json_object_foreach(errors, name, error)
+    {
+        buf_printf(&text, "%s%s", first != NULL ? ", " : "", name);
+        first = first != NULL ? first : json_string_value(error);
+    }
+    if (first != NULL)
+        buf_printf(&text, ": %s", first);
+    snprintf(pg->facts.config_refused, sizeof(pg->facts.config_refused), "%s", buf_cstr(&text));
+    utf8_sanitize(pg->facts.config_refused, strlen(pg->facts.config_refused));
+    buf_close(&text);
+    json_decref(errors);
+    pg_changed(pg);
+}

@@ -1,0 +1,31 @@
+/* Decides when the configuration has to be judged again (conf_judge.h), and keeps and publishes the verdict. */
+#ifndef PGQUORUM_CONF_CHECK_H
+#define PGQUORUM_CONF_CHECK_H
+
+#include "pgquorum/pgconf.h"
+
+struct files;
+struct pg;
+
+struct conf_check {
+    uint64_t hash;   /* of the configuration that was judged last, 0 none */
+    json_t *refused; /* as in struct conf_judge */
+    bool candidate;  /* conf_report_check() is judging one */
+};
+
+/* For a configuration that has been judged: sets the refused parameters to their previous values. Otherwise `files`
+ * will judge it when they are written. */
+void conf_check_plan(struct pg *pg, const struct pgconf_in *in, json_t *parameters, json_t *recovery,
+                     struct files *files);
+/* Whether "pg_hba" or "pg_ident" is known to be refused, so that `files` must leave its file alone. */
+bool conf_check_keeps(const struct pg *pg, const struct files *files, const char *setting);
+/* After `files` are written. Returns true if a new verdict refuses something. */
+bool conf_check_written(struct pg *pg, const struct files *files);
+/* A refusal may depend on other files, such as certificates: judge again at the next opportunity. */
+void conf_check_again(struct pg *pg);
+/* Everything that PostgreSQL refuses, in our files or the operator's, as a new object of name: error. */
+json_t *conf_check_errors(const struct pg *pg);
+/* Updates facts.config_refused. */
+void conf_check_publish(struct pg *pg);
+
+#endif

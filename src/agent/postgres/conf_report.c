@@ -1,0 +1,201 @@
+#include "pgquorum/conf_report.h"
+
+#include "conf_judge.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { TEXT_MAX = 4 << 20 };
+
+static void override(json_t *overridden, const char *name, const char *by)
+{
+    char lower[128];
+    size_t len = 0;
+
+    for (; name[len] != '\0' && len < sizeof(lower) - 1; len++)
+        lower[len] = (char)tolower((unsigned char)name[len]);
+    lower[len] = '\0';
+    json_object_set_new(overridden, lower, json_string(by));
+}
+
+static json_t *overridden_settings(const struct pg *pg, bool sync_mode)
+{
+    static const char *const managed[] = {"listen_addresses", "port", "cluster_name", "primary_conninfo",
+                                          "primary_slot_name", "recovery_target_timeline"};
+    json_t *local = pg->config->postgresql.settings, *overridden = json_object(), *value;
+    const char *name;
+
+    json_object_foreach(local, name, value)
+    {
+        if (strncmp(name, "parameters", 10) != 0 && strcmp(name, "use_slots") != 0 && !json_is_null(value))
+            override(overridden, name, "the local file");
+    }
+    json_object_foreach(json_object_get(local, "parameters"), name, value)
+    {
+        if (!pgconf_is_controlled(name) && !json_is_null(value))
+            override(overridden, name, "the local file");
+    }
+    json_object_foreach(pg->in_effect.alter_system, name, value)
+        override(overridden, name, "ALTER SYSTEM");
+    for (size_t i = 0; i < sizeof(managed) / sizeof(managed[0]); i++)
+        override(overridden, managed[i], "pgquorum");
+    if (sync_mode)
+        override(overridden, "synchronous_standby_names", "synchronous_mode");
+    if (pg->slots.logical)
+        override(overridden, "hot_standby_feedback", "a declared logical slot");
+    return overridden;
+}
+
+json_t *conf_report_current(struct pg *pg)
+{
+    const char *pending = pg->facts.pending_restart_reason, *fallback = pg->facts.config_fallback;
+
+    return json_pack("{s:b, s:o, s:o, s:o*, s:s*}", "loaded", settings_loaded(pg), "refused", conf_check_errors(pg),
+                     "overridden", overridden_settings(pg, pg->sync_mode), "pending_restart_reason",
+                     pending != NULL ? json_loads(pending, 0, NULL) : NULL, "config_fallback",
+                     fallback[0] != '\0' ? fallback : NULL);
+}
+
+/* ---- a candidate ---- */
+
+struct check_job {
+    struct job job;
+    struct conf_judge *judge;
+    char conf[PG_PATH_LEN];
+    json_t *confs;  /* the distinct texts of postgresql.conf, as keys */
+    json_t *access; /* key of a changed pg_hba or pg_ident list: text of the file */
+    json_t *report;
+    void (*cb)(void *ctx, json_t *report);
+    void *ctx;
+};
+
+static void check_run(struct job *job)
+{
+    struct check_job *check = (struct check_job *)(void *)job;
+    const char *key;
+    struct buf accepted;
+    json_t *value;
+
+    buf_init(&accepted, TEXT_MAX);
+    json_object_foreach(check->confs, key, value)
+    {
+        if (job->err == 0)
+            (void)conf_judge_parameters(check->judge, job, check->conf, key, &accepted);
+    }
+    buf_close(&accepted);
+    json_object_foreach(check->access, key, value)
+    {
+        char path[PG_PATH_LEN + 32];
+
+        snprintf(path, sizeof(path), "%s/%s.conf", check->judge->config_dir,
+                 strncmp(key, "pg_hba", 6) == 0 ? "pg_hba" : "pg_ident");
+        (void)conf_judge_access(check->judge, key, path, json_string_value(value));
+    }
+}
+
+static void check_close(struct job *job)
+{
+    struct check_job *check = (struct check_job *)(void *)job;
+
+    conf_judge_free(check->judge);
+    json_decref(check->confs);
+    json_decref(check->access);
+    json_decref(check->report);
+}
+
+static void check_done(struct pg *pg, struct job *job)
+{
+    struct check_job *check = (struct check_job *)(void *)job;
+    const char *name;
+    json_t *refusal;
+
+    pg->conf_check.candidate = false;
+    json_object_foreach(check->judge->refused, name, refusal)
+        json_object_set(json_object_get(check->report, "refused"), name, json_object_get(refusal, "error"));
+    check->cb(check->ctx, job->err == 0 ? json_incref(check->report) : NULL);
+}
+
+static void add_conf(struct check_job *check, const struct pgconf_in *in)
+{
+    json_t *parameters = pgconf_parameters(in, NULL), *recovery = pgconf_recovery(in);
+    struct buf text;
+
+    buf_init(&text, TEXT_MAX);
+    pgconf_text(in, parameters, recovery, &text);
+    json_object_set_new(check->confs, buf_cstr(&text), json_true());
+    buf_close(&text);
+    json_decref(parameters);
+    json_decref(recovery);
+}
+
+static void add_access(struct check_job *check, const struct pg *pg, json_t *section)
+{
+    const char *key;
+    json_t *list;
+
+    json_object_foreach(section, key, list)
+    {
+        struct buf text;
+
+        if ((strncmp(key, "pg_hba", 6) != 0 && strncmp(key, "pg_ident", 8) != 0) || json_array_size(list) == 0 ||
+            json_equal(list, json_object_get(pg->dynamic, key)) || json_object_size(check->access) >= 8)
+            continue;
+        buf_init(&text, TEXT_MAX);
+        pgconf_lines(list, &text);
+        json_object_set_new(check->access, key, json_string(buf_cstr(&text)));
+        buf_close(&text);
+    }
+}
+
+int conf_report_check(struct pg *pg, const struct dynconf *candidate, void (*cb)(void *ctx, json_t *report), void *ctx)
+{
+    char include[PG_PATH_LEN];
+    struct check_job *check;
+    struct pgconf_in in = {
+        .local = pg->config->postgresql.settings,
+        .dynamic = candidate->postgresql,
+        .standby_cluster = candidate->standby_cluster,
+        .major = pg->major,
+        .scope = pg->config->scope,
+        .listen_addresses = pg->listen,
+        .port = pg->port,
+        .config_dir = pg->config_dir,
+        .include = include,
+    };
+
+    if (pg->closing || pg->facts.run != PG_RUN_UP || pg->in_effect.contexts == NULL)
+        return ERR_STOPPED;
+    if (pg->conf_check.candidate)
+        return ERR_BUSY;
+    check = job_new(sizeof(*check), check_run);
+    if (check == NULL)
+        return ERR_NOMEM;
+    settings_include(pg, include);
+    settings_conf_path(pg, check->conf);
+    check->confs = json_object();
+    check->access = json_object();
+    in.refused = json_object();
+    for (int role = 0; role < 3; role++) {
+        in.standby = role > 0;
+        in.remote = role > 1;
+        add_conf(check, &in);
+    }
+    add_access(check, pg, candidate->postgresql);
+    check->judge = conf_judge_new(pg, &in, ".candidate");
+    json_decref(in.refused);
+    check->report = json_pack("{s:{}, s:o, s:O}", "refused", "overridden",
+                              overridden_settings(pg, candidate->sync_mode != SYNC_OFF), "contexts",
+                              pg->in_effect.contexts);
+    if (check->judge == NULL || check->report == NULL) {
+        check_close(&check->job);
+        free(check);
+        return ERR_NOMEM;
+    }
+    check->cb = cb;
+    check->ctx = ctx;
+    check->job.close = check_close;
+    pg->conf_check.candidate = true;
+    return job_submit(pg, &check->job, check_done);
+}

@@ -1,0 +1,337 @@
+#include "config_outcome.h"
+
+#include "pgquorum/config_changes.h"
+#include "pgquorum/dynconf.h"
+#include "pgquorum/nearest.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { POLL_MS = 100,
+       POLLS = 150,
+       CHECK_MS = 16000,
+       REPORT_MAX = 1 << 18 };
+
+/* If the members differ, the last of these is reported. */
+enum result { RESULT_APPLIED,
+              RESULT_RESTART,
+              RESULT_NO_EFFECT,
+              RESULT_UNKNOWN,
+              RESULT_REFUSED };
+
+static bool is_set(const json_t *change, const char *key)
+{
+    return json_is_true(json_object_get(change, key));
+}
+
+static enum result result_of(const json_t *change)
+{
+    return (enum result)json_integer_value(json_object_get(change, "result"));
+}
+
+/* Takes `detail`. Both it and `member` may be NULL. */
+static void record(json_t *change, enum result result, const json_t *member, json_t *detail)
+{
+    if (result > result_of(change)) {
+        json_object_set_new(change, "result", json_integer(result));
+        json_object_set_new(change, "detail", detail != NULL ? json_incref(detail) : json_null());
+        json_object_set_new(change, "members", json_array());
+    }
+    if (result == result_of(change) && member != NULL)
+        json_array_append(json_object_get(change, "members"), (json_t *)member);
+    json_decref(detail);
+}
+
+/* Takes `line`. */
+static void note(struct config_outcome *outcome, json_t *line)
+{
+    if (line != NULL)
+        json_object_set_new(outcome->notes, json_string_value(line), json_true());
+    json_decref(line);
+}
+
+/* ---- what pgquorum knows by itself ---- */
+
+static void parse(const json_t *document, struct buf *warnings, char *errmsg)
+{
+    char *text = json_dumps(document, JSON_COMPACT);
+    struct dynconf parsed;
+
+    buf_init(warnings, 1 << 16);
+    buf_append(warnings, "\n", 1);
+    if (text != NULL && dynconf_parse(text, strlen(text), &parsed, warnings, errmsg) == 0)
+        dynconf_close(&parsed);
+    free(text);
+}
+
+static void judge_document(struct config_outcome *outcome, const json_t *before, const json_t *after)
+{
+    char errmsg[ERRMSG_LEN] = "", old_errmsg[ERRMSG_LEN], *rest = NULL;
+    struct buf old_warnings, warnings;
+
+    parse(before, &old_warnings, old_errmsg);
+    parse(after, &warnings, errmsg);
+    outcome->invalid = errmsg[0] != '\0';
+    if (outcome->invalid)
+        note(outcome, json_sprintf("refused: %s", errmsg));
+    for (char *line = strtok_r((char *)buf_cstr(&warnings), "\n", &rest); line != NULL && !warnings.failed;
+         line = strtok_r(NULL, "\n", &rest)) {
+        if (strstr(buf_cstr(&old_warnings), line) == NULL && strstr(line, "belongs in the local") == NULL)
+            note(outcome, json_sprintf("note: %s", line));
+    }
+    buf_close(&old_warnings);
+    buf_close(&warnings);
+}
+
+static const char *nearest_parameter(const json_t *contexts, const char *name)
+{
+    struct nearest search = nearest_begin(name);
+    const char *known;
+    json_t *context;
+
+    json_object_foreach((json_t *)contexts, known, context)
+        nearest_offer(&search, known);
+    return search.best;
+}
+
+static json_t *advice(const json_t *change, const json_t *contexts)
+{
+    const char *path = member_text(change, "path"), *name = member_text(change, "name");
+    const char *leaf = strncmp(path, "postgresql.", 11) == 0 ? path + 11 : path;
+    const char *parameter = nearest_parameter(contexts, is_set(change, "parameter") ? name : leaf);
+    const char *key = is_set(change, "parameter") ? config_changes_key(name)
+                                                  : json_string_value(json_object_get(change, "nearest"));
+
+    if (parameter != NULL && (key == NULL || strcmp(parameter, leaf) == 0 || is_set(change, "parameter")))
+        return json_sprintf("it has no effect; did you mean -p %s?", parameter);
+    if (key != NULL)
+        return json_sprintf("it has no effect; did you mean -s %s?", key);
+    return json_string("it has no effect");
+}
+
+/* ---- what the members say ---- */
+
+/* PostgreSQL accepts any name with a dot, but a loaded extension has declared all of its parameters. */
+static bool unknown_to_extension(const json_t *contexts, const char *name)
+{
+    size_t prefix = strcspn(name, ".") + 1;
+    const char *known;
+    json_t *context;
+
+    if (strchr(name, '.') == NULL || json_object_get(contexts, name) != NULL)
+        return false;
+    json_object_foreach((json_t *)contexts, known, context)
+    {
+        if (strncmp(known, name, prefix) == 0)
+            return true;
+    }
+    return false;
+}
+
+static void take_report(json_t *change, const json_t *member, const json_t *report)
+{
+    const json_t *contexts = json_object_get(report, "contexts");
+    const char *name = member_text(change, "name");
+    const char *error = member_text(json_object_get(report, "refused"), name);
+    const char *overrider = member_text(json_object_get(report, "overridden"), name);
+    bool removed = is_set(change, "removed");
+
+    if (name[0] == '\0' || result_of(change) == RESULT_UNKNOWN)
+        return;
+    if (!removed && (strncmp(error, "unrecognized configuration parameter", 36) == 0 ||
+                     (is_set(change, "parameter") && unknown_to_extension(contexts, name))))
+        record(change, RESULT_UNKNOWN, NULL, advice(change, contexts));
+    else if (error[0] != '\0' && (!removed || strncmp(name, "ssl", 3) == 0))
+        record(change, RESULT_REFUSED, member, json_string(error));
+    else if (overrider[0] != '\0')
+        record(change, RESULT_NO_EFFECT, member, json_sprintf("overridden by %s", overrider));
+    else if (strcmp(member_text(contexts, name), "postmaster") == 0 ||
+             json_object_get(json_object_get(report, "pending_restart_reason"), name) != NULL)
+        record(change, RESULT_RESTART, member, NULL);
+}
+
+static bool concerns_members(const struct config_outcome *outcome, bool unknown_too)
+{
+    const json_t *change;
+    size_t i;
+
+    json_array_foreach(outcome->changes, i, change)
+    {
+        if (json_object_get(change, "name") != NULL || (unknown_too && is_set(change, "unknown")))
+            return true;
+    }
+    return false;
+}
+
+static bool can_be_asked(struct config_outcome *outcome, const json_t *member)
+{
+    const char *state = member_text(member, "state");
+
+    if (strcmp(member_text(member, "role"), "witness") == 0)
+        return false;
+    if (strcmp(state, "running") == 0 || strcmp(state, "streaming") == 0 || strcmp(state, "in archive recovery") == 0)
+        return true;
+    note(outcome, json_sprintf("not checked on %s: it is %s", member_text(member, "name"), state));
+    return false;
+}
+
+static json_t *check_on(struct config_outcome *outcome, const json_t *member, const char *body)
+{
+    char *text = calloc(1, REPORT_MAX);
+    json_t *report;
+    int status = 429; /* it is checking another edit */
+
+    if (text == NULL)
+        return NULL;
+    for (unsigned i = 0; i < POLLS && status == 429; i++) {
+        cli_sleep_ms(i > 0 ? POLL_MS : 0);
+        status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX);
+    }
+    report = status == 200 ? json_loads(text, 0, NULL) : NULL;
+    if (report == NULL)
+        note(outcome, json_sprintf("not checked on %s: %.*s", member_text(member, "name"), REASON_LEN,
+                                   status == 501 ? "it runs an older pgquorum" : text));
+    free(text);
+    return report;
+}
+
+void config_outcome_predict(struct config_outcome *outcome, const struct cli *cli, const struct cluster *cluster,
+                            const json_t *before, const json_t *after)
+{
+    char *body = json_dumps(after, JSON_COMPACT);
+    json_t *contexts = NULL, *member, *change;
+    size_t i, j;
+
+    *outcome = (struct config_outcome){cli, cluster, config_changes(before, after), json_object(), false, false};
+    judge_document(outcome, before, after);
+    json_array_foreach(cluster_members(cluster), i, member)
+    {
+        bool needed = !outcome->invalid && !cli_flag(cli, "no-check") && concerns_members(outcome, contexts == NULL);
+        json_t *report = needed && can_be_asked(outcome, member) ? check_on(outcome, member, body) : NULL;
+
+        if (report == NULL)
+            continue;
+        outcome->asked = true;
+        json_array_foreach(outcome->changes, j, change)
+            take_report(change, member, report);
+        if (contexts == NULL)
+            contexts = json_incref(json_object_get(report, "contexts"));
+        json_decref(report);
+    }
+    json_array_foreach(outcome->changes, i, change)
+    {
+        if (is_set(change, "unknown"))
+            record(change, RESULT_UNKNOWN, NULL, advice(change, contexts));
+        else if (json_object_get(change, "ignored") != NULL)
+            record(change, RESULT_NO_EFFECT, NULL, json_incref(json_object_get(change, "ignored")));
+    }
+    json_decref(contexts);
+    free(body);
+}
+
+static json_t *loaded_on(struct config_outcome *outcome, const json_t *member, uint64_t version)
+{
+    char base[URL_LEN];
+
+    for (unsigned i = 0; i < POLLS && member_base(member, base); i++) {
+        json_t *report = cli_get_json(outcome->cli, base, "/config-status");
+
+        if (report == NULL)
+            break;
+        if (is_set(report, "loaded") && (uint64_t)json_integer_value(json_object_get(report, "version")) >= version)
+            return report;
+        json_decref(report);
+        cli_sleep_ms(POLL_MS);
+    }
+    note(outcome, json_sprintf("not confirmed by %s: `pgquorum list` shows its result", member_text(member, "name")));
+    return NULL;
+}
+
+void config_outcome_confirm(struct config_outcome *outcome, uint64_t version)
+{
+    json_t *member, *change;
+    size_t i, j;
+
+    if (!concerns_members(outcome, false))
+        return;
+    outcome->asked = false;
+    json_array_foreach(outcome->changes, i, change)
+    {
+        if (result_of(change) != RESULT_UNKNOWN && json_object_get(change, "name") != NULL)
+            json_object_del(change, "result");
+    }
+    json_array_foreach(cluster_members(outcome->cluster), i, member)
+    {
+        json_t *report = can_be_asked(outcome, member) ? loaded_on(outcome, member, version) : NULL;
+
+        outcome->asked = outcome->asked || report != NULL;
+        json_array_foreach(outcome->changes, j, change)
+            take_report(change, member, report);
+        json_decref(report);
+    }
+}
+
+/* ---- the report ---- */
+
+static bool any_is(const struct config_outcome *outcome, enum result result)
+{
+    const json_t *change;
+    size_t i;
+
+    json_array_foreach(outcome->changes, i, change)
+    {
+        if (result_of(change) == result)
+            return true;
+    }
+    return false;
+}
+
+bool config_outcome_refused(const struct config_outcome *outcome)
+{
+    return any_is(outcome, RESULT_REFUSED);
+}
+
+static const char *label(const struct config_outcome *outcome, const json_t *change, bool stored)
+{
+    static const char *const labels[] = {[RESULT_RESTART] = "needs a restart",
+                                         [RESULT_NO_EFFECT] = "no effect",
+                                         [RESULT_UNKNOWN] = "unknown",
+                                         [RESULT_REFUSED] = "refused"};
+
+    if (result_of(change) != RESULT_APPLIED)
+        return labels[result_of(change)];
+    if (!outcome->asked && json_object_get(change, "name") != NULL)
+        return stored ? "stored" : "not checked";
+    return stored ? "applied" : "would be applied";
+}
+
+void config_outcome_print(const struct config_outcome *outcome, bool stored, bool problems_only)
+{
+    const char *line;
+    json_t *change, *unused;
+    size_t i;
+
+    json_array_foreach(outcome->changes, i, change)
+    {
+        const char *detail = member_text(change, "detail");
+        char names[MEMBERS_MAX * (NAME_LEN + 2)] = "";
+
+        if (result_of(change) == RESULT_APPLIED && (problems_only || outcome->invalid))
+            continue;
+        if (result_of(change) != RESULT_APPLIED)
+            members_names(json_object_get(change, "members"), names, sizeof(names));
+        cli_say(outcome->cli, "  %s: %s%s%s%s%s", label(outcome, change, stored), member_text(change, "path"),
+                names[0] != '\0' ? " on " : "", names, result_of(change) != RESULT_APPLIED && detail[0] ? ": " : "",
+                result_of(change) != RESULT_APPLIED ? detail : "");
+    }
+    json_object_foreach(outcome->notes, line, unused)
+        cli_say(outcome->cli, "  %s", line);
+    if (stored && any_is(outcome, RESULT_RESTART))
+        cli_say(outcome->cli, "To restart the members: pgquorum restart --rolling --pending");
+}
+
+void config_outcome_close(struct config_outcome *outcome)
+{
+    json_decref(outcome->changes);
+    json_decref(outcome->notes);
+}

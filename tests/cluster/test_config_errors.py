@@ -1,0 +1,204 @@
+"""A bad setting is reported, and neither weakens a server nor keeps it from starting."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+
+from processes import run, wait_for
+from test_rejoin import wait_listed
+
+NO_MASK = "host all app 192.0.2.7 scram-sha-256"
+
+
+def started(make_cluster, size=1, **parameters):
+    """Its pg_hba is in the dynamic configuration."""
+    cluster = make_cluster(size=size, ttl=20, dcs={"postgresql": {"parameters": parameters}})
+    cluster.dcs["postgresql"]["pg_hba"] = cluster.nodes[0].config()["postgresql"]["pg_hba"]
+    for node in cluster.nodes:
+        node.extra = {"postgresql": {"pg_hba": None},
+                      "restapi": {"authentication": {"username": "admin", "password": "admin"}}}
+        node.write_config()
+    return cluster, cluster.start().wait_healthy()
+
+
+def cli(cluster, *words):
+    answer = cluster.cli(*words, check=False)
+    return answer.returncode, answer.stdout + answer.stderr
+
+
+def edit(cluster, *options, **postgresql):
+    path = Path(cluster.directory, "change.yml")
+    path.write_text(yaml.safe_dump({"postgresql": postgresql}))
+    return cli(cluster, "edit-config", "--force", "--apply", str(path), *options)
+
+
+def store(cluster, **postgresql):
+    """Like PATCH /config, without the checks of edit-config."""
+    node = cluster.nodes[0]
+    headers = {"Authorization": "Basic YWRtaW46YWRtaW4="}
+    assert node.rest("/config", "PATCH", {"postgresql": postgresql}, headers=headers)[0] == 200
+
+
+def metric(node, name):
+    return next(line for line in node.rest("/metrics")[1].splitlines() if line.startswith(name + "{")).split()[-1]
+
+
+def start_again(cluster, node):
+    node.stop()
+    node.start()
+    cluster.wait_healthy()
+
+
+def test_edit_config_reports_each_setting(make_cluster):
+    cluster, node = started(make_cluster)
+    before = node.rest("/config")[1]
+    change = ["-s", "synchronus_mode=on", "-s", "work_mem=16MB", "-p", "wrok_mem=1MB", "-p", "temp_buffers=9MB",
+              "-p", "max_connections=120", "-p", "shared_buffers=32MB", "-s", "loop_wait=2"]
+    findings = [
+        "unknown: synchronus_mode: it has no effect; did you mean -s synchronous_mode?",
+        "unknown: work_mem: it has no effect; did you mean -p work_mem?",
+        "unknown: postgresql.parameters.wrok_mem: it has no effect; did you mean -p work_mem?",
+        "applied: postgresql.parameters.temp_buffers",
+        "applied: loop_wait",
+        "needs a restart: postgresql.parameters.max_connections on n1",
+        "no effect: postgresql.parameters.shared_buffers on n1: overridden by the local file",
+    ]
+    wait_for(lambda: node.rest("/config-status")[1].get("loaded"), "the first report")
+    status, text = cli(cluster, "edit-config", "--dry-run", *change)
+    assert status == 0 and [line for line in findings if line not in text] == [], text
+
+    status, text = cli(cluster, "edit-config", "--force", "-p", "work_mem=16M", "-p", "max_wal_senders=x", *change)
+    assert status == 1 and "refused: postgresql.parameters.work_mem on n1: invalid value" in text, text
+    assert "Valid units" in text and "max_wal_senders on n1: expected an integer" in text
+    assert cli(cluster, "edit-config", "--dry-run", "-s", "ttl=soon")[0] == 1
+    hba = before["postgresql"]["pg_hba"]
+    for key, lines, finding in (
+        ("pg_hba", hba + [NO_MASK], "entry 6: invalid IP mask"),
+        ("pg_hba_replica", ["host all all all scram"], 'entry 1: invalid authentication method "scram"'),
+        ("pg_ident", ["map root postgres", "map root"], "entry 2: missing entry"),
+    ):
+        status, text = edit(cluster, **{key: lines})
+        assert status == 1 and f"refused: postgresql.{key} on n1: {finding}" in text, text
+    assert node.rest("/config")[1] == before
+
+    status, text = cli(cluster, "edit-config", "--force", *change)
+    assert status == 0 and [line for line in findings if line not in text] == [] and "would" not in text, text
+    assert node.value("show temp_buffers") == "9MB"
+    assert node.rest("/config")[1]["synchronus_mode"] is True
+    node.sql("alter system set temp_buffers = '10MB'")
+    assert "overridden by ALTER SYSTEM" in edit(cluster, parameters={"temp_buffers": "11MB"})[1]
+    # PostgreSQL warns of this line while TLS is off, but loads it.
+    assert "applied: postgresql.pg_hba" in edit(cluster, pg_hba=hba + ["hostssl all app all reject"])[1]
+
+
+def test_refused_values_keep_the_previous_ones(make_cluster):
+    good = {"timezone": "Europe/Berlin", "synchronous_commit": "remote_apply", "archive_mode": "on",
+            "archive_command": "true", "wal_level": "logical", "max_connections": "120", "max_wal_senders": "12",
+            "recovery_min_apply_delay": "1ms"}
+    bad = {"timezone": "Europe/Nowhere", "synchronous_commit": "remote_aply", "archive_mode": "onn",
+           "wal_level": "logicl", "max_connections": "200x", "max_wal_senders": "99999999",
+           "recovery_min_apply_delay": "soon", "default_with_oids": "on", "synchronous_standby_names": "ANY (",
+           "ssl": "on"}
+    cluster, node = started(make_cluster, **good)
+    hba = node.rest("/config")[1]["postgresql"]["pg_hba"]
+    store(cluster, parameters={**bad, "work_mem": "7MB"}, pg_hba=hba + [NO_MASK], pg_ident=["map root"])
+    for _ in ("after a reload", "after a start"):
+        wait_for(lambda: node.value("show work_mem") == "7MB", "the valid change")
+        assert {name: node.value(f"show {name}") for name in good} == good
+        wait_for(lambda: set(node.rest("/config-status")[1]["refused"]) == {*bad, "pg_hba", "pg_ident"}, "the report")
+        wait_listed(cluster, "n1 refuses ")
+        status, text = cli(cluster, "doctor")
+        assert status == 1 and "pg_hba" in text
+        assert metric(node, "pgquorum_config_refused") == "1"
+        assert NO_MASK not in Path(node.data, "pg_hba.conf").read_text()
+        start_again(cluster, node)
+    store(cluster, parameters={**dict.fromkeys(bad), **good}, pg_hba=hba, pg_ident=None)
+    wait_for(lambda: metric(node, "pgquorum_config_refused") == "0", "the report to end")
+
+
+def test_typo_in_the_operators_own_pg_hba_is_reported(make_cluster):
+    cluster, node = started(make_cluster)
+    store(cluster, pg_hba=None)
+    with open(Path(node.data, "pg_hba.conf"), "a") as file:
+        file.write(NO_MASK + "\n")
+    cluster.cli("reload", cluster.scope, "--force")
+    wait_listed(cluster, "n1 refuses pg_hba: line 8")
+
+
+def test_tls_is_never_switched_off(make_cluster):
+    cluster, node = started(make_cluster)
+    run(["openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-subj",
+         "/CN=test", "-keyout", "server.key", "-out", "server.crt"], cwd=node.data)
+    assert edit(cluster, parameters={"ssl": "on"})[0] == 0
+    status, text = edit(cluster, parameters={"ssl_cert_file": "sever.crt"})
+    assert status == 1 and "could not load server certificate file" in text
+    edit(cluster, "--no-check", parameters={"ssl_cert_file": "sever.crt", "shared_preload_libraries": "missing"})
+    start_again(cluster, node)
+    node.connect(sslmode="require").close()
+
+    node.stop()
+    Path(node.data, "server.crt").unlink()
+    node.start()
+    wait_listed(cluster, "did not start")
+    wait_for(lambda: "could not load server certificate file" in cli(cluster, "list")[1], "the cause")
+    assert node.status("/health") == 503
+
+
+def test_start_falls_back_to_the_last_working_configuration(make_cluster):
+    cluster, node = started(make_cluster, archive_mode="on", archive_command="true", wal_level="logical")
+    fatal = 'FATAL: could not access file "pg_stat_statement"'
+    edit(cluster, parameters={"shared_preload_libraries": "pg_stat_statement", "archive_mode": "off",
+                              "wal_level": "replica", "max_connections": 50, "work_mem": "7MB"})
+    status, text = cli(cluster, "restart", cluster.scope, "--force")
+    assert status == 1 and fatal in text, text
+    names = ("archive_mode", "wal_level", "max_connections", "work_mem")
+    assert [node.value(f"show {name}") for name in names] == ["on", "logical", "100", "7MB"]
+
+    postmaster = node.postmaster()
+    node.kill_agent()
+    node.start()
+    wait_listed(cluster, f"n1 runs with the last working configuration: {fatal}")
+    assert node.postmaster() == postmaster
+    status, text = cli(cluster, "doctor")
+    assert status == 1 and fatal in text
+    assert metric(node, "pgquorum_config_fallback") == "1"
+
+    edit(cluster, parameters={"shared_preload_libraries": None, "archive_mode": "on", "wal_level": "logical",
+                              "max_connections": None})
+    wait_for(lambda: metric(node, "pgquorum_config_fallback") == "0", "the report to end")
+    assert "pending_restart" not in node.rest("/patroni")[1]
+
+
+@pytest.mark.parametrize(
+    "name, value", [("shared_preload_libraries", "missing"), ("superuser_reserved_connections", 500)]
+)
+def test_fallback_covers_alter_system(make_cluster, name, value):
+    cluster, node = started(make_cluster)
+    wait_for(Path(node.raft, "postgresql-in-effect.json").exists, "the record")
+    wait_for(lambda: node.rest("/config-status")[1]["loaded"], "the first report")
+    node.sql(f"alter system set {name} = {value}")
+    start_again(cluster, node)
+    wait_listed(cluster, f"previous value kept for {name}")
+
+
+def test_no_fallback_for_other_errors_or_changes_that_took_effect(make_cluster):
+    cluster, node = started(make_cluster)
+    libraries = node.value("select setting from pg_config where name = 'PKGLIBDIR'")
+    library = Path(shutil.copy(Path(libraries, "auto_explain.so"), node.directory))
+    edit(cluster, parameters={"shared_preload_libraries": str(library)})
+    node.stop()
+    obstacle = Path(node.data, "recovery.conf")
+    obstacle.touch()
+    node.start()
+    wait_listed(cluster, "recovery.conf")
+    obstacle.unlink()
+    cluster.wait_healthy()
+    assert node.value("show shared_preload_libraries") == str(library)
+
+    node.stop()
+    library.unlink()
+    node.start()
+    wait_listed(cluster, "did not start: FATAL: could not access file")
+    assert node.status("/health") == 503 and "last working" not in node.whole_log()

@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from disks import Disk
 from pgquorum_cluster import ROOT
 from plain_postgres import bin_dir
 from processes import run, wait_for
@@ -15,7 +16,7 @@ from processes import run, wait_for
 class Archive:
     """A cluster with 1 MB segments that archives with the command of the manual, unless the archive is closed."""
 
-    def __init__(self, make_cluster, command=None, size=3, **parameters):
+    def __init__(self, make_cluster, command=None, size=3, prepare=None, **parameters):
         self.cluster = make_cluster(size=size, dcs={"postgresql": {"parameters": {"wal_keep_size": "16MB"}}})
         self.path = os.path.join(self.cluster.directory, "archive")
         self.closed = os.path.join(self.cluster.directory, "closed")
@@ -27,10 +28,12 @@ class Archive:
         parameters = {k: v.replace("CLOSED", self.closed).replace("DIR", self.path) for k, v in parameters.items()}
         for node in self.cluster.nodes:
             node.extra = {
-                "bootstrap": {"initdb": ["data-checksums", {"wal-segsize": "1"}]},
+                "bootstrap": {"initdb": ["data-checksums", {"auth-host": "scram-sha-256"}, {"wal-segsize": "1"}]},
                 "postgresql": {"parameters": {"archive_mode": "on", **parameters}},
             }
             node.write_config()
+        if prepare:
+            prepare(self.cluster)
         self.first = self.cluster.start().wait_healthy()
         self.first.sql("create table t (a int)")
 
@@ -164,6 +167,44 @@ def test_backlog_survives_a_power_cut_and_a_rewind(make_cluster, mode):
     archive.open()
     archive.wait_complete()
     wait_for(lambda: not os.path.exists(kept), "an empty backlog")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
+def test_data_directory_that_is_a_mount_point(make_cluster):
+    """No hard link leads out of it. With a full disk beside it, reinit waits rather than lose the backlog."""
+    disks = []
+
+    def mount(cluster):
+        for node in cluster.nodes:
+            cluster.make_directory(node.data)
+            disks.append(Disk(f"{node.directory}/image", node.data))
+
+    try:
+        archive = Archive(make_cluster, size=2, prepare=mount)
+        cluster, old = archive.cluster, archive.first
+        archive.close()
+        archive.write(old, 5)
+        archive.switch_over()
+        (inside,) = glob.glob(f"{old.data}/pg_wal/unarchived-*")
+        name = os.path.basename(inside)
+        beside = f"{old.data}.{name}"
+        cluster.make_directory(beside)
+        disks.append(Disk(f"{old.directory}/small", beside, megabytes=64))
+        os.symlink(beside, os.path.join(old.raft, name))
+
+        same = old.watch_data()
+        cluster.cli("reinit", cluster.scope, old.name, "--force")
+        wait_for(lambda: re.search("cannot keep unarchived WAL.*No space left", old.log()), "a refusal")
+        assert same()
+        disks.pop().close()
+        wait_for(lambda: not same(), "a new base backup")
+        cluster.wait_healthy()
+        assert metric(old, "kept_files") == 6
+        archive.open()
+        archive.wait_complete()
+    finally:
+        for disk in disks:
+            disk.close()
 
 
 def test_stopping_agent_archives_the_last_segment(make_cluster):

@@ -68,7 +68,7 @@ static void find_places(const struct backlog_node *node, struct places *ret)
     if (node->raft_dir[0] == '\0')
         return;
     snprintf(ret->pointer, BACKLOG_PATH_LEN, "%.960s/%s", node->raft_dir, name);
-    if (!same_file(ret->pointer, ret->dirs[BESIDE_WAL]))
+    if (!same_file(ret->pointer, ret->dirs[BESIDE_WAL]) && !same_file(ret->pointer, ret->dirs[BESIDE_DATA]))
         memcpy(ret->dirs[IN_RAFT], ret->pointer, BACKLOG_PATH_LEN);
 }
 

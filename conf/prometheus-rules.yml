@@ -137,6 +137,21 @@ groups:
     annotations:
       summary: "PostgreSQL on {{ $labels.name }} does not run with its configuration"
       runbook: docs/configuration-errors.md
+  - alert: PgquorumTimelineSkipped
+    expr: >-
+      max by (scope) (pgquorum_timelines_skipped)
+      > max by (scope) (max_over_time(pgquorum_timelines_skipped[1h] offset 1h))
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.scope }} has skipped a timeline ID: take a new base backup"
+      runbook: docs/runbooks/timeline-gap.md
+  - alert: PgquorumHistoryNotArchived
+    expr: pgquorum_history_files_unarchived > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The WAL archive of {{ $labels.name }} may lack a timeline history file"
+      runbook: docs/runbooks/timeline-gap.md
   - alert: PgquorumPaused
     expr: max by (scope) (patroni_is_paused) == 1
     for: 1h

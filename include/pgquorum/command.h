@@ -3,6 +3,7 @@
 
 #include "pgquorum/buf.h"
 #include "pgquorum/limits.h"
+#include "pgquorum/timeline.h"
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -47,6 +48,7 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_RELEASE_UNUSED = 29, /* RELEASE, and no promotion was begun in this epoch */
     /* format 2 */
     COMMAND_TTL_LOWER = 30, /* lower the epoch's ttl, after every longer lease has expired */
+    COMMAND_ORIGIN = 31,    /* what became of a skipped timeline ID */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */
@@ -210,6 +212,7 @@ struct command {
             uint64_t node_id;
             uint64_t turn; /* greater than all before it (state_turn_next) */
         } turn;
+        struct timeline_origin origin;
     };
 };
 

@@ -108,6 +108,7 @@ int dcs_propose(struct dcs *d, const struct command *c, uint64_t timeout_ms, dcs
 /* Whether every member can read a command of this type. The first one that is committed raises cluster.format, which
  * ends the way back to the previous release: propose it only when it is needed. */
 bool dcs_supports(const struct dcs *d, enum command_type type, char why_not[REASON_LEN]);
+const struct timeline_notes *dcs_timeline_notes(const struct dcs *d);
 /* Linearizable read barrier through the Raft leader; same outcomes. */
 int dcs_barrier(struct dcs *d, uint64_t timeout_ms, dcs_cb cb, void *ctx);
 

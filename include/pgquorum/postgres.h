@@ -5,6 +5,7 @@
 #include "pgquorum/err.h"
 #include "pgquorum/limits.h"
 #include "pgquorum/status.h"
+#include "pgquorum/timeline.h"
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -140,6 +141,7 @@ struct pg_facts {
     bool login_rejected;      /* the last attempt to connect failed on the role, password, database or pg_hba.conf */
     char problem[REASON_LEN]; /* why the server cannot be asked and what to do about it, "" nothing known */
     uint32_t timeline;  /* of the newest WAL that is here, also when nobody sends any: votes go by it */
+    struct timeline_facts timelines;
     uint64_t flush_lsn; /* primary */
     uint64_t received_lsn, replayed_lsn;
     uint64_t latest_end_lsn; /* what the upstream told the WAL receiver */
@@ -322,6 +324,8 @@ struct port_postgres {
     /* Timeline history of the running primary (facts.timeline), read in the background after its
      * promotion; n lines, 0 as long as it is not known. */
     unsigned (*history)(void *ctx, const struct pg_history_line **ret);
+    /* What is known about other timelines, for their history files. NULL in a port without such files. */
+    void (*want_timelines)(void *ctx, const struct timeline_wants *wants);
 };
 
 /* ---- the real one ---- */

@@ -152,6 +152,8 @@ struct state {
     struct state_request request;
     struct state_history *history; /* oldest first */
     unsigned history_nr;
+    struct timeline_origin origins[TIMELINE_ORIGINS_MAX]; /* of skipped timeline IDs, sorted */
+    unsigned origins_nr;
     struct state_failsafe failsafe;
     struct state_slot *slots; /* sorted by name */
     unsigned slots_nr;
@@ -191,6 +193,9 @@ void state_apply(struct state *s, uint64_t index, const void *bytes, size_t len,
                  struct state_result *ret);
 /* Advance s->index over entries that are no commands (barriers, membership changes). */
 void state_skip(struct state *s, uint64_t index);
+
+/* Whether COMMAND_ORIGIN would record it. */
+bool state_origin_is_news(const struct state *s, const struct timeline_origin *origin);
 
 /* Snapshot: versioned, checksummed bytes of the whole state including remembered outcomes. */
 void state_snapshot(const struct state *s, struct buf *out);

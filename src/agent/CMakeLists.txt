@@ -18,6 +18,7 @@ target_sources(core PRIVATE
   slots_members.c
   postgres/controldata.c
   postgres/history.c
+  postgres/history_text.c
   postgres/server_log.c
   postgres/waldump.c
   postgres/conninfo.c
@@ -44,6 +45,7 @@ add_library(agent STATIC
   slots.c
   members.c
   known_members.c
+  timeline_origins.c
   no_postgres.c
   watchdog.c
   postgres/pg.c
@@ -96,6 +98,7 @@ add_library(agent STATIC
   postgres/background.c
   postgres/senders.c
   postgres/history_archive.c
+  postgres/history_files.c
   postgres/timelines.c
   postgres/archive.c
   postgres/archiver.c

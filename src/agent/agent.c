@@ -65,7 +65,7 @@ static void agent_proposed(void *ctx, int err, uint64_t index, const char *reaso
         [PROPOSAL_SYSTEM_ID] = "system id", [PROPOSAL_CONFIG] = "dynamic configuration",
         [PROPOSAL_CLEAR] = "end of a request", [PROPOSAL_MARK] = "pause mark",
         [PROPOSAL_HISTORY] = "history",     [PROPOSAL_STATUS] = "status",
-        [PROPOSAL_TIMELINE] = "timeline",
+        [PROPOSAL_TIMELINE] = "timeline",   [PROPOSAL_ORIGIN] = "origin of a skipped timeline",
         [PROPOSAL_TTL] = "ttl",             [PROPOSAL_SYNC] = "synchronous set",
         [PROPOSAL_SLOT] = "generation of a replication slot",
         [PROPOSAL_FAILSAFE] = "failsafe record",
@@ -987,6 +987,7 @@ void agent_run(struct agent *a)
     dcs_want_every_status(a->cfg.dcs, hurry);
     agent_publish(a, hurry);
     agent_say(a, &a->plan);
+    agent_run_origins(a);
     agent_carry_out(a, &a->view, &a->plan);
     /* Only a primary is judged by its storage, and an idle standby writes nothing. */
     a->cfg.postgres.want_storage_probe(a->cfg.postgres.ctx, agent_holds(a));

@@ -6,6 +6,7 @@
 #include "pgquorum/guard.h"
 #include "pgquorum/slots.h"
 #include "pgquorum/sync.h"
+#include "timeline_origins.h"
 
 /* Shared by agent.c (sequencing), gather.c (view and status) and members.c (what the API shows). */
 
@@ -18,6 +19,7 @@ enum agent_proposal { /* proposals of the agent: at most one of a kind is on its
     PROPOSAL_MARK,
     PROPOSAL_HISTORY,
     PROPOSAL_TIMELINE,
+    PROPOSAL_ORIGIN,
     PROPOSAL_STATUS,
     PROPOSAL_TTL,
     PROPOSAL_SYNC,
@@ -111,6 +113,7 @@ struct agent {
     struct agent_pending pending[PROPOSALS];
     struct agent_sync sync;
     struct agent_slots slots;
+    struct own_origins origins;
     struct ha_plan plan;
     char reason[REASON_LEN];
     struct log_once reason_once, dynconf_once;

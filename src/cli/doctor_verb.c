@@ -213,6 +213,35 @@ static void check_versions(struct doctor *d)
         found(d, LEVEL_RISK, "finish the upgrade", "the nodes run different versions of pgquorum");
 }
 
+/* All members share the skipped IDs, but only one that archives knows what its archive may lack. */
+static void check_timelines(struct doctor *d, const json_t *explained)
+{
+    const json_t *member, *gap;
+    bool skipped = false;
+    char base[URL_LEN];
+    size_t i, k;
+
+    if (json_object_get(explained, "timeline_gaps") == NULL)
+        return;
+    json_array_foreach(cluster_members(d->cluster), i, member)
+    {
+        bool streams = strcmp(member_text(member, "state"), "streaming") == 0;
+        json_t *answer = (streams || member_is_leader(member)) && member_base(member, base) ? ask(d, base, "/explain") : NULL;
+
+        json_array_foreach(json_object_get(answer, "timeline_gaps"), k, gap)
+        {
+            if (strcmp(member_text(gap, "code"), "timeline_skipped") != 0) {
+                found(d, LEVEL_RISK, member_text(gap, "advice"), "%s: %s", member_text(member, "name"),
+                      member_text(gap, "message"));
+            } else if (!skipped) {
+                found(d, LEVEL_RISK, member_text(gap, "advice"), "%s", member_text(gap, "message"));
+                skipped = true;
+            }
+        }
+        json_decref(answer);
+    }
+}
+
 static void check_settings(struct doctor *d)
 {
     const struct config *config = d->cli->config;
@@ -311,6 +340,7 @@ int doctor_verb(struct cli *cli)
     }
     json_array_foreach(cluster_members(&c), i, member) check_member(&d, member);
     check_versions(&d);
+    check_timelines(&d, explained);
     check_settings(&d);
     check_addresses(&d);
     weak_secrets(cli->config, found_weak_secret, &d);

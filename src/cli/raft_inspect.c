@@ -98,6 +98,9 @@ static void command_words(const struct command *c, char *ret, size_t len)
     case COMMAND_HISTORY:
         snprintf(ret, len, "timeline %" PRIu32 " ended", c->history.timeline);
         break;
+    case COMMAND_ORIGIN:
+        snprintf(ret, len, "timeline %" PRIu32 ", parent %" PRIu32, c->origin.id, c->origin.parent);
+        break;
     case COMMAND_TIMELINE:
         snprintf(ret, len, "%" PRIu32, c->timeline.timeline);
         break;

@@ -20,6 +20,7 @@ add_library(http STATIC
   archive.c
   forecast.c
   explain.c
+  timeline_gaps.c
   shell_settings.c
   events.c
   api_read.c

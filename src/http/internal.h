@@ -354,6 +354,7 @@ void api_cluster(struct http_request *r);
 json_t *cluster_document(struct http *h); /* NULL: out of memory */
 void api_events(struct http_request *r);
 void api_explain(struct http_request *r);
+json_t *timeline_gaps_json(const struct timeline_facts *facts);
 void api_dashboard(struct http_request *r);
 void api_history(struct http_request *r);
 void api_config(struct http_request *r);

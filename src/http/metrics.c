@@ -244,6 +244,10 @@ static void metrics_ours(struct metrics *m, struct http *h)
           agent_self(h->agent)->config_fallback[0] != 0);
     gauge(m, "pgquorum_epoch", "Epoch of the leader lock: grows by one with each failover and switchover.",
           agent_state(h->agent)->lock.epoch);
+    gauge(m, "pgquorum_timelines_skipped", "Timeline IDs below this node's timeline that are not its ancestors.",
+          agent_facts(h->agent)->timelines.skipped_nr);
+    gauge(m, "pgquorum_history_files_unarchived", "Timeline history files that may be missing from this node's archive.",
+          agent_facts(h->agent)->timelines.unarchived_nr);
     gauge(m, "pgquorum_raft_term", "Raft term.", e != NULL ? engine_term(e) : 0);
     gauge(m, "pgquorum_raft_commit_index", "Raft commit index.",
           e != NULL ? engine_commit_index(e) : 0);

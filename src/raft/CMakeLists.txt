@@ -6,6 +6,8 @@ target_sources(core PRIVATE
   state_records.c
   state_members.c
   state_slots.c
+  state_origins.c
+  timeline_notes.c
   membership.c
   replace.c
   engine_configuration.c

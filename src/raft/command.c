@@ -109,6 +109,7 @@ static const struct {
     [COMMAND_GRANT_PRIMARY] = {"grant_primary", grant_fields},
     [COMMAND_RELEASE_UNUSED] = {"release_unused", release_fields},
     [COMMAND_TTL_LOWER] = {"ttl_lower", FIELDS{U64(ttl.epoch), U32(ttl.ttl_ms), U64(ttl.config_version), END}, 2},
+    [COMMAND_ORIGIN] = {"origin", FIELDS{U32(origin.id), U32(origin.parent), U64(origin.lsn), END}, 2},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 

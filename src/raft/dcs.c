@@ -146,6 +146,8 @@ static int dcs_engine_apply(void *ctx, uint64_t index, uint64_t term, int type, 
         trace_event(d->trace, "lock.applied", "\"phase\":\"%s\",\"holder\":\"%s\"",
                     lock_phase_name(d->state.lock.phase), d->state.lock.holder);
     }
+    if (result.changed & (STATE_LOCK | STATE_HISTORY))
+        timeline_notes_take(&d->timeline_notes, &d->state);
     dcs_note_member(d);
     d->changed |= result.changed;
     reader_init(&r, bytes, len);
@@ -174,6 +176,7 @@ static int dcs_engine_restore(void *ctx, uint64_t index, const void *bytes, size
     if (rv == 0) {
         lease_taker_applied(&d->taker, &d->state, dcs_now(d));
         members_kick(&d->members);
+        timeline_notes_take(&d->timeline_notes, &d->state);
         dcs_note_member(d);
         d->changed |= STATE_CLUSTER | STATE_LOCK | STATE_CONFIG | STATE_STATUS | STATE_SYNC |
                       STATE_MEMBERS | STATE_REQUEST | STATE_HISTORY | STATE_FAILSAFE;
@@ -810,6 +813,11 @@ unsigned dcs_peers(const struct dcs *d, struct dcs_peer *ret, unsigned max)
 }
 
 /* ---- proposals ---- */
+
+const struct timeline_notes *dcs_timeline_notes(const struct dcs *d)
+{
+    return &d->timeline_notes;
+}
 
 int dcs_propose(struct dcs *d, const struct command *c, uint64_t timeout_ms, dcs_cb cb, void *ctx)
 {

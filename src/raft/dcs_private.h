@@ -42,6 +42,7 @@ struct dcs {
     bool peers_from_engine;
 
     struct state state;
+    struct timeline_notes timeline_notes;
     struct forward forward;
     struct lease_voter voter_lease;
     struct lease_holder holder_lease;

@@ -76,6 +76,7 @@ static const struct {
     [COMMAND_ROLE] = {state_rule_role, ORDER_MEMBER},
     [COMMAND_TURN] = {state_rule_turn, ORDER_NONE},
     [COMMAND_TIMELINE] = {state_rule_timeline, ORDER_NONE},
+    [COMMAND_ORIGIN] = {state_rule_origin, ORDER_NONE},
     [COMMAND_SLOT] = {state_rule_slot, ORDER_NONE},
     [COMMAND_REPLACE] = {state_rule_replace, ORDER_NONE},
     [COMMAND_REPLACED] = {state_rule_replaced, ORDER_NONE},

@@ -119,6 +119,21 @@ static json_t *history_json(const struct state *s)
     return lines;
 }
 
+static json_t *origins_json(const struct state *s)
+{
+    json_t *origins = s->origins_nr > 0 ? json_array() : NULL;
+
+    for (const struct timeline_origin *o = s->origins; o < s->origins + s->origins_nr; o++) {
+        json_t *origin = json_object();
+
+        put_number(origin, "timeline", o->id);
+        put_number(origin, "parent", o->parent);
+        put_number(origin, "lsn", o->lsn);
+        json_array_append_new(origins, origin);
+    }
+    return origins;
+}
+
 static json_t *sync_json(const struct state *s)
 {
     char names[MEMBERS_MAX * NAME_LEN] = "";
@@ -339,6 +354,7 @@ static const struct {
     {"config", config_json},   {"status", status_json},
     {"sync", sync_json},       {"failover", failover_json},
     {"history", history_json}, {"failsafe", failsafe_json},
+    {"skipped_timelines", origins_json},
     {"removed", removed_json}, {"slots", slots_json},
     {"removed", removed_json}, {"replace", replace_json},
 };

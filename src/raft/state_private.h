@@ -57,6 +57,10 @@ state_rule state_rule_noop, state_rule_cluster, state_rule_system_id, state_rule
 void state_end_request(struct state *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* Room for one more line: 0 or ERR_NOMEM. */
 int state_history_reserve(struct state *s);
+
+/* state_origins.c */
+state_rule state_rule_origin;
+bool state_origins_valid(const struct state *s);
 bool state_names_sorted(char names[][NAME_LEN], unsigned n);
 
 /* state_slots.c */

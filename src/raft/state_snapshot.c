@@ -253,8 +253,16 @@ static const struct field state_fields_10[] = {
     END,
 };
 
+static const struct field origin_fields[] = {
+    U32(timeline_origin, id),
+    U32(timeline_origin, parent),
+    U64(timeline_origin, lsn),
+    END,
+};
+
 /* Since version 11: state that only commands of format 2 change. */
 static const struct field state_fields_11[] = {
+    FIELD_LIST_OF(FIELD_ARRAY, struct state, origins, origins_nr, TIMELINE_ORIGINS_MAX, origin_fields),
     END,
 };
 
@@ -371,7 +379,7 @@ static bool proposers_valid(const struct state *s)
 static bool state_valid(const struct state *s)
 {
     return lock_valid(s) && config_valid(s) && members_valid(s) && removed_valid(s) && replace_valid(s) &&
-           failsafe_valid(s) && history_valid(s) && proposers_valid(s) && slots_valid(s) &&
+           failsafe_valid(s) && history_valid(s) && state_origins_valid(s) && proposers_valid(s) && slots_valid(s) &&
            state_names_sorted((char(*)[NAME_LEN])s->sync.standbys, s->sync.standbys_nr) &&
            state_names_sorted((char(*)[NAME_LEN])s->sync_before.standbys, s->sync_before.standbys_nr);
 }

@@ -66,7 +66,6 @@ def test_two_promotions_unheard(make_cluster):
     assert cluster.wait_primary(other_than=first) is third
     third.sql("insert into t select generate_series(2001, 2100)")
     assert third.timeline() > unheard
-    assert history(third, unheard) == []  # reserved: no ancestor is claimed
     assert [int(line[0]) for line in history(third, third.timeline())][-1] == old
     second.start()
     assert cluster.wait_healthy() is third

@@ -151,6 +151,29 @@ tests:
       exp_annotations:
         summary: a has WAL that has waited 16m 0s for the archive
         runbook: docs/runbooks/archiving.md
+- name: a timeline ID was skipped
+  interval: 1m
+  input_series:
+  - {series: 'pgquorum_timelines_skipped{scope="c",name="a"}', values: '1x90 2x120'}
+  - {series: 'pgquorum_history_files_unarchived{scope="c",name="a"}', values: '0x90 1x120'}
+  alert_rule_test:
+  - {eval_time: 80m, alertname: PgquorumTimelineSkipped}
+  - {eval_time: 95m, alertname: PgquorumHistoryNotArchived}
+  - eval_time: 95m
+    alertname: PgquorumTimelineSkipped
+    exp_alerts:
+    - exp_labels: {scope: c, severity: warning}
+      exp_annotations:
+        summary: "c has skipped a timeline ID: take a new base backup"
+        runbook: docs/runbooks/timeline-gap.md
+  - {eval_time: 160m, alertname: PgquorumTimelineSkipped}
+  - eval_time: 160m
+    alertname: PgquorumHistoryNotArchived
+    exp_alerts:
+    - exp_labels: {scope: c, name: a, severity: warning}
+      exp_annotations:
+        summary: The WAL archive of a may lack a timeline history file
+        runbook: docs/runbooks/timeline-gap.md
 - name: a replication slot was made anew
   interval: 5s
   input_series:

@@ -4,6 +4,7 @@ add_library(simagent STATIC
   ${CMAKE_SOURCE_DIR}/src/agent/agent.c
   ${CMAKE_SOURCE_DIR}/src/agent/gather.c
   ${CMAKE_SOURCE_DIR}/src/agent/known_members.c
+  ${CMAKE_SOURCE_DIR}/src/agent/timeline_origins.c
   ${CMAKE_SOURCE_DIR}/src/agent/callbacks.c
   ${CMAKE_SOURCE_DIR}/src/agent/failsafe.c
   ${CMAKE_SOURCE_DIR}/src/agent/members.c

@@ -18,7 +18,7 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_TTL_LOWER };
+enum { COMMAND_LAST = COMMAND_ORIGIN };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
@@ -173,6 +173,9 @@ static void sample(enum command_type type, struct command *c)
         c->ttl.epoch = 5;
         c->ttl.ttl_ms = 3000;
         c->ttl.config_version = 12;
+        break;
+    case COMMAND_ORIGIN:
+        c->origin = (struct timeline_origin){.id = 7, .parent = 5, .lsn = 0x3000060};
         break;
     case COMMAND_TURN:
         strcpy(c->turn.name, "n4");

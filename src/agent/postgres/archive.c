@@ -44,24 +44,20 @@ const char *archive_parameter(struct pg *pg)
     return buf_cstr(output);
 }
 
-/* As PostgreSQL does it: %p path, relative to the data directory, %f name, %% percent sign. */
-static void expand(const char *command, const char *dir, const char *name, struct buf *out)
+/* As PostgreSQL does it: %p path, relative to the data directory, %f name, %r restart segment, %% percent sign. */
+void archive_command_expand(const char *command, const char *path, const char *name, const char *restart, struct buf *out)
 {
     for (const char *at = command; *at != '\0'; at++) {
-        if (at[0] == '%' && at[1] == 'p')
-            buf_printf(out, "%s/%s", dir, name);
-        else if (at[0] == '%' && at[1] == 'f')
-            buf_printf(out, "%s", name);
-        else
-            buf_append(out, at, 1);
-        if (at[0] == '%' && (at[1] == 'p' || at[1] == 'f' || at[1] == '%'))
-            at++;
-    }
-}
+        const char *value = at[0] != '%'   ? NULL
+                            : at[1] == 'p' ? path
+                            : at[1] == 'f' ? name
+                            : at[1] == 'r' ? restart
+                            : at[1] == '%' ? "%"
+                                           : NULL;
 
-void archive_command_expand(const char *command, const char *name, struct buf *out)
-{
-    expand(command, "pg_wal", name, out);
+        buf_append(out, value != NULL ? value : at, value != NULL ? strlen(value) : 1);
+        at += value != NULL;
+    }
 }
 
 int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret, char *errmsg)
@@ -69,7 +65,7 @@ int archive_command_start(struct pg *pg, const char *dir, const char *name, chil
     static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._+-/";
     const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
     struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = ARCHIVE_COMMAND_MS};
-    char cwd[PG_PATH_LEN + BACKLOG_PATH_LEN];
+    char cwd[PG_PATH_LEN + BACKLOG_PATH_LEN], path[PG_PATH_LEN + BACKLOG_PATH_LEN];
     struct buf command;
     int err = ERR_NOMEM;
 
@@ -79,7 +75,8 @@ int archive_command_start(struct pg *pg, const char *dir, const char *name, chil
         dir = ".";
     }
     buf_init(&command, 1 << 16);
-    expand(pg->archive.command, dir, name, &command);
+    snprintf(path, sizeof(path), "%s/%s", dir, name);
+    archive_command_expand(pg->archive.command, path, name, NULL, &command);
     argv[2] = buf_cstr(&command);
     if (command.failed)
         errmsg_set(errmsg, "the command is too long");

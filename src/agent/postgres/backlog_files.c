@@ -435,6 +435,17 @@ static bool remove_from(const char *dir, const char *name)
     return unlink(file_path(path, dir, name)) == 0 || access(path, F_OK) != 0;
 }
 
+/* With archive_mode = always, PostgreSQL also queues the placeholders that it streams. */
+static bool is_stand_in(const char *path)
+{
+    size_t len = strlen(path);
+    char *text = strcmp(path + len - strlen(".history"), ".history") == 0 ? file_read(path, &len) : NULL;
+    bool stand_in = text != NULL && history_text_kind(text) != HISTORY_GENUINE;
+
+    free(text);
+    return stand_in;
+}
+
 /* Files that cannot be read are skipped: reinit must be able to replace damaged data. */
 static int keep_directory(struct keeper *k, const char *dir)
 {
@@ -446,7 +457,7 @@ static int keep_directory(struct keeper *k, const char *dir)
     if (list == NULL)
         return 0;
     while (err == 0 && next_name(list, "", name)) {
-        if (access(file_path(path, dir, name), R_OK) != 0)
+        if (access(file_path(path, dir, name), R_OK) != 0 || is_stand_in(path))
             continue;
         if (!wal || has_status(dir, name, "ready") || lost_its_mark(k, name))
             err = keep_file(k, dir, name);

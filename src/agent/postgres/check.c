@@ -306,12 +306,9 @@ static void divergence_history(struct pg *pg, int err)
 static void divergence_compare(struct pg *pg)
 {
     struct files *files = files_new();
-    char path[PG_PATH_LEN];
 
     assert(pg->op.local.timeline != 0);
-    snprintf(path, sizeof(path), "%.*s/pg_wal", PG_PATH_LEN - 16, pg->data_dir);
-    if (files != NULL)
-        files_add(files, FILE_UNUSED_TIMELINES, path, NULL, NULL, 0, false);
+    history_files_prepare(pg); /* the empty job waits for it */
     op_job(pg, files != NULL ? &files->job : NULL, divergence_history);
 }
 

@@ -605,8 +605,6 @@ static int do_action(struct files *files, const struct file_action *a)
         return do_rename(files, a);
     case FILE_ASIDE:
         return has_links(a->path) ? 0 : do_rename(files, a);
-    case FILE_UNUSED_TIMELINES:
-        return timelines_drop_unused(&files->job, a->path);
     case FILE_TORN_WAL:
         return timelines_drop_torn(&files->job, a->path);
     case FILE_REMOVE_TREE:

@@ -96,7 +96,7 @@ enum {
     " current_setting('synchronous_standby_names')," activity ","                                  \
     " current_setting('pgquorum.epoch', true),"                                                    \
     " current_setting('archive_mode'),"                                                            \
-    " current_setting('restore_command', true) <> '',"                                             \
+    " current_setting('restore_command', true),"                                                   \
     " (SELECT json_agg(json_build_object('name', application_name, 'user', usename,"               \
     "   'addr', host(client_addr), 'state', state, 'sync', sync_state, 'prio', sync_priority,"     \
     "   'sent', sent_lsn::text, 'write', write_lsn::text, 'flush', flush_lsn::text,"               \
@@ -368,7 +368,9 @@ static void read_status(struct pg *pg, const PGresult *res)
     pg->archive.library = column_bool(res, COL_ARCHIVE_LIBRARY);
     text = column(res, COL_ARCHIVE_COMMAND);
     archive_set_command(pg, text != NULL ? text : "");
-    facts->archive_recovery = facts->recovery && !facts->receiver_streaming && column_bool(res, COL_RESTORE);
+    text = column(res, COL_RESTORE);
+    history_archive_set_restore(pg, text != NULL ? text : "");
+    facts->archive_recovery = facts->recovery && !facts->receiver_streaming && text != NULL && text[0] != '\0';
     facts->server_version = sql_server_version(pg->monitor.sql);
     read_senders(pg, res);
     snapshot_check(pg);
@@ -453,7 +455,7 @@ static void answered(struct pg *pg, const PGresult *res)
     else if (started)
         settings_apply(pg); /* what changed while it recovered by itself */
     history_check(pg);
-    history_archive_check(pg);
+    history_files_check(pg);
     rest_check(pg);
     backlog_check(pg);
     wal_retry_check(pg);

@@ -118,6 +118,7 @@ int op_begin(struct pg *pg, const struct pg_order *order)
         timeout_ms = order->deadline_ms > now_ms ? order->deadline_ms - now_ms : 1;
     if (timeout_ms != 0)
         uv_timer_start(&op->deadline, deadline_cb, timeout_ms, 0);
+    history_files_order(pg, order->kind);
     orders[order->kind](pg);
     return 0;
 }

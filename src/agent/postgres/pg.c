@@ -423,6 +423,11 @@ static unsigned port_history(void *ctx, const struct pg_history_line **ret)
     return pg->background.history_timeline == pg->facts.timeline ? pg->history_nr : 0;
 }
 
+static void port_want_timelines(void *ctx, const struct timeline_wants *wants)
+{
+    history_files_want(ctx, wants);
+}
+
 void pg_port(struct pg *pg, struct port_postgres *ret)
 {
     *ret = (struct port_postgres){
@@ -447,6 +452,7 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .want_file = port_want_file,
         .callback = port_callback,
         .history = port_history,
+        .want_timelines = port_want_timelines,
     };
 }
 

@@ -165,8 +165,7 @@ enum file_kind {
     FILE_RENAME,   /* path to other; an older other is removed with everything in it */
     FILE_ASIDE,    /* same, unless the directory is a link or links lead out of it: nothing happens then */
     FILE_REMOVE_TREE, /* links are removed, not followed */
-    FILE_UNUSED_TIMELINES, /* path is pg_wal: timelines_drop_unused() */
-    FILE_TORN_WAL,         /* same: timelines_drop_torn() */
+    FILE_TORN_WAL,    /* path is pg_wal: timelines_drop_torn() */
 };
 /* Modes 0600 and 0700 follow the data directory's group access (group_access.h), unless this flag is added. */
 enum { FILE_SECRET = 1 << 16 };
@@ -193,6 +192,7 @@ void files_add(struct files *files, enum file_kind kind, const char *path, const
  * written again before every start, and the rename keeps readers from half a file. 0, or job->err with words. */
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync);
 char *file_read(const char *path, size_t *ret_len); /* in the pool: the whole file, to be freed; NULL with errno */
+int file_failed(struct job *job, const char *what, const char *path); /* sets job->err by errno, and returns it */
 bool file_head(const char *path, char *ret, size_t len); /* in the pool: the first bytes as a string; false: unreadable */
 bool directory_synced(const char *path); /* in the pool; false: it could not be */
 int directory_clear(struct job *job, const char *path); /* in the pool; follows no links; 0, or job->err */
@@ -615,9 +615,6 @@ struct pg_history_line *history_read(const char *dir, uint32_t timeline, unsigne
  * Of a timeline whose beginning this server has not reached the file is made to say that it begins here. NULL: out of
  * memory; job.err: ERR_INVALID when `number` itself has one, ERR_IO, ERR_TOOBIG. */
 struct job *timelines_reserve(const struct pg *pg, uint32_t from, uint32_t number);
-/* In the pool. Remove reservations above the newest real history file of this pg_wal: a server does
- * not start as a standby with them. 0, or job->err = ERR_IO with words. */
-int timelines_drop_unused(struct job *job, const char *dir);
 /* In the pool. A standby that follows a new timeline receives the segment in which that begins from
  * its first byte. When the power fails before it was synced, its beginning may be empty; PostgreSQL prefers it to the complete one
  * of the timeline before, and from then on ends at each start ("belongs to timeline ..., but previous recovered WAL file came
@@ -638,7 +635,7 @@ struct archive {
     uint64_t asked_ms;
 };
 bool archive_has_command(const struct archive *archive);
-void archive_command_expand(const char *command, const char *name, struct buf *out);
+void archive_command_expand(const char *command, const char *path, const char *name, const char *restart, struct buf *out);
 /* Runs the command for a file in `dir`, which is relative to the data directory. */
 int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret, char *errmsg);
 void archive_set_command(struct pg *pg, const char *command);
@@ -770,6 +767,7 @@ struct pg {
     struct archiver archiver;
     struct backlog backlog;
     struct wal_retry wal_retry;
+    struct history_files history_files;
     struct history_archive history_archive;
     struct pg_history_line *history;
     unsigned history_nr;

@@ -220,6 +220,7 @@ static void write_files(struct pg *pg, int err)
         return;
     }
     snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", logical->real_dir); /* it may have been made since the last look */
+    history_files_prepare(pg);
     files = files_new();
     if (files != NULL) {
         files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
@@ -237,7 +238,6 @@ static void write_files(struct pg *pg, int err)
         path_in(path, pg->data_dir, "recovery.signal");
         files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
         path_in(path, pg->data_dir, "pg_wal");
-        files_add(files, FILE_UNUSED_TIMELINES, path, NULL, NULL, 0, false);
         if (op->start_standby)
             files_add(files, FILE_TORN_WAL, path, NULL, NULL, 0, false);
         path_in(path, pg->data_dir, "promote");

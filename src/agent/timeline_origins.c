@@ -1,0 +1,69 @@
+/* Collects what is known about timeline IDs, passes it to the PostgreSQL port, and replicates it for skipped IDs.
+ *
+ * Only a skipped ID needs the replicated record, so a cluster without one stays at command format 1. While a member
+ * does not know format 2, each node works from its own notes. */
+
+#include "agent_private.h"
+
+#include <string.h>
+
+static void resolve_own(struct agent *a, const struct timeline_notes *notes)
+{
+    struct own_origins *own = &a->origins;
+    struct timeline_origin origin;
+
+    for (unsigned i = 0; i < notes->n; i++) {
+        if (timeline_origin_find(own->origins, own->n, notes->notes[i].origin.id) != NULL ||
+            !timeline_note_resolve(&notes->notes[i], dcs_identity(a->cfg.dcs)->incarnation, &a->view.pg->timelines,
+                                   &origin))
+            continue;
+        if (own->n == TIMELINE_NOTES_MAX)
+            memmove(own->origins, own->origins + 1, --own->n * sizeof(origin));
+        own->origins[own->n++] = origin;
+    }
+}
+
+static void record_skipped(struct agent *a, const struct timeline_wants *known)
+{
+    const struct timeline_facts *facts = &a->view.pg->timelines;
+    char why_not[REASON_LEN];
+
+    for (unsigned i = 0; i < facts->skipped_nr && i < TIMELINES_LISTED; i++) {
+        const struct timeline_origin *origin =
+            timeline_origin_find(known->origins, known->origins_nr, facts->skipped[i]);
+
+        if (origin == NULL || !state_origin_is_news(dcs_state(a->cfg.dcs), origin))
+            continue;
+        if (dcs_supports(a->cfg.dcs, COMMAND_ORIGIN, why_not))
+            agent_propose(a, PROPOSAL_ORIGIN, &(struct command){.type = COMMAND_ORIGIN, .origin = *origin});
+        return;
+    }
+}
+
+void agent_run_origins(struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const struct timeline_notes *notes = dcs_timeline_notes(a->cfg.dcs);
+    const struct ha_view *v = &a->view;
+    struct timeline_wants wants = {0};
+
+    if (a->cfg.postgres.want_timelines == NULL || !v->ready || v->pg->system_id != v->system_id)
+        return;
+    resolve_own(a, notes);
+    for (unsigned i = 0; i < s->origins_nr; i++)
+        wants.origins[wants.origins_nr++] = s->origins[i];
+    for (unsigned i = 0; i < notes->n; i++) {
+        if (notes->notes[i].origin.parent != 0)
+            wants.origins[wants.origins_nr++] = notes->notes[i].origin;
+    }
+    for (unsigned i = 0; i < a->origins.n; i++)
+        wants.origins[wants.origins_nr++] = a->origins.origins[i];
+    if (v->phase == LOCK_HELD && !v->lock_ours && s->lock.grant_timeline != 0 &&
+        v->reserved_timeline > s->lock.grant_timeline + 1) {
+        wants.skip_after = s->lock.grant_timeline;
+        wants.skip_before = v->reserved_timeline;
+    }
+    a->cfg.postgres.want_timelines(a->cfg.postgres.ctx, &wants);
+    if (v->quorum)
+        record_skipped(a, &wants);
+}

@@ -1,0 +1,289 @@
+"""Timeline history files in pg_wal and in WAL archives, when the cluster's history skips a timeline ID."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+import processes
+from pgquorum_cluster import PASSWORD
+from plain_postgres import PlainPostgres, bin_dir, major
+from ports import free_ports
+from processes import run, wait_for
+from test_archive import TAKE
+from test_custom_bootstrap import script
+from test_releases import neighbour  # noqa: F401 (a fixture)
+
+PLACEHOLDER = "# reserved by pgquorum: this timeline belongs to another promotion or was never created\n"
+# Keeps every version of a history file that is offered to the archive.
+SPY = """case $1 in *.history) cp $1 {offered}/$(basename $1).$(md5sum < $1 | cut -c1-32);; esac
+exec {command}
+"""
+
+
+def name(timeline):
+    return f"{timeline:08X}.history"
+
+
+def text(directory, timeline):
+    path = Path(directory, name(timeline))
+    return path.read_text(encoding="ascii") if path.exists() else None
+
+
+def local(node, timeline):
+    return text(f"{node.data}/pg_wal", timeline)
+
+
+def offered(cluster, timeline):
+    return {path.read_text(encoding="ascii") for path in Path(cluster.offered).glob(name(timeline) + ".*")}
+
+
+def metric(node, metric_name):
+    return int(re.search(rf"^pgquorum_{metric_name}\{{.*\}} (\d+)$", node.rest("/metrics")[1], re.M)[1])
+
+
+def with_archive(cluster, mode, command=None, **postgresql):
+    """`command` gets the path in $1. The default refuses a file that differs from the archived one."""
+    cluster.archive, cluster.offered = f"{cluster.directory}/archive", f"{cluster.directory}/offered"
+    cluster.make_directory(cluster.archive)
+    cluster.make_directory(cluster.offered)
+    command = command or f"{script(cluster, 'take', TAKE)} {cluster.archive} $1 $(basename $1)"
+    spy = script(cluster, "spy", SPY.format(offered=cluster.offered, command=command))
+    for node in cluster.nodes:
+        parameters = {"archive_mode": mode, "archive_command": f"{spy} %p # pgbackrest checks for its name here"}
+        node.extra = {"postgresql": {"parameters": parameters, **postgresql}}
+        node.write_config()
+    return cluster
+
+
+def set_nofailover(cluster, node, on):
+    node.extra = {**node.extra, "tags": {"nofailover": on}}
+    node.write_config()
+    node.process.send_signal(signal.SIGHUP)
+    wait_for(lambda: cluster.members(node)[node.name].get("tags", {}).get("nofailover", False) == on, "the tag")
+
+
+def write(node, value):
+    """Returns the segment that holds the row."""
+    node.sql("create table if not exists t (a text)")
+    node.sql("insert into t values (%s)", value)
+    return node.value("select pg_walfile_name(pg_switch_wal())")
+
+
+def wait_archived(node, segment):
+    done = Path(node.data, "pg_wal", "archive_status", segment + ".done")
+    last = "select last_archived_wal from pg_stat_archiver"
+    wait_for(lambda: done.exists() or node.value(last) == segment, f"{node} to archive {segment}")
+
+
+def skip_timeline_2(cluster, first, second, third):
+    """`second` creates timeline 2 unseen by `third`, and is lost. Returns its history file."""
+    cluster.patch({"maximum_lag_on_failover": 1 << 30})  # `third` will miss a segment switch
+    wait_archived(first, write(first, "one"))
+    cluster.wait_caught_up()
+    set_nofailover(cluster, third, True)
+    frozen = processes.freeze(lambda: third.backends("walreceiver"))
+    try:
+        first.kill_all()
+        assert cluster.wait_primary(other_than=first) is second
+        wait_archived(second, write(second, "two"))
+        wait_for(lambda: third.rest("/history")[1], "the history record")
+        genuine = local(second, 2)
+        second.kill_all()
+    finally:
+        processes.thaw(frozen)
+    first.start()
+    wait_for(lambda: "must be compared with a later primary" in first.whole_log(), "the first primary as a standby")
+    set_nofailover(cluster, third, False)
+    assert cluster.wait_primary(other_than=first) is third
+    assert third.timeline() == 3
+    wait_archived(third, write(third, "three"))
+    return genuine
+
+
+def recovered_rows(cluster, label, create, *settings):
+    """`create` fills the data directory."""
+    plain = PlainPostgres(f"{cluster.directory}/{label}", free_ports(1)[0])
+    cluster.make_directory(plain.directory)
+    create(plain.data)
+    run(["touch", f"{plain.data}/recovery.signal"])
+    Path(plain.directory, "hba").write_text("host all all 127.0.0.1/32 trust\n", encoding="ascii")
+    try:
+        plain.start(f"config_file={plain.data}/postgresql.base.conf", f"hba_file={plain.directory}/hba", *settings)
+        with plain.connect() as connection, connection.cursor() as cursor:
+
+            def promoted():
+                cursor.execute("select pg_is_in_recovery()")
+                return cursor.fetchone() == (False,)
+
+            wait_for(promoted, "the end of recovery")
+            cursor.execute("select a from t")
+            return {row[0] for row in cursor.fetchall()}
+    finally:
+        plain.close()
+
+
+def replication_dsn(node):
+    return node.dsn(user="replicator", password=f"'replication {PASSWORD}'")
+
+
+def base_backup(cluster, node):
+    """Returns a function that restores it."""
+    path = f"{cluster.directory}/backup"
+    run([f"{bin_dir()}/pg_basebackup", "-D", path, "-c", "fast", "-N", "-d", replication_dsn(node)])
+    return lambda data: run(["cp", "-a", path, data])
+
+
+def test_pgbackrest_keeps_the_file_of_a_lost_timeline(make_cluster):
+    cluster = make_cluster()
+    conf = Path(cluster.directory, "pgbackrest.conf")
+    pgbackrest = ["pgbackrest", f"--config={conf}", "--stanza=main"]
+    push = f"test -e {cluster.directory}/archive/archive/main/archive.info && {' '.join(pgbackrest)}"
+    with_archive(cluster, "on", script(cluster, "push", push + " --pg1-path=$PWD archive-push $1\n") + " $1")
+    first = cluster.start().wait_healthy()
+    second, third = cluster.standbys()
+    socket = first.value("show unix_socket_directories").split(",")[0]
+    conf.write_text(
+        f"[global]\nrepo1-path={cluster.archive}\nlock-path={cluster.directory}/lock\nlog-level-file=off\n"
+        f"compress-type=lz4\nstart-fast=y\n"
+        f"[main]\npg1-port={first.pg_port}\npg1-socket-path={socket}\n",
+        encoding="ascii",
+    )
+    for command in ("stanza-create", "backup"):
+        run([*pgbackrest, f"--pg1-path={first.data}", command], env=processes.environment(PGPASSWORD=PASSWORD))
+    genuine = skip_timeline_2(cluster, first, second, third)
+    wait_for(lambda: f"archived {name(2)}" in third.log(), "the new primary to archive the skipped file")
+    assert text(next(Path(cluster.archive, "archive", "main").glob("*-1")), 2) == genuine
+    assert offered(cluster, 2) == {genuine}
+    for target, rows in (("2", {"one", "two"}), ("latest", {"one", "three"})):
+        def restore(data, target=target):
+            run([*pgbackrest, f"--pg1-path={data}", f"--target-timeline={target}", "restore"])
+
+        assert recovered_rows(cluster, f"to-{target}", restore) == rows
+
+
+def test_standbys_that_archive_and_pg_receivewal(make_cluster):
+    """archive_mode = always. pg_receivewal never asks for a skipped file, so only the advice of `doctor` helps."""
+    cluster = with_archive(make_cluster(), "always").start()
+    first = cluster.wait_healthy()
+    second, third = cluster.standbys()
+    streamed = f"{cluster.directory}/streamed"
+    cluster.make_directory(streamed)
+    with subprocess.Popen(
+        [f"{bin_dir()}/pg_receivewal", "-D", streamed, "-d", replication_dsn(third)],
+        env=processes.environment(),
+        **processes.popen_user(),
+    ) as receiver:
+        try:
+            wait_for(lambda: os.listdir(streamed), "pg_receivewal to stream")
+            restore = base_backup(cluster, first)
+            genuine = skip_timeline_2(cluster, first, second, third)
+            cluster.wait_healthy([first, third])
+            segment = write(third, "four")
+            wait_for(lambda: os.path.exists(f"{streamed}/{segment}"), "pg_receivewal to follow")
+        finally:
+            receiver.kill()
+    wait_archived(first, segment)
+    assert offered(cluster, 2) == {genuine}
+    wait_for(lambda: local(first, 2) == local(third, 2) == genuine, "the genuine file on both nodes")
+    wait_for(lambda: metric(first, "timelines_skipped") == metric(third, "timelines_skipped") == 1, "the metric")
+    assert metric(third, "history_files_unarchived") == 0
+    advice = re.search(r"skips timeline 2.*\n.*(recovery_target_timeline) = '(\d+)'", doctor(cluster, third))
+    fetch = f"restore_command=cp {streamed}/%f %p || cp {streamed}/%f.partial %p"
+    assert recovered_rows(cluster, "latest", restore, fetch) == {"one"}
+    assert recovered_rows(cluster, "advised", restore, fetch, f"{advice[1]}={advice[2]}") == {"one", "three", "four"}
+    # The record outlives a node's data directory.
+    assert [(o["timeline"], o["parent"]) for o in third.rest("/state")[1]["skipped_timelines"]] == [(2, 1)]
+    cluster.cli("reinit", cluster.scope, first.name, "--force", "--wait", node=third)
+    wait_for(lambda: local(first, 2) == genuine, "the genuine file after reinit")
+    assert offered(cluster, 2) == {genuine}
+
+
+def doctor(cluster, node):
+    return cluster.cli("doctor", node=node, check=False).stdout
+
+
+def test_during_an_upgrade(make_cluster, neighbour):  # noqa: F811
+    """Only the last primary runs the new release. It needs no new command to rebuild the file."""
+    cluster = with_archive(make_cluster(), "on")
+    new, old = cluster.binary, shutil.copy(neighbour, f"{cluster.directory}/pgquorum-neighbour")
+    for node in cluster.nodes:
+        node.binary = old
+    first = cluster.start().wait_healthy()
+    second, third = cluster.standbys()
+    third.kill_agent()
+    third.binary = new
+    third.start()
+    cluster.wait_healthy()
+    genuine = skip_timeline_2(cluster, first, second, third)
+    second.start()
+    assert cluster.wait_healthy() is third
+    wait_for(lambda: f"archived {name(2)}" in third.log(), "the new primary to archive the skipped file")
+    assert offered(cluster, 2) == {genuine}
+    assert third.rest("/state")[1]["cluster"]["format"] == 1
+
+
+def test_ancestors_after_reinit_and_old_placeholders(make_cluster):
+    cluster = with_archive(make_cluster(), "always").start()
+    for _ in range(2):
+        cluster.wait_healthy()
+        cluster.cli("switchover", "--force")
+    leader = cluster.wait_healthy()
+    genuine = local(leader, 2)
+    node = cluster.standbys()[0]
+    cluster.cli("reinit", cluster.scope, node.name, "--force", "--wait", node=leader)
+    cluster.wait_healthy()
+    assert local(node, 2) == genuine != PLACEHOLDER
+    assert leader.rest("/state")[1]["cluster"].get("format") == 1, "nothing was skipped, so a downgrade stays possible"
+    # What release 0.1.0 left on a standby: a placeholder that the archive refuses, which blocks the archiver.
+    node.kill_agent()
+    Path(node.data, "pg_wal", name(2)).write_text(PLACEHOLDER, encoding="ascii")
+    run(["touch", f"{node.data}/pg_wal/archive_status/{name(2)}.ready"])
+    write(leader, "blocked")
+    wait_for(lambda: node.value("select last_failed_wal from pg_stat_archiver") == name(2), "the blocked archiver")
+    node.start()
+    wait_for(lambda: local(node, 2) == genuine, "the genuine file")
+    wait_archived(node, write(leader, "free"))
+    assert text(cluster.archive, 2) == genuine
+
+
+@pytest.mark.parametrize("answer", ["host returns", "archive lacks it", "archive has it"])
+def test_unknown_file_is_not_guessed(make_cluster, answer):
+    """A node is lost during its promotion, and the archive overwrites without a check."""
+    cluster = make_cluster()
+    hold = script(cluster, "hold", "while test -e $0.on; do touch $0.reached; sleep 0.1; done\n")
+    with_archive(cluster, "on", f"cp $1 {cluster.directory}/archive", pre_promote=hold).start()
+    first = cluster.wait_healthy()
+    second, third = cluster.standbys()
+    set_nofailover(cluster, third, True)
+    Path(hold + ".on").touch()
+    first.kill_all()
+    wait_for(lambda: os.path.exists(hold + ".reached"), "the promotion to begin")
+    second.kill_all()
+    os.unlink(hold + ".on")
+    archived = "1\t0/3000000\tno recovery target specified\n" if answer == "archive has it" else None
+    if archived:
+        run(["sh", "-c", f"cat > {cluster.archive}/{name(2)}"], input=archived)
+    first.extra = {**first.extra, "tags": {"nofailover": True}}
+    first.write_config()
+    first.start()
+    set_nofailover(cluster, third, False)
+    assert cluster.wait_primary(other_than=first) is third
+    wait_for(lambda: metric(third, "history_files_unarchived") == 1, "the gap to be reported")
+    assert f"{third}: {name(2)} may be missing from the WAL archive" in doctor(cluster, third)
+    assert text(cluster.archive, 2) == archived
+    if answer == "host returns":
+        second.start()
+    else:
+        third.extra["postgresql"]["recovery_conf"] = {"restore_command": f"cp {cluster.archive}/%f %p"}
+        third.write_config()
+        third.process.send_signal(signal.SIGHUP)
+        if major() < 14:
+            wait_for(lambda: third.rest("/patroni")[1].get("pending_restart"), "the pending restart")
+            assert third.rest("/restart", "POST", {}, timeout=60)[0] == 200
+    wait_for(lambda: metric(third, "history_files_unarchived") == 0, "the gap to be closed")
+    assert text(cluster.archive, 2) == local(third, 2) == (archived or PLACEHOLDER)

@@ -1,5 +1,6 @@
 """A bad setting is reported, and neither weakens a server nor keeps it from starting."""
 
+import os
 import shutil
 from pathlib import Path
 
@@ -96,11 +97,11 @@ def test_edit_config_reports_each_setting(make_cluster):
 def test_refused_values_keep_the_previous_ones(make_cluster):
     good = {"timezone": "Europe/Berlin", "synchronous_commit": "remote_apply", "archive_mode": "on",
             "archive_command": "true", "wal_level": "logical", "max_connections": "120", "max_wal_senders": "12",
-            "recovery_min_apply_delay": "1ms"}
+            "recovery_min_apply_delay": "1ms", "session_preload_libraries": "auto_explain"}
     bad = {"timezone": "Europe/Nowhere", "synchronous_commit": "remote_aply", "archive_mode": "onn",
            "wal_level": "logicl", "max_connections": "200x", "max_wal_senders": "99999999",
            "recovery_min_apply_delay": "soon", "default_with_oids": "on", "synchronous_standby_names": "ANY (",
-           "ssl": "on"}
+           "ssl": "on", "session_preload_libraries": "auto_explian"}
     cluster, node = started(make_cluster, **good)
     hba = node.rest("/config")[1]["postgresql"]["pg_hba"]
     store(cluster, parameters={**bad, "work_mem": "7MB"}, pg_hba=hba + [NO_MASK], pg_ident=["map root"])
@@ -118,13 +119,17 @@ def test_refused_values_keep_the_previous_ones(make_cluster):
     wait_for(lambda: metric(node, "pgquorum_config_refused") == "0", "the report to end")
 
 
-def test_typo_in_the_operators_own_pg_hba_is_reported(make_cluster):
+def test_typos_in_the_members_own_files_are_reported(make_cluster):
     cluster, node = started(make_cluster)
     store(cluster, pg_hba=None)
     with open(Path(node.data, "pg_hba.conf"), "a") as file:
         file.write(NO_MASK + "\n")
+    node.extra["postgresql"]["parameters"] = {"log_directory": os.path.join(node.directory, "no", "parent")}
+    node.write_config()
     cluster.cli("reload", cluster.scope, "--force")
-    wait_listed(cluster, "n1 refuses pg_hba: line 8")
+    wait_listed(cluster, "n1 refuses log_directory, pg_hba: cannot write")
+    assert node.rest("/config-status")[1]["refused"]["pg_hba"].startswith("line 8")
+    assert node.value("show log_directory") == os.path.join(node.directory, "pglog")
 
 
 def test_tls_is_never_switched_off(make_cluster):

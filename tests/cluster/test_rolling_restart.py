@@ -75,3 +75,7 @@ def test_rolling_restart_needs_a_successor(make_cluster):
     status, text = cli(cluster, "restart", cluster.scope, "--rolling", "--force")
     assert status == 1 and "no standby can take over from n1" in text
     assert node.postmaster() == before
+    status, text = cli(cluster, "restart", "--rolling", "--pg-version", "12.0", "--force")
+    assert status == 0 and "None of these members needs a restart" in text
+    status, text = cli(cluster, "restart", "--rolling", "--pg-version", "99.1", "--force")
+    assert status == 1 and "no standby can take over from n1" in text

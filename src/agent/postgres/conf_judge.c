@@ -5,6 +5,8 @@
 
 #include "conf_messages.h"
 
+#include <errno.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -268,7 +270,51 @@ static void refuse_bad_tls(struct round *round)
             refuse(round, name, error);
     }
     json_decref(names);
-    conf_judge_apply(round->judge->refused, round->values, NULL);
+}
+
+/* The new value of a parameter that has changed; NULL otherwise. */
+static const char *changed_to(const struct round *round, const char *name)
+{
+    return !round->judge->bootstrap && is_changed(round, name) ? json_string_value(json_object_get(round->values, name))
+                                                               : NULL;
+}
+
+/* A reload accepts any name, and every new session fails from then on. */
+static void refuse_missing_library(struct round *round)
+{
+    static const char name[] = "session_preload_libraries";
+    const struct server_program *program = &round->judge->program;
+    const char *libraries = changed_to(round, name);
+    char error[REASON_LEN];
+    json_t *settings;
+
+    if (libraries == NULL ||
+        server_program_show(program, round->path, "dynamic_library_path", &round->log) != PROGRAM_OK)
+        return;
+    settings = json_pack("{s:s, s:s}", "shared_preload_libraries", libraries, "dynamic_library_path",
+                         buf_cstr(&round->log));
+    if (server_program_trial(program, settings, &round->log) && conf_library_error(buf_cstr(&round->log), error))
+        refuse(round, name, error);
+    json_decref(settings);
+}
+
+/* A reload goes on with the old log file, and the next start fails. PostgreSQL creates the last path component. */
+static void refuse_bad_log_directory(struct round *round)
+{
+    static const char name[] = "log_directory";
+    const struct server_program *program = &round->judge->program;
+    const char *directory = changed_to(round, name);
+    char path[2 * PG_PATH_LEN], error[REASON_LEN];
+
+    if (directory == NULL ||
+        server_program_show(program, round->path, "logging_collector", &round->log) != PROGRAM_OK ||
+        strcmp(buf_cstr(&round->log), "on") != 0)
+        return;
+    snprintf(path, sizeof(path), "%s/%s", directory[0] == '/' ? "" : program->data_dir, directory);
+    if (access(path, W_OK | X_OK) == 0 || (errno == ENOENT && access(dirname(path), W_OK | X_OK) == 0))
+        return;
+    snprintf(error, sizeof(error), "cannot write to the directory: %s", strerror(errno));
+    refuse(round, name, error);
 }
 
 int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char *path, const char *text,
@@ -286,8 +332,12 @@ int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char 
             json_object_set(refusal, "kept", json_object_get(round.previous, name));
     }
     conf_judge_apply(judge->refused, round.values, NULL);
-    if (refuse_bad_values(&round))
+    if (refuse_bad_values(&round)) {
         refuse_bad_tls(&round);
+        refuse_missing_library(&round);
+        refuse_bad_log_directory(&round);
+        conf_judge_apply(judge->refused, round.values, NULL);
+    }
     (void)unlink(round.path);
     buf_clear(out);
     if (json_equal(generated, round.values))

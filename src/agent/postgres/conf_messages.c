@@ -151,9 +151,8 @@ static bool contains_any(const char *text, const char *const *words)
     return false;
 }
 
-bool conf_tls_error(const char *log, char ret[REASON_LEN])
+static bool fatal_about(const char *log, const char *const *subjects, char ret[REASON_LEN])
 {
-    static const char *const subjects[] = {"certificate", "private key", "SSL", "cipher", "DH", "group names", NULL};
     char text[LINE_LEN];
 
     for (; *log != '\0'; log = next_line(log)) {
@@ -165,6 +164,21 @@ bool conf_tls_error(const char *log, char ret[REASON_LEN])
         return true;
     }
     return false;
+}
+
+bool conf_tls_error(const char *log, char ret[REASON_LEN])
+{
+    static const char *const subjects[] = {"certificate", "private key", "SSL", "cipher", "DH", "group names", NULL};
+
+    return fatal_about(log, subjects, ret);
+}
+
+bool conf_library_error(const char *log, char ret[REASON_LEN])
+{
+    static const char *const subjects[] = {"could not access file", "could not load library", "incompatible library",
+                                           NULL};
+
+    return fatal_about(log, subjects, ret);
 }
 
 /* Libraries report their own errors in any wording, so the causes that are not the configuration are listed instead.

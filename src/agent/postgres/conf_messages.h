@@ -9,7 +9,7 @@
 /* The `name = 'value'` lines of a generated file, as a new object. NULL text gives an empty one. */
 json_t *conf_values(const char *text);
 
-/* The next three parse English messages. */
+/* The next four parse English messages. */
 
 /* The first complaint of `postgres -C`, with its detail and hint. */
 void conf_parameter_error(const char *log, char ret[REASON_LEN]);
@@ -18,6 +18,8 @@ void conf_parameter_error(const char *log, char ret[REASON_LEN]);
 bool conf_access_error(const char *log, const char *path, unsigned header_lines, char ret[REASON_LEN]);
 /* Why a trial start could not set up TLS. False if it could, or failed for another reason. */
 bool conf_tls_error(const char *log, char ret[REASON_LEN]);
+/* The same for loading a library. */
+bool conf_library_error(const char *log, char ret[REASON_LEN]);
 
 /* Whether the configuration can be the cause of a failed start. `cause` is the message that ended it. */
 bool conf_may_be_cause(const char *log, const char *cause);

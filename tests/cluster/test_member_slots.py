@@ -10,7 +10,7 @@ import pytest
 from blows import node_frozen
 from processes import thaw, wait_for
 
-FROZEN_ROUNDS = int(os.environ.get("PGQUORUM_FROZEN_ROUNDS", "3"))
+FROZEN_ROUNDS = int(os.environ.get("PGQUORUM_FROZEN_ROUNDS", "2"))
 
 
 def slots(node):

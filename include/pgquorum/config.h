@@ -163,4 +163,7 @@ void yaml_dump(const json_t *value, struct buf *out);
 /* Can a node be called that? At most NAME_LEN - 1 bytes, no slashes, no control characters. */
 bool config_name_valid(const char *name);
 
+/* Is the watchdog required, although a device's timeout of whole seconds does not fit into this ttl? */
+bool config_watchdog_forbids_ttl(const struct config_watchdog *watchdog, uint32_t ttl_ms);
+
 #endif

@@ -40,7 +40,7 @@ uint64_t watchdog_due_ms(const struct watchdog *w);
 void watchdog_run(struct watchdog *w);
 
 /* Seconds that the device has to be set to: ttl less the safety margin (-1: half of ttl; by default a third of
- * ttl, 1 to 5 s). 0 or less: ttl is too short for one. Pure. */
+ * ttl, 1 to 5 s, also in place of a margin of 0 or of ttl and more). 0: ttl is too short for one. Pure. */
 int watchdog_timeout_s(const struct config_watchdog *config, uint32_t ttl_ms);
 
 #endif

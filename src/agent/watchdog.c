@@ -46,13 +46,19 @@ static int real_set_timeout(int fd, int *seconds)
     return ioctl(fd, WDIOC_SETTIMEOUT, seconds);
 }
 
+/* It leaves no timeout, or no moment at which feeding would keep the reset within the lease. */
+static bool margin_unusable(const struct config_watchdog *config, uint32_t ttl_ms)
+{
+    return config->safety_margin == 0 || config->safety_margin >= (int)(ttl_ms / 1000);
+}
+
 int watchdog_timeout_s(const struct config_watchdog *config, uint32_t ttl_ms)
 {
     int ttl = (int)(ttl_ms / 1000), margin = config->safety_margin;
 
     if (margin == -1)
         return ttl / 2;
-    if (margin == INT_MIN)
+    if (margin == INT_MIN || margin_unusable(config, ttl_ms))
         margin = ttl / 3 < 1 ? 1 : ttl / 3 > 5 ? 5 : ttl / 3;
     return ttl - margin;
 }
@@ -86,7 +92,7 @@ static int set_timeout(struct watchdog *w, int *seconds)
     return write(w->fd, text, (size_t)len) == len ? 0 : -1;
 }
 
-static bool configure(struct watchdog *w, int wanted_s)
+static bool configure(struct watchdog *w, int wanted_s, uint32_t ttl_ms)
 {
     int seconds = wanted_s;
 
@@ -101,6 +107,9 @@ static bool configure(struct watchdog *w, int wanted_s)
         return false;
     }
     w->timeout_s = seconds;
+    if (margin_unusable(w->config, ttl_ms))
+        log_warning(w->log, "watchdog.safety_margin %d does not fit ttl %u; using the default margin",
+                    w->config->safety_margin, ttl_ms / 1000);
     trace_event(w->trace, "wd.arm", "\"seconds\":%d", seconds);
     log_info(w->log, "watchdog %s: resets this machine when it is not fed for %d s", w->config->device, seconds);
     return true;
@@ -163,19 +172,24 @@ bool watchdog_feed(struct watchdog *w, uint64_t until_ms, uint32_t ttl_ms)
     if (w->fd < 0 && w->failed_ms != 0 && now_ms < w->failed_ms + RETRY_MS)
         return !required;
     if (wanted_s <= 0) {
-        complain(w, "not usable", "ttl is too short for watchdog.safety_margin");
+        complain(w, "not usable", "it needs a ttl of 2 or more");
         watchdog_stop(w); /* it may be running with the timeout of a longer ttl, and would not be fed any more */
         return !required;
     }
     if (!open_device(w))
         return !required;
-    if (!configure(w, wanted_s)) {
+    /* Setting the timeout also feeds the device, so a longer one waits until it ends within the lease. */
+    if (w->timeout_s != 0 && wanted_s > w->timeout_s && now_ms + (uint64_t)wanted_s * 1000 > until_ms)
+        wanted_s = w->timeout_s;
+    if (!configure(w, wanted_s, ttl_ms)) {
         watchdog_stop(w);
         return !required;
     }
     w->failed_ms = 0;
     w->until_ms = until_ms;
     w->step_ms = ttl_ms / 8;
+    if (w->step_ms > (uint64_t)w->timeout_s * 1000 / 2)
+        w->step_ms = (uint64_t)w->timeout_s * 1000 / 2;
     feed(w, now_ms);
     return true;
 }

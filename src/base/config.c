@@ -705,7 +705,7 @@ static void check_dcs(struct loading *l)
         l->out_of_memory = true;
     } else if (rv == 0) {
         dcs_warnings(l, buf_cstr(&warnings));
-        if (l->config->watchdog.mode == 2 && dynconf.ttl_ms < 2000)
+        if (config_watchdog_forbids_ttl(&l->config->watchdog, dynconf.ttl_ms))
             problem(l, "watchdog.mode",
                     "a watchdog cannot be required with ttl 1; expected ttl 2 or more in "
                     "bootstrap.dcs, or mode automatic");
@@ -1230,4 +1230,9 @@ void config_free(struct config *config)
     json_decref(config->tags.published);
     json_decref(config->document);
     free(config);
+}
+
+bool config_watchdog_forbids_ttl(const struct config_watchdog *watchdog, uint32_t ttl_ms)
+{
+    return watchdog->mode == 2 && ttl_ms < 2000;
 }

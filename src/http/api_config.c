@@ -102,6 +102,7 @@ static bool config_check(struct config_op *c, const char *text)
     struct http_request *r = c->op.request;
     char errmsg[ERRMSG_LEN] = "", path[256];
     struct dynconf parsed;
+    bool too_short;
     int rv;
 
     if (parameter_named_twice(c->next, path, sizeof path)) {
@@ -121,8 +122,14 @@ static bool config_check(struct config_op *c, const char *text)
         reply_text(r, rv == ERR_INVALID ? 400 : 500, errmsg[0] != 0 ? errmsg : err_text(rv));
         return false;
     }
+    too_short = parsed.ttl_ms != agent_dynconf(r->http->agent)->ttl_ms &&
+                config_watchdog_forbids_ttl(&r->http->config->watchdog, parsed.ttl_ms);
     dynconf_close(&parsed);
-    return true;
+    if (!too_short)
+        return true;
+    pending_end(&c->op);
+    reply_text(r, 400, "ttl must be 2 or more: with watchdog.mode required, no member could be the primary");
+    return false;
 }
 
 /* A slot that would be ignored is refused, or the caller would rely on WAL that nobody retains. */

@@ -88,6 +88,23 @@ def test_watchdog(make_cluster):
         device.close()
 
 
+def test_ttl_below_the_safety_margin(make_cluster):
+    """Patroni's usual margin and our default ttl."""
+    cluster = make_cluster(size=1, ttl=8)
+    node = cluster.nodes[0]
+    device = Fifo(node)
+    node.extra = {"watchdog": {"mode": "required", "driver": "testing", "device": device.path, "safety_margin": 5}}
+    node.write_config()
+    cluster.start().wait_healthy()
+    cluster.patch({"ttl": 3})
+    device.hears("Ctimeout=2\n1")
+    cluster.cli("restart", "--force")
+    cluster.wait_healthy()
+    status, answer = node.rest("/config", "PATCH", {"ttl": 1})
+    assert status == 400 and "watchdog.mode" in answer
+    assert node.rest("/config?consistent=true")[1]["ttl"] == 3
+
+
 def test_crash_loop(make_cluster):
     """Restarted here each time, until somebody healthy is there to take over; nothing is lost by that."""
     cluster = make_cluster(dcs={"crash_handover": False}).start()

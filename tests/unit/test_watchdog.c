@@ -94,7 +94,8 @@ static void test_timeouts(void **state)
     static const struct {
         int margin, ttl, timeout;
     } cases[] = {{INT_MIN, 1, 0},  {INT_MIN, 2, 1}, {INT_MIN, 3, 2}, {INT_MIN, 9, 6}, {INT_MIN, 30, 25},
-                 {-1, 20, 10},     {-1, 3, 1},      {5, 21, 16},     {0, 3, 3},       {5, 3, -2}};
+                 {-1, 20, 10},     {-1, 3, 1},      {5, 21, 16},     {0, 3, 2},       {5, 3, 2},
+                 {5, 5, 4},        {5, 6, 1},       {5, 1, 0}};
     struct config_watchdog c = config(1);
 
     (void)state;
@@ -104,7 +105,7 @@ static void test_timeouts(void **state)
     }
 }
 
-/* Patroni's usual safety_margin leaves no timeout at our default ttl. A device left running would reset the host. */
+/* A device left running would reset the host. */
 static void test_stopped_when_ttl_becomes_too_short(void **state)
 {
     struct config_watchdog c = config(1);
@@ -115,8 +116,39 @@ static void test_stopped_when_ttl_becomes_too_short(void **state)
     w = watchdog_new(&c, &port, output, NULL, &fakes);
     assert_true(watchdog_feed(w, now_ms + 30000, 30000));
     assert_string_equal(told(), "1");
-    assert_true(watchdog_feed(w, now_ms + 30000, 3000));
+    assert_true(watchdog_feed(w, now_ms + 30000, 1000));
     assert_string_equal(told(), "V");
+    watchdog_free(w);
+}
+
+/* ttl is lowered and raised again while the first long lease is still running. */
+static void test_longer_timeout_waits_for_a_longer_lease(void **state)
+{
+    struct config_watchdog c = config(1);
+    struct watchdog *w = watchdog_new(&c, &port, output, NULL, &fakes);
+    uint64_t until_ms = now_ms + 30000;
+
+    (void)state;
+    assert_true(watchdog_feed(w, until_ms, 3000));
+    now_ms += 20000;
+    assert_true(watchdog_feed(w, until_ms, 30000));
+    assert_int_equal(device.timeout_s, 2);
+    assert_true(watchdog_feed(w, now_ms + 30000, 30000));
+    assert_int_equal(device.timeout_s, 25);
+    watchdog_free(w);
+}
+
+static void test_fed_within_a_short_timeout(void **state)
+{
+    struct config_watchdog c = config(1);
+    struct watchdog *w;
+
+    (void)state;
+    c.safety_margin = 9;
+    w = watchdog_new(&c, &port, output, NULL, &fakes);
+    assert_true(watchdog_feed(w, now_ms + 10000, 10000));
+    assert_int_equal(device.timeout_s, 1);
+    assert_true(watchdog_due_ms(w) < now_ms + 1000);
     watchdog_free(w);
 }
 
@@ -222,6 +254,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_timeouts, setup, teardown),
         cmocka_unit_test_setup_teardown(test_stopped_when_ttl_becomes_too_short, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_longer_timeout_waits_for_a_longer_lease, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_fed_within_a_short_timeout, setup, teardown),
         cmocka_unit_test_setup_teardown(test_fires_at_the_end_of_the_lease, setup, teardown),
         cmocka_unit_test_setup_teardown(test_late_renewal_is_not_fed, setup, teardown),
         cmocka_unit_test_setup_teardown(test_required, setup, teardown),

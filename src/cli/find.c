@@ -248,8 +248,7 @@ static void search_ask(const struct cli *cli, struct search *s, unsigned timeout
         s->calls[2 * i].url = s->nodes[i].cluster_url;
         s->calls[2 * i + 1].url = s->nodes[i].state_url;
     }
-    http_client_run(cli->http, &s->calls[2 * first], 2 * (s->nodes_nr - first), timeout_ms,
-                    enough_cb, s);
+    request_run(cli, &s->calls[2 * first], 2 * (s->nodes_nr - first), timeout_ms, enough_cb, s);
 }
 
 /* Nobody has answered in time: on a machine that is that busy an operator needs an answer all the more. */
@@ -565,7 +564,7 @@ bool cli_call(const struct cli *cli, const char *base, const char *method, const
     ret->url = url;
     ret->method = method;
     ret->body = body;
-    http_client_run(cli->http, ret, 1, timeout_ms, NULL, NULL);
+    request_run(cli, ret, 1, timeout_ms, NULL, NULL);
     if (request_refused(ret) && strcmp(method, "GET") != 0)
         request_retry_locally(cli, ret, timeout_ms);
     ret->url = NULL;

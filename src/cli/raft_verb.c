@@ -1,5 +1,6 @@
 #include "local.h"
 
+#include "pgquorum/nearest.h"
 #include "pgquorum/recovery.h"
 #include "pgquorum/uv_ports.h"
 
@@ -270,11 +271,13 @@ static const struct {
 int raft_verb(struct cli *cli)
 {
     const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : "";
+    struct nearest search = nearest_begin(name);
     int rv;
 
     for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++) {
         bool file = actions[i].run_file != NULL;
 
+        nearest_offer(&search, actions[i].name);
         if (strcmp(actions[i].name, name) != 0)
             continue;
         if (cli->args.texts_nr != (file ? 2 : 1))
@@ -284,5 +287,7 @@ int raft_verb(struct cli *cli)
             return rv;
         return file ? actions[i].run_file(cli, cli->args.texts[1]) : actions[i].run(cli);
     }
+    if (search.best != NULL)
+        return cli_usage_error(cli, "No such action '%s'. Did you mean '%s'?", name, search.best);
     return cli_usage_error(cli, name[0] == '\0' ? "Missing argument 'ACTION'.%s" : "No such action '%s'.", name);
 }

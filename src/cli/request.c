@@ -2,6 +2,43 @@
 
 #include "pgquorum/api_socket.h"
 
+#include <unistd.h>
+
+enum { VERIFY_CLIENT_REQUIRED = 2 }; /* of config_restapi */
+
+/* Nodes that the user names may belong to another cluster, with other rules. */
+static bool needs_socket(const struct cli *cli)
+{
+    const struct config *config = cli->config;
+    int fd;
+
+    if (config->restapi.certfile == NULL || config->restapi.verify_client != VERIFY_CLIENT_REQUIRED ||
+        config->ctl.certfile != NULL || config->raft.data_dir == NULL || cli->nodes != NULL ||
+        cli_environ(cli, "DCS_URL") != NULL)
+        return false;
+    fd = api_socket_connect(config->raft.data_dir);
+    if (fd >= 0)
+        close(fd);
+    return fd >= 0;
+}
+
+void request_run(const struct cli *cli, struct http_call *calls, size_t n, unsigned timeout_ms,
+                 bool (*enough)(void *ctx, struct http_call *call), void *ctx)
+{
+    const char *socket_dir = needs_socket(cli) ? cli->config->raft.data_dir : NULL;
+
+    for (size_t i = 0; i < n; i++)
+        calls[i].socket_dir = socket_dir;
+    http_client_run(cli->http, calls, n, timeout_ms, enough, ctx);
+    for (struct http_call *call = calls; socket_dir != NULL && call < calls + n; call++) {
+        if (call->err != 0 || call->status != API_SOCKET_UNDELIVERED)
+            continue;
+        call->err = ERR_CONN;
+        call->sent = call->connected = false;
+        errmsg_set(call->errmsg, "local agent: %s", buf_cstr(&call->answer));
+    }
+}
+
 bool request_refused(const struct http_call *call)
 {
     return call->err == 0 && (call->status == 401 || call->status == 403);
@@ -27,6 +64,8 @@ void request_retry_locally(const struct cli *cli, struct http_call *call, unsign
         return;
     } else if (local.err != ERR_NOTFOUND) {
         buf_printf(&call->answer, "; local agent: %s", local.errmsg);
+    } else if (local.socket_dir[0] != '/') {
+        buf_printf(&call->answer, "; local agent: raft.data_dir is relative: change to the agent's directory");
     }
     http_call_close(&local);
 }

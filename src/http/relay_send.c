@@ -139,6 +139,18 @@ static const struct state_member *member_at(const struct state *state, const cha
     return found;
 }
 
+/* A node that has not joined yet, or whose address has changed, answers for its configured address. */
+static bool is_unrecorded_self(const struct http *h, const char *base)
+{
+    const char *own = h->config->restapi.connect_address != NULL ? h->config->restapi.connect_address
+                                                                 : h->config->restapi.listen;
+    const char *address = strstr(base, "://");
+    const struct state_member *self = state_find_member(agent_state(h->agent), h->config->name);
+
+    return own != NULL && address != NULL && strcmp(address + strlen("://"), own) == 0 &&
+           (self == NULL || strncmp(self->api_url, base, strlen(base)) != 0);
+}
+
 bool relay_forward(struct http_request *r)
 {
     struct http *h = r->http;
@@ -147,13 +159,15 @@ bool relay_forward(struct http_request *r)
     if (r->via != HTTP_VIA_SOCKET || r->member == NULL)
         return false;
     member = member_at(agent_state(h->agent), r->member);
+    if (member == NULL && is_unrecorded_self(h, r->member))
+        return false;
     if (member == NULL)
         reply_textf(r, API_SOCKET_UNDELIVERED, "%.300s is not the API address of exactly one member of cluster %s",
                     r->member, h->config->scope);
     else if (strcmp(member->name, h->config->name) == 0)
         return false;
-    else if (r->method == HTTP_METHOD_GET) /* it needs no credentials, and /events would never end */
-        reply_text(r, API_SOCKET_UNDELIVERED, "GET requests are not forwarded");
+    else if (strncmp(r->path + strspn(r->path, "/"), "events", strlen("events")) == 0) /* it would never end */
+        reply_text(r, API_SOCKET_UNDELIVERED, "/events is not forwarded");
     else if (h->relay == NULL)
         reply_text(r, API_SOCKET_UNDELIVERED, "forwarding needs an agent started with raft.password or raft.certfile");
     else

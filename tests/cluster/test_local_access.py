@@ -1,5 +1,6 @@
 """The command line on a member: root and the agent's user need no API credentials, and nobody else gains anything."""
 
+import json
 import os
 import pwd
 import shutil
@@ -10,6 +11,7 @@ import pytest
 import isolation
 from pgquorum_cluster import Cluster, Node
 from processes import environment, run_user, wait_for
+from test_certificates import Authority
 
 ADDRESS = "10.0.0.1"
 
@@ -96,8 +98,41 @@ def test_reload_after_a_change_of_the_api_password(make_cluster):
     cluster.start().wait_healthy()
     set_password("new")
     assert all(takes(node, old) and not takes(node, new) for node in cluster.nodes)
+    elsewhere = cluster.cli("reload", "--force", check=False, env=environment(PGQUORUM_RAFT_DATA_DIR="raft"))
+    assert elsewhere.returncode == 1 and "raft.data_dir is relative" in elsewhere.stdout
     cluster.cli("reload", "demo", "--force")
     wait_for(lambda: all(takes(node, new) and not takes(node, old) for node in cluster.nodes), "the new password")
+
+
+def test_no_client_certificate_is_needed_on_a_member(make_cluster):
+    cluster = make_cluster()
+    authority = Authority(cluster, "ours")
+    for node in cluster.nodes:
+        files = {key: path for key, path in authority.section(node.name).items() if path}
+        node.extra = {"restapi": {**files, "verify_client": "required"}}
+        node.write_config()
+    cluster.nodes[0].start()
+    wait_for(lambda: cluster.cli("list", check=False).returncode == 0, "an answer before the cluster exists")
+    for node in cluster.nodes[1:]:
+        node.start()
+
+    def members():
+        listed = cluster.cli("list", "-f", "json", check=False)
+        return {row["Member"]: row["State"] for row in json.loads(listed.stdout or "[]")}
+
+    def standby():
+        states = members()
+        healthy = sorted(states.values()) == ["running", "streaming", "streaming"]
+        return healthy and next(name for name in ("n2", "n3") if states[name] == "streaming")
+
+    other = wait_for(standby, "a healthy cluster")
+    cluster.cli("edit-config", "--force", "-s", "maximum_lag_on_failover=4711")
+    assert "4711" in cluster.cli("show-config").stdout
+    assert cluster.cli("version", "demo").stdout.count(": pgquorum ") == 3
+    cluster.cli("switchover", "--force", "--candidate", other)
+    wait_for(lambda: members()[other] == "running" and standby(), "the switchover")
+    cluster.nodes[2].kill_all()
+    wait_for(lambda: "n3: failed to get version" in cluster.cli("version", "demo").stdout, "n3 to be reported")
 
 
 def test_list_shows_the_same_cluster_every_time(shared):

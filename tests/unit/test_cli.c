@@ -1539,6 +1539,7 @@ static void typos_and_help(void **state)
     assert_fails(f, 2, "xyzzy", "No such command 'xyzzy'.\n");
     assert_fails(f, 2, "failover --canddate=n2", "Did you mean --candidate?\n");
     assert_fails(f, 2, "help lsit", "Did you mean 'list'?\n");
+    assert_fails(f, 2, "raft inspct", "Did you mean 'inspect'?\n");
     assert_run(f, 0, "", "help", NULL, "");
     assert_non_null(strstr(f->out, "Commands:\n  run "));
     assert_run(f, 0, "", "help run", NULL, "");

@@ -79,15 +79,15 @@ static struct state_member *member(unsigned i)
     return &f.rig.agent.state.members[i];
 }
 
-static void begin(struct client *c, const char *method, const char *base)
+static void begin(struct client *c, const char *request, const char *base)
 {
     char text[512];
 
     *c = (struct client){.fd = api_socket_connect(f.directory)};
     assert_true(c->fd >= 0);
     buf_init(&c->in, 65536);
-    snprintf(text, sizeof(text), "%s /reload?a=b HTTP/1.1\r\n%s: %s\r\nIf-Match: 7\r\nContent-Length: 2\r\n\r\n{}",
-             method, API_SOCKET_MEMBER_HEADER, base);
+    snprintf(text, sizeof(text), "%s?a=b HTTP/1.1\r\n%s: %s\r\nIf-Match: 7\r\nContent-Length: 2\r\n\r\n{}",
+             request, API_SOCKET_MEMBER_HEADER, base);
     client_say(&f.rig, c, text);
 }
 
@@ -139,7 +139,7 @@ static void test_socket_needs_no_password(void **state)
     (void)state;
     assert_int_equal(stat(f.socket, &st), 0);
     assert_int_equal(st.st_mode & 0777, 0600);
-    begin(&c, "POST", member(0)->api_url);
+    begin(&c, "POST /reload", member(0)->api_url);
     expect(&c, 202, "reload scheduled");
     /* The header gives a caller on the network nothing. */
     snprintf(header, sizeof(header), "%s: %s\r\n", API_SOCKET_MEMBER_HEADER, member(1)->api_url);
@@ -168,23 +168,23 @@ static void test_undelivered_requests(void **state)
     struct client c;
 
     (void)state;
-    begin(&c, "POST", "http://127.0.0.1:1");
+    begin(&c, "POST /reload", "http://127.0.0.1:1");
     expect(&c, API_SOCKET_UNDELIVERED, "is not the API address");
-    begin(&c, "GET", member(1)->api_url);
-    expect(&c, API_SOCKET_UNDELIVERED, "GET");
+    begin(&c, "GET /events", member(1)->api_url);
+    expect(&c, API_SOCKET_UNDELIVERED, "/events");
     f.channel_error = ERR_NEWER;
-    begin(&c, "POST", member(1)->api_url);
+    begin(&c, "POST /reload", member(1)->api_url);
     expect(&c, API_SOCKET_UNDELIVERED, "n1 runs an older pgquorum");
     f.channel_error = ERR_CONN;
-    begin(&c, "POST", member(1)->api_url);
+    begin(&c, "POST /reload", member(1)->api_url);
     expect(&c, API_SOCKET_UNDELIVERED, "cannot forward");
     http_reconfigure(f.rig.http, &f.rig.config); /* it has no raft.password */
-    begin(&c, "POST", member(1)->api_url);
+    begin(&c, "POST /reload", member(1)->api_url);
     expect(&c, API_SOCKET_UNDELIVERED, "raft.password");
     receive(member(1)->node_id, RELAY_REQUEST, 1, RELOAD);
     assert_null(f.rig.http->relay_served);
     memcpy(member(1)->api_url, member(0)->api_url, URL_LEN);
-    begin(&c, "POST", member(0)->api_url);
+    begin(&c, "POST /reload", member(0)->api_url);
     expect(&c, API_SOCKET_UNDELIVERED, "exactly one member");
     assert_int_equal(f.rig.reloads, 0);
 }
@@ -194,7 +194,7 @@ static void test_long_request_is_sent_once(void **state)
     struct client c;
 
     (void)state;
-    begin(&c, "POST", member(1)->api_url);
+    begin(&c, "POST /reload", member(1)->api_url);
     await(RELAY_REQUEST);
     assert_int_equal(f.to, member(1)->node_id);
     assert_string_equal(f.payload, "POST /reload?a=b HTTP/1.1\r\nConnection: close\r\nIf-Match: 7\r\n"
@@ -217,11 +217,11 @@ static void test_lost_answer_is_an_unknown_outcome(void **state)
     struct client c;
 
     (void)state;
-    begin(&c, "POST", member(1)->api_url);
+    begin(&c, "POST /reload", member(1)->api_url);
     await(RELAY_REQUEST);
     pass_time(RELAY_SILENCE_MS);
     expect(&c, 503, "outcome unknown");
-    begin(&c, "POST", member(1)->api_url);
+    begin(&c, "POST /reload", member(1)->api_url);
     await(RELAY_REQUEST);
     receive(f.to, RELAY_UNKNOWN, f.id, "");
     expect(&c, 503, "outcome unknown");

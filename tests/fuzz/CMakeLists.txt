@@ -51,6 +51,7 @@ fuzz_target(words core)
 fuzz_target(access http_rig)
 fuzz_target(http_parse http_rig)
 fuzz_target(http http_rig)
+fuzz_target(relay http_rig)
 fuzz_target(http_client httpclient)
 
 # people and scripts

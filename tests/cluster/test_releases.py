@@ -6,8 +6,9 @@ import subprocess
 
 import pytest
 
-from pgquorum_cluster import ROOT
-from processes import wait_for
+import checkers
+from pgquorum_cluster import ROOT, bin_dir
+from processes import run, wait_for
 from test_lowered_ttl import state, wait_ttl
 
 
@@ -121,3 +122,36 @@ def test_requests_are_not_forwarded_to_the_last_release(make_cluster, neighbour)
     cluster.cli("pause", node=new)  # the old leader refuses, and this member takes it
     wait_for(lambda: old.rest("/config")[1].get("pause"), "the pause on the old member")
     assert "a frame is of a kind" not in old.whole_log()
+
+
+def test_way_back_from_format_2(make_cluster, neighbour):
+    """The steps of "Going back" in docs/upgrades.md."""
+    cluster = make_cluster(ttl=5).start()
+    old = shutil.copy(neighbour, os.path.join(cluster.directory, "pgquorum-neighbour"))
+    os.chmod(old, 0o755)
+    cluster.wait_healthy()
+    cluster.cli("switchover", "--force", "--candidate", cluster.standbys()[-1].name)
+    leader = cluster.wait_healthy()
+    standbys, system_id = cluster.standbys(), leader.system_id()
+    cluster.patch({"ttl": 3})
+    wait_ttl(cluster.nodes, 3)
+    assert state(leader)["cluster"]["format"] == 2
+    with cluster.writers(each=False) as writers:
+        writers.wait_writes(20)
+        cluster.cli("pause", "--wait")
+        for node in cluster.nodes:
+            assert node.stop() == 0
+        for node in (leader, *standbys):
+            run([f"{bin_dir()}/pg_ctl", "stop", "-D", node.data])
+        for node in (*standbys, leader):
+            os.rename(node.raft, node.raft + ".old")
+            node.binary = old
+            node.start()
+        assert cluster.wait_healthy() is leader
+        writers.wait_writes(20)
+    cluster.wait_caught_up()
+    for node in cluster.nodes:  # not verify(): the epochs have started again
+        assert not checkers.lost_writes(writers.history, node.value(f"select array_agg(id) from {writers.table}"))
+    config = leader.rest("/config")[1]
+    assert (leader.system_id(), state(leader)["cluster"]["format"]) == (system_id, 1)
+    assert (config["ttl"], config.get("pause")) == (3, None)

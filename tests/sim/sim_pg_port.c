@@ -165,7 +165,8 @@ static void fill_history(struct sim_pg *pg)
     const struct sim_branch *branch = &pg->wals->branches[pg->data.wal.branch];
 
     pg->history_nr = !pg->recovery && branch->parent != 0;
-    if (pg->history_nr == 0 || pg->history[0].lsn == branch->start)
+    if (pg->history_nr == 0 ||
+        (pg->history[0].lsn == branch->start && pg->history[0].timeline == pg->wals->branches[branch->parent].timeline))
         return;
     pg->history[0] = (struct pg_history_line){
         .timeline = pg->wals->branches[branch->parent].timeline, .lsn = branch->start};
@@ -1207,6 +1208,21 @@ static unsigned port_history(void *ctx, const struct pg_history_line **ret)
     return pg->history_nr;
 }
 
+/* History files are rebuilt from these origins and archived, so each must be the true one. */
+static void port_want_timelines(void *ctx, const struct timeline_wants *wants)
+{
+    struct sim_pg *pg = ctx;
+
+    for (const struct timeline_origin *o = wants->origins; o < wants->origins + wants->origins_nr; o++) {
+        unsigned found = sim_wal_find(pg->wals, pg->data.system_id, o->id);
+        const struct sim_branch *branch = &pg->wals->branches[found];
+
+        if (found != 0 && (branch->start != o->lsn || pg->wals->branches[branch->parent].timeline != o->parent))
+            sim_fail(pg->node->sim, "S8: %s would rebuild the history of timeline %u with a wrong parent or switch point",
+                     pg->node->name, o->id);
+    }
+}
+
 void sim_pg_port(struct sim_pg *pg, struct port_postgres *ret)
 {
     *ret = (struct port_postgres){
@@ -1229,6 +1245,7 @@ void sim_pg_port(struct sim_pg *pg, struct port_postgres *ret)
         .want_file = port_want_file,
         .callback = port_callback,
         .history = port_history,
+        .want_timelines = port_want_timelines,
     };
 }
 

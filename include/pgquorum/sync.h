@@ -79,7 +79,7 @@ struct sync_view {
     uint64_t flush_lsn;
     unsigned confirming; /* standbys, members or not, that stream and count under `loaded` */
     unsigned unreported; /* those of them whose agent has not reported yet */
-    bool early;          /* agents that run may not have had the time to report */
+    bool settling;       /* standbys are being adopted just now, and may reconnect for it */
     unsigned peers_nr;
     struct sync_peer peers[MEMBERS_MAX];
 };

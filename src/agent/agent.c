@@ -979,10 +979,10 @@ void agent_run(struct agent *a)
     agent_gather(a, &a->view);
     agent_follow_server(a);
     agent_load_founding(a);
-    agent_confirm_dynconf(a);
     ha_decide(&a->view, &a->plan);
     agent_mind_standby(a);
     agent_run_slots(a);
+    agent_confirm_dynconf(a); /* after the slots, on which hot_standby_feedback depends */
     hurry = (a->plan.also & HA_HURRY) != 0;
     dcs_want_every_status(a->cfg.dcs, hurry);
     agent_publish(a, hurry);

@@ -54,6 +54,8 @@ struct agent_sync {
     int loaded_pid;              /* ... (0 none), ... */
     uint64_t loaded_lsn;         /* ... and its flush position when that was first seen */
     bool hurry;
+    unsigned unreported;  /* as in the last sync_view, ... */
+    uint64_t settling_ms; /* ... and until when it is `settling` */
     uint64_t asked_ms; /* release asked for */
     char let_go[NAME_LEN]; /* a standby that is to be removed, ... */
     uint64_t let_go_ms;    /* ... not usable until then */

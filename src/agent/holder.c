@@ -348,7 +348,7 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
     if (!v->initialized) {
         if (v->config_version == 0) {
             plan->also |= HA_STORE_CONFIG;
-            say(plan, "storing the dynamic configuration of bootstrap.dcs");
+            say(plan, "storing the first dynamic configuration");
         } else if (v->config_bootstrapping && !v->post_bootstrap_done && v->order_failed_recently) {
             say(plan, "post_bootstrap failed (see the log above for its words): it is run again on the same database, so "
                       "it must get along with what it has done; or stop pgquorum, empty the data directory and start anew");
@@ -489,7 +489,7 @@ void decide_as_holder(const struct ha_view *v, struct ha_plan *plan)
     } else if (pg->data != PG_DATA_USED && v->config_version == 0) {
         plan->also |= HA_STORE_CONFIG;
         plan->bootstrap = true;
-        say(plan, "storing the dynamic configuration of bootstrap.dcs");
+        say(plan, "storing the first dynamic configuration");
     } else if (pg->data != PG_DATA_USED) {
         if (v->order_failed_recently) {
             decide_release(v, plan, "", 0);

@@ -72,7 +72,7 @@ void decide_as_standby_leader(const struct ha_view *v, struct ha_plan *plan)
     if (v->config_version == 0) {
         plan->also |= HA_STORE_CONFIG;
         plan->bootstrap = pg->data != PG_DATA_USED;
-        say(plan, "storing the dynamic configuration of bootstrap.dcs");
+        say(plan, "storing the first dynamic configuration");
     } else if (pg->data != PG_DATA_USED && ha_origin(v) == NULL && v->has_backup) { /* it lives on an archive */
         decide_restore(v, plan);
     } else if (pg->data != PG_DATA_USED) {

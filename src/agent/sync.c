@@ -439,13 +439,13 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
 }
 
 /* An adopted primary goes on waiting for standbys that confirm its commits although their agents have not reported. The
- * value is replaced once members can take their place, or when commits would hang. */
+ * value is replaced once members can take their place, or when commits would hang for longer than a reconnection. */
 static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish,
                             bool blocked)
 {
-    if (v->wanted != NULL || v->wanted_user || v->unreported == 0 || loaded->n == 0 || v->confirming < loaded->n)
+    if (v->wanted != NULL || v->wanted_user || loaded->n == 0)
         return false;
-    return v->early || blocked || wish->n < loaded->n;
+    return v->settling || (v->unreported > 0 && v->confirming >= loaded->n && (blocked || wish->n < loaded->n));
 }
 
 void sync_decide(const struct sync_view *v, struct sync_step *ret)
@@ -477,17 +477,17 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
     goal(v, &base, &wish, ret);
     sync_rule_text(&wish, v->mode == SYNC_QUORUM, text);
     sync_rule_parse(v->loaded, &loaded);
-    if (keeps_inherited(v, &loaded, &wish, ret->blocked)) {
+    settled = strcmp(text, v->loaded) == 0;
+    ret->inherited = keeps_inherited(v, &loaded, &wish, ret->blocked);
+    if (ret->inherited && !settled) {
         ret->blocked = false;
-        ret->inherited = true;
-        say(ret, "keeping synchronous_standby_names = '%.100s' until pgquorum runs on those standbys", v->loaded);
+        say(ret, "keeping synchronous_standby_names = '%.100s' until pgquorum manages those standbys", v->loaded);
         return;
     }
-    settled = strcmp(text, v->loaded) == 0;
     next_record(v, &base, &loaded, &wish, settled, &next);
     if (!v->fenced || !same_record(&next, &base))
         publish(ret, &next);
-    else if (!settled || v->wanted == NULL)
+    else if (!settled || (v->wanted == NULL && !ret->inherited))
         set_names(ret, text);
 }
 

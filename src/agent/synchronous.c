@@ -10,7 +10,7 @@
  * out. The record is a compare-and-set on its version: the applied one counts as ours (fenced) when it is
  * the version that this agent was told it had written in this epoch, and nothing of ours is under way. */
 
-enum { HURRY_MS = 100, REPORT_MS = 5000 };
+enum { HURRY_MS = 100, SETTLE_MS = 5000 };
 
 static bool holds(const struct ha_view *v)
 {
@@ -116,7 +116,7 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
 }
 
 /* Known members count as unreported only in a new cluster: later, silence means that their agent or host is lost. */
-static void view_confirming(const struct agent *a, const struct ha_view *v, struct sync_view *s)
+static void view_confirming(struct agent *a, const struct ha_view *v, struct sync_view *s)
 {
     for (unsigned i = 0; i < v->pg->senders_nr; i++) {
         const struct pg_sender *sender = &v->pg->senders[i];
@@ -127,7 +127,10 @@ static void view_confirming(const struct agent *a, const struct ha_view *v, stru
         s->confirming++;
         s->unreported += peer == NULL || (a->founding && !(peer->fresh && peer->running));
     }
-    s->early = v->now_ms < v->ready_since_ms + REPORT_MS;
+    if (a->founding && (a->sync.settling_ms == 0 || s->unreported < a->sync.unreported))
+        a->sync.settling_ms = v->now_ms + SETTLE_MS;
+    a->sync.unreported = s->unreported;
+    s->settling = v->now_ms < a->sync.settling_ms;
 }
 
 /* When the running primary's value was first seen in use. */
@@ -367,7 +370,7 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
         if (!step->inherited)
             break;
         a->cfg.postgres.want_sync_names(a->cfg.postgres.ctx, v->pg->sync_names); /* also through a restart */
-        if (log_changed(&a->sync.said, v->now_ms, 0, step->reason))
+        if (step->reason[0] != 0 && log_changed(&a->sync.said, v->now_ms, 0, step->reason))
             log_info(a->cfg.log, "%s", step->reason);
         break;
     }

@@ -43,6 +43,7 @@ def test_standby_without_an_agent_stays_synchronous(make_cluster, mode):
         cluster.set_parameter("work_mem", value)
         assert primary.value("show synchronous_standby_names") == "n2"
     if mode:
+        wait_for(lambda: "keeping synchronous_standby_names = 'n2'" in primary.log(), "the reason")
         assert primary.rest("/restart", "POST", {}, timeout=60)[0] == 200
         assert "synchronous_standby_names = 'n2'" in Path(primary.data, "postgresql.conf").read_text()
 

@@ -151,11 +151,14 @@ def test_live_migration_failover_and_the_way_back(make_cluster):
             consumer.wait_for([op.id for op in writers.ok()])
             assert consumer.errors == []
             assert [node.postmaster() for node in cluster.nodes] == pids
-            assert primary.value(senders) == walsenders
+            # From 17 on, slot synchronization needs a dbname, which Patroni 3 does not write.
+            if int(before[primary]["server_version_num"]) < 170000:
+                assert primary.value(senders) == walsenders
             for node in cluster.nodes:
                 changed = {name for name, value in settings(node).items() if before[node].get(name) != value}
                 assert changed | logs[node].changed() <= managed_parameters(), node
                 assert "restart_after_crash" in logs[node].changed(), "the log does not show changes"
+                assert node is primary or "hot_standby_feedback" not in logs[node].changed()
                 assert "pending_restart" not in node.rest("/patroni")[1]
             assert not logs[primary].changed() & {"synchronous_standby_names", "archive_command"}
             last_segment = wait_archived(primary, archive)

@@ -203,11 +203,15 @@ static void test_adopted_primary(void **unused)
         expect_keep(&s); /* n2 confirms commits, and has no agent yet */
         s.v.confirming = s.v.unreported = 0;
         expect_set(&s, strict ? SYNC_PLACEHOLDER : ""); /* it stopped streaming */
+        s.v.settling = true;
+        expect_keep(&s); /* or it only reconnects */
+        scene_peer(&s, "n2", "sync");
+        expect_publish(&s, "n2", 0); /* a failover is possible at once */
+        s.v.peers_nr = 0;
         s.v.confirming = s.v.unreported = 1;
         scene_peer(&s, "n3", "");
-        s.v.early = true;
         expect_keep(&s);
-        s.v.early = false;
+        s.v.settling = false;
         expect_set(&s, "n3"); /* as strong, and a member that can be promoted */
         s.v.loaded = "2 (n2,n3)";
         s.v.count = 2;

@@ -59,6 +59,18 @@ def wait_archived(primary, archive):
     return name
 
 
+def wait_ready(patroni, node):
+    """Patroni publishes a member's state a moment after the fact, also when it restarts one to copy a slot."""
+
+    def condition():
+        result = patroni.migrate(node, check=False)
+        if "ready to migrate (0 errors, 0 warnings)" not in result.stdout:
+            raise ValueError(result.stderr)
+        return True
+
+    wait_for(condition, f"{node} to be ready")
+
+
 def prepare_patroni(patroni, archive):
     """Returns the primary. Its members' files are written before the settings that matter are made."""
     cluster = patroni.cluster
@@ -68,7 +80,7 @@ def prepare_patroni(patroni, archive):
     for node in cluster.nodes:
         if node is not primary:
             cluster.give(shutil.copy(Path(primary.directory, "raft.password"), node.directory))
-        patroni.migrate(node)
+        wait_ready(patroni, node)
     command = f"cp %p {archive}/%f.tmp && mv {archive}/%f.tmp {archive}/%f"
     change = {"synchronous_mode": True,
               "slots": {"cdc": {"type": "logical", "database": "postgres", "plugin": "test_decoding"}},
@@ -80,8 +92,7 @@ def prepare_patroni(patroni, archive):
     patroni.wait_members(primary)
     wait_for(lambda: any(node.status("/sync") == 200 for node in cluster.nodes), "a synchronous standby")
     for node in cluster.nodes:
-        checked = patroni.migrate(node)
-        assert "ready to migrate (0 errors, 0 warnings)" in checked.stdout, checked.stderr
+        wait_ready(patroni, node)
     return primary
 
 

@@ -5,6 +5,7 @@ import signal
 import pytest
 
 import processes
+from plain_postgres import bin_dir
 from processes import wait_for
 
 
@@ -89,6 +90,9 @@ def test_corrected_pg_hba_ends_a_lockout(make_cluster, server):
     session = node.connect().cursor()
     reload(pg_hba=["host app app 127.0.0.1/32 scram-sha-256"])
     wait_for(lambda: session.execute("table pg_hba_file_rules") or session.rowcount == 1, "the wrong pg_hba")
+    # That view shows the file. An agent that is killed now may not have sent the reload yet.
+    login = [f"{bin_dir()}/psql", "-X", "-w", "-c", "", node.dsn()]
+    wait_for(lambda: "no pg_hba.conf entry" in processes.run(login, check=False).stderr, "the wrong pg_hba in use")
     {"standby": node.stop, "primary": node.kill_postmaster, "adopted": node.kill_agent}[server]()
     if not node.running():
         node.start()

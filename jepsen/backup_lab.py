@@ -46,8 +46,10 @@ class BackupHost(Host):
         inside = ["nsenter", "--target", self.init, "--mount", "--net", "--pid"]
         namespaces.command(*inside, *as_user(), *command, env=environment(**self.environ), cwd="/")
 
-    def backlog(self) -> int:
-        """The number of files that wait for PostgreSQL's archiver."""
+    def grow_backlog(self) -> int:
+        """Returns the number of files that wait for the archiver. After a clean start, archive_timeout may have no
+        effect until the first checkpoint."""
+        self.sql("select pg_switch_wal()")
         return int(self.value("select count(*) from pg_ls_archive_statusdir() where name like '%.ready'"))
 
 

@@ -28,8 +28,8 @@ class PrimaryChange(FailoverDrill):
         earlier = sum(kind == self.kind for kind, _ in self.lab.changes)
         state = self.states[earlier % len(self.states)]
         self.lab.set_archive(state)
-        least = 0 if state == UP else self.random.randint(2, 4)
-        wait_for(lambda: self.lab.wait_primary().backlog() >= least, f"a backlog of {least} files")
+        least = 0 if state == UP else self.random.randint(2, 6)
+        wait_for(lambda: self.lab.wait_primary().grow_backlog() >= least, f"a backlog of {least} files")
         self.node = self.lab.wait_primary()
         self.strike()
         writer = wait_for(self.new_writer, f"a writable primary after the {self.kind} of {self.node}", FAILOVER_LIMIT)

@@ -67,7 +67,8 @@ static void append(char ret[REASON_LEN], const char *separator, const char *text
 {
     size_t len = strlen(ret);
 
-    snprintf(ret + len, REASON_LEN - len, "%s%s", separator, text);
+    if (snprintf(ret + len, REASON_LEN - len, "%s%s", separator, text) < 0) /* a long text is cut */
+        ret[len] = 0;
     utf8_sanitize(ret, strlen(ret));
 }
 

@@ -84,6 +84,7 @@ def skip_timeline_2(cluster, first, second, third):
     """`second` creates timeline 2 unseen by `third`, and is lost. Returns its history file."""
     cluster.patch({"maximum_lag_on_failover": 1 << 30})  # `third` will miss a segment switch
     wait_archived(first, write(first, "one"))
+    first.sql("create table filler ()")  # pg_receivewal cannot reconnect at a switch point on a segment boundary
     cluster.wait_caught_up()
     set_nofailover(cluster, third, True)
     frozen = processes.freeze(lambda: third.backends("walreceiver"))
@@ -283,7 +284,8 @@ def test_unknown_file_is_not_guessed(make_cluster, answer):
         third.write_config()
         third.process.send_signal(signal.SIGHUP)
         if major() < 14:
-            wait_for(lambda: third.rest("/patroni")[1].get("pending_restart"), "the pending restart")
+            pending = "select count(*) from pg_file_settings where name = 'restore_command' and setting <> ''"
+            wait_for(lambda: third.value(pending), "the setting")
             assert third.rest("/restart", "POST", {}, timeout=60)[0] == 200
     wait_for(lambda: metric(third, "history_files_unarchived") == 0, "the gap to be closed")
     assert text(cluster.archive, 2) == local(third, 2) == (archived or PLACEHOLDER)

@@ -1,6 +1,8 @@
 """The diagnostics, the health checks and the answer to a switchover agree with what the cluster does."""
 
+import contextlib
 import os
+import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import processes
@@ -119,3 +121,20 @@ def test_failover_to_a_lagging_quorum_standby_asks(make_cluster):
     assert f"Warning: {late} may lack acknowledged commits" in result.stdout
     assert f"possibly lagging node {late}?" in result.stdout
     assert result.returncode == 1 and cluster.primary() is primary
+
+
+def test_smart_shutdown_is_no_healthy_primary(make_cluster):
+    cluster = make_cluster().start()
+    old = cluster.wait_healthy()
+    with contextlib.closing(old.connect()) as session:
+        session.cursor().execute("create table t as select 1 as i")
+        os.kill(old.postmaster(), signal.SIGTERM)
+        wait_for(lambda: cluster.wait_primary().value("select i from t"), "a primary that accepts connections", 30)
+    primary = cluster.wait_healthy()
+    cluster.patch({"pause": True})
+    with contextlib.closing(primary.connect()) as session:
+        os.kill(primary.postmaster(), signal.SIGTERM)
+        wait_for(lambda: primary.status("/primary") == 503, "the health check to fail")
+        assert cluster.cli("doctor", check=False).returncode == 1
+        session.cursor().execute("insert into t values (2)")
+    wait_for(lambda: not primary.postgres_pids(), "the end of the shutdown")

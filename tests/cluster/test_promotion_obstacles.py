@@ -1,4 +1,4 @@
-"""Failover when a standby accepts no connection, or a reader or restore_command blocks its replay."""
+"""Failover when a standby accepts no connection, or a reader or an archive command blocks it."""
 
 import contextlib
 import pathlib
@@ -158,6 +158,19 @@ def test_archive_hangs_for_all_members(make_cluster, power_cut):
     wait_for(lambda: "enabling restore_command again" in leader.log(), "the end of the suspension")
 
 
+@pytest.mark.parametrize("dcs", [{}, QUORUM], ids=["async", "quorum"])
+def test_archive_cleanup_command_hangs(make_cluster, dcs):
+    commands = {"archive_cleanup_command": "sleep 1000; sleep 1000"}
+    cluster, primary, standbys = start(make_cluster, postgresql={"recovery_conf": commands}, **dcs)
+    primary.sql("checkpoint")
+    cluster.wait_caught_up()
+    for node in standbys:
+        with pytest.raises(psycopg2.errors.QueryCanceled):
+            node.sql("set statement_timeout = '1s'; checkpoint")
+    primary.kill_all()
+    cluster.wait_primary(limit=30).sql("checkpoint")
+
+
 def test_lagging_standbys_use_the_archive_when_it_is_back(make_cluster):
     restore = RESTORE.replace("exit 1", "cp ../../archive/%f %p")
     cluster, primary, standbys = start(
@@ -202,7 +215,9 @@ def test_readers_do_not_block_a_promotion(make_cluster, titles, dcs):
     idle = {node: node.connect() for node in standbys}
     readers = [node.connect() for node in standbys]
     for reader in readers:
-        reader.cursor().execute("begin; select * from t")
+        reader.cursor().execute("begin; select * from t; savepoint s")
+        with pytest.raises(psycopg2.DataError):  # a failed subtransaction keeps the locks of its parent
+            reader.cursor().execute("select 1 / 0")
     primary.sql("alter table t add j int default 7")
     cluster.wait_caught_up(have="receive")
     for node in standbys:

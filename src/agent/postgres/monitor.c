@@ -14,6 +14,7 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,6 +27,7 @@ enum {
     SILENT = 200,  /* ... and so many in all without a word, when nobody listens yet */
     SYNC_LOOKS = 200, /* looks, 20 ms apart, at a changed synchronous_standby_names, ... */
     SYNC_AGAIN = 50,  /* ... of which so many until somebody else must have set it */
+    SYNC_CLEANUP = 10, /* ... or archive_cleanup_command may be holding up the checkpointer */
 };
 
 static void ask(struct pg *pg);
@@ -49,6 +51,7 @@ enum {
     COL_EPOCH,
     COL_ARCHIVE_MODE,
     COL_RESTORE,
+    COL_STOPPING,
     COL_SENDERS,
     COL_SLOTS,
     COL_TLS_LOADED_US,
@@ -97,6 +100,7 @@ enum {
     " current_setting('pgquorum.epoch', true),"                                                    \
     " current_setting('archive_mode'),"                                                            \
     " current_setting('restore_command', true),"                                                   \
+    " position('\nstopping\n' IN pg_read_binary_file('postmaster.pid', 0, 8192, true)) > 0,"       \
     " (SELECT json_agg(json_build_object('name', application_name, 'user', usename,"               \
     "   'addr', host(client_addr), 'state', state, 'sync', sync_state, 'prio', sync_priority,"     \
     "   'sent', sent_lsn::text, 'write', write_lsn::text, 'flush', flush_lsn::text,"               \
@@ -315,6 +319,8 @@ static void read_sync_names(struct pg *pg, const PGresult *res)
         monitor->sync_looks++;
     else
         monitor->sync_looks = 0;
+    if (!other && pg->sync_known && pg->sync_names != NULL && monitor->sync_looks % SYNC_CLEANUP == SYNC_CLEANUP - 1)
+        startup_end_cleanup(pg);
     /* Before 14 the checkpointer shows no wait event during a spread checkpoint, and none at all with track_activities off.
      * A checkpoint that is requested after the change proves the reload too. */
     if (!other && pg->major < 14 && !pg->facts.recovery && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1)
@@ -523,11 +529,24 @@ static void query_rejected(struct pg *pg)
     file_status_query_ended(pg, QUERY_OTHER);
 }
 
+/* A smart shutdown (SIGTERM from somebody else) refuses new clients and waits for the open sessions, ours included. */
+static void shutdown_seen(struct pg *pg)
+{
+    log_warning(pg->cfg.log, "PostgreSQL is shutting down without a request from pgquorum%s",
+                pg->paused ? "" : ": ending its sessions with a fast shutdown");
+    if (!pg->paused)
+        process_signal(pg, SIGINT);
+    drop(pg);
+    pg->monitor.again = true;
+}
+
 static void status_cb(void *ctx, int err, const PGresult *res)
 {
     struct pg *pg = ctx;
 
-    if (err == 0)
+    if (err == 0 && PQntuples(res) == 1 && column_bool(res, COL_STOPPING))
+        shutdown_seen(pg);
+    else if (err == 0)
         answered(pg, res);
     else if (err == ERR_SQL)
         query_rejected(pg);

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 enum { STAT_UTIME = 14 }; /* field number in /proc/PID/stat; stime follows */
+enum { DESCENDANTS_MAX = 32 };
 
 /* Reads the thread's file, since the process's own counters include its ended children. Empty if unreadable. */
 static void read_text(int pid, const char *name, char *ret, size_t size)
@@ -139,14 +140,17 @@ int procfs_first_child(int parent)
 /* What follows the client's "HOST(PORT)" or "[local]"; NULL for a process without a client. */
 static const char *session_activity(const char *title)
 {
-    const char *activity = strstr(title, " [local]"), *port = strrchr(title, '(');
-    size_t digits = port != NULL ? strspn(port + 1, "0123456789") : 0;
+    const char *activity = strstr(title, " [local]"), *at = strrchr(title, ':'); /* a colon ends the cluster's name */
 
     if (activity != NULL)
         return activity + strlen(" [local]");
-    if (digits == 0 || port[1 + digits] != ')' || strchr(port, ':') != NULL) /* a colon ends the cluster's name */
-        return NULL;
-    return port + digits + 2;
+    while (at != NULL && (at = strchr(at + 1, '(')) != NULL) { /* the activity may have parentheses too */
+        size_t digits = strspn(at + 1, "0123456789");
+
+        if (digits > 0 && at[1 + digits] == ')')
+            return at + digits + 2;
+    }
+    return NULL;
 }
 
 int procfs_auxiliary(int postmaster, const char *kind)
@@ -209,4 +213,27 @@ unsigned procfs_terminate_sessions(int postmaster, int spared_pid)
         n += pid != spared_pid && terminate_session(postmaster, pid);
     children_close(&children);
     return n;
+}
+
+void procfs_kill_descendants(int ancestor)
+{
+    int doomed[DESCENDANTS_MAX], pidfds[DESCENDANTS_MAX];
+    unsigned n = 0;
+
+    for (unsigned i = 0; i <= n; i++) {
+        struct children children = children_open(i == 0 ? ancestor : doomed[i - 1]);
+
+        while (n < DESCENDANTS_MAX && (doomed[n] = children_next(&children)) != 0) {
+            pidfds[n] = (int)syscall(SYS_pidfd_open, doomed[n], 0);
+            if (pidfds[n] >= 0 && process_parent(doomed[n]) == children.parent)
+                n++;
+            else if (pidfds[n] >= 0)
+                close(pidfds[n]);
+        }
+        children_close(&children);
+    }
+    for (unsigned i = 0; i < n; i++) { /* parents first, so that a script cannot go on to its next command */
+        (void)syscall(SYS_pidfd_send_signal, pidfds[i], SIGKILL, NULL, 0);
+        close(pidfds[i]);
+    }
 }

@@ -25,5 +25,6 @@ int procfs_first_child(int parent); /* 0 none */
 bool procfs_reloaded(int pid);
 /* Sends SIGTERM, as pg_terminate_backend() does, to the client sessions not shown as idle. Returns their number. */
 unsigned procfs_terminate_sessions(int postmaster, int spared_pid);
+void procfs_kill_descendants(int ancestor);
 
 #endif

@@ -32,9 +32,14 @@ static void reloaded_run(struct job *job)
 {
     struct reloaded_job *check = (struct reloaded_job *)(void *)job;
 
-    /* The postmaster first: it passes the signal on. The checkpointer is what makes commits wait. */
-    check->reloaded = procfs_reloaded(check->postmaster) &&
-                      (!check->synchronous || procfs_reloaded(procfs_auxiliary(check->postmaster, "checkpointer")));
+    /* The postmaster first: it passes the signal on. The checkpointer is what makes commits wait. It also sleeps
+     * while archive_cleanup_command runs, and reloads only afterwards. */
+    check->reloaded = procfs_reloaded(check->postmaster);
+    if (check->reloaded && check->synchronous) {
+        int checkpointer = procfs_auxiliary(check->postmaster, "checkpointer");
+
+        check->reloaded = procfs_first_child(checkpointer) == 0 && procfs_reloaded(checkpointer);
+    }
 }
 
 static void processes_checked(struct pg *pg, int err)

@@ -496,6 +496,7 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
         if (pg->settings.promoting) { /* readers must not delay it; startup.c ends a wait that has begun */
             (void)json_object_set_new(parameters, "max_standby_streaming_delay", json_string("0"));
             (void)json_object_set_new(parameters, "max_standby_archive_delay", json_string("0"));
+            (void)json_object_set_new(recovery, "archive_cleanup_command", json_string("")); /* nor the archive */
         }
         if (pg->facts.archive.kept_files > 0) /* they may be hard links of files in pg_wal (backlog.c) */
             (void)json_object_set_new(parameters, "wal_recycle", json_string("off"));

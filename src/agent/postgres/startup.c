@@ -2,7 +2,7 @@
  *
  * It provides pg_facts.progress_ms, and ends the two waits in which that process ignores both a reload and a promotion
  * request: a recovery conflict with a reader, and a restore_command that does not return. It also shortens the
- * wait for the WAL summarizer. */
+ * wait for the WAL summarizer, and ends an archive_cleanup_command that holds up the checkpointer. */
 
 #include "pg_internal.h"
 
@@ -178,6 +178,42 @@ static void resume_restore(struct pg *pg)
     settings_apply(pg);
 }
 
+/* ---- archive_cleanup_command ---- */
+
+struct cleanup_job {
+    struct job job;
+    int postmaster;
+    bool killed;
+};
+
+/* The checkpointer runs the command. Until it returns, the checkpointer loads no synchronous_standby_names and writes
+ * no checkpoint. PostgreSQL only warns when a signal ends this command. */
+static void cleanup_run(struct job *job)
+{
+    struct cleanup_job *cleanup = (struct cleanup_job *)(void *)job;
+    int checkpointer = procfs_auxiliary(cleanup->postmaster, "checkpointer");
+
+    cleanup->killed = checkpointer != 0 && procfs_first_child(checkpointer) != 0;
+    if (cleanup->killed)
+        procfs_kill_descendants(checkpointer);
+}
+
+static void cleanup_done(struct pg *pg, struct job *job)
+{
+    if (!pg->closing && ((const struct cleanup_job *)(void *)job)->killed)
+        log_warning(pg->cfg.log, "killed archive_cleanup_command: the promotion needs the checkpointer that runs it");
+}
+
+void startup_end_cleanup(struct pg *pg)
+{
+    struct cleanup_job *cleanup = pg->process.pid != 0 ? job_new(sizeof(*cleanup), cleanup_run) : NULL;
+
+    if (cleanup == NULL)
+        return;
+    cleanup->postmaster = pg->process.pid;
+    (void)job_submit(pg, &cleanup->job, cleanup_done);
+}
+
 /* ---- WAL summarizer ---- */
 
 /* With archiving on, a promotion waits until the old timeline is summarized. PostgreSQL does not wake the summarizer
@@ -274,6 +310,8 @@ static void timer_cb(uv_timer_t *timer)
         pg->facts.progress_ms = pg_now_ms(pg);
     if (pg->startup.busy || (sample = job_new(sizeof(*sample), sample_run)) == NULL)
         return;
+    if (pg->facts.order == PG_ORDER_PROMOTE)
+        startup_end_cleanup(pg);
     sample->postmaster = pg->process.pid;
     sample->wake_summarizer = promoting(pg) && pg->major >= 17;
     memcpy(sample->data_dir, pg->data_dir, sizeof(sample->data_dir));

@@ -35,6 +35,8 @@ int startup_init(struct pg *pg);
 void startup_check(struct pg *pg);
 /* The startup process has replayed what it can get, and waits for more WAL. */
 bool startup_idle(const struct pg *pg);
+/* Kills a running archive_cleanup_command. For a promotion and the synchronous_standby_names that precedes it. */
+void startup_end_cleanup(struct pg *pg);
 void startup_close(struct pg *pg);
 
 #endif

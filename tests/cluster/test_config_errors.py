@@ -95,7 +95,7 @@ def test_edit_config_reports_each_setting(make_cluster):
 
 
 def test_refused_values_keep_the_previous_ones(make_cluster):
-    good = {"timezone": "Europe/Berlin", "synchronous_commit": "remote_apply", "archive_mode": "on",
+    good = {"timezone": "CET-1", "synchronous_commit": "remote_apply", "archive_mode": "on",
             "archive_command": "true", "wal_level": "logical", "max_connections": "120", "max_wal_senders": "12",
             "recovery_min_apply_delay": "1ms", "session_preload_libraries": "auto_explain"}
     bad = {"timezone": "Europe/Nowhere", "synchronous_commit": "remote_aply", "archive_mode": "onn",

@@ -83,6 +83,19 @@ static void access_errors_quote_no_secret(void **state)
                                    "/d/hba", 2, error));
 }
 
+static void harmless_lines_are_not_the_error(void **state)
+{
+    char error[REASON_LEN];
+
+    (void)state;
+    conf_parameter_error("LOG:  could not open directory \"zoneinfo\"\n"
+                         "LOG:  invalid value for parameter \"a\": \"x\"\nHINT:  Use y.\n"
+                         "LOG:  invalid value for parameter \"b\": \"x\"\n"
+                         "FATAL:  configuration file \"c\" contains errors\n",
+                         error);
+    assert_string_equal(error, "invalid value for parameter \"a\": \"x\". Use y.");
+}
+
 static void generated_values_are_read_back(void **state)
 {
     json_t *values = conf_values("# a = 'x'\ninclude 'base'\na = 'it''s \\\\n\\n'\nb = ''\nc = 'open\n");
@@ -101,6 +114,7 @@ int main(void)
         cmocka_unit_test(nothing_is_weakened),
         cmocka_unit_test(causes_are_told_apart),
         cmocka_unit_test(access_errors_quote_no_secret),
+        cmocka_unit_test(harmless_lines_are_not_the_error),
         cmocka_unit_test(generated_values_are_read_back),
     };
 

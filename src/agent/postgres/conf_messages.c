@@ -88,23 +88,23 @@ static void append_details(const char *line, char ret[REASON_LEN])
         append(ret, ret[0] != '\0' && ret[strlen(ret) - 1] == '.' ? " " : ". ", text);
 }
 
+/* Harmless lines can come first: take the first line that names a parameter, or else the last one. */
 void conf_parameter_error(const char *log, char ret[REASON_LEN])
 {
     char text[LINE_LEN];
 
-    ret[0] = '\0';
+    snprintf(ret, REASON_LEN, "PostgreSQL gives no reason");
     for (; *log != '\0'; log = next_line(log)) {
-        if (!message_of(log, "LOG", text) && !message_of(log, "FATAL", text))
-            continue;
-        if (strncmp(text, "skipping missing", 16) == 0) /* include_if_exists */
+        if (!message_of(log, "LOG", text) && (!message_of(log, "FATAL", text) || strstr(text, "contains errors")))
             continue;
         if (strncmp(text, "unrecognized", 12) == 0)
             cut_at(text, " in file \"");
+        ret[0] = '\0';
         append(ret, "", text);
         append_details(next_line(log), ret);
-        return;
+        if (strstr(text, "parameter \"") != NULL)
+            return;
     }
-    append(ret, "", "PostgreSQL gives no reason");
 }
 
 bool conf_access_error(const char *log, const char *path, unsigned header_lines, char ret[REASON_LEN])

@@ -11,7 +11,7 @@ json_t *conf_values(const char *text);
 
 /* The next four parse English messages. */
 
-/* The first complaint of `postgres -C`, with its detail and hint. */
+/* One complaint of `postgres -C`, with its detail and hint. */
 void conf_parameter_error(const char *log, char ret[REASON_LEN]);
 /* The first complaint of a trial start about the pg_hba or pg_ident file `path`, whose first `header_lines` lines
  * are not counted. False if there is none. */

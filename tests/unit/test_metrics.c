@@ -47,6 +47,8 @@ static const struct {
     {"pgquorum_reload_failed", "gauge", "0", "0"},
     {"pgquorum_raft_credentials_failing", "gauge", "0", "0"},
     {"pgquorum_epoch", "gauge", "1", "2"},
+    {"pgquorum_timelines_skipped", "gauge", "0", "0"},
+    {"pgquorum_history_files_unarchived", "gauge", "0", "0"},
     {"pgquorum_raft_term", "gauge", "3", "3"},
     {"pgquorum_raft_commit_index", "gauge", "7", "9"},
     {"pgquorum_raft_applied_index", "gauge", "7", "9"},

@@ -127,7 +127,7 @@ def test_group_access(make_cluster):
     cluster = make_cluster(size=2, ttl=20, dcs={"slots": {"kept": {"type": "physical"}}})
     for node in cluster.nodes:
         wal = {"waldir": os.path.join(node.directory, "wal")}
-        node.extra = {"bootstrap": {"initdb": ["allow-group-access", "data-checksums", wal]}}
+        node.extra = {"bootstrap": {"initdb": [*node.config()["bootstrap"]["initdb"], "allow-group-access", wal]}}
         configure(node, basebackup=[wal], pgpass=os.path.join(node.directory, "pgpass"))
     first = cluster.start().wait_healthy()
     cluster.cli("switchover", "--leader", first.name, "--force")

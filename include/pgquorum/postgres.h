@@ -199,8 +199,9 @@ struct pg_upstream {
 struct slot_route {
     struct pg_upstream primary; /* copies are read there; no host: from the upstream */
     uint64_t replayed_lsn;      /* the running standby has that primary's WAL up to here, 0 unknown */
-    bool cascading;             /* it streams from another standby */
+    bool no_sync;               /* PostgreSQL synchronises nothing here: it cascades, or the user has turned that off */
     bool relay;                 /* it passes on the feedback of a standby that has copies of logical slots */
+    bool synced;                /* it has a copy that only PostgreSQL's synchronisation can advance or drop */
 };
 
 enum pg_order_kind {

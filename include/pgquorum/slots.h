@@ -25,6 +25,7 @@ struct slots_view {
     bool newcomer;             /* a standby: it was no member when its agent started, so nothing may have been kept for it */
     bool dropped;              /* a standby: its slot on the primary is gone, and `primary` is from before that */
     bool nostream;             /* a standby: its feedback cannot reach the primary, so it gets no logical copies */
+    bool sync_off;             /* a standby: the user has turned sync_replication_slots off */
     uint64_t now_ms;
     const struct state_status *status; /* the holder: the replicated record of its slots, NULL none; ... */
     bool unsettled;                    /* ... a proposal for it may still take effect */

@@ -594,6 +594,28 @@ static bool logical_declared(const struct agent *a)
     return false;
 }
 
+static bool sync_turned_off(const struct agent *a)
+{
+    static const char name[] = "sync_replication_slots";
+    const json_t *value = json_object_get(json_object_get(a->config->postgresql.settings, "parameters"), name);
+    bool on = true;
+
+    if (value == NULL || json_is_null(value))
+        value = json_object_get(json_object_get(a->dynconf.postgresql, "parameters"), name);
+    return value != NULL && value_parse_bool(value, &on) && !on;
+}
+
+static bool has_synced_copy(const struct agent *a)
+{
+    const struct pg_facts *pg = a->view.pg;
+
+    for (unsigned i = 0; i < pg->slots_nr && pg->run == PG_RUN_UP && pg->recovery; i++) {
+        if (pg->slots[i].synced && !pg->slots[i].temporary && !slot_ignored(a->dynconf.ignore_slots, &pg->slots[i]))
+            return true;
+    }
+    return false;
+}
+
 /* Copies come from the primary: an upstream standby may have none. */
 static void tell_route(struct agent *a)
 {
@@ -604,7 +626,9 @@ static void tell_route(struct agent *a)
 
     if (a->cfg.postgres.want_slot_route == NULL)
         return;
-    route.cascading = ha_upstream(v, &upstream) && upstream.name[0] != 0 && strcmp(upstream.name, v->holder) != 0;
+    route.no_sync = sync_turned_off(a) ||
+                    (ha_upstream(v, &upstream) && upstream.name[0] != 0 && strcmp(upstream.name, v->holder) != 0);
+    route.synced = !route.no_sync && !v->nostream && !v->lock_ours && has_synced_copy(a);
     if (holder != NULL && !slots_behind_nostream(v)) {
         route.primary = holder->address;
         route.replayed_lsn = a->slots.memory.epoch == v->epoch ? a->slots.plan.replayed_lsn : 0;
@@ -775,6 +799,7 @@ void agent_run_slots(struct agent *a)
     if (a->dynconf.use_slots && (holder || !v->nofailover))
         want_declared(a, &wants);
     view.self = self;
+    view.sync_off = sync_turned_off(a);
     view.nostream = slots_behind_nostream(v);
     view.behind = slots_behind(&s->status, self, last);
     view_losses(a, self, last, &view);

@@ -644,12 +644,17 @@ static enum slot_condition follow_synced(struct planner *p, const struct slot_wa
     return p->v->behind ? SLOT_BEHIND : SLOT_READY; /* also on a cascading standby, where it no longer advances */
 }
 
-/* True once `stalled` has held for `grace_ms`. */
-static bool overdue(struct planner *p, const struct slot_want *want, bool stalled, uint64_t grace_ms)
+static bool no_sync(const struct planner *p)
+{
+    return p->v->upstream != NULL || p->v->sync_off;
+}
+
+/* True once `stalled` has held for `grace_ms`. That time does not begin while it is `early`. */
+static bool overdue(struct planner *p, const struct slot_want *want, bool stalled, bool early, uint64_t grace_ms)
 {
     struct slot_proof *proof = remember(p->memory, want->name);
 
-    if (proof == NULL)
+    if (proof == NULL || (early && proof->stalled_ms == 0))
         return false;
     if (!stalled || proof->stalled_ms == 0)
         proof->stalled_ms = stalled ? p->v->now_ms : 0;
@@ -664,10 +669,12 @@ static enum slot_condition follow_failover_slot(struct planner *p, const struct 
     bool own = slot != NULL && !slot->synced, cascading = p->v->upstream != NULL;
     enum slot_condition condition = own ? follow_logical(p, want, slot) : follow_synced(p, want, slot);
     bool missing = condition == SLOT_ABSENT || condition == SLOT_IDLE;
-    bool stalled = own ? slot->failover && !cascading : missing || cascading;
-    uint64_t grace_ms = own ? HAND_BACK_MS : theirs != NULL && theirs->active && !cascading ? SYNC_ACTIVE_MS : SYNC_IDLE_MS;
+    bool stalled = own ? slot->failover && !no_sync(p) : missing || no_sync(p);
+    /* Neither PostgreSQL nor a restart gives a standby a synchronised copy at a position that it has not replayed. */
+    bool lagging = missing && !no_sync(p) && theirs != NULL && theirs->confirmed_lsn > p->v->pg->replayed_lsn;
+    uint64_t grace_ms = own ? HAND_BACK_MS : theirs != NULL && theirs->active && !no_sync(p) ? SYNC_ACTIVE_MS : SYNC_IDLE_MS;
 
-    if (overdue(p, want, stalled && p->v->logical && can_be_copied(p, theirs), grace_ms)) {
+    if (overdue(p, want, stalled && p->v->logical && can_be_copied(p, theirs), lagging, grace_ms)) {
         if (missing)
             return copy(p, theirs);
         want_restart(p, theirs);
@@ -689,8 +696,12 @@ static void tell_undeclared(struct planner *p, const struct pg_slot *slot)
 
 static void unwanted(struct planner *p, const struct pg_slot *slot)
 {
-    if (p->v->paused || slot->temporary || slot->synced || slot_ignored(p->v->ignore, slot))
+    if (p->v->paused || slot->temporary || slot_ignored(p->v->ignore, slot))
         return;
+    if (slot->synced && !p->v->holder) { /* only its synchronisation drops it, or the agent after a restart */
+        p->plan->restart = p->plan->restart || (no_sync(p) && slot->generation != 0);
+        return;
+    }
     /* A standby cluster's leader gives no generation: its slots would be taken for somebody's after a promotion. */
     if (p->v->holder &&
         (slot->generation != 0 || (!slot->logical && json_object_get(p->v->elsewhere, slot->name) != NULL)))

@@ -22,6 +22,15 @@ static bool reachable(const struct agent_member *m)
     return m->status != NULL && m->age_ms <= HTTP_FRESH_MS && m->status->state == PG_RUNNING;
 }
 
+/* With slots_strict, it does not take over by itself. */
+static bool strictly_excluded(const struct ha_view *view, const struct agent_member *m)
+{
+    struct ha_peer candidate;
+
+    candidate_named(view, m->name, &candidate);
+    return view->dynconf->slots_strict && candidate.slots_missing;
+}
+
 /* A logical slot cannot have the name of a member's own one: what is there serves no consumer. */
 static bool name_in_use(const char *name, const json_t *declared, const struct agent_member *members, unsigned n)
 {
@@ -150,7 +159,7 @@ static json_t *slot_row(struct http *h, const char *name, const json_t *declared
         all = all && ready && up_to_date(h, &members[i]);
         if (!members[i].leader && !reachable(&members[i]))
             continue;
-        successors += !members[i].leader;
+        successors += !members[i].leader && !strictly_excluded(view, &members[i]);
         safe = safe && ready;
     }
     *ret_safe = safe && successors > 0;

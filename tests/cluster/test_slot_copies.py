@@ -49,6 +49,10 @@ def test_cascade_from_a_nofailover_member(make_cluster):
     primary.sql("select pg_logical_slot_get_changes('cdc', null, null)")
     primary.sql("insert into t values (2)")
     wait_for(lambda: confirmed(leaf) == confirmed(primary), "the copy to follow the consumer")
+    if major() >= 17:  # consumers do not wait for it
+        for strict in (True, False):
+            cluster.patch({"slots_strict": strict})
+            wait_for(lambda strict=strict: told(primary)["safe_to_fail_over"] != strict, "the verdict", 10)
     fail_over(cluster, primary, leaf, told(primary)["generation"])
     assert inserted(leaf) == [2]
 
@@ -101,3 +105,55 @@ def test_copy_changes_hands_with_the_upstream(make_cluster):
         primary.sql("select pg_logical_slot_get_changes('cdc', null, null)")
         wait_for(lambda: confirmed(leaf) == confirmed(primary), "the copy to follow the consumer")
         assert wait_for(lambda: ready(cluster), "the copies") == generation
+
+
+def logical_slots(node):
+    return node.sql("select slot_name from pg_replication_slots where slot_type = 'logical'")
+
+
+@pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronises slots from version 17")
+@pytest.mark.parametrize("cascading", [False, True], ids=["direct", "cascading"])
+def test_unneeded_synchronised_copy_retains_no_wal(make_cluster, cascading):
+    """SQL can neither drop nor advance a synchronised copy on a standby."""
+    cluster = make_cluster(dcs=LOGICAL).start()
+    primary = cluster.wait_healthy()
+    wait_for(lambda: ready(cluster), "the copies")
+    other, tagged = cluster.standbys()
+    if cascading:
+        set_tags(tagged, nofailover=True, replicatefrom=other.name)
+        wait_for(lambda: not logical_slots(tagged), "the copy to be dropped", 15)
+        return
+    set_tags(tagged, nofailover=True)
+    wait_for(lambda: told(primary)["members"][tagged.name]["condition"] != "ready", "the tag")
+    primary.sql("create table t (i int)")
+    primary.sql("select pg_logical_slot_get_changes('cdc', null, null)")
+    wait_for(lambda: confirmed(tagged) == confirmed(primary), "the copy to follow the consumer", 15)
+    cluster.patch({"slots": None})
+    for node in (other, tagged):
+        wait_for(lambda node=node: not logical_slots(node), f"the copy on {node} to be dropped", 15)
+        wait_for(lambda node=node: node.value("show sync_replication_slots") == "off", "synchronisation to end")
+
+
+def test_undeclared_slot_is_dropped_after_a_switchover(make_cluster):
+    """From PostgreSQL 17 on, the new primary's slot still has the flag `synced`."""
+    cluster = make_cluster(dcs=LOGICAL).start()
+    cluster.wait_healthy()
+    wait_for(lambda: ready(cluster), "the copies")
+    cluster.cli("switchover", "--force", "--candidate", cluster.standbys()[0].name)
+    primary = cluster.wait_healthy()
+    wait_for(lambda: ready(cluster), "the copies")
+    cluster.patch({"slots": None})
+    for node in (primary, *cluster.standbys()):
+        wait_for(lambda node=node: not logical_slots(node), f"the slot on {node} to be dropped", 15)
+
+
+@pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronises slots from version 17")
+def test_copies_advance_with_synchronisation_turned_off(make_cluster):
+    parameters = {"wal_level": "logical", "sync_replication_slots": "off"}
+    cluster = make_cluster(dcs={**LOGICAL, "postgresql": {"parameters": parameters}}).start()
+    primary = cluster.wait_healthy()
+    wait_for(lambda: ready(cluster), "the copies")
+    primary.sql("create table t (i int)")
+    primary.sql("select pg_logical_slot_get_changes('cdc', null, null)")
+    for node in cluster.standbys():
+        wait_for(lambda node=node: confirmed(node) == confirmed(primary), "the copy to follow the consumer", 15)

@@ -1169,6 +1169,35 @@ static void test_synchronisation_stalls(void **state)
     free(r);
 }
 
+/* A restart cannot help a standby that has not replayed up to the slot. */
+static void test_no_restart_for_lag(void **state)
+{
+    struct rig *r = rig(false);
+
+    (void)state;
+    r->pg.server_version = 170002;
+    r->pg.replayed_lsn = r->theirs[2].confirmed_lsn - 1;
+    assert_false(restart_after(r, 1));
+    assert_false(restart_after(r, 100));
+    r->pg.replayed_lsn++;
+    assert_false(restart_after(r, 1));
+    assert_true(restart_after(r, 5));
+    free(r);
+}
+
+/* A promoted standby's slot keeps the flag `synced`, but can be dropped like any other. */
+static void test_undeclared_after_promotion(void **state)
+{
+    struct rig *r = rig(true);
+
+    (void)state;
+    have_all(r)->synced = true;
+    r->view.wanted_nr = 2;
+    plan(r);
+    assert_non_null(find_step(r, SLOT_DROP, "cdc"));
+    free(r);
+}
+
 /* PostgreSQL 17 synchronises nothing on a cascading standby: the agent takes the copy over, and later hands it back. */
 static void test_own_copy_on_17(void **state)
 {
@@ -1331,6 +1360,8 @@ int main(void)
         cmocka_unit_test(test_declared_gone_at_once),
         cmocka_unit_test(test_synced),
         cmocka_unit_test(test_synchronisation_stalls),
+        cmocka_unit_test(test_no_restart_for_lag),
+        cmocka_unit_test(test_undeclared_after_promotion),
         cmocka_unit_test(test_own_copy_on_17),
         cmocka_unit_test(test_drop_is_recorded_first),
         cmocka_unit_test(test_permanent_member_slot),

@@ -332,7 +332,7 @@ static void port_want_slot_route(void *ctx, const struct slot_route *route)
 {
     struct pg *pg = ctx;
     bool changed = pg->slots.route.relay != route->relay ||
-                   (pg->slots.logical && pg->slots.route.cascading != route->cascading);
+                   (pg->slots.logical ? pg->slots.route.no_sync != route->no_sync : pg->slots.route.synced != route->synced);
 
     pg->slots.route = *route;
     if (changed)

@@ -23,16 +23,16 @@ enum slot_keeper slot_state_keeper(const uint8_t *state, size_t len)
     return state[SYNCED_AT] == 1 ? KEEPER_POSTGRES : KEEPER_AGENT;
 }
 
-enum slot_keeper slot_state_wanted_keeper(const uint8_t *state, size_t len, bool cascading)
+enum slot_keeper slot_state_wanted_keeper(const uint8_t *state, size_t len, bool no_sync)
 {
     if (slot_state_keeper(state, len) == KEEPER_NONE)
         return KEEPER_NONE;
-    return state[FAILOVER_AT] == 1 && !cascading ? KEEPER_POSTGRES : KEEPER_AGENT;
+    return state[FAILOVER_AT] == 1 && !no_sync ? KEEPER_POSTGRES : KEEPER_AGENT;
 }
 
-enum slot_keeper slot_state_copy_keeper(const uint8_t *state, size_t len, bool cascading, uint64_t replayed_lsn)
+enum slot_keeper slot_state_copy_keeper(const uint8_t *state, size_t len, bool no_sync, uint64_t replayed_lsn)
 {
-    enum slot_keeper keeper = slot_state_wanted_keeper(state, len, cascading);
+    enum slot_keeper keeper = slot_state_wanted_keeper(state, len, no_sync);
     uint64_t confirmed_lsn;
 
     if (keeper != KEEPER_POSTGRES)

@@ -17,12 +17,12 @@ enum slot_keeper {
 /* Who has the slot with this state file now. KEEPER_NONE: the layout is unknown. */
 enum slot_keeper slot_state_keeper(const uint8_t *state, size_t len);
 
-/* Who should have it. PostgreSQL synchronizes only failover slots, and only from a primary. */
-enum slot_keeper slot_state_wanted_keeper(const uint8_t *state, size_t len, bool cascading);
+/* Who should have it. PostgreSQL synchronizes only failover slots. `no_sync`: as in slot_route. */
+enum slot_keeper slot_state_wanted_keeper(const uint8_t *state, size_t len, bool no_sync);
 
 /* The same for a state file just read from the primary. A synchronized copy is served after a promotion without
  * further checks, so it must not be ahead of `replayed_lsn`, up to which the standby has the primary's WAL. */
-enum slot_keeper slot_state_copy_keeper(const uint8_t *state, size_t len, bool cascading, uint64_t replayed_lsn);
+enum slot_keeper slot_state_copy_keeper(const uint8_t *state, size_t len, bool no_sync, uint64_t replayed_lsn);
 
 /* Sets the flag in a state file of known layout. The caller updates the checksum. */
 void slot_state_set_keeper(uint8_t *state, size_t len, enum slot_keeper keeper);

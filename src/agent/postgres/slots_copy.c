@@ -58,7 +58,7 @@ struct copies {
     char data_dir[PG_PATH_LEN];
     uint32_t segment_size, block_size, timeline;
     unsigned slots_max;
-    bool syncs_slots, cascading; /* PostgreSQL 17 or newer; as in slot_route */
+    bool syncs_slots, no_sync; /* PostgreSQL 17 or newer; as in slot_route */
     uint64_t replayed_lsn;       /* as in slot_route */
     unsigned nr, fetched;
     struct copy copies[SLOTS_MAX];
@@ -123,7 +123,7 @@ static bool choose_keeper(const struct copies *copies, struct copy *copy)
 
     if (!copy->logical || !copies->syncs_slots)
         return true;
-    keeper = slot_state_copy_keeper(copy->state, copy->state_len, copies->cascading, copies->replayed_lsn);
+    keeper = slot_state_copy_keeper(copy->state, copy->state_len, copies->no_sync, copies->replayed_lsn);
     memcpy(&checksum, copy->state + CHECKSUM_AT, sizeof(checksum));
     if (keeper == KEEPER_NONE || checksum != crc32c(0, copy->state + VERSION_AT, copy->state_len - VERSION_AT))
         return false;
@@ -362,7 +362,7 @@ void seq_keep_positions(struct pg *pg, op_next after)
 /* Passes a slot between PostgreSQL's synchronisation and the agent. The worker gives up at a slot that is not its own,
  * such as a former primary's, and the agent cannot advance one that is. Only a verified copy changes hands; false: it
  * must be removed. */
-static bool adopt(const char *slot_dir, bool cascading)
+static bool adopt(const char *slot_dir, bool no_sync)
 {
     uint8_t state[STATE_MAX];
     enum slot_keeper keeper;
@@ -370,7 +370,7 @@ static bool adopt(const char *slot_dir, bool cascading)
 
     if (!state_load(slot_dir, state, &len))
         return false;
-    keeper = slot_state_wanted_keeper(state, len, cascading);
+    keeper = slot_state_wanted_keeper(state, len, no_sync);
     if (keeper == slot_state_keeper(state, len))
         return keeper != KEEPER_NONE;
     if (noted_generation(slot_dir) == 0)
@@ -387,7 +387,7 @@ static void adopt_run(struct job *job)
         char slot_dir[PG_PATH_LEN + 96];
 
         snprintf(slot_dir, sizeof(slot_dir), "%s/pg_replslot/%s", copies->data_dir, copies->copies[i].name);
-        if (!adopt(slot_dir, copies->cascading))
+        if (!adopt(slot_dir, copies->no_sync))
             remove_flat(slot_dir);
     }
 }
@@ -542,7 +542,7 @@ static struct copies *copies_new(const struct pg *pg, void (*run)(struct job *jo
                             ? (unsigned)slots_max
                             : 10;
     copies->syncs_slots = pg->major >= PG_SYNCS_SLOTS / 10000;
-    copies->cascading = pg->slots.route.cascading;
+    copies->no_sync = pg->slots.route.no_sync;
     /* Any other start may follow a rewind or a base backup. */
     copies->replayed_lsn = pg->op.order.kind == PG_ORDER_RESTART ? pg->slots.route.replayed_lsn : 0;
     return copies;
@@ -550,10 +550,12 @@ static struct copies *copies_new(const struct pg *pg, void (*run)(struct job *jo
 
 static void ask_primary(struct pg *pg, int err)
 {
+    const char *level = json_string_value(parameter(pg, "wal_level"));
+    bool wanted = pg->slots.wanted_nr > 0 && level != NULL && strcasecmp(level, "logical") == 0;
     const struct pg_upstream *primary = &pg->slots.route.primary;
     struct sql_params params = {.n = 0};
 
-    pg->slots.copies = err == 0 ? copies_new(pg, install_run) : NULL;
+    pg->slots.copies = err == 0 && wanted ? copies_new(pg, install_run) : NULL;
     if (pg->slots.copies == NULL) {
         pg->op.after_copies(pg, pg->op.abort_err);
         return;
@@ -565,14 +567,13 @@ static void ask_primary(struct pg *pg, int err)
 
 void seq_copy_slots(struct pg *pg, op_next after)
 {
-    const char *level = json_string_value(parameter(pg, "wal_level"));
     struct copies *copies;
 
     pg->op.after_copies = after;
     if (pg->op.order.upstream.host[0] == '\0')
         pg->op.order.upstream = pg->upstream; /* a restart */
-    if (pg->slots.wanted_nr == 0 || pg->op.order.upstream.host[0] == '\0' ||
-        level == NULL || strcasecmp(level, "logical") != 0 || pg->control.control.wal_segment_size == 0) {
+    if ((pg->slots.wanted_nr == 0 && !pg->slots.route.no_sync) || pg->op.order.upstream.host[0] == '\0' ||
+        pg->control.control.wal_segment_size == 0) {
         after(pg, 0);
         return;
     }
@@ -584,6 +585,11 @@ void seq_copy_slots(struct pg *pg, op_next after)
     for (unsigned i = 0; i < pg->slots.wanted_nr; i++) {
         if (pg->slots.wanted[i].logical)
             memcpy(copies->copies[copies->nr++].name, pg->slots.wanted[i].name, NAME_LEN);
+    }
+    /* Also those that are no longer wanted, so that the agent can drop them. adopt() may see a slot twice. */
+    for (unsigned i = 0; copies->no_sync && i < pg->facts.slots_nr && copies->nr < SLOTS_MAX; i++) {
+        if (pg->facts.slots[i].synced && pg->facts.slots[i].generation != 0)
+            memcpy(copies->copies[copies->nr++].name, pg->facts.slots[i].name, NAME_LEN);
     }
     op_job(pg, &copies->job, ask_primary);
 }

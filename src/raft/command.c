@@ -48,7 +48,6 @@ static const struct field release_fields[] = {U64(release.epoch), U64(release.in
 static const struct {
     const char *name;
     const struct field *fields;
-    uint8_t format; /* that introduced the type; left out for format 1 */
 } command_table[] = {
     [COMMAND_NOOP] = {"noop", FIELDS{END}},
     [COMMAND_CLUSTER] = {"cluster",
@@ -108,8 +107,8 @@ static const struct {
     [COMMAND_TURN] = {"turn", FIELDS{TEXT(turn.name), U64(turn.node_id), U64(turn.turn), END}},
     [COMMAND_GRANT_PRIMARY] = {"grant_primary", grant_fields},
     [COMMAND_RELEASE_UNUSED] = {"release_unused", release_fields},
-    [COMMAND_TTL_LOWER] = {"ttl_lower", FIELDS{U64(ttl.epoch), U32(ttl.ttl_ms), U64(ttl.config_version), END}, 2},
-    [COMMAND_ORIGIN] = {"origin", FIELDS{U32(origin.id), U32(origin.parent), U64(origin.lsn), END}, 2},
+    [COMMAND_TTL_LOWER] = {"ttl_lower", FIELDS{U64(ttl.epoch), U32(ttl.ttl_ms), U64(ttl.config_version), END}},
+    [COMMAND_ORIGIN] = {"origin", FIELDS{U32(origin.id), U32(origin.parent), U64(origin.lsn), END}},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 
@@ -120,8 +119,14 @@ static bool type_known(enum command_type type)
 
 uint32_t command_format(enum command_type type)
 {
+    /* The type with which each format begins. A released format gets no further types. */
+    static const enum command_type first_type[COMMAND_FORMAT + 1] = {[1] = COMMAND_NOOP, [2] = COMMAND_TTL_LOWER};
+    uint32_t format = COMMAND_FORMAT;
+
     assert(type_known(type));
-    return command_table[type].format != 0 ? command_table[type].format : 1;
+    while (type < first_type[format])
+        format--;
+    return format;
 }
 
 enum command_type command_type_of(const uint8_t *bytes, size_t len)

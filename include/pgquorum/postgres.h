@@ -163,6 +163,7 @@ struct pg_facts {
     char config_refused[REASON_LEN];  /* settings that PostgreSQL refuses, and why; "" none */
     char config_fallback[REASON_LEN]; /* why the server runs with the last working configuration; "" if it does not */
     char sync_names[SYNC_NAMES_LEN]; /* synchronous_standby_names as all of the server uses it */
+    bool sync_names_loading;         /* it is set, but empty above until the checkpointer is known to have read it */
     unsigned senders_nr;
     struct pg_sender senders[MEMBERS_MAX];
     unsigned slots_nr;

@@ -79,6 +79,7 @@ struct sync_view {
     uint64_t flush_lsn;
     unsigned confirming; /* standbys, members or not, that stream and count under `loaded` */
     unsigned unreported; /* those of them whose agent has not reported yet */
+    bool loading;        /* PostgreSQL shows a value that the checkpointer may not have read yet */
     bool settling;       /* standbys are being adopted just now, and may reconnect for it */
     unsigned peers_nr;
     struct sync_peer peers[MEMBERS_MAX];

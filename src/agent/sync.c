@@ -443,9 +443,30 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
 static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish,
                             bool blocked)
 {
-    if (v->wanted != NULL || v->wanted_user || loaded->n == 0)
+    if (v->wanted != NULL || v->wanted_user)
+        return false;
+    if (v->loading) /* `loaded` is empty only because the value does not count yet */
+        return v->settling || v->unreported > 0;
+    if (loaded->n == 0)
         return false;
     return v->settling || (v->unreported > 0 && v->confirming >= loaded->n && (blocked || wish->n < loaded->n));
+}
+
+/* The value may have been changed while no agent ran, so the record loses the standbys that it does not wait for. */
+static void keep_inherited(const struct sync_view *v, const struct state_sync *base, const struct sync_rule *loaded,
+                           struct sync_step *step)
+{
+    struct state_sync next;
+
+    step->blocked = false;
+    next_record(v, base, loaded, loaded, false, &next);
+    if (!v->fenced || !same_record(base, &next)) {
+        publish(step, &next);
+        return;
+    }
+    assert(sync_agree(base, loaded));
+    if (!v->loading)
+        say(step, "keeping synchronous_standby_names = '%.100s' until pgquorum manages those standbys", v->loaded);
 }
 
 void sync_decide(const struct sync_view *v, struct sync_step *ret)
@@ -480,8 +501,7 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
     settled = strcmp(text, v->loaded) == 0;
     ret->inherited = keeps_inherited(v, &loaded, &wish, ret->blocked);
     if (ret->inherited && !settled) {
-        ret->blocked = false;
-        say(ret, "keeping synchronous_standby_names = '%.100s' until pgquorum manages those standbys", v->loaded);
+        keep_inherited(v, &base, &loaded, ret);
         return;
     }
     next_record(v, &base, &loaded, &wish, settled, &next);

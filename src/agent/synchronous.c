@@ -178,6 +178,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
                             .standby = v->pg->run == PG_RUN_UP && v->pg->recovery && !v->pg->query_failing,
                             .open = open,
                             .loaded = v->pg->sync_names,
+                            .loading = v->pg->sync_names_loading,
                             .wanted = sync->wanted_known && !sync->wanted_user ? sync->wanted : NULL,
                             .wanted_user = sync->wanted_known && sync->wanted_user,
                             .loaded_lsn = sync->loaded_lsn,
@@ -369,6 +370,11 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
     case SYNC_KEEP:
         if (!step->inherited)
             break;
+        if (v->pg->sync_names_loading) { /* the files keep the value that was found */
+            if (log_changed(&a->sync.said, v->now_ms, 0, "loading"))
+                log_info(a->cfg.log, "keeping synchronous_standby_names as found; waiting for the checkpointer");
+            break;
+        }
         a->cfg.postgres.want_sync_names(a->cfg.postgres.ctx, v->pg->sync_names); /* also through a restart */
         if (step->reason[0] != 0 && log_changed(&a->sync.said, v->now_ms, 0, step->reason))
             log_info(a->cfg.log, "%s", step->reason);

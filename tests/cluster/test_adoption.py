@@ -1,10 +1,15 @@
 """An agent that finds a running server does not change its settings."""
 
+import contextlib
 import json
 import os
+import re
+import signal
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
+from psycopg2.extras import PhysicalReplicationConnection
 
 from pgquorum_cluster import PASSWORD
 from plain_postgres import PlainPostgres
@@ -46,6 +51,68 @@ def test_standby_without_an_agent_stays_synchronous(make_cluster, mode):
         wait_for(lambda: "keeping synchronous_standby_names = 'n2'" in primary.log(), "the reason")
         assert primary.rest("/restart", "POST", {}, timeout=60)[0] == 200
         assert "synchronous_standby_names = 'n2'" in Path(primary.data, "postgresql.conf").read_text()
+
+
+def test_inherited_value_while_the_checkpointer_is_not_seen_idle(make_cluster):
+    """The agent does not count the value as loaded then. Before PostgreSQL 14, every spread checkpoint has this effect."""
+    cluster = make_cluster(size=2, dcs={"synchronous_mode": True})
+    primary = cluster.nodes[0]
+    cluster.founders = [primary]
+    primary.write_config()
+    running_pair(cluster, "n2")
+    checkpointer = primary.value("select pid from pg_stat_activity where backend_type = 'checkpointer'")
+    primary.sql("create table filler as select generate_series(1, 10000)")
+    waits = "select coalesce(wait_event, '') from pg_stat_activity where pid = %s"
+    with contextlib.closing(primary.connect()) as session, ThreadPoolExecutor(1) as pool:
+
+        def caught_working():
+            primary.sql("update filler set generate_series = 1")
+            done = pool.submit(session.cursor().execute, "checkpoint")
+            while not done.done():
+                os.kill(checkpointer, signal.SIGSTOP)
+                if primary.value(waits, (checkpointer,)) not in ("CheckpointerMain", "CheckpointWriteDelay"):
+                    return True
+                os.kill(checkpointer, signal.SIGCONT)
+                wait([done], timeout=0.001)
+            return False
+
+        try:
+            wait_for(caught_working, "a busy checkpointer")
+            primary.start()
+            wait_for(lambda: re.search("synchronous_standby_names (=|as found)", primary.log()), "the decision")
+            cluster.set_parameter("work_mem", "5MB")
+            assert primary.value("show synchronous_standby_names") == "n2"
+        finally:
+            os.kill(checkpointer, signal.SIGCONT)
+    wait_for(lambda: "keeping synchronous_standby_names = 'n2'" in primary.log(), "the reason")
+
+
+def test_record_follows_a_value_set_while_the_agent_was_down(make_cluster):
+    """Commits wait for a receiver that is no member, so the recorded standby must not be promoted."""
+    cluster = make_cluster(size=2, ttl=20, dcs={"synchronous_mode": True})
+    cluster.founders = cluster.nodes[:1]
+    for node in cluster.nodes:
+        node.write_config()
+    primary, standby = cluster.nodes
+    primary.start()
+    cluster.wait_primary()
+    standby.start()
+    wait_for(lambda: standby.status("/sync") == 200, "the synchronous standby")
+    dsn = primary.dsn(user="replicator", password=f"'replication {PASSWORD}'", application_name="outsider")
+    with contextlib.closing(PhysicalReplicationConnection(dsn)) as receiver:
+        stream = receiver.cursor()
+        position = primary.value("select (pg_current_wal_flush_lsn() - '0/0')::bigint")
+        stream.start_replication(start_lsn=position)
+        stream.send_feedback(write_lsn=position, flush_lsn=position, force=True)
+        cluster.cli("pause", "--wait")
+        primary.kill_agent()
+        standby.kill_postmaster()
+        primary.sql("alter system set synchronous_standby_names = 'outsider'")
+        primary.sql("select pg_reload_conf()")
+        primary.start()
+        wait_for(lambda: "keeping synchronous_standby_names = 'outsider'" in primary.log(), "the inherited value")
+        wait_for(lambda: "sync_standby" not in [member["role"] for member in primary.rest("/cluster")[1]["members"]],
+                 "an empty synchronous set", limit=10)
 
 
 def test_restarted_agent_keeps_the_settings(make_cluster):

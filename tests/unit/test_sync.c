@@ -222,6 +222,36 @@ static void test_adopted_primary(void **unused)
     }
 }
 
+/* Whatever value a new agent finds, it keeps it only with a record of its own that agrees with it. */
+static void test_inherited_value_agrees_with_the_record(void **unused)
+{
+    static const char *const values[] = {"other", "n2", "n2,other", "ANY 1 (n2,n3,other)", "2 (n2,other)", ""};
+    struct sync_rule loaded;
+    struct sync_step step;
+    struct scene s;
+
+    (void)unused;
+    for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
+        for (unsigned variant = 0; variant < 16; variant++) {
+            scene_init(&s, variant & 1 ? SYNC_QUORUM : SYNC_ON);
+            scene_listed(&s, "n2", variant & 2 ? "n3" : NULL, (variant & 6) == 6);
+            s.v.strict = (variant & 8) != 0;
+            s.v.loaded = values[i];
+            s.v.loading = values[i][0] == 0;
+            s.v.wanted = NULL;
+            s.v.confirming = s.v.unreported = 2;
+            s.v.fenced = false;
+            sync_decide(&s.v, &step);
+            assert_int_equal(step.action, SYNC_PUBLISH);
+            s.record = step.record;
+            s.v.fenced = true;
+            expect_keep(&s);
+            sync_rule_parse(values[i], &loaded);
+            assert_true(sync_agree(&s.record, &loaded));
+        }
+    }
+}
+
 static void test_mode_on(void **unused)
 {
     struct scene s;
@@ -1080,6 +1110,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_text),
         cmocka_unit_test(test_parse),
         cmocka_unit_test(test_adopted_primary),
+        cmocka_unit_test(test_inherited_value_agrees_with_the_record),
         cmocka_unit_test(test_mode_on),
         cmocka_unit_test(test_mode_on_lost_standby),
         cmocka_unit_test(test_mode_on_two),

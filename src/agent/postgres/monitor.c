@@ -315,7 +315,8 @@ static void read_sync_names(struct pg *pg, const PGresult *res)
     if (pg->facts.sync_names[0] != '\0' || monitor->sync_names[0] == '\0' ||
         (same && column_bool(res, COL_CHECKPOINTER)) || pg->background.checkpoint.succeeded_ms > monitor->sync_changed_ms)
         memcpy(pg->facts.sync_names, monitor->sync_names, sizeof(pg->facts.sync_names));
-    if (strcmp(pg->facts.sync_names, monitor->sync_names) != 0 || other)
+    pg->facts.sync_names_loading = strcmp(pg->facts.sync_names, monitor->sync_names) != 0;
+    if (pg->facts.sync_names_loading || other)
         monitor->sync_looks++;
     else
         monitor->sync_looks = 0;
@@ -655,6 +656,7 @@ void monitor_server_started(struct pg *pg)
     pg->facts.progress_ms = pg_now_ms(pg);
     file_status_server_started(pg);
     pg->facts.sync_names[0] = '\0';
+    pg->facts.sync_names_loading = false;
     pg->monitor.sync_names[0] = '\0';
     pg->monitor.sync_looks = 0;
     pg->facts.timeline = 0; /* grows while a server runs, may be lower after a rewind or clone */

@@ -223,7 +223,8 @@ static void describe(const struct config_key *key, const json_t *value, char *te
         [JSON_OBJECT] = "a map",     [JSON_ARRAY] = "a list",  [JSON_STRING] = "this text",
         [JSON_INTEGER] = "a number", [JSON_REAL] = "a number", [JSON_TRUE] = "a boolean",
         [JSON_FALSE] = "a boolean",  [JSON_NULL] = "nothing"};
-    bool secret = (key->flags & KEY_SECRET) != 0;
+    /* A section is text when the spaces after its colons are missing, as in "password:word". */
+    bool secret = (key->flags & KEY_SECRET) != 0 || key->type == KEY_SECTION;
 
     if (!secret && json_is_string(value) && json_string_length(value) <= 60)
         snprintf(text, len, "'%s'", json_string_value(value));

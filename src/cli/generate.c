@@ -103,7 +103,9 @@ static void parents_make(const char *path)
 
     for (const char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
         snprintf(directory, sizeof(directory), "%.*s", (int)(slash - path), path);
-        (void)mkdir(directory, 0755); /* what cannot be made shows when the file is opened */
+        /* What cannot be made shows when the file is opened. The agent's user must get through despite root's umask. */
+        if (mkdir(directory, 0755) == 0)
+            (void)chmod(directory, 0755);
     }
 }
 

@@ -94,11 +94,22 @@ static bool become_owner(struct migration *m)
     return false;
 }
 
+/* A copy made by hand often gets the default mode. */
+static void check_private(struct migration *m, const char *path)
+{
+    struct stat st;
+
+    if (stat(path, &st) == 0 && (st.st_mode & (S_IROTH | S_IWOTH)) != 0)
+        finding_warning(&m->findings, "%s holds a secret and is open to every user; run chmod 600 on it", path);
+}
+
 static void check(struct migration *m)
 {
     struct config *config = validate_file(&m->findings, m->output, CONFIG_CHECK);
     const struct config *patroni = m->cli->config;
 
+    check_private(m, m->output);
+    check_private(m, m->password_file);
     if (config != NULL && m->findings.errors == 0) {
         if (strcmp(config->scope, patroni->scope) != 0 || strcmp(config->name, patroni->name) != 0)
             finding_error(&m->findings, "%s is the file of %s in cluster %s; use --force or --output", m->output,

@@ -232,6 +232,14 @@ def test_migrate_checks(make_cluster):
         assert {os.stat(path).st_uid for path in (password, node.config_path)} == {os.stat(node.data).st_uid}
         assert "(0 errors, 0 warnings)" in patroni.migrate(node, "--force").stdout
         assert password.read_text().strip() == secret
+        password.chmod(0o644)
+        assert f"{password} holds a secret and is open to every user" in patroni.migrate(node).stderr
+        password.chmod(0o600)
+        umask = os.umask(0o077)
+        try:
+            patroni.migrate(node, "--output", Path(node.directory, "etc", "pgquorum.yml"))
+        finally:
+            os.umask(umask)
 
         def finding(path, edit, words):
             original = Path(path).read_text()

@@ -250,6 +250,7 @@ static void test_errors(void **state)
     } cases[] = {
         {"x: [\n", ":19:"},
         {"restapi: []\n", ":14:1: restapi: a list is not allowed; expected a map"},
+        {"ctl:\n  authentication:\n    password:word\n", "ctl.authentication: this text is not allowed; expected a map"},
         {"log: {level: LOUD}\n",
          ":14:7: log.level: 'LOUD' is not allowed; expected one of DEBUG, INFO"},
         {"log:\n  file_num: many\n",

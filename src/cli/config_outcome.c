@@ -188,7 +188,10 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
         status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX);
     }
     report = status == 200 ? json_loads(text, 0, NULL) : NULL;
-    if (report == NULL)
+    outcome->invalid = status == 400 || status == 413; /* as PUT /config would answer */
+    if (outcome->invalid)
+        note(outcome, json_sprintf("refused: %.*s", ERRMSG_LEN, text));
+    else if (report == NULL)
         note(outcome, json_sprintf("not checked on %s: %.*s", member_text(member, "name"), REASON_LEN,
                                    status == 501 ? "it runs an older pgquorum" : text));
     free(text);
@@ -206,7 +209,8 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
     judge_document(outcome, before, after);
     json_array_foreach(cluster_members(cluster), i, member)
     {
-        bool needed = !outcome->invalid && !cli_flag(cli, "no-check") && concerns_members(outcome, contexts == NULL);
+        bool needed = !outcome->invalid && !cli_flag(cli, "no-check") &&
+                      (cli_flag(cli, "dry-run") || concerns_members(outcome, contexts == NULL));
         json_t *report = needed && can_be_asked(outcome, member) ? check_on(outcome, member, body) : NULL;
 
         if (report == NULL)

@@ -96,55 +96,54 @@ static bool config_allowed(struct config_op *c, const char *stored)
     return false;
 }
 
-/* Values of known keys must make sense before anybody else sees them. */
-static bool config_check(struct config_op *c, const char *text)
+int config_refusal(const struct http *h, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
 {
-    struct http_request *r = c->op.request;
-    char errmsg[ERRMSG_LEN] = "", path[256];
-    struct dynconf parsed;
-    bool too_short;
-    int rv;
+    struct dynconf parsed = {0};
+    char path[256], *text;
+    int rv, status = 0;
 
-    if (parameter_named_twice(c->next, path, sizeof path)) {
-        pending_end(&c->op);
-        reply_textf(r, 400, "%s is given in two spellings, which are one name: set all but one of them to null", path);
-        return false;
+    errmsg[0] = 0;
+    if (!dynconf_new_slots_valid(before, next, errmsg)) /* the caller would rely on WAL that nobody retains */
+        return 400;
+    if (parameter_named_twice(next, path, sizeof path)) {
+        errmsg_set(errmsg, "%s is given in two spellings, which are one name: set all but one of them to null", path);
+        return 400;
     }
-    if (strlen(text) >= CONFIG_LEN_MAX) {
-        pending_end(&c->op);
-        reply_textf(r, 413, "the configuration would be larger than %d bytes", CONFIG_LEN_MAX);
-        return false;
+    text = json_dumps(next, JSON_COMPACT);
+    if (text != NULL && strlen(text) >= CONFIG_LEN_MAX) {
+        free(text);
+        errmsg_set(errmsg, "the configuration would be larger than %d bytes", CONFIG_LEN_MAX);
+        return 413;
     }
-    memset(&parsed, 0, sizeof parsed);
-    rv = dynconf_parse(text, strlen(text), &parsed, NULL, errmsg);
+    rv = text != NULL ? dynconf_parse(text, strlen(text), &parsed, NULL, errmsg) : ERR_NOMEM;
+    free(text);
     if (rv != 0) {
-        pending_end(&c->op);
-        reply_text(r, rv == ERR_INVALID ? 400 : 500, errmsg[0] != 0 ? errmsg : err_text(rv));
-        return false;
+        if (errmsg[0] == 0)
+            errmsg_set(errmsg, "%s", err_text(rv));
+        return rv == ERR_INVALID ? 400 : 500;
     }
-    too_short = parsed.ttl_ms != agent_dynconf(r->http->agent)->ttl_ms &&
-                config_watchdog_forbids_ttl(&r->http->config->watchdog, parsed.ttl_ms);
+    if (parsed.ttl_ms != agent_dynconf(h->agent)->ttl_ms &&
+        config_watchdog_forbids_ttl(&h->config->watchdog, parsed.ttl_ms)) {
+        errmsg_set(errmsg, "ttl must be 2 or more: with watchdog.mode required, no member could be the primary");
+        status = 400;
+    }
     dynconf_close(&parsed);
-    if (!too_short)
-        return true;
-    pending_end(&c->op);
-    reply_text(r, 400, "ttl must be 2 or more: with watchdog.mode required, no member could be the primary");
-    return false;
+    return status;
 }
 
-/* A slot that would be ignored is refused, or the caller would rely on WAL that nobody retains. */
-static bool config_slots_check(struct config_op *c, const char *stored)
+/* Values of known keys must make sense before anybody else sees them. */
+static bool config_check(struct config_op *c, const char *stored)
 {
     json_t *before = json_from_text(stored);
     struct http_request *r = c->op.request;
     char errmsg[ERRMSG_LEN];
-    bool valid = dynconf_new_slots_valid(before, c->next, errmsg);
+    int status = config_refusal(r->http, before, c->next, errmsg);
 
     json_decref(before);
-    if (valid)
+    if (status == 0)
         return true;
     pending_end(&c->op);
-    reply_text(r, 400, errmsg);
+    reply_text(r, status, errmsg);
     return false;
 }
 
@@ -182,7 +181,7 @@ static void config_try(struct config_op *c)
         config_answer(c, stored->version);
         return;
     }
-    if (!config_allowed(c, stored->json) || !config_slots_check(c, stored->json))
+    if (!config_allowed(c, stored->json) || !config_check(c, stored->json))
         return;
     text = json_dumps(c->next, JSON_COMPACT);
     if (text == NULL) {
@@ -192,8 +191,7 @@ static void config_try(struct config_op *c)
         reply_error(r, 500, err_text(ERR_NOMEM));
         return;
     }
-    if (config_check(c, text))
-        config_propose(c, text);
+    config_propose(c, text);
     free(text);
 }
 

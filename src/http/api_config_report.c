@@ -80,7 +80,9 @@ static void check_start(struct http_request *r, const struct dynconf *candidate)
 void api_check_config(struct http_request *r)
 {
     char errmsg[ERRMSG_LEN] = "", path[256];
+    const json_t *before = agent_dynconf(r->http->agent)->document;
     struct dynconf candidate;
+    int status;
 
     if (!has_postgres(r))
         return;
@@ -89,9 +91,10 @@ void api_check_config(struct http_request *r)
         return;
     }
     /* PostgreSQL reads the files that these settings name, and quotes them in its messages. */
-    if (!access_authenticated(r) &&
-        shell_setting_changed(agent_dynconf(r->http->agent)->document, candidate.document, path, sizeof(path)))
+    if (!access_authenticated(r) && shell_setting_changed(before, candidate.document, path, sizeof(path)))
         reply_textf(r, 403, "only an authenticated caller may change %s", path);
+    else if ((status = config_refusal(r->http, before, candidate.document, errmsg)) != 0)
+        reply_text(r, status, errmsg);
     else
         check_start(r, &candidate);
     dynconf_close(&candidate);

@@ -102,6 +102,10 @@ def test_ttl_below_the_safety_margin(make_cluster):
     cluster.wait_healthy()
     status, answer = node.rest("/config", "PATCH", {"ttl": 1})
     assert status == 400 and "watchdog.mode" in answer
+    assert node.rest("/check-config", "POST", {"ttl": 1}) == (status, answer)
+    for change, words in (("ttl=1", "watchdog.mode"), ("slots.Bad-Name.type=physical", "Bad-Name")):
+        result = cluster.cli("edit-config", "--dry-run", "-q", "-s", change, check=False)
+        assert result.returncode == 1 and words in result.stdout, result
     assert node.rest("/config?consistent=true")[1]["ttl"] == 3
 
 

@@ -54,7 +54,7 @@ def test_standby_without_an_agent_stays_synchronous(make_cluster, mode):
 
 
 def test_inherited_value_while_the_checkpointer_is_not_seen_idle(make_cluster):
-    """The agent does not count the value as loaded then. Before PostgreSQL 14, every spread checkpoint has this effect."""
+    """The value does not count as loaded then. Before PostgreSQL 14, every spread checkpoint has this effect."""
     cluster = make_cluster(size=2, dcs={"synchronous_mode": True})
     primary = cluster.nodes[0]
     cluster.founders = [primary]

@@ -197,6 +197,8 @@ static void node_close(struct node *n, int code)
         return;
     n->closing = true;
     n->exit_code = code;
+    if (n->watchdog_ms != 0) /* no more keep-alives follow, and archiving the last WAL can outlast WatchdogSec */
+        systemd_notify("WATCHDOG_USEC=60000000");
     /* Our last word: the others then show "stopped", not "unreachable". */
     for (int i = 0; i < 3 && n->dcs != NULL; i++)
         dcs_run(n->dcs);

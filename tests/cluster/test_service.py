@@ -77,6 +77,9 @@ def test_systemd(tmp_path):
         code = service.stop()
     assert code == 0
     assert "STOPPING=1" in service.messages
+    # A keep-alive arms systemd's watchdog even during a stop, and the agent may archive for 15 s after the last one.
+    last = [message for message in service.messages if message.startswith("WATCHDOG")][-1]
+    assert last.startswith("WATCHDOG_USEC=") and int(last.split("=")[1]) > 15_000_000
     with open(service.log_path, encoding="utf-8") as file:
         lines = file.read().splitlines()
     assert any(line.startswith("<6>pgquorum ") for line in lines), lines[:5]

@@ -318,6 +318,21 @@ static void agent_run_stranded(struct agent *a, const struct ha_view *v)
     a->stranded_ms = v->now_ms; /* again after a while, if need be */
 }
 
+/* A former primary's backlog may go past the fork. Recovery follows that abandoned WAL for as long as the archive lacks the
+ * first segment of our timeline, and an idle primary would not complete it. */
+static void agent_run_fork_segment(const struct agent *a, const struct ha_view *v)
+{
+    const struct pg_history_line *lines;
+    struct dcs_peer peers[MEMBERS_MAX];
+    unsigned n = a->cfg.postgres.history(a->cfg.postgres.ctx, &lines);
+    unsigned peers_nr = n > 0 ? dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX) : 0;
+
+    for (unsigned i = 0; i < peers_nr; i++) {
+        if (peers[i].status != NULL && peers[i].status->archive.kept_files > 0)
+            a->cfg.postgres.want_wal(a->cfg.postgres.ctx, lines[n - 1].lsn + v->pg->control.wal_segment_size);
+    }
+}
+
 static void agent_want_checkpoint(struct agent *a, uint64_t now_ms)
 {
     a->checkpoint_ms = now_ms;
@@ -344,6 +359,7 @@ static void agent_run_primary(struct agent *a, const struct ha_view *v)
     agent_run_history(a, v);
     agent_run_failsafe(a, v);
     agent_run_stranded(a, v);
+    agent_run_fork_segment(a, v);
 }
 
 /* ---- wanted state of PostgreSQL ---- */

@@ -117,6 +117,11 @@ static void check_archive(struct doctor *d, const json_t *member)
     int pending = number(archive, "pending_files"), kept = number(archive, "kept_files");
     bool failing = member_text(archive, "error")[0] != '\0';
 
+    if (pending + kept > 0 && strcmp(member_text(member, "state"), "unreachable") == 0) {
+        found(d, LEVEL_RISK, "keep its disk and bring it back; or else take a new base backup",
+              "%s had %d unarchived WAL file(s) when it was last heard, so the archive may have a gap", name, pending + kept);
+        return;
+    }
     if (failing)
         found(d, LEVEL_WRONG, runbook, "archiving fails on %s: %s", name, member_text(archive, "error"));
     if (pending > 0 && (failing || number(archive, "age_seconds") > BEHIND_S))

@@ -116,11 +116,12 @@ static void member_positions(json_t *row, const struct state *state, const struc
 /* What a member is busy with, and why one that does not run, or does not stream, does not. */
 static void member_doing(json_t *row, const struct agent_member *m)
 {
+    if (m->status != NULL) /* the backlog of a lost member is a gap in the archive */
+        archive_document(row, &m->status->archive);
     if (m->status == NULL || strcmp(m->state, "unreachable") == 0 || strcmp(m->role, "witness") == 0)
         return; /* what it said last is no news, or there is no PostgreSQL */
     document_task(row, m->status);
     document_query_error(row, m->status);
-    archive_document(row, &m->status->archive);
     json_add_text(row, "config_refused", m->status->config_refused);
     json_add_text(row, "config_fallback", m->status->config_fallback);
     if (m->status->state != PG_RUNNING || m->status->query_error[0] != 0 ||

@@ -13,6 +13,7 @@
 enum {
     CHECKPOINT_MS = 3600 * 1000,
     WAL_SWITCH_MS = 60 * 1000,
+    WAL_SWITCH_EVERY_MS = 1000,
     SYNC_WAKE_MS = 10 * 1000,
     SNAPSHOTS_MS = 15 * 1000,
     SNAPSHOT_EVERY_MS = 1000,
@@ -121,7 +122,7 @@ void wal_want(struct pg *pg, uint64_t lsn)
     uint64_t segment_size = pg->control.control.wal_segment_size, flush_lsn = pg->facts.flush_lsn;
 
     if (!statement_may_run(pg, statement) || pg->facts.recovery || flush_lsn == 0 || segment_size == 0 ||
-        lsn / segment_size <= flush_lsn / segment_size)
+        lsn / segment_size <= flush_lsn / segment_size || pg_now_ms(pg) < statement->began_ms + WAL_SWITCH_EVERY_MS)
         return;
     snprintf(statement->text, sizeof(statement->text),
              "SELECT CASE WHEN pg_logical_emit_message(false, 'pgquorum', '') IS NOT NULL"

@@ -26,7 +26,7 @@ struct backlog_job {
     struct job job;
     struct backlog_node node;
     char name[BACKLOG_NAME_LEN];
-    bool remove, keep, with_pending;
+    bool remove, keep, try_keep, with_pending;
     struct backlog_keep how;
     struct backlog_scan scan;
 };
@@ -41,6 +41,8 @@ static void job_run(struct job *job)
         job->err = backlog_remove(&b->node, b->name, job->errmsg);
     if (b->keep)
         job->err = backlog_keep(&b->node, b->how, job->errmsg);
+    if (b->try_keep) /* after a failure the files are archived from pg_wal */
+        (void)backlog_keep(&b->node, b->how, errmsg);
     err = backlog_scan(&b->node, b->name, b->with_pending, &b->scan, errmsg);
     if (err != 0 && job->err == 0) {
         job->err = err;
@@ -55,8 +57,12 @@ static bool owns_pending(const struct pg *pg)
         return false;
     if (pg->facts.run == PG_RUN_UP)
         return pg->facts.recovery && pg->archive.mode == ARCHIVE_ON;
-    return pg->facts.run == PG_RUN_NONE && pg->facts.server_version != 0 && pg->facts.data == PG_DATA_USED &&
-           (pg->closing || pg_now_ms(pg) >= pg->backlog.running_ms + STOPPED_MS);
+    if (pg->facts.run != PG_RUN_NONE || pg->facts.data != PG_DATA_USED)
+        return false;
+    if (pg->backlog.step_err == ERR_BUSY) /* they could not be kept, and the node cannot rejoin until they are gone */
+        return true;
+    /* Data that has not run here may belong to another cluster. */
+    return pg->facts.server_version != 0 && (pg->closing || pg_now_ms(pg) >= pg->backlog.running_ms + STOPPED_MS);
 }
 
 static struct backlog_job *backlog_job_new(const struct pg *pg)
@@ -88,7 +94,7 @@ static void explain(struct pg *pg, const struct backlog_scan *scan)
         return;
     if (scan->next[0] != '\0' && pg->archive.library)
         snprintf(error, REASON_LEN, "pgquorum cannot run archive_library: archive the former primary's files by hand");
-    else if (!archive_has_command(&pg->archive) && !pg->archive.library)
+    else if (pg->archive.command != NULL && !archive_has_command(&pg->archive) && !pg->archive.library)
         snprintf(error, REASON_LEN, "archive_command is not set");
     else if (backlog->error[0] != '\0')
         memcpy(error, backlog->error, REASON_LEN);
@@ -233,6 +239,9 @@ static void submit(struct pg *pg, bool remove)
     if (b == NULL)
         return;
     b->remove = remove;
+    /* A standby that this agent did not start may still have a primary's files, which its next restartpoint removes. */
+    b->try_keep = b->with_pending && pg->facts.run == PG_RUN_UP && pg->facts.adopted && !pg->op.running &&
+                  pg->facts.archive.pending_files > 0;
     job_submit(pg, &b->job, scanned);
 }
 
@@ -289,7 +298,7 @@ static void kept(struct pg *pg, int err)
     if (b != NULL && b->job.err != ERR_IO)
         note_scan(pg, &b->scan);
     pg->backlog.step_err = err;
-    if (pg->archive.command == NULL && pg->facts.archive.kept_files > 0)
+    if (pg->archive.command == NULL && (pg->facts.archive.kept_files > 0 || err == ERR_BUSY))
         seq_parameter(pg, "archive_command", command_read);
     else
         step_end(pg, err);

@@ -36,7 +36,7 @@ struct backlog_keep {
     bool outside;  /* the data directory is about to be rewound or replaced */
 };
 
-/* No server runs. Durably keeps all pending files and marks them done in pg_wal. On ERR_BUSY nothing is lost, but the
+/* No archiver runs. Durably keeps all pending files and marks them done in pg_wal. On ERR_BUSY nothing is lost, but the
  * data directory must stay as it is. */
 int backlog_keep(const struct backlog_node *node, struct backlog_keep how, char *errmsg);
 

@@ -50,6 +50,8 @@ static int channel(void *ctx, uint64_t to, const void *bytes, size_t len)
 
 static int setup(void **state)
 {
+    static char username[] = "admin", password[] = "secret";
+
     (void)state;
     memset(&f, 0, sizeof(f));
     /* longer than a socket address */
@@ -58,8 +60,8 @@ static int setup(void **state)
     snprintf(f.socket, sizeof(f.socket), "%s/%s", f.directory, API_SOCKET_NAME);
     rig_open(&f.rig);
     f.rig.socket_dir = f.directory;
-    f.rig.config.restapi.username = strdup("admin");
-    f.rig.config.restapi.password = strdup("secret");
+    f.rig.config.restapi.username = username;
+    f.rig.config.restapi.password = password;
     rig_start(&f.rig);
     f.rig.http->relay = channel;
     return 0;

@@ -13,6 +13,9 @@
 
 /* The TLS context for this configuration; *ret is NULL for plain TCP on loopback. Blocking. */
 int credentials_load(const struct config *config, struct tls_context **ret, char *errmsg);
+/* True if a reload can keep the loaded secrets. Deriving their keys is slow, and a restart or reinit that is requested
+ * right after the reload would still run with the old configuration. Certificate files are always read again. */
+bool credentials_unchanged(const struct config *before, const struct config *after);
 
 struct credentials_trial {
     struct credentials_check *check;

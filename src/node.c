@@ -375,7 +375,8 @@ static void node_reload_run(struct work *work)
 
     if (config_load(n->config_path, n->environ_vars, use, &n->reloaded, &n->report) != 0)
         n->reloaded = NULL;
-    else if (credentials_load(n->reloaded, &n->reloaded_tls, n->reloaded_tls_errmsg) == 0)
+    else if (credentials_unchanged(n->config, n->reloaded) ||
+             credentials_load(n->reloaded, &n->reloaded_tls, n->reloaded_tls_errmsg) == 0)
         n->reloaded_tls_errmsg[0] = 0;
     OPENSSL_thread_stop();
 }
@@ -453,8 +454,10 @@ static void node_reload_apply(struct node *n)
     config_reload_keep(old, n->reloaded, n->local.restart_keys);
     n->config = n->reloaded;
     n->reloaded = old;
-    n->tls = n->reloaded_tls;
-    n->reloaded_tls = old_tls;
+    if (!credentials_unchanged(old, n->config)) {
+        n->tls = n->reloaded_tls;
+        n->reloaded_tls = old_tls;
+    }
     node_log_config(n->config, &log_cfg);
     if (log_reconfigure(n->log, &log_cfg, errmsg) != 0)
         log_error(n->log, "%s", errmsg);

@@ -222,6 +222,7 @@ def test_methods_in_order(make_cluster):
     node.extra["postgresql"]["create_replica_methods"] = ["mine"]
     node.write_config()
     assert node.rest("/reload", "POST", {})[0] == 202
+    wait_for(lambda: "reloaded the configuration" in node.log(), "the reload")
     assert cluster.cli("reinit", "demo", "n2", "--force", "--wait").returncode == 0
     cluster.wait_healthy()
     with open(seen, encoding="utf-8") as file:

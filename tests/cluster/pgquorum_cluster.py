@@ -227,6 +227,13 @@ class Node:
         os.kill(pid, signal.SIGKILL)
         return pid
 
+    def prevent_start(self):
+        """Makes PostgreSQL's next start fail, in a way that neither a repair nor an earlier configuration cures."""
+        path = os.path.join(self.data, "pg_notify")
+        shutil.rmtree(path)
+        with open(path, "x", encoding="utf-8"):
+            self.cluster.give(path)
+
     def kill_all(self):
         """As when the machine loses power: agent, guard and all of PostgreSQL at once."""
         processes.kill(self.pids)

@@ -102,7 +102,7 @@ def test_crashed_primary_that_cannot_restart_is_demoted(make_cluster, agent_surv
         node.extra = {"postgresql": {"callbacks": {"on_role_change": callback}}}
         node.write_config()
     old = cluster.start().wait_healthy()
-    Path(old.data, "postgresql.base.conf").write_text("shared_preload_libraries = 'missing'\n")
+    old.prevent_start()
     if agent_survives:
         old.kill_postmaster()
     else:

@@ -66,9 +66,11 @@ def test_status_document(shared):
         assert document["patroni"]["scope"] == shared.scope and document["patroni"]["name"] == node.name
         assert document["server_version"] == int(node.value("show server_version_num"))
         assert document["database_system_identifier"] == leader.system_id()
-    assert {row["application_name"] for row in leader.rest("/patroni")[1]["replication"]} == {
-        node.name for node in shared.standbys()
-    }
+    standbys = {node.name for node in shared.standbys()}
+    wait_for(
+        lambda: {row["application_name"] for row in leader.rest("/patroni")[1].get("replication", [])} == standbys,
+        "the primary's next status query",
+    )
 
 
 def test_metrics(shared):

@@ -210,10 +210,10 @@ def test_parameter_check_with_translated_messages(make_cluster):
     processes.run(["localedef", "-i", "de_DE", "-f", "UTF-8", f"{node.directory}/de_DE.UTF-8"])
     node.environ = {"LOCPATH": f"{node.directory}:/usr/lib/locale"}
     cluster.start().wait_healthy(limit=30)
-    assert "refuses parameter work_mem" in node.log()
+    assert "refuses work_mem" in node.log()
     assert node.value("show lc_messages") == "de_DE.UTF-8"
     cluster.patch({"postgresql": {"parameters": {"lc_messages": "no_SUCH.locale"}}})
-    wait_for(lambda: "refuses parameter lc_messages" in node.log(), "the check of lc_messages itself", 20)
+    wait_for(lambda: "refuses lc_messages" in node.log(), "the check of lc_messages itself", 20)
 
 
 def test_stop_waits_for_a_slow_receiver_without_process_titles(make_cluster):

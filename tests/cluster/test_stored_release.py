@@ -43,6 +43,7 @@ def assert_contains(found, stored, keys):
 
 def test_raft_directories(cluster):
     stored = stored_state(cluster)
+    stored["status"]["retain_slots"] = ["n1", "n2", "n3"]  # 03f9f78 stored these, but did not show healthy members
     assert all(Path(node.raft, "snapshot").exists() for node in cluster.nodes)
     cluster.start()
     for node in cluster.nodes:

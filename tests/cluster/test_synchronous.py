@@ -460,7 +460,7 @@ def test_failover_from_a_quorum_that_does_not_stop(make_cluster, starts_again):
     processes.freeze(lambda: [pid])  # sends nothing, and holds up the stop
     leader.sql("create table confirmed_by_the_other ()")
     if not starts_again:
-        leader.sql("alter system set shared_preload_libraries = 'missing'")
+        leader.prevent_start()
     cluster.cli("failover", "--candidate", behind.name, "--force", check=False)
     wait_for(lambda: not processes.alive(pid), "the stop by force")
     if not starts_again:  # it has emptied the synchronous set for its recovery: nobody takes over unasked

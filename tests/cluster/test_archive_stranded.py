@@ -110,3 +110,11 @@ def test_lost_backlog_is_reported_and_abandoned_wal_is_superseded(make_cluster):
     wait_for(lambda: os.path.exists(f"{archive.path}/{fork_segment}"), "the abandoned segment")
     superseding = f"{archive.path}/{new.timeline():08X}{fork_segment[8:]}"
     wait_for(lambda: os.path.exists(superseding), "the first segment of the new timeline", 90)
+
+
+def test_demoted_cluster_archives_the_end_of_its_wal_before_it_runs(make_cluster):
+    archive = Archive(make_cluster, command="sleep 0.3; cp %p DIR/%f", size=1)
+    node = archive.first
+    archive.cluster.cli("demote-cluster", "--restore-command", f"cp {archive.path}/%f %p", "--force")
+    archived = os.listdir(archive.path)
+    assert node.value("select redo_wal_file from pg_control_checkpoint()") in archived

@@ -20,6 +20,8 @@ enum {
     STALLED_MS = 120000, /* PostgreSQL's archiver may sleep for a minute */
     CLOSE_MS = 15000,
     CLOSE_POLL_MS = 100,
+    DRAIN_MS = 5000, /* below the default promotion_timeout, which also limits a standby leader's start */
+    DRAIN_POLL_MS = 20,
 };
 
 struct backlog_job {
@@ -60,6 +62,8 @@ static bool owns_pending(const struct pg *pg)
     if (pg->facts.run != PG_RUN_NONE || pg->facts.data != PG_DATA_USED)
         return false;
     if (pg->backlog.step_err == ERR_BUSY) /* they could not be kept, and the node cannot rejoin until they are gone */
+        return true;
+    if (pg->backlog.drain_ms != 0)
         return true;
     /* Data that has not run here may belong to another cluster. */
     return pg->facts.server_version != 0 && (pg->closing || pg_now_ms(pg) >= pg->backlog.running_ms + STOPPED_MS);
@@ -203,12 +207,13 @@ static bool may_archive(struct pg *pg)
     unsigned order = pg->facts.order;
 
     return archive_has_command(&pg->archive) && pg_now_ms(pg) >= pg->backlog.retry_ms && order != PG_ORDER_REWIND &&
-           order != PG_ORDER_START_STANDBY && !archiver_orphan_runs(pg);
+           (order != PG_ORDER_START_STANDBY || pg->backlog.drain_ms != 0) && !archiver_orphan_runs(pg);
 }
 
 static void scanned(struct pg *pg, struct job *job)
 {
-    const struct backlog_scan *scan = &((struct backlog_job *)(void *)job)->scan;
+    const struct backlog_job *b = (const struct backlog_job *)(void *)job;
+    const struct backlog_scan *scan = &b->scan;
     struct backlog *backlog = &pg->backlog;
     char errmsg[ERRMSG_LEN];
 
@@ -220,6 +225,8 @@ static void scanned(struct pg *pg, struct job *job)
         return;
     }
     note_scan(pg, scan);
+    if (b->with_pending && scan->next[0] == '\0')
+        backlog->drain_ms = 0;
     if (pg->closing && scan->next[0] == '\0' && backlog->child == NULL)
         finish_close(pg);
     /* A job behind this one may be about to remove or move the file. */
@@ -354,6 +361,30 @@ void seq_backlog(struct pg *pg, enum backlog_step step, op_next after)
         seq_control(pg, read_mode);
     else
         read_mode(pg, 0);
+}
+
+static void drain_step(struct pg *pg, int err)
+{
+    struct backlog *backlog = &pg->backlog;
+
+    if (err == 0 && pg_now_ms(pg) < backlog->drain_ms && backlog->error[0] == '\0') {
+        if (pg->jobs == NULL && backlog->child == NULL)
+            submit(pg, false);
+        op_wait(pg, DRAIN_POLL_MS, drain_step);
+        return;
+    }
+    if (err == 0 && backlog->drain_ms != 0)
+        log_warning(pg->cfg.log, "the end of the WAL is not archived yet: do not promote a cluster that follows the "
+                                 "archive until `pgquorum doctor` shows no backlog");
+    backlog->drain_ms = 0;
+    backlog->after(pg, err);
+}
+
+void seq_backlog_drain(struct pg *pg, op_next after)
+{
+    pg->backlog.after = after;
+    pg->backlog.drain_ms = archive_has_command(&pg->archive) ? pg_now_ms(pg) + DRAIN_MS : 0;
+    drain_step(pg, 0);
 }
 
 static void unshare_run(struct job *job)

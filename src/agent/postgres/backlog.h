@@ -29,6 +29,7 @@ struct backlog {
     uint64_t oldest_ms;  /* since when that file is the oldest */
     uint64_t running_ms; /* when a server or an operation last ran */
     uint64_t close_ms;   /* the agent exits, and archives until then; 0 not so */
+    uint64_t drain_ms;   /* a start waits for the archive until then; 0 not so */
 
     enum backlog_step step;
     int step_err;
@@ -39,6 +40,8 @@ int backlog_init(struct pg *pg);
 /* A step of the running operation. Except for BACKLOG_FIND, no server runs, and after an error the data directory must
  * not be used or changed. It never waits for the archive. */
 void seq_backlog(struct pg *pg, enum backlog_step step, void (*after)(struct pg *pg, int err));
+/* A step before a start. Waits until the backlog is archived, the command fails or a few seconds have passed. */
+void seq_backlog_drain(struct pg *pg, void (*after)(struct pg *pg, int err));
 /* A step before a replica method that overwrites the old files. */
 void seq_backlog_unshare(struct pg *pg, void (*after)(struct pg *pg, int err));
 /* After each answer of the server. */

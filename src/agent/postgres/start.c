@@ -117,10 +117,6 @@ static void spawn(struct pg *pg, int err)
         op->after_start(pg, err);
         return;
     }
-    if (conf_check_written(pg, (struct files *)(void *)op->done_job)) {
-        look_for_logical(pg, 0); /* the arguments may have a value that has just been refused */
-        return;
-    }
     pg->settings.synced = false;
     pg->facts.standby_signal = op->start_standby;
     pg->facts.recovery_signal = false;
@@ -194,17 +190,31 @@ static void keep_wal_level(struct pg *pg, const struct logical_job *logical, jso
 
 /* Whoever follows a cluster that becomes a standby cluster by the archive alone needs the end of its WAL, or the two have
  * diverged (behaviour.md 14.2): backlog.c finds the segment. It is a standby from now on, so nobody writes on in it. */
+static bool archives_end(const struct pg *pg)
+{
+    return pg->op.start_standby && pg->standby_cluster != NULL && pg->facts.control.state == PG_CONTROL_SHUTDOWN &&
+           pg->archive.mode == ARCHIVE_ON &&
+           pg->facts.server_version != 0; /* data that has not run here may be a copy of a primary that goes on */
+}
+
 static void archive_end(const struct pg *pg, struct files *files)
 {
     const struct pg_control *control = &pg->facts.control;
     char name[WAL_NAME_LEN], path[PG_PATH_LEN];
 
-    if (pg->standby_cluster == NULL || control->state != PG_CONTROL_SHUTDOWN || pg->archive.mode != ARCHIVE_ON ||
-        pg->facts.server_version == 0) /* data that has not run here may be a copy of a primary that goes on */
-        return;
     wal_name(control->timeline, control->checkpoint_lsn / control->wal_segment_size, control->wal_segment_size, name);
     if (snprintf(path, sizeof(path), "%s/pg_wal/archive_status/%s.ready", pg->data_dir, name) < PG_PATH_LEN)
         files_add(files, FILE_ENSURE, path, NULL, NULL, 0600, false);
+}
+
+static void files_written(struct pg *pg, int err)
+{
+    if (err == 0 && conf_check_written(pg, (struct files *)(void *)pg->op.done_job))
+        look_for_logical(pg, 0); /* the arguments may have a value that has just been refused */
+    else if (err == 0 && archives_end(pg))
+        seq_backlog_drain(pg, spawn); /* the operator promotes the other cluster once this server runs */
+    else
+        spawn(pg, err);
 }
 
 static void write_files(struct pg *pg, int err)
@@ -233,7 +243,7 @@ static void write_files(struct pg *pg, int err)
         path_in(path, pg->data_dir, "standby.signal");
         files_add(files, op->start_standby ? FILE_ENSURE : FILE_REMOVE, path, NULL, NULL, 0600,
                   false);
-        if (op->start_standby)
+        if (archives_end(pg))
             archive_end(pg, files);
         path_in(path, pg->data_dir, "recovery.signal");
         files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
@@ -243,7 +253,7 @@ static void write_files(struct pg *pg, int err)
         path_in(path, pg->data_dir, "promote");
         files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
     }
-    op_job(pg, files != NULL ? &files->job : NULL, spawn);
+    op_job(pg, files != NULL ? &files->job : NULL, files_written);
 }
 
 static void look_for_logical(struct pg *pg, int err)

@@ -231,6 +231,9 @@ void dcs_lease_hold(struct dcs *d, uint64_t epoch, uint32_t ttl_ms, uint64_t unt
 
 bool dcs_lease_may_lower(const struct dcs *d, uint32_t ttl_ms)
 {
+    /* An earlier process may have had a longer lease that no guard's page records, as in pause. */
+    if (dcs_now(d) < d->started_ms + d->state.lock.ttl_ms)
+        return false;
     return lease_holder_may_lower(&d->holder_lease, ttl_ms, dcs_now(d));
 }
 

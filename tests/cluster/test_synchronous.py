@@ -1,5 +1,6 @@
 """Synchronous replication managed by the agents: on, strict, quorum."""
 
+import os
 import threading
 import time
 
@@ -470,3 +471,23 @@ def test_failover_from_a_quorum_that_does_not_stop(make_cluster, starts_again):
     assert primary.value("select to_regclass('confirmed_by_the_other') is not null")
     assert "going on as primary" in leader.log()
     assert primary is (leader if starts_again else other)
+
+
+def test_quorum_standbys_vote_before_they_have_streamed(make_cluster):
+    """A standby that starts without an upstream shows no received position in SQL. It votes with its WAL files."""
+    cluster = make_cluster(dcs={"synchronous_mode": "quorum", "synchronous_mode_strict": True}).start()
+    leader = cluster.wait_healthy()
+    standbys = wait_standbys(cluster, 2, quorum=1)
+    wait_any_1(leader, standbys)
+    leader.sql("create table acknowledged ()")
+    leader.kill_all()
+    for node in standbys:
+        node.prevent_start()
+        node.kill_postmaster()
+    for node in standbys:
+        wait_for(lambda: "starting as a secondary; the lock is free" in node.log(), f"a start without upstream on {node}")
+        path = os.path.join(node.data, "pg_notify")
+        os.unlink(path)
+        os.mkdir(path)
+        cluster.give(path)
+    assert cluster.wait_primary(other_than=leader).value("select to_regclass('acknowledged') is not null")

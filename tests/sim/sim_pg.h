@@ -166,7 +166,8 @@ struct sim_pg {
     unsigned phase;
     uint64_t order_due_ms, order_deadline_ms;
     bool ended;
-    bool storage_probe, sync_wanted;
+    bool storage_probe, sync_wanted, sync_mode;
+    uint64_t local_end_lsn; /* read from the WAL files while no receiver has run; 0 unknown */
     uint64_t loop_wait_ms;
     bool want_checkpoint, wants_logical, no_feedback;
     bool slots_missing; /* by its agent's status, when that was last checked */

@@ -144,7 +144,7 @@ static void fill(struct sim_pg *pg)
     f->postmaster_start_us = pg->started_ms * 1000;
     f->flush_lsn = pg->recovery ? 0 : d->flush_lsn;
     f->replayed_lsn = pg->recovery ? d->replay_lsn : 0;
-    f->received_lsn = !pg->recovery || !pg->received_once ? 0 : d->flush_lsn;
+    f->received_lsn = !pg->recovery ? 0 : pg->received_once ? d->flush_lsn : pg->local_end_lsn;
     f->receiver_streaming = pg->recovery && (pg->streaming || pg->streams_rest);
     f->timeline = pg_timeline(pg); /* of its WAL files, if nobody sends any */
     if (pg->recovery) {
@@ -226,6 +226,13 @@ static void fill_from_files(struct sim_pg *pg)
     changed(pg);
 }
 
+/* As in file_status.c: a standby that started without an upstream needs the end of its WAL files to vote. */
+static bool lacks_received_lsn(const struct sim_pg *pg)
+{
+    return pg->facts.recovery && pg->facts.received_lsn == 0 && pg->sync_mode && pg->want_upstream.name[0] == '\0' &&
+           pg->facts.order == PG_ORDER_NONE;
+}
+
 static void query_step(struct sim_pg *pg)
 {
     uint64_t now_ms = pg_now(pg);
@@ -259,6 +266,10 @@ static void query_step(struct sim_pg *pg)
     fill(pg);
     fill_history(pg);
     query_later(pg, pg->facts.order == PG_ORDER_PROMOTE ? PROMOTE_POLL_MS : ha_look_ms(&pg->facts, pg->loop_wait_ms));
+    if (lacks_received_lsn(pg)) {
+        pg->local_end_lsn = pg->data.flush_lsn;
+        query_later(pg, QUERY_MS);
+    }
     changed(pg);
 }
 
@@ -272,7 +283,7 @@ static void sees_server(struct sim_pg *pg)
     f->start_ticks = pg->started_ms + 1;
     f->crashed = false;
     f->run = PG_RUN_STARTING;
-    f->query_ms = f->files_ms = 0;
+    f->query_ms = f->files_ms = pg->local_end_lsn = 0;
     f->timeline = 0;
     f->query_failing = false;
     pg->query_tries = 0;
@@ -1064,6 +1075,7 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
     struct sim_pg *pg = ctx;
 
     pg->loop_wait_ms = dynconf->loop_wait_ms;
+    pg->sync_mode = dynconf->sync_mode != SYNC_OFF;
 }
 
 static void port_want_upstream(void *ctx, const struct pg_upstream *upstream)

@@ -225,16 +225,14 @@ void dcs_lease_hold(struct dcs *d, uint64_t epoch, uint32_t ttl_ms, uint64_t unt
         return;
     }
     d->counted = false;
+    d->unrecorded_lease_ms = until_ms > dcs_now(d) ? 0 : d->started_ms + d->state.lock.ttl_ms;
     lease_holder_start(&d->holder_lease, epoch, dcs_random(d), ttl, until_ms, dcs_now(d));
     trace_event(d->trace, "lock.acquire", "\"epoch\":%" PRIu64, epoch);
 }
 
 bool dcs_lease_may_lower(const struct dcs *d, uint32_t ttl_ms)
 {
-    /* An earlier process may have had a longer lease that no guard's page records, as in pause. */
-    if (dcs_now(d) < d->started_ms + d->state.lock.ttl_ms)
-        return false;
-    return lease_holder_may_lower(&d->holder_lease, ttl_ms, dcs_now(d));
+    return dcs_now(d) >= d->unrecorded_lease_ms && lease_holder_may_lower(&d->holder_lease, ttl_ms, dcs_now(d));
 }
 
 void dcs_lease_drop(struct dcs *d)

@@ -80,6 +80,7 @@ struct dcs {
     bool failed;
     uint64_t superseded; /* a greater generation of this cluster that was heard of, 0 none */
     uint64_t started_ms;
+    uint64_t unrecorded_lease_ms; /* latest end of an earlier process's lease that the guard's page does not show */
     bool met; /* every member was heard, or cannot be: roll call after the start */
     unsigned changed; /* reported at the end of the next run */
 };

@@ -213,6 +213,9 @@ static bool resume(struct sim *s)
         if (paused != NULL)
             sim_configure(paused, "{\"pause\": null}");
         can = sim_until(s, 1000, resumed) || sim_unfence(s);
+        /* The mark of a holder that was stopped in pause stays until the next election, which may need an operator. */
+        if (paused == NULL && s->failure[0] == 0 && !resumed(s))
+            sim_follow_advice(s);
     }
     if (s->failure[0] == 0 && can && !resumed(s)) {
         describe(s, words, sizeof(words));

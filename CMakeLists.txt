@@ -38,7 +38,7 @@ endif()
 
 include(cmake/dependencies.cmake)
 
-include_directories(include)
+include_directories(include src)
 # One list of files per folder; dependencies point one way:
 # base <- raft <- agent <- http <- main, base <- http/client <- cli.
 add_subdirectory(src/base)

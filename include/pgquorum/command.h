@@ -9,7 +9,7 @@
 
 /* Replicated commands: what stands in the Raft log. Format: u8 format version, u8 type, u64 proposer
  * incarnation, u64 proposal sequence, then the fields of the type in the order of the one table in
- * src/raft/command.c. Little-endian, texts length-prefixed. Decoding accepts the exact length only.
+ * src/raft/state/command.c. Little-endian, texts length-prefixed. Decoding accepts the exact length only.
  *
  * A command carries the format that introduced its type; COMMAND_FORMAT is the newest one known. To add a type, see
  * docs/raft-storage.md, "Command formats". */

@@ -4,8 +4,8 @@ add_library(core STATIC
   buf.c
   utf8.c
   nearest.c
-  value.c
-  dynconf.c
+  config/value.c
+  config/dynconf.c
   status.c)
 target_include_directories(core BEFORE PRIVATE ${CMAKE_SOURCE_DIR}/cmake/pure)
 target_link_libraries(core PUBLIC dep_jansson)
@@ -15,16 +15,16 @@ add_library(base STATIC
   log.c
   log_file.c
   log_line.c
-  yaml.c
-  yaml_dump.c
-  yaml_hint.c
-  config.c
-  config_keys.c
-  config_changes.c
-  config_reload.c
-  config_source.c
-  config_secrets.c
-  environment.c
+  config/yaml.c
+  config/yaml_dump.c
+  config/yaml_hint.c
+  config/config.c
+  config/config_keys.c
+  config/config_changes.c
+  config/config_reload.c
+  config/config_source.c
+  config/config_secrets.c
+  config/environment.c
   trace.c
   uv_ports.c
   address.c

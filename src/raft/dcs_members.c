@@ -1,6 +1,6 @@
 #include "dcs_members.h"
 
-#include "engine_configuration.h"
+#include "raft/engine/engine_configuration.h"
 
 #include <assert.h>
 #include <inttypes.h>

@@ -1,8 +1,8 @@
 #ifndef PGQUORUM_RAFT_DCS_MEMBERS_H
 #define PGQUORUM_RAFT_DCS_MEMBERS_H
 
-#include "formation.h"
-#include "membership.h"
+#include "raft/membership/formation.h"
+#include "raft/membership/membership.h"
 #include "pgquorum/dcs.h"
 
 /* The DCS's part that takes nodes in and puts them out (docs/membership.md): a node without a place in

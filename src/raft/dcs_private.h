@@ -2,7 +2,7 @@
 #define PGQUORUM_RAFT_DCS_PRIVATE_H
 
 #include "dcs_members.h"
-#include "formation.h"
+#include "raft/membership/formation.h"
 #include "forward.h"
 #include "pgquorum/dcs.h"
 

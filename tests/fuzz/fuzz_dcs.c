@@ -1,6 +1,6 @@
 #include "fuzz.h"
 
-#include "frame.h"
+#include "raft/transport/frame.h"
 #include "sim.h"
 
 #include <assert.h>

@@ -3,7 +3,7 @@
 #include "fake_fs.h"
 #include "pgquorum/err.h"
 #include "pgquorum/recovery.h"
-#include "storage_format.h"
+#include "raft/storage/storage_format.h"
 
 #include <assert.h>
 #include <fcntl.h>

@@ -1,6 +1,6 @@
 #include "fuzz.h"
 
-#include "hello.h"
+#include "raft/transport/hello.h"
 
 #include <assert.h>
 

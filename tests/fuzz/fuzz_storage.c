@@ -1,7 +1,7 @@
 #include "fuzz.h"
 
 #include "pgquorum/err.h"
-#include "storage_format.h"
+#include "raft/storage/storage_format.h"
 
 #include <assert.h>
 

@@ -1,7 +1,7 @@
 #include "fuzz.h"
 
-#include "engine_configuration.h"
-#include "wire.h"
+#include "raft/engine/engine_configuration.h"
+#include "raft/engine/wire.h"
 
 #include <assert.h>
 

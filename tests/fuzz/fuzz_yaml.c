@@ -2,7 +2,7 @@
 
 #include "pgquorum/config.h"
 #include "pgquorum/err.h"
-#include "yaml_read.h"
+#include "base/config/yaml_read.h"
 
 #include <assert.h>
 

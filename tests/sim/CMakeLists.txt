@@ -8,8 +8,8 @@ add_library(simagent STATIC
   ${CMAKE_SOURCE_DIR}/src/agent/callbacks.c
   ${CMAKE_SOURCE_DIR}/src/agent/failsafe.c
   ${CMAKE_SOURCE_DIR}/src/agent/members.c
-  ${CMAKE_SOURCE_DIR}/src/agent/slots.c
-  ${CMAKE_SOURCE_DIR}/src/agent/synchronous.c)
+  ${CMAKE_SOURCE_DIR}/src/agent/slots/slots.c
+  ${CMAKE_SOURCE_DIR}/src/agent/sync/synchronous.c)
 target_link_libraries(simagent PUBLIC raftdcs guard)
 
 add_library(sim STATIC

@@ -3,7 +3,7 @@
 #include "sim_check.h"
 #include "sim_members.h"
 
-#include "../../src/raft/frame.h"
+#include "raft/transport/frame.h"
 
 #include <assert.h>
 #include <errno.h>

@@ -1,21 +1,21 @@
 # The engine's own tests compile its sources once more, with the work-arounds behind switches
-# (src/raft/engine_test.h), and nothing else of the folder.
+# (src/raft/engine/engine_test.h), and nothing else of the folder.
 set(raft_dir ${CMAKE_SOURCE_DIR}/src/raft)
 add_library(engine_mutants STATIC
   fake_fs.c
   engine_rig.c
-  ${raft_dir}/storage.c
-  ${raft_dir}/storage_file.c
-  ${raft_dir}/storage_format.c
-  ${raft_dir}/storage_identity.c
-  ${raft_dir}/wire.c
-  ${raft_dir}/entry_log.c
-  ${raft_dir}/outbox.c
-  ${raft_dir}/engine.c
-  ${raft_dir}/engine_step.c
-  ${raft_dir}/engine_receive.c)
+  ${raft_dir}/storage/storage.c
+  ${raft_dir}/storage/storage_file.c
+  ${raft_dir}/storage/storage_format.c
+  ${raft_dir}/storage/storage_identity.c
+  ${raft_dir}/engine/wire.c
+  ${raft_dir}/engine/entry_log.c
+  ${raft_dir}/engine/outbox.c
+  ${raft_dir}/engine/engine.c
+  ${raft_dir}/engine/engine_step.c
+  ${raft_dir}/engine/engine_receive.c)
 target_compile_definitions(engine_mutants PUBLIC PGQUORUM_MUTANTS)
-target_include_directories(engine_mutants PUBLIC ${raft_dir} ${CMAKE_CURRENT_SOURCE_DIR})
+target_include_directories(engine_mutants PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 target_link_libraries(engine_mutants PUBLIC core dep_raft ${cmocka_LIBRARY})
 
 unit_test(test_fake_fs engine_mutants)

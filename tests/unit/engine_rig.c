@@ -1,6 +1,6 @@
 #include "engine_rig.h"
 
-#include "wire.h"
+#include "raft/engine/wire.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_TESTS_ENGINE_RIG_H
 #define PGQUORUM_TESTS_ENGINE_RIG_H
 
-#include "engine_test.h"
+#include "raft/engine/engine_test.h"
 #include "fake_fs.h"
 #include "pgquorum/engine.h"
 

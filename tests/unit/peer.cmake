@@ -6,10 +6,9 @@ unit_test(test_tls test_certs)
 unit_test(test_net_uv test_certs fail_calloc)
 
 # The module itself, not the library around it: it needs neither libraft nor the engine.
-add_library(peer_rig STATIC fake_net.c ${CMAKE_SOURCE_DIR}/src/raft/hello.c
-            ${CMAKE_SOURCE_DIR}/src/raft/frame.c ${CMAKE_SOURCE_DIR}/src/raft/peer.c
-            ${CMAKE_SOURCE_DIR}/src/raft/peer_link.c ${CMAKE_SOURCE_DIR}/src/raft/peer_send.c
-            ${CMAKE_SOURCE_DIR}/src/raft/peer_seeds.c)
-target_include_directories(peer_rig PUBLIC ${CMAKE_SOURCE_DIR}/src/raft)
+add_library(peer_rig STATIC fake_net.c ${CMAKE_SOURCE_DIR}/src/raft/transport/hello.c
+            ${CMAKE_SOURCE_DIR}/src/raft/transport/frame.c ${CMAKE_SOURCE_DIR}/src/raft/transport/peer.c
+            ${CMAKE_SOURCE_DIR}/src/raft/transport/peer_link.c ${CMAKE_SOURCE_DIR}/src/raft/transport/peer_send.c
+            ${CMAKE_SOURCE_DIR}/src/raft/transport/peer_seeds.c)
 target_link_libraries(peer_rig PUBLIC base)
 unit_test(test_peer peer_rig)

@@ -1,6 +1,5 @@
 unit_test(test_command core)
 unit_test(test_state core)
 unit_test(test_membership core)
-target_include_directories(test_membership PRIVATE ${CMAKE_SOURCE_DIR}/src/raft)
 unit_test(test_lease core)
 unit_test(test_lease_explore core)

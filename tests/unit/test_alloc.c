@@ -1,10 +1,10 @@
-#include "engine_configuration.h"
+#include "raft/engine/engine_configuration.h"
 #include "fake_fs.h"
 #include "pgquorum/err.h"
 #include "pgquorum/state.h"
 #include "pgquorum/status.h"
-#include "storage_format.h"
-#include "wire.h"
+#include "raft/storage/storage_format.h"
+#include "raft/engine/wire.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-#include "config_keys.h"
+#include "base/config/config_keys.h"
 #include "pgquorum/config.h"
 #include "pgquorum/err.h"
 #include "pgquorum/nearest.h"

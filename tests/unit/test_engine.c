@@ -1,4 +1,4 @@
-#include "engine_configuration.h"
+#include "raft/engine/engine_configuration.h"
 #include "engine_rig.h"
 
 #include <setjmp.h>

@@ -1,5 +1,5 @@
 #include "engine_rig.h"
-#include "wire.h"
+#include "raft/engine/wire.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

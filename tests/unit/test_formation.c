@@ -1,4 +1,4 @@
-#include "formation.h"
+#include "raft/membership/formation.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

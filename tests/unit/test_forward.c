@@ -1,4 +1,4 @@
-#include "forward.h"
+#include "raft/forward.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

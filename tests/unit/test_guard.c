@@ -1,6 +1,6 @@
 #include "pgquorum/guard.h"
 
-#include "../../src/agent/guard_page.h"
+#include "agent/fencing/guard_page.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -1,4 +1,4 @@
-#include "dcs_members.h"
+#include "raft/dcs_members.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-#include "membership.h"
+#include "raft/membership/membership.h"
 
 #include <inttypes.h>
 #include <setjmp.h>

@@ -1,6 +1,6 @@
 #include "fake_net.h"
-#include "frame.h"
-#include "hello.h"
+#include "raft/transport/frame.h"
+#include "raft/transport/hello.h"
 #include "pgquorum/err.h"
 #include "pgquorum/peer.h"
 

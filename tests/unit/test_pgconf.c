@@ -1,5 +1,5 @@
-#include "conf_judge.h"
-#include "pg_internal.h"
+#include "agent/postgres/conf/conf_judge.h"
+#include "agent/postgres/pg_internal.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/pgconf.h"
 

@@ -1,4 +1,4 @@
-#include "pg_internal.h"
+#include "agent/postgres/pg_internal.h"
 
 #include <setjmp.h>
 #include <signal.h>

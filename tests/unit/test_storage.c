@@ -1,7 +1,7 @@
 #include "pgquorum/storage.h"
 
 #include "fake_fs.h"
-#include "storage_format.h"
+#include "raft/storage/storage_format.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

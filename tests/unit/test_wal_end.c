@@ -1,6 +1,6 @@
 /* The WAL reader on constructed segments. The cluster tests run it on PostgreSQL's own. */
 
-#include "pg_internal.h"
+#include "agent/postgres/pg_internal.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
-#include "wire.h"
+#include "raft/engine/wire.h"
 
-#include "engine_configuration.h"
+#include "raft/engine/engine_configuration.h"
 #include "fake_fs.h"
 
 #include <setjmp.h>

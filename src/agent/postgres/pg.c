@@ -4,9 +4,9 @@
  * zero milliseconds, runs right after: it lets the running order look at the facts, then tells the
  * user. So no hook is ever called from inside a call of the port. */
 
-#include "failure.h"
+#include "agent/postgres/status/failure.h"
 #include "pg_internal.h"
-#include "start_log.h"
+#include "agent/postgres/status/start_log.h"
 
 #include <assert.h>
 #include <stdio.h>

@@ -1,14 +1,14 @@
 #ifndef PGQUORUM_PG_INTERNAL_H
 #define PGQUORUM_PG_INTERNAL_H
 
-#include "archiver.h"
-#include "backlog.h"
-#include "clone_result.h"
-#include "conf_check.h"
-#include "fallback.h"
-#include "file_status.h"
-#include "history_archive.h"
-#include "in_effect.h"
+#include "agent/postgres/archive/archiver.h"
+#include "agent/postgres/archive/backlog.h"
+#include "agent/postgres/ops/clone_result.h"
+#include "agent/postgres/conf/conf_check.h"
+#include "agent/postgres/conf/fallback.h"
+#include "agent/postgres/status/file_status.h"
+#include "agent/postgres/archive/history_archive.h"
+#include "agent/postgres/conf/in_effect.h"
 #include "pgquorum/adopted.h"
 #include "pgquorum/config.h"
 #include "pgquorum/guard.h"
@@ -17,9 +17,9 @@
 #include "pgquorum/ports.h"
 #include "pgquorum/postgres.h"
 #include "pgquorum/trace.h"
-#include "session.h"
-#include "startup.h"
-#include "wal_retry.h"
+#include "agent/postgres/io/session.h"
+#include "agent/postgres/status/startup.h"
+#include "agent/postgres/wal/wal_retry.h"
 #include <libpq-fe.h>
 #include <uv.h>
 

@@ -6,7 +6,7 @@
  * gone: an orphan could still answer a commit. */
 
 #include "pg_internal.h"
-#include "start_log.h"
+#include "agent/postgres/status/start_log.h"
 
 #include <assert.h>
 #include <errno.h>

@@ -1,0 +1,133 @@
+/* How the local server archives: its settings, its archive_command for the files that the agent archives (backlog.c,
+ * history_archive.c), and whether its own archiver fails. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { FAILURE_EVERY_MS = 5000, FAILURE_QUERY_MS = 3000 };
+
+bool archive_has_command(const struct archive *archive)
+{
+    return archive->command != NULL && archive->command[0] != '\0' && strcmp(archive->command, "(disabled)") != 0 &&
+           !archive->library;
+}
+
+void archive_set_command(struct pg *pg, const char *command)
+{
+    struct archive *archive = &pg->archive;
+
+    if (archive->command != NULL && strcmp(archive->command, command) == 0)
+        return;
+    free(archive->command);
+    archive->command = strdup(command);
+}
+
+void archive_set_mode(struct pg *pg, const char *mode)
+{
+    static const char *const modes[] = {[ARCHIVE_OFF] = "off", [ARCHIVE_ON] = "on", [ARCHIVE_ALWAYS] = "always"};
+
+    for (enum archive_mode i = ARCHIVE_OFF; i <= ARCHIVE_ALWAYS; i++) {
+        if (strcmp(mode, modes[i]) == 0)
+            pg->archive.mode = i;
+    }
+}
+
+const char *archive_parameter(struct pg *pg)
+{
+    struct buf *output = &pg->op.output;
+
+    if (output->len > 0 && output->bytes[output->len - 1] == '\n')
+        output->len--;
+    return buf_cstr(output);
+}
+
+/* As PostgreSQL does it: %p path, relative to the data directory, %f name, %r restart segment, %% percent sign. */
+void archive_command_expand(const char *command, const char *path, const char *name, const char *restart, struct buf *out)
+{
+    for (const char *at = command; *at != '\0'; at++) {
+        const char *value = at[0] != '%'   ? NULL
+                            : at[1] == 'p' ? path
+                            : at[1] == 'f' ? name
+                            : at[1] == 'r' ? restart
+                            : at[1] == '%' ? "%"
+                                           : NULL;
+
+        buf_append(out, value != NULL ? value : at, value != NULL ? strlen(value) : 1);
+        at += value != NULL;
+    }
+}
+
+int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret, char *errmsg)
+{
+    static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._+-/";
+    const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
+    struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = ARCHIVE_COMMAND_MS};
+    char cwd[PG_PATH_LEN + BACKLOG_PATH_LEN], path[PG_PATH_LEN + BACKLOG_PATH_LEN];
+    struct buf command;
+    int err = ERR_NOMEM;
+
+    if (dir[strspn(dir, plain)] != '\0') { /* commands do not quote %p */
+        snprintf(cwd, sizeof(cwd), "%s/%s", pg->data_dir, dir);
+        options.cwd = cwd;
+        dir = ".";
+    }
+    buf_init(&command, 1 << 16);
+    snprintf(path, sizeof(path), "%s/%s", dir, name);
+    archive_command_expand(pg->archive.command, path, name, NULL, &command);
+    argv[2] = buf_cstr(&command);
+    if (command.failed)
+        errmsg_set(errmsg, "the command is too long");
+    else
+        err = child_start(pg->loop, &pg->open_handles, &options, cb, pg, ret, errmsg);
+    buf_close(&command);
+    return err;
+}
+
+/* ---- pg_stat_archiver ---- */
+
+static void failure_read(void *ctx, int err, const PGresult *res)
+{
+    struct archive *archive = &((struct pg *)ctx)->archive;
+
+    if (err == 0)
+        snprintf(archive->failed, sizeof(archive->failed), "%s", PQntuples(res) == 1 ? PQgetvalue(res, 0, 0) : "");
+    sql_free(archive->sql);
+    archive->sql = NULL;
+}
+
+static void failure_ask(void *ctx, int err, const PGresult *res)
+{
+    static const char query[] =
+        "SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')";
+    struct pg *pg = ctx;
+
+    if (err != 0 || sql_query(pg->archive.sql, query, FAILURE_QUERY_MS, failure_read, pg) != 0)
+        failure_read(pg, ERR_CONN, res);
+}
+
+/* Not a part of the status query: before PostgreSQL 15 it waits for the statistics collector. */
+void archive_check_failure(struct pg *pg, bool files_wait)
+{
+    struct archive *archive = &pg->archive;
+    struct sql_params params = {.n = 0};
+
+    if (!files_wait)
+        archive->failed[0] = '\0';
+    if (!files_wait || archive->sql != NULL || pg->closing || pg->facts.run != PG_RUN_UP ||
+        pg_now_ms(pg) < archive->asked_ms + FAILURE_EVERY_MS)
+        return;
+    archive->asked_ms = pg_now_ms(pg);
+    archive->sql = sql_new(pg->loop, &pg->open_handles);
+    settings_local_params(pg, &params, "pgquorum archive", NULL);
+    if (archive->sql != NULL && sql_open(archive->sql, &params, FAILURE_QUERY_MS, failure_ask, pg) != 0)
+        failure_read(pg, ERR_NOMEM, NULL);
+}
+
+void archive_close(struct pg *pg)
+{
+    sql_free(pg->archive.sql);
+    pg->archive.sql = NULL;
+}

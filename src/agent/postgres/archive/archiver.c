@@ -1,0 +1,228 @@
+/* A fast shutdown ends only when the whole backlog is archived, and clients wait for a switchover that long.
+ *
+ * SIGTERM makes the archiver finish its command and start no other. It is sent before the shutdown, so that the
+ * archiver is usually idle and exits at once. If its command still runs when pg_control shows a clean shutdown and the
+ * walsenders are gone, the archiver is killed and the command is left to finish. backlog.c archives the rest, and
+ * repeats that command's file because its exit status is lost. */
+
+#include "agent/postgres/io/procfs.h"
+#include "agent/postgres/pg_internal.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum {
+    PAUSE_MS = 5000,
+    PAUSE_POLL_MS = 20,
+    STOP_POLL_MS = 10,
+    IDLE_MS = 2000, /* for an archiver without a command: it runs archive_library, or is about to exit */
+    STATE_AT = 16,  /* offset of the state in pg_control */
+    DB_SHUTDOWNED = 1,
+    DB_SHUTDOWNED_IN_RECOVERY = 2,
+};
+
+struct archiver_job {
+    struct job job;
+    char control[PG_PATH_LEN + 32];
+    int postmaster;
+    bool kill_idle;
+    bool shut_down, killed;
+    int command; /* 0 none */
+    uint64_t command_ticks;
+};
+
+/* ---- in the thread pool ---- */
+
+static bool signal_child(int parent, int pid, int signo)
+{
+    int pidfd = pid != 0 ? (int)syscall(SYS_pidfd_open, pid, 0) : -1;
+    bool sent;
+
+    if (pidfd < 0)
+        return false;
+    sent = process_parent(pid) == parent && syscall(SYS_pidfd_send_signal, pidfd, signo, NULL, 0) == 0;
+    close(pidfd);
+    return sent;
+}
+
+static bool control_shut_down(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    uint32_t state = 0;
+    bool found = fd >= 0 && pread(fd, &state, sizeof(state), STATE_AT) == sizeof(state);
+
+    if (fd >= 0)
+        close(fd);
+    return found && (state == DB_SHUTDOWNED || state == DB_SHUTDOWNED_IN_RECOVERY);
+}
+
+static void pause_run(struct job *job)
+{
+    struct archiver_job *a = (struct archiver_job *)(void *)job;
+    int archiver = procfs_auxiliary(a->postmaster, "archiver");
+
+    if (signal_child(a->postmaster, archiver, SIGTERM))
+        a->command = procfs_first_child(archiver);
+}
+
+/* The postmaster takes a killed archiver for a crash and ends all other processes, so the walsenders go first. */
+static void stop_run(struct job *job)
+{
+    struct archiver_job *a = (struct archiver_job *)(void *)job;
+    int archiver;
+
+    a->shut_down = control_shut_down(a->control);
+    archiver = a->shut_down ? procfs_auxiliary(a->postmaster, "archiver") : 0;
+    if (archiver == 0 || procfs_has_walsender(a->postmaster))
+        return;
+    a->command = procfs_first_child(archiver);
+    a->command_ticks = process_start_ticks(a->command);
+    if (a->command_ticks != 0 || a->kill_idle)
+        a->killed = signal_child(a->postmaster, archiver, SIGKILL);
+}
+
+/* ---- on the loop ---- */
+
+static struct archiver_job *archiver_job_new(const struct pg *pg, void (*run)(struct job *job))
+{
+    struct archiver_job *a = job_new(sizeof(*a), run);
+
+    if (a != NULL) {
+        snprintf(a->control, sizeof(a->control), "%s/global/pg_control", pg->data_dir);
+        a->postmaster = pg->process.pid;
+    }
+    return a;
+}
+
+/* The agent cannot run archive_library, so such an archiver works until the shutdown. */
+static bool may_pause(const struct pg *pg)
+{
+    return pg->process.pid != 0 && pg->op.abort_err == 0 && pg->archive.mode >= ARCHIVE_ON &&
+           archive_has_command(&pg->archive) && (!pg->facts.recovery || pg->archive.mode == ARCHIVE_ALWAYS);
+}
+
+static void pause_again(struct pg *pg, int err);
+
+static void paused(struct pg *pg, int err)
+{
+    const struct archiver_job *a = (const struct archiver_job *)(void *)pg->op.done_job;
+
+    if (err == 0 && a->command != 0 && pg_now_ms(pg) < pg->archiver.since_ms + PAUSE_MS && !pg->facts.disk_full)
+        op_wait(pg, PAUSE_POLL_MS, pause_again);
+    else
+        pg->archiver.after(pg, pg->op.abort_err);
+}
+
+static void pause_with(struct pg *pg, op_next next)
+{
+    struct archiver_job *a;
+
+    if (!may_pause(pg)) {
+        pg->archiver.after(pg, pg->op.abort_err);
+        return;
+    }
+    a = archiver_job_new(pg, pause_run);
+    op_job(pg, a != NULL ? &a->job : NULL, next);
+}
+
+static void pause_again(struct pg *pg, int err)
+{
+    (void)err;
+    pause_with(pg, paused);
+}
+
+void seq_archiver_pause(struct pg *pg, op_next after)
+{
+    pg->archiver.after = after;
+    pg->archiver.since_ms = pg_now_ms(pg);
+    pause_with(pg, paused);
+}
+
+static void stop_done(struct pg *pg, struct job *job)
+{
+    const struct archiver_job *a = (const struct archiver_job *)(void *)job;
+    struct archiver *archiver = &pg->archiver;
+
+    archiver->busy = false;
+    if (a->shut_down && archiver->since_ms == 0)
+        archiver->since_ms = pg_now_ms(pg);
+    if (!a->killed)
+        return;
+    log_info(pg->cfg.log, "PostgreSQL has shut down cleanly except for its archiver, which was killed; %s",
+             a->command_ticks != 0 ? "its archive command goes on, and the rest is archived later"
+                                   : "unarchived WAL is kept");
+    if (a->command_ticks == 0)
+        return;
+    archiver->orphan = a->command;
+    archiver->orphan_ticks = a->command_ticks;
+    archiver->orphan_until_ms = pg_now_ms(pg) + ARCHIVE_COMMAND_MS;
+}
+
+static void stop_timer_cb(uv_timer_t *timer)
+{
+    struct pg *pg = timer->data;
+    struct archiver *archiver = &pg->archiver;
+    struct archiver_job *a;
+
+    if (pg->facts.run != PG_RUN_STOPPING) {
+        uv_timer_stop(timer);
+        return;
+    }
+    a = archiver->busy ? NULL : archiver_job_new(pg, stop_run);
+    if (a == NULL)
+        return;
+    a->kill_idle = archiver->since_ms != 0 && pg_now_ms(pg) >= archiver->since_ms + IDLE_MS;
+    archiver->busy = job_submit(pg, &a->job, stop_done) == 0;
+}
+
+static void watch_stop(struct pg *pg, int err)
+{
+    (void)err;
+    pg->archiver.since_ms = 0;
+    if (pg->archive.mode != ARCHIVE_OFF)
+        uv_timer_start(&pg->archiver.timer, stop_timer_cb, STOP_POLL_MS, STOP_POLL_MS);
+    pg->archiver.after(pg, pg->op.abort_err);
+}
+
+/* SIGTERM again: if the checkpoint took a minute, the archiver has exited and the postmaster has restarted it. */
+void seq_archiver_stop(struct pg *pg, op_next after)
+{
+    pg->archiver.after = after;
+    if (may_pause(pg))
+        pause_with(pg, watch_stop);
+    else
+        watch_stop(pg, 0);
+}
+
+bool archiver_orphan_runs(struct pg *pg)
+{
+    struct archiver *archiver = &pg->archiver;
+    int group = archiver->orphan != 0 ? getpgid(archiver->orphan) : -1;
+
+    if (group <= 1 || process_start_ticks(archiver->orphan) != archiver->orphan_ticks) {
+        archiver->orphan = 0;
+        return false;
+    }
+    if (pg_now_ms(pg) < archiver->orphan_until_ms)
+        return true;
+    log_warning(pg->cfg.log, "killing the archive command (pid %d) that the stopped server began: it has timed out",
+                archiver->orphan);
+    (void)kill(-group, SIGKILL); /* the archiver led its own process group */
+    archiver->orphan = 0;
+    return false;
+}
+
+int archiver_init(struct pg *pg)
+{
+    pg->archiver.timer.data = pg;
+    pg_handle_opened(pg);
+    return uv_timer_init(pg->loop, &pg->archiver.timer);
+}
+
+void archiver_close(struct pg *pg)
+{
+    uv_close((uv_handle_t *)&pg->archiver.timer, pg_handle_closed);
+}

@@ -1,0 +1,427 @@
+/* With archive_mode = on a standby archives nothing and its restartpoints remove unarchived segments; pg_rewind and a
+ * base backup remove them in any mode. So they are kept (backlog_files.c) before any of these, and given to
+ * archive_command from there, one at a time, beside everything else.
+ *
+ * Recycling a segment would overwrite its kept hard link. settings.c turns wal_recycle off while facts.archive counts
+ * kept files, and all jobs here run in turn, so that this count is never older than the files. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    SCAN_MS = 2000,
+    PAUSE_MIN_MS = 1000,
+    PAUSE_MAX_MS = 15000,
+    STOPPED_MS = 5000,   /* then a stopped server is not expected to archive its own files soon */
+    STALLED_MS = 120000, /* PostgreSQL's archiver may sleep for a minute */
+    CLOSE_MS = 15000,
+    CLOSE_POLL_MS = 100,
+    DRAIN_MS = 5000, /* below the default promotion_timeout, which also limits a standby leader's start */
+    DRAIN_POLL_MS = 20,
+};
+
+struct backlog_job {
+    struct job job;
+    struct backlog_node node;
+    char name[BACKLOG_NAME_LEN];
+    bool remove, keep, try_keep, with_pending;
+    struct backlog_keep how;
+    struct backlog_scan scan;
+};
+
+static void job_run(struct job *job)
+{
+    struct backlog_job *b = (struct backlog_job *)(void *)job;
+    char errmsg[ERRMSG_LEN];
+    int err;
+
+    if (b->remove)
+        job->err = backlog_remove(&b->node, b->name, job->errmsg);
+    if (b->keep)
+        job->err = backlog_keep(&b->node, b->how, job->errmsg);
+    if (b->try_keep) /* after a failure the files are archived from pg_wal */
+        (void)backlog_keep(&b->node, b->how, errmsg);
+    err = backlog_scan(&b->node, b->name, b->with_pending, &b->scan, errmsg);
+    if (err != 0 && job->err == 0) {
+        job->err = err;
+        errmsg_set(job->errmsg, "%s", errmsg);
+    }
+}
+
+/* Files in pg_wal that no archiver will take. */
+static bool owns_pending(const struct pg *pg)
+{
+    if (pg->archive.mode < ARCHIVE_ON)
+        return false;
+    if (pg->facts.run == PG_RUN_UP)
+        return pg->facts.recovery && pg->archive.mode == ARCHIVE_ON;
+    if (pg->facts.run != PG_RUN_NONE || pg->facts.data != PG_DATA_USED)
+        return false;
+    if (pg->backlog.step_err == ERR_BUSY) /* they could not be kept, and the node cannot rejoin until they are gone */
+        return true;
+    if (pg->backlog.drain_ms != 0)
+        return true;
+    /* Data that has not run here may belong to another cluster. */
+    return pg->facts.server_version != 0 && (pg->closing || pg_now_ms(pg) >= pg->backlog.running_ms + STOPPED_MS);
+}
+
+static struct backlog_job *backlog_job_new(const struct pg *pg)
+{
+    struct backlog_job *b = job_new(sizeof(*b), job_run);
+    const char *raft_dir = pg->config->raft.data_dir;
+
+    if (b == NULL)
+        return NULL;
+    b->job.in_turn = true;
+    snprintf(b->node.data_dir, sizeof(b->node.data_dir), "%s", pg->data_dir);
+    snprintf(b->node.raft_dir, sizeof(b->node.raft_dir), "%s", raft_dir != NULL ? raft_dir : "");
+    b->node.system_id = pg->facts.system_id;
+    b->node.control = pg->control;
+    memcpy(b->name, pg->backlog.name, sizeof(b->name));
+    b->with_pending = owns_pending(pg);
+    return b;
+}
+
+/* ---- facts ---- */
+
+static void explain(struct pg *pg, const struct backlog_scan *scan)
+{
+    const struct backlog *backlog = &pg->backlog;
+    char *error = pg->facts.archive.error;
+    bool stalled = pg_now_ms(pg) >= backlog->oldest_ms + STALLED_MS;
+
+    if (scan->oldest[0] == '\0')
+        return;
+    if (scan->next[0] != '\0' && pg->archive.library)
+        snprintf(error, REASON_LEN, "pgquorum cannot run archive_library: archive the former primary's files by hand");
+    else if (pg->archive.command != NULL && !archive_has_command(&pg->archive) && !pg->archive.library)
+        snprintf(error, REASON_LEN, "archive_command is not set");
+    else if (backlog->error[0] != '\0')
+        memcpy(error, backlog->error, REASON_LEN);
+    else if (pg->archive.failed[0] != '\0')
+        snprintf(error, REASON_LEN, "PostgreSQL fails to archive %s: see its log", pg->archive.failed);
+    else if (stalled)
+        snprintf(error, REASON_LEN, "archiving is stuck at %s: the command hangs or cannot be run", scan->oldest);
+}
+
+static void note_scan(struct pg *pg, const struct backlog_scan *scan)
+{
+    struct backlog *backlog = &pg->backlog;
+    struct archive_status *status = &pg->facts.archive, before = *status;
+
+    *status = scan->status;
+    backlog->segments = scan->segments;
+    if (pg->archive.mode == ARCHIVE_OFF) /* leftovers that PostgreSQL ignores */
+        status->pending_bytes = status->pending_files = 0;
+    if (strcmp(backlog->oldest, scan->oldest) != 0) {
+        memcpy(backlog->oldest, scan->oldest, sizeof(backlog->oldest));
+        backlog->oldest_ms = pg_now_ms(pg);
+    }
+    if (scan->next[0] == '\0')
+        backlog->error[0] = '\0';
+    archive_check_failure(pg, status->pending_files > 0);
+    if (status->pending_files + status->kept_files > 0)
+        explain(pg, scan);
+    else
+        status->age_s = 0;
+    if (before.kept_files == 0 && status->kept_files > 0)
+        log_info(pg->cfg.log, "keeping %" PRIu32 " unarchived WAL file(s), %" PRIu64 " MB, in %s", status->kept_files,
+                 status->kept_bytes >> 20, status->kept_dir);
+    if ((before.kept_files == 0) != (status->kept_files == 0))
+        settings_apply(pg);
+    if (before.pending_files + before.kept_files + status->pending_files + status->kept_files > 0)
+        pg_changed(pg);
+}
+
+/* ---- archiving ---- */
+
+static void finish_close(struct pg *pg)
+{
+    const struct archive_status *status = &pg->facts.archive;
+    struct backlog *backlog = &pg->backlog;
+
+    if (uv_is_closing((uv_handle_t *)&backlog->timer))
+        return;
+    if (backlog->close_ms != 0 && status->pending_files + status->kept_files > 0)
+        log_warning(pg->cfg.log, "%" PRIu32 " WAL file(s) stay unarchived until pgquorum starts again on this host",
+                    status->pending_files + status->kept_files);
+    if (backlog->child != NULL)
+        child_detach(backlog->child); /* an interrupted command may leave half a file in the archive */
+    backlog->child = NULL;
+    backlog->close_ms = 0;
+    uv_close((uv_handle_t *)&backlog->timer, pg_handle_closed);
+}
+
+static bool closed(const struct pg *pg)
+{
+    return pg->closing && pg->backlog.close_ms == 0;
+}
+
+static void failed(struct pg *pg, const char *error, const char *detail)
+{
+    struct backlog *backlog = &pg->backlog;
+
+    snprintf(backlog->error, sizeof(backlog->error), "%s: %s", backlog->name, error);
+    if (log_changed(&backlog->said, pg_now_ms(pg), 60000, error))
+        log_warning(pg->cfg.log, "cannot archive %s%s%s", backlog->error, detail[0] != '\0' ? ": " : "", detail);
+    backlog->pause_ms = backlog->pause_ms == 0 ? PAUSE_MIN_MS : 2 * backlog->pause_ms;
+    if (backlog->pause_ms > PAUSE_MAX_MS)
+        backlog->pause_ms = PAUSE_MAX_MS;
+    backlog->retry_ms = pg_now_ms(pg) + backlog->pause_ms;
+    if (pg->closing)
+        finish_close(pg);
+}
+
+static void submit(struct pg *pg, bool remove);
+
+static void command_done(void *ctx, const struct child_result *result)
+{
+    struct pg *pg = ctx;
+    struct backlog *backlog = &pg->backlog;
+    /* The next primary archives the history files of the surviving timelines, perhaps before this node. */
+    bool superfluous = result->err == ERR_CHILD && backlog->segments == 0;
+
+    backlog->child = NULL;
+    if (result->err != 0 && !superfluous) {
+        /* The command's own output may hold secrets, so it goes to the log only. */
+        failed(pg, result->err == ERR_TIMEOUT ? "archive_command timed out" : "archive_command failed", result->errmsg);
+        return;
+    }
+    if (result->err == 0)
+        log_info(pg->cfg.log, "archived %s", backlog->name);
+    else
+        log_info(pg->cfg.log, "leaving %s to the primary: %s", backlog->name, result->errmsg);
+    backlog->pause_ms = 0;
+    backlog->error[0] = '\0';
+    submit(pg, true);
+}
+
+/* A rewound server would restore its own abandoned WAL from the archive and replay it past the fork, so nothing is
+ * archived until it has started. */
+static bool may_archive(struct pg *pg)
+{
+    unsigned order = pg->facts.order;
+
+    return archive_has_command(&pg->archive) && pg_now_ms(pg) >= pg->backlog.retry_ms && order != PG_ORDER_REWIND &&
+           (order != PG_ORDER_START_STANDBY || pg->backlog.drain_ms != 0) && !archiver_orphan_runs(pg);
+}
+
+static void scanned(struct pg *pg, struct job *job)
+{
+    const struct backlog_job *b = (const struct backlog_job *)(void *)job;
+    const struct backlog_scan *scan = &b->scan;
+    struct backlog *backlog = &pg->backlog;
+    char errmsg[ERRMSG_LEN];
+
+    if (closed(pg))
+        return;
+    if (job->err != 0) {
+        failed(pg, "the backlog cannot be read or updated", job->errmsg);
+        memcpy(pg->facts.archive.error, backlog->error, REASON_LEN);
+        return;
+    }
+    note_scan(pg, scan);
+    if (b->with_pending && scan->next[0] == '\0')
+        backlog->drain_ms = 0;
+    if (pg->closing && scan->next[0] == '\0' && backlog->child == NULL)
+        finish_close(pg);
+    /* A job behind this one may be about to remove or move the file. */
+    if (scan->next[0] == '\0' || backlog->child != NULL || pg->jobs != NULL || !may_archive(pg))
+        return;
+    memcpy(backlog->name, scan->next, sizeof(backlog->name));
+    if (scan->next_damaged)
+        failed(pg, "the file is damaged; remove it and take a new base backup", "");
+    else if (archive_command_start(pg, scan->next_dir, scan->next, command_done, &backlog->child, errmsg) != 0)
+        failed(pg, "archive_command cannot be started", errmsg);
+}
+
+static void submit(struct pg *pg, bool remove)
+{
+    struct backlog_job *b = backlog_job_new(pg);
+
+    if (b == NULL)
+        return;
+    b->remove = remove;
+    /* A standby that this agent did not start may still have a primary's files, which its next restartpoint removes. */
+    b->try_keep = b->with_pending && pg->facts.run == PG_RUN_UP && pg->facts.adopted && !pg->op.running &&
+                  pg->facts.archive.pending_files > 0;
+    job_submit(pg, &b->job, scanned);
+}
+
+static void timer_cb(uv_timer_t *timer)
+{
+    struct pg *pg = timer->data;
+    struct backlog *backlog = &pg->backlog;
+    const struct archive_status *status = &pg->facts.archive;
+
+    if (pg->closing && pg_now_ms(pg) >= backlog->close_ms) {
+        finish_close(pg);
+        return;
+    }
+    if (pg->facts.run != PG_RUN_NONE || (pg->op.running && pg->op.order.kind != PG_ORDER_LOOK))
+        backlog->running_ms = pg_now_ms(pg);
+    if (pg->archive.mode < ARCHIVE_ON && status->pending_files + status->kept_files == 0 && !pg->closing)
+        uv_timer_stop(timer);
+    else if (pg->facts.system_id != 0 && pg->jobs == NULL)
+        submit(pg, false);
+}
+
+void backlog_check(struct pg *pg)
+{
+    const struct archive_status *status = &pg->facts.archive;
+
+    if (!pg->closing && !uv_is_active((uv_handle_t *)&pg->backlog.timer) &&
+        (pg->archive.mode >= ARCHIVE_ON || status->kept_files > 0))
+        uv_timer_start(&pg->backlog.timer, timer_cb, SCAN_MS, SCAN_MS);
+}
+
+/* ---- as a step of an operation ---- */
+
+static void step_end(struct pg *pg, int err)
+{
+    if (err == 0 || pg->backlog.step == BACKLOG_FIND) {
+        pg->op.result.errmsg[0] = '\0';
+        err = pg->op.abort_err;
+    }
+    backlog_check(pg);
+    pg->backlog.after(pg, err);
+}
+
+static void command_read(struct pg *pg, int err)
+{
+    if (err == 0)
+        archive_set_command(pg, archive_parameter(pg));
+    step_end(pg, pg->backlog.step_err);
+}
+
+static void kept(struct pg *pg, int err)
+{
+    const struct backlog_job *b = (const struct backlog_job *)(void *)pg->op.done_job;
+
+    if (b != NULL && b->job.err != ERR_IO)
+        note_scan(pg, &b->scan);
+    pg->backlog.step_err = err;
+    if (pg->archive.command == NULL && (pg->facts.archive.kept_files > 0 || err == ERR_BUSY))
+        seq_parameter(pg, "archive_command", command_read);
+    else
+        step_end(pg, err);
+}
+
+static void keep(struct pg *pg, int err)
+{
+    enum backlog_step step = pg->backlog.step;
+    enum archive_mode mode = pg->archive.mode;
+    struct backlog_job *b;
+
+    (void)err; /* the mode stays unknown, and .ready files alone count */
+    pg->op.result.errmsg[0] = '\0';
+    if (pg->op.abort_err != 0 || pg->facts.system_id == 0) {
+        step_end(pg, 0);
+        return;
+    }
+    b = backlog_job_new(pg);
+    if (b != NULL && step != BACKLOG_FIND) {
+        assert(pg->process.pid == 0);
+        /* Even with archiving off, files that were kept inside pg_wal must get out of it. */
+        b->keep = step == BACKLOG_REPLACE ? mode != ARCHIVE_OFF || pg->facts.archive.kept_files > 0
+                                          : mode != ARCHIVE_OFF && mode != ARCHIVE_ALWAYS;
+        b->how = (struct backlog_keep){.unmarked = mode >= ARCHIVE_ON, .outside = step == BACKLOG_REPLACE};
+    }
+    op_job(pg, b != NULL ? &b->job : NULL, kept);
+}
+
+static void mode_read(struct pg *pg, int err)
+{
+    if (err == 0)
+        archive_set_mode(pg, archive_parameter(pg));
+    keep(pg, err);
+}
+
+static void read_mode(struct pg *pg, int err)
+{
+    if (pg->archive.mode == ARCHIVE_UNKNOWN)
+        seq_parameter(pg, "archive_mode", mode_read);
+    else
+        keep(pg, err);
+}
+
+void seq_backlog(struct pg *pg, enum backlog_step step, op_next after)
+{
+    pg->backlog.step = step;
+    pg->backlog.after = after;
+    if (step == BACKLOG_FIND)
+        keep(pg, 0);
+    else if (pg->facts.data != PG_DATA_USED)
+        after(pg, 0);
+    else if (!pg->facts.control.valid)
+        seq_control(pg, read_mode);
+    else
+        read_mode(pg, 0);
+}
+
+static void drain_step(struct pg *pg, int err)
+{
+    struct backlog *backlog = &pg->backlog;
+
+    if (err == 0 && pg_now_ms(pg) < backlog->drain_ms && backlog->error[0] == '\0') {
+        if (pg->jobs == NULL && backlog->child == NULL)
+            submit(pg, false);
+        op_wait(pg, DRAIN_POLL_MS, drain_step);
+        return;
+    }
+    if (err == 0 && backlog->drain_ms != 0)
+        log_warning(pg->cfg.log, "the end of the WAL is not archived yet: do not promote a cluster that follows the "
+                                 "archive until `pgquorum doctor` shows no backlog");
+    backlog->drain_ms = 0;
+    backlog->after(pg, err);
+}
+
+void seq_backlog_drain(struct pg *pg, op_next after)
+{
+    pg->backlog.after = after;
+    pg->backlog.drain_ms = archive_has_command(&pg->archive) ? pg_now_ms(pg) + DRAIN_MS : 0;
+    drain_step(pg, 0);
+}
+
+static void unshare_run(struct job *job)
+{
+    job->err = backlog_unshare(((struct backlog_job *)(void *)job)->node.data_dir, NULL, job->errmsg);
+}
+
+void seq_backlog_unshare(struct pg *pg, op_next after)
+{
+    struct backlog_job *b;
+
+    if (pg->facts.archive.kept_files == 0) {
+        after(pg, 0);
+        return;
+    }
+    b = backlog_job_new(pg);
+    if (b != NULL)
+        b->job.run = unshare_run;
+    op_job(pg, b != NULL ? &b->job : NULL, after);
+}
+
+int backlog_init(struct pg *pg)
+{
+    pg->backlog.timer.data = pg;
+    pg_handle_opened(pg);
+    return uv_timer_init(pg->loop, &pg->backlog.timer);
+}
+
+void backlog_close(struct pg *pg)
+{
+    struct backlog *backlog = &pg->backlog;
+
+    if (pg->process.pid != 0 || pg->op.running || pg->facts.system_id == 0 || !archive_has_command(&pg->archive)) {
+        finish_close(pg);
+        return;
+    }
+    backlog->close_ms = pg_now_ms(pg) + CLOSE_MS;
+    backlog->retry_ms = 0;
+    uv_timer_start(&backlog->timer, timer_cb, 0, CLOSE_POLL_MS);
+}

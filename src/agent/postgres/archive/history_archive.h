@@ -1,0 +1,32 @@
+#ifndef PGQUORUM_HISTORY_ARCHIVE_H
+#define PGQUORUM_HISTORY_ARCHIVE_H
+
+#include "agent/postgres/wal/history_files.h"
+
+enum history_step {
+    HISTORY_STEP_FETCH,       /* does the archive have the file? */
+    HISTORY_STEP_CONTROL,     /* no: does restore_command find the server's own file? */
+    HISTORY_STEP_FETCH_AGAIN, /* yes: so the first answer may be believed, if it is repeated */
+    HISTORY_STEP_PUSH,
+    HISTORY_STEP_REPAIR, /* push the genuine file over a placeholder; a refusal is harmless */
+};
+
+struct history_archive {
+    struct history_list list;
+    bool archived[TIMELINES_LISTED];
+    bool running;   /* a pass over the list */
+    int postmaster; /* the pass ends with it */
+    unsigned at;
+    enum history_step step;
+    struct child *child;
+    uint64_t retry_ms, delay_ms;
+    char *restore_command; /* NULL: none */
+};
+
+/* The server's restore_command, after each of its answers. */
+void history_archive_set_restore(struct pg *pg, const char *command);
+/* Whenever the list of history_files.c is current. */
+void history_archive_run(struct pg *pg);
+void history_archive_close(struct pg *pg);
+
+#endif

@@ -1,0 +1,36 @@
+/* Has PostgreSQL judge new configuration files before they replace the old ones. For the thread pool. */
+#ifndef PGQUORUM_CONF_JUDGE_H
+#define PGQUORUM_CONF_JUDGE_H
+
+#include "agent/postgres/io/server_program.h"
+
+struct conf_judge {
+    struct server_program program;
+    char include[PG_PATH_LEN], config_dir[PG_PATH_LEN]; /* as in struct pgconf_in */
+    char record[PG_PATH_LEN];                           /* path of the record of what is in effect */
+    const char *suffix;                                 /* of the temporary file beside each file */
+    bool running;                                       /* the files on disk are those of a running server */
+    bool bootstrap;                                     /* the files on disk have never been in effect */
+    bool complete;                                      /* postgresql.conf has been judged */
+    uint64_t hash;                                      /* of the input, for the caller's cache */
+    /* Name of a parameter, "pg_hba", "pg_ident" or "postgresql.conf": {"error": text, "kept": value}. "kept" is what
+     * the parameter is written as instead; null leaves it out, and without "kept" it is written as generated. */
+    json_t *refused;
+};
+
+/* On the loop. Starts with the refusals of pgconf_parameters() in `in`. NULL when out of memory. */
+struct conf_judge *conf_judge_new(const struct pg *pg, const struct pgconf_in *in, const char *suffix);
+void conf_judge_free(struct conf_judge *judge);
+
+/* Replaces `out` with `text`, the new contents of `path`, with each refused parameter at its previous value.
+ * 0, or job->err. */
+int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char *path, const char *text,
+                          struct buf *out);
+/* Whether `text` may replace the file `path` of the list `key`, which begins with "pg_hba" or "pg_ident". */
+bool conf_judge_access(struct conf_judge *judge, const char *key, const char *path, const char *text);
+/* Sets the refused parameters to their "kept" values. Those of recovery are set in `recovery`, unless that is NULL. */
+void conf_judge_apply(const json_t *refused, json_t *parameters, json_t *recovery);
+/* Checksums of the access rules and the TLS parameters on disk, as a new object. */
+json_t *conf_fingerprints(const char *config_dir, const char *conf);
+
+#endif

@@ -1,0 +1,314 @@
+/* Every start tries the configuration as it is. The previous values go on the command line, where they also override
+ * ALTER SYSTEM and included files, and last only as long as that postmaster. */
+
+#include "fallback.h"
+
+#include "agent/postgres/io/server_program.h"
+#include "fallback_plan.h"
+#include "pgquorum/utf8.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* ---- what the files on disk ask for, in the thread pool ---- */
+
+struct wanted_job {
+    struct job job;
+    struct server_program program;
+    char conf[PG_PATH_LEN];
+    char record[PG_PATH_LEN]; /* where `settings` are read from, if they are not given */
+    json_int_t major, system_id;
+    int postmaster;
+    json_t *settings; /* name: recorded entry */
+    json_t *wanted;   /* name: text, or null if unset. NULL if unknown. */
+};
+
+static void wanted_run(struct job *job)
+{
+    struct wanted_job *ask = (struct wanted_job *)(void *)job;
+    json_t *record = ask->settings == NULL ? json_load_file(ask->record, 0, NULL) : NULL, *recorded;
+    const char *name;
+    struct buf value;
+
+    if (record != NULL && json_integer_value(json_object_get(record, "major")) == ask->major &&
+        json_integer_value(json_object_get(record, "system_id")) == ask->system_id)
+        ask->settings = json_incref(json_object_get(record, "settings"));
+    json_decref(record);
+    ask->wanted = json_object();
+    buf_init(&value, 1 << 16);
+    json_object_foreach(ask->settings, name, recorded)
+    {
+        enum program_result result;
+
+        if (!fallback_may_restore(name))
+            continue;
+        result = server_program_show(&ask->program, ask->conf, name, &value);
+        /* Only an extension's parameter can be unset; otherwise the files do not load. */
+        if (result == PROGRAM_UNKNOWN || (result == PROGRAM_FAILED && strchr(name, '.') == NULL)) {
+            json_decref(ask->wanted);
+            ask->wanted = NULL;
+            break;
+        }
+        json_object_set_new(ask->wanted, name, result == PROGRAM_OK ? json_string(buf_cstr(&value)) : json_null());
+    }
+    buf_close(&value);
+}
+
+static void wanted_close(struct job *job)
+{
+    struct wanted_job *ask = (struct wanted_job *)(void *)job;
+
+    json_decref(ask->settings);
+    json_decref(ask->wanted);
+}
+
+static struct wanted_job *wanted_new(const struct pg *pg)
+{
+    struct wanted_job *ask = job_new(sizeof(*ask), wanted_run);
+
+    if (ask == NULL)
+        return NULL;
+    ask->job.close = wanted_close;
+    server_program_init(&ask->program, pg);
+    settings_conf_path(pg, ask->conf);
+    in_effect_path(pg, ask->record, sizeof(ask->record));
+    ask->major = pg->major;
+    ask->system_id = (json_int_t)pg->facts.system_id;
+    ask->postmaster = pg->process.pid;
+    return ask;
+}
+
+/* ---- the start ---- */
+
+void fallback_reset(struct pg *pg)
+{
+    pg->fallback.attempt = ATTEMPT_FIRST;
+    pg->fallback.error[0] = '\0';
+    json_decref(pg->fallback.values);
+    pg->fallback.values = NULL;
+}
+
+void fallback_start_failed(struct pg *pg, const char *error)
+{
+    snprintf(pg->fallback.error, sizeof(pg->fallback.error), "%s", error);
+}
+
+static void choose_values(struct pg *pg, int err)
+{
+    const struct wanted_job *ask = (const struct wanted_job *)(void *)pg->op.done_job;
+    struct fallback *fallback = &pg->fallback;
+    const char *name;
+    json_t *wanted;
+
+    if (err != 0) {
+        fallback->retry(pg, err);
+        return;
+    }
+    fallback->values = json_object();
+    json_object_foreach(ask->wanted, name, wanted)
+    {
+        json_t *recorded = json_object_get(ask->settings, name);
+
+        json_object_set_new(fallback->values, name,
+                            fallback_value(name, recorded, json_string_value(wanted), &pg->control));
+    }
+    if (pg->config->postgresql.use_unix_socket || pg->config->postgresql.use_unix_socket_repl)
+        json_object_del(fallback->values, "unix_socket_directories"); /* the agent connects to the configured one */
+    fallback->attempt = ATTEMPT_CONFIRM;
+    fallback->retry(pg, json_object_size(fallback->values) > 0 ? 0 : ERR_CHILD);
+}
+
+bool fallback_retry(struct pg *pg, int err, void (*retry)(struct pg *pg, int err))
+{
+    struct fallback *fallback = &pg->fallback;
+    struct wanted_job *ask;
+
+    if (err != ERR_CHILD || fallback->error[0] == '\0' || fallback->attempt == ATTEMPT_PREVIOUS)
+        return false;
+    if (fallback->attempt == ATTEMPT_CONFIRM) {
+        fallback->attempt = ATTEMPT_PREVIOUS;
+        op_wait(pg, 0, retry);
+        return true;
+    }
+    ask = wanted_new(pg);
+    fallback->retry = retry;
+    op_job(pg, ask != NULL ? &ask->job : NULL, choose_values);
+    return true;
+}
+
+/* "name,name:cause". `pg_ctl restart` passes the arguments through a shell, so the cause is percent-encoded. */
+static void append_marker(const struct fallback *fallback, struct buf *out)
+{
+    const char *name, *separator = "";
+    json_t *value;
+
+    json_object_foreach(fallback->values, name, value)
+    {
+        buf_printf(out, "%s%s", separator, name);
+        separator = ",";
+    }
+    buf_append(out, ":", 1);
+    for (const unsigned char *at = (const unsigned char *)fallback->error; *at != '\0'; at++) {
+        if (isalnum(*at) || strchr(" :._/-", *at) != NULL)
+            buf_append(out, at, 1);
+        else
+            buf_printf(out, "%%%02X", *at);
+    }
+}
+
+unsigned fallback_arguments(struct pg *pg, struct buf *out)
+{
+    const struct fallback *fallback = &pg->fallback;
+    const char *name;
+    json_t *value;
+
+    if (fallback->attempt != ATTEMPT_PREVIOUS)
+        return 0;
+    json_object_foreach(fallback->values, name, value)
+    {
+        buf_printf(out, "--%s=%s", name, json_string_value(value));
+        buf_append(out, "", 1);
+    }
+    buf_printf(out, "--" FALLBACK_PARAMETER "=");
+    append_marker(fallback, out);
+    buf_append(out, "", 1);
+    return (unsigned)json_object_size(fallback->values) + 1;
+}
+
+void fallback_started(struct pg *pg)
+{
+    struct buf marker;
+
+    if (pg->fallback.attempt == ATTEMPT_PREVIOUS) {
+        buf_init(&marker, 1 << 16);
+        append_marker(&pg->fallback, &marker);
+        fallback_found(pg, buf_cstr(&marker));
+        buf_close(&marker);
+        log_write(pg->cfg.log, pg->start_again ? LOG_LEVEL_DEBUG : LOG_LEVEL_WARNING,
+                  "starting with the last working configuration: %s", pg->facts.config_fallback);
+    }
+    pg->fallback.error[0] = '\0';
+}
+
+/* ---- the running server ---- */
+
+static void publish(struct pg *pg)
+{
+    const char *name, *separator = "; previous value kept for ";
+    struct buf text;
+    json_t *pending;
+
+    buf_init(&text, 1 << 16);
+    json_object_foreach(pg->fallback.restored, name, pending)
+    {
+        if (json_is_null(pending))
+            continue;
+        buf_printf(&text, "%s%s%s", text.len == 0 ? pg->fallback.cause : "", separator, name);
+        separator = ", ";
+    }
+    snprintf(pg->facts.config_fallback, sizeof(pg->facts.config_fallback), "%s", buf_cstr(&text));
+    utf8_sanitize(pg->facts.config_fallback, strlen(pg->facts.config_fallback));
+    buf_close(&text);
+    pg_changed(pg);
+}
+
+static void decode_cause(const char *at, char ret[REASON_LEN])
+{
+    size_t len = 0;
+
+    while (*at != '\0' && len < REASON_LEN - 1) {
+        if (at[0] == '%' && isxdigit((unsigned char)at[1]) && isxdigit((unsigned char)at[2])) {
+            const char digits[] = {at[1], at[2], '\0'};
+
+            ret[len++] = (char)strtol(digits, NULL, 16);
+            at += 3;
+        } else {
+            ret[len++] = *at++;
+        }
+    }
+    ret[len] = '\0';
+}
+
+void fallback_found(struct pg *pg, const char *marker)
+{
+    struct fallback *fallback = &pg->fallback;
+    const char *cause = strchr(marker, ':');
+
+    if (cause == NULL) {
+        json_decref(fallback->restored);
+        fallback->restored = NULL;
+    } else if (fallback->restored == NULL) {
+        fallback->restored = json_object();
+        decode_cause(cause + 1, fallback->cause);
+        for (const char *at = marker; at < cause; at += strcspn(at, ",:") + 1) {
+            char name[128];
+
+            snprintf(name, sizeof(name), "%.*s", (int)strcspn(at, ",:"), at);
+            json_object_set_new(fallback->restored, name, json_true());
+        }
+    }
+    publish(pg);
+}
+
+static void compared(struct pg *pg, struct job *job)
+{
+    const struct wanted_job *ask = (const struct wanted_job *)(void *)job;
+    const char *name;
+    json_t *wanted;
+
+    if (pg->closing)
+        return;
+    json_object_foreach(ask->postmaster == pg->process.pid ? ask->wanted : NULL, name, wanted)
+    {
+        const json_t *recorded = json_object_get(ask->settings, name);
+        const char *value = json_string_value(wanted);
+        json_t *pending = json_null();
+
+        if (fallback_differs(recorded, value))
+            pending = json_pack("{s:O, s:s}", "old_value", json_object_get(recorded, "setting"), "new_value",
+                                value != NULL ? value : "?");
+        json_object_set_new(pg->fallback.restored, name, pending);
+    }
+    publish(pg);
+    pg->fallback.after(pg);
+}
+
+void fallback_compare(struct pg *pg, void (*after)(struct pg *pg))
+{
+    struct wanted_job *ask = pg->fallback.restored != NULL ? wanted_new(pg) : NULL;
+    const char *name;
+    json_t *pending;
+
+    if (ask == NULL) {
+        after(pg);
+        return;
+    }
+    ask->settings = json_object();
+    json_object_foreach(pg->fallback.restored, name, pending)
+        json_object_set_new(ask->settings, name, json_deep_copy(json_object_get(pg->in_effect.settings, name)));
+    pg->fallback.after = after;
+    job_submit(pg, &ask->job, compared);
+}
+
+void fallback_pending(const struct pg *pg, json_t *reasons)
+{
+    const char *name;
+    json_t *pending;
+
+    json_object_foreach(pg->fallback.restored, name, pending)
+    {
+        if (json_is_null(pending))
+            json_object_del(reasons, name);
+        else if (json_is_object(pending) && json_object_get(reasons, name) == NULL)
+            json_object_set(reasons, name, pending);
+    }
+}
+
+void fallback_close(struct pg *pg)
+{
+    fallback_reset(pg);
+    json_decref(pg->fallback.restored);
+    pg->fallback.restored = NULL;
+}

@@ -1,0 +1,106 @@
+/* Small files in the data directory that follow the replicated state.
+ *
+ * patroni.dynamic.json: the dynamic configuration, where Patroni keeps its own copy. It is the way back to Patroni, and the
+ * way here: a used data directory that founds a cluster brings its configuration along.
+ *
+ * The members (known_members.h): backups leave out what is named like that (PostgreSQL's manual, BASE_BACKUP), and so they
+ * should, for a restored one may well found a cluster. pg_rewind removes it. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+enum { RETRY_MS = 10000 };
+
+const char *const pg_file_names[PG_FILES] = {
+    [PG_FILE_CONFIG] = "patroni.dynamic.json",
+    [PG_FILE_MEMBERS] = "pgsql_tmp.pgquorum-members",
+};
+
+static void written(struct pg *pg, struct job *job)
+{
+    struct kept_file *file = pg->kept_files;
+
+    while (file->job != job)
+        file++;
+    file->job = NULL;
+    if (job->err == 0) {
+        file->said = (struct log_once){0};
+        return;
+    }
+    file->due = true;
+    file->retry_ms = pg_now_ms(pg) + RETRY_MS;
+    if (log_changed(&file->said, pg_now_ms(pg), 0, job->errmsg))
+        log_warning(pg->cfg.log, "%s in the data directory is out of date: %s; it is tried again and again",
+                    pg_file_names[file - pg->kept_files], job->errmsg);
+}
+
+void kept_file_want(struct pg *pg, enum pg_file which, const char *text)
+{
+    struct kept_file *file = &pg->kept_files[which];
+    char path[PG_PATH_LEN];
+    struct files *files;
+
+    if (text == NULL || file->text == NULL || strcmp(text, file->text) != 0) {
+        free(file->text);
+        file->text = text != NULL ? strdup(text) : NULL;
+        file->due = file->text != NULL;
+        file->retry_ms = 0;
+    }
+    if (!file->due || file->job != NULL || pg->closing || pg->facts.data != PG_DATA_USED ||
+        pg_now_ms(pg) < file->retry_ms)
+        return;
+    files = files_new();
+    if (files == NULL)
+        return; /* the next call tries again */
+    snprintf(path, sizeof(path), "%.*s/%s", PG_PATH_LEN - 32, pg->data_dir, pg_file_names[which]);
+    files_add(files, FILE_WRITE, path, NULL, file->text, 0600, false);
+    file->due = false;
+    file->job = &files->job;
+    (void)job_submit(pg, &files->job, written);
+}
+
+void kept_files_again(struct pg *pg)
+{
+    for (int i = 0; i < PG_FILES; i++)
+        pg->kept_files[i].due = pg->kept_files[i].text != NULL;
+}
+
+char *kept_config_read(const char *data_dir, char words[REASON_LEN])
+{
+    char path[PG_PATH_LEN + 32], *text;
+    struct stat st = {0};
+    FILE *file;
+    size_t n;
+
+    words[0] = '\0';
+    snprintf(path, sizeof(path), "%s/%s", data_dir, pg_file_names[PG_FILE_CONFIG]);
+    if (stat(path, &st) != 0 && errno == ENOENT)
+        return NULL;
+    file = S_ISREG(st.st_mode) ? fopen(path, "re") : NULL; /* a pipe would block */
+    text = malloc(CONFIG_LEN_MAX + 1);
+    n = file != NULL && text != NULL ? fread(text, 1, CONFIG_LEN_MAX, file) : 0;
+    if (file != NULL && text != NULL && n < CONFIG_LEN_MAX && !ferror(file)) {
+        text[n] = '\0';
+    } else {
+        snprintf(words, REASON_LEN, "expected a readable file of less than %d bytes",
+                 CONFIG_LEN_MAX);
+        free(text);
+        text = NULL;
+    }
+    if (file != NULL)
+        fclose(file);
+    return text;
+}
+
+void kept_files_close(struct pg *pg)
+{
+    for (int i = 0; i < PG_FILES; i++) {
+        free(pg->kept_files[i].text);
+        pg->kept_files[i].text = NULL;
+    }
+}

@@ -1,0 +1,29 @@
+/* Asks the server program about a configuration without touching the running server. For the thread pool. */
+#ifndef PGQUORUM_SERVER_PROGRAM_H
+#define PGQUORUM_SERVER_PROGRAM_H
+
+#include "agent/postgres/pg_internal.h"
+
+struct server_program {
+    char exe[PG_PATH_LEN], data_dir[PG_PATH_LEN];
+};
+
+enum program_result {
+    PROGRAM_OK,
+    PROGRAM_FAILED,
+    PROGRAM_UNKNOWN, /* it could not be run, or did not end in time */
+};
+
+/* On the loop. */
+void server_program_init(struct server_program *program, const struct pg *pg);
+/* Has the configuration file `conf` read, and replaces `log` with the complaints, in English. */
+enum program_result server_program_check(const struct server_program *program, const char *conf, struct buf *log);
+/* Replaces `value` with the value that a start with `conf` would give the parameter. */
+enum program_result server_program_show(const struct server_program *program, const char *conf, const char *name,
+                                        struct buf *value);
+/* Starts a postmaster with `settings` (name: text) in a temporary directory, and replaces `log` with its messages.
+ * PostgreSQL has no other way to try pg_hba, pg_ident and TLS files. The trial opens no TCP port and has no data, so it
+ * ends by itself after loading them. False if it could not be run. */
+bool server_program_trial(const struct server_program *program, const json_t *settings, struct buf *log);
+
+#endif

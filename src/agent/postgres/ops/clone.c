@@ -1,0 +1,464 @@
+/* CLONE: a copy of the upstream.
+ *
+ * The marker beside the data directory is there before the first byte is changed and goes when the
+ * copy is whole: what an interrupted clone leaves can never start. Data that was there is renamed
+ * aside first and removed after success; where the directory cannot be renamed (a mount point) it
+ * is emptied. Nothing is emptied that appeared after the last look (claim.c). Methods are tried in their order. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static void try_method(struct pg *pg, int err);
+
+/* Its name is ours alone: what operators put aside themselves must not be removed with it. */
+static void aside_path(const struct pg *pg, char ret[PG_PATH_LEN])
+{
+    snprintf(ret, PG_PATH_LEN, "%.*s.pgquorum-old", PG_PATH_LEN - 32, pg->data_dir);
+}
+
+/* Where the empty data directory waits, with its owner and mode, while a method runs without it. */
+static void parked_path(const struct pg *pg, char ret[PG_PATH_LEN])
+{
+    snprintf(ret, PG_PATH_LEN, "%.*s.pgquorum-empty", PG_PATH_LEN - 32, pg->data_dir);
+}
+
+/* The configured WAL directory, or else the one that the old data was linked to. False in the second case. */
+static bool wal_directory(const struct pg *pg, char ret[PG_PATH_LEN])
+{
+    pgconf_waldir(pg_setting(pg, "basebackup"), ret, PG_PATH_LEN);
+    if (ret[0] != '\0')
+        return true;
+    snprintf(ret, PG_PATH_LEN, "%.*s", PG_PATH_LEN - 1, pg->clone.wal.target);
+    return false;
+}
+
+/* ---- end ---- */
+
+static void clone_control(struct pg *pg, int err)
+{
+    if (err == 0)
+        pg->facts.data = PG_DATA_USED;
+    op_end(pg, err);
+}
+
+static void clone_cleaned(struct pg *pg, int err)
+{
+    pg->facts.progress_percent = 255;
+    if (err != 0)
+        op_end(pg, err);
+    else
+        seq_control(pg, clone_control);
+}
+
+/* The old data beside the copy is a comfort, no condition: without room for both the node would never come back. */
+static void make_room(struct pg *pg)
+{
+    struct files *files = files_new();
+    char aside[PG_PATH_LEN];
+
+    log_warning(pg->cfg.log, "no space for the copy beside the old data: removing the old data now");
+    pg->op.made_room = true;
+    aside_path(pg, aside);
+    if (files != NULL)
+        files_add(files, FILE_REMOVE_TREE, aside, NULL, NULL, 0, false);
+    op_job(pg, files != NULL ? &files->job : NULL, try_method);
+}
+
+/* Here, not on the primary, whose errors are passed on in its own words. */
+static bool no_room(const struct pg *pg)
+{
+    const char *words = pg->op.result.errmsg;
+
+    return strncmp(words, "pg_basebackup: ", 15) == 0 && strstr(words, "No space left on device") != NULL &&
+           strstr(words, ":  ") == NULL; /* follows the severity, in every language */
+}
+
+static void clone_adjusted(struct pg *pg, int err)
+{
+    char path[PG_PATH_LEN];
+    struct files *files;
+
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    files = files_new();
+    if (files != NULL) {
+        /* whatever the copy brought along: it must not start as a primary by accident */
+        snprintf(path, sizeof(path), "%.*s/standby.signal", PG_PATH_LEN - 32, pg->data_dir);
+        files_add(files, FILE_ENSURE, path, NULL, NULL, 0600, false);
+        snprintf(path, sizeof(path), "%.*s/recovery.signal", PG_PATH_LEN - 32, pg->data_dir);
+        files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
+        files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
+        aside_path(pg, path);
+        files_add(files, FILE_REMOVE_TREE, path, NULL, NULL, 0, true);
+        parked_path(pg, path);
+        files_add(files, FILE_RMDIR, path, NULL, NULL, 0, true);
+        wal_link_forget(files, pg);
+    }
+    op_job(pg, files != NULL ? &files->job : NULL, clone_cleaned);
+}
+
+static void clone_copied(struct pg *pg, int err)
+{
+    if (pg->op.abort_err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    if (err == 0) {
+        seq_clone_adjust(pg, clone_adjusted);
+        return;
+    }
+    log_warning(pg->cfg.log, "clone failed: %s", pg->op.result.errmsg);
+    if (!pg->op.made_room && no_room(pg)) {
+        make_room(pg);
+        return;
+    }
+    pg->op.method++;
+    pg->clone.without_directory = false;
+    try_method(pg, 0);
+}
+
+/* ---- pg_basebackup ---- */
+
+static const char *const basebackup_forbidden[] = {
+    "pgdata", "format", "wal-method", "xlog-method", "gzip",     "version",
+    "dbname", "host",   "port",       "username",    "password", NULL};
+
+static void progress_line(struct pg *pg, bool is_error, const char *line)
+{
+    struct pg_facts *facts = &pg->facts;
+    uint64_t bytes, total;
+    unsigned percent;
+
+    if (!is_error)
+        return;
+    if (progress_parse(line, &bytes, &total, &percent)) {
+        if (percent != facts->progress_percent) {
+            facts->progress_percent = percent;
+            pg_changed(pg);
+        }
+        facts->progress_bytes = bytes;
+        facts->progress_total = total;
+    } else if (strstr(line, "error") != NULL) {
+        errmsg_set(pg->op.result.errmsg, "%.400s", line);
+    }
+}
+
+static void run_basebackup(struct pg *pg, op_next next)
+{
+    char program[PG_PATH_LEN], directory[PG_PATH_LEN + 16], wal[PG_PATH_LEN], wal_option[PG_PATH_LEN + 16];
+    const char *argv[PG_ARGV_MAX] = {program, directory, "-X", "stream", "-P"};
+    struct child_options options = {.argv = argv, .extra = settings_service(pg), .passfile = pg->pgpass, .c_locale = true};
+    struct buf conninfo, words, refused;
+    unsigned n = 5, more = 0;
+    const char *at;
+
+    options.own_login = true; /* pg_basebackup drops the empty values that would neutralise the environment */
+    buf_init(&conninfo, 1 << 16);
+    buf_init(&words, 1 << 16);
+    buf_init(&refused, 1024);
+    pg_bin(pg, "pg_basebackup", program);
+    snprintf(directory, sizeof(directory), "--pgdata=%s", pg->data_dir);
+    buf_printf(&conninfo, "--dbname=");
+    settings_program_conninfo(pg, &pg->config->postgresql.replication, SESSION_REPLICATION, &conninfo);
+    argv[n++] = buf_cstr(&conninfo);
+    pgconf_options(pg_setting(pg, "basebackup"), basebackup_forbidden, &words, &more, &refused);
+    if (refused.len > 0)
+        log_warning(pg->cfg.log, "postgresql.basebackup: ignored: %s", buf_cstr(&refused));
+    at = (const char *)words.bytes;
+    argv[n++] = "--checkpoint=fast"; /* an own value comes behind it and wins */
+    if (!wal_directory(pg, wal) && wal[0] != '\0') {
+        snprintf(wal_option, sizeof(wal_option), "--waldir=%s", wal);
+        argv[n++] = wal_option;
+    }
+    for (; more > 0 && n < PG_ARGV_MAX - 1; more--) {
+        argv[n++] = at;
+        at += strlen(at) + 1;
+    }
+    argv[n] = NULL;
+    pg->op.line = progress_line;
+    op_child(pg, &options, next);
+    buf_close(&conninfo);
+    buf_close(&words);
+    buf_close(&refused);
+}
+
+/* ---- custom methods ---- */
+
+static void run_custom(struct pg *pg, const char *name, const json_t *section, op_next next)
+{
+    static const char *const own_keys[] = {"command", "no_params", NULL};
+    static const char *const own_keys_and_flags[] = {"command", "no_params", "keep_data", "no_leader", NULL};
+    const char *command = json_string_value(json_object_get(section, "command"));
+    struct method method;
+    struct buf conninfo;
+
+    method_init(&method);
+    method_add_section(&method, section, method_flag(section, "no_params") ? own_keys_and_flags : own_keys);
+    if (!method_flag(section, "no_params")) {
+        buf_init(&conninfo, 1 << 15);
+        if (pg->op.order.upstream.host[0] != '\0')
+            settings_conninfo(pg, &pg->config->postgresql.replication, &pg->op.order.upstream,
+                              false, &conninfo);
+        method_add(&method, "scope", pg->config->scope);
+        method_add(&method, "role", "replica");
+        method_add(&method, "datadir", pg->data_dir);
+        method_add(&method, "connstring", buf_cstr(&conninfo));
+        buf_close(&conninfo);
+    }
+    method_run(pg, &method, command != NULL ? command : name, next);
+}
+
+/* The i-th method for this order, NULL behind the last. */
+static const char *method_name(const struct pg *pg, unsigned i)
+{
+    const json_t *list = pg->op.order.upstream.remote
+                             ? json_object_get(pg->standby_cluster, "create_replica_methods")
+                             : NULL;
+
+    if (pg->op.order.from_leader)
+        return i == 0 ? "basebackup" : NULL;
+    if (list == NULL)
+        list = pg_setting(pg, "create_replica_methods");
+    if (list == NULL)
+        list = pg_setting(pg, "create_replica_method");
+    if (json_is_string(list))
+        return i == 0 ? json_string_value(list) : NULL;
+    if (!json_is_array(list) || json_array_size(list) == 0)
+        return i == 0 ? "basebackup" : NULL;
+    return json_string_value(json_array_get(list, i));
+}
+
+/* Without a source only those that need none. */
+static bool method_usable(const struct pg *pg, const char *name)
+{
+    return pg->op.order.upstream.host[0] != '\0' || method_flag(pg_setting(pg, name), "no_leader");
+}
+
+/* The first method from the i-th on that can be used, NULL none. */
+static const char *usable_method(const struct pg *pg, unsigned *i)
+{
+    const char *name = method_name(pg, *i);
+
+    while (name != NULL && !method_usable(pg, name))
+        name = method_name(pg, ++*i);
+    return name;
+}
+
+/* keep_data: the method works on what is there, as a restore that copies only differences. */
+static bool keeps_data(const struct pg *pg, const char *name)
+{
+    return name != NULL && !pg->op.order.from_leader && method_flag(pg_setting(pg, name), "keep_data");
+}
+
+/* One of the methods before this one has failed on data that was not put aside. */
+static bool kept_before(const struct pg *pg, unsigned method)
+{
+    while (method-- > 0) {
+        const char *name = method_name(pg, method);
+
+        if (keeps_data(pg, name) && method_usable(pg, name))
+            return true;
+    }
+    return false;
+}
+
+static bool is_basebackup(const struct pg *pg, const char *name)
+{
+    return strcmp(name, "basebackup") == 0 &&
+           (pg->op.order.from_leader || !json_is_string(json_object_get(pg_setting(pg, name), "command")));
+}
+
+/* Some scripts need an empty data_dir, others create it: `mkdir` then fails, and `cp -a` copies to a subdirectory. */
+static void custom_inspected(struct pg *pg, int err)
+{
+    const char *name = method_name(pg, pg->op.method);
+    struct clone_result result;
+    bool misplaced;
+
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    result = clone_inspected(pg);
+    err = pg->clone.method_err;
+    misplaced = err == 0 && !result.has_cluster;
+    if (misplaced) {
+        errmsg_set(pg->op.result.errmsg, "the replica method succeeded, but %.200s has no global/pg_control", pg->data_dir);
+        err = ERR_CHILD;
+    }
+    if (err != 0 && result.removable && !pg->clone.without_directory &&
+        (result.empty || (misplaced && !keeps_data(pg, name)))) {
+        log_warning(pg->cfg.log, "clone failed: %s; trying again without the data directory, in case the method creates it",
+                    pg->op.result.errmsg);
+        pg->clone.without_directory = true;
+        try_method(pg, 0);
+        return;
+    }
+    clone_copied(pg, err);
+}
+
+static void custom_ended(struct pg *pg, int err)
+{
+    pg->clone.method_err = err;
+    if (pg->op.abort_err != 0)
+        op_end(pg, err);
+    else
+        seq_clone_inspect(pg, custom_inspected);
+}
+
+static void run_method(struct pg *pg, int err)
+{
+    const char *name = method_name(pg, pg->op.method);
+    const json_t *section = name != NULL ? pg_setting(pg, name) : NULL;
+
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    pg->op.result.errmsg[0] = '\0';
+    if (is_basebackup(pg, name))
+        run_basebackup(pg, clone_copied);
+    else
+        run_custom(pg, name, section, custom_ended);
+}
+
+/* Each try starts with an empty directory, unless the method asks to keep what is there. */
+static void try_method(struct pg *pg, int err)
+{
+    const char *name = usable_method(pg, &pg->op.method);
+    bool without = pg->clone.without_directory;
+    char aside[PG_PATH_LEN], parked[PG_PATH_LEN];
+    struct files *files;
+
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    if (name == NULL) {
+        op_fail(pg, ERR_CHILD, "every replica method failed");
+        return;
+    }
+    if (keeps_data(pg, name) && !without) {
+        seq_backlog_unshare(pg, run_method);
+        return;
+    }
+    files = files_new();
+    if (files != NULL) {
+        files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
+        if (kept_before(pg, pg->op.method) && !without) {
+            aside_path(pg, aside);
+            files_add_data(files, pg, FILE_ASIDE, aside, true);
+        }
+        files_add_data(files, pg, FILE_CLEAR, NULL, false);
+        if (pg->clone.wal.linked) /* a method with keep_data may have removed the link */
+            files_add(files, FILE_CLEAR, pg->clone.wal.target, NULL, NULL, 0, false);
+        parked_path(pg, parked);
+        files_add(files, FILE_RENAME, without ? pg->data_dir : parked, without ? parked : pg->data_dir, NULL, 0, true);
+        files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
+        (void)wal_directory(pg, files->waldir);
+        files_add_markers(files, pg, FILE_CLAIM, pg->data_dir, without ? CLAIM_RECREATED : "clone");
+        if (without) /* it was there only to give the marker its file system and time */
+            files_add(files, FILE_RMDIR, pg->data_dir, NULL, NULL, 0, true);
+    }
+    op_job(pg, files != NULL ? &files->job : NULL, run_method);
+}
+
+/* ---- begin ---- */
+
+static void clone_prepare(struct pg *pg, int err)
+{
+    char aside[PG_PATH_LEN];
+    struct files *files;
+    unsigned first = 0;
+
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    files = files_new();
+    if (files != NULL) {
+        if (pg->facts.data == PG_DATA_EMPTY)
+            files_add(files, FILE_EXPECT_EMPTY, pg->data_dir, NULL, NULL, 0, false);
+        else if (pg->facts.data == PG_DATA_HALF && !pg->facts.half_rewound)
+            files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
+        files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+        (void)wal_directory(pg, files->waldir);
+        files_add(files, FILE_CLEAR_WAL, sure_marker(pg), NULL, NULL, 0, false);
+        files_add_markers(files, pg, FILE_MARK, NULL, "clone\n");
+        settings_add_pgpass(pg, &pg->op.order.upstream, files);
+        if ((pg->facts.data == PG_DATA_USED || pg->facts.half_rewound) && !keeps_data(pg, usable_method(pg, &first))) {
+            aside_path(pg, aside);
+            files_add_data(files, pg, FILE_ASIDE, aside, true);
+        }
+    }
+    pg->facts.data = PG_DATA_HALF;
+    pg->facts.half_rewound = false;
+    pg->op.made_room = false;
+    op_job(pg, files != NULL ? &files->job : NULL, try_method);
+}
+
+static void clone_wal_kept(struct pg *pg, int err)
+{
+    pg->clone = (struct clone){0};
+    if (err != 0)
+        op_end(pg, err);
+    else
+        seq_wal_link_find(pg, clone_prepare);
+}
+
+static void clone_stopped(struct pg *pg, int err)
+{
+    if (err != 0)
+        op_end(pg, err);
+    else
+        seq_backlog(pg, BACKLOG_REPLACE, clone_wal_kept);
+}
+
+static void clone_logged_in(struct pg *pg, int err)
+{
+    char cause[ERRMSG_LEN];
+
+    sql_free(pg->op.sql);
+    pg->op.sql = NULL;
+    if (err == 0) {
+        seq_stop(pg, true, false, clone_stopped);
+        return;
+    }
+    errmsg_set(cause, "%s", login_error(pg->op.result.errmsg));
+    errmsg_set(pg->op.result.errmsg, "no replication login on %s, the data is kept: %s", pg->op.order.upstream.name, cause);
+    op_end(pg, err);
+}
+
+/* Without a replication login on the one source host, this base backup cannot succeed. */
+static bool needs_login(const struct pg *pg)
+{
+    const char *first = method_name(pg, 0), *host = pg->op.order.upstream.host;
+
+    return first != NULL && is_basebackup(pg, first) && method_name(pg, 1) == NULL && host[0] != '\0' &&
+           strchr(host, ',') == NULL;
+}
+
+void order_clone(struct pg *pg)
+{
+    bool used = pg->facts.data == PG_DATA_USED || pg->facts.half_rewound;
+    struct sql_params params = {.n = 0};
+
+    if (used && !pg->op.order.may_replace) {
+        op_fail(pg, ERR_EXISTS, "the data directory holds data that may not be replaced");
+        return;
+    }
+    if (pg->facts.data == PG_DATA_UNREADABLE || pg->facts.data == PG_DATA_UNKNOWN) {
+        op_fail(pg, ERR_INVALID, "the data directory cannot be used: %s", pg->facts.data_errmsg);
+        return;
+    }
+    if (used && needs_login(pg) && settings_upstream_params(pg, &pg->config->postgresql.replication, 0, &params))
+        op_sql_open(pg, &params, clone_logged_in);
+    else
+        seq_stop(pg, true, false, clone_stopped);
+}

@@ -1,0 +1,63 @@
+#include "clone_result.h"
+
+#include "agent/postgres/io/group_access.h"
+#include "agent/postgres/pg_internal.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+struct result_job {
+    struct job job;
+    char data_dir[PG_PATH_LEN];
+    struct wal_link wal;
+    struct clone_result result;
+};
+
+static void submit(struct pg *pg, void (*run)(struct job *job), op_next after)
+{
+    struct result_job *work = job_new(sizeof(*work), run);
+
+    if (work != NULL) {
+        snprintf(work->data_dir, sizeof(work->data_dir), "%s", pg->data_dir);
+        work->wal = pg->clone.wal;
+    }
+    op_job(pg, work != NULL ? &work->job : NULL, after);
+}
+
+static void inspect_run(struct job *job)
+{
+    struct result_job *work = (struct result_job *)(void *)job;
+    char control[PATH_MAX];
+    struct statx st;
+
+    snprintf(control, sizeof(control), "%s/global/pg_control", work->data_dir);
+    work->result.has_cluster = access(control, F_OK) == 0;
+    work->result.empty = directory_empty(work->data_dir) > 0;
+    work->result.removable = statx(AT_FDCWD, work->data_dir, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &st) == 0 &&
+                             S_ISDIR(st.stx_mode) && (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) == 0;
+}
+
+void seq_clone_inspect(struct pg *pg, op_next after)
+{
+    submit(pg, inspect_run, after);
+}
+
+struct clone_result clone_inspected(const struct pg *pg)
+{
+    return ((const struct result_job *)(void *)pg->op.done_job)->result;
+}
+
+static void adjust_run(struct job *job)
+{
+    const struct result_job *work = (const struct result_job *)(void *)job;
+
+    if (wal_link_restore(job, &work->wal, work->data_dir) == 0 && group_access_inherit(work->data_dir) != 0)
+        file_failed(job, "allow group access to", work->data_dir);
+}
+
+void seq_clone_adjust(struct pg *pg, op_next after)
+{
+    submit(pg, adjust_run, after);
+}

@@ -1,0 +1,12 @@
+#ifndef PGQUORUM_KEEP_WAL_H
+#define PGQUORUM_KEEP_WAL_H
+
+#include "agent/postgres/pg_internal.h"
+
+/* The setting, as NAME=VALUE, under which a checkpoint removes no WAL. */
+const char *keep_wal_setting(const struct pg *pg);
+/* Before a fast shutdown that is not a planned handover: apply that setting to a running primary.
+ * Best effort, so that a slow disk cannot delay the shutdown by more than 50 ms. */
+void seq_keep_wal(struct pg *pg, op_next after);
+
+#endif

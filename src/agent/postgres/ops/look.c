@@ -1,0 +1,394 @@
+/* LOOK: what is in the data directory, and does a server run on it? A running one is adopted. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { ADOPT_MS = 3000 };
+
+struct look {
+    struct job job;
+    char data_dir[PG_PATH_LEN], marker[PG_PATH_LEN], marker2[PG_PATH_LEN], exe[PG_PATH_LEN];
+    char config_option[PG_PATH_LEN + 32];
+    /* found */
+    struct adopted adopted;
+    enum pg_data data;
+    char words[REASON_LEN];
+    char real_dir[PG_PATH_LEN];
+    struct guard_inode inode;
+    unsigned major;
+    bool standby_signal, recovery_signal, half_rewound;
+    const char *foreign; /* marker of a copy that was made into another directory, NULL none */
+    int pid;
+    uint64_t start_ticks;
+    bool swept; /* processes of a server whose postmaster is dead were found, and killed */
+    char *dynamic_json;
+    char dynamic_words[REASON_LEN];
+};
+
+/* ---- in the pool ---- */
+
+static bool exists(const char *dir, const char *name)
+{
+    char path[PG_PATH_LEN + 64];
+    struct stat st;
+
+    snprintf(path, sizeof(path), "%s/%s", dir, name);
+    return stat(path, &st) == 0;
+}
+
+static bool read_head(const char *dir, const char *name, char *ret, size_t len)
+{
+    char path[PG_PATH_LEN + 64];
+    FILE *file;
+    size_t n;
+
+    snprintf(path, sizeof(path), "%s/%s", dir, name);
+    file = fopen(path, "re");
+    if (file == NULL)
+        return false;
+    n = fread(ret, 1, len - 1, file);
+    fclose(file);
+    ret[n] = '\0';
+    return true;
+}
+
+/* The directory itself is compared, not its name: the service manager may have given that server another view of the
+ * file system than us. False also when that cannot be seen, as of another user's process; *ret_other: it is another one. */
+static bool works_in(int pid, const char *dir, bool *ret_other)
+{
+    struct stat theirs, ours;
+    char path[64];
+    bool same;
+
+    *ret_other = false;
+    snprintf(path, sizeof(path), "/proc/%d/cwd", pid);
+    if (stat(path, &theirs) != 0 || stat(dir, &ours) != 0)
+        return false;
+    same = theirs.st_dev == ours.st_dev && theirs.st_ino == ours.st_ino;
+    *ret_other = !same;
+    return same;
+}
+
+static bool runs(int pid, const char *program)
+{
+    char path[64], target[PG_PATH_LEN];
+    ssize_t n;
+    const char *at = target;
+
+    snprintf(path, sizeof(path), "/proc/%d/exe", pid);
+    n = readlink(path, target, sizeof(target) - 1);
+    if (n <= 0)
+        return false;
+    target[n] = '\0';
+    if (strrchr(target, '/') != NULL)
+        at = strrchr(target, '/') + 1;
+    /* "postgres (deleted)" after an upgrade of the package */
+    return strncmp(at, program, strlen(program)) == 0 &&
+           (at[strlen(program)] == '\0' || at[strlen(program)] == ' ');
+}
+
+/* Whatever its executable is called, a server attaches a System V segment as the interlock of its data directory. */
+static bool has_interlock(int pid)
+{
+    char path[64], line[256];
+    bool found = false;
+    FILE *file;
+
+    snprintf(path, sizeof(path), "/proc/%d/maps", pid);
+    file = fopen(path, "re");
+    if (file == NULL)
+        return false;
+    while (!found && fgets(line, sizeof(line), file) != NULL)
+        found = strstr(line, " /SYSV") != NULL;
+    fclose(file);
+    return found;
+}
+
+/* The lock file names a process; it is a server when it runs PostgreSQL inside this directory. */
+int server_in(const char *dir, uint64_t *ret_ticks, bool *ret_stale)
+{
+    char text[1024];
+    bool other;
+    long pid;
+
+    *ret_ticks = 0;
+    *ret_stale = false;
+    if (!read_head(dir, "postmaster.pid", text, sizeof(text)))
+        return 0;
+    pid = strtol(text, NULL, 10);
+    if (pid <= 1 || pid > INT32_MAX) /* negative: single-user mode */
+        return 0;
+    *ret_ticks = process_start_ticks((int)pid);
+    if (works_in((int)pid, dir, &other) && *ret_ticks != 0 && pid != getpid() &&
+        (runs((int)pid, "postgres") || runs((int)pid, "postmaster") || has_interlock((int)pid)))
+        return (int)pid;
+    *ret_stale = other || process_zombie((int)pid);
+    return 0;
+}
+
+static bool marked(struct look *look, const char *marker)
+{
+    char text[CLAIM_LEN] = "";
+    FILE *file = marker[0] != '\0' ? fopen(marker, "re") : NULL;
+    size_t n;
+
+    if (file == NULL)
+        return false;
+    n = fread(text, 1, sizeof(text) - 1, file);
+    fclose(file);
+    text[n] = '\0';
+    if (!claim_fits(text, look->real_dir, true))
+        look->foreign = marker;
+    look->half_rewound = look->half_rewound || strcmp(text, "rewind\n") == 0;
+    return true;
+}
+
+void real_path(const char *path, char ret[PG_PATH_LEN])
+{
+    char *real = realpath(path, NULL);
+
+    if (real != NULL && strlen(real) < PG_PATH_LEN)
+        memcpy(ret, real, strlen(real) + 1);
+    else if (ret != path)
+        memcpy(ret, path, strlen(path) + 1);
+    free(real);
+}
+
+static void look_at_directory(struct look *look)
+{
+    char text[64];
+    bool stale;
+    int empty = directory_empty(look->data_dir), error = errno;
+
+    real_path(look->data_dir, look->real_dir);
+    look->inode = guard_inode_of(look->data_dir);
+    if (empty < 0) {
+        look->data = PG_DATA_UNREADABLE;
+        snprintf(look->words, sizeof(look->words), "cannot read %.150s: %s", look->data_dir, strerror(error));
+        return;
+    }
+    if (empty > 0) {
+        look->data = PG_DATA_EMPTY;
+        return;
+    }
+    if (read_head(look->real_dir, "PG_VERSION", text, sizeof(text)))
+        look->major = (unsigned)strtoul(text, NULL, 10);
+    look->standby_signal = exists(look->real_dir, "standby.signal");
+    look->pid = server_in(look->real_dir, &look->start_ticks, &stale);
+    if (marked(look, look->marker) || marked(look, look->marker2))
+        look->data = PG_DATA_HALF;
+    if (look->foreign != NULL) {
+        look->data = PG_DATA_UNREADABLE;
+        snprintf(look->words, sizeof(look->words),
+                 "%.60s was put here after a copy into another directory had been interrupted: if its data is good, "
+                 "remove %.80s", look->data_dir, look->foreign);
+    } else if (look->data == PG_DATA_HALF) {
+    } else if (look->major == 0 || !exists(look->real_dir, "global/pg_control")) {
+        look->data = PG_DATA_UNREADABLE;
+        snprintf(look->words, sizeof(look->words), "%.150s is no PostgreSQL data directory",
+                 look->data_dir);
+    } else {
+        look->data = PG_DATA_USED;
+        look->recovery_signal = exists(look->real_dir, "recovery.signal");
+        look->dynamic_json = kept_config_read(look->real_dir, look->dynamic_words);
+    }
+}
+
+/* A backend that is busy does not notice that its postmaster is dead, and may still answer a commit: that
+ * no server was found may be said only when none of its processes is left. */
+static void sweep(struct look *look)
+{
+    char text[32];
+    int left, single = read_head(look->real_dir, "postmaster.pid", text, sizeof(text)) ? -atoi(text) : 0;
+
+    if (look->pid != 0 || look->data == PG_DATA_EMPTY)
+        return;
+    if (single > 0 && process_start_ticks(single) != 0)
+        return; /* an operator's `postgres --single` has no postmaster */
+    look->swept = guard_kill_postgres(0, 0, look->real_dir, look->inode, look->exe, 1) > 0;
+    if (!look->swept)
+        return;
+    left = guard_kill_postgres(0, 0, look->real_dir, look->inode, look->exe, KILL_ROUNDS);
+    if (left == 0)
+        return;
+    look->job.err = ERR_BUSY;
+    errmsg_set(look->job.errmsg,
+               "%d processes of a PostgreSQL without postmaster survived SIGKILL: they hang in the kernel, most "
+               "likely on the disk of %s",
+               left, look->real_dir);
+}
+
+static void look_run(struct job *job)
+{
+    struct look *look = (struct look *)(void *)job;
+
+    look_at_directory(look);
+    if (strchr(look->exe, '/') != NULL)
+        real_path(look->exe, look->exe);
+    sweep(look);
+    if (look->pid != 0)
+        adopted_read(look->real_dir, strchr(look->config_option, '=') + 1, &look->adopted);
+}
+
+static void look_close(struct job *job)
+{
+    free(((struct look *)(void *)job)->dynamic_json);
+}
+
+/* ---- on the loop ---- */
+
+static void unreadable(struct pg *pg, const char *words)
+{
+    pg->facts.data = PG_DATA_UNREADABLE;
+    snprintf(pg->facts.data_errmsg, sizeof(pg->facts.data_errmsg), "%.250s", words);
+}
+
+static void ended(struct pg *pg, int err)
+{
+    (void)err; /* no control data or no answer yet: the facts say so */
+    op_end(pg, pg->op.abort_err);
+}
+
+static int adopted_known(struct pg *pg)
+{
+    if (pg->process.pid == 0 || pg->facts.run == PG_RUN_UP)
+        return 1;
+    return pg_now_ms(pg) - pg->op.began_ms > ADOPT_MS;
+}
+
+static void adopt(struct pg *pg, int err)
+{
+    char errmsg[ERRMSG_LEN];
+    int pid = pg->op.found_pid;
+
+    if (pg->op.abort_err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    if (pg->facts.data == PG_DATA_USED && err != 0)
+        unreadable(pg, pg->op.result.errmsg);
+    if (pid == 0 || pg->process.pid != 0) {
+        op_end(pg, 0);
+        return;
+    }
+    pg_new_address(pg);
+    if (process_adopt(pg, pid, pg->op.found_ticks, errmsg) != 0) {
+        log_info(pg->cfg.log, "the server found is not adopted: %s", errmsg);
+        op_end(pg, 0);
+        return;
+    }
+    log_info(pg->cfg.log, "adopted the running PostgreSQL (pid %d)", pid);
+    op_until(pg, adopted_known, 20, ended);
+}
+
+static void find_backlog(struct pg *pg, int err)
+{
+    if (err != 0)
+        adopt(pg, err);
+    else
+        seq_backlog(pg, BACKLOG_FIND, adopt);
+}
+
+static void control(struct pg *pg, int err)
+{
+    unsigned binary = 0;
+    char words[REASON_LEN];
+
+    if (pg->op.abort_err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    if (err == 0) { /* "postgres (PostgreSQL) 15.20 ..." */
+        const char *at = strchr(buf_cstr(&pg->op.output), ')');
+
+        binary = at != NULL ? (unsigned)strtoul(at + 1, NULL, 10) : 0;
+    }
+    if (binary == 0) {
+        snprintf(words, sizeof(words), "%.200s", pg->op.result.errmsg);
+        unreadable(pg, words);
+        adopt(pg, 0); /* a server may run all the same: it must be known */
+        return;
+    }
+    if (pg->major == 0)
+        pg->major = binary;
+    if (pg->facts.data == PG_DATA_USED && pg->major != binary) {
+        snprintf(words, sizeof(words),
+                 "the data directory is of PostgreSQL %u, the binaries are of %u", pg->major,
+                 binary);
+        unreadable(pg, words);
+        adopt(pg, 0);
+        return;
+    }
+    if (pg->facts.data == PG_DATA_USED || pg->facts.data == PG_DATA_HALF)
+        seq_control(pg, find_backlog);
+    else
+        adopt(pg, 0);
+}
+
+static void looked(struct pg *pg, int err)
+{
+    struct look *look = (struct look *)(void *)pg->op.done_job;
+    struct pg_facts *facts = &pg->facts;
+    char postgres[PG_PATH_LEN];
+    const char *argv[] = {postgres, "--version", NULL};
+    struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = 10000};
+
+    if (look != NULL && look->swept)
+        log_warning(pg->cfg.log, "killed what was left of a PostgreSQL whose postmaster is dead");
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    pg->vanished = look->data == PG_DATA_EMPTY &&
+                   (pg->vanished || (facts->data == PG_DATA_USED && facts->server_version != 0)); /* a server ran on it */
+    facts->data = pg->vanished ? PG_DATA_UNREADABLE : look->data;
+    snprintf(facts->data_errmsg, sizeof(facts->data_errmsg), "%s",
+             pg->vanished ? "its data was there a moment ago, and it is empty now: mount its volume again; or, if it is meant to "
+                            "be empty, restart pgquorum" : look->words);
+    free(facts->dynamic_json);
+    facts->dynamic_json = look->dynamic_json;
+    look->dynamic_json = NULL;
+    memcpy(facts->dynamic_errmsg, look->dynamic_words, sizeof(facts->dynamic_errmsg));
+    facts->standby_signal = look->standby_signal;
+    facts->recovery_signal = look->recovery_signal;
+    snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", look->real_dir);
+    if (pg->process.pid == 0) {
+        snprintf(pg->exe, sizeof(pg->exe), "%s", look->exe);
+        pg->data_inode = look->inode;
+        pg->adopted = look->adopted;
+    }
+    if (look->data == PG_DATA_EMPTY) {
+        facts->system_id = 0;
+        facts->control = (struct pg_control){0};
+        pg->control = (struct controldata){0};
+    }
+    pg->major = look->major;
+    facts->half_rewound = look->half_rewound;
+    pg->op.found_pid = look->pid;
+    pg->op.found_ticks = look->start_ticks;
+    pg_bin(pg, "postgres", postgres);
+    op_child(pg, &options, control);
+}
+
+void order_look(struct pg *pg)
+{
+    struct look *look = job_new(sizeof(*look), look_run);
+
+    if (look != NULL) {
+        look->job.close = look_close;
+        snprintf(look->data_dir, sizeof(look->data_dir), "%s", pg->data_dir);
+        snprintf(look->marker, sizeof(look->marker), "%s", pg->marker);
+        snprintf(look->marker2, sizeof(look->marker2), "%s", pg->marker2);
+        pg_bin(pg, "postgres", look->exe);
+        settings_config_option(pg, look->config_option);
+    }
+    op_job(pg, look != NULL ? &look->job : NULL, looked);
+}

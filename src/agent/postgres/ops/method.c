@@ -1,0 +1,79 @@
+/* Programs of the operator's own that make a data directory: the sections of bootstrap.method and of
+ * create_replica_methods. Every key of the section but our own becomes an argument --key=value. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <string.h>
+
+enum { METHOD_ARGS_MAX = PG_ARGV_MAX / 2 };
+
+void method_init(struct method *m)
+{
+    buf_init(&m->text, 1 << 16);
+    m->n = 0;
+}
+
+void method_add(struct method *m, const char *key, const char *value)
+{
+    if (m->n == METHOD_ARGS_MAX - 1) {
+        m->text.failed = true;
+        return;
+    }
+    buf_printf(&m->text, "--%s=%s", key, value);
+    buf_append(&m->text, "", 1);
+    m->n++;
+}
+
+static bool listed(const char *key, const char *const *list)
+{
+    for (; *list != NULL; list++) {
+        if (strcmp(key, *list) == 0)
+            return true;
+    }
+    return false;
+}
+
+void method_add_section(struct method *m, const json_t *section, const char *const *own)
+{
+    const char *key;
+    json_t *value;
+
+    json_object_foreach((json_t *)section, key, value)
+    {
+        char text[PG_PATH_LEN];
+
+        if (listed(key, own))
+            continue;
+        if (json_is_boolean(value))
+            method_add(m, key, json_is_true(value) ? "true" : "false");
+        else if (pgconf_scalar(value, text, sizeof(text)))
+            method_add(m, key, text);
+    }
+}
+
+bool method_flag(const json_t *section, const char *key)
+{
+    const json_t *value = json_object_get(section, key);
+    bool set = false;
+
+    return value != NULL && value_parse_bool(value, &set) && set;
+}
+
+void method_run(struct pg *pg, struct method *m, const char *command, op_next next)
+{
+    const char *args[METHOD_ARGS_MAX];
+    const char *at;
+
+    (void)buf_cstr(&m->text);
+    at = (const char *)m->text.bytes;
+    for (unsigned i = 0; i < m->n; i++) {
+        args[i] = at;
+        at += strlen(at) + 1;
+    }
+    args[m->n] = NULL;
+    if (m->text.failed)
+        op_fail(pg, ERR_TOOBIG, "%.200s: too many or too long arguments", command);
+    else if (!op_command(pg, command, args, settings_service(pg), 0, next))
+        op_fail(pg, ERR_INVALID, "a method to make the data directory has no command");
+    buf_close(&m->text);
+}

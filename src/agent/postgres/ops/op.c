@@ -1,0 +1,424 @@
+/* The running order: a chain of steps, each one asynchronous thing.
+ *
+ * A step function starts one thing (op_child, op_job, op_sql_*, op_wait, op_until) and names the
+ * function that continues; the last one calls op_end. There is one way out: whatever a cancel, the
+ * deadline or a failure interrupts comes to its `next` with an error, and `next` ends the order. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <assert.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static void continue_with(struct pg *pg, int err)
+{
+    struct op *op = &pg->op;
+    op_next next = op->next;
+
+    assert(next != NULL);
+    op->next = NULL;
+    op->until = NULL;
+    uv_timer_stop(&op->timer);
+    next(pg, op->abort_err != 0 ? op->abort_err : err);
+}
+
+static void keep_words(struct op *op, const char *words)
+{
+    if (op->result.errmsg[0] == '\0')
+        errmsg_set(op->result.errmsg, "%s", words);
+}
+
+/* ---- begin, end ---- */
+
+static void (*const orders[])(struct pg *pg) = {
+    [PG_ORDER_LOOK] = order_look,
+    [PG_ORDER_INITDB] = order_initdb,
+    [PG_ORDER_START_PRIMARY] = order_start,
+    [PG_ORDER_START_STANDBY] = order_start,
+    [PG_ORDER_PROMOTE] = order_promote,
+    [PG_ORDER_STOP] = order_stop,
+    [PG_ORDER_RESTART] = order_restart,
+    [PG_ORDER_POST_BOOTSTRAP] = order_post_bootstrap,
+    [PG_ORDER_CLONE] = order_clone,
+    [PG_ORDER_REWIND] = order_rewind,
+    [PG_ORDER_CHECK_DIVERGENCE] = order_check_divergence,
+    [PG_ORDER_CHECK_LOSSLESS] = order_check_lossless,
+};
+
+/* 0: no limit of its own. */
+static uint64_t default_timeout_ms(const struct pg *pg, enum pg_order_kind kind)
+{
+    switch (kind) {
+    case PG_ORDER_INITDB:
+    case PG_ORDER_POST_BOOTSTRAP:
+    case PG_ORDER_CLONE:
+    case PG_ORDER_REWIND:
+    case PG_ORDER_CHECK_DIVERGENCE: /* its steps have (check.c) */
+        return 0;
+    case PG_ORDER_RESTART:
+        return 2 * pg_ctl_timeout_ms(pg);
+    case PG_ORDER_LOOK:
+        return 30000;
+    case PG_ORDER_CHECK_LOSSLESS:
+        return 10000;
+    default:
+        return pg_ctl_timeout_ms(pg);
+    }
+}
+
+static void deadline_cb(uv_timer_t *timer);
+
+void op_limit(struct pg *pg, uint64_t timeout_ms)
+{
+    struct op *op = &pg->op;
+
+    if ((op->order.kind != PG_ORDER_STOP && op->order.kind != PG_ORDER_RESTART && op->order.kind != PG_ORDER_PROMOTE) ||
+        op->order.deadline_ms != 0)
+        return;
+    if (timeout_ms == 0)
+        uv_timer_stop(&op->deadline);
+    else
+        uv_timer_start(&op->deadline, deadline_cb, timeout_ms, 0);
+}
+
+static void deadline_cb(uv_timer_t *timer)
+{
+    struct pg *pg = timer->data;
+
+    keep_words(&pg->op, "the order did not finish in time");
+    op_cancel(pg, ERR_TIMEOUT);
+}
+
+int op_begin(struct pg *pg, const struct pg_order *order)
+{
+    struct op *op = &pg->op;
+    uint64_t timeout_ms = default_timeout_ms(pg, order->kind), now_ms = pg_now_ms(pg);
+
+    assert(order->kind > PG_ORDER_NONE);
+    assert((size_t)order->kind < sizeof(orders) / sizeof(orders[0]));
+    if (op->running)
+        return ERR_BUSY;
+    op->running = true;
+    op->ended = false;
+    op->order = *order;
+    memset(&op->result, 0, sizeof(op->result));
+    op->result.kind = order->kind;
+    op->abort_err = 0;
+    op->next = NULL;
+    op->method = 0;
+    op->writing = false;
+    op->began_ms = now_ms;
+    pg->facts.order = order->kind;
+    pg->facts.order_started_ms = pg->facts.progress_ms = now_ms;
+    pg->facts.progress_percent = 255;
+    pg->facts.progress_bytes = pg->facts.progress_total = 0;
+    if (order->deadline_ms != 0)
+        timeout_ms = order->deadline_ms > now_ms ? order->deadline_ms - now_ms : 1;
+    if (timeout_ms != 0)
+        uv_timer_start(&op->deadline, deadline_cb, timeout_ms, 0);
+    history_files_order(pg, order->kind);
+    orders[order->kind](pg);
+    return 0;
+}
+
+void op_end(struct pg *pg, int err)
+{
+    struct op *op = &pg->op;
+
+    assert(op->running);
+    assert(!op->ended);
+    assert(op->next == NULL);
+    uv_timer_stop(&op->deadline);
+    sql_free(op->sql);
+    op->sql = NULL;
+    op->result.err = err;
+    if (err == 0)
+        op->result.errmsg[0] = '\0';
+    else
+        keep_words(op, err_text(err));
+    if (op->order.kind == PG_ORDER_CLONE || op->order.kind == PG_ORDER_REWIND)
+        kept_files_again(pg);
+    op->ended = true;
+    pg_changed(pg);
+}
+
+void op_fail(struct pg *pg, int err, const char *fmt, ...)
+{
+    char words[ERRMSG_LEN];
+    va_list ap;
+
+    va_start(ap, fmt);
+    vsnprintf(words, sizeof(words), fmt, ap);
+    va_end(ap);
+    keep_words(&pg->op, words);
+    op_end(pg, err);
+}
+
+static void aborted_cb(uv_timer_t *timer)
+{
+    continue_with(timer->data, ERR_CANCELED);
+}
+
+void op_cancel(struct pg *pg, int err)
+{
+    struct op *op = &pg->op;
+
+    if (!op->running || op->ended || op->abort_err != 0)
+        return;
+    op->abort_err = err;
+    if (op->child != NULL) {
+        child_cancel(op->child);
+        return; /* its end continues */
+    }
+    if (op->job != NULL)
+        return; /* cannot be interrupted: its end continues */
+    if (op->sql_busy) {
+        sql_free(op->sql);
+        op->sql = NULL;
+        op->sql_busy = false;
+    }
+    op->until = NULL;
+    if (op->next != NULL)
+        uv_timer_start(&op->timer, aborted_cb, 0, 0);
+}
+
+/* ---- steps ---- */
+
+/* A step that could not even be started continues with its error all the same, later. */
+static void failed_cb(uv_timer_t *timer)
+{
+    struct pg *pg = timer->data;
+
+    continue_with(pg, pg->op.result.err);
+}
+
+static void fail_later(struct pg *pg, int err)
+{
+    pg->op.result.err = err;
+    uv_timer_start(&pg->op.timer, failed_cb, 0, 0);
+}
+
+static void job_cb(struct pg *pg, struct job *job)
+{
+    pg->op.job = NULL;
+    if (job->err != 0)
+        keep_words(&pg->op, job->errmsg);
+    if (job->err == ERR_EXISTS) /* other data than we knew of (claim.c): to be looked at */
+        pg->facts.data = PG_DATA_UNKNOWN;
+    if (pg->op.next == NULL)
+        return;
+    pg->op.done_job = job;
+    continue_with(pg, job->err);
+    pg->op.done_job = NULL;
+}
+
+void op_job(struct pg *pg, struct job *job, op_next next)
+{
+    assert(pg->op.next == NULL);
+    pg->op.next = next;
+    if (job == NULL || job_submit(pg, job, job_cb) != 0) {
+        fail_later(pg, ERR_NOMEM);
+        return;
+    }
+    pg->op.job = job;
+}
+
+static void child_cb_(void *ctx, const struct child_result *result)
+{
+    struct pg *pg = ctx;
+    struct op *op = &pg->op;
+
+    op->child = NULL;
+    op->line = NULL;
+    if (pg->closing)
+        return;
+    buf_clear(&op->output);
+    buf_clear(&op->errors);
+    buf_append(&op->output, result->output, strlen(result->output));
+    buf_append(&op->errors, result->errors, strlen(result->errors));
+    if (result->err != 0 && op->abort_err == 0)
+        keep_words(op, result->errmsg);
+    continue_with(pg, result->err);
+}
+
+static void child_line(void *ctx, bool is_error, const char *line)
+{
+    struct pg *pg = ctx;
+
+    if (pg->op.line != NULL)
+        pg->op.line(pg, is_error, line);
+}
+
+void op_child(struct pg *pg, const struct child_options *options, op_next next)
+{
+    struct op *op = &pg->op;
+    struct child_options own = *options;
+
+    assert(op->next == NULL);
+    op->next = next;
+    if (op->line != NULL)
+        own.line = child_line;
+    if (op->abort_err != 0 || child_start(pg->loop, &pg->open_handles, &own, child_cb_, pg,
+                                          &op->child, op->result.errmsg) != 0)
+        fail_later(pg, ERR_CHILD);
+}
+
+static void sql_step_cb(void *ctx, int err, const PGresult *res)
+{
+    struct pg *pg = ctx;
+    struct op *op = &pg->op;
+
+    op->sql_busy = false;
+    if (err != 0)
+        keep_words(op, sql_errmsg(op->sql));
+    op->res = res;
+    continue_with(pg, err);
+    op->res = NULL;
+}
+
+void op_sql_open(struct pg *pg, const struct sql_params *params, op_next next)
+{
+    op_sql_open_within(pg, params, 5000, next);
+}
+
+void op_sql_open_within(struct pg *pg, const struct sql_params *params, uint64_t timeout_ms, op_next next)
+{
+    struct op *op = &pg->op;
+
+    assert(op->next == NULL);
+    op->next = next;
+    sql_free(op->sql);
+    op->sql = sql_new(pg->loop, &pg->open_handles);
+    if (op->abort_err != 0 || op->sql == NULL ||
+        sql_open(op->sql, params, timeout_ms, sql_step_cb, pg) != 0) {
+        fail_later(pg, ERR_NOMEM);
+        return;
+    }
+    op->sql_busy = true;
+}
+
+void op_sql_query(struct pg *pg, const char *text, uint64_t timeout_ms, op_next next)
+{
+    struct op *op = &pg->op;
+
+    assert(op->next == NULL);
+    op->next = next;
+    if (op->abort_err != 0 || op->sql == NULL ||
+        sql_query(op->sql, text, timeout_ms, sql_step_cb, pg) != 0) {
+        fail_later(pg, ERR_CONN);
+        return;
+    }
+    op->sql_busy = true;
+}
+
+static void waited_cb(uv_timer_t *timer)
+{
+    continue_with(timer->data, 0);
+}
+
+void op_wait(struct pg *pg, uint64_t ms, op_next next)
+{
+    assert(pg->op.next == NULL);
+    pg->op.next = next;
+    uv_timer_start(&pg->op.timer, pg->op.abort_err != 0 ? aborted_cb : waited_cb,
+                   pg->op.abort_err != 0 ? 0 : ms, 0);
+}
+
+void op_until(struct pg *pg, int (*until)(struct pg *pg), uint64_t poll_ms, op_next next)
+{
+    struct op *op = &pg->op;
+
+    assert(op->next == NULL);
+    op->next = next;
+    if (op->abort_err != 0) {
+        uv_timer_start(&op->timer, aborted_cb, 0, 0);
+        return;
+    }
+    op->until = until;
+    op->poll_ms = poll_ms;
+    if (poll_ms != 0)
+        monitor_refresh(pg);
+    pg_changed(pg); /* it may be true already */
+}
+
+void op_check_until(struct pg *pg)
+{
+    struct op *op = &pg->op;
+    int rv;
+
+    if (op->until == NULL)
+        return;
+    rv = op->until(pg);
+    if (rv == 0)
+        return;
+    op->until = NULL;
+    continue_with(pg, rv < 0 ? -rv : 0);
+}
+
+bool op_command(struct pg *pg, const char *command, const char *const *args,
+                const char *const *extra, uint64_t timeout_ms, op_next next)
+{
+    const char *argv[PG_ARGV_MAX];
+    struct child_options options = {.argv = argv, .extra = extra, .passfile = pg->pgpass, .timeout_ms = timeout_ms};
+    struct buf words;
+    const char *at;
+    unsigned n, i;
+
+    if (command == NULL || command[0] == '\0')
+        return false;
+    buf_init(&words, 1 << 16);
+    if (words_split(command, &words, &n) != 0 || n > PG_ARGV_MAX - 16) {
+        buf_close(&words);
+        pg->op.next = next;
+        keep_words(&pg->op, "a configured command cannot be split into words");
+        fail_later(pg, ERR_INVALID);
+        return true;
+    }
+    at = (const char *)words.bytes;
+    for (i = 0; i < n; i++) {
+        argv[i] = at;
+        at += strlen(at) + 1;
+    }
+    for (; args != NULL && *args != NULL && i < PG_ARGV_MAX - 1; args++)
+        argv[i++] = *args;
+    argv[i] = NULL;
+    op_child(pg, &options, next);
+    buf_close(&words);
+    return true;
+}
+
+int op_init(struct pg *pg)
+{
+    struct op *op = &pg->op;
+    int rv = uv_timer_init(pg->loop, &op->timer);
+
+    if (rv == 0)
+        rv = uv_timer_init(pg->loop, &op->deadline);
+    op->timer.data = op->deadline.data = pg;
+    pg_handle_opened(pg);
+    pg_handle_opened(pg);
+    buf_init(&op->output, PG_OUTPUT_MAX + 1);
+    buf_init(&op->errors, PG_OUTPUT_MAX + 1);
+    buf_init(&op->text, PG_OUTPUT_MAX);
+    return rv;
+}
+
+void op_close(struct pg *pg)
+{
+    struct op *op = &pg->op;
+
+    if (op->child != NULL)
+        child_cancel(op->child);
+    sql_free(op->sql);
+    op->sql = NULL;
+    op->next = NULL;
+    op->until = NULL;
+    op->line = NULL;
+    uv_close((uv_handle_t *)&op->timer, pg_handle_closed);
+    uv_close((uv_handle_t *)&op->deadline, pg_handle_closed);
+    buf_close(&op->output);
+    buf_close(&op->errors);
+    buf_close(&op->text);
+}

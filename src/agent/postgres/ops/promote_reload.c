@@ -1,0 +1,135 @@
+/* Before a promotion the server must use the new pgquorum.epoch and synchronous_standby_names: otherwise its first
+ * commits would not wait for the standbys that the replicated state relies on.
+ *
+ * The status query shows both. Without SQL the proof has two parts: `postgres -C` reads these values from the
+ * configuration files, and the postmaster and the checkpointer have handled a SIGHUP sent after those were written. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { QUERY_WAIT_MS = 2000,
+       QUERY_POLL_MS = 4,
+       PROCESS_POLL_MS = 10 };
+
+struct reloaded_job {
+    struct job job;
+    int postmaster;
+    bool synchronous, reloaded;
+};
+
+static void check_processes(struct pg *pg, int err);
+
+static const char *wanted_sync_names(const struct pg *pg)
+{
+    return pg->sync_known ? pg->sync_names : NULL;
+}
+
+static void reloaded_run(struct job *job)
+{
+    struct reloaded_job *check = (struct reloaded_job *)(void *)job;
+
+    /* The postmaster first: it passes the signal on. The checkpointer is what makes commits wait. It also sleeps
+     * while archive_cleanup_command runs, and reloads only afterwards. */
+    check->reloaded = procfs_reloaded(check->postmaster);
+    if (check->reloaded && check->synchronous) {
+        int checkpointer = procfs_auxiliary(check->postmaster, "checkpointer");
+
+        check->reloaded = procfs_first_child(checkpointer) == 0 && procfs_reloaded(checkpointer);
+    }
+}
+
+static void processes_checked(struct pg *pg, int err)
+{
+    if (err == 0 && !((const struct reloaded_job *)(void *)pg->op.done_job)->reloaded) {
+        op_wait(pg, PROCESS_POLL_MS, check_processes);
+        return;
+    }
+    if (err == 0)
+        pg->facts.epoch_loaded = pg->op.order.epoch;
+    pg->op.after_reload(pg, err);
+}
+
+static void check_processes(struct pg *pg, int err)
+{
+    struct reloaded_job *check;
+
+    if (err != 0 || pg->process.pid == 0) {
+        pg->op.after_reload(pg, err != 0 ? err : ERR_STOPPED);
+        return;
+    }
+    check = job_new(sizeof(*check), reloaded_run);
+    if (check != NULL) {
+        check->postmaster = pg->process.pid;
+        check->synchronous = wanted_sync_names(pg) != NULL && wanted_sync_names(pg)[0] != '\0';
+    }
+    op_job(pg, check != NULL ? &check->job : NULL, processes_checked);
+}
+
+static int expect_output(struct pg *pg, const char *name, const char *value)
+{
+    const char *output = buf_cstr(&pg->op.output);
+
+    if (strncmp(output, value, strlen(value)) == 0 && strcmp(output + strlen(value), "\n") == 0)
+        return 0;
+    errmsg_set(pg->op.result.errmsg, "not promoted: another configuration file overrides %s", name);
+    return ERR_INVALID;
+}
+
+static void sync_names_read(struct pg *pg, int err)
+{
+    if (err == 0 && wanted_sync_names(pg) != NULL)
+        err = expect_output(pg, "synchronous_standby_names", wanted_sync_names(pg));
+    check_processes(pg, err);
+}
+
+static void epoch_read(struct pg *pg, int err)
+{
+    char epoch[24];
+
+    snprintf(epoch, sizeof(epoch), "%" PRIu64, pg->op.order.epoch);
+    if (err == 0)
+        err = expect_output(pg, "pgquorum.epoch", epoch);
+    if (err == 0 && wanted_sync_names(pg) != NULL)
+        seq_parameter(pg, "synchronous_standby_names", sync_names_read);
+    else
+        check_processes(pg, err);
+}
+
+static int query_decided(struct pg *pg)
+{
+    const char *names = wanted_sync_names(pg);
+    bool epoch_loaded = pg->facts.epoch_loaded == pg->op.order.epoch;
+
+    if (pg->process.pid == 0)
+        return -ERR_STOPPED;
+    if (pg->facts.query_failing) { /* fresh file facts show that it is still a running standby */
+        if (pg->facts.files_ms >= pg->op.began_ms)
+            return 1;
+    } else if (epoch_loaded && (names == NULL || strcmp(names, pg->facts.sync_names) == 0)) {
+        return 1;
+    }
+    if (pg_now_ms(pg) - pg->op.began_ms <= QUERY_WAIT_MS)
+        return 0;
+    errmsg_set(pg->op.result.errmsg, "the server has not loaded %s: not promoted",
+               epoch_loaded ? "synchronous_standby_names" : "pgquorum.epoch");
+    return -ERR_TIMEOUT;
+}
+
+static void queried(struct pg *pg, int err)
+{
+    if (err == 0 && pg->facts.query_failing)
+        seq_parameter(pg, "pgquorum.epoch", epoch_read);
+    else
+        pg->op.after_reload(pg, err);
+}
+
+void seq_promote_reload(struct pg *pg, op_next after)
+{
+    pg->op.after_reload = after;
+    process_signal(pg, SIGHUP);
+    op_until(pg, query_decided, QUERY_POLL_MS, queried);
+}

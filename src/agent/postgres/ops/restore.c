@@ -1,0 +1,168 @@
+/* INITDB with bootstrap.method: the operator's command makes the data directory, from a backup or from
+ * another cluster (configuration.md 4.1).
+ *
+ * What it leaves is brought to its end by the server program in single-user mode: crash or archive recovery,
+ * up to the recovery target if one is set, the new timeline, and the configured superuser with its password,
+ * whatever the copied roles had. Nobody can connect meanwhile and no file has to trust anybody; the program
+ * ends by itself and says how. From there on the directory is like one that initdb has made. Until then the
+ * marker stands beside it, and a failure moves it aside. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+enum { SINGLE_SQL_MAX = 16384 }; /* less than a pipe holds */
+
+static const char *const own_keys[] = {"command", "no_params", "recovery_conf", "keep_existing_recovery_conf",
+                                       NULL};
+
+static void in_data(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
+{
+    snprintf(ret, PG_PATH_LEN, "%.*s/%s", PG_PATH_LEN - 32, pg->data_dir, name);
+}
+
+/* The settings of recovery_conf as they go to postgresql.conf; new reference. */
+static json_t *recovery_settings(struct pg *pg, const json_t *section)
+{
+    json_t *out = json_object(), *value;
+    char text[PG_PATH_LEN];
+    const char *key;
+
+    json_object_foreach(json_object_get(section, "recovery_conf"), key, value)
+    {
+        if (strcasecmp(key, "standby_mode") == 0)
+            continue; /* the recovery ends where the WAL does, or at its target */
+        if (!pgconf_is_recovery(key) || !pgconf_scalar(value, text, sizeof(text)))
+            log_warning(pg->cfg.log, "bootstrap: recovery_conf.%s is no recovery setting: ignored", key);
+        else
+            (void)json_object_set_new(out, key, json_string(text));
+    }
+    return out;
+}
+
+/* ---- after the recovery ---- */
+
+/* The line that says why: hints and contexts come behind it. */
+static bool keep_complaint(struct pg *pg, const char *level)
+{
+    const char *at = strstr(buf_cstr(&pg->op.errors), level);
+
+    if (at == NULL)
+        return false;
+    errmsg_set(pg->op.result.errmsg, "the restored data directory: %.*s", (int)strcspn(at, "\n"), at);
+    return true;
+}
+
+static void recovered(struct pg *pg, int err)
+{
+    if (err != 0 && pg->op.abort_err == 0 && !keep_complaint(pg, "FATAL:"))
+        (void)keep_complaint(pg, "PANIC:");
+    /* A failed statement does not end the program. */
+    if (err == 0 && keep_complaint(pg, "ERROR:"))
+        err = ERR_SQL;
+    if (err == 0)
+        log_info(pg->cfg.log, "the restored data directory is recovered");
+    seq_bootstrapped(pg, err);
+}
+
+static void recover(struct pg *pg, int err)
+{
+    char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
+    const char *argv[] = {program, "--single", "-D", pg->data_dir, conf,
+                          /* no limits of the origin's, and no pause at the target */
+                          "-c", "hot_standby=off", "-c", "recovery_target_action=promote", "-c",
+                          "synchronous_standby_names=", "-c", "lc_messages=C", "-c", "log_statement=none", "-c",
+                          "log_min_duration_statement=-1", "-c", "log_min_error_statement=panic", "template1",
+                          NULL};
+    struct child_options options = {.argv = argv, .c_locale = true};
+    struct buf input;
+
+    if (err != 0) {
+        seq_bootstrapped(pg, err);
+        return;
+    }
+    buf_init(&input, SINGLE_SQL_MAX);
+    /* Unlike the command line, SET overrides what ALTER DATABASE and ALTER ROLE have stored. */
+    buf_printf(&input, "SET statement_timeout = 0; SET default_transaction_read_only = off; SET role = none;"
+                       " SET lc_messages = 'C'; SET log_min_messages = warning\n");
+    role_append(&input, NULL, &pg->config->postgresql.superuser, "SUPERUSER LOGIN");
+    buf_printf(&input, "\n"); /* ends a statement here */
+    if (input.failed) {
+        op_fail(pg, ERR_INVALID, "the name or password of the superuser cannot be used in a statement");
+    } else {
+        options.input = buf_cstr(&input);
+        pg_bin(pg, "postgres", program);
+        settings_config_option(pg, conf);
+        log_info(pg->cfg.log, "recovering the restored data directory in single-user mode");
+        op_child(pg, &options, recovered);
+    }
+    buf_close(&input);
+}
+
+static void copied(struct pg *pg, int err)
+{
+    const json_t *section = config_bootstrap_method(pg->config);
+    char standby[PG_PATH_LEN], recovery[PG_PATH_LEN];
+    bool keep = method_flag(section, "keep_existing_recovery_conf");
+    struct files *files;
+
+    if (err != 0) {
+        seq_bootstrapped(pg, err);
+        return;
+    }
+    files = files_new();
+    if (files != NULL) {
+        in_data(pg, "standby.signal", standby);
+        in_data(pg, "recovery.signal", recovery);
+        pg->settings.restoring = recovery_settings(pg, section);
+        pg->settings.keep_auto = keep;
+        json_decref(settings_files(pg, false, files));
+        json_decref(pg->settings.restoring);
+        pg->settings.restoring = NULL;
+        pg->settings.keep_auto = false;
+        if (json_is_object(json_object_get(section, "recovery_conf")))
+            files_add(files, FILE_ENSURE, recovery, NULL, NULL, 0600, false);
+        else if (keep) /* "standby mode is not supported by single-user servers" */
+            files_add(files, FILE_RENAME, standby, recovery, NULL, 0, false);
+        else
+            files_add(files, FILE_REMOVE, recovery, NULL, NULL, 0, false);
+        files_add(files, FILE_REMOVE, standby, NULL, NULL, 0, false);
+    }
+    op_job(pg, files != NULL ? &files->job : NULL, recover);
+}
+
+static void controlled(struct pg *pg, int err)
+{
+    if (err != 0 && pg->op.abort_err == 0)
+        log_error(pg->cfg.log, "the command of bootstrap.method left no usable data directory");
+    copied(pg, err);
+}
+
+static void made(struct pg *pg, int err)
+{
+    if (err != 0)
+        seq_bootstrapped(pg, err);
+    else
+        seq_control(pg, controlled);
+}
+
+void restore_run(struct pg *pg, int err)
+{
+    const json_t *section = config_bootstrap_method(pg->config);
+    struct method method;
+
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    method_init(&method);
+    method_add_section(&method, section, own_keys);
+    if (!method_flag(section, "no_params")) {
+        method_add(&method, "scope", pg->config->scope);
+        method_add(&method, "datadir", pg->data_dir);
+    }
+    log_info(pg->cfg.log, "running custom bootstrap script");
+    method_run(pg, &method, json_string_value(json_object_get(section, "command")), made);
+}

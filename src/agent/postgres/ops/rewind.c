@@ -1,0 +1,346 @@
+/* REWIND: make a former primary follow a new one.
+ *
+ * An uncleanly stopped directory is first recovered in single-user mode, which pg_rewind needs.
+ * While pg_rewind changes the directory a marker stands beside it: an interrupted rewind leaves
+ * data that must not start. pg_rewind tells when it begins to change things; before that a failure
+ * leaves the directory as it was. */
+
+#include "keep_wal.h"
+#include "agent/postgres/pg_internal.h"
+#include "repair.h"
+#include "rewind_check.h"
+#include "rewind_wal.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static const char *const rewind_forbidden[] = {"target-pgdata",
+                                               "source-pgdata",
+                                               "source-server",
+                                               "write-recovery-conf",
+                                               "dry-run",
+                                               "restore-target-wal",
+                                               "config-file",
+                                               "no-ensure-shutdown",
+                                               "version",
+                                               "help",
+                                               NULL};
+
+/* ---- crash recovery in single-user mode ---- */
+
+static bool needs_recovery(const struct pg_control *control);
+
+/* pg_control decides, not the exit status: the session that follows recovery fails without template1, for example. */
+static void recover_checked(struct pg *pg, int err)
+{
+    if (err == 0 && needs_recovery(&pg->facts.control))
+        err = ERR_CHILD;
+    if (err == 0)
+        pg->op.result.errmsg[0] = '\0';
+    pg->op.after_recover(pg, err);
+}
+
+static void recovered(struct pg *pg, int err)
+{
+    if (pg->op.abort_err != 0)
+        pg->op.after_recover(pg, err);
+    else
+        seq_control(pg, recover_checked);
+}
+
+/* Recovery ends with a checkpoint. It must remove no WAL: pg_rewind reads back to the last checkpoint before the fork. */
+static void recover_run(struct pg *pg, int err)
+{
+    char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
+    const char *argv[] = {program, "--single", "-D", pg->data_dir, conf, "-c", keep_wal_setting(pg), "-c",
+                          "log_destination=stderr", "template1", NULL, NULL, NULL};
+    struct child_options options = {.argv = argv};
+
+    if (err != 0) {
+        pg->op.after_recover(pg, err);
+        return;
+    }
+    if (pg->major >= 14) { /* pg_rewind syncs each file once more */
+        argv[9] = "-c";
+        argv[10] = "recovery_init_sync_method=syncfs";
+        argv[11] = "template1";
+    }
+    pg_bin(pg, "postgres", program);
+    settings_config_option(pg, conf);
+    log_info(pg->cfg.log, "doing crash recovery in a single user mode");
+    op_child(pg, &options, recovered);
+}
+
+/* Up to version 15 pg_rewind takes the timeline of the last checkpoint for the newest one. A primary that crashed right after
+ * its promotion and was started as a standby since has none on its own: recovery makes it. */
+static bool needs_recovery(const struct pg_control *control)
+{
+    return (control->state != PG_CONTROL_SHUTDOWN && control->state != PG_CONTROL_SHUTDOWN_IN_RECOVERY) ||
+           control->min_recovery_timeline > control->timeline;
+}
+
+static void recover_prepare(struct pg *pg, int err)
+{
+    char path[PG_PATH_LEN];
+    struct files *files;
+
+    if (err != 0 || !needs_recovery(&pg->facts.control)) {
+        pg->op.after_recover(pg, err);
+        return;
+    }
+    files = files_new();
+    if (files != NULL) { /* "standby mode is not supported by single-user servers" */
+        files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+        json_decref(settings_files(pg, false, files));
+        snprintf(path, sizeof(path), "%.*s/standby.signal", PG_PATH_LEN - 32, pg->data_dir);
+        files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
+        snprintf(path, sizeof(path), "%.*s/recovery.signal", PG_PATH_LEN - 32, pg->data_dir);
+        files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
+    }
+    op_job(pg, files != NULL ? &files->job : NULL, recover_run);
+}
+
+void seq_recover(struct pg *pg, op_next after)
+{
+    pg->op.after_recover = after;
+    seq_control(pg, recover_prepare);
+}
+
+/* ---- pg_rewind ---- */
+
+static void rewind_marked_off(struct pg *pg, int err)
+{
+    int outcome = pg->op.rewind_err;
+
+    if (pg->op.done_job != NULL && pg->op.done_job->err == 0) { /* the marker is gone, even after a cancellation */
+        pg->facts.data = PG_DATA_USED;
+        pg->facts.half_rewound = false;
+    }
+    pg->facts.progress_percent = 255;
+    if (outcome == 0 && err == 0)
+        pg->facts.standby_signal = pg->settings.synced = true;
+    rewind_end(pg, outcome != 0 ? outcome : err);
+}
+
+static void rewind_released(struct pg *pg, int err)
+{
+    char path[PG_PATH_LEN];
+    struct files *files;
+
+    err = pg->op.rewind_err; /* only the result of pg_rewind says what state the data is in */
+    if (err != 0 && pg->op.writing) {
+        log_error(pg->cfg.log, "pg_rewind failed half-way: the data directory is unusable");
+        rewind_end(pg, err); /* the marker stays */
+        return;
+    }
+    files = files_new();
+    if (files != NULL) {
+        if (err == 0) { /* it is to follow now, whatever was copied along */
+            snprintf(path, sizeof(path), "%.*s/standby.signal", PG_PATH_LEN - 32, pg->data_dir);
+            files_add(files, FILE_ENSURE, path, NULL, NULL, 0600, false);
+        }
+        files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
+    }
+    op_job(pg, files != NULL ? &files->job : NULL, rewind_marked_off);
+}
+
+static void rewound(struct pg *pg, int err)
+{
+    pg->op.rewind_err = err;
+    seq_release_wal(pg, err == 0, rewind_released);
+}
+
+static void rewind_line(struct pg *pg, bool is_error, const char *line)
+{
+    uint64_t bytes, total;
+    unsigned percent;
+
+    (void)is_error;
+    held_wal_line(pg, line);
+    if (strstr(line, "need to copy") != NULL)
+        pg->op.writing = true;
+    if (progress_parse(line, &bytes, &total, &percent)) {
+        pg->op.writing = true;
+        if (percent != pg->facts.progress_percent) {
+            pg->facts.progress_percent = percent;
+            pg_changed(pg);
+        }
+        pg->facts.progress_bytes = bytes;
+        pg->facts.progress_total = total;
+    } else if (strstr(line, "error: ") != NULL || strstr(line, "fatal: ") != NULL) {
+        errmsg_set(pg->op.result.errmsg, "%.400s", line);
+    } else if (strncmp(line, "pg_rewind: ", 11) == 0) {
+        log_info(pg->cfg.log, "%s", line);
+    }
+}
+
+/* The marker could not be written: nothing was changed, and the data is as good as before. */
+static void rewind_unmarked(struct pg *pg, int err)
+{
+    if (err == 0 || pg->op.abort_err != 0) { /* what the disk has is looked at again */
+        pg->facts.data = PG_DATA_UNKNOWN;
+        pg->facts.half_rewound = false;
+    }
+    rewind_end(pg, pg->op.rewind_err);
+}
+
+static void rewind_not_marked(struct pg *pg, int err)
+{
+    struct files *files = files_new();
+
+    pg->op.rewind_err = err;
+    if (files != NULL)
+        files_add_markers(files, pg, FILE_UNMARK, NULL, NULL); /* of two one may be there */
+    op_job(pg, files != NULL ? &files->job : NULL, rewind_unmarked);
+}
+
+static void rewind_run(struct pg *pg, int err)
+{
+    char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32], directory[PG_PATH_LEN + 32];
+    const char *argv[PG_ARGV_MAX] = {program, directory, "--progress"};
+    struct child_options options = {.argv = argv, .extra = settings_service(pg), .passfile = pg->pgpass, .c_locale = true};
+    bool restore = err == 0 && strcspn(buf_cstr(&pg->op.output), "\n") > 0;
+    const char *base = pg->config->postgresql.config_base_name;
+    struct buf conninfo, words;
+    unsigned n = 3, more = 0;
+    const char *at;
+
+    if (pg->op.abort_err != 0) {
+        rewound(pg, err);
+        return;
+    }
+    pg->op.result.errmsg[0] = '\0'; /* without an answer it is tried without the archive */
+    buf_init(&conninfo, 1 << 16);
+    buf_init(&words, 1 << 16);
+    pg_bin(pg, "pg_rewind", program);
+    snprintf(directory, sizeof(directory), "--target-pgdata=%s", pg->data_dir);
+    buf_printf(&conninfo, "--source-server=");
+    settings_program_conninfo(pg, settings_rewind_role(pg), SESSION_SQL, &conninfo);
+    argv[n++] = buf_cstr(&conninfo);
+    /* Before 15 pg_rewind reads it from postgresql.conf in the data directory, and nowhere else. */
+    if (restore && (pg->major >= 15 || (pg->major >= 13 && strcmp(pg->config_dir, pg->data_dir) == 0 &&
+                                        (base == NULL || strcmp(base, "postgresql") == 0))))
+        argv[n++] = "--restore-target-wal";
+    if (pg->major >= 15) {
+        settings_config_option(pg, conf);
+        argv[n++] = conf;
+    }
+    pgconf_options(pg_setting(pg, "rewind"), rewind_forbidden, &words, &more, NULL);
+    (void)buf_cstr(&words);
+    at = (const char *)words.bytes;
+    for (; more > 0 && n < PG_ARGV_MAX - 1; more--) {
+        argv[n++] = at;
+        at += strlen(at) + 1;
+    }
+    argv[n] = NULL;
+    pg->op.writing = false;
+    pg->op.line = rewind_line;
+    log_info(pg->cfg.log, "running pg_rewind from %s", pg->op.order.upstream.name);
+    op_child(pg, &options, rewound);
+    buf_close(&conninfo);
+    buf_close(&words);
+}
+
+/* Told to use restore_command, pg_rewind fails when the files that were just written have none. */
+static void rewind_held(struct pg *pg, int err)
+{
+    if (err != 0)
+        rewound(pg, err);
+    else
+        seq_parameter(pg, "restore_command", rewind_run);
+}
+
+static void rewind_marked(struct pg *pg, int err)
+{
+    if (err != 0)
+        rewind_not_marked(pg, err);
+    else
+        seq_hold_wal(pg, rewind_held);
+}
+
+static void rewind_mark(struct pg *pg, int err)
+{
+    struct files *files;
+
+    if (err != 0) {
+        rewind_end(pg, err);
+        return;
+    }
+    pg->upstream = pg->op.order.upstream; /* for the password file; the next start names the one to follow */
+    files = files_new();
+    if (files != NULL) {
+        files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+        json_decref(settings_files(pg, true, files)); /* restore_command, for one, may be newer than the last start */
+        files_add_markers(files, pg, FILE_MARK, NULL, "rewind\n");
+    }
+    pg->facts.data = PG_DATA_HALF;
+    pg->facts.half_rewound = true;
+    op_job(pg, files != NULL ? &files->job : NULL, rewind_marked);
+}
+
+static void rewind_repaired(struct pg *pg, int err)
+{
+    if (err != 0)
+        rewind_end(pg, err);
+    else
+        seq_recover(pg, rewind_mark);
+}
+
+static void rewind_checked(struct pg *pg, int err)
+{
+    if (err != 0)
+        rewind_end(pg, err);
+    else
+        seq_repair(pg, rewind_repaired);
+}
+
+static void rewind_backlog_kept(struct pg *pg, int err)
+{
+    if (err != 0)
+        op_end(pg, err);
+    else
+        seq_rewind_check(pg, rewind_checked);
+}
+
+/* A standby that has come to the upstream's own timeline follows it, whatever was found before it stopped. Recovery would
+ * write there behind the upstream's back: ahead of it, this server would neither stream nor lose the next election. */
+static bool follows_already(const struct pg *pg)
+{
+    const struct pg_control *control = &pg->facts.control;
+
+    return (control->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY || control->state == PG_CONTROL_IN_ARCHIVE_RECOVERY) &&
+           control->min_recovery_timeline != 0 && control->min_recovery_timeline == pg->compared_timeline;
+}
+
+static void rewind_needed(struct pg *pg, int err)
+{
+    if (err == 0 && !follows_already(pg)) {
+        seq_backlog(pg, BACKLOG_REPLACE, rewind_backlog_kept);
+        return;
+    }
+    if (err == 0)
+        log_info(pg->cfg.log, "this standby is on timeline %" PRIu32 " of %s already: nothing to rewind",
+                 pg->compared_timeline, pg->op.order.upstream.name);
+    op_end(pg, err);
+}
+
+static void rewind_stopped(struct pg *pg, int err)
+{
+    if (err != 0)
+        op_end(pg, err);
+    else
+        seq_control(pg, rewind_needed);
+}
+
+void order_rewind(struct pg *pg)
+{
+    if (pg->facts.data != PG_DATA_USED) {
+        op_fail(pg, ERR_INVALID, "there is no whole data directory to rewind");
+        return;
+    }
+    pg->epoch = 0;
+    seq_stop(pg, false, false, rewind_stopped);
+}

@@ -1,0 +1,218 @@
+/* Saves the WAL that a rewound server replays first.
+ *
+ * Recovery after pg_rewind begins at the redo point of the last common checkpoint. pg_rewind removes
+ * segments that the source no longer has, and the source removed those with the checkpoint after its
+ * promotion. Recent minor versions spare the segments from the checkpoint record on, but not those
+ * between the redo point and that record.
+ *
+ * pg_rewind would also remove a copy or link inside the data directory, and there may be no other
+ * directory on that file system. So the segments are mapped, which keeps an unlinked file alive at
+ * the cost of neither memory nor descriptors. Only write(2) reads the mappings: no SIGBUS. */
+
+#include "rewind_wal.h"
+
+#include "agent/postgres/io/group_access.h"
+
+#include <assert.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+enum {
+    HELD_MAX = 32768, /* half the default of vm.max_map_count */
+    TIMELINE_DIGITS = 8,
+    WAL_PATH_LEN = PG_PATH_LEN + 64,
+};
+
+struct held_segment {
+    char name[WAL_NAME_LEN];
+    void *bytes;
+};
+
+struct held_wal {
+    char data_dir[PG_PATH_LEN];
+    uint32_t segment_size;
+    uint64_t fork_lsn; /* 0: nothing was rewound */
+    unsigned nr;
+    struct held_segment segments[HELD_MAX];
+};
+
+struct held_job {
+    struct job job;
+    struct held_wal *held;
+    int error; /* errno of a failed write */
+};
+
+/* Reads the LSN that follows `label`; 0 if there is none. */
+static uint64_t lsn_after(const char *text, const char *label)
+{
+    const char *at = strstr(text, label);
+    char word[LSN_LEN];
+    uint64_t lsn;
+
+    if (at == NULL)
+        return 0;
+    at += strlen(label);
+    snprintf(word, sizeof(word), "%.*s", (int)strcspn(at, " "), at);
+    return lsn_parse(word, &lsn) ? lsn : 0;
+}
+
+/* ---- in the thread pool ---- */
+
+static void hold_segment(struct held_wal *held, int directory, const char *name)
+{
+    struct held_segment *segment = &held->segments[held->nr];
+    int fd = openat(directory, name, O_RDONLY | O_CLOEXEC);
+
+    if (fd < 0)
+        return;
+    memcpy(segment->name, name, WAL_NAME_LEN);
+    segment->bytes = mmap(NULL, held->segment_size, PROT_READ, MAP_SHARED, fd, 0);
+    if (segment->bytes != MAP_FAILED)
+        held->nr++;
+    close(fd);
+}
+
+static void hold_run(struct job *job)
+{
+    struct held_wal *held = ((struct held_job *)(void *)job)->held;
+    const struct dirent *entry;
+    char path[WAL_PATH_LEN];
+    DIR *dir;
+
+    snprintf(path, sizeof(path), "%s/pg_wal", held->data_dir);
+    dir = opendir(path);
+    if (dir == NULL)
+        return;
+    while (held->nr < HELD_MAX && (entry = readdir(dir)) != NULL) {
+        size_t digits = strspn(entry->d_name, "0123456789ABCDEF");
+
+        if (digits == WAL_NAME_LEN - 1 && entry->d_name[digits] == '\0')
+            hold_segment(held, dirfd(dir), entry->d_name);
+    }
+    closedir(dir);
+}
+
+/* Returns 0 or errno. */
+static int write_synced(const char *path, const char *bytes, size_t len)
+{
+    int fd = group_access_open(path, O_WRONLY | O_TRUNC), error;
+    ssize_t n;
+
+    if (fd < 0)
+        return errno;
+    for (; len > 0 && (n = write(fd, bytes, len)) > 0; len -= (size_t)n)
+        bytes += n;
+    error = len == 0 && fsync(fd) == 0 ? 0 : errno;
+    close(fd);
+    return error;
+}
+
+/* The segment is marked as archived, as one that a standby has streamed is. */
+static int write_back(const struct held_wal *held, const struct held_segment *segment)
+{
+    char path[WAL_PATH_LEN], temporary[WAL_PATH_LEN];
+    int error;
+
+    snprintf(path, sizeof(path), "%s/pg_wal/%s", held->data_dir, segment->name);
+    if (access(path, F_OK) == 0)
+        return 0;
+    snprintf(temporary, sizeof(temporary), "%s/pg_wal/xlogtemp.pgquorum", held->data_dir);
+    error = write_synced(temporary, segment->bytes, held->segment_size);
+    if (error == 0 && rename(temporary, path) != 0)
+        error = errno;
+    if (error != 0) {
+        (void)unlink(temporary);
+        return error;
+    }
+    snprintf(path, sizeof(path), "%s/pg_wal/archive_status/%s.done", held->data_dir, segment->name);
+    return write_synced(path, "", 0);
+}
+
+/* The segment with the fork point never comes back: it holds records that the source lacks. */
+static bool needed(const struct held_wal *held, const char *name, uint64_t redo_lsn)
+{
+    char first[WAL_NAME_LEN], fork[WAL_NAME_LEN];
+
+    wal_name(0, redo_lsn / held->segment_size, held->segment_size, first);
+    wal_name(0, held->fork_lsn / held->segment_size, held->segment_size, fork);
+    return redo_lsn != 0 && strcmp(name + TIMELINE_DIGITS, first + TIMELINE_DIGITS) >= 0 &&
+           strcmp(name + TIMELINE_DIGITS, fork + TIMELINE_DIGITS) < 0;
+}
+
+static void release_run(struct job *job)
+{
+    struct held_job *release = (struct held_job *)(void *)job;
+    const struct held_wal *held = release->held;
+    char path[WAL_PATH_LEN], label[256];
+    uint64_t redo_lsn;
+
+    snprintf(path, sizeof(path), "%s/backup_label", held->data_dir);
+    (void)file_head(path, label, sizeof(label));
+    redo_lsn = lsn_after(label, "START WAL LOCATION: ");
+    for (unsigned i = 0; i < held->nr; i++) {
+        if (release->error == 0 && needed(held, held->segments[i].name, redo_lsn))
+            release->error = write_back(held, &held->segments[i]);
+        munmap(held->segments[i].bytes, held->segment_size);
+    }
+    snprintf(path, sizeof(path), "%s/pg_wal", held->data_dir);
+    (void)directory_synced(path);
+}
+
+/* ---- on the loop ---- */
+
+static void submit(struct pg *pg, void (*run)(struct job *job), op_next next)
+{
+    struct held_job *job = pg->held_wal != NULL ? job_new(sizeof(*job), run) : NULL;
+
+    if (job != NULL)
+        job->held = pg->held_wal;
+    op_job(pg, job != NULL ? &job->job : NULL, next);
+}
+
+void seq_hold_wal(struct pg *pg, op_next after)
+{
+    assert(pg->held_wal == NULL);
+    pg->held_wal = calloc(1, sizeof(*pg->held_wal));
+    if (pg->held_wal != NULL) {
+        memcpy(pg->held_wal->data_dir, pg->data_dir, PG_PATH_LEN);
+        pg->held_wal->segment_size = pg->control.control.wal_segment_size;
+    }
+    if (pg->op.wal_fits) {
+        submit(pg, hold_run, after);
+        return;
+    }
+    log_warning(pg->cfg.log, "too little free space to keep the WAL that pg_rewind removes: "
+                             "this node may need restore_command afterwards");
+    op_wait(pg, 0, after);
+}
+
+void held_wal_line(struct pg *pg, const char *line)
+{
+    if (pg->held_wal != NULL && pg->held_wal->fork_lsn == 0)
+        pg->held_wal->fork_lsn = lsn_after(line, "servers diverged at WAL location ");
+}
+
+static void released(struct pg *pg, int err)
+{
+    const struct held_job *job = (const struct held_job *)(void *)pg->op.done_job;
+
+    if (job != NULL && job->error != 0)
+        log_warning(pg->cfg.log, "cannot write back WAL that pg_rewind removed: %s", strerror(job->error));
+    free(pg->held_wal);
+    pg->held_wal = NULL;
+    pg->op.after_release_wal(pg, err);
+}
+
+void seq_release_wal(struct pg *pg, bool rewound, op_next after)
+{
+    if (pg->held_wal != NULL && !rewound)
+        pg->held_wal->fork_lsn = 0;
+    pg->op.after_release_wal = after;
+    submit(pg, release_run, released);
+}

@@ -1,0 +1,130 @@
+/* Walsenders during a stop.
+ *
+ * A fast stop ends when every connected standby has confirmed all WAL, or has been silent for wal_sender_timeout:
+ * a minute. One host that is cut off would keep a switchover, and with it all clients, waiting for so long. So
+ * once the shutdown checkpoint is written, walsenders that get no further are ended. What their standbys lack
+ * they get from the next primary; whether that one has everything is checked before it is handed the lock. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum {
+    SENDERS_STUCK_MS = 2000,
+    SENDERS_UNSEEN_MS = 10000, /* instead, when a walsender may advance without showing it */
+};
+
+struct progress {
+    uint64_t digest; /* changes when any of the processes advances; 0: there is none */
+    bool partial;    /* it may miss an advance */
+};
+
+/* With update_process_title off, what a walsender has read is the only sign of its progress. In pages: wakeups are reads too.
+ * False without CONFIG_TASK_IO_ACCOUNTING. */
+static bool pages_read(int pid, uint64_t *ret)
+{
+    char path[64];
+    uint64_t bytes;
+    FILE *file;
+    bool found;
+
+    snprintf(path, sizeof(path), "/proc/%d/io", pid);
+    file = fopen(path, "re");
+    if (file == NULL)
+        return false;
+    found = fscanf(file, "rchar: %" SCNu64, &bytes) == 1;
+    fclose(file);
+    if (found)
+        *ret = bytes / 8192;
+    return found;
+}
+
+/* "postgres: CLUSTER: walsender USER ADDRESS streaming LSN". False: it is none, or gone. */
+static bool child_title(int pid, const char *kind, char *ret, size_t size)
+{
+    char path[64];
+    size_t n;
+    FILE *file;
+
+    snprintf(path, sizeof(path), "/proc/%d/cmdline", pid);
+    file = fopen(path, "re");
+    if (file == NULL)
+        return false;
+    n = fread(ret, 1, size - 1, file);
+    fclose(file);
+    ret[n] = '\0';
+    return strncmp(ret, "postgres: ", 10) == 0 && strstr(ret, kind) != NULL;
+}
+
+static void sender_end(struct pg *pg, int pid, const char *title)
+{
+    int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
+
+    if (pidfd < 0)
+        return;
+    if (process_parent(pid) == pg->process.pid) { /* the pidfd holds this one, and no later of its number */
+        log_warning(pg->cfg.log, "the stop of PostgreSQL waits for a standby that does not answer; ending '%s'", title);
+        (void)syscall(SYS_pidfd_send_signal, pidfd, SIGTERM, NULL, 0);
+    }
+    close(pidfd);
+}
+
+/* Calls each() for every process of a kind; returns how far they all are. */
+static struct progress children_walk(struct pg *pg, const char *kind, void (*each)(struct pg *pg, int pid, const char *title))
+{
+    char path[64], title[256];
+    uint64_t digest = 0;
+    bool partial = false;
+    FILE *file;
+    int pid;
+
+    snprintf(path, sizeof(path), "/proc/%d/task/%d/children", pg->process.pid, pg->process.pid);
+    file = fopen(path, "re");
+    if (file == NULL) /* a kernel without CONFIG_PROC_CHILDREN: wal_sender_timeout counts */
+        return (struct progress){0};
+    while (fscanf(file, "%d", &pid) == 1) {
+        uint64_t pages = 0;
+
+        if (!child_title(pid, kind, title, sizeof(title)))
+            continue;
+        /* From 17 on the newest WAL is sent from wal_buffers, without a read. */
+        if (strstr(title, " streaming ") == NULL && strstr(title, " START_REPLICATION") == NULL)
+            partial |= !pages_read(pid, &pages) || pg->major >= 17;
+        digest += pages;
+        digest = (digest ^ (uint64_t)pid) * UINT64_C(0x100000001b3) + 1;
+        for (const char *at = title; *at != '\0'; at++)
+            digest = (digest ^ (uint8_t)*at) * UINT64_C(0x100000001b3);
+        if (each != NULL)
+            each(pg, pid, title);
+    }
+    fclose(file);
+    return (struct progress){.digest = digest, .partial = partial};
+}
+
+void senders_check(struct pg *pg)
+{
+    struct background *background = &pg->background;
+    uint64_t now_ms = pg_now_ms(pg);
+    struct progress progress;
+
+    if (pg->process.pid == 0 || pg->facts.run != PG_RUN_STOPPING || !pg->facts.control.valid ||
+        pg->facts.control.state != PG_CONTROL_SHUTDOWN) {
+        background->senders = 0;
+        return;
+    }
+    progress = children_walk(pg, " walsender ", NULL);
+    if (progress.digest != background->senders) {
+        background->senders = progress.digest;
+        background->senders_ms = now_ms;
+    } else if (progress.digest != 0 &&
+               now_ms - background->senders_ms >= (progress.partial ? SENDERS_UNSEEN_MS : SENDERS_STUCK_MS)) {
+        children_walk(pg, " walsender ", sender_end);
+        background->senders_ms = now_ms;
+    }
+}

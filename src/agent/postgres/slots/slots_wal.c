@@ -1,0 +1,211 @@
+/* WAL that copied slots need and a standby does not have: a new standby begins with its own base backup, while the
+ * slot of an idle consumer keeps older WAL on the primary. It is fetched in pieces before the standby starts, up to
+ * SLOT_WAL_FETCH bytes; what is half-fetched has a name that PostgreSQL removes at its start. */
+
+#include "agent/postgres/io/group_access.h"
+#include "agent/postgres/pg_internal.h"
+
+#include <assert.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+    PIECE = 1 << 20,
+    PIECE_MS = 5000,
+    TIMELINE_LEN = 8, /* of a file's name */
+};
+
+struct wal_job { /* in the pool: look what is there, write a piece, or finish a segment */
+    struct job job;
+    char dir[PG_PATH_LEN];
+    char name[WAL_NAME_LEN];
+    uint64_t segment_size;
+    uint64_t from; /* look: the first segment that is needed */
+    unsigned missing; /* look: how many of them there are not, from there on */
+    uint8_t *bytes;
+    size_t len, at;
+};
+
+static void wal_job_close(struct job *job)
+{
+    free(((struct wal_job *)(void *)job)->bytes);
+}
+
+/* Whatever its timeline: a standby has the primary's history. */
+static bool segment_exists(const char *dir, uint64_t segment, uint64_t segment_size)
+{
+    const struct dirent *entry;
+    char wanted[WAL_NAME_LEN];
+    bool found = false;
+    DIR *list = opendir(dir);
+
+    wal_name(0, segment, segment_size, wanted);
+    while (!found && list != NULL && (entry = readdir(list)) != NULL)
+        found = strlen(entry->d_name) == WAL_NAME_LEN - 1 &&
+                strcmp(entry->d_name + TIMELINE_LEN, wanted + TIMELINE_LEN) == 0;
+    if (list != NULL)
+        closedir(list);
+    return found;
+}
+
+bool slots_wal_exists(const char *data_dir, uint64_t lsn, uint64_t segment_size)
+{
+    char dir[PG_PATH_LEN + 16];
+
+    snprintf(dir, sizeof(dir), "%s/pg_wal", data_dir);
+    return segment_exists(dir, lsn / segment_size, segment_size);
+}
+
+static void look_run(struct job *job)
+{
+    struct wal_job *wal = (struct wal_job *)(void *)job;
+    unsigned most = (unsigned)(SLOT_WAL_FETCH / wal->segment_size);
+
+    while (wal->missing <= most && !segment_exists(wal->dir, wal->from + wal->missing, wal->segment_size))
+        wal->missing++;
+    if (wal->missing > most)
+        wal->missing = 0; /* too much, or there is no WAL at all: not for us */
+}
+
+static void temporary_path(const struct wal_job *wal, char ret[PG_PATH_LEN + 32])
+{
+    snprintf(ret, PG_PATH_LEN + 32, "%s/xlogtemp.pgquorum", wal->dir);
+}
+
+static void write_run(struct job *job)
+{
+    struct wal_job *wal = (struct wal_job *)(void *)job;
+    char path[PG_PATH_LEN + 32], whole[PG_PATH_LEN + 32];
+    int fd;
+
+    temporary_path(wal, path);
+    fd = group_access_open(path, O_WRONLY | (wal->at == 0 ? O_TRUNC : 0));
+    if (fd < 0 || pwrite(fd, wal->bytes, wal->len, (off_t)wal->at) != (ssize_t)wal->len)
+        job->err = ERR_IO;
+    if (job->err == 0 && wal->at + wal->len == wal->segment_size) {
+        snprintf(whole, sizeof(whole), "%s/%s", wal->dir, wal->name);
+        if (fsync(fd) != 0 || rename(path, whole) != 0)
+            job->err = ERR_IO;
+    }
+    if (job->err != 0)
+        errmsg_set(job->errmsg, "%s: %s", path, strerror(errno));
+    if (fd >= 0)
+        close(fd);
+    (void)directory_synced(wal->dir);
+}
+
+static struct wal_job *wal_job_new(const struct pg *pg, void (*run)(struct job *job))
+{
+    struct wal_job *wal = job_new(sizeof(*wal), run);
+
+    if (wal == NULL)
+        return NULL;
+    wal->job.close = wal_job_close;
+    wal->segment_size = pg->control.control.wal_segment_size;
+    snprintf(wal->dir, sizeof(wal->dir), "%.*s/pg_wal", PG_PATH_LEN - 16, pg->data_dir);
+    return wal;
+}
+
+/* ---- the sequence ---- */
+
+static void next_piece(struct pg *pg, int err)
+{
+    struct slots_wal *fetch = &pg->slots.wal;
+    char query[160];
+
+    if (err == 0 && fetch->at >= pg->control.control.wal_segment_size) {
+        fetch->at = 0;
+        fetch->segment++;
+    }
+    if (err != 0 || fetch->segment == fetch->nr) {
+        fetch->after(pg, err);
+        return;
+    }
+    snprintf(query, sizeof(query), "SELECT pg_read_binary_file('pg_wal/%s', %" PRIu64 ", %d, true)",
+             fetch->names[fetch->segment], fetch->at, PIECE);
+    op_sql_query(pg, query, PIECE_MS, fetch->piece);
+}
+
+static void got_piece(struct pg *pg, int err)
+{
+    struct slots_wal *fetch = &pg->slots.wal;
+    struct wal_job *wal = err == 0 ? wal_job_new(pg, write_run) : NULL;
+    unsigned char *bytes;
+    size_t len = 0;
+
+    if (wal == NULL) {
+        fetch->after(pg, err != 0 ? err : ERR_NOMEM);
+        return;
+    }
+    bytes = PQunescapeBytea((const unsigned char *)PQgetvalue(pg->op.res, 0, 0), &len);
+    if (bytes != NULL && len == PIECE)
+        wal->bytes = malloc(len);
+    if (wal->bytes == NULL) { /* the primary has removed it meanwhile */
+        PQfreemem(bytes);
+        free(wal);
+        fetch->after(pg, ERR_NOTFOUND);
+        return;
+    }
+    memcpy(wal->bytes, bytes, len);
+    PQfreemem(bytes);
+    wal->len = len;
+    wal->at = fetch->at;
+    memcpy(wal->name, fetch->names[fetch->segment], sizeof(wal->name));
+    fetch->at += len;
+    op_job(pg, &wal->job, next_piece);
+}
+
+static void got_names(struct pg *pg, int err)
+{
+    struct slots_wal *fetch = &pg->slots.wal;
+
+    fetch->nr = fetch->segment = 0;
+    fetch->at = 0;
+    fetch->piece = got_piece;
+    for (int i = 0; err == 0 && i < PQntuples(pg->op.res) && fetch->nr < SLOT_WAL_SEGMENTS; i++)
+        snprintf(fetch->names[fetch->nr++], sizeof(fetch->names[0]), "%s", PQgetvalue(pg->op.res, i, 0));
+    if (err == 0 && fetch->nr > 0)
+        log_info(pg->cfg.log, "fetching %u segment(s) of WAL that copied replication slots need", fetch->nr);
+    next_piece(pg, err);
+}
+
+static void looked(struct pg *pg, int err)
+{
+    struct wal_job *wal = (struct wal_job *)(void *)pg->op.done_job;
+    struct slots_wal *fetch = &pg->slots.wal;
+    const char *separator = "";
+    struct buf query;
+    char name[WAL_NAME_LEN];
+
+    if (err != 0 || wal->missing == 0) {
+        fetch->after(pg, err);
+        return;
+    }
+    buf_init(&query, 1 << 16);
+    buf_printf(&query, "SELECT f FROM pg_ls_dir('pg_wal', false, false) f WHERE length(f) = %d AND substr(f, 9) IN (",
+               WAL_NAME_LEN - 1);
+    for (unsigned i = 0; i < wal->missing; i++) {
+        wal_name(0, wal->from + i, wal->segment_size, name);
+        buf_printf(&query, "%s'%s'", separator, name + TIMELINE_LEN);
+        separator = ", ";
+    }
+    buf_printf(&query, ") ORDER BY substr(f, 9) DESC"); /* newest first: no hole is left behind an older one */
+    op_sql_query(pg, buf_cstr(&query), PIECE_MS, got_names);
+    buf_close(&query);
+}
+
+void seq_fetch_wal(struct pg *pg, uint64_t lsn, op_next after)
+{
+    struct wal_job *wal = wal_job_new(pg, look_run);
+
+    pg->slots.wal.after = after;
+    if (wal != NULL)
+        wal->from = lsn / wal->segment_size;
+    op_job(pg, wal != NULL ? &wal->job : NULL, looked);
+}

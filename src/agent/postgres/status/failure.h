@@ -1,0 +1,12 @@
+#ifndef PGQUORUM_FAILURE_H
+#define PGQUORUM_FAILURE_H
+
+#include "agent/postgres/pg_internal.h"
+
+/* Record why the postmaster exited during its start. */
+void failure_of_start(struct pg *pg, const char *errmsg);
+/* Before facts are delivered: record the error of an operation that has just ended, and clear an
+ * error that no longer applies. */
+void failure_update(struct pg *pg);
+
+#endif

@@ -1,0 +1,346 @@
+/* Role and WAL position of a running server whose status query fails, from pg_control, pg_wal and /proc.
+ *
+ * A standby may be complete and yet give no answer: it has no free connection, or cannot enable hot standby because a
+ * transaction with more than 64 subtransactions was open at its checkpoint. It takes part in an election with this
+ * position, and a signal promotes it. Nothing is written to its WAL before that. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+    POLL_MS = 500,
+    FAST_POLL_MS = 50,
+    CONTROL_MS = 5000,
+    SCAN_BYTES = 256 << 20,
+};
+
+struct inspect_job {
+    struct job job;
+    char data_dir[PG_PATH_LEN];
+    int postmaster;
+    struct controldata control;
+    struct wal_position end;
+    enum wal_end_result standby; /* WAL_END_FOUND: a standby whose WAL ends at `end` */
+    bool primary, incomplete;
+    struct procfs_sample receiver;
+    struct slot_want slots[SLOTS_MAX];
+    unsigned slots_nr;
+    bool syncs_slots; /* PostgreSQL keeps copies itself, and those have no marker file */
+    uint32_t copies_timeline;
+};
+
+static void timer_cb(uv_timer_t *timer);
+
+static bool absent(const char *dir, const char *name)
+{
+    char path[PG_PATH_LEN + 32];
+
+    snprintf(path, sizeof(path), "%s/%s", dir, name);
+    return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
+static bool runs(int pid)
+{
+    struct procfs_sample sample;
+
+    procfs_sample(pid, &sample);
+    return sample.state == 'R' || sample.state == 'S' || sample.state == 'D';
+}
+
+static struct wal_position control_end(const struct pg_control *control)
+{
+    struct wal_position position = {0};
+    bool exact;
+
+    control_position(control, &position.timeline, &position.lsn, &exact);
+    return position;
+}
+
+/* A slot's marker file holds "GENERATION TIMELINE". */
+static uint32_t copies_timeline(const struct inspect_job *inspect)
+{
+    uint32_t lowest = UINT32_MAX;
+
+    for (unsigned i = 0; i < inspect->slots_nr; i++) {
+        char path[PG_PATH_LEN + 2 * NAME_LEN], text[64];
+        uint32_t timeline = 0;
+        FILE *file;
+
+        snprintf(path, sizeof(path), "%s/pg_replslot/%.63s", inspect->data_dir, inspect->slots[i].name);
+        if (!inspect->slots[i].logical || access(path, F_OK) != 0)
+            continue;
+        snprintf(path + strlen(path), sizeof(path) - strlen(path), "/" SLOT_NOTE_FILE);
+        file = fopen(path, "re");
+        if (file == NULL && inspect->syncs_slots)
+            continue;
+        if (file != NULL) {
+            if (fgets(text, sizeof(text), file) != NULL)
+                timeline = (uint32_t)strtoul(text + strcspn(text, " "), NULL, 10);
+            fclose(file);
+        }
+        lowest = timeline < lowest ? timeline : lowest;
+    }
+    return lowest;
+}
+
+static void inspect_run(struct job *job)
+{
+    struct inspect_job *inspect = (struct inspect_job *)(void *)job;
+    const struct pg_control *control = &inspect->control.control;
+    int startup = procfs_auxiliary(inspect->postmaster, "startup");
+    char dir[PG_PATH_LEN + 16];
+
+    if (!runs(inspect->postmaster))
+        return;
+    if (absent(inspect->data_dir, "standby.signal")) {
+        inspect->primary = control->state == PG_CONTROL_IN_PRODUCTION && startup == 0;
+        return;
+    }
+    /* After a base backup or pg_rewind the data is inconsistent until the end of the backup is replayed. */
+    if (control->state != PG_CONTROL_IN_ARCHIVE_RECOVERY || inspect->control.in_backup || !runs(startup) ||
+        !absent(inspect->data_dir, "backup_label"))
+        return;
+    inspect->copies_timeline = copies_timeline(inspect);
+    procfs_sample(procfs_auxiliary(inspect->postmaster, "walreceiver"), &inspect->receiver);
+    snprintf(dir, sizeof(dir), "%s/pg_wal", inspect->data_dir);
+    inspect->standby = wal_end_find_through(dir, control->wal_segment_size, inspect->control.wal_block_size,
+                                            SCAN_BYTES, control_end(control), &inspect->end);
+    if (inspect->standby == WAL_END_UNKNOWN) { /* the chain of records tells old bytes from new ones */
+        inspect->end = (struct wal_position){.timeline = control->timeline, .lsn = control->checkpoint_lsn};
+        inspect->standby = wal_end_find_through(dir, control->wal_segment_size, inspect->control.wal_block_size,
+                                                UINT64_MAX, control_end(control), &inspect->end);
+    }
+    inspect->incomplete = inspect->standby == WAL_END_FOUND &&
+                          (inspect->end.lsn < control->min_recovery_lsn ||
+                           inspect->end.timeline < control->min_recovery_timeline);
+    if (inspect->incomplete)
+        inspect->standby = WAL_END_UNKNOWN;
+}
+
+/* Until a WAL receiver has run, SQL does not tell how much WAL a standby has, and it could not vote in a quorum. */
+static bool lacks_received_lsn(const struct pg *pg)
+{
+    return pg->facts.recovery && pg->facts.received_lsn == 0 && pg->sync_mode && pg->upstream_known &&
+           pg->upstream.name[0] == '\0' && !pg->config->tags.nostream && pg->facts.order == PG_ORDER_NONE;
+}
+
+static bool wanted(const struct pg *pg)
+{
+    enum query_failure failure = pg->file_status.failure;
+    const struct pg_facts *facts = &pg->facts;
+
+    if (failure == QUERY_ANSWERED)
+        return facts->run == PG_RUN_UP && lacks_received_lsn(pg);
+    if (facts->run == PG_RUN_UP) /* a primary that hangs must not look healthy */
+        return facts->recovery || failure != QUERY_TIMED_OUT;
+    if (facts->run != PG_RUN_STARTING)
+        return false;
+    return failure == QUERY_NO_SLOT ||
+           (failure == QUERY_REFUSED && facts->standby_signal && startup_idle(pg));
+}
+
+static void found_standby(struct pg *pg, const struct inspect_job *inspect)
+{
+    struct pg_facts *facts = &pg->facts;
+    uint64_t replayed_lsn = control_end(&inspect->control.control).lsn;
+    bool known = facts->run == PG_RUN_UP;
+
+    assert(!inspect->control.in_backup && inspect->end.lsn >= inspect->control.control.min_recovery_lsn);
+    facts->receiver_streaming =
+        inspect->receiver.pid != 0 && (facts->receiver_streaming || (known && inspect->end.lsn > facts->received_lsn) ||
+                                       strstr(inspect->receiver.title, " streaming ") != NULL);
+    if (!known || facts->replayed_lsn < replayed_lsn)
+        facts->replayed_lsn = replayed_lsn;
+    facts->received_lsn = inspect->end.lsn;
+    facts->copies_timeline = inspect->copies_timeline;
+    facts->flush_lsn = 0;
+    pg->file_status.closed = pg->file_status.failure == QUERY_REFUSED;
+    if (pg->file_status.closed && !known)
+        log_warning(pg->cfg.log, "the standby accepts no connections, probably because a transaction with more than 64 "
+                                 "subtransactions was open at its last checkpoint; it can still be promoted");
+    if (pg->file_status.closed)
+        snprintf(facts->problem, sizeof(facts->problem), "the standby does not accept connections yet");
+}
+
+static void found_primary(struct pg *pg)
+{
+    if (pg->facts.run != PG_RUN_UP)
+        pg->facts.flush_lsn = 0; /* not known without SQL */
+    pg->facts.receiver_streaming = pg->facts.archive_recovery = false;
+    pg->file_status.closed = false;
+}
+
+static void publish(struct pg *pg, const struct inspect_job *inspect)
+{
+    struct pg_facts *facts = &pg->facts;
+    bool started = facts->run == PG_RUN_STARTING;
+
+    if (inspect->primary)
+        found_primary(pg);
+    else
+        found_standby(pg, inspect);
+    facts->recovery = !inspect->primary;
+    facts->was_primary = inspect->primary;
+    if (facts->timeline < inspect->end.timeline)
+        facts->timeline = inspect->end.timeline;
+    facts->control.timeline = inspect->control.control.timeline;
+    facts->query_failing = true;
+    facts->files_ms = pg->file_status.began_ms;
+    pg_run_move(pg, PG_RUN_UP);
+    if (started)
+        settings_apply(pg);
+    history_check(pg);
+    pg_changed(pg);
+}
+
+static void schedule(struct pg *pg)
+{
+    struct file_status *status = &pg->file_status;
+    uint64_t due_ms = status->began_ms + (status->again ||
+                                                  pg->facts.order == PG_ORDER_PROMOTE
+                                              ? FAST_POLL_MS
+                                              : POLL_MS);
+    uint64_t now_ms = pg_now_ms(pg);
+
+    if (!pg->closing && !status->busy && wanted(pg))
+        uv_timer_start(&status->timer, timer_cb, due_ms > now_ms ? due_ms - now_ms : 0, 0);
+}
+
+static void finish(struct pg *pg)
+{
+    pg->file_status.busy = false;
+    schedule(pg);
+}
+
+/* The running inspection is about this server, and no answer by SQL has overtaken it. */
+static bool current(const struct pg *pg)
+{
+    return !pg->closing && pg->file_status.postmaster == pg->process.pid && wanted(pg) &&
+           (pg->file_status.failure == QUERY_ANSWERED || pg->facts.query_ms < pg->file_status.began_ms);
+}
+
+static void inspect_done(struct pg *pg, struct job *job)
+{
+    const struct inspect_job *inspect = (const struct inspect_job *)(void *)job;
+    struct file_status *status = &pg->file_status;
+
+    if (job->err == 0 && current(pg)) {
+        status->end = inspect->end;
+        if (inspect->incomplete && log_changed(&pg->monitor.said, pg_now_ms(pg), 0, "incomplete"))
+            log_info(pg->cfg.log, "the standby's WAL ends before its minimum recovery point: it cannot accept "
+                                  "connections or be promoted until it receives more");
+        status->again = status->again || inspect->standby == WAL_END_MORE;
+        if (status->failure == QUERY_ANSWERED) {
+            status->local_end_lsn = inspect->standby == WAL_END_FOUND ? inspect->end.lsn : 0;
+            monitor_refresh(pg);
+        } else if (inspect->standby == WAL_END_FOUND || (inspect->primary && status->failure != QUERY_REFUSED)) {
+            publish(pg, inspect);
+        }
+    }
+    finish(pg);
+}
+
+/* The latest record boundary known to be on the server's path. */
+static struct wal_position scan_start(const struct pg *pg, const struct pg_control *control)
+{
+    struct wal_position start = control_end(control);
+    const struct wal_position *last = &pg->file_status.end;
+
+    if (pg->facts.query_ms == 0) /* not known to be consistent: the WAL may end before the minimum recovery point */
+        start = (struct wal_position){.timeline = control->timeline, .lsn = control->checkpoint_lsn};
+    else if (pg->facts.run == PG_RUN_UP && pg->facts.timeline == start.timeline && pg->facts.replayed_lsn > start.lsn)
+        start.lsn = pg->facts.replayed_lsn;
+    return last->timeline >= start.timeline && last->lsn >= start.lsn ? *last : start;
+}
+
+static void control_cb(void *ctx, const struct child_result *result)
+{
+    struct pg *pg = ctx;
+    struct controldata control;
+    struct inspect_job *inspect = NULL;
+
+    pg->file_status.control = NULL;
+    /* pg_controldata warns, and still succeeds, when it has read the file in the middle of a write. */
+    if (current(pg) && result->err == 0 && strstr(result->output, "CRC") == NULL &&
+        strstr(result->errors, "CRC") == NULL && controldata_parse(result->output, &control, NULL) == 0)
+        inspect = job_new(sizeof(*inspect), inspect_run);
+    if (inspect == NULL) {
+        finish(pg);
+        return;
+    }
+    memcpy(inspect->data_dir, pg->data_dir, sizeof(inspect->data_dir));
+    inspect->postmaster = pg->process.pid;
+    inspect->control = control;
+    memcpy(inspect->slots, pg->slots.wanted, sizeof(inspect->slots));
+    inspect->slots_nr = pg->slots.wanted_nr;
+    inspect->syncs_slots = pg->major >= PG_SYNCS_SLOTS / 10000;
+    inspect->end = scan_start(pg, &control.control);
+    inspect->standby = WAL_END_UNKNOWN;
+    (void)job_submit(pg, &inspect->job, inspect_done);
+}
+
+static void timer_cb(uv_timer_t *timer)
+{
+    struct pg *pg = timer->data;
+    struct file_status *status = &pg->file_status;
+    char program[PG_PATH_LEN], errmsg[ERRMSG_LEN];
+    const char *argv[] = {program, pg->data_dir, NULL};
+    struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = CONTROL_MS};
+
+    if (!wanted(pg))
+        return;
+    status->busy = true;
+    status->again = false;
+    status->postmaster = pg->process.pid;
+    status->began_ms = pg_now_ms(pg);
+    pg_bin(pg, "pg_controldata", program);
+    if (child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &status->control, errmsg) != 0) {
+        status->control = NULL;
+        finish(pg);
+    }
+}
+
+void file_status_query_ended(struct pg *pg, enum query_failure failure)
+{
+    struct file_status *status = &pg->file_status;
+
+    /* One failure is normal at a crash or promotion, and starting a program then would delay the failover. */
+    if (failure != QUERY_ANSWERED && status->failure == QUERY_ANSWERED && !status->busy)
+        status->began_ms = pg_now_ms(pg);
+    status->failure = failure;
+    status->closed = status->closed && failure != QUERY_ANSWERED;
+    schedule(pg);
+}
+
+void file_status_refresh(struct pg *pg)
+{
+    pg->file_status.again = true;
+    schedule(pg);
+}
+
+void file_status_server_started(struct pg *pg)
+{
+    pg->facts.files_ms = pg->file_status.local_end_lsn = 0;
+    pg->file_status.end = (struct wal_position){0};
+    file_status_query_ended(pg, QUERY_ANSWERED);
+}
+
+int file_status_init(struct pg *pg)
+{
+    pg->file_status.timer.data = pg;
+    pg_handle_opened(pg);
+    return uv_timer_init(pg->loop, &pg->file_status.timer);
+}
+
+void file_status_close(struct pg *pg)
+{
+    if (pg->file_status.control != NULL)
+        child_cancel(pg->file_status.control);
+    uv_close((uv_handle_t *)&pg->file_status.timer, pg_handle_closed);
+}

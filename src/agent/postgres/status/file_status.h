@@ -1,0 +1,40 @@
+#ifndef PGQUORUM_FILE_STATUS_H
+#define PGQUORUM_FILE_STATUS_H
+
+#include "agent/postgres/wal/wal_end.h"
+
+#include <stdbool.h>
+#include <uv.h>
+
+struct pg;
+
+/* Why the last status query failed. */
+enum query_failure {
+    QUERY_ANSWERED,
+    QUERY_REFUSED, /* 57P03: the server starts, stops or recovers */
+    QUERY_NO_SLOT, /* 53300: too many connections */
+    QUERY_TIMED_OUT,
+    QUERY_OTHER,
+};
+
+struct file_status {
+    uv_timer_t timer;
+    enum query_failure failure;
+    bool closed; /* a consistent standby that refuses connections: a refusal is no sign of a restart */
+    bool busy, again;
+    struct child *control;
+    int postmaster;          /* that the running inspection is about, ... */
+    uint64_t began_ms;       /* ... and when it began */
+    uint64_t local_end_lsn;  /* stands in for pg_last_wal_receive_lsn() while that is NULL; 0 unknown */
+    struct wal_position end; /* read so far while this server runs */
+};
+
+int file_status_init(struct pg *pg);
+void file_status_server_started(struct pg *pg);
+/* The outcome of each status query. Inspections repeat for as long as it fails. */
+void file_status_query_ended(struct pg *pg, enum query_failure failure);
+/* Inspect as soon as possible, if the status query fails. */
+void file_status_refresh(struct pg *pg);
+void file_status_close(struct pg *pg);
+
+#endif

@@ -1,0 +1,233 @@
+/* The storage prober. On a primary: do the data directory and pg_wal (which may be another disk) still
+ * take a write and a sync, and does WAL that was inserted get flushed? A hanging disk blocks one thread of
+ * the pool and nothing else; that it hangs shows in the time of the last success. On every node, without
+ * writing: how much space is left on them? */
+
+#include "agent/postgres/io/group_access.h"
+#include "agent/postgres/pg_internal.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+enum {
+    PROBE_MS = 2000, /* each wakes a thread and the disk, on an idle primary too */
+    SPACE_MS = 10000, /* a standby only looks for space */
+    PROBE_LATE_MS = 1500,
+    /* Less than this may wait in the buffers for ever: the WAL writer flushes whole pages only,
+     * unless a commit asks for more (XLogBackgroundFlush). */
+    WAL_WAITS = 2 * 8192,
+};
+
+/* Full is less than two WAL segments: PostgreSQL can still be stopped in order. Low is a twentieth of the disk,
+ * at most this. */
+static const uint64_t space_full_min = UINT64_C(32) << 20, space_low_max = UINT64_C(10) << 30;
+
+struct probe_job {
+    struct job job;
+    char data_dir[PG_PATH_LEN];
+    bool write;
+    uint64_t stamp;
+    uint64_t space, disk; /* bytes: the smaller of two when pg_wal is a disk of its own; disk 0: not known */
+};
+
+static void probe_space(struct probe_job *probe, const char *path)
+{
+    struct statvfs fs;
+
+    if (statvfs(path, &fs) != 0 || fs.f_blocks == 0)
+        return;
+    if (probe->disk != 0 && (uint64_t)fs.f_bavail * fs.f_frsize >= probe->space)
+        return;
+    probe->space = (uint64_t)fs.f_bavail * fs.f_frsize;
+    probe->disk = (uint64_t)fs.f_blocks * fs.f_frsize;
+}
+
+static int probe_write(struct job *job, const char *path, uint64_t stamp)
+{
+    int fd = group_access_open(path, O_WRONLY);
+
+    if (fd < 0 || pwrite(fd, &stamp, sizeof(stamp), 0) != (ssize_t)sizeof(stamp) ||
+        fdatasync(fd) != 0) {
+        job->err = errno == ENOSPC ? ERR_NOSPACE : ERR_IO;
+        errmsg_set(job->errmsg, "%s: %s", path, strerror(errno));
+    }
+    if (fd >= 0)
+        close(fd);
+    return job->err;
+}
+
+static void probe_run(struct job *job)
+{
+    struct probe_job *probe = (struct probe_job *)(void *)job;
+    char path[PG_PATH_LEN + 32];
+    struct stat data, wal;
+
+    probe_space(probe, probe->data_dir);
+    snprintf(path, sizeof(path), "%s/pg_wal", probe->data_dir);
+    probe_space(probe, path);
+    if (!probe->write)
+        return;
+    snprintf(path, sizeof(path), "%s/pgquorum.probe", probe->data_dir);
+    if (probe_write(job, path, probe->stamp) != 0)
+        return;
+    snprintf(path, sizeof(path), "%s/pg_wal", probe->data_dir);
+    if (stat(probe->data_dir, &data) != 0 || stat(path, &wal) != 0 || data.st_dev == wal.st_dev)
+        return;
+    snprintf(path, sizeof(path), "%s/pg_wal/pgquorum.probe", probe->data_dir);
+    probe_write(job, path, probe->stamp);
+}
+
+static void judge(struct pg *pg, const char *why)
+{
+    struct probe *probe = &pg->probe;
+    uint64_t now_ms = pg_now_ms(pg);
+    bool late = probe->running && now_ms - probe->began_ms > PROBE_LATE_MS;
+    bool wal_late = probe->wal_stuck && now_ms - probe->wal_ms > PROBE_LATE_MS;
+    bool ok = !probe->failed && !late && !wal_late;
+
+    if (!probe->wanted)
+        return;
+    pg->facts.storage_ms = probe->disk_ms;
+    if (wal_late && probe->wal_ms < probe->disk_ms)
+        pg->facts.storage_ms = probe->wal_ms;
+    if (pg->facts.storage_ok == ok)
+        return;
+    pg->facts.storage_ok = ok;
+    if (ok)
+        log_info(pg->cfg.log, "the storage of the data directory answers again");
+    else
+        log_error(pg->cfg.log, "the storage of the data directory fails: %s",
+                  probe->failed ? why
+                  : late        ? "a write does not come back"
+                                : "WAL is inserted and not flushed");
+    pg_changed(pg);
+}
+
+/* Each state ends a little later than it begins, so that it is said once. */
+static void judge_space(struct pg *pg, const struct probe_job *probe)
+{
+    struct pg_facts *facts = &pg->facts;
+    uint64_t low = probe->disk / 20 < space_low_max ? probe->disk / 20 : space_low_max;
+    uint64_t segments = 2 * (uint64_t)pg->control.control.wal_segment_size;
+    uint64_t space_full = segments > space_full_min ? segments : space_full_min;
+    bool is_full = probe->space < (facts->disk_full ? 2 * space_full : space_full);
+    bool is_low = is_full || probe->space < (facts->disk_low ? low + low / 4 : low);
+
+    if (probe->disk == 0 || (is_full == facts->disk_full && is_low == facts->disk_low))
+        return;
+    if (is_full && !facts->disk_full)
+        log_error(pg->cfg.log,
+                  "only %" PRIu64 " MB are left on the disk of PostgreSQL's data or WAL: it cannot go on "
+                  "writing for long; free some space",
+                  probe->space >> 20);
+    else if (is_low && !facts->disk_low)
+        log_warning(pg->cfg.log,
+                    "only %" PRIu64 " of %" PRIu64 " MB are left on the disk of PostgreSQL's data or WAL: "
+                    "free some space before it is full",
+                    probe->space >> 20, probe->disk >> 20);
+    else if (!is_low)
+        log_info(pg->cfg.log, "the disk of PostgreSQL's data and WAL has space again");
+    facts->disk_full = is_full;
+    facts->disk_low = is_low;
+    pg_changed(pg);
+}
+
+static void probe_done(struct pg *pg, struct job *job)
+{
+    const struct probe_job *done = (const struct probe_job *)(void *)job;
+    struct probe *probe = &pg->probe;
+
+    probe->running = false;
+    if (pg->closing)
+        return;
+    judge_space(pg, done);
+    if (!done->write)
+        return;
+    probe->failed = job->err != 0;
+    if (!probe->failed)
+        probe->disk_ms = pg_now_ms(pg);
+    judge(pg, job->errmsg);
+}
+
+/* Unflushed WAL alone proves nothing: without a synchronous commit it stays in the buffers until the WAL writer wakes, which
+ * may take 25 times wal_writer_delay. */
+void probe_wal(struct pg *pg, uint64_t insert_lsn, uint64_t blocked_lsn)
+{
+    struct probe *probe = &pg->probe;
+    uint64_t flush_lsn = pg->facts.flush_lsn;
+
+    probe->wal_pending = insert_lsn > flush_lsn + WAL_WAITS && flush_lsn == probe->wal_flush;
+    probe->wal_stuck = probe->wal_pending && blocked_lsn != 0 && blocked_lsn == probe->wal_blocked;
+    probe->wal_flush = flush_lsn;
+    probe->wal_blocked = blocked_lsn;
+    if (!probe->wal_stuck)
+        probe->wal_ms = pg_now_ms(pg);
+}
+
+static void timer_cb(uv_timer_t *timer)
+{
+    struct pg *pg = timer->data;
+    struct probe *probe = &pg->probe;
+    struct probe_job *job;
+
+    /* Whether WAL gets stuck is known only while the server answers: silence of its own is not
+     * judged. */
+    if (pg->facts.run != PG_RUN_UP || pg->facts.recovery || pg->facts.query_failing)
+        probe->wal_stuck = false;
+    else if (probe->wal_pending)
+        monitor_refresh(pg); /* the verdict must not wait for loop_wait */
+    judge(pg, "");
+    if (probe->running || pg->facts.data != PG_DATA_USED)
+        return;
+    job = job_new(sizeof(*job), probe_run);
+    if (job == NULL)
+        return;
+    snprintf(job->data_dir, sizeof(job->data_dir), "%s", pg->data_dir);
+    job->write = probe->wanted;
+    job->stamp = probe->began_ms = pg_now_ms(pg);
+    probe->running = job_submit(pg, &job->job, probe_done) == 0;
+}
+
+void probe_want(struct pg *pg, bool on)
+{
+    struct probe *probe = &pg->probe;
+
+    if (probe->wanted == on || pg->closing)
+        return;
+    probe->wanted = on;
+    if (on) {
+        probe->failed = probe->wal_stuck = false;
+        probe->disk_ms = pg->facts.storage_ms = pg_now_ms(pg);
+        uv_timer_start(&probe->timer, timer_cb, 0, PROBE_MS);
+    } else {
+        uv_timer_start(&probe->timer, timer_cb, SPACE_MS, SPACE_MS);
+        if (!pg->facts.storage_ok) {
+            pg->facts.storage_ok = true;
+            pg_changed(pg);
+        }
+    }
+}
+
+int probe_init(struct pg *pg)
+{
+    int rv = uv_timer_init(pg->loop, &pg->probe.timer);
+
+    pg->probe.timer.data = pg;
+    if (rv == 0)
+        uv_timer_start(&pg->probe.timer, timer_cb, PROBE_MS, SPACE_MS);
+    pg_handle_opened(pg);
+    return rv;
+}
+
+void probe_close(struct pg *pg)
+{
+    uv_close((uv_handle_t *)&pg->probe.timer, pg_handle_closed);
+}

@@ -1,0 +1,340 @@
+/* Captures what PostgreSQL logs during a start, to quote the cause if the start fails.
+ *
+ * The postmaster can outlive the agent, so its stderr must not depend on the agent. It goes through
+ * tee(1), which writes to the agent's stderr and, until the server is up, to a pipe that the agent
+ * reads. tee exits with the last process of the server.
+ *
+ * Once the logging collector runs, messages go to the file that current_logfiles names. The collector
+ * keeps the original stderr open, so the end of the pipe also shows that the file is complete. */
+
+#include "start_log.h"
+
+#include "agent/postgres/conf/conf_messages.h"
+#include "failure.h"
+#include "pgquorum/server_log.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { TAIL_BYTES = 1 << 16,
+       PIPE_BYTES = 1 << 20,
+       STEP_MS = 500 };
+
+struct log_position {
+    ino_t inode;
+    off_t size;
+};
+
+struct log_job {
+    struct job job;
+    char data_dir[PG_PATH_LEN];
+    struct log_position from, end;
+    char text[TAIL_BYTES + 1];
+};
+
+struct start_log {
+    struct pg *pg;
+    op_next after;
+    struct log_position position; /* of the collector's file before the start */
+    uv_pipe_t pipe;
+    uv_timer_t timer;
+    unsigned handles;
+    bool reading;
+    const struct job *job;       /* reads the collector's file */
+    void (*done)(struct pg *pg); /* set once the postmaster has exited */
+    struct buf text;
+    char chunk[4096];
+};
+
+/* ---- the collector's file, in the thread pool ---- */
+
+/* Each line of current_logfiles is "FORMAT PATH". */
+static int open_collector_file(const char *data_dir)
+{
+    char line[PG_PATH_LEN] = "", path[2 * PG_PATH_LEN];
+    const char *name;
+
+    snprintf(path, sizeof(path), "%s/current_logfiles", data_dir);
+    if (!file_head(path, line, sizeof(line)))
+        return -1;
+    line[strcspn(line, "\n")] = '\0';
+    name = strchr(line, ' ');
+    if (name == NULL)
+        return -1;
+    snprintf(path, sizeof(path), "%s/%s", name[1] == '/' ? "" : data_dir, name + 1);
+    /* Opening a FIFO would take lines from its reader. */
+    struct stat file;
+    return stat(path, &file) == 0 && S_ISREG(file.st_mode) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+}
+
+static void log_job_run(struct job *job)
+{
+    struct log_job *log = (struct log_job *)(void *)job;
+    int fd = open_collector_file(log->data_dir);
+    struct stat file;
+
+    if (fd < 0)
+        return;
+    if (fstat(fd, &file) == 0) {
+        bool appended = file.st_ino == log->from.inode && file.st_size >= log->from.size;
+        off_t from = appended ? log->from.size : 0;
+        ssize_t len;
+
+        if (file.st_size - from > TAIL_BYTES)
+            from = file.st_size - TAIL_BYTES;
+        len = pread(fd, log->text, TAIL_BYTES, from);
+        for (ssize_t i = 0; i < len; i++) {
+            if (log->text[i] == '\0') /* left by a power cut */
+                log->text[i] = '\n';
+        }
+        log->end = (struct log_position){.inode = file.st_ino, .size = file.st_size};
+    }
+    close(fd);
+}
+
+static struct job *log_job_new(const struct start_log *log)
+{
+    struct log_job *job = job_new(sizeof(*job), log_job_run);
+
+    if (job == NULL)
+        return NULL;
+    snprintf(job->data_dir, sizeof(job->data_dir), "%s", log->pg->data_dir);
+    job->from = log->position;
+    return &job->job;
+}
+
+/* ---- after the postmaster has exited ---- */
+
+static void report(struct start_log *log, const char *collector_text)
+{
+    struct pg *pg = log->pg;
+    void (*done)(struct pg * pg) = log->done;
+    char fatal[REASON_LEN], errmsg[ERRMSG_LEN];
+    bool found = server_log_fatal(collector_text, pg->process.pid, fatal) ||
+                 server_log_fatal(buf_cstr(&log->text), pg->process.pid, fatal) ||
+                 conf_contradiction(buf_cstr(&log->text), fatal);
+    bool suspect = found && conf_may_be_cause(collector_text, fatal) && conf_may_be_cause(buf_cstr(&log->text), fatal);
+
+    fallback_start_failed(pg, suspect ? fatal : "");
+    errmsg_set(errmsg, "PostgreSQL did not start: %s", found ? fatal : "see its log");
+    failure_of_start(pg, errmsg);
+    if (pg->op.until == NULL) /* no operation waits for this start and would log its failure */
+        log_error(pg->cfg.log, "%s", pg->facts.failure);
+    start_log_close(pg);
+    done(pg);
+}
+
+static void file_read_cb(struct pg *pg, struct job *job)
+{
+    if (pg->start_log != NULL && pg->start_log->job == job)
+        report(pg->start_log, ((const struct log_job *)(void *)job)->text);
+}
+
+static void file_timeout_cb(uv_timer_t *timer)
+{
+    report(timer->data, "");
+}
+
+static void drained_cb(uv_timer_t *timer)
+{
+    struct start_log *log = timer->data;
+    struct job *job = log_job_new(log);
+
+    uv_read_stop((uv_stream_t *)&log->pipe);
+    log->job = job;
+    if (job != NULL)
+        job_submit(log->pg, job, file_read_cb);
+    uv_timer_start(timer, file_timeout_cb, STEP_MS, 0);
+}
+
+bool start_log_collect(struct pg *pg, void (*done)(struct pg *pg))
+{
+    struct start_log *log = pg->start_log;
+
+    if (log == NULL || pg->facts.adopted)
+        return false;
+    log->done = done;
+    uv_timer_start(&log->timer, drained_cb, log->reading ? STEP_MS : 0, 0);
+    return true;
+}
+
+/* ---- stderr ---- */
+
+static void alloc_cb(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
+{
+    struct start_log *log = handle->data;
+
+    (void)suggested;
+    *ret = uv_buf_init(log->chunk, sizeof(log->chunk));
+}
+
+static void read_cb(uv_stream_t *stream, ssize_t len, const uv_buf_t *chunk)
+{
+    struct start_log *log = stream->data;
+
+    if (len >= 0) {
+        buf_append(&log->text, chunk->base, (size_t)len);
+        if (log->text.len > TAIL_BYTES)
+            buf_consume(&log->text, log->text.len - TAIL_BYTES);
+        return;
+    }
+    uv_read_stop(stream);
+    log->reading = false;
+    if (log->done != NULL)
+        uv_timer_start(&log->timer, drained_cb, 0, 0);
+}
+
+static void shell_closed_cb(uv_handle_t *handle)
+{
+    pg_handle_closed(handle);
+    free(handle);
+}
+
+static void shell_exit_cb(uv_process_t *shell, int64_t status, int signal)
+{
+    (void)status;
+    (void)signal;
+    uv_close((uv_handle_t *)shell, shell_closed_cb);
+}
+
+/* The shell exits at once. With SIGPIPE ignored, tee goes on after the agent has closed `copy`. The
+ * other signals are ignored so that the messages of a shutdown still reach the log.
+ * After a write error, such as a full disk, tee exits and cat takes over: the pipe must keep its
+ * reader, or an archive_command that prints would fail. */
+static bool tee_start(struct pg *pg, int input, int copy)
+{
+    static char script[] = "trap '' PIPE HUP INT TERM;"
+                           " (tee /proc/self/fd/3; exec 3>&-; until cat; do sleep 0.1; done) <&4 &";
+    static char name[] = "sh", option[] = "-c", path[] = "PATH=/usr/bin:/bin";
+    char *argv[] = {name, option, script, NULL}, *env[] = {path, NULL};
+    uv_stdio_container_t stdio[] = {
+        {.flags = UV_IGNORE},
+        {.flags = UV_INHERIT_FD, .data.fd = STDERR_FILENO},
+        {.flags = UV_IGNORE},
+        {.flags = UV_INHERIT_FD, .data.fd = copy},
+        {.flags = UV_INHERIT_FD, .data.fd = input},
+    };
+    uv_process_options_t options = {
+        .exit_cb = shell_exit_cb,
+        .file = "/bin/sh",
+        .args = argv,
+        .env = env,
+        .cwd = "/",
+        .flags = UV_PROCESS_DETACHED,
+        .stdio_count = sizeof(stdio) / sizeof(stdio[0]),
+        .stdio = stdio,
+    };
+    uv_process_t *shell;
+
+    if (access("/usr/bin/tee", X_OK) != 0 && access("/bin/tee", X_OK) != 0)
+        return false;
+    shell = calloc(1, sizeof(*shell));
+    if (shell == NULL)
+        return false;
+    shell->data = pg;
+    pg_handle_opened(pg);
+    child_close_fds();
+    if (uv_spawn(pg->loop, shell, &options) == 0)
+        return true;
+    uv_close((uv_handle_t *)shell, shell_closed_cb);
+    return false;
+}
+
+/* Returns the write end of the pipe that the agent reads, or -1. */
+static int copy_open(struct start_log *log)
+{
+    int ends[2];
+
+    if (pipe2(ends, O_CLOEXEC) != 0)
+        return -1;
+    if (uv_pipe_open(&log->pipe, ends[0]) != 0) {
+        close(ends[0]);
+        close(ends[1]);
+        return -1;
+    }
+    (void)fcntl(ends[0], F_SETPIPE_SZ, PIPE_BYTES); /* a stalled agent should not stall the server */
+    log->reading = uv_read_start((uv_stream_t *)&log->pipe, alloc_cb, read_cb) == 0;
+    return ends[1];
+}
+
+int start_log_open(struct pg *pg)
+{
+    int copy = pg->start_log != NULL ? copy_open(pg->start_log) : -1;
+    int ends[2], output = -1;
+
+    if (copy < 0)
+        return -1;
+    if (pipe2(ends, O_CLOEXEC) == 0) {
+        if (tee_start(pg, ends[0], copy))
+            output = ends[1];
+        else
+            close(ends[1]);
+        close(ends[0]);
+    }
+    close(copy);
+    return output;
+}
+
+/* ---- lifetime ---- */
+
+static void position_read(struct pg *pg, int err)
+{
+    if (err == 0)
+        pg->start_log->position = ((const struct log_job *)(void *)pg->op.done_job)->end;
+    pg->start_log->after(pg, err);
+}
+
+void seq_start_log(struct pg *pg, op_next after)
+{
+    struct start_log *log = calloc(1, sizeof(*log));
+
+    start_log_close(pg);
+    if (log == NULL) {
+        op_job(pg, NULL, after);
+        return;
+    }
+    log->pg = pg;
+    log->after = after;
+    buf_init(&log->text, (size_t)2 * TAIL_BYTES);
+    uv_pipe_init(pg->loop, &log->pipe, 0);
+    uv_timer_init(pg->loop, &log->timer);
+    log->pipe.data = log->timer.data = log;
+    log->handles = 2;
+    pg_handle_opened(pg);
+    pg->start_log = log;
+    op_job(pg, log_job_new(log), position_read);
+}
+
+void start_log_run_changed(struct pg *pg)
+{
+    bool collecting = pg->start_log != NULL && pg->start_log->done != NULL;
+
+    if (pg->facts.run == PG_RUN_NONE || (pg->facts.run != PG_RUN_STARTING && !collecting))
+        start_log_close(pg);
+}
+
+static void closed_cb(uv_handle_t *handle)
+{
+    struct start_log *log = handle->data;
+
+    if (--log->handles > 0)
+        return;
+    log->pg->open_handles--;
+    buf_close(&log->text);
+    free(log);
+}
+
+void start_log_close(struct pg *pg)
+{
+    struct start_log *log = pg->start_log;
+
+    if (log == NULL)
+        return;
+    pg->start_log = NULL;
+    uv_close((uv_handle_t *)&log->pipe, closed_cb);
+    uv_close((uv_handle_t *)&log->timer, closed_cb);
+}

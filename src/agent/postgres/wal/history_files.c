@@ -1,0 +1,375 @@
+/* Keeps the history files in pg_wal complete and, wherever their content is known, genuine (docs/timelines.md).
+ *
+ * A WAL receiver asks its upstream for the file of every ID between their timelines, and fails for good if one is
+ * missing. So every ID below the newest timeline has a file: an ancestor's is cut from the newest file, a skipped
+ * timeline's is rebuilt from its origin, and a placeholder stands in for the rest. A genuine file is never replaced.
+ *
+ * Above the newest timeline there are only placeholders, because PostgreSQL would follow a genuine file. It refuses to
+ * start as a standby with those, and does not fetch a file that it seems to have, so they are removed before each start
+ * and whenever a standby cannot follow. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { RETRY_MS = 10000,
+       TEXT_MAX = 1 << 20,
+       FILE_PATH_LEN = PG_PATH_LEN + 64 };
+
+struct sweep {
+    struct job job;
+    char dir[PG_PATH_LEN + 16];
+    struct timeline_wants wants;
+    unsigned major, promotions;
+    bool prepare; /* remove placeholders above the newest timeline */
+    bool stopped; /* the first sweep without a server since the last promotion */
+    bool always;  /* PostgreSQL archives the files that it receives */
+    /* results */
+    struct timeline_origin newest;
+    struct history_list list; /* .timeline is given; 0: no list */
+    struct timeline_facts facts;
+};
+
+/* ---- single files ---- */
+
+void history_name(uint32_t id, char ret[HISTORY_NAME_LEN])
+{
+    snprintf(ret, HISTORY_NAME_LEN, "%08" PRIX32 ".history", id);
+}
+
+static void file_path(const char *dir, uint32_t id, char ret[FILE_PATH_LEN])
+{
+    snprintf(ret, FILE_PATH_LEN, "%s/%08" PRIX32 ".history", dir, id);
+}
+
+/* The ID in a history file's name, 0 for any other name. */
+static uint32_t name_id(const char *name)
+{
+    size_t digits = strspn(name, "0123456789ABCDEF");
+
+    return digits == 8 && strcmp(name + digits, ".history") == 0 ? (uint32_t)strtoul(name, NULL, 16) : 0;
+}
+
+char *history_file_read(const char *dir, uint32_t id)
+{
+    char path[FILE_PATH_LEN];
+    size_t len;
+
+    file_path(dir, id, path);
+    return file_read(path, &len);
+}
+
+/* Readable by the group if pg_wal is. */
+static int file_mode(const char *dir)
+{
+    struct stat info;
+
+    return stat(dir, &info) == 0 && (info.st_mode & S_IRGRP) != 0 ? 0640 : 0600;
+}
+
+int history_file_write(struct job *job, const char *dir, uint32_t id, const char *text)
+{
+    char path[FILE_PATH_LEN];
+
+    file_path(dir, id, path);
+    return write_atomically(job, path, text, file_mode(dir), true);
+}
+
+/* An interrupted write leaves the beginning of a comment, which means the same. */
+int history_file_placeholder(struct job *job, const char *dir, uint32_t id)
+{
+    char path[FILE_PATH_LEN];
+    size_t len = strlen(history_placeholder);
+    int mode = file_mode(dir), fd;
+
+    file_path(dir, id, path);
+    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+    if (fd < 0)
+        return errno == EEXIST ? 0 : file_failed(job, "create", path);
+    if (fchmod(fd, (mode_t)mode) != 0 || write(fd, history_placeholder, len) != (ssize_t)len || fsync(fd) != 0)
+        file_failed(job, "write", path);
+    close(fd);
+    return job->err;
+}
+
+/* A file that cannot be read counts as genuine, so that it is left alone. A missing one counts as a placeholder. */
+static enum history_kind file_kind(const char *dir, uint32_t id)
+{
+    char *text = history_file_read(dir, id);
+    enum history_kind kind = errno == ENOENT ? HISTORY_PLACEHOLDER : HISTORY_GENUINE;
+
+    if (text != NULL)
+        kind = history_text_kind(text);
+    free(text);
+    return kind;
+}
+
+/* ---- the sweep, in the pool ---- */
+
+/* Take a file out of the queue of PostgreSQL's archiver. That retries a refused file for ever, and archives nothing
+ * else meanwhile; history_archive.c does not. */
+static void withdraw(const struct sweep *s, uint32_t id)
+{
+    char ready[FILE_PATH_LEN], done[FILE_PATH_LEN];
+
+    snprintf(ready, sizeof(ready), "%s/archive_status/%08" PRIX32 ".history.ready", s->dir, id);
+    snprintf(done, sizeof(done), "%s/archive_status/%08" PRIX32 ".history.done", s->dir, id);
+    (void)rename(ready, done);
+}
+
+/* With archive_mode = always, PostgreSQL archives a placeholder that it streams, but not one that it finds here. */
+static bool shielded(const struct sweep *s, uint32_t id)
+{
+    return s->always && id > s->wants.skip_after && id < s->wants.skip_before &&
+           s->wants.skip_before - s->wants.skip_after <= HISTORY_PLACEHOLDERS_MAX;
+}
+
+/* Find the newest timeline, or remove the placeholders above it. */
+static int walk(struct sweep *s, bool remove)
+{
+    char path[FILE_PATH_LEN];
+    const struct dirent *entry;
+    DIR *list = opendir(s->dir);
+
+    if (list == NULL)
+        return file_failed(&s->job, "read", s->dir);
+    while (s->job.err == 0 && (entry = readdir(list)) != NULL) {
+        uint32_t id = name_id(entry->d_name);
+
+        if (id <= s->newest.id)
+            continue;
+        file_path(s->dir, id, path);
+        if (file_kind(s->dir, id) != HISTORY_PLACEHOLDER) {
+            s->newest.id = remove ? s->newest.id : id;
+        } else if (remove && !shielded(s, id)) {
+            withdraw(s, id);
+            if (unlink(path) != 0 && errno != ENOENT)
+                file_failed(&s->job, "remove", path);
+        }
+    }
+    closedir(list);
+    return s->job.err;
+}
+
+static uint32_t lowest_id(uint32_t top)
+{
+    return top > HISTORY_PLACEHOLDERS_MAX + 2 ? top - HISTORY_PLACEHOLDERS_MAX : 2;
+}
+
+/* Downwards, so that a running standby, which counts upwards, finds either no new file or the newest one. */
+static void fill(struct sweep *s, char *newest_text)
+{
+    for (uint32_t id = s->newest.id - 1; id >= lowest_id(s->newest.id) && s->job.err == 0; id--) {
+        size_t len;
+
+        if (file_kind(s->dir, id) == HISTORY_GENUINE)
+            continue;
+        withdraw(s, id);
+        if (history_text_ancestor(newest_text, id, &len) && len > 0) {
+            newest_text[len] = '\0'; /* the lower IDs need no more of it */
+            history_file_write(&s->job, s->dir, id, newest_text);
+        } else {
+            history_file_placeholder(&s->job, s->dir, id);
+        }
+    }
+}
+
+static bool build(const struct sweep *s, const struct timeline_origin *origin, struct buf *out)
+{
+    char *parent_text = origin->parent > 1 ? history_file_read(s->dir, origin->parent) : NULL;
+    bool built = history_text_build(origin, parent_text, s->major, out);
+
+    free(parent_text);
+    return built;
+}
+
+/* Upwards, since each file is built from its parent's. */
+static void rebuild(struct sweep *s)
+{
+    struct buf text;
+
+    buf_init(&text, TEXT_MAX);
+    for (uint32_t id = lowest_id(s->newest.id); id < s->newest.id && s->job.err == 0; id++) {
+        const struct timeline_origin *origin = timeline_origin_find(s->wants.origins, s->wants.origins_nr, id);
+
+        buf_clear(&text);
+        if (origin != NULL && file_kind(s->dir, id) != HISTORY_GENUINE && build(s, origin, &text))
+            history_file_write(&s->job, s->dir, id, buf_cstr(&text));
+    }
+    buf_close(&text);
+}
+
+/* The origin of the newest timeline, if another node could rebuild the file from it. */
+static void describe_newest(struct sweep *s, const char *text)
+{
+    struct timeline_origin origin = {.id = s->newest.id};
+    struct buf built;
+
+    buf_init(&built, TEXT_MAX);
+    if (history_text_origin(text, &origin) && build(s, &origin, &built) && strcmp(buf_cstr(&built), text) == 0)
+        s->newest = origin;
+    buf_close(&built);
+}
+
+static enum history_content content_of(const struct sweep *s, uint32_t id, bool ancestor)
+{
+    const struct timeline_origin *origin = timeline_origin_find(s->wants.origins, s->wants.origins_nr, id);
+    enum history_kind kind = file_kind(s->dir, id);
+
+    if (kind == HISTORY_GENUINE)
+        return CONTENT_GENUINE;
+    return kind == HISTORY_PLACEHOLDER && !ancestor && origin != NULL && origin->parent == 0 ? CONTENT_UNUSED
+                                                                                             : CONTENT_UNKNOWN;
+}
+
+static void make_list(struct sweep *s)
+{
+    uint32_t timeline = s->list.timeline;
+    char *text = history_file_read(s->dir, timeline);
+    unsigned ancestors = 0;
+    size_t len;
+
+    s->facts.timeline = timeline;
+    for (uint32_t id = timeline - 1; text != NULL && id >= lowest_id(timeline); id--) {
+        bool ancestor = history_text_ancestor(text, id, &len);
+
+        if (!ancestor && s->facts.skipped_nr++ < TIMELINES_LISTED)
+            s->facts.skipped[s->facts.skipped_nr - 1] = id;
+        if (s->list.n == TIMELINES_LISTED || (ancestor && ancestors++ >= HISTORY_RECENT_ANCESTORS))
+            continue;
+        if (s->always && !ancestor) /* the archive may hold a placeholder for it */
+            withdraw(s, id);
+        s->list.files[s->list.n++] = (struct history_file){id, content_of(s, id, ancestor), ancestor};
+    }
+    free(text);
+}
+
+static void sweep_run(struct job *job)
+{
+    struct sweep *s = (struct sweep *)(void *)job;
+    char *text;
+
+    s->newest.id = 1;
+    if (walk(s, false) != 0 || (s->prepare && walk(s, true) != 0))
+        return;
+    for (uint32_t id = s->wants.skip_before - 1; id > s->newest.id && shielded(s, id) && job->err == 0; id--)
+        history_file_placeholder(job, s->dir, id);
+    text = s->newest.id > 1 ? history_file_read(s->dir, s->newest.id) : NULL;
+    if (text != NULL) {
+        describe_newest(s, text);
+        fill(s, text);
+        rebuild(s);
+    }
+    free(text);
+    if (s->list.timeline != 0)
+        make_list(s);
+}
+
+/* ---- on the loop ---- */
+
+static void sweep_done(struct pg *pg, struct job *job)
+{
+    struct sweep *s = (struct sweep *)(void *)job;
+    struct history_files *h = &pg->history_files;
+    struct timeline_facts *facts = &pg->facts.timelines;
+
+    h->jobs--;
+    if (job->err != 0) {
+        log_warning(pg->cfg.log, "timeline history files: %s", job->errmsg);
+        h->due = true;
+        h->retry_ms = pg_now_ms(pg) + RETRY_MS;
+        return;
+    }
+    if (s->stopped && s->promotions == h->promotions)
+        facts->stopped = s->newest;
+    if (s->list.timeline != 0) {
+        facts->timeline = s->facts.timeline;
+        facts->skipped_nr = s->facts.skipped_nr;
+        memcpy(facts->skipped, s->facts.skipped, sizeof(facts->skipped));
+        h->list = s->list;
+    }
+    pg_changed(pg);
+    history_files_check(pg);
+}
+
+static void sweep_submit(struct pg *pg, bool prepare)
+{
+    struct history_files *h = &pg->history_files;
+    struct sweep *s = job_new(sizeof(*s), sweep_run);
+
+    if (s == NULL)
+        return;
+    snprintf(s->dir, sizeof(s->dir), "%s/pg_wal", pg->data_dir);
+    s->job.in_turn = true;
+    s->wants = h->wants;
+    s->major = pg->major;
+    s->promotions = h->promotions;
+    s->prepare = prepare;
+    s->always = pg->process.pid != 0 && pg->archive.mode == ARCHIVE_ALWAYS;
+    s->stopped = pg->process.pid == 0 && !h->stop_seen;
+    h->stop_seen = h->stop_seen || s->stopped;
+    h->due = prepare;
+    if (!prepare)
+        s->list.timeline = h->timeline = pg->facts.timeline;
+    h->jobs++;
+    job_submit(pg, &s->job, sweep_done);
+}
+
+void history_files_prepare(struct pg *pg)
+{
+    sweep_submit(pg, true);
+}
+
+/* While a promotion is under way, timelines.c owns the files. */
+static bool may_sweep(const struct pg *pg)
+{
+    return !pg->closing && pg->facts.run == PG_RUN_UP && pg->facts.timeline != 0 &&
+           !(pg->facts.order == PG_ORDER_PROMOTE && pg->facts.recovery) && pg_now_ms(pg) >= pg->history_files.retry_ms;
+}
+
+void history_files_check(struct pg *pg)
+{
+    const struct history_files *h = &pg->history_files;
+
+    if (h->jobs > 0 || !may_sweep(pg))
+        return;
+    if (h->due || h->timeline != pg->facts.timeline)
+        sweep_submit(pg, false);
+    else
+        history_archive_run(pg);
+}
+
+void history_files_want(struct pg *pg, const struct timeline_wants *wants)
+{
+    struct history_files *h = &pg->history_files;
+
+    if (h->wants.skip_after == wants->skip_after && h->wants.skip_before == wants->skip_before &&
+        h->wants.origins_nr == wants->origins_nr &&
+        memcmp(h->wants.origins, wants->origins, wants->origins_nr * sizeof(wants->origins[0])) == 0)
+        return;
+    h->wants = *wants;
+    h->due = true;
+    if (may_sweep(pg)) /* at once: before the job that writes the new primary_conninfo */
+        sweep_submit(pg, false);
+}
+
+void history_files_order(struct pg *pg, enum pg_order_kind kind)
+{
+    struct history_files *h = &pg->history_files;
+
+    if (kind == PG_ORDER_PROMOTE) {
+        h->promotions++;
+        h->stop_seen = false;
+        pg->facts.timelines.stopped = (struct timeline_origin){0};
+    } else if (kind == PG_ORDER_CLONE || kind == PG_ORDER_REWIND || kind == PG_ORDER_INITDB) {
+        h->stop_seen = true; /* the new files say nothing about this node's promotions */
+    }
+}

@@ -1,0 +1,193 @@
+/* The end of a dead primary's WAL.
+ *
+ * A killed postmaster takes its walsenders along at once, while a backend may still flush a commit and answer its
+ * client. Those last bytes are read from pg_wal there, and written to where the standby's WAL receiver would have
+ * put them here; the startup process finds them when it looks into pg_wal, as it does between two tries to stream
+ * ("Standby Server Operation" in PostgreSQL's manual). Whether it has replayed them, it says itself.
+ *
+ * Why this is no other WAL than a receiver would have written:
+ *  - it is synced at the dead primary before it leaves, as what a walsender sends; so that server, if it starts again
+ *    after all, goes on behind these records;
+ *  - it ends with a whole record;
+ *  - the blocks before the standby's position come along and must be the same here. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { REPLAY_MS = 1000 };
+
+struct rest_job {
+    struct job job;
+    char path[PG_PATH_LEN + 64]; /* of the segment */
+    uint32_t segment_size, timeline, len;
+    uint32_t known; /* add: so many bytes are here already */
+    uint64_t lsn;
+    uint8_t bytes[WAL_REST_MAX];
+};
+
+static int rest_failed(struct rest_job *rest, int fd, const char *what)
+{
+    rest->job.err = ERR_IO;
+    errmsg_set(rest->job.errmsg, "cannot %s %s: %s", what, rest->path, strerror(errno));
+    if (fd >= 0)
+        close(fd);
+    return -1;
+}
+
+/* The segment, which must be whole; -1 with words. */
+static int rest_open(struct rest_job *rest, int flags)
+{
+    int fd = open(rest->path, flags | O_CLOEXEC);
+    struct stat file;
+
+    if (fd < 0 || fstat(fd, &file) != 0)
+        return rest_failed(rest, fd, "open");
+    if (S_ISREG(file.st_mode) && file.st_size == rest->segment_size)
+        return fd;
+    errno = EINVAL;
+    return rest_failed(rest, fd, "use");
+}
+
+static struct rest_job *rest_new(const struct pg *pg, uint32_t timeline, uint64_t lsn, uint32_t len,
+                                 void (*run)(struct job *job))
+{
+    uint32_t segment_size = pg->control.control.wal_segment_size;
+    struct rest_job *rest = job_new(sizeof(*rest), run);
+    char name[WAL_NAME_LEN];
+
+    if (rest == NULL)
+        return NULL;
+    wal_name(timeline, lsn / segment_size, segment_size, name);
+    snprintf(rest->path, sizeof(rest->path), "%s/pg_wal/%s", pg->data_dir, name);
+    rest->segment_size = segment_size;
+    rest->timeline = timeline;
+    rest->lsn = lsn;
+    rest->len = len;
+    return rest;
+}
+
+/* ---- the dead primary ---- */
+
+static void read_run(struct job *job)
+{
+    struct rest_job *rest = (struct rest_job *)(void *)job;
+    int fd = rest_open(rest, O_RDONLY);
+
+    if (fd < 0)
+        return;
+    if (fdatasync(fd) != 0 ||
+        pread(fd, rest->bytes, rest->len, (off_t)(rest->lsn % rest->segment_size)) != (ssize_t)rest->len)
+        rest_failed(rest, fd, "read");
+    else
+        close(fd);
+}
+
+struct job *rest_read(const struct pg *pg, uint32_t timeline, uint64_t lsn, uint64_t end_lsn)
+{
+    uint64_t segment = pg->control.control.wal_segment_size, block = pg->control.wal_block_size;
+    uint64_t first = (lsn - 1) / segment * segment, from = (lsn - 1) / block * block;
+    struct rest_job *rest;
+
+    if (lsn == 0 || end_lsn <= lsn || end_lsn > first + segment)
+        return NULL;
+    if (from > first)
+        from -= block;
+    if (end_lsn - from > WAL_REST_MAX)
+        return NULL;
+    rest = rest_new(pg, timeline, from, (uint32_t)(end_lsn - from), read_run);
+    return rest != NULL ? &rest->job : NULL;
+}
+
+struct wal_rest rest_found(const struct job *job)
+{
+    const struct rest_job *rest = (const struct rest_job *)(const void *)job;
+
+    return (struct wal_rest){.timeline = rest->timeline,
+                             .len = rest->len,
+                             .lsn = rest->lsn,
+                             .bytes = (uint8_t *)(uintptr_t)rest->bytes};
+}
+
+/* ---- the standby ---- */
+
+static void add_run(struct job *job)
+{
+    struct rest_job *rest = (struct rest_job *)(void *)job;
+    off_t at = (off_t)(rest->lsn % rest->segment_size);
+    uint32_t left = rest->len - rest->known;
+    uint8_t here[WAL_REST_MAX];
+    int fd = rest_open(rest, O_RDWR);
+
+    if (fd < 0)
+        return;
+    if (pread(fd, here, rest->known, at) != (ssize_t)rest->known) {
+        rest_failed(rest, fd, "read");
+    } else if (memcmp(here, rest->bytes, rest->known) != 0) {
+        close(fd);
+        rest->job.err = ERR_CORRUPT;
+        errmsg_set(rest->job.errmsg, "the last WAL of the dead primary does not continue %s", rest->path);
+    } else if (pwrite(fd, rest->bytes + rest->known, left, at + rest->known) != (ssize_t)left || fdatasync(fd) != 0) {
+        rest_failed(rest, fd, "write");
+    } else {
+        close(fd);
+    }
+}
+
+static void add_done(struct pg *pg, struct job *job)
+{
+    const struct rest_job *rest = (const struct rest_job *)(const void *)job;
+
+    pg->rest.running = false;
+    if (pg->closing)
+        return;
+    if (job->err != 0) {
+        log_warning(pg->cfg.log, "%s", job->errmsg);
+        return;
+    }
+    log_info(pg->cfg.log, "added the last %" PRIu32 " bytes of WAL that the dead primary could not send",
+             rest->len - rest->known);
+    pg->rest.end_lsn = rest->lsn + rest->len;
+    pg->rest.until_ms = pg_now_ms(pg) + REPLAY_MS;
+    rest_check(pg);
+    monitor_refresh(pg);
+}
+
+void rest_add(struct pg *pg, const struct wal_rest *from)
+{
+    const struct pg_facts *facts = &pg->facts;
+    uint64_t mine = facts->received_lsn > facts->replayed_lsn ? facts->received_lsn : facts->replayed_lsn;
+    uint32_t segment_size = pg->control.control.wal_segment_size;
+    struct rest_job *rest;
+
+    if (pg->rest.running || pg->closing || facts->run != PG_RUN_UP || !facts->recovery || facts->receiver_streaming ||
+        facts->order != PG_ORDER_NONE || facts->timeline != from->timeline || segment_size == 0)
+        return;
+    if (mine <= from->lsn || mine >= from->lsn + from->len || mine < pg->rest.end_lsn || from->len > WAL_REST_MAX ||
+        from->lsn / segment_size != (from->lsn + from->len - 1) / segment_size)
+        return;
+    rest = rest_new(pg, from->timeline, from->lsn, from->len, add_run);
+    if (rest == NULL)
+        return;
+    memcpy(rest->bytes, from->bytes, from->len);
+    rest->known = (uint32_t)(mine - from->lsn);
+    pg->rest.running = job_submit(pg, &rest->job, add_done) == 0;
+}
+
+/* The startup process sleeps up to wal_retrieve_retry_interval between its looks; a reload wakes it. */
+void rest_check(struct pg *pg)
+{
+    if (pg->rest.end_lsn == 0)
+        return;
+    if (pg->facts.replayed_lsn >= pg->rest.end_lsn || pg_now_ms(pg) >= pg->rest.until_ms)
+        pg->rest.end_lsn = 0;
+    else
+        process_signal(pg, SIGHUP);
+}

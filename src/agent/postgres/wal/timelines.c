@@ -1,0 +1,179 @@
+/* Numbers of timelines that this server must not take (S8).
+ *
+ * A promotion takes the ID after the newest one for which the server finds a history file (findNewestTimeLine). The
+ * replicated state reserves an ID per epoch, and files for all IDs between the server's timeline and the reserved one
+ * make PostgreSQL choose it. Missing ones get a placeholder, which names no ancestor, so the server does not follow it.
+ * After the promotion, history_files.c replaces the placeholders whose real content is known. */
+
+#include "agent/postgres/pg_internal.h"
+
+#include <assert.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum {
+    PAGE_MAX = 64 << 10, /* bytes: a page of WAL begins at each multiple, however PostgreSQL was built */
+};
+
+static int failed(struct job *job, const char *what, const char *path)
+{
+    job->err = ERR_IO;
+    errmsg_set(job->errmsg, "cannot %s %s: %s", what, path, strerror(errno));
+    return job->err;
+}
+
+static int sync_directory(struct job *job, const char *dir)
+{
+    return directory_synced(dir) ? 0 : failed(job, "sync", dir);
+}
+
+/* ---- reserve ---- */
+
+struct reserve_job {
+    struct job job;
+    char dir[PG_PATH_LEN + 16]; /* pg_wal */
+    uint32_t from, number;      /* those from `from` to below `number` must not be taken, `number` must be */
+    uint64_t replayed_lsn, end_lsn; /* of this standby: its WAL ends at end_lsn at the latest */
+};
+
+/* A standby that has heard of a newer timeline names it as the parent of its own, also when it is promoted before it has
+ * reached its beginning: "1 at 100, 2 at 60". Another standby at 80 on timeline 1 would then follow over a gap, and pg_rewind
+ * would look for differences from 100 on. "1 at 60, 2 at 60" is what happened. */
+static int begin_here(struct reserve_job *reserve, uint32_t timeline)
+{
+    char *original = history_file_read(reserve->dir, timeline);
+    struct timeline_origin origin;
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX / 2);
+    if (original != NULL && history_text_origin(original, &origin) && origin.lsn > reserve->end_lsn &&
+        reserve->replayed_lsn != 0)
+        history_text_clamp(original, reserve->replayed_lsn, &text);
+    free(original);
+    if (text.failed)
+        reserve->job.err = ERR_NOMEM;
+    else if (text.len > 0)
+        history_file_write(&reserve->job, reserve->dir, timeline, buf_cstr(&text));
+    buf_close(&text);
+    return reserve->job.err;
+}
+
+/* PostgreSQL may have died in an earlier promotion of this epoch, between the history file and the end of
+ * recovery: the number is used up, and it would now take the next one, which belongs to nobody. */
+static int check_free(struct reserve_job *reserve)
+{
+    char path[PG_PATH_LEN + 64];
+
+    snprintf(path, sizeof(path), "%s/%08" PRIX32 ".history", reserve->dir, reserve->number);
+    if (access(path, F_OK) != 0)
+        return 0;
+    reserve->job.err = ERR_INVALID;
+    errmsg_set(reserve->job.errmsg,
+               "timeline %" PRIu32 " was begun by a promotion that did not end: the lock is taken anew, for "
+               "another number",
+               reserve->number);
+    return reserve->job.err;
+}
+
+static void reserve_run(struct job *job)
+{
+    struct reserve_job *reserve = (struct reserve_job *)(void *)job;
+
+    if (job->err != 0 || check_free(reserve) != 0)
+        return;
+    for (uint32_t timeline = reserve->from; timeline < reserve->number; timeline++) {
+        if (history_file_placeholder(job, reserve->dir, timeline) != 0 || begin_here(reserve, timeline) != 0)
+            return;
+    }
+    if (reserve->from < reserve->number)
+        sync_directory(job, reserve->dir);
+}
+
+struct job *timelines_reserve(const struct pg *pg, uint32_t from, uint32_t number)
+{
+    struct reserve_job *reserve;
+
+    assert(from > 0);
+    assert(from <= number);
+    reserve = job_new(sizeof(*reserve), reserve_run);
+    if (reserve == NULL)
+        return NULL;
+    snprintf(reserve->dir, sizeof(reserve->dir), "%s/pg_wal", pg->data_dir);
+    reserve->from = from;
+    reserve->number = number;
+    /* Without SQL replayed_lsn may be far behind, and received_lsn is exactly where replay ends. */
+    reserve->replayed_lsn = pg->facts.files_ms > pg->facts.query_ms ? pg->facts.received_lsn : pg->facts.replayed_lsn;
+    reserve->end_lsn = reserve->replayed_lsn > pg->facts.received_lsn ? reserve->replayed_lsn : pg->facts.received_lsn;
+    if (number - from > HISTORY_PLACEHOLDERS_MAX) {
+        reserve->job.err = ERR_TOOBIG; /* nothing is written */
+        errmsg_set(reserve->job.errmsg,
+                   "the number reserved for the new timeline, %" PRIu32 ", is more than %d above %" PRIu32
+                   ": compare `pgquorum state lock` with this server's timeline",
+                   number, HISTORY_PLACEHOLDERS_MAX, from - 1);
+    }
+    return &reserve->job;
+}
+
+/* ---- torn ---- */
+
+/* Some of the segment `path`, from its start to where its timeline begins, was never written. What cannot be read counts as
+ * written: it may be the newest WAL that there is. */
+static bool torn(const char *path, uint64_t start, uint64_t begin)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    bool missing = false;
+
+    for (uint64_t page = start; fd >= 0 && !missing && page < begin; page += PAGE_MAX)
+        missing = wal_page_look(fd, page, page - start) == 0;
+    if (fd >= 0)
+        close(fd);
+    return missing;
+}
+
+static uint64_t history_begin(const char *dir, uint32_t timeline)
+{
+    unsigned n;
+    struct pg_history_line *lines = history_read(dir, timeline, &n);
+    uint64_t begin = lines != NULL ? lines[n - 1].lsn : 0;
+
+    free(lines);
+    return begin;
+}
+
+int timelines_drop_torn(struct job *job, const char *dir)
+{
+    char path[PG_PATH_LEN + 300];
+    uint32_t timeline, high, low, known = 0;
+    const struct dirent *entry;
+    DIR *list = opendir(dir);
+    uint64_t start, begin = 0;
+    struct stat file;
+
+    if (list == NULL)
+        return errno == ENOENT ? 0 : failed(job, "read", dir);
+    while (job->err == 0 && (entry = readdir(list)) != NULL) {
+
+        if (strlen(entry->d_name) != WAL_NAME_LEN - 1 || strspn(entry->d_name, "0123456789ABCDEF") != WAL_NAME_LEN - 1 ||
+            sscanf(entry->d_name, "%8" SCNx32 "%8" SCNx32 "%8" SCNx32, &timeline, &high, &low) != 3)
+            continue;
+        if (timeline != known) /* most segments are of one */
+            begin = history_begin(dir, timeline);
+        known = timeline;
+        snprintf(path, sizeof(path), "%s/%s", dir, entry->d_name);
+        if (begin == 0 || stat(path, &file) != 0 || !S_ISREG(file.st_mode) || file.st_size < PAGE_MAX)
+            continue;
+        start = ((uint64_t)high << 32) + low * (uint64_t)file.st_size;
+        if (start < begin && begin < start + (uint64_t)file.st_size && torn(path, start, begin) &&
+            unlink(path) != 0 && errno != ENOENT)
+            failed(job, "remove", path);
+    }
+    closedir(list);
+    return job->err;
+}

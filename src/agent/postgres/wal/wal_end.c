@@ -1,0 +1,284 @@
+/* Finds where the WAL in pg_wal ends: the position that a promotion would replay to.
+ *
+ * A record counts when its pages have the right addresses, it links to the record before it, and its CRC is right. The
+ * page and record headers (xlog_internal.h, xlogrecord.h) are the same in PostgreSQL 12 to 18. pg_waldump is not used
+ * because it does not follow a timeline switch. */
+
+#include "wal_end.h"
+
+#include "agent/postgres/pg_internal.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+    BLOCK_MIN = 1 << 10,
+    BLOCK_MAX = 64 << 10,
+    SHORT_HEADER = 24,
+    LONG_HEADER = 40,
+    PAGE_CONTINUES = 0x0001,  /* XLP_FIRST_IS_CONTRECORD */
+    PAGE_OVERWRITES = 0x0008, /* XLP_FIRST_IS_OVERWRITE_CONTRECORD */
+    RMGR_XLOG = 0,
+    RMGR_INFO_MASK = 0xF0,
+    INFO_SWITCH = 0x40,
+};
+
+struct page_header {
+    uint16_t magic, flags;
+    uint32_t timeline;
+    uint64_t address;
+    uint32_t continued_len;
+};
+
+struct record_header {
+    uint32_t len, xid;
+    uint64_t previous;
+    uint8_t info, rmgr, padding[2];
+    uint32_t crc;
+};
+
+struct wal_reader {
+    const char *dir;
+    uint32_t segment_size, block_size;
+    bool failed;
+    int fd; /* -1: no segment is open */
+    uint32_t file_timeline;
+    uint64_t file_number;
+    uint64_t previous;         /* start of the last valid record, 0 unknown */
+    uint64_t link;             /* the predecessor that this record names */
+    struct page_header header; /* of `page`; address 0: none is loaded */
+    uint8_t page[BLOCK_MAX];
+    uint32_t target;               /* the timeline to follow, ... */
+    struct pg_history_line *lines; /* ... and its ancestors */
+    unsigned lines_nr;
+};
+
+static uint32_t timeline_at(const struct wal_reader *r, unsigned index)
+{
+    return index < r->lines_nr ? r->lines[index].timeline : r->target;
+}
+
+/* Index of the timeline that the byte at lsn belongs to. */
+static unsigned owner_of(const struct wal_reader *r, uint64_t lsn)
+{
+    unsigned index = r->lines_nr;
+
+    while (index > 0 && lsn < r->lines[index - 1].lsn)
+        index--;
+    return index;
+}
+
+static void close_segment(struct wal_reader *r)
+{
+    if (r->fd >= 0)
+        close(r->fd);
+    r->fd = -1;
+    r->header.address = 0;
+}
+
+/* The segment with a timeline switch may exist under several timelines. Opens the newest one, up to index `newest`. */
+static bool open_segment(struct wal_reader *r, uint64_t number, unsigned newest)
+{
+    unsigned first = owner_of(r, number * r->segment_size), last = owner_of(r, (number + 1) * r->segment_size - 1);
+    char path[PG_PATH_LEN + 64], name[WAL_NAME_LEN];
+
+    for (unsigned end = (last < newest ? last : newest) + 1; end > first; end--) {
+        uint32_t timeline = timeline_at(r, end - 1);
+        int fd;
+
+        if (r->fd >= 0 && r->file_number == number && r->file_timeline == timeline)
+            return true;
+        wal_name(timeline, number, r->segment_size, name);
+        snprintf(path, sizeof(path), "%s/%s", r->dir, name);
+        fd = open(path, O_RDONLY | O_CLOEXEC);
+        if (fd >= 0) {
+            close_segment(r);
+            r->fd = fd;
+            r->file_number = number;
+            r->file_timeline = timeline;
+            return true;
+        }
+        r->failed = r->failed || errno != ENOENT;
+    }
+    return false;
+}
+
+/* Loads the page that holds lsn. False also for a page of a recycled segment. */
+static bool load_page(struct wal_reader *r, uint64_t lsn, unsigned newest)
+{
+    uint64_t address = lsn - lsn % r->block_size;
+    ssize_t n;
+
+    if (!open_segment(r, lsn / r->segment_size, newest) || r->file_timeline < timeline_at(r, owner_of(r, lsn)))
+        return false;
+    if (r->header.address == address)
+        return true;
+    n = pread(r->fd, r->page, r->block_size, (off_t)(address % r->segment_size));
+    r->failed = r->failed || n < 0;
+    memcpy(&r->header, r->page, sizeof(r->header));
+    if (n == (ssize_t)r->block_size && r->header.address == address)
+        return true;
+    r->header.address = 0;
+    return false;
+}
+
+static uint64_t skip_page_header(const struct wal_reader *r, uint64_t lsn)
+{
+    if (lsn % r->block_size != 0)
+        return lsn;
+    return lsn + (lsn % r->segment_size == 0 ? LONG_HEADER : SHORT_HEADER);
+}
+
+static uint64_t round_up(uint64_t value, uint64_t unit)
+{
+    return (value + unit - 1) / unit * unit;
+}
+
+/* Returns the end of the record at lsn, or 0 when no valid record is there. */
+static uint64_t read_record(struct wal_reader *r, uint64_t lsn, unsigned newest)
+{
+    struct record_header record = {0};
+    uint32_t done = 0, crc = 0;
+    uint64_t start = 0;
+
+    while (done < sizeof(record) || done < record.len) {
+        uint32_t room, n;
+
+        if (!load_page(r, lsn, newest))
+            return 0;
+        if (lsn % r->block_size == 0) {
+            if (r->header.flags & PAGE_OVERWRITES) /* crash recovery abandoned an incomplete record */
+                done = crc = 0;
+            if (((r->header.flags & PAGE_CONTINUES) != 0) != (done != 0))
+                return 0;
+            lsn = skip_page_header(r, lsn);
+        }
+        if (done == 0)
+            start = lsn;
+        room = r->block_size - (uint32_t)(lsn % r->block_size);
+        n = (done < sizeof(record) ? (uint32_t)sizeof(record) : record.len) - done;
+        n = n < room ? n : room;
+        if (done < sizeof(record))
+            memcpy((uint8_t *)&record + done, r->page + lsn % r->block_size, n);
+        else
+            crc = crc32c(crc, r->page + lsn % r->block_size, n);
+        done += n;
+        lsn += n;
+    }
+    if (record.len < sizeof(record) || crc32c(crc, &record, offsetof(struct record_header, crc)) != record.crc)
+        return 0;
+    /* A partly written page of a recycled segment may still hold an old record with a right CRC. */
+    if (r->previous != 0 ? record.previous != r->previous : record.previous >= start)
+        return 0;
+    r->previous = start;
+    r->link = record.previous;
+    if (record.rmgr == RMGR_XLOG && (record.info & RMGR_INFO_MASK) == INFO_SWITCH)
+        return round_up(lsn, r->segment_size);
+    return round_up(lsn, 8);
+}
+
+/* Of a segment with a timeline switch, any copy may be missing or incomplete. */
+static uint64_t next_record(struct wal_reader *r, uint64_t lsn)
+{
+    uint64_t end = 0;
+
+    for (unsigned newest = owner_of(r, lsn); newest <= r->lines_nr && end == 0; newest++)
+        end = read_record(r, lsn, newest);
+    return end;
+}
+
+/* The first record has no known predecessor. A leftover in a recycled segment links back by more than a segment; such a
+ * link counts only if the record it names ends at lsn. */
+static bool first_record_links(struct wal_reader *r, uint64_t lsn)
+{
+    uint64_t start = r->previous, end;
+
+    if (r->link + r->segment_size >= start)
+        return true;
+    r->previous = 0;
+    end = next_record(r, r->link);
+    r->previous = start;
+    return skip_page_header(r, end) == skip_page_header(r, lsn);
+}
+
+static uint32_t newest_segment_timeline(struct wal_reader *r)
+{
+    DIR *list = opendir(r->dir);
+    const struct dirent *entry;
+    uint32_t newest = 0;
+
+    if (list == NULL) {
+        r->failed = true;
+        return 0;
+    }
+    while ((entry = readdir(list)) != NULL) {
+        char digits[9] = "";
+        uint32_t timeline;
+
+        if (strspn(entry->d_name, "0123456789ABCDEF") != WAL_NAME_LEN - 1 || entry->d_name[WAL_NAME_LEN - 1] != '\0')
+            continue;
+        memcpy(digits, entry->d_name, 8);
+        timeline = (uint32_t)strtoul(digits, NULL, 16);
+        newest = timeline > newest ? timeline : newest;
+    }
+    closedir(list);
+    return newest;
+}
+
+/* The newest timeline with WAL here, unless it does not descend from the position. */
+static void choose_target(struct wal_reader *r, const struct wal_position *from)
+{
+    r->target = newest_segment_timeline(r);
+    r->lines = history_read(r->dir, r->target, &r->lines_nr);
+    if (timeline_at(r, owner_of(r, from->lsn - 1)) == from->timeline ||
+        timeline_at(r, owner_of(r, from->lsn)) == from->timeline)
+        return;
+    free(r->lines);
+    r->target = from->timeline;
+    r->lines = history_read(r->dir, r->target, &r->lines_nr);
+}
+
+enum wal_end_result wal_end_find(const char *dir, uint32_t segment_size, uint32_t block_size, uint64_t max_bytes,
+                                 struct wal_position *position)
+{
+    return wal_end_find_through(dir, segment_size, block_size, max_bytes, *position, position);
+}
+
+enum wal_end_result wal_end_find_through(const char *dir, uint32_t segment_size, uint32_t block_size,
+                                         uint64_t max_bytes, struct wal_position replayed,
+                                         struct wal_position *position)
+{
+    struct wal_reader r = {
+        .dir = dir, .segment_size = segment_size, .block_size = block_size, .fd = -1, .previous = position->previous};
+    uint64_t from = position->lsn, end;
+
+    if (block_size < BLOCK_MIN || block_size > BLOCK_MAX || segment_size < block_size || from < segment_size ||
+        from % 8 != 0)
+        return WAL_END_UNKNOWN;
+    choose_target(&r, replayed.lsn > position->lsn ? &replayed : position);
+    while ((end = next_record(&r, position->lsn)) != 0) {
+        if (position->previous == 0 && !first_record_links(&r, position->lsn)) {
+            r.failed = true;
+            break;
+        }
+        *position = (struct wal_position){
+            .timeline = timeline_at(&r, owner_of(&r, r.previous)), .lsn = end, .previous = r.previous};
+        if (end - from >= max_bytes)
+            break;
+    }
+    /* If a restartpoint has removed the last segment meanwhile, it may have removed the next one too. */
+    close_segment(&r);
+    if (!open_segment(&r, (position->lsn - 1) / segment_size, r.lines_nr) || fdatasync(r.fd) != 0)
+        r.failed = true;
+    close_segment(&r);
+    free(r.lines);
+    if (r.failed)
+        return WAL_END_UNKNOWN;
+    return end != 0 ? WAL_END_MORE : WAL_END_FOUND;
+}

@@ -1,0 +1,185 @@
+#include "wal_link.h"
+
+#include "agent/postgres/pg_internal.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <fts.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/sendfile.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { COPY_CHUNK = 1 << 24 };
+
+struct find_job {
+    struct job job;
+    char data_dir[PG_PATH_LEN], marker[PG_PATH_LEN], record[PATH_MAX];
+    bool used; /* the data directory is not the remainder of an interrupted copy */
+    bool lost; /* link.target cannot be used */
+    struct wal_link link;
+};
+
+static void record_path(const struct pg *pg, char ret[PATH_MAX])
+{
+    snprintf(ret, PATH_MAX, "%s-wal", sure_marker(pg));
+}
+
+static bool lies_in(const char *path, const char *directory)
+{
+    char real[PG_PATH_LEN];
+
+    real_path(directory, real);
+    return strncmp(path, real, strlen(real)) == 0 && path[strlen(real)] == '/';
+}
+
+static void follow_link(struct find_job *find, const char *path)
+{
+    struct wal_link *link = &find->link;
+
+    if (realpath(path, link->target) == NULL || strlen(link->target) >= PG_PATH_LEN) {
+        ssize_t len = readlink(path, link->target, sizeof(link->target) - 1);
+
+        link->target[len > 0 ? len : 0] = '\0';
+        find->lost = true;
+    } else if (lies_in(link->target, find->data_dir)) {
+        link->target[0] = '\0';
+    } else {
+        link->linked = true;
+        write_atomically(&find->job, find->record, link->target, 0600, true);
+    }
+}
+
+/* Without the link, only the marker can prove that files in the target are ours. */
+static void read_record(struct find_job *find)
+{
+    char *target = find->link.target, marker[CLAIM_LEN];
+
+    if (!file_head(find->record, target, PG_PATH_LEN))
+        return;
+    (void)file_head(find->marker, marker, sizeof(marker));
+    find->lost = access(target, W_OK) != 0 || (directory_empty(target) <= 0 && !claim_has_wal(marker, target));
+}
+
+static void find_run(struct job *job)
+{
+    struct find_job *find = (struct find_job *)(void *)job;
+    char path[PATH_MAX];
+    struct stat st;
+
+    snprintf(path, sizeof(path), "%s/pg_wal", find->data_dir);
+    if (lstat(path, &st) == 0 && S_ISLNK(st.st_mode))
+        follow_link(find, path);
+    else if (!find->used)
+        read_record(find);
+    if (find->lost || find->link.target[0] == '\0')
+        (void)unlink(find->record);
+}
+
+static void found(struct pg *pg, int err)
+{
+    const struct find_job *find = (const struct find_job *)(void *)pg->op.done_job;
+
+    if (err == 0 && find->lost)
+        log_warning(pg->cfg.log, "pg_wal was a link to %s, which is missing or holds other files: the link is not kept",
+                    find->link.target);
+    else if (err == 0)
+        pg->clone.wal = find->link;
+    pg->clone.after_wal_link(pg, err);
+}
+
+void seq_wal_link_find(struct pg *pg, op_next after)
+{
+    struct find_job *find = job_new(sizeof(*find), find_run);
+
+    if (find != NULL) {
+        snprintf(find->data_dir, sizeof(find->data_dir), "%s", pg->data_dir);
+        snprintf(find->marker, sizeof(find->marker), "%s", sure_marker(pg));
+        record_path(pg, find->record);
+        find->used = pg->facts.data == PG_DATA_USED || pg->facts.half_rewound;
+    }
+    pg->clone.after_wal_link = after;
+    op_job(pg, find != NULL ? &find->job : NULL, found);
+}
+
+void wal_link_forget(struct files *files, const struct pg *pg)
+{
+    char path[PATH_MAX];
+
+    record_path(pg, path);
+    files_add(files, FILE_REMOVE, path, NULL, NULL, 0, true);
+}
+
+static bool copy_file(const char *from, const char *to, mode_t mode)
+{
+    int in = open(from, O_RDONLY | O_CLOEXEC), error;
+    int out = in >= 0 ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600) : -1;
+    ssize_t n = out >= 0 ? 1 : -1;
+    bool ok;
+
+    while (n > 0)
+        n = sendfile(out, in, NULL, COPY_CHUNK);
+    ok = n == 0 && fchmod(out, mode) == 0 && fsync(out) == 0;
+    error = errno;
+    if (in >= 0)
+        close(in);
+    if (out >= 0)
+        close(out);
+    errno = error;
+    return ok;
+}
+
+static bool copy_entry(const FTSENT *entry, const char *to)
+{
+    mode_t mode = entry->fts_statp->st_mode & ACCESSPERMS;
+
+    switch (entry->fts_info) {
+    case FTS_D:
+        return entry->fts_level == FTS_ROOTLEVEL || (mkdir(to, 0700) == 0 && chmod(to, mode) == 0);
+    case FTS_DP:
+        return directory_synced(to);
+    default:
+        return copy_file(entry->fts_path, to, mode);
+    }
+}
+
+static int copy_tree(struct job *job, char *from, const char *to)
+{
+    char *roots[] = {from, NULL}, path[2 * PATH_MAX];
+    FTS *tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
+    const FTSENT *entry;
+
+    if (tree == NULL)
+        return file_failed(job, "read", from);
+    while (job->err == 0 && (entry = fts_read(tree)) != NULL) {
+        snprintf(path, sizeof(path), "%s%s", to, entry->fts_path + strlen(from));
+        if (!copy_entry(entry, path))
+            file_failed(job, "copy WAL to", path);
+    }
+    if (job->err == 0 && errno != 0) /* fts_read() clears it at the end */
+        file_failed(job, "read", from);
+    fts_close(tree);
+    return job->err;
+}
+
+int wal_link_restore(struct job *job, const struct wal_link *link, const char *data_dir)
+{
+    char path[PATH_MAX], moved[PATH_MAX];
+    struct stat st;
+
+    snprintf(path, sizeof(path), "%s/pg_wal", data_dir);
+    snprintf(moved, sizeof(moved), "%s/pg_wal.pgquorum-moved", data_dir);
+    if (link->target[0] == '\0' || lstat(path, &st) != 0 || !S_ISDIR(st.st_mode))
+        return 0;
+    /* A method with keep_data may have removed the link and left the old WAL. */
+    if (link->linked && directory_clear(job, link->target) != 0)
+        return job->err;
+    /* The link comes first, so that the next attempt finds and removes a partial copy. */
+    if (rename(path, moved) != 0 || symlink(link->target, path) != 0 || !directory_synced(data_dir))
+        return file_failed(job, "link", path);
+    if (copy_tree(job, moved, link->target) != 0 || directory_clear(job, moved) != 0)
+        return job->err;
+    return rmdir(moved) == 0 ? 0 : file_failed(job, "remove", moved);
+}

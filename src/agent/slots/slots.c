@@ -1,0 +1,868 @@
+#include "agent/agent_private.h"
+
+#include "pgquorum/pgparse.h"
+#include "pgquorum/slots_members.h"
+#include "pgquorum/upstream.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* Replication slots: from the configuration, facts and statuses to the policy's view (slots.h), and its
+ * steps handed to PostgreSQL. A plan is made for each new answer of the server. */
+
+enum {
+    FRESH_MS = 2000,
+    GENERATION_MIN = 4,          /* lower ones have a meaning of their own (command.h) */
+    STATUS_EVERY_MS = 10000,     /* durable positions: at most so often, ... */
+    STATUS_WAL_BYTES = 16 << 20, /* ... and only after so much WAL */
+    OVER_AGAIN_MS = 600000,      /* a slot that keeps too much WAL is spoken of so often */
+    UNDECLARED_MS = 10000,       /* so long nobody reads from a slot that is not declared: its consumer may reconnect */
+};
+
+struct wants {
+    unsigned nr;
+    struct slot_want slots[SLOTS_MAX];
+};
+
+/* ---- which slots this member keeps ---- */
+
+static struct slot_want *add(struct agent *a, struct wants *wants, const char *name)
+{
+    struct slot_want *want = &wants->slots[wants->nr];
+    char version[24];
+
+    for (unsigned i = 0; i < wants->nr; i++) {
+        if (strcmp(wants->slots[i].name, name) != 0)
+            continue;
+        snprintf(version, sizeof(version), "%" PRIu64, a->dynconf_version); /* not the name: several would alternate */
+        if (log_changed(&a->slots.clash, a->view.now_ms, 0, version))
+            log_error(a->cfg.log, "two replication slots would be named %s: rename the member or the slot", name);
+        return NULL;
+    }
+    if (wants->nr == SLOTS_MAX)
+        return NULL;
+    wants->nr++;
+    memset(want, 0, sizeof(*want));
+    snprintf(want->name, sizeof(want->name), "%s", name);
+    return want;
+}
+
+static uint64_t member_slots_ttl_ms(const struct agent *a)
+{
+    return a->dynconf.member_slots_ttl_ms > a->dynconf.ttl_ms ? a->dynconf.member_slots_ttl_ms : a->dynconf.ttl_ms;
+}
+
+/* Not heard of for member_slots_ttl, as far as this agent has lived long enough to say so. */
+static bool expired(const struct agent *a, const struct dcs_peer *peer, uint64_t since_ms)
+{
+    uint64_t seen_ms = peer != NULL && peer->status != NULL && peer->status_ms > since_ms ? peer->status_ms : since_ms;
+
+    return a->view.now_ms > seen_ms + member_slots_ttl_ms(a);
+}
+
+static const struct dcs_peer *peer_find(const struct dcs_peer *peers, unsigned n, uint64_t id)
+{
+    for (unsigned i = 0; i < n; i++) {
+        if (peers[i].info->id == id)
+            return &peers[i];
+    }
+    return NULL;
+}
+
+/* Whether the lock holder's WAL reaches this member through another standby. After a change of leader, a member still
+ * reports streaming from the former one for a while. That is not a cascade: the member is about to need its slot. */
+static bool cascades(const struct ha_view *v, const struct ha_peer *p, const struct member_status *st)
+{
+    const struct ha_peer *upstream = ha_view_peer(v, st->upstream);
+    bool promoting = v->pg->recovery && v->dynconf->standby_cluster == NULL;
+
+    if (!st->streaming || strcmp(st->upstream, p->replicatefrom) != 0 || strcmp(st->upstream, v->name) == 0)
+        return false;
+    return upstream != NULL && upstream->fresh && !promoting && st->timeline >= v->pg->timeline;
+}
+
+/* A member that streams from another one, or from nobody, would never move its slot here: it would keep WAL for
+ * ever. */
+static bool streams_elsewhere(const struct agent *a, const struct state_member *m, const struct dcs_peer *peer)
+{
+    const struct ha_peer *p = ha_view_peer(&a->view, m->name);
+    const struct member_status *st = peer != NULL ? peer->status : NULL;
+
+    if (p != NULL && p->nostream)
+        return true;
+    return a->view.lock_ours && p != NULL && st != NULL && cascades(&a->view, p, st);
+}
+
+/* A member that has just been taken in says what it is when it has the replicated state: it may be a witness. Until
+ * then no slot is made for it; one that is there stays, for it may have lost its Raft directory only. */
+static bool may_have_postgres(const struct agent *a, const struct state_member *m, const char *slot)
+{
+    const struct pg_facts *pg = a->view.pg;
+    bool there = false;
+
+    for (unsigned i = 0; i < pg->slots_nr; i++)
+        there = there || strcmp(pg->slots[i].name, slot) == 0;
+    return m->role != MEMBER_WITNESS && (m->role != MEMBER_ROLE_UNSET || there);
+}
+
+static bool follows(const struct agent *a, const struct state_member *m)
+{
+    const struct ha_peer *p = ha_view_peer(&a->view, m->name);
+
+    return p != NULL && strcmp(p->replicatefrom, a->view.name) == 0;
+}
+
+/* The declared slot of this name is a member's own. */
+static bool permanent(const struct agent *a, const char *slot)
+{
+    return slots_owner(dcs_state(a->cfg.dcs), a->dynconf.slots, slot) != NULL;
+}
+
+/* `followers`: only those that are told to stream from here (replicatefrom). */
+static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned peers_nr, bool followers,
+                         struct wants *wants)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    char name[NAME_LEN];
+
+    for (unsigned i = 0; i < s->members_nr; i++) {
+        const struct state_member *m = &s->members[i];
+        const struct dcs_peer *peer = peer_find(peers, peers_nr, m->node_id);
+        const struct member_status *st = peer != NULL ? peer->status : NULL;
+        bool unused = streams_elsewhere(a, m, peer), kept;
+        struct slot_want *want;
+
+        if (followers && !follows(a, m))
+            continue;
+        slot_name(m->name, name); /* nothing else than [a-z0-9_] goes into a statement */
+        kept = permanent(a, name);
+        if (strcmp(m->name, a->view.name) == 0 ||
+            (!kept && (!may_have_postgres(a, m, name) || expired(a, peer, a->slots.since_ms) || unused)))
+            continue;
+        want = name[0] != 0 ? add(a, wants, name) : NULL;
+        if (want == NULL)
+            continue;
+        want->awaited = st != NULL && !st->nofailover && !unused;
+        want->permanent = kept;
+        want->unused = unused;
+        if (kept)
+            dynconf_slot_budget(json_object_get(a->dynconf.slots, name), &want->keep_max, &want->keep_drop);
+        if (unused && st != NULL && st->timeline == a->view.pg->timeline)
+            want->member_lsn = member_status_lsn(st);
+    }
+}
+
+static void want_declared(struct agent *a, struct wants *wants)
+{
+    const char *name, *type;
+    char self[NAME_LEN];
+    json_t *slot;
+
+    slot_name(a->view.name, self);
+    json_object_foreach(a->dynconf.slots, name, slot)
+    {
+        struct slot_want *want;
+
+        type = json_string_value(json_object_get(slot, "type"));
+        if (strcmp(name, self) == 0 || permanent(a, name))
+            continue;
+        want = add(a, wants, name);
+        if (want == NULL)
+            continue;
+        want->declared = true;
+        dynconf_slot_budget(slot, &want->keep_max, &want->keep_drop);
+        want->logical = type != NULL && strcmp(type, "logical") == 0;
+        if (!want->logical)
+            continue;
+        snprintf(want->database, sizeof(want->database), "%s", json_string_value(json_object_get(slot, "database")));
+        snprintf(want->plugin, sizeof(want->plugin), "%s", json_string_value(json_object_get(slot, "plugin")));
+    }
+}
+
+/* ---- restarts that bring copies: one standby after the other ---- */
+
+/* Nobody has a turn while a member that is heard of does not stream: it may be restarting. */
+static void give_turn(struct agent *a, const struct dcs_peer *peers, unsigned peers_nr)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const char *turn = "";
+
+    for (unsigned i = 0; i < peers_nr; i++) {
+        const struct state_member *m = state_find_member_id(s, peers[i].info->id);
+        const struct member_status *st = peers[i].status;
+        const struct ha_peer *p = m != NULL ? ha_view_peer(&a->view, m->name) : NULL;
+
+        if (p == NULL || p->witness || p->nostream || st == NULL || !peers[i].info->connected ||
+            a->view.now_ms > peers[i].status_ms + FRESH_MS)
+            continue;
+        if (st->state != PG_RUNNING || !st->streaming) {
+            turn = "";
+            break;
+        }
+        if (st->slots_restart && (turn[0] == 0 || strcmp(m->name, turn) < 0))
+            turn = m->name;
+    }
+    snprintf(a->slots.turn, sizeof(a->slots.turn), "%s", a->dynconf.pause ? "" : turn);
+}
+
+static void take_turn(struct agent *a, const struct member_status *primary)
+{
+    struct agent_slots *slots = &a->slots;
+    const struct ha_view *v = &a->view;
+
+    if (!slots->plan.restart)
+        slots->restarted = (struct slots_restart){.ms = 0};
+    slots->restart = !v->stopping && slots_restart_due(&slots->plan, v->now_ms, v->epoch, &slots->restarted);
+    if (!slots->restart || a->restart_asked || a->dynconf.pause || primary == NULL ||
+        strcmp(primary->slots_turn, v->name) != 0)
+        return;
+    if (slots->restarted.epoch != v->epoch || slots->restarted.generation != slots->plan.restart_generation)
+        slots->restarted.times = 0;
+    slots->restarted = (struct slots_restart){.ms = v->now_ms,
+                                              .epoch = v->epoch,
+                                              .generation = slots->plan.restart_generation,
+                                              .times = slots->restarted.times + 1};
+    a->restart_asked = true;
+    a->dirty = true;
+    log_info(a->cfg.log, "restarting PostgreSQL to take over logical replication slots of the primary: this version "
+                         "reads them at its start only");
+}
+
+/* ---- what is recorded ---- */
+
+static void propose_generation(struct agent *a)
+{
+    const struct state_slot *slot = &a->slots.plan.slot;
+    struct command c = {.type = COMMAND_SLOT};
+
+    c.slot.epoch = a->view.epoch;
+    memcpy(c.slot.name, slot->name, sizeof(c.slot.name));
+    c.slot.generation = slot->generation;
+    c.slot.lsn = slot->lsn;
+    c.slot.lost_lsn = slot->lost_lsn;
+    c.slot.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
+    memcpy(c.slot.reason, slot->reason, sizeof(c.slot.reason));
+    agent_propose(a, PROPOSAL_SLOT, &c);
+}
+
+static bool generation_logged(const struct agent_slots *slots, const struct state_slot *slot)
+{
+    for (unsigned i = 0; i < slots->logged_nr; i++) {
+        if (slots->logged[i].generation == slot->generation && strcmp(slots->logged[i].name, slot->name) == 0)
+            return true;
+    }
+    return false;
+}
+
+void agent_say_generations(struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+
+    for (unsigned i = 0; i < s->slots_nr; i++) {
+        const struct state_slot *slot = &s->slots[i];
+        char from[LSN_LEN], to[LSN_LEN];
+
+        if (generation_logged(&a->slots, slot) || !a->view.ready)
+            continue; /* said before, or by an earlier life of this agent */
+        lsn_text(slot->lost_lsn, from);
+        lsn_text(slot->lsn, to);
+        if (slot->previous == 0)
+            log_info(a->cfg.log, "replication slot %s: generation %" PRIu64 " begins at %s", slot->name,
+                     slot->generation, to);
+        else
+            log_warning(a->cfg.log,
+                        "replication slot %s was made anew at %s (generation %" PRIu64 " after %" PRIu64
+                        "): %s. Its consumer has missed what it had not read behind %s and must start over",
+                        slot->name, to, slot->generation, slot->previous, slot->reason, from);
+    }
+    for (unsigned i = 0; i < s->slots_nr; i++) {
+        memcpy(a->slots.logged[i].name, s->slots[i].name, NAME_LEN);
+        a->slots.logged[i].generation = s->slots[i].generation;
+    }
+    a->slots.logged_nr = s->slots_nr;
+}
+
+static const struct slot_position *recorded_position(const struct state_status *status, const char *name)
+{
+    for (unsigned i = 0; i < status->slots_nr; i++) {
+        if (strcmp(status->slots[i].name, name) == 0)
+            return &status->slots[i];
+    }
+    return NULL;
+}
+
+/* Something a later holder should know: a slot came or went, or one has moved far. */
+static bool positions_matter(const struct state_status *status, const struct slot_position *slots, unsigned n)
+{
+    if (status->slots_nr != n)
+        return true;
+    for (unsigned i = 1; i < n; i++) { /* the first is ourselves */
+        const struct slot_position *old = recorded_position(status, slots[i].name);
+
+        if (old == NULL || old->generation != slots[i].generation || slots[i].lsn < old->lsn ||
+            slots[i].lsn - old->lsn >= STATUS_WAL_BYTES)
+            return true;
+    }
+    return false;
+}
+
+static bool member_is_away(const struct agent *a, const char *slot)
+{
+    const struct ha_view *v = &a->view;
+    char name[NAME_LEN];
+
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        slot_name(v->peers[i].name, name);
+        if (strcmp(name, slot) == 0)
+            return !v->peers[i].fresh;
+    }
+    return true;
+}
+
+static bool recorded_as_awaited(const struct awaited_plan *awaited, const char *slot)
+{
+    for (unsigned i = 0; i < awaited->record_nr; i++) {
+        if (strcmp(awaited->record[i], slot) == 0)
+            return true;
+    }
+    return false;
+}
+
+static uint64_t generation_of(const struct agent *a, const struct slot_status *slot, const struct awaited_plan *awaited)
+{
+    if (slot->generation != SLOT_MEMBER)
+        return slot->generation;
+    if (recorded_as_awaited(awaited, slot->name))
+        return SLOT_AWAITED;
+    return member_is_away(a, slot->name) ? SLOT_RETAINED : SLOT_MEMBER;
+}
+
+/* S19. The record names a member's slot that is gone or receives no feedback. That cannot wait: by it the member trusts its
+ * copies (own_slot_dropped()). */
+static bool recorded_slot_gone(const struct agent *a)
+{
+    const struct state_status *status = &dcs_state(a->cfg.dcs)->status;
+    const struct slots_plan *plan = &a->slots.plan;
+    char self[NAME_LEN];
+
+    slot_name(a->view.name, self);
+    for (const struct slot_position *slot = status->slots; slot < status->slots + status->slots_nr; slot++) {
+        bool gone = slot->generation != 0 && slot->generation < GENERATION_MIN && strcmp(slot->name, self) != 0;
+
+        for (unsigned i = 0; gone && i < plan->slots_nr; i++)
+            gone = strcmp(plan->slots[i].name, slot->name) != 0 || plan->entries[i] != ENTRY_USUAL;
+        if (gone)
+            return true;
+    }
+    return false;
+}
+
+/* A member slot is dropped only after an accepted proposal without it. */
+static bool drop_needs_proposal(const struct agent *a)
+{
+    const struct slots_plan *plan = &a->slots.plan;
+
+    for (unsigned i = 0; i < plan->slots_nr; i++) {
+        if (plan->entries[i] == ENTRY_NONE &&
+            (a->slots.status_index == 0 || slots_promised(&dcs_state(a->cfg.dcs)->status, plan->slots[i].name)))
+            return true;
+    }
+    return false;
+}
+
+static bool status_settled(const struct agent *a)
+{
+    return a->slots.status_index != 0 && dcs_state(a->cfg.dcs)->index >= a->slots.status_index;
+}
+
+static void agent_run_status(struct agent *a, const struct awaited_plan *awaited, bool managed)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const struct slots_plan *plan = &a->slots.plan;
+    struct command c = {.type = COMMAND_STATUS};
+    struct slot_position slots[SLOTS_MAX];
+    bool urgent = awaited->propose || recorded_slot_gone(a) || drop_needs_proposal(a);
+    unsigned n = 1;
+
+    if ((a->view.now_ms < a->status_proposed_ms + STATUS_EVERY_MS && !urgent) || a->view.pg->flush_lsn == 0)
+        return;
+    memset(slots, 0, sizeof(slots[0]));
+    slot_name(a->view.name, slots[0].name);
+    slots[0].lsn = a->view.pg->flush_lsn;
+    slots[0].generation = managed ? SLOT_AWAITED : SLOT_MEMBER;
+    for (unsigned i = 0; i < plan->slots_nr && n < SLOTS_MAX; i++) {
+        const struct slot_status *slot = &plan->slots[i];
+
+        if (slot->restart_lsn == 0 || plan->entries[i] == ENTRY_NONE)
+            continue;
+        memset(&slots[n], 0, sizeof(slots[n]));
+        memcpy(slots[n].name, slot->name, sizeof(slots[n].name));
+        slots[n].lsn = slot->logical ? slot->confirmed_lsn : slot->restart_lsn;
+        slots[n].generation = plan->entries[i] == ENTRY_POSITION ? 0 : generation_of(a, slot, awaited);
+        n++;
+    }
+    /* Behind the recorded position: an operator has promoted a member that lacked it. */
+    if (a->view.pg->flush_lsn >= s->status.lsn && a->view.pg->flush_lsn < s->status.lsn + STATUS_WAL_BYTES && !urgent &&
+        !positions_matter(&s->status, slots, n))
+        return;
+    c.status.epoch = a->view.epoch;
+    c.status.lsn = a->view.pg->flush_lsn;
+    c.status.slots = slots;
+    c.status.slots_nr = n;
+    if (!agent_propose(a, PROPOSAL_STATUS, &c))
+        return;
+    a->status_proposed_ms = a->view.now_ms;
+    a->slots.status_index = 0;
+}
+
+void agent_status_proposed(struct agent *a, int err, uint64_t index)
+{
+    if (err == 0) /* the state machine takes none of the earlier ones any more */
+        a->slots.status_index = index;
+}
+
+/* ---- who may take over ---- */
+
+/* As hold() of slots_plan.c will judge it after the promotion. */
+static bool slot_serves(const struct slot_status *slot, uint64_t generation)
+{
+    if (slot == NULL || (slot->condition != SLOT_READY && slot->condition != SLOT_UNPROVEN))
+        return false;
+    return slot->generation >= generation || (slot->generation == 0 && slot->condition == SLOT_READY);
+}
+
+static bool has_consumer(const struct agent *a, const char *slot)
+{
+    return json_object_get(a->dynconf.slots, slot) != NULL && !permanent(a, slot);
+}
+
+/* A slot without a generation in the replicated state was never served: nothing is lost. */
+bool agent_slots_missing(const struct agent *a, const struct member_status *st)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    char self[NAME_LEN], last[NAME_LEN];
+
+    if (!a->dynconf.use_slots || a->dynconf.slots == NULL)
+        return false;
+    slot_name(st->name, self);
+    slot_name(s->lock.holder, last);
+    if (slots_behind(&s->status, self, last))
+        return true;
+    for (unsigned i = 0; i < s->slots_nr; i++) {
+        const struct slot_status *slot = member_status_slot(st, s->slots[i].name);
+
+        if (has_consumer(a, s->slots[i].name) && !slot_serves(slot, s->slots[i].generation))
+            return true;
+    }
+    return false;
+}
+
+unsigned agent_slots_unready(const struct agent *a, const struct member_status *st)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    unsigned n = 0;
+
+    for (unsigned i = 0; a->dynconf.use_slots && i < s->slots_nr; i++) {
+        const struct slot_status *slot = member_status_slot(st, s->slots[i].name);
+
+        if (has_consumer(a, s->slots[i].name))
+            n += slot == NULL || slot->condition != SLOT_READY;
+    }
+    return n;
+}
+
+/* ---- the whole ---- */
+
+static const struct dcs_peer *peer_named(const struct agent *a, const struct dcs_peer *peers, unsigned n, const char *name)
+{
+    for (unsigned i = 0; i < n; i++) {
+        const struct state_member *m = state_find_member_id(dcs_state(a->cfg.dcs), peers[i].info->id);
+
+        if (m != NULL && strcmp(m->name, name) == 0 && peers[i].status != NULL)
+            return &peers[i];
+    }
+    return NULL;
+}
+
+/* The holder's word, also that of a standby cluster's, which is no primary: nobody else moves the others' slots there. NULL:
+ * it does not say that it leads, or not yet. */
+static const struct member_status *hear_primary(struct agent *a, const struct dcs_peer *peers, unsigned n)
+{
+    const struct dcs_peer *peer = peer_named(a, peers, n, a->view.holder);
+    struct agent_slots *slots = &a->slots;
+
+    if (peer == NULL || peer->status->epoch != a->view.epoch ||
+        (peer->status->role != ROLE_PRIMARY && peer->status->role != ROLE_STANDBY_LEADER))
+        return NULL;
+    if ((slots->heard_ms != peer->status_ms || slots->heard_epoch != a->view.epoch) &&
+        member_status_copy(&slots->primary, peer->status) == 0) {
+        slots->heard_ms = peer->status_ms;
+        slots->heard_epoch = a->view.epoch;
+    }
+    return peer->status;
+}
+
+/* S19. The primary has recorded its slots without this member's, and has not been heard here since it may have dropped it. */
+static bool own_slot_dropped(const struct agent *a, const char *self)
+{
+    const struct state_status *status = &dcs_state(a->cfg.dcs)->status;
+
+    return (a->slots.heard_ms == 0 || a->view.now_ms > a->slots.heard_ms + member_slots_ttl_ms(a)) &&
+           status->slots_nr > 0 && !slots_promised(status, self);
+}
+
+static bool has_superseded_copy(const struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const struct pg_facts *pg = a->view.pg;
+
+    for (unsigned i = 0; i < s->slots_nr && a->dynconf.use_slots; i++) {
+        for (unsigned k = 0; k < pg->slots_nr; k++) {
+            if (slot_superseded(&pg->slots[k], &s->slots[i]) &&
+                json_object_get(a->dynconf.slots, s->slots[i].name) != NULL)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Told to PostgreSQL's port: the declared slots, since a standby takes its copies over before it starts; and whom
+ * consumers shall not get ahead of. */
+static void tell(struct agent *a, const char *const *awaited, unsigned awaited_nr)
+{
+    struct agent_slots *slots = &a->slots;
+    struct wants wants; /* large, and rarely needed: not filled with zeros */
+    char names[AWAITED_LEN];
+    const char *extended[MEMBERS_MAX + 1] = {"pgquorum_superseded_copy"};
+    size_t len = 0;
+
+    /* A synchronised copy can be dropped only after the promotion, when a consumer may have it already. Until then,
+     * consumers wait for a slot that does not exist, so they receive nothing. */
+    if (has_superseded_copy(a)) {
+        memcpy(extended + 1, awaited, awaited_nr * sizeof(*awaited));
+        awaited = extended;
+        awaited_nr++;
+    }
+    names[0] = '\0';
+    for (unsigned i = 0; i < awaited_nr && len + NAME_LEN + 2 < sizeof(names); i++)
+        len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", i > 0 ? ", " : "", awaited[i]);
+    if (slots->told_version == a->dynconf_version && strcmp(slots->told_awaited, names) == 0)
+        return;
+    if (strcmp(slots->told_awaited, names) != 0 && agent_holds(a))
+        log_info(a->cfg.log, "consumers of replication slots see only what these have as well: %s",
+                 awaited_nr > 0 ? names : "nobody else");
+    slots->told_version = a->dynconf_version;
+    memcpy(slots->told_awaited, names, len + 1);
+    wants.nr = 0;
+    if (a->dynconf.use_slots && !a->view.nofailover)
+        want_declared(a, &wants);
+    for (unsigned i = 0; i < awaited_nr; i++) {
+        struct slot_want *want = add(a, &wants, awaited[i]);
+
+        if (want != NULL)
+            want->awaited = true;
+    }
+    a->cfg.postgres.want_slots(a->cfg.postgres.ctx, wants.slots, wants.nr);
+}
+
+/* Who is not the primary yet opens, if it ever does, with the list that the replicated state relies on. */
+static void tell_recorded(struct agent *a, const char *self)
+{
+    const struct state_status *status = &dcs_state(a->cfg.dcs)->status;
+    const char *awaited[MEMBERS_MAX];
+    unsigned nr = 0;
+
+    for (unsigned i = 1; i < status->slots_nr && nr < MEMBERS_MAX; i++) {
+        if (status->slots[i].generation == SLOT_AWAITED && strcmp(status->slots[i].name, self) != 0)
+            awaited[nr++] = status->slots[i].name;
+    }
+    tell(a, awaited, nr);
+}
+
+static bool logical_declared(const struct agent *a)
+{
+    const char *name;
+    json_t *slot;
+
+    json_object_foreach(a->dynconf.slots, name, slot)
+    {
+        if (strcmp(json_string_value(json_object_get(slot, "type")), "logical") == 0)
+            return a->dynconf.use_slots;
+    }
+    return false;
+}
+
+static bool sync_turned_off(const struct agent *a)
+{
+    static const char name[] = "sync_replication_slots";
+    const json_t *value = json_object_get(json_object_get(a->config->postgresql.settings, "parameters"), name);
+    bool on = true;
+
+    if (value == NULL || json_is_null(value))
+        value = json_object_get(json_object_get(a->dynconf.postgresql, "parameters"), name);
+    return value != NULL && value_parse_bool(value, &on) && !on;
+}
+
+static bool has_synced_copy(const struct agent *a)
+{
+    const struct pg_facts *pg = a->view.pg;
+
+    for (unsigned i = 0; i < pg->slots_nr && pg->run == PG_RUN_UP && pg->recovery; i++) {
+        if (pg->slots[i].synced && !pg->slots[i].temporary && !slot_ignored(a->dynconf.ignore_slots, &pg->slots[i]))
+            return true;
+    }
+    return false;
+}
+
+/* Copies come from the primary: an upstream standby may have none. */
+static void tell_route(struct agent *a)
+{
+    const struct ha_view *v = &a->view;
+    const struct ha_peer *holder = ha_view_peer(v, v->holder);
+    struct slot_route route = {.relay = logical_declared(a) && slots_relays_feedback(v)};
+    struct pg_upstream upstream;
+
+    if (a->cfg.postgres.want_slot_route == NULL)
+        return;
+    route.no_sync = sync_turned_off(a) ||
+                    (ha_upstream(v, &upstream) && upstream.name[0] != 0 && strcmp(upstream.name, v->holder) != 0);
+    route.synced = !route.no_sync && !v->nostream && !v->lock_ours && has_synced_copy(a);
+    if (holder != NULL && !slots_behind_nostream(v)) {
+        route.primary = holder->address;
+        route.replayed_lsn = a->slots.memory.epoch == v->epoch ? a->slots.plan.replayed_lsn : 0;
+    }
+    a->cfg.postgres.want_slot_route(a->cfg.postgres.ctx, &route);
+}
+
+/* ---- the holder ---- */
+
+static void say_over(struct agent *a)
+{
+    const struct slots_plan *plan = &a->slots.plan;
+    unsigned long long mb = plan->over_bytes >> 20;
+    char which[NAME_LEN + 16];
+
+    if (plan->alarm == SLOTS_QUIET) {
+        a->slots.over = (struct log_once){0};
+        return;
+    }
+    snprintf(which, sizeof(which), "%s %d", plan->over, (int)plan->alarm);
+    if (!log_changed(&a->slots.over, a->view.now_ms, OVER_AGAIN_MS, which))
+        return;
+    if (plan->alarm == SLOTS_LOSING)
+        log_error(a->cfg.log,
+                  "replication slot %s will be lost at the next checkpoint: it keeps %llu MB of WAL, more than "
+                  "max_slot_wal_keep_size; start its consumer now, or raise that limit",
+                  plan->over, mb);
+    else if (plan->alarm == SLOTS_OVER)
+        log_warning(a->cfg.log,
+                    "replication slot %s keeps %llu MB of WAL, more than its keep_max: start its consumer, or remove "
+                    "the slot from `slots`, before the disk is full",
+                    plan->over, mb);
+    else
+        log_warning(a->cfg.log,
+                    "replication slot %s keeps %llu MB of WAL, more than max_wal_size: its consumer has stopped or is too "
+                    "slow; look after it before its WAL is removed or the disk is full",
+                    plan->over, mb);
+}
+
+/* All of them in one line: it comes once, and again when another one is among them. */
+static void say_mismatches(struct agent *a)
+{
+    const struct slots_plan *plan = &a->slots.plan;
+    char names[REASON_LEN] = "";
+    size_t len = 0;
+
+    for (unsigned i = 0; i < plan->slots_nr && len + NAME_LEN + 2 < sizeof(names); i++) {
+        if (plan->slots[i].condition == SLOT_MISMATCH)
+            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", len > 0 ? ", " : "", plan->slots[i].name);
+    }
+    if (log_changed(&a->slots.mismatch, a->view.now_ms, 0, names) && len > 0)
+        log_warning(a->cfg.log, "replication slot %s: %s", names, slot_condition_text(SLOT_MISMATCH));
+}
+
+/* Nobody knows whose they are: another tool's, or those of members that are gone, when the data was Patroni's. */
+static void say_undeclared(struct agent *a)
+{
+    struct agent_slots *slots = &a->slots;
+    const char *names = slots->plan.undeclared;
+
+    if (strcmp(slots->undeclared, names) != 0) {
+        memcpy(slots->undeclared, names, sizeof(slots->undeclared));
+        slots->undeclared_ms = a->view.now_ms;
+    }
+    if (names[0] == '\0' || a->view.now_ms < slots->undeclared_ms + UNDECLARED_MS ||
+        !log_changed(&slots->undeclared_said, a->view.now_ms, 0, names))
+        return;
+    log_warning(a->cfg.log,
+                "nobody reads from replication slot %s, which keeps WAL until the disk is full. If it is not needed any more: "
+                "SELECT pg_drop_replication_slot(s) FROM unnest('{%s}'::text[]) s; else declare it in `slots`, or name it in "
+                "`ignore_slots`",
+                names, names);
+}
+
+static void await(struct agent *a, const struct wants *wants, const char *self)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    struct awaited_plan awaited = {.propose = false};
+    struct awaited_view view = {.pg = a->view.pg,
+                                .wanted = wants->slots,
+                                .wanted_nr = wants->nr,
+                                .recorded = &s->status,
+                                .self = self,
+                                .settled = status_settled(a),
+                                .now_ms = a->view.now_ms};
+
+    if (a->view.pg->server_version >= PG_SYNCS_SLOTS) {
+        for (unsigned i = 0; i < wants->nr; i++)
+            view.managed = view.managed || (wants->slots[i].declared && wants->slots[i].logical);
+        slots_await(&view, &a->slots.awaited, &awaited);
+    }
+    tell(a, awaited.wait, awaited.wait_nr);
+    agent_run_status(a, &awaited, view.managed);
+}
+
+static void change(struct agent *a, const struct slot_step *steps, unsigned n)
+{
+    static const char *const events[] = {[SLOT_CREATE] = "slot.create",
+                                         [SLOT_DROP] = "slot.drop",
+                                         [SLOT_ADVANCE] = "slot.advance",
+                                         [SLOT_NOTE] = "slot.note"};
+
+    for (unsigned i = 0; i < n; i++)
+        trace_event(a->cfg.trace, events[steps[i].action],
+                    "\"slot\":\"%s\",\"lsn\":%" PRIu64 ",\"generation\":%" PRIu64, steps[i].name, steps[i].lsn,
+                    steps[i].generation);
+    if (n > 0)
+        a->cfg.postgres.change_slots(a->cfg.postgres.ctx, steps, n);
+}
+
+static void view_losses(struct agent *a, const char *self, const char *holder, struct slots_view *view)
+{
+    view->newcomer = !a->view.joined && strcmp(self, holder) != 0;
+    view->dropped = own_slot_dropped(a, self) && strcmp(self, holder) != 0;
+}
+
+void agent_run_slots(struct agent *a)
+{
+    const struct ha_view *v = &a->view;
+    const struct state *s = dcs_state(a->cfg.dcs);
+    bool holder = agent_holds(a) && v->leased && !v->pg->recovery;
+    struct dcs_peer peers[MEMBERS_MAX];
+    struct wants wants;
+    struct slots_view view = {.pg = v->pg,
+                              .holder = holder,
+                              .paused = a->dynconf.pause || v->uncompared, /* a demotion may be taken back */
+                              .epoch = v->epoch,
+                              .now_ms = v->now_ms,
+                              .status = &s->status,
+                              .unsettled = !status_settled(a),
+                              .timeline_top = s->lock.timeline_top,
+                              .logical = v->pg->wal_logical,
+                              .ignore = a->dynconf.ignore_slots,
+                              .elsewhere = a->dynconf.slots_elsewhere,
+                              .recorded = s->slots,
+                              .recorded_nr = s->slots_nr,
+                              .next_generation = s->index > GENERATION_MIN ? s->index : GENERATION_MIN};
+    const struct member_status *primary;
+    const struct dcs_peer *upstream = NULL;
+    unsigned peers_nr;
+    char self[NAME_LEN], last[NAME_LEN], upstream_slot[NAME_LEN];
+
+    slot_name(v->name, self);
+    peers_nr = dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX);
+    primary = hear_primary(a, peers, peers_nr);
+    if (v->ready && !(v->pg->run == PG_RUN_UP && v->pg->query_ms != 0 && !v->pg->recovery)) /* an open one: await() */
+        tell_recorded(a, self);
+    if (v->ready)
+        tell_route(a);
+    slot_name(s->lock.holder, last);
+    if (v->ready && v->pg->run == PG_RUN_UP && v->pg->recovery && v->pg->files_ms > v->pg->query_ms) {
+        view_losses(a, self, last, &view);
+        slots_unseen(&view, &a->slots.memory);
+    }
+    if (!v->ready || !v->initialized || v->pg->run != PG_RUN_UP || v->pg->query_ms == 0 || v->pg->query_failing ||
+        v->pg->order != PG_ORDER_NONE || v->pg->query_ms == a->slots.planned_ms || (!holder && !v->pg->recovery))
+        return;
+    a->slots.planned_ms = v->pg->query_ms;
+    if (a->slots.since_ms == 0 || a->slots.since_epoch != v->epoch) { /* nobody is blamed for an earlier silence */
+        a->slots.since_ms = v->now_ms;
+        a->slots.since_epoch = v->epoch;
+        if (a->slots.heard_epoch != v->epoch && v->now_ms > a->slots.heard_ms + a->dynconf.ttl_ms + FRESH_MS)
+            a->slots.heard_epoch = 0; /* that primary went on for long after its last word here */
+    }
+    wants.nr = 0;
+    if (a->dynconf.use_slots)
+        want_members(a, peers, peers_nr, !holder && v->nofailover, &wants);
+    if (a->dynconf.use_slots && (holder || !v->nofailover))
+        want_declared(a, &wants);
+    view.self = self;
+    view.sync_off = sync_turned_off(a);
+    view.nostream = slots_behind_nostream(v);
+    view.behind = slots_behind(&s->status, self, last);
+    view_losses(a, self, last, &view);
+    view.wanted = wants.slots;
+    view.wanted_nr = wants.nr;
+    if (!holder && v->epoch != 0 && a->slots.heard_epoch == v->epoch)
+        view.primary = &a->slots.primary;
+    else if (!holder && a->slots.heard_epoch != 0)
+        view.former = &a->slots.primary;
+    if (view.primary != NULL && a->upstream[0] != 0 && strcmp(a->upstream, v->holder) != 0)
+        upstream = peer_named(a, peers, peers_nr, a->upstream);
+    if (upstream != NULL) {
+        slot_name(a->upstream, upstream_slot);
+        view.upstream = upstream->status;
+        view.upstream_slot = upstream_slot;
+    }
+    slots_plan(&view, &a->slots.memory, &a->slots.plan);
+    a->slots.planned_version = a->dynconf_version;
+    a->cfg.postgres.want_feedback(a->cfg.postgres.ctx, !a->slots.plan.uncovered);
+    change(a, a->slots.plan.steps, a->slots.plan.steps_nr);
+    if (holder) {
+        if (a->slots.plan.record)
+            propose_generation(a);
+        give_turn(a, peers, peers_nr);
+        say_over(a);
+        say_mismatches(a);
+        say_undeclared(a);
+        await(a, &wants, self);
+    } else {
+        a->slots.turn[0] = 0;
+        take_turn(a, primary);
+    }
+}
+
+static bool slots_moved(const struct slots_plan *plan, const struct member_status *before)
+{
+    for (unsigned i = 0; i < plan->slots_nr; i++) {
+        const struct slot_status *slot = &plan->slots[i], *was = member_status_slot(before, slot->name);
+
+        if (slot->logical && (was == NULL || was->confirmed_lsn != slot->confirmed_lsn))
+            return true;
+    }
+    return false;
+}
+
+bool agent_tell_slots(const struct agent *a, struct member_status *to)
+{
+    const struct slots_plan *plan = &a->slots.plan;
+    struct slot_status *slots = NULL;
+    bool moved;
+
+    if (plan->slots_nr > 0) {
+        slots = malloc(plan->slots_nr * sizeof(*slots));
+        if (slots == NULL)
+            return false; /* the earlier ones stay */
+        memcpy(slots, plan->slots, plan->slots_nr * sizeof(*slots));
+    }
+    moved = to->role == ROLE_PRIMARY && slots_moved(plan, to);
+    free(to->slots);
+    to->slots = slots;
+    to->slots_nr = plan->slots_nr;
+    to->slots_version = a->slots.planned_version;
+    to->slots_restart = a->slots.restart;
+    memcpy(to->slots_turn, a->slots.turn, sizeof(to->slots_turn));
+    return moved;
+}

@@ -1,0 +1,391 @@
+#include "agent/agent_private.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+/* Synchronous replication: from facts and statuses to the policy's view (sync.h), and its steps carried
+ * out. The record is a compare-and-set on its version: the applied one counts as ours (fenced) when it is
+ * the version that this agent was told it had written in this epoch, and nothing of ours is under way. */
+
+enum { HURRY_MS = 100, SETTLE_MS = 5000 };
+
+static bool holds(const struct ha_view *v)
+{
+    return v->ready && ha_view_holds(v) && v->leased;
+}
+
+static bool listed(const struct state_sync *sync, const char *name)
+{
+    for (unsigned i = 0; sync->active && i < sync->standbys_nr; i++) {
+        if (strcasecmp(sync->standbys[i], name) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* ---- the view ---- */
+
+/* The position that a commit waits for. */
+static uint64_t sender_lsn(const struct agent *a, const struct pg_sender *sender)
+{
+    const json_t *local = json_object_get(a->config->postgresql.settings, "parameters");
+    const char *commit = json_string_value(json_object_get(local, "synchronous_commit"));
+
+    if (commit == NULL)
+        commit = json_string_value(
+            json_object_get(json_object_get(a->dynconf.postgresql, "parameters"), "synchronous_commit"));
+    if (commit != NULL && strcasecmp(commit, "remote_apply") == 0)
+        return sender->replay_lsn;
+    if (commit != NULL && strcasecmp(commit, "remote_write") == 0)
+        return sender->write_lsn;
+    return sender->flush_lsn;
+}
+
+static int state_rank(const char *sync_state)
+{
+    static const char *const states[] = {"potential", "quorum", "sync"};
+
+    for (int i = 0; i < 3; i++) {
+        if (strcmp(sync_state, states[i]) == 0)
+            return i + 1;
+    }
+    return 0;
+}
+
+static const struct ha_peer *peer_of(const struct ha_view *v, const char *application_name)
+{
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        if (strcasecmp(v->peers[i].name, application_name) == 0)
+            return &v->peers[i];
+    }
+    return NULL;
+}
+
+/* Log index at which this member (NULL: any member) last returned with an empty Raft directory; 0 never. */
+static uint64_t readmission(const struct agent *a, const char *name)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+
+    for (unsigned i = s->removed_nr; i > 0; i--) {
+        if (s->removed[i - 1].replaced && (name == NULL || strcmp(s->removed[i - 1].name, name) == 0))
+            return s->removed[i - 1].index;
+    }
+    return 0;
+}
+
+bool agent_sync_restorable(const struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    struct state_sync before = s->sync_before;
+
+    return !sync_remove_admitted(s, before.version, &before);
+}
+
+static void view_peers(const struct agent *a, const struct ha_view *v, struct sync_view *s)
+{
+    for (unsigned i = 0; i < v->pg->senders_nr; i++) {
+        const struct pg_sender *sender = &v->pg->senders[i];
+        const struct ha_peer *peer = peer_of(v, sender->application_name);
+        struct sync_peer *p = s->peers;
+        struct sync_peer next;
+
+        if (peer == NULL || strcmp(sender->state, "streaming") != 0)
+            continue;
+        next = (struct sync_peer){.usable = peer->sync_usable,
+                                  .nofailover = peer->nofailover,
+                                  .priority = peer->sync_priority,
+                                  .state_rank = state_rank(sender->sync_state),
+                                  .lsn = sender_lsn(a, sender),
+                                  .flush_lsn = sender->flush_lsn};
+        /* The walsender may still be that of the lost host, until wal_sender_timeout. */
+        if (peer->lsn < next.flush_lsn && readmission(a, peer->name) != 0)
+            next.flush_lsn = peer->lsn;
+        next.waited = next.state_rank > state_rank("potential");
+        memcpy(next.name, peer->name, sizeof(next.name));
+        while (p < s->peers + s->peers_nr && strcmp(p->name, peer->name) != 0)
+            p++;
+        if (p == s->peers + s->peers_nr)
+            s->peers_nr++;
+        else if (p->flush_lsn >= next.flush_lsn)
+            continue; /* the connection that it has left behind */
+        *p = next;
+    }
+}
+
+/* Known members count as unreported only in a new cluster: later, silence means that their agent or host is lost. */
+static void view_confirming(struct agent *a, const struct ha_view *v, struct sync_view *s)
+{
+    for (unsigned i = 0; i < v->pg->senders_nr; i++) {
+        const struct pg_sender *sender = &v->pg->senders[i];
+        const struct ha_peer *peer = peer_of(v, sender->application_name);
+
+        if (strcmp(sender->state, "streaming") != 0 || state_rank(sender->sync_state) <= state_rank("potential"))
+            continue;
+        s->confirming++;
+        s->unreported += peer == NULL || (a->founding && !(peer->fresh && peer->running));
+    }
+    if (a->founding && (a->sync.settling_ms == 0 || s->unreported < a->sync.unreported))
+        a->sync.settling_ms = v->now_ms + SETTLE_MS;
+    a->sync.unreported = s->unreported;
+    s->settling = v->now_ms < a->sync.settling_ms;
+}
+
+/* When the running primary's value was first seen in use. */
+static void note_loaded(struct agent *a, const struct ha_view *v, bool open)
+{
+    struct agent_sync *sync = &a->sync;
+
+    if (sync->readmission != readmission(a, NULL)) {
+        sync->readmission = readmission(a, NULL);
+        sync->readmission_ms = v->now_ms;
+    }
+    /* A member that was admitted again must also reach what was acknowledged under its name before. */
+    if (!open || v->pg->query_ms <= sync->readmission_ms) {
+        sync->loaded_pid = 0;
+        sync->loaded_lsn = 0;
+        return;
+    }
+    if (sync->loaded_pid == v->pg->pid && strcmp(sync->loaded, v->pg->sync_names) == 0)
+        return;
+    sync->loaded_pid = v->pg->pid;
+    memcpy(sync->loaded, v->pg->sync_names, sizeof(sync->loaded));
+    sync->loaded_lsn = v->pg->flush_lsn;
+    trace_event(a->cfg.trace, "sync.effective", "\"names\":%u,\"lsn\":%" PRIu64, (unsigned)strlen(sync->loaded),
+                sync->loaded_lsn);
+}
+
+static void view_init(struct agent *a, const struct ha_view *v, bool open, struct sync_view *s)
+{
+    struct agent_sync *sync = &a->sync;
+    const struct state *state = dcs_state(a->cfg.dcs);
+    /* An admission may have been committed between our proposal and its commit. */
+    uint64_t known_index = sync->published_epoch == v->epoch ? sync->published_from : state->sync.version;
+    bool outdated;
+
+    sync->trusted = state->sync;
+    outdated = sync_remove_admitted(state, known_index, &sync->trusted);
+    *s = (struct sync_view){.name = v->name,
+                            .mode = a->dynconf.sync_mode,
+                            .strict = a->dynconf.sync_strict,
+                            .count = a->dynconf.sync_node_count,
+                            .max_lag = a->dynconf.maximum_lag_on_syncnode,
+                            .record = &sync->trusted,
+                            .out = a->pending[PROPOSAL_SYNC].out || state->index < sync->published,
+                            /* Without SQL the promotion itself proves that the value is loaded. */
+                            .standby = v->pg->run == PG_RUN_UP && v->pg->recovery && !v->pg->query_failing,
+                            .open = open,
+                            .loaded = v->pg->sync_names,
+                            .loading = v->pg->sync_names_loading,
+                            .wanted = sync->wanted_known && !sync->wanted_user ? sync->wanted : NULL,
+                            .wanted_user = sync->wanted_known && sync->wanted_user,
+                            .loaded_lsn = sync->loaded_lsn,
+                            .flush_lsn = v->pg->flush_lsn};
+    s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
+                sync->published_epoch == v->epoch && !outdated;
+    s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->epoch;
+    if (open) {
+        view_peers(a, v, s);
+        view_confirming(a, v, s);
+    }
+}
+
+/* A listed standby is gone by its own word, but PostgreSQL has not noticed yet; or the other way round. */
+static bool in_change(const struct sync_view *s, const struct ha_view *v)
+{
+    for (unsigned i = 0; i < s->peers_nr; i++) {
+        const struct ha_peer *peer = ha_view_peer(v, s->peers[i].name);
+
+        if (peer != NULL && peer->in_sync && peer->fresh && !peer->streaming)
+            return true;
+        if (s->mode != SYNC_OFF && !listed(s->record, s->peers[i].name) && s->peers[i].waited)
+            return true; /* about to be confirmed */
+    }
+    return false;
+}
+
+static void gather_asked(struct agent *a, struct ha_view *v)
+{
+    const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
+    bool ends = (v->stopping || v->restart_asked) && !v->lock_ours;
+
+    if (!ends)
+        a->sync.asked_ms = 0;
+    else if (a->sync.asked_ms == 0)
+        a->sync.asked_ms = v->now_ms;
+    /* Worth waiting for: somebody is there to release this node. */
+    if (ends && a->dynconf.sync_mode != SYNC_OFF && listed(record, v->name) && v->phase == LOCK_HELD &&
+        strcmp(record->primary, v->holder) == 0 && v->quorum && !a->config->tags.nosync)
+        v->sync_asked_ms = a->sync.asked_ms;
+}
+
+void agent_gather_sync(struct agent *a, struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
+    bool up = pg->run == PG_RUN_UP && pg_position_ms(pg) != 0;
+    bool open = up && !pg->recovery;
+    bool known = open && pg->flush_lsn != 0; /* SQL has shown the primary's setting and its standbys */
+    struct sync_view s;
+
+    v->sync_active = record->active;
+    v->sync_quorum = record->quorum;
+    v->sync_member = sync_trusts(dcs_state(a->cfg.dcs), v->name);
+    v->sync_primary = v->sync_member && strcmp(record->primary, v->name) == 0;
+    gather_asked(a, v);
+    /* An old answer may show a value that has been cleared since, and standbys that have fallen behind. */
+    note_loaded(a, v, known && !pg->query_failing && pg->query_ms >= a->sync.wanted_ms);
+    a->sync.step.action = SYNC_KEEP;
+    a->sync.step.blocked = a->sync.step.inherited = false;
+    a->sync.hurry = false;
+    if (!holds(v) || pg->data != PG_DATA_USED)
+        return;
+    /* It was the primary already when it got the lock, or has been one since: what it has written then
+     * and nobody acknowledged is in its WAL. */
+    if (open || (strcmp(record->primary, v->name) == 0 && a->sync.proposed_epoch != v->epoch))
+        a->sync.reopen_epoch = v->epoch;
+    view_init(a, v, open, &s);
+    v->sync_open = open;
+    if (open) {
+        if (known)
+            sync_decide(&s, &a->sync.step);
+        a->sync.hurry = in_change(&s, v);
+        v->sync_ready = true;
+    } else if (pg->run == PG_RUN_NONE || up) {
+        sync_prepare(&s, &a->sync.step);
+        v->sync_ready = a->sync.step.ready;
+        memcpy(v->sync_waiting, a->sync.step.reason, sizeof(v->sync_waiting));
+    }
+}
+
+/* ---- steps ---- */
+
+static void want(struct agent *a, const char *names)
+{
+    struct agent_sync *sync = &a->sync;
+
+    if (sync->wanted_known && sync->wanted_user == (names == NULL) &&
+        (names == NULL || strcmp(sync->wanted, names) == 0))
+        return;
+    sync->wanted_known = true;
+    sync->wanted_ms = a->view.now_ms;
+    sync->wanted_user = names == NULL;
+    snprintf(sync->wanted, sizeof(sync->wanted), "%s", names != NULL ? names : "");
+    a->cfg.postgres.want_sync_names(a->cfg.postgres.ctx, names);
+}
+
+static void propose(struct agent *a, const struct ha_view *v)
+{
+    const struct state_sync *next = &a->sync.step.record;
+    struct command c = {.type = COMMAND_SYNC};
+
+    c.sync.epoch = v->epoch;
+    c.sync.expected_version = dcs_state(a->cfg.dcs)->sync.version;
+    c.sync.active = next->active;
+    memcpy(c.sync.primary, next->primary, sizeof(c.sync.primary));
+    memcpy(c.sync.standbys, next->standbys, sizeof(c.sync.standbys));
+    c.sync.standbys_nr = next->standbys_nr;
+    c.sync.quorum = next->quorum;
+    if (!agent_propose(a, PROPOSAL_SYNC, &c))
+        return;
+    a->sync.proposed_epoch = v->epoch;
+    a->sync.proposed_from = dcs_state(a->cfg.dcs)->index;
+    log_info(a->cfg.log, "%s", a->sync.step.reason);
+}
+
+static void trace_published(struct trace *trace, const struct state_sync *record)
+{
+    char set[MEMBERS_MAX * (NAME_LEN + 3) + 1] = "";
+    size_t len = 0;
+
+    for (unsigned i = 0; i < record->standbys_nr; i++)
+        len += (size_t)snprintf(set + len, sizeof(set) - len, "%s\"%s\"", i > 0 ? "," : "", record->standbys[i]);
+    trace_event(trace, "sync.publish", "\"set\":[%s],\"quorum\":%" PRIu32, set, record->quorum);
+}
+
+void agent_sync_proposed(struct agent *a, int err, uint64_t index)
+{
+    struct agent_sync *sync = &a->sync;
+
+    if (err == 0) { /* the state machine takes none of the earlier ones any more */
+        sync->published = index;
+        sync->published_epoch = sync->proposed_epoch;
+        sync->published_from = sync->proposed_from;
+        sync->unsettled = false;
+        trace_published(a->cfg.trace, &dcs_state(a->cfg.dcs)->sync);
+    } else if (err != ERR_REJECTED && err != ERR_TIMEOUT) {
+        sync->unsettled = true;
+    }
+}
+
+static void say_blocked(struct agent *a)
+{
+    if (a->sync.step.blocked && !a->sync.blocked)
+        log_warning(a->cfg.log, "No active replication connections from Patroni members and "
+                                "synchronous_mode_strict is requested. Commits will be delayed.");
+    a->sync.blocked = a->sync.step.blocked;
+}
+
+static void want_members(struct agent *a, const struct ha_view *v)
+{
+    const char *names[MEMBERS_MAX];
+
+    if (a->cfg.postgres.want_members == NULL)
+        return;
+    for (unsigned i = 0; i < v->peers_nr; i++)
+        names[i] = v->peers[i].name;
+    a->cfg.postgres.want_members(a->cfg.postgres.ctx, names, v->peers_nr);
+}
+
+void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
+{
+    const struct sync_step *step = &a->sync.step;
+    /* Nothing is acknowledged in a standby cluster. What was agreed on before would keep others from leading it. */
+    bool obsolete = a->dynconf.standby_cluster != NULL && v->pg->run == PG_RUN_UP && v->pg->recovery;
+
+    want_members(a, v);
+    if (!v->ready || v->stopping)
+        return;
+    if (!v->lock_ours) { /* nobody waits for anybody on a standby; what counts is set before it opens */
+        if (!ha_view_writable(v) && v->pg->data != PG_DATA_UNKNOWN && v->pg->order != PG_ORDER_LOOK)
+            want(a, a->dynconf.sync_mode == SYNC_OFF ? NULL : "");
+        return;
+    }
+    if ((plan->also & (HA_RELEASE | HA_DROP)) || (!v->sync_open && !(plan->also & HA_PREPARE) && !obsolete))
+        return; /* who gives the lock away leaves the record to those who may take it */
+    say_blocked(a);
+    switch (step->action) {
+    case SYNC_PUBLISH:
+        propose(a, v);
+        break;
+    case SYNC_SET:
+        assert(holds(v));
+        if (!step->user)
+            log_info(a->cfg.log, "%s", step->reason);
+        want(a, step->user ? NULL : step->names);
+        a->dirty = true;
+        break;
+    case SYNC_KEEP:
+        if (!step->inherited)
+            break;
+        if (v->pg->sync_names_loading) { /* the files keep the value that was found */
+            if (log_changed(&a->sync.said, v->now_ms, 0, "loading"))
+                log_info(a->cfg.log, "keeping synchronous_standby_names as found; waiting for the checkpointer");
+            break;
+        }
+        a->cfg.postgres.want_sync_names(a->cfg.postgres.ctx, v->pg->sync_names); /* also through a restart */
+        if (step->reason[0] != 0 && log_changed(&a->sync.said, v->now_ms, 0, step->reason))
+            log_info(a->cfg.log, "%s", step->reason);
+        break;
+    }
+    if (a->sync.hurry) {
+        if (v->now_ms >= a->refresh_ms + HURRY_MS) {
+            a->refresh_ms = v->now_ms;
+            a->cfg.postgres.refresh(a->cfg.postgres.ctx);
+        }
+        if (a->wake_ms > v->now_ms + HURRY_MS)
+            a->wake_ms = v->now_ms + HURRY_MS;
+    }
+}

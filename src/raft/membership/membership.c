@@ -1,0 +1,373 @@
+#include "membership.h"
+
+#include "raft/engine/engine_configuration.h"
+
+#include <assert.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+/* Reads top-down as the policy. A wish is one server that is to be moved, added, promoted, demoted or removed.
+ * Wishes are tried in an order that keeps the quorum as strong as can be: first goes who cannot vote any
+ * more (a lost Raft directory), then new addresses are noted, then come the new ones, then goes who is still there. The first wish that
+ * is allowed is the plan; if none is, the first refusal is the reason.
+ *
+ * Invariants (the tests cite them):
+ *  M1 one change at a time, of one server, by a Raft leader that has applied an entry of its term;
+ *  M2 never while the lock is sealed, nor before the holder counts renewals by the present membership;
+ *  M3 the holder of the lock is neither demoted nor removed;
+ *  M4 a new voter is reachable and has caught up, and there are at most PROMOTED_VOTERS_MAX (one more while it
+ *     replaces another);
+ *  M5 of the voters afterwards a majority is reachable and has space for what is to be confirmed. */
+
+enum wish { WISH_DROP_LOST, WISH_MOVE, WISH_ADD, WISH_PROMOTE, WISH_DEMOTE, WISH_DROP, WISH_NR };
+
+static void say(struct membership_plan *plan, const char *fmt, ...)
+    __attribute__((format(printf, 2, 3)));
+
+static void say(struct membership_plan *plan, const char *fmt, ...)
+{
+    va_list args;
+
+    if (plan->reason[0] != 0)
+        return; /* the first refusal stays */
+    va_start(args, fmt);
+    vsnprintf(plan->reason, sizeof plan->reason, fmt, args);
+    va_end(args);
+}
+
+/* ---- facts ---- */
+
+static const struct membership_peer *find_peer(const struct membership_view *v, uint64_t id)
+{
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        if (v->peers[i].id == id)
+            return &v->peers[i];
+    }
+    return NULL;
+}
+
+static bool reachable(const struct membership_view *v, uint64_t id)
+{
+    const struct membership_peer *peer = find_peer(v, id);
+
+    return id == v->self_id || (peer != NULL && peer->reachable);
+}
+
+/* Those whose votes and confirmations can be counted on; ret_full: how many others are there and have no space. */
+static unsigned able_voters(const struct membership_view *v, const struct engine_configuration *c, unsigned *ret_full)
+{
+    unsigned n = 0;
+
+    *ret_full = 0;
+    for (unsigned i = 0; i < c->n; i++) {
+        const struct membership_peer *peer = find_peer(v, c->servers[i].id);
+
+        if (c->servers[i].role != ENGINE_VOTER || !reachable(v, c->servers[i].id))
+            continue;
+        if (peer != NULL && peer->full)
+            ++*ret_full;
+        else
+            n++;
+    }
+    return n;
+}
+
+/* A node of the first list has no record until it has written one itself, and never will when its address is another
+ * member's by now: it came back with an empty disk. (M3: the lock may still be its own under the former id.) Any other one
+ * without a record was removed. */
+static bool to_go(const struct state *s, const struct engine_server *server)
+{
+    if (state_find_removed(s, server->id, 0) != NULL)
+        return true;
+    if (state_find_member_id(s, server->id) != NULL)
+        return false;
+    for (unsigned i = 0; i < s->members_nr; i++) {
+        if (strcmp(s->members[i].raft_addr, server->address) == 0 &&
+            (s->lock.phase == LOCK_FREE || strcmp(s->members[i].name, s->lock.holder) != 0))
+            return true;
+    }
+    return server->id >> FOUNDER_BIT == 0;
+}
+
+static bool is_holder(const struct state *s, uint64_t id)
+{
+    const struct state_member *m = state_find_member_id(s, id);
+    const struct state_removed *r = state_find_removed(s, id, 0);
+    uint64_t incarnation = m != NULL ? m->incarnation : r != NULL ? r->incarnation : 0;
+
+    return s->lock.phase != LOCK_FREE &&
+           (incarnation == s->lock.incarnation || (m != NULL && strcmp(m->name, s->lock.holder) == 0));
+}
+
+static bool has_moved(const struct engine_server *server, const struct state_member *m)
+{
+    return m->raft_addr[0] != 0 && strcmp(server->address, m->raft_addr) != 0;
+}
+
+static bool wants_vote(const struct state_member *m)
+{
+    return m != NULL && (m->role == MEMBER_VOTER || m->role == MEMBER_WITNESS);
+}
+
+static const char *name_of(const struct state *s, uint64_t id)
+{
+    const struct state_member *m = state_find_member_id(s, id);
+    const struct state_removed *r = state_find_removed(s, id, 0);
+
+    return m != NULL ? m->name : r != NULL ? r->name : "a former node";
+}
+
+/* Whoever takes the place of a voter may make the voters one too many for a while. */
+static unsigned voters_most(const struct state *s, const struct state_member *m)
+{
+    return PROMOTED_VOTERS_MAX + (strcmp(s->replace.new_name, m->name) == 0 ? 1 : 0);
+}
+
+/* ---- single wishes: each makes the plan, or says why not ---- */
+
+static bool quorum_stays(const struct membership_view *v, struct membership_plan *plan,
+                         const char *what)
+{
+    unsigned full, n = engine_configuration_voters(&plan->next), up = able_voters(v, &plan->next, &full);
+
+    if (n > 0 && up >= n / 2 + 1)
+        return true;
+    if (full > 0)
+        say(plan, "%s waits: of the %u voters afterwards %u can be reached, and %u of these have no space left in "
+                  "raft.data_dir: free some there", what, n, up + full, full);
+    else
+        say(plan, "%s waits: of the %u voters afterwards %u can be reached, a majority is needed", what, n, up);
+    return false;
+}
+
+/* The same membership without its index: the engine gives the next one. */
+static struct engine_server *next_server(const struct membership_view *v, struct membership_plan *plan,
+                                         uint64_t id)
+{
+    plan->next = *v->latest;
+    plan->next.index = 0;
+    plan->id = id;
+    for (unsigned i = 0; i < plan->next.n; i++) {
+        if (plan->next.servers[i].id == id)
+            return &plan->next.servers[i];
+    }
+    return NULL;
+}
+
+static bool drop(const struct membership_view *v, const struct engine_server *server,
+                 struct membership_plan *plan)
+{
+    const struct state_removed *mark = state_find_removed(v->state, server->id, 0);
+    const char *name = name_of(v->state, server->id);
+    struct engine_server *at = next_server(v, plan, server->id);
+    char what[NAME_LEN + 32];
+
+    assert(at != NULL);
+    snprintf(what, sizeof what, "removing %s", name);
+    if (is_holder(v->state, server->id)) {
+        say(plan, "%s waits: it holds the lock; hand it over first", what);
+        return false;
+    }
+    plan->next.n--;
+    memmove(at, at + 1, (size_t)(plan->next.servers + plan->next.n - at) * sizeof *at);
+    if (server->role == ENGINE_VOTER && !quorum_stays(v, plan, what))
+        return false;
+    plan->reason[0] = 0;
+    if (mark != NULL && mark->replaced)
+        say(plan, "removing the former id of %s, whose Raft directory is new: %u voters until it has "
+                  "caught up under its new id", name, engine_configuration_voters(&plan->next));
+    else
+        say(plan, "removing %s: %u voters remain", name, engine_configuration_voters(&plan->next));
+    return true;
+}
+
+static bool add(const struct membership_view *v, const struct state_member *m,
+                struct membership_plan *plan)
+{
+    struct engine_server *at;
+
+    next_server(v, plan, m->node_id);
+    for (unsigned i = 0; i < plan->next.n; i++) {
+        if (strcmp(plan->next.servers[i].address, m->raft_addr) == 0) {
+            say(plan, "adding %s waits: its address %.80s still belongs to %s", m->name, m->raft_addr,
+                name_of(v->state, plan->next.servers[i].id));
+            return false;
+        }
+    }
+    if (plan->next.n == MEMBERS_MAX) {
+        say(plan, "adding %s waits: there are %d members already", m->name, MEMBERS_MAX);
+        return false;
+    }
+    at = &plan->next.servers[plan->next.n++];
+    *at = (struct engine_server){.id = m->node_id, .role = ENGINE_STANDBY};
+    memcpy(at->address, m->raft_addr, sizeof at->address);
+    plan->reason[0] = 0;
+    say(plan, "adding %s: it has no vote until it has caught up", m->name);
+    return true;
+}
+
+/* Identity is not the address: the member itself has said where it is now. */
+static bool move(const struct membership_view *v, const struct state_member *m, struct membership_plan *plan)
+{
+    struct engine_server *at = next_server(v, plan, m->node_id);
+
+    assert(at != NULL);
+    for (unsigned i = 0; i < plan->next.n; i++) {
+        if (strcmp(plan->next.servers[i].address, m->raft_addr) == 0) {
+            say(plan, "the new address of %s, %.80s, still belongs to %s", m->name, m->raft_addr,
+                name_of(v->state, plan->next.servers[i].id));
+            return false;
+        }
+    }
+    plan->reason[0] = 0;
+    say(plan, "%s has moved to %.80s", m->name, m->raft_addr);
+    memcpy(at->address, m->raft_addr, sizeof at->address);
+    return true;
+}
+
+static bool promote(const struct membership_view *v, const struct state_member *m,
+                    struct membership_plan *plan)
+{
+    const struct membership_peer *peer = find_peer(v, m->node_id);
+    struct engine_server *at = next_server(v, plan, m->node_id);
+    char what[NAME_LEN + 48];
+
+    assert(at != NULL);
+    snprintf(what, sizeof what, "giving %s a vote", m->name);
+    at->role = ENGINE_VOTER;
+    if (engine_configuration_voters(&plan->next) > voters_most(v->state, m)) {
+        say(plan, "%s waits: there are %u voters already; set raft.voter: false on one of them, or on "
+                  "this one", what, engine_configuration_voters(v->latest));
+        return false;
+    }
+    if (peer == NULL || !peer->reachable) {
+        say(plan, "%s waits: it cannot be reached", what);
+        return false;
+    }
+    if (peer->full) {
+        say(plan, "%s waits: no space is left in its raft.data_dir", what);
+        return false;
+    }
+    if (!peer->caught_up) {
+        say(plan, "%s waits: it is still catching up", what);
+        return false;
+    }
+    /* Until then the vote of a new machine that fails while it copies would only weaken the cluster. */
+    if (strcmp(v->state->replace.new_name, m->name) == 0 && m->role != MEMBER_WITNESS && !peer->has_data) {
+        say(plan, "%s waits: its PostgreSQL does not stream yet", what);
+        return false;
+    }
+    if (!quorum_stays(v, plan, what))
+        return false;
+    plan->reason[0] = 0;
+    say(plan, "giving %s a vote: %u voters", m->name, engine_configuration_voters(&plan->next));
+    return true;
+}
+
+static bool demote(const struct membership_view *v, const struct state_member *m,
+                   struct membership_plan *plan)
+{
+    struct engine_server *at = next_server(v, plan, m->node_id);
+    char what[NAME_LEN + 48];
+
+    assert(at != NULL);
+    snprintf(what, sizeof what, "taking the vote of %s", m->name);
+    if (is_holder(v->state, m->node_id)) {
+        say(plan, "%s waits: it holds the lock; hand it over first", what);
+        return false;
+    }
+    at->role = ENGINE_STANDBY;
+    if (!quorum_stays(v, plan, what))
+        return false;
+    plan->reason[0] = 0;
+    say(plan, "%s, as its configuration wishes: %u voters remain", what, engine_configuration_voters(&plan->next));
+    return true;
+}
+
+/* ---- the wishes ---- */
+
+static bool wish_of_server(const struct membership_view *v, const struct engine_server *server,
+                           enum wish wish, struct membership_plan *plan)
+{
+    const struct state_member *m = state_find_member_id(v->state, server->id);
+
+    if (to_go(v->state, server)) {
+        /* An id whose directory was replaced has forgotten its votes, reachable or not. */
+        const struct state_removed *mark = state_find_removed(v->state, server->id, 0);
+        bool lost = !reachable(v, server->id) || (mark != NULL && mark->replaced);
+
+        if (!lost && mark == NULL && server->id >> FOUNDER_BIT != 0)
+            return false; /* it is there, and about to write its record: somebody else gives a wrong address */
+        return wish == (lost ? WISH_DROP_LOST : WISH_DROP) && drop(v, server, plan);
+    }
+    if (wish == WISH_MOVE && m != NULL && has_moved(server, m))
+        return move(v, m, plan);
+    if (wish == WISH_PROMOTE && wants_vote(m) && server->role != ENGINE_VOTER)
+        return promote(v, m, plan);
+    if (wish == WISH_DEMOTE && m != NULL && m->role == MEMBER_NONVOTER && server->role == ENGINE_VOTER)
+        return demote(v, m, plan);
+    return false;
+}
+
+static bool try_wish(const struct membership_view *v, enum wish wish, struct membership_plan *plan)
+{
+    const struct state *s = v->state;
+
+    for (unsigned i = 0; i < s->members_nr && wish == WISH_ADD; i++) {
+        const struct state_member *m = &s->members[i];
+
+        if (m->node_id != 0 && engine_configuration_find(v->latest, m->node_id) == NULL && add(v, m, plan))
+            return true;
+    }
+    for (unsigned i = 0; i < v->latest->n && wish != WISH_ADD; i++) {
+        if (wish_of_server(v, &v->latest->servers[i], wish, plan))
+            return true;
+    }
+    return false;
+}
+
+bool membership_wishes(const struct state *s, const struct engine_configuration *c)
+{
+    for (unsigned i = 0; i < s->members_nr; i++) {
+        const struct state_member *m = &s->members[i];
+        const struct engine_server *server = engine_configuration_find(c, m->node_id);
+
+        if (m->node_id == 0)
+            continue;
+        if (server == NULL || has_moved(server, m) || (wants_vote(m) && server->role != ENGINE_VOTER) ||
+            (m->role == MEMBER_NONVOTER && server->role == ENGINE_VOTER))
+            return true;
+    }
+    for (unsigned i = 0; i < c->n; i++) {
+        if (to_go(s, &c->servers[i]))
+            return true;
+    }
+    return false;
+}
+
+void membership_next(const struct membership_view *v, struct membership_plan *ret)
+{
+    ret->change = false;
+    ret->id = 0;
+    ret->reason[0] = 0;
+    if (!v->leading || v->latest->n == 0 || !membership_wishes(v->state, v->latest))
+        return;
+    if (v->changing || v->applied->index != v->latest->index) {
+        say(ret, "the membership is being changed");
+        return;
+    }
+    if (v->state->lock.phase == LOCK_SEALED) {
+        say(ret, "the membership waits: the lock is being taken away from %s", v->state->lock.holder);
+        return;
+    }
+    if (!v->lock_allows) {
+        say(ret, "the membership waits: %s, who holds the lock, has not yet renewed it by the present "
+                 "one", v->state->lock.holder);
+        return;
+    }
+    for (unsigned wish = 0; wish < WISH_NR && !ret->change; wish++)
+        ret->change = try_wish(v, (enum wish)wish, ret);
+    if (!ret->change)
+        ret->id = 0;
+}

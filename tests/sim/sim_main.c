@@ -30,7 +30,7 @@ static const char usage[] =
     "  --complete    fail when a listed situation was never reached, or in less than 1,000 cluster-hours and 700,000 faults\n"
     "  --shrink      with --seed or --scenario: print the smallest scenario that fails alike\n"
     "  --plan        with --seed: print the plan as a scenario, do not run it\n"
-    "  --digest      with --seed or --scenario: print the digest of the run\n";
+    "  --digest      print the digest of each run\n";
 
 struct options {
     uint64_t seed, first, last;
@@ -109,6 +109,10 @@ static void explore_seed(struct shared *shared, unsigned worker, const struct op
         }
     }
     alarm(0);
+    if (o->digest) {
+        printf("digest %016" PRIx64 " seed %" PRIu64 "\n", outcome[0].digest, seed);
+        fflush(stdout);
+    }
     if (outcome[0].failure[0] != 0)
         report(shared, o, seed, outcome[0].failure);
     sim_stats_add(&shared->workers[worker].stats, &outcome[0].stats);

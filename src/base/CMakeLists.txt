@@ -19,6 +19,13 @@ add_library(base STATIC
   config/yaml_dump.c
   config/yaml_hint.c
   config/config.c
+  config/config_address.c
+  config/config_check.c
+  config/config_derive.c
+  config/config_files.c
+  config/config_legacy.c
+  config/config_report.c
+  config/config_walk.c
   config/config_keys.c
   config/config_changes.c
   config/config_reload.c

@@ -1,0 +1,312 @@
+/* Values that follow from other keys: default addresses and paths, PostgreSQL settings and tags. */
+#include "loading.h"
+#include "pgquorum/err.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+static char *print_address(const char *host, int port)
+{
+    char *text;
+
+    if (asprintf(&text, strchr(host, ':') != NULL ? "[%s]:%d" : "%s:%d", host, port) < 0)
+        return NULL;
+    return text;
+}
+
+/* Without doubled and trailing slashes and "." parts, as PostgreSQL stores a path. It takes another spelling of hba_file
+ * for a change that needs a restart. */
+static void normalize_directory(char *path)
+{
+    char *to = path;
+
+    if (path == NULL)
+        return;
+    for (const char *at = path; *at != 0; at++) {
+        bool after_slash = to > path && to[-1] == '/';
+
+        if (!after_slash || (*at != '/' && !(*at == '.' && (at[1] == '/' || at[1] == 0))))
+            *to++ = *at;
+    }
+    to -= to > path + 1 && to[-1] == '/';
+    *to = 0;
+}
+
+static int default_text(char **at, const char *text)
+{
+    if (*at != NULL || text == NULL)
+        return 0;
+    *at = strdup(text);
+    return *at == NULL ? ERR_NOMEM : 0;
+}
+
+/* A list of listening hosts, judged. */
+struct listening {
+    bool everywhere;   /* "*" and its kin are in it */
+    bool localhost;    /* "localhost" reaches it */
+    const char *first; /* "" when the list is empty */
+    const char *outer; /* the first that is neither everywhere nor loopback, NULL without one */
+};
+
+/* hosts is cut into its parts, to which the result points. */
+static struct listening judge_hosts(char *hosts)
+{
+    struct listening all = {
+        .everywhere = hosts[0] == 0, .localhost = hosts[0] == 0, .first = hosts};
+    char *rest = NULL;
+
+    for (char *host = strtok_r(hosts, ",", &rest); host != NULL;
+         host = strtok_r(NULL, ",", &rest)) {
+        if (host_is_wildcard(host))
+            all.everywhere = true;
+        else if (!host_is_loopback(host) && all.outer == NULL)
+            all.outer = host;
+        if (host_is_wildcard(host) || strcasecmp(host, "localhost") == 0 ||
+            strcmp(host, "127.0.0.1") == 0)
+            all.localhost = true;
+    }
+    return all;
+}
+
+/* What others are told to connect to when nothing is said. Nodes on several hosts (self_addr is not
+ * loopback): a listening address that is not this host's alone, or for "every address" the host of
+ * self_addr, by which they reach this one anyway. */
+static int default_connect_address(struct loading *l, const char *path, char **at,
+                                   const char *listen)
+{
+    char hosts[ADDR_LEN], self[ADDR_LEN];
+    const char *host;
+    struct listening all;
+    int port, self_port;
+
+    if (*at != NULL || listen == NULL ||
+        config_split_address(listen, 5432, hosts, sizeof(hosts), &port) != 0)
+        return 0;
+    all = judge_hosts(hosts);
+    config_first_host(l->config->raft.self_addr, self, &self_port);
+    host = all.localhost ? "localhost" : all.first;
+    if (!all.everywhere && strcmp(path, "restapi.connect_address") == 0)
+        host = all.first;
+    if (!host_is_wildcard(self) && !host_is_loopback(self)) {
+        if (all.outer != NULL) {
+            host = all.outer;
+        } else if (all.everywhere) {
+            host = self;
+            config_remark(l, path, "is not given; %s:%d is used, after raft.self_addr", host, port);
+        }
+    }
+    *at = print_address(host, port);
+    return *at == NULL ? ERR_NOMEM : 0;
+}
+
+static int copy_role(struct config_role *to, const struct config_role *from)
+{
+    char *const *source = (char *const *)from;
+    char **target = (char **)to;
+    int rv = 0;
+
+    _Static_assert(sizeof(struct config_role) % sizeof(char *) == 0, "texts only");
+    for (size_t i = 0; i < sizeof(*to) / sizeof(char *) && rv == 0; i++) {
+        free(target[i]);
+        target[i] = NULL;
+        rv = default_text(&target[i], source[i]);
+    }
+    return rv;
+}
+
+static int default_raft_dir(struct config *config)
+{
+    static const char parent[] = "/var/lib/pgquorum/";
+    char *slash;
+
+    if (config->raft.data_dir != NULL || config->scope == NULL || config->name == NULL)
+        return 0;
+    if (asprintf(&config->raft.data_dir, "%s%s-%s", parent, config->scope, config->name) < 0) {
+        config->raft.data_dir = NULL;
+        return ERR_NOMEM;
+    }
+    while ((slash = strchr(config->raft.data_dir + strlen(parent), '/')) != NULL) /* scope: 15/main */
+        *slash = '-';
+    return 0;
+}
+
+/* PostgreSQL's paths are absolute, and the agent writes this one into hba_file. */
+static int complete_config_dir(struct config_postgresql *postgresql)
+{
+    char *current, *absolute;
+    int rv = default_text(&postgresql->config_dir, postgresql->data_dir);
+
+    if (rv != 0 || postgresql->config_dir == NULL)
+        return rv;
+    current = postgresql->config_dir[0] != '/' ? getcwd(NULL, 0) : NULL;
+    if (current != NULL && asprintf(&absolute, "%s/%s", current, postgresql->config_dir) < 0) {
+        rv = ERR_NOMEM;
+    } else if (current != NULL) {
+        free(postgresql->config_dir);
+        postgresql->config_dir = absolute;
+    }
+    free(current);
+    normalize_directory(postgresql->config_dir);
+    return rv;
+}
+
+static int derive_defaults(struct loading *l)
+{
+    struct config *c = l->config;
+    int rv = default_text(&c->raft.bind_addr, c->raft.self_addr);
+
+    normalize_directory(c->postgresql.data_dir);
+    if (rv == 0)
+        rv = default_raft_dir(c);
+    if (rv == 0 && c->raft.certfile != NULL) /* one file may hold both */
+        rv = default_text(&c->raft.keyfile, c->raft.certfile);
+    if (rv == 0 && c->restapi.certfile != NULL)
+        rv = default_text(&c->restapi.keyfile, c->restapi.certfile);
+    if (rv == 0 && c->ctl.certfile != NULL)
+        rv = default_text(&c->ctl.keyfile, c->ctl.certfile);
+    if (rv == 0)
+        rv = default_text(&c->ctl.cacert, c->restapi.cafile);
+    if (rv == 0 && c->ctl.username == NULL) {
+        rv = default_text(&c->ctl.username, c->restapi.username);
+        if (rv == 0)
+            rv = default_text(&c->ctl.password, c->restapi.password);
+    }
+    if (rv == 0)
+        rv = default_connect_address(l, "restapi.connect_address", &c->restapi.connect_address,
+                                     c->restapi.listen);
+    if (rv == 0)
+        rv = default_connect_address(l, "postgresql.connect_address",
+                                     &c->postgresql.connect_address, c->postgresql.listen);
+    if (rv == 0)
+        rv = complete_config_dir(&c->postgresql);
+    if (rv == 0 && c->postgresql.rewind.username == NULL)
+        rv = copy_role(&c->postgresql.rewind, &c->postgresql.superuser);
+    return rv;
+}
+
+/* The `postgresql` keys that may be dynamic as well, under their newest names. */
+static int collect_settings(struct loading *l)
+{
+    json_t *section = config_value(l, "postgresql"), *settings = json_object(), *value;
+    const struct config_key *key;
+    char path[PATH_LEN];
+    int rv = 0;
+
+    l->config->postgresql.settings = settings;
+    if (settings == NULL)
+        return ERR_NOMEM;
+    if (!json_is_object(section))
+        return 0;
+    for (void *at = json_object_iter(section); at != NULL && rv == 0;
+         at = json_object_iter_next(section, at)) {
+        const char *name = json_object_iter_key(at);
+        value = json_object_iter_value(at);
+        snprintf(path, sizeof(path), "postgresql.%s", name);
+        key = config_key_find(path);
+        if (json_is_null(value) || (key != NULL && (key->flags & (KEY_LOCAL | KEY_DYNAMIC)) != 0))
+            continue;
+        if (strcmp(name, "create_replica_method") == 0) {
+            if (json_object_get(section, "create_replica_methods") != NULL)
+                continue;
+            name = "create_replica_methods";
+        }
+        rv = json_object_set_new(settings, name, json_deep_copy(value)) == 0 ? 0 : ERR_NOMEM;
+    }
+    value = json_object_get(settings, "create_replica_methods");
+    if (rv == 0 && json_is_string(value)) /* one name counts as a list of one */
+        rv = json_object_set_new(settings, "create_replica_methods", json_pack("[O]", value)) == 0
+                 ? 0
+                 : ERR_NOMEM;
+    return rv;
+}
+
+/* Truth as Patroni sees it: numbers but 0, text but the empty one. */
+static bool truthy(const json_t *value)
+{
+    if (json_is_integer(value))
+        return json_integer_value(value) != 0;
+    if (json_is_string(value))
+        return json_string_length(value) > 0;
+    return json_is_true(value) || json_is_real(value);
+}
+
+/* nofailover and failover_priority, nosync and sync_priority: the boolean wins, a contradiction is
+ * logged. Returns the boolean in effect. */
+static bool settle_priority(struct loading *l, const json_t *tags, const char *boolean,
+                            const char *priority, int *level)
+{
+    const json_t *given = json_object_get(tags, boolean);
+    char path[PATH_LEN];
+    bool yes;
+
+    if (given == NULL || json_is_null(given))
+        return *level <= 0;
+    yes = truthy(given);
+    if (json_object_get(tags, priority) != NULL && yes == (*level > 0)) {
+        snprintf(path, sizeof(path), "tags.%s", boolean);
+        config_remark(l, path, "Conflicting configuration between %s: %s and %s: %d. Defaulting to %s: %s",
+                      boolean, yes ? "True" : "False", priority, *level, boolean, yes ? "True" : "False");
+    }
+    if (yes)
+        *level = 0;
+    return yes;
+}
+
+static int publish_tags(struct loading *l, const json_t *tags)
+{
+    static const char *const quiet[][2] = {{"clonefrom", NULL},
+                                           {"nofailover", "failover_priority"},
+                                           {"noloadbalance", NULL},
+                                           {"nosync", "sync_priority"},
+                                           {"nostream", NULL}};
+    json_t *published = json_object(), *value;
+    bool shown;
+
+    l->config->tags.published = published;
+    if (published == NULL)
+        return ERR_NOMEM;
+    for (void *at = json_object_iter((json_t *)(uintptr_t)tags); at != NULL;
+         at = json_object_iter_next((json_t *)(uintptr_t)tags, at)) {
+        value = json_object_iter_value(at);
+        shown = !json_is_null(value);
+        for (size_t i = 0; i < sizeof(quiet) / sizeof(quiet[0]); i++)
+            if (strcmp(json_object_iter_key(at), quiet[i][0]) == 0 && !truthy(value))
+                shown = shown && quiet[i][1] != NULL && json_object_get(tags, quiet[i][1]) != NULL;
+        if (shown &&
+            json_object_set_new(published, json_object_iter_key(at), json_deep_copy(value)) != 0)
+            return ERR_NOMEM;
+    }
+    return 0;
+}
+
+static int collect_tags(struct loading *l)
+{
+    const json_t *tags = config_value(l, "tags");
+    struct config_tags *t = &l->config->tags;
+
+    t->noloadbalance = truthy(json_object_get(tags, "noloadbalance"));
+    t->clonefrom = truthy(json_object_get(tags, "clonefrom"));
+    t->nostream = truthy(json_object_get(tags, "nostream"));
+    t->nofailover =
+        settle_priority(l, tags, "nofailover", "failover_priority", &t->failover_priority);
+    t->nosync = settle_priority(l, tags, "nosync", "sync_priority", &t->sync_priority);
+    return publish_tags(l, tags);
+}
+
+int config_derive(struct loading *l)
+{
+    const json_t *type = config_value(l, "log.type");
+    int rv;
+
+    l->config->log.json = json_is_string(type) && strcasecmp(json_string_value(type), "json") == 0;
+    rv = collect_settings(l);
+    if (rv == 0)
+        rv = collect_tags(l);
+    if (rv == 0)
+        rv = derive_defaults(l);
+    return rv;
+}

@@ -1,6 +1,6 @@
 #include "fuzz.h"
 
-#include "internal.h"
+#include "http/internal.h"
 
 #include <assert.h>
 #include <strings.h>

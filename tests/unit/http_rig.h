@@ -2,7 +2,7 @@
 #define PGQUORUM_HTTP_RIG_H
 
 #include "fake_agent.h"
-#include "internal.h"
+#include "http/internal.h"
 
 /* The REST server on a loopback port, over a fake agent and a fake clock, driven step by step: n0
  * holds the lock and is the node itself, n1 and n2 stream from it. */

@@ -4,6 +4,7 @@ add_library(core STATIC
   buf.c
   utf8.c
   nearest.c
+  timestamp.c
   config/value.c
   config/dynconf.c
   status.c)

@@ -2,6 +2,8 @@
 
 #include <arpa/inet.h>
 #include <assert.h>
+#include <openssl/crypto.h>
+#include <openssl/evp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -123,58 +125,23 @@ bool access_loopback(const uint8_t address[16])
 
 /* ---- basic authentication, pure ---- */
 
-static int base64_value(char c)
+/* Returns the length, or -1 if the text is not base64 or is too long. Padding is optional. */
+static int base64_decode(const char *text, uint8_t ret[CREDENTIALS_MAX + 2])
 {
-    if (c >= 'A' && c <= 'Z')
-        return c - 'A';
-    if (c >= 'a' && c <= 'z')
-        return c - 'a' + 26;
-    if (c >= '0' && c <= '9')
-        return c - '0' + 52;
-    if (c == '+')
-        return 62;
-    return c == '/' ? 63 : -1;
-}
+    uint8_t padded[(CREDENTIALS_MAX + 2) / 3 * 4];
+    size_t len = strcspn(text, "="), whole = (len + 3) / 4 * 4;
 
-/* Length, or -1 when it is no base64 or too long. */
-static int base64_decode(const char *text, uint8_t *ret, size_t max)
-{
-    uint32_t bits = 0;
-    unsigned have = 0;
-    size_t n = 0;
-
-    for (; *text != 0 && *text != '='; text++) {
-        int value = base64_value(*text);
-
-        if (value < 0)
-            return -1;
-        bits = bits << 6 | (uint32_t)value;
-        have += 6;
-        if (have < 8)
-            continue;
-        have -= 8;
-        if (n == max)
-            return -1;
-        ret[n++] = (uint8_t)(bits >> have);
-    }
-    if (text[strspn(text, "=")] != 0)
+    if (whole > sizeof padded || text[len + strspn(text + len, "=")] != 0)
         return -1;
-    return (int)n;
-}
-
-/* Looks at every byte of a fixed-size area, wherever the two differ. */
-static bool same_credentials(const uint8_t a[CREDENTIALS_MAX], const uint8_t b[CREDENTIALS_MAX])
-{
-    volatile uint8_t differs = 0;
-
-    for (size_t i = 0; i < CREDENTIALS_MAX; i++)
-        differs |= (uint8_t)(a[i] ^ b[i]);
-    return differs == 0;
+    memset(padded, 'A', whole);
+    memcpy(padded, text, len);
+    /* A shorter result means that OpenSSL has skipped white space. */
+    return EVP_DecodeBlock(ret, padded, (int)whole) == (int)(whole / 4 * 3) ? (int)(len * 3 / 4) : -1;
 }
 
 bool access_basic(const char *header, const char *username, const char *password)
 {
-    uint8_t given[CREDENTIALS_MAX] = {0}, wanted[CREDENTIALS_MAX] = {0};
+    uint8_t given[CREDENTIALS_MAX + 2] = {0}, wanted[CREDENTIALS_MAX] = {0};
     int given_len, wanted_len;
 
     wanted_len = snprintf((char *)wanted, sizeof wanted, "%s:%s", username,
@@ -183,10 +150,11 @@ bool access_basic(const char *header, const char *username, const char *password
         return false;
     header += 6;
     header += strspn(header, " ");
-    given_len = base64_decode(header, given, sizeof given);
+    given_len = base64_decode(header, given);
     if (given_len < 0 || wanted_len < 0 || wanted_len >= (int)sizeof wanted)
         return false;
-    return same_credentials(given, wanted) && given_len == wanted_len;
+    memset(given + given_len, 0, sizeof given - (size_t)given_len);
+    return CRYPTO_memcmp(given, wanted, sizeof wanted) == 0 && given_len == wanted_len;
 }
 
 /* ---- names ---- */

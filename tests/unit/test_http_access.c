@@ -78,6 +78,8 @@ static void test_basic(void **state)
     assert_true(access_basic("Basic YWRtaW46", "admin", ""));
     assert_true(access_basic("Basic YWRtaW46", "admin", NULL));
     assert_true(access_basic("Basic YTpiOmM=", "a", "b:c"));
+    assert_true(access_basic("Basic YTpiOmM", "a", "b:c"));
+    assert_false(access_basic("Basic YTpiOmM-", "a", "b:c"));
     assert_false(access_basic("Basic YWRtaW46c2VjcmV0", "admin", "secret2"));
     assert_false(access_basic("Basic YWRtaW46c2VjcmV0", "admin", "secre"));
     assert_false(access_basic("Basic YWRtaW46c2VjcmV0", "Admin", "secret"));

@@ -123,7 +123,8 @@ static void check_raft_secrets(struct loading *l)
     for (size_t i = 0; i < raft->partner_addrs.n; i++)
         local = local && address_is_loopback(raft->partner_addrs.items[i]);
     if (raft->accepted_password != NULL && (raft->accepted_password[0] == 0 || raft->password == NULL))
-        config_problem(l, "raft.accepted_password", "expected a second secret that is not empty, together with raft.password");
+        config_problem(l, "raft.accepted_password",
+                       "expected a second secret that is not empty, together with raft.password");
     if (raft->certfile != NULL && raft->cafile == NULL)
         config_problem(l, "raft.cafile",
                        "is missing; expected the file of the certificate authority that signed the "
@@ -266,7 +267,7 @@ static bool dcs_problem(struct loading *l, json_t *dcs, char *errmsg)
     return json_object_del(json_object_get(dcs, errmsg), dot + 1) == 0;
 }
 
-/* bootstrap.dcs is a dynamic configuration: its own parser knows best. It stops at the first problem, so what is left is
+/* bootstrap.dcs is a dynamic configuration: its parser stops at the first problem, so the rest is
  * read again without that. */
 static void check_dcs(struct loading *l)
 {

@@ -18,8 +18,8 @@ static char *print_address(const char *host, int port)
     return text;
 }
 
-/* Without doubled and trailing slashes and "." parts, as PostgreSQL stores a path. It takes another spelling of hba_file
- * for a change that needs a restart. */
+/* Without doubled and trailing slashes and "." parts, as PostgreSQL stores a path. It takes another spelling of
+ * hba_file for a change that needs a restart. */
 static void normalize_directory(char *path)
 {
     char *to = path;

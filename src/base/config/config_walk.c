@@ -28,7 +28,15 @@ json_t *config_value(const struct loading *l, const char *path)
 static void describe(const struct config_key *key, const json_t *value, char *text, size_t len)
 {
     static const char *const kinds[] = {
-        [JSON_OBJECT] = "a map", [JSON_ARRAY] = "a list", [JSON_STRING] = "this text", [JSON_INTEGER] = "a number", [JSON_REAL] = "a number", [JSON_TRUE] = "a boolean", [JSON_FALSE] = "a boolean", [JSON_NULL] = "nothing"};
+        [JSON_OBJECT] = "a map",
+        [JSON_ARRAY] = "a list",
+        [JSON_STRING] = "this text",
+        [JSON_INTEGER] = "a number",
+        [JSON_REAL] = "a number",
+        [JSON_TRUE] = "a boolean",
+        [JSON_FALSE] = "a boolean",
+        [JSON_NULL] = "nothing",
+    };
     /* A section is text when the spaces after its colons are missing, as in "password:word". */
     bool secret = (key->flags & KEY_SECRET) != 0 || key->type == KEY_SECTION;
 

@@ -1,6 +1,7 @@
 #include "run.h"
 
 #include "init.h"
+#include "kernel.h"
 #include "node.h"
 #include "pgquorum/config.h"
 #include "pgquorum/engine.h"
@@ -67,6 +68,10 @@ int run_main(int argc, char **argv, char *const *environ_vars)
                         "as the owner of the data directory, for example: setpriv --reuid=postgres "
                         "--regid=postgres --init-groups pgquorum run %s\n",
                 argc == 2 ? argv[1] : "");
+        return 1;
+    }
+    if (!witness && !kernel_supported(errmsg)) {
+        fprintf(stderr, "pgquorum: %s\n", errmsg);
         return 1;
     }
     init_run();

@@ -1,6 +1,7 @@
 #include "guard_page.h"
 
 #include <assert.h>
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <link.h>
@@ -8,6 +9,7 @@
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -80,6 +82,22 @@ static int fd_raise(int fd)
 
 /* ---- becoming small, quiet and hard to stop: all of it best effort ---- */
 
+/* close_range() came with Linux 5.9. */
+static void close_span(unsigned first, unsigned last)
+{
+    DIR *dir;
+
+    if (syscall(SYS_close_range, first, last, 0U) == 0 || (dir = opendir("/proc/self/fd")) == NULL)
+        return;
+    for (const struct dirent *entry; (entry = readdir(dir)) != NULL;) {
+        int fd = atoi(entry->d_name);
+
+        if (entry->d_name[0] != '.' && fd != dirfd(dir) && (unsigned)fd >= first && (unsigned)fd <= last)
+            close(fd);
+    }
+    closedir(dir);
+}
+
 static void close_others(const int *keep, size_t keep_nr)
 {
     unsigned from = 0;
@@ -91,7 +109,7 @@ static void close_others(const int *keep, size_t keep_nr)
             if ((unsigned)keep[i] >= from && (unsigned)keep[i] < next)
                 next = (unsigned)keep[i];
         if (next > from)
-            (void)syscall(SYS_close_range, from, next == ~0U ? next : next - 1, 0U);
+            close_span(from, next == ~0U ? next : next - 1);
         if (next == ~0U)
             return;
         from = next + 1;

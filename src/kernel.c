@@ -1,0 +1,24 @@
+#include "kernel.h"
+
+#include "pgquorum/err.h"
+
+#include <errno.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+/* Tries the calls, because distributions backport them and containers filter them. */
+bool kernel_supported(char *errmsg)
+{
+    int pidfd = (int)syscall(SYS_pidfd_open, getpid(), 0);
+    bool works = pidfd >= 0 && syscall(SYS_pidfd_send_signal, pidfd, 0, NULL, 0) == 0;
+
+    if (!works)
+        errmsg_set(errmsg,
+                   "cannot watch or fence PostgreSQL: %s: %s; Linux 5.3 or later is needed, and a container must "
+                   "allow this system call",
+                   pidfd < 0 ? "pidfd_open" : "pidfd_send_signal", strerror(errno));
+    if (pidfd >= 0)
+        close(pidfd);
+    return works;
+}

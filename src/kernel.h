@@ -1,0 +1,9 @@
+#ifndef PGQUORUM_KERNEL_H
+#define PGQUORUM_KERNEL_H
+
+#include <stdbool.h>
+
+/* Whether the system calls that watch and fence PostgreSQL work. If not, errmsg names the minimum kernel. */
+bool kernel_supported(char *errmsg);
+
+#endif

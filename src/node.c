@@ -125,6 +125,8 @@ static void node_run_local(struct node *n, uint64_t now_ms)
         http_notify(n->http);
     if (credentials_check_run(&n->credentials, n->dcs, &n->local))
         http_notify(n->http);
+    if (n->pg != NULL && watchdog_report(n->watchdog, &n->local.watchdog))
+        http_notify(n->http);
 }
 
 static void node_prepare_cb(uv_prepare_t *prepare)

@@ -25,7 +25,16 @@ enum certificate_use {
     CERTIFICATE_USES
 };
 
+struct watchdog_status {
+    const char *state; /* "off", "absent", "ready", "armed" or "failed"; NULL on a witness */
+    int timeout_s;     /* while armed */
+    int minimum_ttl_s; /* that the device's shortest timeout allows, 0 unknown */
+    bool nowayout;
+    char error[REASON_LEN];
+};
+
 struct local_status {
+    struct watchdog_status watchdog;
     int64_t expires_s[CERTIFICATE_USES]; /* Unix time, 0 none; the REST server knows its own */
     bool reload_failed;                  /* the last reload changed nothing */
     char restart_keys[REASON_LEN];       /* changed in the file, but waiting for a restart of the agent */

@@ -2,6 +2,7 @@
 #define PGQUORUM_WATCHDOG_H
 
 #include "pgquorum/config.h"
+#include "pgquorum/local_status.h"
 #include "pgquorum/log.h"
 #include "pgquorum/ports.h"
 #include "pgquorum/trace.h"
@@ -14,12 +15,25 @@
  * that it fires at the end of the lease: not later, or a successor might be open already; and not much
  * earlier, for the agent has until then to stop PostgreSQL itself.
  *
+ * A device with `nowayout` cannot be stopped. It is parked instead: set to a long timeout and fed without a lease.
+ *
  * All calls on the loop; none of them blocks. */
+
+struct watchdog_traits {
+    bool present, writable;
+    bool nowayout;
+    bool running;   /* opened, or left running by a process that has ended */
+    int shortest_s; /* 0 unknown */
+};
+
+void watchdog_inspect(const char *device, struct watchdog_traits *ret);
+void watchdog_sysfs_read(const char *directory, struct watchdog_traits *ret);
 
 struct watchdog_system { /* system calls, replaced in tests; NULL members: the real ones */
     int (*open)(const char *path, int flags);
     /* WDIOC_SETTIMEOUT: *seconds is what was set afterwards. */
     int (*set_timeout)(int fd, int *seconds);
+    void (*inspect)(const char *device, struct watchdog_traits *ret);
 };
 
 struct watchdog;
@@ -35,6 +49,9 @@ bool watchdog_feed(struct watchdog *w, uint64_t until_ms, uint32_t ttl_ms);
 void watchdog_stop(struct watchdog *w);
 /* False: required, and known to be of no use. */
 bool watchdog_usable(struct watchdog *w);
+
+/* Brings *status up to date; true if it has changed. */
+bool watchdog_report(const struct watchdog *w, struct watchdog_status *status);
 
 uint64_t watchdog_due_ms(const struct watchdog *w);
 void watchdog_run(struct watchdog *w);

@@ -48,6 +48,7 @@ add_library(agent STATIC
   timeline_origins.c
   no_postgres.c
   fencing/watchdog.c
+  fencing/watchdog_sysfs.c
   postgres/pg.c
   postgres/ops/op.c
   postgres/io/job.c

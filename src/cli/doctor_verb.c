@@ -177,6 +177,27 @@ static void check_certificates(struct doctor *d, const char *name, json_t *expir
     }
 }
 
+static void check_watchdog(struct doctor *d, const json_t *member, const json_t *watchdog)
+{
+    const char *name = member_text(member, "name"), *state = member_text(watchdog, "state");
+    int needed = number(watchdog, "minimum_ttl");
+    char advice[64];
+
+    snprintf(advice, sizeof(advice), "pgquorum edit-config -s ttl=%d", needed);
+    if (strcmp(state, "armed") == 0)
+        found(d, LEVEL_GOOD, NULL, "%s: the watchdog is armed, with a timeout of %d s", name, number(watchdog, "timeout"));
+    else if (needed > cluster_setting(d->cluster, "ttl", 3))
+        found(d, LEVEL_RISK, advice, "%s: the watchdog cannot be armed: it needs a ttl of %d or more", name, needed);
+    else if (strcmp(state, "failed") == 0)
+        found(d, LEVEL_RISK, "see docs/fencing.md; or set watchdog.mode: off", "%s: the watchdog cannot be armed: %s", name,
+              member_text(watchdog, "error"));
+    else if (state[0] != '\0' && member_is_leader(member))
+        found(d, LEVEL_GOOD, NULL, "%s: no watchdog is armed (%s); the guard alone fences", name, state);
+    if (json_is_true(json_object_get(watchdog, "nowayout")))
+        found(d, LEVEL_RISK, "load its driver with nowayout=0",
+              "%s: the watchdog cannot be stopped once armed, so stopping pgquorum resets the host", name);
+}
+
 /* `ours`: the object "pgquorum" of the member's GET /patroni. */
 static void check_local_file(struct doctor *d, const char *name, const json_t *ours)
 {
@@ -212,6 +233,7 @@ static void check_versions(struct doctor *d)
         else
             differ = differ || strcmp(first, version) != 0;
         check_local_file(d, member_text(member, "name"), json_object_get(status, "pgquorum"));
+        check_watchdog(d, member, json_object_get(json_object_get(status, "pgquorum"), "watchdog"));
         json_decref(status);
     }
     if (differ)

@@ -34,6 +34,21 @@ static struct local_status current_status(const struct http *h)
     return status;
 }
 
+static json_t *watchdog_document(const struct watchdog_status *w)
+{
+    json_t *doc = json_object();
+
+    json_add_text(doc, "state", w->state);
+    if (w->timeout_s != 0)
+        json_add(doc, "timeout", json_integer(w->timeout_s));
+    if (w->minimum_ttl_s != 0)
+        json_add(doc, "minimum_ttl", json_integer(w->minimum_ttl_s));
+    json_add_true(doc, "nowayout", w->nowayout);
+    if (w->error[0] != 0)
+        json_add_text(doc, "error", w->error);
+    return doc;
+}
+
 void local_status_document(const struct http *h, json_t *ours)
 {
     struct local_status status = current_status(h);
@@ -46,6 +61,8 @@ void local_status_document(const struct http *h, json_t *ours)
     if (json_object_size(expiry) > 0)
         json_add(ours, "certificate_expiry", json_incref(expiry));
     json_decref(expiry);
+    if (status.watchdog.state != NULL)
+        json_add(ours, "watchdog", watchdog_document(&status.watchdog));
     json_add_true(ours, "reload_failed", status.reload_failed);
     if (status.restart_keys[0] != 0)
         json_add_text(ours, "agent_restart_keys", status.restart_keys);

@@ -67,6 +67,7 @@ def test_watchdog(make_cluster):
         cluster.start()
         cluster.wait_healthy()
         device.hears("Ctimeout=16\n1")
+        wait_for(lambda: "the watchdog is armed, with a timeout of 16 s" in cluster.cli("doctor", check=False).stdout, "doctor")
         cluster.patch({"ttl": 20})
         device.hears("Ctimeout=15\n1")
         cluster.cli("pause")

@@ -21,6 +21,9 @@ static struct device {
     int shortest_s; /* it can be set to */
     int timeout_s;
     bool missing;
+    bool rejects; /* a timeout that is too short, as iTCO_wdt does */
+    int longest_s;
+    struct watchdog_traits traits;
 } device;
 
 static uint64_t now_ms;
@@ -45,10 +48,21 @@ static int device_open(const char *path, int flags)
 static int device_set_timeout(int fd, int *seconds)
 {
     assert_true(fd >= 0);
+    if ((device.rejects && *seconds < device.shortest_s) || (device.longest_s != 0 && *seconds > device.longest_s)) {
+        errno = EINVAL;
+        return -1;
+    }
     if (*seconds < device.shortest_s)
         *seconds = device.shortest_s;
     device.timeout_s = *seconds;
     return 0;
+}
+
+static void device_inspect(const char *path, struct watchdog_traits *ret)
+{
+    assert_string_equal(path, "/dev/watchdog7");
+    *ret = device.traits;
+    ret->present = ret->writable = !device.missing;
 }
 
 /* What it was told since the last call. */
@@ -64,7 +78,7 @@ static const char *told(void)
 static char device_path[] = "/dev/watchdog7", driver[] = "default", testing[] = "testing";
 static const struct port_clock port = {.now_ms = clock_now};
 static struct log *output;
-static const struct watchdog_system fakes = {.open = device_open, .set_timeout = device_set_timeout};
+static const struct watchdog_system fakes = {.open = device_open, .set_timeout = device_set_timeout, .inspect = device_inspect};
 
 static int setup(void **state)
 {
@@ -236,6 +250,133 @@ static void test_automatic_goes_on_without(void **state)
     watchdog_free(w);
 }
 
+static void test_rejected_timeout_names_the_ttl(void **state)
+{
+    struct config_watchdog c = config(1);
+    struct watchdog *w = watchdog_new(&c, &port, output, NULL, &fakes);
+    struct watchdog_status status = {0};
+
+    (void)state;
+    assert_true(watchdog_report(w, &status));
+    assert_string_equal(status.state, "ready");
+    device.rejects = true;
+    device.shortest_s = 3;
+    assert_true(watchdog_feed(w, now_ms + 3000, 3000));
+    assert_string_equal(told(), "V");
+    assert_true(watchdog_report(w, &status));
+    assert_string_equal(status.state, "failed");
+    assert_int_equal(status.minimum_ttl_s, 4);
+    now_ms += 10000;
+    assert_true(watchdog_feed(w, now_ms + 4000, 4000));
+    assert_true(watchdog_report(w, &status));
+    assert_false(watchdog_report(w, &status));
+    assert_string_equal(status.state, "armed");
+    assert_int_equal(status.timeout_s, 3);
+    watchdog_free(w);
+}
+
+/* Lets a minute pass and returns the longest time without a feed. */
+static uint64_t longest_gap_ms(struct watchdog *w)
+{
+    uint64_t fed_ms = now_ms, gap_ms = 0;
+
+    for (uint64_t end_ms = now_ms + 60000; now_ms < end_ms; now_ms += 50) {
+        if (watchdog_due_ms(w) <= now_ms)
+            watchdog_run(w);
+        if (told()[0] != 0)
+            fed_ms = now_ms;
+        if (now_ms - fed_ms > gap_ms)
+            gap_ms = now_ms - fed_ms;
+    }
+    return gap_ms;
+}
+
+static void test_nowayout_is_fed_after_a_demotion(void **state)
+{
+    struct config_watchdog c = config(2), off = config(0);
+    struct watchdog *w;
+
+    (void)state;
+    device.traits.nowayout = true;
+    device.longest_s = 255;
+    w = watchdog_new(&c, &port, output, NULL, &fakes);
+    assert_true(longest_gap_ms(w) > 59000); /* a standby does not start it */
+    assert_true(watchdog_feed(w, now_ms + 3000, 3000));
+    watchdog_stop(w);
+    assert_int_equal(device.timeout_s, 150);
+    assert_true(longest_gap_ms(w) < 1000);
+    assert_true(watchdog_feed(w, now_ms + 3000, 3000)); /* promoted again: bound to the lease again */
+    assert_int_equal(device.timeout_s, 2);
+    assert_true(longest_gap_ms(w) > 58000);
+    watchdog_reconfigure(w, &off);
+    assert_true(watchdog_feed(w, now_ms + 3000, 3000));
+    assert_true(longest_gap_ms(w) < 1000);
+    watchdog_free(w);
+}
+
+static void test_nowayout_with_an_unusable_timeout(void **state)
+{
+    struct config_watchdog c = config(2);
+    struct watchdog *w;
+
+    (void)state;
+    device.traits = (struct watchdog_traits){.nowayout = true, .shortest_s = 3};
+    device.rejects = true;
+    device.shortest_s = 3;
+    w = watchdog_new(&c, &port, output, NULL, &fakes);
+    assert_false(watchdog_feed(w, now_ms + 3000, 3000));
+    assert_true(longest_gap_ms(w) > 59000); /* sysfs gives the minimum, so it was not opened */
+    device.traits.shortest_s = 0;
+    for (int attempt = 0; attempt < 2; attempt++) {
+        assert_false(watchdog_feed(w, now_ms + 3000, 3000));
+        assert_false(watchdog_usable(w));
+        assert_int_equal(device.timeout_s, 600);
+        assert_true(longest_gap_ms(w) < 1000);
+    }
+    watchdog_free(w);
+}
+
+static void test_left_running_by_an_earlier_agent(void **state)
+{
+    struct config_watchdog c = config(1);
+    struct watchdog *w;
+
+    (void)state;
+    device.traits.running = true;
+    w = watchdog_new(&c, &port, output, NULL, &fakes);
+    assert_string_equal(told(), "V");
+    watchdog_free(w);
+    device.traits.nowayout = true;
+    w = watchdog_new(&c, &port, output, NULL, &fakes);
+    assert_true(longest_gap_ms(w) < 1000);
+    watchdog_free(w);
+}
+
+static void test_sysfs(void **state)
+{
+    static const char *const files[][2] = {{"nowayout", "1\n"}, {"state", "inactive\n"}, {"min_timeout", "5\n"}};
+    char directory[] = "/tmp/pgquorum-watchdog-XXXXXX", paths[3][64];
+    struct watchdog_traits traits = {0};
+
+    (void)state;
+    assert_non_null(mkdtemp(directory));
+    watchdog_sysfs_read(directory, &traits);
+    assert_true(!traits.nowayout && !traits.running && traits.shortest_s == 0);
+    for (size_t i = 0; i < 3; i++) {
+        FILE *file;
+
+        snprintf(paths[i], sizeof(paths[i]), "%s/%s", directory, files[i][0]);
+        assert_non_null(file = fopen(paths[i], "w"));
+        fputs(files[i][1], file);
+        fclose(file);
+    }
+    watchdog_sysfs_read(directory, &traits);
+    assert_true(traits.nowayout && !traits.running && traits.shortest_s == 5);
+    for (size_t i = 0; i < 3; i++)
+        unlink(paths[i]);
+    rmdir(directory);
+}
+
 static void test_testing_driver(void **state)
 {
     struct config_watchdog c = config(1);
@@ -258,6 +399,11 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_fed_within_a_short_timeout, setup, teardown),
         cmocka_unit_test_setup_teardown(test_fires_at_the_end_of_the_lease, setup, teardown),
         cmocka_unit_test_setup_teardown(test_late_renewal_is_not_fed, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_rejected_timeout_names_the_ttl, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_nowayout_is_fed_after_a_demotion, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_nowayout_with_an_unusable_timeout, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_left_running_by_an_earlier_agent, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_sysfs, setup, teardown),
         cmocka_unit_test_setup_teardown(test_required, setup, teardown),
         cmocka_unit_test_setup_teardown(test_automatic_goes_on_without, setup, teardown),
         cmocka_unit_test_setup_teardown(test_testing_driver, setup, teardown),

@@ -3,7 +3,7 @@
 #   - job_name: pgquorum
 #     static_configs:
 #     - targets: ['10.0.0.1:8008', '10.0.0.2:8008', '10.0.0.3:8008']
-# `runbook` is a page of the manual, in the repository or under /usr/local/share/doc/pgquorum.
+# `runbook` is a page of the manual, in the repository or under /usr/share/doc/pgquorum.
 groups:
 - name: pgquorum
   rules:

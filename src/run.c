@@ -3,6 +3,7 @@
 #include "init.h"
 #include "kernel.h"
 #include "node.h"
+#include "pgquorum/capabilities.h"
 #include "pgquorum/config.h"
 #include "pgquorum/engine.h"
 #include "pgquorum/guard.h"
@@ -76,6 +77,10 @@ int run_main(int argc, char **argv, char *const *environ_vars)
     }
     init_run();
     signal(SIGPIPE, SIG_IGN);
+    if (!capabilities_withhold()) {
+        perror("pgquorum: cannot withhold capabilities from PostgreSQL");
+        return 1;
+    }
     /* First of all: the guard must be small and hold nothing of ours (decisions.md, Processes). */
     if (guard_fork(&guard, errmsg) != 0) {
         fprintf(stderr, "pgquorum: %s\n", errmsg);

@@ -37,6 +37,7 @@ add_library(base STATIC
   uv_ports.c
   address.c
   api_socket.c
+  capabilities.c
   tls.c
   tls_file.c
   net_uv.c)

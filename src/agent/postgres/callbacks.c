@@ -38,7 +38,7 @@ void callbacks_run(struct pg *pg, const char *action, const char *role)
     bool reload = strcmp(action, "on_reload") == 0;
     struct child **place = reload ? &pg->callbacks.reload : &pg->callbacks.main;
     const char *argv[PG_ARGV_MAX];
-    struct child_options options = {.argv = argv, .inherit = true};
+    struct child_options options = {.argv = argv, .inherit = true, .capable = true};
     char errmsg[ERRMSG_LEN];
     struct buf words;
     const char *at;

@@ -94,6 +94,7 @@ struct child_options {
     bool c_locale;       /* LC_ALL=C: the output is parsed */
     bool own_login;      /* without the variables of libpq_environment.h */
     bool inherit;        /* no pipes: output goes to our stderr */
+    bool capable;        /* a user's script: it gets the agent's capabilities */
     uint64_t timeout_ms; /* 0 none */
     /* Each line as it comes instead of collecting it; stdout and stderr. NULL: collect. */
     void (*line)(void *ctx, bool is_error, const char *line);

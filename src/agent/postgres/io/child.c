@@ -6,6 +6,7 @@
 
 #include "libpq_environment.h"
 #include "agent/postgres/pg_internal.h"
+#include "pgquorum/capabilities.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -464,7 +465,10 @@ static int spawn(struct child *child, uv_loop_t *loop, const struct child_option
     child_close_fds();
     child->spawned = true;
     (*child->open_handles)++;
+    if (options->capable)
+        capabilities_lend();
     rv = uv_spawn(loop, &child->process, &spawned);
+    capabilities_reclaim();
     free(spawned.env);
     if (input >= 0)
         close(input);

@@ -361,7 +361,8 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
                 const char *const *extra, uint64_t timeout_ms, op_next next)
 {
     const char *argv[PG_ARGV_MAX];
-    struct child_options options = {.argv = argv, .extra = extra, .passfile = pg->pgpass, .timeout_ms = timeout_ms};
+    struct child_options options = {.argv = argv, .extra = extra, .passfile = pg->pgpass, .timeout_ms = timeout_ms,
+                                    .capable = true};
     struct buf words;
     const char *at;
     unsigned n, i;

@@ -3,6 +3,7 @@
 
 #include "pgquorum/buf.h"
 #include "pgquorum/limits.h"
+#include "pgquorum/vip_address.h"
 #include <jansson.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -87,6 +88,11 @@ struct config_log {
     char *trace; /* ours, `log.trace`: path of the safety trace (JSON lines); NULL = off */
 };
 
+struct config_vip {
+    char *address, *interface;
+    struct vip_address parsed; /* family 0: not configured, or a witness */
+};
+
 struct config_watchdog {
     int mode; /* 0 off, 1 automatic, 2 required */
     char *device;
@@ -101,6 +107,7 @@ struct config {
     struct config_ctl ctl;
     struct config_postgresql postgresql;
     struct config_tags tags;
+    struct config_vip vip;
     struct config_raft raft;
     struct config_log log;
     struct config_watchdog watchdog;

@@ -5,6 +5,7 @@ add_library(core STATIC
   utf8.c
   nearest.c
   timestamp.c
+  vip_address.c
   config/value.c
   config/dynconf.c
   status.c)
@@ -33,6 +34,7 @@ add_library(base STATIC
   config/config_source.c
   config/config_secrets.c
   config/environment.c
+  config/config_vip.c
   trace.c
   uv_ports.c
   address.c

@@ -20,6 +20,7 @@ static int load(struct loading *l)
         return ERR_NOMEM;
     config_check_connect_address(l, "restapi.connect_address", l->config->restapi.connect_address);
     config_check_connect_address(l, "postgresql.connect_address", l->config->postgresql.connect_address);
+    config_check_vip(l);
     l->config->document = json_incref(l->source.document);
     return l->report->errors_nr == 0 ? 0 : ERR_INVALID;
 }

@@ -104,6 +104,10 @@ static const struct config_key keys[] = {
     {"watchdog.safety_margin", KEY_INT, 0, AT(watchdog.safety_margin), INT_MIN, -1, 3600, NULL, NULL},
     {"watchdog.driver", KEY_TEXT, 0, AT(watchdog.driver), 0, 0, 0, "default", NULL},
 
+    {"vip", KEY_SECTION, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"vip.address", KEY_TEXT, 0, AT(vip.address), 0, 0, 0, NULL, NULL},
+    {"vip.interface", KEY_TEXT, 0, AT(vip.interface), 0, 0, 0, NULL, NULL},
+
     {"tags", KEY_SECTION, KEY_OPEN, NONE, 0, 0, 0, NULL, NULL},
     {"tags.nofailover", KEY_SCALAR, 0, NONE, 0, 0, 0, NULL, NULL},
     {"tags.failover_priority", KEY_INT, 0, AT(tags.failover_priority), 1, INT_MIN, INT_MAX, NULL, NULL},

@@ -97,6 +97,8 @@ static const struct {
     ROLE_VARIABLES("SUPERUSER", "superuser"),
     ROLE_VARIABLES("REPLICATION", "replication"),
     ROLE_VARIABLES("REWIND", "rewind"),
+    {"VIP_ADDRESS", "vip.address"},
+    {"VIP_INTERFACE", "vip.interface"},
     {"RAFT_SELF_ADDR", "raft.self_addr"},
     {"RAFT_BIND_ADDR", "raft.bind_addr"},
     {"RAFT_PARTNER_ADDRS", "raft.partner_addrs"},

@@ -25,6 +25,7 @@ void config_walk(struct loading *l);
 void config_check_keys(struct loading *l);
 int config_derive(struct loading *l);
 void config_check_connect_address(struct loading *l, const char *path, const char *address);
+void config_check_vip(struct loading *l); /* also fills config->vip.parsed */
 
 /* A problem makes the configuration unusable, except for the CLI, which needs little of it. A remark is a warning. */
 void config_problem(struct loading *l, const char *path, const char *fmt, ...) __attribute__((format(printf, 3, 4)));

@@ -36,16 +36,28 @@ add_library(guard STATIC
 target_link_libraries(guard PUBLIC core)
 add_library(adopted STATIC postgres/conf/adopted.c) # also for `pgquorum migrate`
 target_link_libraries(adopted PUBLIC core dep_pq)
-add_library(agent STATIC
+# The agent without its real ports. The simulator runs it, and scripts/coverage reads this list.
+add_library(sequencing STATIC
   agent.c
-  gather.c
   callbacks.c
+  dynamic_config.c
+  execute.c
   failsafe.c
-  sync/synchronous.c
-  slots/slots.c
-  members.c
+  fencing/fence.c
+  gather.c
   known_members.c
-  timeline_origins.c
+  leader_lock.c
+  members.c
+  primary_tasks.c
+  proposals.c
+  publish.c
+  requests.c
+  results.c
+  slots/slots.c
+  sync/synchronous.c
+  timeline_origins.c)
+target_link_libraries(sequencing PUBLIC raftdcs guard)
+add_library(agent STATIC
   no_postgres.c
   fencing/watchdog.c
   fencing/watchdog_sysfs.c
@@ -108,4 +120,4 @@ add_library(agent STATIC
   postgres/wal/wal_retry.c
   postgres/io/kept_file.c
   postgres/callbacks.c)
-target_link_libraries(agent PUBLIC raftdcs guard adopted dep_pq)
+target_link_libraries(agent PUBLIC sequencing adopted dep_pq)

@@ -1,7 +1,7 @@
 #include "agent_private.h"
 
 /* When the operator's callbacks run, and with which role (behaviour.md 15). What follows from the end of an order
- * is told by agent.c, here is also what only shows. */
+ * is told by results.c, here is also what only shows. */
 
 enum { DEMOTED_AFTER_MS = 15000 };
 
@@ -13,9 +13,9 @@ enum pg_role agent_standby_role(const struct agent *a)
 void agent_callback(struct agent *a, const char *action, enum pg_role role)
 {
     a->cfg.postgres.callback(a->cfg.postgres.ctx, action, pg_role_text(role));
-    a->callback_role = role;
-    a->started_once = true;
-    a->callback_up = true;
+    a->callbacks.role = role;
+    a->callbacks.started_once = true;
+    a->callbacks.up = true;
 }
 
 /* A standby leader started as any standby does, and was made leader then: agent_run_callbacks() tells that. */
@@ -28,18 +28,18 @@ void agent_callback_started(struct agent *a, enum pg_role role)
 {
     if (!a->view.initialized)
         return; /* a new cluster is told of once it is complete: agent_run_callbacks() */
-    if (a->started_once && a->callback_role != role)
+    if (a->callbacks.started_once && a->callbacks.role != role)
         agent_callback(a, "on_role_change", role);
     else
-        agent_callback(a, "on_start", a->started_once ? role : role_at_start(a, role));
+        agent_callback(a, "on_start", a->callbacks.started_once ? role : role_at_start(a, role));
 }
 
 void agent_callback_stopped(struct agent *a)
 {
-    if (!a->callback_up)
+    if (!a->callbacks.up)
         return;
-    a->callback_up = false;
-    a->cfg.postgres.callback(a->cfg.postgres.ctx, "on_stop", pg_role_text(a->callback_role));
+    a->callbacks.up = false;
+    a->cfg.postgres.callback(a->cfg.postgres.ctx, "on_stop", pg_role_text(a->callbacks.role));
 }
 
 /* The callbacks last saw a primary here, perhaps under an earlier agent. */
@@ -47,9 +47,9 @@ static bool announced_as_primary(const struct agent *a)
 {
     const struct pg_facts *pg = a->view.pg;
 
-    if (a->started_once || a->callback_role == ROLE_DEMOTED || a->callback_role == ROLE_REPLICA)
-        return a->callback_role == ROLE_PRIMARY;
-    return a->deposed_ms != 0 || (pg->control.valid && pg->control.state == PG_CONTROL_IN_PRODUCTION);
+    if (a->callbacks.started_once || a->callbacks.role == ROLE_DEMOTED || a->callbacks.role == ROLE_REPLICA)
+        return a->callbacks.role == ROLE_PRIMARY;
+    return a->callbacks.deposed_ms != 0 || (pg->control.valid && pg->control.state == PG_CONTROL_IN_PRODUCTION);
 }
 
 /* A former primary may never start again, and an address that callbacks move must not stay on its host. A crash is announced
@@ -59,19 +59,19 @@ static void announce_demotion(struct agent *a)
     const struct ha_view *v = &a->view;
 
     /* A base backup brings the primary's pg_control along. */
-    if (v->pg->order == PG_ORDER_CLONE && !a->started_once && a->deposed_ms == 0)
-        a->callback_role = ROLE_REPLICA;
+    if (v->pg->order == PG_ORDER_CLONE && !a->callbacks.started_once && a->callbacks.deposed_ms == 0)
+        a->callbacks.role = ROLE_REPLICA;
     if (!announced_as_primary(a) || (ha_view_holds(v) && v->leased) || ha_view_writable(v) || v->pg->run == PG_RUN_UP ||
         v->pg->order == PG_ORDER_STOP) {
-        a->deposed_ms = 0;
+        a->callbacks.deposed_ms = 0;
         return;
     }
-    if (a->deposed_ms == 0)
-        a->deposed_ms = v->now_ms;
-    if (!a->callback_up && v->now_ms < a->deposed_ms + DEMOTED_AFTER_MS)
+    if (a->callbacks.deposed_ms == 0)
+        a->callbacks.deposed_ms = v->now_ms;
+    if (!a->callbacks.up && v->now_ms < a->callbacks.deposed_ms + DEMOTED_AFTER_MS)
         return;
-    a->callback_role = ROLE_DEMOTED;
-    a->callback_up = false;
+    a->callbacks.role = ROLE_DEMOTED;
+    a->callbacks.up = false;
     a->cfg.postgres.callback(a->cfg.postgres.ctx, "on_role_change", pg_role_text(ROLE_DEMOTED));
 }
 
@@ -79,23 +79,23 @@ void agent_run_callbacks(struct agent *a)
 {
     const struct pg_facts *pg = a->view.pg;
     enum pg_role role = pg->recovery ? agent_standby_role(a) : ROLE_PRIMARY;
-    bool reloaded = pg->reloads != a->reloads;
+    bool reloaded = pg->reloads != a->callbacks.reloads;
 
     announce_demotion(a);
-    if (!a->view.ready || !a->view.initialized || a->stopping || pg->run != PG_RUN_UP || pg_position_ms(pg) == 0 ||
+    if (!a->view.ready || !a->view.initialized || a->requests.stopping || pg->run != PG_RUN_UP || pg_position_ms(pg) == 0 ||
         pg->order != PG_ORDER_NONE)
         return;
-    a->reloads = pg->reloads;
+    a->callbacks.reloads = pg->reloads;
     if (a->start_failed_ms != 0) { /* it was up in the end, later than the order waited */
         a->start_failed_ms = 0;
         agent_callback_started(a, role);
         return;
     }
-    if (!a->started_once) /* adopted, or the end of the bootstrap */
+    if (!a->callbacks.started_once) /* adopted, or the end of the bootstrap */
         agent_callback(a, "on_start", role_at_start(a, role));
-    else if (pg->recovery && a->callback_role != role && a->callback_role != ROLE_PRIMARY)
+    else if (pg->recovery && a->callbacks.role != role && a->callbacks.role != ROLE_PRIMARY)
         agent_callback(a, "on_role_change", role); /* a standby leader is made without a start */
-    else if (a->callback_role == ROLE_DEMOTED && ha_view_holds(&a->view))
+    else if (a->callbacks.role == ROLE_DEMOTED && ha_view_holds(&a->view))
         agent_callback(a, "on_role_change", role); /* started by the operator, in pause */
     else if (reloaded)
         a->cfg.postgres.callback(a->cfg.postgres.ctx, "on_reload", pg_role_text(role));

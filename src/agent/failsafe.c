@@ -1,3 +1,4 @@
+#include "failsafe.h"
 #include "agent_private.h"
 
 #include <stdlib.h>
@@ -41,6 +42,12 @@ static char *failsafe_names(const struct state *s)
     return text;
 }
 
+static void failsafe_proposed(struct agent *a, int err, uint64_t index)
+{
+    if (err == 0)
+        dcs_failsafe_take_up(a->cfg.dcs, index);
+}
+
 void agent_run_failsafe(struct agent *a, const struct ha_view *v)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -55,6 +62,6 @@ void agent_run_failsafe(struct agent *a, const struct ha_view *v)
     c.failsafe.json = wanted ? failsafe_names(s) : NULL;
     if (wanted && c.failsafe.json == NULL)
         return;
-    agent_propose(a, PROPOSAL_FAILSAFE, &c);
+    agent_propose_then(a, PROPOSAL_FAILSAFE, &c, failsafe_proposed);
     free(c.failsafe.json);
 }

@@ -1,3 +1,4 @@
+#include "gather.h"
 #include "agent_private.h"
 #include "pgquorum/eligibility.h"
 #include "pgquorum/pgconf.h"
@@ -9,8 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* From ports and memory to the view (design section 6), and from there to the status that is pushed to
- * the other nodes. No decision is made here. */
+/* From ports and memory to the view. No decision is made here. */
 
 enum {
     FRESH_MS = 2000,   /* decisions.md: a status this young beats the record */
@@ -210,7 +210,7 @@ static void gather_lock(struct agent *a, struct ha_view *v)
     if (lock->timeline > v->cluster_timeline)
         v->cluster_timeline = lock->timeline;
     v->reserved_timeline = lock->timeline_ours ? lock->timeline_top : 0;
-    v->paused_before = a->dynconf.pause && a->unordered_epoch == lock->epoch && s->config.version < lock->granted_index;
+    v->paused_before = a->dynconf.pause && a->grant.unordered_epoch == lock->epoch && s->config.version < lock->granted_index;
 
     /* Until the log was read again the guard's page alone says how long PostgreSQL may go on. */
     page_holds = page.armed && !page.released;
@@ -303,25 +303,6 @@ static bool gather_has_backup(const struct agent *a)
     return set;
 }
 
-static bool gather_setting(const struct agent *a, const char *key)
-{
-    const json_t *local = json_object_get(a->config->postgresql.settings, key);
-    bool value = false;
-
-    if (local == NULL)
-        local = json_object_get(a->dynconf.postgresql, key);
-    return local != NULL && value_parse_bool(local, &value) && value;
-}
-
-void agent_use_settings(struct agent *a)
-{
-    a->use_pg_rewind = gather_setting(a, "use_pg_rewind");
-    a->replace_on_diverged = gather_setting(a, "remove_data_directory_on_diverged_timelines");
-    a->replace_on_rewind_failure = gather_setting(a, "remove_data_directory_on_rewind_failure");
-    a->dynconf.provisional = !a->dynconf_confirmed;
-    a->cfg.postgres.want_settings(a->cfg.postgres.ctx, &a->dynconf);
-}
-
 /* Crashes count together until PostgreSQL has been up for a while, or somebody else leads. */
 static void gather_steady(struct agent *a, struct ha_view *v, const struct pg_facts *pg)
 {
@@ -365,7 +346,7 @@ static void gather_postgres(struct agent *a, struct ha_view *v)
     const struct pg_facts *pg = a->cfg.postgres.facts(a->cfg.postgres.ctx);
     const struct ha_peer *origin = ha_origin(v);
     /* Even a requested stop may leave WAL that no standby has (stop_handover.c). */
-    bool crashed = pg->crashed || (a->stopping && v->lock_ours && pg->run == PG_RUN_NONE);
+    bool crashed = pg->crashed || (a->requests.stopping && v->lock_ours && pg->run == PG_RUN_NONE);
 
     v->pg = pg;
     if (crashed && a->crashed_ms == 0) {
@@ -448,10 +429,10 @@ static void gather_postgres(struct agent *a, struct ha_view *v)
     v->storage_stalled = !pg->storage_ok && pg->storage_ms != 0 &&
                          v->now_ms > pg->storage_ms + a->dynconf.storage_timeout_ms;
     if (v->lock_ours)
-        a->reinit_asked = false; /* it was about a standby */
-    v->reinit_asked = a->reinit_asked;
-    v->restart_asked = a->restart_asked;
-    v->from_leader = a->reinit_asked && a->reinit_from_leader;
+        a->requests.reinit_asked = false; /* it was about a standby */
+    v->reinit_asked = a->requests.reinit_asked;
+    v->restart_asked = a->requests.restart_asked;
+    v->from_leader = a->requests.reinit_asked && a->requests.reinit_from_leader;
 }
 
 /* Note changes of the lock, on which some memory depends. */
@@ -460,7 +441,7 @@ static void gather_note_lock(struct agent *a, struct ha_view *v)
     struct dcs_peer list[MEMBERS_MAX];
     unsigned n;
     /* What kept several nodes from the free lock may have ended for all of them: their turns begin anew. */
-    bool other_rules = v->phase == LOCK_FREE && v->initialized && a->lock_rules != a->dynconf_version;
+    bool other_rules = v->phase == LOCK_FREE && v->initialized && a->lock_rules != a->settings.version;
 
     if (a->known_lock && a->lock_epoch == v->epoch && a->lock_phase == v->phase && !other_rules)
         return;
@@ -486,7 +467,7 @@ static void gather_note_lock(struct agent *a, struct ha_view *v)
     a->known_lock = true;
     a->lock_epoch = v->epoch;
     a->lock_phase = v->phase;
-    a->lock_rules = a->dynconf_version;
+    a->lock_rules = a->settings.version;
     v->free_since_ms = a->free_since_ms;
 }
 
@@ -603,20 +584,20 @@ void agent_gather(struct agent *a, struct ha_view *v)
     snprintf(v->replicatefrom, sizeof(v->replicatefrom), "%s",
              c->tags.replicatefrom != NULL ? c->tags.replicatefrom : "");
     v->has_backup = (v->phase == LOCK_FREE || a->dynconf.standby_cluster != NULL) && gather_has_backup(a);
-    v->use_pg_rewind = a->use_pg_rewind;
-    v->replace_on_diverged = a->replace_on_diverged;
-    v->replace_on_rewind_failure = a->replace_on_rewind_failure;
+    v->use_pg_rewind = a->settings.use_pg_rewind;
+    v->replace_on_diverged = a->settings.replace_on_diverged;
+    v->replace_on_rewind_failure = a->settings.replace_on_rewind_failure;
     v->guard_dead = !a->cfg.guard.alive(a->cfg.guard.ctx);
     v->watchdog_failed =
         v->guard_dead || (a->cfg.watchdog.feed != NULL && !a->cfg.watchdog.usable(a->cfg.watchdog.ctx));
     v->witness = c->witness;
-    v->stopping = a->stopping;
+    v->stopping = a->requests.stopping;
     /* What is waited for after that, the release of the lock, begins when PostgreSQL has ended. */
     if (v->stopping && !ha_view_leaves_postgres(v) &&
         (v->pg->run != PG_RUN_NONE || v->pg->order != PG_ORDER_NONE))
         a->stopping_since_ms = v->now_ms;
     v->stopping_since_ms = a->stopping_since_ms;
-    v->stop_asked_ms = a->stop_asked_ms;
+    v->stop_asked_ms = a->requests.stop_asked_ms;
     v->stop_restarted = a->stop_restarted;
     agent_gather_sync(a, v);
     gather_yield(a, v);
@@ -630,165 +611,4 @@ void agent_view(const struct agent *a, struct ha_view *ret)
     ret->dynconf = &a->dynconf;
     gather_peers(a, ret);
     gather_own_slots(a, ret); /* the status was published after the last decision */
-}
-
-uint32_t agent_ttl_ms(const struct agent *a)
-{
-    uint32_t recorded_ms = dcs_state(a->cfg.dcs)->lock.ttl_ms, running_ms = dcs_lease_ttl(a->cfg.dcs);
-    uint32_t ttl_ms = a->dynconf.ttl_ms;
-    struct guard_facts page;
-
-    if (running_ms == 0) {
-        a->cfg.guard.facts(a->cfg.guard.ctx, &page);
-        running_ms = guard_ttl_ms(&page);
-    }
-    if (recorded_ms != 0 && recorded_ms < ttl_ms)
-        ttl_ms = recorded_ms;
-    return running_ms != 0 && running_ms < ttl_ms ? running_ms : ttl_ms;
-}
-
-bool agent_holds(const struct agent *a)
-{
-    return a->view.ready && ha_view_holds(&a->view);
-}
-
-/* ---- status ---- */
-
-static enum pg_state status_state(const struct agent *a)
-{
-    const struct pg_facts *pg = a->view.pg;
-
-    switch (pg->order) {
-    case PG_ORDER_INITDB:
-        return config_bootstrap_method(a->config) != NULL ? PG_CUSTOM_BOOTSTRAP : PG_INITDB;
-    case PG_ORDER_CLONE:
-        return PG_CREATING_REPLICA;
-    case PG_ORDER_RESTART:
-        return PG_RESTARTING;
-    case PG_ORDER_STOP:
-        return PG_STOPPING;
-    default:
-        break;
-    }
-    switch (pg->run) {
-    case PG_RUN_STARTING:
-        return PG_STARTING;
-    case PG_RUN_UP:
-        return PG_RUNNING;
-    case PG_RUN_STOPPING:
-        return PG_STOPPING;
-    case PG_RUN_NONE:
-        break;
-    }
-    if (a->start_failed_ms != 0)
-        return PG_START_FAILED;
-    return pg->crashed ? PG_CRASHED : PG_STOPPED;
-}
-
-static enum pg_role status_role(const struct agent *a)
-{
-    const struct pg_facts *pg = a->view.pg;
-
-    if (pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF || pg->data == PG_DATA_UNKNOWN)
-        return ROLE_UNINITIALIZED;
-    if (pg->run == PG_RUN_UP && pg_position_ms(pg) != 0)
-        return pg->recovery ? agent_standby_role(a) : ROLE_PRIMARY;
-    if (pg->standby_signal)
-        return ROLE_REPLICA;
-    return pg->run == PG_RUN_NONE ? ROLE_DEMOTED : ROLE_PRIMARY;
-}
-
-static const char *task_name(unsigned order)
-{
-    static const char *const names[] = {
-        [PG_ORDER_NONE] = "",
-        [PG_ORDER_LOOK] = "looking at the data directory",
-        [PG_ORDER_INITDB] = "bootstrap",
-        [PG_ORDER_START_PRIMARY] = "starting primary",
-        [PG_ORDER_START_STANDBY] = "starting as a secondary",
-        [PG_ORDER_PROMOTE] = "promote",
-        [PG_ORDER_STOP] = "stop",
-        [PG_ORDER_RESTART] = "restart",
-        [PG_ORDER_POST_BOOTSTRAP] = "post_bootstrap",
-        [PG_ORDER_CLONE] = "bootstrap from leader",
-        [PG_ORDER_REWIND] = "running pg_rewind",
-        [PG_ORDER_CHECK_DIVERGENCE] = "comparing timelines",
-        [PG_ORDER_CHECK_LOSSLESS] = "comparing WAL",
-    };
-
-    return order < sizeof(names) / sizeof(names[0]) ? names[order] : "unknown task";
-}
-
-static void status_candidate(const struct ha_view *v, struct member_status *s)
-{
-    const struct pg_facts *pg = v->pg;
-    struct ha_peer self;
-
-    candidate_self(v, &self);
-    s->can_lead = self.can_lead;
-    s->obstacles = self.obstacles;
-    s->lag_reference_lsn = self.lag_reference_lsn;
-    s->query_error[0] = 0;
-    s->query_age_ms = 0;
-    if (candidate_query_broken(v)) {
-        snprintf(s->query_error, sizeof(s->query_error), "%s", pg->problem[0] != 0 ? pg->problem : "no answer");
-        s->query_age_ms = pg->query_ms != 0 ? v->now_ms - pg->query_ms : 0;
-    }
-}
-
-bool agent_make_status(struct agent *a)
-{
-    const struct ha_view *v = &a->view;
-    const struct pg_facts *pg = v->pg;
-    struct member_status *s = &a->status;
-    bool moved;
-
-    snprintf(s->name, sizeof(s->name), "%s", v->name);
-    s->state = status_state(a);
-    s->role = status_role(a);
-    s->system_id = pg->system_id;
-    s->timeline = pg->run == PG_RUN_UP ? pg->timeline : pg->control.valid ? pg->control.timeline : 0;
-    s->flush_lsn = pg->run == PG_RUN_UP && !pg->recovery ? pg->flush_lsn : 0;
-    s->received_lsn = pg->recovery ? pg->received_lsn : 0;
-    s->replayed_lsn = pg->recovery ? pg->replayed_lsn : 0;
-    s->streaming = pg->run == PG_RUN_UP && pg->recovery && pg->receiver_streaming;
-    s->in_archive_recovery = pg->run == PG_RUN_UP && pg->recovery && pg->archive_recovery;
-    s->server_version = pg->server_version;
-    s->postmaster_start_us = pg->run == PG_RUN_UP ? pg->postmaster_start_us : 0;
-    s->pause = a->dynconf.pause;
-    s->pending_restart = pg->pending_restart;
-    free(s->pending_restart_reason);
-    s->pending_restart_reason =
-        pg->pending_restart_reason == NULL ? NULL : strdup(pg->pending_restart_reason);
-    memcpy(s->config_refused, pg->config_refused, sizeof(s->config_refused));
-    memcpy(s->config_fallback, pg->config_fallback, sizeof(s->config_fallback));
-    s->checkpoint_pending = a->checkpoint_pending;
-    s->nofailover = v->nofailover;
-    s->failover_priority = v->priority;
-    s->nosync = a->config->tags.nosync || a->sync.asked_ms != 0;
-    s->sync_priority = a->config->tags.sync_priority;
-    s->watchdog_failed = v->watchdog_failed;
-    status_candidate(v, s);
-    s->raft_full = !v->has_space;
-    s->seen_epoch = v->epoch;
-    s->holder_lsn = a->holder_lsn;
-    s->seen_free = v->ready && v->phase == LOCK_FREE && v->free_since_ms != 0 &&
-                   (pg->run != PG_RUN_UP || pg_position_ms(pg) >= v->free_since_ms);
-    s->epoch = v->lock_ours && v->phase == LOCK_HELD ? v->epoch : 0;
-    /* Whose data it is, is read last: a place in the cluster depends on it. */
-    s->data_known = pg->data != PG_DATA_UNKNOWN && pg->data != PG_DATA_UNREADABLE &&
-                    (pg->data != PG_DATA_USED || pg->system_id != 0 || pg->order != PG_ORDER_LOOK);
-    s->data_empty = pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF;
-    s->data_standby = pg->run == PG_RUN_UP && pg_position_ms(pg) != 0 ? pg->recovery : pg->standby_signal;
-    snprintf(s->upstream, sizeof(s->upstream), "%s",
-             pg->run == PG_RUN_UP && pg->recovery ? a->upstream : "");
-    snprintf(s->task, sizeof(s->task), "%s", task_name(pg->order));
-    s->archive = pg->archive;
-    s->task_percent = pg->progress_percent;
-    s->task_bytes = pg->progress_bytes;
-    s->task_total_bytes = pg->progress_total;
-    snprintf(s->reason, sizeof(s->reason), "%s", a->reason);
-    moved = agent_tell_slots(a, s);
-    snprintf(s->membership, sizeof(s->membership), "%s", dcs_membership(a->cfg.dcs));
-    return moved;
 }

@@ -171,6 +171,11 @@ uint64_t agent_lease_left_ms(const struct agent *a)
     return until_ms > now_ms ? until_ms - now_ms : 0;
 }
 
+bool agent_holds(const struct agent *a)
+{
+    return a->view.ready && ha_view_holds(&a->view);
+}
+
 bool agent_is_leader(const struct agent *a)
 {
     return agent_lease_left_ms(a) > 0 && agent_holds(a);
@@ -217,7 +222,7 @@ uint64_t agent_leader_lsn(const struct agent *a)
 
 const char *agent_reason(const struct agent *a)
 {
-    return a->reason;
+    return a->shown.reason;
 }
 
 uint64_t agent_planned_ms(const struct agent *a)

@@ -1,17 +1,3 @@
-# The product without its real ports: what the simulator runs.
-add_library(simagent STATIC
-  ${CMAKE_SOURCE_DIR}/src/http/forecast.c
-  ${CMAKE_SOURCE_DIR}/src/agent/agent.c
-  ${CMAKE_SOURCE_DIR}/src/agent/gather.c
-  ${CMAKE_SOURCE_DIR}/src/agent/known_members.c
-  ${CMAKE_SOURCE_DIR}/src/agent/timeline_origins.c
-  ${CMAKE_SOURCE_DIR}/src/agent/callbacks.c
-  ${CMAKE_SOURCE_DIR}/src/agent/failsafe.c
-  ${CMAKE_SOURCE_DIR}/src/agent/members.c
-  ${CMAKE_SOURCE_DIR}/src/agent/slots/slots.c
-  ${CMAKE_SOURCE_DIR}/src/agent/sync/synchronous.c)
-target_link_libraries(simagent PUBLIC raftdcs guard)
-
 add_library(sim STATIC
   sim_check.c
   sim_client.c
@@ -33,10 +19,11 @@ add_library(sim STATIC
   sim_stats.c
   sim_stuck.c
   sim_world.c
+  ${CMAKE_SOURCE_DIR}/src/http/forecast.c
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_fs.c
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_net.c)
 target_include_directories(sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_SOURCE_DIR}/tests/unit)
-target_link_libraries(sim PUBLIC simagent)
+target_link_libraries(sim PUBLIC sequencing)
 
 add_executable(sim_driver sim_main.c sim_snprintf.c)
 set_target_properties(sim_driver PROPERTIES OUTPUT_NAME sim)

@@ -36,7 +36,7 @@ static struct slot_want *add(struct agent *a, struct wants *wants, const char *n
     for (unsigned i = 0; i < wants->nr; i++) {
         if (strcmp(wants->slots[i].name, name) != 0)
             continue;
-        snprintf(version, sizeof(version), "%" PRIu64, a->dynconf_version); /* not the name: several would alternate */
+        snprintf(version, sizeof(version), "%" PRIu64, a->settings.version); /* not the name: several would alternate */
         if (log_changed(&a->slots.clash, a->view.now_ms, 0, version))
             log_error(a->cfg.log, "two replication slots would be named %s: rename the member or the slot", name);
         return NULL;
@@ -215,7 +215,7 @@ static void take_turn(struct agent *a, const struct member_status *primary)
     if (!slots->plan.restart)
         slots->restarted = (struct slots_restart){.ms = 0};
     slots->restart = !v->stopping && slots_restart_due(&slots->plan, v->now_ms, v->epoch, &slots->restarted);
-    if (!slots->restart || a->restart_asked || a->dynconf.pause || primary == NULL ||
+    if (!slots->restart || a->requests.restart_asked || a->dynconf.pause || primary == NULL ||
         strcmp(primary->slots_turn, v->name) != 0)
         return;
     if (slots->restarted.epoch != v->epoch || slots->restarted.generation != slots->plan.restart_generation)
@@ -224,7 +224,7 @@ static void take_turn(struct agent *a, const struct member_status *primary)
                                               .epoch = v->epoch,
                                               .generation = slots->plan.restart_generation,
                                               .times = slots->restarted.times + 1};
-    a->restart_asked = true;
+    a->requests.restart_asked = true;
     a->dirty = true;
     log_info(a->cfg.log, "restarting PostgreSQL to take over logical replication slots of the primary: this version "
                          "reads them at its start only");
@@ -377,6 +377,12 @@ static bool status_settled(const struct agent *a)
     return a->slots.status_index != 0 && dcs_state(a->cfg.dcs)->index >= a->slots.status_index;
 }
 
+static void status_proposed(struct agent *a, int err, uint64_t index)
+{
+    if (err == 0) /* the state machine takes none of the earlier ones any more */
+        a->slots.status_index = index;
+}
+
 static void agent_run_status(struct agent *a, const struct awaited_plan *awaited, bool managed)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -386,7 +392,7 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
     bool urgent = awaited->propose || recorded_slot_gone(a) || drop_needs_proposal(a);
     unsigned n = 1;
 
-    if ((a->view.now_ms < a->status_proposed_ms + STATUS_EVERY_MS && !urgent) || a->view.pg->flush_lsn == 0)
+    if ((a->view.now_ms < a->slots.status_proposed_ms + STATUS_EVERY_MS && !urgent) || a->view.pg->flush_lsn == 0)
         return;
     memset(slots, 0, sizeof(slots[0]));
     slot_name(a->view.name, slots[0].name);
@@ -411,16 +417,10 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
     c.status.lsn = a->view.pg->flush_lsn;
     c.status.slots = slots;
     c.status.slots_nr = n;
-    if (!agent_propose(a, PROPOSAL_STATUS, &c))
+    if (!agent_propose_then(a, PROPOSAL_STATUS, &c, status_proposed))
         return;
-    a->status_proposed_ms = a->view.now_ms;
+    a->slots.status_proposed_ms = a->view.now_ms;
     a->slots.status_index = 0;
-}
-
-void agent_status_proposed(struct agent *a, int err, uint64_t index)
-{
-    if (err == 0) /* the state machine takes none of the earlier ones any more */
-        a->slots.status_index = index;
 }
 
 /* ---- who may take over ---- */
@@ -548,12 +548,12 @@ static void tell(struct agent *a, const char *const *awaited, unsigned awaited_n
     names[0] = '\0';
     for (unsigned i = 0; i < awaited_nr && len + NAME_LEN + 2 < sizeof(names); i++)
         len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", i > 0 ? ", " : "", awaited[i]);
-    if (slots->told_version == a->dynconf_version && strcmp(slots->told_awaited, names) == 0)
+    if (slots->told_version == a->settings.version && strcmp(slots->told_awaited, names) == 0)
         return;
     if (strcmp(slots->told_awaited, names) != 0 && agent_holds(a))
         log_info(a->cfg.log, "consumers of replication slots see only what these have as well: %s",
                  awaited_nr > 0 ? names : "nobody else");
-    slots->told_version = a->dynconf_version;
+    slots->told_version = a->settings.version;
     memcpy(slots->told_awaited, names, len + 1);
     wants.nr = 0;
     if (a->dynconf.use_slots && !a->view.nofailover)
@@ -809,15 +809,15 @@ void agent_run_slots(struct agent *a)
         view.primary = &a->slots.primary;
     else if (!holder && a->slots.heard_epoch != 0)
         view.former = &a->slots.primary;
-    if (view.primary != NULL && a->upstream[0] != 0 && strcmp(a->upstream, v->holder) != 0)
-        upstream = peer_named(a, peers, peers_nr, a->upstream);
+    if (view.primary != NULL && a->executed.upstream[0] != 0 && strcmp(a->executed.upstream, v->holder) != 0)
+        upstream = peer_named(a, peers, peers_nr, a->executed.upstream);
     if (upstream != NULL) {
-        slot_name(a->upstream, upstream_slot);
+        slot_name(a->executed.upstream, upstream_slot);
         view.upstream = upstream->status;
         view.upstream_slot = upstream_slot;
     }
     slots_plan(&view, &a->slots.memory, &a->slots.plan);
-    a->slots.planned_version = a->dynconf_version;
+    a->slots.planned_version = a->settings.version;
     a->cfg.postgres.want_feedback(a->cfg.postgres.ctx, !a->slots.plan.uncovered);
     change(a, a->slots.plan.steps, a->slots.plan.steps_nr);
     if (holder) {

@@ -125,9 +125,9 @@ static void view_confirming(struct agent *a, const struct ha_view *v, struct syn
         if (strcmp(sender->state, "streaming") != 0 || state_rank(sender->sync_state) <= state_rank("potential"))
             continue;
         s->confirming++;
-        s->unreported += peer == NULL || (a->founding && !(peer->fresh && peer->running));
+        s->unreported += peer == NULL || (a->settings.founding && !(peer->fresh && peer->running));
     }
-    if (a->founding && (a->sync.settling_ms == 0 || s->unreported < a->sync.unreported))
+    if (a->settings.founding && (a->sync.settling_ms == 0 || s->unreported < a->sync.unreported))
         a->sync.settling_ms = v->now_ms + SETTLE_MS;
     a->sync.unreported = s->unreported;
     s->settling = v->now_ms < a->sync.settling_ms;
@@ -276,25 +276,6 @@ static void want(struct agent *a, const char *names)
     a->cfg.postgres.want_sync_names(a->cfg.postgres.ctx, names);
 }
 
-static void propose(struct agent *a, const struct ha_view *v)
-{
-    const struct state_sync *next = &a->sync.step.record;
-    struct command c = {.type = COMMAND_SYNC};
-
-    c.sync.epoch = v->epoch;
-    c.sync.expected_version = dcs_state(a->cfg.dcs)->sync.version;
-    c.sync.active = next->active;
-    memcpy(c.sync.primary, next->primary, sizeof(c.sync.primary));
-    memcpy(c.sync.standbys, next->standbys, sizeof(c.sync.standbys));
-    c.sync.standbys_nr = next->standbys_nr;
-    c.sync.quorum = next->quorum;
-    if (!agent_propose(a, PROPOSAL_SYNC, &c))
-        return;
-    a->sync.proposed_epoch = v->epoch;
-    a->sync.proposed_from = dcs_state(a->cfg.dcs)->index;
-    log_info(a->cfg.log, "%s", a->sync.step.reason);
-}
-
 static void trace_published(struct trace *trace, const struct state_sync *record)
 {
     char set[MEMBERS_MAX * (NAME_LEN + 3) + 1] = "";
@@ -305,7 +286,7 @@ static void trace_published(struct trace *trace, const struct state_sync *record
     trace_event(trace, "sync.publish", "\"set\":[%s],\"quorum\":%" PRIu32, set, record->quorum);
 }
 
-void agent_sync_proposed(struct agent *a, int err, uint64_t index)
+static void proposed(struct agent *a, int err, uint64_t index)
 {
     struct agent_sync *sync = &a->sync;
 
@@ -318,6 +299,25 @@ void agent_sync_proposed(struct agent *a, int err, uint64_t index)
     } else if (err != ERR_REJECTED && err != ERR_TIMEOUT) {
         sync->unsettled = true;
     }
+}
+
+static void propose(struct agent *a, const struct ha_view *v)
+{
+    const struct state_sync *next = &a->sync.step.record;
+    struct command c = {.type = COMMAND_SYNC};
+
+    c.sync.epoch = v->epoch;
+    c.sync.expected_version = dcs_state(a->cfg.dcs)->sync.version;
+    c.sync.active = next->active;
+    memcpy(c.sync.primary, next->primary, sizeof(c.sync.primary));
+    memcpy(c.sync.standbys, next->standbys, sizeof(c.sync.standbys));
+    c.sync.standbys_nr = next->standbys_nr;
+    c.sync.quorum = next->quorum;
+    if (!agent_propose_then(a, PROPOSAL_SYNC, &c, proposed))
+        return;
+    a->sync.proposed_epoch = v->epoch;
+    a->sync.proposed_from = dcs_state(a->cfg.dcs)->index;
+    log_info(a->cfg.log, "%s", a->sync.step.reason);
 }
 
 static void say_blocked(struct agent *a)
@@ -385,7 +385,13 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
             a->refresh_ms = v->now_ms;
             a->cfg.postgres.refresh(a->cfg.postgres.ctx);
         }
-        if (a->wake_ms > v->now_ms + HURRY_MS)
-            a->wake_ms = v->now_ms + HURRY_MS;
+        agent_wake_at(a, v->now_ms + HURRY_MS);
     }
+}
+
+void agent_let_go(struct agent *a, const char *name, uint64_t for_ms)
+{
+    snprintf(a->sync.let_go, sizeof(a->sync.let_go), "%s", name);
+    a->sync.let_go_ms = agent_now(a) + for_ms;
+    agent_touch(a);
 }

@@ -1,0 +1,162 @@
+#include "agent_private.h"
+#include "pgquorum/known_members.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { KNOWN_EVERY_MS = 1000 }; /* the file with the members follows them so soon */
+
+static bool setting_is_on(const struct agent *a, const char *key)
+{
+    const json_t *local = json_object_get(a->config->postgresql.settings, key);
+    bool value = false;
+
+    if (local == NULL)
+        local = json_object_get(a->dynconf.postgresql, key);
+    return local != NULL && value_parse_bool(local, &value) && value;
+}
+
+void agent_use_settings(struct agent *a)
+{
+    a->settings.use_pg_rewind = setting_is_on(a, "use_pg_rewind");
+    a->settings.replace_on_diverged = setting_is_on(a, "remove_data_directory_on_diverged_timelines");
+    a->settings.replace_on_rewind_failure = setting_is_on(a, "remove_data_directory_on_rewind_failure");
+    a->dynconf.provisional = !a->settings.confirmed;
+    a->cfg.postgres.want_settings(a->cfg.postgres.ctx, &a->dynconf);
+}
+
+static char *agent_bootstrap_config(const struct agent *a)
+{
+    const json_t *dcs = a->config->bootstrap == NULL ? NULL : json_object_get(a->config->bootstrap, "dcs");
+
+    return dcs != NULL && json_is_object(dcs) ? json_dumps(dcs, JSON_COMPACT) : strdup("{}");
+}
+
+void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap)
+{
+    struct command c = {.type = COMMAND_CONFIG};
+
+    c.config.json = !bootstrap && a->settings.founding_found ? json_dumps(a->dynconf.document, JSON_COMPACT)
+                                                             : agent_bootstrap_config(a);
+    if (c.config.json == NULL)
+        return;
+    snprintf(c.config.author, sizeof(c.config.author), "%s:%.40s", bootstrap ? "bootstrap" : "adoption",
+             v->name);
+    c.config.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
+    agent_propose(a, PROPOSAL_CONFIG, &c);
+    free(c.config.json);
+}
+
+/* Put a configuration into use. False, with words, when it is none. */
+static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
+{
+    struct dynconf next;
+    struct buf warnings;
+    bool usable;
+
+    buf_init(&warnings, 65536);
+    memset(&next, 0, sizeof(next));
+    usable = dynconf_parse(text, strlen(text), &next, &warnings, errmsg) == 0;
+    if (usable) {
+        dynconf_close(&a->dynconf);
+        a->dynconf = next;
+        for (size_t i = 0; i < warnings.len; i++) {
+            if (warnings.bytes[i] == '\n')
+                warnings.bytes[i] = i + 1 == warnings.len ? ' ' : ';';
+        }
+        if (warnings.len > 0 && log_changed(&a->settings.warned, agent_now(a), 0, buf_cstr(&warnings)))
+            log_warning(a->cfg.log, "dynamic configuration: %s", buf_cstr(&warnings));
+        if (a->dynconf.ttl_ms >= 10000)
+            log_info(a->cfg.log, "ttl is %u s: a lost primary host is replaced after about that time",
+                     a->dynconf.ttl_ms / 1000);
+        agent_use_settings(a);
+        trace_event(a->cfg.trace, "cfg.apply", "\"version\":%" PRIu64,
+                    dcs_state(a->cfg.dcs)->config.version);
+    }
+    buf_close(&warnings);
+    return usable;
+}
+
+void agent_load_dynconf(struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    char errmsg[ERRMSG_LEN];
+    char *text = NULL;
+
+    if (s->config.version == a->settings.version)
+        return;
+    if (s->config.version == 0) {
+        if (a->settings.version == UINT64_MAX)
+            return;
+        text = agent_bootstrap_config(a);
+        a->settings.version = UINT64_MAX;
+    } else {
+        text = strdup(s->config.json);
+        a->settings.version = s->config.version;
+    }
+    if (text == NULL)
+        return;
+    if (agent_use_dynconf(a, text, errmsg))
+        a->settings.usable_version = a->settings.version;
+    else
+        log_error(a->cfg.log, "the dynamic configuration is not usable, the old one stays: %s", errmsg);
+    free(text);
+}
+
+/* A used data directory that founds the cluster brings its dynamic configuration along. It counts at once:
+ * PostgreSQL is to be started with these parameters. But not its pause: that was the way out of the cluster before, and
+ * nothing would be started here. */
+void agent_load_founding(struct agent *a)
+{
+    const struct ha_view *v = &a->view;
+    char errmsg[ERRMSG_LEN] = "";
+
+    if (a->settings.founding || !v->ready || v->initialized || !v->lock_ours || v->config_version != 0 ||
+        v->pg->data != PG_DATA_USED)
+        return;
+    a->settings.founding = true;
+    if (v->pg->dynamic_json == NULL)
+        errmsg_set(errmsg, "%s", v->pg->dynamic_errmsg);
+    else
+        a->settings.founding_found = agent_use_dynconf(a, v->pg->dynamic_json, errmsg);
+    a->dynconf.pause = false;
+    if (a->settings.founding_found) {
+        (void)json_object_del(a->dynconf.document, "pause");
+        log_info(a->cfg.log, "the first dynamic configuration is that of patroni.dynamic.json in the data "
+                             "directory; bootstrap.dcs is not used");
+    } else if (errmsg[0] != 0) {
+        log_warning(a->cfg.log, "patroni.dynamic.json in the data directory is not used, bootstrap.dcs is: "
+                                "%s; put right what counts with `pgquorum edit-config`",
+                    errmsg);
+    }
+}
+
+/* Until the log has been read to its end, `dynconf` is bootstrap.dcs or an old version. A running server keeps its
+ * settings until the cluster's configuration is known, or this node founds the cluster with its own. */
+void agent_confirm_dynconf(struct agent *a)
+{
+    if (a->settings.confirmed || !a->view.ready || (a->view.config_version == 0 && !a->settings.founding))
+        return;
+    a->settings.confirmed = true;
+    agent_use_settings(a);
+}
+
+/* Files in the data directory: of a cluster that exists, and where the data is of this cluster. */
+void agent_want_files(struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const struct ha_view *v = &a->view;
+    bool ours = v->ready && v->initialized && v->config_version != 0 && v->pg->data == PG_DATA_USED &&
+                v->pg->system_id == v->system_id;
+
+    if (ours && s->index != a->settings.known_index && agent_now(a) >= a->settings.known_ms) {
+        free(a->settings.known_members);
+        a->settings.known_members = known_members_text(s, a->config->scope, a->config->namespace_);
+        a->settings.known_index = s->index;
+        a->settings.known_ms = agent_now(a) + KNOWN_EVERY_MS;
+    }
+    a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_CONFIG, ours ? s->config.json : NULL);
+    a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_MEMBERS, ours ? a->settings.known_members : NULL);
+}

@@ -1,0 +1,27 @@
+#ifndef PGQUORUM_AGENT_DYNAMIC_CONFIG_H
+#define PGQUORUM_AGENT_DYNAMIC_CONFIG_H
+
+#include "pgquorum/agent.h"
+
+/* Loads the dynamic configuration into `dynconf`, stores the first one, and keeps its copy in the data directory. */
+
+struct agent_settings {
+    uint64_t version;        /* that `dynconf` was made from; UINT64_MAX: none is stored yet */
+    uint64_t usable_version; /* the newest one that could be used */
+    bool use_pg_rewind, replace_on_diverged, replace_on_rewind_failure;
+    bool founding;       /* the local data directory bootstraps the cluster: its patroni.dynamic.json was read ... */
+    bool founding_found; /* ... and is in use */
+    bool confirmed;      /* agent_confirm_dynconf() */
+    struct log_once warned;
+    char *known_members; /* known_members.h: as of known_index, rebuilt from known_ms on */
+    uint64_t known_index, known_ms;
+};
+
+void agent_load_dynconf(struct agent *a);
+void agent_load_founding(struct agent *a);
+void agent_confirm_dynconf(struct agent *a);
+void agent_use_settings(struct agent *a); /* after each change of `config` or `dynconf` */
+void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap);
+void agent_want_files(struct agent *a);
+
+#endif

@@ -1,0 +1,259 @@
+#include "agent_private.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <string.h>
+
+enum { LOOK_EVERY_MS = 5000 }; /* a data directory that could not be used is inspected again */
+
+static int agent_order(struct agent *a, const struct pg_order *order)
+{
+    const struct ha_view *v = &a->view;
+    int rv;
+
+    /* The lease is looked at again at the very moment of use. */
+    if (order->kind == PG_ORDER_PROMOTE || order->kind == PG_ORDER_START_PRIMARY ||
+        (order->kind == PG_ORDER_RESTART && ha_view_writable(v))) {
+        struct guard_times times = guard_times(v->until_ms, agent_ttl_ms(a));
+        uint64_t now_ms = agent_now(a);
+
+        if (!agent_holds(a) || now_ms >= times.fast_ms || now_ms >= v->until_ms) {
+            agent_touch(a);
+            return ERR_REJECTED;
+        }
+        agent_arm(a, v->until_ms);
+        if (!agent_feed(a, v->until_ms))
+            return ERR_REJECTED; /* `watchdog_failed` of the next view */
+    }
+    rv = a->cfg.postgres.order(a->cfg.postgres.ctx, order);
+    if (rv != 0 && rv != ERR_BUSY)
+        log_error(a->cfg.log, "order to PostgreSQL refused: %s", err_text(rv));
+    return rv;
+}
+
+static void agent_start_primary(struct agent *a, const struct ha_view *v, struct pg_order *order)
+{
+    order->kind = PG_ORDER_START_PRIMARY;
+    a->stop_restarted = v->stopping;
+    trace_event(a->cfg.trace, "pg.start", "\"primary\":true");
+    agent_order(a, order);
+}
+
+static void agent_stop_order(struct agent *a, const struct ha_view *v, const struct ha_plan *plan,
+                             struct pg_order *order)
+{
+    bool writable = ha_view_writable(v);
+
+    order->kind = PG_ORDER_STOP;
+    order->immediate = plan->role == HA_STOP_IMMEDIATE;
+    order->checkpoint = plan->checkpoint;
+    if (writable && a->dynconf.sync_mode != SYNC_OFF)
+        order->kill_after_ms = a->dynconf.primary_stop_timeout_ms;
+    if (agent_order(a, order) != 0)
+        return;
+    trace_event(a->cfg.trace, "pg.stop", "\"immediate\":%s", order->immediate ? "true" : "false");
+    a->stopped_lsn = 0;
+    a->was_demoted = a->was_demoted || writable;
+    if (writable)
+        trace_event(a->cfg.trace, "demote.begin", "\"immediate\":%s", order->immediate ? "true" : "false");
+    if (plan->request_id != 0 && v->request.id == plan->request_id) {
+        a->switching = true;
+        a->switching_since_ms = v->now_ms;
+    }
+}
+
+static void agent_restart_order(struct agent *a, const struct ha_view *v, struct pg_order *order)
+{
+    uint32_t timeout_ms = a->requests.restart_timeout_ms;
+
+    order->kind = PG_ORDER_RESTART;
+    if (timeout_ms != 0)
+        order->deadline_ms = v->now_ms + timeout_ms;
+    a->restarts_primary = ha_view_writable(v);
+    agent_order(a, order);
+}
+
+static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
+{
+    struct pg_order order = {.upstream = plan->upstream, .epoch = v->epoch, .again = a->start_failed_ms != 0};
+
+    switch (plan->role) {
+    case HA_KEEP:
+    case HA_ROLES:
+        break;
+    case HA_FENCE:
+        agent_fence(a);
+        break;
+    case HA_STOP:
+    case HA_STOP_IMMEDIATE:
+        agent_stop_order(a, v, plan, &order);
+        break;
+    case HA_INITDB:
+        order.kind = PG_ORDER_INITDB;
+        agent_order(a, &order);
+        break;
+    case HA_START_PRIMARY:
+        agent_start_primary(a, v, &order);
+        break;
+    case HA_START_STANDBY:
+        order.kind = PG_ORDER_START_STANDBY;
+        trace_event(a->cfg.trace, "pg.start", "\"primary\":false");
+        if (agent_order(a, &order) == 0)
+            memcpy(a->executed.upstream, plan->upstream.name, sizeof(a->executed.upstream));
+        break;
+    case HA_POST_BOOTSTRAP:
+        order.kind = PG_ORDER_POST_BOOTSTRAP;
+        agent_order(a, &order);
+        break;
+    case HA_PROMOTE:
+        order.kind = PG_ORDER_PROMOTE;
+        order.timeline = v->reserved_timeline;
+        trace_event(a->cfg.trace, "promote.begin", "\"lsn\":%" PRIu64,
+                    v->pg->received_lsn > v->pg->replayed_lsn ? v->pg->received_lsn : v->pg->replayed_lsn);
+        if (agent_order(a, &order) != 0)
+            break;
+        a->grant.pending_epoch = a->grant.unused_epoch;
+        a->grant.unused_epoch = 0;
+        break;
+    case HA_FOLLOW:
+        a->cfg.postgres.want_upstream(a->cfg.postgres.ctx, &plan->upstream);
+        memcpy(a->executed.upstream, plan->upstream.name, sizeof(a->executed.upstream));
+        break;
+    case HA_REWIND:
+        order.kind = PG_ORDER_REWIND;
+        trace_event(a->cfg.trace, "data.rewind", "\"from\":\"%s\"", plan->upstream.name);
+        agent_order(a, &order);
+        break;
+    case HA_CLONE:
+        order.kind = PG_ORDER_CLONE;
+        order.may_replace = plan->may_replace;
+        order.from_leader = a->requests.reinit_asked && a->requests.reinit_from_leader;
+        trace_event(a->cfg.trace, "data.clone", "\"from\":\"%s\",\"replace\":%s", plan->upstream.name,
+                    plan->may_replace ? "true" : "false");
+        agent_order(a, &order);
+        break;
+    case HA_CHECK_DIVERGENCE:
+        order.kind = PG_ORDER_CHECK_DIVERGENCE;
+        if (agent_order(a, &order) == 0)
+            a->check_epoch = v->epoch;
+        break;
+    case HA_CHECK_LOSSLESS: {
+        const struct ha_peer *p = ha_view_peer(v, plan->upstream.name);
+
+        assert(p != NULL);
+        order.kind = PG_ORDER_CHECK_LOSSLESS;
+        order.lsn = p->replayed_lsn;
+        order.lsn_end = p->received_lsn > p->replayed_lsn ? p->received_lsn : p->replayed_lsn;
+        order.timeline = p->timeline;
+        if (agent_order(a, &order) != 0)
+            break; /* S20: the answer that is still to come is about the standby that was named before */
+        memcpy(a->lossless_for, p->name, sizeof(a->lossless_for));
+        a->lossless_lsn = order.lsn_end;
+        break;
+    }
+    case HA_RESTART:
+        agent_restart_order(a, v, &order);
+        break;
+    case HA_INSPECT:
+        order.kind = PG_ORDER_LOOK;
+        agent_order(a, &order);
+        break;
+    case HA_EXIT:
+        if (!a->executed.exited) {
+            a->executed.exited = true;
+            dcs_lease_drop(a->cfg.dcs);
+            a->cfg.exit(a->cfg.ctx, 0, plan->reason);
+        }
+        break;
+    }
+}
+
+static void agent_clear_request(struct agent *a, const struct ha_plan *plan)
+{
+    struct command c = {.type = COMMAND_REQUEST_CLEAR};
+
+    c.request_clear.id = plan->request_id;
+    memcpy(c.request_clear.reason, plan->reason, sizeof(c.request_clear.reason));
+    agent_propose(a, PROPOSAL_CLEAR, &c);
+}
+
+void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
+{
+    if (plan->also & HA_FATAL) {
+        if (!a->executed.exited) {
+            a->executed.exited = true;
+            a->cfg.exit(a->cfg.ctx, 1, plan->reason);
+        }
+        return;
+    }
+    if (plan->also & HA_HOLD)
+        agent_hold(a, v);
+    if (plan->also & HA_DROP)
+        dcs_lease_drop(a->cfg.dcs);
+    agent_disarm_unneeded(a, v, plan);
+    if (plan->also & HA_RELEASE)
+        agent_release(a, v, plan);
+    if (plan->also & HA_TAKE_LOCK)
+        agent_take_lock(a, v, plan);
+    if (plan->also & HA_STORE_CONFIG)
+        agent_store_config(a, v, plan->bootstrap);
+    if ((plan->also & HA_SET_SYSTEM_ID) && v->pg->system_id != 0) {
+        struct command c = {.type = COMMAND_SYSTEM_ID};
+
+        c.system_id.system_id = v->pg->system_id;
+        agent_propose(a, PROPOSAL_SYSTEM_ID, &c);
+    }
+    if (plan->also & HA_CLEAR_REQUEST)
+        agent_clear_request(a, plan);
+    if (plan->also & HA_ABANDON)
+        agent_mark(a, v, COMMAND_ABANDONED);
+    if (plan->also & HA_UNENFORCE)
+        agent_mark(a, v, COMMAND_UNENFORCED);
+    if (plan->also & HA_ENFORCE) {
+        /* Armed before it is said: whoever reads it may seal, even if this process stops right here. */
+        agent_arm(a, v->until_ms);
+        agent_mark(a, v, COMMAND_ENFORCED);
+    }
+    agent_carry_out_role(a, v, plan);
+}
+
+/* A look that failed, or found what cannot be used, is repeated: its cause may go away. So may data for which the
+ * members do not take this node in. Where nothing was, a volume may be mounted late. And where PostgreSQL is down,
+ * somebody else may start it (`pg_ctl restart`, a package's script): nothing would end it when the lock is another's,
+ * or give it the lock in pause; not right after it went down, when a new primary needs the machine. */
+void agent_look_again(struct agent *a, uint64_t now_ms)
+{
+    struct pg_order look = {.kind = PG_ORDER_LOOK};
+    const struct pg_facts *pg = a->view.pg;
+    bool joining = a->view.node_id == 0 && pg->data == PG_DATA_USED;
+    bool unclear = pg->data == PG_DATA_UNKNOWN || pg->data == PG_DATA_UNREADABLE || pg->data == PG_DATA_EMPTY;
+    bool down = pg->data == PG_DATA_USED && pg->run == PG_RUN_NONE && !a->view.lock_ours &&
+                now_ms >= a->executed.ran_ms + LOOK_EVERY_MS;
+
+    if (pg->run == PG_RUN_UP || pg->run == PG_RUN_STOPPING)
+        a->executed.ran_ms = now_ms;
+    if ((!unclear && !joining && !down) || pg->order != PG_ORDER_NONE ||
+        a->requests.stopping || now_ms < a->executed.looked_ms + LOOK_EVERY_MS)
+        return;
+    a->executed.looked_ms = now_ms;
+    (void)a->cfg.postgres.order(a->cfg.postgres.ctx, &look);
+}
+
+/* The holder's PostgreSQL has crashed and tells the end of its WAL: PostgreSQL here may lack it. */
+void agent_run_rest(struct agent *a)
+{
+    const struct ha_view *v = &a->view;
+    const struct ha_peer *holder = ha_view_peer(v, v->holder);
+    struct dcs_peer list[MEMBERS_MAX];
+    unsigned n;
+
+    if (!v->ready || v->phase != LOCK_HELD || v->lock_ours || holder == NULL || holder->running)
+        return;
+    n = dcs_peers(a->cfg.dcs, list, MEMBERS_MAX);
+    for (unsigned i = 0; i < n; i++) {
+        const struct member_status *s = list[i].status;
+
+        if (s != NULL && s->rest.len > 0 && s->epoch == v->epoch && strcmp(s->name, v->holder) == 0)
+            a->cfg.postgres.add_wal(a->cfg.postgres.ctx, &s->rest);
+    }
+}

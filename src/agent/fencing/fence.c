@@ -1,0 +1,136 @@
+#include "agent/agent_private.h"
+
+#include <assert.h>
+#include <stdio.h>
+
+enum { FENCE_EVERY_MS = 100 };
+
+uint32_t agent_ttl_ms(const struct agent *a)
+{
+    uint32_t recorded_ms = dcs_state(a->cfg.dcs)->lock.ttl_ms, running_ms = dcs_lease_ttl(a->cfg.dcs);
+    uint32_t ttl_ms = a->dynconf.ttl_ms;
+    struct guard_facts page;
+
+    if (running_ms == 0) {
+        a->cfg.guard.facts(a->cfg.guard.ctx, &page);
+        running_ms = guard_ttl_ms(&page);
+    }
+    if (recorded_ms != 0 && recorded_ms < ttl_ms)
+        ttl_ms = recorded_ms;
+    return running_ms != 0 && running_ms < ttl_ms ? running_ms : ttl_ms;
+}
+
+void agent_fence(struct agent *a)
+{
+    uint64_t now_ms = agent_now(a);
+
+    if (now_ms < a->fence.fenced_ms + FENCE_EVERY_MS)
+        return; /* processes that hang in the kernel: trying all the time would stop everything else */
+    a->fence.fenced_ms = now_ms;
+    trace_event(a->cfg.trace, "pg.kill", "\"pid\":%d", a->view.pg->pid);
+    a->cfg.postgres.fence(a->cfg.postgres.ctx);
+    agent_callback_stopped(a);
+    a->was_demoted = true;
+    a->stopped_lsn = 0;
+    agent_touch(a);
+}
+
+void agent_arm(struct agent *a, uint64_t until_ms)
+{
+    struct guard_times times = guard_times(until_ms, agent_ttl_ms(a));
+
+    a->fence.guarded = true;
+    a->cfg.guard.arm(a->cfg.guard.ctx, until_ms, times.quit_ms, times.kill_ms);
+}
+
+/* The watchdog, too, knows how long PostgreSQL may be open. False: it is required and cannot be used, so
+ * nothing may be opened. */
+bool agent_feed(struct agent *a, uint64_t until_ms)
+{
+    return a->cfg.watchdog.feed == NULL || a->cfg.watchdog.feed(a->cfg.watchdog.ctx, until_ms, agent_ttl_ms(a));
+}
+
+/* The machine is to be reset only for a server that is open and must not be. */
+void agent_run_watchdog(struct agent *a)
+{
+    if (a->cfg.watchdog.feed != NULL && (!a->fence.guarded || !ha_view_writable(&a->view)))
+        a->cfg.watchdog.stop(a->cfg.watchdog.ctx);
+}
+
+void agent_leased(struct agent *a, uint64_t epoch, uint64_t until_ms)
+{
+    assert(epoch == dcs_lease_holding(a->cfg.dcs));
+    if (!a->fence.guarded)
+        return;
+    agent_arm(a, until_ms);
+    if (ha_view_writable(&a->view))
+        (void)agent_feed(a, until_ms);
+}
+
+void agent_hold(struct agent *a, const struct ha_view *v)
+{
+    struct guard_facts page;
+    uint64_t until_ms;
+
+    a->cfg.guard.facts(a->cfg.guard.ctx, &page);
+    assert(page.epoch == v->epoch);
+    assert(!page.released);
+    until_ms = page.armed ? page.until_ms : 0;
+    if (page.unenforced == v->epoch) { /* pause: nobody enforces the deadline */
+        a->fence.guarded = false;
+    } else if (page.armed || ha_view_writable(v)) {
+        a->fence.guarded = true; /* also a server that was adopted: the next renewal arms */
+    }
+    dcs_lease_hold(a->cfg.dcs, v->epoch, a->dynconf.ttl_ms, until_ms);
+}
+
+/* The deadline is not enforced any more only when our own word for it was accepted, and no word of ours to
+ * the contrary can follow: the state machine takes no mark that was sent earlier. The record alone does not
+ * say that, an `enforced` may be under way. */
+static void agent_marked(struct agent *a, int err, uint64_t index)
+{
+    const struct state_lock *lock = &dcs_state(a->cfg.dcs)->lock;
+    struct guard_facts page;
+
+    (void)index;
+    a->cfg.guard.facts(a->cfg.guard.ctx, &page);
+    if (err != 0 || !a->dynconf.pause || page.epoch != a->fence.mark_epoch || page.released ||
+        lock->phase != LOCK_HELD || lock->epoch != a->fence.mark_epoch || !lock->unenforced)
+        return;
+    a->cfg.guard.unenforce(a->cfg.guard.ctx, a->fence.mark_epoch);
+    /* Not taken when PostgreSQL is gone meanwhile: it stays armed then, and is disarmed as ever. */
+    a->cfg.guard.facts(a->cfg.guard.ctx, &page);
+    if (page.unenforced == a->fence.mark_epoch)
+        a->fence.guarded = false;
+}
+
+void agent_mark(struct agent *a, const struct ha_view *v, enum command_type type)
+{
+    struct command c = {.type = type};
+
+    c.mark.epoch = v->epoch;
+    snprintf(c.mark.name, sizeof(c.mark.name), "%s", v->name);
+    if (a->pending[PROPOSAL_MARK].out)
+        return;
+    a->fence.mark_epoch = v->epoch;
+    agent_propose_then(a, PROPOSAL_MARK, &c, type == COMMAND_UNENFORCED ? agent_marked : NULL);
+}
+
+/* Nothing is open here, and the guard's page speaks of a server that was. Times that have passed would kill what is
+ * started next: without a majority the holder serves reads. */
+static bool guard_unneeded(const struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
+{
+    if (ha_view_writable(v) || v->pg->data == PG_DATA_UNKNOWN || v->pg->order == PG_ORDER_LOOK)
+        return false;
+    if (plan->also & HA_HOLD)
+        return a->fence.guarded && !v->leased;
+    return a->fence.guarded || v->page_unenforced != 0;
+}
+
+void agent_disarm_unneeded(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
+{
+    if (guard_unneeded(a, v, plan)) {
+        a->fence.guarded = false;
+        a->cfg.guard.disarm(a->cfg.guard.ctx);
+    }
+}

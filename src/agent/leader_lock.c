@@ -1,0 +1,82 @@
+#include "agent_private.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <string.h>
+
+/* Whom an operator left open, or named as unfenced: the record keeps it until the next grant. */
+static void agent_note_left_open(struct agent *a, uint64_t epoch)
+{
+    const struct state_lock *last = &dcs_state(a->cfg.dcs)->lock;
+
+    a->grant.left_open[0] = 0;
+    a->grant.left_open_epoch = epoch;
+    if (!last->unenforced || last->released || strcmp(last->holder, a->config->name) == 0)
+        return;
+    memcpy(a->grant.left_open, last->holder, sizeof(a->grant.left_open));
+    log_warning(a->cfg.log, "taking the lock after %s, which was not fenced: %s; its PostgreSQL may be open",
+                last->holder,
+                last->abandoned ? "its agent was stopped in pause" : "an operator named it as unfenced");
+}
+
+/* A wrong guess costs a moment or a number, no more. */
+static bool to_be_promoted(const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+
+    return v->dynconf->standby_cluster == NULL && pg->data == PG_DATA_USED &&
+           (pg->run == PG_RUN_NONE ? pg->standby_signal : pg->recovery);
+}
+
+void agent_take_lock(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
+{
+    struct command c = {.type = to_be_promoted(v) ? COMMAND_GRANT : COMMAND_GRANT_PRIMARY};
+    struct guard_facts page;
+
+    if (a->pending[PROPOSAL_GRANT].out || v->now_ms < a->pending[PROPOSAL_GRANT].retry_ms)
+        return;
+    /* The page names the epoch before the grant is asked for: a restarted agent must know whether it
+     * may go on with it. */
+    a->fence.guarded = false;    /* times of an earlier epoch mean nothing for the next */
+    if (v->page_unenforced == 0) /* else a paused primary takes it, which runs on if it does not get it */
+        a->cfg.guard.disarm(a->cfg.guard.ctx);
+    a->cfg.guard.note_epoch(a->cfg.guard.ctx, v->epoch + 1);
+    a->cfg.guard.facts(a->cfg.guard.ctx, &page);
+    assert(page.epoch == v->epoch + 1);
+    assert(!page.released);
+    snprintf(c.grant.name, sizeof(c.grant.name), "%s", v->name);
+    c.grant.incarnation = dcs_identity(a->cfg.dcs)->incarnation;
+    c.grant.epoch = v->epoch + 1;
+    c.grant.ttl_ms = a->dynconf.ttl_ms;
+    c.grant.timeline = plan->timeline;
+    c.grant.lsn = plan->lsn;
+    c.grant.override = plan->override;
+    c.grant.request_id = plan->request_id;
+    agent_note_left_open(a, c.grant.epoch);
+    a->grant.unused_epoch = c.grant.epoch;
+    a->grant.unordered_epoch = plan->request_id == 0 ? c.grant.epoch : 0;
+    agent_propose(a, PROPOSAL_GRANT, &c);
+}
+
+void agent_release(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
+{
+    struct command c = {.type = COMMAND_RELEASE};
+
+    assert(!ha_view_writable(v));
+    /* From here on this lease is never used again, whatever becomes of the proposal. */
+    a->cfg.guard.note_released(a->cfg.guard.ctx);
+    dcs_lease_drop(a->cfg.dcs);
+    if (a->grant.release.release.epoch == v->epoch) {
+        c = a->grant.release; /* repeated: as it was first said */
+    } else {
+        if (a->grant.unused_epoch == v->epoch && !plan->timeline_spent && agent_sync_restorable(a))
+            c.type = COMMAND_RELEASE_UNUSED;
+        c.release.epoch = v->epoch;
+        c.release.incarnation = dcs_identity(a->cfg.dcs)->incarnation;
+        c.release.lsn = plan->lsn;
+        c.release.timeline = plan->timeline;
+        memcpy(c.release.successor, plan->successor, sizeof(c.release.successor));
+        a->grant.release = c;
+    }
+    agent_propose(a, PROPOSAL_RELEASE, &c);
+}

@@ -1,0 +1,21 @@
+#ifndef PGQUORUM_AGENT_LEADER_LOCK_H
+#define PGQUORUM_AGENT_LEADER_LOCK_H
+
+#include "pgquorum/agent.h"
+#include "pgquorum/decide.h"
+
+/* Asks for the leader lock and releases it. */
+
+struct agent_grant {
+    struct command release;   /* the newest one, in case it must be repeated */
+    uint64_t unused_epoch;    /* requested here, and no promotion has used its timeline ID; 0 none */
+    uint64_t pending_epoch;   /* unused_epoch before the newest promotion began */
+    uint64_t unordered_epoch; /* the newest one requested here, unless an operator asked for that; else 0 */
+    char left_open[NAME_LEN]; /* the holder before left_open_epoch if it was not fenced, else "" */
+    uint64_t left_open_epoch;
+};
+
+void agent_take_lock(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);
+void agent_release(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);
+
+#endif

@@ -1,0 +1,146 @@
+#include "agent_private.h"
+#include "failsafe.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <time.h>
+
+enum {
+    STRANDED_MS = 1000,
+    TTL_SAY_MS = 600000,
+    CHECKPOINT_EVERY_MS = 10000, /* requested again while the one after a promotion is missing */
+};
+
+static void agent_run_history(struct agent *a, const struct ha_view *v)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const struct pg_history_line *lines;
+    unsigned n = a->cfg.postgres.history(a->cfg.postgres.ctx, &lines);
+    const struct state_history *last;
+    struct command c = {.type = COMMAND_HISTORY};
+    time_t seconds = (time_t)(a->cfg.clock->wall_us(a->cfg.clock->ctx) / 1000000);
+    struct tm tm;
+
+    if (n == 0 || lines[n - 1].timeline >= v->pg->timeline)
+        return;
+    last = s->history_nr > 0 ? &s->history[s->history_nr - 1] : NULL;
+    if (last != NULL && (last->timeline > lines[n - 1].timeline ||
+                         (last->timeline == lines[n - 1].timeline && last->lsn == lines[n - 1].lsn)))
+        return; /* written, or by somebody who has left it later than we did */
+    c.history.epoch = v->epoch;
+    c.history.timeline = lines[n - 1].timeline;
+    c.history.lsn = lines[n - 1].lsn;
+    snprintf(c.history.reason, sizeof(c.history.reason), "%s", lines[n - 1].reason);
+    if (a->grant.left_open[0] != 0 && a->grant.left_open_epoch == v->epoch)
+        snprintf(c.history.reason, sizeof(c.history.reason), "PostgreSQL of %s may have been open; %.150s",
+                 a->grant.left_open, lines[n - 1].reason);
+    snprintf(c.history.holder, sizeof(c.history.holder), "%s", v->name);
+    gmtime_r(&seconds, &tm);
+    strftime(c.history.time, sizeof(c.history.time), "%Y-%m-%dT%H:%M:%S+00:00", &tm);
+    agent_propose(a, PROPOSAL_HISTORY, &c);
+}
+
+/* The lock record follows the configured ttl: up at once, down when every longer lease has expired. The guard's and the
+ * watchdog's deadlines lie within the lease. */
+void agent_run_ttl(struct agent *a, const struct ha_view *v)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    struct command c = {.type = COMMAND_TTL, .ttl = {.epoch = v->epoch, .ttl_ms = a->dynconf.ttl_ms}};
+    char why_not[REASON_LEN];
+
+    if (!v->leased || c.ttl.ttl_ms == s->lock.ttl_ms)
+        return;
+    if (c.ttl.ttl_ms < s->lock.ttl_ms) {
+        c.type = COMMAND_TTL_LOWER;
+        c.ttl.config_version = s->config.version;
+        /* Only a ttl that a restarted agent would read from this version again. */
+        if (a->settings.usable_version != s->config.version || !dcs_lease_may_lower(a->cfg.dcs, c.ttl.ttl_ms))
+            return;
+        if (!dcs_supports(a->cfg.dcs, c.type, why_not)) {
+            if (log_changed(&a->pending[PROPOSAL_TTL].said, v->now_ms, TTL_SAY_MS, why_not))
+                log_warning(a->cfg.log, "the lowered ttl waits for an upgrade or a switchover: %s", why_not);
+            return;
+        }
+    }
+    agent_propose(a, PROPOSAL_TTL, &c);
+}
+
+/* Which timeline is written on, once per promotion: a former primary on an older one has to be
+ * compared before it may lead, and its number is taken for ever. */
+static void agent_run_timeline(struct agent *a, const struct ha_view *v)
+{
+    struct command c = {.type = COMMAND_TIMELINE};
+
+    if (v->pg->timeline <= dcs_state(a->cfg.dcs)->lock.timeline)
+        return;
+    c.timeline.epoch = v->epoch;
+    c.timeline.timeline = v->pg->timeline;
+    agent_propose(a, PROPOSAL_TIMELINE, &c);
+}
+
+/* Not at once: right after a promotion standbys still tell what they had from the old primary. */
+static void agent_run_stranded(struct agent *a, const struct ha_view *v)
+{
+    uint64_t lsn = 0;
+    const struct ha_peer *p = ha_view_stranded(v, &lsn);
+
+    if (lsn != a->primary.stranded_lsn) {
+        a->primary.stranded_lsn = lsn;
+        a->primary.stranded_ms = v->now_ms;
+    }
+    /* Of a busy primary a standby may have more than our last look at it has shown. */
+    if (p == NULL || v->pg->query_ms < a->primary.stranded_ms + STRANDED_MS)
+        return;
+    log_info(a->cfg.log,
+             "%s waits for WAL from %" PRIX32 "/%" PRIX32 " on, which is not written yet (it has a part of a record "
+             "that was lost with the old primary): switching to that segment",
+             p->name, (uint32_t)(lsn >> 32), (uint32_t)lsn);
+    a->cfg.postgres.want_wal(a->cfg.postgres.ctx, lsn);
+    a->primary.stranded_ms = v->now_ms; /* again after a while, if need be */
+}
+
+/* A former primary's backlog may go past the fork. Recovery follows that abandoned WAL for as long as the archive lacks
+ * the first segment of our timeline, and an idle primary would not complete it. */
+static void agent_run_fork_segment(const struct agent *a, const struct ha_view *v)
+{
+    const struct pg_history_line *lines;
+    struct dcs_peer peers[MEMBERS_MAX];
+    unsigned n = a->cfg.postgres.history(a->cfg.postgres.ctx, &lines);
+    unsigned peers_nr = n > 0 ? dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX) : 0;
+
+    for (unsigned i = 0; i < peers_nr; i++) {
+        if (peers[i].status != NULL && peers[i].status->archive.kept_files > 0)
+            a->cfg.postgres.want_wal(a->cfg.postgres.ctx, lines[n - 1].lsn + v->pg->control.wal_segment_size);
+    }
+}
+
+void agent_want_checkpoint(struct agent *a, uint64_t now_ms)
+{
+    a->primary.checkpoint_pending = true;
+    a->primary.checkpoint_ms = now_ms;
+    a->cfg.postgres.want_checkpoint(a->cfg.postgres.ctx);
+}
+
+/* pg_rewind goes by the timeline in the control file, which is the last checkpoint's: others wait for the one
+ * after a promotion. The facts tell, since a promotion may outlive the agent that ordered it. */
+static void agent_run_checkpoint(struct agent *a, const struct ha_view *v)
+{
+    if (!v->pg->control.valid)
+        return;
+    a->primary.checkpoint_pending = v->pg->control.timeline != v->pg->timeline;
+    if (a->primary.checkpoint_pending &&
+        (a->primary.checkpoint_ms == 0 || v->now_ms >= a->primary.checkpoint_ms + CHECKPOINT_EVERY_MS))
+        agent_want_checkpoint(a, v->now_ms);
+}
+
+void agent_run_primary(struct agent *a, const struct ha_view *v)
+{
+    if (v->pg->run != PG_RUN_UP || v->pg->recovery || pg_position_ms(v->pg) == 0 || !v->leased)
+        return;
+    agent_run_checkpoint(a, v);
+    agent_run_timeline(a, v);
+    agent_run_history(a, v);
+    agent_run_failsafe(a, v);
+    agent_run_stranded(a, v);
+    agent_run_fork_segment(a, v);
+}

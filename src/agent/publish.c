@@ -1,0 +1,275 @@
+#include "agent_private.h"
+#include "pgquorum/eligibility.h"
+#include "pgquorum/utf8.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SAY_START_MS = 600000 }; /* a start that always fails in the same way is logged so often */
+
+static enum pg_state status_state(const struct agent *a)
+{
+    const struct pg_facts *pg = a->view.pg;
+
+    switch (pg->order) {
+    case PG_ORDER_INITDB:
+        return config_bootstrap_method(a->config) != NULL ? PG_CUSTOM_BOOTSTRAP : PG_INITDB;
+    case PG_ORDER_CLONE:
+        return PG_CREATING_REPLICA;
+    case PG_ORDER_RESTART:
+        return PG_RESTARTING;
+    case PG_ORDER_STOP:
+        return PG_STOPPING;
+    default:
+        break;
+    }
+    switch (pg->run) {
+    case PG_RUN_STARTING:
+        return PG_STARTING;
+    case PG_RUN_UP:
+        return PG_RUNNING;
+    case PG_RUN_STOPPING:
+        return PG_STOPPING;
+    case PG_RUN_NONE:
+        break;
+    }
+    if (a->start_failed_ms != 0)
+        return PG_START_FAILED;
+    return pg->crashed ? PG_CRASHED : PG_STOPPED;
+}
+
+static enum pg_role status_role(const struct agent *a)
+{
+    const struct pg_facts *pg = a->view.pg;
+
+    if (pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF || pg->data == PG_DATA_UNKNOWN)
+        return ROLE_UNINITIALIZED;
+    if (pg->run == PG_RUN_UP && pg_position_ms(pg) != 0)
+        return pg->recovery ? agent_standby_role(a) : ROLE_PRIMARY;
+    if (pg->standby_signal)
+        return ROLE_REPLICA;
+    return pg->run == PG_RUN_NONE ? ROLE_DEMOTED : ROLE_PRIMARY;
+}
+
+static const char *task_name(unsigned order)
+{
+    static const char *const names[] = {
+        [PG_ORDER_NONE] = "",
+        [PG_ORDER_LOOK] = "looking at the data directory",
+        [PG_ORDER_INITDB] = "bootstrap",
+        [PG_ORDER_START_PRIMARY] = "starting primary",
+        [PG_ORDER_START_STANDBY] = "starting as a secondary",
+        [PG_ORDER_PROMOTE] = "promote",
+        [PG_ORDER_STOP] = "stop",
+        [PG_ORDER_RESTART] = "restart",
+        [PG_ORDER_POST_BOOTSTRAP] = "post_bootstrap",
+        [PG_ORDER_CLONE] = "bootstrap from leader",
+        [PG_ORDER_REWIND] = "running pg_rewind",
+        [PG_ORDER_CHECK_DIVERGENCE] = "comparing timelines",
+        [PG_ORDER_CHECK_LOSSLESS] = "comparing WAL",
+    };
+
+    return order < sizeof(names) / sizeof(names[0]) ? names[order] : "unknown task";
+}
+
+static void status_candidate(const struct ha_view *v, struct member_status *s)
+{
+    const struct pg_facts *pg = v->pg;
+    struct ha_peer self;
+
+    candidate_self(v, &self);
+    s->can_lead = self.can_lead;
+    s->obstacles = self.obstacles;
+    s->lag_reference_lsn = self.lag_reference_lsn;
+    s->query_error[0] = 0;
+    s->query_age_ms = 0;
+    if (candidate_query_broken(v)) {
+        snprintf(s->query_error, sizeof(s->query_error), "%s", pg->problem[0] != 0 ? pg->problem : "no answer");
+        s->query_age_ms = pg->query_ms != 0 ? v->now_ms - pg->query_ms : 0;
+    }
+}
+
+/* Returns what agent_tell_slots() does. */
+static bool agent_make_status(struct agent *a)
+{
+    const struct ha_view *v = &a->view;
+    const struct pg_facts *pg = v->pg;
+    struct member_status *s = &a->status;
+    bool moved;
+
+    snprintf(s->name, sizeof(s->name), "%s", v->name);
+    s->state = status_state(a);
+    s->role = status_role(a);
+    s->system_id = pg->system_id;
+    s->timeline = pg->run == PG_RUN_UP ? pg->timeline : pg->control.valid ? pg->control.timeline
+                                                                          : 0;
+    s->flush_lsn = pg->run == PG_RUN_UP && !pg->recovery ? pg->flush_lsn : 0;
+    s->received_lsn = pg->recovery ? pg->received_lsn : 0;
+    s->replayed_lsn = pg->recovery ? pg->replayed_lsn : 0;
+    s->streaming = pg->run == PG_RUN_UP && pg->recovery && pg->receiver_streaming;
+    s->in_archive_recovery = pg->run == PG_RUN_UP && pg->recovery && pg->archive_recovery;
+    s->server_version = pg->server_version;
+    s->postmaster_start_us = pg->run == PG_RUN_UP ? pg->postmaster_start_us : 0;
+    s->pause = a->dynconf.pause;
+    s->pending_restart = pg->pending_restart;
+    free(s->pending_restart_reason);
+    s->pending_restart_reason =
+        pg->pending_restart_reason == NULL ? NULL : strdup(pg->pending_restart_reason);
+    memcpy(s->config_refused, pg->config_refused, sizeof(s->config_refused));
+    memcpy(s->config_fallback, pg->config_fallback, sizeof(s->config_fallback));
+    s->checkpoint_pending = a->primary.checkpoint_pending;
+    s->nofailover = v->nofailover;
+    s->failover_priority = v->priority;
+    s->nosync = a->config->tags.nosync || a->sync.asked_ms != 0;
+    s->sync_priority = a->config->tags.sync_priority;
+    s->watchdog_failed = v->watchdog_failed;
+    status_candidate(v, s);
+    s->raft_full = !v->has_space;
+    s->seen_epoch = v->epoch;
+    s->holder_lsn = a->holder_lsn;
+    s->seen_free = v->ready && v->phase == LOCK_FREE && v->free_since_ms != 0 &&
+                   (pg->run != PG_RUN_UP || pg_position_ms(pg) >= v->free_since_ms);
+    s->epoch = v->lock_ours && v->phase == LOCK_HELD ? v->epoch : 0;
+    /* Whose data it is, is read last: a place in the cluster depends on it. */
+    s->data_known = pg->data != PG_DATA_UNKNOWN && pg->data != PG_DATA_UNREADABLE &&
+                    (pg->data != PG_DATA_USED || pg->system_id != 0 || pg->order != PG_ORDER_LOOK);
+    s->data_empty = pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF;
+    s->data_standby = pg->run == PG_RUN_UP && pg_position_ms(pg) != 0 ? pg->recovery : pg->standby_signal;
+    snprintf(s->upstream, sizeof(s->upstream), "%s",
+             pg->run == PG_RUN_UP && pg->recovery ? a->executed.upstream : "");
+    snprintf(s->task, sizeof(s->task), "%s", task_name(pg->order));
+    s->archive = pg->archive;
+    s->task_percent = pg->progress_percent;
+    s->task_bytes = pg->progress_bytes;
+    s->task_total_bytes = pg->progress_total;
+    snprintf(s->reason, sizeof(s->reason), "%s", a->shown.reason);
+    moved = agent_tell_slots(a, s);
+    snprintf(s->membership, sizeof(s->membership), "%s", dcs_membership(a->cfg.dcs));
+    return moved;
+}
+
+void agent_publish(struct agent *a, bool hurry)
+{
+    const struct member_status before = a->status; /* what it points to is gone then, and is not compared */
+    bool moved = agent_make_status(a), now = member_status_differs(&before, &a->status);
+
+    if (now)
+        a->news_ms = a->view.now_ms;
+    /* Positions after a crash of the primary must be newer than it, and it may have noticed its crash after the
+     * standbys did: each answer counts, also one that says the same as before. */
+    now = now || (hurry && a->shown.answer_ms != pg_position_ms(a->view.pg));
+    a->shown.answer_ms = pg_position_ms(a->view.pg);
+    dcs_publish(a->cfg.dcs, &a->status, now || moved);
+    if (now)
+        a->cfg.notify(a->cfg.ctx);
+}
+
+/* It was said already since a start has failed. */
+bool agent_known(struct agent *a, const char *text)
+{
+    return a->start_failed_ms != 0 &&
+           !log_changed_of(a->shown.start_told, START_TEXTS, agent_now(a), SAY_START_MS, text);
+}
+
+void agent_say(struct agent *a, const struct ha_plan *plan)
+{
+    const char *problem = a->view.pg->problem[0] != 0 ? a->view.pg->problem : a->view.pg->failure;
+    char text[REASON_LEN], shown[2 * REASON_LEN + 2];
+
+    if (problem[0] == 0 && strcmp(plan->reason, a->shown.reason) == 0)
+        return; /* shown and logged */
+    if (a->view.pg->order != PG_ORDER_NONE && strcmp(plan->reason, "in progress") == 0)
+        snprintf(text, sizeof(text), "%s in progress", a->status.task[0] != 0 ? a->status.task : "task");
+    else
+        snprintf(text, sizeof(text), "%s", plan->reason);
+    /* With what only the operator can mend; the port has logged that with more words. */
+    if (problem == a->view.pg->failure && problem[0] != 0) /* the cause comes first, since the end may be cut off */
+        snprintf(shown, sizeof(shown), "%s; %s", problem, text);
+    else
+        snprintf(shown, sizeof(shown), "%s%s%s", text, problem[0] != 0 ? "; " : "", problem);
+    shown[REASON_LEN - 1] = 0;
+    utf8_sanitize(shown, strlen(shown));
+    if (strcmp(shown, a->shown.reason) != 0) {
+        memcpy(a->shown.reason, shown, sizeof(a->shown.reason));
+        a->cfg.notify(a->cfg.ctx);
+    }
+    if (plan->also & HA_FATAL)
+        return; /* whoever ends the process says it */
+    if (log_changed(&a->shown.reason_once, a->view.now_ms, 0, text))
+        log_write(a->cfg.log, agent_known(a, text) ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO, "%s", text);
+}
+
+/* A long copy tells how far it is, each tenth. */
+void agent_say_progress(struct agent *a)
+{
+    const struct pg_facts *pg = a->view.pg;
+    unsigned tenth = pg->progress_percent <= 100 ? pg->progress_percent / 10 : 0;
+
+    if (pg->order != PG_ORDER_CLONE && pg->order != PG_ORDER_REWIND) {
+        a->shown.progress_tenth = 0;
+        return;
+    }
+    if (tenth <= a->shown.progress_tenth)
+        return;
+    a->shown.progress_tenth = tenth;
+    log_info(a->cfg.log, "%s: %u %%, %" PRIu64 " of %" PRIu64 " kB", a->status.task, tenth * 10,
+             pg->progress_bytes / 1024, pg->progress_total / 1024);
+}
+
+static bool agent_listens_elsewhere(const struct agent *a)
+{
+    const char *listen = a->config->postgresql.listen;
+
+    return listen != NULL && strcmp(a->shown.listen, listen) != 0;
+}
+
+/* A PostgreSQL that runs listens where it did: only a new one is found at a new address. */
+static const char *agent_conn_address(struct agent *a)
+{
+    const struct config_postgresql *p = &a->config->postgresql;
+
+    if (a->shown.listen_pid == 0 || !agent_listens_elsewhere(a)) {
+        snprintf(a->shown.listen, sizeof(a->shown.listen), "%s", p->listen != NULL ? p->listen : "");
+        snprintf(a->shown.conn_address, sizeof(a->shown.conn_address), "%s", p->connect_address);
+    }
+    return a->shown.conn_address;
+}
+
+void agent_set_member(struct agent *a)
+{
+    const struct config *c = a->config;
+    struct command m = {.type = COMMAND_MEMBER};
+    const char *database = c->postgresql.database != NULL ? c->postgresql.database : "postgres";
+
+    snprintf(m.member.name, sizeof(m.member.name), "%s", c->name);
+    m.member.node_id = dcs_identity(a->cfg.dcs)->id;
+    m.member.incarnation = dcs_identity(a->cfg.dcs)->incarnation;
+    snprintf(m.member.raft_addr, sizeof(m.member.raft_addr), "%s", dcs_identity(a->cfg.dcs)->self_addr);
+    snprintf(m.member.api_url, sizeof(m.member.api_url), "%s://%s/patroni",
+             c->restapi.certfile != NULL ? "https" : "http",
+             c->restapi.connect_address != NULL ? c->restapi.connect_address : c->restapi.listen);
+    if (!c->witness)
+        snprintf(m.member.conn_url, sizeof(m.member.conn_url), "postgres://%s/%s", agent_conn_address(a), database);
+    if (c->postgresql.proxy_address != NULL)
+        snprintf(m.member.proxy_url, sizeof(m.member.proxy_url), "postgres://%s/%s",
+                 c->postgresql.proxy_address, database);
+    snprintf(m.member.version, sizeof(m.member.version), "%s", PGQUORUM_VERSION);
+    m.member.format_max = COMMAND_FORMAT;
+    m.member.tags = c->tags.published == NULL ? NULL : json_dumps(c->tags.published, JSON_COMPACT | JSON_SORT_KEYS);
+    dcs_set_member(a->cfg.dcs, &m);
+    free(m.member.tags);
+}
+
+void agent_follow_server(struct agent *a)
+{
+    int pid = a->view.pg->pid;
+
+    if (pid == a->shown.listen_pid)
+        return;
+    a->shown.listen_pid = 0;
+    if (agent_listens_elsewhere(a))
+        agent_set_member(a);
+    a->shown.listen_pid = pid;
+}

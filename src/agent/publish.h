@@ -1,0 +1,29 @@
+#ifndef PGQUORUM_AGENT_PUBLISH_H
+#define PGQUORUM_AGENT_PUBLISH_H
+
+#include "pgquorum/agent.h"
+#include "pgquorum/decide.h"
+
+/* What this node shows: its status and member record to the other members, its reason to the API and the log. */
+
+enum { START_TEXTS = 8 };
+
+struct agent_shown {
+    uint64_t answer_ms; /* of PostgreSQL's answer that was published last */
+    char reason[REASON_LEN];
+    struct log_once reason_once;
+    struct log_once start_told[START_TEXTS];       /* logged since a start failed: it may be retried for ever */
+    unsigned progress_tenth;                       /* of a base backup or rewind, as last logged */
+    char listen[ADDR_LEN], conn_address[ADDR_LEN]; /* of the PostgreSQL ... */
+    int listen_pid;                                /* ... with this pid, 0 none runs */
+};
+
+void agent_publish(struct agent *a, bool hurry);
+void agent_say(struct agent *a, const struct ha_plan *plan);
+void agent_say_progress(struct agent *a);
+bool agent_known(struct agent *a, const char *text);
+void agent_set_member(struct agent *a);
+/* Updates the member record once a new PostgreSQL listens at a changed address. */
+void agent_follow_server(struct agent *a);
+
+#endif

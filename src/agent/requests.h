@@ -1,0 +1,23 @@
+#ifndef PGQUORUM_AGENT_REQUESTS_H
+#define PGQUORUM_AGENT_REQUESTS_H
+
+#include "pgquorum/agent.h"
+
+/* Operators' requests to this node: restart, reinitialize and stop. Their entry points are in agent.h. */
+
+struct agent_requests {
+    bool restart_asked;
+    uint32_t restart_timeout_ms; /* 0 none given */
+    void (*restart_cb)(void *ctx, int err, const char *words);
+    void *restart_ctx;
+    struct restart_order scheduled; /* at_us 0: none */
+    bool reinit_asked, reinit_from_leader;
+    bool stopping;
+    uint64_t stop_asked_ms;
+};
+
+void agent_end_restart(struct agent *a, int err, const char *words);
+void agent_run_scheduled(struct agent *a);
+void agent_mind_standby(struct agent *a);
+
+#endif

@@ -1,0 +1,41 @@
+#ifndef PGQUORUM_AGENT_SLOTS_H
+#define PGQUORUM_AGENT_SLOTS_H
+
+#include "pgquorum/agent.h"
+#include "pgquorum/slots.h"
+
+struct agent_slots {
+    struct slots_memory memory;
+    struct member_status primary; /* last status of the holder of heard_epoch: still true when its server has died */
+    uint64_t heard_ms, heard_epoch;
+    struct slots_plan plan;         /* the newest one ... */
+    uint64_t planned_ms;            /* ... is of the answer that the server gave then */
+    uint64_t since_ms, since_epoch; /* members are missed from then on */
+    bool restart;                   /* a restart would bring copies, and none was tried lately */
+    struct slots_restart restarted; /* the last one, .ms 0 none or successful */
+    char turn[NAME_LEN];            /* the holder: who may restart now, "" nobody */
+    struct {
+        char name[NAME_LEN];
+        uint64_t generation;
+    } logged[SLOTS_MAX]; /* by slot: the generations of different slots are in no order */
+    unsigned logged_nr;
+    uint64_t told_version; /* of the configuration whose slots PostgreSQL's port knows */
+    struct awaited_memory awaited;
+    char told_awaited[AWAITED_LEN]; /* synchronized_standby_slots, as PostgreSQL's port knows it */
+    uint64_t status_index;          /* where our newest proposal for `status` was applied; 0: it may be in flight */
+    uint64_t status_proposed_ms;
+    uint64_t planned_version; /* of the configuration that the newest plan was made by */
+    struct log_once clash, over, mismatch, undeclared_said;
+    char undeclared[REASON_LEN]; /* as in the plan, ... */
+    uint64_t undeclared_ms;      /* ... since then */
+};
+
+void agent_run_slots(struct agent *a);
+/* True: a consumer has confirmed something here (docs/slots.md, clause 11). */
+bool agent_tell_slots(const struct agent *a, struct member_status *to);
+/* How many declared slots this member does not show as ready (docs/slots.md, 7). */
+unsigned agent_slots_unready(const struct agent *a, const struct member_status *status);
+/* Log generations of slots that are new in the replicated state. */
+void agent_say_generations(struct agent *a);
+
+#endif

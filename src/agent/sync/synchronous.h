@@ -1,0 +1,39 @@
+#ifndef PGQUORUM_AGENT_SYNCHRONOUS_H
+#define PGQUORUM_AGENT_SYNCHRONOUS_H
+
+#include "pgquorum/agent.h"
+#include "pgquorum/decide.h"
+#include "pgquorum/sync.h"
+
+struct agent_sync {
+    struct sync_step step; /* of the newest view */
+    uint64_t published;    /* version of the record this agent was last told it had written, ... */
+    uint64_t published_epoch, proposed_epoch;
+    uint64_t published_from, proposed_from; /* applied index when that record was proposed */
+    struct state_sync trusted;              /* the applied record without members that were admitted again */
+    uint64_t readmission, readmission_ms;   /* log index of the newest such admission, and when it was seen */
+    uint64_t reopen_epoch;                  /* in this one PostgreSQL opens again, not for the first time */
+    bool unsettled;                         /* ... and an earlier one may still take effect */
+    bool wanted_known, wanted_user;
+    char wanted[SYNC_NAMES_LEN]; /* ordered last */
+    uint64_t wanted_ms;
+    char loaded[SYNC_NAMES_LEN]; /* in use by this running primary ... */
+    int loaded_pid;              /* ... (0 none), ... */
+    uint64_t loaded_lsn;         /* ... and its flush position when that was first seen */
+    bool hurry;
+    unsigned unreported;   /* as in the last sync_view, ... */
+    uint64_t settling_ms;  /* ... and until when it is `settling` */
+    uint64_t asked_ms;     /* release asked for */
+    char let_go[NAME_LEN]; /* a standby that is to be removed, ... */
+    uint64_t let_go_ms;    /* ... not usable until then */
+    struct log_once said;
+    bool blocked;
+};
+
+/* RELEASE_UNUSED restores the synchronous set of before the grant under a new version. Is that set still true? */
+bool agent_sync_restorable(const struct agent *a);
+void agent_gather_sync(struct agent *a, struct ha_view *v);
+/* Carry out the step of the newest view. */
+void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);
+
+#endif

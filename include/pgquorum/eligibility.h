@@ -84,6 +84,8 @@ const char *obstacle_code(enum obstacle obstacle);
 bool eligibility_successor(const struct ha_view *v, enum lead_purpose purpose, struct ha_peer *ret);
 /* Whether the candidate is proven to have every commit that was acknowledged to a client. */
 bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate);
+/* The position against which the lag of a yielding holder's successor is measured. */
+uint64_t yield_reference_lsn(const struct ha_view *v);
 
 /* ---- candidate.c ---- */
 

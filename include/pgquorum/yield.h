@@ -70,7 +70,5 @@ void yield_advance(struct ha_view *v);
 bool yield_sits_out(const struct ha_view *v);
 /* True if `ret` must become the synchronous set before the lock is released. */
 bool yield_sync_record(const struct ha_view *v, struct state_sync *ret);
-/* The position against which a successor's lag is measured. */
-uint64_t yield_reference_lsn(const struct ha_view *v);
 
 #endif

@@ -1,6 +1,9 @@
 target_sources(core PRIVATE
   policy/view.c
   policy/decide.c
+  policy/plan.c
+  policy/bootstrap.c
+  policy/standby.c
   policy/candidate.c
   policy/eligibility.c
   policy/ranking.c

@@ -1,84 +1,50 @@
 #ifndef PGQUORUM_DECIDE_PRIVATE_H
 #define PGQUORUM_DECIDE_PRIVATE_H
 
-#include "pgquorum/decide.h"
 #include "pgquorum/eligibility.h"
-#include <stdarg.h>
+#include "plan.h"
 #include <stdio.h>
 
-/* Shared by the files of the decision: decide.c (the policy) and those that hold a concern of their own. */
-
-static inline void __attribute__((format(printf, 2, 3))) say(struct ha_plan *plan, const char *fmt, ...)
-{
-    va_list args;
-
-    va_start(args, fmt);
-    vsnprintf(plan->reason, sizeof(plan->reason), fmt, args);
-    va_end(args);
-}
-
-static inline void wake_at(struct ha_plan *plan, uint64_t at_ms)
-{
-    if (at_ms < plan->wake_ms)
-        plan->wake_ms = at_ms;
-}
-
-static inline void follow_peer(struct ha_plan *plan, enum ha_role_action role, const struct ha_peer *peer)
-{
-    plan->role = role;
-    plan->upstream = peer->address;
-    snprintf(plan->upstream.name, sizeof(plan->upstream.name), "%s", peer->name);
-}
+/* Shared by the files of the policy. A file calls only those above it here; decide.c is on top of them all. */
 
 enum { SWITCHOVER_CATCHUP_MS = 5000 };
 enum { FAILOVER_START_MS = 10000 }; /* a manual failover waits this long for the holder to open */
 enum { CANDIDATE_ANSWER_MS = 1500 }; /* statuses come at least every second */
 
+/* ---- view.c, candidate.c ---- */
+
+bool decide_left_alone(const struct ha_view *v);
+uint64_t decide_own_lsn(const struct pg_facts *pg);
+/* An operator has ordered a failover to this node, now, and answers for what it may lack. */
+bool decide_failover_ordered(const struct ha_view *v);
+/* 0, not known, is no other one. */
+bool decide_other_timeline(uint32_t a, uint32_t b);
+
 /* ---- race.c ---- */
 
-uint64_t decide_own_lsn(const struct pg_facts *pg);
 /* The best standby for a planned hand-over, `only` of that name unless "". */
 const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only);
 /* Sets the reason for refusing the pending request, with the obstacle of each candidate. */
 void decide_no_candidate(const struct ha_view *v, struct ha_plan *plan, const char *action);
 /* Another member would win the election if this node released the lock. */
 bool decide_failover_possible(const struct ha_view *v);
-/* An operator has ordered a failover to this node, now, and answers for what it may lack. */
-bool decide_failover_ordered(const struct ha_view *v);
-/* 0, not known, is no other one. */
-bool decide_other_timeline(uint32_t a, uint32_t b);
 
-/* ---- holder.c: the lock is ours ---- */
+/* ---- yield_successor.c ---- */
 
-void decide_as_holder(const struct ha_view *v, struct ha_plan *plan);
-/* Start it as soon as the lease, the watchdog and the synchronous set allow. */
-void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, const char *why);
-/* Hand the lock of a dead primary to a standby. False: only a local start keeps all of its WAL. */
-bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan);
-void decide_as_forgetful_holder(const struct ha_view *v, struct ha_plan *plan);
-void decide_sealed_holder(const struct ha_view *v, struct ha_plan *plan);
-/* Give the lock up; nothing writable is left here. */
-void decide_release(const struct ha_view *v, struct ha_plan *plan, const char *successor, uint64_t lsn);
-
-/* ---- yield.c, yield_successor.c, stop_handover.c ---- */
-
-/* True: this node is yielding the lock, and the plan is complete. */
-bool decide_yield(const struct ha_view *v, struct ha_plan *plan);
 /* The member that an operator's pending failover names, if it can take over; else NULL. */
 const struct ha_peer *yield_requested(const struct ha_view *v);
 /* The member to yield to; NULL if this node is the last possible candidate. */
 const struct ha_peer *yield_successor(const struct ha_view *v);
 /* The lock was handed to this node without loss, and only members that lack some of that WAL could take it next. */
 bool decide_release_loses_handover(const struct ha_view *v);
-/* True: the agent's stop waits until a standby has the primary's WAL, and the plan is complete. */
-bool decide_stop_handover(const struct ha_view *v, struct ha_plan *plan);
 
-/* ---- decide.c ---- */
+/* ---- bootstrap.c, standby.c ---- */
 
-void decide_keep_lease(const struct ha_view *v, struct ha_plan *plan);
-bool decide_must_hand_over(const struct ha_view *v);
-bool decide_left_alone(const struct ha_view *v);
-const char *decide_unfit_to_hold(const struct ha_view *v);
+void decide_formation(const struct ha_view *v, struct ha_plan *plan);
+/* Another member holds the lock, or it is being revoked. */
+void decide_as_standby(const struct ha_view *v, struct ha_plan *plan);
+bool standby_stays_down(const struct ha_view *v);
+bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan);
 /* From a backup, where there is nobody to copy. */
 void decide_restore(const struct ha_view *v, struct ha_plan *plan);
 /* Copy the holder, or, as the leader of a standby cluster, the remote primary. */
@@ -90,5 +56,25 @@ void decide_standby_running(const struct ha_view *v, struct ha_plan *plan);
 /* ---- standby_cluster.c: the lock is ours, and the cluster follows another ---- */
 
 void decide_as_standby_leader(const struct ha_view *v, struct ha_plan *plan);
+
+/* ---- holder.c: the lock is ours ---- */
+
+void decide_as_holder(const struct ha_view *v, struct ha_plan *plan);
+/* Start it as soon as the lease, the watchdog and the synchronous set allow. */
+void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, const char *why);
+/* Hand the lock of a dead primary to a standby. False: only a local start keeps all of its WAL. */
+bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan);
+void decide_as_forgetful_holder(const struct ha_view *v, struct ha_plan *plan);
+void decide_sealed_holder(const struct ha_view *v, struct ha_plan *plan);
+void decide_keep_lease(const struct ha_view *v, struct ha_plan *plan);
+bool decide_must_hand_over(const struct ha_view *v);
+const char *decide_unfit_to_hold(const struct ha_view *v);
+
+/* ---- yield.c, stop_handover.c ---- */
+
+/* True: this node is yielding the lock, and the plan is complete. */
+bool decide_yield(const struct ha_view *v, struct ha_plan *plan);
+/* True: the agent's stop waits until a standby has the primary's WAL, and the plan is complete. */
+bool decide_stop_handover(const struct ha_view *v, struct ha_plan *plan);
 
 #endif

@@ -87,6 +87,14 @@ static uint64_t greater(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
+uint64_t yield_reference_lsn(const struct ha_view *v)
+{
+    const struct yield_legacy *legacy = &v->yield.legacy;
+    uint64_t lsn = legacy->primary_lsn > v->holder_lsn ? legacy->primary_lsn : v->holder_lsn;
+
+    return legacy->release_lsn > lsn ? legacy->release_lsn : lsn;
+}
+
 /* The leader's position against which the candidate's lag is measured. */
 static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
                               enum lead_purpose purpose)

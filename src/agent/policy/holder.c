@@ -9,6 +9,7 @@
 /* The lock is ours: PostgreSQL opens, goes on, is handed over or recovers from a crash. */
 
 enum {
+    CRASH_LOOP = 3,           /* so many crashes in a row: somebody else shall try */
     CRASH_ANSWERS_MS = 150,   /* a crash waits so long for fresh positions of all standbys, */
     CRASH_ANSWER_MS = 500,    /* and so long for that of one: a restart takes longer */
     REST_MS = 1000,           /* until a standby has replayed the rest of the WAL: some 50, more where all is slow */
@@ -18,14 +19,38 @@ enum {
 
 /* ---- the lock is ours ---- */
 
-void decide_release(const struct ha_view *v, struct ha_plan *plan, const char *successor, uint64_t lsn)
+/* The storage hangs and somebody else can do better. It outlasts the kill of PostgreSQL: processes that
+ * hang in the kernel stay, and the lease must end although they do. */
+bool decide_must_hand_over(const struct ha_view *v)
 {
-    assert(!ha_view_writable(v));
-    plan->also |= HA_RELEASE | HA_DROP;
-    plan->also &= ~(unsigned)HA_HOLD;
-    plan->lsn = lsn;
-    plan->timeline = v->stopped_timeline != 0 ? v->stopped_timeline : v->pg->timeline;
-    snprintf(plan->successor, sizeof(plan->successor), "%s", successor);
+    return v->storage_stalled && decide_failover_possible(v);
+}
+
+/* Why this node, whose PostgreSQL runs or was stopped in order, should not go on as the holder; NULL: it may. A
+ * crashed one is judged by its WAL first, full disk or not. So a crash loop ends after one more start, which
+ * recovers all WAL, with an orderly hand-over that loses nothing; later in any case. */
+const char *decide_unfit_to_hold(const struct ha_view *v)
+{
+    if (v->guard_dead)
+        return "the guard process has died";
+    if (!v->has_space && !v->pg->crashed)
+        return "no space in raft.data_dir (free some)";
+    if (v->pg->disk_full && !v->pg->crashed)
+        return "the disk of PostgreSQL's data or WAL is full (free some)";
+    if (v->watchdog_failed)
+        return "the required watchdog cannot be used";
+    if (v->crashes >= CRASH_LOOP && (!v->pg->crashed || v->crashes >= 2 * CRASH_LOOP))
+        return "PostgreSQL crashes again and again here (see its log)";
+    return NULL;
+}
+
+/* While something else than the holder's own decision is due. */
+void decide_keep_lease(const struct ha_view *v, struct ha_plan *plan)
+{
+    if (decide_must_hand_over(v))
+        plan->also |= HA_DROP;
+    else if (v->ready && ha_view_holds(v))
+        plan->also |= HA_HOLD;
 }
 
 /* No majority answers, so nobody may write. Reads go on meanwhile, as a standby of nobody. But a host that was frozen has

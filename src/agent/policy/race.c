@@ -17,16 +17,6 @@ enum {
 
 /* ---- candidates ---- */
 
-bool decide_other_timeline(uint32_t a, uint32_t b)
-{
-    return a != b && a != 0 && b != 0;
-}
-
-bool decide_failover_ordered(const struct ha_view *v)
-{
-    return v->request_due && v->request.kind == REQUEST_FAILOVER && strcmp(v->request.candidate, v->name) == 0;
-}
-
 static enum lead_purpose begin_purpose(const struct ha_view *v)
 {
     return v->request_due && v->request.kind == REQUEST_FAILOVER ? LEAD_BEGIN_FAILOVER : LEAD_BEGIN_SWITCHOVER;
@@ -75,11 +65,6 @@ bool decide_failover_possible(const struct ha_view *v)
 }
 
 /* ---- the race for a free lock ---- */
-
-uint64_t decide_own_lsn(const struct pg_facts *pg)
-{
-    return pg->received_lsn > pg->replayed_lsn ? pg->received_lsn : pg->replayed_lsn;
-}
 
 static enum ha_race race_say(char reason[REASON_LEN], enum ha_race result, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));

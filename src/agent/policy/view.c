@@ -1,4 +1,4 @@
-#include "pgquorum/view.h"
+#include "decide_private.h"
 
 #include "pgquorum/slots.h"
 
@@ -57,6 +57,22 @@ bool ha_view_writable(const struct ha_view *v)
         return !pg->recovery;
     /* Starting, stopping, or not asked yet: what the signal file made of it. */
     return !pg->standby_signal;
+}
+
+/* Pause (decisions.md). The one way for a writable PostgreSQL to go on without a lease, but for one that was just started by
+ * hand while nobody led: the guard's page says of this very server that `unenforced` was committed. The page alone counts until
+ * the log was read again; then in pause with or without the lock (behaviour.md 12); after a resume only as the holder whom the
+ * state machine still protects from a timed-out seal, until `enforced` is committed. One whose agent was stopped on purpose is
+ * not protected any more: it stays only where it would hear of the seal. */
+bool decide_left_alone(const struct ha_view *v)
+{
+    if (v->by_hand)
+        return true;
+    if (v->page_unenforced == 0)
+        return false;
+    if (!v->ready || v->dynconf->pause)
+        return true;
+    return ha_view_holds(v) && v->page_unenforced == v->epoch && v->unenforced && (!v->abandoned || v->quorum);
 }
 
 uint64_t ha_look_ms(const struct pg_facts *facts, uint64_t loop_wait_ms)

@@ -37,14 +37,6 @@ static unsigned quorum_of(const struct ha_view *v, enum sync_source set)
     return set == SET_EARLIER ? v->yield.attempt.sync_quorum : 0;
 }
 
-uint64_t yield_reference_lsn(const struct ha_view *v)
-{
-    const struct yield_legacy *legacy = &v->yield.legacy;
-    uint64_t lsn = legacy->primary_lsn > v->holder_lsn ? legacy->primary_lsn : v->holder_lsn;
-
-    return legacy->release_lsn > lsn ? legacy->release_lsn : lsn;
-}
-
 /* A successor needs as much of a released primary's WAL as this node had at the grant. */
 static bool has_handover_wal(const struct ha_view *v, const struct ha_peer *p)
 {

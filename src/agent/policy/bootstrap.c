@@ -1,0 +1,104 @@
+/* The cluster has no system identifier yet: which node bootstraps it, or whose data it adopts. */
+
+#include "decide_private.h"
+
+#include <string.h>
+
+enum { BOOTSTRAP_TURN_MS = 2000 }; /* a node waits this long for each one that comes before it */
+
+static void formation_used(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct ha_peer *rival = NULL;
+
+    for (unsigned i = 0; i < v->peers_nr && !v->initial_primary; i++) {
+        const struct ha_peer *p = &v->peers[i];
+
+        if (!p->data_known || p->data_empty)
+            continue;
+        if (p->system_id != v->pg->system_id || !p->data_standby ||
+            (p->timeline != 0 && v->pg->timeline != 0 && p->timeline > v->pg->timeline))
+            rival = p;
+    }
+    /* Its recovery_target and restore_command would be lost. */
+    if (v->pg->recovery_signal && (v->pg->run != PG_RUN_UP || v->pg->recovery)) {
+        say(plan, "the data directory was restored and not recovered yet (recovery.signal): start PostgreSQL on it by hand "
+                  "until that has ended, or have it restored by a bootstrap.method");
+        return;
+    }
+    if (!v->initial_primary && v->pg->standby_signal && v->dynconf->standby_cluster == NULL) {
+        say(plan, "waiting for the primary of this data directory: it was a standby here "
+                  "(raft.initial_primary: NAME says whose data counts, if that one is gone)");
+        return;
+    }
+    if (rival != NULL) {
+        say(plan,
+            "the data directories of this node and of %s do not belong together: set "
+            "raft.initial_primary: NAME on the node whose data counts, nothing is touched until then",
+            rival->name);
+        return;
+    }
+    plan->also |= HA_TAKE_LOCK;
+    say(plan, "taking the lock: the data directory of this node founds the cluster");
+}
+
+static void formation_empty(const struct ha_view *v, struct ha_plan *plan)
+{
+    unsigned before = 0;
+    uint64_t turn_ms;
+
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        const struct ha_peer *p = &v->peers[i];
+
+        if (!p->data_empty && !v->initial_primary) {
+            say(plan, "waiting for %s to found the cluster with its data directory",
+                p->name[0] != 0 ? p->name : "another node");
+            return;
+        }
+        /* Ids are hashes of addresses: the names' order serves as well and needs no look-up. */
+        if (!p->nofailover && strcmp(p->name, v->name) < 0)
+            before++;
+    }
+    if (v->nofailover || !v->may_bootstrap) {
+        say(plan, "waiting for another node to bootstrap: this one is %s",
+            v->nofailover ? "tagged nofailover" : "configured without a bootstrap section");
+        return;
+    }
+    if (v->order_failed_recently) {
+        say(plan, "the bootstrap failed here (see the log above for its words); another node may try");
+        return;
+    }
+    turn_ms = v->free_since_ms + (uint64_t)before * BOOTSTRAP_TURN_MS;
+    if (v->now_ms < turn_ms) {
+        wake_at(plan, turn_ms);
+        say(plan, "waiting for another node to bootstrap: it comes first");
+        return;
+    }
+    plan->also |= HA_TAKE_LOCK;
+    say(plan, "trying to bootstrap a new cluster");
+}
+
+void decide_formation(const struct ha_view *v, struct ha_plan *plan)
+{
+    unsigned known = 1;
+
+    if (v->pg->data == PG_DATA_UNREADABLE) {
+        say(plan, "the data directory cannot be used: %s", v->pg->data_errmsg);
+        return;
+    }
+    if (v->initial_primary_other && v->pg->data == PG_DATA_USED) {
+        say(plan, "waiting for the node that raft.initial_primary names");
+        return;
+    }
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        if (v->peers[i].data_known)
+            known++;
+    }
+    if (known < v->founders_nr && !v->initial_primary) {
+        say(plan, "waiting for the other nodes to say what is in their data directories");
+        return;
+    }
+    if (v->pg->data == PG_DATA_USED)
+        formation_used(v, plan);
+    else
+        formation_empty(v, plan);
+}

@@ -1,0 +1,37 @@
+#include "plan.h"
+
+#include <assert.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+void say(struct ha_plan *plan, const char *fmt, ...)
+{
+    va_list args;
+
+    va_start(args, fmt);
+    vsnprintf(plan->reason, sizeof(plan->reason), fmt, args);
+    va_end(args);
+}
+
+void wake_at(struct ha_plan *plan, uint64_t at_ms)
+{
+    if (at_ms < plan->wake_ms)
+        plan->wake_ms = at_ms;
+}
+
+void follow_peer(struct ha_plan *plan, enum ha_role_action role, const struct ha_peer *peer)
+{
+    plan->role = role;
+    plan->upstream = peer->address;
+    snprintf(plan->upstream.name, sizeof(plan->upstream.name), "%s", peer->name);
+}
+
+void decide_release(const struct ha_view *v, struct ha_plan *plan, const char *successor, uint64_t lsn)
+{
+    assert(!ha_view_writable(v));
+    plan->also |= HA_RELEASE | HA_DROP;
+    plan->also &= ~(unsigned)HA_HOLD;
+    plan->lsn = lsn;
+    plan->timeline = v->stopped_timeline != 0 ? v->stopped_timeline : v->pg->timeline;
+    snprintf(plan->successor, sizeof(plan->successor), "%s", successor);
+}

@@ -5,6 +5,7 @@
 #include "pgquorum/dcs.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/postgres.h"
+#include "pgquorum/reason.h"
 #include "pgquorum/restart.h"
 #include "pgquorum/trace.h"
 
@@ -106,6 +107,7 @@ bool agent_cluster_unlocked(const struct agent *a);
 bool agent_failsafe_active(const struct agent *a);  /* the voters are away, and the holder goes on all the same */
 uint64_t agent_leader_lsn(const struct agent *a);   /* newest known LSN of the holder */
 const char *agent_reason(const struct agent *a);    /* why we do what we do */
+enum reason agent_reason_code(const struct agent *a);
 uint64_t agent_planned_ms(const struct agent *a);   /* next decision at the latest (liveness) */
 bool agent_removed(const struct agent *a); /* this node was put out of the cluster, a member says */
 int64_t agent_dcs_last_seen(const struct agent *a); /* wall clock seconds */

@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_DECIDE_H
 #define PGQUORUM_DECIDE_H
 
+#include "pgquorum/reason.h"
 #include "pgquorum/view.h"
 
 /* What this node does next. Reads only the view: no clock, no I/O, no allocation, no log. The agent
@@ -25,7 +26,6 @@ enum ha_role_action { /* at most one */
     HA_RESTART,
     HA_INSPECT,         /* read the signal files and pg_control again */
     HA_EXIT,            /* orderly stop is complete */
-    HA_ROLES
 };
 
 enum { /* small and idempotent, any number */
@@ -47,7 +47,8 @@ enum { /* small and idempotent, any number */
 struct ha_plan {
     enum ha_role_action role;
     unsigned also;
-    char reason[REASON_LEN]; /* for the operator and for the tests */
+    enum reason code;
+    char reason[REASON_LEN]; /* its text, for the operator */
     uint64_t wake_ms;        /* decide again then, even if nothing happens */
     struct pg_upstream upstream;
     char successor[NAME_LEN];
@@ -59,10 +60,5 @@ struct ha_plan {
 };
 
 void ha_decide(const struct ha_view *view, struct ha_plan *ret_plan);
-const char *ha_role_action_name(enum ha_role_action role);
-
-/* The race (behaviour.md 4, decisions.md "The race"): may this node take the free lock, and when? */
-enum ha_race { HA_RACE_NO, HA_RACE_WAIT, HA_RACE_TAKE };
-enum ha_race ha_race(const struct ha_view *view, char ret_reason[REASON_LEN], uint64_t *ret_wake_ms);
 
 #endif

@@ -79,7 +79,6 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
 
     switch (plan->role) {
     case HA_KEEP:
-    case HA_ROLES:
         break;
     case HA_FENCE:
         agent_fence(a);

@@ -225,6 +225,11 @@ const char *agent_reason(const struct agent *a)
     return a->shown.reason;
 }
 
+enum reason agent_reason_code(const struct agent *a)
+{
+    return a->shown.code;
+}
+
 uint64_t agent_planned_ms(const struct agent *a)
 {
     return a->wake_ms;

@@ -178,10 +178,12 @@ void agent_say(struct agent *a, const struct ha_plan *plan)
     const char *problem = a->view.pg->problem[0] != 0 ? a->view.pg->problem : a->view.pg->failure;
     char text[REASON_LEN], shown[2 * REASON_LEN + 2];
 
+    a->shown.code = plan->code;
     if (problem[0] == 0 && strcmp(plan->reason, a->shown.reason) == 0)
         return; /* shown and logged */
-    if (a->view.pg->order != PG_ORDER_NONE && strcmp(plan->reason, "in progress") == 0)
-        snprintf(text, sizeof(text), "%s in progress", a->status.task[0] != 0 ? a->status.task : "task");
+    if (a->view.pg->order != PG_ORDER_NONE && plan->code == REASON_in_progress)
+        snprintf(text, sizeof(text), "%s %s", a->status.task[0] != 0 ? a->status.task : "task",
+                 REASON_in_progress_format);
     else
         snprintf(text, sizeof(text), "%s", plan->reason);
     /* With what only the operator can mend; the port has logged that with more words. */

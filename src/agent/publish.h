@@ -10,6 +10,7 @@ enum { START_TEXTS = 8 };
 
 struct agent_shown {
     uint64_t answer_ms; /* of PostgreSQL's answer that was published last */
+    enum reason code;
     char reason[REASON_LEN];
     struct log_once reason_once;
     struct log_once start_told[START_TEXTS];       /* logged since a start failed: it may be retried for ever */

@@ -131,7 +131,7 @@ struct sim_node *sim_adviser(struct sim *s)
     for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
         if (n->pg.open)
             return NULL;
-        if (n->agent_up && strstr(agent_reason(n->agent), "newer than the failsafe record") != NULL)
+        if (n->agent_up && agent_reason_code(n->agent) == REASON_not_in_failsafe_record)
             adviser = n;
     }
     return adviser != NULL ? adviser : vouched_for(s);

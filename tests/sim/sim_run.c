@@ -244,14 +244,13 @@ static bool with_operator(struct sim *s, uint64_t limit_ms, bool (*done)(struct 
  * (its guard has died, PostgreSQL has crashed again and again), nor is anybody just taking over from it. */
 static bool settled(struct sim *s)
 {
-    static const char at_rest[] = "no action";
-
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         const struct sim_node *n = &s->nodes[i];
 
         if (n->agent_up && (n->guard.dead || dcs_state(n->dcs)->request.id != 0))
             return false;
-        if (n->agent_up && agent_is_leader(n->agent) && strncmp(agent_reason(n->agent), at_rest, strlen(at_rest)) != 0)
+        if (n->agent_up && agent_is_leader(n->agent) && agent_reason_code(n->agent) != REASON_leader &&
+            agent_reason_code(n->agent) != REASON_standby_leader)
             return false;
     }
     return core_healthy(s);

@@ -21,24 +21,19 @@ static void formation_used(const struct ha_view *v, struct ha_plan *plan)
     }
     /* Its recovery_target and restore_command would be lost. */
     if (v->pg->recovery_signal && (v->pg->run != PG_RUN_UP || v->pg->recovery)) {
-        say(plan, "the data directory was restored and not recovered yet (recovery.signal): start PostgreSQL on it by hand "
-                  "until that has ended, or have it restored by a bootstrap.method");
+        say(plan, REASON_recovery_unfinished);
         return;
     }
     if (!v->initial_primary && v->pg->standby_signal && v->dynconf->standby_cluster == NULL) {
-        say(plan, "waiting for the primary of this data directory: it was a standby here "
-                  "(raft.initial_primary: NAME says whose data counts, if that one is gone)");
+        say(plan, REASON_waiting_for_former_primary);
         return;
     }
     if (rival != NULL) {
-        say(plan,
-            "the data directories of this node and of %s do not belong together: set "
-            "raft.initial_primary: NAME on the node whose data counts, nothing is touched until then",
-            rival->name);
+        say(plan, REASON_conflicting_data, rival->name);
         return;
     }
     plan->also |= HA_TAKE_LOCK;
-    say(plan, "taking the lock: the data directory of this node founds the cluster");
+    say(plan, REASON_adopting);
 }
 
 static void formation_empty(const struct ha_view *v, struct ha_plan *plan)
@@ -50,8 +45,7 @@ static void formation_empty(const struct ha_view *v, struct ha_plan *plan)
         const struct ha_peer *p = &v->peers[i];
 
         if (!p->data_empty && !v->initial_primary) {
-            say(plan, "waiting for %s to found the cluster with its data directory",
-                p->name[0] != 0 ? p->name : "another node");
+            say(plan, REASON_waiting_for_adoption, p->name[0] != 0 ? p->name : DETAIL_another_node);
             return;
         }
         /* Ids are hashes of addresses: the names' order serves as well and needs no look-up. */
@@ -59,22 +53,21 @@ static void formation_empty(const struct ha_view *v, struct ha_plan *plan)
             before++;
     }
     if (v->nofailover || !v->may_bootstrap) {
-        say(plan, "waiting for another node to bootstrap: this one is %s",
-            v->nofailover ? "tagged nofailover" : "configured without a bootstrap section");
+        say(plan, REASON_cannot_bootstrap, v->nofailover ? DETAIL_nofailover : DETAIL_no_bootstrap_section);
         return;
     }
     if (v->order_failed_recently) {
-        say(plan, "the bootstrap failed here (see the log above for its words); another node may try");
+        say(plan, REASON_bootstrap_failed);
         return;
     }
     turn_ms = v->free_since_ms + (uint64_t)before * BOOTSTRAP_TURN_MS;
     if (v->now_ms < turn_ms) {
         wake_at(plan, turn_ms);
-        say(plan, "waiting for another node to bootstrap: it comes first");
+        say(plan, REASON_waiting_for_bootstrap_turn);
         return;
     }
     plan->also |= HA_TAKE_LOCK;
-    say(plan, "trying to bootstrap a new cluster");
+    say(plan, REASON_trying_to_bootstrap);
 }
 
 void decide_formation(const struct ha_view *v, struct ha_plan *plan)
@@ -82,11 +75,11 @@ void decide_formation(const struct ha_view *v, struct ha_plan *plan)
     unsigned known = 1;
 
     if (v->pg->data == PG_DATA_UNREADABLE) {
-        say(plan, "the data directory cannot be used: %s", v->pg->data_errmsg);
+        say(plan, REASON_data_unusable, v->pg->data_errmsg);
         return;
     }
     if (v->initial_primary_other && v->pg->data == PG_DATA_USED) {
-        say(plan, "waiting for the node that raft.initial_primary names");
+        say(plan, REASON_waiting_for_initial_primary);
         return;
     }
     for (unsigned i = 0; i < v->peers_nr; i++) {
@@ -94,7 +87,7 @@ void decide_formation(const struct ha_view *v, struct ha_plan *plan)
             known++;
     }
     if (known < v->founders_nr && !v->initial_primary) {
-        say(plan, "waiting for the other nodes to say what is in their data directories");
+        say(plan, REASON_waiting_for_data_reports);
         return;
     }
     if (v->pg->data == PG_DATA_USED)

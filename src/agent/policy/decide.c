@@ -3,7 +3,6 @@
 #include "pgquorum/upstream.h"
 
 #include <assert.h>
-#include <inttypes.h>
 #include <string.h>
 
 /* The policy, top down: safety first (a writable PostgreSQL without a lease), then the orderly stop,
@@ -25,12 +24,12 @@ static void free_empty(const struct ha_view *v, struct ha_plan *plan)
     bool empty = v->pg->data == PG_DATA_EMPTY || (v->pg->data == PG_DATA_HALF && !v->pg->half_rewound);
 
     if (v->pg->data == PG_DATA_UNREADABLE) {
-        say(plan, "the data directory cannot be used: %s", v->pg->data_errmsg);
+        say(plan, REASON_data_unusable, v->pg->data_errmsg);
     } else if (!empty || !v->has_backup || v->dynconf->pause || ha_must_prove_writes(v)) {
-        say(plan, "waiting for leader to bootstrap");
+        say(plan, REASON_waiting_for_leader);
     } else if (v->now_ms < v->free_since_ms + NO_LEADER_MS) {
         wake_at(plan, v->free_since_ms + NO_LEADER_MS);
-        say(plan, "waiting for leader to bootstrap");
+        say(plan, REASON_waiting_for_leader);
     } else {
         decide_restore(v, plan);
     }
@@ -51,25 +50,25 @@ static void free_stopped(const struct ha_view *v, struct ha_plan *plan)
         plan->also |= HA_TAKE_LOCK;
         plan->lsn = v->holder_lsn;
         plan->timeline = v->cluster_timeline;
-        say(plan, "restarting PostgreSQL on request: taking the free lock for it");
+        say(plan, REASON_acquiring_for_restart);
         return;
     }
     /* No wait once a successor has had the lock and given it back: its promotion failed. */
     if (v->page_released && v->page_epoch == v->epoch && v->now_ms < v->free_since_ms + RELEASED_WAIT_MS) {
         wake_at(plan, v->free_since_ms + RELEASED_WAIT_MS);
-        say(plan, "released the lock; waiting for the new primary");
+        say(plan, REASON_released_awaiting_primary);
         return;
     }
     if (standby_stays_down(v)) {
-        say(plan, "PAUSE: postgres is not running");
+        say(plan, REASON_paused_not_running);
         return;
     }
     if (v->start_failed_recently) {
-        say(plan, "failed to start postgres; trying again");
+        say(plan, REASON_start_failed);
         return;
     }
     plan->role = HA_START_STANDBY;
-    say(plan, "starting as a secondary; the lock is free");
+    say(plan, REASON_starting_without_leader);
 }
 
 /* behaviour.md 12: a primary that lost its lock in pause runs on, and takes a free one if nothing says that
@@ -77,40 +76,37 @@ static void free_stopped(const struct ha_view *v, struct ha_plan *plan)
 static void free_primary(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct pg_facts *pg = v->pg;
-    const char *stays = "PAUSE: continue to run as primary without lock";
     bool ordered = v->request.id != 0 && v->request.candidate[0] != 0;
 
     if (pg->order != PG_ORDER_NONE || pg->run != PG_RUN_UP || pg->query_ms < v->free_since_ms) {
         wake_at(plan, v->now_ms + 20);
         plan->also |= HA_HURRY;
-        say(plan, "%s: asking PostgreSQL for its position", stays);
+        say(plan, REASON_paused_primary_reading_position);
     } else if (ordered && strcmp(v->request.candidate, v->name) != 0) {
-        say(plan, "%s: %s was ordered to take it", stays, v->request.candidate);
+        say(plan, REASON_paused_primary_other_candidate, v->request.candidate);
     } else if (pg->timeline < v->cluster_timeline) {
-        say(plan, "%s: it is on timeline %u, the cluster on %u", stays, pg->timeline, v->cluster_timeline);
+        say(plan, REASON_paused_primary_old_timeline, pg->timeline, v->cluster_timeline);
     } else if (v->sync_active && !v->sync_member) {
-        say(plan, "%s: it is not in the synchronous set", stays);
+        say(plan, REASON_paused_primary_not_synchronous);
     } else if (!v->has_space || v->guard_dead) {
-        say(plan, "%s: %s, so this node may not lead", stays,
-            v->guard_dead ? "the guard process has died" : "no space in raft.data_dir");
+        say(plan, REASON_paused_primary_unfit, v->guard_dead ? DETAIL_guard_dead : DETAIL_raft_no_space);
     } else {
         plan->also |= HA_TAKE_LOCK;
         plan->lsn = pg->flush_lsn;
         plan->timeline = pg->timeline;
         plan->request_id = ordered ? v->request.id : 0;
-        say(plan, "PAUSE: taking the free lock for the primary that runs here");
+        say(plan, REASON_paused_acquiring);
     }
 }
 
 static void decide_without_lock(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct pg_facts *pg = v->pg;
-    uint64_t race_wake_ms;
 
     if (v->initialized && !v->dynconf->pause)
         plan->also |= HA_HURRY;
     if (pg->data == PG_DATA_UNKNOWN) {
-        say(plan, "looking at the data directory");
+        say(plan, REASON_inspecting_data);
         return;
     }
     if (!v->initialized) {
@@ -130,23 +126,10 @@ static void decide_without_lock(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (pg->run != PG_RUN_UP) {
-        say(plan, "PostgreSQL is still starting up or stopping");
+        say(plan, REASON_postgres_in_transition);
         return;
     }
-    switch (ha_race(v, plan->reason, &race_wake_ms)) {
-    case HA_RACE_TAKE:
-        plan->also |= HA_TAKE_LOCK;
-        plan->lsn = decide_own_lsn(pg);
-        plan->timeline = pg->timeline;
-        plan->request_id = v->request_due ? v->request.id : 0;
-        plan->override = decide_failover_ordered(v);
-        break;
-    case HA_RACE_WAIT:
-        wake_at(plan, race_wake_ms);
-        break;
-    case HA_RACE_NO:
-        break;
-    }
+    decide_race(v, plan);
 }
 
 /* ---- orderly stop ---- */
@@ -160,17 +143,17 @@ static void stopping_in_pause(const struct ha_view *v, struct ha_plan *plan, boo
         wake_at(plan, until_ms);
         if (v->page_unenforced != v->epoch && v->leased) {
             plan->also |= HA_UNENFORCE | HA_HOLD;
-            say(plan, "stopping in pause: saying that PostgreSQL runs on without a lease");
+            say(plan, REASON_paused_stop_unfencing);
             return;
         }
         if (v->page_unenforced == v->epoch && !v->abandoned) {
             plan->also |= HA_ABANDON | HA_HOLD;
-            say(plan, "stopping in pause: leaving PostgreSQL and the lock alone");
+            say(plan, REASON_paused_stop_keeping_lock);
             return;
         }
     }
     plan->role = HA_EXIT;
-    say(plan, "stopped in pause; PostgreSQL is left as it is");
+    say(plan, REASON_paused_stopped);
 }
 
 static void decide_stopping(const struct ha_view *v, struct ha_plan *plan)
@@ -178,7 +161,7 @@ static void decide_stopping(const struct ha_view *v, struct ha_plan *plan)
     bool held = ha_view_holds(v);
 
     if (v->pg->order == PG_ORDER_LOOK) {
-        say(plan, "stopping as soon as it is known whether PostgreSQL runs");
+        say(plan, REASON_stop_awaits_inspection);
         return;
     }
     if (ha_view_leaves_postgres(v)) {
@@ -196,18 +179,18 @@ static void decide_stopping(const struct ha_view *v, struct ha_plan *plan)
             plan->role = HA_STOP;
             plan->checkpoint = ha_view_writable(v);
         }
-        say(plan, "stopping PostgreSQL");
+        say(plan, REASON_stopping);
         return;
     }
     if (v->lock_ours && v->ready && v->quorum &&
         v->now_ms < v->stopping_since_ms + STOP_RELEASE_MS) {
         decide_release(v, plan, "", v->stopped_lsn);
         wake_at(plan, v->stopping_since_ms + STOP_RELEASE_MS);
-        say(plan, "releasing the lock");
+        say(plan, REASON_releasing);
         return;
     }
     plan->role = HA_EXIT;
-    say(plan, "stopped");
+    say(plan, REASON_stopped);
 }
 
 /* ---- safety ---- */
@@ -223,14 +206,14 @@ static bool decide_safety(const struct ha_view *v, struct ha_plan *plan)
         return false;
     if (v->superseded) { /* also in pause: another one may be primary by an operator's word */
         plan->role = HA_FENCE;
-        say(plan, "stopping PostgreSQL at once: %s", v->waiting);
+        say(plan, REASON_superseded, v->waiting);
         return true;
     }
     if (may_stay)
         return false;
     if (!v->leased || v->now_ms >= v->kill_ms) {
         plan->role = HA_FENCE;
-        say(plan, "stopping PostgreSQL at once: it is a primary and this node has no valid lease");
+        say(plan, REASON_no_lease);
         return true;
     }
     if (v->now_ms < v->fast_ms) {
@@ -241,14 +224,14 @@ static bool decide_safety(const struct ha_view *v, struct ha_plan *plan)
     wake_at(plan, v->kill_ms);
     if (decide_must_hand_over(v)) {
         plan->role = HA_FENCE;
-        say(plan, "stopping PostgreSQL at once: its storage makes no progress and a standby takes over");
+        say(plan, REASON_storage_stalled_lease_ending);
         return true;
     }
     if (v->pg->order == PG_ORDER_NONE)
         plan->role = HA_STOP;
     else if (v->pg->order != PG_ORDER_STOP)
         plan->role = HA_FENCE;
-    say(plan, "demoting self because the lease could not be renewed: too few nodes answer");
+    say(plan, REASON_lease_expiring);
     return true;
 }
 
@@ -264,9 +247,10 @@ static void decide_foreign_data(const struct ha_view *v, struct ha_plan *plan)
     } else if (v->pg->order == PG_ORDER_NONE) {
         plan->role = HA_STOP;
     }
-    say(plan, "%ssystem ID mismatch, node %s belongs to a different cluster: %" PRIu64 " != %" PRIu64,
-        v->dynconf->pause ? "PAUSE: no action before resume. " : "", v->name, v->system_id,
-        v->pg->system_id);
+    if (v->dynconf->pause)
+        say(plan, REASON_paused_system_id_mismatch, v->name, v->system_id, v->pg->system_id);
+    else
+        say(plan, REASON_system_id_mismatch, v->name, v->system_id, v->pg->system_id);
 }
 
 void ha_decide(const struct ha_view *v, struct ha_plan *plan)
@@ -283,23 +267,22 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
     } else if (v->stopping) {
         decide_stopping(v, plan);
     } else if (!v->ready && v->pg->data == PG_DATA_UNREADABLE && v->node_id == 0) { /* it cannot join */
-        say(plan, "the data directory cannot be used: %s", v->pg->data_errmsg);
+        say(plan, REASON_data_unusable, v->pg->data_errmsg);
     } else if (!v->ready) {
-        say(plan, "%s", v->waiting[0] != 0 ? v->waiting : "waiting for the other nodes");
+        say(plan, REASON_waiting_for_cluster, v->waiting[0] != 0 ? v->waiting : DETAIL_other_nodes);
     } else if (v->witness) {
-        say(plan, "no action. this node is a witness: it votes and has no PostgreSQL");
+        say(plan, REASON_witness);
     } else if (v->initialized && v->pg->system_id != 0 && v->pg->system_id != v->system_id &&
                v->pg->data == PG_DATA_USED) {
         decide_foreign_data(v, plan);
     } else if (v->guard_dead && !v->lock_ours && !ha_view_writable(v) && v->pg->order == PG_ORDER_NONE) {
         plan->also |= HA_FATAL;
-        say(plan, "the guard process has died: ending, to be started anew with another one; PostgreSQL "
-                  "is left running as a standby");
+        say(plan, REASON_guard_dead);
     } else if (decide_yield(v, plan)) {
         /* said */
     } else if (v->pg->order != PG_ORDER_NONE) {
         decide_keep_lease(v, plan);
-        say(plan, "%s", "in progress"); /* the agent puts the task's name in front */
+        say(plan, REASON_in_progress); /* the agent puts the task's name in front */
         if (v->switching || v->request.id != 0)
             plan->also |= HA_HURRY;
         /* A starting standby may need the WAL of a new leader to become consistent. */
@@ -328,31 +311,5 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
     assert(plan->role != HA_START_PRIMARY || (v->leased && v->lock_ours));
     assert(!(plan->also & HA_RELEASE) || !ha_view_writable(v));
     assert(!(plan->also & HA_RELEASE) || !(plan->also & HA_HOLD));
-    assert(plan->reason[0] != 0);
-}
-
-const char *ha_role_action_name(enum ha_role_action role)
-{
-    static const char *const names[HA_ROLES] = {
-        [HA_KEEP] = "keep",
-        [HA_FENCE] = "fence",
-        [HA_STOP] = "stop",
-        [HA_STOP_IMMEDIATE] = "stop immediate",
-        [HA_INITDB] = "initdb",
-        [HA_START_PRIMARY] = "start primary",
-        [HA_START_STANDBY] = "start standby",
-        [HA_POST_BOOTSTRAP] = "post_bootstrap",
-        [HA_PROMOTE] = "promote",
-        [HA_FOLLOW] = "follow",
-        [HA_REWIND] = "rewind",
-        [HA_CLONE] = "clone",
-        [HA_CHECK_DIVERGENCE] = "check divergence",
-        [HA_CHECK_LOSSLESS] = "check lossless",
-        [HA_RESTART] = "restart",
-        [HA_INSPECT] = "inspect",
-        [HA_EXIT] = "exit",
-    };
-
-    assert(role < HA_ROLES);
-    return names[role];
+    assert(plan->code != REASON_none);
 }

@@ -22,6 +22,8 @@ bool decide_other_timeline(uint32_t a, uint32_t b);
 
 /* ---- race.c ---- */
 
+/* The lock is free and PostgreSQL runs: take it, or wait. */
+void decide_race(const struct ha_view *v, struct ha_plan *plan);
 /* The best standby for a planned hand-over, `only` of that name unless "". */
 const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only);
 /* Sets the reason for refusing the pending request, with the obstacle of each candidate. */
@@ -61,7 +63,7 @@ void decide_as_standby_leader(const struct ha_view *v, struct ha_plan *plan);
 
 void decide_as_holder(const struct ha_view *v, struct ha_plan *plan);
 /* Start it as soon as the lease, the watchdog and the synchronous set allow. */
-void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, const char *why);
+void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, enum reason code);
 /* Hand the lock of a dead primary to a standby. False: only a local start keeps all of its WAL. */
 bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan);
 void decide_as_forgetful_holder(const struct ha_view *v, struct ha_plan *plan);

@@ -32,15 +32,15 @@ bool decide_must_hand_over(const struct ha_view *v)
 const char *decide_unfit_to_hold(const struct ha_view *v)
 {
     if (v->guard_dead)
-        return "the guard process has died";
+        return DETAIL_guard_dead;
     if (!v->has_space && !v->pg->crashed)
-        return "no space in raft.data_dir (free some)";
+        return DETAIL_raft_full;
     if (v->pg->disk_full && !v->pg->crashed)
-        return "the disk of PostgreSQL's data or WAL is full (free some)";
+        return DETAIL_disk_full;
     if (v->watchdog_failed)
-        return "the required watchdog cannot be used";
+        return DETAIL_watchdog_failed;
     if (v->crashes >= CRASH_LOOP && (!v->pg->crashed || v->crashes >= 2 * CRASH_LOOP))
-        return "PostgreSQL crashes again and again here (see its log)";
+        return DETAIL_crash_loop;
     return NULL;
 }
 
@@ -59,38 +59,40 @@ static void start_readonly(const struct ha_view *v, struct ha_plan *plan)
 {
     if (v->now_ms < v->no_quorum_ms + READONLY_MS) {
         wake_at(plan, v->no_quorum_ms + READONLY_MS);
-        say(plan, "PostgreSQL is stopped; waiting for a majority of the voters to answer");
+        say(plan, REASON_stopped_without_majority);
         return;
     }
     plan->role = HA_START_STANDBY;
-    say(plan, "starting as readonly: too few nodes answer for a primary");
+    say(plan, REASON_starting_readonly_without_majority);
 }
 
-void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, const char *why)
+void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, enum reason code)
 {
+    const char *why = reason_format(code);
+
     if (!v->leased && !v->quorum && v->initialized) {
         start_readonly(v, plan);
         return;
     }
     if (!v->leased || !v->counted) {
-        say(plan, "%s: waiting for the lease to be renewed", why);
+        say(plan, REASON_start_awaits_lease, why);
         return;
     }
     if (v->now_ms >= v->fast_ms) {
-        say(plan, "%s: the lease is too short to start", why);
+        say(plan, REASON_start_lease_too_short, why);
         return;
     }
     if (v->watchdog_failed && !v->guard_dead) {
-        say(plan, "%s: waiting for the required watchdog, which cannot be used (see the log above)", why);
+        say(plan, REASON_start_awaits_watchdog, why);
         return;
     }
     if (!v->sync_ready) {
         plan->also |= HA_PREPARE;
-        say(plan, "%s: %s", why, v->sync_waiting);
+        say(plan, REASON_start_awaits_synchronous_set, why, v->sync_waiting);
         return;
     }
     plan->role = HA_START_PRIMARY;
-    say(plan, "%s", why);
+    say_plain(plan, code);
 }
 
 /* The standbys lack only what PostgreSQL could not send any more, and are told that. Has one replayed it? False: it
@@ -110,13 +112,13 @@ static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
     }
     if (to != NULL) {
         decide_release(v, plan, to->name, v->rest_lsn);
-        say(plan, "PostgreSQL crashed; %s has got the rest of its WAL and takes over, nothing is lost", to->name);
+        say(plan, REASON_crash_handover_with_tail, to->name);
         return true;
     }
     if (v->now_ms >= v->rest_ms + REST_MS)
         return false;
     wake_at(plan, v->rest_ms + REST_MS);
-    say(plan, "PostgreSQL crashed; giving the standbys the rest of its WAL");
+    say(plan, REASON_crash_sending_tail);
     return true;
 }
 
@@ -140,13 +142,13 @@ bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
     plan->also |= HA_HURRY;
     if (v->dynconf->primary_start_timeout_ms == 0 && decide_failover_possible(v)) {
         decide_release(v, plan, "", 0);
-        say(plan, "stopped PostgreSQL to fail over after a crash (primary_start_timeout is 0)");
+        say(plan, REASON_crash_failover);
         return true;
     }
     /* A standby may only seem to lag because its position is from before the crash. */
     if (v->dynconf->primary_start_timeout_ms == 0 && answers_missing && v->now_ms < answers_ms) {
         wake_at(plan, answers_ms);
-        say(plan, "PostgreSQL crashed; checking whether a standby is within maximum_lag_on_failover");
+        say(plan, REASON_crash_checking_lag);
         return true;
     }
     if (!v->dynconf->crash_handover)
@@ -156,8 +158,7 @@ bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
 
         if (to != NULL && eligible_for(v, to, LEAD_HANDOVER)) {
             decide_release(v, plan, to->name, v->lossless_lsn);
-            say(plan, "PostgreSQL crashed; %s has all of its WAL and takes over, nothing is lost",
-                to->name);
+            say(plan, REASON_crash_handover, to->name);
             return true;
         }
     }
@@ -165,13 +166,13 @@ bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
         return true;
     if (v->lossless == PG_FOUND_NOTHING && answers_missing && v->now_ms < answers_ms) {
         wake_at(plan, answers_ms);
-        say(plan, "PostgreSQL crashed; asking the standbys how much WAL they have");
+        say(plan, REASON_crash_awaits_positions);
         return true;
     }
     if (v->lossless == PG_FOUND_NOTHING && best != NULL && !v->order_failed_recently) {
         follow_peer(plan, HA_CHECK_LOSSLESS, best);
         plan->lsn = best->replayed_lsn;
-        say(plan, "PostgreSQL crashed; looking whether %s has all of its WAL", best->name);
+        say(plan, REASON_crash_checking_wal, best->name);
         return true;
     }
     return false;
@@ -182,11 +183,11 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
     if (decide_crash_handover(v, plan))
         return;
     if (!v->dynconf->crash_handover)
-        decide_start_primary(v, plan, "starting primary after failure");
+        decide_start_primary(v, plan, REASON_crash_restart);
     else if (v->lossless == PG_FOUND_MORE)
-        decide_start_primary(v, plan, "starting primary after failure: not shown that a standby has all of its WAL");
+        decide_start_primary(v, plan, REASON_crash_restart_wal_unproven);
     else
-        decide_start_primary(v, plan, "starting primary after failure: no standby is known to have all of its WAL");
+        decide_start_primary(v, plan, REASON_crash_restart_no_standby);
 }
 
 /* S20: is nothing that was acknowledged here lost by handing over to p? Without an orderly end, after primary_stop_timeout,
@@ -230,25 +231,26 @@ static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
     }
     if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) && v->now_ms < v->switching_since_ms + SWITCHOVER_WANTED_MS) {
         wake_at(plan, v->switching_since_ms + SWITCHOVER_WANTED_MS);
-        say(plan, "switchover: waiting for %s, which has %s", wanted->name,
-            to->slots_missing && !wanted->slots_missing ? "all replication slots" : "a higher failover_priority");
+        say(plan, REASON_switchover_awaits_preferred, wanted->name,
+            to->slots_missing && !wanted->slots_missing ? DETAIL_all_slots : DETAIL_higher_priority);
         return;
     }
     if (to != NULL) {
         decide_release(v, plan, to->name, v->stopped_lsn);
-        say(plan, "switchover: %s %s", to->name,
-            v->stopped_lsn == 0 && v->sync_quorum > 0 ? "takes over if the quorum confirms that it has everything"
-                                                      : "has everything and takes over");
+        if (v->stopped_lsn == 0 && v->sync_quorum > 0)
+            say(plan, REASON_switchover_needs_quorum, to->name);
+        else
+            say(plan, REASON_switchover_handover, to->name);
         return;
     }
     if (v->now_ms < v->switching_since_ms + SWITCHOVER_CATCHUP_MS) {
         wake_at(plan, v->switching_since_ms + SWITCHOVER_CATCHUP_MS);
-        say(plan, "switchover: waiting for the candidate to receive the last WAL");
+        say(plan, REASON_switchover_awaits_wal);
         return;
     }
     plan->also |= HA_CLEAR_REQUEST;
     plan->request_id = v->request.id;
-    decide_start_primary(v, plan, "switchover failed: no candidate is known to have the last WAL; going on as primary");
+    decide_start_primary(v, plan, REASON_switchover_failed);
 }
 
 static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
@@ -257,12 +259,12 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
 
     if (decide_must_hand_over(v)) {
         decide_release(v, plan, "", 0);
-        say(plan, "released the lock: the storage of the data directory makes no progress");
+        say(plan, REASON_released_storage_stalled);
         return;
     }
     if (decide_unfit_to_hold(v) != NULL && decide_failover_possible(v)) {
         decide_release(v, plan, "", v->stopped_lsn);
-        say(plan, "released the lock: %s", decide_unfit_to_hold(v));
+        say(plan, REASON_released_unfit, decide_unfit_to_hold(v));
         return;
     }
     if (v->switching) {
@@ -270,36 +272,35 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
             holder_switching(v, plan);
             return;
         }
-        decide_start_primary(v, plan, "switchover was withdrawn; going on as primary");
+        decide_start_primary(v, plan, REASON_switchover_withdrawn);
         return;
     }
     if (v->dynconf->pause && v->restart_asked && v->quorum && !pg->standby_signal) {
-        decide_start_primary(v, plan, "restarting PostgreSQL on request");
+        decide_start_primary(v, plan, REASON_restarting);
         return;
     }
     if (ordered_successor(v) != NULL) {
         decide_release(v, plan, "", 0);
-        say(plan, "manual failover: %s takes over, PostgreSQL is down here", v->request.candidate);
+        say(plan, REASON_manual_failover, v->request.candidate);
         return;
     }
     if (v->dynconf->pause) {
         if (v->unenforced || v->leased) {
             decide_release(v, plan, "", v->stopped_lsn);
-            say(plan, "PAUSE: removed leader lock because postgres is not running");
+            say(plan, REASON_paused_released);
         } else {
-            say(plan, "PAUSE: no action. postgres is not running and the lease has run out");
+            say(plan, REASON_paused_lease_expired);
         }
         return;
     }
     if (v->start_failed_recently || (v->start_deadline_ms != 0 && v->now_ms >= v->start_deadline_ms)) {
         if (decide_failover_possible(v)) {
             decide_release(v, plan, "", v->stopped_lsn);
-            say(plan, "removed leader key after trying and failing to start postgres");
+            say(plan, REASON_released_start_failed);
             return;
         }
         if (v->start_failed_recently) {
-            say(plan, "PostgreSQL failed to start; trying again, because nobody else can take over "
-                      "(see its log for the cause)");
+            say(plan, REASON_primary_start_failed);
             return;
         }
     }
@@ -308,19 +309,19 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (pg->standby_signal && !v->leased) {
-        say(plan, "starting as readonly: waiting for the lease to be renewed");
+        say(plan, REASON_readonly_awaits_lease);
         return;
     }
     if (pg->standby_signal) {
         plan->role = HA_START_STANDBY;
-        say(plan, "starting as readonly because i had the session lock");
+        say(plan, REASON_starting_readonly);
         return;
     }
     if (pg->crashed && v->crashed_ms != 0) {
         holder_crashed(v, plan);
         return;
     }
-    decide_start_primary(v, plan, "starting as primary");
+    decide_start_primary(v, plan, REASON_starting_primary);
 }
 
 static void holder_switchover(const struct ha_view *v, struct ha_plan *plan)
@@ -332,29 +333,29 @@ static void holder_switchover(const struct ha_view *v, struct ha_plan *plan)
     plan->request_id = v->request.id;
     if (v->request_missed) {
         plan->also |= HA_CLEAR_REQUEST;
-        say(plan, "%s: its time has passed, for example in pause; not carried out", action);
+        say(plan, REASON_request_missed, action);
         return;
     }
     if (v->request.leader[0] != 0 && strcmp(v->request.leader, v->name) != 0) {
         plan->also |= HA_CLEAR_REQUEST;
-        say(plan, "%s: leader name does not match: %s is not the leader", action, v->request.leader);
+        say(plan, REASON_request_leader_mismatch, action, v->request.leader);
         return;
     }
     if (strcmp(v->request.candidate, v->name) == 0) {
         plan->also |= HA_CLEAR_REQUEST;
-        say(plan, "%s: %s is the leader already", action, v->name);
+        say(plan, REASON_request_already_leader, action, v->name);
         return;
     }
     if (v->dynconf->pause && v->request.candidate[0] == 0) {
         plan->also |= HA_CLEAR_REQUEST;
-        say(plan, "%s: possible only to a specific candidate in a paused state", action);
+        say(plan, REASON_request_needs_candidate, action);
         return;
     }
     to = decide_candidate(v, v->request.candidate);
     if (to == NULL && v->now_ms < since_ms + CANDIDATE_ANSWER_MS) {
         plan->also |= HA_HURRY;
         wake_at(plan, since_ms + CANDIDATE_ANSWER_MS);
-        say(plan, "%s: waiting for a healthy candidate", action);
+        say(plan, REASON_request_awaits_candidate, action);
         return;
     }
     if (to == NULL) {
@@ -365,7 +366,7 @@ static void holder_switchover(const struct ha_view *v, struct ha_plan *plan)
     plan->role = HA_STOP;
     plan->checkpoint = true;
     plan->also |= HA_HURRY;
-    say(plan, "%s: demoting myself, %s takes over", action, to->name);
+    say(plan, REASON_demoting, action, to->name);
 }
 
 static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
@@ -373,19 +374,18 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
     if (!v->initialized) {
         if (v->config_version == 0) {
             plan->also |= HA_STORE_CONFIG;
-            say(plan, "storing the first dynamic configuration");
+            say(plan, REASON_storing_configuration);
         } else if (v->config_bootstrapping && !v->post_bootstrap_done && v->order_failed_recently) {
-            say(plan, "post_bootstrap failed (see the log above for its words): it is run again on the same database, so "
-                      "it must get along with what it has done; or stop pgquorum, empty the data directory and start anew");
+            say(plan, REASON_post_bootstrap_failed);
         } else if (v->config_bootstrapping && !v->post_bootstrap_done) {
             plan->role = HA_POST_BOOTSTRAP;
-            say(plan, "running post_bootstrap");
+            say(plan, REASON_running_post_bootstrap);
         } else if (!v->leased || v->now_ms >= v->fast_ms) {
             /* An adopted primary needs no lease until the cluster exists, and would be killed at that moment. */
-            say(plan, "founding the cluster: waiting for the lease to be renewed");
+            say(plan, REASON_initialize_awaits_lease);
         } else {
             plan->also |= HA_SET_SYSTEM_ID;
-            say(plan, "initialized a new cluster");
+            say(plan, REASON_initialized);
         }
         return;
     }
@@ -393,14 +393,13 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
         plan->role = HA_FENCE;
         /* Whatever becomes of its processes, the lease is not used any more. */
         plan->also = (plan->also & ~(unsigned)HA_HOLD) | HA_DROP;
-        say(plan, "stopping PostgreSQL: the storage of its data directory has made no progress for "
-                  "storage_timeout, and a healthy standby can take over");
+        say(plan, REASON_storage_stalled);
         return;
     }
     if (decide_unfit_to_hold(v) != NULL && decide_failover_possible(v) && decide_candidate(v, "") != NULL) {
         plan->role = HA_STOP;
         plan->checkpoint = true;
-        say(plan, "%s: handing over to a standby", decide_unfit_to_hold(v));
+        say(plan, REASON_unfit_handing_over, decide_unfit_to_hold(v));
         return;
     }
     if (v->request.id != 0 && v->request_due) {
@@ -408,24 +407,22 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (v->restart_asked && (!v->leased || (v->watchdog_failed && !v->guard_dead))) {
-        say(plan, "restarting PostgreSQL on request: waiting for %s",
-            v->leased ? "the required watchdog, which cannot be used" : "the lease to be renewed");
+        say(plan, REASON_restart_delayed, v->leased ? DETAIL_watchdog : DETAIL_lease);
         return;
     }
     if (v->restart_asked) {
         plan->role = HA_RESTART;
-        say(plan, "restarting PostgreSQL on request");
+        say(plan, REASON_restarting);
         return;
     }
     if (v->guard_dead)
-        say(plan, "the guard process has died and no standby can take over: start pgquorum anew, nobody "
-                  "would stop PostgreSQL if this process died");
+        say(plan, REASON_guard_dead_no_successor);
     else if (v->pg->disk_full)
-        say(plan, "the disk of PostgreSQL's data or WAL is full and no standby can take over: free some space");
+        say(plan, REASON_disk_full_no_successor);
     else if (decide_unfit_to_hold(v) != NULL && !v->dynconf->pause)
-        say(plan, "%s, and no standby can take over", decide_unfit_to_hold(v));
+        say(plan, REASON_unfit_no_successor, decide_unfit_to_hold(v));
     else
-        say(plan, "no action. I am (%s), the leader with the lock", v->name);
+        say(plan, REASON_leader, v->name);
 }
 
 /* The lock was taken without one, to start a primary or to lead a standby cluster; or a promotion that failed has perhaps
@@ -435,62 +432,62 @@ static bool number_is_missing(const struct ha_view *v)
     return v->reserved_timeline <= v->pg->timeline;
 }
 
-/* Why the lock is given back instead of promoting; NULL: nothing speaks against it. */
-static const char *unfit_to_promote(const struct ha_view *v)
+/* Why the lock is given back instead of promoting; REASON_none: nothing speaks against it. */
+static enum reason unfit_to_promote(const struct ha_view *v)
 {
     if (v->watchdog_failed && !v->guard_dead)
-        return "Not promoting self because watchdog could not be activated";
+        return REASON_released_no_watchdog;
     if (v->promote_failed_recently)
-        return "released the lock: the promotion failed (pre_promote, or see the log above)";
+        return REASON_released_promotion_failed;
     if (v->paused_before)
-        return "PAUSE: released the lock: the cluster was paused already when this node took it, and nobody had ordered it to";
-    return NULL;
+        return REASON_released_in_pause;
+    return REASON_none;
 }
 
 static void holder_standby(const struct ha_view *v, struct ha_plan *plan)
 {
-    const char *why = unfit_to_promote(v);
-    bool anew = why == NULL && number_is_missing(v);
+    enum reason why = unfit_to_promote(v);
+    bool anew = why == REASON_none && number_is_missing(v);
 
     if (!v->leased && !v->quorum && v->restart_asked) { /* needs no lease: it stays read-only */
         plan->role = HA_RESTART;
-        say(plan, "restarting PostgreSQL on request");
+        say(plan, REASON_restarting);
         return;
     }
     if (!v->leased && !v->quorum) {
-        say(plan, "no action. I am (%s), readonly until a majority of the voters answers", v->name);
+        say(plan, REASON_readonly_without_majority, v->name);
         return;
     }
     if (!v->leased || !v->counted || v->now_ms >= v->fast_ms) {
-        say(plan, "got the lock; promoting as soon as the lease is confirmed");
+        say(plan, REASON_promotion_awaits_lease);
         return;
     }
-    if ((why != NULL || anew) && ha_view_writable(v)) {
+    if ((why != REASON_none || anew) && ha_view_writable(v)) {
         plan->role = HA_STOP;
-        say(plan, "stopping PostgreSQL before the lock is released: it may be opening by an order of an earlier agent");
+        say(plan, REASON_stopping_earlier_promotion);
         return;
     }
     if (v->promote_failed_recently && decide_release_loses_handover(v)) {
-        say(plan, "the promotion failed; keeping the leader lock because no other member has all WAL of the handover");
+        say(plan, REASON_promotion_failed);
         return;
     }
-    if (why != NULL) {
+    if (why != REASON_none) {
         decide_release(v, plan, "", 0);
-        say(plan, "%s", why);
+        say_plain(plan, why);
         return;
     }
     if (anew) {
         decide_release(v, plan, v->name, decide_own_lsn(v->pg));
-        say(plan, "taking the lock anew, for a number of the new timeline");
+        say(plan, REASON_reserving_timeline);
         return;
     }
     if (!v->sync_ready) {
         plan->also |= HA_PREPARE | HA_HURRY;
-        say(plan, "got the lock; %s", v->sync_waiting);
+        say(plan, REASON_promotion_awaits_synchronous_set, v->sync_waiting);
         return;
     }
     plan->role = HA_PROMOTE;
-    say(plan, "promoted self to leader by acquiring session lock");
+    say(plan, REASON_promoting);
 }
 
 void decide_as_holder(const struct ha_view *v, struct ha_plan *plan)
@@ -499,42 +496,41 @@ void decide_as_holder(const struct ha_view *v, struct ha_plan *plan)
 
     plan->also |= HA_HOLD;
     if (pg->data == PG_DATA_UNKNOWN) {
-        say(plan, "looking at the data directory");
+        say(plan, REASON_inspecting_data);
     } else if (pg->data == PG_DATA_UNREADABLE && pg->run != PG_RUN_NONE) {
-        say(plan, "going on with the running server, but the data directory cannot be used: %s",
-            pg->data_errmsg);
+        say(plan, REASON_leader_data_unusable, pg->data_errmsg);
     } else if (pg->data == PG_DATA_UNREADABLE) {
         decide_release(v, plan, "", 0);
-        say(plan, "released the lock: the data directory cannot be used: %s", pg->data_errmsg);
+        say(plan, REASON_released_data_unusable, pg->data_errmsg);
     } else if (pg->data != PG_DATA_USED && v->initialized) {
         decide_release(v, plan, "", 0);
-        say(plan, "released leader key voluntarily as data dir empty and currently leader");
+        say(plan, REASON_released_data_empty);
     } else if (v->dynconf->standby_cluster != NULL) {
         decide_as_standby_leader(v, plan);
     } else if (pg->data != PG_DATA_USED && v->config_version == 0) {
         plan->also |= HA_STORE_CONFIG;
         plan->bootstrap = true;
-        say(plan, "storing the first dynamic configuration");
+        say(plan, REASON_storing_configuration);
     } else if (pg->data != PG_DATA_USED) {
         if (v->order_failed_recently) {
             decide_release(v, plan, "", 0);
-            say(plan, "released the lock: the bootstrap failed, see the log above for its words");
+            say(plan, REASON_released_bootstrap_failed);
         } else if (v->leased) {
             plan->role = HA_INITDB;
-            say(plan, "bootstrapping a new cluster");
+            say(plan, REASON_bootstrapping);
         } else {
-            say(plan, "bootstrapping: waiting for the lease");
+            say(plan, REASON_bootstrap_awaits_lease);
         }
     } else if (pg->run == PG_RUN_NONE) {
         holder_stopped(v, plan);
     } else if (pg->run != PG_RUN_UP) {
-        say(plan, "PostgreSQL is still starting up or stopping");
+        say(plan, REASON_postgres_in_transition);
         if (pg->run == PG_RUN_STOPPING) { /* the stop that was ordered has timed out */
             plan->role = HA_STOP_IMMEDIATE;
-            say(plan, "PostgreSQL does not stop in time: stopping it at once");
+            say(plan, REASON_stop_timed_out);
         }
         if (v->start_deadline_ms != 0 && v->now_ms >= v->start_deadline_ms)
-            say(plan, "primary start has timed out, but continuing to wait because failover is not possible");
+            say(plan, REASON_primary_start_timed_out);
     } else if (pg->recovery) {
         holder_standby(v, plan);
     } else {
@@ -548,13 +544,10 @@ void decide_as_forgetful_holder(const struct ha_view *v, struct ha_plan *plan)
 {
     if (ha_view_writable(v)) {
         plan->role = HA_FENCE;
-        say(plan, "stopping PostgreSQL: the lock is from before a restart and its lease is not known here");
+        say(plan, REASON_stopping_lease_unknown);
         return;
     }
-    if (v->page_epoch == v->epoch)
-        say(plan, "releasing the lock");
-    else
-        say(plan, "releasing the lock of an earlier life, to compete anew");
+    say_plain(plan, v->page_epoch == v->epoch ? REASON_releasing : REASON_releasing_lease_unknown);
     decide_release(v, plan, "", 0);
 }
 
@@ -563,14 +556,14 @@ void decide_sealed_holder(const struct ha_view *v, struct ha_plan *plan)
 {
     plan->also |= HA_DROP;
     if (ha_view_writable(v) && decide_left_alone(v)) {
-        say(plan, "PAUSE: continue to run as primary without lock: an operator had it taken away");
+        say(plan, REASON_paused_primary_revoked);
         return;
     }
     if (ha_view_writable(v)) {
         plan->role = HA_FENCE;
-        say(plan, "stopping PostgreSQL: the other nodes have taken the lock away");
+        say(plan, REASON_stopping_revoked);
         return;
     }
     decide_release(v, plan, "", v->stopped_lsn);
-    say(plan, "released the lock that the other nodes took away");
+    say(plan, REASON_released_revoked);
 }

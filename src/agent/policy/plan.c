@@ -4,10 +4,30 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-void say(struct ha_plan *plan, const char *fmt, ...)
+static const struct {
+    const char *name, *format;
+} reasons[] = {
+    {"", ""},
+#define REASON(code, format) {#code, format},
+#define DETAIL(name, text)
+#include "pgquorum/reasons.def"
+};
+
+const char *reason_name(enum reason code)
+{
+    return reasons[code].name;
+}
+
+const char *reason_format(enum reason code)
+{
+    return reasons[code].format;
+}
+
+void say_format(struct ha_plan *plan, enum reason code, const char *fmt, ...)
 {
     va_list args;
 
+    plan->code = code;
     va_start(args, fmt);
     vsnprintf(plan->reason, sizeof(plan->reason), fmt, args);
     va_end(args);

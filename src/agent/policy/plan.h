@@ -5,7 +5,11 @@
 
 /* How the policy fills in a plan. */
 
-void say(struct ha_plan *plan, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Sets the reason. `code` is a literal REASON_ name, so that the compiler checks the arguments against its format. */
+#define say(plan, code, ...) say_format(plan, code, code##_format, ##__VA_ARGS__)
+/* The same for a code that is computed, and whose text takes no arguments. */
+#define say_plain(plan, code) say_format(plan, code, "%s", reason_format(code))
+void say_format(struct ha_plan *plan, enum reason code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 /* Decide again at this time at the latest. */
 void wake_at(struct ha_plan *plan, uint64_t at_ms);
 /* Sets an action whose upstream is this member. */

@@ -1,7 +1,6 @@
 #include "decide_private.h"
 
 #include <assert.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -39,7 +38,7 @@ const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only
 
 void decide_no_candidate(const struct ha_view *v, struct ha_plan *plan, const char *action)
 {
-    say(plan, "%s: no healthy members found, %s is not possible", action, action);
+    say(plan, REASON_request_no_candidate, action, action);
     for (unsigned i = 0; i < v->peers_nr; i++) {
         const struct ha_peer *p = &v->peers[i];
         size_t at = strlen(plan->reason);
@@ -65,18 +64,6 @@ bool decide_failover_possible(const struct ha_view *v)
 }
 
 /* ---- the race for a free lock ---- */
-
-static enum ha_race race_say(char reason[REASON_LEN], enum ha_race result, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
-static enum ha_race race_say(char reason[REASON_LEN], enum ha_race result, const char *fmt, ...)
-{
-    va_list args;
-
-    va_start(args, fmt);
-    vsnprintf(reason, REASON_LEN, fmt, args);
-    va_end(args);
-    return result;
-}
 
 /* A request that is scheduled for later decides nothing now. */
 static enum lead_purpose race_purpose(const struct ha_view *v, const char *name)
@@ -114,45 +101,50 @@ static bool race_awaits_position(const struct ha_view *v, const struct ha_peer *
     return !p->final && eligible_for(v, &at_free, LEAD_RIVAL);
 }
 
-enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t *ret_wake_ms)
+/* Set the reason, and give the result of race_won(). */
+#define TAKE(...) (say(__VA_ARGS__), true)
+#define WAIT(...) (say(__VA_ARGS__), false)
+
+static bool race_won(const struct ha_view *v, struct ha_plan *plan)
 {
     enum lead_purpose purpose = race_purpose(v, v->name);
     uint64_t delay_ms = 0;
     unsigned rank = 0;
     const struct ha_peer *ahead = NULL;
-    char obstacle[REASON_LEN];
+    char text[REASON_LEN];
+    enum obstacle obstacle;
     struct ha_peer self;
 
-    *ret_wake_ms = UINT64_MAX;
     candidate_self(v, &self);
     if (!self.final && eligible_for(v, &self, LEAD_FAILOVER)) { /* any other obstacle may depend on the position */
-        *ret_wake_ms = v->now_ms + 20;
-        return race_say(reason, HA_RACE_WAIT, "the lock is free; asking PostgreSQL for its position");
+        wake_at(plan, v->now_ms + 20);
+        return WAIT(plan, REASON_election_reading_position);
     }
     if (race_awaits_candidate(v)) {
-        *ret_wake_ms = race_start_ms(v) + SWITCHOVER_CATCHUP_MS;
-        return race_say(reason, HA_RACE_WAIT, "the lock is free; waiting for %s, who was ordered to take it",
-                        v->request.candidate);
+        wake_at(plan, race_start_ms(v) + SWITCHOVER_CATCHUP_MS);
+        return WAIT(plan, REASON_election_awaits_candidate, v->request.candidate);
     }
     if (v->dynconf->pause && purpose == LEAD_ELECTION)
-        return race_say(reason, HA_RACE_NO, "PAUSE: no action. The lock is free and nobody is promoted");
+        return WAIT(plan, REASON_paused_no_election);
     if (self.barred && decide_failover_possible(v)) /* do not advise --unfenced when it is not needed */
-        return race_say(reason, HA_RACE_NO, "the lock is free; waiting for a member of the failsafe record to take it");
-    if (eligibility_describe(v, &self, purpose, obstacle) != OBSTACLE_NONE)
-        return race_say(reason, HA_RACE_NO, "the lock is free; this node may not lead: %s", obstacle);
+        return WAIT(plan, REASON_election_awaits_failsafe_member);
+    obstacle = eligibility_describe(v, &self, purpose, text);
+    if (obstacle == OBSTACLE_FAILSAFE)
+        return WAIT(plan, REASON_not_in_failsafe_record, text);
+    if (obstacle != OBSTACLE_NONE)
+        return WAIT(plan, REASON_not_eligible, text);
     assert(self.final);
     if (purpose != LEAD_ELECTION)
-        return race_say(reason, HA_RACE_TAKE, "taking the lock: ordered by %s", v->request.author);
+        return TAKE(plan, REASON_acquiring_by_request, v->request.author);
 
     if (v->released && strcmp(v->successor, v->name) == 0 && self.lsn >= v->release_lsn)
-        return race_say(reason, HA_RACE_TAKE, "taking the lock: %s handed it over", v->holder);
+        return TAKE(plan, REASON_acquiring_by_handover, v->holder);
     if (v->released && v->successor[0] != 0 && v->now_ms < v->free_since_ms + SUCCESSOR_MS) {
         const struct ha_peer *successor = ha_view_peer(v, v->successor);
 
         if (successor != NULL && successor->fresh) {
-            *ret_wake_ms = v->free_since_ms + SUCCESSOR_MS;
-            return race_say(reason, HA_RACE_WAIT, "the lock is free; %s handed it to %s", v->holder,
-                            v->successor);
+            wake_at(plan, v->free_since_ms + SUCCESSOR_MS);
+            return WAIT(plan, REASON_election_awaits_successor, v->holder, v->successor);
         }
     }
 
@@ -160,12 +152,10 @@ enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t 
         const struct ha_peer *p = &v->peers[i];
 
         if (p->fresh && p->final && p->primary && p->running)
-            return race_say(reason, HA_RACE_NO, "the lock is free, but primary (%s) is still alive",
-                            p->name);
+            return WAIT(plan, REASON_election_primary_alive, p->name);
         if (race_awaits_position(v, p) && v->now_ms < v->free_since_ms + RACE_ANSWER_MS) {
-            *ret_wake_ms = v->free_since_ms + RACE_ANSWER_MS;
-            return race_say(reason, HA_RACE_WAIT, "the lock is free; waiting for the position of %s",
-                            p->name);
+            wake_at(plan, v->free_since_ms + RACE_ANSWER_MS);
+            return WAIT(plan, REASON_election_awaits_position, p->name);
         }
         if (race_awaits_position(v, p)) /* the turns begin after that wait, or the first three would coincide */
             delay_ms = RACE_ANSWER_MS;
@@ -179,10 +169,19 @@ enum ha_race ha_race(const struct ha_view *v, char reason[REASON_LEN], uint64_t 
     }
     delay_ms += (uint64_t)rank * RACE_RANK_MS + (ahead != NULL ? RACE_BEHIND_MS : 0);
     if (v->now_ms < race_start_ms(v) + delay_ms) {
-        *ret_wake_ms = race_start_ms(v) + delay_ms;
-        return race_say(reason, HA_RACE_WAIT, "the lock is free; %s",
-                        ahead != NULL ? "another node has more WAL"
-                                      : "another node of the same position comes first");
+        wake_at(plan, race_start_ms(v) + delay_ms);
+        return WAIT(plan, REASON_election_outranked, ahead != NULL ? DETAIL_more_wal : DETAIL_same_position);
     }
-    return race_say(reason, HA_RACE_TAKE, "taking the lock: it is free and this node has the most WAL");
+    return TAKE(plan, REASON_acquiring_by_election);
+}
+
+void decide_race(const struct ha_view *v, struct ha_plan *plan)
+{
+    if (!race_won(v, plan))
+        return;
+    plan->also |= HA_TAKE_LOCK;
+    plan->lsn = decide_own_lsn(v->pg);
+    plan->timeline = v->pg->timeline;
+    plan->request_id = v->request_due ? v->request.id : 0;
+    plan->override = decide_failover_ordered(v);
 }

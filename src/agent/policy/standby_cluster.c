@@ -11,10 +11,10 @@ static void leader_stopped(const struct ha_view *v, struct ha_plan *plan)
 {
     if (v->dynconf->pause && !v->switching) {
         decide_release(v, plan, "", 0);
-        say(plan, "PAUSE: removed leader lock because postgres is not running");
+        say(plan, REASON_paused_released);
     } else if (v->start_failed_recently && decide_failover_possible(v)) {
         decide_release(v, plan, "", 0);
-        say(plan, "removed leader key after trying and failing to start postgres");
+        say(plan, REASON_released_start_failed);
     } else {
         decide_standby_stopped(v, plan);
     }
@@ -24,20 +24,20 @@ static void leader_switchover(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *to = decide_candidate(v, v->request.candidate);
     bool other = v->request.leader[0] != 0 && strcmp(v->request.leader, v->name) != 0;
-    const char *refused = v->request_missed ? "its time has passed, for example in pause; not carried out"
-                          : other           ? "leader name does not match"
-                                            : NULL;
 
-    if (refused != NULL) {
+    if (v->request_missed || other) {
         plan->also |= HA_CLEAR_REQUEST;
         plan->request_id = v->request.id;
-        say(plan, "switchover: %s", refused);
+        if (v->request_missed)
+            say(plan, REASON_request_missed, "switchover");
+        else
+            say(plan, REASON_request_standby_leader_mismatch);
         return;
     }
     if (to == NULL && v->now_ms < v->request_due_ms + CANDIDATE_ANSWER_MS) { /* its position may be old */
         plan->also |= HA_HURRY;
         wake_at(plan, v->request_due_ms + CANDIDATE_ANSWER_MS);
-        say(plan, "switchover: waiting for a healthy candidate");
+        say(plan, REASON_request_awaits_candidate, "switchover");
         return;
     }
     if (to == NULL) {
@@ -47,19 +47,19 @@ static void leader_switchover(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     decide_release(v, plan, to->name, 0);
-    say(plan, "switchover: %s becomes the standby leader", to->name);
+    say(plan, REASON_standby_leader_handover, to->name);
 }
 
 static void leader_running(const struct ha_view *v, struct ha_plan *plan)
 {
     if (!v->initialized) {
         plan->also |= HA_SET_SYSTEM_ID;
-        say(plan, "initialized a new standby cluster");
+        say(plan, REASON_initialized_standby_cluster);
     } else if (v->request.id != 0 && v->request_due) {
         leader_switchover(v, plan);
     } else if (v->restart_asked) {
         plan->role = HA_RESTART;
-        say(plan, "restarting PostgreSQL on request");
+        say(plan, REASON_restarting);
     } else {
         decide_standby_running(v, plan);
     }
@@ -72,7 +72,7 @@ void decide_as_standby_leader(const struct ha_view *v, struct ha_plan *plan)
     if (v->config_version == 0) {
         plan->also |= HA_STORE_CONFIG;
         plan->bootstrap = pg->data != PG_DATA_USED;
-        say(plan, "storing the first dynamic configuration");
+        say(plan, REASON_storing_configuration);
     } else if (pg->data != PG_DATA_USED && ha_origin(v) == NULL && v->has_backup) { /* it lives on an archive */
         decide_restore(v, plan);
     } else if (pg->data != PG_DATA_USED) {
@@ -81,13 +81,13 @@ void decide_as_standby_leader(const struct ha_view *v, struct ha_plan *plan)
         leader_stopped(v, plan);
     } else if (pg->run == PG_RUN_STOPPING) {
         plan->role = HA_STOP_IMMEDIATE;
-        say(plan, "PostgreSQL does not stop in time: stopping it at once");
+        say(plan, REASON_stop_timed_out);
     } else if (pg->run != PG_RUN_UP) {
-        say(plan, "PostgreSQL is still starting up");
+        say(plan, REASON_standby_leader_starting);
     } else if (!pg->recovery) {
         plan->role = HA_STOP;
         plan->checkpoint = true;
-        say(plan, "demoting to a standby cluster");
+        say(plan, REASON_demoting_cluster);
     } else {
         leader_running(v, plan);
     }

@@ -26,7 +26,7 @@ static bool hand_over_stopped(const struct ha_view *v, struct ha_plan *plan)
     if (standby_has_shutdown(v))
         return false;
     if (v->stopped_lsn != 0 && v->now_ms < v->crashed_ms + CANDIDATE_ANSWER_MS) {
-        say(plan, "waiting for a standby to confirm the shutdown checkpoint");
+        say(plan, REASON_stop_awaits_checkpoint);
         return true;
     }
     if (decide_crash_handover(v, plan))
@@ -34,7 +34,7 @@ static bool hand_over_stopped(const struct ha_view *v, struct ha_plan *plan)
     /* Synchronous standbys have every acknowledged commit, and a start would unlist them. */
     if (v->stop_restarted || v->sync_active || !v->sync_ready || decide_unfit_to_hold(v) != NULL)
         return false;
-    decide_start_primary(v, plan, "starting PostgreSQL before stopping: the standbys lack WAL");
+    decide_start_primary(v, plan, REASON_stop_starting_primary);
     return true;
 }
 
@@ -49,7 +49,7 @@ static bool hand_over(const struct ha_view *v, struct ha_plan *plan)
     if (!v->stop_restarted || pg->run != PG_RUN_UP || decide_candidate(v, "") != NULL ||
         v->now_ms >= v->up_since_ms + RECONNECT_MS)
         return false;
-    say(plan, "waiting for a standby to reconnect before stopping PostgreSQL");
+    say(plan, REASON_stop_awaits_standby);
     return true;
 }
 
@@ -62,7 +62,7 @@ bool decide_stop_handover(const struct ha_view *v, struct ha_plan *plan)
         return false;
     if (!in_time && v->pg->order == PG_ORDER_START_PRIMARY) {
         plan->role = HA_FENCE;
-        say(plan, "killing PostgreSQL: it did not recover in time to send its WAL before the stop");
+        say(plan, REASON_stop_recovery_timed_out);
         return true;
     }
     if (!in_time || !v->leased || v->storage_stalled || !decide_failover_possible(v) ||

@@ -256,11 +256,10 @@ bool yield_sits_out(const struct ha_view *v)
 static const char *cause(const struct ha_view *v)
 {
     if (yield_requested(v) != NULL)
-        return "a manual failover was requested";
+        return DETAIL_failover_requested;
     if (v->yield.attempt.died)
-        return "PostgreSQL ended during its promotion";
-    return v->yield.attempt.standby ? "PostgreSQL made no progress for promotion_timeout"
-                                    : "PostgreSQL did not start within primary_start_timeout";
+        return DETAIL_promotion_died;
+    return v->yield.attempt.standby ? DETAIL_promotion_timeout : DETAIL_start_timeout;
 }
 
 static void plan_release(const struct ha_view *v, struct ha_plan *plan)
@@ -273,13 +272,13 @@ static void plan_release(const struct ha_view *v, struct ha_plan *plan)
 
     if (yield_sync_record(v, &record)) {
         plan->also |= HA_PREPARE;
-        say(plan, "recording %s as synchronous before yielding: %s", to->name, cause(v));
+        say(plan, REASON_yield_recording, to->name, cause(v));
         return;
     }
     decide_release(v, plan, y->legacy.named && lsn != 0 && to->lsn >= lsn ? to->name : "", lsn);
     plan->timeline = y->legacy.release_timeline;
     plan->timeline_spent = true;
-    say(plan, "yielding the leader lock to %s: %s", to->name, cause(v));
+    say(plan, REASON_yielding, to->name, cause(v));
 }
 
 bool decide_yield(const struct ha_view *v, struct ha_plan *plan)
@@ -293,19 +292,19 @@ bool decide_yield(const struct ha_view *v, struct ha_plan *plan)
     decide_keep_lease(v, plan);
     if (y->phase == YIELD_FENCING) {
         plan->role = HA_FENCE;
-        say(plan, "killing PostgreSQL to yield the leader lock: %s", cause(v));
+        say(plan, REASON_yield_fencing, cause(v));
     } else if (y->phase == YIELD_INSPECTING) {
         if (v->pg->order == PG_ORDER_NONE && v->pg->order_started_ms <= y->phase_ms)
             plan->role = HA_INSPECT;
         wake_at(plan, y->phase_ms + INSPECT_MS);
-        say(plan, "checking whether the killed PostgreSQL accepted writes");
+        say(plan, REASON_yield_inspecting);
     } else if (y->phase == YIELD_RELEASING) {
         plan_release(v, plan);
     } else {
         /* Started as a primary, a half-promoted server would write on the old timeline. */
         if (v->pg->order == PG_ORDER_NONE && !v->start_failed_recently)
             plan->role = HA_START_STANDBY;
-        say(plan, "restarting PostgreSQL: no other member can take over safely");
+        say(plan, REASON_yield_abandoned);
     }
     return true;
 }

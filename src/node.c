@@ -1,6 +1,7 @@
 #include "node.h"
 
 #include "certificates.h"
+#include "change_log.h"
 #include "credentials.h"
 #include "pgquorum/agent.h"
 #include "pgquorum/dcs.h"
@@ -65,6 +66,7 @@ struct node {
     struct local_status local;
     struct credentials_check credentials;
     struct certificates certificates;
+    struct change_log changes;
 
     uint64_t watchdog_ms, watchdog_due_ms; /* systemd's: how often, and when next; 0: not at all */
     char status[REASON_LEN];               /* as last told to systemd */
@@ -90,6 +92,7 @@ static void node_turn(struct node *n)
         }
         if (n->agent != NULL && agent_due_ms(n->agent) <= now_ms) {
             agent_run(n->agent);
+            change_log_run(&n->changes, n->agent);
             ran = true;
         }
         if (n->watchdog != NULL)
@@ -635,6 +638,9 @@ static int node_open(struct node *n, char *errmsg)
     rv = dcs_open(&dcs_cfg, &dcs_hooks, &n->dcs, errmsg);
     if (rv != 0)
         return rv;
+    n->changes = (struct change_log){.port = &n->work, .fs = &n->fs, .clock = &n->clock, .log = n->log};
+    change_log_open(&n->changes);
+    n->local.changes = n->changes.changes;
     node_remember_members(n);
     pg_cfg.trace = n->trace;
     rv = c->witness ? 0 : pg_new(&pg_cfg, &pg_hooks, &n->pg, errmsg);
@@ -739,6 +745,7 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
     if (n->pg != NULL)
         pg_free(n->pg);
     tls_context_free(n->tls);
+    change_log_close(&n->changes);
     ports_fs_close(&n->fs);
     ports_work_free(&n->work);
     trace_free(n->trace);

@@ -2,6 +2,7 @@
 #define PGQUORUM_LOCAL_STATUS_H
 
 #include "pgquorum/limits.h"
+#include <jansson.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -35,6 +36,7 @@ struct watchdog_status {
 
 struct local_status {
     struct watchdog_status watchdog;
+    json_t *changes;                     /* of the primary, for GET /changes; borrowed */
     int64_t expires_s[CERTIFICATE_USES]; /* Unix time, 0 none; the REST server knows its own */
     bool reload_failed;                  /* the last reload changed nothing */
     char restart_keys[REASON_LEN];       /* changed in the file, but waiting for a restart of the agent */

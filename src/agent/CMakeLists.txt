@@ -1,4 +1,5 @@
 target_sources(core PRIVATE
+  primary_change.c
   policy/view.c
   policy/decide.c
   policy/plan.c

@@ -14,6 +14,7 @@ add_library(cli STATIC
   switchover.c
   config_verbs.c
   history_verb.c
+  history_phases.c
   explain_verb.c
   state_verb.c
   slots_verb.c

@@ -43,6 +43,11 @@ int history_verb(struct cli *cli)
         rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
     if (rv != 0)
         return rv;
+    if (cli_flag(cli, "phases")) {
+        rv = history_phases(cli, &c, format);
+        cluster_close(&c);
+        return rv;
+    }
     cluster_say_quorum(cli, &c);
     (void)cluster_read(cli, &c, "/history", &call);
     history = request_json(cli, &call, JSON_ARRAY, "the history");

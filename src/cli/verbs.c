@@ -49,7 +49,12 @@ static const struct cli_option edit_config_options[] = {
     OPTIONS_END,
 };
 static const struct cli_option group_options[] = {GROUP_OPTION, OPTIONS_END};
-static const struct cli_option history_options[] = {FORMAT_OPTION, GROUP_OPTION, OPTIONS_END};
+static const struct cli_option history_options[] = {
+    {0, "phases", NULL, "Show the cause of each change of primary, and the duration of its phases"},
+    FORMAT_OPTION,
+    GROUP_OPTION,
+    OPTIONS_END,
+};
 static const struct cli_option show_config_options[] = {
     {0, "versions", NULL, "List the versions that are kept: when they were made and by whom"},
     {0, "version", "VERSION", "Show an earlier version"},

@@ -357,6 +357,7 @@ void api_explain(struct http_request *r);
 json_t *timeline_gaps_json(const struct timeline_facts *facts);
 void api_dashboard(struct http_request *r);
 void api_history(struct http_request *r);
+void api_changes(struct http_request *r);
 void api_config(struct http_request *r);
 void api_config_status(struct http_request *r);
 void api_check_config(struct http_request *r);

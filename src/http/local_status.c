@@ -70,6 +70,13 @@ void local_status_document(const struct http *h, json_t *ours)
         json_add_text(ours, "credentials_problem", status.peer_problem);
 }
 
+void api_changes(struct http_request *r)
+{
+    json_t *changes = current_status(r->http).changes;
+
+    reply_json(r, 200, NULL, changes != NULL ? json_incref(changes) : json_array());
+}
+
 static void gauge_head(struct buf *out, const char *name, const char *help)
 {
     buf_printf(out, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name);

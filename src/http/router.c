@@ -16,6 +16,7 @@ static const struct route routes[] = {
     {HTTP_METHOD_GET, "readiness", api_readiness, false},
     {HTTP_METHOD_GET, "cluster", api_cluster, false},
     {HTTP_METHOD_GET, "history", api_history, false},
+    {HTTP_METHOD_GET, "changes", api_changes, false},
     {HTTP_METHOD_GET, "config", api_config, false},
     {HTTP_METHOD_GET, "config-status", api_config_status, false},
     {HTTP_METHOD_POST, "check-config", api_check_config, false},

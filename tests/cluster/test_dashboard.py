@@ -98,7 +98,8 @@ def test_healthy_cluster_and_its_buttons(make_cluster, page):
     page.press("Switch over to it", second)
     assert cluster.wait_primary(other_than=first) is second
     page.shows(".node.leader", second.name)
-    page.shows("#history", second.name)
+    page.shows("#history", f"Switchover from {first.name}")
+    page.shows("#history", "promote ")
     cluster.wait_healthy()
 
     page.press("Pause")

@@ -1,0 +1,120 @@
+#include "pgquorum/primary_change.h"
+
+#include <assert.h>
+#include <string.h>
+
+enum { ROUTE_LIMIT_MS = 10000 };
+
+const char *change_phase_name(enum change_phase phase)
+{
+    static const char *const names[CHANGE_PHASES] = {"detect", "fence", "elect", "promote", "route"};
+
+    return names[phase];
+}
+
+const char *change_cause_name(enum change_cause cause)
+{
+    static const char *const names[] = {"switchover", "manual_failover", "crash", "stop", "lease_expired"};
+
+    return names[cause];
+}
+
+static bool serves(const struct change_input *in)
+{
+    const struct member_status *s = in->holder;
+
+    return in->lock->phase == LOCK_HELD && s != NULL && s->epoch == in->lock->epoch && s->state == PG_RUNNING &&
+           (s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER);
+}
+
+static void end_phase(struct change_watch *w, enum change_phase phase, uint64_t now_ms)
+{
+    assert(now_ms >= w->since_ms);
+    w->change.phase_ms[phase] += now_ms - w->since_ms;
+    w->since_ms = now_ms;
+}
+
+static void watch_primary(struct change_watch *w, const struct change_input *in)
+{
+    *w = (struct change_watch){.state = WATCH_SERVING, .since_ms = in->heard_ms};
+    memcpy(w->change.from, in->lock->holder, NAME_LEN);
+    w->change.from_timeline = in->holder->timeline;
+    w->change.epoch = in->lock->epoch;
+}
+
+/* A holder that reports its own failure has detected it at that moment. */
+static void begin_fence(struct change_watch *w, const struct change_input *in)
+{
+    bool reported = in->lock->phase == LOCK_HELD || (in->lock->phase == LOCK_FREE && in->lock->released);
+
+    if (reported)
+        w->since_ms = in->now_ms;
+    end_phase(w, CHANGE_DETECT, in->now_ms);
+    w->change.cause = reported ? CAUSE_STOP : CAUSE_LEASE_EXPIRED;
+    w->state = WATCH_FENCE;
+}
+
+static void note_cause(struct primary_change *c, const struct change_input *in)
+{
+    if (in->request != REQUEST_NONE)
+        c->cause = in->request == REQUEST_SWITCHOVER ? CAUSE_SWITCHOVER : CAUSE_FAILOVER;
+    else if (c->cause == CAUSE_STOP && in->holder != NULL && in->holder->state == PG_CRASHED)
+        c->cause = CAUSE_CRASH;
+    else if (c->cause == CAUSE_STOP && in->lock->phase == LOCK_SEALED)
+        c->cause = CAUSE_LEASE_EXPIRED;
+    if (c->cause != CAUSE_LEASE_EXPIRED && in->holder != NULL && (in->lock->phase == LOCK_HELD || c->detail[0] == 0))
+        memcpy(c->detail, in->holder->reason, sizeof(c->detail));
+}
+
+static void await_primary(struct change_watch *w, const struct change_input *in)
+{
+    bool same_epoch = in->lock->epoch == w->change.epoch, held = in->lock->phase == LOCK_HELD;
+
+    if (w->state == WATCH_SERVING)
+        begin_fence(w, in);
+    if (w->state == WATCH_FENCE && same_epoch)
+        note_cause(&w->change, in);
+    if (w->state == WATCH_FENCE && (!same_epoch || in->lock->phase == LOCK_FREE)) {
+        end_phase(w, CHANGE_FENCE, in->now_ms);
+        w->state = WATCH_ELECT;
+    }
+    if (w->state == WATCH_ELECT && held) {
+        end_phase(w, CHANGE_ELECT, in->now_ms);
+        w->state = WATCH_PROMOTE;
+    } else if (w->state == WATCH_PROMOTE && !held) {
+        end_phase(w, CHANGE_PROMOTE, in->now_ms);
+        w->state = WATCH_ELECT;
+    }
+}
+
+bool change_watch_step(struct change_watch *w, const struct change_input *in, struct primary_change *ret)
+{
+    bool serving = serves(in), complete = false;
+
+    if (w->state == WATCH_PROMOTE && serving && strcmp(in->lock->holder, w->change.from) != 0) {
+        end_phase(w, CHANGE_PROMOTE, in->now_ms);
+        memcpy(w->change.to, in->lock->holder, NAME_LEN);
+        w->change.timeline = in->holder->timeline;
+        w->change.epoch = in->lock->epoch;
+        w->state = WATCH_ROUTE;
+    }
+    if (w->state == WATCH_ROUTE) {
+        if (serving && in->route == ROUTE_PENDING && in->now_ms < w->since_ms + ROUTE_LIMIT_MS)
+            return false;
+        w->change.routed = serving && in->route == ROUTE_DONE;
+        if (w->change.routed)
+            end_phase(w, CHANGE_ROUTE, in->now_ms);
+        *ret = w->change;
+        complete = true;
+        if (in->holder != NULL && in->lock->epoch == ret->epoch)
+            watch_primary(w, in);
+        else
+            w->state = WATCH_UNKNOWN;
+    }
+    /* A node that was cut off finds the new primary serving, and records nothing. */
+    if (serving)
+        watch_primary(w, in);
+    else if (w->state != WATCH_UNKNOWN)
+        await_primary(w, in);
+    return complete;
+}

@@ -1,0 +1,127 @@
+#include "pgquorum/primary_change.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+static struct change_watch watch;
+static struct state_lock lock;
+static struct member_status holder;
+static struct change_input in;
+static struct primary_change change;
+
+/* The holder's status is fresh unless the lock is being revoked. */
+static bool step(uint64_t after_ms, enum lock_phase phase, enum pg_state state)
+{
+    in.now_ms += after_ms;
+    lock.phase = phase;
+    holder.state = state;
+    if (phase != LOCK_SEALED)
+        in.heard_ms = in.now_ms;
+    return change_watch_step(&watch, &in, &change);
+}
+
+static void grant(const char *name)
+{
+    snprintf(lock.holder, sizeof(lock.holder), "%s", name);
+    holder.epoch = ++lock.epoch;
+    holder.timeline++;
+    lock.released = false;
+    in.request = REQUEST_NONE;
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    watch = (struct change_watch){0};
+    lock = (struct state_lock){0};
+    holder = (struct member_status){.role = ROLE_PRIMARY};
+    in = (struct change_input){.now_ms = 1000, .lock = &lock, .holder = &holder};
+    grant("a");
+    assert_false(step(0, LOCK_HELD, PG_STARTING));
+    assert_false(step(0, LOCK_HELD, PG_RUNNING));
+    return 0;
+}
+
+static void assert_change(enum change_cause cause, const uint64_t phase_ms[CHANGE_PHASES])
+{
+    assert_int_equal(change.cause, cause);
+    assert_memory_equal(change.phase_ms, phase_ms, sizeof(change.phase_ms));
+}
+
+static void test_lost_host(void **state)
+{
+    (void)state;
+    assert_false(step(2000, LOCK_SEALED, PG_RUNNING));
+    assert_false(step(1000, LOCK_FREE, PG_RUNNING));
+    grant("b");
+    assert_false(step(30, LOCK_HELD, PG_STARTING));
+    assert_true(step(70, LOCK_HELD, PG_RUNNING));
+    assert_change(CAUSE_LEASE_EXPIRED, (uint64_t[]){2000, 1000, 30, 70, 0});
+    assert_string_equal(change.from, "a");
+    assert_string_equal(change.to, "b");
+    assert_true(change.from_timeline == 1 && change.timeline == 2 && !change.routed);
+    assert_false(step(1, LOCK_HELD, PG_RUNNING));
+}
+
+static void test_switchover_and_route(void **state)
+{
+    (void)state;
+    in.request = REQUEST_SWITCHOVER;
+    assert_false(step(500, LOCK_HELD, PG_STOPPING));
+    lock.released = true;
+    assert_false(step(50, LOCK_FREE, PG_STOPPED));
+    grant("b");
+    in.route = ROUTE_PENDING;
+    assert_false(step(5, LOCK_HELD, PG_STARTING));
+    assert_false(step(60, LOCK_HELD, PG_RUNNING));
+    in.route = ROUTE_DONE;
+    assert_true(step(8, LOCK_HELD, PG_RUNNING));
+    assert_change(CAUSE_SWITCHOVER, (uint64_t[]){0, 50, 5, 60, 8});
+}
+
+static void test_crash_with_a_failed_candidate_and_no_route(void **state)
+{
+    (void)state;
+    assert_false(step(500, LOCK_HELD, PG_CRASHED));
+    assert_false(step(40, LOCK_FREE, PG_STOPPED));
+    grant("b");
+    assert_false(step(5, LOCK_HELD, PG_STARTING));
+    assert_false(step(900, LOCK_FREE, PG_STOPPED));
+    grant("c");
+    in.route = ROUTE_PENDING;
+    assert_false(step(6, LOCK_HELD, PG_STARTING));
+    assert_false(step(60, LOCK_HELD, PG_RUNNING));
+    assert_true(step(10000, LOCK_HELD, PG_RUNNING));
+    assert_change(CAUSE_CRASH, (uint64_t[]){0, 40, 11, 960, 0});
+    assert_false(change.routed);
+}
+
+static void test_what_is_no_change(void **state)
+{
+    (void)state;
+    assert_false(step(10, LOCK_HELD, PG_CRASHED));
+    assert_false(step(10, LOCK_HELD, PG_RUNNING));
+    assert_false(step(10, LOCK_FREE, PG_STOPPED));
+    grant("a");
+    assert_false(step(10, LOCK_HELD, PG_STARTING));
+    assert_false(step(10, LOCK_HELD, PG_RUNNING));
+    grant("b"); /* while this node was cut off */
+    assert_false(step(60000, LOCK_HELD, PG_RUNNING));
+    assert_int_equal(watch.state, WATCH_SERVING);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_lost_host, setup),
+        cmocka_unit_test_setup(test_switchover_and_route, setup),
+        cmocka_unit_test_setup(test_crash_with_a_failed_candidate_and_no_route, setup),
+        cmocka_unit_test_setup(test_what_is_no_change, setup),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -45,6 +45,17 @@ add_library(cli STATIC
   migrate_patroni.c
   migrate_file.c
   migrate_postgres.c
+  setup/setup.c
+  setup/output.c
+  setup/program.c
+  setup/files.c
+  setup/address.c
+  setup/postgres.c
+  setup/debian.c
+  setup/host.c
+  setup/certificate.c
+  setup/write.c
+  setup/service.c
   generate.c
   generate_running.c)
 # Most verbs are clients of the REST API; those for a broken cluster work on the Raft directory itself.

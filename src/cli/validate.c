@@ -30,7 +30,7 @@ static bool node_runs(const struct config *config)
     return runs;
 }
 
-static bool port_taken(const char *host, const char *port)
+bool port_taken(const char *host, const char *port)
 {
     struct addrinfo hints = {.ai_flags = AI_PASSIVE | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM}, *list, *at;
     bool any = host[0] == '\0' || strcmp(host, "*") == 0, taken = false;

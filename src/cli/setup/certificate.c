@@ -1,0 +1,147 @@
+#include "private.h"
+
+#include <arpa/inet.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+#include <string.h>
+
+enum { DAYS_VALID = 3650,
+       CLOCK_SKEW_S = 86400,
+       SERIAL_BITS = 127,
+       COMMON_NAME_MAX = 64,
+};
+
+struct identity {
+    X509 *cert;
+    EVP_PKEY *key;
+};
+
+static void identity_close(struct identity *id)
+{
+    X509_free(id->cert);
+    EVP_PKEY_free(id->key);
+}
+
+/* A new key and its certificate, not yet signed. */
+static bool identity_new(struct identity *id, const char *organisation, const char *common_name)
+{
+    BIGNUM *serial = BN_new();
+    X509_NAME *subject;
+    bool ok;
+
+    id->key = EVP_EC_gen("P-256");
+    id->cert = X509_new();
+    subject = id->cert != NULL ? X509_get_subject_name(id->cert) : NULL;
+    ok = id->key != NULL && subject != NULL && serial != NULL && X509_set_version(id->cert, X509_VERSION_3) &&
+         BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
+         BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(id->cert)) != NULL &&
+         X509_gmtime_adj(X509_getm_notBefore(id->cert), -CLOCK_SKEW_S) != NULL &&
+         X509_time_adj_ex(X509_getm_notAfter(id->cert), DAYS_VALID, 0, NULL) != NULL &&
+         X509_NAME_add_entry_by_txt(subject, "O", MBSTRING_UTF8, (const unsigned char *)organisation, -1, -1, 0) &&
+         X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_UTF8, (const unsigned char *)common_name,
+                                    (int)strnlen(common_name, COMMON_NAME_MAX), -1, 0) &&
+         X509_set_pubkey(id->cert, id->key);
+    BN_free(serial);
+    return ok;
+}
+
+static bool extend(X509 *cert, X509 *issuer, int nid, const char *value)
+{
+    X509_EXTENSION *extension;
+    X509V3_CTX context;
+    bool ok;
+
+    X509V3_set_ctx(&context, issuer, cert, NULL, NULL, 0);
+    extension = X509V3_EXT_conf_nid(NULL, &context, nid, value);
+    ok = extension != NULL && X509_add_ext(cert, extension, -1);
+    X509_EXTENSION_free(extension);
+    return ok;
+}
+
+static bool sign(struct identity *id, const struct identity *issuer)
+{
+    return X509_set_issuer_name(id->cert, X509_get_subject_name(issuer->cert)) &&
+           extend(id->cert, issuer->cert, NID_subject_key_identifier, "hash") &&
+           (id == issuer || extend(id->cert, issuer->cert, NID_authority_key_identifier, "keyid")) &&
+           X509_sign(id->cert, issuer->key, EVP_sha256()) > 0;
+}
+
+static json_t *text_of(BIO *bio)
+{
+    char *bytes;
+    long len = BIO_get_mem_data(bio, &bytes);
+
+    return json_stringn(bytes, (size_t)len);
+}
+
+static json_t *identity_export(const struct identity *id, const char *cert_field, const char *key_field)
+{
+    BIO *cert = BIO_new(BIO_s_mem()), *key = BIO_new(BIO_s_secmem());
+    json_t *pair = NULL;
+
+    if (cert != NULL && key != NULL && PEM_write_bio_X509(cert, id->cert) &&
+        PEM_write_bio_PrivateKey(key, id->key, NULL, NULL, 0, NULL, NULL))
+        pair = json_pack("{s:o, s:o}", cert_field, text_of(cert), key_field, text_of(key));
+    BIO_free(cert);
+    BIO_free(key);
+    return pair;
+}
+
+static bool authority_import(struct identity *id, const json_t *authority)
+{
+    BIO *cert = BIO_new_mem_buf(member_text(authority, "ca_cert"), -1);
+    BIO *key = BIO_new_mem_buf(member_text(authority, "ca_key"), -1);
+    char no_password[] = "";
+
+    id->cert = cert != NULL ? PEM_read_bio_X509(cert, NULL, NULL, no_password) : NULL;
+    id->key = key != NULL ? PEM_read_bio_PrivateKey(key, NULL, NULL, no_password) : NULL;
+    BIO_free(cert);
+    BIO_free(key);
+    return id->cert != NULL && id->key != NULL && X509_check_private_key(id->cert, id->key);
+}
+
+json_t *certificate_authority(const char *scope)
+{
+    struct identity ca = {0};
+    json_t *pair = NULL;
+
+    if (identity_new(&ca, "pgquorum authority", scope) &&
+        extend(ca.cert, ca.cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
+        extend(ca.cert, ca.cert, NID_key_usage, "critical,keyCertSign,cRLSign") && sign(&ca, &ca))
+        pair = identity_export(&ca, "ca_cert", "ca_key");
+    identity_close(&ca);
+    return pair;
+}
+
+/* An IPv4 address is also listed as a DNS name, because libpq before 15 compares only those. */
+static void append_name(struct buf *out, const char *name)
+{
+    static const char dns_bytes[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-.";
+    struct in6_addr address;
+
+    if (inet_pton(AF_INET, name, &address) == 1 || inet_pton(AF_INET6, name, &address) == 1)
+        buf_printf(out, "%sIP:%s", out->len > 0 ? "," : "", name);
+    if (name[0] != '\0' && name[strspn(name, dns_bytes)] == '\0')
+        buf_printf(out, "%sDNS:%s", out->len > 0 ? "," : "", name);
+}
+
+json_t *certificate_issue(const json_t *authority, const char *const *names)
+{
+    struct identity ca = {0}, server = {0};
+    struct buf alternatives;
+    json_t *pair = NULL;
+
+    buf_init(&alternatives, 1 << 16);
+    for (const char *const *name = names; *name != NULL; name++)
+        append_name(&alternatives, *name);
+    if ((authority == NULL || authority_import(&ca, authority)) && identity_new(&server, "pgquorum", names[0]) &&
+        extend(server.cert, server.cert, NID_basic_constraints, "critical,CA:FALSE") &&
+        extend(server.cert, server.cert, NID_ext_key_usage, "serverAuth") &&
+        extend(server.cert, server.cert, NID_subject_alt_name, buf_cstr(&alternatives)) &&
+        sign(&server, authority != NULL ? &ca : &server))
+        pair = identity_export(&server, "cert", "key");
+    buf_close(&alternatives);
+    identity_close(&ca);
+    identity_close(&server);
+    return pair;
+}

@@ -1,0 +1,77 @@
+/* The clusters of Debian's postgresql-common, through its own programs. */
+
+#include "private.h"
+
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+/* pg_lsclusters prints some numbers as strings. */
+static long number_of(const json_t *value)
+{
+    return json_is_string(value) ? strtol(json_string_value(value), NULL, 10) : (long)json_integer_value(value);
+}
+
+static struct debian_cluster cluster_of(const json_t *entry)
+{
+    struct debian_cluster cluster = {.major = (unsigned)number_of(json_object_get(entry, "version")),
+                                     .port = (int)number_of(json_object_get(entry, "port")),
+                                     .automatic = strcmp(member_text(entry, "start"), "auto") == 0};
+
+    snprintf(cluster.name, sizeof(cluster.name), "%s", member_text(entry, "cluster"));
+    snprintf(cluster.config_dir, sizeof(cluster.config_dir), "%s", member_text(entry, "configdir"));
+    snprintf(cluster.data_dir, sizeof(cluster.data_dir), "%s", member_text(entry, "pgdata"));
+    cluster.running = postmaster_of(cluster.data_dir) != 0;
+    return cluster;
+}
+
+bool debian_find(const struct setup *s, int port, struct debian_cluster *ret)
+{
+    static const char *const argv[] = {"pg_lsclusters", "--json", NULL};
+    json_t *list = NULL, *entry;
+    struct buf output;
+    const char *start;
+    size_t i;
+
+    *ret = (struct debian_cluster){0};
+    if (program_run(s, &(struct program){.argv = argv}, &output) && (start = strstr(buf_cstr(&output), "[{")) != NULL)
+        list = json_loads(start, JSON_DISABLE_EOF_CHECK, NULL); /* warnings may surround it */
+    buf_close(&output);
+    json_array_foreach(list, i, entry)
+    {
+        struct debian_cluster cluster = cluster_of(entry);
+        bool has_port = cluster.port == port && (cluster.running || cluster.automatic);
+        bool own = same_directory(s->data_dir, cluster.data_dir);
+
+        if (ret->major == 0 && (port == 0 ? own : has_port && !own))
+            *ret = cluster;
+    }
+    json_decref(list);
+    return ret->major != 0;
+}
+
+int debian_set_start(struct setup *s, const struct debian_cluster *cluster, const char *mode)
+{
+    static const char *const reload[] = {"systemctl", "daemon-reload", NULL};
+    char path[PATH_MAX], text[CLI_TEXT_LEN];
+    int error;
+
+    snprintf(path, sizeof(path), "%s/start.conf", cluster->config_dir);
+    snprintf(text, sizeof(text), "# Set by `pgquorum %s`: auto, manual or disabled; see pg_createcluster(1).\n%s\n",
+             s->command, mode);
+    error = file_store(s, path, text, 0644);
+    if (error != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    s->changed = true;
+    return systemd_runs() && geteuid() == 0 ? program_require(s, &(struct program){.argv = reload}) : 0;
+}
+
+int debian_control(struct setup *s, const struct debian_cluster *cluster, const char *action)
+{
+    char major[16];
+    const char *const argv[] = {"pg_ctlcluster", major, cluster->name, action, NULL};
+
+    snprintf(major, sizeof(major), "%u", cluster->major);
+    return program_require(s, &(struct program){.argv = argv, .patient = true});
+}

@@ -1,0 +1,101 @@
+#include "private.h"
+
+#include "cli/validate.h"
+
+#include <limits.h>
+#include <string.h>
+#include <unistd.h>
+
+static int check_port(struct setup *s, const char *host, int port, const char *flag)
+{
+    char text[16];
+
+    snprintf(text, sizeof(text), "%d", port);
+    if (!port_taken(host, text))
+        return 0;
+    return setup_fail(s, SETUP_FAILED, "port %d is in use; stop what listens there (`ss -ltnp` shows it), or use --%s",
+                      port, flag);
+}
+
+static int check_ports(struct setup *s, bool with_postgres)
+{
+    int rv;
+
+    if (s->raft_port == s->api_port || (!s->witness && (s->port == s->raft_port || s->port == s->api_port)))
+        return setup_fail(s, SETUP_USAGE, "--port, --raft-port and --api-port must differ");
+    if ((rv = check_port(s, s->address, s->raft_port, "raft-port")) != 0 ||
+        (rv = check_port(s, s->address, s->api_port, "api-port")) != 0)
+        return rv;
+    return with_postgres ? check_port(s, "*", s->port, "port") : 0;
+}
+
+int setup_check_raft_dir(struct setup *s, const char *scope, char ret[SETUP_PATH_LEN])
+{
+    if (s->raft_dir[0] != '\0') {
+        snprintf(ret, SETUP_PATH_LEN, "%s", s->raft_dir);
+    } else {
+        snprintf(ret, SETUP_PATH_LEN, "/var/lib/pgquorum/%.*s-%s", NAME_LEN, scope, s->name);
+        for (char *slash; (slash = strchr(ret + strlen("/var/lib/pgquorum/"), '/')) != NULL;)
+            *slash = '-';
+    }
+    if (directory_unused(ret))
+        return 0;
+    return setup_fail(s, SETUP_FAILED,
+                      "the Raft directory %s is not empty, so this host may belong to a cluster already. Restore its "
+                      "configuration file, or move the directory away",
+                      ret);
+}
+
+static int check_data_dir(struct setup *s)
+{
+    char path[PATH_MAX];
+
+    if (directory_unused(s->data_dir))
+        return 0;
+    snprintf(path, sizeof(path), "%s/PG_VERSION", s->data_dir);
+    if (access(path, F_OK) != 0)
+        return setup_fail(s, SETUP_FAILED, "%s is not an empty directory; name a new one with --data-dir", s->data_dir);
+    return setup_fail(s, SETUP_FAILED, "%s holds a database, which was left as it is; name a new directory with %s",
+                      s->data_dir,
+                      strcmp(s->command, "init") == 0 ? "--data-dir, or use this one with --adopt" : "--data-dir");
+}
+
+static int agree_to_stop(struct setup *s, const struct debian_cluster *cluster)
+{
+    char situation[2 * CLI_TEXT_LEN], adopt[2 * CLI_TEXT_LEN] = "", choices[4 * CLI_TEXT_LEN];
+    int rv;
+
+    snprintf(situation, sizeof(situation), "Debian's PostgreSQL cluster %u/%s %s port %d%s. Its data is in %s.",
+             cluster->major, cluster->name, cluster->running ? "is running on" : "will take", cluster->port,
+             cluster->running ? "" : " at the next boot", cluster->data_dir);
+    if (strcmp(s->command, "init") == 0)
+        snprintf(adopt, sizeof(adopt), "  --adopt %s\n      to make it the first member, with its data\n",
+                 cluster->data_dir);
+    snprintf(choices, sizeof(choices),
+             "  --stop-existing\n      to stop it and keep it from starting at boot; its data stays on disk, unused\n"
+             "%s  --port PORT\n      to leave it alone and use another port",
+             adopt);
+    rv = setup_consent(s, situation, "Stop it and keep it from starting at boot? Its data stays on disk, unused.",
+                       choices);
+    if (rv == 0)
+        s->to_stop = *cluster;
+    return rv;
+}
+
+int setup_check_ports(struct setup *s, bool own_server)
+{
+    struct debian_cluster cluster = {0};
+    int rv;
+
+    if (!s->witness)
+        (void)debian_find(s, s->port, &cluster);
+    rv = check_ports(s, !s->witness && !cluster.running && !own_server);
+    return rv == 0 && cluster.major != 0 ? agree_to_stop(s, &cluster) : rv;
+}
+
+int setup_check_host(struct setup *s)
+{
+    int rv = s->witness ? 0 : check_data_dir(s);
+
+    return rv == 0 ? setup_check_ports(s, false) : rv;
+}

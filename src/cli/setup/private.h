@@ -1,0 +1,89 @@
+#ifndef PGQUORUM_CLI_SETUP_PRIVATE_H
+#define PGQUORUM_CLI_SETUP_PRIVATE_H
+
+#include "cli/setup/setup.h"
+
+/* Shared by the files of this folder. */
+
+/* The first line of a file that `init` or `join` wrote, by which a repeated command recognises it. */
+#define SETUP_SIGNATURE "# Written by `pgquorum %s`.\n"
+
+/* ---- setup.c ---- */
+
+/* Makes s->file the configuration of the command line client. */
+int setup_load(struct setup *s);
+/* The account that runs the agent. */
+int setup_use_account(struct setup *s, uid_t uid);
+/* An absolute path without a trailing slash; `ret` stays as it is if the flag is absent. */
+int setup_path_flag(struct setup *s, const char *flag, char ret[SETUP_PATH_LEN]);
+
+/* ---- output.c ---- */
+
+/* Consent to what `situation` describes: by --stop-existing, or by a question on the terminal. `choices` lists the
+ * flags for those who decline or cannot be asked. */
+int setup_consent(struct setup *s, const char *situation, const char *question, const char *choices);
+
+/* ---- program.c ---- */
+
+struct program {
+    const char *const *argv;
+    const char *input; /* standard input, NULL none */
+    bool as_account;   /* as the agent's user */
+    bool patient;      /* it may wait for a checkpoint or for crash recovery */
+};
+/* Runs it without a shell, in the C locale. True if it exits with 0. Standard output and error are in *output, which
+ * the caller closes in any case. */
+bool program_run(const struct setup *s, const struct program *program, struct buf *output);
+/* The same; a failure is recorded with the program's output. */
+int program_require(struct setup *s, const struct program *program);
+bool systemd_runs(void);
+
+/* ---- files.c ---- */
+
+/* A whole text file; false with errno set. The caller closes *ret in any case. */
+bool file_load(const char *path, struct buf *ret);
+/* Replaces the file atomically and durably. It belongs to the agent's user. 0 or an errno value. */
+int file_store(const struct setup *s, const char *path, const char *text, mode_t mode);
+/* Gives the file its final name, durably. 0 or an errno value. */
+int file_commit(const char *from, const char *to);
+/* Creates it with its parents. With `private` it belongs to the agent's user alone. */
+int directory_make(struct setup *s, const char *path, bool private);
+bool same_directory(const char *a, const char *b);
+/* Missing or empty. False also if it cannot be read. */
+bool directory_unused(const char *path);
+
+/* ---- postgres.c ---- */
+
+/* The process ID of the server that runs on the data directory, 0 none. */
+pid_t postmaster_of(const char *data_dir);
+
+/* ---- debian.c ---- */
+
+/* With port 0, the cluster whose data is in s->data_dir; else another one that has the port now or at the next boot. */
+bool debian_find(const struct setup *s, int port, struct debian_cluster *ret);
+/* Writes `mode` ("auto", "manual" or "disabled") to its start.conf. */
+int debian_set_start(struct setup *s, const struct debian_cluster *cluster, const char *mode);
+/* pg_ctlcluster with "start" or "stop". */
+int debian_control(struct setup *s, const struct debian_cluster *cluster, const char *action);
+
+/* ---- host.c ---- */
+
+/* The part of setup_check_host for ports. `own_server`: the server that is being adopted listens on s->port. */
+int setup_check_ports(struct setup *s, bool own_server);
+/* The Raft directory that a node of this cluster gets must be unused. */
+int setup_check_raft_dir(struct setup *s, const char *scope, char ret[SETUP_PATH_LEN]);
+
+/* ---- write.c ---- */
+
+/* Excludes another init or join until setup_close. It creates the directory of the configuration file. */
+int setup_lock(struct setup *s);
+
+/* ---- certificate.c: P-256 keys, in PEM ---- */
+
+/* {"ca_cert", "ca_key"}; NULL on failure. */
+json_t *certificate_authority(const char *scope);
+/* {"cert", "key"} of a server with these host names and addresses (NULL-terminated). Self-signed if `authority` is
+ * NULL. NULL on failure. */
+json_t *certificate_issue(const json_t *authority, const char *const *names);
+
+#endif

@@ -1,0 +1,166 @@
+#include "private.h"
+
+#include <limits.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#define UNIT "pgquorum.service"
+#define DROP_IN_DIR "/etc/systemd/system/" UNIT ".d"
+
+enum { POLL_MS = 200 };
+
+json_t *setup_get(const struct setup *s, const char *path)
+{
+    char base[URL_LEN];
+
+    return cluster_own_base(s->cli, base) ? cli_get_json(s->cli, base, path) : NULL;
+}
+
+static void own_program(char ret[PATH_MAX])
+{
+    ssize_t len = readlink("/proc/self/exe", ret, PATH_MAX - 1);
+
+    if (len > 0)
+        ret[len] = '\0';
+    else
+        snprintf(ret, PATH_MAX, "pgquorum");
+}
+
+static bool systemctl_says(const struct setup *s, const char *action)
+{
+    const char *const argv[] = {"systemctl", action, UNIT, NULL};
+    struct buf output;
+    bool yes = program_run(s, &(struct program){.argv = argv}, &output);
+
+    buf_close(&output);
+    return yes;
+}
+
+/* NULL if the unit can run this node. */
+static const char *why_not_systemd(const struct setup *s)
+{
+    if (cli_flag(s->cli, "no-start"))
+        return "--no-start was given";
+    if (!systemd_runs())
+        return "This host does not run systemd";
+    if (strcmp(s->file, CLI_NODE_FILE) != 0 || strcmp(s->user, "postgres") != 0)
+        return UNIT " runs only " CLI_NODE_FILE ", as the user postgres";
+    if (geteuid() != 0)
+        return "Only root can start " UNIT;
+    return systemctl_says(s, "cat") ? NULL : UNIT " is not installed";
+}
+
+static void append_word(struct buf *out, const char *word)
+{
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./";
+    const char *quote = word[strspn(word, plain)] == '\0' ? "" : "'";
+
+    buf_printf(out, "%s%s", out->len > 0 ? " " : "", quote);
+    for (; *word != '\0'; word++) {
+        if (*word == '\'')
+            buf_printf(out, "'\\''");
+        else
+            buf_append(out, word, 1);
+    }
+    buf_printf(out, "%s", quote);
+}
+
+static void print_command(struct setup *s, const char *why)
+{
+    char program[PATH_MAX];
+    const char *const words[] = {"runuser", "-u", s->user, "--", program, s->witness ? "witness" : "run", s->file};
+    enum { WORDS = sizeof(words) / sizeof(words[0]),
+           OWN_WORDS = 3,
+    };
+    struct buf command;
+
+    own_program(program);
+    buf_init(&command, 8 * PATH_MAX);
+    for (size_t i = geteuid() == s->uid ? WORDS - OWN_WORDS : 0; i < WORDS; i++)
+        append_word(&command, words[i]);
+    json_object_set_new(s->result, "start_command", json_string(buf_cstr(&command)));
+    setup_say(s, "%s, so the agent was not started. Start it%s, and at every boot, with:\n\n    %s\n", why,
+              geteuid() == s->uid ? "" : " as root", buf_cstr(&command));
+    setup_say(s, "Then repeat this `pgquorum %s` command to finish.", s->command);
+    buf_close(&command);
+}
+
+static int make_witness_unit(struct setup *s)
+{
+    static const char *const reload[] = {"systemctl", "daemon-reload", NULL};
+    const struct setup root = {.uid = 0, .gid = 0};
+    char program[PATH_MAX], text[2 * PATH_MAX];
+    int rv = directory_make(s, DROP_IN_DIR, false), error;
+
+    if (rv != 0)
+        return rv;
+    own_program(program);
+    snprintf(text, sizeof(text), SETUP_SIGNATURE "[Service]\nExecStart=\nExecStart=\"%s\" witness " CLI_NODE_FILE "\n",
+             s->command, program);
+    error = file_store(&root, DROP_IN_DIR "/witness.conf", text, 0644);
+    if (error != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot write " DROP_IN_DIR "/witness.conf: %s", strerror(error));
+    return program_require(s, &(struct program){.argv = reload});
+}
+
+int setup_start(struct setup *s)
+{
+    static const char *const enable[] = {"systemctl", "enable", "--now", UNIT, NULL};
+    const char *why = why_not_systemd(s);
+    json_t *answer = setup_get(s, "/raft");
+    int rv;
+
+    s->running = answer != NULL;
+    json_decref(answer);
+    if (s->running)
+        return 0;
+    if (why != NULL) {
+        print_command(s, why);
+        return 0;
+    }
+    s->changed = true;
+    if (s->witness && (rv = make_witness_unit(s)) != 0)
+        return rv;
+    rv = program_require(s, &(struct program){.argv = enable});
+    if (rv != 0) {
+        setup_say(s, "`journalctl -u pgquorum` shows why. Correct it and repeat this command.");
+        return rv;
+    }
+    s->running = true;
+    setup_say(s, "Started " UNIT ", which also starts at boot.");
+    return 0;
+}
+
+static time_t monotonic_s(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec;
+}
+
+int setup_wait(struct setup *s, setup_check check, void *ctx)
+{
+    char shown[CLI_TEXT_LEN] = "";
+    time_t since = monotonic_s();
+
+    for (;;) {
+        char progress[CLI_TEXT_LEN] = "";
+        int rv = check(s, ctx, progress);
+
+        if (rv != SETUP_WAITING)
+            return rv;
+        if (progress[0] != '\0' && strcmp(progress, shown) != 0) {
+            memcpy(shown, progress, sizeof(shown));
+            setup_say(s, "  %s", shown);
+            since = monotonic_s();
+        }
+        if (monotonic_s() - since > (time_t)s->timeout_s)
+            return setup_fail(s, SETUP_TIMEOUT,
+                              "no progress for %u s: %s. The agent keeps trying; see its log (journalctl -u pgquorum), "
+                              "and repeat this command to go on waiting",
+                              s->timeout_s, shown[0] != '\0' ? shown : "the agent does not answer");
+        cli_sleep_ms(POLL_MS);
+    }
+}

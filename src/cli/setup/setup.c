@@ -1,0 +1,264 @@
+#include "private.h"
+
+#include "pgquorum/utf8.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <pwd.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { DEFAULT_PORT = 5432,
+       DEFAULT_RAFT_PORT = 7008,
+       DEFAULT_TIMEOUT_S = 120,
+       TIMEOUT_MAX_S = 7 * 86400,
+       PORT_MAX = 65535,
+};
+
+/* ---- flags ---- */
+
+static int number_flag(struct setup *s, const char *flag, int max, int *value)
+{
+    const char *text = cli_text(s->cli, flag);
+    char *end;
+    long number;
+
+    if (text == NULL)
+        return 0;
+    number = strtol(text, &end, 10);
+    if (text[0] < '0' || text[0] > '9' || *end != '\0' || number < 1 || number > max)
+        return setup_fail(s, SETUP_USAGE, "--%s: expected a number from 1 to %d, not '%s'", flag, max, text);
+    *value = (int)number;
+    return 0;
+}
+
+static int absolute_path(struct setup *s, const char *what, const char *path, char ret[SETUP_PATH_LEN])
+{
+    char cwd[PATH_MAX] = "";
+    int len;
+
+    if (path[0] != '/' && getcwd(cwd, sizeof(cwd)) == NULL)
+        return setup_fail(s, SETUP_USAGE, "%s: expected an absolute path", what);
+    len = snprintf(ret, SETUP_PATH_LEN, "%s%s%s", cwd, path[0] != '/' ? "/" : "", path);
+    if (path[0] == '\0' || len >= SETUP_PATH_LEN || !utf8_valid(ret) || strpbrk(ret, "\r\n") != NULL)
+        return setup_fail(s, SETUP_USAGE, "%s: expected a path of 1 to %d bytes, in UTF-8 and on one line", what,
+                          SETUP_PATH_LEN - 1);
+    while (len > 1 && ret[len - 1] == '/')
+        ret[--len] = '\0';
+    return 0;
+}
+
+int setup_path_flag(struct setup *s, const char *flag, char ret[SETUP_PATH_LEN])
+{
+    const char *text = cli_text(s->cli, flag);
+    char what[NAME_LEN];
+
+    snprintf(what, sizeof(what), "--%s", flag);
+    return text != NULL ? absolute_path(s, what, text, ret) : 0;
+}
+
+static int read_name(struct setup *s)
+{
+    const char *name = cli_text(s->cli, "name");
+    char host[HOST_NAME_MAX + 1] = "";
+
+    if (name == NULL) {
+        (void)gethostname(host, sizeof(host) - 1);
+        host[strcspn(host, ".")] = '\0';
+        name = host;
+    }
+    if (name[0] == '\0' || !utf8_valid(name) || !config_name_valid(name))
+        return setup_fail(s, SETUP_USAGE, "--name: expected 1 to %d bytes without slashes and control characters",
+                          NAME_LEN - 1);
+    snprintf(s->name, sizeof(s->name), "%.*s", NAME_LEN - 1, name);
+    return 0;
+}
+
+static int read_flags(struct setup *s)
+{
+    const char *format = cli_text(s->cli, "format");
+    int timeout_s = DEFAULT_TIMEOUT_S, rv;
+
+    s->json = format != NULL && strcmp(format, "json") == 0;
+    if (format != NULL && !s->json && strcmp(format, "pretty") != 0)
+        return setup_fail(s, SETUP_USAGE, "--format: expected pretty or json, not '%s'", format);
+    if ((rv = number_flag(s, "port", PORT_MAX, &s->port)) != 0 ||
+        (rv = number_flag(s, "raft-port", PORT_MAX, &s->raft_port)) != 0 ||
+        (rv = number_flag(s, "api-port", PORT_MAX, &s->api_port)) != 0 ||
+        (rv = number_flag(s, "timeout", TIMEOUT_MAX_S, &timeout_s)) != 0 ||
+        (rv = setup_path_flag(s, "bin-dir", s->bin_dir)) != 0 ||
+        (rv = setup_path_flag(s, "data-dir", s->data_dir)) != 0 ||
+        (rv = setup_path_flag(s, "raft-data-dir", s->raft_dir)) != 0 ||
+        (rv = absolute_path(s, "-c", s->cli->config_file != NULL ? s->cli->config_file : CLI_NODE_FILE, s->file)) != 0)
+        return rv;
+    s->timeout_s = (unsigned)timeout_s;
+    snprintf(s->directory, sizeof(s->directory), "%s", s->file);
+    strrchr(s->directory, '/')[strrchr(s->directory, '/') == s->directory] = '\0';
+    return read_name(s);
+}
+
+/* ---- the account ---- */
+
+int setup_use_account(struct setup *s, uid_t uid)
+{
+    const struct passwd *account = getpwuid(uid);
+
+    if (account == NULL || strlen(account->pw_name) >= sizeof(s->user) || strlen(account->pw_dir) >= sizeof(s->home))
+        return setup_fail(s, SETUP_FAILED, "user ID %u has no usable entry in the user database", (unsigned)uid);
+    s->uid = uid;
+    s->gid = account->pw_gid;
+    snprintf(s->user, sizeof(s->user), "%s", account->pw_name);
+    snprintf(s->home, sizeof(s->home), "%s", account->pw_dir);
+    return 0;
+}
+
+static int find_account(struct setup *s)
+{
+    const struct passwd *postgres;
+
+    if (geteuid() != 0)
+        return setup_use_account(s, geteuid());
+    postgres = getpwnam("postgres");
+    if (postgres == NULL)
+        return setup_fail(s, SETUP_FAILED,
+                          "the user postgres does not exist; install PostgreSQL, or on a witness create the user: "
+                          "useradd --system --user-group --home-dir /var/lib/postgresql postgres");
+    return setup_use_account(s, postgres->pw_uid);
+}
+
+/* ---- an earlier run ---- */
+
+int setup_load(struct setup *s)
+{
+    static char *const no_variables[] = {NULL}; /* the service does not get the caller's */
+    char *const *variables = s->cli->io.environ_vars;
+    const char *given = s->cli->config_file;
+    int rv;
+
+    cli_close(s->cli);
+    s->cli->config_file = s->file;
+    s->cli->io.environ_vars = no_variables;
+    rv = cli_open(s->cli);
+    s->cli->io.environ_vars = variables;
+    s->cli->config_file = given;
+    return rv == 0 ? 0 : setup_fail(s, SETUP_FAILED, "correct %s and repeat the command", s->file);
+}
+
+static int resume_text(struct setup *s, const char *flag, const char *stored, char *value, size_t len)
+{
+    if (stored == NULL)
+        stored = "";
+    if (cli_text(s->cli, flag) != NULL && strcmp(value, stored) != 0)
+        return setup_fail(s, SETUP_FAILED,
+                          "this host is already set up with --%s %s; repeat the command without that flag, or edit %s",
+                          flag, stored[0] != '\0' ? stored : "unset", s->file);
+    snprintf(value, len, "%s", stored);
+    return 0;
+}
+
+static int resume_port(struct setup *s, const char *flag, const char *address, int *port)
+{
+    char host[ADDR_LEN], stored_text[16], given_text[16];
+    int stored;
+
+    if (address == NULL || config_split_address(address, *port, host, sizeof(host), &stored) != 0)
+        return 0;
+    snprintf(stored_text, sizeof(stored_text), "%d", stored);
+    snprintf(given_text, sizeof(given_text), "%d", *port);
+    *port = stored;
+    return resume_text(s, flag, stored_text, given_text, sizeof(given_text));
+}
+
+static int resume(struct setup *s)
+{
+    const char *address = cli_text(s->cli, "address");
+    const struct config *config;
+    char host[ADDR_LEN] = "";
+    int port, rv = setup_load(s);
+
+    if (rv != 0)
+        return rv;
+    config = s->cli->config;
+    if (config->scope == NULL || config->name == NULL || config->raft.self_addr == NULL)
+        return setup_fail(s, SETUP_FAILED, "%s lacks scope, name or raft.self_addr", s->file);
+    s->resumed = true;
+    s->witness = json_object_get(config->document, "postgresql") == NULL;
+    (void)config_split_address(config->raft.self_addr, s->raft_port, host, sizeof(host), &port);
+    snprintf(s->address, sizeof(s->address), "%s", address != NULL ? address : "");
+    if ((rv = resume_text(s, "name", config->name, s->name, sizeof(s->name))) != 0 ||
+        (rv = resume_text(s, "address", host, s->address, sizeof(s->address))) != 0 ||
+        (rv = resume_text(s, "raft-data-dir", config->raft.data_dir, s->raft_dir, sizeof(s->raft_dir))) != 0 ||
+        (rv = resume_port(s, "raft-port", config->raft.self_addr, &s->raft_port)) != 0 ||
+        (rv = resume_port(s, "api-port", config->restapi.listen, &s->api_port)) != 0 || s->witness)
+        return rv;
+    if ((rv = resume_text(s, "bin-dir", config->postgresql.bin_dir, s->bin_dir, sizeof(s->bin_dir))) != 0 ||
+        (rv = resume_text(s, "data-dir", config->postgresql.data_dir, s->data_dir, sizeof(s->data_dir))) != 0)
+        return rv;
+    return resume_port(s, "port", config->postgresql.listen, &s->port);
+}
+
+static bool signed_by(struct buf *text, const char *command)
+{
+    char signature[NAME_LEN];
+
+    snprintf(signature, sizeof(signature), SETUP_SIGNATURE, command);
+    return strncmp(buf_cstr(text), signature, strlen(signature)) == 0;
+}
+
+static int inspect_file(struct setup *s)
+{
+    struct buf text;
+    int rv = 0, error = file_load(s->file, &text) ? 0 : errno;
+
+    if (error == 0 && signed_by(&text, s->command))
+        rv = resume(s);
+    else if (error == 0)
+        rv = setup_fail(s, SETUP_FAILED,
+                        "this host is already configured: %s exists, and `pgquorum %s` did not write it. Nothing was "
+                        "changed. `pgquorum list` shows its cluster",
+                        s->file, s->command);
+    else if (error != ENOENT)
+        rv = setup_fail(s, SETUP_FAILED, "cannot read %s: %s%s", s->file, strerror(error),
+                        error == EACCES ? "; run this command as root" : "");
+    buf_close(&text);
+    return rv;
+}
+
+int setup_open(struct setup *s, struct cli *cli, const char *command)
+{
+    int rv;
+
+    *s = (struct setup){.cli = cli,
+                        .command = command,
+                        .result = json_pack("{s:[]}", "warnings"),
+                        .lock_fd = -1,
+                        .port = DEFAULT_PORT,
+                        .raft_port = DEFAULT_RAFT_PORT,
+                        .api_port = CLI_PORT};
+    if ((rv = read_flags(s)) != 0 || (rv = find_account(s)) != 0)
+        return rv;
+    s->interactive = !s->json && cli->terminal && fileno(cli->io.in) >= 0 && isatty(fileno(cli->io.in));
+    return inspect_file(s);
+}
+
+int setup_close(struct setup *s, int exit_code)
+{
+    json_object_set_new(s->result, "ok", json_boolean(exit_code == 0));
+    json_object_set_new(s->result, "changed", json_boolean(s->changed));
+    if (s->changed || s->resumed) {
+        json_object_set_new(s->result, "running", json_boolean(s->running));
+        json_object_set_new(s->result, "config_file", json_string(s->file));
+        json_object_set_new(s->result, "name", json_string(s->name));
+        json_object_set_new(s->result, "address", json_string(s->address));
+    }
+    if (s->json) {
+        json_dumpf(s->result, s->cli->io.out, JSON_INDENT(2) | JSON_SORT_KEYS);
+        fputc('\n', s->cli->io.out);
+    }
+    json_decref(s->result);
+    json_decref(s->own);
+    if (s->lock_fd >= 0)
+        close(s->lock_fd);
+    return exit_code;
+}

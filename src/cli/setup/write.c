@@ -1,0 +1,300 @@
+/* The node's files. The configuration file gets its name last, so a run that was interrupted earlier starts afresh. */
+
+#include "private.h"
+
+#include "pgquorum/cluster_description.h"
+#include "pgquorum/dynconf.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <string.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#define SERVER_CERT "postgresql.crt"
+#define SERVER_KEY "postgresql.key"
+#define SOCKET_DIR "/var/run/postgresql"
+
+static const struct {
+    const char *name, *comment;
+} sections[] = {
+    {"scope", "The cluster's name and this member's. Neither can change."},
+    {"namespace", NULL},
+    {"name", NULL},
+    {"raft", "Consensus between the members, encrypted with the shared password."},
+    {"restapi", "Health checks, metrics and the dashboard. Changes need the password."},
+    {"postgresql", "This host's server. Settings for all members: pgquorum edit-config"},
+    {"vip", "The address that follows the primary."},
+    {"bootstrap", "Read once, when the cluster is created. Later edits have no effect."},
+};
+
+int setup_lock(struct setup *s)
+{
+    int rv;
+
+    if (s->lock_fd >= 0)
+        return 0;
+    rv = directory_make(s, s->directory, false);
+    if (rv != 0)
+        return rv;
+    s->lock_fd = open(s->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (s->lock_fd < 0 || faccessat(AT_FDCWD, s->directory, W_OK, AT_EACCESS) != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot write to %s: %s%s", s->directory, strerror(errno),
+                          geteuid() != 0 ? "; run this command as root" : "");
+    if (flock(s->lock_fd, LOCK_EX | LOCK_NB) != 0 || access(s->file, F_OK) == 0)
+        return setup_fail(s, SETUP_FAILED, "another `pgquorum init` or `pgquorum join` is setting up this host");
+    return 0;
+}
+
+/* ---- the document ---- */
+
+static void merge(json_t *document, json_t *patch)
+{
+    (void)dynconf_merge(document, patch);
+    json_decref(patch);
+}
+
+static json_t *beside_file(const struct setup *s, const char *name)
+{
+    return json_sprintf("%s/%s", s->directory, name);
+}
+
+static bool account_can(const struct setup *s, const char *test, const char *path)
+{
+    const char *const argv[] = {"test", test, path, NULL};
+    struct buf output;
+    bool can = program_run(s, &(struct program){.argv = argv, .as_account = true}, &output);
+
+    buf_close(&output);
+    return can;
+}
+
+/* What the cluster's settings assume about the host on which they were made. */
+static void adapt_postgresql(const struct setup *s, json_t *section)
+{
+    const json_t *superuser = json_object_get(json_object_get(section, "authentication"), "superuser");
+    json_t *parameters = json_object_get(section, "parameters");
+
+    if (strcmp(member_text(superuser, "username"), "postgres") == 0 && strcmp(s->user, "postgres") != 0)
+        json_object_del(section, "use_unix_socket"); /* peer authentication would fail */
+    if (json_object_get(parameters, "data_directory") != NULL)
+        json_object_set_new(parameters, "data_directory", json_string(s->data_dir));
+}
+
+static void add_host(const struct setup *s, json_t *document)
+{
+    char raft[ADDR_LEN], api[ADDR_LEN], postgres[ADDR_LEN];
+
+    setup_endpoint(s, s->raft_port, raft);
+    setup_endpoint(s, s->api_port, api);
+    setup_endpoint(s, s->port, postgres);
+    merge(document, json_pack("{s:s, s:{s:s, s:s*}, s:{s:s, s:s}}", "name", s->name, "raft", "self_addr", raft,
+                              "data_dir", s->raft_dir[0] != '\0' ? s->raft_dir : NULL, "restapi", "listen", api,
+                              "connect_address", api));
+    if (s->witness)
+        return;
+    merge(document, json_pack("{s:{s:o, s:s, s:s, s:s, s:{s:s}}}", "postgresql", "listen",
+                              json_sprintf("*:%d", s->port), "connect_address", postgres, "data_dir", s->data_dir,
+                              "bin_dir", s->bin_dir, "parameters", "unix_socket_directories",
+                              account_can(s, "-w", SOCKET_DIR) ? SOCKET_DIR : "/tmp"));
+    adapt_postgresql(s, json_object_get(document, "postgresql"));
+}
+
+static void append_section(struct buf *out, json_t *document, const char *name, const char *comment)
+{
+    json_t *section = json_pack("{s:O}", name, json_object_get(document, name));
+
+    if (section == NULL)
+        return;
+    if (comment != NULL)
+        buf_printf(out, "\n# %s\n", comment);
+    yaml_dump(section, out);
+    json_decref(section);
+    json_object_del(document, name);
+}
+
+static void render(const struct setup *s, const json_t *document, struct buf *out)
+{
+    json_t *rest = json_deep_copy(document);
+
+    buf_printf(out, SETUP_SIGNATURE, s->command);
+    buf_printf(out, "# It holds the cluster's secrets. After an edit: systemctl reload pgquorum\n");
+    for (size_t i = 0; i < sizeof(sections) / sizeof(sections[0]); i++)
+        append_section(out, rest, sections[i].name, sections[i].comment);
+    if (json_object_size(rest) > 0) {
+        buf_printf(out, "\n");
+        yaml_dump(rest, out);
+    }
+    json_decref(rest);
+}
+
+/* ---- TLS ---- */
+
+static int store(struct setup *s, const char *name, const char *text, mode_t mode)
+{
+    char path[PATH_MAX];
+    int error;
+
+    snprintf(path, sizeof(path), "%s/%s", s->directory, name);
+    error = file_store(s, path, text, mode);
+    return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+}
+
+static int write_certificate(struct setup *s, const json_t *authority, json_t *document)
+{
+    const char *vip_prefix = member_text(json_object_get(document, "vip"), "address");
+    char host[HOST_NAME_MAX + 1] = "", vip[SETUP_HOST_LEN];
+    const char *const names[] = {s->address, vip, host, "localhost", "127.0.0.1", "::1", NULL};
+    json_t *pair;
+    int rv;
+
+    (void)gethostname(host, sizeof(host) - 1);
+    snprintf(vip, sizeof(vip), "%.*s", (int)strcspn(vip_prefix, "/"), vip_prefix);
+    pair = certificate_issue(authority, names);
+    if (pair == NULL)
+        return setup_fail(s, SETUP_FAILED, "cannot issue a certificate for PostgreSQL");
+    rv = store(s, SERVER_KEY, member_text(pair, "key"), 0600);
+    if (rv == 0)
+        rv = store(s, SERVER_CERT, member_text(pair, "cert"), 0644);
+    json_decref(pair);
+    merge(document, json_pack("{s:{s:{s:s, s:o, s:o}}}", "postgresql", "parameters", "ssl", "on", "ssl_cert_file",
+                              beside_file(s, SERVER_CERT), "ssl_key_file", beside_file(s, SERVER_KEY)));
+    return rv;
+}
+
+static int write_authority(struct setup *s, const json_t *authority, json_t *document)
+{
+    json_t *role, *roles = json_object_get(json_object_get(document, "postgresql"), "authentication");
+    int rv = store(s, CLUSTER_CA_KEY, member_text(authority, "ca_key"), 0600);
+    const char *name;
+
+    json_object_foreach(roles, name, role)
+    {
+        json_object_set_new(role, "sslrootcert", beside_file(s, CLUSTER_CA_CERT));
+    }
+    return rv == 0 ? store(s, CLUSTER_CA_CERT, member_text(authority, "ca_cert"), 0644) : rv;
+}
+
+static bool file_missing(const json_t *parameters, const char *name)
+{
+    const char *path = member_text(parameters, name);
+
+    return path[0] == '/' && access(path, F_OK) != 0;
+}
+
+/* Without an authority the cluster uses the operator's own certificates, which this host may not have yet. */
+static int write_tls(struct setup *s, const json_t *authority, json_t *document)
+{
+    static const char *const others[] = {"ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file"};
+    const json_t *parameters = json_object_get(json_object_get(document, "postgresql"), "parameters");
+    int rv;
+
+    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
+        if (file_missing(parameters, others[i]))
+            setup_warn(s, "PostgreSQL cannot start until you copy %s (%s) to this host",
+                       member_text(parameters, others[i]), others[i]);
+    }
+    if (authority != NULL) {
+        rv = write_authority(s, authority, document);
+        return rv == 0 ? write_certificate(s, authority, document) : rv;
+    }
+    if (!file_missing(parameters, "ssl_cert_file"))
+        return 0;
+    setup_warn(s, "%s does not exist here, so PostgreSQL gets a self-signed certificate; name your own in %s",
+               member_text(parameters, "ssl_cert_file"), s->file);
+    return write_certificate(s, NULL, document);
+}
+
+/* ---- the file ---- */
+
+static int write_draft(struct setup *s, const json_t *document, const char *path)
+{
+    static char *const no_variables[] = {NULL};
+    struct config_report report;
+    struct config *config = NULL;
+    struct buf text;
+    int rv = 0, error;
+
+    buf_init(&text, 4 << 20);
+    render(s, document, &text);
+    error = text.failed ? EFBIG : file_store(s, path, buf_cstr(&text), 0600);
+    buf_close(&text);
+    if (error != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    if (config_load(path, no_variables, s->witness ? CONFIG_WITNESS : CONFIG_RUN, &config, &report) != 0)
+        rv = setup_fail(s, SETUP_FAILED, "the configuration would be invalid:\n%s", buf_cstr(&report.errors));
+    else if (!account_can(s, "-r", path))
+        rv = setup_fail(s, SETUP_FAILED, "the user %s cannot read files in %s", s->user, s->directory);
+    config_free(config);
+    config_report_close(&report);
+    return rv;
+}
+
+static int make_directory(struct setup *s, const char *path)
+{
+    int rv = directory_make(s, path, true);
+
+    if (rv == 0 && !account_can(s, "-w", path))
+        rv = setup_fail(s, SETUP_FAILED, "the user %s cannot write to %s; check the directories above it", s->user,
+                        path);
+    return rv;
+}
+
+static int stop_existing(struct setup *s)
+{
+    const struct debian_cluster *cluster = &s->to_stop;
+    int rv = 0;
+
+    if (cluster->automatic)
+        rv = debian_set_start(s, cluster, "manual");
+    if (rv == 0 && cluster->running)
+        rv = debian_control(s, cluster, "stop");
+    if (rv == 0 && cluster->major != 0)
+        setup_say(s, "Debian's cluster %u/%s is stopped and no longer starts at boot. Its data is still in %s.",
+                  cluster->major, cluster->name, cluster->data_dir);
+    return rv;
+}
+
+static int write_all(struct setup *s, const json_t *authority, json_t *document, const char *draft)
+{
+    char raft_dir[SETUP_PATH_LEN];
+    int rv, error;
+
+    if ((rv = setup_check_raft_dir(s, member_text(document, "scope"), raft_dir)) != 0 ||
+        (rv = make_directory(s, raft_dir)) != 0)
+        return rv;
+    if (!s->witness && ((rv = make_directory(s, s->data_dir)) != 0 || (rv = write_tls(s, authority, document)) != 0))
+        return rv;
+    if ((rv = write_draft(s, document, draft)) != 0 || (rv = stop_existing(s)) != 0)
+        return rv;
+    error = file_commit(draft, s->file);
+    return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", s->file, strerror(error));
+}
+
+int setup_write(struct setup *s, const json_t *description)
+{
+    char draft[PATH_MAX];
+    json_t *document;
+    int rv;
+
+    if (!json_is_object(json_object_get(description, "config")))
+        return setup_fail(s, SETUP_FAILED, "the description of the cluster has no settings");
+    rv = setup_lock(s);
+    if (rv != 0)
+        return rv;
+    document = json_deep_copy(json_object_get(description, "config"));
+    add_host(s, document);
+    if (s->own != NULL)
+        (void)dynconf_merge(document, s->own);
+    snprintf(draft, sizeof(draft), "%s.new", s->file);
+    rv = write_all(s, json_object_get(description, "tls"), document, draft);
+    json_decref(document);
+    if (rv != 0) {
+        (void)unlink(draft);
+        return rv;
+    }
+    s->changed = true;
+    setup_say(s, "Wrote %s.", s->file);
+    return setup_load(s);
+}

@@ -229,6 +229,8 @@ static void node_dcs_changed(void *ctx, unsigned what)
 {
     struct node *n = ctx;
 
+    if (n->pg != NULL && !n->closing && (what & STATE_MEMBERS) != 0)
+        pg_members_changed(n->pg, dcs_state(n->dcs));
     if (n->agent != NULL)
         agent_dcs_changed(n->agent, what);
 }
@@ -646,6 +648,8 @@ static int node_open(struct node *n, char *errmsg)
     rv = c->witness ? 0 : pg_new(&pg_cfg, &pg_hooks, &n->pg, errmsg);
     if (rv != 0)
         return rv;
+    if (n->pg != NULL)
+        pg_members_changed(n->pg, dcs_state(n->dcs));
     n->watchdog = watchdog_new(&c->watchdog, &n->clock, n->log, n->trace, NULL);
     if (n->watchdog == NULL) {
         errmsg_set(errmsg, "out of memory");

@@ -352,6 +352,9 @@ int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg 
 bool pg_hide_environment(void);
 /* New local configuration (reload); borrowed until the next. */
 void pg_reconfigure(struct pg *pg, const struct config *config);
+/* Rewrites the rules of pg_hba.conf that stand for the members (member_rules.h), if their hosts have changed. */
+struct state;
+void pg_members_changed(struct pg *pg, const struct state *state);
 void pg_port(struct pg *pg, struct port_postgres *ret);
 /* Close connections and handles; PostgreSQL itself is left as it is. cb when everything is closed. */
 void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx);

@@ -26,6 +26,7 @@ target_sources(core PRIVATE
   postgres/status/server_log.c
   postgres/wal/waldump.c
   postgres/conf/conninfo.c
+  postgres/conf/member_rules.c
   postgres/conf/pgconf.c
   postgres/conf/conf_messages.c
   postgres/conf/fallback_plan.c

@@ -56,6 +56,11 @@ add_library(cli STATIC
   setup/certificate.c
   setup/write.c
   setup/service.c
+  setup/init.c
+  setup/defaults.c
+  setup/adopt.c
+  setup/existing.c
+  setup/rules.c
   generate.c
   generate_running.c)
 # Most verbs are clients of the REST API; those for a broken cluster work on the Raft directory itself.

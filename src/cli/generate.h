@@ -21,4 +21,8 @@ int generate_file(const char *path, const char *text);
 /* "10.0.0.1": first address of this host that others can reach. */
 void generate_address(char *ret, size_t len);
 
+/* Of an existing server's parameters (generate_running.c): pgquorum sets it itself; it belongs in the local file. */
+bool generate_omits(const char *parameter);
+bool generate_keeps_local(const char *parameter);
+
 #endif

@@ -27,6 +27,16 @@ static bool listed(const char *name, const char *const *list, size_t n)
 
 #define LISTED(name, list) listed(name, list, sizeof(list) / sizeof((list)[0]))
 
+bool generate_omits(const char *parameter)
+{
+    return LISTED(parameter, own_parameters) || strncmp(parameter, "recovery_target", 15) == 0;
+}
+
+bool generate_keeps_local(const char *parameter)
+{
+    return LISTED(parameter, local_parameters);
+}
+
 /* One value of the server; "" when there is none. */
 static void value_get(PGconn *conn, const char *sql, const char *parameter, char *ret, size_t len)
 {
@@ -50,9 +60,9 @@ static void parameters_read(PGconn *conn, json_t *dynamic, json_t *local)
     for (int i = 0; i < PQntuples(result); i++) {
         const char *name = PQgetvalue(result, i, 0), *value = PQgetvalue(result, i, 1);
 
-        if (LISTED(name, own_parameters) || value[0] == '\0' || strncmp(name, "recovery_target", 15) == 0)
+        if (generate_omits(name) || value[0] == '\0')
             continue;
-        json_object_set_new(LISTED(name, local_parameters) ? local : dynamic, name, json_string(value));
+        json_object_set_new(generate_keeps_local(name) ? local : dynamic, name, json_string(value));
     }
     PQclear(result);
 }

@@ -213,6 +213,7 @@ int remove_verb(struct cli *cli);
 int leave_verb(struct cli *cli);
 int recover_verb(struct cli *cli);
 int raft_verb(struct cli *cli);
+int init_verb(struct cli *cli);
 int join_verb(struct cli *cli);
 int replace_verb(struct cli *cli);
 int readdress_verb(struct cli *cli);

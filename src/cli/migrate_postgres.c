@@ -15,7 +15,7 @@ enum { OLDEST_VERSION = 120000 };
 
 /* ---- connections ---- */
 
-static PGconn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port)
+PGconn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port)
 {
     char port_text[PORT_LEN];
     const char *const pairs[][2] = {
@@ -35,7 +35,7 @@ static PGconn *connect_as(const struct config *config, const struct config_role 
         {"gssencmode", role->gssencmode},
         {"channel_binding", role->channel_binding},
         {"krbsrvname", config->postgresql.krbsrvname},
-        {"application_name", "pgquorum migrate"},
+        {"application_name", "pgquorum check"},
         {"connect_timeout", "5"},
         {"options", "-c statement_timeout=5000 -c search_path=pg_catalog"},
     };

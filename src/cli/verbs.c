@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "setup/options.h"
 
 /* The one table of verbs: the help, the manual page, the completion of the shell and the parsing of arguments come
  * from it. */
@@ -16,6 +17,15 @@ static const struct cli_option list_options[] = {
     FORMAT_OPTION,
     WATCH_OPTIONS,
     GROUP_OPTION,
+    OPTIONS_END,
+};
+static const struct cli_option init_options[] = {
+    {0, "adopt", "DATADIR", "Make this existing PostgreSQL the first member, with its data"},
+    {0, "scope", "NAME", "The cluster's name; default main"},
+    {0, "vip", "ADDRESS/PREFIX", "A virtual IP that follows the primary"},
+    {0, "allow", "NETWORK", "Also admit clients from there, such as 10.1.0.0/16. May be repeated"},
+    {0, "locale", "LOCALE", "The locale of a new database; default C.UTF-8"},
+    SETUP_OPTIONS,
     OPTIONS_END,
 };
 static const struct cli_option topology_options[] = {WATCH_OPTIONS, GROUP_OPTION, OPTIONS_END};
@@ -175,6 +185,8 @@ static const struct cli_option raft_options[] = {
 
 /* name, summary, usage, example, function, options */
 static const struct cli_verb verbs[] = {
+    {"init", "Start a cluster on this host, with a new or an existing database", "[OPTIONS]",
+     "init --adopt /var/lib/postgresql/15/main", init_verb, init_options},
     {"run", "Run the agent of this node", "CONFIG_FILE", "run /etc/pgquorum/pgquorum.yml", NULL, NULL},
     {"witness", "Run a voter without PostgreSQL", "CONFIG_FILE", "witness /etc/pgquorum/pgquorum.yml", NULL, NULL},
     {"list", "List the members of a cluster", "[OPTIONS] [CLUSTER_NAMES]...", "list -W", list_verb, list_options},

@@ -364,6 +364,7 @@ void monitor_close(struct pg *pg);
 /* ---- settings.c ---- */
 
 struct settings {
+    json_t *member_hosts; /* member_rules.h */
     bool running;       /* a background job is on its way */
     bool again;         /* wants changed meanwhile */
     char service[PG_PATH_LEN + 32]; /* settings_service() */
@@ -388,6 +389,7 @@ void settings_conf_path(const struct pg *pg, char ret[PG_PATH_LEN]);
 void settings_include(const struct pg *pg, char ret[PG_PATH_LEN]);
 /* The lines of "pg_hba" or "pg_ident" for a role; NULL none. */
 const json_t *settings_access_list(const struct pg *pg, const char *setting, const char *role);
+void settings_access_text(const struct pg *pg, const json_t *list, struct buf *out);
 /* The running server has the newest settings, and has been asked about them. */
 bool settings_loaded(const struct pg *pg);
 /* "--config-file=..." for the server program. */

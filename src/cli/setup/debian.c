@@ -16,9 +16,9 @@ static long number_of(const json_t *value)
 static struct debian_cluster cluster_of(const json_t *entry)
 {
     struct debian_cluster cluster = {.major = (unsigned)number_of(json_object_get(entry, "version")),
-                                     .port = (int)number_of(json_object_get(entry, "port")),
-                                     .automatic = strcmp(member_text(entry, "start"), "auto") == 0};
+                                     .port = (int)number_of(json_object_get(entry, "port"))};
 
+    snprintf(cluster.start, sizeof(cluster.start), "%s", member_text(entry, "start"));
     snprintf(cluster.name, sizeof(cluster.name), "%s", member_text(entry, "cluster"));
     snprintf(cluster.config_dir, sizeof(cluster.config_dir), "%s", member_text(entry, "configdir"));
     snprintf(cluster.data_dir, sizeof(cluster.data_dir), "%s", member_text(entry, "pgdata"));
@@ -41,7 +41,7 @@ bool debian_find(const struct setup *s, int port, struct debian_cluster *ret)
     json_array_foreach(list, i, entry)
     {
         struct debian_cluster cluster = cluster_of(entry);
-        bool has_port = cluster.port == port && (cluster.running || cluster.automatic);
+        bool has_port = cluster.port == port && (cluster.running || strcmp(cluster.start, "auto") == 0);
         bool own = same_directory(s->data_dir, cluster.data_dir);
 
         if (ret->major == 0 && (port == 0 ? own : has_port && !own))

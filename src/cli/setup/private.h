@@ -8,12 +8,16 @@
 /* The first line of a file that `init` or `join` wrote, by which a repeated command recognises it. */
 #define SETUP_SIGNATURE "# Written by `pgquorum %s`.\n"
 
+enum { DEFAULT_PORT = 5432 };
+
 /* ---- setup.c ---- */
 
 /* Makes s->file the configuration of the command line client. */
 int setup_load(struct setup *s);
 /* The account that runs the agent. */
 int setup_use_account(struct setup *s, uid_t uid);
+/* In a repeated run: the value of the flag must be the one in the file, where NULL is none. */
+int setup_check_flag(struct setup *s, const char *flag, const char *given, const char *stored);
 /* An absolute path without a trailing slash; `ret` stays as it is if the flag is absent. */
 int setup_path_flag(struct setup *s, const char *flag, char ret[SETUP_PATH_LEN]);
 
@@ -36,6 +40,8 @@ struct program {
 bool program_run(const struct setup *s, const struct program *program, struct buf *output);
 /* The same; a failure is recorded with the program's output. */
 int program_require(struct setup *s, const struct program *program);
+/* test(1), such as "-w", as the agent's user. */
+bool account_can(const struct setup *s, const char *test, const char *path);
 bool systemd_runs(void);
 
 /* ---- files.c ---- */

@@ -100,3 +100,13 @@ int program_require(struct setup *s, const struct program *program)
     buf_close(&output);
     return rv;
 }
+
+bool account_can(const struct setup *s, const char *test, const char *path)
+{
+    const char *const argv[] = {"test", test, path, NULL};
+    struct buf output;
+    bool can = program_run(s, &(struct program){.argv = argv, .as_account = true}, &output);
+
+    buf_close(&output);
+    return can;
+}

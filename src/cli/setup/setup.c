@@ -9,8 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { DEFAULT_PORT = 5432,
-       DEFAULT_RAFT_PORT = 7008,
+enum { DEFAULT_RAFT_PORT = 7008,
        DEFAULT_TIMEOUT_S = 120,
        TIMEOUT_MAX_S = 7 * 86400,
        PORT_MAX = 65535,
@@ -145,16 +144,22 @@ int setup_load(struct setup *s)
     return rv == 0 ? 0 : setup_fail(s, SETUP_FAILED, "correct %s and repeat the command", s->file);
 }
 
+int setup_check_flag(struct setup *s, const char *flag, const char *given, const char *stored)
+{
+    if (stored != NULL && strcmp(given, stored) == 0)
+        return 0;
+    return setup_fail(s, SETUP_FAILED,
+                      "this host is already set up %s --%s%s%s; repeat the command without that flag, or edit %s",
+                      stored != NULL ? "with" : "without", flag, stored != NULL ? " " : "",
+                      stored != NULL ? stored : "", s->file);
+}
+
 static int resume_text(struct setup *s, const char *flag, const char *stored, char *value, size_t len)
 {
-    if (stored == NULL)
-        stored = "";
-    if (cli_text(s->cli, flag) != NULL && strcmp(value, stored) != 0)
-        return setup_fail(s, SETUP_FAILED,
-                          "this host is already set up with --%s %s; repeat the command without that flag, or edit %s",
-                          flag, stored[0] != '\0' ? stored : "unset", s->file);
-    snprintf(value, len, "%s", stored);
-    return 0;
+    int rv = cli_flag(s->cli, flag) ? setup_check_flag(s, flag, value, stored) : 0;
+
+    snprintf(value, len, "%s", stored != NULL ? stored : "");
+    return rv;
 }
 
 static int resume_port(struct setup *s, const char *flag, const char *address, int *port)

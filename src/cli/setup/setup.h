@@ -34,7 +34,8 @@ struct debian_cluster {
     unsigned major; /* 0: none */
     char name[NAME_LEN], config_dir[SETUP_PATH_LEN], data_dir[SETUP_PATH_LEN];
     int port;
-    bool running, automatic; /* automatic: it starts at boot */
+    char start[16]; /* its start.conf: "auto" starts it at boot */
+    bool running;
 };
 
 struct setup {

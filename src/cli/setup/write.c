@@ -60,16 +60,6 @@ static json_t *beside_file(const struct setup *s, const char *name)
     return json_sprintf("%s/%s", s->directory, name);
 }
 
-static bool account_can(const struct setup *s, const char *test, const char *path)
-{
-    const char *const argv[] = {"test", test, path, NULL};
-    struct buf output;
-    bool can = program_run(s, &(struct program){.argv = argv, .as_account = true}, &output);
-
-    buf_close(&output);
-    return can;
-}
-
 /* What the cluster's settings assume about the host on which they were made. */
 static void adapt_postgresql(const struct setup *s, json_t *section)
 {
@@ -246,7 +236,7 @@ static int stop_existing(struct setup *s)
     const struct debian_cluster *cluster = &s->to_stop;
     int rv = 0;
 
-    if (cluster->automatic)
+    if (strcmp(cluster->start, "auto") == 0)
         rv = debian_set_start(s, cluster, "manual");
     if (rv == 0 && cluster->running)
         rv = debian_control(s, cluster, "stop");

@@ -9,6 +9,7 @@
 #include "agent/postgres/pg_internal.h"
 
 #include "pgquorum/dynconf.h"
+#include "pgquorum/member_rules.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -331,6 +332,28 @@ const json_t *settings_access_list(const struct pg *pg, const char *setting, con
     return pg_setting(pg, pg_setting(pg, key) != NULL ? key : setting);
 }
 
+void settings_access_text(const struct pg *pg, const json_t *list, struct buf *out)
+{
+    json_t *rules = member_rules_expand(list, pg->settings.member_hosts);
+
+    pgconf_lines(rules, out);
+    out->failed |= rules == NULL;
+    json_decref(rules);
+}
+
+void pg_members_changed(struct pg *pg, const struct state *state)
+{
+    json_t *hosts = member_rules_hosts(state);
+
+    if (hosts == NULL || pg->closing || json_equal(hosts, pg->settings.member_hosts)) {
+        json_decref(hosts);
+        return;
+    }
+    json_decref(pg->settings.member_hosts);
+    pg->settings.member_hosts = hosts;
+    settings_apply(pg);
+}
+
 static void add_lines(struct pg *pg, struct files *files, const json_t *parameters,
                       const char *parameter, const char *role, const char *setting, const char *file)
 {
@@ -350,7 +373,8 @@ static void add_lines(struct pg *pg, struct files *files, const json_t *paramete
         buf_close(&text);
         return;
     }
-    pgconf_lines(list, &text);
+    settings_access_text(pg, list, &text);
+    files->failed |= text.failed;
     if (!conf_check_keeps(pg, files, setting))
         files_add(files, FILE_ACCESS, path, setting, buf_cstr(&text), 0600, false);
     buf_close(&text);
@@ -749,5 +773,7 @@ void settings_close(struct pg *pg)
     sql_free(pg->settings.sql);
     pg->settings.sql = NULL;
     json_decref(pg->settings.held);
+    json_decref(pg->settings.member_hosts);
+    pg->settings.member_hosts = NULL;
     uv_close((uv_handle_t *)&pg->settings.timer, pg_handle_closed);
 }

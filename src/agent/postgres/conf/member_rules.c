@@ -1,0 +1,89 @@
+#include "pgquorum/member_rules.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <string.h>
+
+#define NAME_BYTES "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
+
+/* As pg_hba.conf has it, from "postgres://HOST:PORT/DATABASE". NULL unless it names exactly one host. */
+static json_t *host_of(const char *url)
+{
+    const char *at = strstr(url, "://");
+    struct in6_addr address;
+    char host[ADDR_LEN];
+
+    if (at == NULL)
+        return NULL;
+    at += strlen("://");
+    if (*at == '[')
+        snprintf(host, sizeof(host), "%.*s", (int)strcspn(at + 1, "]"), at + 1);
+    else
+        snprintf(host, sizeof(host), "%.*s", (int)strcspn(at, ":/"), at);
+    if (inet_pton(AF_INET, host, &address) == 1)
+        return json_sprintf("%s/32", host);
+    if (inet_pton(AF_INET6, host, &address) == 1)
+        return json_sprintf("%s/128", host);
+    /* Quotes keep a name such as `all` from being a keyword; a leading dot would match a whole domain. */
+    if (host[0] == '\0' || host[0] == '.' || host[strspn(host, NAME_BYTES)] != '\0' ||
+        host[strspn(host, "0123456789.")] == '\0')
+        return NULL;
+    return json_sprintf("\"%s\"", host);
+}
+
+json_t *member_rules_hosts(const struct state *state)
+{
+    json_t *hosts = json_array();
+
+    for (unsigned i = 0; i < state->members_nr; i++) {
+        json_t *host = host_of(state->members[i].conn_url);
+        bool wanted = host != NULL;
+
+        for (size_t k = 0; wanted && k < json_array_size(hosts); k++)
+            wanted = !json_equal(host, json_array_get(hosts, k));
+        if (wanted)
+            json_array_append(hosts, host);
+        json_decref(host);
+    }
+    return hosts;
+}
+
+/* The word, outside quotes and comments and between blanks; NULL if the rule lacks it. */
+static const char *find_word(const char *rule)
+{
+    bool quoted = false;
+
+    for (const char *at = rule; *at != '\0' && (quoted || *at != '#'); at++) {
+        quoted ^= *at == '"';
+        if (!quoted && (*at == ' ' || *at == '\t') && strncmp(at + 1, MEMBERS_WORD, strlen(MEMBERS_WORD)) == 0 &&
+            strspn(at + 1 + strlen(MEMBERS_WORD), " \t") > 0)
+            return at + 1;
+    }
+    return NULL;
+}
+
+json_t *member_rules_expand(const json_t *rules, const json_t *hosts)
+{
+    json_t *expanded = json_array(), *rule, *host;
+    size_t i, k;
+    int rv = 0;
+
+    json_array_foreach(rules, i, rule)
+    {
+        const char *text = json_string_value(rule), *word = text != NULL ? find_word(text) : NULL;
+
+        if (word == NULL) {
+            rv |= json_array_append(expanded, rule);
+            continue;
+        }
+        json_array_foreach(hosts, k, host)
+        {
+            rv |= json_array_append_new(expanded, json_sprintf("%.*s%s%s", (int)(word - text), text,
+                                                               json_string_value(host), word + strlen(MEMBERS_WORD)));
+        }
+    }
+    if (rv == 0)
+        return expanded;
+    json_decref(expanded);
+    return NULL;
+}

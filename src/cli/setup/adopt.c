@@ -1,0 +1,378 @@
+/* init --adopt: an existing server's settings and access rules become those of the cluster. A base backup does not
+ * copy Debian's /etc/postgresql, so they have to be in pgquorum's configuration to reach the other members. */
+
+#include "init.h"
+
+#include "cli/generate.h"
+#include "pgquorum/dynconf.h"
+#include "pgquorum/member_rules.h"
+#include "pgquorum/pgconf.h"
+#include "rules.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define BACKUP_SUFFIX ".before-pgquorum"
+
+enum { SHARED_RULES_MAX = CONFIG_LEN_MAX / 4 };
+
+struct adoption {
+    struct setup *s;
+    struct existing server;
+    char config_dir[SETUP_PATH_LEN], base_name[SETUP_PATH_LEN];
+    json_t *hba, *ident;
+    json_t *facts, *settings; /* settings: what files and command line give, by name */
+    json_t *description;
+    json_t *local, *dynamic; /* its two `postgresql` sections */
+};
+
+/* ---- before the server is stopped ---- */
+
+static int check_layout(struct adoption *a)
+{
+    static const char *const relocations[] = {"hba_file", "ident_file"};
+    const char *file = a->server.config_file, *name = strrchr(file, '/'), *suffix = strrchr(file, '.');
+    char base_file[PATH_MAX];
+
+    if (name == NULL || suffix == NULL || strcmp(suffix, ".conf") != 0)
+        return setup_fail(a->s, SETUP_FAILED, "the name of %s must end in .conf", file);
+    snprintf(a->config_dir, sizeof(a->config_dir), "%.*s", (int)(name - file), file);
+    snprintf(a->base_name, sizeof(a->base_name), "%.*s", (int)(suffix - name - 1), name + 1);
+    snprintf(base_file, sizeof(base_file), "%s/%s.base.conf", a->config_dir, a->base_name);
+    if (access(base_file, F_OK) == 0)
+        return setup_fail(a->s, SETUP_FAILED, "pgquorum keeps %s as %s, but that file exists; rename it", file,
+                          base_file);
+    if (!account_can(a->s, "-w", a->config_dir))
+        return setup_fail(a->s, SETUP_FAILED, "the user %s must be able to write to %s", a->s->user, a->config_dir);
+    for (size_t i = 0; i < sizeof(relocations) / sizeof(relocations[0]); i++) {
+        if (existing_pins(a->s, relocations[i]))
+            return setup_fail(a->s, SETUP_FAILED, "ALTER SYSTEM has set %s; move that setting to %s", relocations[i],
+                              file);
+    }
+    return 0;
+}
+
+static int read_rules(struct adoption *a)
+{
+    char errmsg[ERRMSG_LEN];
+
+    a->hba = rules_read(a->server.hba_file, a->s->major, errmsg);
+    if (a->hba != NULL && access(a->server.ident_file, F_OK) != 0 && errno == ENOENT)
+        a->ident = json_array();
+    else if (a->hba != NULL)
+        a->ident = rules_read(a->server.ident_file, a->s->major, errmsg);
+    return a->ident != NULL ? 0 : setup_fail(a->s, SETUP_FAILED, "%s", errmsg);
+}
+
+static int prepare(struct adoption *a)
+{
+    struct setup *s = a->s;
+    char situation[2 * CLI_TEXT_LEN], raft_dir[SETUP_PATH_LEN];
+    int rv;
+
+    if ((rv = existing_inspect(s, &a->server)) != 0 || (rv = check_layout(a)) != 0 || (rv = read_rules(a)) != 0 ||
+        (rv = init_choose_address(s)) != 0 || (rv = setup_check_raft_dir(s, defaults_scope(s), raft_dir)) != 0)
+        return rv;
+    if (cli_text(s->cli, "port") == NULL)
+        s->port = a->server.port;
+    rv = setup_check_ports(s, a->server.pid != 0 && s->port == a->server.port);
+    if (rv != 0 || a->server.pid == 0)
+        return rv;
+    snprintf(situation, sizeof(situation),
+             "PostgreSQL is running on %s. Adopting it needs one restart, which disconnects its clients.", s->data_dir);
+    return setup_consent(s, situation, "Restart it now?",
+                         "  --stop-existing\n      to stop it now, so that pgquorum can start it");
+}
+
+/* ---- settings ---- */
+
+static const char *setting(const struct adoption *a, const char *name, const char *fallback)
+{
+    const json_t *value = json_object_get(json_object_get(a->facts, "system"), name);
+
+    if (value == NULL || json_object_get(json_object_get(a->facts, "command_line"), name) != NULL)
+        value = json_object_get(a->settings, name);
+    return json_is_string(value) ? json_string_value(value) : fallback;
+}
+
+static bool setting_is_on(const struct adoption *a, const char *name)
+{
+    json_t *value = json_string(setting(a, name, "off"));
+    bool on = false;
+
+    (void)value_parse_bool(value, &on);
+    json_decref(value);
+    return on;
+}
+
+/* Anyone who reaches the REST API can read the dynamic configuration. */
+static bool may_be_secret(const char *name)
+{
+    return strchr(name, '.') != NULL || strncmp(name, "ssl", strlen("ssl")) == 0;
+}
+
+static void copy_parameters(struct adoption *a)
+{
+    json_t *local = section_at(a->local, "parameters"), *dynamic = section_at(a->dynamic, "parameters"), *value;
+    const char *name;
+
+    json_object_foreach(a->settings, name, value)
+    {
+        if (!generate_omits(name))
+            json_object_set(generate_keeps_local(name) || may_be_secret(name) ? local : dynamic, name, value);
+    }
+    /* The agent passes these on the command line, which wins over ALTER SYSTEM. */
+    json_object_foreach(json_object_get(a->facts, "system"), name, value)
+    {
+        if (pgconf_is_controlled(name) && !generate_omits(name))
+            json_object_set_new(dynamic, name, json_string(setting(a, name, "")));
+    }
+    json_object_del(local, "config_file");
+    json_object_del(local, "hba_file");
+    json_object_del(local, "ident_file");
+    json_object_del(dynamic, "unix_socket_directories");
+    if (json_object_get(dynamic, "stats_temp_directory") != NULL) /* only pg_ctlcluster creates Debian's */
+        json_object_set_new(dynamic, "stats_temp_directory", json_string("pg_stat_tmp"));
+}
+
+static void enable_replication(struct adoption *a)
+{
+    json_t *dynamic = section_at(a->dynamic, "parameters"), *refused = json_object(), *value;
+    struct pgconf_in in = {
+        .dynamic = a->dynamic, .major = a->s->major, .scope = "", .listen_addresses = "", .refused = refused};
+    json_t *used = pgconf_parameters(&in, NULL);
+    const char *name;
+
+    json_object_foreach(refused, name, value)
+    {
+        setup_warn(a->s, "%s changes from '%s' to '%s': %s", name, member_text(dynamic, name), member_text(used, name),
+                   json_string_value(value));
+        json_object_del(dynamic, name);
+    }
+    if (json_object_del(dynamic, "wal_log_hints") == 0 && !setting_is_on(a, "wal_log_hints"))
+        setup_warn(a->s, "wal_log_hints changes to on, for pg_rewind");
+    json_decref(used);
+    json_decref(refused);
+}
+
+static void keep_consumers(struct adoption *a)
+{
+    const char *slots = member_text(a->facts, "slots");
+
+    if (slots[0] != '\0')
+        setup_warn(a->s, "these replication slots are kept, but survive a failover only once you declare them: %s",
+                   slots);
+    else if (setting(a, "max_slot_wal_keep_size", NULL) == NULL)
+        defaults_bound_slots(a->s, section_at(a->dynamic, "parameters"));
+    if (setting(a, "synchronous_standby_names", "")[0] != '\0') {
+        json_object_del(section_at(a->description, "config.bootstrap.dcs"), "synchronous_mode");
+        setup_warn(a->s, "synchronous_standby_names is kept, so synchronous_mode stays off. Once the standbys are "
+                         "members, run: pgquorum edit-config -s synchronous_mode=quorum");
+    }
+}
+
+static json_t *listen_address(const struct adoption *a)
+{
+    const struct setup *s = a->s;
+    char hosts[ADDR_LEN] = ",", wanted[SETUP_HOST_LEN + 2];
+    const char *old = setting(a, "listen_addresses", "localhost");
+    size_t len = 1;
+
+    for (; *old != '\0' && len < sizeof(hosts) - 2 * SETUP_HOST_LEN; old++) {
+        if (*old != ' ' && *old != '"')
+            hosts[len++] = *old;
+    }
+    if (*old != '\0' || strpbrk(hosts, "*:") != NULL || strstr(hosts, ",0.0.0.0") != NULL ||
+        strchr(s->address, ':') != NULL || cli_text(s->cli, "vip") != NULL)
+        return json_sprintf("*:%d", s->port);
+    if (len > 1)
+        hosts[len++] = ',';
+    snprintf(wanted, sizeof(wanted), ",%s,", s->address);
+    if (strstr(hosts, wanted) != NULL)
+        return json_sprintf("%.*s:%d", (int)len - 2, hosts + 1, s->port);
+    return json_sprintf("%s%s:%d", hosts + 1, s->address, s->port);
+}
+
+static void describe_host(struct adoption *a)
+{
+    const char *sockets = setting(a, "unix_socket_directories", NULL), *database = member_text(a->facts, "database");
+    const char *external = member_text(a->facts, "external");
+    json_t *own;
+
+    a->s->own = json_object();
+    own = section_at(a->s->own, "postgresql");
+    json_object_set_new(own, "listen", listen_address(a));
+    if (sockets != NULL)
+        json_object_set_new(section_at(own, "parameters"), "unix_socket_directories", json_string(sockets));
+    if (strcmp(a->base_name, "postgresql") != 0)
+        json_object_set_new(own, "config_base_name", json_string(a->base_name));
+    if (strcmp(database, "postgres") != 0)
+        json_object_set_new(a->local, "database", json_string(database));
+    if (!same_directory(a->config_dir, a->s->data_dir)) {
+        json_object_set_new(own, "config_dir", json_string(a->config_dir));
+        return;
+    }
+    /* The standbys get a copy of the file, with the paths of this host in it. */
+    if (json_object_get(json_object_get(a->facts, "files"), "data_directory") != NULL)
+        json_object_set_new(section_at(a->local, "parameters"), "data_directory", json_string(a->s->data_dir));
+    if (external[0] != '\0')
+        setup_warn(a->s, "%s includes files that a base backup does not copy; put them on each new host first: %s",
+                   a->server.config_file, external);
+}
+
+/* ---- TLS and access ---- */
+
+/* Sets *ret_type to the connection type for pgquorum's own rules. */
+static int choose_tls(struct adoption *a, const char **ret_type)
+{
+    const char *cert = setting(a, "ssl_cert_file", "server.crt"), *name;
+    bool on = setting_is_on(a, "ssl"), own = on && strstr(cert, "ssl-cert-snakeoil") == NULL;
+    bool pinned = existing_pins(a->s, "ssl") || existing_pins(a->s, "ssl_cert_file") ||
+                  existing_pins(a->s, "ssl_key_file");
+    json_t *role;
+
+    *ret_type = on || !pinned ? "hostssl" : "host";
+    if (!own && !pinned)
+        return defaults_add_tls(a->s, a->description);
+    if (!on) {
+        setup_warn(a->s, "TLS stays off, because ALTER SYSTEM has set ssl or its files; replication is not encrypted");
+        return 0;
+    }
+    json_object_foreach(section_at(a->local, "authentication"), name, role)
+    {
+        json_object_set_new(role, "sslmode", json_string("require"));
+    }
+    if (cert[0] == '/')
+        setup_warn(a->s, "the server keeps its certificate; put %s and its key on each new host first", cert);
+    return 0;
+}
+
+static void store_rules(struct adoption *a, const char *key, json_t *rules)
+{
+    char *text = json_dumps(rules, JSON_COMPACT);
+    bool local = text == NULL || strlen(text) > SHARED_RULES_MAX || strstr(text, "ldapbindpasswd") != NULL ||
+                 strstr(text, "radiussecret") != NULL;
+
+    if (json_array_size(rules) > 0)
+        json_object_set(local ? a->local : a->dynamic, key, rules);
+    free(text);
+}
+
+static bool trusts_network(const char *rule)
+{
+    static const char *const loopback[] = {" 127.", " ::1/", " ::1 ", " localhost ", " samehost "};
+
+    for (size_t i = 0; i < sizeof(loopback) / sizeof(loopback[0]); i++) {
+        if (strstr(rule, loopback[i]) != NULL)
+            return false;
+    }
+    return strncmp(rule, "host", strlen("host")) == 0 && strstr(rule, " trust") != NULL;
+}
+
+/* pgquorum's own rules come first and name only its two roles, so no other login changes. */
+static void describe_access(struct adoption *a, const char *type)
+{
+    static const char *const hosts[] = {"samehost", MEMBERS_WORD};
+    json_t *rules = json_pack("[s]", "local all " ADOPTED_SUPERUSER " " INIT_METHOD), *rule;
+    size_t i;
+
+    for (i = 0; i < sizeof(hosts) / sizeof(hosts[0]); i++) {
+        json_array_append_new(rules, json_sprintf("%s all " ADOPTED_SUPERUSER " %s " INIT_METHOD, type, hosts[i]));
+        json_array_append_new(rules,
+                              json_sprintf("%s replication " ADOPTED_REPLICATOR " %s " INIT_METHOD, type, hosts[i]));
+    }
+    json_array_foreach(a->hba, i, rule)
+    {
+        if (trusts_network(json_string_value(rule)))
+            setup_warn(a->s, "every member listens on the network, where this rule asks for no password: %s",
+                       json_string_value(rule));
+    }
+    json_array_extend(rules, a->hba);
+    defaults_add_allowed(a->s, type, rules);
+    store_rules(a, "pg_hba", rules);
+    store_rules(a, "pg_ident", a->ident);
+    json_decref(rules);
+}
+
+static int describe(struct adoption *a)
+{
+    const char *type;
+    int rv;
+
+    a->description = defaults_description(a->s, ADOPTED_SUPERUSER, ADOPTED_REPLICATOR);
+    if (a->description == NULL)
+        return SETUP_FAILED;
+    a->local = section_at(a->description, "config.postgresql");
+    a->dynamic = section_at(a->description, "config.bootstrap.dcs.postgresql");
+    a->settings = json_object();
+    json_object_update(a->settings, json_object_get(a->facts, "files"));
+    json_object_update(a->settings, json_object_get(a->facts, "command_line"));
+    copy_parameters(a);
+    enable_replication(a);
+    keep_consumers(a);
+    describe_host(a);
+    rv = choose_tls(a, &type);
+    if (rv == 0)
+        describe_access(a, type);
+    return rv;
+}
+
+/* ---- with the server stopped ---- */
+
+/* The agent generates this file from now on. */
+static int back_up(struct adoption *a, const char *name)
+{
+    char path[PATH_MAX], copy[PATH_MAX];
+    struct buf text;
+    int error;
+
+    snprintf(path, sizeof(path), "%s/%s", a->config_dir, name);
+    snprintf(copy, sizeof(copy), "%s/%s" BACKUP_SUFFIX, a->config_dir, name);
+    error = file_load(path, &text) ? file_store(a->s, copy, buf_cstr(&text), 0600) : errno;
+    buf_close(&text);
+    if (error == 0 || error == ENOENT)
+        return 0;
+    return setup_fail(a->s, SETUP_FAILED, "cannot copy %s to %s: %s", path, copy, strerror(error));
+}
+
+static int take_over(struct adoption *a)
+{
+    struct setup *s = a->s;
+    int rv = existing_stop(s, &a->server);
+
+    if (rv != 0)
+        return rv;
+    a->facts = existing_facts(s, &a->server);
+    if (a->facts == NULL)
+        return SETUP_FAILED;
+    if ((rv = describe(a)) != 0 ||
+        (rv = existing_create_roles(s, &a->server, section_at(a->local, "authentication"))) != 0 ||
+        (rv = back_up(a, "pg_hba.conf")) != 0 || (rv = back_up(a, "pg_ident.conf")) != 0 ||
+        (rv = existing_disable(s, &a->server)) != 0 || (rv = setup_write(s, a->description)) != 0)
+        return rv;
+    existing_forget(s);
+    setup_say(s, "Added the roles " ADOPTED_SUPERUSER " and " ADOPTED_REPLICATOR ".");
+    setup_say(s, "The original files stay in %s, as %s.base.conf and *" BACKUP_SUFFIX ".", a->config_dir, a->base_name);
+    return 0;
+}
+
+int adopt(struct setup *s)
+{
+    struct adoption a = {.s = s};
+    int rv = prepare(&a);
+
+    if (rv == 0)
+        rv = setup_lock(s);
+    if (rv == 0 && (rv = take_over(&a)) != 0 && access(s->file, F_OK) != 0)
+        existing_restore(s, &a.server);
+    existing_close(&a.server);
+    json_decref(a.hba);
+    json_decref(a.ident);
+    json_decref(a.facts);
+    json_decref(a.settings);
+    json_decref(a.description);
+    return rv;
+}

@@ -1,0 +1,223 @@
+/* The settings and secrets of a cluster that `init` creates. */
+
+#include "init.h"
+
+#include "pgquorum/member_rules.h"
+#include "pgquorum/utf8.h"
+
+#include <arpa/inet.h>
+#include <langinfo.h>
+#include <libgen.h>
+#include <locale.h>
+#include <openssl/rand.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/statvfs.h>
+
+enum { SECRET_BYTES = 24,
+       SLOT_BOUND_SINCE = 13,
+       SLOT_SHARE = 4, /* of the free space */
+       SLOT_MIN_GB = 1,
+       SLOT_MAX_GB = 100,
+};
+
+json_t *section_at(json_t *document, const char *path)
+{
+    while (*path != '\0') {
+        size_t len = strcspn(path, ".");
+
+        if (json_object_getn(document, path, len) == NULL)
+            json_object_setn_new(document, path, len, json_object());
+        document = json_object_getn(document, path, len);
+        path += len + (path[len] == '.');
+    }
+    return document;
+}
+
+/* ---- flags ---- */
+
+/* The value of the next --allow from option *at on, NULL after the last. */
+static const char *next_allowed(const struct setup *s, unsigned *at)
+{
+    const struct cli_args *args = &s->cli->args;
+
+    while (*at < args->options_nr) {
+        const char *name = args->options[(*at)++].option->name;
+
+        if (name != NULL && strcmp(name, "allow") == 0)
+            return args->options[*at - 1].value;
+    }
+    return NULL;
+}
+
+static bool is_network(const char *text)
+{
+    size_t len = strcspn(text, "/"), digits = text[len] == '/' ? strspn(text + len + 1, "0123456789") : 0;
+    bool v6 = strchr(text, ':') != NULL;
+    char host[INET6_ADDRSTRLEN];
+    struct in6_addr address;
+
+    if (digits == 0 || text[len + 1 + digits] != '\0' || len >= sizeof(host))
+        return false;
+    snprintf(host, sizeof(host), "%.*s", (int)len, text);
+    return inet_pton(v6 ? AF_INET6 : AF_INET, host, &address) == 1 &&
+           strtoul(text + len + 1, NULL, 10) <= (v6 ? 128 : 32);
+}
+
+const char *defaults_scope(const struct setup *s)
+{
+    return cli_text(s->cli, "scope") != NULL ? cli_text(s->cli, "scope") : "main";
+}
+
+int defaults_check_flags(struct setup *s)
+{
+    const char *scope = defaults_scope(s), *vip = cli_text(s->cli, "vip"), *network;
+    struct vip_address parsed;
+    unsigned at = 0;
+
+    if (scope[0] == '\0' || !utf8_valid(scope) || !config_name_valid(scope))
+        return setup_fail(s, SETUP_USAGE, "--scope: expected 1 to %d bytes without slashes and control characters",
+                          NAME_LEN - 1);
+    if (vip != NULL && vip_address_parse(vip, &parsed) != NULL)
+        return setup_fail(s, SETUP_USAGE, "--vip: expected %s", vip_address_parse(vip, &parsed));
+    while ((network = next_allowed(s, &at)) != NULL) {
+        if (!is_network(network))
+            return setup_fail(s, SETUP_USAGE, "--allow: expected a network such as 10.1.0.0/16, not '%s'", network);
+    }
+    return 0;
+}
+
+static const char *chosen_locale(const struct setup *s)
+{
+    return cli_text(s->cli, "locale") != NULL ? cli_text(s->cli, "locale") : "C.UTF-8";
+}
+
+int defaults_check_locale(struct setup *s)
+{
+    const char *name = chosen_locale(s);
+    locale_t locale = name[0] != '\0' ? newlocale(LC_ALL_MASK, name, (locale_t)0) : (locale_t)0;
+    bool fits = locale != (locale_t)0 && (strcmp(nl_langinfo_l(CODESET, locale), "UTF-8") == 0 ||
+                                          strcmp(name, "C") == 0 || strcmp(name, "POSIX") == 0);
+
+    if (locale != (locale_t)0)
+        freelocale(locale);
+    if (fits)
+        return 0;
+    return setup_fail(s, SETUP_USAGE, "--locale: '%s' is not a UTF-8 locale of this host; `locale -a` lists them",
+                      name);
+}
+
+/* ---- parts ---- */
+
+static json_t *new_secret(void)
+{
+    unsigned char bytes[SECRET_BYTES];
+    char text[2 * SECRET_BYTES + 1];
+
+    if (RAND_bytes(bytes, sizeof(bytes)) != 1 ||
+        OPENSSL_buf2hexstr_ex(text, sizeof(text), NULL, bytes, sizeof(bytes), '\0') != 1)
+        return NULL;
+    return json_string(text);
+}
+
+static json_t *new_login(const char *username)
+{
+    return json_pack("{s:s, s:o}", "username", username, "password", new_secret());
+}
+
+json_t *defaults_description(struct setup *s, const char *superuser, const char *replicator)
+{
+    const char *vip = cli_text(s->cli, "vip");
+    json_t *config = json_pack("{s:s, s:{s:o}, s:{s:o}, s:{s:b, s:{s:o, s:o}}}", "scope", defaults_scope(s), "raft",
+                               "password", new_secret(), "restapi", "authentication", new_login("admin"), "postgresql",
+                               "use_unix_socket", true, "authentication", "superuser", new_login(superuser),
+                               "replication", new_login(replicator));
+
+    if (config == NULL) {
+        (void)setup_fail(s, SETUP_FAILED, "cannot generate passwords");
+        return NULL;
+    }
+    json_object_set_new(section_at(config, "bootstrap.dcs"), "synchronous_mode", json_string("quorum"));
+    json_object_set_new(section_at(config, "bootstrap.dcs.postgresql"), "use_pg_rewind", json_true());
+    if (vip != NULL)
+        json_object_set_new(section_at(config, "vip"), "address", json_string(vip));
+    return json_pack("{s:o}", "config", config);
+}
+
+int defaults_add_tls(struct setup *s, json_t *description)
+{
+    json_t *role, *roles = section_at(description, "config.postgresql.authentication");
+    const char *name;
+
+    if (json_object_set_new(description, "tls", certificate_authority(defaults_scope(s))) != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot create a certificate authority");
+    json_object_foreach(roles, name, role)
+    {
+        /* Only members have a certificate of this authority, and `readdress` needs no new one. */
+        json_object_set_new(role, "sslmode", json_string("verify-ca"));
+    }
+    return 0;
+}
+
+void defaults_add_allowed(const struct setup *s, const char *type, json_t *rules)
+{
+    const char *network;
+
+    for (unsigned at = 0; (network = next_allowed(s, &at)) != NULL;)
+        json_array_append_new(rules, json_sprintf("%s all all %s " INIT_METHOD, type, network));
+}
+
+void defaults_bound_slots(struct setup *s, json_t *parameters)
+{
+    char path[SETUP_PATH_LEN];
+    struct statvfs fs = {0};
+    uint64_t gb;
+
+    if (s->major < SLOT_BOUND_SINCE) {
+        setup_warn(s, "PostgreSQL %u cannot limit the WAL that replication slots keep; monitor the disk", s->major);
+        return;
+    }
+    snprintf(path, sizeof(path), "%s", s->data_dir);
+    for (char *at = path; statvfs(at, &fs) != 0 && strlen(at) > 1;)
+        at = dirname(at);
+    gb = ((uint64_t)fs.f_bavail * fs.f_frsize / SLOT_SHARE) >> 30;
+    gb = gb < SLOT_MIN_GB ? SLOT_MIN_GB : gb;
+    gb = gb > SLOT_MAX_GB ? SLOT_MAX_GB : gb;
+    json_object_set_new(parameters, "max_slot_wal_keep_size", json_sprintf("%uGB", (unsigned)gb));
+}
+
+/* ---- a new cluster ---- */
+
+static json_t *new_rules(const struct setup *s)
+{
+    json_t *rules = json_pack("[s, s, s, s, s, s, s, o]",
+                              "local all all peer",
+                              "local replication all peer",
+                              "host all all 127.0.0.1/32 " INIT_METHOD,
+                              "host all all ::1/128 " INIT_METHOD,
+                              "hostssl replication replicator samehost " INIT_METHOD,
+                              "hostssl replication replicator " MEMBERS_WORD " " INIT_METHOD,
+                              "hostssl all all " MEMBERS_WORD " " INIT_METHOD,
+                              json_sprintf("hostssl all all %s " INIT_METHOD, s->subnet));
+
+    defaults_add_allowed(s, "hostssl", rules);
+    return rules;
+}
+
+json_t *defaults_new_cluster(struct setup *s)
+{
+    json_t *description = defaults_description(s, "postgres", "replicator"), *parameters;
+
+    if (description == NULL || defaults_add_tls(s, description) != 0) {
+        json_decref(description);
+        return NULL;
+    }
+    json_object_set_new(section_at(description, "config.bootstrap"), "initdb",
+                        json_pack("[s, {s:s}, {s:s}, {s:s}]", "data-checksums", "encoding", "UTF8", "locale",
+                                  chosen_locale(s), "auth-host", INIT_METHOD));
+    json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "pg_hba", new_rules(s));
+    parameters = section_at(description, "config.bootstrap.dcs.postgresql.parameters");
+    json_object_set_new(parameters, "password_encryption", json_string(INIT_METHOD));
+    defaults_bound_slots(s, parameters);
+    return description;
+}

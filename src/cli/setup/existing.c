@@ -1,0 +1,371 @@
+/* The server that `init --adopt` takes over. Its settings are read and its roles created in single-user mode, which
+ * needs no password, admits no client, and ends by itself if this command is interrupted. */
+
+#include "init.h"
+
+#include <errno.h>
+#include <libpq-fe.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* In the directory of the configuration file while this command keeps the server stopped. It names the data directory,
+ * whose postmaster.opts then still counts. */
+#define STOPPED_MARKER "adopting"
+#define ROLE_COMMENT "Created by pgquorum init --adopt"
+#define RESULT_MARK "pgquorum-result:"
+
+enum { ARGS_MAX = 256,
+       QUOTED_MAX = 1500,
+};
+
+static const char *in_directory(const char *directory, const char *name, char ret[PATH_MAX])
+{
+    snprintf(ret, PATH_MAX, "%s/%s", directory, name);
+    return ret;
+}
+
+static bool data_has(const struct setup *s, const char *name)
+{
+    char path[PATH_MAX];
+
+    return access(in_directory(s->data_dir, name, path), F_OK) == 0;
+}
+
+/* `postgres FIRST [SECOND] OPTIONS... [LAST]` */
+static bool run_server(const struct setup *s, const struct existing *e, const char *const words[3], const char *input,
+                       struct buf *output)
+{
+    char program[PATH_MAX];
+    const char *argv[ARGS_MAX + 8] = {in_directory(s->bin_dir, "postgres", program), words[0], words[1]};
+    size_t n = 3, i;
+    json_t *option;
+
+    json_array_foreach(e->options, i, option)
+    {
+        argv[n++] = json_string_value(option);
+    }
+    argv[n] = words[2];
+    return program_run(s, &(struct program){.argv = argv, .input = input, .as_account = true, .patient = true}, output);
+}
+
+static const char *tail_of(struct buf *output)
+{
+    return buf_cstr(output) + (output->len > QUOTED_MAX && !output->failed ? output->len - QUOTED_MAX : 0);
+}
+
+/* ---- inspection ---- */
+
+static int check_directory(struct setup *s, unsigned *ret_major)
+{
+    static const char *const recovery_files[] = {"standby.signal", "recovery.signal", "backup_label"};
+    char path[PATH_MAX];
+    struct buf version;
+    struct stat st;
+    int error = file_load(in_directory(s->data_dir, "PG_VERSION", path), &version) ? 0 : errno;
+
+    *ret_major = (unsigned)strtoul(buf_cstr(&version), NULL, 10);
+    buf_close(&version);
+    if (error == EACCES)
+        return setup_fail(s, SETUP_FAILED, "cannot read %s; run this command as root", s->data_dir);
+    if (*ret_major == 0 || !data_has(s, "global/pg_control") || stat(s->data_dir, &st) != 0)
+        return setup_fail(s, SETUP_FAILED, "%s is not a PostgreSQL data directory; `SHOW data_directory` names it",
+                          s->data_dir);
+    for (size_t i = 0; i < sizeof(recovery_files) / sizeof(recovery_files[0]); i++) {
+        if (data_has(s, recovery_files[i]))
+            return setup_fail(s, SETUP_FAILED, "%s has %s, so it is a standby or a backup; only a primary is adopted",
+                              s->data_dir, recovery_files[i]);
+    }
+    if (data_has(s, "patroni.dynamic.json"))
+        return setup_fail(s, SETUP_FAILED,
+                          "%s has patroni.dynamic.json, so Patroni or pgquorum manages it. To move from Patroni, use "
+                          "`pgquorum migrate`. If nothing manages it any more, remove that file",
+                          s->data_dir);
+    if (st.st_uid == 0 || (geteuid() != 0 && st.st_uid != geteuid()))
+        return setup_fail(s, SETUP_FAILED, "%s must belong to the user that runs PostgreSQL, not to user ID %u",
+                          s->data_dir, (unsigned)st.st_uid);
+    return setup_use_account(s, st.st_uid);
+}
+
+static bool stopped_by_us(const struct setup *s)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    bool ours = file_load(in_directory(s->directory, STOPPED_MARKER, path), &text) &&
+                same_directory(buf_cstr(&text), s->data_dir);
+
+    buf_close(&text);
+    return ours;
+}
+
+/* postmaster.opts is the program's path and each argument in double quotes, without escapes. */
+static int read_options(struct setup *s, struct existing *e)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    bool ok = file_load(in_directory(s->data_dir, "postmaster.opts", path), &text);
+    const char *program = buf_cstr(&text), *at = strstr(program, " \""), *end;
+    const char *slash = memrchr(program, '/', at != NULL ? (size_t)(at - program) : strlen(program));
+
+    if (s->bin_dir[0] == '\0' && program[0] == '/')
+        snprintf(s->bin_dir, sizeof(s->bin_dir), "%.*s", (int)(slash - program), program);
+    for (; ok && at != NULL; at = end[1] == ' ' ? end + 1 : NULL) {
+        at += strlen(" \"");
+        end = strstr(at, "\" \"") != NULL ? strstr(at, "\" \"") : strrchr(at, '"');
+        if (end == NULL || json_array_append_new(e->options, json_stringn(at, (size_t)(end - at))) != 0) {
+            ok = false;
+            break;
+        }
+    }
+    buf_close(&text);
+    if (ok && json_array_size(e->options) <= ARGS_MAX)
+        return 0;
+    return setup_fail(s, SETUP_FAILED, "cannot read the server's command line from %s", path);
+}
+
+static void find_unit(struct existing *e)
+{
+    char path[PATH_MAX];
+    const char *name;
+    struct buf text;
+
+    snprintf(path, sizeof(path), "/proc/%d/cgroup", (int)e->pid);
+    if (file_load(path, &text) && (name = strstr(buf_cstr(&text), ".slice/postgres")) != NULL) {
+        name += strlen(".slice/");
+        snprintf(e->unit, sizeof(e->unit), "%.*s", (int)strcspn(name, "/\n"), name);
+    }
+    if (strstr(e->unit, ".service") == NULL)
+        e->unit[0] = '\0';
+    buf_close(&text);
+}
+
+static int read_parameter(struct setup *s, const struct existing *e, const char *name, char ret[SETUP_PATH_LEN])
+{
+    struct buf output;
+    bool ok = run_server(s, e, (const char *[]){"-C", name, NULL}, NULL, &output);
+    const char *text = buf_cstr(&output), *value = strrchr(text, '\n') != NULL ? strrchr(text, '\n') + 1 : text;
+    int rv = 0;
+
+    if (!ok)
+        rv = setup_fail(s, SETUP_FAILED,
+                        "PostgreSQL cannot read its configuration: %s\nIf the server is stopped and its files are "
+                        "elsewhere, start it and repeat this command",
+                        tail_of(&output));
+    else if (snprintf(ret, SETUP_PATH_LEN, "%s", value) >= SETUP_PATH_LEN)
+        rv = setup_fail(s, SETUP_FAILED, "%s is longer than %d bytes", name, SETUP_PATH_LEN - 1);
+    buf_close(&output);
+    return rv;
+}
+
+static int read_locations(struct setup *s, struct existing *e)
+{
+    char data_dir[SETUP_PATH_LEN], port[SETUP_PATH_LEN];
+    int rv;
+
+    if ((rv = read_parameter(s, e, "data_directory", data_dir)) != 0 ||
+        (rv = read_parameter(s, e, "config_file", e->config_file)) != 0 ||
+        (rv = read_parameter(s, e, "hba_file", e->hba_file)) != 0 ||
+        (rv = read_parameter(s, e, "ident_file", e->ident_file)) != 0 || (rv = read_parameter(s, e, "port", port)) != 0)
+        return rv;
+    e->port = (int)strtol(port, NULL, 10);
+    if (same_directory(data_dir, s->data_dir))
+        return 0;
+    return setup_fail(s, SETUP_FAILED, "%s sets data_directory to %s; correct it, or adopt that directory",
+                      e->config_file, data_dir);
+}
+
+int existing_inspect(struct setup *s, struct existing *e)
+{
+    unsigned major;
+    int rv;
+
+    *e = (struct existing){.options = json_array()};
+    rv = check_directory(s, &major);
+    if (rv != 0)
+        return rv;
+    e->pid = postmaster_of(s->data_dir);
+    if (debian_find(s, 0, &e->debian))
+        json_array_append_new(e->options, json_sprintf("--config-file=%s/postgresql.conf", e->debian.config_dir));
+    else if (e->pid != 0 && systemd_runs())
+        find_unit(e);
+    /* Of a server that someone else stopped, the last start may have been pg_upgrade's, with fsync off. */
+    if ((e->pid != 0 || stopped_by_us(s)) && (rv = read_options(s, e)) != 0)
+        return rv;
+    json_array_append_new(e->options, json_string("-D"));
+    json_array_append_new(e->options, json_string(s->data_dir));
+    rv = setup_find_postgres(s, major);
+    return rv == 0 ? read_locations(s, e) : rv;
+}
+
+void existing_close(struct existing *e)
+{
+    json_decref(e->options);
+}
+
+bool existing_pins(const struct setup *s, const char *name)
+{
+    char path[PATH_MAX], line[NAME_LEN];
+    struct buf text;
+    bool pinned;
+
+    snprintf(line, sizeof(line), "\n%s =", name);
+    pinned = file_load(in_directory(s->data_dir, "postgresql.auto.conf", path), &text) &&
+             strstr(buf_cstr(&text), line) != NULL;
+    buf_close(&text);
+    return pinned;
+}
+
+/* ---- stop and start ---- */
+
+static int systemctl(struct setup *s, const char *action, const struct existing *e)
+{
+    const char *const argv[] = {"systemctl", action, e->unit, NULL};
+
+    return program_require(s, &(struct program){.argv = argv, .patient = true});
+}
+
+static int control(struct setup *s, const struct existing *e, bool start)
+{
+    char program[PATH_MAX], log[PATH_MAX];
+    /* Only `restart` uses the arguments of the last start. */
+    const char *const argv[] = {in_directory(s->bin_dir, "pg_ctl", program), start ? "restart" : "stop", "-D",
+                                s->data_dir, "-m", "fast", "-w", "-t", "3000", "-l",
+                                in_directory(s->data_dir, "server.log", log), NULL};
+
+    if (e->debian.major != 0)
+        return debian_control(s, &e->debian, start ? "start" : "stop");
+    if (e->unit[0] != '\0')
+        return systemctl(s, start ? "start" : "stop", e);
+    return program_require(s, &(struct program){.argv = argv, .as_account = true, .patient = true});
+}
+
+int existing_stop(struct setup *s, const struct existing *e)
+{
+    char path[PATH_MAX];
+    int error;
+
+    if (e->pid == 0)
+        return 0;
+    error = file_store(s, in_directory(s->directory, STOPPED_MARKER, path), s->data_dir, 0600);
+    if (error != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    setup_say(s, "Stopping PostgreSQL.");
+    s->changed = true;
+    return control(s, e, false);
+}
+
+int existing_disable(struct setup *s, const struct existing *e)
+{
+    if (e->debian.major != 0)
+        return debian_set_start(s, &e->debian, "disabled");
+    if (e->unit[0] != '\0')
+        return systemctl(s, "disable", e);
+    setup_warn(s, "only pgquorum may start this server from now on; disable any service or script that starts it");
+    return 0;
+}
+
+void existing_restore(struct setup *s, const struct existing *e)
+{
+    struct debian_cluster now;
+
+    if (e->debian.major != 0 && debian_find(s, 0, &now) && strcmp(now.start, e->debian.start) != 0)
+        (void)debian_set_start(s, &e->debian, e->debian.start);
+    if (e->unit[0] != '\0')
+        (void)systemctl(s, "enable", e);
+    if (e->pid != 0 && postmaster_of(s->data_dir) == 0 && control(s, e, true) == 0) {
+        existing_forget(s);
+        setup_say(s, "PostgreSQL was not adopted, and runs again as before.");
+    }
+}
+
+void existing_forget(const struct setup *s)
+{
+    char path[PATH_MAX];
+
+    (void)unlink(in_directory(s->directory, STOPPED_MARKER, path));
+}
+
+/* ---- single-user mode: a line is a transaction ---- */
+
+static const char session[] = "SET default_transaction_read_only = off; SET role = none; SET statement_timeout = 0;"
+                              " SET log_statement = none; SET log_min_error_statement = panic;"
+                              " SET log_min_duration_statement = -1; SET search_path = pg_catalog\n";
+
+/* `sql` must print JSON behind RESULT_MARK. */
+static json_t *run_single(struct setup *s, const struct existing *e, const char *what, const char *sql)
+{
+    json_t *result = NULL;
+    struct buf input, output;
+    const char *mark;
+
+    buf_init(&input, 1 << 20);
+    buf_printf(&input, "%s%s\n", session, sql);
+    if (run_server(s, e, (const char *[]){"--single", "--exit_on_error=on", "template1"}, buf_cstr(&input), &output) &&
+        (mark = strstr(buf_cstr(&output), "= \"" RESULT_MARK)) != NULL)
+        result = json_loads(strchr(mark, ':') + 1, JSON_DISABLE_EOF_CHECK, NULL);
+    else
+        (void)setup_fail(s, SETUP_FAILED, "cannot %s: %s", what, tail_of(&output));
+    if (result == NULL && json_object_get(s->result, "error") == NULL)
+        (void)setup_fail(s, SETUP_FAILED, "cannot %s: a value is not UTF-8", what);
+    buf_close(&input);
+    buf_close(&output);
+    return result;
+}
+
+json_t *existing_facts(struct setup *s, const struct existing *e)
+{
+    return run_single(
+        s, e, "read the server's settings",
+        "WITH f AS (SELECT lower(name) AS name, setting, seqno, sourcefile,"
+        "  sourcefile LIKE '%/postgresql.auto.conf' AS altered FROM pg_file_settings WHERE name IS NOT NULL)"
+        " SELECT '" RESULT_MARK "' || json_build_object("
+        " 'files', (SELECT json_object_agg(name, setting ORDER BY seqno) FROM f WHERE NOT altered),"
+        " 'system', (SELECT json_object_agg(name, setting ORDER BY seqno) FROM f WHERE altered),"
+        " 'command_line', (SELECT json_object_agg(lower(name), current_setting(name)) FROM pg_settings"
+        "  WHERE source = 'command line' AND name <> 'exit_on_error'),"
+        " 'external', (SELECT string_agg(DISTINCT sourcefile, ', ') FROM f"
+        "  WHERE NOT starts_with(sourcefile, current_setting('data_directory') || '/')),"
+        " 'slots', (SELECT string_agg(slot_name, ', ') FROM pg_replication_slots),"
+        " 'database', (SELECT datname FROM pg_database WHERE datallowconn"
+        "  ORDER BY datname <> 'postgres', datistemplate, datname LIMIT 1))");
+}
+
+/* The names are ours and the verifier is base64, so nothing needs quoting. */
+static bool append_role(struct buf *sql, const json_t *role, const char *attribute)
+{
+    PGconn *unconnected = PQconnectStart("no=connection"); /* libpq wants an object for its error message */
+    const char *name = member_text(role, "username");
+    char *verifier = PQencryptPasswordConn(unconnected, member_text(role, "password"), name, INIT_METHOD);
+
+    if (verifier != NULL)
+        buf_printf(sql,
+                   "DO $$BEGIN IF to_regrole('%s') IS NULL THEN"
+                   " CREATE ROLE %s; COMMENT ON ROLE %s IS '" ROLE_COMMENT "';"
+                   " ELSIF shobj_description(to_regrole('%s'), 'pg_authid') IS DISTINCT FROM '" ROLE_COMMENT "' THEN"
+                   " RAISE 'the role %s exists already; rename it and repeat this command'; END IF; END$$;"
+                   " ALTER ROLE %s LOGIN %s PASSWORD '%s'; ",
+                   name, name, name, name, name, name, attribute, verifier);
+    PQfreemem(verifier);
+    PQfinish(unconnected);
+    return verifier != NULL;
+}
+
+int existing_create_roles(struct setup *s, const struct existing *e, const json_t *authentication)
+{
+    json_t *result = NULL;
+    struct buf sql;
+
+    buf_init(&sql, 1 << 16);
+    if (append_role(&sql, json_object_get(authentication, "superuser"), "SUPERUSER") &&
+        append_role(&sql, json_object_get(authentication, "replication"), "REPLICATION")) {
+        buf_printf(&sql, "\nSELECT '" RESULT_MARK "{}'");
+        result = run_single(s, e, "create pgquorum's roles", buf_cstr(&sql));
+    } else {
+        (void)setup_fail(s, SETUP_FAILED, "cannot hash a password");
+    }
+    buf_close(&sql);
+    json_decref(result);
+    return result != NULL ? 0 : SETUP_FAILED;
+}

@@ -1,0 +1,200 @@
+/* pgquorum init: the first member of a new cluster. */
+
+#include "init.h"
+
+#include "cli/migrate.h"
+#include "pgquorum/pgparse.h"
+#include "pgquorum/vip_address.h"
+
+#include <arpa/inet.h>
+#include <libpq-fe.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { TOLERANT_MEMBERS = 3 };
+
+/* ---- the first run ---- */
+
+int init_choose_address(struct setup *s)
+{
+    const char *text = cli_text(s->cli, "vip");
+    char shown[VIP_TEXT_LEN];
+    struct vip_address vip;
+    uint8_t own[sizeof(vip.bytes)] = {0};
+    int rv = setup_choose_address(s, NULL);
+
+    if (rv != 0 || text == NULL || vip_address_parse(text, &vip) != NULL)
+        return rv;
+    if (strcmp(vip_address_text(&vip, shown), s->address) == 0)
+        return setup_fail(s, SETUP_USAGE, "--vip: %s is this host's own address; choose an unused one", shown);
+    if (inet_pton((int)vip.family, s->address, own) != 1 || !vip_address_matches(&vip, own, vip.prefix))
+        setup_warn(s, "%s is outside this host's subnet %s; admit its clients with --allow, and see `pgquorum doctor`",
+                   text, s->subnet);
+    return 0;
+}
+
+static int create(struct setup *s)
+{
+    json_t *description;
+    int rv;
+
+    if ((rv = setup_find_postgres(s, 0)) != 0 || (rv = init_choose_address(s)) != 0 ||
+        (rv = defaults_check_locale(s)) != 0 || (rv = setup_check_host(s)) != 0)
+        return rv;
+    setup_say(s, "Creating the cluster %s on %s (%s), with PostgreSQL %u in %s.", defaults_scope(s), s->name,
+              s->address, s->major, s->data_dir);
+    description = defaults_new_cluster(s);
+    rv = description != NULL ? setup_write(s, description) : SETUP_FAILED;
+    json_decref(description);
+    return rv;
+}
+
+/* ---- a repeated run ---- */
+
+static int check_repeated(struct setup *s, const char *adopted)
+{
+    const struct config *config = s->cli->config;
+    const char *const stored[][2] = {{"scope", config->scope}, {"vip", config->vip.address}};
+
+    if (adopted[0] != '\0' && !same_directory(adopted, s->data_dir))
+        return setup_fail(s, SETUP_FAILED, "this host is already set up with the data directory %s, so %s was not "
+                                           "adopted",
+                          s->data_dir, adopted);
+    for (size_t i = 0; i < sizeof(stored) / sizeof(stored[0]); i++) {
+        const char *given = cli_text(s->cli, stored[i][0]);
+        int rv = given != NULL ? setup_check_flag(s, stored[i][0], given, stored[i][1]) : 0;
+
+        if (rv != 0)
+            return rv;
+    }
+    return 0;
+}
+
+/* ---- waiting ---- */
+
+static const json_t *running_leader(const json_t *cluster)
+{
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(json_object_get(cluster, "members"), i, member)
+    {
+        if (member_is_leader(member) && strcmp(member_text(member, "state"), "running") == 0)
+            return member;
+    }
+    return NULL;
+}
+
+/* The login with which the next member will clone. */
+static bool admits_standby(const struct setup *s, const json_t *leader, char progress[CLI_TEXT_LEN])
+{
+    const struct config *config = s->cli->config;
+    PGconn *conn = connect_as(config, &config->postgresql.replication, member_text(leader, "host"),
+                              (int)json_integer_value(json_object_get(leader, "port")));
+    const char *error = login_error(PQerrorMessage(conn));
+    bool ok = PQstatus(conn) == CONNECTION_OK;
+
+    if (!ok)
+        snprintf(progress, CLI_TEXT_LEN, "waiting for a replication login: %.*s", (int)strcspn(error, "\n"), error);
+    PQfinish(conn);
+    return ok;
+}
+
+static int check_writable(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
+{
+    json_t *node = setup_get(s, "/patroni"), *state = setup_get(s, "/state"), *cluster = setup_get(s, "/cluster");
+    const json_t *leader = running_leader(cluster);
+    size_t *members = ctx;
+    bool ready;
+
+    snprintf(progress, CLI_TEXT_LEN, "%s", member_text(json_object_get(node, "pgquorum"), "reason"));
+    ready = leader != NULL && json_is_true(json_object_get(cluster, "quorum")) &&
+            member_text(state, "initialize")[0] != '\0' && admits_standby(s, leader, progress);
+    *members = json_array_size(json_object_get(cluster, "members"));
+    json_decref(node);
+    json_decref(state);
+    json_decref(cluster);
+    return ready ? 0 : SETUP_WAITING;
+}
+
+/* ---- what to do next ---- */
+
+static void show_connection(struct setup *s)
+{
+    const struct config *config = s->cli->config;
+    const struct config_postgresql *pg = &config->postgresql;
+    const char *vip = config->vip.address, *ca = pg->replication.sslrootcert;
+    const char *host = vip != NULL ? vip : s->address;
+    bool v6 = strchr(host, ':') != NULL, own_roles = json_object_get(config->bootstrap, "initdb") != NULL;
+    json_t *uri = json_sprintf("postgresql://%s%.*s%s:%d/postgres%s", v6 ? "[" : "", (int)strcspn(host, "/"), host,
+                               v6 ? "]" : "", s->port, ca != NULL ? "?sslmode=require" : "");
+    char api[ADDR_LEN];
+
+    setup_endpoint(s, s->api_port, api);
+    json_object_set(s->result, "uri", uri);
+    json_object_set_new(s->result, "ca_file", ca != NULL ? json_string(ca) : json_null());
+    json_object_set_new(s->result, "dashboard", json_sprintf("http://%s/dashboard", api));
+    setup_say(s, "\nConnect:");
+    if (own_roles && pg->use_unix_socket && s->port == DEFAULT_PORT)
+        setup_say(s, "    here        sudo -u %s psql", s->user);
+    else if (own_roles && pg->use_unix_socket)
+        setup_say(s, "    here        sudo -u %s psql -p %d", s->user, s->port);
+    setup_say(s, "    clients     %s", json_string_value(uri));
+    if (vip == NULL)
+        setup_say(s, "                Once the others have joined, `pgquorum dsn -f uri` lists all hosts.");
+    if (own_roles)
+        setup_say(s, "    password    of %s: under `superuser` in %s", pg->superuser.username, s->file);
+    setup_say(s, "    dashboard   http://%s/dashboard", api);
+    json_decref(uri);
+}
+
+static int finish(struct setup *s)
+{
+    size_t members = 0;
+    int rv = setup_wait(s, check_writable, &members);
+
+    if (rv != 0)
+        return rv;
+    json_object_set_new(s->result, "members", json_integer((json_int_t)members));
+    setup_say(s, "The cluster %s accepts writes.", s->cli->config->scope);
+    show_connection(s);
+    if (members >= TOLERANT_MEMBERS)
+        return 0;
+    setup_say(s, "\nNo failure is tolerated until the cluster has three members.");
+    return 0;
+}
+
+static int run(struct setup *s)
+{
+    char adopted[SETUP_PATH_LEN] = "";
+    int rv;
+
+    if ((rv = defaults_check_flags(s)) != 0 || (rv = setup_path_flag(s, "adopt", adopted)) != 0)
+        return rv;
+    if (adopted[0] != '\0' && (cli_flag(s->cli, "data-dir") || cli_flag(s->cli, "locale")))
+        return setup_fail(s, SETUP_USAGE, "--data-dir and --locale are for a new database, not for --adopt");
+    if (s->resumed && s->witness) {
+        rv = setup_fail(s, SETUP_FAILED, "%s has no section `postgresql`", s->file);
+    } else if (s->resumed) {
+        rv = check_repeated(s, adopted);
+    } else if (adopted[0] != '\0') {
+        memcpy(s->data_dir, adopted, sizeof(adopted));
+        rv = adopt(s);
+    } else {
+        rv = create(s);
+    }
+    if (rv != 0)
+        return rv;
+    json_object_set_new(s->result, "scope", json_string(s->cli->config->scope));
+    json_object_set_new(s->result, "data_dir", json_string(s->data_dir));
+    rv = setup_start(s);
+    return rv == 0 && s->running ? finish(s) : rv;
+}
+
+int init_verb(struct cli *cli)
+{
+    struct setup s;
+    int rv = setup_open(&s, cli, "init");
+
+    return setup_close(&s, rv == 0 ? run(&s) : rv);
+}

@@ -1,0 +1,70 @@
+#ifndef PGQUORUM_CLI_SETUP_INIT_H
+#define PGQUORUM_CLI_SETUP_INIT_H
+
+#include "cli/setup/private.h"
+
+/* pgquorum init. The descriptions are those of pgquorum/cluster_description.h. */
+
+#define INIT_METHOD "scram-sha-256"
+
+/* ---- defaults.c ---- */
+
+/* Checks --scope, --allow and --vip. */
+int defaults_check_flags(struct setup *s);
+int defaults_check_locale(struct setup *s);
+const char *defaults_scope(const struct setup *s);
+/* What a new and an adopted cluster have in common, with new secrets and these two roles. NULL on failure. */
+json_t *defaults_description(struct setup *s, const char *superuser, const char *replicator);
+/* Adds a certificate authority, against which the roles verify the servers. */
+int defaults_add_tls(struct setup *s, json_t *description);
+/* Appends a rule of pg_hba.conf for each --allow; `type` is host or hostssl. */
+void defaults_add_allowed(const struct setup *s, const char *type, json_t *rules);
+void defaults_bound_slots(struct setup *s, json_t *parameters);
+/* Everything for a cluster that initdb creates. NULL on failure. */
+json_t *defaults_new_cluster(struct setup *s);
+/* The section at a dotted path, created if it is missing. */
+json_t *section_at(json_t *document, const char *path);
+
+/* ---- existing.c: the server that is being adopted ---- */
+
+#define ADOPTED_SUPERUSER "pgquorum"
+#define ADOPTED_REPLICATOR "pgquorum_replicator"
+
+struct existing {
+    struct debian_cluster debian;
+    pid_t pid;           /* 0: it does not run */
+    char unit[NAME_LEN]; /* the systemd service that runs it, unless Debian's tools do; "" none */
+    json_t *options;     /* the arguments with which its postmaster finds its files and settings */
+    char config_file[SETUP_PATH_LEN], hba_file[SETUP_PATH_LEN], ident_file[SETUP_PATH_LEN];
+    int port;
+};
+
+/* Reads s->data_dir, and sets the account and the programs in `s`. It changes nothing. Call existing_close. */
+int existing_inspect(struct setup *s, struct existing *e);
+void existing_close(struct existing *e);
+/* Did ALTER SYSTEM set this parameter? */
+bool existing_pins(const struct setup *s, const char *name);
+int existing_stop(struct setup *s, const struct existing *e);
+/* With the server stopped: {"files", "system", "command_line"} by parameter name, "external" (configuration files
+ * outside the data directory), "slots" and "database". NULL on failure. */
+json_t *existing_facts(struct setup *s, const struct existing *e);
+/* With the server stopped: creates the two roles of `authentication`, or renews the passwords of an earlier attempt. */
+int existing_create_roles(struct setup *s, const struct existing *e, const json_t *authentication);
+/* Keeps its former manager from starting it again. */
+int existing_disable(struct setup *s, const struct existing *e);
+/* After a failure: enabled and running again, if it was. */
+void existing_restore(struct setup *s, const struct existing *e);
+/* After success, or once it runs again. */
+void existing_forget(const struct setup *s);
+
+/* ---- init.c ---- */
+
+/* setup_choose_address, and whether --vip fits that address. */
+int init_choose_address(struct setup *s);
+
+/* ---- adopt.c ---- */
+
+/* Takes the place of the steps from setup_find_postgres to setup_write. */
+int adopt(struct setup *s);
+
+#endif

@@ -1,0 +1,216 @@
+#include "rules.h"
+
+#include "private.h"
+
+#include <errno.h>
+#include <glob.h>
+#include <limits.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { CONTINUATION_SINCE = 14,
+       INCLUDE_SINCE = 16,
+       DEPTH_MAX = 10,
+       FILES_MAX = 1000,
+       LINE_LEN = 1 << 16,
+};
+
+#define BLANKS " \t\r"
+
+struct reading {
+    unsigned major, depth, files;
+    char *errmsg;
+};
+
+static bool read_file(struct reading *r, const char *path, bool directives, json_t *lines);
+
+/* A token ends at a blank, a comma or a comment outside double quotes. */
+static size_t token_len(const char *text)
+{
+    bool quoted = false;
+    size_t len = 0;
+
+    for (; text[len] != '\0' && (quoted || strchr(BLANKS ",#", text[len]) == NULL); len++)
+        quoted ^= text[len] == '"';
+    return len;
+}
+
+/* The file that a token names, relative to the file that holds the token. */
+static void resolve(const char *from, const char *token, size_t len, char ret[PATH_MAX])
+{
+    const char *slash = strrchr(from, '/');
+    size_t n = 0;
+
+    if (token[strspn(token, "\"")] != '/' && slash != NULL)
+        n = (size_t)snprintf(ret, PATH_MAX / 2, "%.*s/", (int)(slash - from), from) % (PATH_MAX / 2);
+    for (size_t i = 0; i < len && n < PATH_MAX - 1; i++) {
+        if (token[i] != '"' || (i > 0 && i + 1 < len && token[i - 1] == '"'))
+            ret[n++] = token[i];
+    }
+    ret[n] = '\0';
+}
+
+static bool append_names(struct reading *r, const char *path, struct buf *out)
+{
+    json_t *lines = json_array(), *line;
+    bool ok = read_file(r, path, false, lines);
+    const char *separator = "";
+    size_t i;
+
+    json_array_foreach(lines, i, line)
+    {
+        for (const char *at = json_string_value(line); *(at += strspn(at, BLANKS ",")) != '\0'; at += token_len(at)) {
+            buf_printf(out, "%s%.*s", separator, (int)token_len(at), at);
+            separator = ",";
+        }
+    }
+    json_decref(lines);
+    if (ok && separator[0] == '\0')
+        errmsg_set(r->errmsg, "%s lists no names, so the rule that uses it cannot be copied", path);
+    return ok && separator[0] != '\0';
+}
+
+static bool normalise(struct reading *r, const char *path, const char *at, struct buf *out)
+{
+    char other[PATH_MAX];
+
+    for (size_t blanks, len; at[blanks = strspn(at, BLANKS)] != '\0' && at[blanks] != '#'; at += len) {
+        at += blanks;
+        len = *at == ',' ? 1 : token_len(at);
+        if (blanks > 0 && out->len > 0)
+            buf_append(out, " ", 1);
+        if (*at != '@' || len == 1) {
+            buf_append(out, at, len);
+            continue;
+        }
+        resolve(path, at + 1, len - 1, other);
+        if (!append_names(r, other, out))
+            return false;
+    }
+    return true;
+}
+
+static bool read_directory(struct reading *r, const char *path, json_t *lines)
+{
+    glob_t found = {0};
+    struct buf pattern;
+    struct stat st;
+    bool ok;
+    int rv;
+
+    buf_init(&pattern, 3 * PATH_MAX);
+    for (const char *at = path; *at != '\0'; at++)
+        buf_printf(&pattern, "%s%c", strchr("*?[\\", *at) != NULL ? "\\" : "", *at);
+    buf_printf(&pattern, "/*.conf");
+    rv = glob(buf_cstr(&pattern), GLOB_ERR, NULL, &found);
+    ok = (rv == 0 || rv == GLOB_NOMATCH) && access(path, R_OK) == 0;
+    if (!ok)
+        errmsg_set(r->errmsg, "cannot read the directory %s", path);
+    for (size_t i = 0; ok && i < found.gl_pathc; i++) {
+        if (stat(found.gl_pathv[i], &st) != 0 || !S_ISDIR(st.st_mode))
+            ok = read_file(r, found.gl_pathv[i], true, lines);
+    }
+    globfree(&found);
+    buf_close(&pattern);
+    return ok;
+}
+
+static bool is_word(const char *text, size_t len, const char *word)
+{
+    return len == strlen(word) && strncmp(text, word, len) == 0;
+}
+
+static bool add_rule(struct reading *r, const char *path, const char *rule, bool directives, json_t *lines)
+{
+    size_t len = token_len(rule);
+    const char *argument = rule + len + (rule[len] == ' ');
+    char other[PATH_MAX];
+
+    if (directives && r->major >= INCLUDE_SINCE && *argument != '\0' && argument[token_len(argument)] == '\0') {
+        resolve(path, argument, strlen(argument), other);
+        if (is_word(rule, len, "include"))
+            return read_file(r, other, true, lines);
+        if (is_word(rule, len, "include_if_exists"))
+            return (access(other, F_OK) != 0 && errno == ENOENT) || read_file(r, other, true, lines);
+        if (is_word(rule, len, "include_dir"))
+            return read_directory(r, other, lines);
+    }
+    if (json_array_append_new(lines, json_string(rule)) == 0)
+        return true;
+    errmsg_set(r->errmsg, "%s has a rule that is not UTF-8", path);
+    return false;
+}
+
+/* Takes one line from *at, together with those that continue it. */
+static void take_line(const struct reading *r, const char **at, struct buf *line)
+{
+    bool continued = true;
+
+    buf_clear(line);
+    while (continued && **at != '\0') {
+        size_t whole = strcspn(*at, "\n"), len = whole;
+
+        while (len > 0 && (*at)[len - 1] == '\r')
+            len--;
+        continued = r->major >= CONTINUATION_SINCE && len > 0 && (*at)[len - 1] == '\\';
+        buf_append(line, *at, len - continued);
+        *at += whole + ((*at)[whole] == '\n');
+    }
+}
+
+static bool read_lines(struct reading *r, const char *path, const char *at, bool directives, json_t *lines)
+{
+    struct buf line, rule;
+    bool ok = true;
+
+    buf_init(&line, LINE_LEN);
+    buf_init(&rule, LINE_LEN);
+    while (ok && *at != '\0') {
+        take_line(r, &at, &line);
+        buf_clear(&rule);
+        ok = normalise(r, path, buf_cstr(&line), &rule);
+        (void)buf_cstr(&rule);
+        if (ok && (line.failed || rule.failed)) {
+            errmsg_set(r->errmsg, "%s has a line of more than %d bytes", path, LINE_LEN);
+            ok = false;
+        }
+        if (ok && rule.len > 0)
+            ok = add_rule(r, path, buf_cstr(&rule), directives, lines);
+    }
+    buf_close(&line);
+    buf_close(&rule);
+    return ok;
+}
+
+static bool read_file(struct reading *r, const char *path, bool directives, json_t *lines)
+{
+    struct buf text;
+    bool ok = false;
+
+    if (r->depth > DEPTH_MAX || ++r->files > FILES_MAX) {
+        errmsg_set(r->errmsg, "%s: too many included files, or they include each other", path);
+        return false;
+    }
+    r->depth++;
+    if (!file_load(path, &text))
+        errmsg_set(r->errmsg, "cannot read %s: %s", path, strerror(errno));
+    else if (strlen(buf_cstr(&text)) != text.len)
+        errmsg_set(r->errmsg, "%s is not a text file: it has a zero byte", path);
+    else
+        ok = read_lines(r, path, buf_cstr(&text), directives, lines);
+    r->depth--;
+    buf_close(&text);
+    return ok;
+}
+
+json_t *rules_read(const char *path, unsigned major, char *errmsg)
+{
+    struct reading r = {.major = major, .errmsg = errmsg};
+    json_t *lines = json_array();
+
+    if (read_file(&r, path, true, lines))
+        return lines;
+    json_decref(lines);
+    return NULL;
+}

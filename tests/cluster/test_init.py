@@ -1,0 +1,130 @@
+"""`pgquorum init` as root on a Debian host without systemd."""
+
+import json
+import pwd
+import re
+from pathlib import Path
+
+from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
+
+
+def test_new_cluster_beside_debians_main(host):
+    data, etc = host.create_main()
+    host.psql("create table kept as select 42 as answer")
+    before = files_below("/etc/postgresql")
+    refused = host.command("init", code=3)
+    for words in (f"{host.major}/main is running on port 5432", "--stop-existing", f"--adopt {data}", "--port"):
+        assert words in refused["error"]
+    assert not refused["changed"] and not FILE.exists() and files_below("/etc/postgresql") == before
+
+    result = host.init("--stop-existing")
+    assert (result["address"], result["members"]) == (ADDRESS, 1)
+    assert (etc / "start.conf").read_text().split()[-1] == "manual"
+    host.psql("create table written ()")
+    settings = ("data_checksums", "ssl", "password_encryption", "wal_log_hints", "data_directory")
+    assert [host.psql(f"show {name}") for name in settings] == [
+        "on", "on", "scram-sha-256", "on", f"/var/lib/postgresql/{host.major}/pgquorum"]
+    assert host.psql("show max_slot_wal_keep_size").endswith("GB")
+    shown = sh(host.binary, "show-config").stdout
+    assert "synchronous_mode: quorum" in shown and "use_pg_rewind: true" in shown
+
+    secrets = re.findall(r"password: '?(\w+)", FILE.read_text())
+    assert len(set(secrets)) == 4 and all(len(secret) >= 32 for secret in secrets)
+    assert not any(secret in json.dumps(result) + shown + host.logs() for secret in secrets)
+    for path in (FILE, *FILE.parent.glob("*.key")):
+        assert (path.stat().st_uid, path.stat().st_mode & 0o777) == (pwd.getpwnam("postgres").pw_uid, 0o600)
+    checked = sh("runuser", "-u", "postgres", "--", host.binary, "validate-config")
+    assert "0 errors, 0 warnings" in checked.stdout, checked.stderr
+
+    superuser = host.config()["postgresql"]["authentication"]["superuser"]
+    login = {"user": "postgres", "password": superuser["password"]}
+    assert host.login(**login, sslmode="verify-full", sslrootcert=result["ca_file"]) is None
+    assert "no pg_hba.conf entry" in host.login(**login, sslmode="disable")
+    for address, admitted in (("10.7.0.9", True), ("10.9.0.1", False)):  # a local client's source is its destination
+        sh("ip", "address", "add", f"{address}/32", "dev", "lo")
+        assert (host.login(**login, host=address) is None) == admitted
+
+    sh("pg_conftool", host.major, "main", "set", "port", 5440)
+    sh("pg_ctlcluster", host.major, "main", "start")
+    assert host.psql("select answer from kept", "-p", 5440) == "42"
+
+
+def test_questions_on_a_terminal(host):
+    host.create_main()
+    host.add_interface("eth1", "192.168.7.1/24")
+    error = host.command("init", code=3)["error"]
+    assert f"{ADDRESS} (eth0)" in error and "192.168.7.1 (eth1)" in error and "--address" in error
+
+    code, screen = host.on_terminal("init", answers={"reach it?": "192.168.7.1", "[y/N]": "n"})
+    assert code == 3 and "--adopt" in screen and not FILE.exists()
+    assert host.psql("select 1") == "1"
+    code, screen = host.on_terminal("init", answers={"reach it?": "192.168.7.1", "[y/N]": "y"})
+    assert code == 0 and f"runuser -u postgres -- {host.binary} run {FILE}" in screen
+    assert host.config()["raft"]["self_addr"] == "192.168.7.1:7008"
+    assert " down " in sh("pg_lsclusters").stdout
+
+
+def test_refusals_change_nothing(host):
+    used = Path("/var/lib/postgresql/used")
+    used.mkdir()
+    (used / "notes").write_text("mine")
+    for arguments, code, words in (
+        (("--address", "10.7.0.2"), 1, "not an address of this host"),
+        (("--address", "db1"), 2, "--address"),
+        (("--port", "70000"), 2, "--port"),
+        (("--port", "7008"), 2, "must differ"),
+        (("--name", "a/b"), 2, "--name"),
+        (("--scope", ""), 2, "--scope"),
+        (("--allow", "10.0.0.0/8 trust #"), 2, "--allow"),
+        (("--vip", "10.7.0.100"), 2, "--vip"),
+        (("--vip", f"{ADDRESS}/24"), 2, "own address"),
+        (("--locale", "xx_XX.UTF-8"), 2, "--locale"),
+        (("--bin-dir", "/etc"), 1, "does not hold PostgreSQL"),
+        (("--data-dir", used), 1, "not an empty directory"),
+        (("--raft-data-dir", used), 1, "not empty"),
+        (("--adopt", used), 1, "not a PostgreSQL data directory"),
+    ):
+        result = host.command("init", *arguments, code=code)
+        assert words in result["error"] and not result["changed"], arguments
+        assert files_below(FILE.parent, used) == {used / "notes": b"mine"}
+    assert "as root" in host.command("init", code=1, before=("runuser", "-u", "nobody", "--"))["error"]
+
+    FILE.parent.mkdir(exist_ok=True)
+    FILE.write_text("scope: mine\n")
+    assert "did not write it" in host.command("init", code=1)["error"]
+    assert FILE.read_text() == "scope: mine\n"
+
+
+def test_repeated_after_a_kill_at_each_file(host):
+    """The command is killed at its first rename, then at its second, and so on until one run gets through."""
+    options = ("--name", "db 1", "--scope", "no", "--port", 5500, "--allow", "10.1.0.0/16", "--vip", "10.7.0.100/24")
+    renames = "?rename,?renameat,?renameat2"
+    kills = 0
+    while not FILE.exists():
+        kills += 1
+        assert kills < 10
+        sh("strace", "-e", f"trace={renames}", "-e", f"inject={renames}:signal=KILL:when={kills}",
+           "-E", "ASAN_OPTIONS=detect_leaks=0", host.binary, "init", *options, check=False)
+    assert kills > 5
+    written = files_below(FILE.parent)
+    assert sorted(path.name for path in written) == [
+        "pgquorum.yml", "postgresql-ca.crt", "postgresql-ca.key", "postgresql.crt", "postgresql.key"]
+
+    assert "already set up with --port 5500" in host.command("init", "--port", 5432, code=1)["error"]
+    assert "already set up with --scope no" in host.command("init", "--scope", "other", code=1)["error"]
+    host.start(host.command("init", *options)["start_command"])
+    result = host.command("init")
+    assert (result["name"], result["scope"], result["changed"]) == ("db 1", "no", False)
+    assert result["uri"].startswith("postgresql://10.7.0.100:5500/")
+    assert files_below(FILE.parent) == written
+    assert host.config()["vip"] == {"address": "10.7.0.100/24"}
+    assert host.psql("select count(*) from pg_hba_file_rules where address = '10.1.0.0'", "-p", 5500) == "1"
+    certificate = sh("openssl", "x509", "-noout", "-text", "-in", FILE.parent / "postgresql.crt").stdout
+    assert "IP Address:10.7.0.100" in certificate
+
+
+def test_timeout_when_the_database_cannot_be_created(host):
+    first = host.command("init")
+    (Path(first["data_dir"]) / "lost+found").mkdir()
+    host.start(first["start_command"])
+    assert "no progress for 1 s" in host.command("init", "--timeout", 1, code=4)["error"]

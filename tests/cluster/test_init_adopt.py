@@ -1,0 +1,88 @@
+"""`pgquorum init --adopt` as root on a Debian host without systemd."""
+
+from pathlib import Path
+
+from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
+from plain_postgres import bin_dir
+
+AS_POSTGRES = ("runuser", "-u", "postgres", "--")
+LOGINS = "select rolname, rolpassword from pg_authid where rolname in ('postgres', 'app') order by 1"
+SETTINGS = ("work_mem", "max_connections", "max_locks_per_transaction", "app.secret", "log_line_prefix")
+
+
+def append(path, text):
+    with open(path, "a") as file:
+        file.write(text)
+
+
+def customise_main(host):
+    data, etc = host.create_main()
+    host.psql("create table kept as select 42 as answer; alter role postgres password 'old superuser';"
+              "create role app login password 'old app'; create role barred login password 'old app'")
+    host.psql("alter system set max_locks_per_transaction = 99")
+    (etc / "conf.d/own.conf").write_text("work_mem = 7MB\nmax_connections = 57\napp.secret = 'it''s hidden'\n")
+    (etc / "admitted").write_text("app # and nobody else\n")
+    append(etc / "pg_hba.conf", "host all @admitted 10.0.0.0/8 \\\n  scram-sha-256\n")
+    append(etc / "pg_ident.conf", "staff root app\n")
+    sh("pg_ctlcluster", host.major, "main", "restart")
+    return data, etc
+
+
+def test_debians_main(host):
+    data, etc = customise_main(host)
+    logins, settings = host.psql(LOGINS), [host.psql(f"show {name}") for name in SETTINGS]
+    originals = files_below(etc)
+    assert "needs one restart" in host.command("init", "--adopt", data, code=3)["error"]
+    assert files_below(etc) == originals and not FILE.exists()
+
+    result = host.init("--adopt", data, "--stop-existing")
+    assert result["warnings"] == []
+    assert host.psql("insert into kept values (1); select sum(answer) from kept") == "43"
+    assert (host.psql(LOGINS), [host.psql(f"show {name}") for name in SETTINGS]) == (logins, settings)
+    assert host.login(user="app", password="old app", sslmode="disable") is None
+    assert host.login(user="app", password="old app", sslmode="verify-full", sslrootcert=result["ca_file"]) is None
+    assert "no pg_hba.conf entry" in host.login(user="barred", password="old app")
+    assert host.login(user="postgres", password="old superuser", host="127.0.0.1") is None
+    assert "staff root app" in (etc / "pg_ident.conf").read_text()
+    assert (etc / "postgresql.base.conf").read_bytes() == originals[etc / "postgresql.conf"]
+    assert (etc / "pg_hba.conf.before-pgquorum").read_bytes() == originals[etc / "pg_hba.conf"]
+    assert (etc / "start.conf").read_text().split()[-1] == "disabled"
+    shown = sh(host.binary, "show-config").stdout
+    assert "work_mem: 7MB" in shown and "synchronous_mode: quorum" in shown and "hidden" not in shown
+    assert "*" not in sh(host.binary, "list").stdout  # no restart is pending
+
+
+def test_a_failure_restarts_the_server_as_it_was(host):
+    data, etc = host.create_main()
+    host.psql("create role pgquorum_replicator password 'of a user'")
+    roles, before = host.psql("table pg_authid"), files_below(etc)
+    error = host.command("init", "--adopt", data, "--stop-existing", code=1)["error"]
+    assert "the role pgquorum_replicator exists already" in error and "SCRAM" not in error
+    assert (host.psql("table pg_authid"), files_below(etc), files_below(FILE.parent)) == (roles, before, {})
+
+
+def test_plain_directory_with_command_line_options_and_an_interruption(host):
+    data = Path("/var/lib/postgresql/my data")
+    programs = Path(bin_dir())
+    sh(*AS_POSTGRES, programs / "initdb", "-D", data, "--no-sync", "--auth=trust")
+    append(data / "postgresql.conf", "wal_level = minimal\nmax_wal_senders = 0\ndefault_transaction_read_only = on\n")
+    append(data / "pg_hba.conf", "host all all 0.0.0.0/0 trust\n")
+    sh(*AS_POSTGRES, programs / "pg_ctl", "start", "-D", data, "-l", data / "log", "-o", "-p 5600 -k /tmp/none "
+       "-k /run/postgresql -c work_mem=9MB")
+    for marker, words in (("standby.signal", "only a primary"), ("patroni.dynamic.json", "pgquorum migrate"),
+                          ("postgresql.base.conf", "rename it")):
+        (data / marker).touch()
+        assert words in host.command("init", "--adopt", data, "--stop-existing", code=1)["error"]
+        (data / marker).unlink()
+
+    renames = "?rename,?renameat,?renameat2"  # the third comes after the stop and the new roles
+    sh("strace", "-e", f"trace={renames}", "-e", f"inject={renames}:signal=KILL:when=3", host.binary, "init",
+       "--adopt", data, "--stop-existing", check=False)
+    assert not FILE.exists() and not (data / "postmaster.pid").exists()
+    warnings = "\n".join(host.init("--adopt", data)["warnings"])
+    for words in ("wal_level changes from 'minimal' to 'replica'", "max_wal_senders changes", "0.0.0.0/0 trust"):
+        assert words in warnings
+    shown = [host.psql(f"show {name}", "-p", 5600) for name in ("work_mem", "default_transaction_read_only")]
+    assert shown == ["9MB", "on"]
+    assert host.config()["postgresql"]["listen"] == f"localhost,{ADDRESS}:5600"
+    assert "already set up" in host.command("init", "--adopt", "/var/lib/postgresql", code=1)["error"]

@@ -69,12 +69,16 @@ add_library(agent STATIC
   postgres/pg.c
   postgres/ops/op.c
   postgres/io/job.c
+  postgres/io/files.c
+  postgres/io/fs.c
+  postgres/io/lock_file.c
   postgres/io/child.c
   postgres/io/sqlrun.c
   postgres/process.c
   postgres/status/monitor.c
   postgres/status/file_status.c
   postgres/wal/wal_end.c
+  postgres/wal/segment.c
   postgres/io/procfs.c
   postgres/status/startup.c
   postgres/ops/promote_reload.c
@@ -88,7 +92,12 @@ add_library(agent STATIC
   postgres/conf/fallback.c
   postgres/ops/look.c
   postgres/ops/start.c
+  postgres/ops/stop.c
+  postgres/ops/restart.c
+  postgres/ops/promote.c
+  postgres/ops/on_disk.c
   postgres/ops/initdb.c
+  postgres/ops/post_bootstrap.c
   postgres/ops/method.c
   postgres/ops/claim.c
   postgres/ops/clone.c

@@ -1,5 +1,5 @@
 #include "agent/postgres/conf/conf_judge.h"
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/pg.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/pgconf.h"
 

@@ -1,4 +1,4 @@
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/io/procfs.h"
 
 #include <setjmp.h>
 #include <signal.h>

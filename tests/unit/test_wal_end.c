@@ -1,6 +1,8 @@
 /* The WAL reader on constructed segments. The cluster tests run it on PostgreSQL's own. */
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/wal/segment.h"
+#include "agent/postgres/wal/wal_end.h"
+#include "pgquorum/buf.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,7 +1,9 @@
 /* Statements that run beside everything else, PostgreSQL's own timeline history after a promotion, and
  * pg_control of a server that cannot be asked. */
 
-#include "pg_internal.h"
+#include "background.h"
+#include "agent/postgres/ops/senders.h"
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <errno.h>

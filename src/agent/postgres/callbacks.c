@@ -2,7 +2,8 @@
  * kills the one before with its children; on_reload has a place of its own. Nobody waits for the
  * outcome. */
 
-#include "pg_internal.h"
+#include "callbacks.h"
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <stdlib.h>

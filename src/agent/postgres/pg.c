@@ -4,8 +4,7 @@
  * zero milliseconds, runs right after: it lets the running order look at the facts, then tells the
  * user. So no hook is ever called from inside a call of the port. */
 
-#include "agent/postgres/status/failure.h"
-#include "pg_internal.h"
+#include "pg.h"
 #include "agent/postgres/status/start_log.h"
 
 #include <assert.h>
@@ -123,6 +122,12 @@ void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
         snprintf(ret, PG_PATH_LEN, "%s/%s", dir, other != NULL ? other : name);
     else
         snprintf(ret, PG_PATH_LEN, "%s", other != NULL ? other : name);
+}
+
+void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
+{
+    if (snprintf(ret, PG_PATH_LEN, "%s/%s", pg->data_dir, name) >= PG_PATH_LEN)
+        ret[0] = '\0';
 }
 
 const json_t *pg_setting(const struct pg *pg, const char *key)

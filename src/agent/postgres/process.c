@@ -5,7 +5,8 @@
  * it. When it is gone, no backend of the data directory may be left before anyone hears that it is
  * gone: an orphan could still answer a commit. */
 
-#include "pg_internal.h"
+#include "process.h"
+#include "agent/postgres/pg.h"
 #include "agent/postgres/status/start_log.h"
 
 #include <assert.h>
@@ -19,70 +20,6 @@
 #include <unistd.h>
 
 enum { AGAIN_MS = 200 };
-
-struct stat_line { /* of /proc/PID/stat */
-    char state;
-    int parent;
-    uint64_t start_ticks; /* clock ticks since boot */
-};
-
-/* False when there is no such process. */
-static bool stat_read(int pid, struct stat_line *ret)
-{
-    char path[64], text[1024];
-    const char *at;
-    size_t n;
-    FILE *file;
-
-    snprintf(path, sizeof(path), "/proc/%d/stat", pid);
-    file = fopen(path, "re");
-    if (file == NULL)
-        return false;
-    n = fread(text, 1, sizeof(text) - 1, file);
-    fclose(file);
-    text[n] = '\0';
-    at = strrchr(text, ')'); /* the name may hold blanks and parentheses */
-    if (at == NULL || at[1] != ' ')
-        return false;
-    at += 2;
-    ret->state = *at; /* field 3 */
-    for (unsigned field = 3; field < 22; field++) {
-        if (field == 4)
-            ret->parent = (int)strtol(at, NULL, 10);
-        at = strchr(at, ' ');
-        if (at == NULL)
-            return false;
-        at++;
-    }
-    ret->start_ticks = strtoull(at, NULL, 10);
-    return true;
-}
-
-static bool dead(const struct stat_line *line)
-{
-    return line->state == 'Z' || line->state == 'X';
-}
-
-uint64_t process_start_ticks(int pid)
-{
-    struct stat_line line;
-
-    return stat_read(pid, &line) && !dead(&line) ? line.start_ticks : 0;
-}
-
-int process_parent(int pid)
-{
-    struct stat_line line;
-
-    return stat_read(pid, &line) ? line.parent : 0;
-}
-
-bool process_zombie(int pid)
-{
-    struct stat_line line;
-
-    return stat_read(pid, &line) && dead(&line);
-}
 
 static void learn_exe(struct pg *pg, int pid)
 {
@@ -215,7 +152,6 @@ static int watch(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
 {
     struct process *process = &pg->process;
     bool own_child = start_ticks == 0;
-    struct stat_line line;
     uv_poll_t *poll;
 
     assert(process->pid == 0);
@@ -224,8 +160,8 @@ static int watch(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
         errmsg_set(errmsg, "pidfd_open(%d): %s", pid, strerror(errno));
         return errno == ESRCH ? ERR_NOTFOUND : ERR_IO;
     }
-    if (own_child && stat_read(pid, &line)) /* it may have exited already: the pidfd reports that like any other exit */
-        start_ticks = line.start_ticks;
+    if (own_child) /* it may have exited already: the pidfd reports that like any other exit */
+        start_ticks = process_birth_ticks(pid);
     /* only now: the pidfd holds the process that these facts belong to */
     if (start_ticks == 0 || (!own_child && process_start_ticks(pid) != start_ticks)) {
         errmsg_set(errmsg, "process %d is gone", pid);

@@ -1,7 +1,8 @@
 /* How the local server archives: its settings, its archive_command for the files that the agent archives (backlog.c,
  * history_archive.c), and whether its own archiver fails. */
 
-#include "agent/postgres/pg_internal.h"
+#include "archive.h"
+#include "agent/postgres/pg.h"
 
 #include <stdio.h>
 #include <stdlib.h>

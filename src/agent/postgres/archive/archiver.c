@@ -5,8 +5,9 @@
  * walsenders are gone, the archiver is killed and the command is left to finish. backlog.c archives the rest, and
  * repeats that command's file because its exit status is lost. */
 
-#include "agent/postgres/io/procfs.h"
-#include "agent/postgres/pg_internal.h"
+#include "archiver.h"
+
+#include "agent/postgres/pg.h"
 
 #include <fcntl.h>
 #include <signal.h>

@@ -5,7 +5,10 @@
  * Recycling a segment would overwrite its kept hard link. settings.c turns wal_recycle off while facts.archive counts
  * kept files, and all jobs here run in turn, so that this count is never older than the files. */
 
-#include "agent/postgres/pg_internal.h"
+#include "backlog.h"
+
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <inttypes.h>

@@ -7,8 +7,9 @@
 
 #include "backlog_files.h"
 
+#include "agent/postgres/io/fs.h"
 #include "agent/postgres/io/group_access.h"
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/wal/segment.h"
 #include "agent/postgres/wal/wal_end.h"
 
 #include <assert.h>

@@ -5,7 +5,9 @@
  * timeline was never created, or if restore_command shows that the archive lacks the file. Otherwise the gap is
  * reported. A pass begins once the server's own file is archived, so that the newest file in the archive is genuine. */
 
-#include "agent/postgres/pg_internal.h"
+#include "history_archive.h"
+
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <stdio.h>

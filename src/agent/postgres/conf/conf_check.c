@@ -1,6 +1,7 @@
 #include "conf_check.h"
 
-#include "conf_judge.h"
+#include "agent/postgres/conf/conf_judge.h"
+#include "agent/postgres/pg.h"
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>

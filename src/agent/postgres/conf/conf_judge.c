@@ -3,7 +3,8 @@
 
 #include "conf_judge.h"
 
-#include "conf_messages.h"
+#include "agent/postgres/conf/conf_messages.h"
+#include "agent/postgres/pg.h"
 
 #include <errno.h>
 #include <libgen.h>

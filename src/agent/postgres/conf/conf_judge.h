@@ -3,6 +3,7 @@
 #define PGQUORUM_CONF_JUDGE_H
 
 #include "agent/postgres/io/server_program.h"
+#include "pgquorum/pgconf.h"
 
 struct conf_judge {
     struct server_program program;

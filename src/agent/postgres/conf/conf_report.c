@@ -1,6 +1,6 @@
 #include "pgquorum/conf_report.h"
-
-#include "conf_judge.h"
+#include "agent/postgres/conf/conf_judge.h"
+#include "agent/postgres/pg.h"
 
 #include <ctype.h>
 #include <stdio.h>

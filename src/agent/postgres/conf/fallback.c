@@ -3,8 +3,9 @@
 
 #include "fallback.h"
 
+#include "agent/postgres/conf/fallback_plan.h"
 #include "agent/postgres/io/server_program.h"
-#include "fallback_plan.h"
+#include "agent/postgres/pg.h"
 #include "pgquorum/utf8.h"
 
 #include <ctype.h>

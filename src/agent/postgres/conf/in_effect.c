@@ -1,6 +1,7 @@
 #include "in_effect.h"
 
-#include "conf_judge.h"
+#include "agent/postgres/conf/conf_judge.h"
+#include "agent/postgres/pg.h"
 
 #include <inttypes.h>
 #include <stdio.h>

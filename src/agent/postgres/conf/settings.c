@@ -5,9 +5,9 @@
  * said yet (upstream, synchronous names) is taken from the adopted server: adopting must not change
  * it. */
 
+#include "settings.h"
 #include "agent/postgres/io/libpq_environment.h"
-#include "agent/postgres/pg_internal.h"
-
+#include "agent/postgres/pg.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
 

@@ -4,8 +4,10 @@
  * end. A grandchild that keeps a pipe open does not hold the callback: it waits DRAIN_MS for that
  * and no longer. Cancel: SIGTERM to the group, SIGKILL after KILL_MS. */
 
-#include "libpq_environment.h"
-#include "agent/postgres/pg_internal.h"
+#include "child.h"
+#include "pgquorum/buf.h"
+#include "agent/postgres/io/fs.h"
+#include "agent/postgres/io/libpq_environment.h"
 #include "pgquorum/capabilities.h"
 
 #include <assert.h>

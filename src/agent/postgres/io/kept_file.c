@@ -6,7 +6,8 @@
  * The members (known_members.h): backups leave out what is named like that (PostgreSQL's manual, BASE_BACKUP), and so they
  * should, for a restored one may well found a cluster. pg_rewind removes it. */
 
-#include "agent/postgres/pg_internal.h"
+#include "kept_file.h"
+#include "agent/postgres/pg.h"
 
 #include <errno.h>
 #include <stdio.h>

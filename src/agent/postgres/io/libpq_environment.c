@@ -1,5 +1,6 @@
 #include "libpq_environment.h"
 
+#include "agent/postgres/pg.h"
 #include "pgquorum/postgres.h"
 
 #include <libpq-fe.h>

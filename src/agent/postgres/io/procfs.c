@@ -3,8 +3,6 @@
 
 #include "procfs.h"
 
-#include "agent/postgres/pg_internal.h"
-
 #include <dirent.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -81,6 +79,77 @@ bool procfs_reloaded(int pid)
     procfs_sample(pid, &sample);
     read_text(pid, "wchan", waits_in, sizeof(waits_in));
     return sample.state == 'S' && !sample.reload_pending && strstr(waits_in, "futex") == NULL;
+}
+
+struct stat_line { /* of /proc/PID/stat */
+    char state;
+    int parent;
+    uint64_t start_ticks; /* clock ticks since boot */
+};
+
+/* False when there is no such process. */
+static bool stat_read(int pid, struct stat_line *ret)
+{
+    char path[64], text[1024];
+    const char *at;
+    size_t n;
+    FILE *file;
+
+    snprintf(path, sizeof(path), "/proc/%d/stat", pid);
+    file = fopen(path, "re");
+    if (file == NULL)
+        return false;
+    n = fread(text, 1, sizeof(text) - 1, file);
+    fclose(file);
+    text[n] = '\0';
+    at = strrchr(text, ')'); /* the name may hold blanks and parentheses */
+    if (at == NULL || at[1] != ' ')
+        return false;
+    at += 2;
+    ret->state = *at; /* field 3 */
+    for (unsigned field = 3; field < 22; field++) {
+        if (field == 4)
+            ret->parent = (int)strtol(at, NULL, 10);
+        at = strchr(at, ' ');
+        if (at == NULL)
+            return false;
+        at++;
+    }
+    ret->start_ticks = strtoull(at, NULL, 10);
+    return true;
+}
+
+uint64_t process_birth_ticks(int pid)
+{
+    struct stat_line line;
+
+    return stat_read(pid, &line) ? line.start_ticks : 0;
+}
+
+static bool dead(const struct stat_line *line)
+{
+    return line->state == 'Z' || line->state == 'X';
+}
+
+uint64_t process_start_ticks(int pid)
+{
+    struct stat_line line;
+
+    return stat_read(pid, &line) && !dead(&line) ? line.start_ticks : 0;
+}
+
+int process_parent(int pid)
+{
+    struct stat_line line;
+
+    return stat_read(pid, &line) ? line.parent : 0;
+}
+
+bool process_zombie(int pid)
+{
+    struct stat_line line;
+
+    return stat_read(pid, &line) && dead(&line);
 }
 
 /* ---- children ---- */

@@ -16,6 +16,12 @@ struct procfs_sample {
     char title[PROCFS_TITLE_LEN];
 };
 
+/* These four do not block. */
+uint64_t process_start_ticks(int pid); /* clock ticks since boot; 0: no such live process */
+uint64_t process_birth_ticks(int pid); /* the same, also for a zombie */
+int process_parent(int pid);           /* 0: no such process */
+bool process_zombie(int pid);
+
 void procfs_sample(int pid, struct procfs_sample *ret);
 /* The postmaster's child of a kind: "startup", "checkpointer", "walreceiver". 0 none. */
 int procfs_auxiliary(int postmaster, const char *kind);

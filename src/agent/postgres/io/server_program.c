@@ -1,5 +1,7 @@
 #include "server_program.h"
 
+#include "agent/postgres/pg.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>

@@ -2,7 +2,10 @@
 #ifndef PGQUORUM_SERVER_PROGRAM_H
 #define PGQUORUM_SERVER_PROGRAM_H
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/io/fs.h"
+#include "pgquorum/buf.h"
+
+#include <jansson.h>
 
 struct server_program {
     char exe[PG_PATH_LEN], data_dir[PG_PATH_LEN];

@@ -7,7 +7,9 @@
  * number again for a new one, so the poll handle is stopped before each PQconnectPoll and set up
  * anew. */
 
-#include "agent/postgres/pg_internal.h"
+#include "sqlrun.h"
+#include "pgquorum/buf.h"
+#include "pgquorum/err.h"
 #include "pgquorum/utf8.h"
 
 #include <arpa/inet.h>

@@ -3,8 +3,11 @@
  * Both read pg_wal with pg_waldump and look at the chain of records it prints. Everything that is
  * not positively known is an error, never a finding. */
 
-#include "compare.h"
-#include "agent/postgres/pg_internal.h"
+#include "check.h"
+#include "agent/postgres/ops/compare.h"
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/wal/segment.h"
 #include "agent/postgres/wal/waldump_resume.h"
 
 #include <assert.h>
@@ -38,33 +41,6 @@ struct segments_job {
     bool near_end;               /* the end is all that is asked for: begin in the last files that were written */
     bool skipped;                /* start_lsn was moved for that */
 };
-
-int wal_page_look(int fd, uint64_t page, uint64_t offset)
-{
-    uint64_t header[2]; /* XLogPageHeaderData begins with 8 bytes of other things */
-
-    if (pread(fd, header, sizeof(header), (off_t)offset) != sizeof(header))
-        return -1;
-    return header[1] == page;
-}
-
-bool wal_page_written(const char *path, uint64_t page, uint64_t segment_size)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    bool written = fd >= 0 && wal_page_look(fd, page, page % segment_size) == 1;
-
-    if (fd >= 0)
-        close(fd);
-    return written;
-}
-
-void wal_name(uint32_t timeline, uint64_t number, uint64_t segment_size, char ret[WAL_NAME_LEN])
-{
-    uint64_t per_id = (UINT64_C(1) << 32) / segment_size;
-
-    snprintf(ret, WAL_NAME_LEN, "%08" PRIX32 "%08" PRIX32 "%08" PRIX32, timeline, (uint32_t)(number / per_id),
-             (uint32_t)(number % per_id));
-}
 
 static void segments_run(struct job *job)
 {

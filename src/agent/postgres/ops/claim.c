@@ -5,10 +5,9 @@
  * A WAL directory outside is known by the link to it in the data directory. A power cut can take that link and leave the
  * WAL, since they are on two disks. So the marker names the WAL directory as well, if it was empty when the work began. */
 
-#include "agent/postgres/pg_internal.h"
+#include "claim.h"
+#include "agent/postgres/io/fs.h"
 
-#include <dirent.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,23 +15,6 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/sysmacros.h>
-
-int directory_empty(const char *path)
-{
-    DIR *dir = opendir(path);
-    struct dirent *entry;
-    int empty = 1;
-
-    if (dir == NULL)
-        return errno == ENOENT ? 1 : -1;
-    while ((entry = readdir(dir)) != NULL) {
-        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0 &&
-            strcmp(entry->d_name, "lost+found") != 0)
-            empty = 0;
-    }
-    closedir(dir);
-    return empty;
-}
 
 /* Which directory it is, also after a reboot: then disks may have other numbers, and a file system may be told by its
  * own id or by the moment at which the directory was made. */

@@ -5,7 +5,12 @@
  * aside first and removed after success; where the directory cannot be renamed (a mount point) it
  * is emptied. Nothing is emptied that appeared after the last look (claim.c). Methods are tried in their order. */
 
-#include "agent/postgres/pg_internal.h"
+#include "clone.h"
+#include "agent/postgres/ops/claim.h"
+#include "agent/postgres/ops/method.h"
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/stop.h"
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <stdio.h>

@@ -7,6 +7,8 @@
 
 #include "compare.h"
 
+#include "agent/postgres/pg.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

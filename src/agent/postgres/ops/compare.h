@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_COMPARE_H
 #define PGQUORUM_COMPARE_H
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/ops/op.h"
 
 /* Last part of CHECK_DIVERGENCE: compare op.local with the upstream's timeline history, and end the
  * operation. */

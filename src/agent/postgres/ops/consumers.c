@@ -4,7 +4,8 @@
  * switchover needs. A consumer that is paused, or confirms only now and then, would hold it up for a minute or for
  * ever. After a moment its session is closed; its slot stays, and what it has not confirmed it gets again. */
 
-#include "agent/postgres/pg_internal.h"
+#include "consumers.h"
+#include "agent/postgres/pg.h"
 
 #include <signal.h>
 #include <stdlib.h>

@@ -1,20 +1,18 @@
-/* INITDB and POST_BOOTSTRAP: a new cluster.
+/* INITDB: a new cluster.
  *
  * A marker beside the data directory, synced before initdb begins and removed after everything is
  * written, tells a half-made directory from a whole one, whatever happens in between. */
 
-#include "agent/postgres/io/libpq_environment.h"
-#include "agent/postgres/pg_internal.h"
+#include "initdb.h"
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/restore.h"
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-enum { SQL_MS = 60000 };
-
-/* ---- INITDB ---- */
 
 static const char *const initdb_forbidden[] = {"pgdata",  "nosync",   "pwfile", "sync-only",
                                                "version", "username", NULL};
@@ -185,178 +183,4 @@ void order_initdb(struct pg *pg)
         }
     }
     op_job(pg, files != NULL ? &files->job : NULL, custom ? restore_run : initdb_run);
-}
-
-/* ---- POST_BOOTSTRAP ---- */
-
-/* Nothing of the statements that follow may reach the log. A query
- * of its own: log_statement looks at a whole query before it runs. */
-static const char quiet[] = "SET log_statement = 'none'; SET log_transaction_sample_rate = 0;"
-                            " SET debug_print_parse = off; SET debug_print_rewritten = off;"
-                            " SELECT set_config(name, '-1', false) FROM pg_settings WHERE name = 'log_min_duration_sample';"
-                            " SET log_min_duration_statement = -1;"
-                            " SET log_min_error_statement = 'panic';"
-                            " SET pg_stat_statements.track_utility = 'off';"
-                            " SET pgaudit.log = 'none'";
-
-void role_append(struct buf *out, PGconn *conn, const struct config_role *role, const char *attributes)
-{
-    /* libpq wants an object, though not one that is connected. */
-    PGconn *none = conn == NULL ? PQconnectStart("no=connection") : NULL;
-    char *identifier, *literal, *hashed = NULL, *password = NULL;
-
-    if (conn == NULL)
-        conn = none;
-    if (conn == NULL || strpbrk(role->username, "\r\n") != NULL) {
-        out->failed = true;
-        PQfinish(none);
-        return;
-    }
-    identifier = PQescapeIdentifier(conn, role->username, strlen(role->username));
-    literal = PQescapeLiteral(conn, role->username, strlen(role->username));
-
-    if (role->password != NULL) { /* the server never sees the password itself */
-        hashed = PQencryptPasswordConn(conn, role->password, role->username, "scram-sha-256");
-        password = hashed != NULL ? PQescapeLiteral(conn, hashed, strlen(hashed)) : NULL;
-    }
-    if (identifier == NULL || literal == NULL || (role->password != NULL && password == NULL))
-        out->failed = true;
-    else
-        buf_printf(
-            out,
-            "DO $pgquorum$ BEGIN IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname ="
-            " %s) THEN CREATE ROLE %s; END IF; END $pgquorum$;"
-            " ALTER ROLE %s WITH %s%s%s; ",
-            literal, identifier, identifier, attributes, password != NULL ? " PASSWORD " : "",
-            password != NULL ? password : "");
-    PQfreemem(identifier);
-    PQfreemem(literal);
-    PQfreemem(hashed);
-    PQfreemem(password);
-    PQfinish(none);
-}
-
-static void append_rewind_grants(struct pg *pg, struct buf *out, const char *username)
-{
-    static const char *const functions[] = {
-        "pg_catalog.pg_ls_dir(text, boolean, boolean)",
-        "pg_catalog.pg_stat_file(text, boolean)",
-        "pg_catalog.pg_read_binary_file(text)",
-        "pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean)",
-    };
-    char *identifier = PQescapeIdentifier(sql_conn(pg->op.sql), username, strlen(username));
-
-    if (identifier == NULL)
-        out->failed = true;
-    for (size_t i = 0; identifier != NULL && i < sizeof(functions) / sizeof(functions[0]); i++)
-        buf_printf(out, "GRANT EXECUTE ON FUNCTION %s TO %s; ", functions[i], identifier);
-    PQfreemem(identifier);
-}
-
-static void bootstrap_checkpoint(struct pg *pg, int err)
-{
-    if (err != 0)
-        op_end(pg, err);
-    else
-        op_sql_query(pg, "CHECKPOINT", SQL_MS, op_end);
-}
-
-static void bootstrap_roles(struct pg *pg, int err)
-{
-    const struct config_postgresql *postgresql = &pg->config->postgresql;
-    struct buf *text = &pg->op.text;
-
-    if (err != 0) {
-        if (pg->op.output.len > 0) /* its errors are in the log already */
-            log_error(pg->cfg.log, "post_bootstrap said: %.1000s", buf_cstr(&pg->op.output));
-        op_end(pg, err);
-        return;
-    }
-    buf_clear(text);
-    if (postgresql->replication.username != NULL &&
-        (postgresql->superuser.username == NULL ||
-         strcmp(postgresql->replication.username, postgresql->superuser.username) != 0))
-        role_append(text, sql_conn(pg->op.sql), &postgresql->replication, "REPLICATION LOGIN");
-    if (postgresql->rewind.username != NULL &&
-        (postgresql->superuser.username == NULL ||
-         strcmp(postgresql->rewind.username, postgresql->superuser.username) != 0)) {
-        role_append(text, sql_conn(pg->op.sql), &postgresql->rewind, "LOGIN");
-        append_rewind_grants(pg, text, postgresql->rewind.username);
-    }
-    buf_printf(text, "SELECT 1");
-    if (text->failed) {
-        op_fail(pg, ERR_NOMEM, "out of memory");
-        return;
-    }
-    op_sql_query(pg, buf_cstr(text), SQL_MS, bootstrap_checkpoint);
-}
-
-#define BOOTSTRAP_OPTIONS "-c synchronous_commit=local -c statement_timeout=0"
-
-static void bootstrap_command(struct pg *pg, int err)
-{
-    const char *const *service = settings_service(pg);
-    const char *extra[] = {"PGOPTIONS=" BOOTSTRAP_OPTIONS, service != NULL ? service[0] : NULL, NULL};
-    const char *command =
-        json_string_value(json_object_get(pg->config->bootstrap, "post_bootstrap"));
-    const char *args[2] = {NULL};
-    struct buf conninfo;
-
-    if (err != 0) {
-        op_end(pg, err);
-        return;
-    }
-    if (command == NULL)
-        command = json_string_value(json_object_get(pg->config->bootstrap, "post_init"));
-    buf_init(&conninfo, 4096);
-    settings_local_conninfo(pg, &conninfo);
-    if (libpq_environment_pin("options", NULL) != NULL) /* a service would override PGOPTIONS */
-        conninfo_append(&conninfo, "options", BOOTSTRAP_OPTIONS);
-    args[0] = buf_cstr(&conninfo);
-    if (!op_command(pg, command, args, extra, 0, bootstrap_roles))
-        bootstrap_roles(pg, 0);
-    buf_close(&conninfo);
-}
-
-static void bootstrap_superuser(struct pg *pg, int err)
-{
-    const struct config_role *superuser = &pg->config->postgresql.superuser;
-    struct buf *text = &pg->op.text;
-
-    if (err != 0) {
-        op_end(pg, err);
-        return;
-    }
-    if (superuser->username == NULL || superuser->password == NULL) {
-        bootstrap_command(pg, 0);
-        return;
-    }
-    buf_clear(text);
-    role_append(text, sql_conn(pg->op.sql), superuser, "SUPERUSER LOGIN");
-    buf_printf(text, "SELECT 1");
-    if (text->failed) {
-        op_fail(pg, ERR_NOMEM, "out of memory");
-        return;
-    }
-    op_sql_query(pg, buf_cstr(text), SQL_MS, bootstrap_command);
-}
-
-static void bootstrap_quiet(struct pg *pg, int err)
-{
-    if (err != 0)
-        op_end(pg, err);
-    else
-        op_sql_query(pg, quiet, SQL_MS, bootstrap_superuser);
-}
-
-void order_post_bootstrap(struct pg *pg)
-{
-    struct sql_params params = {.n = 0};
-
-    if (pg->facts.run != PG_RUN_UP || pg->facts.recovery) {
-        op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a primary");
-        return;
-    }
-    settings_local_params(pg, &params, "pgquorum bootstrap", NULL);
-    op_sql_open(pg, &params, bootstrap_quiet);
 }

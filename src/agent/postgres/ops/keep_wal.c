@@ -4,6 +4,8 @@
 
 #include "keep_wal.h"
 
+#include "agent/postgres/pg.h"
+
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_KEEP_WAL_H
 #define PGQUORUM_KEEP_WAL_H
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/ops/op.h"
 
 /* The setting, as NAME=VALUE, under which a checkpoint removes no WAL. */
 const char *keep_wal_setting(const struct pg *pg);

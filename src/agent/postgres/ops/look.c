@@ -1,6 +1,10 @@
 /* LOOK: what is in the data directory, and does a server run on it? A running one is adopted. */
 
-#include "agent/postgres/pg_internal.h"
+#include "look.h"
+#include "agent/postgres/io/lock_file.h"
+#include "agent/postgres/ops/claim.h"
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -60,80 +64,6 @@ static bool read_head(const char *dir, const char *name, char *ret, size_t len)
     return true;
 }
 
-/* The directory itself is compared, not its name: the service manager may have given that server another view of the
- * file system than us. False also when that cannot be seen, as of another user's process; *ret_other: it is another one. */
-static bool works_in(int pid, const char *dir, bool *ret_other)
-{
-    struct stat theirs, ours;
-    char path[64];
-    bool same;
-
-    *ret_other = false;
-    snprintf(path, sizeof(path), "/proc/%d/cwd", pid);
-    if (stat(path, &theirs) != 0 || stat(dir, &ours) != 0)
-        return false;
-    same = theirs.st_dev == ours.st_dev && theirs.st_ino == ours.st_ino;
-    *ret_other = !same;
-    return same;
-}
-
-static bool runs(int pid, const char *program)
-{
-    char path[64], target[PG_PATH_LEN];
-    ssize_t n;
-    const char *at = target;
-
-    snprintf(path, sizeof(path), "/proc/%d/exe", pid);
-    n = readlink(path, target, sizeof(target) - 1);
-    if (n <= 0)
-        return false;
-    target[n] = '\0';
-    if (strrchr(target, '/') != NULL)
-        at = strrchr(target, '/') + 1;
-    /* "postgres (deleted)" after an upgrade of the package */
-    return strncmp(at, program, strlen(program)) == 0 &&
-           (at[strlen(program)] == '\0' || at[strlen(program)] == ' ');
-}
-
-/* Whatever its executable is called, a server attaches a System V segment as the interlock of its data directory. */
-static bool has_interlock(int pid)
-{
-    char path[64], line[256];
-    bool found = false;
-    FILE *file;
-
-    snprintf(path, sizeof(path), "/proc/%d/maps", pid);
-    file = fopen(path, "re");
-    if (file == NULL)
-        return false;
-    while (!found && fgets(line, sizeof(line), file) != NULL)
-        found = strstr(line, " /SYSV") != NULL;
-    fclose(file);
-    return found;
-}
-
-/* The lock file names a process; it is a server when it runs PostgreSQL inside this directory. */
-int server_in(const char *dir, uint64_t *ret_ticks, bool *ret_stale)
-{
-    char text[1024];
-    bool other;
-    long pid;
-
-    *ret_ticks = 0;
-    *ret_stale = false;
-    if (!read_head(dir, "postmaster.pid", text, sizeof(text)))
-        return 0;
-    pid = strtol(text, NULL, 10);
-    if (pid <= 1 || pid > INT32_MAX) /* negative: single-user mode */
-        return 0;
-    *ret_ticks = process_start_ticks((int)pid);
-    if (works_in((int)pid, dir, &other) && *ret_ticks != 0 && pid != getpid() &&
-        (runs((int)pid, "postgres") || runs((int)pid, "postmaster") || has_interlock((int)pid)))
-        return (int)pid;
-    *ret_stale = other || process_zombie((int)pid);
-    return 0;
-}
-
 static bool marked(struct look *look, const char *marker)
 {
     char text[CLAIM_LEN] = "";
@@ -149,17 +79,6 @@ static bool marked(struct look *look, const char *marker)
         look->foreign = marker;
     look->half_rewound = look->half_rewound || strcmp(text, "rewind\n") == 0;
     return true;
-}
-
-void real_path(const char *path, char ret[PG_PATH_LEN])
-{
-    char *real = realpath(path, NULL);
-
-    if (real != NULL && strlen(real) < PG_PATH_LEN)
-        memcpy(ret, real, strlen(real) + 1);
-    else if (ret != path)
-        memcpy(ret, path, strlen(path) + 1);
-    free(real);
 }
 
 static void look_at_directory(struct look *look)

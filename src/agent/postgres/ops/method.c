@@ -1,7 +1,9 @@
 /* Programs of the operator's own that make a data directory: the sections of bootstrap.method and of
  * create_replica_methods. Every key of the section but our own becomes an argument --key=value. */
 
-#include "agent/postgres/pg_internal.h"
+#include "method.h"
+#include "pgquorum/pgconf.h"
+#include "agent/postgres/conf/settings.h"
 
 #include <string.h>
 

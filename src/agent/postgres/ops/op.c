@@ -4,7 +4,18 @@
  * function that continues; the last one calls op_end. There is one way out: whatever a cancel, the
  * deadline or a failure interrupts comes to its `next` with an error, and `next` ends the order. */
 
-#include "agent/postgres/pg_internal.h"
+#include "op.h"
+#include "agent/postgres/ops/check.h"
+#include "agent/postgres/ops/clone.h"
+#include "agent/postgres/ops/initdb.h"
+#include "agent/postgres/ops/look.h"
+#include "agent/postgres/ops/post_bootstrap.h"
+#include "agent/postgres/ops/promote.h"
+#include "agent/postgres/ops/restart.h"
+#include "agent/postgres/ops/rewind.h"
+#include "agent/postgres/ops/start.h"
+#include "agent/postgres/ops/stop.h"
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <stdarg.h>

@@ -4,7 +4,10 @@
  * The status query shows both. Without SQL the proof has two parts: `postgres -C` reads these values from the
  * configuration files, and the postmaster and the checkpointer have handled a SIGHUP sent after those were written. */
 
-#include "agent/postgres/pg_internal.h"
+#include "promote_reload.h"
+
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/pg.h"
 
 #include <inttypes.h>
 #include <signal.h>

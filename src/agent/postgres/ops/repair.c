@@ -3,6 +3,9 @@
 
 #include "repair.h"
 
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/pg.h"
+
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_REPAIR_H
 #define PGQUORUM_REPAIR_H
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/ops/op.h"
 
 /* Before PostgreSQL starts: repair what would make it refuse, where no data can be lost. What cannot
  * be repaired is left for PostgreSQL to report. */

@@ -7,7 +7,12 @@
  * ends by itself and says how. From there on the directory is like one that initdb has made. Until then the
  * marker stands beside it, and a failure moves it aside. */
 
-#include "agent/postgres/pg_internal.h"
+#include "restore.h"
+#include "agent/postgres/ops/initdb.h"
+#include "agent/postgres/ops/method.h"
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/post_bootstrap.h"
+#include "agent/postgres/pg.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -17,11 +22,6 @@ enum { SINGLE_SQL_MAX = 16384 }; /* less than a pipe holds */
 
 static const char *const own_keys[] = {"command", "no_params", "recovery_conf", "keep_existing_recovery_conf",
                                        NULL};
-
-static void in_data(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
-{
-    snprintf(ret, PG_PATH_LEN, "%.*s/%s", PG_PATH_LEN - 32, pg->data_dir, name);
-}
 
 /* The settings of recovery_conf as they go to postgresql.conf; new reference. */
 static json_t *recovery_settings(struct pg *pg, const json_t *section)
@@ -114,8 +114,8 @@ static void copied(struct pg *pg, int err)
     }
     files = files_new();
     if (files != NULL) {
-        in_data(pg, "standby.signal", standby);
-        in_data(pg, "recovery.signal", recovery);
+        pg_data_path(pg, "standby.signal", standby);
+        pg_data_path(pg, "recovery.signal", recovery);
         pg->settings.restoring = recovery_settings(pg, section);
         pg->settings.keep_auto = keep;
         json_decref(settings_files(pg, false, files));

@@ -5,11 +5,14 @@
  * data that must not start. pg_rewind tells when it begins to change things; before that a failure
  * leaves the directory as it was. */
 
-#include "keep_wal.h"
-#include "agent/postgres/pg_internal.h"
-#include "repair.h"
-#include "rewind_check.h"
-#include "rewind_wal.h"
+#include "rewind.h"
+#include "agent/postgres/ops/keep_wal.h"
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/repair.h"
+#include "agent/postgres/ops/rewind_check.h"
+#include "agent/postgres/ops/rewind_wal.h"
+#include "agent/postgres/ops/stop.h"
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -103,7 +106,7 @@ static void recover_prepare(struct pg *pg, int err)
     op_job(pg, files != NULL ? &files->job : NULL, recover_run);
 }
 
-void seq_recover(struct pg *pg, op_next after)
+static void seq_recover(struct pg *pg, op_next after)
 {
     pg->op.after_recover = after;
     seq_control(pg, recover_prepare);

@@ -8,6 +8,8 @@
 
 #include "rewind_check.h"
 
+#include "agent/postgres/pg.h"
+
 #include <errno.h>
 #include <fts.h>
 #include <inttypes.h>

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_REWIND_CHECK_H
 #define PGQUORUM_REWIND_CHECK_H
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/ops/op.h"
 
 /* Check that pg_rewind can finish, and make read-only files writable for it. `after` gets ERR_CONN
  * if the source is only unavailable for now. */

@@ -12,6 +12,8 @@
 #include "rewind_wal.h"
 
 #include "agent/postgres/io/group_access.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/wal/segment.h"
 
 #include <assert.h>
 #include <dirent.h>

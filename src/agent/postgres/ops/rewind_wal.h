@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_REWIND_WAL_H
 #define PGQUORUM_REWIND_WAL_H
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/ops/op.h"
 
 /* Before pg_rewind: keep the contents of the WAL segments reachable. */
 void seq_hold_wal(struct pg *pg, op_next after);

@@ -5,7 +5,8 @@
  * once the shutdown checkpoint is written, walsenders that get no further are ended. What their standbys lack
  * they get from the next primary; whether that one has everything is checked before it is handed the lock. */
 
-#include "agent/postgres/pg_internal.h"
+#include "senders.h"
+#include "agent/postgres/pg.h"
 
 #include <inttypes.h>
 #include <signal.h>

@@ -4,7 +4,9 @@
  * WAL, or waits for transactions, and must not hold up the others. A call for a lane that is busy is dropped:
  * the status query that follows each change shows what is left to do. */
 
-#include "agent/postgres/pg_internal.h"
+#include "slots.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/slots/slots_copy.h"
 
 #include <assert.h>
 #include <inttypes.h>

@@ -15,9 +15,12 @@
  *
  * From PostgreSQL 17 on the same is done where its own synchronisation cannot work (slot_state.h). */
 
+#include "slots_copy.h"
 #include "agent/postgres/io/group_access.h"
-#include "agent/postgres/pg_internal.h"
-#include "slot_state.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/slots/slot_state.h"
+#include "agent/postgres/slots/slots_wal.h"
+#include "agent/postgres/wal/segment.h"
 
 #include <assert.h>
 #include <ctype.h>

@@ -2,8 +2,10 @@
  * slot of an idle consumer keeps older WAL on the primary. It is fetched in pieces before the standby starts, up to
  * SLOT_WAL_FETCH bytes; what is half-fetched has a name that PostgreSQL removes at its start. */
 
+#include "slots_wal.h"
 #include "agent/postgres/io/group_access.h"
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/wal/segment.h"
 
 #include <assert.h>
 #include <dirent.h>

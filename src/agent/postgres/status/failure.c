@@ -3,6 +3,7 @@
 
 #include "failure.h"
 
+#include "agent/postgres/pg.h"
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>

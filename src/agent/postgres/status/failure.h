@@ -1,7 +1,12 @@
 #ifndef PGQUORUM_FAILURE_H
 #define PGQUORUM_FAILURE_H
 
-#include "agent/postgres/pg_internal.h"
+struct pg;
+
+enum failure_step { FAILURE_NONE,
+                    FAILURE_START,
+                    FAILURE_COMPARE,
+                    FAILURE_DATA };
 
 /* Record why the postmaster exited during its start. */
 void failure_of_start(struct pg *pg, const char *errmsg);

@@ -4,7 +4,9 @@
  * transaction with more than 64 subtransactions was open at its checkpoint. It takes part in an election with this
  * position, and a signal promotes it. Nothing is written to its WAL before that. */
 
-#include "agent/postgres/pg_internal.h"
+#include "file_status.h"
+
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <errno.h>

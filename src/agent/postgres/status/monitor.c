@@ -7,10 +7,11 @@
  * STARTING again. An idle connection that breaks is an event: a backend crashed or the server is
  * going. */
 
-#include "agent/postgres/pg_internal.h"
+#include "monitor.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/status/rows.h"
 #include "pgquorum/utf8.h"
 #include "pgquorum/view.h"
-#include "rows.h"
 
 #include <assert.h>
 #include <inttypes.h>

@@ -3,8 +3,9 @@
  * the pool and nothing else; that it hangs shows in the time of the last success. On every node, without
  * writing: how much space is left on them? */
 
+#include "probe.h"
 #include "agent/postgres/io/group_access.h"
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <errno.h>

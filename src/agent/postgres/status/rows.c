@@ -1,6 +1,6 @@
 #include "rows.h"
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/pg.h"
 #include "pgquorum/utf8.h"
 
 #include <stdlib.h>

@@ -10,7 +10,7 @@
 #include "start_log.h"
 
 #include "agent/postgres/conf/conf_messages.h"
-#include "failure.h"
+#include "agent/postgres/pg.h"
 #include "pgquorum/server_log.h"
 
 #include <fcntl.h>

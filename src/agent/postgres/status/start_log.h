@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_START_LOG_H
 #define PGQUORUM_START_LOG_H
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/ops/op.h"
 
 /* Before a start: note where the logging collector's file ends. */
 void seq_start_log(struct pg *pg, op_next after);

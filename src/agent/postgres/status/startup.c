@@ -4,7 +4,9 @@
  * request: a recovery conflict with a reader, and a restore_command that does not return. It also shortens the
  * wait for the WAL summarizer, and ends an archive_cleanup_command that holds up the checkpointer. */
 
-#include "agent/postgres/pg_internal.h"
+#include "startup.h"
+
+#include "agent/postgres/pg.h"
 
 #include <inttypes.h>
 #include <signal.h>

@@ -8,7 +8,9 @@
  * start as a standby with those, and does not fetch a file that it seems to have, so they are removed before each start
  * and whenever a standby cannot follow. */
 
-#include "agent/postgres/pg_internal.h"
+#include "history_files.h"
+
+#include "agent/postgres/pg.h"
 
 #include <dirent.h>
 #include <errno.h>

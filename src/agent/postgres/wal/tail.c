@@ -11,7 +11,9 @@
  *  - it ends with a whole record;
  *  - the blocks before the standby's position come along and must be the same here. */
 
-#include "agent/postgres/pg_internal.h"
+#include "tail.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/wal/segment.h"
 
 #include <errno.h>
 #include <fcntl.h>

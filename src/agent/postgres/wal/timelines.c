@@ -5,7 +5,9 @@
  * make PostgreSQL choose it. Missing ones get a placeholder, which names no ancestor, so the server does not follow it.
  * After the promotion, history_files.c replaces the placeholders whose real content is known. */
 
-#include "agent/postgres/pg_internal.h"
+#include "timelines.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/wal/segment.h"
 
 #include <assert.h>
 #include <dirent.h>

@@ -6,7 +6,8 @@
 
 #include "wal_end.h"
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/background.h"
+#include "agent/postgres/wal/segment.h"
 
 #include <dirent.h>
 #include <errno.h>

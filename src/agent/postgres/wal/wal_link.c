@@ -1,6 +1,7 @@
 #include "wal_link.h"
 
-#include "agent/postgres/pg_internal.h"
+#include "agent/postgres/ops/claim.h"
+#include "agent/postgres/pg.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -174,12 +175,12 @@ int wal_link_restore(struct job *job, const struct wal_link *link, const char *d
     if (link->target[0] == '\0' || lstat(path, &st) != 0 || !S_ISDIR(st.st_mode))
         return 0;
     /* A method with keep_data may have removed the link and left the old WAL. */
-    if (link->linked && directory_clear(job, link->target) != 0)
+    if (link->linked && directory_clear(job, link->target, false) != 0)
         return job->err;
     /* The link comes first, so that the next attempt finds and removes a partial copy. */
     if (rename(path, moved) != 0 || symlink(link->target, path) != 0 || !directory_synced(data_dir))
         return file_failed(job, "link", path);
-    if (copy_tree(job, moved, link->target) != 0 || directory_clear(job, moved) != 0)
+    if (copy_tree(job, moved, link->target) != 0 || directory_clear(job, moved, false) != 0)
         return job->err;
     return rmdir(moved) == 0 ? 0 : file_failed(job, "remove", moved);
 }

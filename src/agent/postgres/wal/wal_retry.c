@@ -4,7 +4,9 @@
  *
  * A streaming standby does not retry at all. It keeps the short interval, so that a failover needs no reload first. */
 
-#include "agent/postgres/pg_internal.h"
+#include "wal_retry.h"
+
+#include "agent/postgres/pg.h"
 
 enum { SHORT_FOR_MS = 15000 };
 

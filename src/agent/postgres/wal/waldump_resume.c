@@ -1,7 +1,6 @@
 #include "waldump_resume.h"
 
-#include "agent/postgres/pg_internal.h"
-#include "wal_end.h"
+#include "agent/postgres/pg.h"
 
 #include <stdio.h>
 

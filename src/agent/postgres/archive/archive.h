@@ -1,0 +1,37 @@
+#ifndef PGQUORUM_ARCHIVE_H
+#define PGQUORUM_ARCHIVE_H
+
+#include "agent/postgres/archive/backlog_files.h"
+#include "agent/postgres/io/child.h"
+#include "pgquorum/buf.h"
+
+struct pg;
+
+enum { ARCHIVE_COMMAND_MS = 300000 };
+enum archive_mode { ARCHIVE_UNKNOWN,
+                    ARCHIVE_OFF,
+                    ARCHIVE_ON,
+                    ARCHIVE_ALWAYS };
+struct archive {
+    enum archive_mode mode;
+    char *command;                 /* archive_command, NULL not known yet */
+    bool library;                  /* archive_library is set */
+    char failed[BACKLOG_NAME_LEN]; /* the archiver's last attempt failed on this file, "" not so */
+    struct sql *sql;
+    uint64_t asked_ms;
+};
+bool archive_has_command(const struct archive *archive);
+void archive_command_expand(const char *command, const char *path, const char *name, const char *restart,
+                            struct buf *out);
+/* Runs the command for a file in `dir`, which is relative to the data directory. */
+int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret,
+                          char *errmsg);
+void archive_set_command(struct pg *pg, const char *command);
+void archive_set_mode(struct pg *pg, const char *mode);
+/* The value that seq_parameter() has read. It may have several lines. */
+const char *archive_parameter(struct pg *pg);
+/* Keeps `failed` up to date while files wait for the archiver. */
+void archive_check_failure(struct pg *pg, bool files_wait);
+void archive_close(struct pg *pg);
+
+#endif

@@ -1,0 +1,61 @@
+#ifndef PGQUORUM_FILES_H
+#define PGQUORUM_FILES_H
+
+#include "agent/postgres/io/fs.h"
+
+enum { PG_FILES_MAX = 32 };
+
+enum file_kind {
+    FILE_WRITE,          /* text, atomically, only when the contents differ */
+    FILE_CONF,           /* same for postgresql.conf; what the server would refuse keeps its value (`judge`) */
+    FILE_ACCESS,         /* same for the list `other`, pg_hba or pg_ident; not if the server would refuse it */
+    FILE_ENSURE,         /* create when missing; it is given `text` while it is empty */
+    FILE_TOUCH,          /* create empty or truncate */
+    FILE_REMOVE,         /* when it exists */
+    FILE_UNMARK,         /* same, and synced: after a power cut a marker that is back would condemn good data */
+    FILE_NO_SERVER,      /* ERR_EXISTS when a server runs in the data directory; removes a stale postmaster.pid */
+    FILE_ORIGINAL,       /* rename path to other once: not when other exists, not when it was generated */
+    FILE_AUTO,           /* drop recovery settings, and the parameter `text`, from postgresql.auto.conf */
+    FILE_MKDIR,          /* with parents of one level; existing is fine */
+    FILE_RMDIR,          /* an empty directory */
+    FILE_APPEND,         /* text, when the file does not hold it yet */
+    FILE_MARK,           /* like FILE_WRITE, and synced with its directory before anything goes on */
+    FILE_CLAIM,          /* FILE_MARK of work (`text`) in the directory `other`, NULL any, and in files.waldir */
+    FILE_EXPECT_EMPTY,   /* ERR_EXISTS when the directory is not */
+    FILE_EXPECT_CLAIMED, /* ERR_EXISTS when it is neither empty nor the one that the marker `other` is about */
+    FILE_NO_LOST_FOUND,  /* remove lost+found from the directory; fails unless it is empty */
+    FILE_CLEAR,          /* remove everything inside the directory, and in the WAL directory and tablespaces outside */
+    FILE_CLEAR_WAL,      /* remove what is in files.waldir if the marker `path` says that unfinished work has left it */
+    FILE_RENAME,         /* path to other; an older other is removed with everything in it */
+    FILE_ASIDE,          /* same, unless the directory is a link or links lead out of it: nothing happens then */
+    FILE_REMOVE_TREE,    /* links are removed, not followed */
+    FILE_TORN_WAL,       /* path is pg_wal: timelines_drop_torn() */
+};
+struct file_action {
+    enum file_kind kind;
+    char *path, *other, *text;
+    int mode;
+    bool optional; /* failure is ignored */
+};
+struct files {
+    struct job job;
+    struct file_action actions[PG_FILES_MAX];
+    unsigned n;
+    bool failed;              /* an action could not be added: out of memory */
+    bool changed;             /* a FILE_WRITE, FILE_ORIGINAL or FILE_AUTO changed something */
+    struct conf_judge *judge; /* owned; NULL: the texts have been judged before */
+    char waldir[PG_PATH_LEN]; /* where initdb or a copy is told to put the WAL, "" inside the data directory */
+};
+struct files *files_new(void);
+/* Texts are copied. */
+void files_add(struct files *files, enum file_kind kind, const char *path, const char *other,
+               const char *text, int mode, bool optional);
+/* The marker that is sure to be written. */
+const char *sure_marker(const struct pg *pg);
+/* The data directory as a whole is moved to `other` or emptied (NULL). Traced: it may hold the only copy. */
+void files_add_data(struct files *files, const struct pg *pg, enum file_kind kind, const char *other, bool optional);
+/* The same action on each of the markers. */
+void files_add_markers(struct files *files, const struct pg *pg, enum file_kind kind, const char *other,
+                       const char *text);
+
+#endif

@@ -1,0 +1,23 @@
+#ifndef PGQUORUM_KEPT_FILE_H
+#define PGQUORUM_KEPT_FILE_H
+
+#include "pgquorum/log.h"
+#include "pgquorum/postgres.h"
+
+struct kept_file {
+    char *text; /* wanted contents, NULL: hands off */
+    bool due;
+    struct job *job; /* that writes it */
+    uint64_t retry_ms;
+    struct log_once said;
+};
+/* Called again and again with what the file shall hold; NULL: the data directory must not be touched. */
+void kept_file_want(struct pg *pg, enum pg_file which, const char *text);
+/* The data directory was replaced or rewound: what was written may be gone. */
+void kept_files_again(struct pg *pg);
+/* In the pool: patroni.dynamic.json. The text, owned by the caller; NULL when there is no file, or one that cannot be
+ * used, with words then. */
+char *kept_config_read(const char *data_dir, char words[REASON_LEN]);
+void kept_files_close(struct pg *pg);
+
+#endif

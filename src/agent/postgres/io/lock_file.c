@@ -1,0 +1,86 @@
+#include "lock_file.h"
+
+#include "agent/postgres/io/fs.h"
+#include "agent/postgres/io/procfs.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* The directory itself is compared, not its name: the service manager may have given that server another view of the
+ * file system than us. False also when that cannot be seen, as of another user's process; *ret_other: it is another
+ * one. */
+static bool works_in(int pid, const char *dir, bool *ret_other)
+{
+    struct stat theirs, ours;
+    char path[64];
+    bool same;
+
+    *ret_other = false;
+    snprintf(path, sizeof(path), "/proc/%d/cwd", pid);
+    if (stat(path, &theirs) != 0 || stat(dir, &ours) != 0)
+        return false;
+    same = theirs.st_dev == ours.st_dev && theirs.st_ino == ours.st_ino;
+    *ret_other = !same;
+    return same;
+}
+
+static bool runs(int pid, const char *program)
+{
+    char path[64], target[PG_PATH_LEN];
+    ssize_t n;
+    const char *at = target;
+
+    snprintf(path, sizeof(path), "/proc/%d/exe", pid);
+    n = readlink(path, target, sizeof(target) - 1);
+    if (n <= 0)
+        return false;
+    target[n] = '\0';
+    if (strrchr(target, '/') != NULL)
+        at = strrchr(target, '/') + 1;
+    /* "postgres (deleted)" after an upgrade of the package */
+    return strncmp(at, program, strlen(program)) == 0 &&
+           (at[strlen(program)] == '\0' || at[strlen(program)] == ' ');
+}
+
+/* Whatever its executable is called, a server attaches a System V segment as the interlock of its data directory. */
+static bool has_interlock(int pid)
+{
+    char path[64], line[256];
+    bool found = false;
+    FILE *file;
+
+    snprintf(path, sizeof(path), "/proc/%d/maps", pid);
+    file = fopen(path, "re");
+    if (file == NULL)
+        return false;
+    while (!found && fgets(line, sizeof(line), file) != NULL)
+        found = strstr(line, " /SYSV") != NULL;
+    fclose(file);
+    return found;
+}
+
+/* The lock file names a process; it is a server when it runs PostgreSQL inside this directory. */
+int server_in(const char *dir, uint64_t *ret_ticks, bool *ret_stale)
+{
+    char path[PG_PATH_LEN + 64], text[1024];
+    bool other;
+    long pid;
+
+    *ret_ticks = 0;
+    *ret_stale = false;
+    snprintf(path, sizeof(path), "%s/postmaster.pid", dir);
+    if (!file_head(path, text, sizeof(text)))
+        return 0;
+    pid = strtol(text, NULL, 10);
+    if (pid <= 1 || pid > INT32_MAX) /* negative: single-user mode */
+        return 0;
+    *ret_ticks = process_start_ticks((int)pid);
+    if (works_in((int)pid, dir, &other) && *ret_ticks != 0 && pid != getpid() &&
+        (runs((int)pid, "postgres") || runs((int)pid, "postmaster") || has_interlock((int)pid)))
+        return (int)pid;
+    *ret_stale = other || process_zombie((int)pid);
+    return 0;
+}

@@ -1,0 +1,18 @@
+#ifndef PGQUORUM_CLAIM_H
+#define PGQUORUM_CLAIM_H
+
+#include <stdbool.h>
+
+enum { CLAIM_LEN = 256 };
+/* Kind of a marker that also covers a directory created later under the same name, on the same file system. */
+#define CLAIM_RECREATED "recreated"
+/* Text of a marker: its kind, which directory it is about when that is there (NULL: any), and the WAL directory
+ * outside that the work began with when that was empty (NULL or "": none). */
+void claim_write(const char *kind, const char *directory, const char *waldir, char ret[CLAIM_LEN]);
+/* Was all that is in this WAL directory written after the marker? False unless it is proved. */
+bool claim_has_wal(const char *text, const char *waldir);
+/* Is the directory the one of the marker? A method of the operator's may make it anew on the same file system:
+ * `exactly` asks for the very same. True when the marker names none. */
+bool claim_fits(const char *text, const char *directory, bool exactly);
+
+#endif

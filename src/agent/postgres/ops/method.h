@@ -1,0 +1,20 @@
+#ifndef PGQUORUM_METHOD_H
+#define PGQUORUM_METHOD_H
+
+#include "agent/postgres/ops/op.h"
+
+#include <jansson.h>
+
+struct method {
+    struct buf text; /* its arguments, NUL-terminated one behind the other */
+    unsigned n;
+};
+void method_init(struct method *m);
+void method_add(struct method *m, const char *key, const char *value);
+/* Every key of the section as an argument, except those of the NULL-terminated list `own`. */
+void method_add_section(struct method *m, const json_t *section, const char *const *own);
+bool method_flag(const json_t *section, const char *key);
+/* Run it as a step of the order; the method is closed. */
+void method_run(struct pg *pg, struct method *m, const char *command, op_next next);
+
+#endif

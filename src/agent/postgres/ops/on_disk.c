@@ -1,0 +1,45 @@
+/* Steps that ask PostgreSQL's programs about the data directory. They need no running server. */
+
+#include "on_disk.h"
+
+#include "agent/postgres/pg.h"
+
+static void control_read(struct pg *pg, int err)
+{
+    struct controldata data;
+    char errmsg[ERRMSG_LEN];
+
+    if (err == 0) {
+        err = controldata_parse(buf_cstr(&pg->op.output), &data, errmsg);
+        if (err != 0 && pg->op.result.errmsg[0] == '\0')
+            errmsg_set(pg->op.result.errmsg, "%s", errmsg);
+    }
+    if (err == 0) {
+        pg->control = data;
+        pg->facts.control = data.control;
+        pg->facts.system_id = data.control.system_id;
+    }
+    pg->op.after_control(pg, err);
+}
+
+void seq_control(struct pg *pg, op_next after)
+{
+    char program[PG_PATH_LEN];
+    const char *argv[] = {program, pg->data_dir, NULL};
+    struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = 20000};
+
+    pg_bin(pg, "pg_controldata", program);
+    pg->op.after_control = after;
+    op_child(pg, &options, control_read);
+}
+
+void seq_parameter(struct pg *pg, const char *name, op_next after)
+{
+    char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
+    const char *argv[] = {program, "-D", pg->data_dir, conf, "-C", name, NULL};
+    struct child_options options = {.argv = argv, .timeout_ms = 20000};
+
+    pg_bin(pg, "postgres", program);
+    settings_config_option(pg, conf);
+    op_child(pg, &options, after);
+}

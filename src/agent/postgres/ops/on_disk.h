@@ -1,0 +1,11 @@
+#ifndef PGQUORUM_ON_DISK_H
+#define PGQUORUM_ON_DISK_H
+
+#include "agent/postgres/ops/op.h"
+
+/* Reads pg_control into pg->control and the facts. */
+void seq_control(struct pg *pg, op_next after);
+/* What the server program says of a parameter that is configured on disk: in op.output, a line. */
+void seq_parameter(struct pg *pg, const char *name, op_next after);
+
+#endif

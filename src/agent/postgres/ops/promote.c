@@ -1,0 +1,183 @@
+/* PROMOTE: drop unready slots, load the new epoch, run pre_promote, reserve the timeline ID, signal, wait. */
+
+#include "promote.h"
+
+#include "agent/postgres/ops/promote_reload.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/slots/slots_copy.h"
+#include "agent/postgres/wal/timelines.h"
+
+#include <assert.h>
+#include <signal.h>
+
+enum { PROMOTE_POLL_MS = 4,
+       SLOTS_MS = 300,
+       PRE_PROMOTE_MS = 600 * 1000 };
+
+/* PostgreSQL replays what it has received before it opens, however much that is: only one that gets no further is given
+ * up. */
+static int promoted(struct pg *pg)
+{
+    if (pg->facts.replayed_lsn > pg->op.replayed_lsn) {
+        pg->op.replayed_lsn = pg->facts.replayed_lsn;
+        pg->facts.progress_ms = pg_now_ms(pg);
+        op_limit(pg, pg_ctl_timeout_ms(pg));
+    }
+    if (pg->process.pid == 0) {
+        errmsg_set(pg->op.result.errmsg, "PostgreSQL ended during its promotion");
+        return -ERR_CHILD;
+    }
+    if (pg->facts.run == PG_RUN_STARTING) { /* a backend crashed, and the server has forgotten the request */
+        errmsg_set(pg->op.result.errmsg, "PostgreSQL restarted itself during its promotion");
+        return -ERR_CHILD;
+    }
+    return pg->facts.run == PG_RUN_UP && !pg->facts.recovery;
+}
+
+/* S8: the number must be the one that was reserved, or one that PostgreSQL found free above it. */
+static void promoted_number(struct pg *pg)
+{
+    if (pg->facts.timeline >= pg->op.order.timeline)
+        return;
+    log_critical(pg->cfg.log,
+                 "PostgreSQL took timeline %u although %u was reserved: another server may have created a "
+                 "timeline of that number. Switch over to another member now, then run `pgquorum reinit` on "
+                 "every member that was down during this promotion, before it follows; do not mix their "
+                 "WAL archives",
+                 pg->facts.timeline, pg->op.order.timeline);
+}
+
+static void promote_done(struct pg *pg, int err)
+{
+    if (err == 0) {
+        pg->op.result.timeline = pg->facts.timeline;
+        pg->op.result.lsn = pg->facts.flush_lsn;
+        pg->facts.standby_signal = false;
+        log_info(pg->cfg.log, "promoted: timeline %u, %u ms after the order", pg->facts.timeline,
+                 (unsigned)(pg_now_ms(pg) - pg->op.began_ms));
+        promoted_number(pg);
+        startup_end_cleanup(pg);
+    }
+    op_end(pg, err);
+}
+
+/* What pg_ctl promote does: the file, then the signal. */
+static void promote_signal(struct pg *pg, int err)
+{
+    if (err != 0 || pg->process.pid == 0) {
+        op_end(pg, err != 0 ? err : ERR_STOPPED);
+        return;
+    }
+    assert(pg->facts.epoch_loaded == pg->op.order.epoch);
+    pg->op.result.may_open = true;
+    pg->facts.progress_ms = pg_now_ms(pg);
+    pg->op.replayed_lsn = pg->facts.replayed_lsn;
+    process_signal(pg, SIGUSR1);
+    op_until(pg, promoted, PROMOTE_POLL_MS, promote_done);
+}
+
+static void promote_file(struct pg *pg, int err)
+{
+    struct files *files;
+    char path[PG_PATH_LEN];
+
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    files = files_new();
+    if (files != NULL) {
+        pg_data_path(pg, "pg_wal", path);
+        files_add(files, FILE_TORN_WAL, path, NULL, NULL, 0, false);
+        pg_data_path(pg, "promote", path);
+        files_add(files, FILE_TOUCH, path, NULL, NULL, 0600, false);
+    }
+    op_job(pg, files != NULL ? &files->job : NULL, promote_signal);
+}
+
+/* Numbers below the reserved one are made to look taken, and it must be free. (S8, timelines.c) */
+static void promote_reserve(struct pg *pg, int err)
+{
+    uint32_t own = pg->facts.timeline, reserved = pg->op.order.timeline;
+
+    op_limit(pg, pg_ctl_timeout_ms(pg));
+    if (err == 0 && reserved != 0 && own == 0)
+        op_fail(pg, ERR_UNKNOWN, "the timeline of the server is not known: not promoted");
+    else if (err != 0 || reserved <= own)
+        promote_file(pg, err);
+    else {
+        pg->op.result.number_used = true;
+        op_job(pg, timelines_reserve(pg, own + 1, reserved), promote_file);
+    }
+}
+
+static void pre_promote(struct pg *pg, int err)
+{
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    op_limit(pg, 0); /* it may wait for somebody's word */
+    if (!op_command(pg, pg_setting_text(pg, "pre_promote"), NULL, NULL, PRE_PROMOTE_MS, promote_reserve))
+        promote_reserve(pg, 0);
+}
+
+static void epoch_written(struct pg *pg, int err)
+{
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    (void)conf_check_written(pg, (struct files *)(void *)pg->op.done_job);
+    seq_promote_reload(pg, pre_promote);
+}
+
+static void promote_begin(struct pg *pg, int err)
+{
+    struct files *files;
+
+    if (pg->op.abort_err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    if (err != 0) /* then they go right after the promotion */
+        log_warning(pg->cfg.log, "replication slots that are not ready are not dropped: %s", pg->op.result.errmsg);
+    pg->op.result.errmsg[0] = '\0';
+    sql_free(pg->op.sql);
+    pg->op.sql = NULL;
+    pg->epoch = pg->op.order.epoch;
+    files = files_new();
+    pg->settings.promoting = true;
+    if (files != NULL)
+        json_decref(settings_files(pg, true, files));
+    pg->settings.promoting = false;
+    op_job(pg, files != NULL ? &files->job : NULL, epoch_written);
+}
+
+static void promote_drop_slots(struct pg *pg, int err)
+{
+    if (err != 0) {
+        promote_begin(pg, err);
+        return;
+    }
+    log_warning(pg->cfg.log, "dropping copies of replication slots that are not ready");
+    op_sql_query(pg, buf_cstr(&pg->op.text), SLOTS_MS, promote_begin);
+}
+
+/* Copies of logical slots that are not ready go before any client could read from them. */
+void order_promote(struct pg *pg)
+{
+    struct sql_params params = {.n = 0};
+
+    if (pg->facts.run != PG_RUN_UP || !pg->facts.recovery) {
+        op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a standby");
+        return;
+    }
+    buf_clear(&pg->op.text);
+    if (!slots_unready(pg, &pg->op.text)) {
+        promote_begin(pg, 0);
+        return;
+    }
+    settings_local_params(pg, &params, "pgquorum promotion", NULL);
+    op_sql_open_within(pg, &params, SLOTS_MS, promote_drop_slots);
+}

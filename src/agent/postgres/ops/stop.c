@@ -1,0 +1,200 @@
+/* STOP, and the stop sequence that other operations share. */
+
+#include "stop.h"
+
+#include "agent/postgres/ops/keep_wal.h"
+#include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/pg.h"
+#include "agent/postgres/wal/segment.h"
+
+#include <signal.h>
+
+enum { CHECKPOINT_MS = 3600 * 1000 };
+
+static int stopped(struct pg *pg)
+{
+    return pg->process.pid == 0;
+}
+
+static void stop_end(struct pg *pg, int err)
+{
+    pg->op.after_stop(pg, err);
+}
+
+/* primary_stop_timeout: what writes may be waiting for must not wait for ever. */
+static void stop_harder(uv_timer_t *timer)
+{
+    struct pg *pg = timer->data;
+
+    if (pg->op.stop_immediate) {
+        log_warning(pg->cfg.log, "PostgreSQL does not stop within primary_stop_timeout: killing it");
+        process_fence(pg);
+        return;
+    }
+    log_warning(pg->cfg.log, "PostgreSQL does not stop within primary_stop_timeout: stopping it at once");
+    pg->op.stop_immediate = true;
+    process_signal(pg, SIGQUIT);
+}
+
+static void stop_signal(struct pg *pg, int err)
+{
+    uint32_t kill_after_ms = pg->op.order.kind == PG_ORDER_STOP ? pg->op.order.kill_after_ms : 0;
+
+    (void)err;
+    if (pg->op.abort_err != 0) {
+        pg->op.after_stop(pg, pg->op.abort_err);
+        return;
+    }
+    pg->op.result.errmsg[0] = '\0';
+    if (pg->process.pid != 0) {
+        consumers_stop(pg);
+        monitor_stop(pg); /* or the server would have to break the connection */
+        pg->process.ordered = true;
+        pg_run_move(pg, PG_RUN_STOPPING);
+        process_signal(pg, pg->op.stop_immediate ? SIGQUIT : SIGINT);
+        op_limit(pg, pg_ctl_timeout_ms(pg));
+        control_watch_stop(pg);
+        pg_changed(pg);
+    }
+    op_until(pg, stopped, 0, stop_end);
+    if (kill_after_ms != 0 && pg->op.until != NULL)
+        uv_timer_start(&pg->op.timer, stop_harder, kill_after_ms, kill_after_ms);
+}
+
+static void stop_archiver(struct pg *pg, int err)
+{
+    if (err == ERR_TIMEOUT && pg->op.abort_err == 0)
+        log_warning(pg->cfg.log, "before_stop did not end within pg_ctl_timeout: stopping without it");
+    if (pg->op.stop_immediate)
+        stop_signal(pg, 0);
+    else
+        seq_archiver_stop(pg, stop_signal);
+}
+
+static void before_stop(struct pg *pg, int err)
+{
+    if (err == 0 && pg->op.res != NULL)
+        consumers_found(pg, pg->op.res);
+    if (err != 0 && pg->op.abort_err == 0)
+        log_info(pg->cfg.log, "checkpoint before the stop: %s", pg->op.result.errmsg);
+    sql_free(pg->op.sql);
+    pg->op.sql = NULL;
+    pg->op.result.errmsg[0] = '\0';
+    op_limit(pg, 0);
+    if (pg->op.abort_err != 0 || pg->process.pid == 0 ||
+        !op_command(pg, pg_setting_text(pg, "before_stop"), NULL, NULL, pg_ctl_timeout_ms(pg), stop_archiver))
+        op_wait(pg, 0, stop_archiver);
+}
+
+static void stop_checkpoint(struct pg *pg, int err)
+{
+    if (err != 0) {
+        before_stop(pg, err);
+        return;
+    }
+    op_limit(pg, 0); /* clients go on writing meanwhile, and it makes the stop itself short */
+    op_sql_query(pg, "CHECKPOINT; " CONSUMERS_QUERY, CHECKPOINT_MS, before_stop);
+}
+
+static void stop_connect(struct pg *pg, int err)
+{
+    struct sql_params params = {.n = 0};
+
+    (void)err; /* a cancellation ends the next step too */
+    settings_local_params(pg, &params, "pgquorum checkpoint", NULL);
+    op_sql_open(pg, &params, stop_checkpoint);
+}
+
+void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
+{
+    pg->op.after_stop = after;
+    pg->op.stop_immediate = immediate;
+    consumers_found(pg, NULL);
+    if (pg->facts.run != PG_RUN_UP) {
+        op_wait(pg, 0, stop_signal);
+        return;
+    }
+    if (!checkpoint && !immediate) {
+        seq_keep_wal(pg, before_stop);
+        return;
+    }
+    if (!checkpoint) {
+        before_stop(pg, 0);
+        return;
+    }
+    seq_archiver_pause(pg, stop_connect);
+}
+
+/* A stop reports the LSN of the shutdown checkpoint record. If a WAL switch precedes that, it reports the LSN of the
+ * switch, since standbys may never receive the checkpoint. */
+static void waldump_one(struct pg *pg, uint64_t lsn, op_next next)
+{
+    char program[PG_PATH_LEN], directory[PG_PATH_LEN], start[LSN_LEN], file[WAL_NAME_LEN]; /* named: scan_dump() */
+    const char *argv[] = {program, "-p", directory, "-s", start, "-n", "1", file, NULL};
+    struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = 5000};
+    const struct pg_control *control = &pg->facts.control;
+
+    pg_bin(pg, "pg_waldump", program);
+    pg_data_path(pg, "pg_wal", directory);
+    wal_name(control->timeline, lsn / control->wal_segment_size, control->wal_segment_size, file);
+    lsn_text(lsn, start);
+    op_child(pg, &options, next);
+}
+
+static void stop_before_checkpoint(struct pg *pg, int err)
+{
+    struct waldump_record record;
+
+    if (err == 0 && waldump_parse(buf_cstr(&pg->op.output), &record) && record.wal_switch)
+        pg->op.result.lsn = record.lsn;
+    pg->op.result.errmsg[0] = '\0';
+    op_end(pg, pg->op.abort_err);
+}
+
+static void stop_checkpoint_record(struct pg *pg, int err)
+{
+    struct waldump_record record;
+
+    if (err == 0 && waldump_parse(buf_cstr(&pg->op.output), &record)) {
+        waldump_one(pg, record.prev, stop_before_checkpoint);
+        return;
+    }
+    pg->op.result.errmsg[0] = '\0';
+    op_end(pg, pg->op.abort_err);
+}
+
+static void stop_control(struct pg *pg, int err)
+{
+    const struct pg_control *control = &pg->facts.control;
+
+    if (err != 0) {
+        control_refresh(pg);
+        op_end(pg, err);
+        return;
+    }
+    pg->op.result.timeline = control->timeline;
+    if (control->state == PG_CONTROL_SHUTDOWN) {
+        pg->op.result.lsn = control->checkpoint_lsn;
+        if (pg->archive.mode != ARCHIVE_OFF) {
+            waldump_one(pg, control->checkpoint_lsn, stop_checkpoint_record);
+            return;
+        }
+    } else if (control->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY) {
+        pg->op.result.lsn = control->min_recovery_lsn;
+        pg->op.result.timeline = control->min_recovery_timeline;
+    }
+    op_end(pg, 0);
+}
+
+static void stop_done(struct pg *pg, int err)
+{
+    if (err != 0)
+        stop_control(pg, err);
+    else
+        seq_control(pg, stop_control);
+}
+
+void order_stop(struct pg *pg)
+{
+    seq_stop(pg, pg->op.order.immediate, pg->op.order.checkpoint, stop_done);
+}

@@ -1,0 +1,132 @@
+#ifndef PGQUORUM_PG_H
+#define PGQUORUM_PG_H
+
+#include "agent/postgres/archive/archive.h"
+#include "agent/postgres/archive/archiver.h"
+#include "agent/postgres/archive/backlog.h"
+#include "agent/postgres/archive/history_archive.h"
+#include "agent/postgres/background.h"
+#include "agent/postgres/callbacks.h"
+#include "agent/postgres/conf/conf_check.h"
+#include "agent/postgres/conf/fallback.h"
+#include "agent/postgres/conf/in_effect.h"
+#include "agent/postgres/conf/settings.h"
+#include "agent/postgres/io/kept_file.h"
+#include "agent/postgres/ops/clone_result.h"
+#include "agent/postgres/ops/consumers.h"
+#include "agent/postgres/ops/op.h"
+#include "agent/postgres/process.h"
+#include "agent/postgres/slots/slots.h"
+#include "agent/postgres/status/failure.h"
+#include "agent/postgres/status/file_status.h"
+#include "agent/postgres/status/monitor.h"
+#include "agent/postgres/status/probe.h"
+#include "agent/postgres/status/startup.h"
+#include "agent/postgres/wal/tail.h"
+#include "agent/postgres/wal/wal_retry.h"
+#include "pgquorum/adopted.h"
+#include "pgquorum/guard.h"
+#include "pgquorum/ports.h"
+#include "pgquorum/trace.h"
+
+/* The PostgreSQL port (pgquorum/postgres.h): its configuration, what the agent wants, and the modules that last as long
+ * as the port. The state of an operation is private to its file in ops/. */
+
+struct pg {
+    struct pg_config cfg;
+    struct pg_hooks hooks;
+    const struct config *config;
+    uv_loop_t *loop;
+    struct pg_facts facts;
+    unsigned open_handles;
+    uv_timer_t kick;
+    bool changed, closing, delivering;
+    bool start_again; /* the newest start comes after one that has failed, and the server has not been up since */
+    void (*close_cb)(void *ctx);
+    void *close_ctx;
+
+    char data_dir[PG_PATH_LEN]; /* as configured */
+    char real_dir[PG_PATH_LEN]; /* real path, once known; else as configured */
+    struct guard_inode data_inode;
+    char config_dir[PG_PATH_LEN];
+    char exe[PG_PATH_LEN]; /* postgres binary, real path once known */
+    char pgpass[PG_PATH_LEN];
+    char marker[PG_PATH_LEN];  /* beside the data directory: unfinished work inside it */
+    char marker2[PG_PATH_LEN]; /* where the parent is not writable */
+    char listen[ADDR_LEN];     /* host part of postgresql.listen */
+    /* Where the server listens, as seen from here: while one runs this is as it was when that began. */
+    char tcp_host[ADDR_LEN];
+    char local_host[ADDR_LEN];       /* for own connections: that, or a socket; "" libpq's default */
+    char replication_host[ADDR_LEN]; /* the same for replication connections */
+    char port_text[16];
+    int port;
+    int libpq_version;              /* of the library that makes our own connections */
+    unsigned major;                 /* of the data directory or the binary, 0 unknown */
+    struct controldata control;     /* newest */
+    uint32_t compared_timeline;     /* of the primary that CHECK_DIVERGENCE has asked last */
+    unsigned compared_host;         /* which of the upstream's hosts that was */
+    enum failure_step failure_step; /* what facts.failure is about */
+    struct held_wal *held_wal;      /* NULL unless pg_rewind runs */
+    struct start_log *start_log;    /* NULL unless a start is being captured */
+
+    /* wants */
+    bool dynconf_known, upstream_known, sync_known;
+    json_t *dynamic; /* copy of the dynamic postgresql section; NULL none */
+    json_t *standby_cluster;
+    bool use_slots, sync_mode, paused;
+    uint64_t loop_wait_ms, stall_timeout_ms;
+    struct pg_upstream upstream;
+    char *sync_names; /* NULL: the user's own */
+    unsigned members_nr;
+    char members[MEMBERS_MAX][NAME_LEN];
+    uint64_t epoch;
+
+    struct job *jobs; /* in turn: the running one and those behind it */
+    struct process process;
+    struct adopted adopted;
+    struct monitor monitor;
+    struct file_status file_status;
+    struct startup_watch startup;
+    struct settings settings;
+    struct conf_check conf_check;
+    struct in_effect in_effect;
+    struct fallback fallback;
+    bool vanished; /* the data directory is empty, and a server has run on it in this life of the agent */
+    struct op op;
+    struct clone clone;
+    struct probe probe;
+    struct slots slots;
+    struct consumers consumers;
+    struct callbacks callbacks;
+    struct background background;
+    struct kept_file kept_files[PG_FILES];
+    struct rest rest;
+    struct archive archive;
+    struct archiver archiver;
+    struct backlog backlog;
+    struct wal_retry wal_retry;
+    struct history_files history_files;
+    struct history_archive history_archive;
+    struct pg_history_line *history;
+    unsigned history_nr;
+};
+
+/* Facts changed: tell, outside of the current call. */
+void pg_changed(struct pg *pg);
+void pg_kick(struct pg *pg);
+uint64_t pg_now_ms(const struct pg *pg);
+void pg_run_move(struct pg *pg, enum pg_run next);
+void pg_handle_opened(struct pg *pg);
+void pg_handle_closed(uv_handle_t *handle); /* data = struct pg */
+/* No server runs: the next one listens where the newest configuration says. */
+void pg_new_address(struct pg *pg);
+/* "<bin_dir>/<name>", by bin_name. */
+void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]);
+void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]); /* "<data_dir>/<name>" */
+/* A setting that may be local or dynamic. */
+const json_t *pg_setting(const struct pg *pg, const char *key);
+const char *pg_setting_text(const struct pg *pg, const char *key);
+bool pg_setting_bool(const struct pg *pg, const char *key, bool def);
+uint64_t pg_ctl_timeout_ms(const struct pg *pg);
+
+#endif

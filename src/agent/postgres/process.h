@@ -1,0 +1,30 @@
+#ifndef PGQUORUM_PROCESS_H
+#define PGQUORUM_PROCESS_H
+
+#include <stdbool.h>
+#include <uv.h>
+
+struct pg;
+
+struct process {
+    int pid; /* 0 none */
+    uint64_t start_ticks;
+    int pidfd;
+    uv_poll_t *poll;
+    uv_process_t *child; /* started by us: libuv reaps it */
+    bool ordered;        /* its end was ordered */
+    int survivors;       /* of its processes, when it was last killed or found dead: said on change */
+    uv_timer_t again;    /* looks whether they are gone */
+};
+int process_init(struct pg *pg);
+int process_start(struct pg *pg, const char *const *argv, char *errmsg);
+/* A server found running. ERR_NOTFOUND when it is gone meanwhile. */
+int process_adopt(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg);
+/* The server has answered, so its executable is final. */
+void process_server_up(struct pg *pg);
+void process_signal(struct pg *pg, int sig);
+void process_fence(struct pg *pg);
+void process_close(struct pg *pg);
+enum { KILL_ROUNDS = 50 }; /* of guard_kill_postgres(): as long as a kill may take, else they hang */
+
+#endif

@@ -1,0 +1,53 @@
+#ifndef PGQUORUM_POSTGRES_SLOTS_H
+#define PGQUORUM_POSTGRES_SLOTS_H
+
+#include "agent/postgres/ops/op.h"
+#include "pgquorum/log.h"
+
+#define SLOT_NOTE_FILE "pgquorum" /* in the slot's own directory: its generation, as text */
+
+enum { SLOTS_LANES = 2,
+       SLOTS_LANE_STEPS = 4 };
+struct slots_lane {
+    struct pg *pg;
+    struct sql *sql;
+    char database[NAME_LEN]; /* that it is connected to, "" the usual one */
+    bool running;
+    unsigned nr, at;
+    struct slot_step steps[SLOTS_LANE_STEPS];
+    const struct job *note; /* being written */
+    uint64_t done_ms;       /* when it ended last: steps from older facts are stale */
+};
+struct slots_failure { /* of a slot's newest step that failed */
+    char name[NAME_LEN];
+    uint64_t retry_ms;
+    struct log_once said;
+};
+enum { SLOT_WAL_SEGMENTS = 256 }; /* of 1 MB, the smallest size, some on two timelines */
+struct slots_wal {                /* slots_wal.c */
+    op_next after, piece;
+    unsigned nr, segment; /* names, and the one that is being fetched ... */
+    uint64_t at;          /* ... from this byte on */
+    char names[SLOT_WAL_SEGMENTS][25];
+};
+struct slots {
+    struct slots_lane lanes[SLOTS_LANES]; /* quick ones, and logical decoding */
+    struct slots_failure failures[SLOTS_MAX];
+    bool logical;       /* a logical one is declared */
+    bool no_feedback;   /* port_postgres.want_feedback */
+    unsigned wanted_nr; /* declared ones */
+    struct slot_want wanted[SLOTS_MAX];
+    char awaited[AWAITED_LEN]; /* synchronized_standby_slots */
+    struct slot_route route;
+    struct copies *copies; /* being asked for, by the running order */
+    struct slots_wal wal;
+    uint64_t hurried_ms;
+    unsigned doubted_nr; /* copies that shall lose their note: they go in a promotion, with or without it */
+    char doubted[SLOTS_MAX][NAME_LEN];
+};
+void slots_hurry(struct pg *pg); /* the slots of a status query are known */
+void slots_want(struct pg *pg, const struct slot_want *slots, unsigned n);
+void slots_change(struct pg *pg, const struct slot_step *steps, unsigned n);
+void slots_close(struct pg *pg);
+
+#endif

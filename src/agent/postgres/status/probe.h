@@ -1,0 +1,27 @@
+#ifndef PGQUORUM_PROBE_H
+#define PGQUORUM_PROBE_H
+
+#include <stdbool.h>
+#include <uv.h>
+
+struct pg;
+
+struct probe {
+    bool wanted, running;
+    bool failed;                     /* the last write that came back */
+    uint64_t began_ms;               /* of the running write */
+    uint64_t disk_ms;                /* last write that succeeded */
+    bool wal_pending;                /* WAL is unflushed, and the flush position is that of the answer before */
+    bool wal_stuck;                  /* in consecutive answers a process waited for WAL I/O at the same position */
+    uint64_t wal_ms;                 /* last answer in which it was not stuck */
+    uint64_t wal_flush, wal_blocked; /* positions of the last answer; see probe_wal() */
+    uv_timer_t timer;
+};
+int probe_init(struct pg *pg);
+void probe_want(struct pg *pg, bool on);
+/* The primary's WAL insert position, together with facts.flush_lsn of the same answer. blocked_lsn: the write position
+ * if a process waits for WAL I/O, else 0; needed only while probe.wal_pending. */
+void probe_wal(struct pg *pg, uint64_t insert_lsn, uint64_t blocked_lsn);
+void probe_close(struct pg *pg);
+
+#endif

@@ -1,0 +1,16 @@
+#ifndef PGQUORUM_SEGMENT_H
+#define PGQUORUM_SEGMENT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum { WAL_NAME_LEN = 25 };
+/* "000000010000000000000003": segment `number` of a timeline. */
+void wal_name(uint32_t timeline, uint64_t number, uint64_t segment_size, char ret[WAL_NAME_LEN]);
+/* In the pool. A page of a segment has the address of its position once it was written: not in a file that was made
+ * ahead, nor in one that is used again. 1 written, 0 not, -1 it cannot be read. */
+int wal_page_look(int fd, uint64_t page, uint64_t offset);
+/* The same of the segment `path`; what cannot be read counts as not written. */
+bool wal_page_written(const char *path, uint64_t page, uint64_t segment_size);
+
+#endif

@@ -1,0 +1,20 @@
+#ifndef PGQUORUM_TAIL_H
+#define PGQUORUM_TAIL_H
+
+#include "agent/postgres/io/job.h"
+#include "pgquorum/postgres.h"
+
+struct rest {
+    bool running;
+    uint64_t end_lsn, until_ms; /* added up to here, and not replayed yet; 0 nothing */
+};
+/* A job that reads what is behind `lsn` and ends at `end_lsn`, synced, with up to two blocks before it. NULL: too much,
+ * not of one segment, or out of memory. */
+struct job *rest_read(const struct pg *pg, uint32_t timeline, uint64_t lsn, uint64_t end_lsn);
+/* What it has read, in its callback. */
+struct wal_rest rest_found(const struct job *job);
+void rest_add(struct pg *pg, const struct wal_rest *rest);
+/* After each answer of the server: what was added is to be replayed at once. */
+void rest_check(struct pg *pg);
+
+#endif

@@ -68,6 +68,7 @@ add_library(agent STATIC
   fencing/watchdog_sysfs.c
   postgres/pg.c
   postgres/ops/op.c
+  postgres/ops/dispatch.c
   postgres/io/job.c
   postgres/io/files.c
   postgres/io/fs.c
@@ -114,8 +115,9 @@ add_library(agent STATIC
   postgres/status/start_log.c
   postgres/status/failure.c
   postgres/ops/keep_wal.c
-  postgres/ops/check.c
-  postgres/wal/waldump_resume.c
+  postgres/ops/divergence.c
+  postgres/ops/lossless.c
+  postgres/wal/wal_scan.c
   postgres/wal/tail.c
   postgres/slots/slots.c
   postgres/ops/consumers.c

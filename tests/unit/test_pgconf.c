@@ -1,4 +1,5 @@
 #include "agent/postgres/conf/conf_judge.h"
+#include "agent/postgres/ops/rewind_check.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/pgconf.h"
@@ -400,6 +401,7 @@ struct node {
     struct dynconf dynconf;
     struct pg *pg;
     bool done, closed;
+    int expected_err;
 };
 
 static uint64_t now_ms(void *ctx)
@@ -422,7 +424,7 @@ static void on_done(void *ctx, const struct pg_result *result)
 {
     struct node *node = ctx;
 
-    if (result->err != 0)
+    if (result->err != node->expected_err)
         fail_msg("order %d: %s", result->kind, result->errmsg);
     node->done = true;
 }
@@ -746,9 +748,9 @@ static void node_program(const struct node *node, const char *name)
 
 /* The programs are scripts and there is no server, so the checks against it pass here. tests/cluster/test_rejoin.py
  * runs the real ones. */
-void __wrap_seq_rewind_check(struct pg *pg, op_next after)
+void __wrap_seq_rewind_check(struct pg *pg, struct rewind_check *ret, op_next after)
 {
-    buf_clear(&pg->op.text);
+    (void)ret;
     after(pg, 0);
 }
 
@@ -826,6 +828,17 @@ static void test_programs(void **state)
     ran = node_order(&node, &order);
     assert_non_null(strstr(ran, "fetch "));
     assert_null(strstr(ran, "my-basebackup"));
+
+    /* A program that cannot be started must not leave its line handler to the next program. */
+    snprintf(dynamic, sizeof(dynamic), "%s/my-basebackup", node.dir);
+    assert_int_equal(unlink(dynamic), 0);
+    order.upstream.remote = false;
+    node.expected_err = ERR_CHILD;
+    node_order(&node, &order);
+    node.expected_err = 0;
+    node.pg->facts.control.valid = false;
+    node_order(&node, &(struct pg_order){.kind = PG_ORDER_STOP});
+    assert_true(node.pg->facts.control.valid);
     node_close(&node);
 }
 

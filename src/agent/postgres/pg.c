@@ -5,6 +5,7 @@
  * user. So no hook is ever called from inside a call of the port. */
 
 #include "pg.h"
+#include "agent/postgres/ops/dispatch.h"
 #include "agent/postgres/status/start_log.h"
 
 #include <assert.h>
@@ -101,6 +102,13 @@ void pg_changed(struct pg *pg)
 
 void pg_handle_opened(struct pg *pg)
 {
+    pg->open_handles++;
+}
+
+void pg_timer_init(struct pg *pg, uv_timer_t *timer)
+{
+    uv_timer_init(pg->loop, timer); /* cannot fail */
+    timer->data = pg;
     pg->open_handles++;
 }
 
@@ -259,7 +267,7 @@ static int port_order(void *ctx, const struct pg_order *order)
 
     if (pg->closing)
         return ERR_STOPPED;
-    return op_begin(pg, order);
+    return operation_begin(pg, order);
 }
 
 static void port_cancel(void *ctx)
@@ -488,9 +496,8 @@ int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg 
     }
     uv_timer_init(pg->loop, &pg->kick);
     pg->kick.data = pg;
-    rv = op_init(pg);
-    if (rv == 0)
-        rv = monitor_init(pg);
+    op_init(pg);
+    rv = monitor_init(pg);
     if (rv == 0)
         rv = settings_init(pg);
     if (rv == 0)
@@ -568,6 +575,6 @@ void pg_free(struct pg *pg)
     free(pg->facts.dynamic_json);
     kept_files_close(pg);
     free(pg->history);
-    free(pg->held_wal);
+    op_free(pg);
     free(pg);
 }

@@ -12,7 +12,7 @@
 #include "agent/postgres/conf/in_effect.h"
 #include "agent/postgres/conf/settings.h"
 #include "agent/postgres/io/kept_file.h"
-#include "agent/postgres/ops/clone_result.h"
+#include "agent/postgres/ops/compare.h"
 #include "agent/postgres/ops/consumers.h"
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/process.h"
@@ -60,13 +60,11 @@ struct pg {
     char replication_host[ADDR_LEN]; /* the same for replication connections */
     char port_text[16];
     int port;
-    int libpq_version;              /* of the library that makes our own connections */
-    unsigned major;                 /* of the data directory or the binary, 0 unknown */
-    struct controldata control;     /* newest */
-    uint32_t compared_timeline;     /* of the primary that CHECK_DIVERGENCE has asked last */
-    unsigned compared_host;         /* which of the upstream's hosts that was */
+    int libpq_version;          /* of the library that makes our own connections */
+    unsigned major;             /* of the data directory or the binary, 0 unknown */
+    struct controldata control; /* newest */
+    struct compared compared;
     enum failure_step failure_step; /* what facts.failure is about */
-    struct held_wal *held_wal;      /* NULL unless pg_rewind runs */
     struct start_log *start_log;    /* NULL unless a start is being captured */
 
     /* wants */
@@ -92,8 +90,7 @@ struct pg {
     struct in_effect in_effect;
     struct fallback fallback;
     bool vanished; /* the data directory is empty, and a server has run on it in this life of the agent */
-    struct op op;
-    struct clone clone;
+    struct op_runner op;
     struct probe probe;
     struct slots slots;
     struct consumers consumers;
@@ -117,7 +114,8 @@ void pg_kick(struct pg *pg);
 uint64_t pg_now_ms(const struct pg *pg);
 void pg_run_move(struct pg *pg, enum pg_run next);
 void pg_handle_opened(struct pg *pg);
-void pg_handle_closed(uv_handle_t *handle); /* data = struct pg */
+void pg_timer_init(struct pg *pg, uv_timer_t *timer); /* to be closed with pg_handle_closed() */
+void pg_handle_closed(uv_handle_t *handle);           /* data = struct pg */
 /* No server runs: the next one listens where the newest configuration says. */
 void pg_new_address(struct pg *pg);
 /* "<bin_dir>/<name>", by bin_name. */

@@ -114,7 +114,7 @@ static void paused(struct pg *pg, int err)
     if (err == 0 && a->command != 0 && pg_now_ms(pg) < pg->archiver.since_ms + PAUSE_MS && !pg->facts.disk_full)
         op_wait(pg, PAUSE_POLL_MS, pause_again);
     else
-        pg->archiver.after(pg, pg->op.abort_err);
+        op_return(pg, pg->op.abort_err);
 }
 
 static void pause_with(struct pg *pg, op_next next)
@@ -122,7 +122,7 @@ static void pause_with(struct pg *pg, op_next next)
     struct archiver_job *a;
 
     if (!may_pause(pg)) {
-        pg->archiver.after(pg, pg->op.abort_err);
+        op_return(pg, pg->op.abort_err);
         return;
     }
     a = archiver_job_new(pg, pause_run);
@@ -137,7 +137,7 @@ static void pause_again(struct pg *pg, int err)
 
 void seq_archiver_pause(struct pg *pg, op_next after)
 {
-    pg->archiver.after = after;
+    op_enter(pg, NULL, after);
     pg->archiver.since_ms = pg_now_ms(pg);
     pause_with(pg, paused);
 }
@@ -185,13 +185,13 @@ static void watch_stop(struct pg *pg, int err)
     pg->archiver.since_ms = 0;
     if (pg->archive.mode != ARCHIVE_OFF)
         uv_timer_start(&pg->archiver.timer, stop_timer_cb, STOP_POLL_MS, STOP_POLL_MS);
-    pg->archiver.after(pg, pg->op.abort_err);
+    op_return(pg, pg->op.abort_err);
 }
 
 /* SIGTERM again: if the checkpoint took a minute, the archiver has exited and the postmaster has restarted it. */
 void seq_archiver_stop(struct pg *pg, op_next after)
 {
-    pg->archiver.after = after;
+    op_enter(pg, NULL, after);
     if (may_pause(pg))
         pause_with(pg, watch_stop);
     else

@@ -13,8 +13,7 @@ struct archiver {
     uv_timer_t timer;
     bool busy;
     uint64_t since_ms; /* of the wait before the stop, then of the clean shutdown; 0 not yet */
-    void (*after)(struct pg *pg, int err);
-    int orphan; /* an archive command that outlives its server, 0 none */
+    int orphan;        /* an archive command that outlives its server, 0 none */
     uint64_t orphan_ticks, orphan_until_ms;
 };
 

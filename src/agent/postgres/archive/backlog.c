@@ -291,7 +291,7 @@ static void step_end(struct pg *pg, int err)
         err = pg->op.abort_err;
     }
     backlog_check(pg);
-    pg->backlog.after(pg, err);
+    op_return(pg, err);
 }
 
 static void command_read(struct pg *pg, int err)
@@ -355,11 +355,11 @@ static void read_mode(struct pg *pg, int err)
 void seq_backlog(struct pg *pg, enum backlog_step step, op_next after)
 {
     pg->backlog.step = step;
-    pg->backlog.after = after;
+    op_enter(pg, NULL, after);
     if (step == BACKLOG_FIND)
         keep(pg, 0);
     else if (pg->facts.data != PG_DATA_USED)
-        after(pg, 0);
+        op_return(pg, 0);
     else if (!pg->facts.control.valid)
         seq_control(pg, read_mode);
     else
@@ -380,12 +380,12 @@ static void drain_step(struct pg *pg, int err)
         log_warning(pg->cfg.log, "the end of the WAL is not archived yet: do not promote a cluster that follows the "
                                  "archive until `pgquorum doctor` shows no backlog");
     backlog->drain_ms = 0;
-    backlog->after(pg, err);
+    op_return(pg, err);
 }
 
 void seq_backlog_drain(struct pg *pg, op_next after)
 {
-    pg->backlog.after = after;
+    op_enter(pg, NULL, after);
     pg->backlog.drain_ms = archive_has_command(&pg->archive) ? pg_now_ms(pg) + DRAIN_MS : 0;
     drain_step(pg, 0);
 }

@@ -33,7 +33,6 @@ struct backlog {
 
     enum backlog_step step;
     int step_err;
-    void (*after)(struct pg *pg, int err);
 };
 
 int backlog_init(struct pg *pg);

@@ -392,15 +392,13 @@ static bool records_fill(const struct keeper *k, const char *name, uint32_t time
 static bool lost_its_mark(const struct keeper *k, const char *name)
 {
     const struct pg_control *control = &k->node->control.control;
-    uint32_t size = control->wal_segment_size, timeline = control->timeline;
+    uint32_t size = control->wal_segment_size, timeline = control_timeline(control);
     uint64_t start = segment_start(name, size);
     char own[WAL_NAME_LEN], next[WAL_NAME_LEN];
 
     if (!k->how.unmarked || !control->valid || start == 0 || control->state == PG_CONTROL_IN_ARCHIVE_RECOVERY ||
         control->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY)
         return false;
-    if (control->min_recovery_timeline > timeline) /* no checkpoint since its promotion */
-        timeline = control->min_recovery_timeline;
     wal_name(timeline, start / size, size, own);
     wal_name(timeline, start / size + 1, size, next);
     if (strcmp(name, own) != 0 || has_status(k->places.wal, name, "done") || !is_intact(k->places.wal, name, size))

@@ -103,10 +103,8 @@ static void choose_values(struct pg *pg, int err)
     const char *name;
     json_t *wanted;
 
-    if (err != 0) {
-        fallback->retry(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     fallback->values = json_object();
     json_object_foreach(ask->wanted, name, wanted)
     {
@@ -118,7 +116,7 @@ static void choose_values(struct pg *pg, int err)
     if (pg->config->postgresql.use_unix_socket || pg->config->postgresql.use_unix_socket_repl)
         json_object_del(fallback->values, "unix_socket_directories"); /* the agent connects to the configured one */
     fallback->attempt = ATTEMPT_CONFIRM;
-    fallback->retry(pg, json_object_size(fallback->values) > 0 ? 0 : ERR_CHILD);
+    op_return(pg, json_object_size(fallback->values) > 0 ? 0 : ERR_CHILD);
 }
 
 bool fallback_retry(struct pg *pg, int err, void (*retry)(struct pg *pg, int err))
@@ -134,7 +132,7 @@ bool fallback_retry(struct pg *pg, int err, void (*retry)(struct pg *pg, int err
         return true;
     }
     ask = wanted_new(pg);
-    fallback->retry = retry;
+    op_enter(pg, NULL, retry);
     op_job(pg, ask != NULL ? &ask->job : NULL, choose_values);
     return true;
 }

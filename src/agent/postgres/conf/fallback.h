@@ -22,7 +22,6 @@ struct fallback {
     enum fallback_attempt attempt;
     char error[REASON_LEN]; /* of the last attempt, if the configuration can be its cause */
     json_t *values;         /* name: previous value */
-    void (*retry)(struct pg *pg, int err);
     /* the running server */
     char cause[REASON_LEN];
     json_t *restored; /* name: its pending restart, or null once the configuration agrees with the server */

@@ -7,6 +7,7 @@
 
 #include "clone.h"
 #include "agent/postgres/ops/claim.h"
+#include "agent/postgres/ops/clone_result.h"
 #include "agent/postgres/ops/method.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/stop.h"
@@ -16,6 +17,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+struct clone {
+    struct wal_link wal;
+    unsigned method;        /* index of the method that is being tried */
+    int method_err;         /* how its command ended */
+    bool without_directory; /* it runs for the second time, now without data_dir */
+    bool made_room;         /* the old data was removed before the copy was complete */
+};
+OP_STATE(struct clone, NULL);
 
 static void try_method(struct pg *pg, int err);
 
@@ -37,7 +47,7 @@ static bool wal_directory(const struct pg *pg, char ret[PG_PATH_LEN])
     pgconf_waldir(pg_setting(pg, "basebackup"), ret, PG_PATH_LEN);
     if (ret[0] != '\0')
         return true;
-    snprintf(ret, PG_PATH_LEN, "%.*s", PG_PATH_LEN - 1, pg->clone.wal.target);
+    snprintf(ret, PG_PATH_LEN, "%.*s", PG_PATH_LEN - 1, self(pg)->wal.target);
     return false;
 }
 
@@ -66,7 +76,7 @@ static void make_room(struct pg *pg)
     char aside[PG_PATH_LEN];
 
     log_warning(pg->cfg.log, "no space for the copy beside the old data: removing the old data now");
-    pg->op.made_room = true;
+    self(pg)->made_room = true;
     aside_path(pg, aside);
     if (files != NULL)
         files_add(files, FILE_REMOVE_TREE, aside, NULL, NULL, 0, false);
@@ -87,10 +97,8 @@ static void clone_adjusted(struct pg *pg, int err)
     char path[PG_PATH_LEN];
     struct files *files;
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     files = files_new();
     if (files != NULL) {
         /* whatever the copy brought along: it must not start as a primary by accident */
@@ -115,16 +123,16 @@ static void clone_copied(struct pg *pg, int err)
         return;
     }
     if (err == 0) {
-        seq_clone_adjust(pg, clone_adjusted);
+        seq_clone_adjust(pg, &self(pg)->wal, clone_adjusted);
         return;
     }
     log_warning(pg->cfg.log, "clone failed: %s", pg->op.result.errmsg);
-    if (!pg->op.made_room && no_room(pg)) {
+    if (!self(pg)->made_room && no_room(pg)) {
         make_room(pg);
         return;
     }
-    pg->op.method++;
-    pg->clone.without_directory = false;
+    self(pg)->method++;
+    self(pg)->without_directory = false;
     try_method(pg, 0);
 }
 
@@ -186,8 +194,7 @@ static void run_basebackup(struct pg *pg, op_next next)
         at += strlen(at) + 1;
     }
     argv[n] = NULL;
-    pg->op.line = progress_line;
-    op_child(pg, &options, next);
+    op_child_lines(pg, &options, progress_line, next);
     buf_close(&conninfo);
     buf_close(&words);
     buf_close(&refused);
@@ -282,26 +289,24 @@ static bool is_basebackup(const struct pg *pg, const char *name)
 /* Some scripts need an empty data_dir, others create it: `mkdir` then fails, and `cp -a` copies to a subdirectory. */
 static void custom_inspected(struct pg *pg, int err)
 {
-    const char *name = method_name(pg, pg->op.method);
+    const char *name = method_name(pg, self(pg)->method);
     struct clone_result result;
     bool misplaced;
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     result = clone_inspected(pg);
-    err = pg->clone.method_err;
+    err = self(pg)->method_err;
     misplaced = err == 0 && !result.has_cluster;
     if (misplaced) {
         errmsg_set(pg->op.result.errmsg, "the replica method succeeded, but %.200s has no global/pg_control", pg->data_dir);
         err = ERR_CHILD;
     }
-    if (err != 0 && result.removable && !pg->clone.without_directory &&
+    if (err != 0 && result.removable && !self(pg)->without_directory &&
         (result.empty || (misplaced && !keeps_data(pg, name)))) {
         log_warning(pg->cfg.log, "clone failed: %s; trying again without the data directory, in case the method creates it",
                     pg->op.result.errmsg);
-        pg->clone.without_directory = true;
+        self(pg)->without_directory = true;
         try_method(pg, 0);
         return;
     }
@@ -310,7 +315,7 @@ static void custom_inspected(struct pg *pg, int err)
 
 static void custom_ended(struct pg *pg, int err)
 {
-    pg->clone.method_err = err;
+    self(pg)->method_err = err;
     if (pg->op.abort_err != 0)
         op_end(pg, err);
     else
@@ -319,13 +324,11 @@ static void custom_ended(struct pg *pg, int err)
 
 static void run_method(struct pg *pg, int err)
 {
-    const char *name = method_name(pg, pg->op.method);
+    const char *name = method_name(pg, self(pg)->method);
     const json_t *section = name != NULL ? pg_setting(pg, name) : NULL;
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     pg->op.result.errmsg[0] = '\0';
     if (is_basebackup(pg, name))
         run_basebackup(pg, clone_copied);
@@ -336,15 +339,13 @@ static void run_method(struct pg *pg, int err)
 /* Each try starts with an empty directory, unless the method asks to keep what is there. */
 static void try_method(struct pg *pg, int err)
 {
-    const char *name = usable_method(pg, &pg->op.method);
-    bool without = pg->clone.without_directory;
+    const char *name = usable_method(pg, &self(pg)->method);
+    bool without = self(pg)->without_directory;
     char aside[PG_PATH_LEN], parked[PG_PATH_LEN];
     struct files *files;
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     if (name == NULL) {
         op_fail(pg, ERR_CHILD, "every replica method failed");
         return;
@@ -356,13 +357,13 @@ static void try_method(struct pg *pg, int err)
     files = files_new();
     if (files != NULL) {
         files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
-        if (kept_before(pg, pg->op.method) && !without) {
+        if (kept_before(pg, self(pg)->method) && !without) {
             aside_path(pg, aside);
             files_add_data(files, pg, FILE_ASIDE, aside, true);
         }
         files_add_data(files, pg, FILE_CLEAR, NULL, false);
-        if (pg->clone.wal.linked) /* a method with keep_data may have removed the link */
-            files_add(files, FILE_CLEAR, pg->clone.wal.target, NULL, NULL, 0, false);
+        if (self(pg)->wal.linked) /* a method with keep_data may have removed the link */
+            files_add(files, FILE_CLEAR, self(pg)->wal.target, NULL, NULL, 0, false);
         parked_path(pg, parked);
         files_add(files, FILE_RENAME, without ? pg->data_dir : parked, without ? parked : pg->data_dir, NULL, 0, true);
         files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
@@ -382,10 +383,8 @@ static void clone_prepare(struct pg *pg, int err)
     struct files *files;
     unsigned first = 0;
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     files = files_new();
     if (files != NULL) {
         if (pg->facts.data == PG_DATA_EMPTY)
@@ -404,17 +403,15 @@ static void clone_prepare(struct pg *pg, int err)
     }
     pg->facts.data = PG_DATA_HALF;
     pg->facts.half_rewound = false;
-    pg->op.made_room = false;
     op_job(pg, files != NULL ? &files->job : NULL, try_method);
 }
 
 static void clone_wal_kept(struct pg *pg, int err)
 {
-    pg->clone = (struct clone){0};
     if (err != 0)
         op_end(pg, err);
     else
-        seq_wal_link_find(pg, clone_prepare);
+        seq_wal_link_find(pg, &self(pg)->wal, clone_prepare);
 }
 
 static void clone_stopped(struct pg *pg, int err)
@@ -429,8 +426,7 @@ static void clone_logged_in(struct pg *pg, int err)
 {
     char cause[ERRMSG_LEN];
 
-    sql_free(pg->op.sql);
-    pg->op.sql = NULL;
+    op_sql_close(pg);
     if (err == 0) {
         seq_stop(pg, true, false, clone_stopped);
         return;
@@ -462,6 +458,7 @@ void order_clone(struct pg *pg)
         op_fail(pg, ERR_INVALID, "the data directory cannot be used: %s", pg->facts.data_errmsg);
         return;
     }
+    op_enter(pg, &sequence, op_end);
     if (used && needs_login(pg) && settings_upstream_params(pg, &pg->config->postgresql.replication, 0, &params))
         op_sql_open(pg, &params, clone_logged_in);
     else

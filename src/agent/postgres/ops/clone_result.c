@@ -15,13 +15,13 @@ struct result_job {
     struct clone_result result;
 };
 
-static void submit(struct pg *pg, void (*run)(struct job *job), op_next after)
+static void submit(struct pg *pg, const struct wal_link *wal, void (*run)(struct job *job), op_next after)
 {
     struct result_job *work = job_new(sizeof(*work), run);
 
     if (work != NULL) {
         snprintf(work->data_dir, sizeof(work->data_dir), "%s", pg->data_dir);
-        work->wal = pg->clone.wal;
+        work->wal = *wal;
     }
     op_job(pg, work != NULL ? &work->job : NULL, after);
 }
@@ -41,7 +41,7 @@ static void inspect_run(struct job *job)
 
 void seq_clone_inspect(struct pg *pg, op_next after)
 {
-    submit(pg, inspect_run, after);
+    submit(pg, &(struct wal_link){0}, inspect_run, after);
 }
 
 struct clone_result clone_inspected(const struct pg *pg)
@@ -57,7 +57,7 @@ static void adjust_run(struct job *job)
         file_failed(job, "allow group access to", work->data_dir);
 }
 
-void seq_clone_adjust(struct pg *pg, op_next after)
+void seq_clone_adjust(struct pg *pg, const struct wal_link *wal, op_next after)
 {
-    submit(pg, adjust_run, after);
+    submit(pg, wal, adjust_run, after);
 }

@@ -11,18 +11,10 @@ struct clone_result {
     bool removable; /* data_dir exists, and is neither a mount point nor a symbolic link */
 };
 
-/* State of one CLONE operation. */
-struct clone {
-    struct wal_link wal;
-    bool without_directory; /* the method runs for the second time, now without data_dir */
-    int method_err;         /* how its command ended */
-    void (*after_wal_link)(struct pg *pg, int err);
-};
-
 /* If `after` gets no error, it can read clone_inspected(). */
 void seq_clone_inspect(struct pg *pg, void (*after)(struct pg *pg, int err));
 struct clone_result clone_inspected(const struct pg *pg);
 /* Gives a complete copy the pg_wal link of the old data and the group access of its source. */
-void seq_clone_adjust(struct pg *pg, void (*after)(struct pg *pg, int err));
+void seq_clone_adjust(struct pg *pg, const struct wal_link *wal, void (*after)(struct pg *pg, int err));
 
 #endif

@@ -36,6 +36,15 @@ static const char history_query[] =
     "  ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::bigint END)"
     " AS t(tli)";
 
+struct compare {
+    struct history_position local;
+    enum login login; /* that is being tried, ... */
+    unsigned host;    /* ... and on which of the upstream's hosts */
+    uint32_t leader_timeline;
+    char error[ERRMSG_LEN]; /* of the first login that failed */
+};
+OP_STATE(struct compare, NULL);
+
 static bool connect_as(struct pg *pg, enum login login, unsigned host);
 
 static bool has_row(const struct pg *pg, int err, int columns)
@@ -53,18 +62,18 @@ static const char *column(const struct pg *pg, int number)
 static int judge(struct pg *pg, const char *history)
 {
     struct pg_history_line *lines = calloc(HISTORY_MAX, sizeof(*lines));
-    struct op *op = &pg->op;
+    struct compare *compare = self(pg);
     unsigned n;
     int err;
 
     if (lines == NULL)
         return ERR_NOMEM;
-    err = history_parse(history, op->leader_timeline, lines, HISTORY_MAX, &n, op->result.errmsg);
+    err = history_parse(history, compare->leader_timeline, lines, HISTORY_MAX, &n, pg->op.result.errmsg);
     if (err == 0) {
-        op->result.finding = history_compare(lines, n, op->leader_timeline, &op->local);
-        op->result.timeline = pg->compared_timeline = op->leader_timeline;
-        op->result.lsn = op->local.lsn;
-        pg->compared_host = op->host;
+        pg->op.result.finding = history_compare(lines, n, compare->leader_timeline, &compare->local);
+        pg->op.result.timeline = pg->compared.timeline = compare->leader_timeline;
+        pg->op.result.lsn = compare->local.lsn;
+        pg->compared.host = compare->host;
     }
     free(lines);
     return err;
@@ -72,15 +81,15 @@ static int judge(struct pg *pg, const char *history)
 
 static void finish(struct pg *pg, int err)
 {
-    const struct op *op = &pg->op;
-    const char *verdict = op->result.finding == PG_FOUND_SAME ? "no divergence" : "diverged";
+    const struct compare *compare = self(pg);
+    const char *verdict = pg->op.result.finding == PG_FOUND_SAME ? "no divergence" : "diverged";
     char lsn[LSN_LEN];
 
-    lsn_text(op->local.lsn, lsn);
+    lsn_text(compare->local.lsn, lsn);
     if (err == 0)
         log_info(pg->cfg.log, "own position: timeline %" PRIu32 " at %s; %s is on timeline %" PRIu32 ": %s%s",
-                 op->local.timeline, lsn, op->order.upstream.name, op->result.timeline, verdict,
-                 op->result.finding == PG_FOUND_TWIN ? ", and pg_rewind would not see all of it" : "");
+                 compare->local.timeline, lsn, pg->op.order.upstream.name, pg->op.result.timeline, verdict,
+                 pg->op.result.finding == PG_FOUND_TWIN ? ", and pg_rewind would not see all of it" : "");
     op_end(pg, err);
 }
 
@@ -96,36 +105,35 @@ static bool may_lack_wal(const struct pg *pg)
     return pg->op.result.finding == PG_FOUND_SAME && pg->facts.run == PG_RUN_UP;
 }
 
-/* ---- logins and hosts, in turn; op.text holds the first error ---- */
+/* ---- logins and hosts, in turn ---- */
 
 static void next_host(struct pg *pg, int err)
 {
-    if (connect_as(pg, LOGIN_REPLICATION, pg->op.host + 1))
+    if (connect_as(pg, LOGIN_REPLICATION, self(pg)->host + 1))
         return;
     pg->op.result.finding = PG_FOUND_NOTHING;
     errmsg_set(pg->op.result.errmsg, "cannot compare timelines with %s: %s", pg->op.order.upstream.name,
-               buf_cstr(&pg->op.text));
+               self(pg)->error);
     op_end(pg, err);
 }
 
 static void not_primary(struct pg *pg)
 {
-    buf_clear(&pg->op.text);
-    buf_printf(&pg->op.text, "it is not a primary yet");
+    errmsg_set(self(pg)->error, "it is not a primary yet");
     next_host(pg, ERR_REFUSED);
 }
 
 static void login_failed(struct pg *pg, int err)
 {
-    struct op *op = &pg->op;
+    struct compare *compare = self(pg);
 
-    if (op->text.len == 0)
-        buf_printf(&op->text, "%s", err != 0 ? login_error(op->result.errmsg) : "unexpected answer");
-    if (op->abort_err != 0)
-        op_end(pg, op->abort_err);
-    else if (err != ERR_TIMEOUT && op->login != LOGIN_SUPERUSER)
-        connect_as(pg, op->login + 1, op->host);
-    else if (op->result.finding == PG_FOUND_SAME)
+    if (compare->error[0] == '\0')
+        errmsg_set(compare->error, "%s", err != 0 ? login_error(pg->op.result.errmsg) : "unexpected answer");
+    if (pg->op.abort_err != 0)
+        op_end(pg, pg->op.abort_err);
+    else if (err != ERR_TIMEOUT && compare->login != LOGIN_SUPERUSER)
+        connect_as(pg, compare->login + 1, compare->host);
+    else if (pg->op.result.finding == PG_FOUND_SAME)
         finish(pg, 0);
     else
         next_host(pg, err != 0 ? err : ERR_MALFORMED);
@@ -144,7 +152,7 @@ static void check_next_segment(struct pg *pg)
 {
     char query[640], lsn[LSN_LEN];
 
-    lsn_text(pg->op.local.lsn + 1, lsn);
+    lsn_text(self(pg)->local.lsn + 1, lsn);
     snprintf(query, sizeof(query),
              "SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), lsn) >= size AND NOT EXISTS (SELECT FROM"
              " pg_ls_dir('pg_wal', false, false) f WHERE length(f) = 24"
@@ -177,9 +185,9 @@ static void sql_answered(struct pg *pg, int err)
         not_primary(pg);
         return;
     }
-    pg->op.leader_timeline = (uint32_t)strtoul(column(pg, COL_TIMELINE), NULL, 10);
+    self(pg)->leader_timeline = (uint32_t)strtoul(column(pg, COL_TIMELINE), NULL, 10);
     err = judge(pg, column(pg, COL_HISTORY));
-    if (err == 0 && needs_checkpoint(pg) && strtoul(column(pg, COL_CHECKPOINT), NULL, 10) != pg->op.leader_timeline)
+    if (err == 0 && needs_checkpoint(pg) && strtoul(column(pg, COL_CHECKPOINT), NULL, 10) != self(pg)->leader_timeline)
         op_sql_query(pg, "CHECKPOINT", QUERY_MS, checkpoint_requested);
     else if (err == 0 && may_lack_wal(pg))
         check_next_segment(pg);
@@ -194,7 +202,7 @@ static void history_known(struct pg *pg, const char *history)
     int err = judge(pg, history);
 
     if (err == 0 && (needs_checkpoint(pg) || may_lack_wal(pg)))
-        connect_as(pg, LOGIN_REWIND, pg->op.host);
+        connect_as(pg, LOGIN_REWIND, self(pg)->host);
     else
         finish(pg, err);
 }
@@ -220,9 +228,9 @@ static void system_identified(struct pg *pg, int err)
                 pg->op.order.upstream.name, column(pg, 0), pg->facts.system_id);
         return;
     }
-    pg->op.leader_timeline = (uint32_t)strtoul(column(pg, 1), NULL, 10);
-    snprintf(command, sizeof(command), "TIMELINE_HISTORY %" PRIu32, pg->op.leader_timeline);
-    if (pg->op.leader_timeline == 1)
+    self(pg)->leader_timeline = (uint32_t)strtoul(column(pg, 1), NULL, 10);
+    snprintf(command, sizeof(command), "TIMELINE_HISTORY %" PRIu32, self(pg)->leader_timeline);
+    if (self(pg)->leader_timeline == 1)
         history_known(pg, "");
     else
         op_sql_query(pg, command, QUERY_MS, history_received);
@@ -244,7 +252,7 @@ static void connected(struct pg *pg, int err)
 {
     if (err != 0)
         login_failed(pg, err);
-    else if (pg->op.login == LOGIN_REPLICATION)
+    else if (self(pg)->login == LOGIN_REPLICATION)
         op_sql_query(pg, "SHOW transaction_read_only", QUERY_MS, read_only_shown);
     else
         op_sql_query(pg, history_query, QUERY_MS, sql_answered);
@@ -260,16 +268,17 @@ static bool connect_as(struct pg *pg, enum login login, unsigned host)
 
     if (!settings_upstream_params(pg, roles[login], host, &params))
         return false;
-    pg->op.login = roles[login] == &postgresql->superuser ? LOGIN_SUPERUSER : login;
-    pg->op.host = host;
+    self(pg)->login = roles[login] == &postgresql->superuser ? LOGIN_SUPERUSER : login;
+    self(pg)->host = host;
     pg->op.result.errmsg[0] = '\0';
     op_sql_open_within(pg, &params, several ? CONNECT_ONE_OF_SEVERAL_MS : CONNECT_MS, connected);
     return true;
 }
 
-void compare_with_upstream(struct pg *pg)
+void compare_with_upstream(struct pg *pg, const struct history_position *local)
 {
-    buf_clear(&pg->op.text);
+    op_enter(pg, &sequence, op_end);
+    self(pg)->local = *local;
     if (!connect_as(pg, LOGIN_REPLICATION, 0))
         op_fail(pg, ERR_INVALID, "the address of %s is not known", pg->op.order.upstream.name);
 }

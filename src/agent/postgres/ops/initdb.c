@@ -33,10 +33,8 @@ static void initdb_control(struct pg *pg, int err)
 {
     struct files *files;
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     files = files_new();
     if (files != NULL)
         files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
@@ -73,7 +71,8 @@ static void initdb_failed(struct pg *pg, int err)
     op_end(pg, pg->op.abort_err != 0 ? pg->op.abort_err : ERR_CHILD);
 }
 
-void seq_bootstrapped(struct pg *pg, int err)
+/* The last steps, whatever has made the data directory. */
+static void bootstrapped(struct pg *pg, int err)
 {
     char pwfile[PG_PATH_LEN], failed[PG_PATH_LEN + 8];
     struct files *files = files_new();
@@ -108,10 +107,8 @@ static void initdb_run(struct pg *pg, int err)
     const char *at;
     unsigned n = 3, more = 0;
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     buf_init(&words, 1 << 16);
     buf_init(&refused, 1024);
     pgconf_options(json_object_get(pg->config->bootstrap, "initdb"), initdb_forbidden, &words,
@@ -136,10 +133,16 @@ static void initdb_run(struct pg *pg, int err)
         at += strlen(at) + 1;
     }
     argv[n] = NULL;
-    op_child(pg, &options, seq_bootstrapped);
+    op_child(pg, &options, bootstrapped);
 out:
     buf_close(&words);
     buf_close(&refused);
+}
+
+static void restore_run(struct pg *pg, int err)
+{
+    if (!op_return_if_error(pg, err))
+        seq_restore(pg, bootstrapped);
 }
 
 void order_initdb(struct pg *pg)

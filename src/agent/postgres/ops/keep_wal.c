@@ -22,7 +22,7 @@ const char *keep_wal_setting(const struct pg *pg)
 
 static void waited(struct pg *pg, int err)
 {
-    pg->op.after_keep_wal(pg, err);
+    op_return(pg, err);
 }
 
 static void written(struct pg *pg, struct job *job)
@@ -49,6 +49,6 @@ void seq_keep_wal(struct pg *pg, op_next after)
     snprintf(line, sizeof(line), "%s # for pg_rewind, until the next start\n", keep_wal_setting(pg));
     files_add(files, FILE_APPEND, option + strcspn(option, "=") + 1, NULL, line, 0600, false);
     job_submit(pg, &files->job, written);
-    pg->op.after_keep_wal = after;
+    op_enter(pg, NULL, after);
     op_wait(pg, WRITE_MS, waited);
 }

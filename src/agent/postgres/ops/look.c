@@ -164,6 +164,12 @@ static void look_close(struct job *job)
 
 /* ---- on the loop ---- */
 
+struct found_server {
+    int pid; /* 0 none */
+    uint64_t start_ticks;
+};
+OP_STATE(struct found_server, NULL);
+
 static void unreadable(struct pg *pg, const char *words)
 {
     pg->facts.data = PG_DATA_UNREADABLE;
@@ -186,7 +192,7 @@ static int adopted_known(struct pg *pg)
 static void adopt(struct pg *pg, int err)
 {
     char errmsg[ERRMSG_LEN];
-    int pid = pg->op.found_pid;
+    int pid = self(pg)->pid;
 
     if (pg->op.abort_err != 0) {
         op_end(pg, err);
@@ -199,7 +205,7 @@ static void adopt(struct pg *pg, int err)
         return;
     }
     pg_new_address(pg);
-    if (process_adopt(pg, pid, pg->op.found_ticks, errmsg) != 0) {
+    if (process_adopt(pg, pid, self(pg)->start_ticks, errmsg) != 0) {
         log_info(pg->cfg.log, "the server found is not adopted: %s", errmsg);
         op_end(pg, 0);
         return;
@@ -262,10 +268,8 @@ static void looked(struct pg *pg, int err)
 
     if (look != NULL && look->swept)
         log_warning(pg->cfg.log, "killed what was left of a PostgreSQL whose postmaster is dead");
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     pg->vanished = look->data == PG_DATA_EMPTY &&
                    (pg->vanished || (facts->data == PG_DATA_USED && facts->server_version != 0)); /* a server ran on it */
     facts->data = pg->vanished ? PG_DATA_UNREADABLE : look->data;
@@ -291,8 +295,8 @@ static void looked(struct pg *pg, int err)
     }
     pg->major = look->major;
     facts->half_rewound = look->half_rewound;
-    pg->op.found_pid = look->pid;
-    pg->op.found_ticks = look->start_ticks;
+    self(pg)->pid = look->pid;
+    self(pg)->start_ticks = look->start_ticks;
     pg_bin(pg, "postgres", postgres);
     op_child(pg, &options, control);
 }
@@ -309,5 +313,6 @@ void order_look(struct pg *pg)
         pg_bin(pg, "postgres", look->exe);
         settings_config_option(pg, look->config_option);
     }
+    op_enter(pg, &sequence, op_end);
     op_job(pg, look != NULL ? &look->job : NULL, looked);
 }

@@ -19,7 +19,7 @@ static void control_read(struct pg *pg, int err)
         pg->facts.control = data.control;
         pg->facts.system_id = data.control.system_id;
     }
-    pg->op.after_control(pg, err);
+    op_return(pg, err);
 }
 
 void seq_control(struct pg *pg, op_next after)
@@ -29,7 +29,7 @@ void seq_control(struct pg *pg, op_next after)
     struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = 20000};
 
     pg_bin(pg, "pg_controldata", program);
-    pg->op.after_control = after;
+    op_enter(pg, NULL, after);
     op_child(pg, &options, control_read);
 }
 

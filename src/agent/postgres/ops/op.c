@@ -1,20 +1,4 @@
-/* The running order: a chain of steps, each one asynchronous thing.
- *
- * A step function starts one thing (op_child, op_job, op_sql_*, op_wait, op_until) and names the
- * function that continues; the last one calls op_end. There is one way out: whatever a cancel, the
- * deadline or a failure interrupts comes to its `next` with an error, and `next` ends the order. */
-
 #include "op.h"
-#include "agent/postgres/ops/check.h"
-#include "agent/postgres/ops/clone.h"
-#include "agent/postgres/ops/initdb.h"
-#include "agent/postgres/ops/look.h"
-#include "agent/postgres/ops/post_bootstrap.h"
-#include "agent/postgres/ops/promote.h"
-#include "agent/postgres/ops/restart.h"
-#include "agent/postgres/ops/rewind.h"
-#include "agent/postgres/ops/start.h"
-#include "agent/postgres/ops/stop.h"
 #include "agent/postgres/pg.h"
 
 #include <assert.h>
@@ -25,7 +9,7 @@
 
 static void continue_with(struct pg *pg, int err)
 {
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
     op_next next = op->next;
 
     assert(next != NULL);
@@ -35,7 +19,7 @@ static void continue_with(struct pg *pg, int err)
     next(pg, op->abort_err != 0 ? op->abort_err : err);
 }
 
-static void keep_words(struct op *op, const char *words)
+static void keep_words(struct op_runner *op, const char *words)
 {
     if (op->result.errmsg[0] == '\0')
         errmsg_set(op->result.errmsg, "%s", words);
@@ -43,47 +27,11 @@ static void keep_words(struct op *op, const char *words)
 
 /* ---- begin, end ---- */
 
-static void (*const orders[])(struct pg *pg) = {
-    [PG_ORDER_LOOK] = order_look,
-    [PG_ORDER_INITDB] = order_initdb,
-    [PG_ORDER_START_PRIMARY] = order_start,
-    [PG_ORDER_START_STANDBY] = order_start,
-    [PG_ORDER_PROMOTE] = order_promote,
-    [PG_ORDER_STOP] = order_stop,
-    [PG_ORDER_RESTART] = order_restart,
-    [PG_ORDER_POST_BOOTSTRAP] = order_post_bootstrap,
-    [PG_ORDER_CLONE] = order_clone,
-    [PG_ORDER_REWIND] = order_rewind,
-    [PG_ORDER_CHECK_DIVERGENCE] = order_check_divergence,
-    [PG_ORDER_CHECK_LOSSLESS] = order_check_lossless,
-};
-
-/* 0: no limit of its own. */
-static uint64_t default_timeout_ms(const struct pg *pg, enum pg_order_kind kind)
-{
-    switch (kind) {
-    case PG_ORDER_INITDB:
-    case PG_ORDER_POST_BOOTSTRAP:
-    case PG_ORDER_CLONE:
-    case PG_ORDER_REWIND:
-    case PG_ORDER_CHECK_DIVERGENCE: /* its steps have (check.c) */
-        return 0;
-    case PG_ORDER_RESTART:
-        return 2 * pg_ctl_timeout_ms(pg);
-    case PG_ORDER_LOOK:
-        return 30000;
-    case PG_ORDER_CHECK_LOSSLESS:
-        return 10000;
-    default:
-        return pg_ctl_timeout_ms(pg);
-    }
-}
-
 static void deadline_cb(uv_timer_t *timer);
 
 void op_limit(struct pg *pg, uint64_t timeout_ms)
 {
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
 
     if ((op->order.kind != PG_ORDER_STOP && op->order.kind != PG_ORDER_RESTART && op->order.kind != PG_ORDER_PROMOTE) ||
         op->order.deadline_ms != 0)
@@ -102,15 +50,13 @@ static void deadline_cb(uv_timer_t *timer)
     op_cancel(pg, ERR_TIMEOUT);
 }
 
-int op_begin(struct pg *pg, const struct pg_order *order)
+void op_begin(struct pg *pg, const struct pg_order *order, uint64_t timeout_ms)
 {
-    struct op *op = &pg->op;
-    uint64_t timeout_ms = default_timeout_ms(pg, order->kind), now_ms = pg_now_ms(pg);
+    struct op_runner *op = &pg->op;
+    uint64_t now_ms = pg_now_ms(pg);
 
-    assert(order->kind > PG_ORDER_NONE);
-    assert((size_t)order->kind < sizeof(orders) / sizeof(orders[0]));
-    if (op->running)
-        return ERR_BUSY;
+    assert(!op->running);
+    assert(op->depth == 0);
     op->running = true;
     op->ended = false;
     op->order = *order;
@@ -118,8 +64,6 @@ int op_begin(struct pg *pg, const struct pg_order *order)
     op->result.kind = order->kind;
     op->abort_err = 0;
     op->next = NULL;
-    op->method = 0;
-    op->writing = false;
     op->began_ms = now_ms;
     pg->facts.order = order->kind;
     pg->facts.order_started_ms = pg->facts.progress_ms = now_ms;
@@ -129,21 +73,18 @@ int op_begin(struct pg *pg, const struct pg_order *order)
         timeout_ms = order->deadline_ms > now_ms ? order->deadline_ms - now_ms : 1;
     if (timeout_ms != 0)
         uv_timer_start(&op->deadline, deadline_cb, timeout_ms, 0);
-    history_files_order(pg, order->kind);
-    orders[order->kind](pg);
-    return 0;
 }
 
 void op_end(struct pg *pg, int err)
 {
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
 
     assert(op->running);
     assert(!op->ended);
     assert(op->next == NULL);
     uv_timer_stop(&op->deadline);
-    sql_free(op->sql);
-    op->sql = NULL;
+    op_sql_close(pg);
+    op_free(pg);
     op->result.err = err;
     if (err == 0)
         op->result.errmsg[0] = '\0';
@@ -174,7 +115,7 @@ static void aborted_cb(uv_timer_t *timer)
 
 void op_cancel(struct pg *pg, int err)
 {
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
 
     if (!op->running || op->ended || op->abort_err != 0)
         return;
@@ -186,13 +127,61 @@ void op_cancel(struct pg *pg, int err)
     if (op->job != NULL)
         return; /* cannot be interrupted: its end continues */
     if (op->sql_busy) {
-        sql_free(op->sql);
-        op->sql = NULL;
+        op_sql_close(pg);
         op->sql_busy = false;
     }
     op->until = NULL;
     if (op->next != NULL)
         uv_timer_start(&op->timer, aborted_cb, 0, 0);
+}
+
+/* ---- frames ---- */
+
+void *op_enter(struct pg *pg, const struct sequence *sequence, op_next after)
+{
+    struct op_frame *frame;
+
+    assert(pg->op.running && !pg->op.ended);
+    assert(pg->op.depth < OP_DEPTH_MAX);
+    frame = &pg->op.frames[pg->op.depth++];
+    *frame = (struct op_frame){.sequence = sequence, .after = after};
+    return frame->state;
+}
+
+void *op_state(const struct pg *pg, const struct sequence *sequence)
+{
+    assert(pg->op.depth > 0 && pg->op.frames[pg->op.depth - 1].sequence == sequence);
+    return (void *)(uintptr_t)pg->op.frames[pg->op.depth - 1].state;
+}
+
+static op_next pop(struct op_runner *op)
+{
+    struct op_frame *frame = &op->frames[--op->depth];
+
+    if (frame->sequence != NULL && frame->sequence->close != NULL)
+        frame->sequence->close(frame->state);
+    return frame->after;
+}
+
+void op_return(struct pg *pg, int err)
+{
+    op_next after = pg->op.depth > 0 ? pop(&pg->op) : op_end;
+
+    assert(pg->op.next == NULL);
+    after(pg, err);
+}
+
+bool op_return_if_error(struct pg *pg, int err)
+{
+    if (err != 0)
+        op_return(pg, err);
+    return err != 0;
+}
+
+void op_free(struct pg *pg)
+{
+    while (pg->op.depth > 0)
+        pop(&pg->op);
 }
 
 /* ---- steps ---- */
@@ -239,10 +228,9 @@ void op_job(struct pg *pg, struct job *job, op_next next)
 static void child_cb_(void *ctx, const struct child_result *result)
 {
     struct pg *pg = ctx;
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
 
     op->child = NULL;
-    op->line = NULL;
     if (pg->closing)
         return;
     buf_clear(&op->output);
@@ -258,18 +246,25 @@ static void child_line(void *ctx, bool is_error, const char *line)
 {
     struct pg *pg = ctx;
 
-    if (pg->op.line != NULL)
+    if (!pg->closing)
         pg->op.line(pg, is_error, line);
 }
 
 void op_child(struct pg *pg, const struct child_options *options, op_next next)
 {
-    struct op *op = &pg->op;
+    op_child_lines(pg, options, NULL, next);
+}
+
+void op_child_lines(struct pg *pg, const struct child_options *options,
+                    void (*line)(struct pg *pg, bool is_error, const char *line), op_next next)
+{
+    struct op_runner *op = &pg->op;
     struct child_options own = *options;
 
     assert(op->next == NULL);
     op->next = next;
-    if (op->line != NULL)
+    op->line = line;
+    if (line != NULL)
         own.line = child_line;
     if (op->abort_err != 0 || child_start(pg->loop, &pg->open_handles, &own, child_cb_, pg,
                                           &op->child, op->result.errmsg) != 0)
@@ -279,7 +274,7 @@ void op_child(struct pg *pg, const struct child_options *options, op_next next)
 static void sql_step_cb(void *ctx, int err, const PGresult *res)
 {
     struct pg *pg = ctx;
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
 
     op->sql_busy = false;
     if (err != 0)
@@ -296,7 +291,7 @@ void op_sql_open(struct pg *pg, const struct sql_params *params, op_next next)
 
 void op_sql_open_within(struct pg *pg, const struct sql_params *params, uint64_t timeout_ms, op_next next)
 {
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
 
     assert(op->next == NULL);
     op->next = next;
@@ -312,7 +307,7 @@ void op_sql_open_within(struct pg *pg, const struct sql_params *params, uint64_t
 
 void op_sql_query(struct pg *pg, const char *text, uint64_t timeout_ms, op_next next)
 {
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
 
     assert(op->next == NULL);
     op->next = next;
@@ -322,6 +317,12 @@ void op_sql_query(struct pg *pg, const char *text, uint64_t timeout_ms, op_next 
         return;
     }
     op->sql_busy = true;
+}
+
+void op_sql_close(struct pg *pg)
+{
+    sql_free(pg->op.sql);
+    pg->op.sql = NULL;
 }
 
 static void waited_cb(uv_timer_t *timer)
@@ -339,7 +340,7 @@ void op_wait(struct pg *pg, uint64_t ms, op_next next)
 
 void op_until(struct pg *pg, int (*until)(struct pg *pg), uint64_t poll_ms, op_next next)
 {
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
 
     assert(op->next == NULL);
     op->next = next;
@@ -356,7 +357,7 @@ void op_until(struct pg *pg, int (*until)(struct pg *pg), uint64_t poll_ms, op_n
 
 void op_check_until(struct pg *pg)
 {
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
     int rv;
 
     if (op->until == NULL)
@@ -401,36 +402,25 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
     return true;
 }
 
-int op_init(struct pg *pg)
+void op_init(struct pg *pg)
 {
-    struct op *op = &pg->op;
-    int rv = uv_timer_init(pg->loop, &op->timer);
-
-    if (rv == 0)
-        rv = uv_timer_init(pg->loop, &op->deadline);
-    op->timer.data = op->deadline.data = pg;
-    pg_handle_opened(pg);
-    pg_handle_opened(pg);
-    buf_init(&op->output, PG_OUTPUT_MAX + 1);
-    buf_init(&op->errors, PG_OUTPUT_MAX + 1);
-    buf_init(&op->text, PG_OUTPUT_MAX);
-    return rv;
+    pg_timer_init(pg, &pg->op.timer);
+    pg_timer_init(pg, &pg->op.deadline);
+    buf_init(&pg->op.output, PG_OUTPUT_MAX + 1);
+    buf_init(&pg->op.errors, PG_OUTPUT_MAX + 1);
 }
 
 void op_close(struct pg *pg)
 {
-    struct op *op = &pg->op;
+    struct op_runner *op = &pg->op;
 
     if (op->child != NULL)
         child_cancel(op->child);
-    sql_free(op->sql);
-    op->sql = NULL;
+    op_sql_close(pg);
     op->next = NULL;
     op->until = NULL;
-    op->line = NULL;
     uv_close((uv_handle_t *)&op->timer, pg_handle_closed);
     uv_close((uv_handle_t *)&op->deadline, pg_handle_closed);
     buf_close(&op->output);
     buf_close(&op->errors);
-    buf_close(&op->text);
 }

@@ -5,70 +5,100 @@
 #include "agent/postgres/io/job.h"
 #include "agent/postgres/io/sqlrun.h"
 #include "pgquorum/buf.h"
-#include "pgquorum/pgparse.h"
 #include "pgquorum/postgres.h"
+
+#include <stddef.h>
+
+/* Runs one operation at a time, as a chain of steps.
+ *
+ * A step starts one asynchronous thing and names the function that continues. After a cancellation, a timeout or a
+ * failure, that function is called all the same, with the error.
+ *
+ * An operation, and each sequence of steps that it calls (seq_start(), seq_stop() ...), has a frame on a stack. The
+ * frame holds the state, which is private to one file and zeroed on entry, and the caller's continuation. */
 
 typedef void (*op_next)(struct pg *pg, int err);
 
-struct op {
-    bool running;
-    bool ended; /* result is ready and will be delivered by the kick */
-    struct pg_order order;
-    struct pg_result result;
-    int abort_err;
-    op_next next; /* what the running step continues with; NULL between steps */
-    struct child *child;
-    struct job *job;
-    struct job *done_job; /* in `next` of a job */
-    struct sql *sql;
-    bool sql_busy;
-    int (*until)(struct pg *pg); /* 0 not yet, 1 reached, negative: -ERR_* */
-    uint64_t poll_ms;            /* status queries this often while until is set */
-    const PGresult *res;         /* in `next` of a query */
-    struct buf output;           /* in `next` of a child: its output and errors */
-    struct buf errors;
-    void (*line)(struct pg *pg, bool is_error, const char *line);
-    uv_timer_t timer, deadline;
-    /* return addresses of the shared sequences */
-    op_next after_start, after_stop, after_control, after_recover, after_copies, after_scan, after_reload;
-    op_next after_repair, after_rewind_check, after_keep_wal, after_release_wal;
-    bool start_standby, stop_immediate;
-    int found_pid; /* LOOK */
-    uint64_t found_ticks;
-    unsigned arguments_nr; /* START: in text */
-    unsigned method;       /* CLONE: which of the methods */
-    uint64_t began_ms;
-    uint64_t replayed_lsn; /* PROMOTE: so far */
-    struct waldump_scan scan;
-    struct history_position local;
-    unsigned login; /* CHECK_DIVERGENCE: the login that is tried, ... */
-    unsigned host;  /* ... and which of the upstream's hosts */
-    struct waldump_record record;
-    uint32_t leader_timeline;
-    bool writing;   /* REWIND: the target is being changed */
-    bool made_room; /* CLONE: the old data had to go before the copy was whole */
-    bool wal_fits;  /* REWIND: the disk has room even if removed WAL segments stay allocated */
-    int rewind_err;
-    struct buf text;
+enum { OP_DEPTH_MAX = 6,
+       OP_STATE_MAX = 8192 };
+
+struct sequence {
+    void (*close)(void *state); /* frees what the state owns; may be NULL */
 };
 
-int op_init(struct pg *pg);
-int op_begin(struct pg *pg, const struct pg_order *order);
+/* Declares the state of this file's steps: `sequence` is for op_enter(), and self(pg) returns the state. */
+#define OP_STATE(type, close_state)                           \
+    static const struct sequence sequence = {close_state};    \
+    static inline __typeof__(type) *self(const struct pg *pg) \
+    {                                                         \
+        return op_state(pg, &sequence);                       \
+    }                                                         \
+    _Static_assert(sizeof(type) <= OP_STATE_MAX, "the state must fit in a frame")
+
+struct op_frame {
+    const struct sequence *sequence; /* NULL: no state */
+    op_next after;
+    _Alignas(max_align_t) unsigned char state[OP_STATE_MAX]; /* not allocated, so that a stop needs no memory */
+};
+
+struct op_runner {
+    /* the operation */
+    bool running;
+    bool ended; /* the result waits for delivery */
+    struct pg_order order;
+    struct pg_result result;
+    int abort_err; /* it was cancelled or has timed out */
+    uint64_t began_ms;
+    uv_timer_t deadline;
+    unsigned depth;
+    struct op_frame frames[OP_DEPTH_MAX];
+    /* the running step */
+    op_next next; /* NULL between steps */
+    struct child *child;
+    void (*line)(struct pg *pg, bool is_error, const char *line);
+    struct job *job;
+    struct sql *sql; /* stays open between steps */
+    bool sql_busy;
+    int (*until)(struct pg *pg); /* 0 not yet, 1 reached, negative: -ERR_* */
+    uint64_t poll_ms;            /* interval of status queries while `until` is set */
+    uv_timer_t timer;
+    /* what the step has produced, for `next` */
+    struct job *done_job;
+    const PGresult *res;
+    struct buf output, errors;
+};
+
+void op_init(struct pg *pg);
+/* No operation runs. The caller takes the first step. timeout_ms 0: no limit. The order's deadline overrides it. */
+void op_begin(struct pg *pg, const struct pg_order *order, uint64_t timeout_ms);
 void op_cancel(struct pg *pg, int err);
-/* Last step: the order is over with err; result.errmsg keeps what was set. */
+/* Ends the operation from any depth. The first message in result.errmsg is kept. */
 void op_end(struct pg *pg, int err);
-/* Same, with words. */
 void op_fail(struct pg *pg, int err, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
-void op_close(struct pg *pg);
-/* The next step of a stop, restart or promotion has so much time for itself, 0 no limit; unless the order says when all
- * must be done. */
+/* A new limit for a stop, restart or promotion, counted from now; 0 none. The order's deadline overrides it. */
 void op_limit(struct pg *pg, uint64_t timeout_ms);
+void op_close(struct pg *pg);
+/* After op_close(), once no job runs: a job may use a frame's memory. */
+void op_free(struct pg *pg);
+
+/* Pushes a frame and returns its state. An operation's own frame has `after` = op_end. */
+void *op_enter(struct pg *pg, const struct sequence *sequence, op_next after);
+/* The state of the innermost frame, which must belong to `sequence`. */
+void *op_state(const struct pg *pg, const struct sequence *sequence);
+/* Pops the innermost frame and continues with its `after`. Without a frame, ends the operation. */
+void op_return(struct pg *pg, int err);
+bool op_return_if_error(struct pg *pg, int err);
+
 /* The steps. Each calls `next` once, later. */
 void op_job(struct pg *pg, struct job *job, op_next next);
 void op_child(struct pg *pg, const struct child_options *options, op_next next);
+/* Passes each line of the output to `line` instead of collecting it. */
+void op_child_lines(struct pg *pg, const struct child_options *options,
+                    void (*line)(struct pg *pg, bool is_error, const char *line), op_next next);
 void op_sql_open(struct pg *pg, const struct sql_params *params, op_next next);
 void op_sql_open_within(struct pg *pg, const struct sql_params *params, uint64_t timeout_ms, op_next next);
 void op_sql_query(struct pg *pg, const char *text, uint64_t timeout_ms, op_next next);
+void op_sql_close(struct pg *pg); /* no step: returns at once */
 void op_wait(struct pg *pg, uint64_t ms, op_next next);
 void op_until(struct pg *pg, int (*until)(struct pg *pg), uint64_t poll_ms, op_next next);
 void op_check_until(struct pg *pg); /* from the kick, when facts changed */

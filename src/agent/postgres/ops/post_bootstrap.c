@@ -74,6 +74,17 @@ static void append_rewind_grants(struct pg *pg, struct buf *out, const char *use
     PQfreemem(identifier);
 }
 
+/* Closes `text`. */
+static void run_statements(struct pg *pg, struct buf *text, op_next next)
+{
+    buf_printf(text, "SELECT 1");
+    if (text->failed)
+        op_fail(pg, ERR_NOMEM, "out of memory");
+    else
+        op_sql_query(pg, buf_cstr(text), SQL_MS, next);
+    buf_close(text);
+}
+
 static void bootstrap_checkpoint(struct pg *pg, int err)
 {
     if (err != 0)
@@ -85,7 +96,7 @@ static void bootstrap_checkpoint(struct pg *pg, int err)
 static void bootstrap_roles(struct pg *pg, int err)
 {
     const struct config_postgresql *postgresql = &pg->config->postgresql;
-    struct buf *text = &pg->op.text;
+    struct buf text;
 
     if (err != 0) {
         if (pg->op.output.len > 0) /* its errors are in the log already */
@@ -93,23 +104,18 @@ static void bootstrap_roles(struct pg *pg, int err)
         op_end(pg, err);
         return;
     }
-    buf_clear(text);
+    buf_init(&text, PG_OUTPUT_MAX);
     if (postgresql->replication.username != NULL &&
         (postgresql->superuser.username == NULL ||
          strcmp(postgresql->replication.username, postgresql->superuser.username) != 0))
-        role_append(text, sql_conn(pg->op.sql), &postgresql->replication, "REPLICATION LOGIN");
+        role_append(&text, sql_conn(pg->op.sql), &postgresql->replication, "REPLICATION LOGIN");
     if (postgresql->rewind.username != NULL &&
         (postgresql->superuser.username == NULL ||
          strcmp(postgresql->rewind.username, postgresql->superuser.username) != 0)) {
-        role_append(text, sql_conn(pg->op.sql), &postgresql->rewind, "LOGIN");
-        append_rewind_grants(pg, text, postgresql->rewind.username);
+        role_append(&text, sql_conn(pg->op.sql), &postgresql->rewind, "LOGIN");
+        append_rewind_grants(pg, &text, postgresql->rewind.username);
     }
-    buf_printf(text, "SELECT 1");
-    if (text->failed) {
-        op_fail(pg, ERR_NOMEM, "out of memory");
-        return;
-    }
-    op_sql_query(pg, buf_cstr(text), SQL_MS, bootstrap_checkpoint);
+    run_statements(pg, &text, bootstrap_checkpoint);
 }
 
 #define BOOTSTRAP_OPTIONS "-c synchronous_commit=local -c statement_timeout=0"
@@ -123,10 +129,8 @@ static void bootstrap_command(struct pg *pg, int err)
     const char *args[2] = {NULL};
     struct buf conninfo;
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     if (command == NULL)
         command = json_string_value(json_object_get(pg->config->bootstrap, "post_init"));
     buf_init(&conninfo, 4096);
@@ -142,24 +146,17 @@ static void bootstrap_command(struct pg *pg, int err)
 static void bootstrap_superuser(struct pg *pg, int err)
 {
     const struct config_role *superuser = &pg->config->postgresql.superuser;
-    struct buf *text = &pg->op.text;
+    struct buf text;
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     if (superuser->username == NULL || superuser->password == NULL) {
         bootstrap_command(pg, 0);
         return;
     }
-    buf_clear(text);
-    role_append(text, sql_conn(pg->op.sql), superuser, "SUPERUSER LOGIN");
-    buf_printf(text, "SELECT 1");
-    if (text->failed) {
-        op_fail(pg, ERR_NOMEM, "out of memory");
-        return;
-    }
-    op_sql_query(pg, buf_cstr(text), SQL_MS, bootstrap_command);
+    buf_init(&text, PG_OUTPUT_MAX);
+    role_append(&text, sql_conn(pg->op.sql), superuser, "SUPERUSER LOGIN");
+    run_statements(pg, &text, bootstrap_command);
 }
 
 static void bootstrap_quiet(struct pg *pg, int err)

@@ -14,12 +14,24 @@ enum { PROMOTE_POLL_MS = 4,
        SLOTS_MS = 300,
        PRE_PROMOTE_MS = 600 * 1000 };
 
+struct promote {
+    struct buf drop_slots; /* the statement */
+    uint64_t replayed_lsn; /* so far */
+};
+
+static void promote_close(void *state)
+{
+    buf_close(&((struct promote *)state)->drop_slots);
+}
+
+OP_STATE(struct promote, promote_close);
+
 /* PostgreSQL replays what it has received before it opens, however much that is: only one that gets no further is given
  * up. */
 static int promoted(struct pg *pg)
 {
-    if (pg->facts.replayed_lsn > pg->op.replayed_lsn) {
-        pg->op.replayed_lsn = pg->facts.replayed_lsn;
+    if (pg->facts.replayed_lsn > self(pg)->replayed_lsn) {
+        self(pg)->replayed_lsn = pg->facts.replayed_lsn;
         pg->facts.progress_ms = pg_now_ms(pg);
         op_limit(pg, pg_ctl_timeout_ms(pg));
     }
@@ -71,7 +83,7 @@ static void promote_signal(struct pg *pg, int err)
     assert(pg->facts.epoch_loaded == pg->op.order.epoch);
     pg->op.result.may_open = true;
     pg->facts.progress_ms = pg_now_ms(pg);
-    pg->op.replayed_lsn = pg->facts.replayed_lsn;
+    self(pg)->replayed_lsn = pg->facts.replayed_lsn;
     process_signal(pg, SIGUSR1);
     op_until(pg, promoted, PROMOTE_POLL_MS, promote_done);
 }
@@ -81,10 +93,8 @@ static void promote_file(struct pg *pg, int err)
     struct files *files;
     char path[PG_PATH_LEN];
 
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     files = files_new();
     if (files != NULL) {
         pg_data_path(pg, "pg_wal", path);
@@ -113,10 +123,8 @@ static void promote_reserve(struct pg *pg, int err)
 
 static void pre_promote(struct pg *pg, int err)
 {
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     op_limit(pg, 0); /* it may wait for somebody's word */
     if (!op_command(pg, pg_setting_text(pg, "pre_promote"), NULL, NULL, PRE_PROMOTE_MS, promote_reserve))
         promote_reserve(pg, 0);
@@ -124,10 +132,8 @@ static void pre_promote(struct pg *pg, int err)
 
 static void epoch_written(struct pg *pg, int err)
 {
-    if (err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     (void)conf_check_written(pg, (struct files *)(void *)pg->op.done_job);
     seq_promote_reload(pg, pre_promote);
 }
@@ -143,8 +149,7 @@ static void promote_begin(struct pg *pg, int err)
     if (err != 0) /* then they go right after the promotion */
         log_warning(pg->cfg.log, "replication slots that are not ready are not dropped: %s", pg->op.result.errmsg);
     pg->op.result.errmsg[0] = '\0';
-    sql_free(pg->op.sql);
-    pg->op.sql = NULL;
+    op_sql_close(pg);
     pg->epoch = pg->op.order.epoch;
     files = files_new();
     pg->settings.promoting = true;
@@ -161,7 +166,7 @@ static void promote_drop_slots(struct pg *pg, int err)
         return;
     }
     log_warning(pg->cfg.log, "dropping copies of replication slots that are not ready");
-    op_sql_query(pg, buf_cstr(&pg->op.text), SLOTS_MS, promote_begin);
+    op_sql_query(pg, buf_cstr(&self(pg)->drop_slots), SLOTS_MS, promote_begin);
 }
 
 /* Copies of logical slots that are not ready go before any client could read from them. */
@@ -173,8 +178,9 @@ void order_promote(struct pg *pg)
         op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a standby");
         return;
     }
-    buf_clear(&pg->op.text);
-    if (!slots_unready(pg, &pg->op.text)) {
+    op_enter(pg, &sequence, op_end);
+    buf_init(&self(pg)->drop_slots, PG_OUTPUT_MAX);
+    if (!slots_unready(pg, &self(pg)->drop_slots)) {
         promote_begin(pg, 0);
         return;
     }

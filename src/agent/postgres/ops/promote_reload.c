@@ -53,7 +53,7 @@ static void processes_checked(struct pg *pg, int err)
     }
     if (err == 0)
         pg->facts.epoch_loaded = pg->op.order.epoch;
-    pg->op.after_reload(pg, err);
+    op_return(pg, err);
 }
 
 static void check_processes(struct pg *pg, int err)
@@ -61,7 +61,7 @@ static void check_processes(struct pg *pg, int err)
     struct reloaded_job *check;
 
     if (err != 0 || pg->process.pid == 0) {
-        pg->op.after_reload(pg, err != 0 ? err : ERR_STOPPED);
+        op_return(pg, err != 0 ? err : ERR_STOPPED);
         return;
     }
     check = job_new(sizeof(*check), reloaded_run);
@@ -127,12 +127,12 @@ static void queried(struct pg *pg, int err)
     if (err == 0 && pg->facts.query_failing)
         seq_parameter(pg, "pgquorum.epoch", epoch_read);
     else
-        pg->op.after_reload(pg, err);
+        op_return(pg, err);
 }
 
 void seq_promote_reload(struct pg *pg, op_next after)
 {
-    pg->op.after_reload = after;
+    op_enter(pg, NULL, after);
     process_signal(pg, SIGHUP);
     op_until(pg, query_decided, QUERY_POLL_MS, queried);
 }

@@ -174,7 +174,7 @@ static void repaired(struct pg *pg, int err)
     for (const char *line = repair != NULL ? strtok_r(repair->report, "\n", &rest) : NULL; line != NULL;
          line = strtok_r(NULL, "\n", &rest))
         log_warning(pg->cfg.log, "%s", line);
-    pg->op.after_repair(pg, err);
+    op_return(pg, err);
 }
 
 static void repair_submit(struct pg *pg, const char *socket_dirs)
@@ -193,7 +193,7 @@ static void repair_submit(struct pg *pg, const char *socket_dirs)
 static void socket_dirs_read(struct pg *pg, int err)
 {
     if (pg->op.abort_err != 0) {
-        pg->op.after_repair(pg, err);
+        op_return(pg, err);
         return;
     }
     pg->op.result.errmsg[0] = '\0'; /* the start reports a broken configuration */
@@ -202,7 +202,7 @@ static void socket_dirs_read(struct pg *pg, int err)
 
 void seq_repair(struct pg *pg, op_next after)
 {
-    pg->op.after_repair = after;
+    op_enter(pg, NULL, after);
     /* Reading the setting takes a process. Skip it if the last start under this agent succeeded. */
     if (pg->facts.server_version == 0 || pg->failure_step == FAILURE_START)
         seq_parameter(pg, "unix_socket_directories", socket_dirs_read);

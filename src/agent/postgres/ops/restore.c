@@ -8,7 +8,6 @@
  * marker stands beside it, and a failure moves it aside. */
 
 #include "restore.h"
-#include "agent/postgres/ops/initdb.h"
 #include "agent/postgres/ops/method.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/post_bootstrap.h"
@@ -64,7 +63,7 @@ static void recovered(struct pg *pg, int err)
         err = ERR_SQL;
     if (err == 0)
         log_info(pg->cfg.log, "the restored data directory is recovered");
-    seq_bootstrapped(pg, err);
+    op_return(pg, err);
 }
 
 static void recover(struct pg *pg, int err)
@@ -79,10 +78,8 @@ static void recover(struct pg *pg, int err)
     struct child_options options = {.argv = argv, .c_locale = true};
     struct buf input;
 
-    if (err != 0) {
-        seq_bootstrapped(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     buf_init(&input, SINGLE_SQL_MAX);
     /* Unlike the command line, SET overrides what ALTER DATABASE and ALTER ROLE have stored. */
     buf_printf(&input, "SET statement_timeout = 0; SET default_transaction_read_only = off; SET role = none;"
@@ -108,10 +105,8 @@ static void copied(struct pg *pg, int err)
     bool keep = method_flag(section, "keep_existing_recovery_conf");
     struct files *files;
 
-    if (err != 0) {
-        seq_bootstrapped(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     files = files_new();
     if (files != NULL) {
         pg_data_path(pg, "standby.signal", standby);
@@ -143,20 +138,17 @@ static void controlled(struct pg *pg, int err)
 static void made(struct pg *pg, int err)
 {
     if (err != 0)
-        seq_bootstrapped(pg, err);
+        op_return(pg, err);
     else
         seq_control(pg, controlled);
 }
 
-void restore_run(struct pg *pg, int err)
+void seq_restore(struct pg *pg, op_next after)
 {
     const json_t *section = config_bootstrap_method(pg->config);
     struct method method;
 
-    if (err != 0) {
-        op_end(pg, err);
-        return;
-    }
+    op_enter(pg, NULL, after);
     method_init(&method);
     method_add_section(&method, section, own_keys);
     if (!method_flag(section, "no_params")) {

@@ -1,9 +1,9 @@
 #ifndef PGQUORUM_RESTORE_H
 #define PGQUORUM_RESTORE_H
 
-struct pg;
+#include "agent/postgres/ops/op.h"
 
-/* Step of INITDB: the command of bootstrap.method instead of initdb. */
-void restore_run(struct pg *pg, int err);
+/* Makes the data directory with the command of bootstrap.method, and recovers it. */
+void seq_restore(struct pg *pg, op_next after);
 
 #endif

@@ -32,6 +32,23 @@ static const char *const rewind_forbidden[] = {"target-pgdata",
                                                "help",
                                                NULL};
 
+struct rewind {
+    struct rewind_check check;
+    struct held_wal *held;
+    bool writing; /* pg_rewind has begun to change the data directory */
+    int err;      /* the outcome, while the last steps clean up */
+};
+
+static void rewind_close(void *state)
+{
+    struct rewind *own = state;
+
+    buf_close(&own->check.made_writable);
+    free(own->held);
+}
+
+OP_STATE(struct rewind, rewind_close);
+
 /* ---- crash recovery in single-user mode ---- */
 
 static bool needs_recovery(const struct pg_control *control);
@@ -43,13 +60,13 @@ static void recover_checked(struct pg *pg, int err)
         err = ERR_CHILD;
     if (err == 0)
         pg->op.result.errmsg[0] = '\0';
-    pg->op.after_recover(pg, err);
+    op_return(pg, err);
 }
 
 static void recovered(struct pg *pg, int err)
 {
     if (pg->op.abort_err != 0)
-        pg->op.after_recover(pg, err);
+        op_return(pg, err);
     else
         seq_control(pg, recover_checked);
 }
@@ -62,10 +79,8 @@ static void recover_run(struct pg *pg, int err)
                           "log_destination=stderr", "template1", NULL, NULL, NULL};
     struct child_options options = {.argv = argv};
 
-    if (err != 0) {
-        pg->op.after_recover(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     if (pg->major >= 14) { /* pg_rewind syncs each file once more */
         argv[9] = "-c";
         argv[10] = "recovery_init_sync_method=syncfs";
@@ -91,7 +106,7 @@ static void recover_prepare(struct pg *pg, int err)
     struct files *files;
 
     if (err != 0 || !needs_recovery(&pg->facts.control)) {
-        pg->op.after_recover(pg, err);
+        op_return(pg, err);
         return;
     }
     files = files_new();
@@ -108,15 +123,27 @@ static void recover_prepare(struct pg *pg, int err)
 
 static void seq_recover(struct pg *pg, op_next after)
 {
-    pg->op.after_recover = after;
+    op_enter(pg, NULL, after);
     seq_control(pg, recover_prepare);
 }
 
 /* ---- pg_rewind ---- */
 
+static void modes_restored(struct pg *pg, int err)
+{
+    (void)err;
+    op_end(pg, self(pg)->err);
+}
+
+static void rewind_end(struct pg *pg, int err)
+{
+    self(pg)->err = err;
+    op_job(pg, rewind_check_undo(pg, &self(pg)->check), modes_restored);
+}
+
 static void rewind_marked_off(struct pg *pg, int err)
 {
-    int outcome = pg->op.rewind_err;
+    int outcome = self(pg)->err;
 
     if (pg->op.done_job != NULL && pg->op.done_job->err == 0) { /* the marker is gone, even after a cancellation */
         pg->facts.data = PG_DATA_USED;
@@ -133,8 +160,8 @@ static void rewind_released(struct pg *pg, int err)
     char path[PG_PATH_LEN];
     struct files *files;
 
-    err = pg->op.rewind_err; /* only the result of pg_rewind says what state the data is in */
-    if (err != 0 && pg->op.writing) {
+    err = self(pg)->err; /* only the result of pg_rewind says what state the data is in */
+    if (err != 0 && self(pg)->writing) {
         log_error(pg->cfg.log, "pg_rewind failed half-way: the data directory is unusable");
         rewind_end(pg, err); /* the marker stays */
         return;
@@ -152,8 +179,8 @@ static void rewind_released(struct pg *pg, int err)
 
 static void rewound(struct pg *pg, int err)
 {
-    pg->op.rewind_err = err;
-    seq_release_wal(pg, err == 0, rewind_released);
+    self(pg)->err = err;
+    seq_release_wal(pg, self(pg)->held, err == 0, rewind_released);
 }
 
 static void rewind_line(struct pg *pg, bool is_error, const char *line)
@@ -162,11 +189,11 @@ static void rewind_line(struct pg *pg, bool is_error, const char *line)
     unsigned percent;
 
     (void)is_error;
-    held_wal_line(pg, line);
+    held_wal_line(self(pg)->held, line);
     if (strstr(line, "need to copy") != NULL)
-        pg->op.writing = true;
+        self(pg)->writing = true;
     if (progress_parse(line, &bytes, &total, &percent)) {
-        pg->op.writing = true;
+        self(pg)->writing = true;
         if (percent != pg->facts.progress_percent) {
             pg->facts.progress_percent = percent;
             pg_changed(pg);
@@ -187,14 +214,14 @@ static void rewind_unmarked(struct pg *pg, int err)
         pg->facts.data = PG_DATA_UNKNOWN;
         pg->facts.half_rewound = false;
     }
-    rewind_end(pg, pg->op.rewind_err);
+    rewind_end(pg, self(pg)->err);
 }
 
 static void rewind_not_marked(struct pg *pg, int err)
 {
     struct files *files = files_new();
 
-    pg->op.rewind_err = err;
+    self(pg)->err = err;
     if (files != NULL)
         files_add_markers(files, pg, FILE_UNMARK, NULL, NULL); /* of two one may be there */
     op_job(pg, files != NULL ? &files->job : NULL, rewind_unmarked);
@@ -239,10 +266,8 @@ static void rewind_run(struct pg *pg, int err)
         at += strlen(at) + 1;
     }
     argv[n] = NULL;
-    pg->op.writing = false;
-    pg->op.line = rewind_line;
     log_info(pg->cfg.log, "running pg_rewind from %s", pg->op.order.upstream.name);
-    op_child(pg, &options, rewound);
+    op_child_lines(pg, &options, rewind_line, rewound);
     buf_close(&conninfo);
     buf_close(&words);
 }
@@ -261,7 +286,7 @@ static void rewind_marked(struct pg *pg, int err)
     if (err != 0)
         rewind_not_marked(pg, err);
     else
-        seq_hold_wal(pg, rewind_held);
+        seq_hold_wal(pg, &self(pg)->held, self(pg)->check.wal_fits, rewind_held);
 }
 
 static void rewind_mark(struct pg *pg, int err)
@@ -305,7 +330,7 @@ static void rewind_backlog_kept(struct pg *pg, int err)
     if (err != 0)
         op_end(pg, err);
     else
-        seq_rewind_check(pg, rewind_checked);
+        seq_rewind_check(pg, &self(pg)->check, rewind_checked);
 }
 
 /* A standby that has come to the upstream's own timeline follows it, whatever was found before it stopped. Recovery would
@@ -315,7 +340,7 @@ static bool follows_already(const struct pg *pg)
     const struct pg_control *control = &pg->facts.control;
 
     return (control->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY || control->state == PG_CONTROL_IN_ARCHIVE_RECOVERY) &&
-           control->min_recovery_timeline != 0 && control->min_recovery_timeline == pg->compared_timeline;
+           control->min_recovery_timeline != 0 && control->min_recovery_timeline == pg->compared.timeline;
 }
 
 static void rewind_needed(struct pg *pg, int err)
@@ -326,7 +351,7 @@ static void rewind_needed(struct pg *pg, int err)
     }
     if (err == 0)
         log_info(pg->cfg.log, "this standby is on timeline %" PRIu32 " of %s already: nothing to rewind",
-                 pg->compared_timeline, pg->op.order.upstream.name);
+                 pg->compared.timeline, pg->op.order.upstream.name);
     op_end(pg, err);
 }
 
@@ -345,5 +370,6 @@ void order_rewind(struct pg *pg)
         return;
     }
     pg->epoch = 0;
+    op_enter(pg, &sequence, op_end);
     seq_stop(pg, false, false, rewind_stopped);
 }

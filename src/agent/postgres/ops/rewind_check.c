@@ -2,9 +2,7 @@
  *
  * pg_rewind opens a file only when it gets to it, and a failure at that point leaves a data directory
  * that cannot be used. So these are checked first: the source can read each of its files, this node
- * can write each file that will be overwritten, and the result fits on the disk.
- *
- * op.text holds the paths that were made writable, each with its NUL, until rewind_end(). */
+ * can write each file that will be overwritten, and the result fits on the disk. */
 
 #include "rewind_check.h"
 
@@ -178,6 +176,11 @@ static void modes_run(struct job *job)
 
 /* ---- on the loop ---- */
 
+struct checking {
+    struct rewind_check *ret;
+};
+OP_STATE(struct checking, NULL);
+
 static void target_close(struct job *job)
 {
     struct target *target = (struct target *)(void *)job;
@@ -202,10 +205,10 @@ static void target_checked(struct pg *pg, int err)
 {
     const struct target *target = (const struct target *)(void *)pg->op.done_job;
 
-    pg->op.wal_fits = target != NULL && target->wal_fits;
+    self(pg)->ret->wal_fits = target != NULL && target->wal_fits;
     if (target != NULL)
-        buf_append(&pg->op.text, target->made_writable.bytes, target->made_writable.len);
-    pg->op.after_rewind_check(pg, err);
+        buf_append(&self(pg)->ret->made_writable, target->made_writable.bytes, target->made_writable.len);
+    op_return(pg, err);
 }
 
 /* A failed login is no failed rewind, after which the data may be replaced. */
@@ -217,7 +220,7 @@ static void source_failed(struct pg *pg, int err)
     errmsg_set(pg->op.result.errmsg, "cannot rewind from %s: %s", pg->op.order.upstream.name, login_error(cause));
     if (pg->op.abort_err == 0)
         err = err == ERR_SQL ? ERR_REFUSED : ERR_CONN;
-    pg->op.after_rewind_check(pg, err);
+    op_return(pg, err);
 }
 
 static void source_listed(struct pg *pg, int err)
@@ -235,8 +238,7 @@ static void source_listed(struct pg *pg, int err)
         for (int area = 0; area < AREA_NR; area++)
             target->growth[area] = strtoll(PQgetvalue(res, 0, area), NULL, 10);
     }
-    sql_free(pg->op.sql); /* pg_rewind may need the connection slot */
-    pg->op.sql = NULL;
+    op_sql_close(pg); /* pg_rewind may need the connection slot */
     op_job(pg, target != NULL ? &target->job : NULL, target_checked);
 }
 
@@ -257,13 +259,14 @@ static void source_connected(struct pg *pg, int err)
         list_source(pg, err);
 }
 
-void seq_rewind_check(struct pg *pg, op_next after)
+void seq_rewind_check(struct pg *pg, struct rewind_check *ret, op_next after)
 {
     struct sql_params params = {.n = 0};
 
-    pg->op.after_rewind_check = after;
-    buf_clear(&pg->op.text);
-    if (!settings_upstream_params(pg, settings_rewind_role(pg), pg->compared_host, &params))
+    op_enter(pg, &sequence, after);
+    self(pg)->ret = ret;
+    buf_init(&ret->made_writable, PG_OUTPUT_MAX);
+    if (!settings_upstream_params(pg, settings_rewind_role(pg), pg->compared.host, &params))
         (void)settings_upstream_params(pg, settings_rewind_role(pg), 0, &params);
     sql_param(&params, "tcp_user_timeout", "20000");
     sql_param(&params, "keepalives_idle", "5");
@@ -271,18 +274,12 @@ void seq_rewind_check(struct pg *pg, op_next after)
     op_sql_open(pg, &params, source_connected);
 }
 
-static void modes_restored(struct pg *pg, int err)
-{
-    (void)err;
-    op_end(pg, pg->op.rewind_err);
-}
-
-void rewind_end(struct pg *pg, int err)
+struct job *rewind_check_undo(const struct pg *pg, const struct rewind_check *check)
 {
     struct target *target = target_new(pg, modes_run);
 
-    pg->op.rewind_err = err;
-    if (target != NULL)
-        buf_append(&target->made_writable, pg->op.text.bytes, pg->op.text.len);
-    op_job(pg, target != NULL ? &target->job : NULL, modes_restored);
+    if (target == NULL)
+        return NULL;
+    buf_append(&target->made_writable, check->made_writable.bytes, check->made_writable.len);
+    return &target->job;
 }

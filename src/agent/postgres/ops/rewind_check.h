@@ -3,10 +3,15 @@
 
 #include "agent/postgres/ops/op.h"
 
+struct rewind_check {
+    bool wal_fits;            /* the disk has room even if removed WAL segments stay allocated */
+    struct buf made_writable; /* paths, each with its NUL; the caller closes it */
+};
+
 /* Check that pg_rewind can finish, and make read-only files writable for it. `after` gets ERR_CONN
  * if the source is only unavailable for now. */
-void seq_rewind_check(struct pg *pg, op_next after);
-/* Make those files read-only again and end the operation with `err`. */
-void rewind_end(struct pg *pg, int err);
+void seq_rewind_check(struct pg *pg, struct rewind_check *ret, op_next after);
+/* A job that makes those files read-only again. NULL when out of memory. */
+struct job *rewind_check_undo(const struct pg *pg, const struct rewind_check *check);
 
 #endif

@@ -15,7 +15,6 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
 
-#include <assert.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -168,25 +167,25 @@ static void release_run(struct job *job)
 
 /* ---- on the loop ---- */
 
-static void submit(struct pg *pg, void (*run)(struct job *job), op_next next)
+static void submit(struct pg *pg, struct held_wal *held, void (*run)(struct job *job), op_next next)
 {
-    struct held_job *job = pg->held_wal != NULL ? job_new(sizeof(*job), run) : NULL;
+    struct held_job *job = held != NULL ? job_new(sizeof(*job), run) : NULL;
 
     if (job != NULL)
-        job->held = pg->held_wal;
+        job->held = held;
     op_job(pg, job != NULL ? &job->job : NULL, next);
 }
 
-void seq_hold_wal(struct pg *pg, op_next after)
+void seq_hold_wal(struct pg *pg, struct held_wal **ret, bool fits, op_next after)
 {
-    assert(pg->held_wal == NULL);
-    pg->held_wal = calloc(1, sizeof(*pg->held_wal));
-    if (pg->held_wal != NULL) {
-        memcpy(pg->held_wal->data_dir, pg->data_dir, PG_PATH_LEN);
-        pg->held_wal->segment_size = pg->control.control.wal_segment_size;
+    struct held_wal *held = *ret = calloc(1, sizeof(*held));
+
+    if (held != NULL) {
+        memcpy(held->data_dir, pg->data_dir, PG_PATH_LEN);
+        held->segment_size = pg->control.control.wal_segment_size;
     }
-    if (pg->op.wal_fits) {
-        submit(pg, hold_run, after);
+    if (fits) {
+        submit(pg, held, hold_run, after);
         return;
     }
     log_warning(pg->cfg.log, "too little free space to keep the WAL that pg_rewind removes: "
@@ -194,10 +193,10 @@ void seq_hold_wal(struct pg *pg, op_next after)
     op_wait(pg, 0, after);
 }
 
-void held_wal_line(struct pg *pg, const char *line)
+void held_wal_line(struct held_wal *held, const char *line)
 {
-    if (pg->held_wal != NULL && pg->held_wal->fork_lsn == 0)
-        pg->held_wal->fork_lsn = lsn_after(line, "servers diverged at WAL location ");
+    if (held != NULL && held->fork_lsn == 0)
+        held->fork_lsn = lsn_after(line, "servers diverged at WAL location ");
 }
 
 static void released(struct pg *pg, int err)
@@ -206,15 +205,13 @@ static void released(struct pg *pg, int err)
 
     if (job != NULL && job->error != 0)
         log_warning(pg->cfg.log, "cannot write back WAL that pg_rewind removed: %s", strerror(job->error));
-    free(pg->held_wal);
-    pg->held_wal = NULL;
-    pg->op.after_release_wal(pg, err);
+    op_return(pg, err);
 }
 
-void seq_release_wal(struct pg *pg, bool rewound, op_next after)
+void seq_release_wal(struct pg *pg, struct held_wal *held, bool rewound, op_next after)
 {
-    if (pg->held_wal != NULL && !rewound)
-        pg->held_wal->fork_lsn = 0;
-    pg->op.after_release_wal = after;
-    submit(pg, release_run, released);
+    if (held != NULL && !rewound)
+        held->fork_lsn = 0;
+    op_enter(pg, NULL, after);
+    submit(pg, held, release_run, released);
 }

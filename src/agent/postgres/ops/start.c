@@ -15,6 +15,19 @@
 #include <string.h>
 #include <unistd.h>
 
+struct start {
+    bool standby;
+    struct buf arguments; /* of the postmaster, each with its NUL */
+    unsigned arguments_nr;
+};
+
+static void start_close(void *state)
+{
+    buf_close(&((struct start *)state)->arguments);
+}
+
+OP_STATE(struct start, start_close);
+
 static int started(struct pg *pg)
 {
     if (pg->process.pid == 0) {
@@ -35,10 +48,8 @@ static void look_for_logical(struct pg *pg, int err);
 
 static void start_retry(struct pg *pg, int err)
 {
-    if (err != 0) {
-        pg->op.after_start(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     pg->op.result.errmsg[0] = '\0';
     seq_start_log(pg, look_for_logical);
 }
@@ -50,42 +61,38 @@ static void start_end(struct pg *pg, int err)
     if (err == ERR_TIMEOUT && pg->monitor.errmsg[0] != '\0')
         errmsg_set(pg->op.result.errmsg, "PostgreSQL did not accept connections in time: %s",
                    pg->monitor.errmsg);
-    pg->op.after_start(pg, err);
+    op_return(pg, err);
 }
 
 static void spawn(struct pg *pg, int err)
 {
-    struct op *op = &pg->op;
+    struct start *start = self(pg);
     char program[PG_PATH_LEN], config_file[PG_PATH_LEN + 32];
     const char *argv[PG_ARGV_MAX] = {program, "-D", pg->data_dir, config_file};
     unsigned n = 4, more;
     const char *at;
 
-    if (err != 0) {
-        op->after_start(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     pg->settings.synced = false;
-    pg->facts.standby_signal = op->start_standby;
+    pg->facts.standby_signal = start->standby;
     pg->facts.recovery_signal = false;
     pg_bin(pg, "postgres", program);
     settings_config_option(pg, config_file);
-    (void)buf_cstr(&op->text);
-    at = (const char *)op->text.bytes;
-    for (more = op->arguments_nr; more > 0 && n < PG_ARGV_MAX - 1; more--) {
+    (void)buf_cstr(&start->arguments);
+    at = (const char *)start->arguments.bytes;
+    for (more = start->arguments_nr; more > 0 && n < PG_ARGV_MAX - 1; more--) {
         argv[n++] = at;
         at += strlen(at) + 1;
     }
     argv[n] = NULL;
     pg->facts.adopted = false;
-    pg->start_again = op->order.again;
-    err = process_start(pg, argv, op->result.errmsg);
-    if (err != 0) {
-        op->after_start(pg, err);
+    pg->start_again = pg->op.order.again;
+    err = process_start(pg, argv, pg->op.result.errmsg);
+    if (op_return_if_error(pg, err))
         return;
-    }
     log_write(pg->cfg.log, pg->start_again ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO, "started PostgreSQL as %s (pid %d)",
-              op->start_standby ? "a standby" : "a primary", pg->process.pid);
+              start->standby ? "a standby" : "a primary", pg->process.pid);
     fallback_started(pg);
     op_until(pg, started, 0, start_end);
 }
@@ -137,10 +144,10 @@ static void keep_wal_level(struct pg *pg, const struct logical_job *logical, jso
 }
 
 /* Whoever follows a cluster that becomes a standby cluster by the archive alone needs the end of its WAL, or the two have
- * diverged (behaviour.md 14.2): backlog.c finds the segment. It is a standby from now on, so nobody writes on in it. */
+ * diverged: backlog.c finds the segment. It is a standby from now on, so nobody writes on in it. */
 static bool archives_end(const struct pg *pg)
 {
-    return pg->op.start_standby && pg->standby_cluster != NULL && pg->facts.control.state == PG_CONTROL_SHUTDOWN &&
+    return self(pg)->standby && pg->standby_cluster != NULL && pg->facts.control.state == PG_CONTROL_SHUTDOWN &&
            pg->archive.mode == ARCHIVE_ON &&
            pg->facts.server_version != 0; /* data that has not run here may be a copy of a primary that goes on */
 }
@@ -168,35 +175,33 @@ static void files_written(struct pg *pg, int err)
 static void write_files(struct pg *pg, int err)
 {
     const struct logical_job *logical = (const struct logical_job *)(void *)pg->op.done_job;
-    struct op *op = &pg->op;
+    struct start *start = self(pg);
     struct files *files;
     json_t *parameters;
     char path[PG_PATH_LEN];
 
-    if (err != 0) {
-        op->after_start(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", logical->real_dir); /* it may have been made since the last look */
     history_files_prepare(pg);
     files = files_new();
     if (files != NULL) {
         files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
-        parameters = settings_files(pg, op->start_standby, files);
+        parameters = settings_files(pg, start->standby, files);
         keep_wal_level(pg, logical, parameters);
-        buf_clear(&op->text);
-        op->arguments_nr = pgconf_arguments(parameters, &op->text);
-        op->arguments_nr += fallback_arguments(pg, &op->text);
+        buf_clear(&start->arguments);
+        start->arguments_nr = pgconf_arguments(parameters, &start->arguments);
+        start->arguments_nr += fallback_arguments(pg, &start->arguments);
         json_decref(parameters);
         pg_data_path(pg, "standby.signal", path);
-        files_add(files, op->start_standby ? FILE_ENSURE : FILE_REMOVE, path, NULL, NULL, 0600,
+        files_add(files, start->standby ? FILE_ENSURE : FILE_REMOVE, path, NULL, NULL, 0600,
                   false);
         if (archives_end(pg))
             archive_end(pg, files);
         pg_data_path(pg, "recovery.signal", path);
         files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
         pg_data_path(pg, "pg_wal", path);
-        if (op->start_standby)
+        if (start->standby)
             files_add(files, FILE_TORN_WAL, path, NULL, NULL, 0, false);
         pg_data_path(pg, "promote", path);
         files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
@@ -208,10 +213,8 @@ static void look_for_logical(struct pg *pg, int err)
 {
     struct logical_job *logical;
 
-    if (err != 0) {
-        pg->op.after_start(pg, err);
+    if (op_return_if_error(pg, err))
         return;
-    }
     logical = job_new(sizeof(*logical), logical_run);
     if (logical != NULL) {
         snprintf(logical->dir, sizeof(logical->dir), "%s/pg_replslot", pg->data_dir);
@@ -223,7 +226,7 @@ static void look_for_logical(struct pg *pg, int err)
 static void start_backlog_kept(struct pg *pg, int err)
 {
     if (err != 0)
-        look_for_logical(pg, err);
+        op_return(pg, err);
     else
         seq_copy_slots(pg, look_for_logical);
 }
@@ -231,8 +234,8 @@ static void start_backlog_kept(struct pg *pg, int err)
 static void start_control(struct pg *pg, int err)
 {
     if (err != 0)
-        look_for_logical(pg, err);
-    else if (pg->op.start_standby)
+        op_return(pg, err);
+    else if (self(pg)->standby)
         seq_backlog(pg, BACKLOG_STANDBY, start_backlog_kept);
     else
         seq_keep_positions(pg, look_for_logical);
@@ -241,7 +244,7 @@ static void start_control(struct pg *pg, int err)
 static void start_prepared(struct pg *pg, int err)
 {
     if (err != 0)
-        pg->op.after_start(pg, err);
+        op_return(pg, err);
     else
         seq_control(pg, start_control); /* a standby needs the primary's limits from it */
 }
@@ -249,7 +252,7 @@ static void start_prepared(struct pg *pg, int err)
 static void start_repaired(struct pg *pg, int err)
 {
     if (err != 0)
-        pg->op.after_start(pg, err);
+        op_return(pg, err);
     else
         seq_start_log(pg, start_prepared);
 }
@@ -260,13 +263,15 @@ static void start_refused(struct pg *pg, int err)
         errmsg_set(pg->op.result.errmsg, "PostgreSQL is running already (pid %d)", pg->process.pid);
     else if (err == 0)
         errmsg_set(pg->op.result.errmsg, "there is no whole data directory to start on");
-    pg->op.after_start(pg, err != 0 ? err : ERR_EXISTS);
+    op_return(pg, err != 0 ? err : ERR_EXISTS);
 }
 
 void seq_start(struct pg *pg, bool standby, op_next after)
 {
-    pg->op.after_start = after;
-    pg->op.start_standby = standby;
+    struct start *start = op_enter(pg, &sequence, after);
+
+    start->standby = standby;
+    buf_init(&start->arguments, PG_OUTPUT_MAX);
     fallback_reset(pg);
     conf_check_again(pg);
     if (pg->process.pid != 0 || pg->facts.data != PG_DATA_USED)

@@ -11,14 +11,14 @@
 
 enum { CHECKPOINT_MS = 3600 * 1000 };
 
+struct stop {
+    bool immediate;
+};
+OP_STATE(struct stop, NULL);
+
 static int stopped(struct pg *pg)
 {
     return pg->process.pid == 0;
-}
-
-static void stop_end(struct pg *pg, int err)
-{
-    pg->op.after_stop(pg, err);
 }
 
 /* primary_stop_timeout: what writes may be waiting for must not wait for ever. */
@@ -26,13 +26,13 @@ static void stop_harder(uv_timer_t *timer)
 {
     struct pg *pg = timer->data;
 
-    if (pg->op.stop_immediate) {
+    if (self(pg)->immediate) {
         log_warning(pg->cfg.log, "PostgreSQL does not stop within primary_stop_timeout: killing it");
         process_fence(pg);
         return;
     }
     log_warning(pg->cfg.log, "PostgreSQL does not stop within primary_stop_timeout: stopping it at once");
-    pg->op.stop_immediate = true;
+    self(pg)->immediate = true;
     process_signal(pg, SIGQUIT);
 }
 
@@ -42,7 +42,7 @@ static void stop_signal(struct pg *pg, int err)
 
     (void)err;
     if (pg->op.abort_err != 0) {
-        pg->op.after_stop(pg, pg->op.abort_err);
+        op_return(pg, pg->op.abort_err);
         return;
     }
     pg->op.result.errmsg[0] = '\0';
@@ -51,12 +51,12 @@ static void stop_signal(struct pg *pg, int err)
         monitor_stop(pg); /* or the server would have to break the connection */
         pg->process.ordered = true;
         pg_run_move(pg, PG_RUN_STOPPING);
-        process_signal(pg, pg->op.stop_immediate ? SIGQUIT : SIGINT);
+        process_signal(pg, self(pg)->immediate ? SIGQUIT : SIGINT);
         op_limit(pg, pg_ctl_timeout_ms(pg));
         control_watch_stop(pg);
         pg_changed(pg);
     }
-    op_until(pg, stopped, 0, stop_end);
+    op_until(pg, stopped, 0, op_return);
     if (kill_after_ms != 0 && pg->op.until != NULL)
         uv_timer_start(&pg->op.timer, stop_harder, kill_after_ms, kill_after_ms);
 }
@@ -65,7 +65,7 @@ static void stop_archiver(struct pg *pg, int err)
 {
     if (err == ERR_TIMEOUT && pg->op.abort_err == 0)
         log_warning(pg->cfg.log, "before_stop did not end within pg_ctl_timeout: stopping without it");
-    if (pg->op.stop_immediate)
+    if (self(pg)->immediate)
         stop_signal(pg, 0);
     else
         seq_archiver_stop(pg, stop_signal);
@@ -77,8 +77,7 @@ static void before_stop(struct pg *pg, int err)
         consumers_found(pg, pg->op.res);
     if (err != 0 && pg->op.abort_err == 0)
         log_info(pg->cfg.log, "checkpoint before the stop: %s", pg->op.result.errmsg);
-    sql_free(pg->op.sql);
-    pg->op.sql = NULL;
+    op_sql_close(pg);
     pg->op.result.errmsg[0] = '\0';
     op_limit(pg, 0);
     if (pg->op.abort_err != 0 || pg->process.pid == 0 ||
@@ -107,8 +106,8 @@ static void stop_connect(struct pg *pg, int err)
 
 void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
 {
-    pg->op.after_stop = after;
-    pg->op.stop_immediate = immediate;
+    op_enter(pg, &sequence, after);
+    self(pg)->immediate = immediate;
     consumers_found(pg, NULL);
     if (pg->facts.run != PG_RUN_UP) {
         op_wait(pg, 0, stop_signal);
@@ -129,7 +128,7 @@ void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
  * switch, since standbys may never receive the checkpoint. */
 static void waldump_one(struct pg *pg, uint64_t lsn, op_next next)
 {
-    char program[PG_PATH_LEN], directory[PG_PATH_LEN], start[LSN_LEN], file[WAL_NAME_LEN]; /* named: scan_dump() */
+    char program[PG_PATH_LEN], directory[PG_PATH_LEN], start[LSN_LEN], file[WAL_NAME_LEN]; /* named: see wal_scan.c */
     const char *argv[] = {program, "-p", directory, "-s", start, "-n", "1", file, NULL};
     struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = 5000};
     const struct pg_control *control = &pg->facts.control;

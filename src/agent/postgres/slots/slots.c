@@ -6,7 +6,6 @@
 
 #include "slots.h"
 #include "agent/postgres/pg.h"
-#include "agent/postgres/slots/slots_copy.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -309,7 +308,6 @@ void slots_hurry(struct pg *pg)
 
 void slots_close(struct pg *pg)
 {
-    slots_copy_close(pg);
     for (unsigned i = 0; i < SLOTS_LANES; i++) {
         sql_free(pg->slots.lanes[i].sql);
         pg->slots.lanes[i].sql = NULL;

@@ -1,8 +1,8 @@
 #ifndef PGQUORUM_POSTGRES_SLOTS_H
 #define PGQUORUM_POSTGRES_SLOTS_H
 
-#include "agent/postgres/ops/op.h"
 #include "pgquorum/log.h"
+#include "pgquorum/postgres.h"
 
 #define SLOT_NOTE_FILE "pgquorum" /* in the slot's own directory: its generation, as text */
 
@@ -23,13 +23,6 @@ struct slots_failure { /* of a slot's newest step that failed */
     uint64_t retry_ms;
     struct log_once said;
 };
-enum { SLOT_WAL_SEGMENTS = 256 }; /* of 1 MB, the smallest size, some on two timelines */
-struct slots_wal {                /* slots_wal.c */
-    op_next after, piece;
-    unsigned nr, segment; /* names, and the one that is being fetched ... */
-    uint64_t at;          /* ... from this byte on */
-    char names[SLOT_WAL_SEGMENTS][25];
-};
 struct slots {
     struct slots_lane lanes[SLOTS_LANES]; /* quick ones, and logical decoding */
     struct slots_failure failures[SLOTS_MAX];
@@ -39,8 +32,6 @@ struct slots {
     struct slot_want wanted[SLOTS_MAX];
     char awaited[AWAITED_LEN]; /* synchronized_standby_slots */
     struct slot_route route;
-    struct copies *copies; /* being asked for, by the running order */
-    struct slots_wal wal;
     uint64_t hurried_ms;
     unsigned doubted_nr; /* copies that shall lose their note: they go in a promotion, with or without it */
     char doubted[SLOTS_MAX][NAME_LEN];

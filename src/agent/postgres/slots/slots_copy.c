@@ -397,7 +397,32 @@ static void adopt_run(struct job *job)
 
 /* ---- the sequence ---- */
 
+struct copying {
+    struct copies *copies; /* owned until it is submitted as a job */
+};
+
+static void copying_close(void *state)
+{
+    struct copies *copies = ((struct copying *)state)->copies;
+
+    if (copies != NULL)
+        copies_close(&copies->job);
+    free(copies);
+}
+
+OP_STATE(struct copying, copying_close);
+
 /* The standby starts in any case, unless its order was cancelled. */
+static void finish(struct pg *pg, int err)
+{
+    if (err != 0 && pg->op.abort_err == 0)
+        log_info(pg->cfg.log, "replication slots are not copied from the primary: %s", pg->op.result.errmsg);
+    if (pg->op.abort_err == 0)
+        pg->op.result.errmsg[0] = '\0';
+    op_sql_close(pg);
+    op_return(pg, pg->op.abort_err);
+}
+
 static void copied(struct pg *pg, int err)
 {
     struct copies *copies = (struct copies *)(void *)pg->op.done_job;
@@ -407,55 +432,32 @@ static void copied(struct pg *pg, int err)
         (void)buf_cstr(&copies->said);
         for (line = strtok_r((char *)copies->said.bytes, "\n", &at); line != NULL; line = strtok_r(NULL, "\n", &at))
             log_info(pg->cfg.log, "%s", line);
-    } else if (err != 0 && pg->op.abort_err == 0) {
-        log_info(pg->cfg.log, "replication slots are not copied from the primary: %s", pg->op.result.errmsg);
     }
-    if (pg->op.abort_err == 0)
-        pg->op.result.errmsg[0] = '\0';
-    sql_free(pg->op.sql);
-    pg->op.sql = NULL;
-    pg->op.after_copies(pg, pg->op.abort_err);
-}
-
-void slots_copy_close(struct pg *pg)
-{
-    struct copies *copies = pg->slots.copies;
-
-    pg->slots.copies = NULL;
-    if (copies == NULL)
-        return;
-    copies_close(&copies->job);
-    free(copies);
-}
-
-static void give_up(struct pg *pg, int err)
-{
-    slots_copy_close(pg);
-    copied(pg, err);
+    finish(pg, err);
 }
 
 /* WAL for one after the other; what does not come keeps only its own slot out. */
 static void fetch_wal(struct pg *pg, int err)
 {
-    struct copies *copies = pg->slots.copies;
+    struct copies *copies = self(pg)->copies;
 
     if (pg->op.abort_err != 0) {
-        give_up(pg, err);
+        finish(pg, err);
     } else if (copies->fetched < copies->nr) {
         seq_fetch_wal(pg, copies->copies[copies->fetched++].restart_lsn, fetch_wal);
     } else {
-        pg->slots.copies = NULL; /* the job's end frees it */
+        self(pg)->copies = NULL; /* the job's end frees it */
         op_job(pg, &copies->job, copied);
     }
 }
 
 static void got_snapshots(struct pg *pg, int err)
 {
-    struct copies *copies = pg->slots.copies;
+    struct copies *copies = self(pg)->copies;
     int column = 0;
 
     if (err != 0 || PQntuples(pg->op.res) != 1) {
-        give_up(pg, err != 0 ? err : ERR_SQL);
+        finish(pg, err != 0 ? err : ERR_SQL);
         return;
     }
     for (unsigned i = 0; i < copies->nr; i++) {
@@ -469,13 +471,13 @@ static void got_snapshots(struct pg *pg, int err)
 
 static void got_states(struct pg *pg, int err)
 {
-    struct copies *copies = pg->slots.copies;
+    struct copies *copies = self(pg)->copies;
     const char *separator = "SELECT ";
     struct buf query;
     bool logical = false;
 
     if (err != 0) {
-        give_up(pg, err);
+        finish(pg, err);
         return;
     }
     read_states(copies, pg->op.res);
@@ -491,7 +493,7 @@ static void got_states(struct pg *pg, int err)
         logical = true;
     }
     if (copies->nr == 0)
-        give_up(pg, 0);
+        finish(pg, 0);
     else if (logical)
         op_sql_query(pg, buf_cstr(&query), QUERY_MS, got_snapshots);
     else
@@ -507,7 +509,7 @@ static void ask_states(struct pg *pg, int err)
     struct buf query;
 
     if (err != 0) {
-        give_up(pg, err);
+        finish(pg, err);
         return;
     }
     buf_init(&query, 1 << 16);
@@ -558,9 +560,9 @@ static void ask_primary(struct pg *pg, int err)
     const struct pg_upstream *primary = &pg->slots.route.primary;
     struct sql_params params = {.n = 0};
 
-    pg->slots.copies = err == 0 && wanted ? copies_new(pg, install_run) : NULL;
-    if (pg->slots.copies == NULL) {
-        pg->op.after_copies(pg, pg->op.abort_err);
+    self(pg)->copies = err == 0 && wanted ? copies_new(pg, install_run) : NULL;
+    if (self(pg)->copies == NULL) {
+        op_return(pg, pg->op.abort_err);
         return;
     }
     (void)settings_server_params(pg, primary->host[0] != '\0' ? primary : &pg->op.order.upstream, settings_rewind_role(pg),
@@ -572,12 +574,12 @@ void seq_copy_slots(struct pg *pg, op_next after)
 {
     struct copies *copies;
 
-    pg->op.after_copies = after;
+    op_enter(pg, &sequence, after);
     if (pg->op.order.upstream.host[0] == '\0')
         pg->op.order.upstream = pg->upstream; /* a restart */
     if ((pg->slots.wanted_nr == 0 && !pg->slots.route.no_sync) || pg->op.order.upstream.host[0] == '\0' ||
         pg->control.control.wal_segment_size == 0) {
-        after(pg, 0);
+        op_return(pg, 0);
         return;
     }
     copies = pg->major >= PG_SYNCS_SLOTS / 10000 ? copies_new(pg, adopt_run) : NULL;

@@ -116,9 +116,20 @@ static struct wal_job *wal_job_new(const struct pg *pg, void (*run)(struct job *
 
 /* ---- the sequence ---- */
 
+enum { SLOT_WAL_SEGMENTS = 256 }; /* of 1 MB, the smallest size, some on two timelines */
+
+struct fetch {
+    unsigned nr, segment; /* names, and the one that is being fetched ... */
+    uint64_t at;          /* ... from this byte on */
+    char names[SLOT_WAL_SEGMENTS][WAL_NAME_LEN];
+};
+OP_STATE(struct fetch, NULL);
+
+static void got_piece(struct pg *pg, int err);
+
 static void next_piece(struct pg *pg, int err)
 {
-    struct slots_wal *fetch = &pg->slots.wal;
+    struct fetch *fetch = self(pg);
     char query[160];
 
     if (err == 0 && fetch->at >= pg->control.control.wal_segment_size) {
@@ -126,23 +137,23 @@ static void next_piece(struct pg *pg, int err)
         fetch->segment++;
     }
     if (err != 0 || fetch->segment == fetch->nr) {
-        fetch->after(pg, err);
+        op_return(pg, err);
         return;
     }
     snprintf(query, sizeof(query), "SELECT pg_read_binary_file('pg_wal/%s', %" PRIu64 ", %d, true)",
              fetch->names[fetch->segment], fetch->at, PIECE);
-    op_sql_query(pg, query, PIECE_MS, fetch->piece);
+    op_sql_query(pg, query, PIECE_MS, got_piece);
 }
 
 static void got_piece(struct pg *pg, int err)
 {
-    struct slots_wal *fetch = &pg->slots.wal;
+    struct fetch *fetch = self(pg);
     struct wal_job *wal = err == 0 ? wal_job_new(pg, write_run) : NULL;
     unsigned char *bytes;
     size_t len = 0;
 
     if (wal == NULL) {
-        fetch->after(pg, err != 0 ? err : ERR_NOMEM);
+        op_return(pg, err != 0 ? err : ERR_NOMEM);
         return;
     }
     bytes = PQunescapeBytea((const unsigned char *)PQgetvalue(pg->op.res, 0, 0), &len);
@@ -151,7 +162,7 @@ static void got_piece(struct pg *pg, int err)
     if (wal->bytes == NULL) { /* the primary has removed it meanwhile */
         PQfreemem(bytes);
         free(wal);
-        fetch->after(pg, ERR_NOTFOUND);
+        op_return(pg, ERR_NOTFOUND);
         return;
     }
     memcpy(wal->bytes, bytes, len);
@@ -165,11 +176,8 @@ static void got_piece(struct pg *pg, int err)
 
 static void got_names(struct pg *pg, int err)
 {
-    struct slots_wal *fetch = &pg->slots.wal;
+    struct fetch *fetch = self(pg);
 
-    fetch->nr = fetch->segment = 0;
-    fetch->at = 0;
-    fetch->piece = got_piece;
     for (int i = 0; err == 0 && i < PQntuples(pg->op.res) && fetch->nr < SLOT_WAL_SEGMENTS; i++)
         snprintf(fetch->names[fetch->nr++], sizeof(fetch->names[0]), "%s", PQgetvalue(pg->op.res, i, 0));
     if (err == 0 && fetch->nr > 0)
@@ -180,13 +188,12 @@ static void got_names(struct pg *pg, int err)
 static void looked(struct pg *pg, int err)
 {
     struct wal_job *wal = (struct wal_job *)(void *)pg->op.done_job;
-    struct slots_wal *fetch = &pg->slots.wal;
     const char *separator = "";
     struct buf query;
     char name[WAL_NAME_LEN];
 
     if (err != 0 || wal->missing == 0) {
-        fetch->after(pg, err);
+        op_return(pg, err);
         return;
     }
     buf_init(&query, 1 << 16);
@@ -206,7 +213,7 @@ void seq_fetch_wal(struct pg *pg, uint64_t lsn, op_next after)
 {
     struct wal_job *wal = wal_job_new(pg, look_run);
 
-    pg->slots.wal.after = after;
+    op_enter(pg, &sequence, after);
     if (wal != NULL)
         wal->from = lsn / wal->segment_size;
     op_job(pg, wal != NULL ? &wal->job : NULL, looked);

@@ -38,7 +38,6 @@ struct log_job {
 
 struct start_log {
     struct pg *pg;
-    op_next after;
     struct log_position position; /* of the collector's file before the start */
     uv_pipe_t pipe;
     uv_timer_t timer;
@@ -285,7 +284,7 @@ static void position_read(struct pg *pg, int err)
 {
     if (err == 0)
         pg->start_log->position = ((const struct log_job *)(void *)pg->op.done_job)->end;
-    pg->start_log->after(pg, err);
+    op_return(pg, err);
 }
 
 void seq_start_log(struct pg *pg, op_next after)
@@ -298,7 +297,7 @@ void seq_start_log(struct pg *pg, op_next after)
         return;
     }
     log->pg = pg;
-    log->after = after;
+    op_enter(pg, NULL, after);
     buf_init(&log->text, (size_t)2 * TAIL_BYTES);
     uv_pipe_init(pg->loop, &log->pipe, 0);
     uv_timer_init(pg->loop, &log->timer);

@@ -31,3 +31,9 @@ void wal_name(uint32_t timeline, uint64_t number, uint64_t segment_size, char re
     snprintf(ret, WAL_NAME_LEN, "%08" PRIX32 "%08" PRIX32 "%08" PRIX32, timeline, (uint32_t)(number / per_id),
              (uint32_t)(number % per_id));
 }
+
+uint32_t control_timeline(const struct pg_control *control)
+{
+    return control->min_recovery_timeline > control->timeline ? control->min_recovery_timeline
+                                                              : control->timeline;
+}

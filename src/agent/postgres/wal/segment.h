@@ -1,8 +1,7 @@
 #ifndef PGQUORUM_SEGMENT_H
 #define PGQUORUM_SEGMENT_H
 
-#include <stdbool.h>
-#include <stdint.h>
+#include "pgquorum/postgres.h"
 
 enum { WAL_NAME_LEN = 25 };
 /* "000000010000000000000003": segment `number` of a timeline. */
@@ -12,5 +11,8 @@ void wal_name(uint32_t timeline, uint64_t number, uint64_t segment_size, char re
 int wal_page_look(int fd, uint64_t page, uint64_t offset);
 /* The same of the segment `path`; what cannot be read counts as not written. */
 bool wal_page_written(const char *path, uint64_t page, uint64_t segment_size);
+/* The timeline that a crashed primary wrote on. After a promotion its checkpoint names the previous one for a while,
+ * but the end-of-recovery record, which precedes every write, has set the minimum recovery point. */
+uint32_t control_timeline(const struct pg_control *control);
 
 #endif

@@ -79,6 +79,11 @@ static void find_run(struct job *job)
         (void)unlink(find->record);
 }
 
+struct finding {
+    struct wal_link *ret;
+};
+OP_STATE(struct finding, NULL);
+
 static void found(struct pg *pg, int err)
 {
     const struct find_job *find = (const struct find_job *)(void *)pg->op.done_job;
@@ -87,11 +92,11 @@ static void found(struct pg *pg, int err)
         log_warning(pg->cfg.log, "pg_wal was a link to %s, which is missing or holds other files: the link is not kept",
                     find->link.target);
     else if (err == 0)
-        pg->clone.wal = find->link;
-    pg->clone.after_wal_link(pg, err);
+        *self(pg)->ret = find->link;
+    op_return(pg, err);
 }
 
-void seq_wal_link_find(struct pg *pg, op_next after)
+void seq_wal_link_find(struct pg *pg, struct wal_link *ret, op_next after)
 {
     struct find_job *find = job_new(sizeof(*find), find_run);
 
@@ -101,7 +106,8 @@ void seq_wal_link_find(struct pg *pg, op_next after)
         record_path(pg, find->record);
         find->used = pg->facts.data == PG_DATA_USED || pg->facts.half_rewound;
     }
-    pg->clone.after_wal_link = after;
+    op_enter(pg, &sequence, after);
+    self(pg)->ret = ret;
     op_job(pg, find != NULL ? &find->job : NULL, found);
 }
 

@@ -16,8 +16,8 @@ struct wal_link {
     bool linked;           /* the link existed when this operation began: the target's contents may be replaced */
 };
 
-/* A step of the operation, before anything is removed: fills pg->clone.wal. */
-void seq_wal_link_find(struct pg *pg, void (*after)(struct pg *pg, int err));
+/* A step of the operation, before anything is removed: fills *ret. */
+void seq_wal_link_find(struct pg *pg, struct wal_link *ret, void (*after)(struct pg *pg, int err));
 /* In the pool. If the new pg_wal is a plain directory, moves its contents to the target and links it. Returns 0 or
  * job->err. */
 int wal_link_restore(struct job *job, const struct wal_link *link, const char *data_dir);

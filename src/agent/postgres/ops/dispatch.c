@@ -1,0 +1,64 @@
+#include "dispatch.h"
+
+#include "agent/postgres/ops/clone.h"
+#include "agent/postgres/ops/divergence.h"
+#include "agent/postgres/ops/initdb.h"
+#include "agent/postgres/ops/look.h"
+#include "agent/postgres/ops/lossless.h"
+#include "agent/postgres/ops/post_bootstrap.h"
+#include "agent/postgres/ops/promote.h"
+#include "agent/postgres/ops/restart.h"
+#include "agent/postgres/ops/rewind.h"
+#include "agent/postgres/ops/start.h"
+#include "agent/postgres/ops/stop.h"
+#include "agent/postgres/pg.h"
+
+#include <assert.h>
+
+static void (*const orders[])(struct pg *pg) = {
+    [PG_ORDER_LOOK] = order_look,
+    [PG_ORDER_INITDB] = order_initdb,
+    [PG_ORDER_START_PRIMARY] = order_start,
+    [PG_ORDER_START_STANDBY] = order_start,
+    [PG_ORDER_PROMOTE] = order_promote,
+    [PG_ORDER_STOP] = order_stop,
+    [PG_ORDER_RESTART] = order_restart,
+    [PG_ORDER_POST_BOOTSTRAP] = order_post_bootstrap,
+    [PG_ORDER_CLONE] = order_clone,
+    [PG_ORDER_REWIND] = order_rewind,
+    [PG_ORDER_CHECK_DIVERGENCE] = order_check_divergence,
+    [PG_ORDER_CHECK_LOSSLESS] = order_check_lossless,
+};
+
+/* 0: no limit of its own. */
+static uint64_t default_timeout_ms(const struct pg *pg, enum pg_order_kind kind)
+{
+    switch (kind) {
+    case PG_ORDER_INITDB:
+    case PG_ORDER_POST_BOOTSTRAP:
+    case PG_ORDER_CLONE:
+    case PG_ORDER_REWIND:
+    case PG_ORDER_CHECK_DIVERGENCE: /* its steps have limits */
+        return 0;
+    case PG_ORDER_RESTART:
+        return 2 * pg_ctl_timeout_ms(pg);
+    case PG_ORDER_LOOK:
+        return 30000;
+    case PG_ORDER_CHECK_LOSSLESS:
+        return 10000;
+    default:
+        return pg_ctl_timeout_ms(pg);
+    }
+}
+
+int operation_begin(struct pg *pg, const struct pg_order *order)
+{
+    assert(order->kind > PG_ORDER_NONE);
+    assert((size_t)order->kind < sizeof(orders) / sizeof(orders[0]));
+    if (pg->op.running)
+        return ERR_BUSY;
+    op_begin(pg, order, default_timeout_ms(pg, order->kind));
+    history_files_order(pg, order->kind);
+    orders[order->kind](pg);
+    return 0;
+}

@@ -332,20 +332,10 @@ void control_refresh(struct pg *pg)
         pg->background.control = NULL;
 }
 
-int background_init(struct pg *pg)
-{
-    int rv = uv_timer_init(pg->loop, &pg->background.timer);
-
-    pg->background.timer.data = pg;
-    pg_handle_opened(pg);
-    return rv;
-}
-
 void background_close(struct pg *pg)
 {
     if (pg->background.control != NULL)
         child_cancel(pg->background.control);
-    uv_close((uv_handle_t *)&pg->background.timer, pg_handle_closed);
     sql_free(pg->background.checkpoint.sql);
     sql_free(pg->background.wal_switch.sql);
     sql_free(pg->background.sync_wake.sql);

@@ -39,7 +39,6 @@ void control_server_gone(struct pg *pg, bool crashed_primary, bool read_by_order
 void control_watch_stop(struct pg *pg);
 /* After each status of the server. */
 void limits_check(struct pg *pg);
-int background_init(struct pg *pg);
 void background_close(struct pg *pg);
 
 struct history_job {

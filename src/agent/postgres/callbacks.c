@@ -42,7 +42,6 @@ void callbacks_run(struct pg *pg, const char *action, const char *role)
     struct child_options options = {.argv = argv, .inherit = true, .capable = true};
     char errmsg[ERRMSG_LEN];
     struct buf words;
-    const char *at;
     unsigned n, i;
 
     if (command == NULL || pg->closing)
@@ -57,11 +56,7 @@ void callbacks_run(struct pg *pg, const char *action, const char *role)
     if (words_split(command, &words, &n) != 0 || n > PG_ARGV_MAX - 4) {
         log_error(pg->cfg.log, "callback %s: the command cannot be split into words", action);
     } else {
-        at = (const char *)words.bytes;
-        for (i = 0; i < n; i++) {
-            argv[i] = at;
-            at += strlen(at) + 1;
-        }
+        i = argv_append(argv, 0, &words, n);
         argv[i++] = action;
         argv[i++] = role;
         argv[i++] = pg->config->scope;

@@ -105,13 +105,6 @@ void pg_handle_opened(struct pg *pg)
     pg->open_handles++;
 }
 
-void pg_timer_init(struct pg *pg, uv_timer_t *timer)
-{
-    uv_timer_init(pg->loop, timer); /* cannot fail */
-    timer->data = pg;
-    pg->open_handles++;
-}
-
 void pg_handle_closed(uv_handle_t *handle)
 {
     struct pg *pg = handle->data;
@@ -471,6 +464,29 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
 
 /* ---- life ---- */
 
+static void timer_open(struct pg *pg, uv_timer_t *timer)
+{
+    uv_timer_init(pg->loop, timer); /* cannot fail */
+    timer->data = pg;
+    pg->open_handles++;
+}
+
+static void timer_close(struct pg *pg, uv_timer_t *timer)
+{
+    assert(timer->data == pg);
+    uv_close((uv_handle_t *)timer, pg_handle_closed);
+}
+
+static void each_timer(struct pg *pg, void (*apply)(struct pg *pg, uv_timer_t *timer))
+{
+    uv_timer_t *timers[] = {&pg->op.timer,      &pg->op.deadline,    &pg->monitor.timer,    &pg->settings.timer,
+                            &pg->process.again, &pg->probe.timer,    &pg->background.timer, &pg->consumers.timer,
+                            &pg->startup.timer, &pg->archiver.timer, &pg->file_status.timer};
+
+    for (size_t i = 0; i < sizeof(timers) / sizeof(timers[0]); i++)
+        apply(pg, timers[i]);
+}
+
 int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg **ret, char *errmsg)
 {
     struct pg *pg = calloc(1, sizeof(*pg));
@@ -497,26 +513,9 @@ int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg 
     uv_timer_init(pg->loop, &pg->kick);
     pg->kick.data = pg;
     op_init(pg);
-    rv = monitor_init(pg);
-    if (rv == 0)
-        rv = settings_init(pg);
-    if (rv == 0)
-        rv = process_init(pg);
-    if (rv == 0)
-        rv = probe_init(pg);
-    if (rv == 0)
-        rv = background_init(pg);
-    if (rv == 0)
-        rv = consumers_init(pg);
-    if (rv == 0)
-        rv = startup_init(pg);
-    if (rv == 0)
-        rv = archiver_init(pg);
-    if (rv == 0)
-        rv = backlog_init(pg);
-    if (rv == 0)
-        rv = file_status_init(pg);
-    assert(rv == 0); /* timers only: cannot fail */
+    each_timer(pg, timer_open);
+    timer_open(pg, &pg->backlog.timer); /* backlog_close() decides when it is closed */
+    probe_start(pg);
     *ret = pg;
     return 0;
 }
@@ -541,21 +540,18 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     pg->close_cb = cb;
     pg->close_ctx = ctx;
     op_close(pg);
-    monitor_close(pg);
+    monitor_stop(pg);
     file_status_close(pg);
-    startup_close(pg);
     settings_close(pg);
     slots_close(pg);
-    consumers_close(pg);
-    probe_close(pg);
     callbacks_close(pg);
     background_close(pg);
     archive_close(pg);
-    archiver_close(pg);
     backlog_close(pg);
     history_archive_close(pg);
     process_close(pg);
     start_log_close(pg);
+    each_timer(pg, timer_close);
     pg_kick(pg);
 }
 

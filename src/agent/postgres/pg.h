@@ -114,8 +114,7 @@ void pg_kick(struct pg *pg);
 uint64_t pg_now_ms(const struct pg *pg);
 void pg_run_move(struct pg *pg, enum pg_run next);
 void pg_handle_opened(struct pg *pg);
-void pg_timer_init(struct pg *pg, uv_timer_t *timer); /* to be closed with pg_handle_closed() */
-void pg_handle_closed(uv_handle_t *handle);           /* data = struct pg */
+void pg_handle_closed(uv_handle_t *handle); /* data = struct pg */
 /* No server runs: the next one listens where the newest configuration says. */
 void pg_new_address(struct pg *pg);
 /* "<bin_dir>/<name>", by bin_name. */

@@ -290,19 +290,9 @@ void process_fence(struct pg *pg)
         gone(pg);
 }
 
-int process_init(struct pg *pg)
-{
-    int rv = uv_timer_init(pg->loop, &pg->process.again);
-
-    pg->process.again.data = pg;
-    pg_handle_opened(pg);
-    return rv;
-}
-
 void process_close(struct pg *pg)
 {
     forget(pg);
-    uv_close((uv_handle_t *)&pg->process.again, pg_handle_closed);
     if (pg->process.child != NULL) {
         uv_close((uv_handle_t *)pg->process.child, child_closed_cb);
         pg->process.child = NULL;

@@ -16,7 +16,6 @@ struct process {
     int survivors;       /* of its processes, when it was last killed or found dead: said on change */
     uv_timer_t again;    /* looks whether they are gone */
 };
-int process_init(struct pg *pg);
 int process_start(struct pg *pg, const char *const *argv, char *errmsg);
 /* A server found running. ERR_NOTFOUND when it is gone meanwhile. */
 int process_adopt(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg);

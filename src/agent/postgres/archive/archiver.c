@@ -51,12 +51,9 @@ static bool signal_child(int parent, int pid, int signo)
 
 static bool control_shut_down(const char *path)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
     uint32_t state = 0;
-    bool found = fd >= 0 && pread(fd, &state, sizeof(state), STATE_AT) == sizeof(state);
+    bool found = file_read_at(path, STATE_AT, &state, sizeof(state));
 
-    if (fd >= 0)
-        close(fd);
     return found && (state == DB_SHUTDOWNED || state == DB_SHUTDOWNED_IN_RECOVERY);
 }
 
@@ -214,16 +211,4 @@ bool archiver_orphan_runs(struct pg *pg)
     (void)kill(-group, SIGKILL); /* the archiver led its own process group */
     archiver->orphan = 0;
     return false;
-}
-
-int archiver_init(struct pg *pg)
-{
-    pg->archiver.timer.data = pg;
-    pg_handle_opened(pg);
-    return uv_timer_init(pg->loop, &pg->archiver.timer);
-}
-
-void archiver_close(struct pg *pg)
-{
-    uv_close((uv_handle_t *)&pg->archiver.timer, pg_handle_closed);
 }

@@ -17,13 +17,11 @@ struct archiver {
     uint64_t orphan_ticks, orphan_until_ms;
 };
 
-int archiver_init(struct pg *pg);
 /* A step before a planned stop, while clients still write: waits briefly for a running archive command. */
 void seq_archiver_pause(struct pg *pg, void (*after)(struct pg *pg, int err));
 /* A step right before a fast shutdown is signalled. From then on the archiver does not hold the shutdown up. */
 void seq_archiver_stop(struct pg *pg, void (*after)(struct pg *pg, int err));
 /* The command that the stopped server began still runs. Ends it when it is overdue. */
 bool archiver_orphan_runs(struct pg *pg);
-void archiver_close(struct pg *pg);
 
 #endif

@@ -409,13 +409,6 @@ void seq_backlog_unshare(struct pg *pg, op_next after)
     op_job(pg, b != NULL ? &b->job : NULL, after);
 }
 
-int backlog_init(struct pg *pg)
-{
-    pg->backlog.timer.data = pg;
-    pg_handle_opened(pg);
-    return uv_timer_init(pg->loop, &pg->backlog.timer);
-}
-
 void backlog_close(struct pg *pg)
 {
     struct backlog *backlog = &pg->backlog;

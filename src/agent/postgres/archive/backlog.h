@@ -35,7 +35,6 @@ struct backlog {
     int step_err;
 };
 
-int backlog_init(struct pg *pg);
 /* A step of the running operation. Except for BACKLOG_FIND, no server runs, and after an error the data directory must
  * not be used or changed. It never waits for the archive. */
 void seq_backlog(struct pg *pg, enum backlog_step step, void (*after)(struct pg *pg, int err));

@@ -20,7 +20,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <time.h>
@@ -45,13 +44,6 @@ struct places {
     char dirs[PLACES][BACKLOG_PATH_LEN]; /* "" none */
     char pointer[BACKLOG_PATH_LEN];      /* a symlink that finds BESIDE_WAL again if pg_wal leads elsewhere later */
 };
-
-static bool same_file(const char *path, const char *other)
-{
-    struct stat a, b;
-
-    return stat(path, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev && a.st_ino == b.st_ino;
-}
 
 static void find_places(const struct backlog_node *node, struct places *ret)
 {
@@ -268,34 +260,20 @@ int backlog_scan(const struct backlog_node *node, const char *after, bool with_p
 static bool copy_file(const char *from, const char *dir, const char *name, uint64_t reserve)
 {
     char temporary[FILE_PATH_LEN], to[FILE_PATH_LEN];
-    int in = open(from, O_RDONLY | O_CLOEXEC), out = -1, error;
     struct statvfs disk;
     struct stat file;
-    off_t done = 0;
-    bool ok = in >= 0 && fstat(in, &file) == 0;
+    int error = ENOSPC;
 
     file_path(temporary, dir, "xlogtemp.pgquorum");
-    if (ok && statvfs(dir, &disk) == 0 && disk.f_blocks != 0 &&
-        (uint64_t)disk.f_bavail * disk.f_frsize < (uint64_t)file.st_size + reserve) {
-        errno = ENOSPC;
-        ok = false;
+    if (stat(from, &file) != 0 || statvfs(dir, &disk) != 0 || disk.f_blocks == 0 ||
+        (uint64_t)disk.f_bavail * disk.f_frsize >= (uint64_t)file.st_size + reserve) {
+        if (file_copy(from, temporary, O_TRUNC) && rename(temporary, file_path(to, dir, name)) == 0)
+            return true;
+        error = errno;
     }
-    if (ok)
-        out = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, file.st_mode & ACCESSPERMS);
-    ok = out >= 0;
-    while (ok && done < file.st_size)
-        ok = sendfile(out, in, &done, (size_t)(file.st_size - done)) > 0;
-    ok = ok && futimens(out, (struct timespec[]){file.st_atim, file.st_mtim}) == 0 && fsync(out) == 0 &&
-         rename(temporary, file_path(to, dir, name)) == 0;
-    error = errno;
-    if (in >= 0)
-        close(in);
-    if (out >= 0)
-        close(out);
-    if (!ok)
-        (void)unlink(temporary);
+    (void)unlink(temporary);
     errno = error;
-    return ok;
+    return false;
 }
 
 struct keeper {
@@ -375,11 +353,8 @@ static bool records_fill(const struct keeper *k, const char *name, uint32_t time
     uint32_t size = control->control.wal_segment_size, remainder = UINT32_MAX;
     struct wal_position end = {.timeline = timeline, .lsn = start};
     char path[FILE_PATH_LEN];
-    int fd = open(file_path(path, k->places.wal, name), O_RDONLY | O_CLOEXEC);
-    bool found = fd >= 0 && pread(fd, &remainder, sizeof(remainder), REMAINDER_AT) == sizeof(remainder);
+    bool found = file_read_at(file_path(path, k->places.wal, name), REMAINDER_AT, &remainder, sizeof(remainder));
 
-    if (fd >= 0)
-        close(fd);
     if (!found || remainder >= control->wal_block_size - LONG_HEADER_LEN)
         end = (struct wal_position){.timeline = control->control.timeline, .lsn = control->control.checkpoint_lsn};
     else if (remainder > 0)

@@ -759,15 +759,6 @@ void settings_server_up(struct pg *pg)
     settings_apply(pg);
 }
 
-int settings_init(struct pg *pg)
-{
-    int rv = uv_timer_init(pg->loop, &pg->settings.timer);
-
-    pg->settings.timer.data = pg;
-    pg_handle_opened(pg);
-    return rv;
-}
-
 void settings_close(struct pg *pg)
 {
     sql_free(pg->settings.sql);
@@ -775,5 +766,4 @@ void settings_close(struct pg *pg)
     json_decref(pg->settings.held);
     json_decref(pg->settings.member_hosts);
     pg->settings.member_hosts = NULL;
-    uv_close((uv_handle_t *)&pg->settings.timer, pg_handle_closed);
 }

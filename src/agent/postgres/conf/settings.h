@@ -24,7 +24,6 @@ struct settings {
     struct sql *sql;
     uint64_t warned_hash;
 };
-int settings_init(struct pg *pg);
 /* Add everything that has to be written for a server in this role. Parameters as used for the
  * command line are returned as a new reference. */
 json_t *settings_files(struct pg *pg, bool standby, struct files *files);

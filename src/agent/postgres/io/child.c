@@ -5,7 +5,6 @@
  * and no longer. Cancel: SIGTERM to the group, SIGKILL after KILL_MS. */
 
 #include "child.h"
-#include "pgquorum/buf.h"
 #include "agent/postgres/io/fs.h"
 #include "agent/postgres/io/libpq_environment.h"
 #include "pgquorum/capabilities.h"
@@ -517,4 +516,14 @@ int child_start(uv_loop_t *loop, unsigned *open_handles, const struct child_opti
         uv_timer_start(&child->timer, timeout_cb, options->timeout_ms, 0);
     *ret = child;
     return 0;
+}
+
+unsigned argv_append(const char *argv[PG_ARGV_MAX], unsigned n, const struct buf *words, unsigned count)
+{
+    const char *at = (const char *)words->bytes;
+
+    for (; count > 0 && n < PG_ARGV_MAX - 1; count--, at += strlen(at) + 1)
+        argv[n++] = at;
+    argv[n] = NULL;
+    return n;
 }

@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_CHILD_H
 #define PGQUORUM_CHILD_H
 
+#include "pgquorum/buf.h"
 #include "pgquorum/err.h"
 
 #include <stdbool.h>
@@ -45,6 +46,8 @@ void child_detach(struct child *child);
 /* Environment for a program: ours without our own and foreign secrets, plus extra. Free with
  * free(): one block. NULL when out of memory. */
 char **child_environ(const char *const *extra, bool c_locale, bool postmaster);
+/* Appends `count` words, each ended by its NUL, to the first `n` arguments, then NULL. Returns the new number. */
+unsigned argv_append(const char *argv[PG_ARGV_MAX], unsigned n, const struct buf *words, unsigned count);
 /* Mark every descriptor from 3 on as not inherited. */
 void child_close_fds(void);
 

@@ -416,6 +416,14 @@ void files_add(struct files *files, enum file_kind kind, const char *path, const
     }
 }
 
+void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind, const char *name)
+{
+    char path[PG_PATH_LEN];
+
+    pg_data_path(pg, name, path);
+    files_add(files, kind, path, NULL, NULL, 0600, false);
+}
+
 void files_add_data(struct files *files, const struct pg *pg, enum file_kind kind, const char *other, bool optional)
 {
     trace_event(pg->cfg.trace, other != NULL ? "data.move" : "data.discard", "\"order\":%d", (int)pg->op.order.kind);

@@ -50,6 +50,8 @@ struct files *files_new(void);
 /* Texts are copied. */
 void files_add(struct files *files, enum file_kind kind, const char *path, const char *other,
                const char *text, int mode, bool optional);
+/* An action on the file `name` of the data directory. */
+void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind, const char *name);
 /* The marker that is sure to be written. */
 const char *sure_marker(const struct pg *pg);
 /* The data directory as a whole is moved to `other` or emptied (NULL). Traced: it may hold the only copy. */

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -73,8 +74,10 @@ bool file_head(const char *path, char *ret, size_t len)
     return n >= 0;
 }
 
-int write_all(int fd, const char *text, size_t len)
+int write_all(int fd, const void *bytes, size_t len)
 {
+    const char *text = bytes;
+
     while (len > 0) {
         ssize_t n = write(fd, text, len);
 
@@ -88,16 +91,61 @@ int write_all(int fd, const char *text, size_t len)
     return 0;
 }
 
-bool directory_synced(const char *path)
+bool same_file(const char *a, const char *b)
 {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = fd >= 0 && fsync(fd) == 0;
-    int err = errno;
+    struct stat first, second;
+
+    return stat(a, &first) == 0 && stat(b, &second) == 0 && first.st_dev == second.st_dev &&
+           first.st_ino == second.st_ino;
+}
+
+/* Closes the descriptors that are open, and keeps errno. */
+static bool close_both(int fd, int other, bool ok)
+{
+    int error = errno;
 
     if (fd >= 0)
         close(fd);
-    errno = err;
+    if (other >= 0)
+        close(other);
+    errno = error;
     return ok;
+}
+
+bool write_synced(const char *path, const void *bytes, size_t len)
+{
+    int fd = group_access_open(path, O_WRONLY | O_TRUNC);
+
+    return close_both(fd, -1, fd >= 0 && write_all(fd, bytes, len) == 0 && fsync(fd) == 0);
+}
+
+bool file_read_at(const char *path, off_t offset, void *ret, size_t len)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+
+    return close_both(fd, -1, fd >= 0 && pread(fd, ret, len, offset) == (ssize_t)len);
+}
+
+bool file_copy(const char *from, const char *to, int flags)
+{
+    struct stat file;
+    off_t done = 0;
+    int in = open(from, O_RDONLY | O_CLOEXEC);
+    int out = in >= 0 && fstat(in, &file) == 0 ? open(to, O_WRONLY | O_CREAT | O_CLOEXEC | flags, 0600) : -1;
+    bool ok = out >= 0;
+
+    while (ok && done < file.st_size)
+        ok = sendfile(out, in, &done, (size_t)(file.st_size - done)) > 0;
+    ok = ok && fchmod(out, file.st_mode & ACCESSPERMS) == 0 &&
+         futimens(out, (struct timespec[]){file.st_atim, file.st_mtim}) == 0 && fsync(out) == 0;
+    return close_both(in, out, ok);
+}
+
+bool directory_synced(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+    return close_both(fd, -1, fd >= 0 && fsync(fd) == 0);
 }
 
 void sync_parent(const char *path)

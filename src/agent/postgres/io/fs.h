@@ -14,7 +14,12 @@ int file_failed(struct job *job, const char *what, const char *path); /* by errn
 char *file_read(const char *path, size_t *ret_len);                   /* the whole file, to be freed; NULL with errno */
 bool file_head(const char *path, char *ret, size_t len);              /* as a string; false: unreadable */
 mode_t final_mode(const char *path, int mode);
-int write_all(int fd, const char *text, size_t len); /* 0, or -1 with errno */
+int write_all(int fd, const void *bytes, size_t len); /* 0, or -1 with errno */
+bool same_file(const char *a, const char *b);
+/* These three return false with errno. */
+bool write_synced(const char *path, const void *bytes, size_t len);
+bool file_read_at(const char *path, off_t offset, void *ret, size_t len);
+bool file_copy(const char *from, const char *to, int flags); /* with mode and times, synced; O_EXCL or O_TRUNC */
 /* Writes a temporary file and renames it, so that readers never see half a file. Generated files need no sync: they are
  * compared and written again before every start. */
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync);

@@ -3,8 +3,9 @@
 
 #include "procfs.h"
 
+#include "agent/postgres/io/fs.h"
+
 #include <dirent.h>
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,16 +20,9 @@ enum { DESCENDANTS_MAX = 32 };
 static void read_text(int pid, const char *name, char *ret, size_t size)
 {
     char path[96];
-    ssize_t n = 0;
-    int fd;
 
     snprintf(path, sizeof(path), "/proc/%d/task/%d/%s", pid, pid, name);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd >= 0) {
-        n = read(fd, ret, size - 1);
-        close(fd);
-    }
-    ret[n > 0 ? n : 0] = '\0';
+    (void)file_head(path, ret, size);
 }
 
 static void read_title(int pid, char ret[PROCFS_TITLE_LEN])
@@ -92,16 +86,9 @@ static bool stat_read(int pid, struct stat_line *ret)
 {
     char path[64], text[1024];
     const char *at;
-    size_t n;
-    FILE *file;
 
     snprintf(path, sizeof(path), "/proc/%d/stat", pid);
-    file = fopen(path, "re");
-    if (file == NULL)
-        return false;
-    n = fread(text, 1, sizeof(text) - 1, file);
-    fclose(file);
-    text[n] = '\0';
+    (void)file_head(path, text, sizeof(text));
     at = strrchr(text, ')'); /* the name may hold blanks and parentheses */
     if (at == NULL || at[1] != ' ')
         return false;

@@ -102,10 +102,8 @@ static void clone_adjusted(struct pg *pg, int err)
     files = files_new();
     if (files != NULL) {
         /* whatever the copy brought along: it must not start as a primary by accident */
-        snprintf(path, sizeof(path), "%.*s/standby.signal", PG_PATH_LEN - 32, pg->data_dir);
-        files_add(files, FILE_ENSURE, path, NULL, NULL, 0600, false);
-        snprintf(path, sizeof(path), "%.*s/recovery.signal", PG_PATH_LEN - 32, pg->data_dir);
-        files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
+        files_add_in(files, pg, FILE_ENSURE, "standby.signal");
+        files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
         files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
         aside_path(pg, path);
         files_add(files, FILE_REMOVE_TREE, path, NULL, NULL, 0, true);
@@ -144,22 +142,8 @@ static const char *const basebackup_forbidden[] = {
 
 static void progress_line(struct pg *pg, bool is_error, const char *line)
 {
-    struct pg_facts *facts = &pg->facts;
-    uint64_t bytes, total;
-    unsigned percent;
-
-    if (!is_error)
-        return;
-    if (progress_parse(line, &bytes, &total, &percent)) {
-        if (percent != facts->progress_percent) {
-            facts->progress_percent = percent;
-            pg_changed(pg);
-        }
-        facts->progress_bytes = bytes;
-        facts->progress_total = total;
-    } else if (strstr(line, "error") != NULL) {
+    if (is_error && !op_progress(pg, line) && strstr(line, "error") != NULL)
         errmsg_set(pg->op.result.errmsg, "%.400s", line);
-    }
 }
 
 static void run_basebackup(struct pg *pg, op_next next)
@@ -169,7 +153,6 @@ static void run_basebackup(struct pg *pg, op_next next)
     struct child_options options = {.argv = argv, .extra = settings_service(pg), .passfile = pg->pgpass, .c_locale = true};
     struct buf conninfo, words, refused;
     unsigned n = 5, more = 0;
-    const char *at;
 
     options.own_login = true; /* pg_basebackup drops the empty values that would neutralise the environment */
     buf_init(&conninfo, 1 << 16);
@@ -183,17 +166,12 @@ static void run_basebackup(struct pg *pg, op_next next)
     pgconf_options(pg_setting(pg, "basebackup"), basebackup_forbidden, &words, &more, &refused);
     if (refused.len > 0)
         log_warning(pg->cfg.log, "postgresql.basebackup: ignored: %s", buf_cstr(&refused));
-    at = (const char *)words.bytes;
     argv[n++] = "--checkpoint=fast"; /* an own value comes behind it and wins */
     if (!wal_directory(pg, wal) && wal[0] != '\0') {
         snprintf(wal_option, sizeof(wal_option), "--waldir=%s", wal);
         argv[n++] = wal_option;
     }
-    for (; more > 0 && n < PG_ARGV_MAX - 1; more--) {
-        argv[n++] = at;
-        at += strlen(at) + 1;
-    }
-    argv[n] = NULL;
+    argv_append(argv, n, &words, more);
     op_child_lines(pg, &options, progress_line, next);
     buf_close(&conninfo);
     buf_close(&words);

@@ -48,17 +48,3 @@ void consumers_stop(struct pg *pg)
     if (pg->consumers.nr > 0)
         uv_timer_start(&pg->consumers.timer, timer_cb, CONSUMERS_MS, 0);
 }
-
-int consumers_init(struct pg *pg)
-{
-    int rv = uv_timer_init(pg->loop, &pg->consumers.timer);
-
-    pg->consumers.timer.data = pg;
-    pg_handle_opened(pg);
-    return rv;
-}
-
-void consumers_close(struct pg *pg)
-{
-    uv_close((uv_handle_t *)&pg->consumers.timer, pg_handle_closed);
-}

@@ -13,11 +13,9 @@ struct consumers {
     unsigned nr;
     int pids[SLOTS_MAX]; /* walsenders of the server that is about to stop */
 };
-int consumers_init(struct pg *pg);
 /* Who is connected, by the answer to CONSUMERS_QUERY; NULL: by the last status query. */
 void consumers_found(struct pg *pg, const PGresult *res);
 /* The server is told to stop: those who are still connected in a while are disconnected. */
 void consumers_stop(struct pg *pg);
-void consumers_close(struct pg *pg);
 
 #endif

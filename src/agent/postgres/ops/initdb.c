@@ -104,7 +104,6 @@ static void initdb_run(struct pg *pg, int err)
     const char *argv[PG_ARGV_MAX] = {program, "-D", pg->data_dir};
     struct child_options options = {.argv = argv};
     struct buf words, refused;
-    const char *at;
     unsigned n = 3, more = 0;
 
     if (op_return_if_error(pg, err))
@@ -127,12 +126,7 @@ static void initdb_run(struct pg *pg, int err)
         snprintf(pwfile_option, sizeof(pwfile_option), "--pwfile=%s", pwfile);
         argv[n++] = pwfile_option;
     }
-    at = (const char *)words.bytes;
-    for (; more > 0; more--) {
-        argv[n++] = at;
-        at += strlen(at) + 1;
-    }
-    argv[n] = NULL;
+    argv_append(argv, n, &words, more);
     op_child(pg, &options, bootstrapped);
 out:
     buf_close(&words);

@@ -51,30 +51,17 @@ static bool exists(const char *dir, const char *name)
 static bool read_head(const char *dir, const char *name, char *ret, size_t len)
 {
     char path[PG_PATH_LEN + 64];
-    FILE *file;
-    size_t n;
 
     snprintf(path, sizeof(path), "%s/%s", dir, name);
-    file = fopen(path, "re");
-    if (file == NULL)
-        return false;
-    n = fread(ret, 1, len - 1, file);
-    fclose(file);
-    ret[n] = '\0';
-    return true;
+    return file_head(path, ret, len);
 }
 
 static bool marked(struct look *look, const char *marker)
 {
-    char text[CLAIM_LEN] = "";
-    FILE *file = marker[0] != '\0' ? fopen(marker, "re") : NULL;
-    size_t n;
+    char text[CLAIM_LEN];
 
-    if (file == NULL)
+    if (!file_head(marker, text, sizeof(text)) && access(marker, R_OK) != 0) /* a read error must not hide it */
         return false;
-    n = fread(text, 1, sizeof(text) - 1, file);
-    fclose(file);
-    text[n] = '\0';
     if (!claim_fits(text, look->real_dir, true))
         look->foreign = marker;
     look->half_rewound = look->half_rewound || strcmp(text, "rewind\n") == 0;

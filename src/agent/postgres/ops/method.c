@@ -63,16 +63,9 @@ bool method_flag(const json_t *section, const char *key)
 
 void method_run(struct pg *pg, struct method *m, const char *command, op_next next)
 {
-    const char *args[METHOD_ARGS_MAX];
-    const char *at;
+    const char *args[PG_ARGV_MAX];
 
-    (void)buf_cstr(&m->text);
-    at = (const char *)m->text.bytes;
-    for (unsigned i = 0; i < m->n; i++) {
-        args[i] = at;
-        at += strlen(at) + 1;
-    }
-    args[m->n] = NULL;
+    argv_append(args, 0, &m->text, m->n);
     if (m->text.failed)
         op_fail(pg, ERR_TOOBIG, "%.200s: too many or too long arguments", command);
     else if (!op_command(pg, command, args, settings_service(pg), 0, next))

@@ -108,6 +108,21 @@ void op_fail(struct pg *pg, int err, const char *fmt, ...)
     op_end(pg, err);
 }
 
+bool op_progress(struct pg *pg, const char *line)
+{
+    uint64_t bytes, total;
+    unsigned percent;
+
+    if (!progress_parse(line, &bytes, &total, &percent))
+        return false;
+    if (percent != pg->facts.progress_percent)
+        pg_changed(pg);
+    pg->facts.progress_percent = percent;
+    pg->facts.progress_bytes = bytes;
+    pg->facts.progress_total = total;
+    return true;
+}
+
 static void aborted_cb(uv_timer_t *timer)
 {
     continue_with(timer->data, ERR_CANCELED);
@@ -376,7 +391,6 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
     struct child_options options = {.argv = argv, .extra = extra, .passfile = pg->pgpass, .timeout_ms = timeout_ms,
                                     .capable = true};
     struct buf words;
-    const char *at;
     unsigned n, i;
 
     if (command == NULL || command[0] == '\0')
@@ -389,11 +403,7 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
         fail_later(pg, ERR_INVALID);
         return true;
     }
-    at = (const char *)words.bytes;
-    for (i = 0; i < n; i++) {
-        argv[i] = at;
-        at += strlen(at) + 1;
-    }
+    i = argv_append(argv, 0, &words, n);
     for (; args != NULL && *args != NULL && i < PG_ARGV_MAX - 1; args++)
         argv[i++] = *args;
     argv[i] = NULL;
@@ -404,8 +414,6 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
 
 void op_init(struct pg *pg)
 {
-    pg_timer_init(pg, &pg->op.timer);
-    pg_timer_init(pg, &pg->op.deadline);
     buf_init(&pg->op.output, PG_OUTPUT_MAX + 1);
     buf_init(&pg->op.errors, PG_OUTPUT_MAX + 1);
 }
@@ -419,8 +427,6 @@ void op_close(struct pg *pg)
     op_sql_close(pg);
     op->next = NULL;
     op->until = NULL;
-    uv_close((uv_handle_t *)&op->timer, pg_handle_closed);
-    uv_close((uv_handle_t *)&op->deadline, pg_handle_closed);
     buf_close(&op->output);
     buf_close(&op->errors);
 }

@@ -91,16 +91,13 @@ static void promote_signal(struct pg *pg, int err)
 static void promote_file(struct pg *pg, int err)
 {
     struct files *files;
-    char path[PG_PATH_LEN];
 
     if (op_return_if_error(pg, err))
         return;
     files = files_new();
     if (files != NULL) {
-        pg_data_path(pg, "pg_wal", path);
-        files_add(files, FILE_TORN_WAL, path, NULL, NULL, 0, false);
-        pg_data_path(pg, "promote", path);
-        files_add(files, FILE_TOUCH, path, NULL, NULL, 0600, false);
+        files_add_in(files, pg, FILE_TORN_WAL, "pg_wal");
+        files_add_in(files, pg, FILE_TOUCH, "promote");
     }
     op_job(pg, files != NULL ? &files->job : NULL, promote_signal);
 }

@@ -36,14 +36,6 @@ static void note(struct repair *repair, const char *action, const char *path)
     snprintf(repair->report + len, sizeof(repair->report) - len, "%s %s\n", action, path);
 }
 
-static bool same_file(const char *a, const char *b)
-{
-    struct stat first, second;
-
-    return stat(a, &first) == 0 && stat(b, &second) == 0 && first.st_dev == second.st_dev &&
-           first.st_ino == second.st_ino;
-}
-
 /* Every PostgreSQL process works in its data directory, from before it creates any lock file. */
 static bool is_server_process(const struct repair *repair, long pid)
 {

@@ -102,7 +102,6 @@ static bool needs_recovery(const struct pg_control *control)
 
 static void recover_prepare(struct pg *pg, int err)
 {
-    char path[PG_PATH_LEN];
     struct files *files;
 
     if (err != 0 || !needs_recovery(&pg->facts.control)) {
@@ -113,10 +112,8 @@ static void recover_prepare(struct pg *pg, int err)
     if (files != NULL) { /* "standby mode is not supported by single-user servers" */
         files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
         json_decref(settings_files(pg, false, files));
-        snprintf(path, sizeof(path), "%.*s/standby.signal", PG_PATH_LEN - 32, pg->data_dir);
-        files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
-        snprintf(path, sizeof(path), "%.*s/recovery.signal", PG_PATH_LEN - 32, pg->data_dir);
-        files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
+        files_add_in(files, pg, FILE_REMOVE, "standby.signal");
+        files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
     }
     op_job(pg, files != NULL ? &files->job : NULL, recover_run);
 }
@@ -157,7 +154,6 @@ static void rewind_marked_off(struct pg *pg, int err)
 
 static void rewind_released(struct pg *pg, int err)
 {
-    char path[PG_PATH_LEN];
     struct files *files;
 
     err = self(pg)->err; /* only the result of pg_rewind says what state the data is in */
@@ -168,10 +164,8 @@ static void rewind_released(struct pg *pg, int err)
     }
     files = files_new();
     if (files != NULL) {
-        if (err == 0) { /* it is to follow now, whatever was copied along */
-            snprintf(path, sizeof(path), "%.*s/standby.signal", PG_PATH_LEN - 32, pg->data_dir);
-            files_add(files, FILE_ENSURE, path, NULL, NULL, 0600, false);
-        }
+        if (err == 0) /* it is to follow now, whatever was copied along */
+            files_add_in(files, pg, FILE_ENSURE, "standby.signal");
         files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
     }
     op_job(pg, files != NULL ? &files->job : NULL, rewind_marked_off);
@@ -185,21 +179,12 @@ static void rewound(struct pg *pg, int err)
 
 static void rewind_line(struct pg *pg, bool is_error, const char *line)
 {
-    uint64_t bytes, total;
-    unsigned percent;
-
     (void)is_error;
     held_wal_line(self(pg)->held, line);
     if (strstr(line, "need to copy") != NULL)
         self(pg)->writing = true;
-    if (progress_parse(line, &bytes, &total, &percent)) {
+    if (op_progress(pg, line)) {
         self(pg)->writing = true;
-        if (percent != pg->facts.progress_percent) {
-            pg->facts.progress_percent = percent;
-            pg_changed(pg);
-        }
-        pg->facts.progress_bytes = bytes;
-        pg->facts.progress_total = total;
     } else if (strstr(line, "error: ") != NULL || strstr(line, "fatal: ") != NULL) {
         errmsg_set(pg->op.result.errmsg, "%.400s", line);
     } else if (strncmp(line, "pg_rewind: ", 11) == 0) {
@@ -236,7 +221,6 @@ static void rewind_run(struct pg *pg, int err)
     const char *base = pg->config->postgresql.config_base_name;
     struct buf conninfo, words;
     unsigned n = 3, more = 0;
-    const char *at;
 
     if (pg->op.abort_err != 0) {
         rewound(pg, err);
@@ -259,13 +243,7 @@ static void rewind_run(struct pg *pg, int err)
         argv[n++] = conf;
     }
     pgconf_options(pg_setting(pg, "rewind"), rewind_forbidden, &words, &more, NULL);
-    (void)buf_cstr(&words);
-    at = (const char *)words.bytes;
-    for (; more > 0 && n < PG_ARGV_MAX - 1; more--) {
-        argv[n++] = at;
-        at += strlen(at) + 1;
-    }
-    argv[n] = NULL;
+    argv_append(argv, n, &words, more);
     log_info(pg->cfg.log, "running pg_rewind from %s", pg->op.order.upstream.name);
     op_child_lines(pg, &options, rewind_line, rewound);
     buf_close(&conninfo);

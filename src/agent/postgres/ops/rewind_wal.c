@@ -11,7 +11,6 @@
 
 #include "rewind_wal.h"
 
-#include "agent/postgres/io/group_access.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
 
@@ -99,40 +98,23 @@ static void hold_run(struct job *job)
     closedir(dir);
 }
 
-/* Returns 0 or errno. */
-static int write_synced(const char *path, const char *bytes, size_t len)
-{
-    int fd = group_access_open(path, O_WRONLY | O_TRUNC), error;
-    ssize_t n;
-
-    if (fd < 0)
-        return errno;
-    for (; len > 0 && (n = write(fd, bytes, len)) > 0; len -= (size_t)n)
-        bytes += n;
-    error = len == 0 && fsync(fd) == 0 ? 0 : errno;
-    close(fd);
-    return error;
-}
-
-/* The segment is marked as archived, as one that a standby has streamed is. */
+/* The segment is marked as archived, as one that a standby has streamed is. Returns 0 or errno. */
 static int write_back(const struct held_wal *held, const struct held_segment *segment)
 {
     char path[WAL_PATH_LEN], temporary[WAL_PATH_LEN];
-    int error;
 
     snprintf(path, sizeof(path), "%s/pg_wal/%s", held->data_dir, segment->name);
     if (access(path, F_OK) == 0)
         return 0;
     snprintf(temporary, sizeof(temporary), "%s/pg_wal/xlogtemp.pgquorum", held->data_dir);
-    error = write_synced(temporary, segment->bytes, held->segment_size);
-    if (error == 0 && rename(temporary, path) != 0)
-        error = errno;
-    if (error != 0) {
+    if (!write_synced(temporary, segment->bytes, held->segment_size) || rename(temporary, path) != 0) {
+        int error = errno;
+
         (void)unlink(temporary);
         return error;
     }
     snprintf(path, sizeof(path), "%s/pg_wal/archive_status/%s.done", held->data_dir, segment->name);
-    return write_synced(path, "", 0);
+    return write_synced(path, "", 0) ? 0 : errno;
 }
 
 /* The segment with the fork point never comes back: it holds records that the source lacks. */

@@ -30,37 +30,22 @@ struct progress {
  * False without CONFIG_TASK_IO_ACCOUNTING. */
 static bool pages_read(int pid, uint64_t *ret)
 {
-    char path[64];
-    uint64_t bytes;
-    FILE *file;
-    bool found;
+    char path[64], text[64];
 
     snprintf(path, sizeof(path), "/proc/%d/io", pid);
-    file = fopen(path, "re");
-    if (file == NULL)
+    if (!file_head(path, text, sizeof(text)) || sscanf(text, "rchar: %" SCNu64, ret) != 1)
         return false;
-    found = fscanf(file, "rchar: %" SCNu64, &bytes) == 1;
-    fclose(file);
-    if (found)
-        *ret = bytes / 8192;
-    return found;
+    *ret /= 8192;
+    return true;
 }
 
 /* "postgres: CLUSTER: walsender USER ADDRESS streaming LSN". False: it is none, or gone. */
 static bool child_title(int pid, const char *kind, char *ret, size_t size)
 {
     char path[64];
-    size_t n;
-    FILE *file;
 
     snprintf(path, sizeof(path), "/proc/%d/cmdline", pid);
-    file = fopen(path, "re");
-    if (file == NULL)
-        return false;
-    n = fread(ret, 1, size - 1, file);
-    fclose(file);
-    ret[n] = '\0';
-    return strncmp(ret, "postgres: ", 10) == 0 && strstr(ret, kind) != NULL;
+    return file_head(path, ret, size) && strncmp(ret, "postgres: ", 10) == 0 && strstr(ret, kind) != NULL;
 }
 
 static void sender_end(struct pg *pg, int pid, const char *title)

@@ -9,11 +9,9 @@
 #include "agent/postgres/wal/segment.h"
 
 #include <dirent.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 struct start {
     bool standby;
@@ -69,8 +67,6 @@ static void spawn(struct pg *pg, int err)
     struct start *start = self(pg);
     char program[PG_PATH_LEN], config_file[PG_PATH_LEN + 32];
     const char *argv[PG_ARGV_MAX] = {program, "-D", pg->data_dir, config_file};
-    unsigned n = 4, more;
-    const char *at;
 
     if (op_return_if_error(pg, err))
         return;
@@ -79,13 +75,7 @@ static void spawn(struct pg *pg, int err)
     pg->facts.recovery_signal = false;
     pg_bin(pg, "postgres", program);
     settings_config_option(pg, config_file);
-    (void)buf_cstr(&start->arguments);
-    at = (const char *)start->arguments.bytes;
-    for (more = start->arguments_nr; more > 0 && n < PG_ARGV_MAX - 1; more--) {
-        argv[n++] = at;
-        at += strlen(at) + 1;
-    }
-    argv[n] = NULL;
+    argv_append(argv, 4, &start->arguments, start->arguments_nr);
     pg->facts.adopted = false;
     pg->start_again = pg->op.order.again;
     err = process_start(pg, argv, pg->op.result.errmsg);
@@ -117,16 +107,12 @@ static void logical_run(struct job *job)
     while (dir != NULL && logical->found[0] == '\0' && (entry = readdir(dir)) != NULL) {
         char path[PG_PATH_LEN + 320];
         uint32_t database = 0;
-        int fd;
 
         if (strchr(entry->d_name, '.') != NULL)
             continue; /* no slot, or one that is being made */
         snprintf(path, sizeof(path), "%s/%s/state", logical->dir, entry->d_name);
-        fd = open(path, O_RDONLY | O_CLOEXEC);
-        if (fd >= 0 && pread(fd, &database, sizeof(database), DATABASE_AT) == sizeof(database) && database != 0)
+        if (file_read_at(path, DATABASE_AT, &database, sizeof(database)) && database != 0)
             snprintf(logical->found, sizeof(logical->found), "%.*s", NAME_LEN - 1, entry->d_name);
-        if (fd >= 0)
-            close(fd);
     }
     if (dir != NULL)
         closedir(dir);
@@ -178,7 +164,6 @@ static void write_files(struct pg *pg, int err)
     struct start *start = self(pg);
     struct files *files;
     json_t *parameters;
-    char path[PG_PATH_LEN];
 
     if (op_return_if_error(pg, err))
         return;
@@ -193,18 +178,13 @@ static void write_files(struct pg *pg, int err)
         start->arguments_nr = pgconf_arguments(parameters, &start->arguments);
         start->arguments_nr += fallback_arguments(pg, &start->arguments);
         json_decref(parameters);
-        pg_data_path(pg, "standby.signal", path);
-        files_add(files, start->standby ? FILE_ENSURE : FILE_REMOVE, path, NULL, NULL, 0600,
-                  false);
+        files_add_in(files, pg, start->standby ? FILE_ENSURE : FILE_REMOVE, "standby.signal");
         if (archives_end(pg))
             archive_end(pg, files);
-        pg_data_path(pg, "recovery.signal", path);
-        files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
-        pg_data_path(pg, "pg_wal", path);
+        files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
         if (start->standby)
-            files_add(files, FILE_TORN_WAL, path, NULL, NULL, 0, false);
-        pg_data_path(pg, "promote", path);
-        files_add(files, FILE_REMOVE, path, NULL, NULL, 0, false);
+            files_add_in(files, pg, FILE_TORN_WAL, "pg_wal");
+        files_add_in(files, pg, FILE_REMOVE, "promote");
     }
     op_job(pg, files != NULL ? &files->job : NULL, files_written);
 }

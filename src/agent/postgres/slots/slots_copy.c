@@ -171,27 +171,12 @@ static void remove_flat(const char *path)
     rmdir(path);
 }
 
-static bool write_synced(const char *path, const void *bytes, size_t len)
-{
-    int fd = group_access_open(path, O_WRONLY | O_TRUNC);
-    bool ok = fd >= 0 && write(fd, bytes, len) == (ssize_t)len && fsync(fd) == 0;
-
-    if (fd >= 0)
-        close(fd);
-    return ok;
-}
-
 static uint64_t noted_generation(const char *slot_dir)
 {
-    char path[PG_PATH_LEN + 200], text[24] = "";
-    int fd;
+    char path[PG_PATH_LEN + 200], text[24];
 
     snprintf(path, sizeof(path), "%s/" SLOT_NOTE_FILE, slot_dir);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd >= 0 && read(fd, text, sizeof(text) - 1) < 0)
-        text[0] = '\0';
-    if (fd >= 0)
-        close(fd);
+    (void)file_head(path, text, sizeof(text));
     return strtoull(text, NULL, 10);
 }
 

@@ -333,16 +333,8 @@ void file_status_server_started(struct pg *pg)
     file_status_query_ended(pg, QUERY_ANSWERED);
 }
 
-int file_status_init(struct pg *pg)
-{
-    pg->file_status.timer.data = pg;
-    pg_handle_opened(pg);
-    return uv_timer_init(pg->loop, &pg->file_status.timer);
-}
-
 void file_status_close(struct pg *pg)
 {
     if (pg->file_status.control != NULL)
         child_cancel(pg->file_status.control);
-    uv_close((uv_handle_t *)&pg->file_status.timer, pg_handle_closed);
 }

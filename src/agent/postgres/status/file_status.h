@@ -29,7 +29,6 @@ struct file_status {
     struct wal_position end; /* read so far while this server runs */
 };
 
-int file_status_init(struct pg *pg);
 void file_status_server_started(struct pg *pg);
 /* The outcome of each status query. Inspections repeat for as long as it fails. */
 void file_status_query_ended(struct pg *pg, enum query_failure failure);

@@ -683,18 +683,3 @@ void monitor_server_gone(struct pg *pg)
     free(facts->pending_restart_reason);
     facts->pending_restart_reason = NULL;
 }
-
-int monitor_init(struct pg *pg)
-{
-    int rv = uv_timer_init(pg->loop, &pg->monitor.timer);
-
-    pg->monitor.timer.data = pg;
-    pg_handle_opened(pg);
-    return rv;
-}
-
-void monitor_close(struct pg *pg)
-{
-    monitor_stop(pg);
-    uv_close((uv_handle_t *)&pg->monitor.timer, pg_handle_closed);
-}

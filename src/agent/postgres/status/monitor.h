@@ -21,12 +21,10 @@ struct monitor {
     unsigned sync_looks;             /* since the two, or the wanted one, differ */
     uint64_t sync_changed_ms;        /* when our backend first showed this value */
 };
-int monitor_init(struct pg *pg);
 void monitor_server_started(struct pg *pg);
 void monitor_server_gone(struct pg *pg);
 void monitor_refresh(struct pg *pg);
 /* Close the connection, no queries until the server is started again. */
 void monitor_stop(struct pg *pg);
-void monitor_close(struct pg *pg);
 
 #endif

@@ -217,18 +217,7 @@ void probe_want(struct pg *pg, bool on)
     }
 }
 
-int probe_init(struct pg *pg)
+void probe_start(struct pg *pg)
 {
-    int rv = uv_timer_init(pg->loop, &pg->probe.timer);
-
-    pg->probe.timer.data = pg;
-    if (rv == 0)
-        uv_timer_start(&pg->probe.timer, timer_cb, PROBE_MS, SPACE_MS);
-    pg_handle_opened(pg);
-    return rv;
-}
-
-void probe_close(struct pg *pg)
-{
-    uv_close((uv_handle_t *)&pg->probe.timer, pg_handle_closed);
+    uv_timer_start(&pg->probe.timer, timer_cb, PROBE_MS, SPACE_MS);
 }

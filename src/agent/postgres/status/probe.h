@@ -17,11 +17,10 @@ struct probe {
     uint64_t wal_flush, wal_blocked; /* positions of the last answer; see probe_wal() */
     uv_timer_t timer;
 };
-int probe_init(struct pg *pg);
+void probe_start(struct pg *pg);
 void probe_want(struct pg *pg, bool on);
 /* The primary's WAL insert position, together with facts.flush_lsn of the same answer. blocked_lsn: the write position
  * if a process waits for WAL I/O, else 0; needed only while probe.wal_pending. */
 void probe_wal(struct pg *pg, uint64_t insert_lsn, uint64_t blocked_lsn);
-void probe_close(struct pg *pg);
 
 #endif

@@ -353,15 +353,3 @@ bool startup_idle(const struct pg *pg)
            watch->sample_ms >= pg->facts.progress_ms + IDLE_MS &&
            (!restoring || watch->empty_restores >= START_RESTORES);
 }
-
-int startup_init(struct pg *pg)
-{
-    pg->startup.timer.data = pg;
-    pg_handle_opened(pg);
-    return uv_timer_init(pg->loop, &pg->startup.timer);
-}
-
-void startup_close(struct pg *pg)
-{
-    uv_close((uv_handle_t *)&pg->startup.timer, pg_handle_closed);
-}

@@ -30,13 +30,11 @@ struct startup_watch {
     uint64_t suspended_until_ms; /* restore_command is left out of the configuration; 0 not so */
 };
 
-int startup_init(struct pg *pg);
 /* Called whenever the facts have changed. */
 void startup_check(struct pg *pg);
 /* The startup process has replayed what it can get, and waits for more WAL. */
 bool startup_idle(const struct pg *pg);
 /* Kills a running archive_cleanup_command. For a promotion and the synchronous_standby_names that precedes it. */
 void startup_end_cleanup(struct pg *pg);
-void startup_close(struct pg *pg);
 
 #endif

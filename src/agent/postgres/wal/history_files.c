@@ -10,6 +10,7 @@
 
 #include "history_files.h"
 
+#include "agent/postgres/io/group_access.h"
 #include "agent/postgres/pg.h"
 
 #include <dirent.h>
@@ -69,20 +70,12 @@ char *history_file_read(const char *dir, uint32_t id)
     return file_read(path, &len);
 }
 
-/* Readable by the group if pg_wal is. */
-static int file_mode(const char *dir)
-{
-    struct stat info;
-
-    return stat(dir, &info) == 0 && (info.st_mode & S_IRGRP) != 0 ? 0640 : 0600;
-}
-
 int history_file_write(struct job *job, const char *dir, uint32_t id, const char *text)
 {
     char path[FILE_PATH_LEN];
 
     file_path(dir, id, path);
-    return write_atomically(job, path, text, file_mode(dir), true);
+    return write_atomically(job, path, text, 0600, true);
 }
 
 /* An interrupted write leaves the beginning of a comment, which means the same. */
@@ -90,13 +83,14 @@ int history_file_placeholder(struct job *job, const char *dir, uint32_t id)
 {
     char path[FILE_PATH_LEN];
     size_t len = strlen(history_placeholder);
-    int mode = file_mode(dir), fd;
+    int fd;
 
     file_path(dir, id, path);
-    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0)
         return errno == EEXIST ? 0 : file_failed(job, "create", path);
-    if (fchmod(fd, (mode_t)mode) != 0 || write(fd, history_placeholder, len) != (ssize_t)len || fsync(fd) != 0)
+    if (fchmod(fd, group_access_mode(path, 0600)) != 0 || write_all(fd, history_placeholder, len) != 0 ||
+        fsync(fd) != 0)
         file_failed(job, "write", path);
     close(fd);
     return job->err;

@@ -9,11 +9,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-enum { COPY_CHUNK = 1 << 24 };
 
 struct find_job {
     struct job job;
@@ -119,25 +116,6 @@ void wal_link_forget(struct files *files, const struct pg *pg)
     files_add(files, FILE_REMOVE, path, NULL, NULL, 0, true);
 }
 
-static bool copy_file(const char *from, const char *to, mode_t mode)
-{
-    int in = open(from, O_RDONLY | O_CLOEXEC), error;
-    int out = in >= 0 ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600) : -1;
-    ssize_t n = out >= 0 ? 1 : -1;
-    bool ok;
-
-    while (n > 0)
-        n = sendfile(out, in, NULL, COPY_CHUNK);
-    ok = n == 0 && fchmod(out, mode) == 0 && fsync(out) == 0;
-    error = errno;
-    if (in >= 0)
-        close(in);
-    if (out >= 0)
-        close(out);
-    errno = error;
-    return ok;
-}
-
 static bool copy_entry(const FTSENT *entry, const char *to)
 {
     mode_t mode = entry->fts_statp->st_mode & ACCESSPERMS;
@@ -148,7 +126,7 @@ static bool copy_entry(const FTSENT *entry, const char *to)
     case FTS_DP:
         return directory_synced(to);
     default:
-        return copy_file(entry->fts_path, to, mode);
+        return file_copy(entry->fts_path, to, O_EXCL);
     }
 }
 

@@ -5,8 +5,6 @@
 #include "callbacks.h"
 #include "agent/postgres/pg.h"
 
-#include <assert.h>
-#include <stdlib.h>
 #include <string.h>
 
 static void ended(struct pg *pg, const struct child_result *result)

@@ -13,7 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <unistd.h>
 
 #define BIT(n) (1u << (n))
 
@@ -139,11 +138,6 @@ const json_t *pg_setting(const struct pg *pg, const char *key)
 const char *pg_setting_text(const struct pg *pg, const char *key)
 {
     return pgconf_setting_text(pg->config->postgresql.settings, pg->dynamic, key);
-}
-
-bool pg_setting_bool(const struct pg *pg, const char *key, bool def)
-{
-    return pgconf_setting_bool(pg->config->postgresql.settings, pg->dynamic, key, def);
 }
 
 uint64_t pg_ctl_timeout_ms(const struct pg *pg)

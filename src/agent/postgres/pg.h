@@ -40,7 +40,7 @@ struct pg {
     struct pg_facts facts;
     unsigned open_handles;
     uv_timer_t kick;
-    bool changed, closing, delivering;
+    bool changed, closing;
     bool start_again; /* the newest start comes after one that has failed, and the server has not been up since */
     void (*close_cb)(void *ctx);
     void *close_ctx;
@@ -123,7 +123,6 @@ void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]);
 /* A setting that may be local or dynamic. */
 const json_t *pg_setting(const struct pg *pg, const char *key);
 const char *pg_setting_text(const struct pg *pg, const char *key);
-bool pg_setting_bool(const struct pg *pg, const char *key, bool def);
 uint64_t pg_ctl_timeout_ms(const struct pg *pg);
 
 #endif

@@ -9,7 +9,6 @@
 
 #include "agent/postgres/pg.h"
 
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/syscall.h>

@@ -3,10 +3,8 @@
 #include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/pg.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 enum { QUERY_MS = 3000 };

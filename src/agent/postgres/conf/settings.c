@@ -11,8 +11,6 @@
 #include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
 
-#include <assert.h>
-#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -13,9 +13,7 @@
 #include "agent/postgres/ops/stop.h"
 #include "agent/postgres/pg.h"
 
-#include <assert.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 struct clone {
@@ -63,9 +61,7 @@ static void clone_control(struct pg *pg, int err)
 static void clone_cleaned(struct pg *pg, int err)
 {
     pg->facts.progress_percent = 255;
-    if (err != 0)
-        op_end(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_control(pg, clone_control);
 }
 
@@ -116,10 +112,8 @@ static void clone_adjusted(struct pg *pg, int err)
 
 static void clone_copied(struct pg *pg, int err)
 {
-    if (pg->op.abort_err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, pg->op.abort_err))
         return;
-    }
     if (err == 0) {
         seq_clone_adjust(pg, &self(pg)->wal, clone_adjusted);
         return;
@@ -386,17 +380,13 @@ static void clone_prepare(struct pg *pg, int err)
 
 static void clone_wal_kept(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_end(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_wal_link_find(pg, &self(pg)->wal, clone_prepare);
 }
 
 static void clone_stopped(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_end(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_backlog(pg, BACKLOG_REPLACE, clone_wal_kept);
 }
 

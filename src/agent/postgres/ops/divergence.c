@@ -76,10 +76,9 @@ static void divergence_compare(struct pg *pg)
 /* The shutdown checkpoint's end: equal to the switch point when the standby had all of it. */
 static void divergence_checkpoint_end(struct pg *pg, int err)
 {
-    if (pg->op.abort_err != 0) {
-        op_end(pg, err);
+    (void)err; /* then the end stays unknown */
+    if (op_return_if_error(pg, pg->op.abort_err))
         return;
-    }
     pg->op.result.errmsg[0] = '\0';
     self(pg)->local.end = self(pg)->scan.records.shutdown ? self(pg)->scan.records.last_end : 0;
     divergence_compare(pg);

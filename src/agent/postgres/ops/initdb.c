@@ -8,11 +8,8 @@
 #include "agent/postgres/ops/restore.h"
 #include "agent/postgres/pg.h"
 
-#include <assert.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 static const char *const initdb_forbidden[] = {"pgdata",  "nosync",   "pwfile", "sync-only",
                                                "version", "username", NULL};
@@ -43,9 +40,7 @@ static void initdb_control(struct pg *pg, int err)
 
 static void initdb_settings_done(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_end(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_control(pg, initdb_control);
 }
 

@@ -6,9 +6,7 @@
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
 
-#include <assert.h>
 #include <errno.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -181,10 +179,8 @@ static void adopt(struct pg *pg, int err)
     char errmsg[ERRMSG_LEN];
     int pid = self(pg)->pid;
 
-    if (pg->op.abort_err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, pg->op.abort_err))
         return;
-    }
     if (pg->facts.data == PG_DATA_USED && err != 0)
         unreadable(pg, pg->op.result.errmsg);
     if (pid == 0 || pg->process.pid != 0) {
@@ -214,10 +210,8 @@ static void control(struct pg *pg, int err)
     unsigned binary = 0;
     char words[REASON_LEN];
 
-    if (pg->op.abort_err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, pg->op.abort_err))
         return;
-    }
     if (err == 0) { /* "postgres (PostgreSQL) 15.20 ..." */
         const char *at = strchr(buf_cstr(&pg->op.output), ')');
 

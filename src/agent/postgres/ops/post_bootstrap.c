@@ -87,9 +87,7 @@ static void run_statements(struct pg *pg, struct buf *text, op_next next)
 
 static void bootstrap_checkpoint(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_end(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         op_sql_query(pg, "CHECKPOINT", SQL_MS, op_end);
 }
 
@@ -161,9 +159,7 @@ static void bootstrap_superuser(struct pg *pg, int err)
 
 static void bootstrap_quiet(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_end(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         op_sql_query(pg, quiet, SQL_MS, bootstrap_superuser);
 }
 

@@ -139,10 +139,8 @@ static void promote_begin(struct pg *pg, int err)
 {
     struct files *files;
 
-    if (pg->op.abort_err != 0) {
-        op_end(pg, err);
+    if (op_return_if_error(pg, pg->op.abort_err))
         return;
-    }
     if (err != 0) /* then they go right after the promotion */
         log_warning(pg->cfg.log, "replication slots that are not ready are not dropped: %s", pg->op.result.errmsg);
     pg->op.result.errmsg[0] = '\0';

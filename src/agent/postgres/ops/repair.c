@@ -184,10 +184,8 @@ static void repair_submit(struct pg *pg, const char *socket_dirs)
 
 static void socket_dirs_read(struct pg *pg, int err)
 {
-    if (pg->op.abort_err != 0) {
-        op_return(pg, err);
+    if (op_return_if_error(pg, pg->op.abort_err))
         return;
-    }
     pg->op.result.errmsg[0] = '\0'; /* the start reports a broken configuration */
     repair_submit(pg, err == 0 ? buf_cstr(&pg->op.output) : "");
 }

@@ -13,7 +13,6 @@
 #include "agent/postgres/ops/post_bootstrap.h"
 #include "agent/postgres/pg.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
@@ -137,9 +136,7 @@ static void controlled(struct pg *pg, int err)
 
 static void made(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_return(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_control(pg, controlled);
 }
 

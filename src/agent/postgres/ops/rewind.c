@@ -14,7 +14,6 @@
 #include "agent/postgres/ops/stop.h"
 #include "agent/postgres/pg.h"
 
-#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -305,9 +304,7 @@ static void rewind_checked(struct pg *pg, int err)
 
 static void rewind_backlog_kept(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_end(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_rewind_check(pg, &self(pg)->check, rewind_checked);
 }
 
@@ -335,9 +332,7 @@ static void rewind_needed(struct pg *pg, int err)
 
 static void rewind_stopped(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_end(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_control(pg, rewind_needed);
 }
 

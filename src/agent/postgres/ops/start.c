@@ -10,7 +10,6 @@
 
 #include <dirent.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 struct start {
@@ -205,9 +204,7 @@ static void look_for_logical(struct pg *pg, int err)
 
 static void start_backlog_kept(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_return(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_copy_slots(pg, look_for_logical);
 }
 
@@ -223,17 +220,13 @@ static void start_control(struct pg *pg, int err)
 
 static void start_prepared(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_return(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_control(pg, start_control); /* a standby needs the primary's limits from it */
 }
 
 static void start_repaired(struct pg *pg, int err)
 {
-    if (err != 0)
-        op_return(pg, err);
-    else
+    if (!op_return_if_error(pg, err))
         seq_start_log(pg, start_prepared);
 }
 

@@ -41,10 +41,8 @@ static void stop_signal(struct pg *pg, int err)
     uint32_t kill_after_ms = pg->op.order.kind == PG_ORDER_STOP ? pg->op.order.kill_after_ms : 0;
 
     (void)err;
-    if (pg->op.abort_err != 0) {
-        op_return(pg, pg->op.abort_err);
+    if (op_return_if_error(pg, pg->op.abort_err))
         return;
-    }
     pg->op.result.errmsg[0] = '\0';
     if (pg->process.pid != 0) {
         consumers_stop(pg);

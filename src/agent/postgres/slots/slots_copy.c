@@ -22,7 +22,6 @@
 #include "agent/postgres/slots/slots_wal.h"
 #include "agent/postgres/wal/segment.h"
 
-#include <assert.h>
 #include <ctype.h>
 #include <dirent.h>
 #include <errno.h>

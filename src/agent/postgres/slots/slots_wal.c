@@ -7,7 +7,6 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
 
-#include <assert.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -13,8 +13,6 @@
 #include "pgquorum/utf8.h"
 #include "pgquorum/view.h"
 
-#include <assert.h>
-#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -7,12 +7,10 @@
 #include "agent/postgres/io/group_access.h"
 #include "agent/postgres/pg.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>

@@ -1,5 +1,5 @@
 add_executable(pgquorum main.c run.c init.c kernel.c node.c certificates.c change_log.c credentials.c systemd.c)
-target_link_libraries(pgquorum PRIVATE http cli)
+target_link_libraries(pgquorum PRIVATE http joinserver cli)
 install(TARGETS pgquorum RUNTIME DESTINATION bin)
 
 # Manual page and completion are written by the program itself, from its table of verbs.

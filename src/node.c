@@ -6,6 +6,7 @@
 #include "pgquorum/agent.h"
 #include "pgquorum/dcs.h"
 #include "pgquorum/http.h"
+#include "pgquorum/join_server.h"
 #include "pgquorum/known_members.h"
 #include "pgquorum/net_uv.h"
 #include "pgquorum/no_postgres.h"
@@ -55,11 +56,13 @@ struct node {
     struct watchdog *watchdog;
     struct agent *agent;
     struct http *http;
+    struct join_server *join;
 
     struct work reload_work;
     bool reloading, reload_again;
     struct config *reloaded;
     struct tls_context *reloaded_tls;
+    json_t *reloaded_offer;
     char reloaded_tls_errmsg[ERRMSG_LEN];
     struct config_report report;
 
@@ -212,6 +215,7 @@ static void node_close(struct node *n, int code)
     else
         n->http_closed = true;
     n->http = NULL;
+    join_server_close(n->join);
     if (n->pg != NULL)
         pg_close(n->pg, node_pg_closed, n);
     else
@@ -385,6 +389,8 @@ static void node_reload_run(struct work *work)
     else if (credentials_unchanged(n->config, n->reloaded) ||
              credentials_load(n->reloaded, &n->reloaded_tls, n->reloaded_tls_errmsg) == 0)
         n->reloaded_tls_errmsg[0] = 0;
+    if (n->reloaded != NULL)
+        n->reloaded_offer = join_offer_load(n->reloaded);
     OPENSSL_thread_stop();
 }
 
@@ -480,6 +486,7 @@ static void node_reload_apply(struct node *n)
     watchdog_reconfigure(n->watchdog, &n->config->watchdog);
     agent_reload(n->agent, n->config);
     http_reconfigure(n->http, n->config);
+    join_server_set_offer(n->join, json_incref(n->reloaded_offer));
     if (n->local.restart_keys[0] != 0)
         log_warning(n->log, "reloaded the configuration, except what needs a restart of pgquorum: %s",
                     n->local.restart_keys);
@@ -501,6 +508,8 @@ static void node_reload_done(struct work *work)
     /* What was refused, or what it has replaced. */
     tls_context_free(n->reloaded_tls);
     n->reloaded_tls = NULL;
+    json_decref(n->reloaded_offer);
+    n->reloaded_offer = NULL;
     config_free(n->reloaded);
     n->reloaded = NULL;
     config_report_close(&n->report);
@@ -559,6 +568,20 @@ static void node_remember_members(struct node *n)
         log_warning(n->log, "raft.data_dir is new, but the data directory belongs to a cluster with members that "
                             "raft.partner_addrs does not name, such as %s: this node founds no cluster, it asks them to take "
                             "it in. If they are all gone for good: stop pgquorum, remove %s, start it again", other, path);
+}
+
+static int node_open_join(struct node *n, char *errmsg)
+{
+    struct join_server_config cfg = {.loop = &n->loop, .net = n->net, .net_port = &n->net_port, .clock = &n->clock,
+                                     .work = &n->work, .agent = n->agent, .log = n->log};
+
+    n->join = join_server_new(&cfg);
+    if (n->join == NULL) {
+        errmsg_set(errmsg, "out of memory");
+        return ERR_NOMEM;
+    }
+    join_server_set_offer(n->join, join_offer_load(n->config));
+    return 0;
 }
 
 static int node_open(struct node *n, char *errmsg)
@@ -670,6 +693,9 @@ static int node_open(struct node *n, char *errmsg)
         errmsg_set(errmsg, "agent: %s", err_text(rv));
         return rv;
     }
+    rv = node_open_join(n, errmsg);
+    if (rv != 0)
+        return rv;
     http_cfg.agent = n->agent;
     http_cfg.pg = n->pg;
     http_cfg.local = &n->local;
@@ -748,6 +774,7 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
     dcs_free(n->dcs);
     if (n->pg != NULL)
         pg_free(n->pg);
+    join_server_free(n->join);
     tls_context_free(n->tls);
     change_log_close(&n->changes);
     ports_fs_close(&n->fs);

@@ -3,6 +3,7 @@
 
 #include "pgquorum/buf.h"
 #include "pgquorum/limits.h"
+#include "pgquorum/state_tokens.h"
 #include "pgquorum/timeline.h"
 #include <stdbool.h>
 #include <stdint.h>
@@ -49,6 +50,9 @@ enum command_type { /* on disk: never renumber or reuse */
     /* format 2 */
     COMMAND_TTL_LOWER = 30, /* lower the epoch's ttl, after every longer lease has expired */
     COMMAND_ORIGIN = 31,    /* what became of a skipped timeline ID */
+    COMMAND_TOKEN = 32,     /* a new join token */
+    COMMAND_TOKEN_REVOKE = 33,
+    COMMAND_TOKEN_USE = 34, /* a host uses a token, before it gets any secret */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */
@@ -213,6 +217,8 @@ struct command {
             uint64_t turn; /* greater than all before it (state_turn_next) */
         } turn;
         struct timeline_origin origin;
+        struct token_record token; /* TOKEN; TOKEN_REVOKE: only its id */
+        struct token_use token_use;
     };
 };
 

@@ -52,6 +52,15 @@ int net_uv_listen(struct net_uv *net, const char *bind_addr, char *errmsg);
 /* New connections use this context, borrowed like the first; established ones keep theirs. */
 void net_uv_set_tls(struct net_uv *net, struct tls_context *tls);
 
+/* Inbound connections that a guest's key has authenticated (tls.h) go to `accept`, never to the port's acceptor. Like
+ * that one, it must call set_user or close the connection. */
+struct net_guests {
+    void *ctx;
+    tls_guest_find *find;
+    void (*accept)(void *ctx, struct net_conn *conn, uint64_t id);
+};
+void net_uv_allow_guests(struct net_uv *net, const struct net_guests *guests);
+
 /* TCP port of the first listener. */
 int net_uv_port(const struct net_uv *net);
 

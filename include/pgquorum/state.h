@@ -149,6 +149,7 @@ struct state {
     struct state_removed removed[REMOVED_MAX]; /* oldest first */
     unsigned removed_nr;
     struct state_replace replace;
+    struct state_tokens tokens;
     struct state_request request;
     struct state_history *history; /* oldest first */
     unsigned history_nr;

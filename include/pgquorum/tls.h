@@ -31,6 +31,9 @@ int tls_peer_psk_new(const char *password, const char *scope, struct tls_context
                      char *errmsg);
 /* A second secret that other nodes may connect with. This node connects with the first. */
 int tls_peer_psk_accept(struct tls_context *context, const char *password, const char *scope, char *errmsg);
+/* A guest connects to the port of such peers with a key of its own: a join token's. Its ID is sent in the clear. */
+enum { TLS_GUEST_KEY_LEN = 32 };
+int tls_guest_new(uint64_t id, const uint8_t key[TLS_GUEST_KEY_LEN], struct tls_context **ret_context, char *errmsg);
 /* Peers by certificates of any CA in cafile, verified both ways. All of certfile and cafile are needed. */
 int tls_peer_mutual_new(const struct tls_files *files, struct tls_context **ret_context,
                         char *errmsg);
@@ -65,6 +68,12 @@ struct tls;
  */
 struct tls *tls_new(struct tls_context *context, bool server, const char *server_name);
 void tls_free(struct tls *tls); /* NULL is accepted */
+
+/* Lets a server stream of tls_peer_psk_new also accept guests. find returns the key for an ID, or NULL. */
+typedef const uint8_t *tls_guest_find(void *ctx, uint64_t id);
+void tls_allow_guests(struct tls *tls, tls_guest_find *find, void *ctx);
+/* Whether the client has named a guest's key. It is then no peer, whatever else it has offered. */
+bool tls_is_guest(const struct tls *tls, uint64_t *ret_id);
 
 /* Take ciphertext from the network and go on with the handshake. ERR_AUTH (the other end is not who
  * it must be), ERR_MALFORMED (not TLS, or damaged), ERR_NOMEM; words in tls_errmsg. After an error

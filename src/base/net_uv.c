@@ -96,6 +96,7 @@ struct net_uv {
     uint64_t dropped;
     void (*accept_cb)(void *ctx, struct net_conn *conn, const char *cert_name);
     void *accept_ctx;
+    struct net_guests guests;
     struct rate_gate strangers, abandoned; /* for the log: two, so that a port check hides no attack */
     bool closing;
     void (*close_cb)(void *ctx);
@@ -436,6 +437,7 @@ static void conn_open(struct net_conn *c)
 {
     struct net_uv *net = c->net;
     const char *name = c->tls == NULL ? "" : tls_peer_name(c->tls);
+    uint64_t guest_id;
 
     assert(c->state == CONN_HANDSHAKE);
     uv_timer_stop(&c->timer);
@@ -445,7 +447,9 @@ static void conn_open(struct net_conn *c)
         return;
     }
     net->half_open--;
-    if (net->accept_cb == NULL)
+    if (c->tls != NULL && tls_is_guest(c->tls, &guest_id))
+        net->guests.accept(net->guests.ctx, c, guest_id);
+    else if (net->accept_cb == NULL)
         conn_close(c);
     else
         net->accept_cb(net->accept_ctx, c, name);
@@ -526,6 +530,8 @@ static bool conn_established(struct net_conn *c)
         conn_fail(c, "out of memory");
         return false;
     }
+    if (c->inbound)
+        tls_allow_guests(c->tls, net->guests.find, net->guests.ctx);
     conn_flush(c);
     return true;
 }
@@ -1108,6 +1114,11 @@ int net_uv_listen(struct net_uv *net, const char *bind_addr, char *errmsg)
 void net_uv_set_tls(struct net_uv *net, struct tls_context *tls)
 {
     net->tls = tls;
+}
+
+void net_uv_allow_guests(struct net_uv *net, const struct net_guests *guests)
+{
+    net->guests = *guests;
 }
 
 int net_uv_port(const struct net_uv *net)

@@ -35,6 +35,7 @@ enum {
 };
 
 #define PSK_IDENTITY "pgquorum"
+#define GUEST_PREFIX "pgquorum-join" /* a guest's identity: this, then its ID as u64 */
 
 enum tls_kind { TLS_PSK, TLS_MUTUAL, TLS_SERVER, TLS_CLIENT };
 
@@ -49,6 +50,7 @@ struct tls_context {
     SSL_CTX *ctx;
     BIO_METHOD *method;
     struct psk psk, accepted;
+    struct buf guest_identity; /* of a guest's own context, else empty */
     struct tls_context_facts facts;
     char serial[64];
 };
@@ -61,6 +63,10 @@ struct tls {
     bool established, failed;
     bool verified;
     bool by_accepted; /* the client has named the second secret */
+    tls_guest_find *guest_find;
+    void *guest_ctx;
+    bool guest;
+    uint64_t guest_id;
     char peer_name[256];
     char errmsg[ERRMSG_LEN];
 };
@@ -199,6 +205,7 @@ void tls_context_free(struct tls_context *c)
     SSL_CTX_free(c->ctx);
     SSL_SESSION_free(c->psk.session);
     SSL_SESSION_free(c->accepted.session);
+    buf_close(&c->guest_identity);
     BIO_meth_free(c->method);
     free(c);
 }
@@ -323,8 +330,8 @@ static int psk_use_cb(SSL *ssl, const EVP_MD *md, const unsigned char **id, size
     *session = psk_session_for_one(&c->psk);
     if (*session == NULL)
         return 0;
-    *id = (const unsigned char *)PSK_IDENTITY;
-    *id_len = strlen(PSK_IDENTITY);
+    *id = c->guest_identity.len > 0 ? c->guest_identity.bytes : (const unsigned char *)PSK_IDENTITY;
+    *id_len = c->guest_identity.len > 0 ? c->guest_identity.len : strlen(PSK_IDENTITY);
     return 1;
 }
 
@@ -353,24 +360,53 @@ static int psk_hello_cb(SSL *ssl, int *alert, void *arg)
     return SSL_CLIENT_HELLO_SUCCESS;
 }
 
+/* NULL: out of memory. */
+static SSL_SESSION *psk_session_of_key(SSL *ssl, const unsigned char key[PSK_LEN])
+{
+    static const unsigned char aes_128_gcm_sha256[2] = {0x13, 0x01};
+    const SSL_CIPHER *cipher = ssl == NULL ? NULL : SSL_CIPHER_find(ssl, aes_128_gcm_sha256);
+    SSL_SESSION *session = SSL_SESSION_new();
+
+    if (cipher != NULL && session != NULL && SSL_SESSION_set1_master_key(session, key, PSK_LEN) == 1 &&
+        SSL_SESSION_set_cipher(session, cipher) == 1 && SSL_SESSION_set_protocol_version(session, TLS1_3_VERSION) == 1 &&
+        SSL_SESSION_set1_id_context(session, (const unsigned char *)PSK_IDENTITY, (unsigned)strlen(PSK_IDENTITY)) == 1)
+        return session;
+    SSL_SESSION_free(session);
+    return NULL;
+}
+
+static SSL_SESSION *guest_session(struct tls *tls, const unsigned char *id, size_t id_len)
+{
+    const uint8_t *key;
+    struct reader r;
+
+    if (tls->guest_find == NULL || id_len != strlen(GUEST_PREFIX) + sizeof(uint64_t) ||
+        memcmp(id, GUEST_PREFIX, strlen(GUEST_PREFIX)) != 0)
+        return NULL;
+    reader_init(&r, id + strlen(GUEST_PREFIX), sizeof(uint64_t));
+    tls->guest = true;
+    tls->guest_id = reader_u64(&r);
+    key = tls->guest_find(tls->guest_ctx, tls->guest_id);
+    return key == NULL ? NULL : psk_session_of_key(tls->ssl, key);
+}
+
 static int psk_find_cb(SSL *ssl, const unsigned char *id, size_t id_len, SSL_SESSION **session)
 {
     struct tls_context *c = SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
-    const struct tls *tls = BIO_get_data(SSL_get_rbio(ssl));
+    struct tls *tls = BIO_get_data(SSL_get_rbio(ssl));
 
-    *session = NULL;
-    if (id_len != strlen(PSK_IDENTITY) || memcmp(id, PSK_IDENTITY, id_len) != 0)
-        return 1; /* goes on without; there is no certificate, so it fails */
+    if (id_len != strlen(PSK_IDENTITY) || memcmp(id, PSK_IDENTITY, id_len) != 0) {
+        *session = guest_session(tls, id, id_len);
+        return 1; /* without a session it goes on; there is no certificate, so it fails */
+    }
     *session = psk_session_for_one(tls->by_accepted ? &c->accepted : &c->psk);
     return *session != NULL;
 }
 
 static int psk_session_new(struct tls_context *c, const char *password, const char *scope, struct psk *ret)
 {
-    static const unsigned char aes_128_gcm_sha256[2] = {0x13, 0x01};
     static const unsigned char hint_label[] = "pgquorum hint";
     unsigned char key[PSK_LEN], hint[EVP_MAX_MD_SIZE] = {0};
-    const SSL_CIPHER *cipher;
     int rv = ERR_NOMEM;
     SSL *ssl = NULL;
 
@@ -380,15 +416,8 @@ static int psk_session_new(struct tls_context *c, const char *password, const ch
                           (int)strlen(scope), PSK_ITERATIONS, EVP_sha256(), PSK_LEN, key) != 1)
         return ERR_NOMEM;
     ssl = SSL_new(c->ctx); /* only to look up the cipher */
-    cipher = ssl == NULL ? NULL : SSL_CIPHER_find(ssl, aes_128_gcm_sha256);
-    ret->session = SSL_SESSION_new();
-    if (cipher != NULL && ret->session != NULL &&
-        HMAC(EVP_sha256(), key, PSK_LEN, hint_label, sizeof hint_label, hint, NULL) != NULL &&
-        SSL_SESSION_set1_master_key(ret->session, key, PSK_LEN) == 1 &&
-        SSL_SESSION_set_cipher(ret->session, cipher) == 1 &&
-        SSL_SESSION_set_protocol_version(ret->session, TLS1_3_VERSION) == 1 &&
-        SSL_SESSION_set1_id_context(ret->session, (const unsigned char *)PSK_IDENTITY,
-                                    (unsigned)strlen(PSK_IDENTITY)) == 1)
+    ret->session = psk_session_of_key(ssl, key);
+    if (ret->session != NULL && HMAC(EVP_sha256(), key, PSK_LEN, hint_label, sizeof hint_label, hint, NULL) != NULL)
         rv = 0;
     memcpy(ret->hint, hint, PSK_HINT_LEN);
     c->facts.checksum = crc32c(c->facts.checksum, hint, PSK_HINT_LEN);
@@ -430,6 +459,33 @@ int tls_peer_psk_accept(struct tls_context *c, const char *password, const char 
         return ERR_INVALID;
     }
     SSL_CTX_set_client_hello_cb(c->ctx, psk_hello_cb, c);
+    return 0;
+}
+
+int tls_guest_new(uint64_t id, const uint8_t key[TLS_GUEST_KEY_LEN], struct tls_context **ret_context, char *errmsg)
+{
+    struct tls_context *c;
+    int rv = context_new(TLS_PSK, &c, errmsg);
+    SSL *ssl;
+
+    _Static_assert((int)TLS_GUEST_KEY_LEN == (int)PSK_LEN, "one kind of key");
+    if (rv != 0)
+        return rv;
+    buf_init(&c->guest_identity, 64);
+    buf_append(&c->guest_identity, GUEST_PREFIX, strlen(GUEST_PREFIX));
+    buf_u64(&c->guest_identity, id);
+    ssl = SSL_new(c->ctx); /* only to look up the cipher */
+    c->psk.session = psk_session_of_key(ssl, key);
+    SSL_free(ssl);
+    if (c->psk.session == NULL || c->guest_identity.failed ||
+        SSL_CTX_set_ciphersuites(c->ctx, "TLS_AES_128_GCM_SHA256") != 1) {
+        errmsg_set(errmsg, "TLS cannot be set up: %s", openssl_text());
+        tls_context_free(c);
+        return ERR_NOMEM;
+    }
+    SSL_CTX_set_psk_use_session_callback(c->ctx, psk_use_cb);
+    SSL_CTX_set_verify(c->ctx, SSL_VERIFY_PEER, NULL); /* no certificate is trusted */
+    *ret_context = c;
     return 0;
 }
 
@@ -580,6 +636,18 @@ void tls_free(struct tls *tls)
     free(tls);
 }
 
+void tls_allow_guests(struct tls *tls, tls_guest_find *find, void *ctx)
+{
+    tls->guest_find = find;
+    tls->guest_ctx = ctx;
+}
+
+bool tls_is_guest(const struct tls *tls, uint64_t *ret_id)
+{
+    *ret_id = tls->guest_id;
+    return tls->guest;
+}
+
 static void note_peer(struct tls *tls)
 {
     X509 *cert = SSL_get1_peer_certificate(tls->ssl);
@@ -627,6 +695,8 @@ static int tls_fail(struct tls *tls)
                reason == SSL_R_UNKNOWN_PROTOCOL || reason == SSL_R_BAD_RECORD_TYPE) {
         errmsg_set(tls->errmsg, "%s", not_tls_text(tls));
         rv = ERR_MALFORMED;
+    } else if (tls->guest) {
+        errmsg_set(tls->errmsg, "its join token is not one of this cluster");
     } else if (tls->context->kind == TLS_PSK && alert) {
         errmsg_set(
             tls->errmsg,

@@ -32,6 +32,11 @@ add_library(cli STATIC
   raft_verb.c
   raft_inspect.c
   join_verbs.c
+  join/checks.c
+  join/exchange.c
+  join/follow.c
+  join/join_token_verb.c
+  join/token_verb.c
   readdress_verb.c
   validate.c
   validate_host.c
@@ -64,4 +69,4 @@ add_library(cli STATIC
   generate.c
   generate_running.c)
 # Most verbs are clients of the REST API; those for a broken cluster work on the Raft directory itself.
-target_link_libraries(cli PUBLIC httpclient raftdcs adopted dep_pq)
+target_link_libraries(cli PUBLIC httpclient joinprotocol raftdcs adopted dep_pq)

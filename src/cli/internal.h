@@ -215,6 +215,7 @@ int recover_verb(struct cli *cli);
 int raft_verb(struct cli *cli);
 int init_verb(struct cli *cli);
 int join_verb(struct cli *cli);
+int token_verb(struct cli *cli);
 int replace_verb(struct cli *cli);
 int readdress_verb(struct cli *cli);
 int resume_verb(struct cli *cli);

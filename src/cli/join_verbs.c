@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "join/joiner.h"
 
 #include <string.h>
 
@@ -23,7 +24,7 @@ static void follow_say(struct follower *f, const char *words)
     fflush(f->cli->io.out);
 }
 
-static bool names_have(const json_t *names, const char *name)
+bool names_have(const json_t *names, const char *name)
 {
     const json_t *entry;
     size_t i;
@@ -52,7 +53,7 @@ static bool is_server(const json_t *raft, const char *name)
 }
 
 /* Why this node is not let in, or nobody talks to this member any more; "" neither. */
-static const char *refusal(const json_t *raft)
+const char *join_refusal(const json_t *raft)
 {
     const char *waiting = member_text(raft, "waiting"), *words = "";
     const json_t *peer;
@@ -77,7 +78,7 @@ static int join_look(struct follower *f, const char *base)
 {
     const struct config *config = f->cli->config;
     json_t *raft = cli_get_json(f->cli, base, "/raft"), *cluster = NULL;
-    const char *waiting = member_text(raft, "waiting"), *refused = refusal(raft);
+    const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft);
     int rv = -1;
 
     if ((raft == NULL || refused[0] != '\0') && ++f->vain < VAIN_LOOKS)
@@ -106,12 +107,24 @@ static int join_look(struct follower *f, const char *base)
     return rv;
 }
 
+static bool has_token_options(const struct cli *cli)
+{
+    for (const struct cli_option *option = cli->verb->options; !cli_option_ends(option); option++) {
+        if (strcmp(option->name, "group") != 0 && cli_flag(cli, option->name))
+            return true;
+    }
+    return false;
+}
+
 int join_verb(struct cli *cli)
 {
     struct follower f = {.cli = cli};
     char base[URL_LEN];
-    int rv = cli_open(cli);
+    int rv;
 
+    if (cli->args.texts_nr > 0 || has_token_options(cli))
+        return join_by_token(cli);
+    rv = cli_open(cli);
     if (rv != 0)
         return rv;
     if (cli->config->name == NULL || cli->config->scope == NULL || !cluster_own_base(cli, base))

@@ -101,6 +101,13 @@ static void command_words(const struct command *c, char *ret, size_t len)
     case COMMAND_ORIGIN:
         snprintf(ret, len, "timeline %" PRIu32 ", parent %" PRIu32, c->origin.id, c->origin.parent);
         break;
+    case COMMAND_TOKEN:
+    case COMMAND_TOKEN_REVOKE:
+        snprintf(ret, len, "%016" PRIx64, c->token.id);
+        break;
+    case COMMAND_TOKEN_USE:
+        snprintf(ret, len, "%016" PRIx64 " by %s", c->token_use.id, c->token_use.name);
+        break;
     case COMMAND_TIMELINE:
         snprintf(ret, len, "%" PRIu32, c->timeline.timeline);
         break;

@@ -123,6 +123,22 @@ static const struct cli_option slots_options[] = {
 };
 
 static const struct cli_option remove_options[] = {FORCE_OPTION, GROUP_OPTION, OPTIONS_END};
+static const struct cli_option join_options[] = {
+    {0, "token-file", "FILE", "Read the token from FILE, - for standard input"},
+    {0, "replace", "MEMBER", "Take the place of this lost member"},
+    {0, "ignore-collation", NULL, "Join although glibc or ICU has another version than on the members"},
+    {0, "ignore-disk-space", NULL, "Join although the data seems not to fit"},
+    SETUP_OPTIONS,
+    GROUP_OPTION,
+    OPTIONS_END,
+};
+static const struct cli_option token_options[] = {
+    {0, "witness", NULL, "create: a token for a witness instead of a database host"},
+    {0, "uses", "NUMBER", "create: how many hosts it admits; default 1"},
+    {0, "ttl", "TIME", "create: how long it is valid, such as 10min or 2d; default 1h"},
+    FORMAT_OPTION,
+    OPTIONS_END,
+};
 static const struct cli_option replace_options[] = {
     FORCE_OPTION,
     {0, "wait", NULL, "Show what it waits for until it is done"},
@@ -224,8 +240,10 @@ static const struct cli_verb verbs[] = {
      dsn_options},
     {"query", "Run SQL on a member", "[OPTIONS] [CLUSTER_NAME]", "query -r replica -c 'SELECT now()'", query_verb,
      query_options},
-    {"join", "Follow the node of this configuration file until it is a member", "[OPTIONS]",
-     "join", join_verb, group_options},
+    {"join", "Add this host to a cluster; without a token, follow the configured node until it is a member",
+     "[OPTIONS] [TOKEN]", "join --token-file token.txt", join_verb, join_options},
+    {"token", "Create, list or revoke join tokens", "[OPTIONS] {create|list|revoke ID}", "token create --uses 2",
+     token_verb, token_options},
     {"replace", "Let a new member take the place of an old one", "[OPTIONS] [CLUSTER_NAME] OLD_MEMBER NEW_MEMBER",
      "replace node3 node4 --wait", replace_verb, replace_options},
     {"readdress", "Take the addresses of this node's configuration file, without a restart", "[OPTIONS]", "readdress",

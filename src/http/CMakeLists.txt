@@ -29,10 +29,11 @@ add_library(http STATIC
   api_members.c
   api_slots.c
   api_replace.c
+  api_tokens.c
   api_switchover.c
   api_write.c
   metrics.c)
-target_link_libraries(http PUBLIC agent dep_llhttp dashboard m)
+target_link_libraries(http PUBLIC agent joinprotocol dep_llhttp dashboard m)
 
 # The page as an array of bytes.
 add_custom_command(OUTPUT dashboard.c

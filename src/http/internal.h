@@ -376,6 +376,9 @@ void api_delete_config(struct http_request *r);
 void api_delete_member(struct http_request *r);
 void api_replace(struct http_request *r);
 void api_delete_replace(struct http_request *r);
+void api_tokens(struct http_request *request);
+void api_create_token(struct http_request *request);
+void api_delete_token(struct http_request *request);
 /* Names of the voters of the Raft group (addresses of those not known by name); NULL: not known. */
 json_t *members_voters(struct http *h);
 /* The newest membership, by which votes are counted (without a majority only what the snapshot holds is applied); NULL: this

@@ -7,9 +7,11 @@ target_sources(core PRIVATE
   state/state_members.c
   state/state_slots.c
   state/state_origins.c
+  state/state_tokens.c
   state/timeline_notes.c
   membership/membership.c
   membership/replace.c
+  membership/token_votes.c
   engine/engine_configuration.c
   state/state_json.c
   state/state_snapshot.c

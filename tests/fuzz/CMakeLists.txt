@@ -24,6 +24,7 @@ fuzz_target(wire raftdcs)
 fuzz_target(status core)
 fuzz_target(command core)
 fuzz_target(state core)
+fuzz_target(join joinprotocol)
 
 fuzz_target(engine engine_mutants)
 fuzz_target(dcs sim)

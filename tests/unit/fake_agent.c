@@ -87,6 +87,14 @@ int dcs_propose(struct dcs *d, const struct command *c, uint64_t timeout_ms, dcs
     return rv;
 }
 
+bool dcs_supports(const struct dcs *d, enum command_type type, char why_not[REASON_LEN])
+{
+    (void)d;
+    (void)type;
+    why_not[0] = 0;
+    return true;
+}
+
 int dcs_barrier(struct dcs *d, uint64_t timeout_ms, dcs_cb cb, void *ctx)
 {
     assert(timeout_ms > 0);

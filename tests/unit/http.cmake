@@ -3,7 +3,7 @@
 get_target_property(http_sources http SOURCES)
 list(TRANSFORM http_sources PREPEND ${CMAKE_SOURCE_DIR}/src/http/)
 add_library(http_rig STATIC ${http_sources} fake_agent.c http_rig.c)
-target_link_libraries(http_rig PUBLIC base dep_llhttp dashboard m)
+target_link_libraries(http_rig PUBLIC joinprotocol dep_llhttp dashboard m)
 
 unit_test(test_http_server http_rig fail_calloc)
 unit_test(test_http_access http_rig)

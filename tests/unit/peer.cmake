@@ -3,6 +3,7 @@ target_link_libraries(test_certs PUBLIC base)
 unit_test(test_trace test_certs)
 unit_test(test_uv_ports test_certs)
 unit_test(test_tls test_certs)
+unit_test(test_join joinprotocol)
 unit_test(test_net_uv test_certs fail_calloc)
 
 # The module itself, not the library around it: it needs neither libraft nor the engine.

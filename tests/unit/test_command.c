@@ -18,7 +18,7 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_ORIGIN };
+enum { COMMAND_LAST = COMMAND_TOKEN_USE };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
@@ -176,6 +176,13 @@ static void sample(enum command_type type, struct command *c)
         break;
     case COMMAND_ORIGIN:
         c->origin = (struct timeline_origin){.id = 7, .parent = 5, .lsn = 0x3000060};
+        break;
+    case COMMAND_TOKEN:
+    case COMMAND_TOKEN_REVOKE:
+        c->token = (struct token_record){7, {1}, {2}, true, 3, 4, 5, "root@n1", 0, false};
+        break;
+    case COMMAND_TOKEN_USE:
+        c->token_use = (struct token_use){7, 4, {3}, "n4", "10.0.0.4:7008", "n3"};
         break;
     case COMMAND_TURN:
         strcpy(c->turn.name, "n4");

@@ -179,6 +179,65 @@ static void test_join(void **unused)
     expect_change(w, 4, 57, ENGINE_VOTER, "giving n4 a vote: 4 voters");
 }
 
+/* A nonvoter that joined by token, is reachable and has caught up with the log. */
+static void joiner(struct world *w, const char *name, uint64_t id, enum member_role role, bool has_data)
+{
+    record(w, name, id, role);
+    server(w, name, id, ENGINE_STANDBY);
+    peer(w, id, true, true);
+    w->peers[w->peers_nr - 1].has_data = has_data;
+    snprintf(w->s.tokens.joiners[w->s.tokens.joiners_nr++].name, NAME_LEN, "%s", name);
+}
+
+/* n1 is the only voter and holds the lock; n2 has joined by token and streams. */
+static struct world *one_and_a_joiner(void)
+{
+    struct world *w = three();
+
+    w->s.members_nr = w->c.n = 1;
+    w->peers_nr = 0;
+    w->s.lock = (struct state_lock){.phase = LOCK_HELD, .epoch = 4, .incarnation = A + 1000, .holder = "n1"};
+    joiner(w, "n2", 52, MEMBER_VOTER, true);
+    return w;
+}
+
+static void test_votes_of_token_joiners(void **unused)
+{
+    struct world *w;
+
+    (void)unused;
+    expect_nothing(one_and_a_joiner(), "two voters tolerate no failure");
+    w = one_and_a_joiner();
+    w->s.tokens.joiners_nr = 0; /* added by its configuration file */
+    expect_change(w, 2, 52, ENGINE_VOTER, "2 voters");
+    w = one_and_a_joiner();
+    joiner(w, "n3", 53, MEMBER_VOTER, false);
+    expect_nothing(w, "two voters tolerate no failure");
+    w = one_and_a_joiner();
+    joiner(w, "n3", 53, MEMBER_NONVOTER, true);
+    expect_nothing(w, "two voters tolerate no failure");
+    w = one_and_a_joiner();
+    joiner(w, "n3", 53, MEMBER_WITNESS, false);
+    peer(w, 53, false, true);
+    expect_nothing(w, "two voters tolerate no failure");
+    w = one_and_a_joiner();
+    joiner(w, "n3", 53, MEMBER_VOTER, true);
+    expect_change(w, 3, 52, ENGINE_VOTER, "2 voters");
+    w = one_and_a_joiner();
+    joiner(w, "n3", 53, MEMBER_WITNESS, false);
+    expect_change(w, 3, 52, ENGINE_VOTER, "2 voters");
+    w = one_and_a_joiner();
+    w->c.servers[1].role = ENGINE_VOTER;
+    joiner(w, "n3", 53, MEMBER_VOTER, false); /* the third vote can only help */
+    expect_change(w, 3, 53, ENGINE_VOTER, "3 voters");
+    w = one_and_a_joiner();
+    w->s.replace = (struct state_replace){1, "n1", "n2"};
+    expect_change(w, 2, 52, ENGINE_VOTER, "2 voters");
+    w = three();
+    joiner(w, "n4", 54, MEMBER_VOTER, false);
+    expect_nothing(w, "does not stream yet");
+}
+
 static void test_at_most_seven_voters(void **unused)
 {
     struct world *w = three();
@@ -688,6 +747,7 @@ int main(void)
         cmocka_unit_test(test_removal), cmocka_unit_test(test_roles),
         cmocka_unit_test(test_moved), cmocka_unit_test(test_order), cmocka_unit_test(test_when),
         cmocka_unit_test(test_founder_without_record),
+        cmocka_unit_test(test_votes_of_token_joiners),
         cmocka_unit_test(test_replace), cmocka_unit_test(test_replace_one_of_seven),
         cmocka_unit_test(test_histories),
     };

@@ -2,7 +2,9 @@
 
 #include "init.h"
 
+#include "cli/join/token_verb.h"
 #include "cli/migrate.h"
+#include "pgquorum/join_protocol.h"
 #include "pgquorum/pgparse.h"
 #include "pgquorum/vip_address.h"
 
@@ -148,6 +150,23 @@ static void show_connection(struct setup *s)
     json_decref(uri);
 }
 
+static void show_join_command(struct setup *s, unsigned missing)
+{
+    char errmsg[ERRMSG_LEN];
+    json_t *token = token_create(s->cli, false, missing, JOIN_TTL_S, errmsg);
+
+    if (token == NULL) {
+        setup_warn(s, "no join token was created: %s. Run `pgquorum token create`", errmsg);
+        return;
+    }
+    json_object_set(s->result, "token", json_object_get(token, "token"));
+    json_object_set(s->result, "token_expires", json_object_get(token, "expires"));
+    setup_say(s, "Within one hour, run this on %s:\n\n    sudo pgquorum join %s\n",
+              missing == 1 ? "one more host" : "two more hosts", member_text(token, "token"));
+    setup_say(s, "The third host can be a witness, without PostgreSQL: sudo pgquorum token create --witness");
+    json_decref(token);
+}
+
 static int finish(struct setup *s)
 {
     size_t members = 0;
@@ -161,6 +180,7 @@ static int finish(struct setup *s)
     if (members >= TOLERANT_MEMBERS)
         return 0;
     setup_say(s, "\nNo failure is tolerated until the cluster has three members.");
+    show_join_command(s, (unsigned)(TOLERANT_MEMBERS - members));
     return 0;
 }
 

@@ -105,7 +105,7 @@ static bool has_moved(const struct engine_server *server, const struct state_mem
     return m->raft_addr[0] != 0 && strcmp(server->address, m->raft_addr) != 0;
 }
 
-static bool wants_vote(const struct state_member *m)
+bool membership_wants_vote(const struct state_member *m)
 {
     return m != NULL && (m->role == MEMBER_VOTER || m->role == MEMBER_WITNESS);
 }
@@ -231,6 +231,7 @@ static bool promote(const struct membership_view *v, const struct state_member *
 {
     const struct membership_peer *peer = find_peer(v, m->node_id);
     struct engine_server *at = next_server(v, plan, m->node_id);
+    const char *obstacle;
     char what[NAME_LEN + 48];
 
     assert(at != NULL);
@@ -251,6 +252,11 @@ static bool promote(const struct membership_view *v, const struct state_member *
     }
     if (!peer->caught_up) {
         say(plan, "%s waits: it is still catching up", what);
+        return false;
+    }
+    obstacle = token_vote_obstacle(v, m, peer);
+    if (obstacle != NULL) {
+        say(plan, "%s waits: %s", what, obstacle);
         return false;
     }
     /* Until then the vote of a new machine that fails while it copies would only weaken the cluster. */
@@ -303,7 +309,7 @@ static bool wish_of_server(const struct membership_view *v, const struct engine_
     }
     if (wish == WISH_MOVE && m != NULL && has_moved(server, m))
         return move(v, m, plan);
-    if (wish == WISH_PROMOTE && wants_vote(m) && server->role != ENGINE_VOTER)
+    if (wish == WISH_PROMOTE && membership_wants_vote(m) && server->role != ENGINE_VOTER)
         return promote(v, m, plan);
     if (wish == WISH_DEMOTE && m != NULL && m->role == MEMBER_NONVOTER && server->role == ENGINE_VOTER)
         return demote(v, m, plan);
@@ -335,7 +341,7 @@ bool membership_wishes(const struct state *s, const struct engine_configuration 
 
         if (m->node_id == 0)
             continue;
-        if (server == NULL || has_moved(server, m) || (wants_vote(m) && server->role != ENGINE_VOTER) ||
+        if (server == NULL || has_moved(server, m) || (membership_wants_vote(m) && server->role != ENGINE_VOTER) ||
             (m->role == MEMBER_NONVOTER && server->role == ENGINE_VOTER))
             return true;
     }

@@ -39,6 +39,12 @@ void membership_next(const struct membership_view *v, struct membership_plan *re
 /* Does the membership differ from what the records wish? Cheap enough for every event. */
 bool membership_wishes(const struct state *s, const struct engine_configuration *c);
 
+bool membership_wants_vote(const struct state_member *m); /* NULL: no */
+
+/* Why a member that joined by token gets no vote yet, or NULL (token_votes.c). */
+const char *token_vote_obstacle(const struct membership_view *view, const struct state_member *member,
+                                const struct membership_peer *peer);
+
 /* The order of replacement in the state (replace.c): may the old member go now? Words: what is done or waited
  * for, "" when there is no order. */
 bool replace_next(const struct membership_view *v, char ret_words[REASON_LEN]);

@@ -109,6 +109,13 @@ static const struct {
     [COMMAND_RELEASE_UNUSED] = {"release_unused", release_fields},
     [COMMAND_TTL_LOWER] = {"ttl_lower", FIELDS{U64(ttl.epoch), U32(ttl.ttl_ms), U64(ttl.config_version), END}},
     [COMMAND_ORIGIN] = {"origin", FIELDS{U32(origin.id), U32(origin.parent), U64(origin.lsn), END}},
+    [COMMAND_TOKEN] = {"token", FIELDS{U64(token.id), BYTES(token.tls_key), BYTES(token.verifier), BOOL(token.witness),
+                                       U32(token.uses_max), U64(token.created_us), U64(token.expires_us),
+                                       TEXT(token.author), END}},
+    [COMMAND_TOKEN_REVOKE] = {"token_revoke", FIELDS{U64(token.id), END}},
+    [COMMAND_TOKEN_USE] = {"token_use", FIELDS{U64(token_use.id), U64(token_use.wall_us), BYTES(token_use.attempt),
+                                               TEXT(token_use.name), TEXT(token_use.raft_addr),
+                                               TEXT(token_use.replaces), END}},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 

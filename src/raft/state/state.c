@@ -80,6 +80,9 @@ static const struct {
     [COMMAND_SLOT] = {state_rule_slot, ORDER_NONE},
     [COMMAND_REPLACE] = {state_rule_replace, ORDER_NONE},
     [COMMAND_REPLACED] = {state_rule_replaced, ORDER_NONE},
+    [COMMAND_TOKEN] = {state_rule_token, ORDER_NONE},
+    [COMMAND_TOKEN_REVOKE] = {state_rule_token_revoke, ORDER_NONE},
+    [COMMAND_TOKEN_USE] = {state_rule_token_use, ORDER_NONE},
 };
 
 static struct state_proposer *proposer_find(const struct state *s, uint64_t proposer)

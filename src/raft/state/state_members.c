@@ -319,6 +319,7 @@ static void member_remove(struct state *s, uint64_t index, const char *name, str
         return;
     }
     removed_add(s, &s->members[at], index, false);
+    state_forget_joiner(s, name);
     s->sync_before_epoch = 0; /* it may have been in that set */
     if (strcmp(name, s->replace.old_name) == 0 || strcmp(name, s->replace.new_name) == 0)
         replace_end(s, index);

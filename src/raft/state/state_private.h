@@ -63,6 +63,10 @@ state_rule state_rule_origin;
 bool state_origins_valid(const struct state *s);
 bool state_names_sorted(char names[][NAME_LEN], unsigned n);
 
+/* state_tokens.c */
+state_rule state_rule_token, state_rule_token_revoke, state_rule_token_use;
+void state_forget_joiner(struct state *state, const char *name);
+
 /* state_slots.c */
 state_rule state_rule_slot;
 /* Room for one more generation: 0 or ERR_NOMEM. */

@@ -105,6 +105,7 @@ void state_recover(struct state *s, const struct recovery_self *self, uint64_t g
     s->sync = (struct state_sync){.version = s->index};
     s->sync_before_epoch = 0;
     s->replace = (struct state_replace){.version = s->index};
+    s->tokens.records_nr = 0; /* their uses and revocations may be lost */
     if (s->request.id != 0)
         state_end_request(s, "the cluster was recovered");
     free(s->failsafe.names);

@@ -260,9 +260,32 @@ static const struct field origin_fields[] = {
     END,
 };
 
+static const struct field token_fields[] = {
+    U64(token_record, id),
+    FIELD_SIZED_OF(FIELD_BYTES, struct token_record, tls_key),
+    FIELD_SIZED_OF(FIELD_BYTES, struct token_record, verifier),
+    BOOL(token_record, witness),
+    U32(token_record, uses_max),
+    U64(token_record, created_us),
+    U64(token_record, expires_us),
+    TEXT(token_record, author),
+    U32(token_record, uses),
+    BOOL(token_record, revoked),
+    END,
+};
+
+static const struct field joiner_fields[] = {
+    TEXT(token_joiner, name),
+    U64(token_joiner, token_id),
+    FIELD_SIZED_OF(FIELD_BYTES, struct token_joiner, attempt),
+    END,
+};
+
 /* Since version 11: state that only commands of format 2 change. */
 static const struct field state_fields_11[] = {
     FIELD_LIST_OF(FIELD_ARRAY, struct state, origins, origins_nr, TIMELINE_ORIGINS_MAX, origin_fields),
+    FIELD_LIST_OF(FIELD_ARRAY, struct state, tokens.records, tokens.records_nr, TOKENS_MAX, token_fields),
+    FIELD_LIST_OF(FIELD_ARRAY, struct state, tokens.joiners, tokens.joiners_nr, JOINERS_MAX, joiner_fields),
     END,
 };
 

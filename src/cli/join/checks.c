@@ -1,0 +1,222 @@
+/* What `join TOKEN` checks before it uses the token. */
+#include "joiner.h"
+
+#include "cli/setup/private.h"
+
+#include <errno.h>
+#include <libgen.h>
+#include <netdb.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+enum {
+    MEGABYTE = 1 << 20,
+    WAL_RESERVE_MB = 256,
+    RAFT_RESERVE_MB = 16,
+};
+
+static const char *const port_names[JOIN_PORTS] = {"Raft", "REST API", "PostgreSQL"};
+
+struct checks {
+    struct joiner *joiner;
+    int listeners[JOIN_PORTS]; /* stand in for the agent and PostgreSQL; -1 none */
+    json_t *platform;          /* this host's */
+    json_int_t data_bytes;     /* the largest that a member has reported */
+    bool compared;             /* with the platform of a member */
+};
+
+/* ---- ports ---- */
+
+static int listen_at(const char *host, unsigned port)
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST | AI_NUMERICSERV}, *local;
+    char service[16];
+    int fd, on = 1;
+
+    snprintf(service, sizeof(service), "%u", port);
+    if (port == 0 || getaddrinfo(host, service, &hints, &local) != 0)
+        return -1;
+    fd = socket(local->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0 ||
+                    bind(fd, local->ai_addr, local->ai_addrlen) != 0 || listen(fd, 8) != 0)) {
+        close(fd); /* a server that setup_write will stop has the port, and answers in our place */
+        fd = -1;
+    }
+    freeaddrinfo(local);
+    return fd;
+}
+
+static int blocked(struct checks *checks, const json_t *member, enum join_port port, const char *address,
+                   const char *cause)
+{
+    return setup_fail(&checks->joiner->setup, JOIN_CHECK_FAILED,
+                      "this host cannot reach the %s port of %s at %s: %s. Open that port and repeat the command",
+                      port_names[port], member_text(member, "name"), address, cause);
+}
+
+static int check_outbound(struct checks *checks, const json_t *member, enum join_port port, const char *address)
+{
+    char errmsg[ERRMSG_LEN];
+    int fd;
+
+    if (address[0] == 0)
+        return 0;
+    fd = tcp_connect(address, errmsg);
+    if (fd < 0)
+        return blocked(checks, member, port, address, errmsg);
+    close(fd);
+    return 0;
+}
+
+static int check_inbound(struct checks *checks, const json_t *member, const json_t *errors)
+{
+    const struct join_request *request = &checks->joiner->request;
+    char address[ADDR_LEN];
+
+    for (size_t i = 0; i < JOIN_PORTS; i++) {
+        const char *error = json_string_value(json_array_get(errors, i));
+
+        if (error != NULL && error[0] == 0)
+            continue;
+        join_address(request->host, request->ports[i], address);
+        return setup_fail(&checks->joiner->setup, JOIN_CHECK_FAILED,
+                          "%s cannot reach this host's %s port at %s: %s. Open that port, or choose another address "
+                          "with --address, and repeat the command",
+                          member_text(member, "name"), port_names[i], address, error != NULL ? error : "no result");
+    }
+    return 0;
+}
+
+/* ---- the platform ---- */
+
+static int compare_platform(struct checks *checks, const json_t *member, const json_t *theirs)
+{
+    static const char *const libraries[][2] = {{"glibc", "glibc"}, {"icu", "ICU"}};
+    struct setup *setup = &checks->joiner->setup;
+    const char *name = member_text(member, "name");
+    const char *here = member_text(checks->platform, "architecture"), *there = member_text(theirs, "architecture");
+
+    checks->compared = true;
+    if (strcmp(here, there) != 0)
+        return setup_fail(setup, JOIN_CHECK_FAILED,
+                          "this host's architecture is %s, but that of %s is %s. A standby needs the same one; this "
+                          "host can still be a witness",
+                          here, name, there);
+    for (size_t i = 0; i < sizeof(libraries) / sizeof(libraries[0]); i++) {
+        char text[CLI_TEXT_LEN];
+
+        here = member_text(checks->platform, libraries[i][0]);
+        there = member_text(theirs, libraries[i][0]);
+        if (strcmp(here, there) == 0)
+            continue;
+        snprintf(text, sizeof(text),
+                 "the collation library differs: %s is %.20s here, but %.20s on %.63s. Indexes on text can give wrong "
+                 "results if the sort order differs",
+                 libraries[i][1], here[0] != 0 ? here : "absent", there[0] != 0 ? there : "absent", name);
+        if (!cli_flag(setup->cli, "ignore-collation"))
+            return setup_fail(setup, JOIN_CHECK_FAILED,
+                              "%s. Use the same operating system release, or --ignore-collation if no index depends "
+                              "on that library",
+                              text);
+        setup_warn(setup, "%s", text);
+    }
+    return 0;
+}
+
+/* ---- disk space ---- */
+
+/* The directory need not exist yet. */
+static int check_space(struct setup *setup, const char *directory, uint64_t needed_mb)
+{
+    char copy[SETUP_PATH_LEN], *path = copy;
+    struct statvfs disk;
+    uint64_t free_mb;
+
+    snprintf(copy, sizeof(copy), "%s", directory);
+    while (statvfs(path, &disk) != 0) {
+        if (errno != ENOENT || strcmp(path, ".") == 0)
+            return setup_fail(setup, JOIN_CHECK_FAILED, "cannot read the free space of %s: %s", path, strerror(errno));
+        path = dirname(path);
+    }
+    free_mb = (uint64_t)disk.f_bavail * disk.f_frsize / MEGABYTE;
+    if (free_mb >= needed_mb || cli_flag(setup->cli, "ignore-disk-space"))
+        return 0;
+    return setup_fail(setup, JOIN_CHECK_FAILED,
+                      "%s needs %llu MB of disk space, but %llu MB are free. Free some or choose another directory; "
+                      "on a compressing file system use --ignore-disk-space",
+                      directory, (unsigned long long)needed_mb, (unsigned long long)free_mb);
+}
+
+static int check_disks(const struct checks *checks)
+{
+    struct setup *setup = &checks->joiner->setup;
+    char raft_dir[SETUP_PATH_LEN];
+    int rv = setup_check_raft_dir(setup, member_text(checks->joiner->facts, "scope"), raft_dir);
+
+    if (rv == 0)
+        rv = check_space(setup, raft_dir, RAFT_RESERVE_MB);
+    if (rv != 0 || setup->witness)
+        return rv;
+    if (!checks->compared)
+        return setup_fail(setup, SETUP_FAILED, "no member with a database answers; see `pgquorum list` on a member");
+    return check_space(setup, setup->data_dir, (uint64_t)checks->data_bytes / MEGABYTE + WAL_RESERVE_MB);
+}
+
+/* ---- all of it ---- */
+
+static int check_with_member(struct checks *checks, const json_t *member)
+{
+    struct setup *setup = &checks->joiner->setup;
+    const char *raft = member_text(member, "raft");
+    char errmsg[ERRMSG_LEN], api[ADDR_LEN] = "";
+    json_t *answer;
+    enum exchange_result result = join_exchange(checks->joiner, JOIN_PROBE, raft, &answer, errmsg);
+    json_int_t data_bytes = json_integer_value(json_object_get(answer, "data_bytes"));
+    int rv;
+
+    if (result == EXCHANGE_UNREACHABLE)
+        return blocked(checks, member, JOIN_PORT_RAFT, raft, errmsg);
+    if (result == EXCHANGE_REFUSED)
+        return setup_fail(setup, JOIN_REFUSED, "%s", errmsg);
+    if (result != EXCHANGE_ANSWERED) { /* it may be joining itself */
+        setup_warn(setup, "the checks with %s were left out: %s", member_text(member, "name"), errmsg);
+        return 0;
+    }
+    if (sscanf(member_text(member, "api_url"), "%*[a-z]://%255[^/]", api) != 1)
+        api[0] = 0;
+    rv = check_outbound(checks, member, JOIN_PORT_API, api);
+    if (rv == 0 && !setup->witness)
+        rv = check_outbound(checks, member, JOIN_PORT_POSTGRES, member_text(member, "postgres"));
+    if (rv == 0)
+        rv = check_inbound(checks, member, json_object_get(answer, "port_errors"));
+    if (rv == 0 && json_object_get(answer, "platform") != NULL)
+        rv = compare_platform(checks, member, json_object_get(answer, "platform"));
+    if (data_bytes > checks->data_bytes)
+        checks->data_bytes = data_bytes;
+    json_decref(answer);
+    return rv;
+}
+
+int join_check(struct joiner *joiner)
+{
+    const json_t *members = json_object_get(joiner->facts, "members");
+    struct checks checks = {.joiner = joiner};
+    int rv = 0;
+
+    if (!joiner->setup.witness)
+        checks.platform = join_platform(joiner->setup.bin_dir);
+    for (int i = 0; i < JOIN_PORTS; i++)
+        checks.listeners[i] = listen_at(joiner->request.host, joiner->request.ports[i]);
+    for (size_t i = 0; i < json_array_size(members) && rv == 0; i++) {
+        if (json_is_true(json_object_get(json_array_get(members, i), "running")))
+            rv = check_with_member(&checks, json_array_get(members, i));
+    }
+    for (int i = 0; i < JOIN_PORTS; i++) {
+        if (checks.listeners[i] >= 0)
+            close(checks.listeners[i]);
+    }
+    json_decref(checks.platform);
+    return rv == 0 ? check_disks(&checks) : rv;
+}

@@ -1,0 +1,153 @@
+/* Follows the new node through its own REST API: admission, the base backup, streaming and the vote. */
+#include "joiner.h"
+
+#include "pgquorum/dynconf.h"
+
+#include <string.h>
+
+struct standing {
+    const json_t *own; /* this node's row of /cluster, or NULL */
+    unsigned voters, voters_up;
+    unsigned candidates;            /* members that are ready and want a vote, including the voters */
+    unsigned standbys, synchronous; /* that stream; those of them that are in the synchronous set */
+    bool votes, standby_cluster;
+};
+
+static bool is_ready(const json_t *member)
+{
+    const char *state = member_text(member, "state");
+
+    if (member_is_leader(member) || strcmp(member_text(member, "role"), "witness") == 0)
+        return strcmp(state, "running") == 0 || strcmp(state, "streaming") == 0;
+    return strcmp(state, "streaming") == 0;
+}
+
+static bool is_synchronous(const json_t *member)
+{
+    return strcmp(member_text(member, "role"), "quorum_standby") == 0 ||
+           strcmp(member_text(member, "role"), "sync_standby") == 0;
+}
+
+static struct standing read_standing(const struct setup *setup, const json_t *cluster, const json_t *state)
+{
+    const json_t *members = json_object_get(cluster, "members"), *voters = json_object_get(cluster, "voters");
+    struct standing standing = {.voters = (unsigned)json_array_size(voters),
+                                .votes = names_have(voters, setup->name)};
+
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        const char *name = member_text(member, "name");
+        char key[sizeof("members/") + NAME_LEN];
+        const json_t *record;
+
+        snprintf(key, sizeof(key), "members/%s", name);
+        record = json_object_get(state, key);
+        if (strcmp(name, setup->name) == 0)
+            standing.own = member;
+        standing.voters_up += names_have(voters, name) && strcmp(member_text(member, "state"), "unreachable") != 0;
+        standing.candidates += is_ready(member) && strcmp(member_text(record, "raft_role"), "nonvoter") != 0;
+        if (member_is_leader(member)) {
+            standing.standby_cluster = strcmp(member_text(member, "role"), "standby_leader") == 0;
+        } else if (strcmp(member_text(member, "state"), "streaming") == 0) {
+            standing.standbys++;
+            standing.synchronous += is_synchronous(member);
+        }
+    }
+    return standing;
+}
+
+/* No further change of the votes is due because of this node. */
+static bool is_settled(const struct setup *setup, const struct standing *standing, const json_t *cluster)
+{
+    if (strcmp(member_text(json_object_get(cluster, "replacing"), "new"), setup->name) == 0)
+        return false;
+    if (standing->voters < 3 && standing->candidates >= 3)
+        return false;
+    return standing->votes || standing->voters == 1 || standing->voters >= PROMOTED_VOTERS_MAX ||
+           !setup->cli->config->raft.voter;
+}
+
+/* In synchronous mode, a standby outside the set would not be promoted. */
+static bool awaits_synchronous_set(const struct setup *setup, const struct standing *standing, const json_t *config)
+{
+    const json_t *mode = json_object_get(config, "synchronous_mode");
+    bool on = false;
+
+    if (setup->witness || setup->cli->config->tags.nosync || setup->cli->config->tags.nofailover ||
+        standing->standby_cluster || json_is_true(json_object_get(config, "pause")))
+        return false;
+    if (strcmp(member_text(config, "synchronous_mode"), "quorum") == 0)
+        return !is_synchronous(standing->own);
+    return mode != NULL && value_parse_bool(mode, &on) && on && standing->synchronous == 0;
+}
+
+static void describe_progress(const json_t *own, char progress[CLI_TEXT_LEN])
+{
+    const json_t *percent = json_object_get(own, "task_percent");
+    const char *reason = member_text(own, "reason");
+
+    if (json_is_integer(percent))
+        snprintf(progress, CLI_TEXT_LEN, "base backup: %d%%, %lld of %lld MB", (int)json_integer_value(percent),
+                 json_integer_value(json_object_get(own, "task_bytes")) >> 20,
+                 json_integer_value(json_object_get(own, "task_total_bytes")) >> 20);
+    else if (reason[0] != 0)
+        snprintf(progress, CLI_TEXT_LEN, "%s", reason);
+}
+
+static void report(struct setup *setup, const struct standing *standing)
+{
+    unsigned majority = standing->voters / 2 + 1;
+    unsigned tolerated = standing->voters_up > majority ? standing->voters_up - majority : 0;
+    const char *scope = setup->cli->config->scope;
+
+    if (tolerated > standing->standbys)
+        tolerated = standing->standbys;
+    json_object_update_new(setup->result,
+                           json_pack("{s:s, s:s, s:b, s:i, s:i}", "scope", scope, "role",
+                                     setup->witness ? "witness" : "database", "voter", standing->votes, "voters",
+                                     (int)standing->voters, "failures_tolerated", (int)tolerated));
+    setup_say(setup, "%s is a %s of the cluster %s, %s a vote.", setup->name,
+              setup->witness ? "witness" : "streaming standby", scope, standing->votes ? "with" : "without");
+    if (tolerated > 0)
+        setup_say(setup, "The cluster has %u voters and tolerates the loss of %u.", standing->voters, tolerated);
+    else if (standing->voters < 3)
+        setup_say(setup, "No failure is tolerated yet. Join a third host, or a witness (`pgquorum token create "
+                         "--witness`); then all three vote.");
+    else
+        setup_say(setup, "No failure is tolerated: %u of %u voters are reachable, and %u standbys stream.",
+                  standing->voters_up, standing->voters, standing->standbys);
+}
+
+static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
+{
+    json_t *raft = setup_get(setup, "/raft"), *cluster = setup_get(setup, "/cluster");
+    json_t *state = setup_get(setup, "/state");
+    struct standing standing = read_standing(setup, cluster, state);
+    const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft);
+    int rv = SETUP_WAITING;
+
+    (void)ctx;
+    if (strncmp(waiting, "not admitted", strlen("not admitted")) == 0 || strstr(refused, "refused by") != NULL)
+        snprintf(progress, CLI_TEXT_LEN, "%s", refused);
+    else if (waiting[0] != 0 || !json_is_true(json_object_get(cluster, "quorum")) || state == NULL)
+        snprintf(progress, CLI_TEXT_LEN, "contacting the members");
+    else if (!is_ready(standing.own))
+        describe_progress(standing.own, progress);
+    else if (!is_settled(setup, &standing, cluster))
+        snprintf(progress, CLI_TEXT_LEN, "%s", member_text(cluster, "membership"));
+    else if (awaits_synchronous_set(setup, &standing, json_object_get(state, "config")))
+        snprintf(progress, CLI_TEXT_LEN, "streaming; waiting to enter the synchronous set");
+    else
+        rv = 0;
+    if (rv == 0)
+        report(setup, &standing);
+    json_decref(state);
+    json_decref(cluster);
+    json_decref(raft);
+    return rv;
+}
+
+int join_follow(struct setup *setup)
+{
+    return setup_wait(setup, look, NULL);
+}

@@ -1,0 +1,316 @@
+/* join TOKEN: ask a member, check this host, use the token, write the files, start the agent and follow it.
+ *
+ * Two files make it safe to repeat. The attempt file is written before the token is used: its random value lets this
+ * host, and no other, get the secrets again. Once the configuration file exists, the token is no longer needed. */
+#include "joiner.h"
+
+#include "cli/setup/private.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <netdb.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+enum { ATTEMPT_PATH_LEN = SETUP_PATH_LEN + 16 };
+
+/* ---- the token ---- */
+
+static int read_token_file(struct setup *setup, const char *path, char ret[JOIN_TOKEN_LEN])
+{
+    bool is_input = strcmp(path, "-") == 0;
+    FILE *file = is_input ? setup->cli->io.in : fopen(path, "re");
+
+    if (file == NULL)
+        return setup_fail(setup, SETUP_USAGE, "cannot read the token from %s: %s", path, strerror(errno));
+    if (fgets(ret, JOIN_TOKEN_LEN, file) == NULL)
+        ret[0] = 0;
+    if (!is_input)
+        fclose(file);
+    return 0;
+}
+
+static int read_token(struct joiner *joiner)
+{
+    struct setup *setup = &joiner->setup;
+    const struct cli_args *args = &setup->cli->args;
+    const char *path = cli_text(setup->cli, "token-file");
+    char line[JOIN_TOKEN_LEN] = "", *text;
+    int rv = 0;
+
+    if (args->texts_nr + (path != NULL) != 1)
+        return setup_fail(setup, SETUP_USAGE, "expected one token: as an argument, or with --token-file");
+    if (path != NULL || strcmp(args->texts[0], "-") == 0)
+        rv = read_token_file(setup, path != NULL ? path : "-", line);
+    else
+        snprintf(line, sizeof(line), "%s", args->texts[0]);
+    if (rv != 0)
+        return rv;
+    text = line + strspn(line, " \t");
+    text[strcspn(text, " \t\r\n")] = 0;
+    if (!join_token_parse(text, &joiner->token))
+        return setup_fail(setup, JOIN_REFUSED,
+                          "this is not a join token, or it was not copied exactly; `pgquorum token create` on a member "
+                          "prints one");
+    return join_token_keys(&joiner->token, &joiner->keys) ? 0 : setup_fail(setup, SETUP_FAILED, "out of memory");
+}
+
+/* ---- the attempt file ---- */
+
+static void attempt_path(const struct setup *setup, char ret[ATTEMPT_PATH_LEN])
+{
+    snprintf(ret, ATTEMPT_PATH_LEN, "%s.joining", setup->file);
+}
+
+/* The value of an earlier run, or a new one. It is text: 128 random bits in hexadecimal. */
+static int attempt_choose(struct joiner *joiner, bool *ret_repeated)
+{
+    char path[ATTEMPT_PATH_LEN], text[TOKEN_HASH_LEN + 1];
+    uint64_t random[2];
+    struct buf stored;
+
+    if (getrandom(random, sizeof(random), 0) != sizeof(random))
+        return setup_fail(&joiner->setup, SETUP_FAILED, "cannot get random bytes: %s", strerror(errno));
+    snprintf(text, sizeof(text), "%016" PRIx64 "%016" PRIx64, random[0], random[1]);
+    attempt_path(&joiner->setup, path);
+    *ret_repeated = file_load(path, &stored) && stored.len == TOKEN_HASH_LEN;
+    memcpy(joiner->request.attempt, *ret_repeated ? buf_cstr(&stored) : text, TOKEN_HASH_LEN);
+    buf_close(&stored);
+    return 0;
+}
+
+static void attempt_remove(const struct setup *setup)
+{
+    char path[ATTEMPT_PATH_LEN];
+
+    attempt_path(setup, path);
+    unlink(path);
+}
+
+static int attempt_write(struct joiner *joiner)
+{
+    char path[ATTEMPT_PATH_LEN], text[TOKEN_HASH_LEN + 1] = "";
+    int error;
+
+    attempt_path(&joiner->setup, path);
+    memcpy(text, joiner->request.attempt, TOKEN_HASH_LEN);
+    error = file_store(&joiner->setup, path, text, 0600);
+    return error == 0 ? 0 : setup_fail(&joiner->setup, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+}
+
+/* ---- asking ---- */
+
+/* This host's address on the route to the first member that accepts a connection. */
+static int find_route(struct joiner *joiner, unsigned *ret_first, char ret_host[JOIN_HOST_LEN])
+{
+    char errmsg[ERRMSG_LEN] = "";
+
+    for (unsigned i = 0; i < joiner->token.addresses_nr; i++) {
+        int fd = tcp_connect(joiner->token.addresses[i], i == 0 ? errmsg : (char[ERRMSG_LEN]){0});
+        struct sockaddr_storage local;
+        socklen_t len = sizeof(local);
+
+        if (fd < 0)
+            continue;
+        if (getsockname(fd, (struct sockaddr *)&local, &len) != 0 ||
+            getnameinfo((struct sockaddr *)&local, len, ret_host, JOIN_HOST_LEN, NULL, 0, NI_NUMERICHOST) != 0)
+            ret_host[0] = 0;
+        close(fd);
+        *ret_first = i;
+        return 0;
+    }
+    return setup_fail(&joiner->setup, JOIN_CHECK_FAILED,
+                      "this host cannot reach the Raft port of the member at %s%s: %s. Check that pgquorum runs there "
+                      "and that the port is open",
+                      joiner->token.addresses[0], joiner->token.addresses_nr > 1 ? " or of another" : "", errmsg);
+}
+
+static int fill_request(struct joiner *joiner)
+{
+    struct setup *setup = &joiner->setup;
+    struct join_request *request = &joiner->request;
+    const char *replaces = cli_text(setup->cli, "replace");
+
+    if (replaces != NULL && (replaces[0] == 0 || !config_name_valid(replaces)))
+        return setup_fail(setup, SETUP_USAGE, "--replace expects the name of a member");
+    memcpy(request->proof, joiner->keys.proof, sizeof(request->proof));
+    snprintf(request->name, sizeof(request->name), "%s", setup->name);
+    snprintf(request->replaces, sizeof(request->replaces), "%s", replaces != NULL ? replaces : "");
+    snprintf(request->host, sizeof(request->host), "%.*s", JOIN_HOST_LEN - 1, setup->address);
+    request->ports[JOIN_PORT_RAFT] = (uint16_t)setup->raft_port;
+    request->ports[JOIN_PORT_API] = (uint16_t)setup->api_port;
+    request->ports[JOIN_PORT_POSTGRES] = setup->witness ? 0 : (uint16_t)setup->port;
+    return 0;
+}
+
+static int ask(struct joiner *joiner, unsigned first)
+{
+    char errmsg[ERRMSG_LEN], failure[ADDR_LEN + ERRMSG_LEN + 8] = "";
+    bool unknown = false;
+
+    for (unsigned i = first; i < joiner->token.addresses_nr; i++) {
+        const char *address = joiner->token.addresses[i];
+        enum exchange_result result = join_exchange(joiner, JOIN_ASK, address, &joiner->facts, errmsg);
+
+        if (result == EXCHANGE_ANSWERED)
+            return 0;
+        if (result == EXCHANGE_REFUSED)
+            return setup_fail(&joiner->setup, JOIN_REFUSED, "%s", errmsg);
+        unknown = unknown || result == EXCHANGE_UNKNOWN_TOKEN;
+        if (result == EXCHANGE_FAILED || (result == EXCHANGE_UNREACHABLE && i == first))
+            snprintf(failure, sizeof(failure), "%s: %s", address, errmsg);
+    }
+    if (unknown && failure[0] == 0)
+        return setup_fail(&joiner->setup, JOIN_REFUSED,
+                          "the cluster at %s does not know this token; run `pgquorum token create` on a member for a "
+                          "new one",
+                          joiner->token.addresses[first]);
+    return setup_fail(&joiner->setup, SETUP_FAILED, "no member can admit this host now. %s", failure);
+}
+
+static int find_postgres(struct joiner *joiner)
+{
+    struct setup *setup = &joiner->setup;
+    unsigned major = (unsigned)json_integer_value(json_object_get(joiner->facts, "major"));
+
+    if (setup->witness)
+        return 0;
+    if (major == 0)
+        return setup_fail(setup, SETUP_FAILED, "PostgreSQL runs on no member yet; see `pgquorum list` on a member");
+    return setup_find_postgres(setup, major) == 0 ? 0 : JOIN_CHECK_FAILED;
+}
+
+/* ---- using the token ---- */
+
+/* Tries the running members until one answers or refuses for good. */
+static int claim(struct joiner *joiner, bool repeated, json_t **ret_answer)
+{
+    const json_t *members = json_object_get(joiner->facts, "members");
+    char errmsg[ERRMSG_LEN] = "no member is running";
+
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        enum exchange_result result;
+
+        if (!json_is_true(json_object_get(member, "running")) ||
+            (json_is_true(json_object_get(member, "witness")) && !joiner->setup.witness))
+            continue;
+        result = join_exchange(joiner, JOIN_CLAIM, member_text(member, "raft"), ret_answer, errmsg);
+        if (result == EXCHANGE_ANSWERED)
+            return 0;
+        if (result == EXCHANGE_REFUSED && !repeated)
+            attempt_remove(&joiner->setup);
+        if (result == EXCHANGE_REFUSED)
+            return setup_fail(&joiner->setup, JOIN_REFUSED, "%s", errmsg);
+        repeated = true;
+    }
+    return setup_fail(&joiner->setup, SETUP_FAILED, "%s. Repeat the command with the same token", errmsg);
+}
+
+static bool add_partners(const struct joiner *joiner, json_t *description)
+{
+    const json_t *members = json_object_get(joiner->facts, "members");
+    json_t *partners = json_array();
+    char own[ADDR_LEN];
+
+    setup_endpoint(&joiner->setup, joiner->setup.raft_port, own);
+    for (size_t i = 0; i < json_array_size(members) && json_array_size(partners) < VOTERS_MAX - 1; i++) {
+        const json_t *member = json_array_get(members, i);
+
+        if (strcmp(member_text(member, "raft"), own) != 0 &&
+            strcmp(member_text(member, "name"), joiner->request.replaces) != 0)
+            json_array_append(partners, json_object_get(member, "raft"));
+    }
+    if (json_array_size(partners) == 0) { /* the agent would bootstrap a cluster of its own */
+        json_decref(partners);
+        return false;
+    }
+    return json_object_set_new(json_object_get(json_object_get(description, "config"), "raft"), "partner_addrs",
+                               partners) == 0;
+}
+
+static int claim_and_write(struct joiner *joiner, bool repeated)
+{
+    struct setup *setup = &joiner->setup;
+    json_t *answer = NULL, *description;
+    int rv = setup_lock(setup);
+
+    if (rv == 0 && !repeated)
+        rv = attempt_write(joiner);
+    if (rv == 0)
+        rv = claim(joiner, repeated, &answer);
+    if (rv != 0)
+        return rv;
+    setup->changed = true;
+    description = json_object_get(answer, "description");
+    rv = add_partners(joiner, description) ? setup_write(setup, description)
+                                           : setup_fail(setup, SETUP_FAILED, "the member's answer is incomplete");
+    json_decref(answer);
+    return rv;
+}
+
+static int configure(struct joiner *joiner)
+{
+    struct setup *setup = &joiner->setup;
+    char route[JOIN_HOST_LEN] = "";
+    unsigned first = 0;
+    bool repeated = false;
+    int rv;
+
+    setup->witness = joiner->token.witness;
+    if ((rv = find_route(joiner, &first, route)) != 0 ||
+        (rv = setup_choose_address(setup, route[0] != 0 ? route : NULL)) != 0 || (rv = fill_request(joiner)) != 0)
+        return rv;
+    if ((rv = attempt_choose(joiner, &repeated)) != 0 || (rv = ask(joiner, first)) != 0)
+        return rv;
+    setup_say(setup, "Joining the cluster %s as %s (%s), a %s.", member_text(joiner->facts, "scope"), setup->name,
+              setup->address, setup->witness ? "witness" : "database host");
+    if ((rv = find_postgres(joiner)) != 0 || (rv = setup_check_host(setup)) != 0 || (rv = join_check(joiner)) != 0)
+        return rv;
+    setup_say(setup, "Checked: ports in both directions, %sdisk space.",
+              setup->witness ? "" : "PostgreSQL's major version, architecture, collation libraries, ");
+    return claim_and_write(joiner, repeated);
+}
+
+/* The token may have expired since, so the members are not asked. */
+static int check_same_cluster(struct joiner *joiner)
+{
+    const struct config *config = joiner->setup.cli->config;
+
+    if (joiner->token.witness != joiner->setup.witness)
+        return setup_fail(&joiner->setup, JOIN_REFUSED, "this host has already joined in the other role; see %s",
+                          joiner->setup.file);
+    for (unsigned i = 0; i < joiner->token.addresses_nr; i++) {
+        bool known = strcmp(joiner->token.addresses[i], config->raft.self_addr) == 0;
+
+        for (size_t k = 0; k < config->raft.partner_addrs.n; k++)
+            known = known || strcmp(joiner->token.addresses[i], config->raft.partner_addrs.items[k]) == 0;
+        if (known)
+            return 0;
+    }
+    return setup_fail(&joiner->setup, JOIN_REFUSED,
+                      "this host has already joined the cluster %s, and the token names none of the members in %s",
+                      config->scope, joiner->setup.file);
+}
+
+int join_by_token(struct cli *cli)
+{
+    struct joiner joiner = {0};
+    struct setup *setup = &joiner.setup;
+    int rv = setup_open(setup, cli, "join");
+
+    if (rv == 0)
+        rv = read_token(&joiner);
+    if (rv == 0)
+        rv = setup->resumed ? check_same_cluster(&joiner) : configure(&joiner);
+    if (rv == 0) {
+        attempt_remove(setup);
+        rv = setup_start(setup);
+    }
+    if (rv == 0 && setup->running)
+        rv = join_follow(setup);
+    json_decref(joiner.facts);
+    return setup_close(setup, rv);
+}

@@ -1,0 +1,56 @@
+/* The joining host's side of `pgquorum join TOKEN`. Functions that return int return 0 or the exit code, with the error
+ * recorded by setup_fail(). */
+#ifndef PGQUORUM_CLI_JOIN_JOINER_H
+#define PGQUORUM_CLI_JOIN_JOINER_H
+
+#include "cli/setup/setup.h"
+#include "pgquorum/join_protocol.h"
+
+enum join_exit {
+    JOIN_REFUSED = 5,      /* by the cluster: the token, the name or the address */
+    JOIN_CHECK_FAILED = 6, /* a port, the version, the platform or disk space */
+};
+
+struct joiner {
+    struct setup setup;
+    struct join_token token;
+    struct join_keys keys;
+    struct join_request request;
+    json_t *facts; /* the first member's answer to JOIN_ASK; owned */
+};
+
+/* ../join_verbs.c */
+bool names_have(const json_t *names, const char *name);
+/* From the answer of /raft: why the members do not let this node in, or "". */
+const char *join_refusal(const json_t *raft);
+
+/* join_token_verb.c */
+int join_by_token(struct cli *cli);
+
+/* ---- exchange.c ---- */
+
+/* A connected non-blocking socket, or -1 with the cause. */
+int tcp_connect(const char *address, char errmsg[ERRMSG_LEN]);
+
+enum exchange_result {
+    EXCHANGE_ANSWERED,
+    EXCHANGE_UNREACHABLE,
+    EXCHANGE_UNKNOWN_TOKEN,
+    EXCHANGE_FAILED,  /* another member may do better; a claim may have taken effect */
+    EXCHANGE_REFUSED, /* for good, without effect */
+};
+/* Sends joiner->request as `step`. *ret_answer is a new reference if answered; otherwise errmsg has the cause. */
+enum exchange_result join_exchange(const struct joiner *joiner, enum join_step step, const char *address,
+                                   json_t **ret_answer, char errmsg[ERRMSG_LEN]);
+
+/* ---- checks.c ---- */
+
+/* Ports in both directions, platform and disk space, against every running member. Changes nothing. */
+int join_check(struct joiner *joiner);
+
+/* ---- follow.c ---- */
+
+/* Waits until this node streams and has the vote that it can get, then reports the cluster's fault tolerance. */
+int join_follow(struct setup *setup);
+
+#endif

@@ -1,0 +1,167 @@
+#include "token_verb.h"
+
+#include "pgquorum/dynconf.h"
+#include "pgquorum/join_protocol.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+enum {
+    REQUEST_MS = 30000,
+    RETRY_MS = 200,
+    RETRIES = 25,
+};
+
+/* A member that has just started needs a moment until every record shows the command format. */
+static bool is_too_early(struct http_call *call)
+{
+    return call->err == 0 && call->status == 503 && strstr(buf_cstr(&call->answer), "command format") != NULL;
+}
+
+static json_t *token_request(struct cli *cli, const char *method, const char *path, const char *body,
+                             char errmsg[ERRMSG_LEN])
+{
+    char base[URL_LEN], url[2 * URL_LEN];
+    struct http_call call;
+    json_t *document = NULL;
+
+    if (cli->config->raft.data_dir == NULL || !cluster_own_base(cli, base)) {
+        errmsg_set(errmsg, "run this command on a member, as root; name its configuration file with -c");
+        return NULL;
+    }
+    snprintf(url, sizeof(url), "%s%s", base, path);
+    for (int i = 0;; i++) {
+        call = (struct http_call){.url = url, .method = method, .body = body, .socket_dir = cli->config->raft.data_dir};
+        http_client_run(cli->http, &call, 1, REQUEST_MS, NULL, NULL);
+        if (i == RETRIES || !is_too_early(&call))
+            break;
+        http_call_close(&call);
+        cli_sleep_ms(RETRY_MS);
+    }
+    if (call.err != 0)
+        errmsg_set(errmsg, "this host's agent does not answer on its socket in %s: %s", call.socket_dir, call.errmsg);
+    else if (call.status == 501)
+        errmsg_set(errmsg, "this host's agent is too old for join tokens");
+    else if (call.status != 200)
+        errmsg_set(errmsg, "%s", buf_cstr(&call.answer));
+    else if ((document = json_loads(buf_cstr(&call.answer), 0, NULL)) == NULL)
+        errmsg_set(errmsg, "the agent's answer is not JSON");
+    http_call_close(&call);
+    return document;
+}
+
+json_t *token_create(struct cli *cli, bool witness, unsigned uses, int64_t ttl_s, char errmsg[ERRMSG_LEN])
+{
+    char body[128];
+
+    snprintf(body, sizeof(body), "{\"role\": \"%s\", \"uses\": %u, \"ttl\": %" PRId64 "}",
+             witness ? "witness" : "database", uses, ttl_s);
+    return token_request(cli, "POST", "/tokens", body, errmsg);
+}
+
+static bool is_document(enum format format)
+{
+    return format == FORMAT_JSON || format == FORMAT_YAML;
+}
+
+/* Standard output has only the token, so that it can be redirected to a file. */
+static int create(struct cli *cli, enum format format)
+{
+    const char *uses_text = cli_text(cli, "uses"), *ttl_text = cli_text(cli, "ttl");
+    int64_t uses = 1, ttl_s = JOIN_TTL_S;
+    char errmsg[ERRMSG_LEN];
+    json_t *token;
+
+    if (uses_text != NULL && (!value_parse_int_text(uses_text, NULL, &uses) || uses < 1 || uses > MEMBERS_MAX))
+        return cli_usage_error(cli, "--uses expects a number from 1 to %d", MEMBERS_MAX);
+    if (ttl_text != NULL && (!value_parse_int_text(ttl_text, "s", &ttl_s) || ttl_s < 1 || ttl_s > JOIN_TTL_MAX_S))
+        return cli_usage_error(cli, "--ttl expects a time from 1s to %dd, such as 10min", JOIN_TTL_MAX_S / 86400);
+    token = token_create(cli, cli_flag(cli, "witness"), (unsigned)uses, ttl_s, errmsg);
+    if (token == NULL)
+        return cli_error(cli, "%s", errmsg);
+    if (is_document(format)) {
+        objects_print(cli->io.out, format, token);
+        return 0;
+    }
+    fprintf(cli->io.err, "Token %s admits %" PRId64 " %s host%s until %s. Run `sudo pgquorum join TOKEN` there with:\n",
+            member_text(token, "id"), uses, member_text(token, "role"), uses == 1 ? "" : "s",
+            member_text(token, "expires"));
+    cli_say(cli, "%s", member_text(token, "token"));
+    json_decref(token);
+    return 0;
+}
+
+static int list(struct cli *cli, enum format format)
+{
+    static const struct column columns[] = {{"ID", false, NULL}, {"Role", false, NULL}, {"State", false, NULL}, {"Used", true, NULL}, {"Uses", true, NULL}, {"Expires", false, NULL}, {"Author", false, NULL}};
+    static const char *const keys[] = {"id", "role", "state", "used", "uses", "expires", "author"};
+    char errmsg[ERRMSG_LEN];
+    json_t *tokens = token_request(cli, "GET", "/tokens", NULL, errmsg), *rows;
+
+    if (!json_is_array(tokens)) { /* an older agent answers any GET with its status */
+        json_decref(tokens);
+        return cli_error(cli, "%s", tokens == NULL ? errmsg : "this host's agent is too old for join tokens");
+    }
+    if (is_document(format)) {
+        objects_print(cli->io.out, format, tokens);
+        return 0;
+    }
+    rows = json_array();
+    for (size_t i = 0; i < json_array_size(tokens); i++) {
+        json_t *row = json_array();
+
+        for (size_t k = 0; k < sizeof(keys) / sizeof(keys[0]); k++)
+            json_array_append(row, json_object_get(json_array_get(tokens, i), keys[k]));
+        json_array_append_new(rows, row);
+    }
+    table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
+    json_decref(rows);
+    json_decref(tokens);
+    return 0;
+}
+
+/* Only the ID is sent, since the path is logged. */
+static int revoke(struct cli *cli, enum format format, const char *id_or_token)
+{
+    char path[64], errmsg[ERRMSG_LEN];
+    struct join_token token;
+    struct join_keys keys;
+    json_t *revoked;
+
+    if (join_token_parse(id_or_token, &token) && join_token_keys(&token, &keys))
+        snprintf(path, sizeof(path), "/tokens/%016" PRIx64, keys.id);
+    else if (strlen(id_or_token) == 16 && strspn(id_or_token, "0123456789abcdef") == 16)
+        snprintf(path, sizeof(path), "/tokens/%.16s", id_or_token);
+    else
+        return cli_usage_error(cli, "expected a token, or its ID as `token list` shows it");
+    revoked = token_request(cli, "DELETE", path, NULL, errmsg);
+    if (revoked == NULL)
+        return cli_error(cli, "%s", errmsg);
+    if (is_document(format)) {
+        objects_print(cli->io.out, format, revoked);
+        return 0;
+    }
+    cli_say(cli, "Token %s is revoked.", member_text(revoked, "id"));
+    json_decref(revoked);
+    return 0;
+}
+
+int token_verb(struct cli *cli)
+{
+    unsigned texts_nr = cli->args.texts_nr;
+    const char *action = texts_nr > 0 ? cli->args.texts[0] : "";
+    bool creates = strcmp(action, "create") == 0, revokes = strcmp(action, "revoke") == 0;
+    enum format format;
+    int rv;
+
+    if (texts_nr != (revokes ? 2 : 1) || (!creates && !revokes && strcmp(action, "list") != 0))
+        return cli_usage_error(cli, "expected create, list or revoke ID");
+    rv = format_get(cli, &format);
+    if (rv == 0)
+        rv = cli_open(cli);
+    if (rv != 0)
+        return rv;
+    if (revokes)
+        return revoke(cli, format, cli->args.texts[1]);
+    return creates ? create(cli, format) : list(cli, format);
+}

@@ -1,0 +1,122 @@
+/* A message is a u32 length and that many bytes: fixed fields in a request, a JSON object in an answer. */
+#include "pgquorum/config.h"
+#include "pgquorum/err.h"
+#include "pgquorum/join_protocol.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { VERSION = 1 };
+
+void join_address(const char *host, unsigned port, char ret[ADDR_LEN])
+{
+    snprintf(ret, ADDR_LEN, strchr(host, ':') != NULL ? "[%.240s]:%u" : "%.240s:%u", host, port);
+}
+
+void join_request_encode(const struct join_request *request, struct buf *out)
+{
+    struct buf body;
+
+    buf_init(&body, JOIN_REQUEST_MAX);
+    buf_u8(&body, VERSION);
+    buf_u8(&body, (uint8_t)request->step);
+    buf_append(&body, request->proof, sizeof(request->proof));
+    buf_append(&body, request->attempt, sizeof(request->attempt));
+    buf_str(&body, request->name);
+    buf_str(&body, request->replaces);
+    buf_str(&body, request->host);
+    for (int i = 0; i < JOIN_PORTS; i++)
+        buf_u16(&body, request->ports[i]);
+    buf_u32(out, (uint32_t)body.len);
+    buf_append(out, body.bytes, body.len);
+    out->failed |= body.failed;
+    buf_close(&body);
+}
+
+void join_answer_encode(const json_t *answer, struct buf *out)
+{
+    char *text = json_dumps(answer, JSON_COMPACT);
+
+    buf_str(out, text);
+    out->failed |= text == NULL;
+    free(text);
+}
+
+/* Leaves the reader on the body. */
+static int open_message(struct reader *reader, const void *bytes, size_t len, size_t max)
+{
+    uint32_t body_len;
+
+    reader_init(reader, bytes, len);
+    body_len = reader_u32(reader);
+    if (reader->failed)
+        return ERR_BUSY;
+    if (body_len > max)
+        return ERR_TOOBIG;
+    if (reader->left < body_len)
+        return ERR_BUSY;
+    return reader->left == body_len && body_len > 0 ? 0 : ERR_MALFORMED;
+}
+
+static void read_hash(struct reader *reader, uint8_t ret[TOKEN_HASH_LEN])
+{
+    const uint8_t *bytes = reader_bytes(reader, TOKEN_HASH_LEN);
+
+    if (bytes != NULL)
+        memcpy(ret, bytes, TOKEN_HASH_LEN);
+}
+
+static bool request_valid(const struct join_request *request)
+{
+    struct in6_addr address;
+
+    return request->step >= JOIN_ASK && request->step <= JOIN_CLAIM && request->name[0] != 0 &&
+           config_name_valid(request->name) && (request->replaces[0] == 0 || config_name_valid(request->replaces)) &&
+           (inet_pton(AF_INET, request->host, &address) == 1 || inet_pton(AF_INET6, request->host, &address) == 1) &&
+           request->ports[JOIN_PORT_RAFT] != 0 && request->ports[JOIN_PORT_API] != 0;
+}
+
+int join_request_decode(const void *bytes, size_t len, struct join_request *ret)
+{
+    struct join_request request = {0};
+    struct reader reader;
+    int rv = open_message(&reader, bytes, len, JOIN_REQUEST_MAX);
+    uint8_t version;
+
+    if (rv != 0)
+        return rv;
+    version = reader_u8(&reader);
+    if (version != VERSION)
+        return version > VERSION ? ERR_NEWER : ERR_MALFORMED;
+    request.step = reader_u8(&reader);
+    read_hash(&reader, request.proof);
+    read_hash(&reader, request.attempt);
+    reader_str(&reader, request.name, sizeof(request.name));
+    reader_str(&reader, request.replaces, sizeof(request.replaces));
+    reader_str(&reader, request.host, sizeof(request.host));
+    for (int i = 0; i < JOIN_PORTS; i++)
+        request.ports[i] = reader_u16(&reader);
+    if (!reader_done(&reader) || !request_valid(&request))
+        return ERR_MALFORMED;
+    *ret = request;
+    return 0;
+}
+
+int join_answer_decode(const void *bytes, size_t len, json_t **ret)
+{
+    struct reader reader;
+    int rv = open_message(&reader, bytes, len, JOIN_ANSWER_MAX);
+    json_t *answer;
+
+    if (rv != 0)
+        return rv;
+    answer = json_loadb((const char *)reader.at, reader.left, JSON_REJECT_DUPLICATES, NULL);
+    if (!json_is_object(answer)) {
+        json_decref(answer);
+        return ERR_MALFORMED;
+    }
+    *ret = answer;
+    return 0;
+}

@@ -1,0 +1,414 @@
+/* A session is one connection with one request:
+ *
+ *   READING -> CHECKING (the survey, the probes) -> ANSWERED     ASK and PROBE
+ *   READING -> CLAIMING (TOKEN_USE through Raft) -> ANSWERED     CLAIM
+ *
+ * The joining host closes the connection; SESSION_MS ends it otherwise.
+ * Invariant: the offer leaves only after the proof has matched and the use of the token is committed. */
+#include "pgquorum/join_server.h"
+
+#include "cluster_facts.h"
+#include "pgquorum/cluster_description.h"
+#include "pgquorum/join_protocol.h"
+#include "pgquorum/rate.h"
+#include "probe.h"
+#include "survey.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <openssl/crypto.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    SESSIONS_MAX = 16,
+    TICK_MS = 250,
+    REQUEST_MS = 2000,
+    PROBE_MS = 3500, /* two lost SYN packets */
+    CLAIM_MS = 8000,
+    SESSION_MS = 12000,
+    LOG_MS = 1000,
+};
+
+enum session_phase {
+    SESSION_READING,
+    SESSION_CHECKING,
+    SESSION_CLAIMING, /* until the proposal's callback, even without a connection */
+    SESSION_ANSWERED,
+};
+
+struct session {
+    struct join_server *server;
+    struct net_conn *conn; /* NULL once closed */
+    enum session_phase phase;
+    uint64_t token_id, accepted_ms;
+    bool witness; /* the token's role */
+    uint8_t received[sizeof(uint32_t) + JOIN_REQUEST_MAX];
+    size_t received_len;
+    struct join_request request;
+    struct token_use use;
+    struct port_probe probes[JOIN_PORTS];
+};
+
+struct join_server {
+    struct join_server_config cfg;
+    uv_timer_t timer;
+    bool closed;
+    json_t *offer;
+    struct survey survey;
+    struct rate_gate refusals;
+    struct session sessions[SESSIONS_MAX];
+};
+
+static uint64_t now_ms(const struct join_server *server)
+{
+    return server->cfg.clock->now_ms(server->cfg.clock->ctx);
+}
+
+static bool probing(const struct session *session)
+{
+    for (int i = 0; i < JOIN_PORTS; i++) {
+        if (session->probes[i].running)
+            return true;
+    }
+    return false;
+}
+
+static void cancel_probes(struct session *session)
+{
+    for (int i = 0; i < JOIN_PORTS; i++)
+        port_probe_cancel(&session->probes[i]);
+}
+
+static void hang_up(struct session *session)
+{
+    const struct port_net *net = session->server->cfg.net_port;
+
+    if (session->conn != NULL)
+        net->close(net->ctx, session->conn);
+    session->conn = NULL;
+    cancel_probes(session);
+}
+
+/* ---- answers ---- */
+
+/* Takes the reference. */
+static void answer(struct session *session, json_t *document)
+{
+    const struct port_net *net = session->server->cfg.net_port;
+    struct buf out;
+
+    session->phase = SESSION_ANSWERED;
+    buf_init(&out, JOIN_ANSWER_MAX);
+    join_answer_encode(document, &out);
+    json_decref(document);
+    if (session->conn != NULL && (out.failed || net->send(net->ctx, session->conn, out.bytes, out.len) != 0))
+        hang_up(session);
+    buf_close(&out);
+}
+
+/* final: no other member would answer differently, and the token was not used. */
+static void refuse(struct session *session, bool final, const char *reason)
+{
+    struct join_server *server = session->server;
+    const struct port_net *net = server->cfg.net_port;
+    unsigned missed;
+
+    if (session->conn != NULL && rate_gate(&server->refusals, now_ms(server), LOG_MS, &missed))
+        log_warning(server->cfg.log, "join: refused the host at %s with token %016" PRIx64 ": %s",
+                    net->remote(net->ctx, session->conn), session->token_id, reason);
+    answer(session, json_pack("{s:s, s:b}", "error", reason, "final", final));
+}
+
+static json_t *offer_for(const struct session *session)
+{
+    return json_object_get(session->server->offer, session->witness ? "witness" : "database");
+}
+
+/* ---- ASK and PROBE ---- */
+
+static bool needs_survey(const struct session *session)
+{
+    return !session->witness && !agent_config(session->server->cfg.agent)->witness;
+}
+
+static void finish_check(void *ctx)
+{
+    struct session *session = ctx;
+    const struct survey *survey = &session->server->survey;
+    json_t *facts, *ports;
+
+    if (session->conn == NULL || session->phase != SESSION_CHECKING || probing(session) ||
+        (needs_survey(session) && survey->running))
+        return;
+    facts = cluster_facts(session->server->cfg.agent);
+    if (needs_survey(session)) {
+        json_object_set_new(facts, "platform", json_deep_copy(survey->platform));
+        json_object_set_new(facts, "data_bytes", json_integer((json_int_t)survey->data_bytes));
+    }
+    if (session->request.step == JOIN_PROBE) {
+        ports = json_array();
+        for (const struct port_probe *probe = session->probes; probe < session->probes + JOIN_PORTS; probe++)
+            json_array_append_new(ports, json_string(probe->status == 0 ? "" : uv_strerror(probe->status)));
+        json_object_set_new(facts, "port_errors", ports);
+    }
+    answer(session, facts);
+}
+
+static void survey_finished(void *ctx)
+{
+    struct join_server *server = ctx;
+
+    for (int i = 0; i < SESSIONS_MAX; i++)
+        finish_check(&server->sessions[i]);
+}
+
+static void begin_check(struct session *session)
+{
+    struct join_server *server = session->server;
+    const struct join_request *request = &session->request;
+
+    session->phase = SESSION_CHECKING;
+    if (needs_survey(session))
+        survey_start(&server->survey, server->cfg.work, agent_config(server->cfg.agent));
+    for (int i = 0; i < JOIN_PORTS && request->step == JOIN_PROBE; i++) {
+        session->probes[i] = (struct port_probe){.done = finish_check, .ctx = session};
+        if (request->ports[i] != 0)
+            port_probe_start(&session->probes[i], server->cfg.loop, request->host, request->ports[i]);
+    }
+    finish_check(session);
+}
+
+/* ---- CLAIM ---- */
+
+static void claimed(void *ctx, int err, uint64_t index, const char *reason)
+{
+    struct session *session = ctx;
+
+    (void)index;
+    assert(session->phase == SESSION_CLAIMING);
+    if (err != 0) {
+        refuse(session, err == ERR_REJECTED,
+               err == ERR_REJECTED ? reason : "the cluster did not confirm the use of the token in time");
+        return;
+    }
+    log_info(session->server->cfg.log, "join: token %016" PRIx64 " admits %s at %s as a %s", session->token_id,
+             session->use.name, session->use.raft_addr, session->witness ? "witness" : "database host");
+    answer(session, json_pack("{s:O}", "description", offer_for(session)));
+}
+
+static void begin_claim(struct session *session)
+{
+    struct command command = {.type = COMMAND_TOKEN_USE, .token_use = session->use};
+    int rv;
+
+    if (offer_for(session) == NULL) {
+        refuse(session, false, "this member does not have the settings for that role");
+        return;
+    }
+    session->phase = SESSION_CLAIMING;
+    rv = dcs_propose(agent_dcs(session->server->cfg.agent), &command, CLAIM_MS, claimed, session);
+    if (rv != 0)
+        refuse(session, false, err_text(rv));
+}
+
+/* ---- requests ---- */
+
+static bool proof_matches(const struct session *session, const struct token_record *token)
+{
+    uint8_t verifier[TOKEN_HASH_LEN];
+
+    return token != NULL && join_hash(session->request.proof, verifier) &&
+           CRYPTO_memcmp(verifier, token->verifier, sizeof(verifier)) == 0;
+}
+
+static bool describe_use(struct session *session)
+{
+    const struct port_clock *clock = session->server->cfg.clock;
+    const struct join_request *request = &session->request;
+    struct token_use *use = &session->use;
+    char address[ADDR_LEN];
+
+    use->id = session->token_id;
+    use->wall_us = clock->wall_us(clock->ctx);
+    memcpy(use->name, request->name, sizeof(use->name));
+    memcpy(use->replaces, request->replaces, sizeof(use->replaces));
+    join_address(request->host, request->ports[JOIN_PORT_RAFT], address);
+    return peers_canonical_address(address, use->raft_addr) == 0 && join_hash(request->attempt, use->attempt);
+}
+
+static void serve(struct session *session)
+{
+    struct agent *agent = session->server->cfg.agent;
+    const struct state *state = agent_state(agent);
+    const struct token_record *token = state_find_token(state, session->token_id);
+    char reason[REASON_LEN];
+    const char *running;
+
+    if (!proof_matches(session, token)) {
+        refuse(session, true, "the token is wrong");
+        return;
+    }
+    session->witness = token->witness;
+    if (!describe_use(session)) {
+        refuse(session, true, "the host's address cannot be used");
+    } else if (!dcs_quorum(agent_dcs(agent)) || !dcs_caught_up(agent_dcs(agent))) {
+        refuse(session, false, "this member has no contact with a majority of the voters");
+    } else if (!state_token_use_allowed(state, &session->use, reason)) {
+        refuse(session, true, reason);
+    } else if ((running = cluster_running_in_place(agent, &session->use)) != NULL) {
+        snprintf(reason, sizeof(reason), "the member %s is running; a token replaces only a lost host", running);
+        refuse(session, true, reason);
+    } else if (session->request.step == JOIN_CLAIM) {
+        begin_claim(session);
+    } else {
+        begin_check(session);
+    }
+}
+
+static void received(void *ctx, struct net_conn *conn, const void *bytes, size_t len)
+{
+    struct session *session = ctx;
+    int rv;
+
+    (void)conn;
+    if (session->phase != SESSION_READING || len > sizeof(session->received) - session->received_len) {
+        hang_up(session);
+        return;
+    }
+    memcpy(session->received + session->received_len, bytes, len);
+    session->received_len += len;
+    rv = join_request_decode(session->received, session->received_len, &session->request);
+    if (rv == 0)
+        serve(session);
+    else if (rv == ERR_NEWER)
+        refuse(session, false, "this member's pgquorum is too old for the joining host's");
+    else if (rv != ERR_BUSY)
+        refuse(session, true, "the request is malformed");
+    OPENSSL_cleanse(session->request.proof, sizeof(session->request.proof));
+    if (rv != ERR_BUSY)
+        OPENSSL_cleanse(session->received, sizeof(session->received));
+}
+
+/* ---- connections ---- */
+
+static void closed(void *ctx, struct net_conn *conn, bool ended, const char *reason)
+{
+    struct session *session = ctx;
+
+    (void)conn;
+    (void)ended;
+    (void)reason;
+    session->conn = NULL;
+    cancel_probes(session);
+}
+
+static void tick(uv_timer_t *timer)
+{
+    struct join_server *server = timer->data;
+    bool idle = true;
+
+    for (struct session *session = server->sessions; session < server->sessions + SESSIONS_MAX; session++) {
+        uint64_t age_ms = now_ms(server) - session->accepted_ms;
+
+        if (session->conn == NULL)
+            continue;
+        idle = false;
+        if (age_ms >= (session->phase == SESSION_READING ? REQUEST_MS : SESSION_MS))
+            hang_up(session);
+        else if (age_ms >= PROBE_MS)
+            cancel_probes(session);
+    }
+    if (idle)
+        uv_timer_stop(timer);
+}
+
+static const uint8_t *find_key(void *ctx, uint64_t id)
+{
+    const struct join_server *server = ctx;
+    const struct token_record *token = server->closed ? NULL : state_find_token(agent_state(server->cfg.agent), id);
+
+    _Static_assert((int)TLS_GUEST_KEY_LEN == (int)TOKEN_HASH_LEN, "the record holds the key");
+    return token != NULL ? token->tls_key : NULL;
+}
+
+/* One token gets at most half of the sessions, so that an old one that has leaked cannot lock out a new one. */
+static struct session *free_session(struct join_server *server, uint64_t token_id)
+{
+    struct session *found = NULL;
+    unsigned same_token = 0;
+
+    for (struct session *session = server->sessions; session < server->sessions + SESSIONS_MAX; session++) {
+        if (session->conn == NULL && session->phase != SESSION_CLAIMING && !probing(session))
+            found = session;
+        else
+            same_token += session->token_id == token_id;
+    }
+    return same_token < SESSIONS_MAX / 2 ? found : NULL;
+}
+
+static void accept_guest(void *ctx, struct net_conn *conn, uint64_t id)
+{
+    struct join_server *server = ctx;
+    const struct port_net *net = server->cfg.net_port;
+    struct session *session = server->closed ? NULL : free_session(server, id);
+
+    if (session == NULL) {
+        net->close(net->ctx, conn);
+        return;
+    }
+    *session = (struct session){.server = server, .conn = conn, .token_id = id, .accepted_ms = now_ms(server)};
+    net->set_user(net->ctx, conn, &(struct net_user){.ctx = session, .received = received, .closed = closed});
+    if (!uv_is_active((uv_handle_t *)&server->timer))
+        uv_timer_start(&server->timer, tick, TICK_MS, TICK_MS);
+}
+
+/* ---- the server ---- */
+
+struct join_server *join_server_new(const struct join_server_config *config)
+{
+    struct join_server *server = calloc(1, sizeof(*server));
+
+    if (server == NULL)
+        return NULL;
+    server->cfg = *config;
+    server->survey.done = survey_finished;
+    server->survey.ctx = server;
+    for (int i = 0; i < SESSIONS_MAX; i++)
+        server->sessions[i].server = server;
+    uv_timer_init(config->loop, &server->timer);
+    server->timer.data = server;
+    net_uv_allow_guests(config->net, &(struct net_guests){.ctx = server, .find = find_key, .accept = accept_guest});
+    return server;
+}
+
+json_t *join_offer_load(const struct config *config)
+{
+    return json_pack("{s:o*, s:o*}", "witness", cluster_description(config, true), "database",
+                     config->witness ? NULL : cluster_description(config, false));
+}
+
+void join_server_set_offer(struct join_server *server, json_t *offer)
+{
+    json_decref(server->offer);
+    server->offer = offer;
+}
+
+void join_server_close(struct join_server *server)
+{
+    if (server == NULL)
+        return;
+    server->closed = true;
+    for (int i = 0; i < SESSIONS_MAX; i++)
+        hang_up(&server->sessions[i]);
+    uv_close((uv_handle_t *)&server->timer, NULL);
+}
+
+void join_server_free(struct join_server *server)
+{
+    if (server == NULL)
+        return;
+    json_decref(server->survey.platform);
+    json_decref(server->offer);
+    free(server);
+}

@@ -1,0 +1,24 @@
+/* Reads this host's platform and the size of its data directory, off the loop. */
+#ifndef PGQUORUM_JOIN_SURVEY_H
+#define PGQUORUM_JOIN_SURVEY_H
+
+#include "pgquorum/config.h"
+#include "pgquorum/ports.h"
+
+#include <limits.h>
+
+struct survey {
+    struct work work; /* first */
+    bool running;
+    void (*done)(void *ctx);
+    void *ctx;
+    char bin_dir[PATH_MAX], data_dir[PATH_MAX];
+    /* Valid unless running. */
+    json_t *platform; /* owned */
+    uint64_t data_bytes;
+};
+
+/* Does nothing if one is running. */
+void survey_start(struct survey *survey, const struct port_work *port, const struct config *config);
+
+#endif

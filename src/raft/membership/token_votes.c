@@ -1,0 +1,46 @@
+/* When a member that joined by token gets its vote. Invariant M6: the vote of such a member never makes the majority
+ * depend on a host whose join may still be abandoned. */
+#include "membership.h"
+
+#include "raft/engine/engine_configuration.h"
+
+#include <string.h>
+
+static bool has_data_or_needs_none(const struct membership_peer *peer, const struct state_member *member)
+{
+    return member->role == MEMBER_WITNESS || peer->has_data;
+}
+
+static bool another_is_ready(const struct membership_view *view, uint64_t except_id)
+{
+    for (unsigned i = 0; i < view->peers_nr; i++) {
+        const struct membership_peer *peer = &view->peers[i];
+        const struct state_member *member = state_find_member_id(view->state, peer->id);
+
+        if (peer->id != except_id && membership_wants_vote(member) && peer->reachable && peer->caught_up &&
+            !peer->full && has_data_or_needs_none(peer, member))
+            return true;
+    }
+    return false;
+}
+
+/* The only voter is the Raft leader. It needs a second one to hand its vote over. */
+static bool only_voter_leaves(const struct membership_view *view)
+{
+    const struct state_member *voter = state_find_member_id(view->state, view->self_id);
+
+    return voter == NULL || voter->role == MEMBER_NONVOTER || strcmp(voter->name, view->state->replace.old_name) == 0;
+}
+
+const char *token_vote_obstacle(const struct membership_view *view, const struct state_member *member,
+                                const struct membership_peer *peer)
+{
+    unsigned voters = engine_configuration_voters(view->latest);
+
+    /* A vote that is added to an even number leaves the majority as it is. */
+    if (!state_joined_by_token(view->state, member->name) || voters % 2 == 0)
+        return NULL;
+    if (voters == 1 && !only_voter_leaves(view) && !another_is_ready(view, member->node_id))
+        return "two voters tolerate no failure; both votes are given when a third host or a witness is ready";
+    return has_data_or_needs_none(peer, member) ? NULL : "its PostgreSQL does not stream yet";
+}

@@ -1,0 +1,259 @@
+"""`pgquorum token` and `pgquorum join TOKEN`, without systemd: the tests start the agents."""
+
+import base64
+import contextlib
+import hashlib
+import hmac
+import json
+import os
+import shutil
+import struct
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+import isolation
+from pgquorum_cluster import PASSWORD, Node
+from plain_postgres import bin_dir, major
+from ports import free_ports
+from processes import run, wait_for
+
+REFUSED, CHECK_FAILED = 5, 6
+
+
+class Host(Node):
+    """A host without a configuration file."""
+
+    def __init__(self, cluster, label, name=None, like=None):
+        super().__init__(cluster, label, *((like.pg_port, like.rest_port, like.peer_port) if like else free_ports(3)))
+        self.name = name or label
+
+    def setup(self, *arguments, before=(), **more):
+        """Runs init or join; returns the JSON output, with the exit code."""
+        result = run([*before, self.binary, "-c", self.config_path, arguments[0], "--format=json", "--no-start",
+                      "--name", self.name, "--port", self.pg_port, "--api-port", self.rest_port,
+                      "--raft-port", self.peer_port, "--bin-dir", bin_dir(), "--data-dir", self.data,
+                      "--raft-data-dir", self.raft, *arguments[1:]], check=False, limit=180, **more)
+        return {**json.loads(result.stdout), "code": result.returncode, "stderr": result.stderr}
+
+    def complete(self, *arguments):
+        """Runs the command, starts the agent as it says, and repeats it."""
+        first = self.setup(*arguments)
+        assert first["code"] == 0 and first["changed"], first
+        self.verb = first["start_command"].split()[-2]
+        self.cluster.nodes.append(self)
+        self.start()
+        wait_for(lambda: self.status("/raft") == 200, f"the agent of {self}")
+        second = self.setup(*arguments)
+        assert second["code"] == 0, second
+        return second
+
+    def join(self, token, *options):
+        return self.complete("join", token, *options)
+
+    def files(self):
+        return os.listdir(self.directory)
+
+
+def token(node, *arguments):
+    return json.loads(node.cluster.cli("token", *arguments, "--format=json", node=node).stdout)
+
+
+def voters(node):
+    return node.rest("/cluster")[1]["voters"]
+
+
+def token_bytes(text):
+    return base64.urlsafe_b64decode(text.removeprefix("pgq1_") + "==")
+
+
+def edited(text, offset):
+    """A well-formed token that differs in one bit."""
+    data = bytearray(token_bytes(text)[:-4])
+    data[offset] ^= 1
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    return "pgq1_" + base64.urlsafe_b64encode(data + struct.pack("<I", crc ^ 0xFFFFFFFF)).decode().rstrip("=")
+
+
+@pytest.fixture
+def founder(make_cluster):
+    """The only member of a cluster that was configured by hand."""
+    cluster = make_cluster(size=1, ttl=20).start()
+    return cluster.wait_healthy()
+
+
+def expect_refusal(host, code, words, *arguments, **more):
+    founder = host.cluster.nodes[0]
+
+    def cluster_side():
+        return [(row["id"], row["used"]) for row in token(founder, "list")], list(founder.cluster.members())
+
+    before = cluster_side(), host.files()
+    result = host.setup("join", *arguments, **more)
+    assert (result["code"], result["ok"], result["changed"]) == (code, False, False), result
+    assert words in result["error"]
+    assert (cluster_side(), host.files()) == before
+
+
+def test_init_then_two_hosts_with_one_token(make_cluster):
+    cluster = make_cluster(size=0)
+    first, second, third = (Host(cluster, name) for name in ("n1", "n2", "n3"))
+    text = first.complete("init", "--address", "127.0.0.1")["token"]
+
+    result = second.join(text)
+    assert (result["voter"], result["failures_tolerated"]) == (False, 0)
+    assert "No failure is tolerated yet" in result["stderr"]
+    assert voters(first) == ["n1"]
+
+    result = third.join(text)
+    assert (result["voter"], result["voters"], result["failures_tolerated"]) == (True, 3, 1)
+    again = third.setup("join", text)
+    assert (again["code"], again["changed"]) == (0, False)
+
+
+def test_an_abandoned_join_does_not_stop_the_first_host_and_a_witness_completes_the_cluster(founder):
+    cluster = founder.cluster
+    second, witness = Host(cluster, "n2"), Host(cluster, "w")
+    database_token = token(founder, "create")["token"]
+    second.join(database_token)
+    second.kill_all()
+    cluster.patch({"loop_wait": 2}, founder)  # needs a majority
+    founder.sql("create table written_alone ()")
+    second.start()
+    cluster.wait_healthy([founder, second])
+    assert voters(founder) == ["n1"]
+
+    witness_token = token(second, "create", "--witness")["token"]
+    assert witness.join(witness_token)["failures_tolerated"] == 1
+    assert voters(founder) == ["n1", "n2", "w"]
+    config = yaml.safe_load(Path(witness.config_path).read_text())
+    assert config["raft"].pop("password") == "raft " + PASSWORD
+    assert "postgresql" not in config and PASSWORD not in json.dumps(config)
+
+    shown = "".join(json.dumps(node.rest(path)[1]) + node.whole_log()
+                    for node in cluster.nodes for path in ("/state", "/config", "/raft", "/cluster"))
+    stored = b"".join(path.read_bytes() for path in Path(founder.raft).iterdir() if path.is_file())
+    assert PASSWORD not in shown
+    for text, role in ((database_token, b"database"), (witness_token, b"witness")):
+        secret = token_bytes(text)[:20]
+        proof = hmac.digest(secret, b"pgquorum join " + role, "sha256")
+        key = hmac.digest(secret, b"pgquorum join tls", "sha256")
+        assert hashlib.sha256(proof).digest() in stored
+        assert not any(value in stored for value in (secret, proof, text.encode()))
+        assert not any(value in shown for value in (secret.hex(), proof.hex(), key.hex(), text))
+
+
+def test_bad_tokens_change_nothing(founder):
+    host = Host(founder.cluster, "n2")
+    expired, revoked, good = (token(founder, "create", *options) for options in (["--ttl=1s"], [], []))
+    assert token(founder, "revoke", revoked["id"])["state"] == "revoked"
+    expect_refusal(host, REFUSED, "was revoked", revoked["token"])
+    expect_refusal(host, REFUSED, "not copied exactly", good["token"][:-2])
+    expect_refusal(host, REFUSED, "does not know this token", edited(good["token"], 0))
+    expect_refusal(host, REFUSED, "the token is wrong", edited(good["token"], 20))  # its role
+    expect_refusal(host, REFUSED, "the name n1 belongs", good["token"], "--name=n1")
+    expect_refusal(host, REFUSED, "n1 is running", good["token"], "--replace=n1")
+    wait_for(lambda: token(founder, "list")[0]["state"] == "expired", "the token to expire")
+    expect_refusal(host, REFUSED, "has expired", "-", input=expired["token"] + "\n")
+    for method, path in (("GET", "/tokens"), ("POST", "/tokens"), ("DELETE", "/tokens/" + good["id"])):
+        assert founder.rest(path, method)[0] == 403
+
+    # An interruption after the token was used: the data directory cannot be created.
+    assert host.setup("join", good["token"], "--data-dir=/usr/no/such/place", "--ignore-disk-space")["code"] == 1
+    assert token(founder, "list")[2]["state"] == "used up"
+    expect_refusal(Host(founder.cluster, "other", name="n2", like=host), REFUSED, "used up", good["token"])
+    token_file = Path(founder.directory, "token")
+    token_file.write_text(good["token"] + "\n")
+    assert host.complete("join", "--token-file", token_file)["role"] == "database"
+    assert not [name for name in host.files() if name.endswith(".joining")]
+
+
+def programs_with(cluster, postgres):
+    """A directory with PostgreSQL's programs, where `postgres` is that shell script."""
+    directory = Path(cluster.directory, hashlib.sha256(postgres.encode()).hexdigest()[:8])
+    directory.mkdir()
+    for program in Path(bin_dir()).iterdir():
+        if program.name != "postgres":
+            (directory / program.name).symlink_to(program)
+    (directory / "postgres").write_text(f"#!/bin/sh\n{postgres}\n")
+    (directory / "postgres").chmod(0o755)
+    return directory
+
+
+def test_a_host_that_differs_is_refused(founder):
+    cluster, host = founder.cluster, Host(founder.cluster, "n2")
+    text = token(founder, "create")["token"]
+    newer = programs_with(cluster, f"echo 'postgres (PostgreSQL) {major() + 1}.0'")
+    expect_refusal(host, CHECK_FAILED, f"PostgreSQL {major()} is needed", text, "--bin-dir", newer)
+    expect_refusal(host, CHECK_FAILED, "architecture is", text, before=["setarch", "linux32"])
+
+    large = Path(founder.data, "sparse")
+    large.touch()
+    os.truncate(large, shutil.disk_usage(host.directory).total)
+    expect_refusal(host, CHECK_FAILED, "MB of disk space", text)
+    large.unlink()
+
+    other_icu = programs_with(cluster, f'exec {bin_dir()}/postgres "$@" # libicui18n.so.9')
+    expect_refusal(host, CHECK_FAILED, "ICU is 9 here", text, "--bin-dir", other_icu)
+    result = host.setup("join", text, "--bin-dir", other_icu, "--ignore-collation")
+    assert result["code"] == 0 and "ICU is 9 here" in result["warnings"][0]
+
+
+@contextlib.contextmanager
+def blocked(port, verdict):
+    rules = f"table ip join_test {{ chain input {{ type filter hook input priority 0; " \
+            f"tcp dport {port} tcp flags syn {verdict}; }}; }}"
+    subprocess.run(["nft", "-f", "-"], input=rules, text=True, check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["nft", "delete", "table", "ip", "join_test"], check=True)
+
+
+def test_blocked_ports(founder):
+    if os.geteuid() != 0 or isolation.obstacle():
+        pytest.skip("a packet filter needs root and a network namespace of the test's own")
+    host = Host(founder.cluster, "n2")
+    text = token(founder, "create")["token"]
+    for port, verdict, words in (
+        (founder.peer_port, "reject", "this host cannot reach the Raft port"),
+        (founder.pg_port, "reject", "this host cannot reach the PostgreSQL port of n1"),
+        (founder.rest_port, "reject", "this host cannot reach the REST API port of n1"),
+        (host.peer_port, "drop", "n1 cannot reach this host's Raft port"),
+        (host.pg_port, "reject", "n1 cannot reach this host's PostgreSQL port"),
+        (host.rest_port, "reject", "n1 cannot reach this host's REST API port"),
+    ):
+        with blocked(port, verdict):
+            result = host.setup("join", text)
+        assert result["code"] == CHECK_FAILED and words in result["error"], result
+    assert host.files() == [] and token(founder, "list")[0]["used"] == 0
+
+
+def test_a_lost_host_is_replaced(make_cluster):
+    cluster = make_cluster(dcs={"synchronous_mode": "quorum"}).start()
+    lost = cluster.wait_healthy()
+    wait_for(lambda: [row["role"] for row in cluster.members().values()].count("quorum_standby") == 2, "a quorum")
+    member = next(node for node in cluster.nodes if node is not lost)
+    text = token(member, "create", "--uses=3")["token"]
+    names = [node.name for node in cluster.nodes if node is not lost]
+
+    # The primary, by a host with its name and address; that one by its name elsewhere; that one by another name.
+    for label, name, same_address, options in (("a", lost.name, True, []),
+                                               ("b", lost.name, False, ["--replace", lost.name]),
+                                               ("c", "n4", False, ["--replace", lost.name])):
+        cluster.drop_node(lost)
+        wait_for(lambda: all(cluster.members(node)[lost.name]["state"] == "unreachable" for node in cluster.nodes),
+                 f"{lost} to be unreachable")
+        if options:
+            wait_for(lambda: cluster.members()[lost.name]["role"] == "replica", "a smaller synchronous set")
+        lost = Host(cluster, label, name, lost if same_address else None)
+        assert lost.join(text, *options)["voter"]
+        assert cluster.members(lost)[name]["role"] == "quorum_standby"
+        wait_for(lambda: voters(member) == sorted([*names, name]), "three voters")
+        cluster.wait_healthy()

@@ -23,6 +23,9 @@ add_library(cli STATIC
   members_verbs.c
   restart_verb.c
   restart_sequence.c
+  upgrade/agent_process.c
+  upgrade/restart_agent_verb.c
+  upgrade/service_unit.c
   config_outcome.c
   pause_verb.c
   remove_verb.c

@@ -205,6 +205,7 @@ int slots_verb(struct cli *cli);
 int version_verb(struct cli *cli);
 int dsn_verb(struct cli *cli);
 int restart_verb(struct cli *cli);
+int restart_agent_verb(struct cli *cli);
 int reload_verb(struct cli *cli);
 int reinit_verb(struct cli *cli);
 int flush_verb(struct cli *cli);

@@ -4,6 +4,8 @@
 #include "pgquorum/uv_ports.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
 #include <spawn.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -39,6 +41,22 @@ int local_running(const struct cli *cli)
     return cli_error(cli, "pgquorum runs here: stop it first (systemctl stop pgquorum), then run this again");
 }
 
+pid_t local_agent_pid(const struct cli *cli)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    char path[PATH_MAX];
+    bool locked;
+    int fd;
+
+    snprintf(path, sizeof(path), "%s/lock", cli->config->raft.data_dir);
+    fd = open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0)
+        return 0;
+    locked = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    close(fd);
+    return locked ? lock.l_pid : 0;
+}
+
 int local_read(const struct cli *cli, const char *path, struct buf *ret)
 {
     FILE *file = fopen(path, "re");
@@ -59,8 +77,7 @@ int local_read(const struct cli *cli, const char *path, struct buf *ret)
     return cli_error(cli, "%s cannot be read", path);
 }
 
-/* Standard output of a program, without a shell. False: it cannot be run, or fails. */
-static bool program_output(char *const *argv, char *const *environ_vars, struct buf *out)
+bool program_output(char *const *argv, char *const *environ_vars, struct buf *out)
 {
     posix_spawn_file_actions_t actions;
     char bytes[4096];

@@ -5,8 +5,6 @@
 #include "pgquorum/uv_ports.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <limits.h>
 #include <signal.h>
 #include <string.h>
 #include <unistd.h>
@@ -17,23 +15,6 @@
  * at their start where the files say (docs/membership.md), so this says whom the file does not find. */
 
 enum { LOOK_EVERY_MS = 500, LOOKS = 60 };
-
-/* Whoever holds the lock of the Raft directory; 0: nobody, so no agent runs. */
-static pid_t agent_pid(const struct cli *cli)
-{
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
-    char path[PATH_MAX];
-    bool locked;
-    int fd;
-
-    snprintf(path, sizeof(path), "%s/lock", cli->config->raft.data_dir);
-    fd = open(path, O_RDWR | O_CLOEXEC);
-    if (fd < 0)
-        return 0;
-    locked = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-    close(fd);
-    return locked ? lock.l_pid : 0;
-}
 
 /* ---- with an agent ---- */
 
@@ -133,7 +114,7 @@ int readdress_verb(struct cli *cli)
         rv = local_raft_open(cli, false, &fs);
     if (rv != 0)
         return rv;
-    agent = agent_pid(cli);
+    agent = local_agent_pid(cli);
     if (peers_canonical_address(cli->config->raft.self_addr, address) != 0)
         rv = cli_error(cli, "raft.self_addr: \"%s\" is not host:port", cli->config->raft.self_addr);
     else

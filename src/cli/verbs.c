@@ -94,6 +94,12 @@ static const struct cli_option restart_options[] = {
     GROUP_OPTION,
     OPTIONS_END,
 };
+static const struct cli_option restart_agent_options[] = {
+    {0, "timeout", "SECONDS", "How long to wait for a running operation, and then for the new agent (60)"},
+    {0, "supervised", NULL, "Do not check the systemd unit: a supervisor starts the new agent at once"},
+    {0, "force", NULL, "Do not wait for a running operation or check the configuration"},
+    OPTIONS_END,
+};
 static const struct cli_option members_options[] = {
     ROLE_OPTION,
     FORCE_OPTION,
@@ -218,6 +224,8 @@ static const struct cli_verb verbs[] = {
      failover_verb, failover_options},
     {"restart", "Restart PostgreSQL of members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",
      "restart main --pending --role replica", restart_verb, restart_options},
+    {"restart-agent", "Replace this host's agent with the installed program; PostgreSQL keeps running", "[OPTIONS]",
+     "restart-agent", restart_agent_verb, restart_agent_options},
     {"reload", "Reload the configuration of members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",
      "reload node2", reload_verb, members_options},
     {"reinit", "Clone members anew", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...", "reinit node3 --wait",

@@ -1,2 +1,3 @@
 unit_test(test_http_client httpclient)
 unit_test(test_cli cli)
+unit_test(test_service_unit cli)

@@ -1,0 +1,167 @@
+#include "agent_process.h"
+
+#include "cli/local.h"
+
+#include <errno.h>
+#include <grp.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { GROUPS_MAX = 1024,
+       VALIDATE_S = 60,
+       PROC_PATH_LEN = 64 };
+
+static int read_proc(const struct cli *cli, pid_t pid, const char *name, struct buf *ret)
+{
+    char path[PROC_PATH_LEN];
+
+    snprintf(path, sizeof(path), "/proc/%d/%s", (int)pid, name);
+    return local_read(cli, path, ret);
+}
+
+/* The NUL-terminated strings of a /proc file as a NULL-terminated array, which borrows them. Free the array. */
+static char **split_strings(const struct buf *text)
+{
+    char **list = calloc(text->len + 1, sizeof(*list));
+    size_t n = 0, start = 0;
+
+    for (size_t at = 0; list != NULL && at < text->len; at++) {
+        if (text->bytes[at] == '\0') {
+            list[n++] = (char *)text->bytes + start;
+            start = at + 1;
+        }
+    }
+    return list;
+}
+
+/* The forms that main() starts an agent for. */
+static bool parse_command(char **argv, struct agent_process *agent)
+{
+    const char *name = basename(argv[0]);
+    char **rest = argv + 1;
+
+    agent->witness = strcmp(name, "patroni_raft_controller") == 0;
+    if (!agent->witness && strcmp(name, "patroni") != 0) {
+        if (*rest == NULL)
+            return false;
+        agent->witness = strcmp(*rest, "witness") == 0;
+        if (!agent->witness && strcmp(*rest, "run") != 0)
+            return false;
+        rest++;
+    }
+    snprintf(agent->config_path, sizeof(agent->config_path), "%s", *rest != NULL ? *rest : "");
+    return true;
+}
+
+static int read_command(const struct cli *cli, struct agent_process *agent)
+{
+    struct buf command;
+    char **argv;
+    int rv = read_proc(cli, agent->pid, "cmdline", &command);
+
+    if (rv != 0)
+        return rv;
+    argv = split_strings(&command);
+    if (argv == NULL || argv[0] == NULL || !parse_command(argv, agent))
+        rv = cli_error(cli, "process %d has locked the Raft directory, but is not an agent", (int)agent->pid);
+    free((void *)argv);
+    buf_close(&command);
+    return rv;
+}
+
+int agent_process_open(const struct cli *cli, pid_t pid, struct agent_process *ret)
+{
+    char path[PROC_PATH_LEN], *deleted;
+
+    *ret = (struct agent_process){.pid = pid};
+    snprintf(path, sizeof(path), "/proc/%d/exe", (int)pid);
+    if (readlink(path, ret->program, sizeof(ret->program) - 1) < 0)
+        return cli_error(cli, "cannot inspect the agent (process %d): %s; run this as root", (int)pid, strerror(errno));
+    deleted = strstr(ret->program, " (deleted)");
+    if (deleted != NULL)
+        *deleted = '\0';
+    if (read_command(cli, ret) != 0 || read_proc(cli, pid, "status", &ret->status) != 0 ||
+        read_proc(cli, pid, "environ", &ret->environment) != 0)
+        return 1;
+    return read_proc(cli, pid, "cgroup", &ret->cgroup);
+}
+
+void agent_process_close(struct agent_process *agent)
+{
+    buf_close(&agent->status);
+    buf_close(&agent->environment);
+    buf_close(&agent->cgroup);
+}
+
+/* The numbers on a line of /proc/PID/status. Returns how many there are. */
+static size_t status_ids(const struct buf *status, const char *label, id_t ret[GROUPS_MAX])
+{
+    const char *at = memmem(status->bytes, status->len, label, strlen(label));
+    size_t n = 0;
+    char *end;
+
+    if (at == NULL)
+        return 0;
+    for (at += strlen(label); n < GROUPS_MAX; at = end) {
+        at += strspn(at, " \t");
+        if (*at == '\n')
+            break;
+        ret[n++] = (id_t)strtoul(at, &end, 10);
+    }
+    return n;
+}
+
+static bool become_agent(const struct agent_process *agent)
+{
+    char directory[PROC_PATH_LEN];
+    id_t ids[GROUPS_MAX];
+    size_t groups_nr = status_ids(&agent->status, "\nGroups:", ids);
+
+    snprintf(directory, sizeof(directory), "/proc/%d/cwd", (int)agent->pid);
+    if (chdir(directory) != 0 || setsid() < 0)
+        return false;
+    return geteuid() != 0 ||
+           (setgroups(groups_nr, ids) == 0 && status_ids(&agent->status, "\nGid:", ids) > 0 && setgid(ids[0]) == 0 &&
+            status_ids(&agent->status, "\nUid:", ids) > 0 && setuid(ids[0]) == 0);
+}
+
+static _Noreturn void exec_validation(const struct agent_process *agent, int output)
+{
+    const char *argv[6] = {"pgquorum", "validate-config", "--ignore-listen-port"};
+    char **environment = split_strings(&agent->environment);
+    size_t n = 3;
+
+    if (agent->witness)
+        argv[n++] = "--witness";
+    if (agent->config_path[0] != '\0')
+        argv[n] = agent->config_path;
+    alarm(VALIDATE_S);
+    if (dup2(output, STDOUT_FILENO) >= 0 && dup2(output, STDERR_FILENO) >= 0 &&
+        freopen("/dev/null", "r", stdin) != NULL && environment != NULL && become_agent(agent))
+        execve(agent->program, (char *const *)argv, environment);
+    dprintf(output, "cannot run %s: %s\n", agent->program, strerror(errno));
+    _exit(1);
+}
+
+int agent_process_validate(const struct cli *cli, const struct agent_process *agent)
+{
+    FILE *output = tmpfile();
+    pid_t child = output != NULL ? fork() : -1;
+    int status = -1, rv = 0;
+
+    if (child == 0)
+        exec_validation(agent, fileno(output));
+    if (child < 0 || waitpid(child, &status, 0) < 0) {
+        rv = cli_error(cli, "cannot check the configuration: %s", strerror(errno));
+    } else if (status != 0) {
+        rewind(output);
+        for (int c = fgetc(output); c != EOF; c = fgetc(output))
+            fputc(c, cli->io.err);
+        rv = cli_error(cli, "%s would not start with this configuration; the agent was not restarted", agent->program);
+    }
+    if (output != NULL)
+        fclose(output);
+    return rv;
+}

@@ -1,0 +1,196 @@
+/* restart-agent: replaces this host's agent with the installed program while PostgreSQL keeps running.
+ *
+ * The agent is killed, because an orderly stop gives up the lease and stops PostgreSQL, and because that works for an
+ * agent of any release. The guard enforces the lease until the new agent has taken over. If none came, a primary would
+ * be fenced, so everything that its start depends on is checked first. */
+
+#include "agent_process.h"
+#include "cli/local.h"
+#include "pgquorum/dynconf.h"
+#include "service_unit.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <string.h>
+#include <uv.h>
+
+enum { POLL_MS = 50,
+       ANSWER_MS = 2000,
+       DEFAULT_TIMEOUT_S = 60,
+       TIMEOUT_MAX_S = 86400 };
+
+/* What the agent's REST API shows. All empty if it does not answer. */
+struct report {
+    bool answered, holds_lock, sees_leader;
+    int64_t epoch;
+    char version[NAME_LEN], server_started[NAME_LEN], task[CLI_TEXT_LEN];
+};
+
+struct restart {
+    const struct cli *cli;
+    char base[URL_LEN];
+    uint64_t timeout_ms;
+    struct agent_process agent;
+    struct report before;
+};
+
+static uint64_t now_ms(void)
+{
+    return uv_hrtime() / 1000000;
+}
+
+static struct report ask_through(const struct restart *r, const char *socket_dir)
+{
+    char url[URL_LEN + sizeof("/leader")];
+    struct http_call call = {.url = url, .socket_dir = socket_dir};
+    struct report report = {0};
+    json_t *status = NULL;
+    const json_t *ours;
+
+    snprintf(url, sizeof(url), "%s/leader", r->base);
+    http_client_run(r->cli->http, &call, 1, ANSWER_MS, NULL, NULL);
+    if (call.err == 0)
+        status = json_loads(buf_cstr(&call.answer), 0, NULL);
+    ours = json_object_get(status, "pgquorum");
+    if (ours != NULL) {
+        report.answered = true;
+        report.holds_lock = call.status == 200;
+        report.sees_leader = !json_is_true(json_object_get(status, "cluster_unlocked"));
+        report.epoch = json_integer_value(json_object_get(ours, "epoch"));
+        snprintf(report.version, sizeof(report.version), "%s", member_text(ours, "version"));
+        snprintf(report.task, sizeof(report.task), "%s", member_text(ours, "task"));
+        snprintf(report.server_started, sizeof(report.server_started), "%s",
+                 member_text(status, "postmaster_start_time"));
+    }
+    json_decref(status);
+    http_call_close(&call);
+    return report;
+}
+
+/* rpm may run its scriptlets without a network, and release 0.1.0 has no Unix socket. */
+static struct report ask(const struct restart *r)
+{
+    struct report report = ask_through(r, r->cli->config->raft.data_dir);
+
+    return report.answered ? report : ask_through(r, NULL);
+}
+
+/* A base backup, a rewind or a promotion would have to start over. An agent that hangs is not waited for. */
+static int wait_until_idle(struct restart *r)
+{
+    uint64_t deadline_ms = now_ms() + r->timeout_ms;
+
+    for (bool announced = false;; announced = true) {
+        r->before = ask(r);
+        if (r->before.task[0] == '\0' || cli_flag(r->cli, "force"))
+            return 0;
+        if (now_ms() >= deadline_ms)
+            return cli_error(r->cli, "the agent was not restarted, because it is busy (%s): try again, or add --force",
+                             r->before.task);
+        if (!announced) {
+            cli_say(r->cli, "Waiting for the agent's operation to end: %s", r->before.task);
+            fflush(r->cli->io.out);
+        }
+        cli_sleep_ms(POLL_MS);
+    }
+}
+
+/* The first thing that the old agent had and the new one lacks; NULL if there is none. */
+static const char *lacking(const struct report *before, const struct report *now)
+{
+    if (before->answered && !now->answered)
+        return "does not answer";
+    if (before->sees_leader && !now->sees_leader)
+        return "knows no leader";
+    if (before->server_started[0] != '\0' && now->server_started[0] == '\0')
+        return "has no connection to PostgreSQL";
+    if (before->holds_lock && !now->holds_lock && now->epoch <= before->epoch)
+        return "does not hold the leader lock";
+    return NULL;
+}
+
+static int conclude(const struct restart *r, const struct report *now)
+{
+    const struct report *before = &r->before;
+
+    if (before->answered)
+        cli_say(r->cli, "Restarted the agent: pgquorum %s replaces %s.", now->version, before->version);
+    else
+        cli_say(r->cli, "Restarted the agent, which did not answer at %s.", r->base);
+    if (before->holds_lock && now->epoch > before->epoch)
+        return cli_error(r->cli, "this node lost the leader lock meanwhile; see %s list", r->cli->program);
+    if (before->server_started[0] == '\0')
+        return 0;
+    if (strcmp(before->server_started, now->server_started) != 0)
+        return cli_error(r->cli, "PostgreSQL was restarted meanwhile; the agent's log says why");
+    cli_say(r->cli, "PostgreSQL kept running.");
+    return 0;
+}
+
+static int wait_for_successor(const struct restart *r)
+{
+    uint64_t deadline_ms = now_ms() + r->timeout_ms;
+
+    for (;;) {
+        pid_t pid = local_agent_pid(r->cli);
+        const char *problem = "has not started";
+        struct report now = {0};
+
+        if (pid != 0 && pid != r->agent.pid) {
+            now = ask(r);
+            problem = lacking(&r->before, &now);
+        }
+        if (problem == NULL)
+            return conclude(r, &now);
+        if (now_ms() >= deadline_ms)
+            return cli_error(r->cli, "the old agent has ended, but the new one %s; see its log", problem);
+        cli_sleep_ms(POLL_MS);
+    }
+}
+
+static int restart(struct restart *r)
+{
+    const struct cli *cli = r->cli;
+
+    if (!cli_flag(cli, "supervised") && service_unit_check(cli, &r->agent) != 0)
+        return 1;
+    /* Twice: half a base backup is no valid data directory, and an operation may begin during the validation. */
+    if (!cli_flag(cli, "force") && (wait_until_idle(r) != 0 || agent_process_validate(cli, &r->agent) != 0))
+        return 1;
+    if (wait_until_idle(r) != 0)
+        return 1;
+    if (local_agent_pid(cli) != r->agent.pid)
+        return cli_error(cli, "the agent has ended meanwhile");
+    if (kill(r->agent.pid, SIGKILL) != 0)
+        return cli_error(cli, "cannot end the agent (process %d): %s", (int)r->agent.pid, strerror(errno));
+    return wait_for_successor(r);
+}
+
+int restart_agent_verb(struct cli *cli)
+{
+    const char *timeout = cli_text(cli, "timeout");
+    int64_t seconds = DEFAULT_TIMEOUT_S;
+    struct restart r = {.cli = cli};
+    pid_t pid;
+    int rv;
+
+    if (cli->args.texts_nr > 0)
+        return cli_usage_error(cli, "restart-agent takes no member name: run it on the member's host");
+    if (timeout != NULL && (!value_parse_int_text(timeout, "s", &seconds) || seconds < 1 || seconds > TIMEOUT_MAX_S))
+        return cli_usage_error(cli, "--timeout must be 1 to %d seconds", TIMEOUT_MAX_S);
+    r.timeout_ms = (uint64_t)seconds * 1000;
+    cli->config_file = cli_node_file(cli); /* not a client's patronictl.yaml */
+    rv = cli_open(cli);
+    if (rv != 0)
+        return rv;
+    if (cli->config->raft.data_dir == NULL || !cluster_own_base(cli, r.base))
+        return cli_error(cli, "this command is for a member's host: name the node's configuration file with -c");
+    pid = local_agent_pid(cli);
+    if (pid <= 0)
+        return cli_error(cli, "no agent runs in %s, or this user may not read it", cli->config->raft.data_dir);
+    rv = agent_process_open(cli, pid, &r.agent);
+    if (rv == 0)
+        rv = restart(&r);
+    agent_process_close(&r.agent);
+    return rv;
+}

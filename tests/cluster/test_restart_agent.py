@@ -1,0 +1,72 @@
+"""`pgquorum restart-agent`, with the test as the supervisor. tests/packages runs it under systemd."""
+
+import os
+import re
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from processes import environment, wait_for
+
+
+def restart_agent(cluster, node, *options, before_start=lambda: None):
+    with ThreadPoolExecutor() as pool:
+        command = pool.submit(cluster.cli, "restart-agent", "--supervised", *options, node=node, check=False)
+        wait_for(lambda: command.done() or not node.running(), "the end of the agent or of the command")
+        if not node.running():
+            assert node.wait_exit() == -signal.SIGKILL
+            before_start()
+            node.start()
+        return command.result()
+
+
+def refusal(cluster, node, *options):
+    """Without systemctl on the PATH: the tests themselves may run in a service."""
+    answer = cluster.cli("restart-agent", *options, node=node, check=False, env=environment(PATH=node.directory))
+    assert answer.returncode == 1 and node.running()
+    return answer.stderr
+
+
+def test_checks_and_restart(make_cluster):
+    cluster = make_cluster(size=1, ttl=10).start()
+    node = cluster.wait_primary()
+    server, epoch = node.postmaster(), node.epoch()
+    assert re.search("not a systemd service|cannot be inspected", refusal(cluster, node))
+
+    config = Path(node.config_path)
+    good = config.read_text()
+    config.write_text(good.replace("bin_dir: /", "bin_dir: /nowhere/"))
+    said = refusal(cluster, node, "--supervised")
+    assert "/nowhere/" in said and "would not start" in said
+    config.write_text(good)
+
+    with node.connect().cursor() as cursor:
+        answer = restart_agent(cluster, node)
+        assert (answer.returncode, answer.stdout.splitlines()[-1]) == (0, "PostgreSQL kept running."), answer
+        cursor.execute("create table after_the_restart ()")
+    assert (node.postmaster(), node.epoch()) == (server, epoch)
+
+
+def test_waits_for_an_operation_and_reports_a_late_successor(make_cluster):
+    cluster = make_cluster(size=1)
+    (node,) = cluster.nodes
+    hold = Path(node.directory, "hold")
+    node.extra = {"postgresql": {"before_stop": f"sh -c 'while test -e {hold}; do sleep 0.05; done'"}}
+    node.write_config()
+    cluster.start().wait_primary()
+    hold.touch()
+    with ThreadPoolExecutor() as pool:
+        restarted = pool.submit(cluster.cli, "restart", "--force")
+        try:
+            wait_for(lambda: node.rest("/patroni")[1]["pgquorum"].get("task") == "restart", "the restart to begin")
+            assert "busy (restart)" in refusal(cluster, node, "--supervised", "--timeout", "1")
+        finally:
+            os.unlink(hold)
+        restarted.result()
+
+    cluster.wait_primary()
+    answer = restart_agent(cluster, node, before_start=lambda: wait_for(lambda: not node.postmaster(), "fencing"))
+    assert answer.returncode == 1 and "meanwhile" in answer.stderr and "kept running" not in answer.stdout
+    cluster.wait_primary()
+    assert node.stop() == 0
+    assert "no agent runs" in cluster.cli("restart-agent", check=False).stderr

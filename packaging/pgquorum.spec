@@ -1,0 +1,37 @@
+# scripts/package supplies the staged files and the scriptlets. rpmbuild derives the required libraries from the program.
+%global _build_id_links none
+%global __os_install_post %{nil}
+%global _binary_payload w6.xzdio
+
+Name: pgquorum
+Version: @version@
+Release: 1
+Summary: PostgreSQL high availability with embedded Raft
+License: PostgreSQL AND MIT AND LGPL-3.0-only WITH LGPL-3.0-linking-exception
+Packager: @packager@
+Requires(post): /usr/sbin/useradd, /usr/sbin/groupadd, coreutils, grep, sed
+Recommends: postgresql-server
+
+%description
+%include %{_sourcedir}/description
+
+%install
+cp -a %{_sourcedir}/usr %{buildroot}/
+
+%post -f %{_sourcedir}/post
+
+%preun -f %{_sourcedir}/preun
+
+%postun -f %{_sourcedir}/postun
+
+%files
+/usr/bin/pgquorum
+/usr/lib/systemd/system/pgquorum.service
+/usr/share/bash-completion/completions/pgquorum
+%doc /usr/share/man/man1/pgquorum.1.gz
+%dir /usr/share/doc/pgquorum
+%doc /usr/share/doc/pgquorum/*.md
+%doc /usr/share/doc/pgquorum/conf
+%doc /usr/share/doc/pgquorum/docs
+%license /usr/share/doc/pgquorum/LICENSE
+%license /usr/share/doc/pgquorum/licenses

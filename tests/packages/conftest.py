@@ -1,0 +1,54 @@
+"""`packages` is the directory with this tree's packages, and `site` a network of hosts for each Debian release."""
+
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+from hosts import ROOT, Site, output
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item):
+    report = (yield).get_result()
+    if report.failed and report.when == "call" and "site" in item.funcargs:
+        report.sections += item.funcargs["site"].journals().items()
+
+
+@pytest.fixture(scope="session")
+def packages(tmp_path_factory):
+    if "PGQUORUM_PACKAGES" in os.environ:
+        return Path(os.environ["PGQUORUM_PACKAGES"]).resolve()
+    directory = tmp_path_factory.mktemp("packages")
+    output(ROOT / "scripts/package", "--output", directory)
+    return directory
+
+
+@pytest.fixture(scope="session")
+def deb(packages):
+    (path,) = packages.glob("*_amd64.deb")
+    return path
+
+
+@pytest.fixture(scope="session")
+def next_deb(deb, tmp_path_factory):
+    """The same package as a later version. Its program has another build ID, so that the guard is replaced too."""
+    directory = tmp_path_factory.mktemp("next")
+    output("dpkg-deb", "--raw-extract", deb, directory / "root")
+    control, program = directory / "root/DEBIAN/control", directory / "root/usr/bin/pgquorum"
+    control.write_text(re.sub(r"(?m)^Version: .*", r"\g<0>+next", control.read_text()))
+    build_id = bytes.fromhex(re.search(r"Build ID: (\w+)", output("readelf", "--notes", program))[1])
+    program.write_bytes(program.read_bytes().replace(build_id, build_id[::-1]))
+    output("dpkg-deb", "-Znone", "--build", directory / "root", directory / "next.deb")
+    return directory / "next.deb"
+
+
+@pytest.fixture(params=["bookworm", "trixie"])
+def site(request):
+    if os.geteuid() != 0:
+        pytest.skip("hosts in namespaces need root")
+    if request.param == "bookworm" and "VERSION_CODENAME=bookworm" not in Path("/etc/os-release").read_text():
+        pytest.skip("packages for Debian 12 must be built on Debian 12")
+    with Site(request.param) as opened:
+        yield opened

@@ -188,6 +188,17 @@ static inline uint64_t pg_position_ms(const struct pg_facts *facts)
     return facts->query_ms > facts->files_ms ? facts->query_ms : facts->files_ms;
 }
 
+static inline bool pg_role_known(const struct pg_facts *facts)
+{
+    return facts->run == PG_RUN_UP && pg_position_ms(facts) != 0;
+}
+
+/* It is seen to accept writes. ha_view_writable() also covers a server that may. */
+static inline bool pg_is_open(const struct pg_facts *facts)
+{
+    return pg_role_known(facts) && !facts->recovery;
+}
+
 struct pg_upstream {
     char name[NAME_LEN]; /* member name; "" = follow nobody */
     char host[ADDR_LEN]; /* of a remote primary perhaps several, divided by commas */

@@ -3,7 +3,7 @@
 
 #include "pgquorum/status.h"
 
-/* A restart of PostgreSQL on request (POST /restart): its conditions, and when a scheduled one is due. Pure. */
+/* When PostgreSQL is restarted: on request (POST /restart), by schedule, or for a need of its own. Pure. */
 
 struct restart_order {
     enum pg_role role; /* only in this one; ROLE_UNINITIALIZED: any */
@@ -28,5 +28,25 @@ enum restart_moment {
 };
 enum restart_moment restart_moment(const struct restart_order *o, const struct member_status *self,
                                    uint64_t wall_us, uint32_t loop_wait_ms);
+
+struct ha_view;
+struct ha_plan;
+/* Why a restart cannot be requested now, as in agent_restart(); 0 if it can. */
+int restart_refusal(const struct ha_view *v);
+
+enum restart_step {
+    RESTART_NOTHING,
+    RESTART_FOR_LIMITS,   /* pg_facts.limits_short */
+    RESTART_FOR_RECOVERY, /* pg_facts.recovery_stale */
+    RESTART_FOR_SLOTS,    /* to load copies of logical slots */
+    RESTART_SCHEDULED,    /* this and the following end the scheduled restart */
+    RESTART_DROP_STALE,
+    RESTART_DROP_UNFIT,
+    RESTART_DROP_REFUSED,
+};
+/* Whether the node requests a restart itself, which a later plan carries out. slots_turn: the holder lets this standby
+ * restart for its slots. It may move the plan's wake_ms forward. */
+enum restart_step restart_decide(const struct ha_view *v, const struct restart_order *scheduled,
+                                 const struct member_status *self, bool slots_turn, struct ha_plan *plan);
 
 #endif

@@ -1,11 +1,12 @@
 #ifndef PGQUORUM_VIEW_H
 #define PGQUORUM_VIEW_H
 
-#include "pgquorum/dynconf.h"
-#include "pgquorum/limits.h"
-#include "pgquorum/postgres.h"
+#include "pgquorum/crash_handover.h"
+#include "pgquorum/guard_state.h"
+#include "pgquorum/outcomes.h"
+#include "pgquorum/rejoin.h"
 #include "pgquorum/state.h"
-#include "pgquorum/status.h"
+#include "pgquorum/switchover.h"
 #include "pgquorum/yield.h"
 #include <stdbool.h>
 #include <stdint.h>
@@ -50,7 +51,7 @@ struct ha_peer { /* another member, known by its record or its status */
 };
 
 struct ha_view {
-    uint64_t now_ms;
+    uint64_t now_ms, wall_us;
     char name[NAME_LEN];
     uint64_t node_id;
 
@@ -82,7 +83,7 @@ struct ha_view {
     char successor[NAME_LEN];
     uint64_t free_since_ms; /* when this node saw it free; 0 not free */
     uint64_t page_epoch;    /* the guard's page */
-    bool page_released;
+    bool page_released, page_armed;
     uint64_t page_unenforced; /* epoch in which the running server is known to be unenforced; 0 not so */
     bool by_hand;             /* in pause, with a free lock, an operator has started this primary: it is about to get it */
 
@@ -146,6 +147,11 @@ struct ha_view {
     bool switching;               /* stopped for the pending request */
     uint64_t switching_since_ms;
     struct yield yield;
+    struct guard_state guard;
+    struct switchover switchover;
+    struct crash_handover crash;
+    struct rejoin rejoin;
+    bool led_here; /* the member record says that this node was a primary on its present timeline */
     uint64_t inspected_ms;        /* when the data directory was last inspected successfully */
     uint64_t up_since_ms;         /* since when PostgreSQL has been running */
     bool post_bootstrap_done;

@@ -16,6 +16,11 @@ target_sources(core PRIVATE
   policy/standby_cluster.c
   policy/upstream.c
   policy/restart.c
+  policy/crash_handover.c
+  policy/guard_state.c
+  policy/outcomes.c
+  policy/rejoin.c
+  policy/switchover.c
   sync/sync_plan.c
   slots/slots_plan.c
   slots/slots_awaited.c
@@ -53,6 +58,7 @@ add_library(sequencing STATIC
   known_members.c
   leader_lock.c
   members.c
+  observe.c
   primary_tasks.c
   proposals.c
   publish.c

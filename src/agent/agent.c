@@ -28,22 +28,26 @@ static void agent_hurry(struct agent *a, uint64_t now_ms)
 void agent_run(struct agent *a)
 {
     uint64_t now_ms = agent_now(a);
-    bool hurry;
+    bool hurry, slots_turn;
 
     if (a->executed.exited || (!a->dirty && now_ms < a->wake_ms))
         return;
     a->dirty = false;
     agent_load_dynconf(a);
     agent_gather(a, &a->view);
+    agent_observe(a, &a->view);
+    if (a->view.lock_ours)
+        agent_end_reinitialize(a); /* it was about a standby */
     agent_follow_server(a);
     agent_load_founding(a);
     ha_decide(&a->view, &a->plan);
-    agent_mind_standby(a);
-    agent_run_slots(a);
+    slots_turn = agent_run_slots(a);
     agent_confirm_dynconf(a); /* after the slots, on which hot_standby_feedback depends */
     hurry = (a->plan.also & HA_HURRY) != 0;
     dcs_want_every_status(a->cfg.dcs, hurry);
+    agent_publish_tail(a, NULL);
     agent_publish(a, hurry);
+    agent_run_restart(a, restart_decide(&a->view, &a->requests.scheduled, &a->status, slots_turn, &a->plan));
     agent_say(a, &a->plan);
     agent_run_origins(a);
     agent_carry_out(a, &a->view, &a->plan);
@@ -57,12 +61,9 @@ void agent_run(struct agent *a)
         agent_run_primary(a, &a->view);
         agent_run_ttl(a, &a->view);
     }
-    if (a->switching && a->view.pg->run == PG_RUN_UP)
-        a->switching = a->view.pg->order != PG_ORDER_NONE;
     agent_run_callbacks(a);
     agent_run_watchdog(a);
     a->wake_ms = a->plan.wake_ms;
-    agent_run_scheduled(a);
     agent_run_sync(a, &a->view, &a->plan);
     if (hurry)
         agent_hurry(a, now_ms);
@@ -124,7 +125,8 @@ int agent_new(const struct agent_config *cfg, struct agent **ret)
     /* Times that an earlier agent left must be taken back once PostgreSQL is known not to be open: the
      * guard would kill whatever is started here later. */
     cfg->guard.facts(cfg->guard.ctx, &page);
-    a->fence.guarded = a->maybe_promoting = page.armed;
+    if (page.armed)
+        a->memory.guard = (struct guard_state){.phase = GUARD_ENFORCING, .maybe_promoting = true};
     member_status_init(&a->status);
     member_status_init(&a->slots.primary);
     rv = dynconf_init(&a->dynconf);

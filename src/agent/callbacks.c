@@ -86,8 +86,8 @@ void agent_run_callbacks(struct agent *a)
         pg->order != PG_ORDER_NONE)
         return;
     a->callbacks.reloads = pg->reloads;
-    if (a->start_failed_ms != 0) { /* it was up in the end, later than the order waited */
-        a->start_failed_ms = 0;
+    if (a->memory.outcomes.start_failed_ms != 0) { /* it was up in the end, later than the order waited */
+        agent_note_late_start(a);
         agent_callback_started(a, role);
         return;
     }

@@ -9,11 +9,16 @@ enum { LOOK_EVERY_MS = 5000 }; /* a data directory that could not be used is ins
 static int agent_order(struct agent *a, const struct pg_order *order)
 {
     const struct ha_view *v = &a->view;
+    struct ha_event begun = {.kind = EVENT_BEGUN,
+                             .operation = order->kind,
+                             .order = order,
+                             .request_id = a->plan.request_id,
+                             .writable = ha_view_writable(v)};
     int rv;
 
     /* The lease is looked at again at the very moment of use. */
     if (order->kind == PG_ORDER_PROMOTE || order->kind == PG_ORDER_START_PRIMARY ||
-        (order->kind == PG_ORDER_RESTART && ha_view_writable(v))) {
+        (order->kind == PG_ORDER_RESTART && begun.writable)) {
         struct guard_times times = guard_times(v->until_ms, agent_ttl_ms(a));
         uint64_t now_ms = agent_now(a);
 
@@ -26,7 +31,9 @@ static int agent_order(struct agent *a, const struct pg_order *order)
             return ERR_REJECTED; /* `watchdog_failed` of the next view */
     }
     rv = a->cfg.postgres.order(a->cfg.postgres.ctx, order);
-    if (rv != 0 && rv != ERR_BUSY)
+    if (rv == 0)
+        agent_note(a, begun);
+    else if (rv != ERR_BUSY)
         log_error(a->cfg.log, "order to PostgreSQL refused: %s", err_text(rv));
     return rv;
 }
@@ -34,7 +41,7 @@ static int agent_order(struct agent *a, const struct pg_order *order)
 static void agent_start_primary(struct agent *a, const struct ha_view *v, struct pg_order *order)
 {
     order->kind = PG_ORDER_START_PRIMARY;
-    a->stop_restarted = v->stopping;
+    a->executed.stop_restarted = v->stopping;
     trace_event(a->cfg.trace, "pg.start", "\"primary\":true");
     agent_order(a, order);
 }
@@ -52,14 +59,8 @@ static void agent_stop_order(struct agent *a, const struct ha_view *v, const str
     if (agent_order(a, order) != 0)
         return;
     trace_event(a->cfg.trace, "pg.stop", "\"immediate\":%s", order->immediate ? "true" : "false");
-    a->stopped_lsn = 0;
-    a->was_demoted = a->was_demoted || writable;
     if (writable)
         trace_event(a->cfg.trace, "demote.begin", "\"immediate\":%s", order->immediate ? "true" : "false");
-    if (plan->request_id != 0 && v->request.id == plan->request_id) {
-        a->switching = true;
-        a->switching_since_ms = v->now_ms;
-    }
 }
 
 static void agent_restart_order(struct agent *a, const struct ha_view *v, struct pg_order *order)
@@ -69,13 +70,13 @@ static void agent_restart_order(struct agent *a, const struct ha_view *v, struct
     order->kind = PG_ORDER_RESTART;
     if (timeout_ms != 0)
         order->deadline_ms = v->now_ms + timeout_ms;
-    a->restarts_primary = ha_view_writable(v);
     agent_order(a, order);
 }
 
 static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
 {
-    struct pg_order order = {.upstream = plan->upstream, .epoch = v->epoch, .again = a->start_failed_ms != 0};
+    bool again = a->memory.outcomes.start_failed_ms != 0;
+    struct pg_order order = {.upstream = plan->upstream, .epoch = v->epoch, .again = again};
 
     switch (plan->role) {
     case HA_KEEP:
@@ -109,10 +110,8 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.timeline = v->reserved_timeline;
         trace_event(a->cfg.trace, "promote.begin", "\"lsn\":%" PRIu64,
                     v->pg->received_lsn > v->pg->replayed_lsn ? v->pg->received_lsn : v->pg->replayed_lsn);
-        if (agent_order(a, &order) != 0)
-            break;
-        a->grant.pending_epoch = a->grant.unused_epoch;
-        a->grant.unused_epoch = 0;
+        if (agent_order(a, &order) == 0)
+            agent_timeline_used(a, true);
         break;
     case HA_FOLLOW:
         a->cfg.postgres.want_upstream(a->cfg.postgres.ctx, &plan->upstream);
@@ -126,15 +125,14 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
     case HA_CLONE:
         order.kind = PG_ORDER_CLONE;
         order.may_replace = plan->may_replace;
-        order.from_leader = a->requests.reinit_asked && a->requests.reinit_from_leader;
+        order.from_leader = v->from_leader;
         trace_event(a->cfg.trace, "data.clone", "\"from\":\"%s\",\"replace\":%s", plan->upstream.name,
                     plan->may_replace ? "true" : "false");
         agent_order(a, &order);
         break;
     case HA_CHECK_DIVERGENCE:
         order.kind = PG_ORDER_CHECK_DIVERGENCE;
-        if (agent_order(a, &order) == 0)
-            a->check_epoch = v->epoch;
+        agent_order(a, &order);
         break;
     case HA_CHECK_LOSSLESS: {
         const struct ha_peer *p = ha_view_peer(v, plan->upstream.name);
@@ -144,10 +142,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.lsn = p->replayed_lsn;
         order.lsn_end = p->received_lsn > p->replayed_lsn ? p->received_lsn : p->replayed_lsn;
         order.timeline = p->timeline;
-        if (agent_order(a, &order) != 0)
-            break; /* S20: the answer that is still to come is about the standby that was named before */
-        memcpy(a->lossless_for, p->name, sizeof(a->lossless_for));
-        a->lossless_lsn = order.lsn_end;
+        agent_order(a, &order);
         break;
     }
     case HA_RESTART:
@@ -214,6 +209,7 @@ void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_p
         agent_mark(a, v, COMMAND_ENFORCED);
     }
     agent_carry_out_role(a, v, plan);
+    agent_note(a, (struct ha_event){.kind = EVENT_EXECUTED});
 }
 
 /* A look that failed, or found what cannot be used, is repeated: its cause may go away. So may data for which the

@@ -3,6 +3,6 @@
 
 #include "pgquorum/agent.h"
 
-void agent_gather(struct agent *a, struct ha_view *v);
+void agent_gather(const struct agent *a, struct ha_view *v);
 
 #endif

@@ -37,9 +37,10 @@ void agent_take_lock(struct agent *a, const struct ha_view *v, const struct ha_p
         return;
     /* The page names the epoch before the grant is asked for: a restarted agent must know whether it
      * may go on with it. */
-    a->fence.guarded = false;    /* times of an earlier epoch mean nothing for the next */
-    if (v->page_unenforced == 0) /* else a paused primary takes it, which runs on if it does not get it */
-        a->cfg.guard.disarm(a->cfg.guard.ctx);
+    if (v->page_unenforced == 0)
+        agent_disarm(a); /* the deadlines of an earlier epoch mean nothing for the next */
+    else                 /* a paused primary, which runs on if it does not get the lock */
+        agent_note(a, (struct ha_event){.kind = EVENT_UNENFORCED});
     a->cfg.guard.note_epoch(a->cfg.guard.ctx, v->epoch + 1);
     a->cfg.guard.facts(a->cfg.guard.ctx, &page);
     assert(page.epoch == v->epoch + 1);
@@ -79,4 +80,11 @@ void agent_release(struct agent *a, const struct ha_view *v, const struct ha_pla
         a->grant.release = c;
     }
     agent_propose(a, PROPOSAL_RELEASE, &c);
+}
+
+void agent_timeline_used(struct agent *a, bool used)
+{
+    if (used)
+        a->grant.pending_epoch = a->grant.unused_epoch;
+    a->grant.unused_epoch = used ? 0 : a->grant.pending_epoch;
 }

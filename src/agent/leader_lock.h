@@ -17,5 +17,7 @@ struct agent_grant {
 
 void agent_take_lock(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);
 void agent_release(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);
+/* A promotion begins to use the reserved timeline ID, or has failed without using it. */
+void agent_timeline_used(struct agent *a, bool used);
 
 #endif

@@ -156,7 +156,7 @@ struct dcs *agent_dcs(struct agent *a)
 
 bool agent_wal_gone(const struct agent *a)
 {
-    return a->wal_gone_lsn != 0;
+    return a->memory.rejoin.wal_gone_lsn != 0;
 }
 
 uint64_t agent_lease_left_ms(const struct agent *a)
@@ -213,7 +213,7 @@ bool agent_failsafe_active(const struct agent *a)
 uint64_t agent_leader_lsn(const struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    uint64_t lsn = a->holder_lsn > s->status.lsn ? a->holder_lsn : s->status.lsn;
+    uint64_t lsn = a->memory.holder_lsn > s->status.lsn ? a->memory.holder_lsn : s->status.lsn;
 
     if (strcmp(s->lock.holder, a->config->name) == 0 && a->status.flush_lsn > lsn)
         lsn = a->status.flush_lsn;

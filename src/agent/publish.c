@@ -35,7 +35,7 @@ static enum pg_state status_state(const struct agent *a)
     case PG_RUN_NONE:
         break;
     }
-    if (a->start_failed_ms != 0)
+    if (a->memory.outcomes.start_failed_ms != 0)
         return PG_START_FAILED;
     return pg->crashed ? PG_CRASHED : PG_STOPPED;
 }
@@ -128,7 +128,7 @@ static bool agent_make_status(struct agent *a)
     status_candidate(v, s);
     s->raft_full = !v->has_space;
     s->seen_epoch = v->epoch;
-    s->holder_lsn = a->holder_lsn;
+    s->holder_lsn = a->memory.holder_lsn;
     s->seen_free = v->ready && v->phase == LOCK_FREE && v->free_since_ms != 0 &&
                    (pg->run != PG_RUN_UP || pg_position_ms(pg) >= v->free_since_ms);
     s->epoch = v->lock_ours && v->phase == LOCK_HELD ? v->epoch : 0;
@@ -150,6 +150,21 @@ static bool agent_make_status(struct agent *a)
     return moved;
 }
 
+void agent_publish_tail(struct agent *a, const struct wal_rest *tail)
+{
+    bool sending = a->memory.crash.phase == CRASH_SENDING_TAIL;
+
+    if (sending ? tail != NULL : a->status.rest.len > 0)
+        member_status_set_rest(&a->status, sending ? tail : &(struct wal_rest){0});
+}
+
+void agent_publish_schedule(struct agent *a, char *shown)
+{
+    free(a->status.scheduled_restart);
+    a->status.scheduled_restart = shown;
+    dcs_publish(a->cfg.dcs, &a->status, true);
+}
+
 void agent_publish(struct agent *a, bool hurry)
 {
     const struct member_status before = a->status; /* what it points to is gone then, and is not compared */
@@ -169,8 +184,13 @@ void agent_publish(struct agent *a, bool hurry)
 /* It was said already since a start has failed. */
 bool agent_known(struct agent *a, const char *text)
 {
-    return a->start_failed_ms != 0 &&
+    return a->memory.outcomes.start_failed_ms != 0 &&
            !log_changed_of(a->shown.start_told, START_TEXTS, agent_now(a), SAY_START_MS, text);
+}
+
+void agent_forget_known(struct agent *a)
+{
+    memset(a->shown.start_told, 0, sizeof(a->shown.start_told));
 }
 
 void agent_say(struct agent *a, const struct ha_plan *plan)

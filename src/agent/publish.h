@@ -20,9 +20,13 @@ struct agent_shown {
 };
 
 void agent_publish(struct agent *a, bool hurry);
+/* The WAL tail is in the status only during CRASH_SENDING_TAIL. NULL keeps the one that is there. */
+void agent_publish_tail(struct agent *a, const struct wal_rest *tail);
+void agent_publish_schedule(struct agent *a, char *shown); /* takes ownership; NULL none */
 void agent_say(struct agent *a, const struct ha_plan *plan);
 void agent_say_progress(struct agent *a);
 bool agent_known(struct agent *a, const char *text);
+void agent_forget_known(struct agent *a);
 void agent_set_member(struct agent *a);
 /* Updates the member record once a new PostgreSQL listens at a changed address. */
 void agent_follow_server(struct agent *a);

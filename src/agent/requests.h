@@ -16,8 +16,9 @@ struct agent_requests {
     uint64_t stop_asked_ms;
 };
 
+void agent_run_restart(struct agent *a, enum restart_step step);
+/* These do nothing without such a request. */
 void agent_end_restart(struct agent *a, int err, const char *words);
-void agent_run_scheduled(struct agent *a);
-void agent_mind_standby(struct agent *a);
+void agent_end_reinitialize(struct agent *a);
 
 #endif

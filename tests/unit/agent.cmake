@@ -1,5 +1,6 @@
 unit_test(test_guard guard)
 unit_test(test_decide core)
+unit_test(test_machines core)
 unit_test(test_eligibility core)
 unit_test(test_upstream core)
 unit_test(test_known_members agent)

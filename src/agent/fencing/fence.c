@@ -30,8 +30,7 @@ void agent_fence(struct agent *a)
     trace_event(a->cfg.trace, "pg.kill", "\"pid\":%d", a->view.pg->pid);
     a->cfg.postgres.fence(a->cfg.postgres.ctx);
     agent_callback_stopped(a);
-    a->was_demoted = true;
-    a->stopped_lsn = 0;
+    agent_note(a, (struct ha_event){.kind = EVENT_KILLED});
     agent_touch(a);
 }
 
@@ -39,7 +38,7 @@ void agent_arm(struct agent *a, uint64_t until_ms)
 {
     struct guard_times times = guard_times(until_ms, agent_ttl_ms(a));
 
-    a->fence.guarded = true;
+    agent_note(a, (struct ha_event){.kind = EVENT_ARMED});
     a->cfg.guard.arm(a->cfg.guard.ctx, until_ms, times.quit_ms, times.kill_ms);
 }
 
@@ -53,14 +52,14 @@ bool agent_feed(struct agent *a, uint64_t until_ms)
 /* The machine is to be reset only for a server that is open and must not be. */
 void agent_run_watchdog(struct agent *a)
 {
-    if (a->cfg.watchdog.feed != NULL && (!a->fence.guarded || !ha_view_writable(&a->view)))
+    if (a->cfg.watchdog.feed != NULL && (!guard_state_arms(&a->memory.guard) || !ha_view_writable(&a->view)))
         a->cfg.watchdog.stop(a->cfg.watchdog.ctx);
 }
 
 void agent_leased(struct agent *a, uint64_t epoch, uint64_t until_ms)
 {
     assert(epoch == dcs_lease_holding(a->cfg.dcs));
-    if (!a->fence.guarded)
+    if (!guard_state_arms(&a->memory.guard))
         return;
     agent_arm(a, until_ms);
     if (ha_view_writable(&a->view))
@@ -70,18 +69,12 @@ void agent_leased(struct agent *a, uint64_t epoch, uint64_t until_ms)
 void agent_hold(struct agent *a, const struct ha_view *v)
 {
     struct guard_facts page;
-    uint64_t until_ms;
 
     a->cfg.guard.facts(a->cfg.guard.ctx, &page);
     assert(page.epoch == v->epoch);
     assert(!page.released);
-    until_ms = page.armed ? page.until_ms : 0;
-    if (page.unenforced == v->epoch) { /* pause: nobody enforces the deadline */
-        a->fence.guarded = false;
-    } else if (page.armed || ha_view_writable(v)) {
-        a->fence.guarded = true; /* also a server that was adopted: the next renewal arms */
-    }
-    dcs_lease_hold(a->cfg.dcs, v->epoch, a->dynconf.ttl_ms, until_ms);
+    agent_note(a, (struct ha_event){.kind = EVENT_HOLDING});
+    dcs_lease_hold(a->cfg.dcs, v->epoch, a->dynconf.ttl_ms, page.armed ? page.until_ms : 0);
 }
 
 /* The deadline is not enforced any more only when our own word for it was accepted, and no word of ours to
@@ -101,7 +94,7 @@ static void agent_marked(struct agent *a, int err, uint64_t index)
     /* Not taken when PostgreSQL is gone meanwhile: it stays armed then, and is disarmed as ever. */
     a->cfg.guard.facts(a->cfg.guard.ctx, &page);
     if (page.unenforced == a->fence.mark_epoch)
-        a->fence.guarded = false;
+        agent_note(a, (struct ha_event){.kind = EVENT_UNENFORCED});
 }
 
 void agent_mark(struct agent *a, const struct ha_view *v, enum command_type type)
@@ -123,14 +116,18 @@ static bool guard_unneeded(const struct agent *a, const struct ha_view *v, const
     if (ha_view_writable(v) || v->pg->data == PG_DATA_UNKNOWN || v->pg->order == PG_ORDER_LOOK)
         return false;
     if (plan->also & HA_HOLD)
-        return a->fence.guarded && !v->leased;
-    return a->fence.guarded || v->page_unenforced != 0;
+        return guard_state_arms(&a->memory.guard) && !v->leased;
+    return guard_state_arms(&a->memory.guard) || v->page_unenforced != 0;
+}
+
+void agent_disarm(struct agent *a)
+{
+    agent_note(a, (struct ha_event){.kind = EVENT_DISARMED});
+    a->cfg.guard.disarm(a->cfg.guard.ctx);
 }
 
 void agent_disarm_unneeded(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
 {
-    if (guard_unneeded(a, v, plan)) {
-        a->fence.guarded = false;
-        a->cfg.guard.disarm(a->cfg.guard.ctx);
-    }
+    if (guard_unneeded(a, v, plan))
+        agent_disarm(a);
 }

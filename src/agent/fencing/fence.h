@@ -8,7 +8,6 @@
  * that it cannot. */
 
 struct agent_fence {
-    bool guarded;        /* renewals arm the guard */
     uint64_t mark_epoch; /* of the pause mark that was proposed last */
     uint64_t fenced_ms;
 };
@@ -25,6 +24,7 @@ bool agent_feed(struct agent *a, uint64_t until_ms);
 void agent_hold(struct agent *a, const struct ha_view *v);
 /* Proposes COMMAND_UNENFORCED, COMMAND_ENFORCED or COMMAND_ABANDONED. */
 void agent_mark(struct agent *a, const struct ha_view *v, enum command_type type);
+void agent_disarm(struct agent *a);
 void agent_disarm_unneeded(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);
 void agent_run_watchdog(struct agent *a);
 

@@ -207,7 +207,7 @@ static void give_turn(struct agent *a, const struct dcs_peer *peers, unsigned pe
     snprintf(a->slots.turn, sizeof(a->slots.turn), "%s", a->dynconf.pause ? "" : turn);
 }
 
-static void take_turn(struct agent *a, const struct member_status *primary)
+static bool has_turn(struct agent *a, const struct member_status *primary)
 {
     struct agent_slots *slots = &a->slots;
     const struct ha_view *v = &a->view;
@@ -215,19 +215,20 @@ static void take_turn(struct agent *a, const struct member_status *primary)
     if (!slots->plan.restart)
         slots->restarted = (struct slots_restart){.ms = 0};
     slots->restart = !v->stopping && slots_restart_due(&slots->plan, v->now_ms, v->epoch, &slots->restarted);
-    if (!slots->restart || a->requests.restart_asked || a->dynconf.pause || primary == NULL ||
-        strcmp(primary->slots_turn, v->name) != 0)
-        return;
+    return slots->restart && primary != NULL && strcmp(primary->slots_turn, v->name) == 0;
+}
+
+void agent_slots_restarting(struct agent *a)
+{
+    struct agent_slots *slots = &a->slots;
+    const struct ha_view *v = &a->view;
+
     if (slots->restarted.epoch != v->epoch || slots->restarted.generation != slots->plan.restart_generation)
         slots->restarted.times = 0;
     slots->restarted = (struct slots_restart){.ms = v->now_ms,
                                               .epoch = v->epoch,
                                               .generation = slots->plan.restart_generation,
                                               .times = slots->restarted.times + 1};
-    a->requests.restart_asked = true;
-    a->dirty = true;
-    log_info(a->cfg.log, "restarting PostgreSQL to take over logical replication slots of the primary: this version "
-                         "reads them at its start only");
 }
 
 /* ---- what is recorded ---- */
@@ -745,7 +746,7 @@ static void view_losses(struct agent *a, const char *self, const char *holder, s
     view->dropped = own_slot_dropped(a, self) && strcmp(self, holder) != 0;
 }
 
-void agent_run_slots(struct agent *a)
+bool agent_run_slots(struct agent *a)
 {
     const struct ha_view *v = &a->view;
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -785,7 +786,7 @@ void agent_run_slots(struct agent *a)
     }
     if (!v->ready || !v->initialized || v->pg->run != PG_RUN_UP || v->pg->query_ms == 0 || v->pg->query_failing ||
         v->pg->order != PG_ORDER_NONE || v->pg->query_ms == a->slots.planned_ms || (!holder && !v->pg->recovery))
-        return;
+        return false;
     a->slots.planned_ms = v->pg->query_ms;
     if (a->slots.since_ms == 0 || a->slots.since_epoch != v->epoch) { /* nobody is blamed for an earlier silence */
         a->slots.since_ms = v->now_ms;
@@ -830,8 +831,8 @@ void agent_run_slots(struct agent *a)
         await(a, &wants, self);
     } else {
         a->slots.turn[0] = 0;
-        take_turn(a, primary);
     }
+    return !holder && has_turn(a, primary);
 }
 
 static bool slots_moved(const struct slots_plan *plan, const struct member_status *before)

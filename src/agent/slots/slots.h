@@ -30,7 +30,9 @@ struct agent_slots {
     uint64_t undeclared_ms;      /* ... since then */
 };
 
-void agent_run_slots(struct agent *a);
+/* True: a restart would load copies of slots, and it is this standby's turn. */
+bool agent_run_slots(struct agent *a);
+void agent_slots_restarting(struct agent *a);
 /* True: a consumer has confirmed something here (docs/slots.md, clause 11). */
 bool agent_tell_slots(const struct agent *a, struct member_status *to);
 /* How many declared slots this member does not show as ready (docs/slots.md, 7). */

@@ -221,7 +221,7 @@ static void gather_asked(struct agent *a, struct ha_view *v)
         v->sync_asked_ms = a->sync.asked_ms;
 }
 
-void agent_gather_sync(struct agent *a, struct ha_view *v)
+void agent_observe_sync(struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
     const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
@@ -258,6 +258,14 @@ void agent_gather_sync(struct agent *a, struct ha_view *v)
         v->sync_ready = a->sync.step.ready;
         memcpy(v->sync_waiting, a->sync.step.reason, sizeof(v->sync_waiting));
     }
+}
+
+void agent_sync_yield(struct agent *a, const struct ha_view *v)
+{
+    if (!yield_sync_record(v, &a->sync.step.record))
+        return;
+    a->sync.step.action = SYNC_PUBLISH;
+    snprintf(a->sync.step.reason, sizeof(a->sync.step.reason), "passing the synchronous set on to a successor");
 }
 
 /* ---- steps ---- */

@@ -32,7 +32,8 @@ struct agent_sync {
 
 /* RELEASE_UNUSED restores the synchronous set of before the grant under a new version. Is that set still true? */
 bool agent_sync_restorable(const struct agent *a);
-void agent_gather_sync(struct agent *a, struct ha_view *v);
+void agent_observe_sync(struct agent *a, struct ha_view *v);
+void agent_sync_yield(struct agent *a, const struct ha_view *v); /* in YIELD_RELEASING, after the above */
 /* Carry out the step of the newest view. */
 void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);
 

@@ -1,0 +1,34 @@
+#ifndef PGQUORUM_AGENT_OBSERVE_H
+#define PGQUORUM_AGENT_OBSERVE_H
+
+#include "pgquorum/agent.h"
+#include "pgquorum/view.h"
+
+/* The agent's memory between decisions. Views and events advance it, and nothing else does. */
+
+struct agent_memory {
+    struct guard_state guard;
+    struct switchover switchover;
+    struct crash_handover crash;
+    struct rejoin rejoin;
+    struct yield yield;
+    struct outcomes outcomes;
+    uint64_t ready_ms, no_quorum_ms, busy_ms;
+
+    uint64_t lock_epoch, lock_rules; /* as last seen; the rules are the version of the dynamic configuration */
+    uint64_t free_since_ms;
+    uint64_t fresh_at_free[MEMBERS_MAX]; /* node IDs */
+    unsigned fresh_at_free_nr;
+    uint64_t holder_lsn, holder_lsn_epoch;
+    uint64_t lag_reference_lsn, lag_reference_ms; /* holder_lsn at the last reading of our position, and its time */
+};
+
+/* Advances the memory by a view that was just gathered, and completes that view with it. */
+void agent_observe(struct agent *a, struct ha_view *v);
+/* Passes an event to every state machine. */
+void agent_note(struct agent *a, struct ha_event e);
+/* PostgreSQL came up after its start had been given up. */
+void agent_note_late_start(struct agent *a);
+bool agent_fresh_at_free(const struct agent *a, uint64_t node_id);
+
+#endif

@@ -1,0 +1,57 @@
+#include "pgquorum/guard_state.h"
+#include "pgquorum/view.h"
+
+#include <assert.h>
+
+/* Deadlines that no renewal moves and nobody takes back would kill the next server. */
+static bool invariant(const struct guard_state *g, const struct ha_view *v)
+{
+    return (!v->page_armed || g->phase == GUARD_ENFORCING) &&
+           (!guard_state_manual(g) || (v->dynconf->pause && (v->phase == LOCK_FREE || ha_view_holds(v))));
+}
+
+/* An operator who starts a primary in pause while nobody leads wants it to lead. A standby that was promoted by hand
+ * may share a timeline ID with another (S8). Without a majority the others may have been resumed, and may lead. */
+static bool started_manually(const struct guard_state *g, const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    bool unknown = pg->adopted && pg->pid != 0 && pg->pid != g->standby_pid && !v->page_armed &&
+                   v->page_unenforced == 0 && ha_view_writable(v);
+    bool next = v->phase == LOCK_FREE || (guard_state_manual(g) && ha_view_holds(v) && !v->leased);
+
+    return v->ready && (v->quorum || pg->run == PG_RUN_STARTING) && v->initialized && v->dynconf->pause && unknown &&
+           next;
+}
+
+static void observe(struct guard_state *g, const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+
+    if (pg_is_open(pg) || (pg->data != PG_DATA_UNKNOWN && pg->order != PG_ORDER_LOOK && pg->run == PG_RUN_NONE))
+        g->maybe_promoting = false;
+    if (pg_role_known(pg) && pg->recovery && pg->standby_signal)
+        g->standby_pid = pg->pid;
+    if (started_manually(g, v))
+        g->phase = guard_state_arms(g) ? GUARD_MANUAL_HOLDING : GUARD_MANUAL;
+    else if (guard_state_arms(g))
+        g->phase = GUARD_ENFORCING;
+    else
+        g->phase = v->page_unenforced != 0 ? GUARD_UNENFORCED : GUARD_IDLE;
+    assert(invariant(g, v));
+}
+
+void guard_state_advance(struct guard_state *g, const struct ha_view *v, const struct ha_event *e)
+{
+    if (e->kind == EVENT_VIEW)
+        observe(g, v);
+    else if (e->kind == EVENT_ARMED)
+        g->phase = GUARD_ENFORCING;
+    else if (e->kind == EVENT_DISARMED)
+        g->phase = guard_state_manual(g) ? GUARD_MANUAL : GUARD_IDLE;
+    else if (e->kind == EVENT_UNENFORCED || (e->kind == EVENT_HOLDING && v->page_unenforced == v->epoch))
+        g->phase = GUARD_UNENFORCED;
+    else if (e->kind == EVENT_HOLDING && ha_view_writable(v)) /* also an adopted server */
+        g->phase = guard_state_manual(g) ? GUARD_MANUAL_HOLDING : GUARD_ENFORCING;
+    else if (event_is(e, EVENT_FAILED, PG_ORDER_PROMOTE) && e->result->may_open)
+        g->maybe_promoting = true;
+}

@@ -1,0 +1,97 @@
+#include "pgquorum/outcomes.h"
+#include "pgquorum/view.h"
+
+#include <stdio.h>
+#include <string.h>
+
+/* primary_start_timeout also covers a recovery that the postmaster or an earlier agent began. Its value 0 asks for a
+ * failover instead of a recovery; a start that happens anyway gets promotion_timeout. */
+static void observe_start(struct outcomes *o, const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    uint32_t timeout_ms = v->dynconf->primary_start_timeout_ms;
+    /* A server that only rejects the agent's login may be serving clients. */
+    bool recovers = pg->run == PG_RUN_STARTING && !pg->standby_signal && pg->problem[0] == 0;
+    bool starting = pg->order == PG_ORDER_START_PRIMARY || (pg->order == PG_ORDER_NONE && recovers);
+    /* The deadline may have been set before the first login. PostgreSQL checks logins only once it has started. */
+    bool was_started = pg->adopted && pg->order == PG_ORDER_NONE && pg->login_rejected;
+
+    if (pg_is_open(pg))
+        o->start_deadline_ms = 0;
+    if (!v->lock_ours || was_started)
+        o->start_deadline_ms = 0;
+    else if (starting && o->start_deadline_ms == 0)
+        o->start_deadline_ms = v->now_ms + (timeout_ms != 0 ? timeout_ms : v->dynconf->promotion_timeout_ms);
+}
+
+static void observe(struct outcomes *o, const struct ha_view *v)
+{
+    if (v->ready && o->epoch != v->epoch) {
+        o->epoch = v->epoch;
+        o->clone_failed_ms = 0;
+        if (v->initialized) /* a failed initdb is remembered: others have their turn */
+            o->other_failed_ms = 0;
+    }
+    if (v->pg->run != PG_RUN_NONE) /* what is written from here on counts, too */
+        o->stopped_lsn = o->stopped_timeline = 0;
+    observe_start(o, v);
+}
+
+static void succeeded(struct outcomes *o, const struct ha_view *v, const struct ha_event *e)
+{
+    if (event_started(e)) {
+        o->start_failed_ms = o->start_deadline_ms = 0;
+    } else if (e->operation == PG_ORDER_PROMOTE) {
+        o->start_failed_ms = 0;
+    } else if (e->operation == PG_ORDER_STOP) {
+        o->stopped_lsn = e->result->lsn;
+        o->stopped_timeline = e->result->timeline;
+    } else if (e->operation == PG_ORDER_POST_BOOTSTRAP) {
+        o->post_bootstrap_done = true;
+    } else if (e->operation == PG_ORDER_CLONE) {
+        o->clone_failed_ms = 0;
+    } else if (e->operation == PG_ORDER_LOOK) {
+        o->inspected_ms = e->now_ms;
+    } else if (e->operation == PG_ORDER_CHECK_DIVERGENCE && e->result->finding == PG_FOUND_NOTHING &&
+               o->begun_epoch == v->epoch) {
+        o->other_failed_ms = e->now_ms;
+    }
+}
+
+static void failed(struct outcomes *o, const struct ha_view *v, const struct ha_event *e)
+{
+    if (e->operation == PG_ORDER_START_PRIMARY || e->operation == PG_ORDER_START_STANDBY) {
+        o->start_failed_ms = e->now_ms;
+    } else if (e->operation == PG_ORDER_PROMOTE) {
+        o->promote_failed_ms = e->now_ms;
+    } else if (e->operation == PG_ORDER_CLONE) {
+        o->clone_failed_ms = e->now_ms;
+        snprintf(o->clone_error, sizeof(o->clone_error), "%.159s", e->result->errmsg);
+        for (char *at = strchr(o->clone_error, '\n'); at != NULL; at = strchr(at, '\n'))
+            *at = ' ';
+    } else if (e->operation == PG_ORDER_RESTART) {
+        if (e->result->err == ERR_TIMEOUT && o->restarts_primary) /* it may still come up, but no later than this */
+            o->start_deadline_ms = e->now_ms + (o->restart_timed ? 0 : v->dynconf->primary_start_timeout_ms);
+    } else if (e->operation != PG_ORDER_CHECK_LOSSLESS &&
+               (e->operation != PG_ORDER_REWIND || !rejoin_rewind_refused(e->result))) {
+        o->other_failed_ms = e->now_ms;
+    }
+}
+
+void outcomes_advance(struct outcomes *o, const struct ha_view *v, const struct ha_event *e)
+{
+    if (e->kind == EVENT_BEGUN)
+        o->begun_epoch = v->epoch;
+    if (e->kind == EVENT_VIEW) {
+        observe(o, v);
+    } else if (e->kind == EVENT_SUCCEEDED) {
+        succeeded(o, v, e);
+    } else if (e->kind == EVENT_FAILED) {
+        failed(o, v, e);
+    } else if (e->kind == EVENT_KILLED || event_is(e, EVENT_BEGUN, PG_ORDER_STOP)) {
+        o->stopped_lsn = 0;
+    } else if (event_is(e, EVENT_BEGUN, PG_ORDER_RESTART)) {
+        o->restarts_primary = e->writable;
+        o->restart_timed = e->order->deadline_ms != 0;
+    }
+}

@@ -2,6 +2,7 @@
 #define PGQUORUM_VIEW_H
 
 #include "pgquorum/crash_handover.h"
+#include "pgquorum/guard.h"
 #include "pgquorum/guard_state.h"
 #include "pgquorum/outcomes.h"
 #include "pgquorum/rejoin.h"
@@ -11,8 +12,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Everything a decision may depend on, as values sampled at one instant (design section 6). Filled by
- * the agent (gather), read by ha_decide. Durations and instants are CLOCK_BOOTTIME milliseconds. */
+/* Everything a decision may depend on, as values sampled at one instant. Filled by
+ * gather.c and observe.c, read by ha_decide. Durations and instants are CLOCK_BOOTTIME milliseconds. */
 
 struct ha_peer { /* another member, known by its record or its status */
     char name[NAME_LEN];
@@ -50,16 +51,11 @@ struct ha_peer { /* another member, known by its record or its status */
     uint64_t holder_lsn; /* greatest position of the holder of this epoch that it has heard of */
 };
 
-struct ha_view {
-    uint64_t now_ms, wall_us;
-    char name[NAME_LEN];
-    uint64_t node_id;
-
-    /* the replicated store */
-    bool ready;      /* formed: the replicated state is live */
+struct ha_raft {
+    bool ready; /* formed: the replicated state is live */
     uint64_t ready_since_ms;
-    bool recorded;   /* its own member record is applied, and so is what stands before it in the log */
-    bool joined;     /* this node belonged to a formed cluster already when the agent started */
+    bool recorded; /* its own member record is applied, and so is what stands before it in the log */
+    bool joined;   /* this node belonged to a formed cluster already when the agent started */
     bool quorum, caught_up, has_space;
     uint64_t no_quorum_ms; /* since when this node sees no quorum, 0 it does */
     bool superseded; /* the cluster was recovered without this node */
@@ -67,120 +63,120 @@ struct ha_view {
     bool unmet;      /* since the start, members were neither heard nor found unreachable: they may know more */
     char waiting[REASON_LEN]; /* formation: for whom */
     unsigned founders_nr;     /* nodes of the first list, ourselves included; 0 unknown */
+};
 
-    /* the lock, as applied */
+struct ha_lock { /* as applied */
     enum lock_phase phase;
-    bool lock_ours;     /* held or sealed under our name and incarnation */
-    bool holder_known;
+    bool ours; /* held or sealed under our name and incarnation */
     char holder[NAME_LEN];
     uint64_t epoch;
-    uint64_t grant_lsn; /* the holder's position when it got the lock */
+    uint64_t grant_lsn;  /* the holder's position when it got the lock */
+    uint64_t holder_lsn; /* its greatest position known to anybody who answered */
+    uint32_t reserved_timeline; /* for a promotion in this epoch; 0 none, it takes the lock anew */
+    bool paused_before;         /* ours since a pause that we had not heard of when we asked for it */
     bool unenforced;
-    bool abandoned;     /* the last holder was left open on purpose (pause) */
-    bool released;      /* free by release */
+    bool abandoned; /* the last holder was left open on purpose (pause) */
+    bool released;  /* free by release */
     uint64_t release_lsn;
     uint32_t release_timeline;
     char successor[NAME_LEN];
     uint64_t free_since_ms; /* when this node saw it free; 0 not free */
-    uint64_t page_epoch;    /* the guard's page */
-    bool page_released, page_armed;
-    uint64_t page_unenforced; /* epoch in which the running server is known to be unenforced; 0 not so */
-    bool by_hand;             /* in pause, with a free lock, an operator has started this primary: it is about to get it */
+};
 
-    /* the lease */
-    bool leased;        /* runs at now_ms */
-    bool counted;       /* a renewal was counted in this life of the agent */
-    uint64_t until_ms;  /* its end, 0 none */
+struct ha_lease {
+    bool valid;                /* at now_ms */
+    bool counted;              /* a renewal was counted in this process */
+    uint64_t until_ms;         /* its end, 0 none */
     uint64_t fast_ms, kill_ms; /* firing times that go with it */
+};
 
-    /* the cluster */
-    bool initialized;        /* system identifier known */
+struct ha_cluster {
+    bool initialized; /* system identifier known */
     uint64_t system_id;
-    uint64_t config_version; /* 0: no dynamic configuration stored yet */
+    uint32_t timeline;         /* newest one known to be in use, 0 unknown */
+    uint64_t config_version;   /* 0: no dynamic configuration stored yet */
     bool config_bootstrapping; /* stored by a node that was about to run initdb */
-    const struct dynconf *dynconf;
-    struct state_request request; /* id 0: none */
-    bool request_due;             /* scheduled time reached, or none given */
-    uint64_t request_due_ms;      /* since when it is due, as seen here */
-    uint64_t request_open_ms;     /* since when PostgreSQL has been open for it: the standbys come back a moment later */
-    bool request_missed;          /* that was long after its time */
-    bool sync_active, sync_member; /* member: this node is listed, or the record's primary */
-    bool sync_primary;       /* this node is the record's primary */
-    unsigned sync_quorum;    /* votes that a listed node needs besides its own */
-    bool sync_open;          /* as the holder: PostgreSQL is open */
-    bool sync_ready;         /* the holder's own record and PostgreSQL's value allow PostgreSQL to open */
-    char sync_waiting[REASON_LEN]; /* not ready: for what */
-    uint64_t sync_asked_ms;  /* listed as a standby: since when this node asks to be released */
-    struct ha_peer remote;   /* whom a standby cluster follows; host "" nobody: an archive */
-    uint64_t holder_lsn; /* greatest LSN of the holder of this epoch known to anybody who answered */
-    uint32_t cluster_timeline;  /* newest one known to be in use, 0 unknown */
-    uint32_t reserved_timeline; /* for a promotion in this epoch; 0 none, it takes the lock anew */
-    bool paused_before;         /* the lock is ours since a pause that we had not heard of when we asked for it */
+    bool request_due;          /* the request's scheduled time is reached, or it has none */
+};
 
-    /* own PostgreSQL */
-    const struct pg_facts *pg;
-    uint64_t fork_lsn, lag_reference_lsn; /* as in ha_peer */
-    uint64_t crashed_ms;          /* when the crash was noticed; 0 none */
-    unsigned crashes;             /* as the holder, each soon after the one before */
-    uint64_t start_deadline_ms;   /* a starting primary: primary_start_timeout ends; 0 none */
-    enum pg_finding lossless;     /* result of the check since the crash */
-    uint64_t lossless_lsn;
-    char lossless_for[NAME_LEN];
-    uint64_t rest_lsn;            /* the standbys are told the end of the WAL, which is here; 0 they are not */
-    uint32_t rest_timeline;
-    uint64_t rest_ms;             /* since when */
-    enum pg_finding divergence;   /* result of the check against the holder of this epoch */
-    bool maybe_promoting;         /* a promotion may go on that `pg` does not show: its order has ended, or its agent */
-    bool wal_gone;                /* the primary has removed WAL that this standby needs */
-    bool copied;                  /* the data was copied anew and has not been started since */
-    bool was_demoted;             /* was a primary since the last successful start as a standby */
-    bool uncompared;              /* former primary, not compared with a later one yet */
-    bool promote_failed_recently; /* within a ttl */
-    bool rewind_failed;           /* the rewind against this epoch's holder failed ... */
-    bool rewind_again;            /* ... long enough ago to try again */
-    bool clone_failed;            /* since the lock changed hands */
-    const char *clone_words;      /* why, "" not known */
-    bool clone_failed_recently, start_failed_recently, order_failed_recently;
-    uint64_t not_streaming_ms;    /* a running standby has not been streaming for so long */
-    uint64_t stopped_lsn;         /* result of the last stop, 0 none */
-    uint32_t stopped_timeline;
-    bool switching;               /* stopped for the pending request */
-    uint64_t switching_since_ms;
-    struct yield yield;
-    struct guard_state guard;
-    struct switchover switchover;
-    struct crash_handover crash;
-    struct rejoin rejoin;
-    bool led_here; /* the member record says that this node was a primary on its present timeline */
-    uint64_t inspected_ms;        /* when the data directory was last inspected successfully */
-    uint64_t up_since_ms;         /* since when PostgreSQL has been running */
-    bool post_bootstrap_done;
-    bool storage_stalled;         /* no progress for storage_timeout */
-    bool reinit_asked, restart_asked;
-    bool from_leader;             /* reinitialize: from nobody else */
+struct ha_sync {
+    bool active, member; /* member: this node is listed, or the record's primary */
+    bool primary;        /* this node is the record's primary */
+    unsigned quorum;     /* votes that a listed node needs besides its own */
+    bool open;           /* as the holder: PostgreSQL is open */
+    bool ready;          /* the holder's own record and PostgreSQL's value allow PostgreSQL to open */
+    char waiting[REASON_LEN]; /* not ready: for what */
+    uint64_t asked_ms;        /* listed as a standby: since when this node asks to be released */
+};
 
-    /* configuration */
+struct ha_config {
+    bool witness; /* no PostgreSQL here, only a vote */
     bool nofailover, may_bootstrap, initial_primary, initial_primary_other;
     int priority;
-    bool slots_missing;           /* as in ha_peer, of this node */
-    unsigned slots_unready;       /* likewise */
-    bool slots_suspect;           /* logical slot copies must be checked by SQL before a promotion */
     bool nostream;                /* restores from the archive only */
     char replicatefrom[NAME_LEN]; /* "" the leader */
     bool has_backup;              /* a replica method works without a leader */
     bool use_pg_rewind, replace_on_diverged, replace_on_rewind_failure;
-    bool watchdog_failed;
-    bool guard_dead; /* nobody would fence PostgreSQL if the agent died */
+};
 
-    bool witness; /* no PostgreSQL here, only a vote */
-    bool stopping; /* the process was asked to end */
-    uint64_t stopping_since_ms;
-    uint64_t stop_asked_ms;
-    bool stop_restarted; /* the primary was started since then, to send its WAL */
+struct ha_local { /* what bears on this node's fitness to lead */
+    uint64_t fork_lsn, lag_reference_lsn; /* these four as in ha_peer */
+    bool slots_missing;
+    unsigned slots_unready;
+    bool slots_suspect;    /* logical slot copies must be checked by SQL before a promotion */
+    bool led_here;         /* its member record says that it was a primary on its present timeline */
+    bool promotion_failed; /* within a ttl, or it has yielded the lock recently */
+    bool storage_stalled;  /* no progress for storage_timeout */
+    bool watchdog_failed;  /* or the guard is dead */
+    bool guard_dead;       /* nobody would fence PostgreSQL if the agent died */
+};
 
+struct ha_asked { /* requests to this node */
+    bool restart, reinit;
+    bool from_leader;             /* reinitialize from nobody else */
+    bool stop;                    /* the process is to end ... */
+    uint64_t stop_ms, stopped_ms; /* ... since then, and since when it no longer waits for PostgreSQL */
+    bool stop_restarted;          /* the primary was started since then, to send its WAL */
+};
+
+struct ha_view {
+    uint64_t now_ms, wall_us;
+    char name[NAME_LEN];
+    uint64_t node_id;
+
+    struct ha_raft raft;
+    struct ha_lock lock;
+    struct ha_lease lease;
+    struct ha_cluster cluster;
+    struct ha_sync sync;
+    struct state_request request; /* switchover or failover; id 0: none */
+    const struct dynconf *dynconf;
+
+    struct ha_config config;
+    struct ha_asked asked;
+    struct ha_local local;
+    struct guard_facts page;
+    const struct pg_facts *pg;
+    struct outcomes last;
+
+    struct guard_state guard; /* the state machines */
+    struct switchover switchover;
+    struct crash_handover crash;
+    struct rejoin rejoin;
+    struct yield yield;
+
+    struct ha_peer remote; /* whom a standby cluster follows; host "" nobody: an archive */
     unsigned peers_nr;
     struct ha_peer peers[MEMBERS_MAX]; /* last, and large: what is behind the first peers_nr is never read */
 };
+
+/* An operation that failed at this time (0: none did) is not repeated yet. */
+static inline bool ha_recent(const struct ha_view *v, uint64_t failed_ms)
+{
+    enum { RETRY_MS = 5000 };
+
+    return failed_ms != 0 && v->now_ms < failed_ms + RETRY_MS;
+}
 
 /* The other member of that name, NULL none. */
 const struct ha_peer *ha_view_peer(const struct ha_view *v, const char *name);
@@ -193,7 +189,7 @@ bool ha_view_writable(const struct ha_view *v);
  * releases wait in silence and call that streaming). Our own position must be newer than theirs. */
 const struct ha_peer *ha_view_stranded(const struct ha_view *v, uint64_t *ret_lsn);
 /* The lock is ours by the log as applied, and in the words of the guard's page we never gave it up: this life
- * may renew it. Whether the log is read (`ready`) and the lease runs (`leased`) is not part of it. */
+ * may renew it. Whether the log is read and the lease runs is not part of it. */
 bool ha_view_holds(const struct ha_view *v);
 /* PostgreSQL runs on when the agent stops: in pause. Where the log was not read again, the guard's page alone knows. */
 bool ha_view_leaves_postgres(const struct ha_view *v);

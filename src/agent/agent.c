@@ -36,7 +36,7 @@ void agent_run(struct agent *a)
     agent_load_dynconf(a);
     agent_gather(a, &a->view);
     agent_observe(a, &a->view);
-    if (a->view.lock_ours)
+    if (a->view.lock.ours)
         agent_end_reinitialize(a); /* it was about a standby */
     agent_follow_server(a);
     agent_load_founding(a);

@@ -26,7 +26,7 @@ static enum pg_role role_at_start(const struct agent *a, enum pg_role role)
 
 void agent_callback_started(struct agent *a, enum pg_role role)
 {
-    if (!a->view.initialized)
+    if (!a->view.cluster.initialized)
         return; /* a new cluster is told of once it is complete: agent_run_callbacks() */
     if (a->callbacks.started_once && a->callbacks.role != role)
         agent_callback(a, "on_role_change", role);
@@ -61,7 +61,7 @@ static void announce_demotion(struct agent *a)
     /* A base backup brings the primary's pg_control along. */
     if (v->pg->order == PG_ORDER_CLONE && !a->callbacks.started_once && a->callbacks.deposed_ms == 0)
         a->callbacks.role = ROLE_REPLICA;
-    if (!announced_as_primary(a) || (ha_view_holds(v) && v->leased) || ha_view_writable(v) || v->pg->run == PG_RUN_UP ||
+    if (!announced_as_primary(a) || (ha_view_holds(v) && v->lease.valid) || ha_view_writable(v) || v->pg->run == PG_RUN_UP ||
         v->pg->order == PG_ORDER_STOP) {
         a->callbacks.deposed_ms = 0;
         return;
@@ -82,7 +82,7 @@ void agent_run_callbacks(struct agent *a)
     bool reloaded = pg->reloads != a->callbacks.reloads;
 
     announce_demotion(a);
-    if (!a->view.ready || !a->view.initialized || a->requests.stopping || pg->run != PG_RUN_UP || pg_position_ms(pg) == 0 ||
+    if (!a->view.raft.ready || !a->view.cluster.initialized || a->requests.stopping || pg->run != PG_RUN_UP || pg_position_ms(pg) == 0 ||
         pg->order != PG_ORDER_NONE)
         return;
     a->callbacks.reloads = pg->reloads;

@@ -113,8 +113,8 @@ void agent_load_founding(struct agent *a)
     const struct ha_view *v = &a->view;
     char errmsg[ERRMSG_LEN] = "";
 
-    if (a->settings.founding || !v->ready || v->initialized || !v->lock_ours || v->config_version != 0 ||
-        v->pg->data != PG_DATA_USED)
+    if (a->settings.founding || !v->raft.ready || v->cluster.initialized || !v->lock.ours ||
+        v->cluster.config_version != 0 || v->pg->data != PG_DATA_USED)
         return;
     a->settings.founding = true;
     if (v->pg->dynamic_json == NULL)
@@ -137,7 +137,7 @@ void agent_load_founding(struct agent *a)
  * settings until the cluster's configuration is known, or this node founds the cluster with its own. */
 void agent_confirm_dynconf(struct agent *a)
 {
-    if (a->settings.confirmed || !a->view.ready || (a->view.config_version == 0 && !a->settings.founding))
+    if (a->settings.confirmed || !a->view.raft.ready || (a->view.cluster.config_version == 0 && !a->settings.founding))
         return;
     a->settings.confirmed = true;
     agent_use_settings(a);
@@ -148,8 +148,8 @@ void agent_want_files(struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
     const struct ha_view *v = &a->view;
-    bool ours = v->ready && v->initialized && v->config_version != 0 && v->pg->data == PG_DATA_USED &&
-                v->pg->system_id == v->system_id;
+    bool ours = v->raft.ready && v->cluster.initialized && v->cluster.config_version != 0 &&
+                v->pg->data == PG_DATA_USED && v->pg->system_id == v->cluster.system_id;
 
     if (ours && s->index != a->settings.known_index && agent_now(a) >= a->settings.known_ms) {
         free(a->settings.known_members);

@@ -19,15 +19,15 @@ static int agent_order(struct agent *a, const struct pg_order *order)
     /* The lease is looked at again at the very moment of use. */
     if (order->kind == PG_ORDER_PROMOTE || order->kind == PG_ORDER_START_PRIMARY ||
         (order->kind == PG_ORDER_RESTART && begun.writable)) {
-        struct guard_times times = guard_times(v->until_ms, agent_ttl_ms(a));
+        struct guard_times times = guard_times(v->lease.until_ms, agent_ttl_ms(a));
         uint64_t now_ms = agent_now(a);
 
-        if (!agent_holds(a) || now_ms >= times.fast_ms || now_ms >= v->until_ms) {
+        if (!agent_holds(a) || now_ms >= times.fast_ms || now_ms >= v->lease.until_ms) {
             agent_touch(a);
             return ERR_REJECTED;
         }
-        agent_arm(a, v->until_ms);
-        if (!agent_feed(a, v->until_ms))
+        agent_arm(a, v->lease.until_ms);
+        if (!agent_feed(a, v->lease.until_ms))
             return ERR_REJECTED; /* `watchdog_failed` of the next view */
     }
     rv = a->cfg.postgres.order(a->cfg.postgres.ctx, order);
@@ -41,7 +41,7 @@ static int agent_order(struct agent *a, const struct pg_order *order)
 static void agent_start_primary(struct agent *a, const struct ha_view *v, struct pg_order *order)
 {
     order->kind = PG_ORDER_START_PRIMARY;
-    a->executed.stop_restarted = v->stopping;
+    a->executed.stop_restarted = v->asked.stop;
     trace_event(a->cfg.trace, "pg.start", "\"primary\":true");
     agent_order(a, order);
 }
@@ -76,7 +76,7 @@ static void agent_restart_order(struct agent *a, const struct ha_view *v, struct
 static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
 {
     bool again = a->memory.outcomes.start_failed_ms != 0;
-    struct pg_order order = {.upstream = plan->upstream, .epoch = v->epoch, .again = again};
+    struct pg_order order = {.upstream = plan->upstream, .epoch = v->lock.epoch, .again = again};
 
     switch (plan->role) {
     case HA_KEEP:
@@ -107,7 +107,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         break;
     case HA_PROMOTE:
         order.kind = PG_ORDER_PROMOTE;
-        order.timeline = v->reserved_timeline;
+        order.timeline = v->lock.reserved_timeline;
         trace_event(a->cfg.trace, "promote.begin", "\"lsn\":%" PRIu64,
                     v->pg->received_lsn > v->pg->replayed_lsn ? v->pg->received_lsn : v->pg->replayed_lsn);
         if (agent_order(a, &order) == 0)
@@ -125,7 +125,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
     case HA_CLONE:
         order.kind = PG_ORDER_CLONE;
         order.may_replace = plan->may_replace;
-        order.from_leader = v->from_leader;
+        order.from_leader = v->asked.from_leader;
         trace_event(a->cfg.trace, "data.clone", "\"from\":\"%s\",\"replace\":%s", plan->upstream.name,
                     plan->may_replace ? "true" : "false");
         agent_order(a, &order);
@@ -205,7 +205,7 @@ void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_p
         agent_mark(a, v, COMMAND_UNENFORCED);
     if (plan->also & HA_ENFORCE) {
         /* Armed before it is said: whoever reads it may seal, even if this process stops right here. */
-        agent_arm(a, v->until_ms);
+        agent_arm(a, v->lease.until_ms);
         agent_mark(a, v, COMMAND_ENFORCED);
     }
     agent_carry_out_role(a, v, plan);
@@ -222,7 +222,7 @@ void agent_look_again(struct agent *a, uint64_t now_ms)
     const struct pg_facts *pg = a->view.pg;
     bool joining = a->view.node_id == 0 && pg->data == PG_DATA_USED;
     bool unclear = pg->data == PG_DATA_UNKNOWN || pg->data == PG_DATA_UNREADABLE || pg->data == PG_DATA_EMPTY;
-    bool down = pg->data == PG_DATA_USED && pg->run == PG_RUN_NONE && !a->view.lock_ours &&
+    bool down = pg->data == PG_DATA_USED && pg->run == PG_RUN_NONE && !a->view.lock.ours &&
                 now_ms >= a->executed.ran_ms + LOOK_EVERY_MS;
 
     if (pg->run == PG_RUN_UP || pg->run == PG_RUN_STOPPING)
@@ -238,17 +238,17 @@ void agent_look_again(struct agent *a, uint64_t now_ms)
 void agent_run_rest(struct agent *a)
 {
     const struct ha_view *v = &a->view;
-    const struct ha_peer *holder = ha_view_peer(v, v->holder);
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     struct dcs_peer list[MEMBERS_MAX];
     unsigned n;
 
-    if (!v->ready || v->phase != LOCK_HELD || v->lock_ours || holder == NULL || holder->running)
+    if (!v->raft.ready || v->lock.phase != LOCK_HELD || v->lock.ours || holder == NULL || holder->running)
         return;
     n = dcs_peers(a->cfg.dcs, list, MEMBERS_MAX);
     for (unsigned i = 0; i < n; i++) {
         const struct member_status *s = list[i].status;
 
-        if (s != NULL && s->rest.len > 0 && s->epoch == v->epoch && strcmp(s->name, v->holder) == 0)
+        if (s != NULL && s->rest.len > 0 && s->epoch == v->lock.epoch && strcmp(s->name, v->lock.holder) == 0)
             a->cfg.postgres.add_wal(a->cfg.postgres.ctx, &s->rest);
     }
 }

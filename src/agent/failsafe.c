@@ -53,11 +53,11 @@ void agent_run_failsafe(struct agent *a, const struct ha_view *v)
     const struct state *s = dcs_state(a->cfg.dcs);
     const struct state_failsafe *record = &s->failsafe;
     bool wanted = a->dynconf.failsafe_mode && failsafe_helps(s);
-    struct command c = {.type = COMMAND_FAILSAFE, .failsafe = {.epoch = v->epoch, .expected_version = record->version}};
+    struct command c = {.type = COMMAND_FAILSAFE, .failsafe = {.epoch = v->lock.epoch, .expected_version = record->version}};
 
     if (wanted ? failsafe_complete(s) && dcs_failsafe_version(a->cfg.dcs) == record->version : record->ids_nr == 0)
         return;
-    if (a->pending[PROPOSAL_FAILSAFE].out || !v->quorum || !dcs_failsafe_lay_down(a->cfg.dcs))
+    if (a->pending[PROPOSAL_FAILSAFE].out || !v->raft.quorum || !dcs_failsafe_lay_down(a->cfg.dcs))
         return;
     c.failsafe.json = wanted ? failsafe_names(s) : NULL;
     if (wanted && c.failsafe.json == NULL)

@@ -75,7 +75,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     if (st == NULL)
         return;
     p->fresh = from->info->connected && v->now_ms - from->status_ms <= FRESH_MS;
-    p->final = st->seen_free && st->seen_epoch == v->epoch;
+    p->final = st->seen_free && st->seen_epoch == v->lock.epoch;
     /* Final only when its WAL receiver is gone: until then it may be writing what had arrived. */
     p->after_crash = down_ms != 0 && from->status_ms > down_ms && !st->streaming;
     p->can_lead = st->can_lead;
@@ -105,7 +105,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->fork_lsn = candidate_fork_lsn(s, st->timeline);
     p->lag_reference_lsn = st->lag_reference_lsn;
     p->epoch = st->epoch;
-    p->holder_lsn = st->seen_epoch == v->epoch ? st->holder_lsn : 0;
+    p->holder_lsn = st->seen_epoch == v->lock.epoch ? st->holder_lsn : 0;
 }
 
 /* A member that is being replaced leaves the synchronous set as soon as its successor can be there. */
@@ -139,50 +139,45 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
     const struct state_lock *lock = &s->lock;
-    struct guard_facts page;
+    const struct guard_facts *page = &v->page;
     bool page_holds;
 
-    a->cfg.guard.facts(a->cfg.guard.ctx, &page);
-    v->page_epoch = page.epoch;
-    v->page_released = page.released;
-    v->page_armed = page.armed;
-    v->page_unenforced = page.unenforced;
-    v->phase = dcs_bound(a->cfg.dcs) ? LOCK_SEALED : lock->phase; /* free, but not for this node yet */
-    v->epoch = lock->epoch;
-    memcpy(v->holder, lock->holder, sizeof(v->holder));
-    v->holder_known = lock->holder[0] != 0;
-    v->lock_ours = lock->phase != LOCK_FREE && strcmp(lock->holder, v->name) == 0 &&
+    a->cfg.guard.facts(a->cfg.guard.ctx, &v->page);
+    v->lock.phase = dcs_bound(a->cfg.dcs) ? LOCK_SEALED : lock->phase; /* free, but not for this node yet */
+    v->lock.epoch = lock->epoch;
+    memcpy(v->lock.holder, lock->holder, sizeof(v->lock.holder));
+    v->lock.ours = lock->phase != LOCK_FREE && strcmp(lock->holder, v->name) == 0 &&
                    lock->incarnation == dcs_identity(a->cfg.dcs)->incarnation;
-    v->grant_lsn = lock->grant_lsn;
-    v->unenforced = lock->unenforced;
-    v->abandoned = lock->abandoned;
-    v->released = lock->released;
-    v->release_lsn = lock->release_lsn;
-    v->release_timeline = lock->release_timeline;
-    memcpy(v->successor, lock->successor, sizeof(v->successor));
-    v->cluster_timeline = lock->grant_timeline;
-    if (s->history_nr > 0 && s->history[s->history_nr - 1].timeline + 1 > v->cluster_timeline)
-        v->cluster_timeline = s->history[s->history_nr - 1].timeline + 1;
-    if (lock->timeline > v->cluster_timeline)
-        v->cluster_timeline = lock->timeline;
-    v->reserved_timeline = lock->timeline_ours ? lock->timeline_top : 0;
-    v->paused_before = a->dynconf.pause && a->grant.unordered_epoch == lock->epoch && s->config.version < lock->granted_index;
+    v->lock.grant_lsn = lock->grant_lsn;
+    v->lock.unenforced = lock->unenforced;
+    v->lock.abandoned = lock->abandoned;
+    v->lock.released = lock->released;
+    v->lock.release_lsn = lock->release_lsn;
+    v->lock.release_timeline = lock->release_timeline;
+    memcpy(v->lock.successor, lock->successor, sizeof(v->lock.successor));
+    v->cluster.timeline = lock->grant_timeline;
+    if (s->history_nr > 0 && s->history[s->history_nr - 1].timeline + 1 > v->cluster.timeline)
+        v->cluster.timeline = s->history[s->history_nr - 1].timeline + 1;
+    if (lock->timeline > v->cluster.timeline)
+        v->cluster.timeline = lock->timeline;
+    v->lock.reserved_timeline = lock->timeline_ours ? lock->timeline_top : 0;
+    v->lock.paused_before = a->dynconf.pause && a->grant.unordered_epoch == lock->epoch && s->config.version < lock->granted_index;
 
     /* Until the log was read again the guard's page alone says how long PostgreSQL may go on. */
-    page_holds = page.armed && !page.released;
-    if (!v->ready && page_holds)
-        v->until_ms = page.until_ms;
-    else if (v->lock_ours && lock->phase == LOCK_HELD && page.epoch == lock->epoch && !page.released)
-        v->until_ms = dcs_lease_holding(a->cfg.dcs) == lock->epoch ? dcs_lease_until(a->cfg.dcs)
-                      : page_holds                                 ? page.until_ms
+    page_holds = page->armed && !page->released;
+    if (!v->raft.ready && page_holds)
+        v->lease.until_ms = page->until_ms;
+    else if (v->lock.ours && lock->phase == LOCK_HELD && page->epoch == lock->epoch && !page->released)
+        v->lease.until_ms = dcs_lease_holding(a->cfg.dcs) == lock->epoch ? dcs_lease_until(a->cfg.dcs)
+                      : page_holds ? page->until_ms
                                                                    : 0;
-    v->leased = v->until_ms > v->now_ms;
-    v->counted = dcs_lease_holding(a->cfg.dcs) == v->epoch && dcs_lease_counted(a->cfg.dcs);
-    if (v->until_ms != 0) {
-        struct guard_times times = guard_times(v->until_ms, agent_ttl_ms(a));
+    v->lease.valid = v->lease.until_ms > v->now_ms;
+    v->lease.counted = dcs_lease_holding(a->cfg.dcs) == v->lock.epoch && dcs_lease_counted(a->cfg.dcs);
+    if (v->lease.until_ms != 0) {
+        struct guard_times times = guard_times(v->lease.until_ms, agent_ttl_ms(a));
 
-        v->fast_ms = times.fast_ms;
-        v->kill_ms = times.kill_ms;
+        v->lease.fast_ms = times.fast_ms;
+        v->lease.kill_ms = times.kill_ms;
     }
 }
 
@@ -196,17 +191,17 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
 
-    v->initialized = s->cluster.system_id != 0;
-    v->system_id = s->cluster.system_id;
-    v->config_version = s->config.version;
-    v->config_bootstrapping = strncmp(first_config(s)->author, "bootstrap:", 10) == 0;
+    v->cluster.initialized = s->cluster.system_id != 0;
+    v->cluster.system_id = s->cluster.system_id;
+    v->cluster.config_version = s->config.version;
+    v->cluster.config_bootstrapping = strncmp(first_config(s)->author, "bootstrap:", 10) == 0;
     v->dynconf = &a->dynconf;
     v->request = s->request;
     if (a->pending[PROPOSAL_CLEAR].out)
         v->request.id = 0; /* its end is on the way: it must not begin any more */
-    v->request_due = v->request.id != 0 && s->request.scheduled_at_us <= v->wall_us &&
+    v->cluster.request_due = v->request.id != 0 && s->request.scheduled_at_us <= v->wall_us &&
                      !(a->dynconf.pause && s->request.scheduled_at_us != 0);
-    v->founders_nr = dcs_identity(a->cfg.dcs)->founders_nr;
+    v->raft.founders_nr = dcs_identity(a->cfg.dcs)->founders_nr;
 }
 
 /* The primary that a standby cluster follows. What it does is not known here: it counts as there. */
@@ -255,13 +250,13 @@ static void gather_postgres(const struct agent *a, struct ha_view *v)
     const struct state_member *self = state_find_member(dcs_state(a->cfg.dcs), v->name);
 
     v->pg = pg;
-    v->led_here = self != NULL && self->led_timeline >= pg->timeline;
-    v->fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), pg->timeline);
-    v->storage_stalled = !pg->storage_ok && pg->storage_ms != 0 &&
+    v->local.led_here = self != NULL && self->led_timeline >= pg->timeline;
+    v->local.fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), pg->timeline);
+    v->local.storage_stalled = !pg->storage_ok && pg->storage_ms != 0 &&
                          v->now_ms > pg->storage_ms + a->dynconf.storage_timeout_ms;
-    v->reinit_asked = a->requests.reinit_asked && !v->lock_ours;
-    v->from_leader = v->reinit_asked && a->requests.reinit_from_leader;
-    v->restart_asked = a->requests.restart_asked;
+    v->asked.reinit = a->requests.reinit_asked && !v->lock.ours;
+    v->asked.from_leader = v->asked.reinit && a->requests.reinit_from_leader;
+    v->asked.restart = a->requests.restart_asked;
 }
 
 /* Who is not reached, and what is known of the reason. */
@@ -269,21 +264,21 @@ static void gather_waiting(const struct agent *a, struct ha_view *v)
 {
     struct dcs_peer list[MEMBERS_MAX];
     unsigned n = dcs_peers(a->cfg.dcs, list, MEMBERS_MAX);
-    size_t at = (size_t)snprintf(v->waiting, sizeof(v->waiting), "waiting for a majority of the voters");
+    size_t at = (size_t)snprintf(v->raft.waiting, sizeof(v->raft.waiting), "waiting for a majority of the voters");
 
-    for (unsigned i = 0; i < n && at < sizeof(v->waiting); i++) {
+    for (unsigned i = 0; i < n && at < sizeof(v->raft.waiting); i++) {
         const struct peer_info *p = list[i].info;
 
         if (!p->connected)
-            at += (size_t)snprintf(v->waiting + at, sizeof(v->waiting) - at, "; %s: %s", p->address,
+            at += (size_t)snprintf(v->raft.waiting + at, sizeof(v->raft.waiting) - at, "; %s: %s", p->address,
                                    p->refusal[0] != 0 ? p->refusal : "not reached yet");
     }
 }
 
 static void gather_own_slots(const struct agent *a, struct ha_view *v)
 {
-    v->slots_missing = agent_slots_missing(a, &a->status);
-    v->slots_unready = agent_slots_unready(a, &a->status);
+    v->local.slots_missing = agent_slots_missing(a, &a->status);
+    v->local.slots_unready = agent_slots_unready(a, &a->status);
 }
 
 void agent_gather(const struct agent *a, struct ha_view *v)
@@ -296,45 +291,45 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     v->wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
     snprintf(v->name, sizeof(v->name), "%s", c->name);
     v->node_id = dcs_identity(d)->id;
-    v->quorum = dcs_quorum(d);
-    v->caught_up = dcs_caught_up(d);
-    v->ready = dcs_ready(d) && v->caught_up;
-    v->recorded = state_find_member_id(dcs_state(d), v->node_id) != NULL;
-    v->joined = a->joined_at_start;
-    v->superseded = dcs_superseded(d);
-    v->unmet = !dcs_met(d);
-    v->barred = !state_failsafe_allows(dcs_state(d), v->node_id);
-    v->has_space = dcs_has_space(d);
-    dcs_waiting(d, v->waiting, sizeof(v->waiting));
-    if (v->waiting[0] == 0 && !v->ready)
+    v->raft.quorum = dcs_quorum(d);
+    v->raft.caught_up = dcs_caught_up(d);
+    v->raft.ready = dcs_ready(d) && v->raft.caught_up;
+    v->raft.recorded = state_find_member_id(dcs_state(d), v->node_id) != NULL;
+    v->raft.joined = a->joined_at_start;
+    v->raft.superseded = dcs_superseded(d);
+    v->raft.unmet = !dcs_met(d);
+    v->raft.barred = !state_failsafe_allows(dcs_state(d), v->node_id);
+    v->raft.has_space = dcs_has_space(d);
+    dcs_waiting(d, v->raft.waiting, sizeof(v->raft.waiting));
+    if (v->raft.waiting[0] == 0 && !v->raft.ready)
         gather_waiting(a, v);
     gather_cluster(a, v);
     gather_lock(a, v);
     gather_peers(a, v);
     gather_remote(a, v);
     gather_postgres(a, v);
-    v->nofailover = c->tags.nofailover; /* which a priority of 0 sets, too */
-    v->priority = c->tags.failover_priority;
+    v->config.nofailover = c->tags.nofailover; /* which a priority of 0 sets, too */
+    v->config.priority = c->tags.failover_priority;
     gather_own_slots(a, v);
-    v->slots_suspect = v->pg->recovery && v->pg->files_ms > v->pg->query_ms &&
+    v->local.slots_suspect = v->pg->recovery && v->pg->files_ms > v->pg->query_ms &&
                        (a->slots.memory.suspect || v->pg->copies_timeline < v->pg->timeline);
-    v->may_bootstrap = c->bootstrap != NULL;
-    v->initial_primary = c->raft.initial_primary != NULL && strcmp(c->raft.initial_primary, c->name) == 0;
-    v->initial_primary_other = c->raft.initial_primary != NULL && !v->initial_primary;
-    v->nostream = c->tags.nostream;
-    snprintf(v->replicatefrom, sizeof(v->replicatefrom), "%s",
+    v->config.may_bootstrap = c->bootstrap != NULL;
+    v->config.initial_primary = c->raft.initial_primary != NULL && strcmp(c->raft.initial_primary, c->name) == 0;
+    v->config.initial_primary_other = c->raft.initial_primary != NULL && !v->config.initial_primary;
+    v->config.nostream = c->tags.nostream;
+    snprintf(v->config.replicatefrom, sizeof(v->config.replicatefrom), "%s",
              c->tags.replicatefrom != NULL ? c->tags.replicatefrom : "");
-    v->has_backup = (v->phase == LOCK_FREE || a->dynconf.standby_cluster != NULL) && gather_has_backup(a);
-    v->use_pg_rewind = a->settings.use_pg_rewind;
-    v->replace_on_diverged = a->settings.replace_on_diverged;
-    v->replace_on_rewind_failure = a->settings.replace_on_rewind_failure;
-    v->guard_dead = !a->cfg.guard.alive(a->cfg.guard.ctx);
-    v->watchdog_failed =
-        v->guard_dead || (a->cfg.watchdog.feed != NULL && !a->cfg.watchdog.usable(a->cfg.watchdog.ctx));
-    v->witness = c->witness;
-    v->stopping = a->requests.stopping;
-    v->stop_asked_ms = a->requests.stop_asked_ms;
-    v->stop_restarted = a->executed.stop_restarted;
+    v->config.has_backup = (v->lock.phase == LOCK_FREE || a->dynconf.standby_cluster != NULL) && gather_has_backup(a);
+    v->config.use_pg_rewind = a->settings.use_pg_rewind;
+    v->config.replace_on_diverged = a->settings.replace_on_diverged;
+    v->config.replace_on_rewind_failure = a->settings.replace_on_rewind_failure;
+    v->local.guard_dead = !a->cfg.guard.alive(a->cfg.guard.ctx);
+    v->local.watchdog_failed =
+        v->local.guard_dead || (a->cfg.watchdog.feed != NULL && !a->cfg.watchdog.usable(a->cfg.watchdog.ctx));
+    v->config.witness = c->witness;
+    v->asked.stop = a->requests.stopping;
+    v->asked.stop_ms = a->requests.stop_asked_ms;
+    v->asked.stop_restarted = a->executed.stop_restarted;
 }
 
 void agent_view(const struct agent *a, struct ha_view *ret)

@@ -37,17 +37,17 @@ void agent_take_lock(struct agent *a, const struct ha_view *v, const struct ha_p
         return;
     /* The page names the epoch before the grant is asked for: a restarted agent must know whether it
      * may go on with it. */
-    if (v->page_unenforced == 0)
+    if (v->page.unenforced == 0)
         agent_disarm(a); /* the deadlines of an earlier epoch mean nothing for the next */
     else                 /* a paused primary, which runs on if it does not get the lock */
         agent_note(a, (struct ha_event){.kind = EVENT_UNENFORCED});
-    a->cfg.guard.note_epoch(a->cfg.guard.ctx, v->epoch + 1);
+    a->cfg.guard.note_epoch(a->cfg.guard.ctx, v->lock.epoch + 1);
     a->cfg.guard.facts(a->cfg.guard.ctx, &page);
-    assert(page.epoch == v->epoch + 1);
+    assert(page.epoch == v->lock.epoch + 1);
     assert(!page.released);
     snprintf(c.grant.name, sizeof(c.grant.name), "%s", v->name);
     c.grant.incarnation = dcs_identity(a->cfg.dcs)->incarnation;
-    c.grant.epoch = v->epoch + 1;
+    c.grant.epoch = v->lock.epoch + 1;
     c.grant.ttl_ms = a->dynconf.ttl_ms;
     c.grant.timeline = plan->timeline;
     c.grant.lsn = plan->lsn;
@@ -67,12 +67,12 @@ void agent_release(struct agent *a, const struct ha_view *v, const struct ha_pla
     /* From here on this lease is never used again, whatever becomes of the proposal. */
     a->cfg.guard.note_released(a->cfg.guard.ctx);
     dcs_lease_drop(a->cfg.dcs);
-    if (a->grant.release.release.epoch == v->epoch) {
+    if (a->grant.release.release.epoch == v->lock.epoch) {
         c = a->grant.release; /* repeated: as it was first said */
     } else {
-        if (a->grant.unused_epoch == v->epoch && !plan->timeline_spent && agent_sync_restorable(a))
+        if (a->grant.unused_epoch == v->lock.epoch && !plan->timeline_spent && agent_sync_restorable(a))
             c.type = COMMAND_RELEASE_UNUSED;
-        c.release.epoch = v->epoch;
+        c.release.epoch = v->lock.epoch;
         c.release.incarnation = dcs_identity(a->cfg.dcs)->incarnation;
         c.release.lsn = plan->lsn;
         c.release.timeline = plan->timeline;

@@ -173,7 +173,7 @@ uint64_t agent_lease_left_ms(const struct agent *a)
 
 bool agent_holds(const struct agent *a)
 {
-    return a->view.ready && ha_view_holds(&a->view);
+    return a->view.raft.ready && ha_view_holds(&a->view);
 }
 
 bool agent_is_leader(const struct agent *a)

@@ -27,11 +27,11 @@ static void agent_run_history(struct agent *a, const struct ha_view *v)
     if (last != NULL && (last->timeline > lines[n - 1].timeline ||
                          (last->timeline == lines[n - 1].timeline && last->lsn == lines[n - 1].lsn)))
         return; /* written, or by somebody who has left it later than we did */
-    c.history.epoch = v->epoch;
+    c.history.epoch = v->lock.epoch;
     c.history.timeline = lines[n - 1].timeline;
     c.history.lsn = lines[n - 1].lsn;
     snprintf(c.history.reason, sizeof(c.history.reason), "%s", lines[n - 1].reason);
-    if (a->grant.left_open[0] != 0 && a->grant.left_open_epoch == v->epoch)
+    if (a->grant.left_open[0] != 0 && a->grant.left_open_epoch == v->lock.epoch)
         snprintf(c.history.reason, sizeof(c.history.reason), "PostgreSQL of %s may have been open; %.150s",
                  a->grant.left_open, lines[n - 1].reason);
     snprintf(c.history.holder, sizeof(c.history.holder), "%s", v->name);
@@ -45,10 +45,10 @@ static void agent_run_history(struct agent *a, const struct ha_view *v)
 void agent_run_ttl(struct agent *a, const struct ha_view *v)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    struct command c = {.type = COMMAND_TTL, .ttl = {.epoch = v->epoch, .ttl_ms = a->dynconf.ttl_ms}};
+    struct command c = {.type = COMMAND_TTL, .ttl = {.epoch = v->lock.epoch, .ttl_ms = a->dynconf.ttl_ms}};
     char why_not[REASON_LEN];
 
-    if (!v->leased || c.ttl.ttl_ms == s->lock.ttl_ms)
+    if (!v->lease.valid || c.ttl.ttl_ms == s->lock.ttl_ms)
         return;
     if (c.ttl.ttl_ms < s->lock.ttl_ms) {
         c.type = COMMAND_TTL_LOWER;
@@ -73,7 +73,7 @@ static void agent_run_timeline(struct agent *a, const struct ha_view *v)
 
     if (v->pg->timeline <= dcs_state(a->cfg.dcs)->lock.timeline)
         return;
-    c.timeline.epoch = v->epoch;
+    c.timeline.epoch = v->lock.epoch;
     c.timeline.timeline = v->pg->timeline;
     agent_propose(a, PROPOSAL_TIMELINE, &c);
 }
@@ -135,7 +135,7 @@ static void agent_run_checkpoint(struct agent *a, const struct ha_view *v)
 
 void agent_run_primary(struct agent *a, const struct ha_view *v)
 {
-    if (v->pg->run != PG_RUN_UP || v->pg->recovery || pg_position_ms(v->pg) == 0 || !v->leased)
+    if (v->pg->run != PG_RUN_UP || v->pg->recovery || pg_position_ms(v->pg) == 0 || !v->lease.valid)
         return;
     agent_run_checkpoint(a, v);
     agent_run_timeline(a, v);

@@ -120,18 +120,18 @@ static bool agent_make_status(struct agent *a)
     memcpy(s->config_refused, pg->config_refused, sizeof(s->config_refused));
     memcpy(s->config_fallback, pg->config_fallback, sizeof(s->config_fallback));
     s->checkpoint_pending = a->primary.checkpoint_pending;
-    s->nofailover = v->nofailover;
-    s->failover_priority = v->priority;
+    s->nofailover = v->config.nofailover;
+    s->failover_priority = v->config.priority;
     s->nosync = a->config->tags.nosync || a->sync.asked_ms != 0;
     s->sync_priority = a->config->tags.sync_priority;
-    s->watchdog_failed = v->watchdog_failed;
+    s->watchdog_failed = v->local.watchdog_failed;
     status_candidate(v, s);
-    s->raft_full = !v->has_space;
-    s->seen_epoch = v->epoch;
+    s->raft_full = !v->raft.has_space;
+    s->seen_epoch = v->lock.epoch;
     s->holder_lsn = a->memory.holder_lsn;
-    s->seen_free = v->ready && v->phase == LOCK_FREE && v->free_since_ms != 0 &&
-                   (pg->run != PG_RUN_UP || pg_position_ms(pg) >= v->free_since_ms);
-    s->epoch = v->lock_ours && v->phase == LOCK_HELD ? v->epoch : 0;
+    s->seen_free = v->raft.ready && v->lock.phase == LOCK_FREE && v->lock.free_since_ms != 0 &&
+                   (pg->run != PG_RUN_UP || pg_position_ms(pg) >= v->lock.free_since_ms);
+    s->epoch = v->lock.ours && v->lock.phase == LOCK_HELD ? v->lock.epoch : 0;
     /* Whose data it is, is read last: a place in the cluster depends on it. */
     s->data_known = pg->data != PG_DATA_UNKNOWN && pg->data != PG_DATA_UNREADABLE &&
                     (pg->data != PG_DATA_USED || pg->system_id != 0 || pg->order != PG_ORDER_LOOK);

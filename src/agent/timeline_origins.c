@@ -47,7 +47,7 @@ void agent_run_origins(struct agent *a)
     const struct ha_view *v = &a->view;
     struct timeline_wants wants = {0};
 
-    if (a->cfg.postgres.want_timelines == NULL || !v->ready || v->pg->system_id != v->system_id)
+    if (a->cfg.postgres.want_timelines == NULL || !v->raft.ready || v->pg->system_id != v->cluster.system_id)
         return;
     resolve_own(a, notes);
     for (unsigned i = 0; i < s->origins_nr; i++)
@@ -58,12 +58,12 @@ void agent_run_origins(struct agent *a)
     }
     for (unsigned i = 0; i < a->origins.n; i++)
         wants.origins[wants.origins_nr++] = a->origins.origins[i];
-    if (v->phase == LOCK_HELD && !v->lock_ours && s->lock.grant_timeline != 0 &&
-        v->reserved_timeline > s->lock.grant_timeline + 1) {
+    if (v->lock.phase == LOCK_HELD && !v->lock.ours && s->lock.grant_timeline != 0 &&
+        v->lock.reserved_timeline > s->lock.grant_timeline + 1) {
         wants.skip_after = s->lock.grant_timeline;
-        wants.skip_before = v->reserved_timeline;
+        wants.skip_before = v->lock.reserved_timeline;
     }
     a->cfg.postgres.want_timelines(a->cfg.postgres.ctx, &wants);
-    if (v->quorum)
+    if (v->raft.quorum)
         record_skipped(a, &wants);
 }

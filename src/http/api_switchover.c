@@ -234,7 +234,7 @@ static void answer_expired(struct switchover_op *s, const struct forecast *f)
     if (f != NULL && s->written && !forecast_leader_ready(f)) {
         explain_leader(f, cause);
         candidate_named(&f->view, s->order.candidate, &candidate);
-        if (f->view.phase == LOCK_FREE && candidate.name[0] != 0 &&
+        if (f->view.lock.phase == LOCK_FREE && candidate.name[0] != 0 &&
             eligibility_describe(&f->view, &candidate, s->order.failover ? LEAD_FAILOVER : LEAD_SWITCHOVER, obstacle) != OBSTACLE_NONE)
             snprintf(cause, sizeof cause, "%s may not lead: %s", candidate.name, obstacle);
     }
@@ -262,7 +262,7 @@ static void switchover_step(struct http_op *op, bool expired)
     f = moved || expired ? forecast_new(op->http->agent) : NULL;
     if (s->written && s->order.scheduled_at_us != 0)
         answer_scheduled(s);
-    else if (s->written && moved && f != NULL && f->view.epoch == lock->epoch && forecast_leader_ready(f))
+    else if (s->written && moved && f != NULL && f->view.lock.epoch == lock->epoch && forecast_leader_ready(f))
         answer_switched(s, lock->holder);
     else if (s->written && gone && s->new_holder[0] != 0 && held && !moved)
         answer_not_promoted(s);

@@ -38,7 +38,7 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
         snprintf(ret, EXPLAIN_LEN, "nobody may take over: writes stop until %s is back", lost->shown.name);
         return;
     }
-    if (f->view.sync_active)
+    if (f->view.sync.active)
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; no acknowledged write is lost", next.name,
                  f->ttl_ms / 1000 + 1);
     else
@@ -59,7 +59,7 @@ static bool failsafe_covers(const struct forecast *f, const struct forecast_memb
         if (!m->candidate.witness && !m->candidate.barred && (m == lost || !m->candidate.fresh))
             return false;
     }
-    return f->failsafe && f->view.phase == LOCK_HELD;
+    return f->failsafe && f->view.lock.phase == LOCK_HELD;
 }
 
 void explain_loss(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
@@ -69,20 +69,20 @@ void explain_loss(const struct forecast *f, const struct forecast_member *lost, 
 
     if (left < f->voters_needed && failsafe_covers(f, lost)) {
         snprintf(ret, EXPLAIN_LEN, "%s goes on in failsafe mode; no failover is possible until a majority of the voters is back",
-                 v->holder);
+                 v->lock.holder);
     } else if (left < f->voters_needed) {
         snprintf(ret, EXPLAIN_LEN, "%u of %u voters would be left, %u are needed: no node could be the leader, writes "
                                 "stop until one is back",
                  left, f->voters, f->voters_needed);
     } else if (lost == forecast_holder(f)) {
         leader_lost(f, lost, ret);
-    } else if (v->phase != LOCK_HELD) {
+    } else if (v->lock.phase != LOCK_HELD) {
         snprintf(ret, EXPLAIN_LEN, "there is no leader now; a majority of the voters would be left");
-    } else if (v->sync_active && v->dynconf->sync_strict && lost->candidate.in_sync && f->sync_standbys <= 1) {
+    } else if (v->sync.active && v->dynconf->sync_strict && lost->candidate.in_sync && f->sync_standbys <= 1) {
         snprintf(ret, EXPLAIN_LEN, "writes wait until another synchronous standby is there "
                                 "(synchronous_mode_strict)");
     } else {
-        snprintf(ret, EXPLAIN_LEN, "%s goes on; %s", v->holder,
+        snprintf(ret, EXPLAIN_LEN, "%s goes on; %s", v->lock.holder,
                  left == f->voters_needed ? "but no further voter may be lost then" : "nothing else changes");
     }
 }
@@ -100,28 +100,28 @@ void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN])
 
     if (f->waiting[0] != 0)
         snprintf(ret, EXPLAIN_LEN, "there is no cluster yet: %s", f->waiting);
-    else if (!v->quorum)
+    else if (!v->raft.quorum)
         snprintf(ret, EXPLAIN_LEN, "%s reaches %u of %u voters and %u are needed: it cannot know whether there is a "
                                 "leader. Missing: %s",
                  v->name, f->voters_reachable, f->voters, f->voters_needed,
                  f->missing[0] != 0 ? f->missing : "contact with the Raft leader");
     else if (forecast_leader_ready(f))
-        snprintf(ret, EXPLAIN_LEN, "%s is the leader", v->holder);
+        snprintf(ret, EXPLAIN_LEN, "%s is the leader", v->lock.holder);
     else if (reachable(holder))
-        snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but its PostgreSQL is not running as the leader: %s", v->holder,
+        snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but its PostgreSQL is not running as the leader: %s", v->lock.holder,
                  holder->shown.status->reason);
-    else if (v->phase == LOCK_HELD && v->unenforced && !v->abandoned)
+    else if (v->lock.phase == LOCK_HELD && v->lock.unenforced && !v->lock.abandoned)
         snprintf(ret, EXPLAIN_LEN, "%s holds the lock and is unreachable, and maintenance mode turned its fencing off: make sure "
                                 "it is down, then run `pgquorum failover --candidate NAME --unfenced %s`",
-                 v->holder, v->holder);
-    else if (v->phase == LOCK_HELD)
+                 v->lock.holder, v->lock.holder);
+    else if (v->lock.phase == LOCK_HELD)
         snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but it is not heard from: the lock is taken away when its lease "
                                 "has surely ended",
-                 v->holder);
-    else if (v->phase == LOCK_SEALED)
+                 v->lock.holder);
+    else if (v->lock.phase == LOCK_SEALED)
         snprintf(ret, EXPLAIN_LEN, "there is no leader: the lock is being taken away from %s; the next one is chosen when "
                                 "its lease has surely ended",
-                 v->holder);
+                 v->lock.holder);
     else if (v->dynconf->pause)
         snprintf(ret, EXPLAIN_LEN, "there is no leader, and in maintenance mode nobody is promoted: run resume, or "
                                 "failover with a candidate");
@@ -173,7 +173,7 @@ void api_explain(struct http_request *r)
     explain_leader(f, text);
     json_add_text(answer, "scope", r->http->config->scope);
     json_add_text(answer, "node", r->http->config->name);
-    json_add(answer, "leader", f->view.phase == LOCK_HELD ? json_string(f->view.holder) : json_null());
+    json_add(answer, "leader", f->view.lock.phase == LOCK_HELD ? json_string(f->view.lock.holder) : json_null());
     json_add(answer, "leader_ready", json_boolean(forecast_leader_ready(f)));
     json_add(answer, "successor", forecast_successor(f, &next) ? json_string(next.name) : json_null());
     json_add_text(answer, "summary", text);
@@ -184,7 +184,7 @@ void api_explain(struct http_request *r)
         json_array_append_new(rows, explain_row(f, &f->members[i]));
     json_add(answer, "members", rows);
     json_add(answer, "timeline_gaps", timeline_gaps_json(&agent_facts(r->http->agent)->timelines));
-    json_add(answer, "quorum", json_boolean(f->view.quorum));
+    json_add(answer, "quorum", json_boolean(f->view.raft.quorum));
     json_add(answer, "age_ms", json_integer((json_int_t)agent_age_ms(r->http->agent)));
     free(f);
     reply_json(r, 200, NULL, answer);

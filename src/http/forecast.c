@@ -69,7 +69,7 @@ struct forecast *forecast_new(struct agent *agent)
     if (f == NULL)
         return NULL;
     agent_view(agent, &f->view);
-    f->view.quorum = agent_quorum(agent);
+    f->view.raft.quorum = agent_quorum(agent);
     f->failsafe = s->failsafe.ids_nr > 0;
     f->sync_standbys = s->sync.standbys_nr;
     /* A lowered ttl applies once the lock record has followed it. */
@@ -83,8 +83,8 @@ struct forecast *forecast_new(struct agent *agent)
 
 const struct forecast_member *forecast_holder(const struct forecast *f)
 {
-    for (unsigned i = 0; f->view.phase == LOCK_HELD && i < f->members_nr; i++) {
-        if (strcmp(f->members[i].shown.name, f->view.holder) == 0)
+    for (unsigned i = 0; f->view.lock.phase == LOCK_HELD && i < f->members_nr; i++) {
+        if (strcmp(f->members[i].shown.name, f->view.lock.holder) == 0)
             return &f->members[i];
     }
     return NULL;
@@ -118,5 +118,5 @@ bool forecast_leader_ready(const struct forecast *f)
         f->view.dynconf->standby_cluster != NULL ? ROLE_STANDBY_LEADER : ROLE_PRIMARY;
     const struct member_status *s = m != NULL && m->candidate.fresh ? m->shown.status : NULL;
 
-    return s != NULL && s->epoch == f->view.epoch && s->state == PG_RUNNING && s->role == role;
+    return s != NULL && s->epoch == f->view.lock.epoch && s->state == PG_RUNNING && s->role == role;
 }

@@ -365,7 +365,7 @@ void sim_slots_check_node(struct sim_node *n)
         return;
     n->pg.slots_missing = missing;
     agent_view(n->agent, &view);
-    if (view.slots_missing != missing)
+    if (view.local.slots_missing != missing)
         sim_fail(n->sim, "L11: the forecast of %s judges its slots differently from the status that it has published", n->name);
 }
 

@@ -220,9 +220,9 @@ unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned
 
 void agent_view(const struct agent *a, struct ha_view *ret)
 {
-    *ret = (struct ha_view){.pg = &a->facts, .dynconf = &a->dynconf, .phase = a->state.lock.phase, .epoch = a->state.lock.epoch};
+    *ret = (struct ha_view){.pg = &a->facts, .dynconf = &a->dynconf, .lock = {.phase = a->state.lock.phase, .epoch = a->state.lock.epoch}};
     snprintf(ret->name, NAME_LEN, "%s", a->config->name);
-    memcpy(ret->holder, a->state.lock.holder, NAME_LEN);
+    memcpy(ret->lock.holder, a->state.lock.holder, NAME_LEN);
     for (const struct agent_member *m = a->members; m < a->members + a->members_nr; m++) {
         struct ha_peer *p = &ret->peers[ret->peers_nr];
 

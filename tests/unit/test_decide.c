@@ -12,23 +12,23 @@
 static void scene_free(struct scene *s)
 {
     scene_init(s);
-    s->v.phase = LOCK_FREE;
-    s->v.free_since_ms = NOW - 10;
+    s->v.lock.phase = LOCK_FREE;
+    s->v.lock.free_since_ms = NOW - 10;
     s->pg.query_ms = NOW - 1;
-    snprintf(s->v.holder, sizeof(s->v.holder), "n9");
+    snprintf(s->v.lock.holder, sizeof(s->v.lock.holder), "n9");
 }
 
 static void scene_holder(struct scene *s)
 {
     scene_init(s);
-    s->v.phase = LOCK_HELD;
-    s->v.lock_ours = s->v.holder_known = true;
-    snprintf(s->v.holder, sizeof(s->v.holder), "n1");
-    s->v.page_epoch = 4;
-    s->v.leased = s->v.counted = true;
-    s->v.until_ms = NOW + 2900;
-    s->v.fast_ms = NOW + 2300;
-    s->v.kill_ms = NOW + 2700;
+    s->v.lock.phase = LOCK_HELD;
+    s->v.lock.ours = true;
+    snprintf(s->v.lock.holder, sizeof(s->v.lock.holder), "n1");
+    s->v.page.epoch = 4;
+    s->v.lease.valid = s->v.lease.counted = true;
+    s->v.lease.until_ms = NOW + 2900;
+    s->v.lease.fast_ms = NOW + 2300;
+    s->v.lease.kill_ms = NOW + 2700;
     s->pg.recovery = false;
     s->pg.standby_signal = false;
     s->pg.was_primary = true;
@@ -38,9 +38,8 @@ static void scene_holder(struct scene *s)
 static void scene_standby(struct scene *s)
 {
     scene_init(s);
-    s->v.phase = LOCK_HELD;
-    s->v.holder_known = true;
-    snprintf(s->v.holder, sizeof(s->v.holder), "n2");
+    s->v.lock.phase = LOCK_HELD;
+    snprintf(s->v.lock.holder, sizeof(s->v.lock.holder), "n2");
     scene_peer(s, "n2")->primary = true;
 }
 
@@ -74,17 +73,17 @@ static void test_full_disk(void **state)
     p = decide(&s);
     assert_int_equal(p.role, HA_STOP);
     s.pg.run = PG_RUN_NONE; /* stopped in order */
-    s.v.stopped_lsn = 1000;
+    s.v.last.stopped_lsn = 1000;
     p = decide(&s);
     assert_true(p.also & HA_RELEASE);
     s.pg.crashed = true; /* with the last WAL perhaps here only */
-    s.v.crashed_ms = NOW;
+    s.v.crash.down_ms = NOW;
     p = decide(&s);
     assert_false(p.also & HA_RELEASE);
-    s.v.has_space = false; /* in raft.data_dir, which is often on the same disk */
+    s.v.raft.has_space = false; /* in raft.data_dir, which is often on the same disk */
     p = decide(&s);
     assert_false(p.also & HA_RELEASE);
-    s.v.has_space = true;
+    s.v.raft.has_space = true;
     /* in the race one with space comes first */
     scene_free(&s);
     scene_peer(&s, "n2");
@@ -135,17 +134,17 @@ static void test_holder_promotes_only_with_counted_lease(void **state)
     scene_holder(&s);
     s.pg.recovery = s.pg.standby_signal = true;
     assert_int_equal(decide(&s).role, HA_PROMOTE);
-    s.v.paused_before = true; /* S24 */
+    s.v.lock.paused_before = true; /* S24 */
     assert_int_equal(decide(&s).role, HA_KEEP);
     assert_true(decide(&s).also & HA_RELEASE);
-    s.v.paused_before = false;
-    s.v.counted = false;
+    s.v.lock.paused_before = false;
+    s.v.lease.counted = false;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.counted = true;
-    s.v.leased = false;
+    s.v.lease.counted = true;
+    s.v.lease.valid = false;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.leased = true;
-    s.v.fast_ms = NOW;
+    s.v.lease.valid = true;
+    s.v.lease.fast_ms = NOW;
     assert_int_equal(decide(&s).role, HA_KEEP);
 }
 
@@ -156,14 +155,14 @@ static void test_holder_without_majority_is_readonly(void **state)
 
     (void)state;
     scene_holder(&s);
-    s.v.leased = s.v.quorum = false;
+    s.v.lease.valid = s.v.raft.quorum = false;
     s.pg.run = PG_RUN_NONE;
-    s.v.no_quorum_ms = NOW - 1999; /* thawed: somebody else may lead, and is heard of in a moment */
+    s.v.raft.no_quorum_ms = NOW - 1999; /* thawed: somebody else may lead, and is heard of in a moment */
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.no_quorum_ms = NOW - 2000;
+    s.v.raft.no_quorum_ms = NOW - 2000;
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
     s.pg.crashed = true;
-    s.v.crashed_ms = NOW - 5000;
+    s.v.crash.down_ms = NOW - 5000;
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
     s.pg.crashed = false;
     s.pg.standby_signal = true; /* stopped again meanwhile */
@@ -171,14 +170,14 @@ static void test_holder_without_majority_is_readonly(void **state)
     s.pg.run = PG_RUN_UP;
     s.pg.recovery = true;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.restart_asked = true;
+    s.v.asked.restart = true;
     assert_int_equal(decide(&s).role, HA_RESTART);
-    s.v.restart_asked = false;
-    s.v.quorum = true; /* somebody answers; the lease comes next */
+    s.v.asked.restart = false;
+    s.v.raft.quorum = true; /* somebody answers; the lease comes next */
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.leased = true;
+    s.v.lease.valid = true;
     assert_int_equal(decide(&s).role, HA_PROMOTE);
-    s.v.leased = false;
+    s.v.lease.valid = false;
     s.pg.run = PG_RUN_NONE;
     s.pg.standby_signal = s.pg.recovery = false;
     assert_int_equal(decide(&s).role, HA_KEEP);
@@ -190,16 +189,16 @@ static void test_holder_deadlines(void **state)
 
     (void)state;
     scene_holder(&s);
-    s.v.fast_ms = NOW;
+    s.v.lease.fast_ms = NOW;
     assert_int_equal(decide(&s).role, HA_STOP);
     s.pg.order = PG_ORDER_STOP;
     assert_int_equal(decide(&s).role, HA_KEEP);
     s.pg.order = PG_ORDER_POST_BOOTSTRAP;
     assert_int_equal(decide(&s).role, HA_FENCE);
     s.pg.order = PG_ORDER_STOP;
-    s.v.kill_ms = NOW;
+    s.v.lease.kill_ms = NOW;
     assert_int_equal(decide(&s).role, HA_FENCE);
-    s.v.leased = false;
+    s.v.lease.valid = false;
     assert_int_equal(decide(&s).role, HA_FENCE);
 }
 
@@ -210,7 +209,7 @@ static void test_sealed_or_forgotten_lock_is_released(void **state)
 
     (void)state;
     scene_holder(&s);
-    s.v.phase = LOCK_SEALED;
+    s.v.lock.phase = LOCK_SEALED;
     p = decide(&s);
     assert_int_equal(p.role, HA_FENCE);
     assert_false(p.also & HA_RELEASE);
@@ -219,12 +218,12 @@ static void test_sealed_or_forgotten_lock_is_released(void **state)
     assert_true(p.also & HA_RELEASE);
     assert_true(p.also & HA_DROP);
     scene_holder(&s);
-    s.v.page_released = true; /* the page says released: never renewed again */
+    s.v.page.released = true; /* the page says released: never renewed again */
     p = decide(&s);
     assert_false(p.also & HA_HOLD);
     scene_holder(&s);
-    s.v.page_epoch = 0; /* a reboot */
-    s.v.leased = false;
+    s.v.page.epoch = 0; /* a reboot */
+    s.v.lease.valid = false;
     s.pg.recovery = s.pg.standby_signal = true;
     p = decide(&s);
     assert_true(p.also & HA_RELEASE);
@@ -241,7 +240,7 @@ static void test_crash_lossless(void **state)
     n2 = scene_peer(&s, "n2");
     s.pg.run = PG_RUN_NONE;
     s.pg.crashed = true;
-    s.v.crashed_ms = NOW - 5;
+    s.v.crash.down_ms = NOW - 5;
     p = decide(&s); /* first ask how far the standbys are */
     assert_int_equal(p.role, HA_KEEP);
     assert_true(p.also & HA_HURRY);
@@ -249,16 +248,16 @@ static void test_crash_lossless(void **state)
     p = decide(&s);
     assert_int_equal(p.role, HA_CHECK_LOSSLESS);
     assert_string_equal(p.upstream.name, "n2");
-    s.v.lossless = PG_FOUND_LOSSLESS;
-    s.v.lossless_lsn = 1000;
-    snprintf(s.v.lossless_for, sizeof(s.v.lossless_for), "n2");
+    s.v.crash.phase = CRASH_LOSSLESS;
+    s.v.crash.standby_lsn = 1000;
+    snprintf(s.v.crash.standby, sizeof(s.v.crash.standby), "n2");
     p = decide(&s);
     assert_true(p.also & HA_RELEASE);
     assert_string_equal(p.successor, "n2");
     assert_int_equal(p.lsn, 1000);
-    s.v.lossless = PG_FOUND_MORE;
+    s.v.crash.phase = CRASH_UNPROVEN;
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
-    s.v.lossless = PG_FOUND_LOSSLESS;
+    s.v.crash.phase = CRASH_LOSSLESS;
     n2->fresh = false; /* it went away meanwhile */
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
 }
@@ -270,7 +269,7 @@ static void test_joining_unreadable(void **state)
 
     (void)state;
     scene_init(&s);
-    s.v.ready = s.v.joined = false;
+    s.v.raft.ready = s.v.raft.joined = false;
     s.v.node_id = 0;
     s.pg.run = PG_RUN_NONE;
     s.pg.data = PG_DATA_UNREADABLE;
@@ -292,11 +291,11 @@ static void test_crash_rest(void **state)
     n2->after_crash = n3->after_crash = true;
     s.pg.run = PG_RUN_NONE;
     s.pg.crashed = true;
-    s.v.crashed_ms = NOW - 50;
-    s.v.lossless = PG_FOUND_MORE;
-    s.v.rest_lsn = 1200;
-    s.v.rest_timeline = 3;
-    s.v.rest_ms = NOW - 20;
+    s.v.crash.down_ms = NOW - 50;
+    s.v.crash.phase = CRASH_SENDING_TAIL;
+    s.v.crash.tail_lsn = 1200;
+    s.v.crash.tail_timeline = 3;
+    s.v.crash.tail_ms = NOW - 20;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_false(p.also & HA_RELEASE);
@@ -314,7 +313,7 @@ static void test_crash_rest(void **state)
     n3->timeline = 3;
     n3->after_crash = false; /* streams, perhaps from somebody else */
     assert_false(decide(&s).also & HA_RELEASE);
-    s.v.rest_ms = NOW - 1000; /* not waited for any longer */
+    s.v.crash.tail_ms = NOW - 1000; /* not waited for any longer */
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
 }
 
@@ -327,7 +326,7 @@ static void test_crash_without_handover(void **state)
     scene_peer(&s, "n2")->after_crash = true;
     s.pg.run = PG_RUN_NONE;
     s.pg.crashed = true;
-    s.v.crashed_ms = NOW - 5;
+    s.v.crash.down_ms = NOW - 5;
     s.dynconf.crash_handover = false;
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
     s.dynconf.primary_start_timeout_ms = 0;
@@ -345,9 +344,9 @@ static void test_crash_nobody_answers(void **state)
     scene_peer(&s, "n2");
     s.pg.run = PG_RUN_NONE;
     s.pg.crashed = true;
-    s.v.crashed_ms = NOW - 499;
+    s.v.crash.down_ms = NOW - 499;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.crashed_ms = NOW - 500;
+    s.v.crash.down_ms = NOW - 500;
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
 }
 
@@ -359,7 +358,7 @@ static void test_holder_gives_up_when_it_cannot_start(void **state)
     scene_holder(&s);
     scene_peer(&s, "n2");
     s.pg.run = PG_RUN_NONE;
-    s.v.start_failed_recently = true;
+    s.v.last.start_failed_ms = NOW;
     assert_true(decide(&s).also & HA_RELEASE);
     s.v.peers_nr = 0;
     assert_int_equal(decide(&s).also, HA_HOLD);
@@ -367,7 +366,7 @@ static void test_holder_gives_up_when_it_cannot_start(void **state)
     scene_peer(&s, "n2");
     s.pg.run = PG_RUN_STARTING;
     s.pg.query_ms = 0;
-    s.v.start_deadline_ms = NOW - 1;
+    s.v.last.start_deadline_ms = NOW - 1;
     assert_int_equal(decide(&s).role, HA_FENCE);
     s.pg.order = PG_ORDER_START_PRIMARY; /* primary_start_timeout counts, not how long the order waits */
     assert_int_equal(decide(&s).role, HA_FENCE);
@@ -389,16 +388,16 @@ static void test_switchover(void **state)
     snprintf(s.v.request.leader, NAME_LEN, "n1");
     snprintf(s.v.request.candidate, NAME_LEN, "n2");
     assert_int_equal(decide(&s).role, HA_KEEP); /* scheduled for later */
-    s.v.request_due = true;
+    s.v.cluster.request_due = true;
     p = decide(&s);
     assert_int_equal(p.role, HA_STOP);
     assert_true(p.checkpoint);
     assert_int_equal(p.request_id, 9);
     assert_true(p.also & HA_HOLD);
     n2->streaming = false;
-    s.v.request_due_ms = NOW - 10; /* its status may be a second old */
+    s.v.switchover.due_ms = NOW - 10; /* its status may be a second old */
     assert_false(decide(&s).also & HA_CLEAR_REQUEST);
-    s.v.request_due_ms = NOW - 1500;
+    s.v.switchover.due_ms = NOW - 1500;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_true(p.also & HA_CLEAR_REQUEST);
@@ -410,9 +409,9 @@ static void test_switchover(void **state)
     /* stopped: hand over only what the candidate has received */
     n2->lsn = 1999;
     s.pg.run = PG_RUN_NONE;
-    s.v.switching = true;
-    s.v.switching_since_ms = NOW - 100;
-    s.v.stopped_lsn = 2000;
+    s.v.switchover.phase = SWITCHOVER_HANDING_OVER;
+    s.v.switchover.stop_ms = NOW - 100;
+    s.v.last.stopped_lsn = 2000;
     p = decide(&s);
     assert_false(p.also & HA_RELEASE);
     n2->lsn = 2000;
@@ -421,7 +420,7 @@ static void test_switchover(void **state)
     assert_string_equal(p.successor, "n2");
     assert_int_equal(p.lsn, 2000);
     n2->lsn = 1999;
-    s.v.switching_since_ms = NOW - 5000;
+    s.v.switchover.stop_ms = NOW - 5000;
     p = decide(&s);
     assert_true(p.also & HA_CLEAR_REQUEST);
     assert_int_equal(p.role, HA_START_PRIMARY);
@@ -450,7 +449,7 @@ static void test_order_for_somebody_else(void **state)
         s.dynconf.pause = orders[i].pause;
         s.v.request.id = 9;
         s.v.request.kind = REQUEST_SWITCHOVER;
-        s.v.request_due = true;
+        s.v.cluster.request_due = true;
         snprintf(s.v.request.leader, NAME_LEN, "%s", orders[i].leader);
         snprintf(s.v.request.candidate, NAME_LEN, "%s", orders[i].candidate);
         p = decide(&s);
@@ -471,20 +470,20 @@ static void test_race(void **state)
     (void)state;
     scene_free(&s);
     assert_true(decide(&s).also & HA_TAKE_LOCK);
-    s.pg.query_ms = s.v.free_since_ms - 1; /* own position is older than the free lock */
+    s.pg.query_ms = s.v.lock.free_since_ms - 1; /* own position is older than the free lock */
     assert_false(decide(&s).also & HA_TAKE_LOCK);
     scene_free(&s);
     n2 = scene_peer(&s, "n2");
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* equal position: n1 comes before n2 */
     n2->priority = 2;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
-    s.v.free_since_ms = NOW - 100;
+    s.v.lock.free_since_ms = NOW - 100;
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* rank 1 after 100 ms */
     n2->lsn = 1001;
     assert_false(decide(&s).also & HA_TAKE_LOCK); /* ahead: four seconds more */
-    s.v.free_since_ms = NOW - 4099;
+    s.v.lock.free_since_ms = NOW - 4099;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
-    s.v.free_since_ms = NOW - 4100;
+    s.v.lock.free_since_ms = NOW - 4100;
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     scene_free(&s);
     n2 = scene_peer(&s, "n2");
@@ -507,13 +506,13 @@ static void test_race_not_eligible(void **state)
         scene_free(&s);
         switch (i) {
         case 0:
-            s.v.nofailover = true;
+            s.v.config.nofailover = true;
             break;
         case 1:
-            s.v.has_space = false;
+            s.v.raft.has_space = false;
             break;
         case 2:
-            s.v.caught_up = false;
+            s.v.raft.caught_up = false;
             break;
         case 3:
             s.pg.run = PG_RUN_NONE;
@@ -522,19 +521,19 @@ static void test_race_not_eligible(void **state)
             s.pg.run = PG_RUN_STARTING;
             break;
         case 5:
-            s.v.holder_lsn = 1000 + 1048577;
+            s.v.lock.holder_lsn = 1000 + 1048577;
             break;
         case 6:
-            s.v.sync_active = true;
+            s.v.sync.active = true;
             break;
         case 7:
             s.dynconf.pause = true;
             break;
         case 8:
-            s.v.unmet = true;
+            s.v.raft.unmet = true;
             break;
         default:
-            s.v.watchdog_failed = true;
+            s.v.local.watchdog_failed = true;
             break;
         }
         if (decide(&s).also & HA_TAKE_LOCK)
@@ -564,14 +563,14 @@ static void test_race_slots(void **state)
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     n2->slots_unready = 0;
     n2->priority = 1;
-    s.v.slots_missing = true;
+    s.v.local.slots_missing = true;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
-    s.v.free_since_ms = NOW - 100; /* its turn comes all the same */
+    s.v.lock.free_since_ms = NOW - 100; /* its turn comes all the same */
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     s.dynconf.slots_strict = true;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
     s.v.request.id = 3;
-    s.v.request_due = true;
+    s.v.cluster.request_due = true;
     s.v.request.kind = REQUEST_FAILOVER;
     snprintf(s.v.request.candidate, NAME_LEN, "n1");
     assert_true(decide(&s).also & HA_TAKE_LOCK);
@@ -588,8 +587,8 @@ static void test_switchover_slots(void **state)
     scene_holder(&s);
     s.v.request.id = 3;
     s.v.request.kind = REQUEST_SWITCHOVER;
-    s.v.request_due = true;
-    s.v.request_due_ms = NOW - 2000;
+    s.v.cluster.request_due = true;
+    s.v.switchover.due_ms = NOW - 2000;
     n2 = scene_peer(&s, "n2");
     n3 = scene_peer(&s, "n3");
     n2->slots_missing = true;
@@ -605,19 +604,19 @@ static void test_switchover_slots(void **state)
     /* PostgreSQL has stopped; n2 has everything first. */
     n3->slots_missing = false;
     s.pg.run = PG_RUN_NONE;
-    s.v.switching = true;
-    s.v.switching_since_ms = NOW - 100;
-    s.v.stopped_lsn = 1000;
+    s.v.switchover.phase = SWITCHOVER_HANDING_OVER;
+    s.v.switchover.stop_ms = NOW - 100;
+    s.v.last.stopped_lsn = 1000;
     assert_false(decide(&s).also & HA_RELEASE);
     n3->lsn = 1000;
     assert_string_equal(decide(&s).successor, "n3");
     n3->lsn = 900;
-    s.v.switching_since_ms = NOW - 500;
+    s.v.switchover.stop_ms = NOW - 500;
     assert_string_equal(decide(&s).successor, "n2");
     /* n3 is a moment behind, and wanted more. */
     n3->priority = n2->priority + 1;
     n2->slots_missing = false;
-    s.v.switching_since_ms = NOW - 100;
+    s.v.switchover.stop_ms = NOW - 100;
     assert_false(decide(&s).also & HA_RELEASE);
     n3->lsn = 1000;
     assert_string_equal(decide(&s).successor, "n3");
@@ -636,10 +635,10 @@ static void test_failover_while_starting(void **state)
     s.pg.order = PG_ORDER_START_PRIMARY;
     assert_int_equal(decide(&s).role, HA_KEEP);
     s.v.request = (struct state_request){.id = 9, .kind = REQUEST_FAILOVER, .candidate = "n2"};
-    s.v.request_due = true;
-    s.v.request_due_ms = NOW - 1000;
+    s.v.cluster.request_due = true;
+    s.v.switchover.due_ms = NOW - 1000;
     assert_int_equal(decide(&s).role, HA_KEEP); /* it may be open in a moment, and lose nothing */
-    s.v.request_due_ms = NOW - 10000;
+    s.v.switchover.due_ms = NOW - 10000;
     assert_int_equal(decide(&s).role, HA_FENCE);
     s.v.request.kind = REQUEST_SWITCHOVER; /* which loses nothing: it waits for the primary */
     assert_int_equal(decide(&s).role, HA_KEEP);
@@ -650,7 +649,7 @@ static void test_failover_while_starting(void **state)
     s.pg.run = PG_RUN_NONE;
     s.pg.order = PG_ORDER_NONE;
     s.pg.crashed = true;
-    s.v.crashed_ms = NOW - 100;
+    s.v.crash.down_ms = NOW - 100;
     p = decide(&s);
     assert_true(p.also & HA_RELEASE);
     assert_string_equal(p.successor, ""); /* it has not everything, and takes the lock by order */
@@ -663,14 +662,14 @@ static void test_race_successor(void **state)
     (void)state;
     scene_free(&s);
     scene_peer(&s, "n2");
-    s.v.released = true;
-    s.v.release_lsn = 1000;
-    snprintf(s.v.successor, NAME_LEN, "n2");
+    s.v.lock.released = true;
+    s.v.lock.release_lsn = 1000;
+    snprintf(s.v.lock.successor, NAME_LEN, "n2");
     assert_false(decide(&s).also & HA_TAKE_LOCK);
-    snprintf(s.v.successor, NAME_LEN, "n1");
+    snprintf(s.v.lock.successor, NAME_LEN, "n1");
     s.v.peers[0].final = false; /* a named successor that has everything waits for nobody */
     assert_true(decide(&s).also & HA_TAKE_LOCK);
-    s.v.release_lsn = 1001; /* it has not: the ordinary race */
+    s.v.lock.release_lsn = 1001; /* it has not: the ordinary race */
     assert_false(decide(&s).also & HA_TAKE_LOCK);
 }
 
@@ -686,18 +685,18 @@ static void test_race_request(void **state)
     s.v.request.kind = REQUEST_FAILOVER;
     snprintf(s.v.request.candidate, NAME_LEN, "n2");
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* scheduled for later: no matter now */
-    s.v.request_due = true;
+    s.v.cluster.request_due = true;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
     s.v.peers[0].fresh = false;
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     snprintf(s.v.request.candidate, NAME_LEN, "n1");
-    s.v.holder_lsn = 1000 + 5 * 1048576; /* lag limits do not apply to an order */
+    s.v.lock.holder_lsn = 1000 + 5 * 1048576; /* lag limits do not apply to an order */
     p = decide(&s);
     assert_true(p.also & HA_TAKE_LOCK);
     assert_int_equal(p.request_id, 3);
     assert_true(p.override);
-    s.v.uncompared = true; /* perhaps there is no other one any more */
-    s.v.cluster_timeline = s.pg.timeline + 1;
+    s.v.rejoin.phase = REJOIN_UNVERIFIED; /* perhaps there is no other one any more */
+    s.v.cluster.timeline = s.pg.timeline + 1;
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     s.v.request.kind = REQUEST_SWITCHOVER;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
@@ -732,31 +731,32 @@ static void test_standby(void **state)
     p = decide(&s);
     assert_int_equal(p.role, HA_FOLLOW);
     assert_string_equal(p.upstream.name, "n2");
-    s.v.uncompared = true; /* it was started before it knew of the new primary */
+    s.v.rejoin.phase = REJOIN_UNVERIFIED; /* it was started before it knew of the new primary */
     assert_int_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
-    s.v.uncompared = false;
-    s.v.not_streaming_ms = 2000;
+    s.v.rejoin.phase = REJOIN_STANDBY;
+    s.v.rejoin.streaming_ms = NOW - 2000;
     assert_int_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
-    s.v.divergence = PG_FOUND_DIVERGED;
+    s.v.rejoin.divergence = PG_FOUND_DIVERGED;
     assert_int_equal(decide(&s).role, HA_STOP);
     s.pg.run = PG_RUN_NONE;
     assert_int_equal(decide(&s).role, HA_REWIND);
     s.v.peers[0].checkpoint_pending = true;
     assert_int_equal(decide(&s).role, HA_KEEP);
     s.v.peers[0].checkpoint_pending = false;
-    s.v.rewind_failed = true;
+    s.v.rejoin.rewind_failed_ms = NOW;
     assert_int_equal(decide(&s).role, HA_KEEP); /* nothing is wiped unless configuration allows it */
-    s.v.replace_on_rewind_failure = true;
+    s.v.config.replace_on_rewind_failure = true;
     p = decide(&s);
     assert_int_equal(p.role, HA_CLONE);
     assert_true(p.may_replace);
-    s.v.replace_on_rewind_failure = false;
-    s.v.replace_on_diverged = true;
+    s.v.config.replace_on_rewind_failure = false;
+    s.v.config.replace_on_diverged = true;
     assert_int_equal(decide(&s).role, HA_CLONE);
-    s.v.replace_on_diverged = false;
-    s.v.rewind_failed = s.v.use_pg_rewind = false;
+    s.v.config.replace_on_diverged = false;
+    s.v.rejoin.rewind_failed_ms = 0;
+    s.v.config.use_pg_rewind = false;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.replace_on_diverged = true;
+    s.v.config.replace_on_diverged = true;
     assert_int_equal(decide(&s).role, HA_CLONE);
 }
 
@@ -771,11 +771,11 @@ static void test_starting_standby_follows(void **state)
     s.pg.run = PG_RUN_STARTING;
     s.pg.standby_signal = true;
     assert_int_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
-    s.v.divergence = PG_FOUND_SAME;
+    s.v.rejoin.divergence = PG_FOUND_SAME;
     p = decide(&s);
     assert_int_equal(p.role, HA_FOLLOW);
-    assert_string_equal(p.upstream.name, s.v.holder);
-    s.v.divergence = PG_FOUND_DIVERGED;
+    assert_string_equal(p.upstream.name, s.v.lock.holder);
+    s.v.rejoin.divergence = PG_FOUND_DIVERGED;
     assert_int_equal(decide(&s).role, HA_STOP);
     scene_free(&s);
 }
@@ -787,15 +787,15 @@ static void test_wal_gone_is_said(void **state)
 
     (void)state;
     scene_standby(&s);
-    s.v.not_streaming_ms = 60000;
-    s.v.wal_gone = true;
+    s.v.rejoin.streaming_ms = NOW - 60000;
+    s.v.rejoin.wal_gone_lsn = NOW;
     assert_int_equal(decide(&s).role, HA_CHECK_DIVERGENCE); /* looked at again now and then */
-    s.v.divergence = PG_FOUND_SAME;
+    s.v.rejoin.divergence = PG_FOUND_SAME;
     p = decide(&s);
     assert_int_equal(p.role, HA_FOLLOW);
     assert_non_null(strstr(p.reason, "has removed WAL"));
     assert_non_null(strstr(p.reason, "pgquorum reinit"));
-    s.v.replace_on_diverged = s.v.replace_on_rewind_failure = true; /* it has not diverged */
+    s.v.config.replace_on_diverged = s.v.config.replace_on_rewind_failure = true; /* it has not diverged */
     assert_int_equal(decide(&s).role, HA_FOLLOW);
 }
 
@@ -807,22 +807,22 @@ static void test_twin_timeline_is_never_rewound(void **state)
 
     (void)state;
     scene_standby(&s);
-    s.v.divergence = PG_FOUND_TWIN;
+    s.v.rejoin.divergence = PG_FOUND_TWIN;
     assert_int_equal(decide(&s).role, HA_STOP);
     s.pg.run = PG_RUN_NONE;
-    assert_true(s.v.use_pg_rewind);
+    assert_true(s.v.config.use_pg_rewind);
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_non_null(strstr(p.reason, "pgquorum reinit"));
-    s.v.replace_on_rewind_failure = true; /* that is not what has happened */
-    s.v.rewind_failed = true;
+    s.v.config.replace_on_rewind_failure = true; /* that is not what has happened */
+    s.v.rejoin.rewind_failed_ms = NOW;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.replace_on_diverged = true;
+    s.v.config.replace_on_diverged = true;
     p = decide(&s);
     assert_int_equal(p.role, HA_CLONE);
     assert_true(p.may_replace);
     scene_free(&s);
-    s.v.divergence = PG_FOUND_TWIN;
+    s.v.rejoin.divergence = PG_FOUND_TWIN;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
 }
 
@@ -834,11 +834,11 @@ static void test_standby_stopped(void **state)
     scene_standby(&s);
     s.pg.run = PG_RUN_NONE;
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
-    s.v.was_demoted = true; /* a former primary looks first */
+    s.v.rejoin.start = REJOIN_DEMOTED; /* a former primary looks first */
     assert_int_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
-    s.v.divergence = PG_FOUND_SAME;
+    s.v.rejoin.divergence = PG_FOUND_SAME;
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
-    s.v.divergence = PG_FOUND_NOTHING;
+    s.v.rejoin.divergence = PG_FOUND_NOTHING;
     s.v.peers[0].primary = false;
     assert_int_equal(decide(&s).role, HA_KEEP); /* nobody to compare with yet */
     scene_standby(&s);
@@ -847,7 +847,7 @@ static void test_standby_stopped(void **state)
     s.pg.system_id = 0;
     assert_int_equal(decide(&s).role, HA_CLONE);
     assert_false(decide(&s).may_replace);
-    s.v.initialized = false;
+    s.v.cluster.initialized = false;
     assert_int_equal(decide(&s).role, HA_KEEP);
 }
 
@@ -859,13 +859,13 @@ static void test_released_waits_for_its_successor(void **state)
     (void)state;
     scene_free(&s);
     s.pg.run = PG_RUN_NONE;
-    s.v.page_epoch = s.v.epoch;
-    s.v.page_released = true;
+    s.v.page.epoch = s.v.lock.epoch;
+    s.v.page.released = true;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.epoch++; /* it came, and has given the lock back */
+    s.v.lock.epoch++; /* it came, and has given the lock back */
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
-    s.v.epoch--;
-    s.v.free_since_ms = NOW - 2000;
+    s.v.lock.epoch--;
+    s.v.lock.free_since_ms = NOW - 2000;
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
 }
 
@@ -877,19 +877,19 @@ static void test_standby_does_not_start(void **state)
     (void)state;
     scene_standby(&s);
     s.pg.run = PG_RUN_NONE;
-    s.v.start_failed_recently = true;
+    s.v.last.start_failed_ms = NOW;
     assert_int_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
-    s.v.order_failed_recently = true;
+    s.v.last.other_failed_ms = NOW;
     assert_int_equal(decide(&s).role, HA_KEEP); /* tried again in a while */
-    s.v.order_failed_recently = false;
-    s.v.divergence = PG_FOUND_SAME; /* something else is wrong */
+    s.v.last.other_failed_ms = 0;
+    s.v.rejoin.divergence = PG_FOUND_SAME; /* something else is wrong */
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.divergence = PG_FOUND_DIVERGED;
+    s.v.rejoin.divergence = PG_FOUND_DIVERGED;
     assert_int_equal(decide(&s).role, HA_REWIND);
-    s.v.divergence = PG_FOUND_NOTHING;
+    s.v.rejoin.divergence = PG_FOUND_NOTHING;
     s.v.peers[0].primary = false;
     assert_int_equal(decide(&s).role, HA_KEEP); /* nobody to compare with */
-    s.v.start_failed_recently = false;
+    s.v.last.start_failed_ms = 0;
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
 }
 
@@ -913,16 +913,16 @@ static void test_former_primary_must_be_compared(void **state)
     (void)state;
     scene_free(&s);
     s.pg.timeline = 1;
-    s.v.cluster_timeline = 2;
+    s.v.cluster.timeline = 2;
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* an ordinary standby that is behind */
-    s.v.uncompared = true;
+    s.v.rejoin.phase = REJOIN_UNVERIFIED;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
-    s.v.cluster_timeline = 1; /* nobody was promoted since: a cold start */
+    s.v.cluster.timeline = 1; /* nobody was promoted since: a cold start */
     assert_true(decide(&s).also & HA_TAKE_LOCK);
-    s.v.divergence = PG_FOUND_DIVERGED;
+    s.v.rejoin.divergence = PG_FOUND_DIVERGED;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
-    s.v.divergence = PG_FOUND_NOTHING;
-    s.v.reinit_asked = true;
+    s.v.rejoin.divergence = PG_FOUND_NOTHING;
+    s.v.asked.reinit = true;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
 }
 
@@ -933,14 +933,14 @@ static void test_failed_promotion_gives_the_lock_up(void **state)
     (void)state;
     scene_holder(&s);
     s.pg.recovery = s.pg.standby_signal = true;
-    s.v.promote_failed_recently = true;
+    s.v.local.promotion_failed = true;
     assert_true(decide(&s).also & HA_RELEASE);
-    s.v.promote_failed_recently = false;
-    s.v.watchdog_failed = true; /* S21 */
+    s.v.local.promotion_failed = false;
+    s.v.local.watchdog_failed = true; /* S21 */
     assert_true(decide(&s).also & HA_RELEASE);
     assert_int_equal(decide(&s).role, HA_KEEP);
     scene_free(&s);
-    s.v.promote_failed_recently = true;
+    s.v.local.promotion_failed = true;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
 }
 
@@ -954,12 +954,12 @@ static void test_unknown_promotion_is_stopped_first(void **state)
     (void)state;
     scene_holder(&s);
     s.pg.recovery = s.pg.standby_signal = true;
-    s.v.maybe_promoting = true;
-    s.v.reserved_timeline = s.pg.timeline; /* that promotion has used the number */
+    s.v.guard.maybe_promoting = true;
+    s.v.lock.reserved_timeline = s.pg.timeline; /* that promotion has used the number */
     p = decide(&s);
     assert_int_equal(p.role, HA_STOP);
     assert_false(p.also & HA_RELEASE);
-    s.v.maybe_promoting = false;
+    s.v.guard.maybe_promoting = false;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_true(p.also & HA_RELEASE);
@@ -973,14 +973,14 @@ static void test_crash_loop(void **state)
 
     (void)state;
     scene_holder(&s);
-    s.v.crashes = 3;
+    s.v.crash.in_a_row = 3;
     assert_int_equal(decide(&s).role, HA_KEEP);
     assert_non_null(strstr(decide(&s).reason, "no standby can take over"));
     p = scene_peer(&s, "n2");
     p->in_sync = true;
     assert_int_equal(decide(&s).role, HA_STOP);
-    s.v.sync_active = true;
-    s.v.sync_quorum = 1; /* one more has to confirm that n2 lacks nothing */
+    s.v.sync.active = true;
+    s.v.sync.quorum = 1; /* one more has to confirm that n2 lacks nothing */
     assert_int_equal(decide(&s).role, HA_KEEP);
 }
 
@@ -991,16 +991,16 @@ static void test_dead_guard(void **state)
 
     (void)state;
     scene_holder(&s);
-    s.v.guard_dead = s.v.watchdog_failed = true;
+    s.v.local.guard_dead = s.v.local.watchdog_failed = true;
     assert_int_equal(decide(&s).role, HA_KEEP); /* nobody to hand over to: said, not stopped */
     scene_peer(&s, "n2");
     p = decide(&s);
     assert_int_equal(p.role, HA_STOP);
     s.pg.run = PG_RUN_NONE;
-    s.v.stopped_lsn = 1000;
+    s.v.last.stopped_lsn = 1000;
     assert_true(decide(&s).also & HA_RELEASE);
     scene_standby(&s);
-    s.v.guard_dead = true;
+    s.v.local.guard_dead = true;
     assert_true(decide(&s).also & HA_FATAL);
 }
 
@@ -1016,8 +1016,8 @@ static void test_orders_that_open_are_fenced(void **state)
         scene_holder(&s);
         s.pg.run = PG_RUN_NONE;
         s.pg.order = orders[i];
-        s.v.phase = LOCK_SEALED;
-        s.v.leased = false;
+        s.v.lock.phase = LOCK_SEALED;
+        s.v.lease.valid = false;
         assert_int_equal(decide(&s).role, HA_FENCE);
     }
 }
@@ -1033,7 +1033,7 @@ static void test_interrupted_rewind(void **state)
     assert_int_equal(decide(&s).role, HA_CLONE); /* a clone that was interrupted: nothing to lose */
     s.pg.half_rewound = true;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.replace_on_rewind_failure = true;
+    s.v.config.replace_on_rewind_failure = true;
     assert_int_equal(decide(&s).role, HA_CLONE);
 }
 
@@ -1060,10 +1060,10 @@ static void test_witness(void **state)
         struct ha_plan p;
 
         scenes[i](&s);
-        s.v.witness = true;
+        s.v.config.witness = true;
         s.pg = (struct pg_facts){.data = PG_DATA_EMPTY};
         for (int initialized = 0; initialized < 2; initialized++) {
-            s.v.initialized = initialized != 0;
+            s.v.cluster.initialized = initialized != 0;
             p = decide(&s);
             assert_int_equal(p.role, HA_KEEP);
             assert_int_equal(p.also, 0);
@@ -1075,11 +1075,11 @@ static void test_witness(void **state)
 static void scene_new_cluster(struct scene *s)
 {
     scene_free(s);
-    s->v.initialized = false;
-    s->v.system_id = 0;
-    s->v.epoch = 0;
-    s->v.config_version = 0;
-    s->v.joined = false;
+    s->v.cluster.initialized = false;
+    s->v.cluster.system_id = 0;
+    s->v.lock.epoch = 0;
+    s->v.cluster.config_version = 0;
+    s->v.raft.joined = false;
     s->pg.data = PG_DATA_EMPTY;
     s->pg.run = PG_RUN_NONE;
     s->pg.system_id = 0;
@@ -1102,9 +1102,9 @@ static void test_bootstrap_order(void **state)
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     snprintf(s.v.name, NAME_LEN, "n4");
     assert_false(decide(&s).also & HA_TAKE_LOCK); /* others come first ... */
-    s.v.free_since_ms = NOW - 4000;
+    s.v.lock.free_since_ms = NOW - 4000;
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* ... for two seconds each */
-    s.v.nofailover = true;
+    s.v.config.nofailover = true;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
     scene_new_cluster(&s);
     s.v.peers[1].data_known = false;
@@ -1133,14 +1133,14 @@ static void test_adoption_at_formation(void **state)
     s.v.peers[0].system_id = 78; /* two different databases: the operator must say which one */
     assert_false(decide(&s).also & HA_TAKE_LOCK);
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.initial_primary = true;
+    s.v.config.initial_primary = true;
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     s.pg.recovery_signal = s.pg.recovery = true; /* its target would be forgotten */
     assert_false(decide(&s).also & HA_TAKE_LOCK);
     s.pg.recovery = false; /* by hand, and it has ended */
     assert_true(decide(&s).also & HA_TAKE_LOCK);
-    s.v.joined = true; /* an agent that restarts in a formed cluster and has not read the log yet */
-    s.v.ready = false;
+    s.v.raft.joined = true; /* an agent that restarts in a formed cluster and has not read the log yet */
+    s.v.raft.ready = false;
     assert_int_equal(decide(&s).role, HA_FENCE);
 }
 
@@ -1151,25 +1151,25 @@ static void test_bootstrap_sequence(void **state)
 
     (void)state;
     scene_holder(&s);
-    s.v.initialized = false;
-    s.v.system_id = 0;
-    s.v.config_version = 0;
+    s.v.cluster.initialized = false;
+    s.v.cluster.system_id = 0;
+    s.v.cluster.config_version = 0;
     s.pg.data = PG_DATA_EMPTY;
     s.pg.run = PG_RUN_NONE;
     p = decide(&s);
     assert_true(p.also & HA_STORE_CONFIG);
     assert_true(p.bootstrap);
-    s.v.config_version = 3;
-    s.v.config_bootstrapping = true;
+    s.v.cluster.config_version = 3;
+    s.v.cluster.config_bootstrapping = true;
     assert_int_equal(decide(&s).role, HA_INITDB);
     s.pg.data = PG_DATA_USED;
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
     s.pg.run = PG_RUN_UP;
     assert_int_equal(decide(&s).role, HA_POST_BOOTSTRAP);
-    s.v.post_bootstrap_done = true;
+    s.v.last.post_bootstrap_done = true;
     assert_true(decide(&s).also & HA_SET_SYSTEM_ID);
     s.pg.adopted = true; /* it runs without a lease, which the cluster would not let it once it exists */
-    s.v.leased = false;
+    s.v.lease.valid = false;
     p = decide(&s);
     assert_false(p.also & HA_SET_SYSTEM_ID);
     assert_true(p.also & HA_HOLD);
@@ -1190,9 +1190,9 @@ static void test_hanging_storage(void **state)
     for (unsigned i = 0; i < 6; i++) {
         scene_holder(&s);
         s.pg.order = orders[i % 3];
-        s.v.storage_stalled = true;
+        s.v.local.storage_stalled = true;
         if (i >= 3)
-            s.v.fast_ms = NOW; /* the lease runs out while they hang */
+            s.v.lease.fast_ms = NOW; /* the lease runs out while they hang */
         s.v.peers_nr = 0;
         ha_decide(&s.v, &p);
         assert_true(p.also & HA_HOLD); /* nobody could take over */
@@ -1212,20 +1212,20 @@ static void test_stopping(void **state)
 
     (void)state;
     scene_holder(&s);
-    s.v.stopping = true;
-    s.v.stopping_since_ms = NOW;
+    s.v.asked.stop = true;
+    s.v.asked.stopped_ms = NOW;
     p = decide(&s);
     assert_int_equal(p.role, HA_STOP);
     assert_true(p.also & HA_HOLD);
     s.pg.run = PG_RUN_NONE;
-    s.v.stopped_lsn = 500;
+    s.v.last.stopped_lsn = 500;
     p = decide(&s);
     assert_true(p.also & HA_RELEASE);
     assert_int_equal(p.lsn, 500);
-    s.v.lock_ours = false;
+    s.v.lock.ours = false;
     assert_int_equal(decide(&s).role, HA_EXIT);
-    s.v.lock_ours = true;
-    s.v.quorum = false;
+    s.v.lock.ours = true;
+    s.v.raft.quorum = false;
     assert_int_equal(decide(&s).role, HA_EXIT);
 }
 
@@ -1236,10 +1236,10 @@ static void scene_paused(struct scene *s)
 {
     scene_holder(s);
     s->dynconf.pause = true;
-    s->v.unenforced = true;
-    s->v.page_unenforced = s->v.epoch;
-    s->v.leased = s->v.counted = false;
-    s->v.until_ms = s->v.fast_ms = s->v.kill_ms = NOW - 5000;
+    s->v.lock.unenforced = true;
+    s->v.page.unenforced = s->v.lock.epoch;
+    s->v.lease.valid = s->v.lease.counted = false;
+    s->v.lease.until_ms = s->v.lease.fast_ms = s->v.lease.kill_ms = NOW - 5000;
 }
 
 static void test_pause_begins(void **state)
@@ -1251,15 +1251,15 @@ static void test_pause_begins(void **state)
     scene_holder(&s);
     s.dynconf.pause = true;
     assert_int_equal(decide(&s).also, HA_HOLD | HA_UNENFORCE);
-    s.v.unenforced = true; /* by the record alone: an `enforced` of ours may follow */
+    s.v.lock.unenforced = true; /* by the record alone: an `enforced` of ours may follow */
     assert_int_equal(decide(&s).also, HA_HOLD | HA_UNENFORCE);
-    s.v.now_ms = s.v.kill_ms;
+    s.v.now_ms = s.v.lease.kill_ms;
     assert_int_equal(decide(&s).role, HA_FENCE);
-    s.v.page_unenforced = s.v.epoch;
+    s.v.page.unenforced = s.v.lock.epoch;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_int_equal(p.also, HA_HOLD);
-    s.v.page_unenforced = s.v.epoch - 1; /* of the lock it had before: this one must be said, too */
+    s.v.page.unenforced = s.v.lock.epoch - 1; /* of the lock it had before: this one must be said, too */
     assert_int_equal(decide(&s).also, HA_HOLD | HA_UNENFORCE);
     scene_holder(&s); /* a standby about to be promoted has nothing to leave open */
     s.dynconf.pause = true;
@@ -1274,23 +1274,23 @@ static void test_pause_outlives_the_agent(void **state)
 
     (void)state;
     scene_paused(&s);
-    s.v.ready = s.v.caught_up = s.v.quorum = s.v.lock_ours = false; /* nothing was read yet ... */
+    s.v.raft.ready = s.v.raft.caught_up = s.v.raft.quorum = s.v.lock.ours = false; /* nothing was read yet ... */
     s.dynconf.pause = false;                                        /* ... not even that */
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.stopping = true;
+    s.v.asked.stop = true;
     assert_int_equal(decide(&s).role, HA_EXIT);
-    s.v.page_unenforced = 0;
+    s.v.page.unenforced = 0;
     assert_int_equal(decide(&s).role, HA_FENCE);
 
     scene_paused(&s); /* read: goes on */
-    s.v.abandoned = true;
+    s.v.lock.abandoned = true;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_int_equal(p.also, HA_HOLD);
-    s.v.leased = true;
+    s.v.lease.valid = true;
     assert_int_equal(decide(&s).also, HA_HOLD | HA_UNENFORCE); /* which ends ABANDONED */
-    s.v.page_unenforced = 0;
-    s.v.leased = false;
+    s.v.page.unenforced = 0;
+    s.v.lease.valid = false;
     assert_int_equal(decide(&s).role, HA_FENCE);
 }
 
@@ -1302,17 +1302,17 @@ static void test_superseded(void **state)
     (void)state;
     scene_holder(&s);
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.superseded = true;
-    s.v.ready = false;
-    snprintf(s.v.waiting, sizeof(s.v.waiting), "run raft reseed");
+    s.v.raft.superseded = true;
+    s.v.raft.ready = false;
+    snprintf(s.v.raft.waiting, sizeof(s.v.raft.waiting), "run raft reseed");
     assert_int_equal(decide(&s).role, HA_FENCE);
     assert_non_null(strstr(decide(&s).reason, "reseed"));
     scene_paused(&s);
-    s.v.superseded = true;
+    s.v.raft.superseded = true;
     assert_int_equal(decide(&s).role, HA_FENCE);
     scene_free(&s); /* a standby may serve reads */
-    s.v.superseded = true;
-    s.v.ready = false;
+    s.v.raft.superseded = true;
+    s.v.raft.ready = false;
     assert_int_equal(decide(&s).role, HA_KEEP);
     assert_int_equal(decide(&s).also, 0);
 }
@@ -1328,19 +1328,19 @@ static void test_resume_takes_charge(void **state)
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_int_equal(p.also, HA_HOLD); /* no lease yet: nothing that could be enforced */
-    s.v.abandoned = true;
+    s.v.lock.abandoned = true;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.quorum = false; /* it may be sealed by now, and this node would not hear of it */
+    s.v.raft.quorum = false; /* it may be sealed by now, and this node would not hear of it */
     assert_int_equal(decide(&s).role, HA_FENCE);
-    s.v.abandoned = false;
+    s.v.lock.abandoned = false;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.leased = true;
+    s.v.lease.valid = true;
     assert_int_equal(decide(&s).also, HA_HOLD | HA_ENFORCE);
-    s.v.leased = false;
-    s.v.unenforced = false; /* committed: from here on a lease is needed */
+    s.v.lease.valid = false;
+    s.v.lock.unenforced = false; /* committed: from here on a lease is needed */
     assert_int_equal(decide(&s).role, HA_FENCE);
-    s.v.unenforced = true;
-    s.v.page_unenforced = s.v.epoch - 1;
+    s.v.lock.unenforced = true;
+    s.v.page.unenforced = s.v.lock.epoch - 1;
     assert_int_equal(decide(&s).role, HA_FENCE);
 }
 
@@ -1351,10 +1351,10 @@ static void test_primary_without_lock(void **state)
 
     (void)state;
     scene_paused(&s);
-    s.v.lock_ours = false;
+    s.v.lock.ours = false;
     scene_peer(&s, "n2")->primary = true;
-    snprintf(s.v.holder, sizeof(s.v.holder), "n2");
-    s.v.epoch = 6;
+    snprintf(s.v.lock.holder, sizeof(s.v.lock.holder), "n2");
+    s.v.lock.epoch = 6;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_int_equal(p.also & ~(unsigned)HA_HURRY, 0);
@@ -1363,21 +1363,21 @@ static void test_primary_without_lock(void **state)
     assert_int_equal(decide(&s).role, HA_FENCE);
 
     s.dynconf.pause = true; /* a free lock is taken, where no other data counts */
-    s.v.phase = LOCK_FREE;
-    s.v.free_since_ms = NOW - 10;
-    s.v.cluster_timeline = 3;
+    s.v.lock.phase = LOCK_FREE;
+    s.v.lock.free_since_ms = NOW - 10;
+    s.v.cluster.timeline = 3;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_int_equal(p.also, HA_TAKE_LOCK);
     assert_int_equal(p.lsn, 1000);
-    s.v.cluster_timeline = 4;
+    s.v.cluster.timeline = 4;
     assert_int_equal(decide(&s).also, 0);
-    s.v.cluster_timeline = 3;
+    s.v.cluster.timeline = 3;
     s.v.request.id = 9;
     snprintf(s.v.request.candidate, sizeof(s.v.request.candidate), "n2");
     assert_int_equal(decide(&s).also, 0);
     s.v.request.id = 0;
-    s.pg.query_ms = s.v.free_since_ms - 1;
+    s.pg.query_ms = s.v.lock.free_since_ms - 1;
     assert_int_equal(decide(&s).also & HA_TAKE_LOCK, 0);
     s.pg.query_ms = NOW;
     s.pg.system_id = 78;
@@ -1388,26 +1388,26 @@ static void test_primary_without_lock(void **state)
 
     scene_paused(&s); /* its primary is down, and an operator restarts it */
     s.pg.run = PG_RUN_NONE;
-    s.v.lock_ours = false;
-    s.v.phase = LOCK_FREE;
-    s.v.free_since_ms = NOW - 10000;
-    snprintf(s.v.holder, sizeof(s.v.holder), "n1");
+    s.v.lock.ours = false;
+    s.v.lock.phase = LOCK_FREE;
+    s.v.lock.free_since_ms = NOW - 10000;
+    snprintf(s.v.lock.holder, sizeof(s.v.lock.holder), "n1");
     assert_int_equal(decide(&s).also, 0);
-    s.v.restart_asked = true;
+    s.v.asked.restart = true;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_int_equal(p.also, HA_TAKE_LOCK);
-    snprintf(s.v.holder, sizeof(s.v.holder), "n2"); /* somebody has led since */
+    snprintf(s.v.lock.holder, sizeof(s.v.lock.holder), "n2"); /* somebody has led since */
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
     scene_holder(&s);
     s.dynconf.pause = true;
     s.pg.run = PG_RUN_NONE;
     assert_int_equal(decide(&s).also, HA_RELEASE | HA_DROP);
-    s.v.restart_asked = true;
+    s.v.asked.restart = true;
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
 
     scene_paused(&s); /* sealed: by an operator's word */
-    s.v.phase = LOCK_SEALED;
+    s.v.lock.phase = LOCK_SEALED;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_int_equal(p.also, HA_DROP);
@@ -1425,20 +1425,20 @@ static void test_pause_leaves_postgresql_alone(void **state)
     for (unsigned i = 0; i < 4; i++) { /* nobody would take over */
         scene_paused(&s);
         scene_peer(&s, "n2");
-        s.v.leased = true;
-        s.v.storage_stalled = i == 0;
-        s.v.has_space = i != 1;
-        s.v.guard_dead = i == 2;
-        s.v.restart_asked = i == 3;
+        s.v.lease.valid = true;
+        s.v.local.storage_stalled = i == 0;
+        s.v.raft.has_space = i != 1;
+        s.v.local.guard_dead = i == 2;
+        s.v.asked.restart = i == 3;
         p = decide(&s);
         assert_int_equal(p.role, i == 3 ? HA_RESTART : HA_KEEP);
         assert_int_equal(p.also, HA_HOLD);
-        s.v.leased = false; /* a restart needs a lease */
+        s.v.lease.valid = false; /* a restart needs a lease */
         assert_int_equal(decide(&s).role, HA_KEEP);
         s.dynconf.pause = false;
-        s.v.leased = true;
+        s.v.lease.valid = true;
         s.v.now_ms = NOW;
-        s.v.until_ms = s.v.fast_ms = s.v.kill_ms = NOW + 1000;
+        s.v.lease.until_ms = s.v.lease.fast_ms = s.v.lease.kill_ms = NOW + 1000;
         assert_int_not_equal(decide(&s).role, HA_KEEP);
     }
     for (unsigned lock = 0; lock < 2; lock++) {
@@ -1448,15 +1448,15 @@ static void test_pause_leaves_postgresql_alone(void **state)
         s.dynconf.pause = true;
         s.pg.run = PG_RUN_NONE; /* dead: stays so, except after a switchover that stopped it */
         assert_int_equal(decide(&s).role, HA_KEEP);
-        s.v.switching = true;
+        s.v.switchover.phase = SWITCHOVER_HANDING_OVER;
         assert_int_equal(decide(&s).role, HA_START_STANDBY);
-        s.v.switching = false;
-        s.v.restart_asked = lock == 0; /* an operator starts it, while another one leads */
+        s.v.switchover.phase = SWITCHOVER_IDLE;
+        s.v.asked.restart = lock == 0; /* an operator starts it, while another one leads */
         assert_int_equal(decide(&s).role, lock == 0 ? HA_START_STANDBY : HA_KEEP);
-        s.v.restart_asked = false;
-        s.v.copied = true; /* who asked for a copy wants it to run */
+        s.v.asked.restart = false;
+        s.v.rejoin.start = REJOIN_CLONED; /* who asked for a copy wants it to run */
         assert_int_equal(decide(&s).role, HA_START_STANDBY);
-        s.v.copied = false;
+        s.v.rejoin.start = REJOIN_PLAIN;
         s.pg.system_id = 78; /* not of this cluster */
         p = decide(&s);
         assert_int_equal(p.role, HA_KEEP);
@@ -1464,12 +1464,12 @@ static void test_pause_leaves_postgresql_alone(void **state)
         s.pg.system_id = 0;
         s.pg.data = PG_DATA_EMPTY;
         assert_int_equal(decide(&s).role, HA_KEEP);
-        s.v.reinit_asked = lock == 0;
+        s.v.asked.reinit = lock == 0;
         assert_int_equal(decide(&s).role, lock == 0 ? HA_CLONE : HA_KEEP);
     }
     scene_standby(&s);
     s.dynconf.pause = true;
-    s.v.divergence = PG_FOUND_DIVERGED;
+    s.v.rejoin.divergence = PG_FOUND_DIVERGED;
     assert_int_equal(decide(&s).role, HA_KEEP);
 }
 
@@ -1480,20 +1480,20 @@ static void test_stopping_in_pause(void **state)
 
     (void)state;
     scene_holder(&s);
-    s.dynconf.pause = s.v.stopping = true;
-    s.v.stopping_since_ms = NOW;
+    s.dynconf.pause = s.v.asked.stop = true;
+    s.v.asked.stopped_ms = NOW;
     assert_int_equal(decide(&s).also, HA_HOLD | HA_UNENFORCE);
-    s.v.unenforced = true;
-    s.v.page_unenforced = s.v.epoch;
+    s.v.lock.unenforced = true;
+    s.v.page.unenforced = s.v.lock.epoch;
     assert_int_equal(decide(&s).also, HA_HOLD | HA_ABANDON);
-    s.v.abandoned = true;
+    s.v.lock.abandoned = true;
     p = decide(&s);
     assert_int_equal(p.role, HA_EXIT);
     assert_int_equal(p.also, 0);
-    s.v.abandoned = s.v.quorum = false; /* cannot be said: it is left open all the same */
+    s.v.lock.abandoned = s.v.raft.quorum = false; /* cannot be said: it is left open all the same */
     assert_int_equal(decide(&s).role, HA_EXIT);
     scene_standby(&s);
-    s.dynconf.pause = s.v.stopping = true;
+    s.dynconf.pause = s.v.asked.stop = true;
     assert_int_equal(decide(&s).role, HA_EXIT);
 }
 
@@ -1504,16 +1504,16 @@ static void test_started_by_hand(void **state)
 
     (void)state;
     scene_paused(&s);
-    s.v.page_unenforced = 0;
-    s.v.unenforced = s.v.lock_ours = false;
-    s.v.phase = LOCK_FREE;
-    s.v.free_since_ms = NOW - 10;
+    s.v.page.unenforced = 0;
+    s.v.lock.unenforced = s.v.lock.ours = false;
+    s.v.lock.phase = LOCK_FREE;
+    s.v.lock.free_since_ms = NOW - 10;
     assert_int_equal(decide(&s).role, HA_FENCE);
-    s.v.by_hand = true;
+    s.v.guard.phase = GUARD_MANUAL;
     assert_int_equal(decide(&s).role, HA_KEEP);
     assert_int_equal(decide(&s).also, HA_TAKE_LOCK);
-    s.v.phase = LOCK_HELD;
-    s.v.lock_ours = true;
+    s.v.lock.phase = LOCK_HELD;
+    s.v.lock.ours = true;
     assert_int_equal(decide(&s).role, HA_KEEP);
     assert_int_equal(decide(&s).also, HA_HOLD);
 }
@@ -1532,35 +1532,35 @@ static void test_walk_pause(void **state)
 
         scene_paused(&s);
         scene_peer(&s, "n2")->primary = bits & 1;
-        s.v.phase = (enum lock_phase)((bits >> 1 & 3) % 3);
-        s.v.lock_ours = bits >> 3 & 1 && s.v.phase != LOCK_FREE;
-        s.v.free_since_ms = s.v.phase == LOCK_FREE ? NOW - 10 : 0;
-        s.v.page_epoch = 4 + (bits >> 4 & 1);
-        s.v.page_released = bits >> 5 & 1;
-        s.v.page_unenforced = (uint64_t[]){0, 3, 4, 4}[bits >> 6 & 3];
-        s.v.unenforced = bits >> 8 & 1;
-        s.v.abandoned = bits >> 9 & 1;
-        s.v.quorum = bits >> 10 & 1;
-        s.v.ready = bits >> 11 & 1;
+        s.v.lock.phase = (enum lock_phase)((bits >> 1 & 3) % 3);
+        s.v.lock.ours = bits >> 3 & 1 && s.v.lock.phase != LOCK_FREE;
+        s.v.lock.free_since_ms = s.v.lock.phase == LOCK_FREE ? NOW - 10 : 0;
+        s.v.page.epoch = 4 + (bits >> 4 & 1);
+        s.v.page.released = bits >> 5 & 1;
+        s.v.page.unenforced = (uint64_t[]){0, 3, 4, 4}[bits >> 6 & 3];
+        s.v.lock.unenforced = bits >> 8 & 1;
+        s.v.lock.abandoned = bits >> 9 & 1;
+        s.v.raft.quorum = bits >> 10 & 1;
+        s.v.raft.ready = bits >> 11 & 1;
         s.dynconf.pause = bits >> 12 & 1;
-        s.v.stopping = bits >> 13 & 1;
-        s.v.storage_stalled = bits >> 14 & 1;
+        s.v.asked.stop = bits >> 13 & 1;
+        s.v.local.storage_stalled = bits >> 14 & 1;
         s.v.request.id = bits >> 15 & 1;
         p = decide(&s);
-        page_ok = s.v.page_epoch == 4 && !s.v.page_released;
-        ours = s.v.lock_ours && s.v.phase == LOCK_HELD && page_ok;
-        allowed = s.v.page_unenforced != 0 &&
-                  (!s.v.ready || s.dynconf.pause ||
-                   (ours && s.v.page_unenforced == 4 && s.v.unenforced && (!s.v.abandoned || s.v.quorum)));
+        page_ok = s.v.page.epoch == 4 && !s.v.page.released;
+        ours = s.v.lock.ours && s.v.lock.phase == LOCK_HELD && page_ok;
+        allowed = s.v.page.unenforced != 0 &&
+                  (!s.v.raft.ready || s.dynconf.pause ||
+                   (ours && s.v.page.unenforced == 4 && s.v.lock.unenforced && (!s.v.lock.abandoned || s.v.raft.quorum)));
         if (!allowed)
             assert_int_equal(p.role, HA_FENCE);
         else if (p.role == HA_FENCE) /* the page is about another lock of ours than the log; a hung disk */
-            assert_true((s.v.lock_ours && s.v.phase == LOCK_HELD && !page_ok) ||
-                        (s.v.storage_stalled && !s.dynconf.pause));
+            assert_true((s.v.lock.ours && s.v.lock.phase == LOCK_HELD && !page_ok) ||
+                        (s.v.local.storage_stalled && !s.dynconf.pause));
         else if (p.role != HA_KEEP && p.role != HA_EXIT)
-            assert_true(s.v.stopping && !s.dynconf.pause);
-        if ((p.also & HA_TAKE_LOCK) && s.v.ready)
-            assert_true(s.v.phase == LOCK_FREE && s.dynconf.pause);
+            assert_true(s.v.asked.stop && !s.dynconf.pause);
+        if ((p.also & HA_TAKE_LOCK) && s.v.raft.ready)
+            assert_true(s.v.lock.phase == LOCK_FREE && s.dynconf.pause);
         left_alone += p.role == HA_KEEP;
         fenced += p.role == HA_FENCE;
     }
@@ -1574,37 +1574,37 @@ static void check_safety(const struct scene *s)
 {
     const struct ha_view *v = &s->v;
     struct ha_plan p = decide(s);
-    bool page_ok = v->page_epoch == v->epoch && !v->page_released;
-    bool founding = !v->initialized && v->pg->adopted && (v->ready || !v->joined);
+    bool page_ok = v->page.epoch == v->lock.epoch && !v->page.released;
+    bool founding = !v->cluster.initialized && v->pg->adopted && (v->raft.ready || !v->raft.joined);
 
-    if (ha_view_writable(v) && !v->leased && !founding)
+    if (ha_view_writable(v) && !v->lease.valid && !founding)
         assert_int_equal(p.role, HA_FENCE);
-    if (ha_view_writable(v) && v->now_ms >= v->kill_ms && !founding)
+    if (ha_view_writable(v) && v->now_ms >= v->lease.kill_ms && !founding)
         assert_int_equal(p.role, HA_FENCE);
     if (p.role == HA_PROMOTE || p.role == HA_START_PRIMARY || p.role == HA_INITDB) {
-        assert_true(v->leased);
-        assert_true(v->lock_ours);
-        assert_int_equal(v->phase, LOCK_HELD);
+        assert_true(v->lease.valid);
+        assert_true(v->lock.ours);
+        assert_int_equal(v->lock.phase, LOCK_HELD);
         assert_true(page_ok);
-        assert_true(v->ready);
+        assert_true(v->raft.ready);
     }
     if (p.also & HA_HOLD) {
-        assert_true(v->lock_ours);
-        assert_int_equal(v->phase, LOCK_HELD);
+        assert_true(v->lock.ours);
+        assert_int_equal(v->lock.phase, LOCK_HELD);
     }
-    if ((p.also & HA_HOLD) && v->ready && !v->stopping && v->now_ms < v->fast_ms)
+    if ((p.also & HA_HOLD) && v->raft.ready && !v->asked.stop && v->now_ms < v->lease.fast_ms)
         assert_true(page_ok);
     if (p.also & HA_RELEASE) {
-        assert_true(v->lock_ours);
+        assert_true(v->lock.ours);
         assert_false(ha_view_writable(v));
     }
     if (p.also & HA_TAKE_LOCK) {
-        assert_int_equal(v->phase, LOCK_FREE);
-        assert_true(v->ready);
-        assert_false(v->stopping);
+        assert_int_equal(v->lock.phase, LOCK_FREE);
+        assert_true(v->raft.ready);
+        assert_false(v->asked.stop);
     }
     if (p.role == HA_CLONE && v->pg->data == PG_DATA_USED)
-        assert_true(v->reinit_asked || v->replace_on_diverged || v->replace_on_rewind_failure);
+        assert_true(v->asked.reinit || v->config.replace_on_diverged || v->config.replace_on_rewind_failure);
     if (p.role == HA_CLONE)
         assert_int_equal(v->pg->run, PG_RUN_NONE);
     assert_true(p.wake_ms > v->now_ms || p.role != HA_KEEP || p.also != 0);
@@ -1620,39 +1620,39 @@ static void test_walk(void **state)
     for (unsigned bits = 0; bits < 1u << 15; bits++) {
         scene_init(&s);
         scene_peer(&s, "n2")->primary = bits & 1;
-        snprintf(s.v.holder, sizeof(s.v.holder), "n2");
-        s.v.lock_ours = bits >> 1 & 1;
-        s.v.page_epoch = bits >> 2 & 1 ? 4 : 3;
-        s.v.page_released = bits >> 3 & 1;
-        s.v.leased = bits >> 4 & 1;
-        s.v.ready = bits >> 5 & 1;
-        s.v.initialized = bits >> 6 & 1;
-        s.v.joined = bits >> 7 & 1;
+        snprintf(s.v.lock.holder, sizeof(s.v.lock.holder), "n2");
+        s.v.lock.ours = bits >> 1 & 1;
+        s.v.page.epoch = bits >> 2 & 1 ? 4 : 3;
+        s.v.page.released = bits >> 3 & 1;
+        s.v.lease.valid = bits >> 4 & 1;
+        s.v.raft.ready = bits >> 5 & 1;
+        s.v.cluster.initialized = bits >> 6 & 1;
+        s.v.raft.joined = bits >> 7 & 1;
         s.pg.recovery = bits >> 8 & 1;
         s.pg.query_ms = bits >> 9 & 1 ? NOW - 1 : 0;
         s.pg.standby_signal = bits >> 10 & 1;
         s.pg.adopted = bits >> 11 & 1;
-        s.v.stopping = bits >> 12 & 1;
+        s.v.asked.stop = bits >> 12 & 1;
         s.dynconf.pause = bits >> 13 & 1;
-        s.v.crashed_ms = (s.pg.crashed = bits >> 14 & 1) ? NOW - 200 : 0;
-        s.v.counted = s.v.leased;
-        s.v.unenforced = s.dynconf.pause;
+        s.v.crash.down_ms = (s.pg.crashed = bits >> 14 & 1) ? NOW - 200 : 0;
+        s.v.lease.counted = s.v.lease.valid;
+        s.v.lock.unenforced = s.dynconf.pause;
         for (int phase = LOCK_FREE; phase <= LOCK_SEALED; phase++) {
             for (int data = PG_DATA_UNKNOWN; data <= PG_DATA_UNREADABLE; data++) {
                 for (int run = PG_RUN_NONE; run <= PG_RUN_STOPPING; run++) {
                     for (unsigned o = 0; o < 3; o++) {
-                        s.v.phase = (enum lock_phase)phase;
-                        if (phase == LOCK_FREE && s.v.lock_ours)
+                        s.v.lock.phase = (enum lock_phase)phase;
+                        if (phase == LOCK_FREE && s.v.lock.ours)
                             continue; /* ours means held or sealed */
                         if (run != PG_RUN_NONE && data != PG_DATA_USED)
                             continue; /* no server without a data directory */
-                        s.v.free_since_ms = phase == LOCK_FREE ? NOW - 10 : 0;
+                        s.v.lock.free_since_ms = phase == LOCK_FREE ? NOW - 10 : 0;
                         s.pg.data = (enum pg_data)data;
                         s.pg.run = (enum pg_run)run;
                         s.pg.order = orders[o];
-                        s.v.until_ms = s.v.leased ? NOW + 2900 : 0;
-                        s.v.fast_ms = s.v.leased ? NOW + (cases % 3 == 0 ? 0 : 2300) : 0;
-                        s.v.kill_ms = s.v.leased ? NOW + (cases % 5 == 0 ? 0 : 2700) : 0;
+                        s.v.lease.until_ms = s.v.lease.valid ? NOW + 2900 : 0;
+                        s.v.lease.fast_ms = s.v.lease.valid ? NOW + (cases % 3 == 0 ? 0 : 2300) : 0;
+                        s.v.lease.kill_ms = s.v.lease.valid ? NOW + (cases % 5 == 0 ? 0 : 2700) : 0;
                         check_safety(&s);
                         cases++;
                     }

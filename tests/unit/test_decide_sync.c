@@ -25,27 +25,26 @@ static void scene_free(struct scene *s, unsigned quorum)
 {
     scene_init(s);
     s->dynconf.sync_mode = SYNC_QUORUM;
-    s->v.phase = LOCK_FREE;
-    s->v.free_since_ms = NOW - 3000;
-    memcpy(s->v.holder, "n9", 3);
-    s->v.holder_known = true;
-    s->v.sync_active = s->v.sync_member = true;
-    s->v.sync_ready = false;
-    s->v.sync_quorum = quorum;
+    s->v.lock.phase = LOCK_FREE;
+    s->v.lock.free_since_ms = NOW - 3000;
+    memcpy(s->v.lock.holder, "n9", 3);
+    s->v.sync.active = s->v.sync.member = true;
+    s->v.sync.ready = false;
+    s->v.sync.quorum = quorum;
 }
 
 /* n1 has the lock. */
 static void scene_holder(struct scene *s)
 {
     scene_free(s, 0);
-    s->v.phase = LOCK_HELD;
-    s->v.lock_ours = true;
-    memcpy(s->v.holder, "n1", 3);
-    s->v.page_epoch = 4;
-    s->v.leased = s->v.counted = true;
-    s->v.until_ms = NOW + 2900;
-    s->v.fast_ms = NOW + 2300;
-    s->v.kill_ms = NOW + 2700;
+    s->v.lock.phase = LOCK_HELD;
+    s->v.lock.ours = true;
+    memcpy(s->v.lock.holder, "n1", 3);
+    s->v.page.epoch = 4;
+    s->v.lease.valid = s->v.lease.counted = true;
+    s->v.lease.until_ms = NOW + 2900;
+    s->v.lease.fast_ms = NOW + 2300;
+    s->v.lease.kill_ms = NOW + 2700;
 }
 
 static bool takes(const struct scene *s)
@@ -60,7 +59,7 @@ static void test_only_listed_ones_race(void **unused)
     (void)unused;
     scene_free(&s, 0);
     assert_true(takes(&s));
-    s.v.sync_member = false;
+    s.v.sync.member = false;
     assert_false(takes(&s));
     assert_non_null(strstr(decide(&s).reason, "not a synchronous standby"));
 }
@@ -84,7 +83,7 @@ static void test_votes(void **unused)
     assert_false(takes(&s));
     p->timeline = 2;
     assert_true(takes(&s));
-    s.v.sync_quorum = 2;
+    s.v.sync.quorum = 2;
     assert_false(takes(&s));
     listed(&s, "n3", 1000);
     assert_true(takes(&s));
@@ -126,17 +125,17 @@ static void test_no_votes_needed(void **unused)
 
     (void)unused;
     scene_free(&s, 2);
-    s.v.released = true;
-    s.v.release_lsn = 1000;
-    s.v.release_timeline = 3;
+    s.v.lock.released = true;
+    s.v.lock.release_lsn = 1000;
+    s.v.lock.release_timeline = 3;
     assert_true(takes(&s)); /* everything there was */
-    s.v.release_timeline = 2;
+    s.v.lock.release_timeline = 2;
     assert_false(takes(&s));
-    s.v.release_timeline = 3;
-    s.v.release_lsn = 1001;
+    s.v.lock.release_timeline = 3;
+    s.v.lock.release_lsn = 1001;
     assert_false(takes(&s));
     scene_free(&s, 2);
-    s.v.sync_primary = true; /* the former leader itself */
+    s.v.sync.primary = true; /* the former leader itself */
     assert_true(takes(&s));
     listed(&s, "n2", 1001);
     assert_false(takes(&s));
@@ -149,18 +148,18 @@ static void test_ordered(void **unused)
     (void)unused;
     scene_free(&s, 1);
     s.v.request = (struct state_request){.id = 7, .kind = REQUEST_SWITCHOVER, .candidate = "n1", .author = "x"};
-    s.v.request_due = true;
+    s.v.cluster.request_due = true;
     assert_false(takes(&s));
     s.v.request.kind = REQUEST_FAILOVER;
     assert_true(takes(&s));
     assert_true(decide(&s).override);
-    s.v.sync_member = false;
+    s.v.sync.member = false;
     assert_true(takes(&s));
     /* The word is for its candidate only. */
     memcpy(s.v.request.candidate, "n2", 3);
     assert_false(takes(&s));
-    s.v.sync_member = true;
-    s.v.sync_quorum = 0;
+    s.v.sync.member = true;
+    s.v.sync.quorum = 0;
     assert_true(takes(&s));
     assert_false(decide(&s).override);
 }
@@ -173,16 +172,16 @@ static void test_opens_only_when_ready(void **unused)
     scene_holder(&s);
     assert_int_equal(decide(&s).role, HA_KEEP);
     assert_true(decide(&s).also & HA_PREPARE);
-    s.v.sync_ready = true;
+    s.v.sync.ready = true;
     assert_int_equal(decide(&s).role, HA_PROMOTE);
     s.pg.run = PG_RUN_NONE;
     s.pg.standby_signal = false;
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
-    s.v.sync_ready = false;
+    s.v.sync.ready = false;
     assert_int_equal(decide(&s).role, HA_KEEP);
     assert_true(decide(&s).also & HA_PREPARE);
-    s.v.switching = true; /* somebody else is to take over by the record as it is */
-    s.v.switching_since_ms = NOW - 1;
+    s.v.switchover.phase = SWITCHOVER_HANDING_OVER; /* somebody else is to take over by the record as it is */
+    s.v.switchover.stop_ms = NOW - 1;
     s.v.request = (struct state_request){.id = 7, .kind = REQUEST_SWITCHOVER, .candidate = "n2"};
     assert_false(decide(&s).also & HA_PREPARE);
 }
@@ -196,10 +195,10 @@ static void test_failover_needs_enough(void **unused)
     scene_holder(&s);
     s.pg.run = PG_RUN_NONE;
     s.pg.crashed = true;
-    s.v.crashed_ms = NOW - 10;
-    s.v.sync_ready = true;
+    s.v.crash.down_ms = NOW - 10;
+    s.v.sync.ready = true;
     s.dynconf.primary_start_timeout_ms = 0;
-    s.v.sync_quorum = 1;
+    s.v.sync.quorum = 1;
     listed(&s, "n2", 1000)->after_crash = true;
     s.pg.standby_signal = false;
     assert_false(decide(&s).also & HA_RELEASE);
@@ -214,21 +213,21 @@ static void test_standby_asks_to_be_released(void **unused)
 
     (void)unused;
     scene_free(&s, 0);
-    s.v.phase = LOCK_HELD;
+    s.v.lock.phase = LOCK_HELD;
     listed(&s, "n9", 1000)->primary = true;
-    s.v.stopping = true;
-    s.v.stopping_since_ms = NOW - 5;
+    s.v.asked.stop = true;
+    s.v.asked.stopped_ms = NOW - 5;
     assert_int_equal(decide(&s).role, HA_STOP);
-    s.v.sync_asked_ms = NOW - 5;
+    s.v.sync.asked_ms = NOW - 5;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
     assert_true(p.wake_ms <= NOW + 1000);
-    s.v.sync_asked_ms = NOW - 2000; /* nobody did in time */
+    s.v.sync.asked_ms = NOW - 2000; /* nobody did in time */
     assert_int_equal(decide(&s).role, HA_STOP);
-    s.v.stopping = false;
-    s.v.restart_asked = true;
+    s.v.asked.stop = false;
+    s.v.asked.restart = true;
     assert_int_equal(decide(&s).role, HA_RESTART);
-    s.v.sync_asked_ms = NOW - 5;
+    s.v.sync.asked_ms = NOW - 5;
     assert_int_equal(decide(&s).role, HA_KEEP);
 }
 

@@ -13,18 +13,18 @@ enum { FAR_LSN = 5 << 20 };
 static void scene_standby(struct scene *s)
 {
     scene_init(s);
-    s->v.phase = LOCK_HELD;
-    snprintf(s->v.holder, NAME_LEN, "n9");
+    s->v.lock.phase = LOCK_HELD;
+    snprintf(s->v.lock.holder, NAME_LEN, "n9");
 }
 
 /* n1 holds the lock. */
 static void scene_holder(struct scene *s)
 {
     scene_standby(s);
-    snprintf(s->v.holder, NAME_LEN, "n1");
-    s->v.lock_ours = s->v.leased = s->v.counted = true;
-    s->v.page_epoch = s->v.epoch;
-    s->v.fast_ms = s->v.kill_ms = s->v.until_ms = NOW + 2000;
+    snprintf(s->v.lock.holder, NAME_LEN, "n1");
+    s->v.lock.ours = s->v.lease.valid = s->v.lease.counted = true;
+    s->v.page.epoch = s->v.lock.epoch;
+    s->v.lease.fast_ms = s->v.lease.kill_ms = s->v.lease.until_ms = NOW + 2000;
 }
 
 static enum obstacle obstacle_of(const struct scene *s, const char *name, enum lead_purpose purpose)
@@ -53,7 +53,7 @@ static void test_ranking(void **state)
     expect_successor(&s, "n1");
     s.pg.replayed_lsn--;
     expect_successor(&s, "n2");
-    s.v.priority = 2;
+    s.v.config.priority = 2;
     expect_successor(&s, "n1");
     n2->lsn++;
     expect_successor(&s, "n2");
@@ -73,9 +73,9 @@ static void test_silent_member_does_not_void_the_ranking(void **state)
     scene_init(&s);
     scene_peer(&s, "n2")->priority = 2;
     scene_peer(&s, "n3")->final = false;
-    s.v.free_since_ms = NOW - 200; /* the wait for n3 ends, and it is n2's turn */
+    s.v.lock.free_since_ms = NOW - 200; /* the wait for n3 ends, and it is n2's turn */
     assert_false(decide(&s).also & HA_TAKE_LOCK);
-    s.v.free_since_ms = NOW - 300;
+    s.v.lock.free_since_ms = NOW - 300;
     assert_true(decide(&s).also & HA_TAKE_LOCK);
 }
 
@@ -87,14 +87,14 @@ static void test_late_request_is_for_its_candidate_only(void **state)
     (void)state;
     scene_init(&s);
     n2 = scene_peer(&s, "n2");
-    s.v.free_since_ms = NOW - 60000;
+    s.v.lock.free_since_ms = NOW - 60000;
     s.v.request = (struct state_request){.id = 1, .kind = REQUEST_FAILOVER, .candidate = "n2"};
-    s.v.request_due = true;
-    s.v.request_due_ms = NOW;
+    s.v.cluster.request_due = true;
+    s.v.switchover.due_ms = NOW;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
     n2->running = false;
     assert_true(decide(&s).also & HA_TAKE_LOCK);
-    s.v.holder_lsn = FAR_LSN;
+    s.v.lock.holder_lsn = FAR_LSN;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
 }
 
@@ -135,7 +135,7 @@ static void test_position_has_an_age(void **state)
     s.pg.files_ms = NOW - 1000;
     assert_true(candidate_query_broken(&s.v));
     expect_successor(&s, "n1");
-    s.v.slots_suspect = true;
+    s.v.local.slots_suspect = true;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_UNVERIFIED_SLOT);
     assert_int_equal(obstacle_of(&s, "n1", LEAD_FAILOVER), OBSTACLE_UNVERIFIED_SLOT);
     assert_int_equal(obstacle_of(&s, "n1", LEAD_RIVAL), OBSTACLE_NONE);
@@ -148,14 +148,14 @@ static void test_old_position_is_not_lag(void **state)
 
     (void)state;
     scene_standby(&s);
-    s.v.holder_lsn = FAR_LSN;
+    s.v.lock.holder_lsn = FAR_LSN;
     n2 = scene_peer(&s, "n2");
     n2->lag_reference_lsn = n2->lsn;
     expect_successor(&s, "n2");
     n2->lag_reference_lsn = FAR_LSN;
     assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_LAG);
     n2->lag_reference_lsn = n2->lsn;
-    s.v.phase = LOCK_FREE;
+    s.v.lock.phase = LOCK_FREE;
     assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_LAG);
 }
 
@@ -170,9 +170,9 @@ static void test_wal_past_a_fork_does_not_count(void **state)
     for (uint32_t timeline = 0; timeline < sizeof(forks) / sizeof(forks[0]); timeline++)
         assert_int_equal(candidate_fork_lsn(&cluster, timeline), forks[timeline]);
     scene_standby(&s);
-    s.v.holder_lsn = s.pg.received_lsn = FAR_LSN;
+    s.v.lock.holder_lsn = s.pg.received_lsn = FAR_LSN;
     expect_successor(&s, "n1");
-    s.v.fork_lsn = 200;
+    s.v.local.fork_lsn = 200;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
 }
 
@@ -182,11 +182,11 @@ static void test_forecast_knows_timeline_and_failsafe(void **state)
 
     (void)state;
     scene_standby(&s);
-    s.v.cluster_timeline = s.pg.timeline + 1;
+    s.v.cluster.timeline = s.pg.timeline + 1;
     expect_successor(&s, "n1");
     s.dynconf.check_timeline = true;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_OLD_TIMELINE);
-    s.v.uncompared = true;
+    s.v.rejoin.phase = REJOIN_UNVERIFIED;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_UNCOMPARED);
     assert_int_equal(obstacle_of(&s, "n1", LEAD_FAILOVER), OBSTACLE_NONE);
     scene_peer(&s, "n2")->barred = true;
@@ -203,17 +203,17 @@ static void test_quorum_votes(void **state)
     scene_standby(&s);
     n2 = scene_peer(&s, "n2");
     assert_false(eligibility_has_all_commits(&s.v, n2));
-    s.v.sync_active = s.v.sync_member = n2->in_sync = true;
+    s.v.sync.active = s.v.sync.member = n2->in_sync = true;
     assert_true(eligibility_has_all_commits(&s.v, n2));
-    s.v.sync_quorum = 1;
+    s.v.sync.quorum = 1;
     assert_false(eligibility_has_all_commits(&s.v, n2));
     s.pg.received_lsn++; /* n1 is ahead for the moment */
     assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_NONE);
     expect_successor(&s, "n1");
-    s.v.has_space = false; /* it neither leads nor confirms */
+    s.v.raft.has_space = false; /* it neither leads nor confirms */
     expect_successor(&s, "");
-    s.v.has_space = true;
-    s.v.phase = LOCK_FREE;
+    s.v.raft.has_space = true;
+    s.v.lock.phase = LOCK_FREE;
     assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_VOTES);
     assert_false(eligibility_has_all_commits(&s.v, n2));
     n2->lsn++;
@@ -231,7 +231,7 @@ static void test_no_step_down_for_a_lagging_standby(void **state)
     scene_holder(&s);
     s.pg.recovery = s.pg.standby_signal = false;
     s.pg.flush_lsn = FAR_LSN;
-    s.v.storage_stalled = true;
+    s.v.local.storage_stalled = true;
     n2 = scene_peer(&s, "n2");
     assert_int_equal(decide(&s).role, HA_KEEP);
     n2->lsn = FAR_LSN;
@@ -249,7 +249,7 @@ static void test_standby_leader_measures_lag(void **state)
     s.dynconf.standby_cluster = json_object();
     s.pg.received_lsn = FAR_LSN;
     s.v.request = (struct state_request){.id = 1, .kind = REQUEST_SWITCHOVER, .candidate = "n2"};
-    s.v.request_due = true;
+    s.v.cluster.request_due = true;
     n2 = scene_peer(&s, "n2");
     plan = decide(&s);
     assert_int_equal(plan.also & (HA_RELEASE | HA_CLEAR_REQUEST), HA_CLEAR_REQUEST);
@@ -257,9 +257,9 @@ static void test_standby_leader_measures_lag(void **state)
     n2->lsn = FAR_LSN;
     assert_true(decide(&s).also & HA_RELEASE);
     n2->lsn = 1000; /* lag does not keep a standby cluster without a leader */
-    s.v.holder_lsn = FAR_LSN;
-    s.v.phase = LOCK_FREE;
-    s.v.lock_ours = s.v.request_due = false;
+    s.v.lock.holder_lsn = FAR_LSN;
+    s.v.lock.phase = LOCK_FREE;
+    s.v.lock.ours = s.v.cluster.request_due = false;
     assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_NONE);
     json_decref(s.dynconf.standby_cluster);
 }

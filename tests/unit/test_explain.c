@@ -40,11 +40,11 @@ static void situation_init(struct situation *t)
     }
     t->f.view = t->scene.v;
     t->p = t->f.view.peers;
-    t->p[0].primary = t->p[3].witness = t->f.view.witness = true;
-    t->s[0].epoch = t->f.view.epoch;
-    t->f.leader_lsn = t->f.view.holder_lsn = 10 * MB;
-    t->f.view.phase = LOCK_HELD;
-    strcpy(t->f.view.holder, "n0");
+    t->p[0].primary = t->p[3].witness = t->f.view.config.witness = true;
+    t->s[0].epoch = t->f.view.lock.epoch;
+    t->f.leader_lsn = t->f.view.lock.holder_lsn = 10 * MB;
+    t->f.view.lock.phase = LOCK_HELD;
+    strcpy(t->f.view.lock.holder, "n0");
     strcpy(t->f.view.name, "n4");
 }
 
@@ -102,7 +102,7 @@ static void test_obstacles(void **state)
     expect_obstacle(&t, 1, "not ready to lead");
     t.p[1].lsn = 8 * MB;
     expect_obstacle(&t, 1, "2097152 bytes behind");
-    t.f.view.sync_active = true;
+    t.f.view.sync.active = true;
     expect_obstacle(&t, 1, "not a synchronous standby");
     t.s[1].state = PG_STOPPED;
     t.p[1].running = false;
@@ -129,7 +129,7 @@ static void test_losses(void **state)
     t.p[1].lsn += 7;
     t.p[2].priority = 2;
     expect_loss(&t, 0, "n2 takes over");
-    t.f.view.sync_active = t.scene.dynconf.sync_strict = true;
+    t.f.view.sync.active = t.scene.dynconf.sync_strict = true;
     t.f.sync_standbys = 1;
     t.p[1].in_sync = true;
     expect_loss(&t, 0, "n1 takes over in about 4 s; no acknowledged write is lost");
@@ -159,17 +159,17 @@ static void test_leader(void **state)
     expect_leader(&t, "n0 holds the lock, but its PostgreSQL is not running as the leader");
     t.p[0].fresh = false;
     expect_leader(&t, "n0 holds the lock, but it is not heard from");
-    t.f.view.unenforced = true;
+    t.f.view.lock.unenforced = true;
     expect_leader(&t, "--unfenced n0");
-    t.f.view.phase = LOCK_SEALED;
+    t.f.view.lock.phase = LOCK_SEALED;
     expect_leader(&t, "being taken away from n0");
-    t.f.view.phase = LOCK_FREE;
+    t.f.view.lock.phase = LOCK_FREE;
     expect_leader(&t, "n1 is about to take over");
     t.p[1].nofailover = t.p[2].nofailover = true;
     expect_leader(&t, "no member may take over");
     t.scene.dynconf.pause = true;
     expect_leader(&t, "maintenance mode");
-    t.f.view.quorum = false;
+    t.f.view.raft.quorum = false;
     t.f.voters_reachable = 1;
     snprintf(t.f.missing, sizeof t.f.missing, "n0, n3");
     expect_leader(&t, "n4 reaches 1 of 3 voters and 2 are needed");

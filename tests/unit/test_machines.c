@@ -11,7 +11,6 @@
 #include <cmocka.h>
 
 static struct scene s;
-static struct outcomes outcomes;
 
 static void step(struct ha_event e)
 {
@@ -20,7 +19,7 @@ static void step(struct ha_event e)
     switchover_advance(&s.v.switchover, &s.v, &e);
     crash_handover_advance(&s.v.crash, &s.v, &e);
     rejoin_advance(&s.v.rejoin, &s.v, &e);
-    outcomes_advance(&outcomes, &s.v, &e);
+    outcomes_advance(&s.v.last, &s.v, &e);
 }
 
 static void event(enum ha_event_kind kind)
@@ -64,10 +63,10 @@ static void postgres(enum pg_run run, bool standby)
 
 static void lock(enum lock_phase phase, bool ours)
 {
-    s.v.phase = phase;
-    s.v.lock_ours = ours;
-    s.v.page_epoch = ours ? s.v.epoch : 0;
-    snprintf(s.v.holder, sizeof(s.v.holder), "%s", ours ? "n1" : "n2");
+    s.v.lock.phase = phase;
+    s.v.lock.ours = ours;
+    s.v.page.epoch = ours ? s.v.lock.epoch : 0;
+    snprintf(s.v.lock.holder, sizeof(s.v.lock.holder), "%s", ours ? "n1" : "n2");
 }
 
 /* n1 is a standby of n2, and has not gathered a view yet. */
@@ -75,7 +74,6 @@ static int as_standby(void **state)
 {
     (void)state;
     scene_init(&s);
-    outcomes = (struct outcomes){0};
     scene_peer(&s, "n2")->primary = true;
     lock(LOCK_HELD, false);
     return 0;
@@ -95,7 +93,7 @@ static int as_primary(void **state)
 static void request(uint64_t id, uint64_t at_us)
 {
     s.v.request = (struct state_request){.id = id, .scheduled_at_us = at_us};
-    s.v.request_due = id != 0;
+    s.v.cluster.request_due = id != 0;
     s.v.wall_us = 100000000;
     view();
 }
@@ -201,7 +199,7 @@ static void test_guard_in_pause(void **state)
     const struct guard_state *g = &s.v.guard;
 
     (void)state;
-    s.v.page_unenforced = s.v.epoch; /* left by an earlier agent */
+    s.v.page.unenforced = s.v.lock.epoch; /* left by an earlier agent */
     view();
     assert_int_equal(g->phase, GUARD_UNENFORCED);
     event(EVENT_HOLDING);
@@ -210,11 +208,11 @@ static void test_guard_in_pause(void **state)
     assert_int_equal(g->phase, GUARD_ENFORCING);
     event(EVENT_UNENFORCED);
     assert_int_equal(g->phase, GUARD_UNENFORCED);
-    s.v.epoch++; /* it has taken the lock again */
+    s.v.lock.epoch++; /* it has taken the lock again */
     event(EVENT_HOLDING);
     assert_int_equal(g->phase, GUARD_ENFORCING);
     event(EVENT_UNENFORCED);
-    s.v.page_unenforced = 0;
+    s.v.page.unenforced = 0;
     postgres(PG_RUN_NONE, false);
     assert_int_equal(g->phase, GUARD_IDLE);
 }
@@ -326,7 +324,7 @@ static void test_crash_is_noticed(void **state)
     s.v.now_ms += 60000;
     postgres(PG_RUN_UP, false);
     assert_int_equal(c->in_a_row, 0);
-    s.v.stopping = true;
+    s.v.asked.stop = true;
     postgres(PG_RUN_NONE, false);
     assert_int_equal(c->phase, CRASH_DOWN);
     assert_int_equal(c->in_a_row, 0);
@@ -394,12 +392,12 @@ static void test_rejoin_after_an_agent_start(void **state)
     assert_int_equal(r->phase, REJOIN_PRIMARY);
 
     as_standby(state);
-    s.v.led_here = true;
+    s.v.local.led_here = true;
     view();
     assert_int_equal(r->phase, REJOIN_UNVERIFIED);
 
     as_standby(state);
-    s.v.ready = false;
+    s.v.raft.ready = false;
     postgres(PG_RUN_NONE, false);
     assert_int_equal(r->phase, REJOIN_UNVERIFIED);
     s.pg.receiver_streaming = true;
@@ -412,7 +410,7 @@ static void depose(void)
     as_primary(NULL);
     assert_int_equal(s.v.rejoin.phase, REJOIN_PRIMARY);
     begin(PG_ORDER_STOP, 0);
-    s.v.epoch++;
+    s.v.lock.epoch++;
     s.v.peers[0].primary = true;
     lock(LOCK_HELD, false);
     postgres(PG_RUN_NONE, false);
@@ -427,14 +425,14 @@ static void test_rejoin_by_comparison(void **state)
     (void)state;
     depose();
     begin(PG_ORDER_CHECK_DIVERGENCE, 0);
-    s.v.epoch++;
+    s.v.lock.epoch++;
     view();
     end((struct pg_result){.kind = PG_ORDER_CHECK_DIVERGENCE, .finding = PG_FOUND_SAME}); /* of an earlier holder */
     assert_int_equal(r->phase, REJOIN_UNVERIFIED);
     compare(PG_FOUND_SAME);
     view();
     assert_int_equal(r->phase, REJOIN_STANDBY);
-    s.v.epoch++;
+    s.v.lock.epoch++;
     view();
     assert_int_equal(r->phase, REJOIN_UNVERIFIED);
     assert_int_equal(r->divergence, PG_FOUND_NOTHING);
@@ -463,7 +461,7 @@ static void test_rejoin_by_rewind_or_clone(void **state)
     assert_int_equal(r->divergence, PG_FOUND_DIVERGED);
     end((struct pg_result){.kind = PG_ORDER_REWIND, .err = ERR_CONN});
     assert_int_equal(r->rewind_failed_ms, 0);
-    assert_int_equal(outcomes.other_failed_ms, s.v.now_ms);
+    assert_int_equal(s.v.last.other_failed_ms, s.v.now_ms);
     end((struct pg_result){.kind = PG_ORDER_REWIND, .err = ERR_CHILD});
     assert_int_equal(r->rewind_failed_ms, s.v.now_ms);
     succeed(PG_ORDER_REWIND);

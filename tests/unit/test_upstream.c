@@ -16,10 +16,9 @@
 static void setup(struct scene *s)
 {
     scene_init(s);
-    s->v.phase = LOCK_HELD;
-    s->v.holder_known = true;
-    s->v.page_epoch = 4;
-    memcpy(s->v.holder, "n2", 3);
+    s->v.lock.phase = LOCK_HELD;
+    s->v.page.epoch = 4;
+    memcpy(s->v.lock.holder, "n2", 3);
     scene_peer(s, "n2")->primary = true;
     scene_peer(s, "n3");
     scene_peer(s, "n4");
@@ -30,9 +29,9 @@ static void setup_standby_cluster(struct scene *s)
 {
     setup(s);
     s->dynconf.standby_cluster = json_object();
-    s->v.lock_ours = s->v.leased = s->v.counted = true;
-    s->v.fast_ms = s->v.kill_ms = s->v.until_ms = NOW + 2000;
-    memcpy(s->v.holder, "n1", 3);
+    s->v.lock.ours = s->v.lease.valid = s->v.lease.counted = true;
+    s->v.lease.fast_ms = s->v.lease.kill_ms = s->v.lease.until_ms = NOW + 2000;
+    memcpy(s->v.lock.holder, "n1", 3);
     s->v.peers[0].primary = false;
     s->v.remote = (struct ha_peer){
         .name = "remote primary", .address = {.host = "far", .port = 5433}, .fresh = true, .running = true, .primary = true};
@@ -58,7 +57,7 @@ static void test_cascade(void **state)
     (void)state;
     setup(&s);
     assert_string_equal(followed(&s), "n2");
-    memcpy(s.v.replicatefrom, "n3", 3);
+    memcpy(s.v.config.replicatefrom, "n3", 3);
     assert_string_equal(followed(&s), "n3");
     assert_string_equal(decide(&s).upstream.name, "n3");
     n3->running = false;
@@ -71,12 +70,12 @@ static void test_cascade(void **state)
     assert_string_equal(followed(&s), "n2");
     memcpy(n4->replicatefrom, "n3", 3); /* not ours, but no way to the primary either */
     assert_string_equal(followed(&s), "n2");
-    memcpy(s.v.replicatefrom, "n9", 3);
+    memcpy(s.v.config.replicatefrom, "n9", 3);
     assert_string_equal(followed(&s), "n2");
-    s.v.nostream = true;
+    s.v.config.nostream = true;
     assert_string_equal(followed(&s), "");
-    s.v.nostream = false;
-    memcpy(s.v.holder, "n8", 3);
+    s.v.config.nostream = false;
+    memcpy(s.v.lock.holder, "n8", 3);
     assert_string_equal(followed(&s), "unknown");
 }
 
@@ -103,16 +102,16 @@ static void test_clone_source(void **state)
     assert_string_equal(copied(&s), "n3");
     s.pg.data = PG_DATA_EMPTY;
     s.pg.run = PG_RUN_NONE;
-    s.v.ready_since_ms = NOW - 10; /* just taken in: the tags of the others may not be there yet */
+    s.v.raft.ready_since_ms = NOW - 10; /* just taken in: the tags of the others may not be there yet */
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.recorded = true;
+    s.v.raft.recorded = true;
     plan = decide(&s);
     assert_int_equal(plan.role, HA_CLONE);
     assert_string_equal(plan.upstream.name, "n3");
-    s.v.clone_failed = true;
+    s.v.last.clone_failed_ms = NOW;
     assert_string_equal(copied(&s), "n2");
-    s.v.clone_failed = false;
-    s.v.from_leader = true;
+    s.v.last.clone_failed_ms = 0;
+    s.v.asked.from_leader = true;
     assert_string_equal(copied(&s), "n2");
 }
 
@@ -124,15 +123,15 @@ static void test_listed_node_is_copied_from_the_leader(void **state)
     (void)state;
     setup(&s);
     s.v.peers[1].clonefrom = true;
-    s.v.sync_active = s.v.sync_member = true;
+    s.v.sync.active = s.v.sync.member = true;
     assert_string_equal(copied(&s), "n2");
-    s.v.phase = LOCK_FREE;
-    s.v.free_since_ms = NOW - 60000;
-    s.v.has_backup = true;
+    s.v.lock.phase = LOCK_FREE;
+    s.v.lock.free_since_ms = NOW - 60000;
+    s.v.config.has_backup = true;
     s.pg.data = PG_DATA_EMPTY;
     s.pg.run = PG_RUN_NONE;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.sync_member = false;
+    s.v.sync.member = false;
     assert_int_equal(decide(&s).role, HA_CLONE);
 }
 
@@ -143,14 +142,14 @@ static void test_restore_without_leader(void **state)
 
     (void)state;
     setup(&s);
-    s.v.phase = LOCK_FREE;
-    s.v.free_since_ms = NOW - 100;
-    s.v.has_backup = true;
+    s.v.lock.phase = LOCK_FREE;
+    s.v.lock.free_since_ms = NOW - 100;
+    s.v.config.has_backup = true;
     s.pg.data = PG_DATA_EMPTY;
     s.pg.run = PG_RUN_NONE;
     plan = decide(&s);
     assert_int_equal(plan.role, HA_KEEP); /* most likely somebody leads in a moment */
-    s.v.free_since_ms = NOW - 60000;
+    s.v.lock.free_since_ms = NOW - 60000;
     plan = decide(&s);
     assert_int_equal(plan.role, HA_CLONE);
     assert_string_equal(plan.upstream.name, "");
@@ -159,7 +158,7 @@ static void test_restore_without_leader(void **state)
     assert_int_equal(decide(&s).role, HA_KEEP);
     s.pg.half_rewound = false;
     assert_int_equal(decide(&s).role, HA_CLONE);
-    s.v.has_backup = false;
+    s.v.config.has_backup = false;
     assert_int_equal(decide(&s).role, HA_KEEP);
 }
 
@@ -182,15 +181,15 @@ static void test_standby_leader(void **state)
     plan = decide(&s);
     assert_int_equal(plan.role, HA_CHECK_DIVERGENCE);
     assert_string_equal(plan.upstream.host, "far");
-    s.v.divergence = PG_FOUND_SAME;
+    s.v.rejoin.divergence = PG_FOUND_SAME;
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
     /* An archive cannot be asked. */
-    s.v.divergence = PG_FOUND_NOTHING;
+    s.v.rejoin.divergence = PG_FOUND_NOTHING;
     s.v.remote.address.host[0] = 0;
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
     /* Its first data comes from there. */
     s.v.remote.address.host[0] = 'f';
-    s.v.initialized = false;
+    s.v.cluster.initialized = false;
     s.pg.data = PG_DATA_EMPTY;
     plan = decide(&s);
     assert_int_equal(plan.role, HA_CLONE);
@@ -206,17 +205,17 @@ static void test_standby_switchover(void **state)
     (void)state;
     setup_standby_cluster(&s);
     s.v.request = (struct state_request){.id = 9, .kind = REQUEST_SWITCHOVER, .candidate = "n4"};
-    s.v.request_due = true;
+    s.v.cluster.request_due = true;
     plan = decide(&s);
     assert_true(plan.also & HA_RELEASE);
     assert_string_equal(plan.successor, "n4");
     assert_int_equal(plan.role, HA_KEEP); /* nothing is stopped */
-    s.v.request_missed = true; /* its time came during a pause */
+    s.v.switchover.missed_id = s.v.switchover.request_id = 1; /* its time came during a pause */
     plan = decide(&s);
     assert_true(plan.also & HA_CLEAR_REQUEST);
     assert_int_equal(plan.request_id, 9);
     assert_false(plan.also & HA_RELEASE);
-    s.v.request_missed = false;
+    s.v.switchover.missed_id = 0;
     s.v.peers[2].nofailover = true;
     plan = decide(&s);
     assert_true(plan.also & HA_CLEAR_REQUEST);
@@ -234,12 +233,12 @@ static void test_promotion_needs_a_new_number(void **state)
     setup_standby_cluster(&s);
     close_scene(&s);
     s.dynconf.standby_cluster = NULL;
-    s.v.reserved_timeline = 3;
+    s.v.lock.reserved_timeline = 3;
     plan = decide(&s);
     assert_int_equal(plan.role, HA_KEEP);
     assert_true(plan.also & HA_RELEASE);
     assert_string_equal(plan.successor, "n1");
-    s.v.reserved_timeline = 4;
+    s.v.lock.reserved_timeline = 4;
     assert_int_equal(decide(&s).role, HA_PROMOTE);
 }
 
@@ -255,25 +254,25 @@ static void test_switchover_after_a_kill(void **state)
     s.dynconf.standby_cluster = NULL;
     s.pg.run = PG_RUN_NONE;
     s.pg.recovery = s.pg.standby_signal = false;
-    s.v.switching = true;
-    s.v.switching_since_ms = NOW - 100;
+    s.v.switchover.phase = SWITCHOVER_HANDING_OVER;
+    s.v.switchover.stop_ms = NOW - 100;
     s.v.request = (struct state_request){.id = 9, .kind = REQUEST_SWITCHOVER};
     assert_false(decide(&s).also & HA_RELEASE);
-    s.v.sync_active = true;
+    s.v.sync.active = true;
     s.v.peers[1].in_sync = true;
     s.v.peers[2].lsn = 2000; /* more WAL, but perhaps not all that was acknowledged */
     plan = decide(&s);
     assert_true(plan.also & HA_RELEASE);
     assert_string_equal(plan.successor, "n3");
     /* Of a quorum it may lack something, and only a switchover makes it ask the others (seed 27861). */
-    s.v.sync_quorum = 1;
+    s.v.sync.quorum = 1;
     assert_non_null(strstr(decide(&s).reason, "n3 takes over if the quorum confirms"));
     s.dynconf.pause = true;
     assert_non_null(strstr(decide(&s).reason, "waiting for the candidate"));
     s.dynconf.pause = false;
     s.v.request.kind = REQUEST_FAILOVER;
     assert_false(decide(&s).also & HA_RELEASE);
-    s.v.sync_quorum = 0;
+    s.v.sync.quorum = 0;
     assert_string_equal(decide(&s).successor, "n3");
 }
 
@@ -288,23 +287,23 @@ static void test_crash_loop(void **state)
     s.dynconf.standby_cluster = NULL;
     s.pg.recovery = s.pg.standby_signal = false;
     s.pg.flush_lsn = 1000;
-    s.v.crashes = 2;
+    s.v.crash.in_a_row = 2;
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.crashes = 3; /* it is up, so nothing need be lost */
+    s.v.crash.in_a_row = 3; /* it is up, so nothing need be lost */
     plan = decide(&s);
     assert_int_equal(plan.role, HA_STOP);
     s.pg.run = PG_RUN_NONE;
-    s.v.stopped_lsn = 1100;
+    s.v.last.stopped_lsn = 1100;
     plan = decide(&s);
     assert_true(plan.also & HA_RELEASE);
     assert_int_equal(plan.lsn, 1100);
     /* Dead once more: started again, to bring its last writes over; in the end without. */
     s.pg.crashed = true;
-    s.v.stopped_lsn = 0;
-    s.v.crashed_ms = NOW - 5000;
-    s.v.lossless = PG_FOUND_MORE;
+    s.v.last.stopped_lsn = 0;
+    s.v.crash.down_ms = NOW - 5000;
+    s.v.crash.phase = CRASH_UNPROVEN;
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
-    s.v.crashes = 6;
+    s.v.crash.in_a_row = 6;
     assert_true(decide(&s).also & HA_RELEASE);
     /* Nobody else is there: this one goes on. */
     s.v.peers_nr = 0;

@@ -71,10 +71,10 @@ void agent_hold(struct agent *a, const struct ha_view *v)
     struct guard_facts page;
 
     a->cfg.guard.facts(a->cfg.guard.ctx, &page);
-    assert(page.epoch == v->epoch);
+    assert(page.epoch == v->lock.epoch);
     assert(!page.released);
     agent_note(a, (struct ha_event){.kind = EVENT_HOLDING});
-    dcs_lease_hold(a->cfg.dcs, v->epoch, a->dynconf.ttl_ms, page.armed ? page.until_ms : 0);
+    dcs_lease_hold(a->cfg.dcs, v->lock.epoch, a->dynconf.ttl_ms, page.armed ? page.until_ms : 0);
 }
 
 /* The deadline is not enforced any more only when our own word for it was accepted, and no word of ours to
@@ -101,11 +101,11 @@ void agent_mark(struct agent *a, const struct ha_view *v, enum command_type type
 {
     struct command c = {.type = type};
 
-    c.mark.epoch = v->epoch;
+    c.mark.epoch = v->lock.epoch;
     snprintf(c.mark.name, sizeof(c.mark.name), "%s", v->name);
     if (a->pending[PROPOSAL_MARK].out)
         return;
-    a->fence.mark_epoch = v->epoch;
+    a->fence.mark_epoch = v->lock.epoch;
     agent_propose_then(a, PROPOSAL_MARK, &c, type == COMMAND_UNENFORCED ? agent_marked : NULL);
 }
 
@@ -116,8 +116,8 @@ static bool guard_unneeded(const struct agent *a, const struct ha_view *v, const
     if (ha_view_writable(v) || v->pg->data == PG_DATA_UNKNOWN || v->pg->order == PG_ORDER_LOOK)
         return false;
     if (plan->also & HA_HOLD)
-        return guard_state_arms(&a->memory.guard) && !v->leased;
-    return guard_state_arms(&a->memory.guard) || v->page_unenforced != 0;
+        return guard_state_arms(&a->memory.guard) && !v->lease.valid;
+    return guard_state_arms(&a->memory.guard) || v->page.unenforced != 0;
 }
 
 void agent_disarm(struct agent *a)

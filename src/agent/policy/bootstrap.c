@@ -10,7 +10,7 @@ static void formation_used(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *rival = NULL;
 
-    for (unsigned i = 0; i < v->peers_nr && !v->initial_primary; i++) {
+    for (unsigned i = 0; i < v->peers_nr && !v->config.initial_primary; i++) {
         const struct ha_peer *p = &v->peers[i];
 
         if (!p->data_known || p->data_empty)
@@ -24,7 +24,7 @@ static void formation_used(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_recovery_unfinished);
         return;
     }
-    if (!v->initial_primary && v->pg->standby_signal && v->dynconf->standby_cluster == NULL) {
+    if (!v->config.initial_primary && v->pg->standby_signal && v->dynconf->standby_cluster == NULL) {
         say(plan, REASON_waiting_for_former_primary);
         return;
     }
@@ -44,7 +44,7 @@ static void formation_empty(const struct ha_view *v, struct ha_plan *plan)
     for (unsigned i = 0; i < v->peers_nr; i++) {
         const struct ha_peer *p = &v->peers[i];
 
-        if (!p->data_empty && !v->initial_primary) {
+        if (!p->data_empty && !v->config.initial_primary) {
             say(plan, REASON_waiting_for_adoption, p->name[0] != 0 ? p->name : DETAIL_another_node);
             return;
         }
@@ -52,15 +52,15 @@ static void formation_empty(const struct ha_view *v, struct ha_plan *plan)
         if (!p->nofailover && strcmp(p->name, v->name) < 0)
             before++;
     }
-    if (v->nofailover || !v->may_bootstrap) {
-        say(plan, REASON_cannot_bootstrap, v->nofailover ? DETAIL_nofailover : DETAIL_no_bootstrap_section);
+    if (v->config.nofailover || !v->config.may_bootstrap) {
+        say(plan, REASON_cannot_bootstrap, v->config.nofailover ? DETAIL_nofailover : DETAIL_no_bootstrap_section);
         return;
     }
-    if (v->order_failed_recently) {
+    if (ha_recent(v, v->last.other_failed_ms)) {
         say(plan, REASON_bootstrap_failed);
         return;
     }
-    turn_ms = v->free_since_ms + (uint64_t)before * BOOTSTRAP_TURN_MS;
+    turn_ms = v->lock.free_since_ms + (uint64_t)before * BOOTSTRAP_TURN_MS;
     if (v->now_ms < turn_ms) {
         wake_at(plan, turn_ms);
         say(plan, REASON_waiting_for_bootstrap_turn);
@@ -78,7 +78,7 @@ void decide_formation(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_data_unusable, v->pg->data_errmsg);
         return;
     }
-    if (v->initial_primary_other && v->pg->data == PG_DATA_USED) {
+    if (v->config.initial_primary_other && v->pg->data == PG_DATA_USED) {
         say(plan, REASON_waiting_for_initial_primary);
         return;
     }
@@ -86,7 +86,7 @@ void decide_formation(const struct ha_view *v, struct ha_plan *plan)
         if (v->peers[i].data_known)
             known++;
     }
-    if (known < v->founders_nr && !v->initial_primary) {
+    if (known < v->raft.founders_nr && !v->config.initial_primary) {
         say(plan, REASON_waiting_for_data_reports);
         return;
     }

@@ -16,7 +16,7 @@ bool decide_other_timeline(uint32_t a, uint32_t b)
 
 bool decide_failover_ordered(const struct ha_view *v)
 {
-    return v->request_due && v->request.kind == REQUEST_FAILOVER && strcmp(v->request.candidate, v->name) == 0;
+    return v->cluster.request_due && v->request.kind == REQUEST_FAILOVER && strcmp(v->request.candidate, v->name) == 0;
 }
 
 uint64_t decide_own_lsn(const struct pg_facts *pg)
@@ -38,30 +38,30 @@ bool candidate_query_broken(const struct ha_view *v)
 static bool needs_comparison(const struct ha_view *v)
 {
     /* An operator chose this node: now, or before a promotion that failed. */
-    bool chosen = decide_failover_ordered(v) || v->sync_primary;
+    bool chosen = decide_failover_ordered(v) || v->sync.primary;
 
-    return !chosen && v->uncompared && v->pg->timeline < v->cluster_timeline;
+    return !chosen && v->rejoin.phase == REJOIN_UNVERIFIED && v->pg->timeline < v->cluster.timeline;
 }
 
 static uint32_t local_obstacles(const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
     const bool present[OBSTACLE_LOCAL_END] = {
-        [OBSTACLE_RAFT_FULL] = !v->has_space,
-        [OBSTACLE_RAFT_BEHIND] = !v->ready || !v->caught_up,
-        [OBSTACLE_NO_MAJORITY] = !v->quorum,
-        [OBSTACLE_CONTACTING_PEERS] = v->unmet,
-        [OBSTACLE_STOPPING] = v->stopping,
+        [OBSTACLE_RAFT_FULL] = !v->raft.has_space,
+        [OBSTACLE_RAFT_BEHIND] = !v->raft.ready || !v->raft.caught_up,
+        [OBSTACLE_NO_MAJORITY] = !v->raft.quorum,
+        [OBSTACLE_CONTACTING_PEERS] = v->raft.unmet,
+        [OBSTACLE_STOPPING] = v->asked.stop,
         [OBSTACLE_BUSY] = pg->order != PG_ORDER_NONE,
         [OBSTACLE_WRONG_DATA] =
-            pg->data != PG_DATA_USED || (v->initialized && pg->system_id != v->system_id),
-        [OBSTACLE_REINIT] = v->reinit_asked,
-        [OBSTACLE_DIVERGED] = pg_found_diverged(v->divergence),
+            pg->data != PG_DATA_USED || (v->cluster.initialized && pg->system_id != v->cluster.system_id),
+        [OBSTACLE_REINIT] = v->asked.reinit,
+        [OBSTACLE_DIVERGED] = pg_found_diverged(v->rejoin.divergence),
         [OBSTACLE_UNCOMPARED] = needs_comparison(v),
-        [OBSTACLE_PROMOTION_FAILED] = v->promote_failed_recently,
+        [OBSTACLE_PROMOTION_FAILED] = v->local.promotion_failed,
         [OBSTACLE_DISK_FULL] = pg->disk_full,
         [OBSTACLE_STALE_POSITION] = pg->query_failing && overdue(v, pg_position_ms(pg)),
-        [OBSTACLE_UNVERIFIED_SLOT] = pg->query_failing && v->slots_suspect,
+        [OBSTACLE_UNVERIFIED_SLOT] = pg->query_failing && v->local.slots_suspect,
     };
     uint32_t bits = 0;
 
@@ -77,26 +77,26 @@ void candidate_self(const struct ha_view *v, struct ha_peer *ret)
 
     *ret = (struct ha_peer){
         .fresh = true,
-        .final = v->phase == LOCK_FREE && pg_position_ms(pg) >= v->free_since_ms,
+        .final = v->lock.phase == LOCK_FREE && pg_position_ms(pg) >= v->lock.free_since_ms,
         .obstacles = local_obstacles(v),
-        .witness = v->witness,
-        .barred = v->barred,
-        .nofailover = v->nofailover,
-        .watchdog_failed = v->watchdog_failed,
+        .witness = v->config.witness,
+        .barred = v->raft.barred,
+        .nofailover = v->config.nofailover,
+        .watchdog_failed = v->local.watchdog_failed,
         .running = running,
         .primary = running && !pg->recovery,
         .streaming = running && pg->recovery && pg->receiver_streaming,
-        .in_sync = v->sync_member,
-        .sync_primary = v->sync_primary,
-        .priority = v->priority,
-        .slots_missing = v->slots_missing,
-        .slots_unready = v->slots_unready,
+        .in_sync = v->sync.member,
+        .sync_primary = v->sync.primary,
+        .priority = v->config.priority,
+        .slots_missing = v->local.slots_missing,
+        .slots_unready = v->local.slots_unready,
         .timeline = pg->timeline,
         .lsn = pg->recovery ? decide_own_lsn(pg) : pg->flush_lsn,
         .received_lsn = pg->received_lsn,
         .replayed_lsn = pg->replayed_lsn,
-        .fork_lsn = v->fork_lsn,
-        .lag_reference_lsn = v->lag_reference_lsn,
+        .fork_lsn = v->local.fork_lsn,
+        .lag_reference_lsn = v->local.lag_reference_lsn,
     };
     ret->can_lead = running && pg->recovery &&
                     (ret->obstacles & ~OBSTACLE_BIT(OBSTACLE_CONTACTING_PEERS)) == 0;

@@ -22,7 +22,7 @@ static void observe(struct crash_handover *c, const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
     /* Even a requested stop may leave WAL that no standby has (stop_handover.c). */
-    bool down = pg->crashed || (v->stopping && v->lock_ours && pg->run == PG_RUN_NONE);
+    bool down = pg->crashed || (v->asked.stop && v->lock.ours && pg->run == PG_RUN_NONE);
 
     if (down && c->down_ms == 0) {
         c->down_ms = v->now_ms;
@@ -32,11 +32,11 @@ static void observe(struct crash_handover *c, const struct ha_view *v)
     }
     if (pg->run != PG_RUN_UP || c->up_since_ms == 0)
         c->up_since_ms = v->now_ms;
-    if (v->now_ms - c->up_since_ms >= STEADY_MS || !v->lock_ours)
+    if (v->now_ms - c->up_since_ms >= STEADY_MS || !v->lock.ours)
         c->in_a_row = 0;
     if (c->phase <= CRASH_DOWN || pg_is_open(pg))
         reset(c);
-    else if (c->phase == CRASH_SENDING_TAIL && (!down || !v->lock_ours))
+    else if (c->phase == CRASH_SENDING_TAIL && (!down || !v->lock.ours))
         c->phase = CRASH_UNPROVEN;
     assert(invariant(c, v));
 }

@@ -25,10 +25,10 @@ static void free_empty(const struct ha_view *v, struct ha_plan *plan)
 
     if (v->pg->data == PG_DATA_UNREADABLE) {
         say(plan, REASON_data_unusable, v->pg->data_errmsg);
-    } else if (!empty || !v->has_backup || v->dynconf->pause || ha_must_prove_writes(v)) {
+    } else if (!empty || !v->config.has_backup || v->dynconf->pause || ha_must_prove_writes(v)) {
         say(plan, REASON_waiting_for_leader);
-    } else if (v->now_ms < v->free_since_ms + NO_LEADER_MS) {
-        wake_at(plan, v->free_since_ms + NO_LEADER_MS);
+    } else if (v->now_ms < v->lock.free_since_ms + NO_LEADER_MS) {
+        wake_at(plan, v->lock.free_since_ms + NO_LEADER_MS);
         say(plan, REASON_waiting_for_leader);
     } else {
         decide_restore(v, plan);
@@ -39,23 +39,23 @@ static void free_empty(const struct ha_view *v, struct ha_plan *plan)
  * led since. */
 static bool reopens(const struct ha_view *v)
 {
-    return v->dynconf->pause && v->restart_asked && v->dynconf->standby_cluster == NULL && !v->pg->standby_signal &&
-           !v->pg->recovery_signal && !v->was_demoted && strcmp(v->holder, v->name) == 0 && v->successor[0] == 0 &&
-           !v->request_due && v->has_space && (!v->sync_active || v->sync_member);
+    return v->dynconf->pause && v->asked.restart && v->dynconf->standby_cluster == NULL && !v->pg->standby_signal &&
+           !v->pg->recovery_signal && v->rejoin.start != REJOIN_DEMOTED && strcmp(v->lock.holder, v->name) == 0 && v->lock.successor[0] == 0 &&
+           !v->cluster.request_due && v->raft.has_space && (!v->sync.active || v->sync.member);
 }
 
 static void free_stopped(const struct ha_view *v, struct ha_plan *plan)
 {
     if (reopens(v)) {
         plan->also |= HA_TAKE_LOCK;
-        plan->lsn = v->holder_lsn;
-        plan->timeline = v->cluster_timeline;
+        plan->lsn = v->lock.holder_lsn;
+        plan->timeline = v->cluster.timeline;
         say(plan, REASON_acquiring_for_restart);
         return;
     }
     /* No wait once a successor has had the lock and given it back: its promotion failed. */
-    if (v->page_released && v->page_epoch == v->epoch && v->now_ms < v->free_since_ms + RELEASED_WAIT_MS) {
-        wake_at(plan, v->free_since_ms + RELEASED_WAIT_MS);
+    if (v->page.released && v->page.epoch == v->lock.epoch && v->now_ms < v->lock.free_since_ms + RELEASED_WAIT_MS) {
+        wake_at(plan, v->lock.free_since_ms + RELEASED_WAIT_MS);
         say(plan, REASON_released_awaiting_primary);
         return;
     }
@@ -63,7 +63,7 @@ static void free_stopped(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_paused_not_running);
         return;
     }
-    if (v->start_failed_recently) {
+    if (ha_recent(v, v->last.start_failed_ms)) {
         say(plan, REASON_start_failed);
         return;
     }
@@ -78,18 +78,18 @@ static void free_primary(const struct ha_view *v, struct ha_plan *plan)
     const struct pg_facts *pg = v->pg;
     bool ordered = v->request.id != 0 && v->request.candidate[0] != 0;
 
-    if (pg->order != PG_ORDER_NONE || pg->run != PG_RUN_UP || pg->query_ms < v->free_since_ms) {
+    if (pg->order != PG_ORDER_NONE || pg->run != PG_RUN_UP || pg->query_ms < v->lock.free_since_ms) {
         wake_at(plan, v->now_ms + 20);
         plan->also |= HA_HURRY;
         say(plan, REASON_paused_primary_reading_position);
     } else if (ordered && strcmp(v->request.candidate, v->name) != 0) {
         say(plan, REASON_paused_primary_other_candidate, v->request.candidate);
-    } else if (pg->timeline < v->cluster_timeline) {
-        say(plan, REASON_paused_primary_old_timeline, pg->timeline, v->cluster_timeline);
-    } else if (v->sync_active && !v->sync_member) {
+    } else if (pg->timeline < v->cluster.timeline) {
+        say(plan, REASON_paused_primary_old_timeline, pg->timeline, v->cluster.timeline);
+    } else if (v->sync.active && !v->sync.member) {
         say(plan, REASON_paused_primary_not_synchronous);
-    } else if (!v->has_space || v->guard_dead) {
-        say(plan, REASON_paused_primary_unfit, v->guard_dead ? DETAIL_guard_dead : DETAIL_raft_no_space);
+    } else if (!v->raft.has_space || v->local.guard_dead) {
+        say(plan, REASON_paused_primary_unfit, v->local.guard_dead ? DETAIL_guard_dead : DETAIL_raft_no_space);
     } else {
         plan->also |= HA_TAKE_LOCK;
         plan->lsn = pg->flush_lsn;
@@ -103,13 +103,13 @@ static void decide_without_lock(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct pg_facts *pg = v->pg;
 
-    if (v->initialized && !v->dynconf->pause)
+    if (v->cluster.initialized && !v->dynconf->pause)
         plan->also |= HA_HURRY;
     if (pg->data == PG_DATA_UNKNOWN) {
         say(plan, REASON_inspecting_data);
         return;
     }
-    if (!v->initialized) {
+    if (!v->cluster.initialized) {
         decide_formation(v, plan);
         return;
     }
@@ -137,16 +137,16 @@ static void decide_without_lock(const struct ha_view *v, struct ha_plan *plan)
 /* In pause PostgreSQL stays. As the holder, this is first said in the log. */
 static void stopping_in_pause(const struct ha_view *v, struct ha_plan *plan, bool held)
 {
-    uint64_t until_ms = v->stopping_since_ms + STOP_RELEASE_MS;
+    uint64_t until_ms = v->asked.stopped_ms + STOP_RELEASE_MS;
 
-    if (held && v->quorum && v->ready && ha_view_writable(v) && v->now_ms < until_ms) {
+    if (held && v->raft.quorum && v->raft.ready && ha_view_writable(v) && v->now_ms < until_ms) {
         wake_at(plan, until_ms);
-        if (v->page_unenforced != v->epoch && v->leased) {
+        if (v->page.unenforced != v->lock.epoch && v->lease.valid) {
             plan->also |= HA_UNENFORCE | HA_HOLD;
             say(plan, REASON_paused_stop_unfencing);
             return;
         }
-        if (v->page_unenforced == v->epoch && !v->abandoned) {
+        if (v->page.unenforced == v->lock.epoch && !v->lock.abandoned) {
             plan->also |= HA_ABANDON | HA_HOLD;
             say(plan, REASON_paused_stop_keeping_lock);
             return;
@@ -182,10 +182,10 @@ static void decide_stopping(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_stopping);
         return;
     }
-    if (v->lock_ours && v->ready && v->quorum &&
-        v->now_ms < v->stopping_since_ms + STOP_RELEASE_MS) {
-        decide_release(v, plan, "", v->stopped_lsn);
-        wake_at(plan, v->stopping_since_ms + STOP_RELEASE_MS);
+    if (v->lock.ours && v->raft.ready && v->raft.quorum &&
+        v->now_ms < v->asked.stopped_ms + STOP_RELEASE_MS) {
+        decide_release(v, plan, "", v->last.stopped_lsn);
+        wake_at(plan, v->asked.stopped_ms + STOP_RELEASE_MS);
         say(plan, REASON_releasing);
         return;
     }
@@ -200,28 +200,28 @@ static void decide_stopping(const struct ha_view *v, struct ha_plan *plan)
  * agent started and only the log has not been read again. */
 static bool decide_safety(const struct ha_view *v, struct ha_plan *plan)
 {
-    bool may_stay = (!v->initialized && v->pg->adopted && (v->ready || !v->joined)) || decide_left_alone(v);
+    bool may_stay = (!v->cluster.initialized && v->pg->adopted && (v->raft.ready || !v->raft.joined)) || decide_left_alone(v);
 
     if (!ha_view_writable(v))
         return false;
-    if (v->superseded) { /* also in pause: another one may be primary by an operator's word */
+    if (v->raft.superseded) { /* also in pause: another one may be primary by an operator's word */
         plan->role = HA_FENCE;
-        say(plan, REASON_superseded, v->waiting);
+        say(plan, REASON_superseded, v->raft.waiting);
         return true;
     }
     if (may_stay)
         return false;
-    if (!v->leased || v->now_ms >= v->kill_ms) {
+    if (!v->lease.valid || v->now_ms >= v->lease.kill_ms) {
         plan->role = HA_FENCE;
         say(plan, REASON_no_lease);
         return true;
     }
-    if (v->now_ms < v->fast_ms) {
-        wake_at(plan, v->fast_ms);
+    if (v->now_ms < v->lease.fast_ms) {
+        wake_at(plan, v->lease.fast_ms);
         return false;
     }
     decide_keep_lease(v, plan);
-    wake_at(plan, v->kill_ms);
+    wake_at(plan, v->lease.kill_ms);
     if (decide_must_hand_over(v)) {
         plan->role = HA_FENCE;
         say(plan, REASON_storage_stalled_lease_ending);
@@ -238,7 +238,7 @@ static bool decide_safety(const struct ha_view *v, struct ha_plan *plan)
 static void decide_foreign_data(const struct ha_view *v, struct ha_plan *plan)
 {
     if (v->dynconf->pause) {
-        if (v->lock_ours && !ha_view_writable(v))
+        if (v->lock.ours && !ha_view_writable(v))
             decide_release(v, plan, "", 0);
         else
             decide_keep_lease(v, plan);
@@ -248,9 +248,9 @@ static void decide_foreign_data(const struct ha_view *v, struct ha_plan *plan)
         plan->role = HA_STOP;
     }
     if (v->dynconf->pause)
-        say(plan, REASON_paused_system_id_mismatch, v->name, v->system_id, v->pg->system_id);
+        say(plan, REASON_paused_system_id_mismatch, v->name, v->cluster.system_id, v->pg->system_id);
     else
-        say(plan, REASON_system_id_mismatch, v->name, v->system_id, v->pg->system_id);
+        say(plan, REASON_system_id_mismatch, v->name, v->cluster.system_id, v->pg->system_id);
 }
 
 void ha_decide(const struct ha_view *v, struct ha_plan *plan)
@@ -260,22 +260,22 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
     assert(v->pg != NULL);
     assert(v->dynconf != NULL);
     *plan = (struct ha_plan){.role = HA_KEEP, .wake_ms = v->now_ms + v->dynconf->loop_wait_ms};
-    held_elsewhere = !v->lock_ours && v->phase != LOCK_FREE;
+    held_elsewhere = !v->lock.ours && v->lock.phase != LOCK_FREE;
 
     if (decide_safety(v, plan)) {
         /* said */
-    } else if (v->stopping) {
+    } else if (v->asked.stop) {
         decide_stopping(v, plan);
-    } else if (!v->ready && v->pg->data == PG_DATA_UNREADABLE && v->node_id == 0) { /* it cannot join */
+    } else if (!v->raft.ready && v->pg->data == PG_DATA_UNREADABLE && v->node_id == 0) { /* it cannot join */
         say(plan, REASON_data_unusable, v->pg->data_errmsg);
-    } else if (!v->ready) {
-        say(plan, REASON_waiting_for_cluster, v->waiting[0] != 0 ? v->waiting : DETAIL_other_nodes);
-    } else if (v->witness) {
+    } else if (!v->raft.ready) {
+        say(plan, REASON_waiting_for_cluster, v->raft.waiting[0] != 0 ? v->raft.waiting : DETAIL_other_nodes);
+    } else if (v->config.witness) {
         say(plan, REASON_witness);
-    } else if (v->initialized && v->pg->system_id != 0 && v->pg->system_id != v->system_id &&
+    } else if (v->cluster.initialized && v->pg->system_id != 0 && v->pg->system_id != v->cluster.system_id &&
                v->pg->data == PG_DATA_USED) {
         decide_foreign_data(v, plan);
-    } else if (v->guard_dead && !v->lock_ours && !ha_view_writable(v) && v->pg->order == PG_ORDER_NONE) {
+    } else if (v->local.guard_dead && !v->lock.ours && !ha_view_writable(v) && v->pg->order == PG_ORDER_NONE) {
         plan->also |= HA_FATAL;
         say(plan, REASON_guard_dead);
     } else if (decide_yield(v, plan)) {
@@ -283,22 +283,22 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
     } else if (v->pg->order != PG_ORDER_NONE) {
         decide_keep_lease(v, plan);
         say(plan, REASON_in_progress); /* the agent puts the task's name in front */
-        if (v->switching || v->request.id != 0)
+        if (switchover_begun(&v->switchover) || v->request.id != 0)
             plan->also |= HA_HURRY;
         /* A starting standby may need the WAL of a new leader to become consistent. */
         if (held_elsewhere && v->pg->order == PG_ORDER_START_STANDBY && v->pg->run == PG_RUN_STARTING &&
             ha_upstream(v, &plan->upstream))
             plan->role = HA_FOLLOW;
-    } else if (v->lock_ours && v->phase == LOCK_SEALED) {
+    } else if (v->lock.ours && v->lock.phase == LOCK_SEALED) {
         decide_sealed_holder(v, plan);
-    } else if (v->lock_ours && (v->page_epoch != v->epoch || v->page_released)) {
+    } else if (v->lock.ours && (v->page.epoch != v->lock.epoch || v->page.released)) {
         decide_as_forgetful_holder(v, plan);
-    } else if (v->lock_ours) {
+    } else if (v->lock.ours) {
         decide_as_holder(v, plan);
-        if (v->dynconf->pause && v->leased && (plan->also & HA_HOLD) && ha_view_writable(v) &&
-            (v->page_unenforced != v->epoch || v->abandoned))
+        if (v->dynconf->pause && v->lease.valid && (plan->also & HA_HOLD) && ha_view_writable(v) &&
+            (v->page.unenforced != v->lock.epoch || v->lock.abandoned))
             plan->also |= HA_UNENFORCE;
-        if (!v->dynconf->pause && v->leased && (v->unenforced || v->page_unenforced != 0))
+        if (!v->dynconf->pause && v->lease.valid && (v->lock.unenforced || v->page.unenforced != 0))
             plan->also |= HA_ENFORCE;
     } else if (held_elsewhere) {
         decide_as_standby(v, plan);
@@ -307,8 +307,8 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
     }
 
     /* Whatever is added above. */
-    assert(plan->role != HA_PROMOTE || (v->leased && v->lock_ours));
-    assert(plan->role != HA_START_PRIMARY || (v->leased && v->lock_ours));
+    assert(plan->role != HA_PROMOTE || (v->lease.valid && v->lock.ours));
+    assert(plan->role != HA_START_PRIMARY || (v->lease.valid && v->lock.ours));
     assert(!(plan->also & HA_RELEASE) || !ha_view_writable(v));
     assert(!(plan->also & HA_RELEASE) || !(plan->also & HA_HOLD));
     assert(plan->code != REASON_none);

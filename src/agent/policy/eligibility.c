@@ -77,7 +77,7 @@ enum { RULES_NR = sizeof(rules) / sizeof(rules[0]) };
 
 static bool holds_lock(const struct ha_view *v, const struct ha_peer *p)
 {
-    return v->phase == LOCK_HELD && strcmp(p->name, v->holder) == 0;
+    return v->lock.phase == LOCK_HELD && strcmp(p->name, v->lock.holder) == 0;
 }
 
 /* ---- lag ---- */
@@ -90,7 +90,7 @@ static uint64_t greater(uint64_t a, uint64_t b)
 uint64_t yield_reference_lsn(const struct ha_view *v)
 {
     const struct yield_legacy *legacy = &v->yield.legacy;
-    uint64_t lsn = legacy->primary_lsn > v->holder_lsn ? legacy->primary_lsn : v->holder_lsn;
+    uint64_t lsn = legacy->primary_lsn > v->lock.holder_lsn ? legacy->primary_lsn : v->lock.holder_lsn;
 
     return legacy->release_lsn > lsn ? legacy->release_lsn : lsn;
 }
@@ -99,16 +99,16 @@ uint64_t yield_reference_lsn(const struct ha_view *v)
 static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
                               enum lead_purpose purpose)
 {
-    uint64_t lsn = v->holder_lsn;
+    uint64_t lsn = v->lock.holder_lsn;
 
     if (purpose == LEAD_YIELD)
         return yield_reference_lsn(v);
-    if (v->phase == LOCK_FREE)
-        return v->released && v->release_lsn != 0 ? v->release_lsn : lsn;
-    if (v->lock_ours) {
+    if (v->lock.phase == LOCK_FREE)
+        return v->lock.released && v->lock.release_lsn != 0 ? v->lock.release_lsn : lsn;
+    if (v->lock.ours) {
         if ((1U << purpose & BEGIN) != 0)
             return v->pg->recovery ? decide_own_lsn(v->pg) : v->pg->flush_lsn;
-        lsn = v->stopped_lsn != 0 ? v->stopped_lsn : greater(lsn, v->pg->flush_lsn);
+        lsn = v->last.stopped_lsn != 0 ? v->last.stopped_lsn : greater(lsn, v->pg->flush_lsn);
         if (v->pg->crashed || (v->pg->run != PG_RUN_UP && !p->streaming))
             return lsn;
     }
@@ -129,7 +129,7 @@ static bool lags(const struct ha_view *v, const struct ha_peer *p, enum lead_pur
     bool requested = v->request.candidate[0] == 0 || strcmp(v->request.candidate, p->name) == 0;
 
     /* A pending request lifts the limit, but not for members other than the one it names. */
-    if (v->request_due && requested && (1U << purpose & BEGIN) == 0)
+    if (v->cluster.request_due && requested && (1U << purpose & BEGIN) == 0)
         return false;
     /* A new standby leader fetches what it lacks from the remote primary, so nothing is lost. */
     if (v->dynconf->standby_cluster != NULL && (1U << purpose & BEGIN) == 0)
@@ -159,17 +159,17 @@ static bool has_obstacle(const struct ha_view *v, const struct ha_peer *p,
     case OBSTACLE_NOT_READY:
         return !p->can_lead && (p->obstacles == 0 || p->obstacles >> OBSTACLE_LOCAL_END != 0);
     case OBSTACLE_NOT_SYNCHRONOUS:
-        return v->sync_active && !p->in_sync;
+        return v->sync.active && !p->in_sync;
     case OBSTACLE_NOT_STREAMING:
         return !p->streaming;
     case OBSTACLE_OTHER_TIMELINE:
         return decide_other_timeline(p->timeline,
-                                     v->lock_ours ? v->pg->timeline : v->cluster_timeline);
+                                     v->lock.ours ? v->pg->timeline : v->cluster.timeline);
     case OBSTACLE_LAG:
         return lags(v, p, purpose);
     case OBSTACLE_OLD_TIMELINE:
         return v->dynconf->check_timeline && v->dynconf->standby_cluster == NULL &&
-               p->timeline < v->cluster_timeline;
+               p->timeline < v->cluster.timeline;
     case OBSTACLE_SLOTS:
         return v->dynconf->slots_strict && p->slots_missing;
     case OBSTACLE_FAILSAFE:
@@ -196,7 +196,7 @@ struct votes {
 static bool may_vote(const struct ha_view *v, const struct ha_peer *p)
 {
     uint32_t needs_query = OBSTACLE_BIT(OBSTACLE_STALE_POSITION) | OBSTACLE_BIT(OBSTACLE_UNVERIFIED_SLOT);
-    bool current = v->phase == LOCK_FREE ? p->final : (p->obstacles & needs_query) == 0;
+    bool current = v->lock.phase == LOCK_FREE ? p->final : (p->obstacles & needs_query) == 0;
 
     return p->in_sync && p->fresh && current && p->running && !p->primary && !holds_lock(v, p) &&
            !p->nofailover && !p->watchdog_failed && p->received_lsn != 0 && p->timeline != 0;
@@ -234,32 +234,32 @@ static struct votes count_votes(const struct ha_view *v, const struct ha_peer *c
 
 static bool has_released_wal(const struct ha_view *v, const struct ha_peer *p)
 {
-    return v->phase == LOCK_FREE && v->released && v->release_lsn != 0 &&
-           p->lsn >= v->release_lsn && p->timeline == v->release_timeline;
+    return v->lock.phase == LOCK_FREE && v->lock.released && v->lock.release_lsn != 0 &&
+           p->lsn >= v->lock.release_lsn && p->timeline == v->lock.release_timeline;
 }
 
 static bool has_votes(const struct ha_view *v, const struct ha_peer *p)
 {
     struct votes votes;
 
-    if (!v->sync_active || v->sync_quorum == 0 || has_released_wal(v, p))
+    if (!v->sync.active || v->sync.quorum == 0 || has_released_wal(v, p))
         return true;
     votes = count_votes(v, p);
     /* In a forecast, streaming standbys overtake each other all the time. A voter that is ahead
      * now will either confirm the candidate or be elected itself. */
-    if (v->phase != LOCK_FREE && p->streaming)
+    if (v->lock.phase != LOCK_FREE && p->streaming)
         votes.confirming += votes.electable;
-    return votes.confirming >= v->sync_quorum || (p->sync_primary && votes.ahead == 0);
+    return votes.confirming >= v->sync.quorum || (p->sync_primary && votes.ahead == 0);
 }
 
 bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate)
 {
     if (has_released_wal(v, candidate))
         return true;
-    if (!v->sync_active || !candidate->in_sync)
+    if (!v->sync.active || !candidate->in_sync)
         return false;
     /* Votes prove nothing while the primary may still acknowledge commits. */
-    return v->sync_quorum == 0 || (v->phase == LOCK_FREE && has_votes(v, candidate));
+    return v->sync.quorum == 0 || (v->lock.phase == LOCK_FREE && has_votes(v, candidate));
 }
 
 /* ---- the result ---- */
@@ -329,7 +329,7 @@ enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer
         snprintf(ret_text, REASON_LEN,
                  "it is a former primary on timeline %u, the cluster on %u: it may have diverged "
                  "and must be compared with a later primary first",
-                 candidate->timeline, v->cluster_timeline);
+                 candidate->timeline, v->cluster.timeline);
         break;
     case OBSTACLE_LAG:
         snprintf(ret_text, REASON_LEN,
@@ -338,19 +338,19 @@ enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer
         break;
     case OBSTACLE_OLD_TIMELINE:
         snprintf(ret_text, REASON_LEN, "it is on timeline %u, the cluster on %u (check_timeline)",
-                 candidate->timeline, v->cluster_timeline);
+                 candidate->timeline, v->cluster.timeline);
         break;
     case OBSTACLE_VOTES:
         snprintf(ret_text, REASON_LEN,
                  "only %u of the %u synchronous standbys that are needed can confirm that it has "
                  "every acknowledged write",
-                 count_votes(v, candidate).confirming, v->sync_quorum);
+                 count_votes(v, candidate).confirming, v->sync.quorum);
         break;
     case OBSTACLE_FAILSAFE:
         snprintf(ret_text, REASON_LEN,
                  "it is newer than the failsafe record: if none has more WAL and no primary "
                  "runs, use `pgquorum failover --candidate %s --unfenced %s`",
-                 candidate->name, v->holder);
+                 candidate->name, v->lock.holder);
         break;
     default:
         snprintf(ret_text, REASON_LEN, "%s", rule_of(obstacle)->text);

@@ -6,8 +6,8 @@
 /* Deadlines that no renewal moves and nobody takes back would kill the next server. */
 static bool invariant(const struct guard_state *g, const struct ha_view *v)
 {
-    return (!v->page_armed || g->phase == GUARD_ENFORCING) &&
-           (!guard_state_manual(g) || (v->dynconf->pause && (v->phase == LOCK_FREE || ha_view_holds(v))));
+    return (!v->page.armed || g->phase == GUARD_ENFORCING) &&
+           (!guard_state_manual(g) || (v->dynconf->pause && (v->lock.phase == LOCK_FREE || ha_view_holds(v))));
 }
 
 /* An operator who starts a primary in pause while nobody leads wants it to lead. A standby that was promoted by hand
@@ -15,12 +15,12 @@ static bool invariant(const struct guard_state *g, const struct ha_view *v)
 static bool started_manually(const struct guard_state *g, const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
-    bool unknown = pg->adopted && pg->pid != 0 && pg->pid != g->standby_pid && !v->page_armed &&
-                   v->page_unenforced == 0 && ha_view_writable(v);
-    bool next = v->phase == LOCK_FREE || (guard_state_manual(g) && ha_view_holds(v) && !v->leased);
+    bool unknown = pg->adopted && pg->pid != 0 && pg->pid != g->standby_pid && !v->page.armed &&
+                   v->page.unenforced == 0 && ha_view_writable(v);
+    bool next = v->lock.phase == LOCK_FREE || (guard_state_manual(g) && ha_view_holds(v) && !v->lease.valid);
 
-    return v->ready && (v->quorum || pg->run == PG_RUN_STARTING) && v->initialized && v->dynconf->pause && unknown &&
-           next;
+    return v->raft.ready && (v->raft.quorum || pg->run == PG_RUN_STARTING) && v->cluster.initialized &&
+           v->dynconf->pause && unknown && next;
 }
 
 static void observe(struct guard_state *g, const struct ha_view *v)
@@ -36,7 +36,7 @@ static void observe(struct guard_state *g, const struct ha_view *v)
     else if (guard_state_arms(g))
         g->phase = GUARD_ENFORCING;
     else
-        g->phase = v->page_unenforced != 0 ? GUARD_UNENFORCED : GUARD_IDLE;
+        g->phase = v->page.unenforced != 0 ? GUARD_UNENFORCED : GUARD_IDLE;
     assert(invariant(g, v));
 }
 
@@ -48,7 +48,7 @@ void guard_state_advance(struct guard_state *g, const struct ha_view *v, const s
         g->phase = GUARD_ENFORCING;
     else if (e->kind == EVENT_DISARMED)
         g->phase = guard_state_manual(g) ? GUARD_MANUAL : GUARD_IDLE;
-    else if (e->kind == EVENT_UNENFORCED || (e->kind == EVENT_HOLDING && v->page_unenforced == v->epoch))
+    else if (e->kind == EVENT_UNENFORCED || (e->kind == EVENT_HOLDING && v->page.unenforced == v->lock.epoch))
         g->phase = GUARD_UNENFORCED;
     else if (e->kind == EVENT_HOLDING && ha_view_writable(v)) /* also an adopted server */
         g->phase = guard_state_manual(g) ? GUARD_MANUAL_HOLDING : GUARD_ENFORCING;

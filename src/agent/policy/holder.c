@@ -23,7 +23,7 @@ enum {
  * hang in the kernel stay, and the lease must end although they do. */
 bool decide_must_hand_over(const struct ha_view *v)
 {
-    return v->storage_stalled && decide_failover_possible(v);
+    return v->local.storage_stalled && decide_failover_possible(v);
 }
 
 /* Why this node, whose PostgreSQL runs or was stopped in order, should not go on as the holder; NULL: it may. A
@@ -31,15 +31,15 @@ bool decide_must_hand_over(const struct ha_view *v)
  * recovers all WAL, with an orderly hand-over that loses nothing; later in any case. */
 const char *decide_unfit_to_hold(const struct ha_view *v)
 {
-    if (v->guard_dead)
+    if (v->local.guard_dead)
         return DETAIL_guard_dead;
-    if (!v->has_space && !v->pg->crashed)
+    if (!v->raft.has_space && !v->pg->crashed)
         return DETAIL_raft_full;
     if (v->pg->disk_full && !v->pg->crashed)
         return DETAIL_disk_full;
-    if (v->watchdog_failed)
+    if (v->local.watchdog_failed)
         return DETAIL_watchdog_failed;
-    if (v->crashes >= CRASH_LOOP && (!v->pg->crashed || v->crashes >= 2 * CRASH_LOOP))
+    if (v->crash.in_a_row >= CRASH_LOOP && (!v->pg->crashed || v->crash.in_a_row >= 2 * CRASH_LOOP))
         return DETAIL_crash_loop;
     return NULL;
 }
@@ -49,7 +49,7 @@ void decide_keep_lease(const struct ha_view *v, struct ha_plan *plan)
 {
     if (decide_must_hand_over(v))
         plan->also |= HA_DROP;
-    else if (v->ready && ha_view_holds(v))
+    else if (v->raft.ready && ha_view_holds(v))
         plan->also |= HA_HOLD;
 }
 
@@ -57,8 +57,8 @@ void decide_keep_lease(const struct ha_view *v, struct ha_plan *plan)
  * lost all its connections and hears in a moment that somebody else leads: a start would only hold up its rewind. */
 static void start_readonly(const struct ha_view *v, struct ha_plan *plan)
 {
-    if (v->now_ms < v->no_quorum_ms + READONLY_MS) {
-        wake_at(plan, v->no_quorum_ms + READONLY_MS);
+    if (v->now_ms < v->raft.no_quorum_ms + READONLY_MS) {
+        wake_at(plan, v->raft.no_quorum_ms + READONLY_MS);
         say(plan, REASON_stopped_without_majority);
         return;
     }
@@ -70,25 +70,25 @@ void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, enum re
 {
     const char *why = reason_format(code);
 
-    if (!v->leased && !v->quorum && v->initialized) {
+    if (!v->lease.valid && !v->raft.quorum && v->cluster.initialized) {
         start_readonly(v, plan);
         return;
     }
-    if (!v->leased || !v->counted) {
+    if (!v->lease.valid || !v->lease.counted) {
         say(plan, REASON_start_awaits_lease, why);
         return;
     }
-    if (v->now_ms >= v->fast_ms) {
+    if (v->now_ms >= v->lease.fast_ms) {
         say(plan, REASON_start_lease_too_short, why);
         return;
     }
-    if (v->watchdog_failed && !v->guard_dead) {
+    if (v->local.watchdog_failed && !v->local.guard_dead) {
         say(plan, REASON_start_awaits_watchdog, why);
         return;
     }
-    if (!v->sync_ready) {
+    if (!v->sync.ready) {
         plan->also |= HA_PREPARE;
-        say(plan, REASON_start_awaits_synchronous_set, why, v->sync_waiting);
+        say(plan, REASON_start_awaits_synchronous_set, why, v->sync.waiting);
         return;
     }
     plan->role = HA_START_PRIMARY;
@@ -101,23 +101,23 @@ static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *to = NULL;
 
-    if (v->lossless != PG_FOUND_MORE || v->rest_lsn == 0)
+    if (v->crash.phase != CRASH_SENDING_TAIL)
         return false;
     for (unsigned i = 0; i < v->peers_nr; i++) {
         const struct ha_peer *p = &v->peers[i];
 
-        if (eligible_for(v, p, LEAD_HANDOVER) && p->after_crash && p->timeline == v->rest_timeline &&
-            p->replayed_lsn >= v->rest_lsn && (to == NULL || ranking_before(p, to)))
+        if (eligible_for(v, p, LEAD_HANDOVER) && p->after_crash && p->timeline == v->crash.tail_timeline &&
+            p->replayed_lsn >= v->crash.tail_lsn && (to == NULL || ranking_before(p, to)))
             to = p;
     }
     if (to != NULL) {
-        decide_release(v, plan, to->name, v->rest_lsn);
+        decide_release(v, plan, to->name, v->crash.tail_lsn);
         say(plan, REASON_crash_handover_with_tail, to->name);
         return true;
     }
-    if (v->now_ms >= v->rest_ms + REST_MS)
+    if (v->now_ms >= v->crash.tail_ms + REST_MS)
         return false;
-    wake_at(plan, v->rest_ms + REST_MS);
+    wake_at(plan, v->crash.tail_ms + REST_MS);
     say(plan, REASON_crash_sending_tail);
     return true;
 }
@@ -138,7 +138,7 @@ bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
         else if (best == NULL || ranking_before(p, best))
             best = p;
     }
-    answers_ms = v->crashed_ms + (best != NULL ? CRASH_ANSWERS_MS : CRASH_ANSWER_MS);
+    answers_ms = v->crash.down_ms + (best != NULL ? CRASH_ANSWERS_MS : CRASH_ANSWER_MS);
     plan->also |= HA_HURRY;
     if (v->dynconf->primary_start_timeout_ms == 0 && decide_failover_possible(v)) {
         decide_release(v, plan, "", 0);
@@ -153,23 +153,23 @@ bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
     }
     if (!v->dynconf->crash_handover)
         return false;
-    if (v->lossless == PG_FOUND_LOSSLESS) {
-        const struct ha_peer *to = ha_view_peer(v, v->lossless_for);
+    if (v->crash.phase == CRASH_LOSSLESS) {
+        const struct ha_peer *to = ha_view_peer(v, v->crash.standby);
 
         if (to != NULL && eligible_for(v, to, LEAD_HANDOVER)) {
-            decide_release(v, plan, to->name, v->lossless_lsn);
+            decide_release(v, plan, to->name, v->crash.standby_lsn);
             say(plan, REASON_crash_handover, to->name);
             return true;
         }
     }
     if (crashed_rest(v, plan))
         return true;
-    if (v->lossless == PG_FOUND_NOTHING && answers_missing && v->now_ms < answers_ms) {
+    if (v->crash.phase <= CRASH_DOWN && answers_missing && v->now_ms < answers_ms) {
         wake_at(plan, answers_ms);
         say(plan, REASON_crash_awaits_positions);
         return true;
     }
-    if (v->lossless == PG_FOUND_NOTHING && best != NULL && !v->order_failed_recently) {
+    if (v->crash.phase <= CRASH_DOWN && best != NULL && !ha_recent(v, v->last.other_failed_ms)) {
         follow_peer(plan, HA_CHECK_LOSSLESS, best);
         plan->lsn = best->replayed_lsn;
         say(plan, REASON_crash_checking_wal, best->name);
@@ -184,7 +184,7 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
         return;
     if (!v->dynconf->crash_handover)
         decide_start_primary(v, plan, REASON_crash_restart);
-    else if (v->lossless == PG_FOUND_MORE)
+    else if (v->crash.phase >= CRASH_SENDING_TAIL)
         decide_start_primary(v, plan, REASON_crash_restart_wal_unproven);
     else
         decide_start_primary(v, plan, REASON_crash_restart_no_standby);
@@ -198,18 +198,18 @@ static bool loses_nothing(const struct ha_view *v, const struct ha_peer *p)
 {
     bool by_votes = v->request.kind == REQUEST_SWITCHOVER && !v->dynconf->pause;
 
-    if (v->stopped_lsn == 0)
-        return v->sync_active && p->in_sync && (v->sync_quorum == 0 || by_votes);
-    if (decide_other_timeline(p->timeline, v->stopped_timeline))
+    if (v->last.stopped_lsn == 0)
+        return v->sync.active && p->in_sync && (v->sync.quorum == 0 || by_votes);
+    if (decide_other_timeline(p->timeline, v->last.stopped_timeline))
         return false;
-    return p->lsn >= v->stopped_lsn;
+    return p->lsn >= v->last.stopped_lsn;
 }
 
 /* Whom an operator has named to take over, whatever the former primary has that nobody else does. A primary that is open
  * again in a moment hands over without loss, so it is given that moment. */
 static const struct ha_peer *ordered_successor(const struct ha_view *v)
 {
-    return v->now_ms >= v->request_due_ms + FAILOVER_START_MS ? yield_requested(v) : NULL;
+    return v->now_ms >= v->switchover.due_ms + FAILOVER_START_MS ? yield_requested(v) : NULL;
 }
 
 static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
@@ -229,22 +229,22 @@ static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
         if (loses_nothing(v, p) && (to == NULL || ranking_before_planned(p, to)))
             to = p;
     }
-    if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) && v->now_ms < v->switching_since_ms + SWITCHOVER_WANTED_MS) {
-        wake_at(plan, v->switching_since_ms + SWITCHOVER_WANTED_MS);
+    if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) && v->now_ms < v->switchover.stop_ms + SWITCHOVER_WANTED_MS) {
+        wake_at(plan, v->switchover.stop_ms + SWITCHOVER_WANTED_MS);
         say(plan, REASON_switchover_awaits_preferred, wanted->name,
             to->slots_missing && !wanted->slots_missing ? DETAIL_all_slots : DETAIL_higher_priority);
         return;
     }
     if (to != NULL) {
-        decide_release(v, plan, to->name, v->stopped_lsn);
-        if (v->stopped_lsn == 0 && v->sync_quorum > 0)
+        decide_release(v, plan, to->name, v->last.stopped_lsn);
+        if (v->last.stopped_lsn == 0 && v->sync.quorum > 0)
             say(plan, REASON_switchover_needs_quorum, to->name);
         else
             say(plan, REASON_switchover_handover, to->name);
         return;
     }
-    if (v->now_ms < v->switching_since_ms + SWITCHOVER_CATCHUP_MS) {
-        wake_at(plan, v->switching_since_ms + SWITCHOVER_CATCHUP_MS);
+    if (v->now_ms < v->switchover.stop_ms + SWITCHOVER_CATCHUP_MS) {
+        wake_at(plan, v->switchover.stop_ms + SWITCHOVER_CATCHUP_MS);
         say(plan, REASON_switchover_awaits_wal);
         return;
     }
@@ -263,11 +263,11 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (decide_unfit_to_hold(v) != NULL && decide_failover_possible(v)) {
-        decide_release(v, plan, "", v->stopped_lsn);
+        decide_release(v, plan, "", v->last.stopped_lsn);
         say(plan, REASON_released_unfit, decide_unfit_to_hold(v));
         return;
     }
-    if (v->switching) {
+    if (switchover_begun(&v->switchover)) {
         if (v->request.id != 0) {
             holder_switching(v, plan);
             return;
@@ -275,7 +275,7 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
         decide_start_primary(v, plan, REASON_switchover_withdrawn);
         return;
     }
-    if (v->dynconf->pause && v->restart_asked && v->quorum && !pg->standby_signal) {
+    if (v->dynconf->pause && v->asked.restart && v->raft.quorum && !pg->standby_signal) {
         decide_start_primary(v, plan, REASON_restarting);
         return;
     }
@@ -285,30 +285,30 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (v->dynconf->pause) {
-        if (v->unenforced || v->leased) {
-            decide_release(v, plan, "", v->stopped_lsn);
+        if (v->lock.unenforced || v->lease.valid) {
+            decide_release(v, plan, "", v->last.stopped_lsn);
             say(plan, REASON_paused_released);
         } else {
             say(plan, REASON_paused_lease_expired);
         }
         return;
     }
-    if (v->start_failed_recently || (v->start_deadline_ms != 0 && v->now_ms >= v->start_deadline_ms)) {
+    if (ha_recent(v, v->last.start_failed_ms) || (v->last.start_deadline_ms != 0 && v->now_ms >= v->last.start_deadline_ms)) {
         if (decide_failover_possible(v)) {
-            decide_release(v, plan, "", v->stopped_lsn);
+            decide_release(v, plan, "", v->last.stopped_lsn);
             say(plan, REASON_released_start_failed);
             return;
         }
-        if (v->start_failed_recently) {
+        if (ha_recent(v, v->last.start_failed_ms)) {
             say(plan, REASON_primary_start_failed);
             return;
         }
     }
-    if (pg->standby_signal && !v->leased && !v->quorum) {
+    if (pg->standby_signal && !v->lease.valid && !v->raft.quorum) {
         start_readonly(v, plan);
         return;
     }
-    if (pg->standby_signal && !v->leased) {
+    if (pg->standby_signal && !v->lease.valid) {
         say(plan, REASON_readonly_awaits_lease);
         return;
     }
@@ -317,7 +317,7 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_starting_readonly);
         return;
     }
-    if (pg->crashed && v->crashed_ms != 0) {
+    if (pg->crashed && v->crash.down_ms != 0) {
         holder_crashed(v, plan);
         return;
     }
@@ -327,11 +327,11 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
 static void holder_switchover(const struct ha_view *v, struct ha_plan *plan)
 {
     const char *action = v->request.kind == REQUEST_FAILOVER ? "manual failover" : "switchover";
-    uint64_t since_ms = v->request_open_ms > v->request_due_ms ? v->request_open_ms : v->request_due_ms;
+    uint64_t since_ms = v->switchover.open_ms > v->switchover.due_ms ? v->switchover.open_ms : v->switchover.due_ms;
     const struct ha_peer *to;
 
     plan->request_id = v->request.id;
-    if (v->request_missed) {
+    if (switchover_missed(&v->switchover)) {
         plan->also |= HA_CLEAR_REQUEST;
         say(plan, REASON_request_missed, action);
         return;
@@ -371,16 +371,16 @@ static void holder_switchover(const struct ha_view *v, struct ha_plan *plan)
 
 static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
 {
-    if (!v->initialized) {
-        if (v->config_version == 0) {
+    if (!v->cluster.initialized) {
+        if (v->cluster.config_version == 0) {
             plan->also |= HA_STORE_CONFIG;
             say(plan, REASON_storing_configuration);
-        } else if (v->config_bootstrapping && !v->post_bootstrap_done && v->order_failed_recently) {
+        } else if (v->cluster.config_bootstrapping && !v->last.post_bootstrap_done && ha_recent(v, v->last.other_failed_ms)) {
             say(plan, REASON_post_bootstrap_failed);
-        } else if (v->config_bootstrapping && !v->post_bootstrap_done) {
+        } else if (v->cluster.config_bootstrapping && !v->last.post_bootstrap_done) {
             plan->role = HA_POST_BOOTSTRAP;
             say(plan, REASON_running_post_bootstrap);
-        } else if (!v->leased || v->now_ms >= v->fast_ms) {
+        } else if (!v->lease.valid || v->now_ms >= v->lease.fast_ms) {
             /* An adopted primary needs no lease until the cluster exists, and would be killed at that moment. */
             say(plan, REASON_initialize_awaits_lease);
         } else {
@@ -402,20 +402,20 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_unfit_handing_over, decide_unfit_to_hold(v));
         return;
     }
-    if (v->request.id != 0 && v->request_due) {
+    if (v->request.id != 0 && v->cluster.request_due) {
         holder_switchover(v, plan);
         return;
     }
-    if (v->restart_asked && (!v->leased || (v->watchdog_failed && !v->guard_dead))) {
-        say(plan, REASON_restart_delayed, v->leased ? DETAIL_watchdog : DETAIL_lease);
+    if (v->asked.restart && (!v->lease.valid || (v->local.watchdog_failed && !v->local.guard_dead))) {
+        say(plan, REASON_restart_delayed, v->lease.valid ? DETAIL_watchdog : DETAIL_lease);
         return;
     }
-    if (v->restart_asked) {
+    if (v->asked.restart) {
         plan->role = HA_RESTART;
         say(plan, REASON_restarting);
         return;
     }
-    if (v->guard_dead)
+    if (v->local.guard_dead)
         say(plan, REASON_guard_dead_no_successor);
     else if (v->pg->disk_full)
         say(plan, REASON_disk_full_no_successor);
@@ -429,17 +429,17 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
  * used it. */
 static bool number_is_missing(const struct ha_view *v)
 {
-    return v->reserved_timeline <= v->pg->timeline;
+    return v->lock.reserved_timeline <= v->pg->timeline;
 }
 
 /* Why the lock is given back instead of promoting; REASON_none: nothing speaks against it. */
 static enum reason unfit_to_promote(const struct ha_view *v)
 {
-    if (v->watchdog_failed && !v->guard_dead)
+    if (v->local.watchdog_failed && !v->local.guard_dead)
         return REASON_released_no_watchdog;
-    if (v->promote_failed_recently)
+    if (v->local.promotion_failed)
         return REASON_released_promotion_failed;
-    if (v->paused_before)
+    if (v->lock.paused_before)
         return REASON_released_in_pause;
     return REASON_none;
 }
@@ -449,16 +449,16 @@ static void holder_standby(const struct ha_view *v, struct ha_plan *plan)
     enum reason why = unfit_to_promote(v);
     bool anew = why == REASON_none && number_is_missing(v);
 
-    if (!v->leased && !v->quorum && v->restart_asked) { /* needs no lease: it stays read-only */
+    if (!v->lease.valid && !v->raft.quorum && v->asked.restart) { /* needs no lease: it stays read-only */
         plan->role = HA_RESTART;
         say(plan, REASON_restarting);
         return;
     }
-    if (!v->leased && !v->quorum) {
+    if (!v->lease.valid && !v->raft.quorum) {
         say(plan, REASON_readonly_without_majority, v->name);
         return;
     }
-    if (!v->leased || !v->counted || v->now_ms >= v->fast_ms) {
+    if (!v->lease.valid || !v->lease.counted || v->now_ms >= v->lease.fast_ms) {
         say(plan, REASON_promotion_awaits_lease);
         return;
     }
@@ -467,7 +467,7 @@ static void holder_standby(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_stopping_earlier_promotion);
         return;
     }
-    if (v->promote_failed_recently && decide_release_loses_handover(v)) {
+    if (v->local.promotion_failed && decide_release_loses_handover(v)) {
         say(plan, REASON_promotion_failed);
         return;
     }
@@ -481,9 +481,9 @@ static void holder_standby(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_reserving_timeline);
         return;
     }
-    if (!v->sync_ready) {
+    if (!v->sync.ready) {
         plan->also |= HA_PREPARE | HA_HURRY;
-        say(plan, REASON_promotion_awaits_synchronous_set, v->sync_waiting);
+        say(plan, REASON_promotion_awaits_synchronous_set, v->sync.waiting);
         return;
     }
     plan->role = HA_PROMOTE;
@@ -502,20 +502,20 @@ void decide_as_holder(const struct ha_view *v, struct ha_plan *plan)
     } else if (pg->data == PG_DATA_UNREADABLE) {
         decide_release(v, plan, "", 0);
         say(plan, REASON_released_data_unusable, pg->data_errmsg);
-    } else if (pg->data != PG_DATA_USED && v->initialized) {
+    } else if (pg->data != PG_DATA_USED && v->cluster.initialized) {
         decide_release(v, plan, "", 0);
         say(plan, REASON_released_data_empty);
     } else if (v->dynconf->standby_cluster != NULL) {
         decide_as_standby_leader(v, plan);
-    } else if (pg->data != PG_DATA_USED && v->config_version == 0) {
+    } else if (pg->data != PG_DATA_USED && v->cluster.config_version == 0) {
         plan->also |= HA_STORE_CONFIG;
         plan->bootstrap = true;
         say(plan, REASON_storing_configuration);
     } else if (pg->data != PG_DATA_USED) {
-        if (v->order_failed_recently) {
+        if (ha_recent(v, v->last.other_failed_ms)) {
             decide_release(v, plan, "", 0);
             say(plan, REASON_released_bootstrap_failed);
-        } else if (v->leased) {
+        } else if (v->lease.valid) {
             plan->role = HA_INITDB;
             say(plan, REASON_bootstrapping);
         } else {
@@ -529,7 +529,7 @@ void decide_as_holder(const struct ha_view *v, struct ha_plan *plan)
             plan->role = HA_STOP_IMMEDIATE;
             say(plan, REASON_stop_timed_out);
         }
-        if (v->start_deadline_ms != 0 && v->now_ms >= v->start_deadline_ms)
+        if (v->last.start_deadline_ms != 0 && v->now_ms >= v->last.start_deadline_ms)
             say(plan, REASON_primary_start_timed_out);
     } else if (pg->recovery) {
         holder_standby(v, plan);
@@ -547,7 +547,7 @@ void decide_as_forgetful_holder(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_stopping_lease_unknown);
         return;
     }
-    say_plain(plan, v->page_epoch == v->epoch ? REASON_releasing : REASON_releasing_lease_unknown);
+    say_plain(plan, v->page.epoch == v->lock.epoch ? REASON_releasing : REASON_releasing_lease_unknown);
     decide_release(v, plan, "", 0);
 }
 
@@ -564,6 +564,6 @@ void decide_sealed_holder(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_stopping_revoked);
         return;
     }
-    decide_release(v, plan, "", v->stopped_lsn);
+    decide_release(v, plan, "", v->last.stopped_lsn);
     say(plan, REASON_released_revoked);
 }

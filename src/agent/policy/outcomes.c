@@ -18,7 +18,7 @@ static void observe_start(struct outcomes *o, const struct ha_view *v)
 
     if (pg_is_open(pg))
         o->start_deadline_ms = 0;
-    if (!v->lock_ours || was_started)
+    if (!v->lock.ours || was_started)
         o->start_deadline_ms = 0;
     else if (starting && o->start_deadline_ms == 0)
         o->start_deadline_ms = v->now_ms + (timeout_ms != 0 ? timeout_ms : v->dynconf->promotion_timeout_ms);
@@ -26,10 +26,10 @@ static void observe_start(struct outcomes *o, const struct ha_view *v)
 
 static void observe(struct outcomes *o, const struct ha_view *v)
 {
-    if (v->ready && o->epoch != v->epoch) {
-        o->epoch = v->epoch;
+    if (v->raft.ready && o->epoch != v->lock.epoch) {
+        o->epoch = v->lock.epoch;
         o->clone_failed_ms = 0;
-        if (v->initialized) /* a failed initdb is remembered: others have their turn */
+        if (v->cluster.initialized) /* a failed initdb is remembered: others have their turn */
             o->other_failed_ms = 0;
     }
     if (v->pg->run != PG_RUN_NONE) /* what is written from here on counts, too */
@@ -53,7 +53,7 @@ static void succeeded(struct outcomes *o, const struct ha_view *v, const struct 
     } else if (e->operation == PG_ORDER_LOOK) {
         o->inspected_ms = e->now_ms;
     } else if (e->operation == PG_ORDER_CHECK_DIVERGENCE && e->result->finding == PG_FOUND_NOTHING &&
-               o->begun_epoch == v->epoch) {
+               o->begun_epoch == v->lock.epoch) {
         o->other_failed_ms = e->now_ms;
     }
 }
@@ -81,7 +81,7 @@ static void failed(struct outcomes *o, const struct ha_view *v, const struct ha_
 void outcomes_advance(struct outcomes *o, const struct ha_view *v, const struct ha_event *e)
 {
     if (e->kind == EVENT_BEGUN)
-        o->begun_epoch = v->epoch;
+        o->begun_epoch = v->lock.epoch;
     if (e->kind == EVENT_VIEW) {
         observe(o, v);
     } else if (e->kind == EVENT_SUCCEEDED) {

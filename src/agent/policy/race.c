@@ -18,7 +18,7 @@ enum {
 
 static enum lead_purpose begin_purpose(const struct ha_view *v)
 {
-    return v->request_due && v->request.kind == REQUEST_FAILOVER ? LEAD_BEGIN_FAILOVER : LEAD_BEGIN_SWITCHOVER;
+    return v->cluster.request_due && v->request.kind == REQUEST_FAILOVER ? LEAD_BEGIN_FAILOVER : LEAD_BEGIN_SWITCHOVER;
 }
 
 const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only)
@@ -68,7 +68,7 @@ bool decide_failover_possible(const struct ha_view *v)
 /* A request that is scheduled for later decides nothing now. */
 static enum lead_purpose race_purpose(const struct ha_view *v, const char *name)
 {
-    if (!v->request_due || strcmp(v->request.candidate, name) != 0)
+    if (!v->cluster.request_due || strcmp(v->request.candidate, name) != 0)
         return LEAD_ELECTION;
     return v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_SWITCHOVER;
 }
@@ -76,7 +76,7 @@ static enum lead_purpose race_purpose(const struct ha_view *v, const char *name)
 /* A request that arrives while the lock is free restarts the turns. */
 static uint64_t race_start_ms(const struct ha_view *v)
 {
-    return v->request_due && v->request_due_ms > v->free_since_ms ? v->request_due_ms : v->free_since_ms;
+    return v->cluster.request_due && v->switchover.due_ms > v->lock.free_since_ms ? v->switchover.due_ms : v->lock.free_since_ms;
 }
 
 /* Another member is the candidate of a request, and may still take the lock. */
@@ -85,7 +85,7 @@ static bool race_awaits_candidate(const struct ha_view *v)
     const struct ha_peer *p = ha_view_peer(v, v->request.candidate);
     enum obstacle obstacle;
 
-    if (!v->request_due || v->request.candidate[0] == 0 || p == NULL ||
+    if (!v->cluster.request_due || v->request.candidate[0] == 0 || p == NULL ||
         v->now_ms >= race_start_ms(v) + SWITCHOVER_CATCHUP_MS)
         return false;
     obstacle = eligibility(v, p, race_purpose(v, p->name));
@@ -137,14 +137,14 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
     if (purpose != LEAD_ELECTION)
         return TAKE(plan, REASON_acquiring_by_request, v->request.author);
 
-    if (v->released && strcmp(v->successor, v->name) == 0 && self.lsn >= v->release_lsn)
-        return TAKE(plan, REASON_acquiring_by_handover, v->holder);
-    if (v->released && v->successor[0] != 0 && v->now_ms < v->free_since_ms + SUCCESSOR_MS) {
-        const struct ha_peer *successor = ha_view_peer(v, v->successor);
+    if (v->lock.released && strcmp(v->lock.successor, v->name) == 0 && self.lsn >= v->lock.release_lsn)
+        return TAKE(plan, REASON_acquiring_by_handover, v->lock.holder);
+    if (v->lock.released && v->lock.successor[0] != 0 && v->now_ms < v->lock.free_since_ms + SUCCESSOR_MS) {
+        const struct ha_peer *successor = ha_view_peer(v, v->lock.successor);
 
         if (successor != NULL && successor->fresh) {
-            wake_at(plan, v->free_since_ms + SUCCESSOR_MS);
-            return WAIT(plan, REASON_election_awaits_successor, v->holder, v->successor);
+            wake_at(plan, v->lock.free_since_ms + SUCCESSOR_MS);
+            return WAIT(plan, REASON_election_awaits_successor, v->lock.holder, v->lock.successor);
         }
     }
 
@@ -153,8 +153,8 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
 
         if (p->fresh && p->final && p->primary && p->running)
             return WAIT(plan, REASON_election_primary_alive, p->name);
-        if (race_awaits_position(v, p) && v->now_ms < v->free_since_ms + RACE_ANSWER_MS) {
-            wake_at(plan, v->free_since_ms + RACE_ANSWER_MS);
+        if (race_awaits_position(v, p) && v->now_ms < v->lock.free_since_ms + RACE_ANSWER_MS) {
+            wake_at(plan, v->lock.free_since_ms + RACE_ANSWER_MS);
             return WAIT(plan, REASON_election_awaits_position, p->name);
         }
         if (race_awaits_position(v, p)) /* the turns begin after that wait, or the first three would coincide */
@@ -182,6 +182,6 @@ void decide_race(const struct ha_view *v, struct ha_plan *plan)
     plan->also |= HA_TAKE_LOCK;
     plan->lsn = decide_own_lsn(v->pg);
     plan->timeline = v->pg->timeline;
-    plan->request_id = v->request_due ? v->request.id : 0;
+    plan->request_id = v->cluster.request_due ? v->request.id : 0;
     plan->override = decide_failover_ordered(v);
 }

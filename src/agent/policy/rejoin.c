@@ -8,14 +8,15 @@ enum { RECOMPARE_MS = 30000 }; /* a standby that does not stream is compared aga
 static bool invariant(const struct rejoin *r, const struct ha_view *v)
 {
     return (r->phase == REJOIN_PRIMARY) == pg_is_open(v->pg) &&
-           (r->phase != REJOIN_UNKNOWN || !v->ready || !pg_role_known(v->pg)) && (!v->ready || r->epoch == v->epoch);
+           (r->phase != REJOIN_UNKNOWN || !v->raft.ready || !pg_role_known(v->pg)) &&
+           (!v->raft.ready || r->epoch == v->lock.epoch);
 }
 
 /* A standby that diverged within a segment streams again and again for a moment: the start of that segment, on the
  * timeline that the primary has left. PostgreSQL has compared the histories only on the primary's own timeline. */
 static bool streams(const struct ha_view *v, const struct pg_facts *pg, const struct ha_peer *origin)
 {
-    return pg->receiver_streaming && pg->timeline >= v->cluster_timeline &&
+    return pg->receiver_streaming && pg->timeline >= v->cluster.timeline &&
            (origin == NULL || pg->timeline >= origin->timeline);
 }
 
@@ -24,8 +25,8 @@ static void observe_divergence(struct rejoin *r, const struct ha_view *v, const 
     const struct pg_facts *pg = v->pg;
     bool standby = pg->run == PG_RUN_UP && pg->recovery;
 
-    if (v->ready && r->epoch != v->epoch) {
-        r->epoch = v->epoch;
+    if (v->raft.ready && r->epoch != v->lock.epoch) {
+        r->epoch = v->lock.epoch;
         r->divergence = PG_FOUND_NOTHING;
         r->rewind_failed_ms = 0;
     }
@@ -34,7 +35,7 @@ static void observe_divergence(struct rejoin *r, const struct ha_view *v, const 
         !origin->primary)
         r->streaming_ms = v->now_ms;
     if (streams(v, pg, origin) ||
-        (r->divergence == PG_FOUND_SAME && !v->nostream && v->now_ms - r->streaming_ms >= RECOMPARE_MS &&
+        (r->divergence == PG_FOUND_SAME && !v->config.nostream && v->now_ms - r->streaming_ms >= RECOMPARE_MS &&
          v->now_ms - r->compared_ms >= RECOMPARE_MS))
         r->divergence = PG_FOUND_NOTHING;
     if (!standby || pg->replayed_lsn > r->wal_gone_lsn)
@@ -49,13 +50,13 @@ static void observe(struct rejoin *r, const struct ha_view *v)
 
     observe_divergence(r, v, origin);
     if (r->phase == REJOIN_UNVERIFIED && streams(v, pg, origin))
-        r->phase = v->ready ? REJOIN_STANDBY : REJOIN_UNKNOWN;
+        r->phase = v->raft.ready ? REJOIN_STANDBY : REJOIN_UNKNOWN;
     if (pg_is_open(pg))
         r->phase = REJOIN_PRIMARY;
     else if (r->phase == REJOIN_PRIMARY || (stopped_primary && r->divergence != PG_FOUND_SAME))
         r->phase = REJOIN_UNVERIFIED;
-    else if (r->phase == REJOIN_UNKNOWN && v->ready && pg_role_known(pg))
-        r->phase = v->led_here && !streams(v, pg, origin) ? REJOIN_UNVERIFIED : REJOIN_STANDBY;
+    else if (r->phase == REJOIN_UNKNOWN && v->raft.ready && pg_role_known(pg))
+        r->phase = v->local.led_here && !streams(v, pg, origin) ? REJOIN_UNVERIFIED : REJOIN_STANDBY;
     if (r->start == REJOIN_CLONED && pg->run == PG_RUN_UP)
         r->start = REJOIN_PLAIN;
     assert(invariant(r, v));
@@ -82,7 +83,8 @@ static void succeeded(struct rejoin *r, const struct ha_view *v, const struct ha
         found(r, PG_FOUND_SAME);
         r->start = REJOIN_CLONED;
         r->rewind_failed_ms = 0;
-    } else if (e->operation == PG_ORDER_CHECK_DIVERGENCE && r->check_epoch == v->epoch) { /* else an earlier primary */
+    } else if (e->operation == PG_ORDER_CHECK_DIVERGENCE &&
+               r->check_epoch == v->lock.epoch) { /* else an earlier primary */
         found(r, e->result->finding);
         r->compared_ms = e->now_ms;
         r->wal_gone_lsn = e->result->wal_gone ? e->result->lsn : 0;
@@ -96,7 +98,7 @@ void rejoin_advance(struct rejoin *r, const struct ha_view *v, const struct ha_e
     else if (e->kind == EVENT_KILLED || (event_is(e, EVENT_BEGUN, PG_ORDER_STOP) && e->writable))
         r->start = REJOIN_DEMOTED;
     else if (event_is(e, EVENT_BEGUN, PG_ORDER_CHECK_DIVERGENCE))
-        r->check_epoch = v->epoch;
+        r->check_epoch = v->lock.epoch;
     else if (event_is(e, EVENT_FAILED, PG_ORDER_REWIND) && rejoin_rewind_refused(e->result))
         r->rewind_failed_ms = e->now_ms;
     else if (e->kind == EVENT_SUCCEEDED)

@@ -50,7 +50,7 @@ int restart_refusal(const struct ha_view *v)
         return ERR_BUSY;
     if (v->pg->run != PG_RUN_UP && !may_start_paused(v))
         return ERR_INVALID;
-    if (ha_view_writable(v) && !(v->ready && ha_view_holds(v) && v->leased))
+    if (ha_view_writable(v) && !(v->raft.ready && ha_view_holds(v) && v->lease.valid))
         return ERR_REJECTED; /* in pause: it would have to open again without a lease */
     return 0;
 }
@@ -71,7 +71,7 @@ static enum restart_step scheduled_step(const struct ha_view *v, const struct re
         return RESTART_NOTHING;
     if (!restart_fits(o, self))
         return RESTART_DROP_UNFIT;
-    if (v->restart_asked || !plan_passes || restart_refusal(v) == ERR_BUSY)
+    if (v->asked.restart || !plan_passes || restart_refusal(v) == ERR_BUSY)
         return RESTART_NOTHING;
     return restart_refusal(v) == 0 ? RESTART_SCHEDULED : RESTART_DROP_REFUSED;
 }
@@ -80,7 +80,7 @@ enum restart_step restart_decide(const struct ha_view *v, const struct restart_o
                                  const struct member_status *self, bool slots_turn, struct ha_plan *plan)
 {
     const struct pg_facts *pg = v->pg;
-    bool idle_standby = v->ready && !v->restart_asked && !v->stopping && pg->run == PG_RUN_UP && pg->recovery &&
+    bool idle_standby = v->raft.ready && !v->asked.restart && !v->asked.stop && pg->run == PG_RUN_UP && pg->recovery &&
                         pg->order == PG_ORDER_NONE;
 
     /* It has stopped replaying, so it would show as streaming but could not be promoted. */

@@ -9,10 +9,10 @@
 
 static void leader_stopped(const struct ha_view *v, struct ha_plan *plan)
 {
-    if (v->dynconf->pause && !v->switching) {
+    if (v->dynconf->pause && !switchover_begun(&v->switchover)) {
         decide_release(v, plan, "", 0);
         say(plan, REASON_paused_released);
-    } else if (v->start_failed_recently && decide_failover_possible(v)) {
+    } else if (ha_recent(v, v->last.start_failed_ms) && decide_failover_possible(v)) {
         decide_release(v, plan, "", 0);
         say(plan, REASON_released_start_failed);
     } else {
@@ -25,18 +25,18 @@ static void leader_switchover(const struct ha_view *v, struct ha_plan *plan)
     const struct ha_peer *to = decide_candidate(v, v->request.candidate);
     bool other = v->request.leader[0] != 0 && strcmp(v->request.leader, v->name) != 0;
 
-    if (v->request_missed || other) {
+    if (switchover_missed(&v->switchover) || other) {
         plan->also |= HA_CLEAR_REQUEST;
         plan->request_id = v->request.id;
-        if (v->request_missed)
+        if (switchover_missed(&v->switchover))
             say(plan, REASON_request_missed, "switchover");
         else
             say(plan, REASON_request_standby_leader_mismatch);
         return;
     }
-    if (to == NULL && v->now_ms < v->request_due_ms + CANDIDATE_ANSWER_MS) { /* its position may be old */
+    if (to == NULL && v->now_ms < v->switchover.due_ms + CANDIDATE_ANSWER_MS) { /* its position may be old */
         plan->also |= HA_HURRY;
-        wake_at(plan, v->request_due_ms + CANDIDATE_ANSWER_MS);
+        wake_at(plan, v->switchover.due_ms + CANDIDATE_ANSWER_MS);
         say(plan, REASON_request_awaits_candidate, "switchover");
         return;
     }
@@ -52,12 +52,12 @@ static void leader_switchover(const struct ha_view *v, struct ha_plan *plan)
 
 static void leader_running(const struct ha_view *v, struct ha_plan *plan)
 {
-    if (!v->initialized) {
+    if (!v->cluster.initialized) {
         plan->also |= HA_SET_SYSTEM_ID;
         say(plan, REASON_initialized_standby_cluster);
-    } else if (v->request.id != 0 && v->request_due) {
+    } else if (v->request.id != 0 && v->cluster.request_due) {
         leader_switchover(v, plan);
-    } else if (v->restart_asked) {
+    } else if (v->asked.restart) {
         plan->role = HA_RESTART;
         say(plan, REASON_restarting);
     } else {
@@ -69,11 +69,11 @@ void decide_as_standby_leader(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct pg_facts *pg = v->pg;
 
-    if (v->config_version == 0) {
+    if (v->cluster.config_version == 0) {
         plan->also |= HA_STORE_CONFIG;
         plan->bootstrap = pg->data != PG_DATA_USED;
         say(plan, REASON_storing_configuration);
-    } else if (pg->data != PG_DATA_USED && ha_origin(v) == NULL && v->has_backup) { /* it lives on an archive */
+    } else if (pg->data != PG_DATA_USED && ha_origin(v) == NULL && v->config.has_backup) { /* it lives on an archive */
         decide_restore(v, plan);
     } else if (pg->data != PG_DATA_USED) {
         decide_clone(v, plan, ha_origin(v), pg->data == PG_DATA_HALF);

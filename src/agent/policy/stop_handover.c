@@ -12,10 +12,11 @@ enum {
 
 static bool standby_has_shutdown(const struct ha_view *v)
 {
-    for (unsigned i = 0; i < v->peers_nr && v->stopped_lsn != 0; i++) {
+    for (unsigned i = 0; i < v->peers_nr && v->last.stopped_lsn != 0; i++) {
         const struct ha_peer *p = &v->peers[i];
 
-        if (eligible_for(v, p, LEAD_HANDOVER) && p->timeline == v->stopped_timeline && p->lsn >= v->stopped_lsn)
+        if (eligible_for(v, p, LEAD_HANDOVER) && p->timeline == v->last.stopped_timeline &&
+            p->lsn >= v->last.stopped_lsn)
             return true;
     }
     return false;
@@ -25,14 +26,14 @@ static bool hand_over_stopped(const struct ha_view *v, struct ha_plan *plan)
 {
     if (standby_has_shutdown(v))
         return false;
-    if (v->stopped_lsn != 0 && v->now_ms < v->crashed_ms + CANDIDATE_ANSWER_MS) {
+    if (v->last.stopped_lsn != 0 && v->now_ms < v->crash.down_ms + CANDIDATE_ANSWER_MS) {
         say(plan, REASON_stop_awaits_checkpoint);
         return true;
     }
     if (decide_crash_handover(v, plan))
         return true;
     /* Synchronous standbys have every acknowledged commit, and a start would unlist them. */
-    if (v->stop_restarted || v->sync_active || !v->sync_ready || decide_unfit_to_hold(v) != NULL)
+    if (v->asked.stop_restarted || v->sync.active || !v->sync.ready || decide_unfit_to_hold(v) != NULL)
         return false;
     decide_start_primary(v, plan, REASON_stop_starting_primary);
     return true;
@@ -46,8 +47,8 @@ static bool hand_over(const struct ha_view *v, struct ha_plan *plan)
         return false;
     if (pg->run == PG_RUN_NONE)
         return hand_over_stopped(v, plan);
-    if (!v->stop_restarted || pg->run != PG_RUN_UP || decide_candidate(v, "") != NULL ||
-        v->now_ms >= v->up_since_ms + RECONNECT_MS)
+    if (!v->asked.stop_restarted || pg->run != PG_RUN_UP || decide_candidate(v, "") != NULL ||
+        v->now_ms >= v->crash.up_since_ms + RECONNECT_MS)
         return false;
     say(plan, REASON_stop_awaits_standby);
     return true;
@@ -55,9 +56,9 @@ static bool hand_over(const struct ha_view *v, struct ha_plan *plan)
 
 bool decide_stop_handover(const struct ha_view *v, struct ha_plan *plan)
 {
-    bool in_time = v->now_ms < v->stop_asked_ms + HANDOVER_MS;
+    bool in_time = v->now_ms < v->asked.stop_ms + HANDOVER_MS;
 
-    if (!v->ready || !v->initialized || !ha_view_holds(v) || v->pg->data != PG_DATA_USED ||
+    if (!v->raft.ready || !v->cluster.initialized || !ha_view_holds(v) || v->pg->data != PG_DATA_USED ||
         v->pg->standby_signal || v->dynconf->standby_cluster != NULL)
         return false;
     if (!in_time && v->pg->order == PG_ORDER_START_PRIMARY) {
@@ -65,7 +66,7 @@ bool decide_stop_handover(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_stop_recovery_timed_out);
         return true;
     }
-    if (!in_time || !v->leased || v->storage_stalled || !decide_failover_possible(v) ||
+    if (!in_time || !v->lease.valid || v->local.storage_stalled || !decide_failover_possible(v) ||
         !hand_over(v, plan))
         return false;
     plan->also |= (plan->also & HA_RELEASE) ? HA_HURRY : HA_HURRY | HA_HOLD;

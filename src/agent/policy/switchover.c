@@ -8,7 +8,7 @@ static bool invariant(const struct switchover *s, const struct ha_view *v)
 {
     if (switchover_begun(s))
         return s->request_id != 0;
-    return s->phase == SWITCHOVER_IDLE ? !v->request_due : s->request_id == v->request.id;
+    return s->phase == SWITCHOVER_IDLE ? !v->cluster.request_due : s->request_id == v->request.id;
 }
 
 static void note_request(struct switchover *s, const struct ha_view *v)
@@ -35,11 +35,11 @@ static bool ends(const struct ha_view *v, const struct ha_event *e)
 
 void switchover_advance(struct switchover *s, const struct ha_view *v, const struct ha_event *e)
 {
-    if (e->kind == EVENT_VIEW && v->request_due)
+    if (e->kind == EVENT_VIEW && v->cluster.request_due)
         note_request(s, v);
     if (!switchover_begun(s) || ends(v, e)) {
         s->phase = switchover_missed(s) ? SWITCHOVER_MISSED : SWITCHOVER_DUE;
-        if (!v->request_due)
+        if (!v->cluster.request_due)
             s->phase = SWITCHOVER_IDLE;
     }
     if (event_is(e, EVENT_BEGUN, PG_ORDER_STOP) && e->request_id != 0) {
@@ -50,7 +50,7 @@ void switchover_advance(struct switchover *s, const struct ha_view *v, const str
     if (e->kind == EVENT_VIEW && s->phase == SWITCHOVER_STOPPING && v->pg->run == PG_RUN_NONE &&
         v->pg->order == PG_ORDER_NONE)
         s->phase = SWITCHOVER_HANDING_OVER;
-    if (e->kind == EVENT_VIEW && s->phase == SWITCHOVER_HANDING_OVER && !v->lock_ours)
+    if (e->kind == EVENT_VIEW && s->phase == SWITCHOVER_HANDING_OVER && !v->lock.ours)
         s->phase = SWITCHOVER_RELEASED;
     assert(invariant(s, v));
 }

@@ -14,7 +14,7 @@ static bool serves(const struct ha_peer *p)
 static bool is_ring(const struct ha_view *v, const struct ha_peer *p)
 {
     for (unsigned i = 0; i <= v->peers_nr; i++) {
-        if (p == NULL || p->replicatefrom[0] == 0 || strcmp(p->name, v->holder) == 0)
+        if (p == NULL || p->replicatefrom[0] == 0 || strcmp(p->name, v->lock.holder) == 0)
             return false;
         if (strcmp(p->replicatefrom, v->name) == 0)
             return true;
@@ -31,22 +31,22 @@ static void set(struct pg_upstream *ret, const struct ha_peer *p)
 
 bool ha_upstream(const struct ha_view *v, struct pg_upstream *ret)
 {
-    const struct ha_peer *holder = ha_view_peer(v, v->holder);
-    const struct ha_peer *member = v->replicatefrom[0] != 0 ? ha_view_peer(v, v->replicatefrom) : NULL;
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    const struct ha_peer *member = v->config.replicatefrom[0] != 0 ? ha_view_peer(v, v->config.replicatefrom) : NULL;
 
     memset(ret, 0, sizeof(*ret));
-    if (v->dynconf->standby_cluster != NULL && v->lock_ours) {
+    if (v->dynconf->standby_cluster != NULL && v->lock.ours) {
         set(ret, &v->remote);
         ret->remote = true;
         return true;
     }
-    if (v->nostream)
+    if (v->config.nostream)
         return true;
     if (serves(member) && !is_ring(v, member)) {
         set(ret, member);
         return true;
     }
-    if (holder == NULL || v->phase == LOCK_FREE || holder->address.host[0] == 0)
+    if (holder == NULL || v->lock.phase == LOCK_FREE || holder->address.host[0] == 0)
         return false;
     set(ret, holder);
     return true;
@@ -56,23 +56,23 @@ const struct ha_peer *ha_origin(const struct ha_view *v)
 {
     if (v->dynconf->standby_cluster != NULL)
         return v->remote.address.host[0] != 0 ? &v->remote : NULL;
-    return ha_view_peer(v, v->holder);
+    return ha_view_peer(v, v->lock.holder);
 }
 
 bool ha_must_prove_writes(const struct ha_view *v)
 {
-    return v->sync_active && v->sync_member;
+    return v->sync.active && v->sync.member;
 }
 
 bool ha_members_unread(const struct ha_view *v)
 {
-    return !v->recorded && v->now_ms < v->ready_since_ms + HEARD_MS;
+    return !v->raft.recorded && v->now_ms < v->raft.ready_since_ms + HEARD_MS;
 }
 
 const struct ha_peer *ha_clone_awaited(const struct ha_view *v)
 {
     for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (!v->peers[i].fresh && v->now_ms < v->ready_since_ms + HEARD_MS)
+        if (!v->peers[i].fresh && v->now_ms < v->raft.ready_since_ms + HEARD_MS)
             return &v->peers[i];
     }
     return NULL;
@@ -89,7 +89,7 @@ const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_p
 {
     unsigned found = 0, wanted;
 
-    if (v->clone_failed || v->from_leader || ha_must_prove_writes(v))
+    if (v->last.clone_failed_ms != 0 || v->asked.from_leader || ha_must_prove_writes(v))
         return holder;
     for (unsigned i = 0; i < v->peers_nr; i++)
         found += may_be_copied(&v->peers[i], holder);

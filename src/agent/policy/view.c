@@ -33,12 +33,12 @@ const struct ha_peer *ha_view_stranded(const struct ha_view *v, uint64_t *ret_ls
 
 bool ha_view_holds(const struct ha_view *v)
 {
-    return v->lock_ours && v->phase == LOCK_HELD && v->page_epoch == v->epoch && !v->page_released;
+    return v->lock.ours && v->lock.phase == LOCK_HELD && v->page.epoch == v->lock.epoch && !v->page.released;
 }
 
 bool ha_view_leaves_postgres(const struct ha_view *v)
 {
-    return (v->dynconf->pause && v->initialized) || (!v->ready && v->page_unenforced != 0);
+    return (v->dynconf->pause && v->cluster.initialized) || (!v->raft.ready && v->page.unenforced != 0);
 }
 
 bool ha_view_writable(const struct ha_view *v)
@@ -51,7 +51,7 @@ bool ha_view_writable(const struct ha_view *v)
         return true;
     if (pg->run == PG_RUN_NONE)
         return false;
-    if (v->maybe_promoting)
+    if (v->guard.maybe_promoting)
         return true;
     if (pg->run == PG_RUN_UP && pg_position_ms(pg) != 0)
         return !pg->recovery;
@@ -66,13 +66,13 @@ bool ha_view_writable(const struct ha_view *v)
  * not protected any more: it stays only where it would hear of the seal. */
 bool decide_left_alone(const struct ha_view *v)
 {
-    if (v->by_hand)
+    if (guard_state_manual(&v->guard))
         return true;
-    if (v->page_unenforced == 0)
+    if (v->page.unenforced == 0)
         return false;
-    if (!v->ready || v->dynconf->pause)
+    if (!v->raft.ready || v->dynconf->pause)
         return true;
-    return ha_view_holds(v) && v->page_unenforced == v->epoch && v->unenforced && (!v->abandoned || v->quorum);
+    return ha_view_holds(v) && v->page.unenforced == v->lock.epoch && v->lock.unenforced && (!v->lock.abandoned || v->raft.quorum);
 }
 
 uint64_t ha_look_ms(const struct pg_facts *facts, uint64_t loop_wait_ms)

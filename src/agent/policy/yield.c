@@ -63,7 +63,7 @@ static bool leads(const struct ha_view *v)
 
 static bool is_candidate(const struct ha_view *v)
 {
-    if (!v->initialized || v->pg->data != PG_DATA_USED || leads(v))
+    if (!v->cluster.initialized || v->pg->data != PG_DATA_USED || leads(v))
         return false;
     /* A stopped standby leader may be rewinding or waiting for the remote primary. */
     return v->dynconf->standby_cluster == NULL || v->pg->run == PG_RUN_STARTING;
@@ -72,30 +72,30 @@ static bool is_candidate(const struct ha_view *v)
 static void note_lock(struct ha_view *v)
 {
     struct yield *y = &v->yield;
-    const struct ha_peer *holder = ha_view_peer(v, v->holder);
-    bool named = strcmp(v->successor, v->name) == 0;
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    bool named = strcmp(v->lock.successor, v->name) == 0;
 
-    if (y->epoch != v->epoch) {
-        y->epoch = v->epoch;
+    if (y->epoch != v->lock.epoch) {
+        y->epoch = v->lock.epoch;
         y->epoch_ms = v->now_ms;
     }
-    if (v->phase == LOCK_FREE && named && holder == NULL && y->legacy.epoch >= v->epoch) {
-        y->legacy.epoch = v->epoch + 1; /* retaken only to reserve a timeline ID */
+    if (v->lock.phase == LOCK_FREE && named && holder == NULL && y->legacy.epoch >= v->lock.epoch) {
+        y->legacy.epoch = v->lock.epoch + 1; /* retaken only to reserve a timeline ID */
         y->legacy.primary_lsn = yield_reference_lsn(v);
-    } else if (v->phase == LOCK_FREE) {
-        y->legacy = (struct yield_legacy){.epoch = v->epoch + 1,
-                                          .primary_lsn = v->holder_lsn,
-                                          .release_lsn = v->released ? v->release_lsn : 0,
-                                          .release_timeline = v->release_timeline,
+    } else if (v->lock.phase == LOCK_FREE) {
+        y->legacy = (struct yield_legacy){.epoch = v->lock.epoch + 1,
+                                          .primary_lsn = v->lock.holder_lsn,
+                                          .release_lsn = v->lock.released ? v->lock.release_lsn : 0,
+                                          .release_timeline = v->lock.release_timeline,
                                           .named = named};
-    } else if (v->lock_ours && leads(v)) {
-        y->legacy = (struct yield_legacy){.epoch = v->epoch};
+    } else if (v->lock.ours && leads(v)) {
+        y->legacy = (struct yield_legacy){.epoch = v->lock.epoch};
         y->fenced = 0;
-    } else if (v->lock_ours && y->legacy.epoch != v->epoch) {
+    } else if (v->lock.ours && y->legacy.epoch != v->lock.epoch) {
         /* The agent restarted after the grant: assume that it was a handover. */
         y->legacy = (struct yield_legacy){
-            .epoch = v->epoch, .release_lsn = v->grant_lsn, .stale = true};
-    } else if (holder != NULL && holder->epoch == v->epoch &&
+            .epoch = v->lock.epoch, .release_lsn = v->lock.grant_lsn, .stale = true};
+    } else if (holder != NULL && holder->epoch == v->lock.epoch &&
                (holder->primary || holder->standby_leader)) {
         y->fenced = 0;
     }
@@ -108,8 +108,8 @@ static void begin(struct ha_view *v)
     a->standby = is_standby(v->pg);
     a->progress_ms = v->now_ms;
     a->began_stopped = v->pg->run == PG_RUN_NONE;
-    a->sync_quorum = v->sync_quorum;
-    for (unsigned i = 0; i < v->peers_nr && v->sync_active; i++) {
+    a->sync_quorum = v->sync.quorum;
+    for (unsigned i = 0; i < v->peers_nr && v->sync.active; i++) {
         if (v->peers[i].in_sync)
             a->sync_ids[a->sync_nr++] = v->peers[i].id;
     }
@@ -139,7 +139,7 @@ static void observe(struct ha_view *v)
     a->promoting = a->promoting || pg->order == PG_ORDER_PROMOTE;
     if (pg->progress_ms > a->progress_ms)
         a->progress_ms = pg->progress_ms;
-    if (!v->leased || pg->replayed_lsn != a->replayed_lsn) /* no lease: it waits for the voters */
+    if (!v->lease.valid || pg->replayed_lsn != a->replayed_lsn) /* no lease: it waits for the voters */
         a->progress_ms = v->now_ms;
     a->replayed_lsn = pg->replayed_lsn;
     /* Without a received position, pg_wal may hold more than was replayed. */
@@ -160,15 +160,15 @@ static uint64_t stall_limit_ms(const struct ha_view *v)
 static uint64_t deadline_ms(const struct ha_view *v)
 {
     const struct yield_attempt *a = &v->yield.attempt;
-    uint64_t at_ms = v->start_deadline_ms != 0 ? v->start_deadline_ms : UINT64_MAX;
+    uint64_t at_ms = v->last.start_deadline_ms != 0 ? v->last.start_deadline_ms : UINT64_MAX;
     bool requested = yield_requested(v) != NULL;
 
     if (a->standby)
         at_ms = a->progress_ms + (requested ? REQUEST_STALL_MS : stall_limit_ms(v));
     else if (v->pg->run != PG_RUN_STARTING && v->pg->order != PG_ORDER_START_PRIMARY)
-        return v->switching || v->pg->run != PG_RUN_NONE ? UINT64_MAX : at_ms;
-    if (requested && v->request_due_ms + FAILOVER_START_MS < at_ms)
-        return v->request_due_ms + FAILOVER_START_MS;
+        return switchover_begun(&v->switchover) || v->pg->run != PG_RUN_NONE ? UINT64_MAX : at_ms;
+    if (requested && v->switchover.due_ms + FAILOVER_START_MS < at_ms)
+        return v->switchover.due_ms + FAILOVER_START_MS;
     return at_ms;
 }
 
@@ -187,14 +187,14 @@ static bool never_opened(const struct yield_attempt *a, const struct pg_facts *p
 
 static bool may_yield(const struct ha_view *v)
 {
-    return v->leased && yield_successor(v) != NULL;
+    return v->lease.valid && yield_successor(v) != NULL;
 }
 
 static bool phase_over(const struct ha_view *v)
 {
     const struct yield *y = &v->yield;
 
-    if (!v->ready || !ha_view_holds(v) || v->stopping || y->epoch != v->epoch)
+    if (!v->raft.ready || !ha_view_holds(v) || v->asked.stop || y->epoch != v->lock.epoch)
         return true;
     if (y->phase == YIELD_WATCHING)
         return attempt_over(v) && !(y->attempt.died && may_yield(v));
@@ -213,7 +213,7 @@ void yield_advance(struct ha_view *v)
         y->attempt.died = y->attempt.promoting && pg->run == PG_RUN_NONE;
     if (y->phase != YIELD_IDLE && phase_over(v))
         move(v, YIELD_IDLE);
-    if (!v->ready || v->stopping)
+    if (!v->raft.ready || v->asked.stop)
         return;
     note_lock(v);
     if (y->phase == YIELD_IDLE && ha_view_holds(v) && is_candidate(v))
@@ -226,8 +226,8 @@ void yield_advance(struct ha_view *v)
     if (y->phase == YIELD_FENCING && pg->run == PG_RUN_NONE && pg->order == PG_ORDER_NONE)
         move(v, YIELD_INSPECTING);
     if (y->phase == YIELD_INSPECTING &&
-        (v->inspected_ms > y->phase_ms || v->now_ms >= y->phase_ms + INSPECT_MS)) {
-        y->attempt.never_opened = v->inspected_ms > y->phase_ms && never_opened(&y->attempt, pg);
+        (v->last.inspected_ms > y->phase_ms || v->now_ms >= y->phase_ms + INSPECT_MS)) {
+        y->attempt.never_opened = v->last.inspected_ms > y->phase_ms && never_opened(&y->attempt, pg);
         y->yielded_ms = v->now_ms;
         y->fenced++;
         move(v, YIELD_RELEASING);
@@ -244,9 +244,9 @@ bool yield_sits_out(const struct ha_view *v)
 {
     uint64_t round_ms = (uint64_t)v->peers_nr * (stall_limit_ms(v) / 2 + TURN_MS);
 
-    if (v->yield.fenced == 0 || v->yield.yielded_ms == 0 || v->lock_ours || decide_failover_ordered(v))
+    if (v->yield.fenced == 0 || v->yield.yielded_ms == 0 || v->lock.ours || decide_failover_ordered(v))
         return false;
-    if (v->phase == LOCK_FREE && v->now_ms >= v->free_since_ms + UNCLAIMED_MS)
+    if (v->lock.phase == LOCK_FREE && v->now_ms >= v->lock.free_since_ms + UNCLAIMED_MS)
         return false;
     return v->now_ms < v->yield.yielded_ms + round_ms;
 }
@@ -302,7 +302,7 @@ bool decide_yield(const struct ha_view *v, struct ha_plan *plan)
         plan_release(v, plan);
     } else {
         /* Started as a primary, a half-promoted server would write on the old timeline. */
-        if (v->pg->order == PG_ORDER_NONE && !v->start_failed_recently)
+        if (v->pg->order == PG_ORDER_NONE && !ha_recent(v, v->last.start_failed_ms))
             plan->role = HA_START_STANDBY;
         say(plan, REASON_yield_abandoned);
     }

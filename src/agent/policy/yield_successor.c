@@ -19,7 +19,7 @@ static bool in_set(const struct ha_view *v, const struct ha_peer *p, enum sync_s
     const struct yield_attempt *a = &v->yield.attempt;
 
     if (set == SET_CURRENT)
-        return !v->sync_active || p->in_sync;
+        return !v->sync.active || p->in_sync;
     if (set == SET_CAUGHT_UP)
         return a->end_lsn != 0 && eligible_for(v, p, LEAD_YIELD) && p->timeline == a->timeline &&
                p->lsn >= a->end_lsn;
@@ -33,7 +33,7 @@ static bool in_set(const struct ha_view *v, const struct ha_peer *p, enum sync_s
 static unsigned quorum_of(const struct ha_view *v, enum sync_source set)
 {
     if (set == SET_CURRENT)
-        return v->sync_quorum;
+        return v->sync.quorum;
     return set == SET_EARLIER ? v->yield.attempt.sync_quorum : 0;
 }
 
@@ -43,8 +43,8 @@ static bool has_handover_wal(const struct ha_view *v, const struct ha_peer *p)
     const struct yield_legacy *legacy = &v->yield.legacy;
 
     return legacy->release_lsn == 0 ||
-           (p->timeline >= v->cluster_timeline &&
-            (p->lsn >= legacy->release_lsn || p->lsn >= v->grant_lsn));
+           (p->timeline >= v->cluster.timeline &&
+            (p->lsn >= legacy->release_lsn || p->lsn >= v->lock.grant_lsn));
 }
 
 static const struct ha_peer *best_in(const struct ha_view *v, enum sync_source set)
@@ -84,7 +84,7 @@ static enum sync_source choose_set(const struct ha_view *v)
 const struct ha_peer *yield_requested(const struct ha_view *v)
 {
     const struct ha_peer *to = ha_view_peer(v, v->request.candidate);
-    bool pending = v->request_due && !v->request_missed && v->request.kind == REQUEST_FAILOVER;
+    bool pending = v->cluster.request_due && !switchover_missed(&v->switchover) && v->request.kind == REQUEST_FAILOVER;
 
     return pending && to != NULL && eligible_for(v, to, LEAD_FAILOVER) ? to : NULL;
 }

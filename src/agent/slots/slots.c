@@ -92,7 +92,7 @@ static bool streams_elsewhere(const struct agent *a, const struct state_member *
 
     if (p != NULL && p->nostream)
         return true;
-    return a->view.lock_ours && p != NULL && st != NULL && cascades(&a->view, p, st);
+    return a->view.lock.ours && p != NULL && st != NULL && cascades(&a->view, p, st);
 }
 
 /* A member that has just been taken in says what it is when it has the replicated state: it may be a witness. Until
@@ -214,7 +214,7 @@ static bool has_turn(struct agent *a, const struct member_status *primary)
 
     if (!slots->plan.restart)
         slots->restarted = (struct slots_restart){.ms = 0};
-    slots->restart = !v->stopping && slots_restart_due(&slots->plan, v->now_ms, v->epoch, &slots->restarted);
+    slots->restart = !v->asked.stop && slots_restart_due(&slots->plan, v->now_ms, v->lock.epoch, &slots->restarted);
     return slots->restart && primary != NULL && strcmp(primary->slots_turn, v->name) == 0;
 }
 
@@ -223,10 +223,10 @@ void agent_slots_restarting(struct agent *a)
     struct agent_slots *slots = &a->slots;
     const struct ha_view *v = &a->view;
 
-    if (slots->restarted.epoch != v->epoch || slots->restarted.generation != slots->plan.restart_generation)
+    if (slots->restarted.epoch != v->lock.epoch || slots->restarted.generation != slots->plan.restart_generation)
         slots->restarted.times = 0;
     slots->restarted = (struct slots_restart){.ms = v->now_ms,
-                                              .epoch = v->epoch,
+                                              .epoch = v->lock.epoch,
                                               .generation = slots->plan.restart_generation,
                                               .times = slots->restarted.times + 1};
 }
@@ -238,7 +238,7 @@ static void propose_generation(struct agent *a)
     const struct state_slot *slot = &a->slots.plan.slot;
     struct command c = {.type = COMMAND_SLOT};
 
-    c.slot.epoch = a->view.epoch;
+    c.slot.epoch = a->view.lock.epoch;
     memcpy(c.slot.name, slot->name, sizeof(c.slot.name));
     c.slot.generation = slot->generation;
     c.slot.lsn = slot->lsn;
@@ -265,7 +265,7 @@ void agent_say_generations(struct agent *a)
         const struct state_slot *slot = &s->slots[i];
         char from[LSN_LEN], to[LSN_LEN];
 
-        if (generation_logged(&a->slots, slot) || !a->view.ready)
+        if (generation_logged(&a->slots, slot) || !a->view.raft.ready)
             continue; /* said before, or by an earlier life of this agent */
         lsn_text(slot->lost_lsn, from);
         lsn_text(slot->lsn, to);
@@ -414,7 +414,7 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
     if (a->view.pg->flush_lsn >= s->status.lsn && a->view.pg->flush_lsn < s->status.lsn + STATUS_WAL_BYTES && !urgent &&
         !positions_matter(&s->status, slots, n))
         return;
-    c.status.epoch = a->view.epoch;
+    c.status.epoch = a->view.lock.epoch;
     c.status.lsn = a->view.pg->flush_lsn;
     c.status.slots = slots;
     c.status.slots_nr = n;
@@ -491,16 +491,16 @@ static const struct dcs_peer *peer_named(const struct agent *a, const struct dcs
  * it does not say that it leads, or not yet. */
 static const struct member_status *hear_primary(struct agent *a, const struct dcs_peer *peers, unsigned n)
 {
-    const struct dcs_peer *peer = peer_named(a, peers, n, a->view.holder);
+    const struct dcs_peer *peer = peer_named(a, peers, n, a->view.lock.holder);
     struct agent_slots *slots = &a->slots;
 
-    if (peer == NULL || peer->status->epoch != a->view.epoch ||
+    if (peer == NULL || peer->status->epoch != a->view.lock.epoch ||
         (peer->status->role != ROLE_PRIMARY && peer->status->role != ROLE_STANDBY_LEADER))
         return NULL;
-    if ((slots->heard_ms != peer->status_ms || slots->heard_epoch != a->view.epoch) &&
+    if ((slots->heard_ms != peer->status_ms || slots->heard_epoch != a->view.lock.epoch) &&
         member_status_copy(&slots->primary, peer->status) == 0) {
         slots->heard_ms = peer->status_ms;
-        slots->heard_epoch = a->view.epoch;
+        slots->heard_epoch = a->view.lock.epoch;
     }
     return peer->status;
 }
@@ -557,7 +557,7 @@ static void tell(struct agent *a, const char *const *awaited, unsigned awaited_n
     slots->told_version = a->settings.version;
     memcpy(slots->told_awaited, names, len + 1);
     wants.nr = 0;
-    if (a->dynconf.use_slots && !a->view.nofailover)
+    if (a->dynconf.use_slots && !a->view.config.nofailover)
         want_declared(a, &wants);
     for (unsigned i = 0; i < awaited_nr; i++) {
         struct slot_want *want = add(a, &wants, awaited[i]);
@@ -621,18 +621,18 @@ static bool has_synced_copy(const struct agent *a)
 static void tell_route(struct agent *a)
 {
     const struct ha_view *v = &a->view;
-    const struct ha_peer *holder = ha_view_peer(v, v->holder);
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     struct slot_route route = {.relay = logical_declared(a) && slots_relays_feedback(v)};
     struct pg_upstream upstream;
 
     if (a->cfg.postgres.want_slot_route == NULL)
         return;
     route.no_sync = sync_turned_off(a) ||
-                    (ha_upstream(v, &upstream) && upstream.name[0] != 0 && strcmp(upstream.name, v->holder) != 0);
-    route.synced = !route.no_sync && !v->nostream && !v->lock_ours && has_synced_copy(a);
+                    (ha_upstream(v, &upstream) && upstream.name[0] != 0 && strcmp(upstream.name, v->lock.holder) != 0);
+    route.synced = !route.no_sync && !v->config.nostream && !v->lock.ours && has_synced_copy(a);
     if (holder != NULL && !slots_behind_nostream(v)) {
         route.primary = holder->address;
-        route.replayed_lsn = a->slots.memory.epoch == v->epoch ? a->slots.plan.replayed_lsn : 0;
+        route.replayed_lsn = a->slots.memory.epoch == v->lock.epoch ? a->slots.plan.replayed_lsn : 0;
     }
     a->cfg.postgres.want_slot_route(a->cfg.postgres.ctx, &route);
 }
@@ -742,7 +742,7 @@ static void change(struct agent *a, const struct slot_step *steps, unsigned n)
 
 static void view_losses(struct agent *a, const char *self, const char *holder, struct slots_view *view)
 {
-    view->newcomer = !a->view.joined && strcmp(self, holder) != 0;
+    view->newcomer = !a->view.raft.joined && strcmp(self, holder) != 0;
     view->dropped = own_slot_dropped(a, self) && strcmp(self, holder) != 0;
 }
 
@@ -750,13 +750,13 @@ bool agent_run_slots(struct agent *a)
 {
     const struct ha_view *v = &a->view;
     const struct state *s = dcs_state(a->cfg.dcs);
-    bool holder = agent_holds(a) && v->leased && !v->pg->recovery;
+    bool holder = agent_holds(a) && v->lease.valid && !v->pg->recovery;
     struct dcs_peer peers[MEMBERS_MAX];
     struct wants wants;
     struct slots_view view = {.pg = v->pg,
                               .holder = holder,
-                              .paused = a->dynconf.pause || v->uncompared, /* a demotion may be taken back */
-                              .epoch = v->epoch,
+                              .paused = a->dynconf.pause || v->rejoin.phase == REJOIN_UNVERIFIED, /* a demotion may be taken back */
+                              .epoch = v->lock.epoch,
                               .now_ms = v->now_ms,
                               .status = &s->status,
                               .unsettled = !status_settled(a),
@@ -775,29 +775,29 @@ bool agent_run_slots(struct agent *a)
     slot_name(v->name, self);
     peers_nr = dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX);
     primary = hear_primary(a, peers, peers_nr);
-    if (v->ready && !(v->pg->run == PG_RUN_UP && v->pg->query_ms != 0 && !v->pg->recovery)) /* an open one: await() */
+    if (v->raft.ready && !(v->pg->run == PG_RUN_UP && v->pg->query_ms != 0 && !v->pg->recovery)) /* an open one: await() */
         tell_recorded(a, self);
-    if (v->ready)
+    if (v->raft.ready)
         tell_route(a);
     slot_name(s->lock.holder, last);
-    if (v->ready && v->pg->run == PG_RUN_UP && v->pg->recovery && v->pg->files_ms > v->pg->query_ms) {
+    if (v->raft.ready && v->pg->run == PG_RUN_UP && v->pg->recovery && v->pg->files_ms > v->pg->query_ms) {
         view_losses(a, self, last, &view);
         slots_unseen(&view, &a->slots.memory);
     }
-    if (!v->ready || !v->initialized || v->pg->run != PG_RUN_UP || v->pg->query_ms == 0 || v->pg->query_failing ||
+    if (!v->raft.ready || !v->cluster.initialized || v->pg->run != PG_RUN_UP || v->pg->query_ms == 0 || v->pg->query_failing ||
         v->pg->order != PG_ORDER_NONE || v->pg->query_ms == a->slots.planned_ms || (!holder && !v->pg->recovery))
         return false;
     a->slots.planned_ms = v->pg->query_ms;
-    if (a->slots.since_ms == 0 || a->slots.since_epoch != v->epoch) { /* nobody is blamed for an earlier silence */
+    if (a->slots.since_ms == 0 || a->slots.since_epoch != v->lock.epoch) { /* nobody is blamed for an earlier silence */
         a->slots.since_ms = v->now_ms;
-        a->slots.since_epoch = v->epoch;
-        if (a->slots.heard_epoch != v->epoch && v->now_ms > a->slots.heard_ms + a->dynconf.ttl_ms + FRESH_MS)
+        a->slots.since_epoch = v->lock.epoch;
+        if (a->slots.heard_epoch != v->lock.epoch && v->now_ms > a->slots.heard_ms + a->dynconf.ttl_ms + FRESH_MS)
             a->slots.heard_epoch = 0; /* that primary went on for long after its last word here */
     }
     wants.nr = 0;
     if (a->dynconf.use_slots)
-        want_members(a, peers, peers_nr, !holder && v->nofailover, &wants);
-    if (a->dynconf.use_slots && (holder || !v->nofailover))
+        want_members(a, peers, peers_nr, !holder && v->config.nofailover, &wants);
+    if (a->dynconf.use_slots && (holder || !v->config.nofailover))
         want_declared(a, &wants);
     view.self = self;
     view.sync_off = sync_turned_off(a);
@@ -806,11 +806,11 @@ bool agent_run_slots(struct agent *a)
     view_losses(a, self, last, &view);
     view.wanted = wants.slots;
     view.wanted_nr = wants.nr;
-    if (!holder && v->epoch != 0 && a->slots.heard_epoch == v->epoch)
+    if (!holder && v->lock.epoch != 0 && a->slots.heard_epoch == v->lock.epoch)
         view.primary = &a->slots.primary;
     else if (!holder && a->slots.heard_epoch != 0)
         view.former = &a->slots.primary;
-    if (view.primary != NULL && a->executed.upstream[0] != 0 && strcmp(a->executed.upstream, v->holder) != 0)
+    if (view.primary != NULL && a->executed.upstream[0] != 0 && strcmp(a->executed.upstream, v->lock.holder) != 0)
         upstream = peer_named(a, peers, peers_nr, a->executed.upstream);
     if (upstream != NULL) {
         slot_name(a->executed.upstream, upstream_slot);

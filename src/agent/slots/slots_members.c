@@ -23,7 +23,7 @@ const struct state_member *slots_owner(const struct state *s, const json_t *decl
 /* Tags can form a ring, so the walks along them are bounded. */
 static bool streams_through_self(const struct ha_view *v, const struct ha_peer *p)
 {
-    for (unsigned i = 0; i < v->peers_nr && p != NULL && strcmp(p->name, v->holder) != 0; i++) {
+    for (unsigned i = 0; i < v->peers_nr && p != NULL && strcmp(p->name, v->lock.holder) != 0; i++) {
         if (strcmp(p->replicatefrom, v->name) == 0)
             return true;
         p = ha_view_peer(v, p->replicatefrom);
@@ -42,12 +42,12 @@ bool slots_relays_feedback(const struct ha_view *v)
 
 bool slots_behind_nostream(const struct ha_view *v)
 {
-    const struct ha_peer *p = ha_view_peer(v, v->replicatefrom);
+    const struct ha_peer *p = ha_view_peer(v, v->config.replicatefrom);
 
-    for (unsigned i = 0; i < v->peers_nr && p != NULL && p->fresh && strcmp(p->name, v->holder) != 0; i++) {
+    for (unsigned i = 0; i < v->peers_nr && p != NULL && p->fresh && strcmp(p->name, v->lock.holder) != 0; i++) {
         if (p->nostream)
             return true;
         p = ha_view_peer(v, p->replicatefrom);
     }
-    return v->nostream;
+    return v->config.nostream;
 }

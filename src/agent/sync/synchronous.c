@@ -14,7 +14,7 @@ enum { HURRY_MS = 100, SETTLE_MS = 5000 };
 
 static bool holds(const struct ha_view *v)
 {
-    return v->ready && ha_view_holds(v) && v->leased;
+    return v->raft.ready && ha_view_holds(v) && v->lease.valid;
 }
 
 static bool listed(const struct state_sync *sync, const char *name)
@@ -162,7 +162,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
     struct agent_sync *sync = &a->sync;
     const struct state *state = dcs_state(a->cfg.dcs);
     /* An admission may have been committed between our proposal and its commit. */
-    uint64_t known_index = sync->published_epoch == v->epoch ? sync->published_from : state->sync.version;
+    uint64_t known_index = sync->published_epoch == v->lock.epoch ? sync->published_from : state->sync.version;
     bool outdated;
 
     sync->trusted = state->sync;
@@ -184,8 +184,8 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
                             .loaded_lsn = sync->loaded_lsn,
                             .flush_lsn = v->pg->flush_lsn};
     s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
-                sync->published_epoch == v->epoch && !outdated;
-    s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->epoch;
+                sync->published_epoch == v->lock.epoch && !outdated;
+    s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->lock.epoch;
     if (open) {
         view_peers(a, v, s);
         view_confirming(a, v, s);
@@ -209,16 +209,16 @@ static bool in_change(const struct sync_view *s, const struct ha_view *v)
 static void gather_asked(struct agent *a, struct ha_view *v)
 {
     const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
-    bool ends = (v->stopping || v->restart_asked) && !v->lock_ours;
+    bool ends = (v->asked.stop || v->asked.restart) && !v->lock.ours;
 
     if (!ends)
         a->sync.asked_ms = 0;
     else if (a->sync.asked_ms == 0)
         a->sync.asked_ms = v->now_ms;
     /* Worth waiting for: somebody is there to release this node. */
-    if (ends && a->dynconf.sync_mode != SYNC_OFF && listed(record, v->name) && v->phase == LOCK_HELD &&
-        strcmp(record->primary, v->holder) == 0 && v->quorum && !a->config->tags.nosync)
-        v->sync_asked_ms = a->sync.asked_ms;
+    if (ends && a->dynconf.sync_mode != SYNC_OFF && listed(record, v->name) && v->lock.phase == LOCK_HELD &&
+        strcmp(record->primary, v->lock.holder) == 0 && v->raft.quorum && !a->config->tags.nosync)
+        v->sync.asked_ms = a->sync.asked_ms;
 }
 
 void agent_observe_sync(struct agent *a, struct ha_view *v)
@@ -230,10 +230,10 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     bool known = open && pg->flush_lsn != 0; /* SQL has shown the primary's setting and its standbys */
     struct sync_view s;
 
-    v->sync_active = record->active;
-    v->sync_quorum = record->quorum;
-    v->sync_member = sync_trusts(dcs_state(a->cfg.dcs), v->name);
-    v->sync_primary = v->sync_member && strcmp(record->primary, v->name) == 0;
+    v->sync.active = record->active;
+    v->sync.quorum = record->quorum;
+    v->sync.member = sync_trusts(dcs_state(a->cfg.dcs), v->name);
+    v->sync.primary = v->sync.member && strcmp(record->primary, v->name) == 0;
     gather_asked(a, v);
     /* An old answer may show a value that has been cleared since, and standbys that have fallen behind. */
     note_loaded(a, v, known && !pg->query_failing && pg->query_ms >= a->sync.wanted_ms);
@@ -244,19 +244,19 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
         return;
     /* It was the primary already when it got the lock, or has been one since: what it has written then
      * and nobody acknowledged is in its WAL. */
-    if (open || (strcmp(record->primary, v->name) == 0 && a->sync.proposed_epoch != v->epoch))
-        a->sync.reopen_epoch = v->epoch;
+    if (open || (strcmp(record->primary, v->name) == 0 && a->sync.proposed_epoch != v->lock.epoch))
+        a->sync.reopen_epoch = v->lock.epoch;
     view_init(a, v, open, &s);
-    v->sync_open = open;
+    v->sync.open = open;
     if (open) {
         if (known)
             sync_decide(&s, &a->sync.step);
         a->sync.hurry = in_change(&s, v);
-        v->sync_ready = true;
+        v->sync.ready = true;
     } else if (pg->run == PG_RUN_NONE || up) {
         sync_prepare(&s, &a->sync.step);
-        v->sync_ready = a->sync.step.ready;
-        memcpy(v->sync_waiting, a->sync.step.reason, sizeof(v->sync_waiting));
+        v->sync.ready = a->sync.step.ready;
+        memcpy(v->sync.waiting, a->sync.step.reason, sizeof(v->sync.waiting));
     }
 }
 
@@ -314,7 +314,7 @@ static void propose(struct agent *a, const struct ha_view *v)
     const struct state_sync *next = &a->sync.step.record;
     struct command c = {.type = COMMAND_SYNC};
 
-    c.sync.epoch = v->epoch;
+    c.sync.epoch = v->lock.epoch;
     c.sync.expected_version = dcs_state(a->cfg.dcs)->sync.version;
     c.sync.active = next->active;
     memcpy(c.sync.primary, next->primary, sizeof(c.sync.primary));
@@ -323,7 +323,7 @@ static void propose(struct agent *a, const struct ha_view *v)
     c.sync.quorum = next->quorum;
     if (!agent_propose_then(a, PROPOSAL_SYNC, &c, proposed))
         return;
-    a->sync.proposed_epoch = v->epoch;
+    a->sync.proposed_epoch = v->lock.epoch;
     a->sync.proposed_from = dcs_state(a->cfg.dcs)->index;
     log_info(a->cfg.log, "%s", a->sync.step.reason);
 }
@@ -354,14 +354,14 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
     bool obsolete = a->dynconf.standby_cluster != NULL && v->pg->run == PG_RUN_UP && v->pg->recovery;
 
     want_members(a, v);
-    if (!v->ready || v->stopping)
+    if (!v->raft.ready || v->asked.stop)
         return;
-    if (!v->lock_ours) { /* nobody waits for anybody on a standby; what counts is set before it opens */
+    if (!v->lock.ours) { /* nobody waits for anybody on a standby; what counts is set before it opens */
         if (!ha_view_writable(v) && v->pg->data != PG_DATA_UNKNOWN && v->pg->order != PG_ORDER_LOOK)
             want(a, a->dynconf.sync_mode == SYNC_OFF ? NULL : "");
         return;
     }
-    if ((plan->also & (HA_RELEASE | HA_DROP)) || (!v->sync_open && !(plan->also & HA_PREPARE) && !obsolete))
+    if ((plan->also & (HA_RELEASE | HA_DROP)) || (!v->sync.open && !(plan->also & HA_PREPARE) && !obsolete))
         return; /* who gives the lock away leaves the record to those who may take it */
     say_blocked(a);
     switch (step->action) {

@@ -16,6 +16,7 @@ target_sources(core PRIVATE
   policy/standby_cluster.c
   policy/upstream.c
   policy/restart.c
+  policy/clone.c
   policy/crash_handover.c
   policy/guard_state.c
   policy/outcomes.c

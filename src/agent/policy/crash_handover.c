@@ -1,10 +1,15 @@
 #include "pgquorum/crash_handover.h"
-#include "pgquorum/view.h"
+#include "decide_private.h"
 
 #include <assert.h>
 #include <string.h>
 
-enum { STEADY_MS = 60000 }; /* a server that ran this long is not in a crash loop */
+enum {
+    STEADY_MS = 60000,      /* a server that ran this long is not in a crash loop */
+    CRASH_ANSWERS_MS = 150, /* a crash waits so long for fresh positions of all standbys, */
+    CRASH_ANSWER_MS = 500,  /* and so long for that of one: a restart takes longer */
+    REST_MS = 1000,         /* until a standby has replayed the rest of the WAL: some 50, more where all is slow */
+};
 
 /* S20: a result is about one named standby, and about a server that has accepted no writes since. */
 static bool invariant(const struct crash_handover *c, const struct ha_view *v)
@@ -70,4 +75,89 @@ void crash_handover_advance(struct crash_handover *c, const struct ha_view *v, c
     } else if (e->operation == PG_ORDER_CHECK_LOSSLESS && c->phase == CRASH_CHECKING) {
         checked(c, e);
     }
+}
+
+/* ---- the plan ---- */
+
+/* The standbys lack only what PostgreSQL could not send any more, and are told that. Has one replayed it? False: it
+ * is not to be waited for. */
+static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct ha_peer *to = NULL;
+
+    if (v->crash.phase != CRASH_SENDING_TAIL)
+        return false;
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        const struct ha_peer *p = &v->peers[i];
+
+        if (eligible_for(v, p, LEAD_HANDOVER) && p->after_crash && p->timeline == v->crash.tail_timeline &&
+            p->replayed_lsn >= v->crash.tail_lsn && (to == NULL || ranking_before(p, to)))
+            to = p;
+    }
+    if (to != NULL) {
+        decide_release(v, plan, to->name, v->crash.tail_lsn);
+        say(plan, REASON_crash_handover_with_tail, to->name);
+        return true;
+    }
+    if (v->now_ms >= v->crash.tail_ms + REST_MS)
+        return false;
+    wake_at(plan, v->crash.tail_ms + REST_MS);
+    say(plan, REASON_crash_sending_tail);
+    return true;
+}
+
+bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct ha_peer *best = NULL;
+    bool answers_missing = false;
+    uint64_t answers_ms;
+
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        const struct ha_peer *p = &v->peers[i];
+
+        if (!eligible_for(v, p, LEAD_HANDOVER))
+            continue;
+        if (!p->after_crash)
+            answers_missing = true;
+        else if (best == NULL || ranking_before(p, best))
+            best = p;
+    }
+    answers_ms = v->crash.down_ms + (best != NULL ? CRASH_ANSWERS_MS : CRASH_ANSWER_MS);
+    plan->also |= HA_HURRY;
+    if (v->dynconf->primary_start_timeout_ms == 0 && decide_failover_possible(v)) {
+        decide_release(v, plan, "", 0);
+        say(plan, REASON_crash_failover);
+        return true;
+    }
+    /* A standby may only seem to lag because its position is from before the crash. */
+    if (v->dynconf->primary_start_timeout_ms == 0 && answers_missing && v->now_ms < answers_ms) {
+        wake_at(plan, answers_ms);
+        say(plan, REASON_crash_checking_lag);
+        return true;
+    }
+    if (!v->dynconf->crash_handover)
+        return false;
+    if (v->crash.phase == CRASH_LOSSLESS) {
+        const struct ha_peer *to = ha_view_peer(v, v->crash.standby);
+
+        if (to != NULL && eligible_for(v, to, LEAD_HANDOVER)) {
+            decide_release(v, plan, to->name, v->crash.standby_lsn);
+            say(plan, REASON_crash_handover, to->name);
+            return true;
+        }
+    }
+    if (crashed_rest(v, plan))
+        return true;
+    if (v->crash.phase <= CRASH_DOWN && answers_missing && v->now_ms < answers_ms) {
+        wake_at(plan, answers_ms);
+        say(plan, REASON_crash_awaits_positions);
+        return true;
+    }
+    if (v->crash.phase <= CRASH_DOWN && best != NULL && !ha_recent(v, v->last.other_failed_ms)) {
+        follow_peer(plan, HA_CHECK_LOSSLESS, best);
+        plan->lsn = best->replayed_lsn;
+        say(plan, REASON_crash_checking_wal, best->name);
+        return true;
+    }
+    return false;
 }

@@ -40,6 +40,26 @@ const struct ha_peer *yield_successor(const struct ha_view *v);
 /* The lock was handed to this node without loss, and only members that lack some of that WAL could take it next. */
 bool decide_release_loses_handover(const struct ha_view *v);
 
+/* ---- clone.c, rejoin.c ---- */
+
+/* From a backup, where there is nobody to copy. */
+void decide_restore(const struct ha_view *v, struct ha_plan *plan);
+/* Copy the holder, or, as the leader of a standby cluster, the remote primary. */
+void decide_clone(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *leader, bool may_replace);
+/* PostgreSQL is, or is to become, a standby. */
+void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan);
+bool rejoin_may_compare(const struct ha_view *v, const struct ha_peer *from);
+bool rejoin_may_replace_rewound(const struct ha_view *v);
+
+/* ---- crash_handover.c, switchover.c ---- */
+
+/* Hand the lock of a dead primary to a standby. False: only a local start keeps all of its WAL. */
+bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan);
+/* A request is due on the running primary: stop it, wait for a candidate, or refuse. */
+void decide_switchover(const struct ha_view *v, struct ha_plan *plan);
+/* PostgreSQL was stopped for it. False: no candidate has caught up, and the request is cleared. */
+bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan);
+
 /* ---- bootstrap.c, standby.c ---- */
 
 void decide_formation(const struct ha_view *v, struct ha_plan *plan);
@@ -47,12 +67,6 @@ void decide_formation(const struct ha_view *v, struct ha_plan *plan);
 void decide_as_standby(const struct ha_view *v, struct ha_plan *plan);
 bool standby_stays_down(const struct ha_view *v);
 bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan);
-/* From a backup, where there is nobody to copy. */
-void decide_restore(const struct ha_view *v, struct ha_plan *plan);
-/* Copy the holder, or, as the leader of a standby cluster, the remote primary. */
-void decide_clone(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *leader, bool may_replace);
-/* PostgreSQL is, or is to become, a standby. */
-void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan);
 void decide_standby_running(const struct ha_view *v, struct ha_plan *plan);
 
 /* ---- standby_cluster.c: the lock is ours, and the cluster follows another ---- */
@@ -64,8 +78,6 @@ void decide_as_standby_leader(const struct ha_view *v, struct ha_plan *plan);
 void decide_as_holder(const struct ha_view *v, struct ha_plan *plan);
 /* Start it as soon as the lease, the watchdog and the synchronous set allow. */
 void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, enum reason code);
-/* Hand the lock of a dead primary to a standby. False: only a local start keeps all of its WAL. */
-bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan);
 void decide_as_forgetful_holder(const struct ha_view *v, struct ha_plan *plan);
 void decide_sealed_holder(const struct ha_view *v, struct ha_plan *plan);
 void decide_keep_lease(const struct ha_view *v, struct ha_plan *plan);

@@ -10,10 +10,6 @@
 
 enum {
     CRASH_LOOP = 3,           /* so many crashes in a row: somebody else shall try */
-    CRASH_ANSWERS_MS = 150,   /* a crash waits so long for fresh positions of all standbys, */
-    CRASH_ANSWER_MS = 500,    /* and so long for that of one: a restart takes longer */
-    REST_MS = 1000,           /* until a standby has replayed the rest of the WAL: some 50, more where all is slow */
-    SWITCHOVER_WANTED_MS = 500, /* who would lose a slot, or has less priority, lets others come first */
     READONLY_MS = 2000,       /* without a majority: connections are made anew within a second */
 };
 
@@ -95,89 +91,6 @@ void decide_start_primary(const struct ha_view *v, struct ha_plan *plan, enum re
     say_plain(plan, code);
 }
 
-/* The standbys lack only what PostgreSQL could not send any more, and are told that. Has one replayed it? False: it
- * is not to be waited for. */
-static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
-{
-    const struct ha_peer *to = NULL;
-
-    if (v->crash.phase != CRASH_SENDING_TAIL)
-        return false;
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
-        if (eligible_for(v, p, LEAD_HANDOVER) && p->after_crash && p->timeline == v->crash.tail_timeline &&
-            p->replayed_lsn >= v->crash.tail_lsn && (to == NULL || ranking_before(p, to)))
-            to = p;
-    }
-    if (to != NULL) {
-        decide_release(v, plan, to->name, v->crash.tail_lsn);
-        say(plan, REASON_crash_handover_with_tail, to->name);
-        return true;
-    }
-    if (v->now_ms >= v->crash.tail_ms + REST_MS)
-        return false;
-    wake_at(plan, v->crash.tail_ms + REST_MS);
-    say(plan, REASON_crash_sending_tail);
-    return true;
-}
-
-bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
-{
-    const struct ha_peer *best = NULL;
-    bool answers_missing = false;
-    uint64_t answers_ms;
-
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
-        if (!eligible_for(v, p, LEAD_HANDOVER))
-            continue;
-        if (!p->after_crash)
-            answers_missing = true;
-        else if (best == NULL || ranking_before(p, best))
-            best = p;
-    }
-    answers_ms = v->crash.down_ms + (best != NULL ? CRASH_ANSWERS_MS : CRASH_ANSWER_MS);
-    plan->also |= HA_HURRY;
-    if (v->dynconf->primary_start_timeout_ms == 0 && decide_failover_possible(v)) {
-        decide_release(v, plan, "", 0);
-        say(plan, REASON_crash_failover);
-        return true;
-    }
-    /* A standby may only seem to lag because its position is from before the crash. */
-    if (v->dynconf->primary_start_timeout_ms == 0 && answers_missing && v->now_ms < answers_ms) {
-        wake_at(plan, answers_ms);
-        say(plan, REASON_crash_checking_lag);
-        return true;
-    }
-    if (!v->dynconf->crash_handover)
-        return false;
-    if (v->crash.phase == CRASH_LOSSLESS) {
-        const struct ha_peer *to = ha_view_peer(v, v->crash.standby);
-
-        if (to != NULL && eligible_for(v, to, LEAD_HANDOVER)) {
-            decide_release(v, plan, to->name, v->crash.standby_lsn);
-            say(plan, REASON_crash_handover, to->name);
-            return true;
-        }
-    }
-    if (crashed_rest(v, plan))
-        return true;
-    if (v->crash.phase <= CRASH_DOWN && answers_missing && v->now_ms < answers_ms) {
-        wake_at(plan, answers_ms);
-        say(plan, REASON_crash_awaits_positions);
-        return true;
-    }
-    if (v->crash.phase <= CRASH_DOWN && best != NULL && !ha_recent(v, v->last.other_failed_ms)) {
-        follow_peer(plan, HA_CHECK_LOSSLESS, best);
-        plan->lsn = best->replayed_lsn;
-        say(plan, REASON_crash_checking_wal, best->name);
-        return true;
-    }
-    return false;
-}
-
 static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
 {
     if (decide_crash_handover(v, plan))
@@ -190,67 +103,11 @@ static void holder_crashed(const struct ha_view *v, struct ha_plan *plan)
         decide_start_primary(v, plan, REASON_crash_restart_no_standby);
 }
 
-/* S20: is nothing that was acknowledged here lost by handing over to p? Without an orderly end, after primary_stop_timeout,
- * that is known of a listed synchronous standby only. One of a quorum may lack what another has confirmed: in a switchover it
- * needs the votes of the others to take the lock, but in a failover it would ask nobody (race_request()), and in pause nobody
- * would step in for it. */
-static bool loses_nothing(const struct ha_view *v, const struct ha_peer *p)
-{
-    bool by_votes = v->request.kind == REQUEST_SWITCHOVER && !v->dynconf->pause;
-
-    if (v->last.stopped_lsn == 0)
-        return v->sync.active && p->in_sync && (v->sync.quorum == 0 || by_votes);
-    if (decide_other_timeline(p->timeline, v->last.stopped_timeline))
-        return false;
-    return p->lsn >= v->last.stopped_lsn;
-}
-
 /* Whom an operator has named to take over, whatever the former primary has that nobody else does. A primary that is open
  * again in a moment hands over without loss, so it is given that moment. */
 static const struct ha_peer *ordered_successor(const struct ha_view *v)
 {
     return v->now_ms >= v->switchover.due_ms + FAILOVER_START_MS ? yield_requested(v) : NULL;
-}
-
-static void holder_switching(const struct ha_view *v, struct ha_plan *plan)
-{
-    bool any = v->request.candidate[0] == 0;
-    const struct ha_peer *to = NULL, *wanted = NULL;
-
-    plan->also |= HA_HURRY;
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
-        if ((!any && strcmp(p->name, v->request.candidate) != 0) ||
-            !eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER))
-            continue;
-        if (wanted == NULL || ranking_preferred(p, wanted))
-            wanted = p;
-        if (loses_nothing(v, p) && (to == NULL || ranking_before_planned(p, to)))
-            to = p;
-    }
-    if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) && v->now_ms < v->switchover.stop_ms + SWITCHOVER_WANTED_MS) {
-        wake_at(plan, v->switchover.stop_ms + SWITCHOVER_WANTED_MS);
-        say(plan, REASON_switchover_awaits_preferred, wanted->name,
-            to->slots_missing && !wanted->slots_missing ? DETAIL_all_slots : DETAIL_higher_priority);
-        return;
-    }
-    if (to != NULL) {
-        decide_release(v, plan, to->name, v->last.stopped_lsn);
-        if (v->last.stopped_lsn == 0 && v->sync.quorum > 0)
-            say(plan, REASON_switchover_needs_quorum, to->name);
-        else
-            say(plan, REASON_switchover_handover, to->name);
-        return;
-    }
-    if (v->now_ms < v->switchover.stop_ms + SWITCHOVER_CATCHUP_MS) {
-        wake_at(plan, v->switchover.stop_ms + SWITCHOVER_CATCHUP_MS);
-        say(plan, REASON_switchover_awaits_wal);
-        return;
-    }
-    plan->also |= HA_CLEAR_REQUEST;
-    plan->request_id = v->request.id;
-    decide_start_primary(v, plan, REASON_switchover_failed);
 }
 
 static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
@@ -268,11 +125,10 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (switchover_begun(&v->switchover)) {
-        if (v->request.id != 0) {
-            holder_switching(v, plan);
-            return;
-        }
-        decide_start_primary(v, plan, REASON_switchover_withdrawn);
+        if (v->request.id == 0)
+            decide_start_primary(v, plan, REASON_switchover_withdrawn);
+        else if (!decide_switchover_release(v, plan))
+            decide_start_primary(v, plan, REASON_switchover_failed);
         return;
     }
     if (v->dynconf->pause && v->asked.restart && v->raft.quorum && !pg->standby_signal) {
@@ -324,51 +180,6 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
     decide_start_primary(v, plan, REASON_starting_primary);
 }
 
-static void holder_switchover(const struct ha_view *v, struct ha_plan *plan)
-{
-    const char *action = v->request.kind == REQUEST_FAILOVER ? "manual failover" : "switchover";
-    uint64_t since_ms = v->switchover.open_ms > v->switchover.due_ms ? v->switchover.open_ms : v->switchover.due_ms;
-    const struct ha_peer *to;
-
-    plan->request_id = v->request.id;
-    if (switchover_missed(&v->switchover)) {
-        plan->also |= HA_CLEAR_REQUEST;
-        say(plan, REASON_request_missed, action);
-        return;
-    }
-    if (v->request.leader[0] != 0 && strcmp(v->request.leader, v->name) != 0) {
-        plan->also |= HA_CLEAR_REQUEST;
-        say(plan, REASON_request_leader_mismatch, action, v->request.leader);
-        return;
-    }
-    if (strcmp(v->request.candidate, v->name) == 0) {
-        plan->also |= HA_CLEAR_REQUEST;
-        say(plan, REASON_request_already_leader, action, v->name);
-        return;
-    }
-    if (v->dynconf->pause && v->request.candidate[0] == 0) {
-        plan->also |= HA_CLEAR_REQUEST;
-        say(plan, REASON_request_needs_candidate, action);
-        return;
-    }
-    to = decide_candidate(v, v->request.candidate);
-    if (to == NULL && v->now_ms < since_ms + CANDIDATE_ANSWER_MS) {
-        plan->also |= HA_HURRY;
-        wake_at(plan, since_ms + CANDIDATE_ANSWER_MS);
-        say(plan, REASON_request_awaits_candidate, action);
-        return;
-    }
-    if (to == NULL) {
-        plan->also |= HA_CLEAR_REQUEST;
-        decide_no_candidate(v, plan, action);
-        return;
-    }
-    plan->role = HA_STOP;
-    plan->checkpoint = true;
-    plan->also |= HA_HURRY;
-    say(plan, REASON_demoting, action, to->name);
-}
-
 static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
 {
     if (!v->cluster.initialized) {
@@ -403,7 +214,7 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (v->request.id != 0 && v->cluster.request_due) {
-        holder_switchover(v, plan);
+        decide_switchover(v, plan);
         return;
     }
     if (v->asked.restart && (!v->lease.valid || (v->local.watchdog_failed && !v->local.guard_dead))) {

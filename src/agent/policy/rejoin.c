@@ -1,9 +1,13 @@
 #include "pgquorum/rejoin.h"
+#include "decide_private.h"
 #include "pgquorum/upstream.h"
 
 #include <assert.h>
 
-enum { RECOMPARE_MS = 30000 }; /* a standby that does not stream is compared again */
+enum {
+    RECOMPARE_MS = 30000, /* a standby that does not stream is compared again */
+    REWIND_RETRY_MS = 15000,
+};
 
 static bool invariant(const struct rejoin *r, const struct ha_view *v)
 {
@@ -103,4 +107,120 @@ void rejoin_advance(struct rejoin *r, const struct ha_view *v, const struct ha_e
         r->rewind_failed_ms = e->now_ms;
     else if (e->kind == EVENT_SUCCEEDED)
         succeeded(r, v, e);
+}
+
+/* ---- the plan ---- */
+
+/* Who is copied when the data here cannot stay. */
+static const struct ha_peer *clone_leader(const struct ha_view *v)
+{
+    return v->lock.ours ? ha_origin(v) : ha_view_peer(v, v->lock.holder);
+}
+
+/* Either remove_data_directory_on_* setting allows it. */
+bool rejoin_may_replace_rewound(const struct ha_view *v)
+{
+    return v->config.replace_on_rewind_failure || v->config.replace_on_diverged;
+}
+
+static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *from)
+{
+    bool twin = v->rejoin.divergence == PG_FOUND_TWIN;
+
+    assert(from != NULL);
+    /* A failed rewind is tried again after a while, unless it may be replaced by a copy: its cause may be
+     * gone by then, and nothing is lost by trying. */
+    if (!twin && v->config.use_pg_rewind &&
+        (v->rejoin.rewind_failed_ms == 0 ||
+         (v->now_ms > v->rejoin.rewind_failed_ms + REWIND_RETRY_MS && !rejoin_may_replace_rewound(v)))) {
+        if (from->checkpoint_pending) {
+            say(plan, REASON_rewind_awaits_checkpoint, from->name);
+            return;
+        }
+        if (ha_recent(v, v->last.other_failed_ms)) {
+            say(plan, REASON_rewind_retry, from->name);
+            return;
+        }
+        follow_peer(plan, HA_REWIND, from);
+        say(plan, REASON_rewinding, from->name);
+        return;
+    }
+    if (!twin && v->rejoin.rewind_failed_ms != 0 ? rejoin_may_replace_rewound(v) : v->config.replace_on_diverged) {
+        decide_clone(v, plan, clone_leader(v), true);
+        if (plan->role == HA_CLONE)
+            say(plan, REASON_recreating_diverged);
+        return;
+    }
+    if (!twin && v->rejoin.rewind_failed_ms != 0)
+        say(plan, REASON_rewind_failed, from->name);
+    else
+        say(plan, REASON_diverged, from->name, twin ? DETAIL_rewind_incomplete : DETAIL_rewind_off);
+}
+
+bool rejoin_may_compare(const struct ha_view *v, const struct ha_peer *from)
+{
+    return v->rejoin.divergence == PG_FOUND_NOTHING && from != NULL && from->fresh && from->primary && from->running &&
+           !ha_recent(v, v->last.other_failed_ms);
+}
+
+/* A stuck candidate can only yield to a running standby, and a former primary may be the only other member. */
+static bool holder_is_late(const struct ha_view *v, const struct ha_peer *holder)
+{
+    return v->dynconf->standby_cluster == NULL && holder != NULL && holder->fresh && holder->data_standby &&
+           v->now_ms >= v->yield.epoch_ms + v->dynconf->promotion_timeout_ms;
+}
+
+void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct ha_peer *from = ha_origin(v);
+    bool up = from != NULL && from->fresh && from->primary && from->running;
+    /* A standby cluster that lives on an archive has nobody to compare with. */
+    bool former_primary = ((!v->pg->standby_signal && !v->pg->recovery_signal) || v->rejoin.start == REJOIN_DEMOTED) &&
+                          (from != NULL || v->dynconf->standby_cluster == NULL);
+
+    if (pg_found_diverged(v->rejoin.divergence) && from != NULL) {
+        if (!up)
+            say(plan, REASON_rewind_awaits_primary, from->name);
+        else
+            standby_diverged(v, plan, from);
+        return;
+    }
+    if (former_primary && v->rejoin.divergence != PG_FOUND_SAME) {
+        if (holder_is_late(v, from) && !ha_recent(v, v->last.start_failed_ms)) {
+            plan->role = HA_START_STANDBY;
+            say(plan, REASON_starting_for_late_leader, from->name);
+            return;
+        }
+        if (!up) {
+            say(plan, REASON_rejoin_awaits_new_primary);
+            return;
+        }
+        if (ha_recent(v, v->last.other_failed_ms) &&
+            v->lock.ours) { /* a standby cluster's leader, which can be read meanwhile */
+            plan->role = HA_START_STANDBY;
+            say(plan, REASON_starting_without_remote, from->name);
+            return;
+        }
+        if (ha_recent(v, v->last.other_failed_ms)) {
+            say(plan, REASON_comparison_failed, from->name);
+            return;
+        }
+        follow_peer(plan, HA_CHECK_DIVERGENCE, from);
+        say(plan, REASON_comparing_timelines, from->name);
+        return;
+    }
+    /* What was started as a standby while the lock was free may have diverged from who took it since, and
+     * PostgreSQL then refuses to start: "requested timeline does not contain minimum recovery point". */
+    if (ha_recent(v, v->last.start_failed_ms) && rejoin_may_compare(v, from)) {
+        follow_peer(plan, HA_CHECK_DIVERGENCE, from);
+        say(plan, REASON_checking_divergence, DETAIL_start_failed, from->name);
+        return;
+    }
+    if (ha_recent(v, v->last.start_failed_ms)) {
+        say(plan, REASON_start_failed);
+        return;
+    }
+    plan->role = HA_START_STANDBY;
+    (void)ha_upstream(v, &plan->upstream);
+    say_plain(plan, v->lock.ours ? REASON_starting_standby_leader : REASON_starting_standby);
 }

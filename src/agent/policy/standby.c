@@ -1,170 +1,10 @@
-/* This node is to be a standby: how it is cloned, how a former primary rejoins, and whom it follows. */
+/* This node is to be a standby: whom it follows, and when it needs clone.c or rejoin.c. */
 
 #include "decide_private.h"
 
 #include "pgquorum/upstream.h"
 
-#include <assert.h>
-
-enum { REWIND_RETRY_MS = 15000 };
 enum { NOT_STREAMING_MS = 2000 }; /* then a running standby is checked for divergence */
-
-void decide_restore(const struct ha_view *v, struct ha_plan *plan)
-{
-    if (ha_recent(v, v->last.clone_failed_ms)) {
-        say(plan, REASON_restore_failed);
-        return;
-    }
-    plan->role = HA_CLONE;
-    plan->may_replace = true;
-    plan->upstream.remote = v->dynconf->standby_cluster != NULL; /* which has a list of its own */
-    say(plan, REASON_restoring);
-}
-
-void decide_clone(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *leader, bool may_replace)
-{
-    const struct ha_peer *from;
-
-    if (leader == NULL || !(leader->primary || leader->standby_leader) || !leader->fresh ||
-        leader->address.host[0] == 0) {
-        say(plan, REASON_waiting_for_leader);
-        return;
-    }
-    if (ha_recent(v, v->last.clone_failed_ms)) {
-        say(plan, REASON_clone_failed,
-            v->last.clone_error[0] != 0 ? v->last.clone_error : DETAIL_see_log, leader->name);
-        return;
-    }
-    if (ha_members_unread(v)) {
-        wake_at(plan, v->now_ms + 100);
-        say(plan, REASON_waiting_for_member_list);
-        return;
-    }
-    if (ha_clone_awaited(v) != NULL) {
-        wake_at(plan, v->now_ms + 100);
-        say(plan, REASON_waiting_for_clone_source, ha_clone_awaited(v)->name);
-        return;
-    }
-    from = ha_clone_source(v, leader);
-    follow_peer(plan, HA_CLONE, from);
-    plan->upstream.remote = leader == &v->remote;
-    plan->may_replace = may_replace;
-    say(plan, REASON_cloning, from == leader ? "leader" : "replica", from->name);
-}
-
-/* Who is copied when the data here cannot stay. */
-static const struct ha_peer *clone_leader(const struct ha_view *v)
-{
-    return v->lock.ours ? ha_origin(v) : ha_view_peer(v, v->lock.holder);
-}
-
-/* Either remove_data_directory_on_* setting allows it. */
-static bool may_replace_rewound(const struct ha_view *v)
-{
-    return v->config.replace_on_rewind_failure || v->config.replace_on_diverged;
-}
-
-static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *from)
-{
-    bool twin = v->rejoin.divergence == PG_FOUND_TWIN;
-
-    assert(from != NULL);
-    /* A failed rewind is tried again after a while, unless it may be replaced by a copy: its cause may be
-     * gone by then, and nothing is lost by trying. */
-    if (!twin && v->config.use_pg_rewind &&
-        (v->rejoin.rewind_failed_ms == 0 ||
-         (v->now_ms > v->rejoin.rewind_failed_ms + REWIND_RETRY_MS && !may_replace_rewound(v)))) {
-        if (from->checkpoint_pending) {
-            say(plan, REASON_rewind_awaits_checkpoint, from->name);
-            return;
-        }
-        if (ha_recent(v, v->last.other_failed_ms)) {
-            say(plan, REASON_rewind_retry, from->name);
-            return;
-        }
-        follow_peer(plan, HA_REWIND, from);
-        say(plan, REASON_rewinding, from->name);
-        return;
-    }
-    if (!twin && v->rejoin.rewind_failed_ms != 0 ? may_replace_rewound(v) : v->config.replace_on_diverged) {
-        decide_clone(v, plan, clone_leader(v), true);
-        if (plan->role == HA_CLONE)
-            say(plan, REASON_recreating_diverged);
-        return;
-    }
-    if (!twin && v->rejoin.rewind_failed_ms != 0)
-        say(plan, REASON_rewind_failed, from->name);
-    else
-        say(plan, REASON_diverged, from->name, twin ? DETAIL_rewind_incomplete : DETAIL_rewind_off);
-}
-
-static bool may_compare(const struct ha_view *v, const struct ha_peer *from)
-{
-    return v->rejoin.divergence == PG_FOUND_NOTHING && from != NULL && from->fresh && from->primary && from->running &&
-           !ha_recent(v, v->last.other_failed_ms);
-}
-
-/* A stuck candidate can only yield to a running standby, and a former primary may be the only other member. */
-static bool holder_is_late(const struct ha_view *v, const struct ha_peer *holder)
-{
-    return v->dynconf->standby_cluster == NULL && holder != NULL && holder->fresh && holder->data_standby &&
-           v->now_ms >= v->yield.epoch_ms + v->dynconf->promotion_timeout_ms;
-}
-
-void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan)
-{
-    const struct ha_peer *from = ha_origin(v);
-    bool up = from != NULL && from->fresh && from->primary && from->running;
-    /* A standby cluster that lives on an archive has nobody to compare with. */
-    bool former_primary = ((!v->pg->standby_signal && !v->pg->recovery_signal) || v->rejoin.start == REJOIN_DEMOTED) &&
-                          (from != NULL || v->dynconf->standby_cluster == NULL);
-
-    if (pg_found_diverged(v->rejoin.divergence) && from != NULL) {
-        if (!up)
-            say(plan, REASON_rewind_awaits_primary, from->name);
-        else
-            standby_diverged(v, plan, from);
-        return;
-    }
-    if (former_primary && v->rejoin.divergence != PG_FOUND_SAME) {
-        if (holder_is_late(v, from) && !ha_recent(v, v->last.start_failed_ms)) {
-            plan->role = HA_START_STANDBY;
-            say(plan, REASON_starting_for_late_leader, from->name);
-            return;
-        }
-        if (!up) {
-            say(plan, REASON_rejoin_awaits_new_primary);
-            return;
-        }
-        if (ha_recent(v, v->last.other_failed_ms) &&
-            v->lock.ours) { /* a standby cluster's leader, which can be read meanwhile */
-            plan->role = HA_START_STANDBY;
-            say(plan, REASON_starting_without_remote, from->name);
-            return;
-        }
-        if (ha_recent(v, v->last.other_failed_ms)) {
-            say(plan, REASON_comparison_failed, from->name);
-            return;
-        }
-        follow_peer(plan, HA_CHECK_DIVERGENCE, from);
-        say(plan, REASON_comparing_timelines, from->name);
-        return;
-    }
-    /* What was started as a standby while the lock was free may have diverged from who took it since, and
-     * PostgreSQL then refuses to start: "requested timeline does not contain minimum recovery point". */
-    if (ha_recent(v, v->last.start_failed_ms) && may_compare(v, from)) {
-        follow_peer(plan, HA_CHECK_DIVERGENCE, from);
-        say(plan, REASON_checking_divergence, DETAIL_start_failed, from->name);
-        return;
-    }
-    if (ha_recent(v, v->last.start_failed_ms)) {
-        say(plan, REASON_start_failed);
-        return;
-    }
-    plan->role = HA_START_STANDBY;
-    (void)ha_upstream(v, &plan->upstream);
-    say_plain(plan, v->lock.ours ? REASON_starting_standby_leader : REASON_starting_standby);
-}
 
 /* Its server runs, and the data cannot follow any more. */
 static bool standby_lost_its_way(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *from)
@@ -190,7 +30,7 @@ static void standby_starting(const struct ha_view *v, struct ha_plan *plan)
         return;
     if (ha_upstream(v, &plan->upstream))
         plan->role = HA_FOLLOW;
-    if (may_compare(v, from)) {
+    if (rejoin_may_compare(v, from)) {
         follow_peer(plan, HA_CHECK_DIVERGENCE, from);
         say(plan, REASON_checking_divergence, DETAIL_starting, from->name);
         return;
@@ -215,7 +55,7 @@ void decide_standby_running(const struct ha_view *v, struct ha_plan *plan)
     if (ha_upstream(v, &plan->upstream))
         plan->role = HA_FOLLOW;
     if ((v->rejoin.phase == REJOIN_UNVERIFIED || v->now_ms - v->rejoin.streaming_ms >= NOT_STREAMING_MS) &&
-        may_compare(v, from)) {
+        rejoin_may_compare(v, from)) {
         follow_peer(plan, HA_CHECK_DIVERGENCE, from);
         say(plan, REASON_checking_divergence,
             v->rejoin.phase == REJOIN_UNVERIFIED ? DETAIL_former_primary : DETAIL_not_streaming, from->name);
@@ -289,7 +129,7 @@ void decide_as_standby(const struct ha_view *v, struct ha_plan *plan)
         decide_clone(v, plan, v->cluster.initialized ? holder : NULL, false);
         return;
     case PG_DATA_HALF:
-        if (pg->half_rewound && !may_replace_rewound(v))
+        if (pg->half_rewound && !rejoin_may_replace_rewound(v))
             say(plan, REASON_rewind_interrupted);
         else
             decide_clone(v, plan, v->cluster.initialized ? holder : NULL, true);

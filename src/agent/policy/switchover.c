@@ -1,8 +1,11 @@
 #include "pgquorum/switchover.h"
+#include "decide_private.h"
 #include "pgquorum/restart.h"
-#include "pgquorum/view.h"
 
 #include <assert.h>
+#include <string.h>
+
+enum { SWITCHOVER_WANTED_MS = 500 }; /* who would lose a slot, or has less priority, lets others come first */
 
 static bool invariant(const struct switchover *s, const struct ha_view *v)
 {
@@ -53,4 +56,108 @@ void switchover_advance(struct switchover *s, const struct ha_view *v, const str
     if (e->kind == EVENT_VIEW && s->phase == SWITCHOVER_HANDING_OVER && !v->lock.ours)
         s->phase = SWITCHOVER_RELEASED;
     assert(invariant(s, v));
+}
+
+/* ---- the plan ---- */
+
+void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
+{
+    const char *action = v->request.kind == REQUEST_FAILOVER ? "manual failover" : "switchover";
+    uint64_t since_ms = v->switchover.open_ms > v->switchover.due_ms ? v->switchover.open_ms : v->switchover.due_ms;
+    const struct ha_peer *to;
+
+    plan->request_id = v->request.id;
+    if (switchover_missed(&v->switchover)) {
+        plan->also |= HA_CLEAR_REQUEST;
+        say(plan, REASON_request_missed, action);
+        return;
+    }
+    if (v->request.leader[0] != 0 && strcmp(v->request.leader, v->name) != 0) {
+        plan->also |= HA_CLEAR_REQUEST;
+        say(plan, REASON_request_leader_mismatch, action, v->request.leader);
+        return;
+    }
+    if (strcmp(v->request.candidate, v->name) == 0) {
+        plan->also |= HA_CLEAR_REQUEST;
+        say(plan, REASON_request_already_leader, action, v->name);
+        return;
+    }
+    if (v->dynconf->pause && v->request.candidate[0] == 0) {
+        plan->also |= HA_CLEAR_REQUEST;
+        say(plan, REASON_request_needs_candidate, action);
+        return;
+    }
+    to = decide_candidate(v, v->request.candidate);
+    if (to == NULL && v->now_ms < since_ms + CANDIDATE_ANSWER_MS) {
+        plan->also |= HA_HURRY;
+        wake_at(plan, since_ms + CANDIDATE_ANSWER_MS);
+        say(plan, REASON_request_awaits_candidate, action);
+        return;
+    }
+    if (to == NULL) {
+        plan->also |= HA_CLEAR_REQUEST;
+        decide_no_candidate(v, plan, action);
+        return;
+    }
+    plan->role = HA_STOP;
+    plan->checkpoint = true;
+    plan->also |= HA_HURRY;
+    say(plan, REASON_demoting, action, to->name);
+}
+
+/* S20: is nothing that was acknowledged here lost by handing over to p? Without an orderly end, after
+ * primary_stop_timeout, that is known of a listed synchronous standby only. One of a quorum may lack what another has
+ * confirmed: in a switchover it needs the votes of the others to take the lock, but in a failover it would ask nobody
+ * (race_request()), and in pause nobody would step in for it. */
+static bool loses_nothing(const struct ha_view *v, const struct ha_peer *p)
+{
+    bool by_votes = v->request.kind == REQUEST_SWITCHOVER && !v->dynconf->pause;
+
+    if (v->last.stopped_lsn == 0)
+        return v->sync.active && p->in_sync && (v->sync.quorum == 0 || by_votes);
+    if (decide_other_timeline(p->timeline, v->last.stopped_timeline))
+        return false;
+    return p->lsn >= v->last.stopped_lsn;
+}
+
+bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
+{
+    bool any = v->request.candidate[0] == 0;
+    const struct ha_peer *to = NULL, *wanted = NULL;
+
+    plan->also |= HA_HURRY;
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        const struct ha_peer *p = &v->peers[i];
+
+        if ((!any && strcmp(p->name, v->request.candidate) != 0) ||
+            !eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER))
+            continue;
+        if (wanted == NULL || ranking_preferred(p, wanted))
+            wanted = p;
+        if (loses_nothing(v, p) && (to == NULL || ranking_before_planned(p, to)))
+            to = p;
+    }
+    if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) &&
+        v->now_ms < v->switchover.stop_ms + SWITCHOVER_WANTED_MS) {
+        wake_at(plan, v->switchover.stop_ms + SWITCHOVER_WANTED_MS);
+        say(plan, REASON_switchover_awaits_preferred, wanted->name,
+            to->slots_missing && !wanted->slots_missing ? DETAIL_all_slots : DETAIL_higher_priority);
+        return true;
+    }
+    if (to != NULL) {
+        decide_release(v, plan, to->name, v->last.stopped_lsn);
+        if (v->last.stopped_lsn == 0 && v->sync.quorum > 0)
+            say(plan, REASON_switchover_needs_quorum, to->name);
+        else
+            say(plan, REASON_switchover_handover, to->name);
+        return true;
+    }
+    if (v->now_ms < v->switchover.stop_ms + SWITCHOVER_CATCHUP_MS) {
+        wake_at(plan, v->switchover.stop_ms + SWITCHOVER_CATCHUP_MS);
+        say(plan, REASON_switchover_awaits_wal);
+        return true;
+    }
+    plan->also |= HA_CLEAR_REQUEST;
+    plan->request_id = v->request.id;
+    return false;
 }

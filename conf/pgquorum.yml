@@ -1,6 +1,9 @@
 # pgquorum: configuration of one node. A patroni.yml is understood as it is; what follows shows the keys
 # that most clusters need. Check a file with:  pgquorum validate-config FILE
 #
+# `pgquorum init` and `join` write their own file; this one is for a setup by hand. It holds no password: put a long
+# random one into each password_file, the same on all hosts and readable only by the user that runs pgquorum.
+#
 # On every host the same file, but for `name` and the node's own addresses. Every value may also come from
 # the environment (PGQUORUM_NAME, PGQUORUM_RAFT_PASSWORD, ...), which wins over the file.
 # YAML 1.1: on/off/yes/no are booleans, 0640 is octal; put texts that look like numbers in quotes.
@@ -14,7 +17,7 @@ raft:
   partner_addrs:                    # the others; empty for a cluster of one node
   - 10.0.0.2:7008
   - 10.0.0.3:7008
-  password: change-me-long-random   # shared by all nodes; or certificates instead:
+  password_file: /etc/pgquorum/raft.password   # or certificates instead:
   # certfile: /etc/pgquorum/node1.crt
   # keyfile: /etc/pgquorum/node1.key
   # cafile: /etc/pgquorum/ca.crt
@@ -29,7 +32,7 @@ restapi:
   connect_address: 10.0.0.1:8008
   authentication:                   # for everything that changes something
     username: admin
-    password: change-me-too
+    password_file: /etc/pgquorum/api.password
   # certfile: /etc/pgquorum/node1.crt
   # keyfile: /etc/pgquorum/node1.key
   # cafile: /etc/pgquorum/ca.crt
@@ -65,13 +68,13 @@ postgresql:
   authentication:
     superuser:
       username: postgres
-      password: change-me-superuser
+      password_file: /etc/pgquorum/superuser.password
     replication:
       username: replicator
-      password: change-me-replication
+      password_file: /etc/pgquorum/replication.password
     # rewind:                       # default: the superuser
     #   username: rewind_user
-    #   password: change-me-rewind
+    #   password_file: /etc/pgquorum/rewind.password
   pg_hba:                           # the whole of pg_hba.conf
   - local all all peer
   - host all all 127.0.0.1/32 scram-sha-256

@@ -3,6 +3,7 @@
 import base64
 import http.client
 import os
+import re
 import ssl
 from contextlib import closing
 from typing import Any
@@ -81,7 +82,7 @@ class ProductionLab(Lab):
     def __init__(self, seed: int, overrides: dict[str, str], ttl: int, dcs: dict[str, Any], **options: Any) -> None:
         """`overrides` replace drawn settings; an empty value removes one."""
         with open(SAMPLE, encoding="utf-8") as file:
-            self.sample = yaml.safe_load(file)
+            self.sample = yaml.safe_load(re.sub(r"password_file: \S+", f"password: {PASSWORD}", file.read()))
         settings = {**production_settings.draw(seed, major()), **overrides}
         self.settings = {name: value for name, value in settings.items() if value}
         super().__init__(ttl=ttl, dcs=merge(self.sample["bootstrap"]["dcs"], {**dcs, "ttl": ttl}), **options)

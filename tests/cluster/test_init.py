@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
+from pgquorum_cluster import ROOT
 
 
 def test_new_cluster_beside_debians_main(host):
@@ -128,3 +129,23 @@ def test_timeout_when_the_database_cannot_be_created(host):
     (Path(first["data_dir"]) / "lost+found").mkdir()
     host.start(first["start_command"])
     assert "no progress for 1 s" in host.command("init", "--timeout", 1, code=4)["error"]
+
+
+def test_the_sample_runs_only_with_passwords_of_the_operator(host):
+    """A file that was made from the sample of 0.1.0 still has its passwords, and stays valid."""
+    def validate():
+        return sh("runuser", "-u", "postgres", "--", host.binary, "validate-config", check=False)
+
+    sample = Path(ROOT, "conf/pgquorum.yml").read_text()
+    sample = re.sub("# bin_dir: .*", f"bin_dir: /usr/lib/postgresql/{host.major}/bin", sample)
+    sample = sample.replace("10.0.0.1", ADDRESS).replace("10.0.0.", "127.0.0.")
+    FILE.parent.mkdir(exist_ok=True)
+    FILE.write_text(sample)
+    refused = sh("runuser", "-u", "postgres", "--", host.binary, "run", FILE, check=False)
+    assert refused.returncode != 0 and refused.stderr.count(".password: No such file") == 4
+
+    for name in re.findall(r"(?m)^ +password_file: (\S+)", sample):
+        Path(name).write_text(f"a secret of the operator for {name}\n")
+    assert validate().returncode == 0
+    FILE.write_text(re.sub(r"password_file: \S+", "password: change-me-long-random", sample))
+    assert validate().returncode == 0

@@ -89,7 +89,7 @@ def test_reference_has_the_metrics_of_a_running_node(make_cluster):
 
 def test_quick_start():
     """Runs the block unchanged, so it uses build/ and Debian's PostgreSQL whatever the other tests use."""
-    commands = re.search(r"## Quick start\n.*?```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1]
+    commands = re.search(r"## Try it on one machine\n.*?```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1]
     demo = Path("/tmp/pgquorum-demo")
     assert not demo.exists(), "a demo is running; end it with scripts/demo --stop"
     try:

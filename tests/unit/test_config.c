@@ -148,8 +148,11 @@ static void test_defaults(void **state)
 static void test_sample_is_right(void **state)
 {
     struct fixture *f = *state;
+    char *const secrets[] = {(char[]){"PGQUORUM_RAFT_PASSWORD=r"}, (char[]){"PGQUORUM_RESTAPI_USERNAME=admin"},
+                             (char[]){"PGQUORUM_RESTAPI_PASSWORD=a"}, (char[]){"PGQUORUM_SUPERUSER_PASSWORD=s"},
+                             (char[]){"PGQUORUM_REPLICATION_PASSWORD=p"}, NULL};
 
-    f->rv = config_load(SAMPLE_CONFIG, NULL, CONFIG_RUN, &f->config, &f->report);
+    f->rv = config_load(SAMPLE_CONFIG, secrets, CONFIG_RUN, &f->config, &f->report);
     assert_string_equal(buf_cstr(&f->report.errors), "");
     assert_string_equal(buf_cstr(&f->report.warnings), "");
     assert_int_equal(f->rv, 0);

@@ -7,6 +7,7 @@
 
 #define UNIT "pgquorum.service"
 #define DROP_IN_DIR "/etc/systemd/system/" UNIT ".d"
+#define DROP_IN DROP_IN_DIR "/joined-as-witness.conf"
 
 enum { POLL_MS = 200 };
 
@@ -86,21 +87,25 @@ static void print_command(struct setup *s, const char *why)
     buf_close(&command);
 }
 
-static int make_witness_unit(struct setup *s)
+/* The drop-in of an earlier setup of this host as a witness must go. */
+static int configure_unit(struct setup *s)
 {
     static const char *const reload[] = {"systemctl", "daemon-reload", NULL};
     const struct setup root = {.uid = 0, .gid = 0};
     char program[PATH_MAX], text[2 * PATH_MAX];
-    int rv = directory_make(s, DROP_IN_DIR, false), error;
+    int rv, error;
 
+    if (!s->witness)
+        return unlink(DROP_IN) == 0 ? program_require(s, &(struct program){.argv = reload}) : 0;
+    rv = directory_make(s, DROP_IN_DIR, false);
     if (rv != 0)
         return rv;
     own_program(program);
     snprintf(text, sizeof(text), SETUP_SIGNATURE "[Service]\nExecStart=\nExecStart=\"%s\" witness " CLI_NODE_FILE "\n",
              s->command, program);
-    error = file_store(&root, DROP_IN_DIR "/witness.conf", text, 0644);
+    error = file_store(&root, DROP_IN, text, 0644);
     if (error != 0)
-        return setup_fail(s, SETUP_FAILED, "cannot write " DROP_IN_DIR "/witness.conf: %s", strerror(error));
+        return setup_fail(s, SETUP_FAILED, "cannot write " DROP_IN ": %s", strerror(error));
     return program_require(s, &(struct program){.argv = reload});
 }
 
@@ -120,7 +125,8 @@ int setup_start(struct setup *s)
         return 0;
     }
     s->changed = true;
-    if (s->witness && (rv = make_witness_unit(s)) != 0)
+    rv = configure_unit(s);
+    if (rv != 0)
         return rv;
     rv = program_require(s, &(struct program){.argv = enable});
     if (rv != 0) {

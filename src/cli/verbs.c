@@ -207,10 +207,10 @@ static const struct cli_option raft_options[] = {
 
 /* name, summary, usage, example, function, options */
 static const struct cli_verb verbs[] = {
-    {"init", "Start a cluster on this host, with a new or an existing database", "[OPTIONS]",
-     "init --adopt /var/lib/postgresql/15/main", init_verb, init_options},
     {"run", "Run the agent of this node", "CONFIG_FILE", "run /etc/pgquorum/pgquorum.yml", NULL, NULL},
     {"witness", "Run a voter without PostgreSQL", "CONFIG_FILE", "witness /etc/pgquorum/pgquorum.yml", NULL, NULL},
+    {"init", "Start a cluster on this host, with a new or an existing database", "[OPTIONS]",
+     "init --adopt /var/lib/postgresql/15/main", init_verb, init_options},
     {"list", "List the members of a cluster", "[OPTIONS] [CLUSTER_NAMES]...", "list -W", list_verb, list_options},
     {"topology", "Print the members of a cluster as a tree", "[OPTIONS] [CLUSTER_NAMES]...", "topology",
      topology_verb, topology_options},

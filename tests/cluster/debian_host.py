@@ -80,6 +80,16 @@ class DebianHost:
             sh("ip", "link", "set", end, "up")
         wait_for(lambda: "state UP" in sh("ip", "link", "show", name).stdout, f"the carrier of {name}")
 
+    def add_remote(self, address):
+        """A network namespace in another subnet, behind eth0. Returns the words that run a command there."""
+        sh("ip", "netns", "add", "remote")
+        sh("ip", "link", "set", "eth0-peer", "netns", "remote")
+        sh("ip", "-n", "remote", "-batch", "-", input=f"link set lo up\nlink set eth0-peer up\n"
+           f"address add {address}/24 dev eth0-peer\nroute add default dev eth0-peer\n")
+        sh("ip", "route", "add", address, "dev", "eth0")
+        wait_for(lambda: "state UP" in sh("ip", "link", "show", "eth0").stdout, "the carrier of eth0")
+        return "nsenter", "--net=/run/netns/remote"
+
     def create_main(self, *options):
         """The cluster that Debian's package starts."""
         sh("pg_createcluster", self.major, "main", "--start", *options, "--", "--no-sync")

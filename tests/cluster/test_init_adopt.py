@@ -4,6 +4,7 @@ from pathlib import Path
 
 from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
 from plain_postgres import bin_dir
+from processes import wait_for
 
 AS_POSTGRES = ("runuser", "-u", "postgres", "--")
 LOGINS = "select rolname, rolpassword from pg_authid where rolname in ('postgres', 'app') order by 1"
@@ -50,6 +51,37 @@ def test_debians_main(host):
     shown = sh(host.binary, "show-config").stdout
     assert "work_mem: 7MB" in shown and "synchronous_mode: quorum" in shown and "hidden" not in shown
     assert "*" not in sh(host.binary, "list").stdout  # no restart is pending
+
+
+def test_a_member_in_another_subnet_gets_the_settings_and_takes_over(host):
+    data, etc = customise_main(host)
+    settings = [host.psql(f"show {name}") for name in SETTINGS]
+    remote = host.add_remote("10.8.0.2")
+    result = host.init("--adopt", data, "--stop-existing", "--name", "first")
+    join = ("-c", "/etc/second/pgquorum.yml", "join", result["token"], "--name", "second", "--port", 5433)
+    host.start(host.command(*join, before=remote)["start_command"], "10.8.0.2:8008", remote)
+    host.command(*join, before=remote)
+    wait_for(lambda: host.psql("select client_addr, sync_state, ssl from pg_stat_replication join pg_stat_ssl "
+                               "using (pid)") == "10.8.0.2|quorum|t", "a quorum standby over TLS")
+    assert [host.psql(f"show {name}", "-p", 5433) for name in SETTINGS] == settings
+
+    def switch_to(name, port):
+        wait_for(lambda: "Quorum Standby" in sh(host.binary, "list").stdout, "a quorum standby")
+        sh(host.binary, "switchover", "--force", "--candidate", name)
+        wait_for(lambda: host.psql("select state from pg_stat_replication", "-p", port) == "streaming", "streaming")
+
+    switch_to("second", 5433)
+    second = {"host": "10.8.0.2", "port": 5433, "password": "old app"}
+    assert host.login(**second, user="app", sslmode="verify-full", sslrootcert=result["ca_file"]) is None
+    assert "no pg_hba.conf entry" in host.login(**second, user="barred")
+    switch_to("first", 5432)
+    assert host.psql("select answer from kept") == "42"
+
+    host.agents[1].terminate()
+    host.agents[1].wait()
+    assert "10.8.0.2/32" in (etc / "pg_hba.conf").read_text()
+    sh(host.binary, "remove", "second", "--force")
+    wait_for(lambda: "10.8.0.2" not in (etc / "pg_hba.conf").read_text(), "the removed member's rules to go")
 
 
 def test_a_failure_restarts_the_server_as_it_was(host):

@@ -83,9 +83,10 @@ static void expect_refusal(const char *text, const char *words)
 
 static void test_comments_and_blanks_go_and_quoted_text_stays(void **state)
 {
+    static const char text[] = "# caf\xe9\r\n\r\n \tlocal\t all   \"a  #b\",\"@c\"  peer# why\r\nlocal all @ peer";
+
     (void)state;
-    expect_lines(read_text("# caf\xe9\r\n\r\n \tlocal\t all   \"a  #b\",\"@c\"  peer# why\r\nlocal all @ peer", 15, NULL),
-                 "local all \"a  #b\",\"@c\" peer\nlocal all @ peer\n");
+    expect_lines(read_text(text, 15, NULL), "local all \"a  #b\",\"@c\" peer\nlocal all @ peer\n");
     expect_lines(read_text("", 15, NULL), "");
 }
 
@@ -142,7 +143,8 @@ static void test_a_rule_is_repeated_for_each_host(void **state)
         "postgres://[fd00::2]:5432/postgres", "postgres://all:5432/postgres", "postgres://.example.org:5432/postgres",
         "postgres://a trust #:5432/postgres", "postgres://0:5432/postgres"};
     struct state *cluster = calloc(1, sizeof(*cluster));
-    json_t *hosts, *rules = json_pack("[s, s, s]", "host all all {members} md5", "host all \"a {members} b\" ::1/128 md5",
+    json_t *hosts, *rules = json_pack("[s, s, s]", "host all all {members} md5",
+                                      "host all \"a {members} b\" ::1/128 md5",
                                       "local all all peer # not {members} here");
 
     (void)state;

@@ -148,11 +148,11 @@ static void test_defaults(void **state)
 static void test_sample_is_right(void **state)
 {
     struct fixture *f = *state;
-    char *const secrets[] = {(char[]){"PGQUORUM_RAFT_PASSWORD=r"}, (char[]){"PGQUORUM_RESTAPI_USERNAME=admin"},
-                             (char[]){"PGQUORUM_RESTAPI_PASSWORD=a"}, (char[]){"PGQUORUM_SUPERUSER_PASSWORD=s"},
-                             (char[]){"PGQUORUM_REPLICATION_PASSWORD=p"}, NULL};
+    char command[1024];
 
-    f->rv = config_load(SAMPLE_CONFIG, secrets, CONFIG_RUN, &f->config, &f->report);
+    snprintf(command, sizeof(command), "sed 's/password_file:/password:/' '%s' >%s", SAMPLE_CONFIG, f->path);
+    assert_int_equal(system(command), 0);
+    f->rv = config_load(f->path, NULL, CONFIG_RUN, &f->config, &f->report);
     assert_string_equal(buf_cstr(&f->report.errors), "");
     assert_string_equal(buf_cstr(&f->report.warnings), "");
     assert_int_equal(f->rv, 0);

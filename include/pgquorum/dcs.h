@@ -88,6 +88,7 @@ bool dcs_met(const struct dcs *d);        /* since the start every member was he
 uint64_t dcs_age_ms(const struct dcs *d); /* since the last contact; 0 while Raft leader */
 bool dcs_has_space(const struct dcs *d);
 void dcs_waiting(const struct dcs *d, char *ret, size_t len); /* formation: who is missing, "" none */
+bool dcs_admission_refused(const struct dcs *d);              /* dcs_waiting() says why */
 const struct engine *dcs_engine(const struct dcs *d);         /* NULL before ready */
 /* As Raft leader: what is being changed in the membership, or what that waits for. Else "". */
 const char *dcs_membership(const struct dcs *d);

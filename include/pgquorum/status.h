@@ -130,6 +130,7 @@ struct member_status {
     bool slots_restart;       /* a standby: copies of slots wait for a restart of its PostgreSQL */
     char slots_turn[NAME_LEN]; /* the holder: whose turn it is to restart for that, "" nobody's */
     char reason[REASON_LEN];  /* the newest decision's words */
+    char reason_code[NAME_LEN]; /* its reason_name(), which a newer member may add to; "" from an older one */
     unsigned slots_nr;
     struct slot_status *slots; /* owned */
     char membership[REASON_LEN]; /* of the Raft leader: how the membership changes, or what that waits for */

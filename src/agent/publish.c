@@ -145,6 +145,7 @@ static bool agent_make_status(struct agent *a)
     s->task_bytes = pg->progress_bytes;
     s->task_total_bytes = pg->progress_total;
     snprintf(s->reason, sizeof(s->reason), "%s", a->shown.reason);
+    snprintf(s->reason_code, sizeof(s->reason_code), "%s", reason_name(a->shown.code));
     moved = agent_tell_slots(a, s);
     snprintf(s->membership, sizeof(s->membership), "%s", dcs_membership(a->cfg.dcs));
     return moved;

@@ -153,6 +153,7 @@ static const struct field fields[] = {
     FIELD(archive.error, FIELD_TEXT, 0, 0),
     FIELD(config_refused, FIELD_TEXT, 0, 0),
     FIELD(config_fallback, FIELD_TEXT, 0, 0),
+    FIELD(reason_code, FIELD_TEXT, 0, 0),
 };
 
 #define FIELDS_NR (sizeof(fields) / sizeof(fields[0]))

@@ -59,7 +59,7 @@ const char *join_refusal(const json_t *raft)
     const json_t *peer;
     size_t i;
 
-    if (strncmp(waiting, "not admitted", strlen("not admitted")) == 0)
+    if (json_is_true(json_object_get(raft, "admission_refused")))
         return waiting;
     json_array_foreach(json_object_get(raft, "peers"), i, peer)
     {

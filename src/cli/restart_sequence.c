@@ -84,6 +84,12 @@ static const char *lacking(const struct cli *cli, const json_t *member, const js
     return loading ? "it has not loaded the configuration" : NULL;
 }
 
+static bool fails_to_start(const json_t *status)
+{
+    return !has_text(json_object_get(status, "pgquorum"), "failure", "") &&
+           (has_text(status, "state", "start failed") || has_text(status, "state", "starting"));
+}
+
 /* Returns the member's /patroni document once it meets the goal, or prints the error and returns NULL. */
 static json_t *wait_for(const struct cli *cli, const json_t *member, struct goal goal)
 {
@@ -100,7 +106,7 @@ static json_t *wait_for(const struct cli *cli, const json_t *member, struct goal
 
         if (lack == NULL)
             return status;
-        if (status != NULL && strstr(lack, "did not start") == NULL)
+        if (status != NULL && !fails_to_start(status))
             hopeful = now;
         give_up = now - began > limit || now - hopeful > FAILING_S;
         if (give_up) {

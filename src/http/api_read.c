@@ -125,8 +125,10 @@ static void member_doing(json_t *row, const struct agent_member *m)
     json_add_text(row, "config_refused", m->status->config_refused);
     json_add_text(row, "config_fallback", m->status->config_fallback);
     if (m->status->state != PG_RUNNING || m->status->query_error[0] != 0 ||
-        (m->status->role == ROLE_REPLICA && !m->status->streaming && !m->status->in_archive_recovery))
+        (m->status->role == ROLE_REPLICA && !m->status->streaming && !m->status->in_archive_recovery)) {
         json_add_text(row, "reason", m->status->reason);
+        json_add_text(row, "reason_code", m->status->reason_code);
+    }
 }
 
 static json_t *member_row(const struct state *state, const struct agent_member *m, uint64_t leader_lsn)
@@ -483,6 +485,8 @@ void api_raft(struct http_request *r)
     json_add(raft, "ready", json_boolean(dcs_ready(dcs)));
     dcs_waiting(dcs, waiting, sizeof waiting);
     json_add_text(raft, "waiting", waiting);
+    if (dcs_admission_refused(dcs))
+        json_add(raft, "admission_refused", json_true());
     json_add(raft, "caught_up", json_boolean(dcs_caught_up(dcs)));
     age_members(h, raft);
     if (e != NULL)

@@ -175,6 +175,8 @@ static json_t *document_ours(struct http *h)
 
     json_add_text(ours, "version", PGQUORUM_VERSION);
     json_add_text(ours, "reason", agent_reason(h->agent));
+    json_add_text(ours, "reason_code", reason_name(agent_reason_code(h->agent)));
+    json_add_text(ours, "failure", agent_facts(h->agent)->failure);
     json_add(ours, "epoch", json_integer((json_int_t)agent_state(h->agent)->lock.epoch));
     document_task(ours, self);
     local_status_document(h, ours);
@@ -260,7 +262,8 @@ static void document_key(struct http *h, uint64_t key[20])
     hash = text_hash(hash, self->pending_restart_reason);
     hash = text_hash(hash, self->scheduled_restart);
     hash = text_hash(hash, self->task);
-    hash = text_hash(hash, agent_reason(h->agent));
+    hash = text_hash(hash, agent_reason(h->agent)) * 31 + agent_reason_code(h->agent);
+    hash = text_hash(hash, facts->failure);
     hash = hash * 31 + self->task_bytes;
     hash = hash * 31 + (facts->control.valid ? facts->control.checkpoint_lsn + facts->control.min_recovery_lsn : 0);
     memcpy(key,

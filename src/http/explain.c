@@ -151,6 +151,7 @@ static json_t *explain_row(const struct forecast *f, const struct forecast_membe
     if (!reachable(m))
         return row; /* it is lost already */
     json_add_text(row, "reason", m->shown.status->reason);
+    json_add_text(row, "reason_code", m->shown.status->reason_code);
     document_query_error(row, m->shown.status);
     explain_loss(f, m, text);
     json_add_text(row, "if_lost", text);
@@ -178,6 +179,7 @@ void api_explain(struct http_request *r)
     json_add(answer, "successor", forecast_successor(f, &next) ? json_string(next.name) : json_null());
     json_add_text(answer, "summary", text);
     json_add_text(answer, "reason", agent_reason(r->http->agent));
+    json_add_text(answer, "reason_code", reason_name(agent_reason_code(r->http->agent)));
     json_add(answer, "voters", json_pack("{s:i, s:i, s:i}", "all", (int)f->voters, "reachable",
                                          (int)f->voters_reachable, "needed", (int)f->voters_needed));
     for (unsigned i = 0; i < f->members_nr; i++)

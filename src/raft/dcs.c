@@ -750,6 +750,11 @@ bool dcs_has_space(const struct dcs *d)
     return storage_has_space(d->storage);
 }
 
+bool dcs_admission_refused(const struct dcs *d)
+{
+    return d->members.joining && d->members.refused;
+}
+
 void dcs_waiting(const struct dcs *d, char *ret, size_t len)
 {
     snprintf(ret, len, "%s", d->members.joining ? d->members.words : d->waiting);

@@ -204,7 +204,7 @@ static void members_ask(struct dcs_members *m, uint64_t now_ms)
         snprintf(m->words, sizeof(m->words), "waiting to know what is in the data directory");
         return;
     }
-    if (strncmp(m->words, "not admitted", strlen("not admitted")) != 0)
+    if (!m->refused)
         snprintf(m->words, sizeof(m->words), "waiting for a member of the cluster to join it");
     for (unsigned i = 0; i < n; i++) {
         const struct peer_info *peer = &list[(m->ask_turn + i) % n];
@@ -248,6 +248,7 @@ bool members_take_admitted(struct dcs_members *m, uint64_t from, struct reader *
         const struct peer_info *by = peers_find(m->peers, from);
         bool news = strstr(m->words, reason) == NULL;
 
+        m->refused = true;
         snprintf(m->words, sizeof(m->words), "not admitted to the cluster: %.200s", reason);
         if (news)
             log_warning(m->log, "%s refuses to take this node in: %s", by == NULL ? "a member" : by->name,

@@ -41,6 +41,7 @@ struct dcs_members {
     uint64_t unseen_ms; /* since when members say that they have not seen us at the formation, 0 not */
     bool unknown;       /* a member says that we are none: ask to be admitted */
     bool removed;       /* a member says that we were removed */
+    bool refused;       /* a member has refused to admit us, and `words` say why */
     uint64_t ask_ms;    /* next question */
     unsigned ask_turn;
     char words[REASON_LEN]; /* what joining waits for */

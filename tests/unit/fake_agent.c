@@ -148,6 +148,12 @@ bool dcs_caught_up(const struct dcs *d)
     return d->has_engine;
 }
 
+bool dcs_admission_refused(const struct dcs *d)
+{
+    (void)d;
+    return false;
+}
+
 void dcs_waiting(const struct dcs *d, char *ret, size_t len)
 {
     ret[0] = 0;
@@ -319,6 +325,12 @@ bool agent_failsafe_active(const struct agent *a)
 uint64_t agent_leader_lsn(const struct agent *a)
 {
     return a->leader_lsn;
+}
+
+enum reason agent_reason_code(const struct agent *a)
+{
+    (void)a;
+    return REASON_leader;
 }
 
 const char *agent_reason(const struct agent *a)

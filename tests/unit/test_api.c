@@ -771,7 +771,7 @@ static void test_status_primary(void **state)
         "\"new_value\": \"101\"}}, \"scheduled_restart\": {\"schedule\": \"" FUTURE
         "\", \"role\": \"primary\"}, \"patroni\": {\"version\": \"4.1.4\", \"scope\": \"batman\", "
         "\"name\": \"n0\"}, \"pgquorum\": {\"version\": \"" PGQUORUM_VERSION
-        "\", \"reason\": \"no action. I am a test\", \"epoch\": 1}}");
+        "\", \"reason\": \"no action. I am a test\", \"reason_code\": \"leader\", \"epoch\": 1}}");
     json_decref(doc);
     rig_close(&rig);
 }
@@ -802,7 +802,7 @@ static void test_status_replica(void **state)
         "true, \"dcs_last_seen\": 1700000000, \"database_system_identifier\": "
         "\"7012345678901234567\", \"watchdog_failed\": true, \"patroni\": {\"version\": "
         "\"4.1.4\", \"scope\": \"batman\", \"name\": \"n0\"}, \"pgquorum\": {\"version\": "
-        "\"" PGQUORUM_VERSION "\", \"reason\": \"no action. I am a test\", \"epoch\": 2}}");
+        "\"" PGQUORUM_VERSION "\", \"reason\": \"no action. I am a test\", \"reason_code\": \"leader\", \"epoch\": 2}}");
     json_decref(doc);
 
     rig.agent.facts.receiver_streaming = false;
@@ -938,7 +938,7 @@ static void test_cluster(void **state)
 static void test_cluster_progress(void **state)
 {
     static const char *const keys[] = {"task", "task_percent", "task_bytes", "task_total_bytes",
-                                       "reason"};
+                                       "reason", "reason_code"};
     struct member_status *s;
     json_t *cluster, *row;
     struct rig rig;
@@ -950,6 +950,7 @@ static void test_cluster_progress(void **state)
     s->state = PG_CREATING_REPLICA;
     snprintf(s->task, NAME_LEN, "bootstrap from leader");
     snprintf(s->reason, REASON_LEN, "bootstrap from leader in progress");
+    snprintf(s->reason_code, NAME_LEN, "of_a_newer_release");
     s->task_percent = 42;
     s->task_bytes = 4200;
     s->task_total_bytes = 10000;
@@ -961,6 +962,7 @@ static void test_cluster_progress(void **state)
     assert_int_equal(json_integer_value(json_object_get(row, "task_total_bytes")), 10000);
     assert_string_equal(json_string_value(json_object_get(row, "reason")),
                         "bootstrap from leader in progress");
+    assert_string_equal(json_string_value(json_object_get(row, "reason_code")), "of_a_newer_release");
     json_decref(cluster);
 
     s->task_percent = 255;

@@ -40,6 +40,7 @@ static void fill(struct member_status *s)
     s->task_bytes = 55 << 20;
     s->task_total_bytes = 100 << 20;
     memset(s->reason, 'r', sizeof(s->reason) - 1);
+    strcpy(s->reason_code, "following");
     s->pending_restart_reason = strdup("{\"max_connections\": {\"old_value\": \"100\"}}");
     s->scheduled_restart = strdup("{\"schedule\": \"x\"}");
     s->slots_restart = true;
@@ -96,6 +97,7 @@ static void test_round_trip(void **state)
     assert_true(t.received_lsn == (uint64_t)INT64_MAX + 1);
     assert_int_equal(t.failover_priority, -3);
     assert_int_equal(strlen(t.reason), REASON_LEN - 1);
+    assert_string_equal(t.reason_code, "following");
     assert_string_equal(t.pending_restart_reason, s.pending_restart_reason);
     assert_string_equal(t.slots_turn, "node3");
     assert_int_equal(t.slots_version, 17);
@@ -285,6 +287,7 @@ static void test_versions_mix(void **state)
     buf_str(&b, "old");
     buf_u32(&b, PG_RUNNING);
     assert_int_equal(member_status_decode(b.bytes, b.len, &t), 0);
+    assert_string_equal(t.reason_code, "");
     assert_string_equal(t.name, "old");
     assert_int_equal(t.state, PG_RUNNING);
     assert_int_equal(t.failover_priority, 1);

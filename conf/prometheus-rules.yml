@@ -101,7 +101,7 @@ groups:
     expr: max by (scope, slot) (increase(pgquorum_slot_gaps_total[10m])) > 0
     labels: {severity: critical}
     annotations:
-      summary: "Slot {{ $labels.slot }} of {{ $labels.scope }} was made anew: its consumer has missed changes"
+      summary: "Slot {{ $labels.slot }} of {{ $labels.scope }} was recreated: its consumer has missed changes"
       description: "`pgquorum slots` says which. The consumer must start over with a snapshot."
       runbook: docs/runbooks/slot-gap.md
   - alert: PgquorumCertificateExpiresSoon
@@ -157,7 +157,7 @@ groups:
     for: 1h
     labels: {severity: info}
     annotations:
-      summary: "{{ $labels.scope }} is in maintenance mode: nobody takes over by itself"
+      summary: "{{ $labels.scope }} is in maintenance mode: automatic failover is off"
       runbook: docs/runbooks/no-successor.md
   - alert: PgquorumFailover
     expr: changes(pgquorum_epoch[10m]) > 0

@@ -10,7 +10,7 @@ import threading
 import time
 from typing import Any
 
-INTERRUPTED = "a rewind of this data directory was interrupted"
+INTERRUPTED = "unusable after an interrupted pg_rewind"
 LOST_IN_PAUSE = re.compile(r"not admitted to the cluster: (\S+) holds the lock .*--unfenced")
 # What pg_rewind reports when a fault takes away its source or its disk.
 CAUSED_BY_FAULT = re.compile("connection|SSL SYSCALL|SSL error|No space left|Input/output error|Read-only file system")

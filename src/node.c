@@ -566,8 +566,9 @@ static void node_remember_members(struct node *n)
     other = dcs_remember(n->dcs, addresses, known_members_read(path, c->scope, c->namespace_, c->name, addresses));
     if (other != NULL)
         log_warning(n->log, "raft.data_dir is new, but the data directory belongs to a cluster with members that "
-                            "raft.partner_addrs does not name, such as %s: this node founds no cluster, it asks them to take "
-                            "it in. If they are all gone for good: stop pgquorum, remove %s, start it again", other, path);
+                            "raft.partner_addrs does not name, such as %s: this node will ask to join them instead of "
+                            "bootstrapping. If they are all permanently lost: stop pgquorum, remove %s, start "
+                            "it again", other, path);
 }
 
 static int node_open_join(struct node *n, char *errmsg)

@@ -34,7 +34,7 @@ static int agent_order(struct agent *a, const struct pg_order *order)
     if (rv == 0)
         agent_note(a, begun);
     else if (rv != ERR_BUSY)
-        log_error(a->cfg.log, "order to PostgreSQL refused: %s", err_text(rv));
+        log_error(a->cfg.log, "PostgreSQL operation refused: %s", err_text(rv));
     return rv;
 }
 

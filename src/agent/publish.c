@@ -57,7 +57,7 @@ static const char *task_name(unsigned order)
 {
     static const char *const names[] = {
         [PG_ORDER_NONE] = "",
-        [PG_ORDER_LOOK] = "looking at the data directory",
+        [PG_ORDER_LOOK] = "inspecting the data directory",
         [PG_ORDER_INITDB] = "bootstrap",
         [PG_ORDER_START_PRIMARY] = "starting primary",
         [PG_ORDER_START_STANDBY] = "starting as a secondary",

@@ -64,7 +64,7 @@ void agent_run_restart(struct agent *a, enum restart_step step)
         [RESTART_FOR_SLOTS] = "restarting PostgreSQL to take over logical replication slots of the primary: this "
                               "version reads them at its start only",
         [RESTART_SCHEDULED] = "begins",
-        [RESTART_DROP_STALE] = "dropped: its time is over, or PostgreSQL was started anew since it was asked for",
+        [RESTART_DROP_STALE] = "dropped: its time has passed, or PostgreSQL was restarted since the request",
         [RESTART_DROP_UNFIT] = "not carried out: its conditions are not satisfied",
         [RESTART_DROP_REFUSED] = "not carried out: PostgreSQL is not running",
     };

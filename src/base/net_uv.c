@@ -1099,7 +1099,7 @@ int net_uv_listen(struct net_uv *net, const char *bind_addr, char *errmsg)
 
     if (address_split(bind_addr, host, &port) == 0 && host[0] != 0 && strcmp(host, "*") != 0 &&
         !numeric_address(host, port, &numeric)) {
-        errmsg_set(errmsg, "%s is a name, which is looked up at the start only: restart pgquorum", bind_addr);
+        errmsg_set(errmsg, "%s is a host name, which is resolved only at startup: restart pgquorum", bind_addr);
         return ERR_INVALID;
     }
     net->moving = true;

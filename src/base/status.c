@@ -59,7 +59,8 @@ static const struct {
     [SLOT_ABSENT] = {"absent", "not there yet"},
     [SLOT_TURN] = {"waits_for_restart", "waits for a restart of PostgreSQL on this member"},
     [SLOT_WAL_MISSING] = {"wal_missing", "WAL that it needs is not on this member; ready when the consumer has moved on"},
-    [SLOT_UNPROVEN] = {"unproven", "rows of the system catalogs that it needs may be gone; ready when it has passed them"},
+    [SLOT_UNPROVEN] = {"unproven", "catalog rows that it needs may have been vacuumed; ready when it has advanced "
+                                   "past them"},
     [SLOT_AHEAD] = {"ahead", "ahead of what the consumer has confirmed; ready when the consumer has passed it"},
     [SLOT_OTHER] = {"other_generation", "of an earlier generation than the primary's"},
     [SLOT_LOST] = {"lost", "PostgreSQL has removed WAL that it needs"},
@@ -67,9 +68,9 @@ static const struct {
     [SLOT_NOT_HERE] = {"not_here", "this member is never promoted"},
     [SLOT_IDLE] = {"idle", "PostgreSQL finishes the copy when the consumer confirms something; otherwise a restart of this member brings it"},
     [SLOT_BEHIND] = {"behind", "the consumer may have read changes that this member lacks; ready when it has caught up"},
-    [SLOT_MAKING] = {"being_made", "being made: PostgreSQL waits for the end of the transactions that are open on the primary"},
-    [SLOT_MISMATCH] = {"mismatch", "somebody has made it with another type, database or plugin than declared: correct `slots`, "
-                                   "or drop it if nobody needs what it keeps"},
+    [SLOT_MAKING] = {"being_made", "being created: PostgreSQL waits for open transactions on the primary to end"},
+    [SLOT_MISMATCH] = {"mismatch", "its type, database or plugin differs from the declaration: correct `slots`, or "
+                                   "drop it if its WAL is not needed"},
     [SLOT_CLASH] = {"name_in_use", "a member's own slot has this name: declare it under another one"},
 };
 _Static_assert(sizeof(conditions) / sizeof(conditions[0]) == SLOT_CONDITIONS, "each has its words");

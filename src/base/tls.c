@@ -663,9 +663,8 @@ static void note_peer(struct tls *tls)
 static const char *not_tls_text(const struct tls *tls)
 {
     return tls->context->kind == TLS_PSK || tls->context->kind == TLS_MUTUAL
-               ? "the other end does not speak TLS 1.3 (a stranger, or a node without "
-                 "raft.password "
-                 "or raft.certfile)"
+               ? "the other end does not speak TLS 1.3 (an unrelated client, or a node without raft.password or "
+                 "raft.certfile)"
                : "the other end does not speak TLS";
 }
 

@@ -414,7 +414,7 @@ static int config_put(const struct cli *cli, const struct cluster *c, const char
     free(body);
     if (call.err != 0)
         rv = cli_error(cli, "Config modification %s: %s",
-                       call.sent ? "may or may not have happened, look with show-config" : "failed",
+                       call.sent ? "may or may not have happened, check with show-config" : "failed",
                        call.errmsg);
     else if (call.status == 412 || call.status == 409)
         rv = cli_error(cli, "Config modification aborted due to concurrent changes");

@@ -71,7 +71,7 @@ static void check_voters(struct doctor *d, const json_t *explained)
 static void check_leader(struct doctor *d, const json_t *explained)
 {
     if (cluster_leader(d->cluster) == NULL || json_is_false(json_object_get(explained, "leader_ready")))
-        found(d, LEVEL_WRONG, "pgquorum explain says more", "%s", member_text(explained, "summary"));
+        found(d, LEVEL_WRONG, "see pgquorum explain", "%s", member_text(explained, "summary"));
     else
         found(d, LEVEL_GOOD, NULL, "%s", member_text(explained, "summary"));
 }
@@ -103,7 +103,7 @@ static void check_successors(struct doctor *d, const json_t *explained)
         bool intended = strcmp(code, "nofailover") == 0 || strcmp(code, "not_synchronous") == 0;
 
         if (is_standby(row) && json_is_false(json_object_get(row, "may_take_over")) && (successors == 0 || !intended))
-            found(d, LEVEL_RISK, "pgquorum explain says more", "%s would not take over: %s", member_text(row, "name"),
+            found(d, LEVEL_RISK, "see pgquorum explain", "%s would not take over: %s", member_text(row, "name"),
                   member_text(row, "obstacle"));
     }
 }
@@ -119,7 +119,7 @@ static void check_archive(struct doctor *d, const json_t *member)
 
     if (pending + kept > 0 && strcmp(member_text(member, "state"), "unreachable") == 0) {
         found(d, LEVEL_RISK, "keep its disk and bring it back; or else take a new base backup",
-              "%s had %d unarchived WAL file(s) when it was last heard, so the archive may have a gap", name, pending + kept);
+              "%s had %d unarchived WAL file(s) at its last contact, so the archive may have a gap", name, pending + kept);
         return;
     }
     if (failing)
@@ -138,10 +138,10 @@ static void check_member(struct doctor *d, const json_t *member)
     const char *name = member_text(member, "name"), *state = member_text(member, "state");
 
     if (strcmp(state, "running") != 0 && strcmp(state, "streaming") != 0)
-        found(d, LEVEL_WRONG, "its log says why; pgquorum list shows the reason", "%s is %s", name, state);
+        found(d, LEVEL_WRONG, "see its log; pgquorum list shows the reason", "%s is %s", name, state);
     else if (!member_is_leader(member) && strcmp(state, "streaming") != 0 &&
              strcmp(member_text(member, "role"), "witness") != 0)
-        found(d, LEVEL_RISK, "look at its PostgreSQL log; pgquorum reinit copies it anew", "%s runs, but does not stream",
+        found(d, LEVEL_RISK, "see its PostgreSQL log; pgquorum reinit recreates it", "%s runs, but does not stream",
               name);
     if (member_text(member, "query_error")[0] != '\0')
         found(d, LEVEL_WRONG, "check its PostgreSQL log, pg_hba.conf and max_connections",
@@ -206,7 +206,7 @@ static void check_local_file(struct doctor *d, const char *name, const json_t *o
         found(d, LEVEL_WRONG, "finish or undo the change of the Raft secret or certificates before any agent restarts",
               "%s: %s", name, member_text(ours, "credentials_problem"));
     if (json_is_true(json_object_get(ours, "reload_failed")))
-        found(d, LEVEL_RISK, "its log says why; correct the file and reload", "%s: its last reload was refused", name);
+        found(d, LEVEL_RISK, "see its log; correct the file and reload", "%s: its last reload was refused", name);
     if (member_text(ours, "agent_restart_keys")[0] != '\0')
         found(d, LEVEL_RISK, "restart pgquorum on that member", "%s: a reload could not apply %s", name,
               member_text(ours, "agent_restart_keys"));
@@ -277,14 +277,15 @@ static void check_settings(struct doctor *d)
     int ttl = (int)cluster_setting(d->cluster, "ttl", 3);
 
     if (cluster_paused(d->cluster))
-        found(d, LEVEL_RISK, "pgquorum resume", "maintenance mode: nobody takes over by itself");
+        found(d, LEVEL_RISK, "pgquorum resume", "maintenance mode: automatic failover is off");
     if (ttl > SLOW_TTL_S)
         found(d, LEVEL_RISK, "pgquorum edit-config -s ttl=3", "a lost host is missed for %d seconds (ttl)", ttl);
     if (mode == NULL || json_is_false(mode))
         found(d, LEVEL_RISK, "if that matters: pgquorum edit-config -s synchronous_mode=quorum",
               "replication is asynchronous: a lost host may take its last commits with it");
     if (config->restapi.listen != NULL && config->restapi.username == NULL && config->restapi.allow_unauthenticated)
-        found(d, LEVEL_RISK, "set restapi.authentication", "anybody who reaches the REST API may change the cluster");
+        found(d, LEVEL_RISK, "set restapi.authentication", "any client that reaches the REST API may change the "
+                                                           "cluster");
 }
 
 static void found_weak_secret(void *ctx, const char *text)

@@ -43,7 +43,7 @@ static void explain_print(const struct cli *cli, const json_t *answer)
         cli_say(cli, "\n%s (%s, %s)", member_text(member, "name"), member_text(member, "role"),
                 member_text(member, "state"));
         if (reason[0] != '\0')
-            cli_say(cli, "  it says:     %s", reason);
+            cli_say(cli, "  reason:      %s", reason);
         if (member_text(member, "query_error")[0] != '\0')
             cli_say(cli, "  query fails: %s", member_text(member, "query_error"));
         if (json_object_get(member, "query_age_ms") != NULL)

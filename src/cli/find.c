@@ -455,8 +455,8 @@ void cluster_say_quorum(const struct cli *cli, const struct cluster *c)
 int cluster_need_quorum(const struct cli *cli, const struct cluster *c)
 {
     return c->quorum ? 0
-                     : cli_error(cli, "no quorum: %s reaches no majority of the voters, so nothing can be changed; `list` "
-                                      "shows who is missing", c->base);
+                     : cli_error(cli, "no quorum: %s reaches no majority of the voters, so nothing can be changed; "
+                                      "`list` shows the missing members", c->base);
 }
 
 /* ---- what the answers say ---- */

@@ -85,7 +85,7 @@ static int join_look(struct follower *f, const char *base)
         rv = -1;
     else if (raft == NULL)
         rv = cli_error(f->cli, "the agent of %s does not answer at %s: start it (pgquorum run CONFIG, or its systemd "
-                               "unit). It joins by itself; this verb only shows how far that is",
+                               "unit). It joins automatically; this command only shows the progress",
                        config->name, base);
     else if (refused[0] != '\0')
         rv = cli_error(f->cli, "%s", refused);
@@ -143,7 +143,7 @@ static int replace_call(const struct cli *cli, const struct cluster *c, const ch
     int rv = 1;
 
     if (!cluster_call(cli, c, cluster_leader(c), method, "/replace", body, ORDER_MS, &call))
-        rv = call.sent ? cli_error(cli, "%s; outcome unknown, look with list", call.errmsg)
+        rv = call.sent ? cli_error(cli, "%s; outcome unknown, check with list", call.errmsg)
                        : cli_error(cli, "Can not find accessible cluster member");
     else if (call.status == 200 || call.status == 202)
         rv = 0;
@@ -182,7 +182,7 @@ static int replace_start(struct cli *cli, const struct cluster *c, const char *o
         strpbrk(new_name, "\"\\") != NULL)
         return cli_error(cli, "names are shorter than %d bytes and without quotes", NAME_LEN);
     if (!yes && cluster_member(c, new_name) != NULL)
-        rv = prompt_confirm(cli, &yes, "%s is a member already: %s will be removed and nobody comes in its place. Are "
+        rv = prompt_confirm(cli, &yes, "%s is a member already: %s will be removed without a replacement. Are "
                                        "you sure?", new_name, old_name);
     else if (!yes)
         rv = prompt_confirm(cli, &yes, "Are you sure you want to replace %s by %s in the cluster %s?", old_name,

@@ -60,7 +60,7 @@ static int pause_set(const struct cli *cli, const struct cluster *c, bool pause)
         return cli_error(cli, pause ? "Cluster is already paused" : "Cluster is not paused");
     if (!cluster_call(cli, c, cluster_leader(c), "PATCH", "/config",
                       pause ? "{\"pause\": true}" : "{\"pause\": null}", CLI_CALL_MS, &call)) {
-        rv = call.sent ? cli_error(cli, "%s; outcome unknown, look with list", call.errmsg)
+        rv = call.sent ? cli_error(cli, "%s; outcome unknown, check with list", call.errmsg)
                        : cli_error(cli, "Can not find accessible cluster member");
     } else if (call.status != 200) {
         cli_say(cli, "Failed: %s cluster management status code=%d, (%s)",

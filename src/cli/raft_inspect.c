@@ -213,8 +213,8 @@ int raft_inspect(struct cli *cli)
     say_identity(cli, &look);
     say_log(cli, &look);
     if (look.damage[0] != 0) {
-        rv = cli_error(cli, "DAMAGED: %s. (When pgquorum runs here, look twice: it may have been writing.) To have the "
-                            "others take this node in anew: stop pgquorum, run '%s raft reseed', start it",
+        rv = cli_error(cli, "DAMAGED: %s. (If pgquorum is running here, check again: it may have been writing.) To "
+                            "rejoin the cluster: stop pgquorum, run '%s raft reseed', start it",
                        look.damage, cli->program);
     }
     storage_look_close(&look);

@@ -96,9 +96,9 @@ static int reseed_allowed(struct cli *cli, const struct port_fs *fs)
     rv = cluster_find(cli, NULL, &c);
     cli->nodes = given;
     if (rv != 0) /* it has said whom it asked */
-        return cli_error(cli, "nothing was changed: this directory may be the last that knows the cluster. Name a node that "
-                              "runs with -d host:port. If a majority is lost for good: '%s recover' on one survivor. To "
-                              "go on all the same: --force", cli->program);
+        return cli_error(cli, "nothing was changed: this directory may be the last that knows the cluster. Name a node "
+                              "that runs with -d host:port. If the majority is permanently lost: '%s recover' on one "
+                              "survivor. To proceed anyway: --force", cli->program);
     if (c.base[0] == '\0') {
         cluster_close(&c);
         return cli_error(cli, "nothing was changed: the nodes that answer are of another cluster, and this directory may be the "
@@ -110,8 +110,8 @@ static int reseed_allowed(struct cli *cli, const struct port_fs *fs)
     cluster_close(&c);
     if (!quorum)
         return cli_error(cli, "nothing was changed: the nodes that answer have no majority, and this directory may be "
-                              "needed for one. If a majority is lost for good: '%s recover' on one survivor. To go on "
-                              "all the same: --force", cli->program);
+                              "needed for one. If the majority is permanently lost: '%s recover' on one survivor. To "
+                              "proceed anyway: --force", cli->program);
     return 0;
 }
 
@@ -161,7 +161,7 @@ static int move_aside(const struct cli *cli, const struct port_fs *fs)
     } else {
         cli_say(cli, "Moved to %s.", aside);
     }
-    cli_say(cli, "Next: start pgquorum here. The cluster takes this node in under a new id; its data directory stays.");
+    cli_say(cli, "Next: start pgquorum here. The node rejoins with a new id; its data directory is kept.");
     return 0;
 }
 

@@ -41,7 +41,7 @@ static int readdress_running(const struct cli *cli, pid_t agent, const char *add
     if (!cluster_own_base(cli, base))
         return cli_error(cli, "restapi is missing in the configuration file");
     if (kill(agent, SIGHUP) != 0)
-        return cli_error(cli, "pgquorum (process %ld) cannot be told: %s", (long)agent, strerror(errno));
+        return cli_error(cli, "pgquorum (process %ld) cannot be signaled: %s", (long)agent, strerror(errno));
     for (int i = 0; i < LOOKS; i++) {
         cli_sleep_ms(LOOK_EVERY_MS); /* it reads the file first */
         known_address(cli, base, known);
@@ -52,9 +52,9 @@ static int readdress_running(const struct cli *cli, pid_t agent, const char *add
         }
     }
     if (known[0] == '\0')
-        return cli_error(cli, "pgquorum does not answer at %s: its log says why", base);
-    return cli_error(cli, "the cluster knows %s at %s still: the log of pgquorum here says why, and '%s list' whether a "
-                          "majority is there", name, known, cli->program);
+        return cli_error(cli, "pgquorum does not answer at %s: see its log", base);
+    return cli_error(cli, "the cluster still has %s at %s: see the agent's log, and check with '%s list' that a "
+                          "majority is reachable", name, known, cli->program);
 }
 
 /* ---- without ---- */
@@ -65,7 +65,7 @@ static int say_addresses(const struct cli *cli, const struct storage_look *look,
     const struct engine_configuration *c = &replay->configuration;
 
     if (!look->identity.joined || c->n == 0)
-        return cli_error(cli, "%s holds nothing of a cluster: pgquorum joins one where raft.partner_addrs says",
+        return cli_error(cli, "%s holds no cluster state: pgquorum joins the cluster at raft.partner_addrs",
                          cli->config->raft.data_dir);
     cli_say(cli, "pgquorum does not run here. Its Raft directory knows the members at these addresses:");
     for (unsigned i = 0; i < c->n; i++) {

@@ -27,7 +27,7 @@ static void say_position(const struct cli *cli, const char *before, uint32_t tim
 
 static void say_facts(const struct recover *r)
 {
-    static const char crashed[] = " at least (PostgreSQL was not stopped in order)";
+    static const char crashed[] = " at least (PostgreSQL was not shut down cleanly)";
     const struct state *state = &r->replay->state;
     const struct cli *cli = r->cli;
 
@@ -38,7 +38,7 @@ static void say_facts(const struct recover *r)
     if (state->lock.epoch != 0)
         cli_say(cli, "  the lock: %s in epoch %" PRIu64 " by %s%s", lock_phase_name(state->lock.phase),
                 state->lock.epoch, state->lock.holder,
-                state->lock.unenforced ? ", who was in pause: its PostgreSQL may be writable still" : "");
+                state->lock.unenforced ? ", which was in pause: its PostgreSQL may still accept writes" : "");
     if (state->status.lsn != 0)
         say_position(cli, "  last recorded position of a primary: ", state->lock.timeline, state->status.lsn, "");
     fputc('\n', cli->io.out);
@@ -90,7 +90,7 @@ static int check_others(const struct recover *r)
     }
     if (!r->restoring && r->recovery.identity.superseded == 0 && there > r->voters_nr / 2)
         return cli_error(cli, "%u of %u voters are there%s: that is a majority. Start pgquorum here instead", there,
-                         r->voters_nr, r->votes ? ", this one included" : "");
+                         r->voters_nr, r->votes ? ", including this node" : "");
     for (unsigned i = 0; i < r->others_nr; i++) {
         if (r->others[i].answers && is_ahead(r, &r->others[i]))
             return cli_error(cli, "%s has newer data than this node%s: run '%s recover' there. If its data is not to "
@@ -185,10 +185,9 @@ static int ask_word(const struct recover *r)
 
     missing_names(r, names, sizeof(names));
     cli_say(r->cli,
-            "%s goes on alone, with the data it has. Whatever only the others had is gone.\n"
-            "Make sure that the machines of the missing are off, or cut off from clients: a primary that still runs\n"
-            "there would take writes beside the new one until it hears of it. All others are refused until\n"
-            "'%s raft reseed' was run on each.\n",
+            "%s continues alone with its own data. Data that only the others had is lost.\nMake sure that the missing "
+            "members are powered off, or cut off from clients: a primary that still runs\nthere would accept writes "
+            "until it learns of the recovery. All others are refused until\n'%s raft reseed' was run on each.\n",
             r->self.name, r->cli->program);
     if (r->restoring)
         snprintf(phrase, sizeof(phrase), "restore %s", r->cli->config->scope);
@@ -256,7 +255,7 @@ static int recover_confirmed(struct recover *r)
     else
         cli_say(cli, "Next: start pgquorum here, then a node that has the data: it becomes the primary.");
     if (paused)
-        cli_say(cli, "The cluster is in pause, nobody is promoted: then run '%s resume'.", cli->program);
+        cli_say(cli, "The cluster is paused, so no member is promoted: then run '%s resume'.", cli->program);
     if (r->others_nr > 0)
         cli_say(cli, "On every other node that is there, or comes back: stop pgquorum, run '%s raft reseed', start it.",
                 cli->program);

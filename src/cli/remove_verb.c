@@ -14,7 +14,7 @@ static int remove_member(const struct cli *cli, const struct cluster *c, const c
 
     snprintf(path, sizeof(path), "/members/%s", name);
     if (!cluster_call(cli, c, cluster_leader(c), "DELETE", path, NULL, REMOVE_MS, &call))
-        rv = call.sent ? cli_error(cli, "%s; outcome unknown, look with list", call.errmsg)
+        rv = call.sent ? cli_error(cli, "%s; outcome unknown, check with list", call.errmsg)
                        : cli_error(cli, "Can not find accessible cluster member");
     else
         rv = call.status != 200; /* whoever stops the node behind us must not take a vote away that is needed */

@@ -41,7 +41,7 @@ static void say_wal(const struct cli *cli, const char *name, const char *status)
     else if (strcmp(status, "unreserved") == 0)
         cli_say(cli, "%s will be lost at the next checkpoint: start its consumer now, or raise max_slot_wal_keep_size.", name);
     else if (strcmp(status, "lost") == 0)
-        cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs. It is made anew.", name);
+        cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs. It will be recreated.", name);
 }
 
 static void say_notes(const struct cli *cli, const json_t *slots)
@@ -57,7 +57,7 @@ static void say_notes(const struct cli *cli, const json_t *slots)
             cli_say(cli, "%s keeps more WAL than its keep_max: start its consumer, or remove it from `slots`.", name);
         say_wal(cli, name, member_text(slot, "wal_status"));
         if (gap != NULL)
-            cli_say(cli, "%s was made anew at %s, %s: %s. What was not read between %s and %s is not delivered.", name,
+            cli_say(cli, "%s was recreated at %s, %s: %s. What was not read between %s and %s is not delivered.", name,
                     member_text(slot, "since"), member_text(gap, "to"), member_text(gap, "reason"),
                     member_text(gap, "from"), member_text(gap, "to"));
     }
@@ -123,7 +123,7 @@ static int check(const struct cli *cli, const struct cluster *c, const json_t *s
         return cli_error(cli, "%s is not among the declared slots: it does not survive a failover", name);
     now = json_integer_value(json_object_get(slot, "generation"));
     if (generation != NULL && strtoll(generation, NULL, 10) != now)
-        return cli_error(cli, "%s is of generation %" JSON_INTEGER_FORMAT ", not %s: it was made anew, and changes are "
+        return cli_error(cli, "%s is of generation %" JSON_INTEGER_FORMAT ", not %s: it was recreated, and changes are "
                               "missing. Start over with a snapshot", name, now, generation);
     position = served_position(c, slot);
     if (!lsn_parse(position, &served))

@@ -228,7 +228,7 @@ static int order_send(const struct cli *cli, const struct cluster *c, const stru
                        order_timeout_ms(c), &call);
     free(body);
     if (call.err != 0 && call.sent) {
-        rv = cli_error(cli, "%s result unknown, details: %s; look at the table before repeating",
+        rv = cli_error(cli, "%s result unknown, details: %s; check the member list before repeating",
                        title_case(o), call.errmsg);
     } else if (call.err != 0) {
         rv = cli_error(cli, "%s was not requested: no node takes the request: %s", title_case(o),

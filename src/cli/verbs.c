@@ -66,7 +66,7 @@ static const struct cli_option history_options[] = {
     OPTIONS_END,
 };
 static const struct cli_option show_config_options[] = {
-    {0, "versions", NULL, "List the versions that are kept: when they were made and by whom"},
+    {0, "versions", NULL, "List the stored versions with their time and author"},
     {0, "version", "VERSION", "Show an earlier version"},
     {0, "diff", "VERSION", "Show what has changed since that version"},
     FORMAT_OPTION,
@@ -148,7 +148,7 @@ static const struct cli_option token_options[] = {
 static const struct cli_option replace_options[] = {
     FORCE_OPTION,
     {0, "wait", NULL, "Show what it waits for until it is done"},
-    {0, "cancel", NULL, "Take the order back that is under way"},
+    {0, "cancel", NULL, "Cancel the replacement in progress"},
     GROUP_OPTION,
     OPTIONS_END,
 };
@@ -168,7 +168,7 @@ static const struct cli_option query_options[] = {
     OPTIONS_END,
 };
 static const struct cli_option validate_options[] = {
-    {'i', "ignore-listen-port", NULL, "Do not look whether the ports are free"},
+    {'i', "ignore-listen-port", NULL, "Do not check whether the ports are free"},
     {'p', "print", NULL, "Print the effective configuration, passwords included"},
     {0, "witness", NULL, "It is the file of a witness, which has no PostgreSQL"},
     OPTIONS_END,
@@ -197,11 +197,11 @@ static const struct cli_option demote_options[] = {
 };
 
 static const struct cli_option recover_options[] = {
-    {0, "lost", "NAME", "A member that is gone for good; no question then. May be repeated"},
+    {0, "lost", "NAME", "A member that is permanently lost; skips the confirmation. May be repeated"},
     OPTIONS_END,
 };
 static const struct cli_option raft_options[] = {
-    {0, "force", NULL, "Do not ask, nor look for a majority elsewhere (restore, reseed)"},
+    {0, "force", NULL, "Do not ask or check for a majority elsewhere (restore, reseed)"},
     OPTIONS_END,
 };
 
@@ -228,7 +228,7 @@ static const struct cli_verb verbs[] = {
      "restart-agent", restart_agent_verb, restart_agent_options},
     {"reload", "Reload the configuration of members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",
      "reload node2", reload_verb, members_options},
-    {"reinit", "Clone members anew", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...", "reinit node3 --wait",
+    {"reinit", "Recreate members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...", "reinit node3 --wait",
      reinit_verb, reinit_options},
     {"flush", "Discard scheduled events", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]... {restart|switchover}",
      "flush node2 restart", flush_verb, members_options},
@@ -260,7 +260,7 @@ static const struct cli_verb verbs[] = {
      remove_verb, remove_options},
     {"leave", "Remove the node of this configuration file from the cluster", "[OPTIONS]", "leave", leave_verb,
      remove_options},
-    {"recover", "Go on with this node alone: the majority is lost for good", "[OPTIONS]",
+    {"recover", "Continue with this node alone after the majority is permanently lost", "[OPTIONS]",
      "recover --lost node1 --lost node3", recover_verb, recover_options},
     {"raft", "Work on the Raft directory of this node", "[OPTIONS] {inspect|backup FILE|restore FILE|reseed}",
      "raft backup demo.raft", raft_verb, raft_options},

@@ -89,9 +89,9 @@ static bool config_allowed(struct config_op *c, const char *stored)
         return true;
     pending_end(&c->op);
     reply_textf(r, 403,
-                "whoever changes %s can run programs on the database hosts: that is for authenticated callers "
-                "(configure restapi.authentication), for the pgquorum command of root or the agent's user on a "
-                "member, and for the local configuration files",
+                "%s can run programs on the database hosts: change it as an authenticated caller (configure "
+                "restapi.authentication), with the pgquorum command as root or the agent's user on a member, or in the "
+                "local configuration files",
                 path);
     return false;
 }
@@ -202,7 +202,7 @@ static void config_conflict(struct config_op *c)
 
     pending_end(&c->op);
     if (matched)
-        reply_text(r, 412, "the configuration was changed by somebody else");
+        reply_text(r, 412, "the configuration was changed concurrently");
     else
         reply_error(r, 409, NULL);
 }
@@ -262,7 +262,7 @@ static void config_start(struct http_request *r, json_t *patch, json_t *whole)
     if (!etag_matches(r->if_match, agent_state(h->agent)->config.version)) {
         json_decref(patch);
         json_decref(whole);
-        reply_text(r, 412, "the configuration was changed by somebody else");
+        reply_text(r, 412, "the configuration was changed concurrently");
         return;
     }
     c = pending_new(r, sizeof *c, config_step);

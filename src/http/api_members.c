@@ -75,8 +75,8 @@ static void remove_step(struct http_op *op, bool expired)
         waits = still_server(m);
         pending_end(op);
         if (waits)
-            reply_textf(r, 202, "%s is removed as soon as it can be; until then its vote counts: keep pgquorum running there. "
-                                "`list` says what that waits for", name);
+            reply_textf(r, 202, "%s will be removed as soon as possible; until then its vote counts: keep pgquorum "
+                                "running there. `list` shows the progress", name);
         else
             reply_textf(r, 200, "%s is removed: stop pgquorum there", name);
     }

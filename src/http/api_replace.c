@@ -40,7 +40,7 @@ static void replace_cb(void *ctx, int err, uint64_t index, const char *reason)
     }
     pending_end(&p->op);
     if (told.old_name[0] == 0)
-        reply_text(r, 200, "the replacement was taken back; who has joined meanwhile stays");
+        reply_text(r, 200, "the replacement was canceled; a member that has already joined stays");
     else
         reply_recorded(r, told.old_name, told.new_name);
 }

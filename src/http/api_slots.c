@@ -256,8 +256,8 @@ void slots_metrics(struct http *h, const char *labels, struct buf *out)
         const char *name, *type, *help;
     } metrics[] = {
         {"pgquorum_slot_ready", "gauge", "1 if this member could serve the slot's consumer after a failover."},
-        {"pgquorum_slot_generation", "gauge", "Changes when the slot was made anew: its consumer has missed something."},
-        {"pgquorum_slot_gaps_total", "counter", "How often the slot was made anew."},
+        {"pgquorum_slot_generation", "gauge", "Changes when the slot was recreated: its consumer has missed changes."},
+        {"pgquorum_slot_gaps_total", "counter", "How often the slot was recreated."},
         {"pgquorum_slot_over_keep_max", "gauge", "1 if the slot keeps more WAL on this member than its keep_max."},
         {"pgquorum_slot_wal_alarm", "gauge",
          "The slot's wal_status on this member: 0 reserved, 1 extended, 2 unreserved (about to be lost), 3 lost."},

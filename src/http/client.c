@@ -634,7 +634,7 @@ static void step_resolve(struct exchange *x)
     if (getaddrinfo_a(GAI_NOWAIT, list, 1, NULL) != 0) {
         free(x->lookup);
         x->lookup = NULL;
-        exchange_fail(x, ERR_CONN, "%s: cannot be looked up", x->host);
+        exchange_fail(x, ERR_CONN, "%s: cannot resolve the host name", x->host);
     }
 }
 

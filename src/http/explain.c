@@ -29,13 +29,13 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
     struct ha_peer next;
 
     if (f->view.dynconf->pause) {
-        snprintf(ret, EXPLAIN_LEN, "nobody takes over in maintenance mode: writes stop until %s is back or you run "
+        snprintf(ret, EXPLAIN_LEN, "no member takes over in maintenance mode: writes stop until %s is back or you run "
                                 "`pgquorum failover --candidate NAME --unfenced %s`",
                  lost->shown.name, lost->shown.name);
         return;
     }
     if (!forecast_successor(f, &next)) {
-        snprintf(ret, EXPLAIN_LEN, "nobody may take over: writes stop until %s is back", lost->shown.name);
+        snprintf(ret, EXPLAIN_LEN, "no member may take over: writes stop until %s is back", lost->shown.name);
         return;
     }
     if (f->view.sync.active)
@@ -115,16 +115,16 @@ void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN])
                                 "it is down, then run `pgquorum failover --candidate NAME --unfenced %s`",
                  v->lock.holder, v->lock.holder);
     else if (v->lock.phase == LOCK_HELD)
-        snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but it is not heard from: the lock is taken away when its lease "
-                                "has surely ended",
+        snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but is unreachable: the lock is revoked when its lease has "
+                                "expired",
                  v->lock.holder);
     else if (v->lock.phase == LOCK_SEALED)
-        snprintf(ret, EXPLAIN_LEN, "there is no leader: the lock is being taken away from %s; the next one is chosen when "
-                                "its lease has surely ended",
+        snprintf(ret, EXPLAIN_LEN, "there is no leader: the lock of %s is being revoked; the election begins when its "
+                                "lease has expired",
                  v->lock.holder);
     else if (v->dynconf->pause)
-        snprintf(ret, EXPLAIN_LEN, "there is no leader, and in maintenance mode nobody is promoted: run resume, or "
-                                "failover with a candidate");
+        snprintf(ret, EXPLAIN_LEN, "there is no leader, and maintenance mode disables automatic failover: run resume, "
+                                "or failover with a candidate");
     else if (!forecast_successor(f, &next))
         snprintf(ret, EXPLAIN_LEN, "there is no leader: no member may take over");
     else

@@ -22,8 +22,8 @@ enum {
 };
 
 static const char dcs_superseded_text[] =
-    "the cluster was recovered without this node. To take it in again: stop pgquorum here, run 'pgquorum raft "
-    "reseed', start it; its data directory may stay";
+    "the cluster was recovered without this node. To rejoin: stop pgquorum here, run 'pgquorum raft reseed', start it; "
+    "its data directory is kept";
 
 /* ---- facts ---- */
 
@@ -199,7 +199,7 @@ static void dcs_engine_forgot(void *ctx, uint64_t id, uint64_t confirmed, uint64
 
     log_error(d->log,
               "%s had confirmed the Raft log up to entry %" PRIu64 ", and now has it up to %" PRIu64
-              ": it is sent the rest again. A disk that loses what was synced can cost acknowledged writes: check the "
+              ": resending the missing entries. A disk that loses synced data can cost acknowledged writes: check the "
               "disk of its raft.data_dir, its write cache and its controller",
               m != NULL ? m->name : "a member", confirmed, last);
 }
@@ -231,8 +231,8 @@ static void dcs_take_generation(struct dcs *d)
     }
     d->identity.generation = d->state.cluster.generation;
     d->identity.superseded = 0;
-    log_warning(d->log, "the cluster was recovered: this node goes on with it, the former others may not "
-                        "until their Raft directories are made anew");
+    log_warning(d->log, "the cluster was recovered: run 'pgquorum raft reseed' on each former member so that it can "
+                        "rejoin");
     dcs_write_identity(d);
 }
 

@@ -43,7 +43,7 @@ void dcs_refused(void *ctx, const struct peer_info *by, enum hello_verdict v)
         memcmp(by->cluster_id, d->identity.cluster_id, sizeof(by->cluster_id)) == 0)
         d->superseded = by->generation > d->identity.generation ? by->generation : by->generation + 1;
     members_refused(&d->members, by, v);
-    snprintf(text, sizeof(text), "node %s refuses this one: %s", by->address,
+    snprintf(text, sizeof(text), "node %s refuses the connection: %s", by->address,
              by->refusal[0] != 0 ? by->refusal : hello_verdict_text(v));
     known = dcs_know(d, by->id);
     if (v == HELLO_REFUSED_UNSEEN) /* the ordinary way of whoever comes last to the first formation */

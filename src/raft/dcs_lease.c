@@ -189,7 +189,8 @@ void dcs_run_taker(struct dcs *d, uint64_t now_ms)
             dcs_send_ask(d, ASK_EXPIRED, voters, voters_nr);
             break;
         case TAKER_PROPOSE_SEAL:
-            log_warning(d->log, "the leader %s has not renewed its lease for its ttl: sealing epoch %" PRIu64,
+            log_warning(d->log, "the leader %s has not renewed its lease within ttl: revoking the lock of "
+                                "epoch %" PRIu64,
                         d->state.lock.holder, d->state.lock.epoch);
             c = (struct command){.type = COMMAND_SEAL};
             c.seal.epoch = d->taker.epoch;
@@ -204,7 +205,7 @@ void dcs_run_taker(struct dcs *d, uint64_t now_ms)
                 lease_taker_proposed(&d->taker);
             return;
         case TAKER_TRANSFER:
-            log_info(d->log, "handing Raft leadership over: the other nodes hear the leader %s, this one "
+            log_info(d->log, "transferring Raft leadership: the other nodes reach the leader %s, but this node "
                              "does not", d->state.lock.holder);
             (void)engine_transfer(d->engine, d->taker.target);
             return;

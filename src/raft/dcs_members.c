@@ -190,7 +190,7 @@ static void members_begin(struct dcs_members *m)
     m->identity->id = 0;
     peers_identity_changed(m->peers, m->identity->generation, true);
     members_dial(m);
-    log_info(m->log, "this node has no place in the cluster yet: it asks the members to take it in");
+    log_info(m->log, "this node is not a member yet: requesting to join the cluster");
 }
 
 static void members_ask(struct dcs_members *m, uint64_t now_ms)
@@ -201,11 +201,11 @@ static void members_ask(struct dcs_members *m, uint64_t now_ms)
 
     m->ask_ms = now_ms + ASK_SOON_MS;
     if (!m->data_known) { /* of which cluster its data is, decides whether it is taken in */
-        snprintf(m->words, sizeof(m->words), "waiting to know what is in the data directory");
+        snprintf(m->words, sizeof(m->words), "inspecting the data directory before joining");
         return;
     }
     if (!m->refused)
-        snprintf(m->words, sizeof(m->words), "waiting for a member of the cluster to join it");
+        snprintf(m->words, sizeof(m->words), "waiting for a member to add this node to the cluster");
     for (unsigned i = 0; i < n; i++) {
         const struct peer_info *peer = &list[(m->ask_turn + i) % n];
 
@@ -251,7 +251,7 @@ bool members_take_admitted(struct dcs_members *m, uint64_t from, struct reader *
         m->refused = true;
         snprintf(m->words, sizeof(m->words), "not admitted to the cluster: %.200s", reason);
         if (news)
-            log_warning(m->log, "%s refuses to take this node in: %s", by == NULL ? "a member" : by->name,
+            log_warning(m->log, "%s refuses to add this node: %s", by == NULL ? "a member" : by->name,
                         reason);
         m->ask_ms = members_now(m) + ASK_REFUSED_MS;
         return false;
@@ -263,7 +263,7 @@ bool members_take_admitted(struct dcs_members *m, uint64_t from, struct reader *
     m->identity->joined = true;
     m->joining = false;
     m->words[0] = 0;
-    log_info(m->log, "the cluster takes this node in as node id %" PRIu64, id);
+    log_info(m->log, "joined the cluster as node id %" PRIu64, id);
     return true;
 }
 
@@ -401,8 +401,8 @@ static void members_changed(void *ctx, int err, uint64_t index)
     if (err == 0)
         log_info(m->log, "the membership was changed at index %" PRIu64, index);
     else
-        log_warning(m->log, "the change of the membership ended without effect or with an unknown one: %s; "
-                            "it is looked at again", err_text(err));
+        log_warning(m->log, "the membership change had no effect or an unknown outcome: %s; "
+                            "checking again", err_text(err));
 }
 
 static unsigned members_peers(const struct dcs_members *m, struct membership_peer *ret)
@@ -570,7 +570,7 @@ static void members_role_done(void *ctx, int err, uint64_t index, const char *re
     if (err == 0)
         m->role_ms = 0; /* what is left to tell need not wait */
     if (err == ERR_REJECTED)
-        log_warning(m->log, "what this node tells of itself was not recorded: %s", reason);
+        log_warning(m->log, "the member record of this node was not stored: %s", reason);
 }
 
 static void members_tell_role(struct dcs_members *m, uint64_t now_ms)

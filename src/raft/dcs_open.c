@@ -40,8 +40,8 @@ static int dcs_open_storage(struct dcs *d, const struct dcs_config *cfg, char *e
     if (rv != 0)
         return rv;
     if (d->identity.incarnation == 0 && !loaded->empty) {
-        errmsg_set(errmsg, "raft.data_dir holds a Raft log but no identity file: it is damaged. Run "
-                           "'pgquorum raft reseed' here, then start pgquorum: the others take this node in anew");
+        errmsg_set(errmsg, "raft.data_dir holds a Raft log but no identity file: it is damaged. Run 'pgquorum raft "
+                           "reseed' here, then start pgquorum: it rejoins the cluster");
         return ERR_CORRUPT;
     }
     return 0;

@@ -80,11 +80,11 @@ def refuse_promotions(cluster, leader):
     """Each of the others takes the lock, fails, and gives it back."""
     refuse = os.path.join(cluster.directory, "refuse")
     others = cluster.standbys()
-    before = {node: node.log().count("released the lock: the promotion failed") for node in others}
+    before = {node: node.log().count("the promotion or pre_promote failed") for node in others}
     open(refuse, "w", encoding="utf-8").close()
     leader.kill_all()
     for node in others:
-        wait_for(lambda: node.log().count("released the lock: the promotion failed") > before[node], f"a failure of {node}")
+        wait_for(lambda: node.log().count("the promotion or pre_promote failed") > before[node], f"a failure of {node}")
     os.unlink(refuse)
     cluster.wait_primary(other_than=leader)
     leader.start()

@@ -102,7 +102,7 @@ def test_lost_backlog_is_reported_and_abandoned_wal_is_superseded(make_cluster):
     wait_for(lambda: cluster.members(new)[old.name]["archive"]["kept_files"] >= 3, "the report of the backlog")
 
     old.kill_all()
-    lost = rf"{old.name} had \d+ unarchived WAL file\(s\) when it was last heard"
+    lost = rf"{old.name} had \d+ unarchived WAL file\(s\) at its last contact"
     wait_for(lambda: re.search(lost, cluster.cli("doctor", node=new, check=False).stdout), "doctor to report the gap")
 
     archive.open()

@@ -107,7 +107,7 @@ def test_refused_synchronous_candidate(make_cluster):
     wait_for(lambda: old.rest("/state")[1]["sync"]["sync_standby"] == candidate.name, in_set)
     open(os.path.join(candidate.directory, "refuse"), "w", encoding="utf-8").close()
     cluster.cli("switchover", "--force", check=False)
-    wait_for(lambda: "released the lock: the promotion failed" in candidate.log(), "the refusal")
+    wait_for(lambda: "the promotion or pre_promote failed" in candidate.log(), "the refusal")
     assert cluster.wait_healthy() is old
     wait_for(lambda: old.rest("/state")[1]["sync"]["sync_standby"] == candidate.name, in_set)
 

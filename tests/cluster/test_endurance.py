@@ -66,7 +66,7 @@ def test_endurance(make_cluster, mode, blow):
         f"\n{blow.__name__}, synchronous_mode {mode}: {ROUNDS} rounds in {time.monotonic() - begun:.0f} s, primary elsewhere"
         f" {moved} times, {len(writers.ok())} writes acknowledged, {len(lost)} of them lost, longest outage {longest:.1f} s"
     )
-    sealed = sum(node.whole_log().count("sealing epoch") for node in cluster.nodes)
+    sealed = sum(node.whole_log().count("revoking the lock") for node in cluster.nodes)
     print(f"the lock was taken away from a silent node {sealed} times; lost: {[str(op) for op in lost[:5]]}")
     may_lose = mode == "off" and blow is not switchover
     unexcused = [str(op) for op in lost if not (may_lose and checkers.excused(op, blows))]

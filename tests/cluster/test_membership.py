@@ -265,7 +265,7 @@ def test_copies_of_a_disk(cluster):
     before = raft_id(cluster, node)
 
     copy.start()
-    wait_for(lambda: copy.log().count("refuses this one") >= 2 and "this one is a copy" in copy.log(), "both refusals")
+    wait_for(lambda: copy.log().count("refuses the connection") >= 2 and "this node is a copy" in copy.log(), "both refusals")
     assert copy.status("/replica") == 503 and copy.status("/primary") == 503
     cluster.drop_node(copy)
     cluster.wait_healthy()
@@ -324,7 +324,7 @@ def test_wiped_founder_rests_while_nobody_can_take_it_in(grown):
     third.kill_all()
     shutil.rmtree(founder.raft)
     founder.start()
-    wait_for(lambda: "asks the members to take it in" in founder.log(), "the call of the one that is left")
+    wait_for(lambda: "requesting to join the cluster" in founder.log(), "the call of the one that is left")
     begun, used = time.monotonic(), time_used(founder)
     wait_for(lambda: time.monotonic() > begun + 5, "the end of the time in which it would found a cluster")
     assert time_used(founder) - used < 1, "it waits for events, not for a time that has passed"
@@ -347,7 +347,7 @@ def test_wiped_founder_that_nobody_can_call(grown):
         node.kill_all()
     shutil.rmtree(founder.raft)
     founder.start()
-    wait_for(lambda: "founds no cluster" in founder.log(), "the reason")
+    wait_for(lambda: "instead of bootstrapping" in founder.log(), "the reason")
     begun = time.monotonic()
     wait_for(lambda: time.monotonic() > begun + 10, "the end of the time in which it would found a cluster")
     assert founder.status("/primary") == 503

@@ -64,7 +64,7 @@ def test_crash_of_the_primary_is_left_alone(paused):
         leader.kill_postmaster()
         for node in others(cluster, leader):
             wait_for(lambda: lock(node)["phase"] == "free", "the lock of a dead primary is given back")
-            wait_for(lambda: "nobody is promoted" in node.log(), "the reason in the log")
+            wait_for(lambda: "automatic failover is off" in node.log(), "the reason in the log")
         assert cluster.primary() is None and leader.postmaster() is None
         resume(cluster)
         writers.wait_writes(20)

@@ -110,10 +110,10 @@ def test_standby_short_of_its_minimum_recovery_point_is_no_candidate(make_cluste
     other.write_config()
     damaged.start()
     other.start()
-    wait_for(lambda: "the lock is free" in other.log(), "the election")
+    wait_for(lambda: "the leader lock is free" in other.log(), "the election")
     wait_for(lambda: "before its minimum recovery point" in damaged.log(), "the cause", 30)
     assert damaged.rest("/patroni")[1]["state"] == "starting"
-    assert "taking the lock" not in damaged.log()
+    assert "acquiring the leader lock" not in damaged.log()
 
 
 def test_standbys_without_a_free_connection(make_cluster):

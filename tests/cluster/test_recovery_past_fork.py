@@ -59,5 +59,5 @@ def test_open_standby_past_the_fork_loses_the_election(make_cluster):
     new.kill_all()
     old.start()
     assert cluster.wait_primary(other_than=new) is other
-    assert "taking the lock" not in old.log()
+    assert "acquiring the leader lock" not in old.log()
     wait_for(lambda: old.sql("table t") == [(2,)], f"{old} to follow {other}")

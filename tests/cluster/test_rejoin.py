@@ -86,7 +86,7 @@ def test_switchover_with_only_a_remote_replication_login(make_cluster):
     diverge(cluster, new)
     new.start()
     wait_listed(cluster, "pg_hba.conf rejects connection")
-    wait_for(lambda: "trying pg_rewind again" in new.log(), "a pause before the next attempt")
+    wait_for(lambda: "retrying pg_rewind" in new.log(), "a pause before the next attempt")
     assert "reinitializing" not in new.log()
 
 

@@ -20,7 +20,7 @@ def test_each_recreated_slot_is_logged(make_cluster):
     for name in ("one", "two"):
         wait_for(lambda: primary.rest("/slots")[1]["slots"][name]["generation"], f"the generation of {name}", 30)
     primary.sql("select pg_drop_replication_slot('one'), pg_drop_replication_slot('two')")
-    wait_for(lambda: all(f"slot {name} was made anew" in primary.log() for name in ("one", "two")), "both warnings", 30)
+    wait_for(lambda: all(f"slot {name} was recreated" in primary.log() for name in ("one", "two")), "both warnings", 30)
 
 
 @pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronises slots from version 17")
@@ -44,7 +44,7 @@ def test_synchronised_copy_of_an_older_generation_is_not_served(make_cluster):
     assert primary.value(f"select pg_terminate_backend(pid, 9000) from {worker}")
     primary.sql("insert into events values (1)")
     primary.sql("select pg_drop_replication_slot('cdc')")
-    wait_for(lambda: "slot cdc was made anew" in standby.log(), "the new generation")
+    wait_for(lambda: "slot cdc was recreated" in standby.log(), "the new generation")
     cluster.patch({"slots": {"later": {"type": "physical"}}})
     wait_for(lambda: condition("later") in ("ready", "ahead"), "the standby to act on the primary's current status")
     shown = condition("cdc")

@@ -119,7 +119,7 @@ def wait_known(cluster, position, slot="cdc"):
 
 
 def test_lost_slot_is_told(make_cluster):
-    """Clauses 3 and 10: a slot that somebody has dropped, or made anew behind our back, has a new generation; every
+    """Clauses 3 and 10: a slot that somebody has dropped, or recreated behind our back, has a new generation; every
     node says so, and the consumer's own check fails. On a standby the stale copy goes."""
     cluster = make_cluster(dcs=LOGICAL, size=2)
     cluster.start()
@@ -138,21 +138,21 @@ def test_lost_slot_is_told(make_cluster):
     for node in cluster.nodes:
         wait_for(lambda: told(node).get("gaps") == 1, f"{node} to tell the gap")
         assert told(node)["generation"] > generation
-        assert told(node)["last_gap"]["reason"] == "somebody has dropped it"
+        assert told(node)["last_gap"]["reason"] == "it was dropped outside pgquorum"
         assert told(node)["last_gap"]["from"] == position
         assert 'slot="cdc"} 1\n' in node.rest("/metrics")[1].split("# TYPE pgquorum_slot_gaps_total")[1]
-        assert "replication slot cdc was made anew" in node.log()
+        assert "replication slot cdc was recreated" in node.log()
     refused = cluster.cli(*check, check=False)
-    assert refused.returncode == 1 and "made anew" in refused.stderr
+    assert refused.returncode == 1 and "recreated" in refused.stderr
 
     primary.sql("select pg_drop_replication_slot('cdc')")
-    wait_for(lambda: told(primary).get("gaps") == 2, "the dropped slot to be made anew")
+    wait_for(lambda: told(primary).get("gaps") == 2, "the dropped slot to be recreated")
     assert "cdc" in slots(primary)
 
 
 @pytest.mark.skipif(FAILOVER_SLOTS, reason="PostgreSQL 17 and newer copy the slots themselves")
 def test_made_anew_with_older_rows(make_cluster):
-    """Clause 4: a slot that is made anew can need older rows than the one before it, when a standby still keeps them. The
+    """Clause 4: a slot that is recreated can need older rows than the one before it, when a standby still keeps them. The
     primary's slot for the other standby does not go back to them by itself: its copy is ready all the same."""
     cluster = make_cluster(
         dcs={
@@ -201,7 +201,7 @@ def test_second_failover_at_once(make_cluster):
         time.sleep(delay)  # the moment of the blow, not a wait
         postmaster_killed(cluster, primary)
         cluster.wait_healthy()
-        assert wait_copied(cluster) == generation, f"the slot was made anew, {delay} s after a switchover"
+        assert wait_copied(cluster) == generation, f"the slot was recreated, {delay} s after a switchover"
 
 
 def test_cascading_copy(make_cluster):
@@ -225,7 +225,7 @@ def test_cascading_copy(make_cluster):
 def test_losing_slot_is_told(make_cluster):
     """Clause 10: WAL that a slot keeps beyond the usual, WAL that goes at the next checkpoint, and WAL that is gone are
     each told by log, API, metrics and command line, the first two before anything is lost. Clause 12: so is what a slot
-    keeps beyond its own limit, and it is made anew where that is configured."""
+    keeps beyond its own limit, and it is recreated where that is configured."""
     cluster = make_cluster(dcs=LOGICAL, size=1)
     cluster.start()
     primary = cluster.wait_healthy()
@@ -253,7 +253,7 @@ def test_losing_slot_is_told(make_cluster):
     primary.sql("checkpoint")
     wait_for(lambda: told(primary).get("gaps") == 1, "the gap")
     assert told(primary)["last_gap"]["reason"] == "PostgreSQL has removed WAL that it needs"
-    assert "replication slot cdc was made anew" in primary.log()
+    assert "replication slot cdc was recreated" in primary.log()
     wait_for(lambda: told(primary)["wal_status"] == "reserved", "the new one to be all right")
 
     cluster.set_parameter("max_slot_wal_keep_size", "-1")
@@ -263,7 +263,7 @@ def test_losing_slot_is_told(make_cluster):
     wait_for(lambda: "more than its keep_max" in primary.log(), "the limit in the log")
     assert told(primary)["gaps"] == 1
     cluster.patch({"slots": {"cdc": {"keep_max_action": "drop"}}})
-    wait_for(lambda: told(primary).get("gaps") == 2, "the slot to be made anew")
+    wait_for(lambda: told(primary).get("gaps") == 2, "the slot to be recreated")
     assert "keep_max" in told(primary)["last_gap"]["reason"]
 
 
@@ -344,7 +344,7 @@ def test_consumer_without_offsets(make_cluster):
                 consumer.paused.clear()
                 consumer.down.clear()
                 cluster.wait_healthy()
-                assert wait_ready(cluster) == generation, "the slot was made anew"
+                assert wait_ready(cluster) == generation, "the slot was recreated"
                 ready = time.monotonic() - moment
                 primary = cluster.wait_primary()
                 consumer.wait_for([row[0] for row in primary.sql(f"select id from {writers.table}")])
@@ -425,7 +425,7 @@ def test_slips_in_declarations(make_cluster):
     wait_for(lambda: condition("zzz") == "ready", "the correct one")
     assert [condition(name) for name in ("aaa", "mine", primary.name)] == ["absent", "mismatch", "name_in_use"]
     assert 'database "nowhere" does not exist' in primary.log()
-    assert primary.log().count("replication slot mine: somebody has made it with another type") == 1
+    assert primary.log().count("replication slot mine: its type, database or plugin differs") == 1
     assert slots(primary, "plugin")["mine"] == ("test_decoding",)
     cluster.patch({"slots": {"mine": {"plugin": "test_decoding"}}})
     wait_for(lambda: condition("mine") == "ready", "the corrected one")

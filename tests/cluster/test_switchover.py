@@ -139,7 +139,7 @@ def test_stop_that_takes_long(make_cluster):
         node.write_config()
     leader = cluster.start().wait_healthy()
     assert leader.stop() == 0
-    assert "releasing the lock" in leader.log()
+    assert "releasing the leader lock" in leader.log()
     cluster.wait_primary(other_than=leader)
 
 

@@ -199,7 +199,7 @@ def test_synchronous_standbys_stopped_in_order(sync):
         writers.wait_writes(30)
         assert first.stop() == 0
         assert record(cluster)[1] == [second.name] or wait_standbys(cluster, 1) == [second]
-        assert f"waiting until {leader} no longer waits for this synchronous standby" in first.log()
+        assert f"waiting for {leader} to remove this standby from" in first.log()
         writers.wait_writes(30)
         first.start()
         cluster.wait_healthy()
@@ -469,7 +469,7 @@ def test_failover_from_a_quorum_that_does_not_stop(make_cluster, starts_again):
         cluster.cli("failover", "--candidate", other.name, "--force", check=False)
     primary = cluster.wait_primary()
     assert primary.value("select to_regclass('confirmed_by_the_other') is not null")
-    assert "going on as primary" in leader.log()
+    assert "continuing as primary" in leader.log()
     assert primary is (leader if starts_again else other)
 
 
@@ -485,7 +485,7 @@ def test_quorum_standbys_vote_before_they_have_streamed(make_cluster):
         node.prevent_start()
         node.kill_postmaster()
     for node in standbys:
-        wait_for(lambda: "starting as a secondary; the lock is free" in node.log(), f"a start without upstream on {node}")
+        wait_for(lambda: "starting as a secondary; the leader lock is free" in node.log(), f"a start without upstream on {node}")
         path = os.path.join(node.data, "pg_notify")
         os.unlink(path)
         os.mkdir(path)

@@ -61,7 +61,7 @@ def test_restored_and_not_recovered(make_cluster):
         pass
     node.cluster.give(signal_file)
     node.start()
-    wait_for(lambda: "restored and not recovered yet" in node.log(), "what is wrong")
+    wait_for(lambda: "the data directory has recovery.signal" in node.log(), "what is wrong")
     assert node.status("/primary") == 503 and node.postmaster() is None and os.path.exists(signal_file)
 
 

@@ -122,4 +122,4 @@ def test_crash_loop(make_cluster):
         assert cluster.wait_primary(other_than=leader)
         writers.wait_writes(20)
     cluster.verify(writers)
-    assert "crashes again and again" in leader.log()
+    assert "keeps crashing" in leader.log()

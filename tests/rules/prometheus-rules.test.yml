@@ -174,7 +174,7 @@ tests:
       exp_annotations:
         summary: The WAL archive of a may lack a timeline history file
         runbook: docs/runbooks/timeline-gap.md
-- name: a replication slot was made anew
+- name: a replication slot was recreated
   interval: 5s
   input_series:
   - {series: 'pgquorum_slot_gaps_total{scope="c",name="a",slot="cdc"}', values: '0x20 1x40'}
@@ -186,6 +186,6 @@ tests:
     exp_alerts:
     - exp_labels: {scope: c, slot: cdc, severity: critical}
       exp_annotations:
-        summary: "Slot cdc of c was made anew: its consumer has missed changes"
+        summary: "Slot cdc of c was recreated: its consumer has missed changes"
         description: "`pgquorum slots` says which. The consumer must start over with a snapshot."
         runbook: docs/runbooks/slot-gap.md

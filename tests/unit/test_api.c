@@ -425,7 +425,7 @@ static const struct row rows[] = {
     {"PATCH", "/config", "If-Match: *\r\n", "{\"ttl\": 9}", NULL, 200, NULL, NULL},
     {"PATCH", "/config", "If-Match: *\r\n", "{\"ttl\": 9}", no_config, 412, NULL, NULL},
     {"PATCH", "/config", "If-Match: \"5\"\r\n", "{\"ttl\": 9}", NULL, 412,
-     "the configuration was changed by somebody else", NULL},
+     "the configuration was changed concurrently", NULL},
     {"PUT", "/config", NULL, "{\"ttl\": 5}", NULL, 200, "{\"ttl\": 5}", NULL},
     {"PUT", "/config", NULL, "{\"ttl\": 5}", no_config, 200, "{\"ttl\": 5}", NULL},
     {"PUT", "/config", NULL, "{\"ttl\": [5]}", NULL, 400, NULL, "ttl"},
@@ -1190,7 +1190,7 @@ static void test_config_conflict_if_match(void **state)
     settle(&rig);
     rig_set_config(&rig, "{\"loop_wait\": 2}");
     rig.hold = false;
-    finish(&rig, &c, 412, "the configuration was changed by somebody else");
+    finish(&rig, &c, 412, "the configuration was changed concurrently");
     assert_string_equal(rig.agent.state.config.json, "{\"loop_wait\": 2}");
     rig_close(&rig);
 }

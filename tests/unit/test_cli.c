@@ -661,7 +661,7 @@ static void explained(void **state)
     on(f, "GET", "/explain", 200, EXPLAINED, NULL);
     assert_run(f, 0, "", "explain",
                "demo: n1 is the leader\n2 of 3 voters answer, 2 are needed\n\nn1 (leader, running)\n"
-               "  it says:     no action\n  if lost now: writes stop\n\nn2 (replica, stopped)\n"
+               "  reason:      no action\n  if lost now: writes stop\n\nn2 (replica, stopped)\n"
                "  take over:   no: it is not heard from\n  if lost now: nothing\n",
                "");
     assert_run(f, 0, "", "explain -f tsv",
@@ -1144,7 +1144,7 @@ static void slots_table(void **state)
     assert_int_equal(run(f, "", "slots"), 0);
     assert_non_null(strstr(f->out, "| cdc  | logical | n1     |     0/20 |          9 |        5 | ready         |\n"
                                    "| cdc  | logical | n2     |          |            |          | not there yet |\n"));
-    assert_non_null(strstr(f->out, "cdc was made anew at 2030-01-01, 0/20: it was gone."));
+    assert_non_null(strstr(f->out, "cdc was recreated at 2030-01-01, 0/20: it was gone."));
     assert_non_null(strstr(f->out, "Safe to fail over now: no\n"));
     assert_int_equal(run(f, "", "slots check cdc --lsn 0/20 --generation 9"), 0);
     assert_string_equal(f->out, "cdc goes on at 0/20, generation 9: nothing is missing\n");

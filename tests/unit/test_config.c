@@ -402,7 +402,7 @@ static void test_warnings(void **state)
         {"thread_pool_size: 5\n", "thread_pool_size: has no meaning in pgquorum and no effect"},
         {"  bin_name: {pg_ctl: ctl}\n", "postgresql.bin_name.pg_ctl: has no meaning in pgquorum and no effect"},
         {"  bin_name: {pg_isready: x}\n", "postgresql.bin_name.pg_isready: has no meaning in pgquorum and no effect"},
-        {"log: {level: INFO, level: DEBUG}\n", ":14:20: log.level: given twice; this one counts"},
+        {"log: {level: INFO, level: DEBUG}\n", ":14:20: log.level: given twice; this value is used"},
         {"ctl: {insecure: on}\n", NULL},
         {"# nothing\n", NULL},
     };

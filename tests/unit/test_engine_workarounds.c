@@ -378,7 +378,7 @@ static void test_c3_contradiction(void **state)
     assert_int_equal(deliver(r, 0, 2, &m), 0);
     rig_run(r, 10);
     assert_int_equal(r->nodes[0].failed, ERR_CORRUPT);
-    assert_non_null(strstr(r->nodes[0].errmsg, "A lost Raft directory"));
+    assert_non_null(strstr(r->nodes[0].errmsg, "docs/recovery.md"));
     rig_free(r);
 }
 

@@ -135,7 +135,7 @@ static void test_losses(void **state)
     expect_loss(&t, 0, "n1 takes over in about 4 s; no acknowledged write is lost");
     expect_loss(&t, 1, "writes wait until another synchronous standby");
     t.p[1].nofailover = true;
-    expect_loss(&t, 0, "nobody may take over: writes stop until n0 is back");
+    expect_loss(&t, 0, "no member may take over: writes stop until n0 is back");
     t.scene.dynconf.pause = true;
     expect_loss(&t, 0, "maintenance mode");
     t.p[3].fresh = t.f.members[3].connected_voter = false; /* one voter is gone already */
@@ -158,11 +158,11 @@ static void test_leader(void **state)
     t.s[0].role = ROLE_REPLICA;
     expect_leader(&t, "n0 holds the lock, but its PostgreSQL is not running as the leader");
     t.p[0].fresh = false;
-    expect_leader(&t, "n0 holds the lock, but it is not heard from");
+    expect_leader(&t, "n0 holds the lock, but is unreachable");
     t.f.view.lock.unenforced = true;
     expect_leader(&t, "--unfenced n0");
     t.f.view.lock.phase = LOCK_SEALED;
-    expect_leader(&t, "being taken away from n0");
+    expect_leader(&t, "the lock of n0 is being revoked");
     t.f.view.lock.phase = LOCK_FREE;
     expect_leader(&t, "n1 is about to take over");
     t.p[1].nofailover = t.p[2].nofailover = true;

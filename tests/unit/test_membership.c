@@ -541,11 +541,11 @@ static void test_when(void **unused)
             break;
         case 3:
             w->s.lock.phase = LOCK_SEALED;
-            expect_nothing(w, "being taken away from n2");
+            expect_nothing(w, "the lock of n2 is being revoked");
             break;
         case 4:
             w->v.lock_allows = false;
-            expect_nothing(w, "n2, who holds the lock, has not yet renewed");
+            expect_nothing(w, "leader n2 has not yet renewed");
             break;
         }
     }

@@ -1272,7 +1272,7 @@ static void refuses_copy(void **state)
     assert_int_equal(peers_set(r.nodes[2].peers, &(struct peer_info){.address = "10.0.0.1:7008"}, 1), 0);
     run_ms(&r, 5000);
     assert_int_equal(r.nodes[2].refused_as, HELLO_REFUSED_COPY);
-    assert_non_null(strstr(r.nodes[2].refusal, "this one is a copy"));
+    assert_non_null(strstr(r.nodes[2].refusal, "this node is a copy"));
     assert_true(seen(&r, 0, 1)->connected);
     assert_int_equal(r.nodes[1].refused, 0);
     fake_crash(&r.world, 1); /* the other one ends: this may be its restart */

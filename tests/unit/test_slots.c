@@ -267,7 +267,7 @@ static void test_generations(void **state)
     assert_int_equal(r->plan.slot.generation, 99);
     assert_true(r->plan.slot.lost_lsn == 800 * MB);
     assert_true(r->plan.slot.lsn == 950 * MB);
-    assert_non_null(strstr(r->plan.slot.reason, "dropped it"));
+    assert_non_null(strstr(r->plan.slot.reason, "was dropped"));
     cdc->generation = 0; /* once more, before the log has got a new entry */
     plan(r);
     assert_int_equal(find_step(r, SLOT_NOTE, "cdc")->generation, 100);

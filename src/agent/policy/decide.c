@@ -89,7 +89,7 @@ static void free_primary(const struct ha_view *v, struct ha_plan *plan)
     } else if (v->sync.active && !v->sync.member) {
         say(plan, REASON_paused_primary_not_synchronous);
     } else if (!v->raft.has_space || v->local.guard_dead) {
-        say(plan, REASON_paused_primary_unfit, v->local.guard_dead ? DETAIL_guard_dead : DETAIL_raft_no_space);
+        say(plan, REASON_paused_primary_unfit, v->local.guard_dead ? DETAIL_guard_dead : DETAIL_raft_full);
     } else {
         plan->also |= HA_TAKE_LOCK;
         plan->lsn = pg->flush_lsn;

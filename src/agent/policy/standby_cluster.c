@@ -31,7 +31,7 @@ static void leader_switchover(const struct ha_view *v, struct ha_plan *plan)
         if (switchover_missed(&v->switchover))
             say(plan, REASON_request_missed, "switchover");
         else
-            say(plan, REASON_request_standby_leader_mismatch);
+            say(plan, REASON_request_leader_mismatch, "switchover", v->request.leader);
         return;
     }
     if (to == NULL && v->now_ms < v->switchover.due_ms + CANDIDATE_ANSWER_MS) { /* its position may be old */
@@ -83,7 +83,7 @@ void decide_as_standby_leader(const struct ha_view *v, struct ha_plan *plan)
         plan->role = HA_STOP_IMMEDIATE;
         say(plan, REASON_stop_timed_out);
     } else if (pg->run != PG_RUN_UP) {
-        say(plan, REASON_standby_leader_starting);
+        say(plan, REASON_postgres_in_transition);
     } else if (!pg->recovery) {
         plan->role = HA_STOP;
         plan->checkpoint = true;

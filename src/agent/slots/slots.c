@@ -274,7 +274,7 @@ void agent_say_generations(struct agent *a)
                      slot->generation, to);
         else
             log_warning(a->cfg.log,
-                        "replication slot %s was made anew at %s (generation %" PRIu64 " after %" PRIu64
+                        "replication slot %s was recreated at %s (generation %" PRIu64 " after %" PRIu64
                         "): %s. Its consumer has missed what it had not read behind %s and must start over",
                         slot->name, to, slot->generation, slot->previous, slot->reason, from);
     }
@@ -664,8 +664,8 @@ static void say_over(struct agent *a)
                     plan->over, mb);
     else
         log_warning(a->cfg.log,
-                    "replication slot %s keeps %llu MB of WAL, more than max_wal_size: its consumer has stopped or is too "
-                    "slow; look after it before its WAL is removed or the disk is full",
+                    "replication slot %s keeps %llu MB of WAL, more than max_wal_size: its consumer has stopped or is "
+                    "too slow; check it before its WAL is removed or the disk is full",
                     plan->over, mb);
 }
 
@@ -698,9 +698,9 @@ static void say_undeclared(struct agent *a)
         !log_changed(&slots->undeclared_said, a->view.now_ms, 0, names))
         return;
     log_warning(a->cfg.log,
-                "nobody reads from replication slot %s, which keeps WAL until the disk is full. If it is not needed any more: "
-                "SELECT pg_drop_replication_slot(s) FROM unnest('{%s}'::text[]) s; else declare it in `slots`, or name it in "
-                "`ignore_slots`",
+                "replication slot %s has no consumer and keeps WAL until the disk is full. If it is not needed any "
+                "more: SELECT pg_drop_replication_slot(s) FROM unnest('{%s}'::text[]) s; else declare it in `slots`, "
+                "or name it in `ignore_slots`",
                 names, names);
 }
 

@@ -267,7 +267,7 @@ static void record(struct planner *p, const struct slot_want *want, const struct
                    const struct pg_slot *slot)
 {
     const struct slot_proof *known = remember(p->memory, want->name);
-    const char *reason = known != NULL && known->reason != NULL ? known->reason : "somebody has dropped it";
+    const char *reason = known != NULL && known->reason != NULL ? known->reason : "it was dropped outside pgquorum";
     struct state_slot *to = &p->plan->slot;
 
     if (p->plan->record)
@@ -356,7 +356,7 @@ static enum slot_condition hold(struct planner *p, const struct slot_want *want,
         if (recorded != NULL && p->opened)
             note_reason(p, want->name, not_ready);
         create(p, want, want->declared ? next_generation(p, known) : SLOT_MEMBER,
-               recorded != NULL ? "it is gone; what its consumer has not read is not delivered any more" : NULL);
+               recorded != NULL ? "it no longer exists; changes that its consumer has not read are lost" : NULL);
         return SLOT_ABSENT;
     }
     if (unusable(p, want, slot, &condition))
@@ -707,7 +707,7 @@ static void unwanted(struct planner *p, const struct pg_slot *slot)
         (slot->generation != 0 || (!slot->logical && json_object_get(p->v->elsewhere, slot->name) != NULL)))
         drop(p, slot, "it was this cluster's, and is not needed any more");
     else if (!p->v->holder) /* clause 8: nobody would move it, it would keep WAL for ever */
-        drop(p, slot, "nobody has declared it, and this member is a standby");
+        drop(p, slot, "it is not declared, and this member is a standby");
     else
         tell_undeclared(p, slot);
 }

@@ -48,8 +48,7 @@ static void require_raft(struct loading *l, const char *path, const char *why)
     char host[ADDR_LEN];
 
     config_problem(l, path,
-                   "%s; expected the addresses at which this and the other nodes talk to each other, for "
-                   "example "
+                   "%s; expected the addresses at which this and the other nodes connect to each other, for example "
                    "`raft: {self_addr: '%s:%d', partner_addrs: ['10.0.0.2:%d', '10.0.0.3:%d'], password: "
                    "a-long-random-text}`",
                    why, own_host(l, host), PEER_PORT, PEER_PORT, PEER_PORT);
@@ -178,8 +177,8 @@ static void check_raft(struct loading *l)
         config_first_host(raft->self_addr, host, &port);
         if (host_is_wildcard(host))
             config_problem(l, "raft.self_addr",
-                           "'%s' is not allowed; expected the one host:port at which the other "
-                           "nodes reach this one (bind_addr may name every address)",
+                           "'%s' is not allowed; expected the one host:port at which the other nodes reach this node "
+                           "(bind_addr may name every address)",
                            raft->self_addr);
     }
     drop_own_address(raft);
@@ -228,7 +227,7 @@ static void check_tags(struct loading *l)
         value = config_value(l, path);
         if (json_is_string(value) && json_string_length(value) > 0)
             config_remark(l, path,
-                          "text counts as true, whatever it says; expected true or false without quotes");
+                          "any text counts as true; expected true or false without quotes");
     }
 }
 
@@ -306,7 +305,7 @@ static void check_bootstrap(struct loading *l)
 {
     if (config_value(l, "bootstrap.users") != NULL)
         config_remark(l, "bootstrap.users",
-                      "ignored; users are created by bootstrap.post_bootstrap, or by hand");
+                      "ignored; users are created by bootstrap.post_bootstrap, or manually");
     if (json_is_string(config_value(l, "bootstrap.method")) &&
         strcmp(json_string_value(config_value(l, "bootstrap.method")), "initdb") != 0 &&
         config_bootstrap_method(l->config) == NULL)

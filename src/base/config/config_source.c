@@ -75,7 +75,7 @@ static void warn_duplicates(const char *name, const json_t *duplicates,
         path = strstr(text, ": ");
         assert(path != NULL);
         snprintf(place, sizeof(place), "%s:%.*s", name, (int)(path - text), text);
-        config_warning(report, place, path + 2, "given twice; this one counts");
+        config_warning(report, place, path + 2, "given twice; this value is used");
     }
 }
 

@@ -494,9 +494,8 @@ void engine_step_failed(struct engine *e, const char *what, int rv)
     if (rv == RAFT_SHUTDOWN)
         engine_fail(
             e, ERR_CORRUPT,
-            "%s: a committed entry of this node differs from the Raft leader's. Its Raft "
-            "directory is damaged or came from elsewhere: stop the node; docs/guide.md, "
-            "\"A lost Raft directory\", says how to go on",
+            "%s: a committed entry of this node differs from the Raft leader's. Its Raft directory is damaged or came "
+            "from elsewhere: stop the node and see docs/recovery.md",
             what);
     else
         engine_fail(e, rv == RAFT_NOMEM ? ERR_NOMEM : ERR_CORRUPT, "%s: %s", what,

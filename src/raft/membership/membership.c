@@ -238,8 +238,8 @@ static bool promote(const struct membership_view *v, const struct state_member *
     snprintf(what, sizeof what, "giving %s a vote", m->name);
     at->role = ENGINE_VOTER;
     if (engine_configuration_voters(&plan->next) > voters_most(v->state, m)) {
-        say(plan, "%s waits: there are %u voters already; set raft.voter: false on one of them, or on "
-                  "this one", what, engine_configuration_voters(v->latest));
+        say(plan, "%s waits: there are %u voters already; set raft.voter: false on one of them, or on the "
+                  "new node", what, engine_configuration_voters(v->latest));
         return false;
     }
     if (peer == NULL || !peer->reachable) {
@@ -364,12 +364,12 @@ void membership_next(const struct membership_view *v, struct membership_plan *re
         return;
     }
     if (v->state->lock.phase == LOCK_SEALED) {
-        say(ret, "the membership waits: the lock is being taken away from %s", v->state->lock.holder);
+        say(ret, "the membership change waits: the lock of %s is being revoked", v->state->lock.holder);
         return;
     }
     if (!v->lock_allows) {
-        say(ret, "the membership waits: %s, who holds the lock, has not yet renewed it by the present "
-                 "one", v->state->lock.holder);
+        say(ret, "the membership change waits: leader %s has not yet renewed its lease with the current "
+                 "voters", v->state->lock.holder);
         return;
     }
     for (unsigned wish = 0; wish < WISH_NR && !ret->change; wish++)

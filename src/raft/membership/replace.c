@@ -85,7 +85,7 @@ bool replace_next(const struct membership_view *v, char ret_words[REASON_LEN])
         return wait_for(ret_words, "%s replaces %s, which is the leader: switch over to another member",
                         new_name, old_name);
     if (state_sync_has(s, old_name))
-        return wait_for(ret_words, "%s replaces %s: that one is still in the synchronous set", new_name, old_name);
+        return wait_for(ret_words, "%s replaces %s, which is still in the synchronous set", new_name, old_name);
     snprintf(ret_words, REASON_LEN, "%s has taken the place of %s, which is removed now", new_name, old_name);
     return v->leading;
 }

@@ -104,7 +104,7 @@ int backup_decode(const void *bytes, size_t len, struct identity *ret_identity, 
     if (reader_u32(&crc) == crc32c(0, bytes, len - 4))
         rv = reader_u32(&r) > BACKUP_FORMAT ? ERR_NEWER : take_parts(&r, ret_identity, &loaded.snapshot);
     if (rv != 0)
-        errmsg_set(errmsg, rv == ERR_NEWER ? "a newer version of pgquorum wrote it: restore it with that one"
+        errmsg_set(errmsg, rv == ERR_NEWER ? "a newer version of pgquorum wrote it: restore it with that version"
                                            : "the file is damaged");
     else
         rv = replay_run(&loaded, NULL, NULL, ret, errmsg);

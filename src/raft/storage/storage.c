@@ -28,8 +28,8 @@ enum {
 };
 
 static const char reseed[] =
-    "The other nodes are not harmed. To have them take this node in anew, with its data directory as it is: run "
-    "'pgquorum raft reseed' here, then start pgquorum";
+    "The other nodes are not affected. To rejoin them and keep the data directory: run 'pgquorum raft reseed' here, "
+    "then start pgquorum";
 
 enum request_type { REQUEST_TERM, REQUEST_TURN, REQUEST_APPEND, REQUEST_SNAPSHOT, REQUEST_IDENTITY };
 
@@ -685,7 +685,7 @@ static int corrupt(struct storage *s, char *errmsg, const char *path, const char
 
 static int newer(struct storage *s, char *errmsg, const char *path)
 {
-    errmsg_set(errmsg, "%s/%s was written by a newer version of this program: run that one",
+    errmsg_set(errmsg, "%s/%s was written by a newer version of this program: run that version",
                s->directory, path);
     return ERR_NEWER;
 }

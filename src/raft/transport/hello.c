@@ -141,30 +141,30 @@ const char *hello_verdict_text(enum hello_verdict v)
     case HELLO_REFUSED_CLUSTER:
         return "the nodes belong to different clusters";
     case HELLO_REFUSED_GENERATION:
-        return "the cluster was recovered without it, as a newer generation: to take the node in again, "
-               "stop pgquorum there, run 'pgquorum raft reseed' and start it";
+        return "the cluster was recovered without it, as a newer generation: to rejoin the node, stop pgquorum there, "
+               "run 'pgquorum raft reseed' and start it";
     case HELLO_REFUSED_LIST:
         return "the new nodes have different lists of nodes (raft.self_addr, raft.partner_addrs)";
     case HELLO_REFUSED_DUPLICATE:
         return "there is already a node of that name running";
     case HELLO_REFUSED_INCARNATION:
-        return "the cluster knows this node with another Raft directory: it must join anew";
+        return "the cluster knows this node with another Raft directory: it must join again";
     case HELLO_REFUSED_UNKNOWN:
         return "the node is not a member of the cluster; it has to join it";
     case HELLO_REFUSED_NAME:
         return "the name in the certificate is not the name of the node";
     case HELLO_REFUSED_UNSEEN:
-        return "new, and not seen here when the cluster was formed: a node that has seen it lets it "
-               "in; if none does, it must join anew";
+        return "the node is new and was not seen here at bootstrap: it connects to a member that saw it, or else joins "
+               "as a new member";
     case HELLO_REFUSED_REMOVED:
-        return "the node was removed from the cluster, or another of its name has taken its place; to "
-               "take it in again, stop it, empty its raft.data_dir and start it";
+        return "the node was removed from the cluster, or replaced by a node of the same name; to rejoin it, stop it, "
+               "empty its raft.data_dir and start it";
     case HELLO_REFUSED_COPY:
-        return "a node with this very Raft directory is running already: this one is a copy; stop it, "
-               "empty its raft.data_dir, give it a name and an address of its own, and start it";
+        return "a node with the same Raft directory is already running: this node is a copy; stop it, empty its "
+               "raft.data_dir, give it a name and an address of its own, and start it";
     case HELLO_REFUSED_PASSED:
-        return "another copy of its Raft directory was started while it was off, and the cluster goes on with that one: "
-               "keep one of them off; to take in this one, stop it, run 'pgquorum raft reseed', start it";
+        return "another copy of its Raft directory was started while it was off, and the cluster uses that copy: keep "
+               "one of them off; to rejoin this node, stop it, run 'pgquorum raft reseed', start it";
     case HELLO_REFUSED_APART:
         return "the cluster was recovered on both nodes, apart: these are two clusters now. Decide whose data stays; on "
                "the other one stop pgquorum, run 'pgquorum raft reseed', start it: its writes since are given up";

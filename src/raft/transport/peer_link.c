@@ -65,7 +65,7 @@ static void peer_lost(struct peers *p, struct peer *peer, bool by_peer, const ch
     info->connected = false;
     snprintf(info->refusal, sizeof info->refusal, "%s", remade ? "connecting anew" : reason);
     if (remade || (by_peer && info->fresh)) /* what a new node does once it is a member */
-        log_debug(p->log, "peer %s (%s): the connection is made anew, by a member now", info->name,
+        log_debug(p->log, "peer %s (%s): reconnecting as a member", info->name,
                   info->address);
     else
         log_info(p->log, "peer %s (%s): connection lost: %s", info->name, info->address, reason);

@@ -265,7 +265,7 @@ void dcs_start_engine(struct dcs *d, bool bootstrap)
     dcs_take_generation(d);
     peers_identity_changed(d->peers, d->identity.generation, false);
     d->changed |= DCS_READY | DCS_QUORUM;
-    log_info(d->log, "the replicated store runs: node id %" PRIu64 ", %u log entries", d->identity.id,
+    log_info(d->log, "Raft is running: node id %" PRIu64 ", %u log entries", d->identity.id,
              (unsigned)engine_last_index(d->engine));
 }
 
@@ -334,7 +334,7 @@ static void dcs_form(struct dcs *d)
     if (!formation_ready(&d->formation, list, n, &d->identity, d->waiting))
         return;
     d->identity.joined = true;
-    log_info(d->log, "all %u nodes of the first list were seen: forming the cluster", d->formation.n);
+    log_info(d->log, "connected to all %u initial members: forming the cluster", d->formation.n);
     dcs_write_identity(d);
 }
 

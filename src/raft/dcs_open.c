@@ -213,7 +213,7 @@ int dcs_open(const struct dcs_config *cfg, const struct dcs_hooks *hooks, struct
         dcs_start_engine(d, dcs_may_found(d));
     }
     if (d->failed) {
-        errmsg_set(errmsg, "the replicated store did not start, see above");
+        errmsg_set(errmsg, "Raft did not start, see above");
         rv = ERR_STOPPED;
         goto err_free;
     }

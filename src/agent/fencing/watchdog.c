@@ -84,7 +84,7 @@ static void complain(struct watchdog *w, const char *what, const char *why)
     if (required)
         log_error(w->log, "%s; it is required (watchdog.mode), so this node may not lead", text);
     else
-        log_info(w->log, "%s; going on without", text);
+        log_info(w->log, "%s; continuing without a watchdog", text);
 }
 
 /* Of the testing driver, a file or FIFO reads what a device is told. */

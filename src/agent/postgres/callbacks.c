@@ -52,7 +52,7 @@ void callbacks_run(struct pg *pg, const char *action, const char *role)
     }
     buf_init(&words, 1 << 16);
     if (words_split(command, &words, &n) != 0 || n > PG_ARGV_MAX - 4) {
-        log_error(pg->cfg.log, "callback %s: the command cannot be split into words", action);
+        log_error(pg->cfg.log, "callback %s: the command cannot be split into arguments", action);
     } else {
         i = argv_append(argv, 0, &words, n);
         argv[i++] = action;

@@ -73,7 +73,7 @@ bool formation_ready(const struct formation *f, const struct peer_info *peers, u
     size_t at;
 
     id->founders_nr = 0;
-    at = (size_t)snprintf(waiting, REASON_LEN, "waiting to see every node of the first list:");
+    at = (size_t)snprintf(waiting, REASON_LEN, "waiting to connect to all initial members:");
     for (unsigned i = 0; i < f->n; i++) {
         const struct peer_info *peer = formation_peer(peers, peers_nr, f->nodes[i].id);
         uint64_t incarnation = 0;

@@ -150,7 +150,7 @@ const char *hello_verdict_text(enum hello_verdict v)
     case HELLO_REFUSED_INCARNATION:
         return "the cluster knows this node with another Raft directory: it must join again";
     case HELLO_REFUSED_UNKNOWN:
-        return "the node is not a member of the cluster; it has to join it";
+        return "the node is not a member of the cluster and must join first";
     case HELLO_REFUSED_NAME:
         return "the name in the certificate is not the name of the node";
     case HELLO_REFUSED_UNSEEN:

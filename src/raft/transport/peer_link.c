@@ -63,7 +63,7 @@ static void peer_lost(struct peers *p, struct peer *peer, bool by_peer, const ch
     if (now - peer->up_ms >= STABLE_MS)
         peer->backoff_ms = 0;
     info->connected = false;
-    snprintf(info->refusal, sizeof info->refusal, "%s", remade ? "connecting anew" : reason);
+    snprintf(info->refusal, sizeof info->refusal, "%s", remade ? "reconnecting" : reason);
     if (remade || (by_peer && info->fresh)) /* what a new node does once it is a member */
         log_debug(p->log, "peer %s (%s): reconnecting as a member", info->name,
                   info->address);

@@ -149,7 +149,7 @@ static void stop_done(struct pg *pg, struct job *job)
     if (!a->killed)
         return;
     log_info(pg->cfg.log, "PostgreSQL has shut down cleanly except for its archiver, which was killed; %s",
-             a->command_ticks != 0 ? "its archive command goes on, and the rest is archived later"
+             a->command_ticks != 0 ? "its archive command continues, and the remaining files are archived later"
                                    : "unarchived WAL is kept");
     if (a->command_ticks == 0)
         return;

@@ -100,7 +100,7 @@ static void explain(struct pg *pg, const struct backlog_scan *scan)
     if (scan->oldest[0] == '\0')
         return;
     if (scan->next[0] != '\0' && pg->archive.library)
-        snprintf(error, REASON_LEN, "pgquorum cannot run archive_library: archive the former primary's files by hand");
+        snprintf(error, REASON_LEN, "pgquorum cannot run archive_library: archive the former primary's files manually");
     else if (pg->archive.command != NULL && !archive_has_command(&pg->archive) && !pg->archive.library)
         snprintf(error, REASON_LEN, "archive_command is not set");
     else if (backlog->error[0] != '\0')

@@ -217,8 +217,7 @@ static int do_no_server(struct files *files, const struct file_action *a)
     if (pid != 0) {
         files->job.err = ERR_EXISTS;
         errmsg_set(files->job.errmsg,
-                   "a PostgreSQL that was started by hand runs in %s (pid %d): nothing was changed, it is "
-                   "looked at again",
+                   "a manually started PostgreSQL runs in %s (pid %d): nothing was changed; checking again",
                    a->path, pid);
         return ERR_EXISTS;
     }
@@ -282,8 +281,8 @@ static int do_expect(struct files *files, const struct file_action *a)
     if (ours)
         return 0;
     files->job.err = ERR_EXISTS;
-    errmsg_set(files->job.errmsg, "%s holds data that was not there before (mounted late?): nothing was changed, it is "
-                                  "looked at again",
+    errmsg_set(files->job.errmsg, "%s holds data that was not there before (mounted late?): nothing was changed; "
+                                  "checking again",
                a->path);
     return ERR_EXISTS;
 }

@@ -36,7 +36,7 @@ static void written(struct pg *pg, struct job *job)
     file->due = true;
     file->retry_ms = pg_now_ms(pg) + RETRY_MS;
     if (log_changed(&file->said, pg_now_ms(pg), 0, job->errmsg))
-        log_warning(pg->cfg.log, "%s in the data directory is out of date: %s; it is tried again and again",
+        log_warning(pg->cfg.log, "%s in the data directory is out of date: %s; retrying",
                     pg_file_names[file - pg->kept_files], job->errmsg);
 }
 

@@ -45,7 +45,7 @@ static void deadline_cb(uv_timer_t *timer)
 {
     struct pg *pg = timer->data;
 
-    keep_words(&pg->op, "the order did not finish in time");
+    keep_words(&pg->op, "the operation timed out");
     op_cancel(pg, ERR_TIMEOUT);
 }
 
@@ -398,7 +398,7 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
     if (words_split(command, &words, &n) != 0 || n > PG_ARGV_MAX - 16) {
         buf_close(&words);
         pg->op.next = next;
-        keep_words(&pg->op, "a configured command cannot be split into words");
+        keep_words(&pg->op, "a configured command cannot be split into arguments");
         fail_later(pg, ERR_INVALID);
         return true;
     }

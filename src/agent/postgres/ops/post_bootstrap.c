@@ -98,7 +98,7 @@ static void bootstrap_roles(struct pg *pg, int err)
 
     if (err != 0) {
         if (pg->op.output.len > 0) /* its errors are in the log already */
-            log_error(pg->cfg.log, "post_bootstrap said: %.1000s", buf_cstr(&pg->op.output));
+            log_error(pg->cfg.log, "post_bootstrap output: %.1000s", buf_cstr(&pg->op.output));
         op_end(pg, err);
         return;
     }

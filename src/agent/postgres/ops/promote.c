@@ -65,7 +65,7 @@ static void promote_done(struct pg *pg, int err)
         pg->op.result.timeline = pg->facts.timeline;
         pg->op.result.lsn = pg->facts.flush_lsn;
         pg->facts.standby_signal = false;
-        log_info(pg->cfg.log, "promoted: timeline %u, %u ms after the order", pg->facts.timeline,
+        log_info(pg->cfg.log, "promoted: timeline %u, %u ms after the request", pg->facts.timeline,
                  (unsigned)(pg_now_ms(pg) - pg->op.began_ms));
         promoted_number(pg);
         startup_end_cleanup(pg);

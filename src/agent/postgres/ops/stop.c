@@ -31,7 +31,7 @@ static void stop_harder(uv_timer_t *timer)
         process_fence(pg);
         return;
     }
-    log_warning(pg->cfg.log, "PostgreSQL does not stop within primary_stop_timeout: stopping it at once");
+    log_warning(pg->cfg.log, "PostgreSQL does not stop within primary_stop_timeout: using immediate mode");
     self(pg)->immediate = true;
     process_signal(pg, SIGQUIT);
 }

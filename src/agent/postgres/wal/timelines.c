@@ -78,8 +78,8 @@ static int check_free(struct reserve_job *reserve)
         return 0;
     reserve->job.err = ERR_INVALID;
     errmsg_set(reserve->job.errmsg,
-               "timeline %" PRIu32 " was begun by a promotion that did not end: the lock is taken anew, for "
-               "another number",
+               "timeline %" PRIu32 " was begun by an unfinished promotion: reacquiring the leader lock to reserve "
+               "another timeline ID",
                reserve->number);
     return reserve->job.err;
 }

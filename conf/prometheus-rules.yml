@@ -50,7 +50,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "The primary has removed WAL that {{ $labels.name }} needs"
-      description: "`pgquorum reinit {{ $labels.scope }} {{ $labels.name }}` copies it anew."
+      description: "`pgquorum reinit {{ $labels.scope }} {{ $labels.name }}` recreates it."
       runbook: docs/runbooks/not-streaming.md
   - alert: PgquorumReplicationLag
     expr: >-

@@ -297,7 +297,7 @@ def test_postmaster_killed_right_after_a_switchover(make_cluster):
         writers.wait_writes(20)
         cluster.wait_healthy()
     cluster.verify(writers)
-    assert "did not finish in time" not in second.whole_log()
+    assert "the operation timed out" not in second.whole_log()
 
 
 def test_restart_that_takes_too_long(make_cluster):

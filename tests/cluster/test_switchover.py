@@ -165,5 +165,5 @@ def test_checkpoint_that_takes_long(make_cluster):
         assert answer.result()[0] == 200
         writers.wait_writes(20, above_epoch=1)
     cluster.wait_healthy()
-    assert cluster.primary() is standby and "did not finish in time" not in leader.log()
+    assert cluster.primary() is standby and "the operation timed out" not in leader.log()
     cluster.verify(writers)

@@ -880,7 +880,7 @@ static void order_step(struct sim_pg *pg)
     if (pg->facts.order == PG_ORDER_NONE || pg_now(pg) < pg->order_due_ms)
         return;
     if (pg_now(pg) >= pg->order_deadline_ms) {
-        order_end(pg, ERR_TIMEOUT, "the order did not finish in time");
+        order_end(pg, ERR_TIMEOUT, "the operation timed out");
         return;
     }
     switch (pg->order.kind) {

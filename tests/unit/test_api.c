@@ -527,7 +527,7 @@ static const struct row rows[] = {
     {"GET", "/dashboard", NULL, NULL, NULL, 200, NULL, "<title>pgquorum</title>"},
     /* only loopback is trusted without credentials, and not with what runs programs */
     {"PATCH", "/config", NULL, "{\"postgresql\": {\"parameters\": {\"Archive_Command\": \"rm -rf /\"}}}", NULL, 403,
-     NULL, "whoever changes postgresql.parameters.archive_command can run programs"},
+     NULL, "postgresql.parameters.archive_command can run programs"},
     {"PATCH", "/config", NULL, "{\"postgresql\": {\"callbacks\": {\"on_start\": \"x\"}}}", NULL, 403, NULL,
      "postgresql.callbacks can run"},
     {"PATCH", "/config", NULL, "{\"postgresql\": {\"wal_e\": {\"command\": \"x\"}}}", NULL, 403, NULL,

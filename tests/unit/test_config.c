@@ -374,7 +374,7 @@ static void test_warnings(void **state)
         {"tags: {nofailovr: true}\n",
          "tags.nofailovr: unknown key, ignored; did you mean tags.nofailover?"},
         {"tags: {rack: 7}\n", NULL},
-        {"tags: {clonefrom: 'false'}\n", "tags.clonefrom: text counts as true"},
+        {"tags: {clonefrom: 'false'}\n", "tags.clonefrom: any text counts as true"},
         {"bootstrap: {dcs: {sychronous_mode: on}}\n",
          "bootstrap.dcs.sychronous_mode: unknown key, ignored; did you mean "
          "bootstrap.dcs.synchronous_mode?"},

@@ -59,6 +59,8 @@ enum hello_verdict { /* on the wire: never renumber */
     HELLO_REFUSED_PASSED = 13,     /* one has run since this directory was last used */
     HELLO_REFUSED_APART = 14,      /* both clusters were recovered from the same one, without each other */
 };
+/* The refusal is a normal step of a bootstrap or join. `joined`: the refused node has been a member. */
+bool hello_verdict_routine(enum hello_verdict v, bool joined);
 const char *hello_verdict_text(enum hello_verdict v);
 
 /* A node that has no id yet (it is joining) says 0 in its hello. The nodes that accept it name it by this

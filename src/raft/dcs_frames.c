@@ -46,7 +46,7 @@ void dcs_refused(void *ctx, const struct peer_info *by, enum hello_verdict v)
     snprintf(text, sizeof(text), "node %s refuses the connection: %s", by->address,
              by->refusal[0] != 0 ? by->refusal : hello_verdict_text(v));
     known = dcs_know(d, by->id);
-    if (v == HELLO_REFUSED_UNSEEN) /* the ordinary way of whoever comes last to the first formation */
+    if (hello_verdict_routine(v, d->identity.joined))
         log_debug(d->log, "%s", text);
     else if (known == NULL || log_changed(&known->refused, dcs_now(d), 60000, text))
         log_error(d->log, "%s", text);

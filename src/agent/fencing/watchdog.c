@@ -156,7 +156,7 @@ static bool open_device(struct watchdog *w, int wanted_s)
     w->fd = w->system.open(w->config->device, O_WRONLY | O_CLOEXEC | O_NONBLOCK);
     w->timeout_s = 0;
     if (w->fd < 0)
-        complain(w, "cannot open it", strerror(errno));
+        complain(w, errno == ENOENT ? "not present" : "cannot open it", strerror(errno));
     return w->fd >= 0;
 }
 

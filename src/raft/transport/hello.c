@@ -131,6 +131,11 @@ int verdict_decode(const uint8_t bytes[VERDICT_SIZE], enum hello_verdict *ret)
     return 0;
 }
 
+bool hello_verdict_routine(enum hello_verdict v, bool joined)
+{
+    return v == HELLO_REFUSED_UNSEEN || (v == HELLO_REFUSED_UNKNOWN && !joined);
+}
+
 const char *hello_verdict_text(enum hello_verdict v)
 {
     switch (v) {

@@ -229,27 +229,23 @@ static bool note_refusal(struct peers *p, struct peer *peer, enum hello_verdict 
     return news;
 }
 
-/* A refusal that passes by itself in the course of a first formation is no matter of concern. */
-static enum log_level refusal_level(enum hello_verdict v)
-{
-    return v == HELLO_REFUSED_UNSEEN ? LOG_LEVEL_INFO : LOG_LEVEL_WARNING;
-}
-
 static void link_refuse(struct link *l, enum hello_verdict v)
 {
     struct peers *p = l->peers;
     struct peer *peer = l->peer != NULL ? l->peer : peers_find_peer(p, l->hello.id);
+    bool routine = hello_verdict_routine(v, l->hello.joined);
     char text[REASON_LEN];
 
     l->state = LINK_REFUSING;
     l->since_ms = peers_now_ms(p);
-    snprintf(text, sizeof text, "refused by this node: %s", hello_verdict_text(v));
+    snprintf(text, sizeof text, "%s%s", routine ? "" : "refused by this node: ", hello_verdict_text(v));
     if (peer == NULL || peer->current != NULL) { /* e.g. an impostor beside the real one */
-        log_stranger(l, text);
+        if (!routine)
+            log_stranger(l, text);
         return;
     }
     if (note_refusal(p, peer, v, text)) {
-        log_write(p->log, refusal_level(v), "peer %s (%s) %s", l->hello.name,
+        log_write(p->log, routine ? LOG_LEVEL_DEBUG : LOG_LEVEL_WARNING, "peer %s (%s) %s", l->hello.name,
                   peers_info(p, peer)->address, text);
         peers_changed(p);
     }
@@ -260,6 +256,7 @@ static void link_refused(struct link *l, enum hello_verdict v)
     struct peers *p = l->peers;
     struct peer *peer = l->peer;
     bool mutual = l->state == LINK_REFUSING; /* said already; the other one's words in turn with ours would be news for ever */
+    bool routine = hello_verdict_routine(v, p->own.joined);
     struct peer_info by = {.id = hello_id(&l->hello),
                            .incarnation = l->hello.incarnation,
                            .fresh = l->hello.fresh,
@@ -273,12 +270,14 @@ static void link_refused(struct link *l, enum hello_verdict v)
     if (v == HELLO_REFUSED_DUPLICATE)
         snprintf(by.refusal, sizeof by.refusal,
                  "Can't start; there is already a node named '%s' running", p->own.name);
+    else if (routine)
+        snprintf(by.refusal, sizeof by.refusal, "%s", hello_verdict_text(v));
     else
         snprintf(by.refusal, sizeof by.refusal, "refused by %s: %s", by.name,
                  hello_verdict_text(v));
     link_drop(l);
     if (!mutual && peer != NULL && peer->current == NULL && note_refusal(p, peer, v, by.refusal)) {
-        log_write(p->log, refusal_level(v), "peer %s (%s): %s", by.name,
+        log_write(p->log, routine ? LOG_LEVEL_DEBUG : LOG_LEVEL_WARNING, "peer %s (%s): %s", by.name,
                   peers_info(p, peer)->address, by.refusal);
         peers_changed(p);
     }

@@ -1,0 +1,45 @@
+"""What an operator reads when nothing is wrong."""
+
+import re
+
+from processes import wait_for
+
+ALARMING = re.compile(r"refus|reject|not accepted|not admitted|error|fatal|fail(ed|s|ure|ing)|cannot|could not", re.I)
+AGENT_LINE = re.compile(r"[\d-]+ [\d:,]+ (INFO|WARNING|ERROR|CRITICAL): (.*)")
+# While a node waits for a majority, it names the peers that have not been started yet.
+PEER_NOT_STARTED = "cannot connect: connection refused"
+
+
+def alarms(cluster):
+    """The agents' own lines that are warnings or worse, or that read like an error."""
+    return [
+        f"{node.name}: {line}"
+        for node in cluster.nodes
+        for line in node.whole_log().splitlines()
+        if (match := AGENT_LINE.match(line))
+        and (match[1] != "INFO" or ALARMING.search(match[2].replace(PEER_NOT_STARTED, "")))
+    ]
+
+
+def test_bootstrap_join_and_restart(make_cluster):
+    cluster = make_cluster().start()
+    leader = cluster.wait_healthy()
+    assert AGENT_LINE.search(leader.log())
+
+    fourth = cluster.add_node("n4")
+    fourth.start()
+    cluster.wait_healthy()
+    wait_for(lambda: fourth.name in leader.rest("/cluster")[1]["voters"], "the new member's vote")
+
+    for node in (cluster.standbys()[0], leader):
+        assert node.stop() == 0
+        node.start()
+        leader = cluster.wait_healthy()
+
+    def codes():
+        return {member["name"]: member.get("reason_code") for member in fourth.rest("/explain")[1]["members"]}
+
+    expected = {node.name: "leader" if node is leader else "following" for node in cluster.nodes}
+    wait_for(lambda: codes() == expected, "the reason codes of a healthy cluster")
+    assert leader.rest("/patroni")[1]["pgquorum"]["reason_code"] == "leader"
+    assert not alarms(cluster), "\n".join(alarms(cluster))

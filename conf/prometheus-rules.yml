@@ -137,6 +137,13 @@ groups:
     annotations:
       summary: "PostgreSQL on {{ $labels.name }} does not run with its configuration"
       runbook: docs/configuration-errors.md
+  - alert: PgquorumVirtualIp
+    expr: pgquorum_vip_failing == 1 or pgquorum_vip_conflict == 1
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.name }} cannot manage the virtual IP, or another machine answers for it"
+      runbook: docs/virtual-ip.md
   - alert: PgquorumTimelineSkipped
     expr: >-
       max by (scope) (pgquorum_timelines_skipped)

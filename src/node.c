@@ -13,6 +13,7 @@
 #include "pgquorum/postgres.h"
 #include "pgquorum/tls.h"
 #include "pgquorum/uv_ports.h"
+#include "pgquorum/vip.h"
 #include "pgquorum/watchdog.h"
 #include "systemd.h"
 
@@ -54,6 +55,7 @@ struct node {
     struct pg *pg; /* NULL: a witness */
     struct no_postgres no_postgres;
     struct watchdog *watchdog;
+    struct vip *vip;
     struct agent *agent;
     struct http *http;
     struct join_server *join;
@@ -220,6 +222,7 @@ static void node_close(struct node *n, int code)
         pg_close(n->pg, node_pg_closed, n);
     else
         n->pg_closed = true;
+    vip_close(n->vip);
     uv_close((uv_handle_t *)&n->timer, node_handle_closed);
     uv_close((uv_handle_t *)&n->prepare, node_handle_closed);
     uv_close((uv_handle_t *)&n->check, node_handle_closed);
@@ -322,7 +325,7 @@ static void node_exit(void *ctx, int code, const char *words)
     /* A page that is still armed guards a server that runs, one that is unenforced tells of it: that guard
      * stays. */
     guard_facts(n->guard, &page);
-    n->keep_guard = n->keep_guard || page.armed || page.unenforced != 0;
+    n->keep_guard = n->keep_guard || page.armed || page.unenforced != 0 || page.vip.tenure != VIP_NONE;
     node_close(n, code);
 }
 
@@ -675,7 +678,9 @@ static int node_open(struct node *n, char *errmsg)
     if (n->pg != NULL)
         pg_members_changed(n->pg, dcs_state(n->dcs));
     n->watchdog = watchdog_new(&c->watchdog, &n->clock, n->log, n->trace, NULL);
-    if (n->watchdog == NULL) {
+    n->vip = vip_new(&(struct vip_config){
+        .loop = &n->loop, .guard = n->guard, .log = n->log, .changed = node_pg_changed, .ctx = n});
+    if (n->watchdog == NULL || n->vip == NULL) {
         errmsg_set(errmsg, "out of memory");
         return ERR_NOMEM;
     }
@@ -683,6 +688,7 @@ static int node_open(struct node *n, char *errmsg)
                                                 .feed = node_watchdog_feed,
                                                 .stop = node_watchdog_stop,
                                                 .usable = node_watchdog_usable};
+    agent_cfg.vip = vip_port(n->vip);
     agent_cfg.dcs = n->dcs;
     agent_cfg.trace = n->trace;
     if (c->witness)
@@ -771,6 +777,7 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
     }
     systemd_notify("STOPPING=1");
     agent_free(n->agent);
+    vip_free(n->vip);
     watchdog_free(n->watchdog); /* what still runs has its guard */
     dcs_free(n->dcs);
     if (n->pg != NULL)

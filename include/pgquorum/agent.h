@@ -8,6 +8,7 @@
 #include "pgquorum/reason.h"
 #include "pgquorum/restart.h"
 #include "pgquorum/trace.h"
+#include "pgquorum/vip.h"
 
 /* The PostgreSQL manager: gathers a view, decides (decide.h, pure), carries the plan out through ports.
  * One per process. The accessors below are what the HTTP API and the CLI's answers are made of: all
@@ -39,6 +40,7 @@ struct agent_config {
     struct port_postgres postgres;
     struct port_guard guard;
     struct port_watchdog watchdog;
+    struct port_vip vip; /* ctx NULL: there is none, as in the simulator */
     struct log *log;
     struct trace *trace;
     /* Something that API clients wait for changed (lock, config, members, reason, request). */

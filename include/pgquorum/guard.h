@@ -2,6 +2,7 @@
 #define PGQUORUM_GUARD_H
 
 #include "pgquorum/err.h"
+#include "pgquorum/vip_claim.h"
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -22,6 +23,7 @@ struct guard_facts {
     int postmaster_pid;
     uint64_t postmaster_start; /* start time in clock ticks, /proc/PID/stat field 22 */
     bool fired;        /* the guard killed PostgreSQL since the last arm */
+    struct vip_claim vip;
 };
 
 /* Identity of a data directory. Its path may name another directory in a container, and changes with a rename. */
@@ -54,12 +56,16 @@ void guard_disarm(struct guard *g);
  * postmaster lives, so that the next agent knows that PostgreSQL may go on without a lease. Only after
  * unenforced(epoch) is applied. Ended by guard_arm, guard_disarm and another postmaster, or none. */
 void guard_unenforce(struct guard *g, uint64_t epoch);
+/* While the claim runs, the guard outlives its agent, renews the virtual IP, and removes it at the end. `wake`: more than
+ * its deadlines have moved on. Returns the page's new sequence number. */
+uint64_t guard_set_vip(struct guard *g, const struct vip_claim *claim, bool wake);
 int guard_pid(const struct guard *g);
 /* False once the guard process is gone (it fails only by being killed): nothing must be promoted then. */
 bool guard_alive(const struct guard *g);
 /* Tell the guard to end (orderly stop, PostgreSQL down or left alone on purpose) and free the handle. */
 void guard_end(struct guard *g);
-/* Free the handle only, as the end of this process would: the guard goes on while it is armed or unenforced. */
+/* Free the handle only, as the end of this process would: the guard goes on while it is armed or unenforced, or
+ * keeps the virtual IP. */
 void guard_leave(struct guard *g);
 
 /* Kill order used by agent and guard alike: stop the postmaster, list children, kill them, kill it,

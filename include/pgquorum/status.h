@@ -4,6 +4,7 @@
 #include "pgquorum/buf.h"
 #include "pgquorum/command.h"
 #include "pgquorum/limits.h"
+#include "pgquorum/vip_address.h"
 #include <jansson.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -97,6 +98,16 @@ struct archive_status {
     char error[REASON_LEN];    /* why archiving fails, "" it does not */
 };
 
+/* The virtual IP on a member. */
+struct vip_status {
+    char address[VIP_TEXT_LEN];        /* as configured; "" none */
+    char interface[VIP_INTERFACE_LEN]; /* where it is or would be; "" unknown */
+    bool held;
+    char error[REASON_LEN];      /* why this member cannot set, announce or remove it; "" none */
+    char conflict[VIP_TEXT_LEN]; /* link-layer address of another machine that answers for it; "" none */
+};
+bool vip_status_differs(const struct vip_status *x, const struct vip_status *y);
+
 struct member_status {
     char name[NAME_LEN];
     enum pg_state state;
@@ -146,6 +157,7 @@ struct member_status {
     char query_error[REASON_LEN]; /* why the status query keeps failing; "" if it does not */
     uint64_t query_age_ms;        /* with query_error: time since the query last succeeded, 0 if it never did */
     struct archive_status archive;
+    struct vip_status vip;
 };
 
 void member_status_init(struct member_status *s);

@@ -23,6 +23,7 @@ target_sources(core PRIVATE
   policy/rejoin.c
   policy/switchover.c
   sync/sync_plan.c
+  vip/vip_claim.c
   slots/slots_plan.c
   slots/slots_awaited.c
   slots/slots_members.c
@@ -43,8 +44,11 @@ add_library(guard STATIC
   fencing/guard.c
   fencing/guard_page.c
   fencing/guard_process.c
-  fencing/guard_kill.c)
-target_link_libraries(guard PUBLIC core)
+  fencing/guard_kill.c
+  vip/vip_keeper.c
+  vip/vip_neighbour.c
+  vip/vip_netlink.c)
+target_link_libraries(guard PUBLIC core dep_mnl pthread)
 add_library(adopted STATIC postgres/conf/adopted.c) # also for `pgquorum migrate`
 target_link_libraries(adopted PUBLIC core dep_pq)
 # The agent without its real ports. The simulator runs it, and scripts/coverage reads this list.
@@ -67,11 +71,13 @@ add_library(sequencing STATIC
   results.c
   slots/slots.c
   sync/synchronous.c
+  vip/vip_agent.c
   timeline_origins.c)
 target_link_libraries(sequencing PUBLIC raftdcs guard)
 add_library(agent STATIC
   no_postgres.c
   fencing/watchdog.c
+  vip/vip.c
   fencing/watchdog_sysfs.c
   postgres/pg.c
   postgres/ops/op.c

@@ -40,6 +40,7 @@ void agent_run(struct agent *a)
         agent_end_reinitialize(a); /* it was about a standby */
     agent_follow_server(a);
     agent_load_founding(a);
+    agent_run_vip(a);
     ha_decide(&a->view, &a->plan);
     slots_turn = agent_run_slots(a);
     agent_confirm_dynconf(a); /* after the slots, on which hot_standby_feedback depends */

@@ -15,6 +15,7 @@
 #include "slots/slots.h"
 #include "sync/synchronous.h"
 #include "timeline_origins.h"
+#include "vip/vip_agent.h"
 
 /* Any file of the agent reads any part. A part is written by the file that is named beside it. */
 struct agent {

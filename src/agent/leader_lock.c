@@ -79,7 +79,8 @@ void agent_release(struct agent *a, const struct ha_view *v, const struct ha_pla
         memcpy(c.release.successor, plan->successor, sizeof(c.release.successor));
         a->grant.release = c;
     }
-    agent_propose(a, PROPOSAL_RELEASE, &c);
+    if (agent_vip_release(a))
+        agent_propose(a, PROPOSAL_RELEASE, &c);
 }
 
 void agent_timeline_used(struct agent *a, bool used)

@@ -141,6 +141,7 @@ static bool agent_make_status(struct agent *a)
              pg->run == PG_RUN_UP && pg->recovery ? a->executed.upstream : "");
     snprintf(s->task, sizeof(s->task), "%s", task_name(pg->order));
     s->archive = pg->archive;
+    agent_vip_status(a, &s->vip);
     s->task_percent = pg->progress_percent;
     s->task_bytes = pg->progress_bytes;
     s->task_total_bytes = pg->progress_total;

@@ -155,9 +155,16 @@ static const struct field fields[] = {
     FIELD(config_refused, FIELD_TEXT, 0, 0),
     FIELD(config_fallback, FIELD_TEXT, 0, 0),
     FIELD(reason_code, FIELD_TEXT, 0, 0),
+    /* From here on, empty fields at the end are not sent: see FIELDS_ALWAYS. */
+    FIELD(vip.address, FIELD_TEXT, 0, 0),
+    FIELD(vip.interface, FIELD_TEXT, 0, 0),
+    FIELD(vip.held, FIELD_BOOL, 0, 1),
+    FIELD(vip.error, FIELD_TEXT, 0, 0),
+    FIELD(vip.conflict, FIELD_TEXT, 0, 0),
 };
 
 #define FIELDS_NR (sizeof(fields) / sizeof(fields[0]))
+#define FIELDS_ALWAYS 57 /* later fields belong to optional features, and are zero initially */
 _Static_assert(FIELDS_NR <= UINT8_MAX, "the number of fields is one byte on the wire");
 
 const char *pg_state_text(enum pg_state state)
@@ -342,11 +349,25 @@ static void field_encode(const struct field *field, const struct member_status *
     }
 }
 
+static bool field_empty(const struct field *field, const struct member_status *s)
+{
+    const char *at = (const char *)s + field->at;
+    size_t size = field->type == FIELD_TEXT ? 1 : field->size;
+
+    while (size > 0 && at[size - 1] == 0)
+        size--;
+    return size == 0;
+}
+
 void member_status_encode(const struct member_status *s, struct buf *out)
 {
+    size_t nr = FIELDS_NR;
+
+    while (nr > FIELDS_ALWAYS && field_empty(&fields[nr - 1], s))
+        nr--;
     buf_u8(out, STATUS_FORMAT);
-    buf_u8(out, FIELDS_NR);
-    for (size_t i = 0; i < FIELDS_NR; i++)
+    buf_u8(out, (uint8_t)nr);
+    for (size_t i = 0; i < nr; i++)
         field_encode(&fields[i], s, out);
 }
 
@@ -504,6 +525,12 @@ int member_status_decode(const void *bytes, size_t len, struct member_status *re
     return 0;
 }
 
+bool vip_status_differs(const struct vip_status *x, const struct vip_status *y)
+{
+    return x->held != y->held || strcmp(x->address, y->address) != 0 || strcmp(x->interface, y->interface) != 0 ||
+           strcmp(x->error, y->error) != 0 || strcmp(x->conflict, y->conflict) != 0;
+}
+
 bool member_status_differs(const struct member_status *x, const struct member_status *y)
 {
     return x->state != y->state || x->role != y->role || x->timeline != y->timeline ||
@@ -518,6 +545,7 @@ bool member_status_differs(const struct member_status *x, const struct member_st
            x->obstacles != y->obstacles || strcmp(x->query_error, y->query_error) != 0 ||
            (x->archive.kept_files == 0) != (y->archive.kept_files == 0) || strcmp(x->archive.error, y->archive.error) != 0 ||
            strcmp(x->config_refused, y->config_refused) != 0 || strcmp(x->config_fallback, y->config_fallback) != 0 ||
+           vip_status_differs(&x->vip, &y->vip) ||
            x->rest.len != y->rest.len || x->rest.lsn != y->rest.lsn ||
            strcmp(x->slots_turn, y->slots_turn) != 0 || strcmp(x->task, y->task) != 0 ||
            strcmp(x->membership, y->membership) != 0;

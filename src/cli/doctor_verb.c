@@ -314,6 +314,48 @@ static void check_addresses(struct doctor *d)
     }
 }
 
+static void check_member_vip(struct doctor *d, const json_t *member, const char *address)
+{
+    static const char manual[] = "see docs/virtual-ip.md";
+    const json_t *vip = json_object_get(member, "vip");
+    const char *name = member_text(member, "name"), *own = member_text(vip, "address"), *error = member_text(vip, "error");
+    bool leader = member_is_leader(member), held = json_is_true(json_object_get(vip, "held"));
+
+    if (strcmp(own, address) != 0)
+        found(d, leader ? LEVEL_WRONG : LEVEL_RISK, "set the same vip.address on every database node, and reload",
+              "%s has %s%s instead of %s", name, vip != NULL ? "the virtual IP " : "no virtual IP", own, address);
+    if (error[0] != '\0')
+        found(d, leader || held ? LEVEL_WRONG : LEVEL_RISK, manual, "virtual IP %s on %s: %s", own, name, error);
+    else if (vip != NULL && leader != held)
+        found(d, LEVEL_WRONG, manual, "the virtual IP %s is %s %s, which %s", own, held ? "on" : "not on", name,
+              leader ? "leads" : "does not lead");
+    else if (held)
+        found(d, LEVEL_GOOD, NULL, "the virtual IP %s is on %s (%s)", own, name, member_text(vip, "interface"));
+    if (member_text(vip, "conflict")[0] != '\0')
+        found(d, LEVEL_WRONG, "remove the address from that machine", "another machine (%s) answers for the virtual IP %s",
+              member_text(vip, "conflict"), own);
+}
+
+static void check_vip(struct doctor *d)
+{
+    const char *address = "";
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(cluster_members(d->cluster), i, member)
+    {
+        const char *own = member_text(json_object_get(member, "vip"), "address");
+
+        if (own[0] != '\0' && (address[0] == '\0' || member_is_leader(member)))
+            address = own;
+    }
+    json_array_foreach(cluster_members(d->cluster), i, member)
+    {
+        if (strcmp(member_text(member, "role"), "witness") != 0 && strcmp(member_text(member, "state"), "unreachable") != 0)
+            check_member_vip(d, member, address);
+    }
+}
+
 static void doctor_print(const struct doctor *d)
 {
     const json_t *row;
@@ -371,6 +413,7 @@ int doctor_verb(struct cli *cli)
     check_timelines(&d, explained);
     check_settings(&d);
     check_addresses(&d);
+    check_vip(&d);
     weak_secrets(cli->config, found_weak_secret, &d);
     if (format == FORMAT_PRETTY)
         doctor_print(&d);

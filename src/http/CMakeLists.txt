@@ -18,6 +18,7 @@ add_library(http STATIC
   health.c
   document.c
   archive.c
+  vip.c
   forecast.c
   explain.c
   timeline_gaps.c

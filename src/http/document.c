@@ -180,6 +180,7 @@ static json_t *document_ours(struct http *h)
     json_add(ours, "epoch", json_integer((json_int_t)agent_state(h->agent)->lock.epoch));
     document_task(ours, self);
     local_status_document(h, ours);
+    json_add(ours, "vip", vip_document(&self->vip));
     json_add(ours, "data", document_data(agent_facts(h->agent)));
     return ours;
 }

@@ -339,6 +339,8 @@ void document_task(json_t *object, const struct member_status *s);
 /* Add query_error and query_age_ms if the member's status query keeps failing. */
 /* Adds "archive" to a member that has a backlog. */
 void archive_document(json_t *member, const struct archive_status *status);
+/* vip.c; NULL if no virtual IP is configured */
+json_t *vip_document(const struct vip_status *status);
 void document_query_error(json_t *object, const struct member_status *s);
 bool document_has_positions(const struct member_status *s); /* of a server that does not run they say nothing */
 void document_member_key(json_t *key, const struct agent_member *m); /* state, role, positions, ... */

@@ -210,6 +210,14 @@ static void metrics_archive(struct metrics *m, const struct archive_status *arch
     gauge(m, "pgquorum_archive_age_seconds", "Age of the oldest unarchived file on this node, 0 without one.", archive->age_s);
 }
 
+static void metrics_vip(struct metrics *m, const struct vip_status *vip)
+{
+    gauge(m, "pgquorum_vip_held", "1 if the virtual IP is on this host, 0 otherwise.", vip->held);
+    gauge(m, "pgquorum_vip_failing", "1 if this node cannot set, announce or remove the virtual IP, 0 otherwise.",
+          vip->error[0] != 0);
+    gauge(m, "pgquorum_vip_conflict", "1 if another machine answers for the virtual IP, 0 otherwise.", vip->conflict[0] != 0);
+}
+
 static unsigned peers_connected(struct dcs *dcs)
 {
     struct dcs_peer peers[MEMBERS_MAX];
@@ -259,6 +267,7 @@ static void metrics_ours(struct metrics *m, struct http *h)
           agent_quorum(h->agent));
     gauge(m, "pgquorum_peers_connected", "Nodes this node is connected to.", peers_connected(dcs));
     metrics_outlook(m, h);
+    metrics_vip(m, &agent_self(h->agent)->vip);
     metrics_archive(m, &agent_facts(h->agent)->archive);
     metric_slots(m, agent_facts(h->agent), "pgquorum_slot_active", "1 if the replication slot is in use, 0 otherwise.",
                  false);

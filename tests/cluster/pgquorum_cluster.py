@@ -30,6 +30,7 @@ BAD_WORDS = ("AddressSanitizer", "LeakSanitizer", "runtime error:", "Assertion `
 class Node:
     address = "127.0.0.1"
     clients = "127.0.0.1/32"  # who may connect, besides ::1
+    launcher = ()  # first words of the agent's command; they must also change the user
 
     def __init__(self, cluster, name, pg_port, rest_port, peer_port):
         self.cluster, self.name = cluster, name
@@ -126,14 +127,14 @@ class Node:
             log.write(f"---- start at {time.monotonic():.3f}\n".encode())
             log.flush()
             self.process = subprocess.Popen(
-                [self.binary, self.verb, self.config_path],
+                [*self.launcher, self.binary, self.verb, self.config_path],
                 cwd=self.directory,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 env=environment(HOME=self.directory, **{processes.MARK: self.mark}, **self.environ),
                 start_new_session=True,
-                **popen_user(),
+                **({} if self.launcher else popen_user()),
             )
 
     def wait_exit(self, limit=60.0):

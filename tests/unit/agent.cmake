@@ -1,4 +1,5 @@
 unit_test(test_guard guard)
+unit_test(test_vip_claim guard)
 unit_test(test_decide core)
 unit_test(test_machines core)
 unit_test(test_eligibility core)

@@ -52,6 +52,7 @@ static void fill(struct member_status *s)
     s->lag_reference_lsn = 18;
     strcpy(s->query_error, "too many clients");
     s->query_age_ms = 19;
+    s->vip = (struct vip_status){"10.0.0.9/24", "eth0", true, "no carrier", "02:00:00:00:00:01"};
     s->slots_nr = 2;
     s->slots = calloc(2, sizeof(*s->slots));
     s->slots[0] = (struct slot_status){.name = "node2", .active = true, .restart_lsn = 9, .generation = SLOT_MEMBER};
@@ -102,6 +103,7 @@ static void test_round_trip(void **state)
     assert_string_equal(t.slots_turn, "node3");
     assert_int_equal(t.slots_version, 17);
     assert_true(t.raft_full);
+    assert_false(vip_status_differs(&s.vip, &t.vip));
     assert_true(t.holder_lsn == UINT64_MAX - 1);
     assert_int_equal(t.slots_nr, 2);
     assert_null(member_status_slot(&t, "cd"));

@@ -59,6 +59,7 @@ void agent_run_watchdog(struct agent *a)
 void agent_leased(struct agent *a, uint64_t epoch, uint64_t until_ms)
 {
     assert(epoch == dcs_lease_holding(a->cfg.dcs));
+    agent_vip_leased(a, epoch, until_ms);
     if (!guard_state_arms(&a->memory.guard))
         return;
     agent_arm(a, until_ms);

@@ -502,6 +502,7 @@ void guard_facts(const struct guard *g, struct guard_facts *ret)
         .quit_ms = slot.quit_ms,
         .postmaster_pid = (int)slot.postmaster_pid,
         .postmaster_start = slot.postmaster_start,
+        .vip = slot.vip,
         .fired = slot.period != 0 &&
                  atomic_load_explicit(&g->page->fired_period, memory_order_acquire) == slot.period,
     };
@@ -597,6 +598,21 @@ void guard_unenforce(struct guard *g, uint64_t epoch)
     slot.armed = false;
     slot.unenforced = epoch;
     guard_publish(g, &slot, false);
+}
+
+uint64_t guard_set_vip(struct guard *g, const struct vip_claim *claim, bool wake)
+{
+    struct guard_slot slot;
+    uint64_t sequence = guard_page_read(g->page, &slot);
+
+    slot.vip = *claim;
+    guard_publish(g, &slot, wake);
+    return sequence + 1;
+}
+
+struct guard_page *guard_shared_page(const struct guard *g)
+{
+    return g->page;
 }
 
 int guard_pid(const struct guard *g)

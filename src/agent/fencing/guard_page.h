@@ -16,7 +16,7 @@
 static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "the shared memory needs lock-free 64-bit atomics");
 
 enum {
-    GUARD_LAYOUT = 3, /* grows when struct guard_slot or a message changes */
+    GUARD_LAYOUT = 4, /* grows when struct guard_slot or a message changes */
     GUARD_BUILD_ID_LEN = 20,
     GUARD_PAGE_LEN = 8192,
 };
@@ -31,6 +31,7 @@ struct guard_slot {
     char postgres_exe[GUARD_PATH_LEN];
     uint64_t unenforced; /* layout 2 */
     struct guard_inode data_inode; /* layout 3 */
+    struct vip_claim vip;          /* layout 4 */
 };
 enum { GUARD_SLOT_WORDS = sizeof(struct guard_slot) / sizeof(uint64_t) };
 static_assert(sizeof(struct guard_slot) % sizeof(uint64_t) == 0, "a slot is whole words");
@@ -39,6 +40,8 @@ struct guard_page {
     _Atomic uint64_t sequence;     /* slots[sequence % 2] is current */
     _Atomic uint64_t fired_period; /* period in which the guard fired last, 0 never */
     _Atomic uint64_t slots[2][GUARD_SLOT_WORDS];
+    /* Written by the keepers of the virtual IP in both processes; as in struct vip_moment. */
+    _Atomic uint64_t vip_expires_ms, vip_yielded;
 };
 static_assert(sizeof(struct guard_page) <= GUARD_PAGE_LEN, "the page holds both slots");
 
@@ -76,6 +79,7 @@ int guard_msg_send(int fd, const struct guard_msg *msg, int passed_fd);
  * passed descriptor goes into *ret_fd (-1 none), which the caller closes. */
 int guard_msg_recv(int fd, struct guard_msg *ret, int *ret_fd);
 
+struct guard_page *guard_shared_page(const struct guard *g); /* fixed after guard_attach() */
 uint64_t guard_now_ms(void); /* CLOCK_BOOTTIME */
 
 /* Body of the guard process; never returns. */

@@ -1,5 +1,7 @@
 #include "guard_page.h"
 
+#include "agent/vip/vip_keeper.h"
+
 #include <assert.h>
 #include <dirent.h>
 #include <errno.h>
@@ -60,6 +62,7 @@ struct guard_process {
     bool firing;     /* killed, but not all are gone yet */
     bool answer_due; /* GUARD_SYNC: answered when the timer is set by the page it announced */
     bool ending;
+    struct vip_keeper *keeper; /* NULL until the page names a virtual IP */
 };
 
 static void fd_close(int *fd)
@@ -187,6 +190,8 @@ static void process_send(const struct guard_process *p, int fd, enum guard_msg_t
     msg.pid = (int32_t)getpid();
     memcpy(msg.build_id, p->build_id, sizeof(msg.build_id));
     msg.sequence = guard_page_read(p->page, &msg.facts);
+    if (msg.facts.vip.tenure == VIP_PAUSED && atomic_load(&p->page->vip_yielded) != 0)
+        msg.facts.vip = (struct vip_claim){.address = msg.facts.vip.address}; /* a successor must not renew it */
     (void)guard_msg_send(fd, &msg, passed_fd);
 }
 
@@ -328,11 +333,32 @@ static void process_watch(struct guard_process *p)
     if (p->agent >= 0 || p->slot.armed || p->slot.unenforced == 0) {
         fd_close(&p->postmaster);
         p->postmaster_gone = false;
+    } else if (p->postmaster_gone) {
+        fd_close(&p->postmaster); /* it stays readable */
     } else if (p->postmaster < 0) {
         p->postmaster =
             fd_raise(guard_open_postgres((int)p->slot.postmaster_pid, p->slot.postmaster_start));
         p->postmaster_gone = p->postmaster < 0;
     }
+}
+
+static void process_run_keeper(struct guard_process *p)
+{
+    if (p->keeper != NULL)
+        vip_keeper_wake(p->keeper);
+    else if (p->slot.vip.address.family != 0)
+        p->keeper = vip_keeper_start(p->page, NULL, NULL);
+}
+
+/* The keeper still renews the virtual IP, or has not yet acted on this version of the page. */
+static bool process_keeps_vip(const struct guard_process *p, uint64_t sequence)
+{
+    struct vip_report report;
+
+    if (p->keeper == NULL || p->ending)
+        return false;
+    vip_keeper_report(p->keeper, &report);
+    return report.wanted || report.sequence < sequence;
 }
 
 static bool process_done(const struct guard_process *p)
@@ -388,7 +414,7 @@ _Noreturn void guard_process_run(struct guard_page *page, int memfd, int agent_f
     struct guard_process process = {
         .page = page, .listener = -1, .candidate = -1, .postmaster = -1};
     struct guard_process *p = &process;
-    bool waiting;
+    bool waiting, lingering;
 
     p->build_id = build_id;
     (void)setsid();
@@ -409,13 +435,15 @@ _Noreturn void guard_process_run(struct guard_page *page, int memfd, int agent_f
 
         process_set_timer(p, process_enforce(p, now_ms));
         process_watch(p);
-        if (process_done(p))
+        process_run_keeper(p);
+        lingering = process_done(p);
+        if (lingering && !process_keeps_vip(p, sequence))
             _exit(0);
         waiting = sequence < p->want_sequence;
         if (p->answer_due && !waiting && p->agent >= 0) {
             process_send(p, p->agent, GUARD_DONE, -1);
             p->answer_due = false;
         }
-        process_wait(p, p->firing ? GUARD_AGAIN_MS : waiting ? GUARD_CATCH_UP_MS : -1);
+        process_wait(p, p->firing ? GUARD_AGAIN_MS : waiting ? GUARD_CATCH_UP_MS : lingering ? VIP_TICK_MS : -1);
     }
 }

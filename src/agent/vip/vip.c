@@ -1,0 +1,196 @@
+#include "pgquorum/vip.h"
+
+#include "agent/fencing/guard_page.h"
+#include "pgquorum/log.h"
+#include "vip_keeper.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <uv.h>
+
+enum { EXPIRY_LATE_MS = 500 }; /* the kernel removes an expired address up to this much later */
+
+struct vip {
+    struct vip_config cfg;
+    uv_async_t reported;
+    uv_timer_t expired;
+    struct vip_keeper *keeper; /* NULL until there is an address */
+    struct vip_claim claim;    /* as in the page */
+    uint64_t changed_sequence; /* of the page when the claim last changed by more than an extension */
+    uint64_t expired_ms;       /* without a tenure: by then the kernel has removed the address */
+    unsigned peers_heard;
+    struct vip_report report;
+};
+
+static void log_changes(const struct vip *v, const struct vip_status *was, const struct vip_status *is)
+{
+    if (is->held && !was->held)
+        log_info(v->cfg.log, "the virtual IP is on %s", is->interface);
+    if (was->held && !is->held)
+        log_info(v->cfg.log, "the virtual IP is no longer on this host");
+    if (is->error[0] != 0 && strcmp(is->error, was->error) != 0)
+        log_error(v->cfg.log, "virtual IP: %s", is->error);
+    if (is->conflict[0] != 0 && was->conflict[0] == 0)
+        log_warning(v->cfg.log, "another machine (%s) answers for the virtual IP", is->conflict);
+}
+
+static void reported_cb(uv_async_t *handle)
+{
+    struct vip *v = handle->data;
+    struct vip_status was = v->report.status;
+
+    vip_keeper_report(v->keeper, &v->report);
+    log_changes(v, &was, &v->report.status);
+    v->cfg.changed(v->cfg.ctx);
+}
+
+static void expired_cb(uv_timer_t *handle)
+{
+    struct vip *v = handle->data;
+
+    v->cfg.changed(v->cfg.ctx);
+}
+
+static void keeper_changed(void *ctx)
+{
+    struct vip *v = ctx;
+
+    uv_async_send(&v->reported);
+}
+
+static void start_keeper(struct vip *v)
+{
+    if (v->keeper == NULL && v->claim.address.family != 0)
+        v->keeper = vip_keeper_start(guard_shared_page(v->cfg.guard), keeper_changed, v);
+}
+
+static uint64_t expiry_ms(const struct vip_claim *claim, uint64_t now_ms)
+{
+    uint64_t least_ms = now_ms + (claim->tenure == VIP_LEASED ? 1000 : VIP_PAUSE_LIFETIME_S * 1000);
+
+    return (claim->until_ms > least_ms ? claim->until_ms : least_ms) + EXPIRY_LATE_MS;
+}
+
+static void set_claim(struct vip *v, const struct vip_claim *next)
+{
+    bool extension = next->tenure == v->claim.tenure && next->remove_ms >= v->claim.remove_ms &&
+                     memcmp(&next->address, &v->claim.address, sizeof(next->address)) == 0;
+    uint64_t sequence;
+
+    if (memcmp(next, &v->claim, sizeof(*next)) == 0)
+        return;
+    if (v->claim.tenure != VIP_NONE)
+        v->expired_ms = expiry_ms(&v->claim, guard_now_ms());
+    v->claim = *next;
+    sequence = guard_set_vip(v->cfg.guard, next, !extension);
+    if (extension)
+        return;
+    v->changed_sequence = sequence;
+    if (v->keeper != NULL)
+        vip_keeper_wake(v->keeper);
+}
+
+struct vip *vip_new(const struct vip_config *cfg)
+{
+    struct vip *v = calloc(1, sizeof(*v));
+    struct guard_facts page;
+
+    if (v == NULL || uv_async_init(cfg->loop, &v->reported, reported_cb) != 0) {
+        free(v);
+        return NULL;
+    }
+    uv_timer_init(cfg->loop, &v->expired);
+    v->reported.data = v->expired.data = v;
+    v->cfg = *cfg;
+    guard_facts(cfg->guard, &page);
+    v->claim = page.vip;
+    v->changed_sequence = 1; /* an earlier agent may have left the address: wait for the keeper's first report */
+    v->expired_ms = expiry_ms(&v->claim, guard_now_ms());
+    start_keeper(v);
+    return v;
+}
+
+void vip_close(struct vip *v)
+{
+    if (v == NULL)
+        return;
+    vip_keeper_stop(v->keeper);
+    v->keeper = NULL;
+    uv_close((uv_handle_t *)&v->reported, NULL);
+    uv_close((uv_handle_t *)&v->expired, NULL);
+}
+
+void vip_free(struct vip *v)
+{
+    free(v);
+}
+
+static bool closed(const struct vip *v)
+{
+    return uv_is_closing((const uv_handle_t *)&v->reported) != 0;
+}
+
+static void vip_update(void *ctx, const struct vip_address *configured, const struct vip_facts *facts)
+{
+    struct vip *v = ctx;
+    struct vip_claim next = vip_claim_next(&v->claim, configured, facts);
+
+    if (closed(v))
+        return;
+    if (facts->holds && facts->renewed && facts->leased) /* so there is no other leader to yield to */
+        atomic_store(&guard_shared_page(v->cfg.guard)->vip_yielded, 0);
+    set_claim(v, &next);
+    start_keeper(v);
+    /* A partition has healed: machines on its other side have missed the announcements. */
+    if (v->keeper != NULL && facts->peers_heard > v->peers_heard)
+        vip_keeper_announce(v->keeper);
+    v->peers_heard = facts->peers_heard;
+}
+
+static void vip_leased(void *ctx, uint64_t epoch, uint64_t remove_ms, uint64_t until_ms)
+{
+    struct vip *v = ctx;
+    struct vip_claim next = v->claim;
+
+    if (next.tenure != VIP_LEASED || next.epoch != epoch)
+        return;
+    next.remove_ms = remove_ms;
+    next.until_ms = until_ms;
+    set_claim(v, &next);
+}
+
+static bool vip_release(void *ctx)
+{
+    struct vip *v = ctx;
+    uint64_t now_ms;
+
+    set_claim(v, &(struct vip_claim){.address = v->claim.address});
+    if (v->keeper == NULL || (v->report.sequence >= v->changed_sequence && !v->report.status.held))
+        return true;
+    now_ms = guard_now_ms();
+    if (now_ms >= v->expired_ms)
+        return true;
+    uv_timer_start(&v->expired, expired_cb, v->expired_ms - now_ms + 1, 0);
+    return false;
+}
+
+static void vip_status(void *ctx, struct vip_status *ret)
+{
+    struct vip *v = ctx;
+    char text[VIP_TEXT_LEN];
+
+    *ret = (struct vip_status){0};
+    if (v->claim.address.family == 0)
+        return;
+    *ret = v->report.status;
+    snprintf(ret->address, sizeof(ret->address), "%.45s/%u", vip_address_text(&v->claim.address, text),
+             (unsigned)v->claim.address.prefix);
+    if (v->keeper == NULL)
+        snprintf(ret->error, sizeof(ret->error), "cannot start a thread");
+}
+
+struct port_vip vip_port(struct vip *v)
+{
+    return (struct port_vip){v, vip_update, vip_leased, vip_release, vip_status};
+}

@@ -1,0 +1,56 @@
+#include "vip_agent.h"
+
+#include "agent/agent_private.h"
+
+/* With the last step of fencing: until then, clients can see their connections close. */
+static uint64_t remove_ms(const struct agent *a, uint64_t until_ms)
+{
+    return guard_times(until_ms, agent_ttl_ms(a)).kill_ms;
+}
+
+void agent_run_vip(struct agent *a)
+{
+    const struct ha_view *v = &a->view;
+    const struct pg_facts *pg = v->pg;
+    bool up = pg->run == PG_RUN_UP && pg_position_ms(pg) != 0;
+    bool standby_leader = up && pg->recovery && v->dynconf->standby_cluster != NULL;
+    struct vip_facts facts;
+
+    if (a->cfg.vip.ctx == NULL)
+        return;
+    facts = (struct vip_facts){
+        .lock_known = v->raft.ready,
+        .holds = agent_holds(a),
+        .epoch = v->lock.epoch,
+        .renewed = v->lease.counted,
+        .leased = v->lease.valid,
+        .remove_ms = remove_ms(a, v->lease.until_ms),
+        .until_ms = v->lease.until_ms,
+        /* A standby leader's lock has no pause mark, so it needs its lease for as long as its agent runs. */
+        .paused = v->page.unenforced == v->lock.epoch || (standby_leader && v->dynconf->pause && v->lease.valid),
+        .server_known = pg->data != PG_DATA_UNKNOWN && pg->order != PG_ORDER_LOOK,
+        .serving = v->cluster.initialized && up && (!pg->recovery || standby_leader),
+        .postmaster_pid = pg->pid,
+        .postmaster_start = pg->start_ticks,
+    };
+    for (unsigned i = 0; i < v->peers_nr; i++)
+        facts.peers_heard += v->peers[i].fresh;
+    a->cfg.vip.update(a->cfg.vip.ctx, &a->config->vip.parsed, &facts);
+}
+
+void agent_vip_leased(struct agent *a, uint64_t epoch, uint64_t until_ms)
+{
+    if (a->cfg.vip.ctx != NULL)
+        a->cfg.vip.leased(a->cfg.vip.ctx, epoch, remove_ms(a, until_ms), until_ms);
+}
+
+bool agent_vip_release(struct agent *a)
+{
+    return a->cfg.vip.ctx == NULL || a->cfg.vip.release(a->cfg.vip.ctx);
+}
+
+void agent_vip_status(const struct agent *a, struct vip_status *ret)
+{
+    if (a->cfg.vip.ctx != NULL)
+        a->cfg.vip.status(a->cfg.vip.ctx, ret);
+}

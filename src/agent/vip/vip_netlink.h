@@ -1,0 +1,21 @@
+#ifndef PGQUORUM_VIP_NETLINK_H
+#define PGQUORUM_VIP_NETLINK_H
+
+#include "pgquorum/vip_address.h"
+
+/* The address in the kernel. Every call may wait for the kernel's network lock, and returns 0 or an errno value. */
+
+/* Interface indexes; 0 none. */
+struct vip_scan {
+    unsigned target;  /* where the address belongs */
+    unsigned ours;    /* where vip_netlink_set() has put it */
+    unsigned foreign; /* where something else has configured it */
+};
+
+int vip_netlink_scan(const struct vip_address *address, struct vip_scan *ret);
+/* Add the address, or replace its lifetime. */
+int vip_netlink_set(const struct vip_address *address, unsigned interface, uint32_t lifetime_s);
+/* An address that is gone already is no error. */
+int vip_netlink_remove(const struct vip_address *address, unsigned interface);
+
+#endif

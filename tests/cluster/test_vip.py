@@ -1,0 +1,322 @@
+"""The virtual IP, on hosts with their own network namespaces."""
+
+import contextlib
+import json
+import os
+import re
+import select
+import shutil
+import signal
+import threading
+from pathlib import Path
+
+import pytest
+
+import isolation
+import processes
+from processes import wait_for
+from test_capabilities import capabilities
+from test_releases import neighbour  # noqa: F401
+from vip_cluster import IPV4, IPV6, Machine, VipCluster, command
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+
+
+@pytest.fixture
+def make():
+    with contextlib.ExitStack() as stack:
+        made = []
+
+        def make_one(**options):
+            made.append(stack.enter_context(VipCluster(**options)))
+            return made[-1]
+
+        yield make_one
+        assert not [line for cluster in made for line in cluster.crashes()]
+
+
+def served_by(cluster, node):
+    """The address is on this node alone, and a client reaches its server there."""
+    wait_for(lambda: cluster.holders() == [node], f"the address on {node} alone")
+
+    def answers():
+        with contextlib.closing(node.connect(host=cluster.host)) as connection, connection.cursor() as cursor:
+            cursor.execute("show data_directory")
+            return cursor.fetchone()[0] == node.data
+
+    wait_for(answers, f"{node} to answer on the address")
+
+
+@contextlib.contextmanager
+def always(condition, what):
+    """The condition holds at every poll during the block."""
+    stopping, broken = threading.Event(), []
+
+    def poll():
+        while not broken and not stopping.wait(0.005):
+            if not condition():
+                broken.append(what)
+
+    thread = threading.Thread(target=poll)
+    thread.start()
+    try:
+        yield
+    finally:
+        stopping.set()
+        thread.join()
+    assert not broken
+
+
+def never_twice(cluster):
+    return always(lambda: len(set(cluster.holders()) & set(cluster.holders())) <= 1, "the address was on two hosts")
+
+
+def lifetime(cluster, node):
+    (link,) = json.loads(node.machine.ip("-j", "address", "show", "dev", "eth0"))
+    return next(entry["valid_life_time"] for entry in link["addr_info"] if entry["local"] == cluster.host)
+
+
+def wait_renewals(cluster, node, number):
+    with node.machine.watch(cluster.vip) as events:
+        wait_for(lambda: events().count("set") >= number, f"{number} renewals")
+
+
+def cached_mac(cluster):
+    """Where this namespace sends what is for the address."""
+    return json.loads(command("ip", "-j", "neighbour", "show", cluster.host))[0].get("lladdr")
+
+
+def closed_by_server(connection):
+    """Without sending anything: the server has closed it while it still had the address."""
+    poll = select.poll()
+    poll.register(connection, select.POLLRDHUP)
+    return bool(poll.poll(0))
+
+
+def metric(node, name):
+    return re.search(rf"^pgquorum_vip_{name}\S* (\d)$", node.rest("/metrics")[1], re.M)[1]
+
+
+def doctor(cluster):
+    return cluster.cli("doctor", check=False).stdout
+
+
+@pytest.mark.parametrize("vip", [IPV4, IPV6], ids=["ipv4", "ipv6"])
+def test_follows_the_primary(make, vip):
+    cluster = make(vip=vip, size=2, ttl=10).start()
+    first = cluster.wait_healthy()
+    (second,) = cluster.standbys()
+    served_by(cluster, first)
+    assert lifetime(cluster, first) <= cluster.ttl
+    route = first.machine.ip("route", "get", cluster.host.replace("100", "101"))
+    assert " src " in route and f"src {cluster.host} " not in route
+    for pid in first.postgres_pids():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            assert capabilities(Path(f"/proc/{pid}/status").read_text()) == [0] * 4
+
+    idle = first.connect(host=cluster.host)
+    with never_twice(cluster):
+        cluster.cli("switchover", "--force")
+        # No traffic goes to the address meanwhile, so only an announcement can change the cache.
+        wait_for(lambda: cached_mac(cluster) == second.machine.mac, "the announcement")
+        served_by(cluster, second)
+    assert closed_by_server(idle)
+
+    cluster.wait_healthy()
+    shown = {"address": vip, "interface": "eth0"}
+    expected = {first.name: {**shown, "held": False}, second.name: {**shown, "held": True}}
+    wait_for(lambda: {name: row["vip"] for name, row in cluster.members(first).items()} == expected, "/cluster")
+    assert (metric(first, "held"), metric(second, "held")) == ("0", "1")
+    assert f"ok     the virtual IP {vip} is on {second} (eth0)" in doctor(cluster)
+
+    stranger = Machine(cluster.network, 50)
+    try:
+        stranger.ip("address", "add", vip, "dev", "eth0", *(["nodad"] if vip == IPV6 else []))
+        wait_for(lambda: f"another machine ({stranger.mac}) answers" in doctor(cluster), "the conflict")
+        assert metric(second, "conflict") == "1" and cluster.holders() == [second]
+    finally:
+        stranger.close()
+
+
+def test_lost_lease(make):
+    cluster = make().start()
+
+    def takes_over(old):
+        new = cluster.wait_primary(other_than=old)
+        assert not old.machine.has(cluster.vip)
+        served_by(cluster, new)
+        return new
+
+    old = cluster.wait_healthy()
+    served_by(cluster, old)
+    with never_twice(cluster):
+        idle = old.connect(host=cluster.host)
+        old.kill_postmaster()
+        wait_for(lambda: closed_by_server(idle), "the client to see the crash")
+        wait_for(cluster.primary, "a primary")
+        old = cluster.wait_healthy()
+        served_by(cluster, old)
+
+        idle = old.connect(host=cluster.host)
+        cluster.isolate(old)
+        new = takes_over(old)
+        assert closed_by_server(idle)
+        # As on the other side of the partition, where the announcements were not heard.
+        command("ip", "neighbour", "replace", cluster.host, "lladdr", old.machine.mac, "dev", "lab", "nud", "stale")
+        cluster.network.heal(old)
+        wait_for(lambda: cached_mac(cluster) == new.machine.mac, "another announcement")
+
+        old = cluster.wait_healthy()
+        with old.machine.watch(cluster.vip) as events:
+            old.kill_agent()
+            takes_over(old)
+            assert events()[-1] == "removed", "by the guard"
+        old.start()
+
+    old = cluster.wait_healthy()
+    with old.machine.watch(cluster.vip) as events:
+        old.freeze_all()
+        wait_for(lambda: not old.machine.has(cluster.vip), "the end of its lifetime")
+        wait_for(lambda: events()[-1] == "expired", "the kernel's notice")
+
+
+def test_survives_the_agent(make, neighbour):  # noqa: F811
+    """A restart, an upgrade, a frozen guard and a pause. One node: nothing else could have the address."""
+    cluster = make(size=1, ttl=8).start()
+    node = cluster.wait_healthy()
+    served_by(cluster, node)
+
+    def restart(binary):
+        if node.running():
+            node.kill_agent()
+        node.binary = shutil.copy(binary, os.path.join(cluster.directory, f"pgquorum-{node.process.pid}"))
+        node.start()
+        cluster.wait_healthy()
+
+    postmaster = node.postmaster()
+    with always(cluster.holders, "the address was dropped"):
+        guard = node.guard()
+        restart(cluster.binary)
+        assert node.guard() == guard
+        restart(other_build(cluster))
+        assert node.guard() != guard
+        frozen = processes.freeze(lambda: [node.guard()])
+        wait_renewals(cluster, node, 2)
+        processes.thaw(frozen)
+
+        cluster.cli("pause", "--wait")
+        assert node.stop() == 0
+        wait_renewals(cluster, node, 6)  # longer than one lifetime
+        restart(cluster.binary)
+        cluster.cli("resume", "--wait")
+
+    # The last release knows no virtual IP, but takes over the guard's facts, and hands them back.
+    restart(neighbour)
+    wait_for(lambda: not cluster.holders(), "the end of its lifetime")
+    restart(cluster.binary)
+    served_by(cluster, node)
+    assert node.postmaster() == postmaster
+
+    cluster.cli("pause", "--wait")
+    guard = node.guard()
+    assert node.stop() == 0
+    with node.machine.watch(cluster.vip) as events:
+        os.kill(postmaster, signal.SIGINT)
+        wait_for(lambda: not processes.alive(guard), "the guard to end with the postmaster")
+        assert events()[-1] == "removed"
+
+
+def other_build(cluster):
+    """The program with another build ID, so that it replaces the guard."""
+    program = Path(cluster.binary).read_bytes()
+    at = program.index(b"\4\0\0\0\24\0\0\0\3\0\0\0GNU\0") + 16
+    path = Path(cluster.directory, "pgquorum-other")
+    path.write_bytes(program[:at] + bytes(20) + program[at + 20:])
+    path.chmod(0o755)
+    return path
+
+
+def test_paused_primary_without_the_lock(make):
+    """The operator resumes although the primary's agent was stopped. Its guard hears the new primary."""
+    cluster = make().start()
+    old = cluster.wait_healthy()
+    served_by(cluster, old)
+    cluster.cli("pause", "--wait")
+    assert old.stop() == 0
+    wait_renewals(cluster, old, 2)
+    cluster.cli("resume", node=next(node for node in cluster.nodes if node is not old))
+    served_by(cluster, cluster.wait_primary(other_than=old))
+    assert old.postmaster()
+
+
+def test_failures_and_reload(make):
+    cluster = make(size=2, ttl=5)
+    incapable, capable = cluster.nodes
+    incapable.capabilities = "-all"
+    cluster.start()
+
+    def lead(node):
+        if cluster.wait_healthy() is not node:
+            cluster.cli("switchover", "--force")
+        assert cluster.wait_healthy() is node
+
+    def reload(node, vip):
+        node.extra = {"vip": vip}
+        node.write_config()
+        node.process.send_signal(signal.SIGHUP)
+
+    lead(capable)
+    wait_for(lambda: re.search(rf"risk .* on {incapable}: .*CAP_NET_ADMIN", doctor(cluster)), "an early warning")
+    lead(incapable)
+    assert re.search(rf"wrong .* on {incapable}: .*CAP_NET_ADMIN", doctor(cluster))
+    assert metric(incapable, "failing") == "1" and not cluster.holders()
+
+    # An address that it cannot remove delays the release, but not for ever.
+    incapable.machine.ip("address", "add", f"{cluster.host}/32", "dev", "eth0", "noprefixroute",
+                         "preferred_lft", "0", "valid_lft", "600")
+    wait_for(lambda: incapable.vip()["held"], "the address to be seen")
+    cluster.cli("switchover", "--force", check=False)  # it may stop waiting first
+    cluster.wait_primary(other_than=incapable)
+    assert cluster.wait_healthy() is capable
+    assert re.search(rf"wrong .* on {incapable}: cannot remove", doctor(cluster))
+    incapable.machine.ip("address", "del", f"{cluster.host}/32", "dev", "eth0")
+
+    capable.machine.ip("address", "del", f"{cluster.host}/32", "dev", "eth0")
+    served_by(cluster, capable)
+    reload(capable, {"interface": "eth7"})
+    wait_for(lambda: capable.vip()["error"] == "the interface eth7 does not exist", "the error")
+    capable.machine.ip("address", "add", "192.0.2.77/24", "dev", "eth0")
+    reload(capable, {"address": "192.0.2.77/24"})
+    wait_for(lambda: "something else has configured" in capable.vip()["error"], "the error")
+    reload(capable, {"address": IPV6, "interface": "eth0"})
+    wait_for(lambda: capable.machine.has(IPV6), "the new address")
+    assert capable.machine.has("192.0.2.77") and not cluster.holders()
+    wait_for(lambda: f"{incapable} has the virtual IP {IPV4} instead of {IPV6}" in doctor(cluster), "the difference")
+    reload(capable, None)
+    wait_for(lambda: not capable.machine.has(IPV6), "the removal")
+
+
+def test_standby_leader(make):
+    cluster = make(size=2, ttl=5).start()
+    cluster.wait_healthy()
+    cluster.cli("edit-config", "--force", "-s", "standby_cluster.host=192.0.2.254", "-s", "standby_cluster.port=1")
+
+    def leader():
+        (node,) = [node for node in cluster.nodes if node.status("/standby_leader") == 200]
+        return node
+
+    first = wait_for(leader, "a standby leader")
+    (second,) = [node for node in cluster.nodes if node is not first]
+    served_by(cluster, first)
+    wait_for(lambda: cluster.members()[second.name]["state"] == "streaming", f"{second} to follow")
+    with never_twice(cluster):
+        cluster.cli("switchover", "--force")
+        served_by(cluster, second)
+    with always(cluster.holders, "the address was dropped"):
+        cluster.cli("pause", "--wait")
+        assert second.stop() == 0
+        wait_renewals(cluster, second, 6)
+        second.start()
+        wait_for(lambda: leader() is second, "the same leader")
+        cluster.cli("resume", "--wait")
+    served_by(cluster, second)

@@ -18,10 +18,11 @@ TTL_MAX = 4  # seconds that the faults set, at most
 DISKS = {"data": 2 << 30, "wal": 1 << 30, "raft": 64 << 20}  # bytes; memory is used only as far as they are filled
 
 
-def as_user():
+def as_user(capabilities=""):
     """A command's first words: it runs as who owns the data."""
     user = processes.popen_user()
-    return ["setpriv", f"--reuid={user['user']}", f"--regid={user['group']}", "--init-groups", "--inh-caps=-all"]
+    granted = [f"--inh-caps=-all{capabilities}", f"--ambient-caps=-all{capabilities}"]
+    return ["setpriv", f"--reuid={user['user']}", f"--regid={user['group']}", "--init-groups", *granted]
 
 
 def mounted(path):
@@ -31,6 +32,7 @@ def mounted(path):
 
 class Host(Node):
     clients = namespaces.Network.PREFIX + "0/24"
+    capabilities = ""  # of the agent, as ",+name,+name"
 
     def __init__(self, lab, name, address):
         self.address = address
@@ -82,7 +84,7 @@ class Host(Node):
         # Until nobody holds the old file system, a mount would only join it, in whatever state it is.
         for path in self.disks.values():
             wait_for(lambda: not namespaces.command("losetup", "-j", path + ".image"), f"the end of the old disk {path}")
-        agent = [*as_user(), *self.faked_clock(), self.cluster.binary, self.verb, self.config_path]
+        agent = [*as_user(self.capabilities), *self.faked_clock(), self.cluster.binary, self.verb, self.config_path]
         self.process = subprocess.Popen(
             namespaces.host_command(HOST_SCRIPT, self.directory, *agent),
             stdin=subprocess.PIPE,

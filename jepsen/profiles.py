@@ -14,6 +14,7 @@ from production_lab import ProductionLab
 from production_load import ARCHIVE, Archive, Connections, Readers
 from production_subscriber import Subscriber
 from production_writes import Migrations, Prepared, Savepoints
+from virtual_ip import Holders, VipLab
 
 
 class Profile(NamedTuple):
@@ -26,6 +27,7 @@ class Profile(NamedTuple):
     round_seconds: float  # after so many seconds of faults, every node must come back before the next fault
     drills: tuple[str, ...] = ()  # at the start of each round
     counts_changes: bool = False  # the plan is --changes changes of primary, not --time seconds of drawn faults
+    guilty: tuple[str, ...] = ("one-primary", "set", "append", "claims")  # must find something with --guilty
 
 
 def plain_lab(_options: Namespace, **cluster: Any) -> Any:
@@ -65,6 +67,16 @@ PROFILES = {
         poll=0.3,
         round_seconds=120,
         drills=("failover-drill",),
+    ),
+    "vip": Profile(
+        lambda _options, **cluster: VipLab(**cluster),
+        {"set": workloads.ALL["set"], Holders.name: Holders},
+        list(FAULTS),
+        interval=0,
+        sessions=2,
+        poll=0.1,
+        round_seconds=math.inf,
+        guilty=(Holders.name,),
     ),
     "backup-plain": backup_profile(PlainCommand),
     "backup-pgbackrest": backup_profile(PgBackRest),

@@ -69,7 +69,7 @@ def test_reference_is_current():
 
 
 def test_a_new_route_makes_the_reference_stale(tmp_path):
-    for top in ("docs", "scripts", "src"):
+    for top in ("docs", "scripts", "src", "include"):
         shutil.copytree(ROOT / top, tmp_path / top)
     router = tmp_path / "src/http/router.c"
     router.write_text(router.read_text().replace("routes[] = {", 'routes[] = {\n    {HTTP_METHOD_GET, "new", f},'))

@@ -6,9 +6,11 @@ import hashlib
 import hmac
 import json
 import os
+import re
 import shutil
 import struct
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -115,6 +117,19 @@ def test_init_then_two_hosts_with_one_token(make_cluster):
     assert (result["voter"], result["voters"], result["failures_tolerated"]) == (True, 3, 1)
     again = third.setup("join", text)
     assert (again["code"], again["changed"]) == (0, False)
+
+
+def test_two_hosts_join_at_once_and_show_their_progress(founder):
+    cluster = founder.cluster
+    cluster.cli("edit-config", "--force", "--set", "postgresql.basebackup.max-rate=5M")
+    text = token(founder, "create", "--uses=2", "--ttl=2d")["token"]
+    hosts = [Host(cluster, name) for name in ("n2", "n3")]
+    with ThreadPoolExecutor() as pool:
+        results = list(pool.map(lambda host: host.join(text), hosts))
+    for result in results:
+        assert re.search(r"base backup: \d+%, \d+ of \d+ MB", result["stderr"]), result
+    wait_for(lambda: voters(founder) == ["n1", "n2", "n3"], "three voters")
+    expect_refusal(Host(cluster, "n4"), REFUSED, "used up", text)
 
 
 def test_an_abandoned_join_does_not_stop_the_first_host_and_a_witness_completes_the_cluster(founder):

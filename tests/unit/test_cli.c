@@ -603,7 +603,7 @@ static void surplus_arguments(void **state)
     static const struct {
         const char *line, *surplus;
     } cases[] = {
-        {"switchover demo n2 --force", "n2"}, {"pause --wait demo n2", "n2"},   {"join n2", "n2"},
+        {"switchover demo n2 --force", "n2"}, {"pause --wait demo n2", "n2"},   {"join token n2", "n2"},
         {"replace demo n1 n2 n3", "n3"},      {"raft backup file n2", "n2"},    {"slots check cdc n2", "n2"},
         {"validate-config file n2", "n2"},    {"completion bash", "bash"},
     };

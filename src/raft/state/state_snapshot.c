@@ -284,10 +284,20 @@ static const struct field joiner_fields[] = {
 /* Since version 11: state that only commands of format 2 change. */
 static const struct field state_fields_11[] = {
     FIELD_LIST_OF(FIELD_ARRAY, struct state, origins, origins_nr, TIMELINE_ORIGINS_MAX, origin_fields),
+    END,
+};
+
+/* The last part of version 11, left out while both lists are empty. */
+static const struct field state_fields_tokens[] = {
     FIELD_LIST_OF(FIELD_ARRAY, struct state, tokens.records, tokens.records_nr, TOKENS_MAX, token_fields),
     FIELD_LIST_OF(FIELD_ARRAY, struct state, tokens.joiners, tokens.joiners_nr, JOINERS_MAX, joiner_fields),
     END,
 };
+
+static bool has_tokens(const struct state *s)
+{
+    return s->tokens.records_nr > 0 || s->tokens.joiners_nr > 0;
+}
 
 static uint8_t snapshot_version(const struct state *s)
 {
@@ -425,6 +435,8 @@ void state_snapshot(const struct state *s, struct buf *out)
     fields_encode(state_fields_10, s, out);
     if (snapshot_version(s) >= 11)
         fields_encode(state_fields_11, s, out);
+    if (has_tokens(s))
+        fields_encode(state_fields_tokens, s, out);
     if (!out->failed)
         buf_u32(out, crc32c(0, out->bytes + start, out->len - start));
 }
@@ -497,6 +509,8 @@ int state_restore(struct state *s, const void *bytes, size_t len)
         rv = fields_decode(state_fields_10, &r, &fresh);
     if (rv == 0 && version >= 11)
         rv = fields_decode(state_fields_11, &r, &fresh);
+    if (rv == 0 && version >= 11 && r.left > 0)
+        rv = fields_decode(state_fields_tokens, &r, &fresh) == 0 && has_tokens(&fresh) ? 0 : ERR_MALFORMED;
     if (rv == 0 && (fresh.cluster.format > COMMAND_FORMAT || (version >= 11) != (fresh.cluster.format >= 2)))
         rv = ERR_MALFORMED;
     if (rv == 0 && (!reader_done(&r) || !state_valid(&fresh)))

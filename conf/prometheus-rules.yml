@@ -144,6 +144,13 @@ groups:
     annotations:
       summary: "{{ $labels.name }} cannot manage the virtual IP, or another machine answers for it"
       runbook: docs/virtual-ip.md
+  - alert: PgquorumPgbouncerFailing
+    expr: pgquorum_pgbouncer_failing == 1 or pgquorum_pgbouncer_paused == 1
+    for: 3m
+    labels: {severity: warning}
+    annotations:
+      summary: "PgBouncer at {{ $labels.address }} is paused, or {{ $labels.name }} cannot manage it"
+      runbook: docs/pgbouncer.md
   - alert: PgquorumTimelineSkipped
     expr: >-
       max by (scope) (pgquorum_timelines_skipped)

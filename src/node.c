@@ -10,6 +10,7 @@
 #include "pgquorum/known_members.h"
 #include "pgquorum/net_uv.h"
 #include "pgquorum/no_postgres.h"
+#include "pgquorum/poolers.h"
 #include "pgquorum/postgres.h"
 #include "pgquorum/tls.h"
 #include "pgquorum/uv_ports.h"
@@ -57,6 +58,7 @@ struct node {
     struct watchdog *watchdog;
     struct vip *vip;
     struct agent *agent;
+    struct poolers *poolers;
     struct http *http;
     struct join_server *join;
 
@@ -77,10 +79,13 @@ struct node {
     char status[REASON_LEN];               /* as last told to systemd */
 
     bool closing, net_closed, pg_closed, http_closed, keep_guard;
+    bool exiting; /* the agent has ended; the poolers still wait for the next primary */
     int exit_code;
 };
 
 /* ---- the turn ---- */
+
+static void node_close(struct node *n, int code);
 
 /* Run what is due, until nothing is: one event may make several modules act in the same turn. */
 static void node_turn(struct node *n)
@@ -100,6 +105,13 @@ static void node_turn(struct node *n)
             change_log_run(&n->changes, n->agent);
             ran = true;
         }
+        /* After the agent, whose status it reads. */
+        if (!n->closing && poolers_due_ms(n->poolers) <= now_ms) {
+            poolers_run(n->poolers);
+            ran = true;
+        }
+        if (n->exiting && poolers_may_exit(n->poolers))
+            node_close(n, 0);
         if (n->watchdog != NULL)
             watchdog_run(n->watchdog);
         if (!ran)
@@ -156,6 +168,8 @@ static void node_prepare_cb(uv_prepare_t *prepare)
         due_ms = agent_ms;
     if (n->watchdog != NULL && watchdog_due_ms(n->watchdog) < due_ms)
         due_ms = watchdog_due_ms(n->watchdog);
+    if (poolers_due_ms(n->poolers) < due_ms)
+        due_ms = poolers_due_ms(n->poolers);
     watchdog_ms = node_feed_watchdog(n, now_ms);
     if (watchdog_ms < due_ms)
         due_ms = watchdog_ms;
@@ -212,6 +226,7 @@ static void node_close(struct node *n, int code)
     /* Our last word: the others then show "stopped", not "unreachable". */
     for (int i = 0; i < 3 && n->dcs != NULL; i++)
         dcs_run(n->dcs);
+    poolers_close(n->poolers);
     if (n->http != NULL)
         http_close(n->http, node_http_closed, n);
     else
@@ -298,6 +313,13 @@ static void node_pg_done(void *ctx, const struct pg_result *result)
         agent_pg_done(n->agent, result);
 }
 
+static bool node_may_stop(void *ctx, bool first)
+{
+    struct node *n = ctx;
+
+    return n->closing || poolers_may_stop(n->poolers, first);
+}
+
 static void node_notify(void *ctx)
 {
     struct node *n = ctx;
@@ -308,7 +330,8 @@ static void node_notify(void *ctx)
         snprintf(text, sizeof(text), "STATUS=%s", n->status); /* in `systemctl status` */
         systemd_notify(text);
     }
-
+    if (n->poolers != NULL)
+        poolers_touch(n->poolers);
     if (n->http != NULL)
         http_notify(n->http);
 }
@@ -326,7 +349,9 @@ static void node_exit(void *ctx, int code, const char *words)
      * stays. */
     guard_facts(n->guard, &page);
     n->keep_guard = n->keep_guard || page.armed || page.unenforced != 0 || page.vip.tenure != VIP_NONE;
-    node_close(n, code);
+    n->exiting = code == 0 && !poolers_may_exit(n->poolers);
+    if (!n->exiting)
+        node_close(n, code);
 }
 
 static void node_guard_facts(void *ctx, struct guard_facts *ret)
@@ -487,6 +512,7 @@ static void node_reload_apply(struct node *n)
     if (n->pg != NULL)
         pg_reconfigure(n->pg, n->config);
     watchdog_reconfigure(n->watchdog, &n->config->watchdog);
+    poolers_reconfigure(n->poolers, n->config);
     agent_reload(n->agent, n->config);
     http_reconfigure(n->http, n->config);
     join_server_set_offer(n->join, json_incref(n->reloaded_offer));
@@ -550,6 +576,7 @@ static void node_signal_cb(uv_signal_t *signal, int signum)
         node_reload(n);
     } else if (!n->closing && n->agent != NULL) {
         log_info(n->log, "asked to stop");
+        poolers_stopping(n->poolers);
         agent_stop(n->agent);
     }
 }
@@ -615,7 +642,7 @@ static int node_open(struct node *n, char *errmsg)
         .relayed = node_dcs_relayed};
     struct pg_config pg_cfg = {
         .config = c, .clock = &n->clock, .loop = &n->loop, .guard = n->guard, .log = n->log};
-    struct pg_hooks pg_hooks = {.ctx = n, .changed = node_pg_changed, .done = node_pg_done};
+    struct pg_hooks pg_hooks = {.ctx = n, .changed = node_pg_changed, .done = node_pg_done, .may_stop = node_may_stop};
     struct agent_config agent_cfg = {
         .config = c,
         .clock = &n->clock,
@@ -703,6 +730,12 @@ static int node_open(struct node *n, char *errmsg)
     rv = node_open_join(n, errmsg);
     if (rv != 0)
         return rv;
+    n->poolers = poolers_new(&(struct poolers_config){
+        .config = c, .loop = &n->loop, .clock = &n->clock, .work = &n->work, .log = n->log, .agent = n->agent});
+    if (n->poolers == NULL) {
+        errmsg_set(errmsg, "out of memory");
+        return ERR_NOMEM;
+    }
     http_cfg.agent = n->agent;
     http_cfg.pg = n->pg;
     http_cfg.local = &n->local;
@@ -776,6 +809,7 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
         }
     }
     systemd_notify("STOPPING=1");
+    poolers_free(n->poolers);
     agent_free(n->agent);
     vip_free(n->vip);
     watchdog_free(n->watchdog); /* what still runs has its guard */

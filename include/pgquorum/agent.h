@@ -65,6 +65,9 @@ void agent_stop(struct agent *a);
 /* New local configuration (SIGHUP, POST /reload); borrowed until the next call. */
 void agent_reload(struct agent *a, const struct config *config);
 
+/* Puts the poolers' report, or NULL, into this node's status. It is copied. */
+void agent_publish_pgbouncer(struct agent *a, const char *report);
+
 /* ---- for the API ---- */
 struct agent_member {          /* record overlaid with the newest status (decisions.md) */
     char name[NAME_LEN];

@@ -93,6 +93,19 @@ struct config_vip {
     struct vip_address parsed; /* family 0: not configured, or a witness */
 };
 
+enum { PGBOUNCER_REMOTES_MAX = 8 };
+
+struct config_pgbouncer {
+    bool configured;
+    char *include_file; /* NULL: there is no local PgBouncer */
+    json_t *databases;  /* object or NULL */
+    char *host;
+    int port;
+    char *username, *password, *sslmode, *sslrootcert;
+    struct config_list remote;
+    int drain_timeout_ms, pause_timeout_ms;
+};
+
 struct config_watchdog {
     int mode; /* 0 off, 1 automatic, 2 required */
     char *device;
@@ -108,6 +121,7 @@ struct config {
     struct config_postgresql postgresql;
     struct config_tags tags;
     struct config_vip vip;
+    struct config_pgbouncer pgbouncer;
     struct config_raft raft;
     struct config_log log;
     struct config_watchdog watchdog;

@@ -283,6 +283,8 @@ struct pg_hooks {
     void *ctx;
     void (*changed)(void *ctx); /* facts changed */
     void (*done)(void *ctx, const struct pg_result *result); /* exactly once per accepted order */
+    /* Polled before a planned stop of a primary, after the checkpoint, until it is true. May be NULL. */
+    bool (*may_stop)(void *ctx, bool first);
 };
 
 /* One line of PostgreSQL's own timeline history for the `history` record. */

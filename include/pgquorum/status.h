@@ -158,6 +158,7 @@ struct member_status {
     uint64_t query_age_ms;        /* with query_error: time since the query last succeeded, 0 if it never did */
     struct archive_status archive;
     struct vip_status vip;
+    char *pgbouncer; /* JSON object text (pooler/report.h) or NULL; owned */
 };
 
 void member_status_init(struct member_status *s);

@@ -22,6 +22,9 @@ target_sources(core PRIVATE
   policy/outcomes.c
   policy/rejoin.c
   policy/switchover.c
+  pooler/include_file.c
+  pooler/move.c
+  pooler/pooler.c
   sync/sync_plan.c
   vip/vip_claim.c
   slots/slots_plan.c
@@ -76,6 +79,11 @@ add_library(sequencing STATIC
 target_link_libraries(sequencing PUBLIC raftdcs guard)
 add_library(agent STATIC
   no_postgres.c
+  pooler/console.c
+  pooler/disk.c
+  pooler/driver.c
+  pooler/poolers.c
+  pooler/report.c
   fencing/watchdog.c
   vip/vip.c
   fencing/watchdog_sysfs.c

@@ -249,3 +249,15 @@ int64_t agent_dcs_last_seen(const struct agent *a)
         return 0;
     return (int64_t)((wall_us / 1000 - age_ms) / 1000);
 }
+
+void agent_publish_pgbouncer(struct agent *a, const char *report)
+{
+    char *shown = a->status.pgbouncer;
+
+    if (strcmp(shown != NULL ? shown : "", report != NULL ? report : "") == 0)
+        return;
+    a->status.pgbouncer = report != NULL ? strdup(report) : NULL;
+    free(shown);
+    dcs_publish(a->cfg.dcs, &a->status, true);
+    a->cfg.notify(a->cfg.ctx);
+}

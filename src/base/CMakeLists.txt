@@ -23,6 +23,7 @@ add_library(base STATIC
   config/config.c
   config/config_address.c
   config/config_check.c
+  config/config_pgbouncer.c
   config/config_derive.c
   config/config_files.c
   config/config_legacy.c

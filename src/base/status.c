@@ -161,6 +161,7 @@ static const struct field fields[] = {
     FIELD(vip.held, FIELD_BOOL, 0, 1),
     FIELD(vip.error, FIELD_TEXT, 0, 0),
     FIELD(vip.conflict, FIELD_TEXT, 0, 0),
+    FIELD(pgbouncer, FIELD_OBJECT, 0, 0),
 };
 
 #define FIELDS_NR (sizeof(fields) / sizeof(fields[0]))
@@ -216,6 +217,7 @@ static void status_free(struct member_status *s)
 {
     free(s->pending_restart_reason);
     free(s->scheduled_restart);
+    free(s->pgbouncer);
     free(s->slots);
     free(s->rest.bytes);
 }
@@ -234,6 +236,7 @@ int member_status_copy(struct member_status *dst, const struct member_status *sr
         return 0;
     copy.pending_restart_reason = NULL;
     copy.scheduled_restart = NULL;
+    copy.pgbouncer = NULL;
     copy.slots = NULL;
     copy.rest.bytes = NULL;
     if (src->pending_restart_reason != NULL &&
@@ -241,6 +244,8 @@ int member_status_copy(struct member_status *dst, const struct member_status *sr
         goto err_after_copy;
     if (src->scheduled_restart != NULL &&
         (copy.scheduled_restart = strdup(src->scheduled_restart)) == NULL)
+        goto err_after_copy;
+    if (src->pgbouncer != NULL && (copy.pgbouncer = strdup(src->pgbouncer)) == NULL)
         goto err_after_copy;
     if (src->slots_nr > 0 && (copy.slots = malloc(src->slots_nr * sizeof(*copy.slots))) == NULL)
         goto err_after_copy;
@@ -546,6 +551,7 @@ bool member_status_differs(const struct member_status *x, const struct member_st
            (x->archive.kept_files == 0) != (y->archive.kept_files == 0) || strcmp(x->archive.error, y->archive.error) != 0 ||
            strcmp(x->config_refused, y->config_refused) != 0 || strcmp(x->config_fallback, y->config_fallback) != 0 ||
            vip_status_differs(&x->vip, &y->vip) ||
+           strcmp(x->pgbouncer ? x->pgbouncer : "", y->pgbouncer ? y->pgbouncer : "") != 0 ||
            x->rest.len != y->rest.len || x->rest.lsn != y->rest.lsn ||
            strcmp(x->slots_turn, y->slots_turn) != 0 || strcmp(x->task, y->task) != 0 ||
            strcmp(x->membership, y->membership) != 0;

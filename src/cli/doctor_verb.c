@@ -133,6 +133,30 @@ static void check_archive(struct doctor *d, const json_t *member)
               json_integer_value(json_object_get(archive, "kept_bytes")) >> 20, member_text(archive, "kept_directory"));
 }
 
+static void check_pgbouncer(struct doctor *d, const json_t *member)
+{
+    const char *name = member_text(member, "name");
+    const json_t *pooler;
+    size_t i;
+
+    json_array_foreach(json_object_get(member, "pgbouncer"), i, pooler)
+    {
+        const char *address = member_text(pooler, "address"), *state = member_text(pooler, "state");
+
+        if (member_text(pooler, "error")[0] != '\0')
+            found(d, LEVEL_WRONG, "see docs/pgbouncer.md", "%s: PgBouncer at %s: %s", name, address,
+                  member_text(pooler, "error"));
+        else if (strcmp(state, "paused_by_operator") == 0)
+            found(d, LEVEL_RISK, "its clients wait until you run RESUME on its admin console",
+                  "%s: PgBouncer at %s was paused by an operator", name, address);
+        else if (strcmp(state, "active") != 0)
+            found(d, LEVEL_RISK, "it is resumed within pgbouncer.pause_timeout",
+                  "%s: PgBouncer at %s is paused while the primary moves", name, address);
+        else
+            found(d, LEVEL_GOOD, NULL, "%s: PgBouncer at %s is active", name, address);
+    }
+}
+
 static void check_member(struct doctor *d, const json_t *member)
 {
     const char *name = member_text(member, "name"), *state = member_text(member, "state");
@@ -147,6 +171,7 @@ static void check_member(struct doctor *d, const json_t *member)
         found(d, LEVEL_WRONG, "check its PostgreSQL log, pg_hba.conf and max_connections",
               "the status query keeps failing on %s: %s", name, member_text(member, "query_error"));
     check_archive(d, member);
+    check_pgbouncer(d, member);
     if (member_text(member, "config_refused")[0] != '\0')
         found(d, LEVEL_WRONG, "correct it with pgquorum edit-config, or in the member's files and then reload",
               "%s refuses %s", name, member_text(member, "config_refused"));

@@ -19,6 +19,7 @@ add_library(http STATIC
   document.c
   archive.c
   vip.c
+  pgbouncer.c
   forecast.c
   explain.c
   timeline_gaps.c

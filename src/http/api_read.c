@@ -118,6 +118,8 @@ static void member_doing(json_t *row, const struct agent_member *m)
 {
     if (m->status != NULL) /* the backlog of a lost member is a gap in the archive */
         archive_document(row, &m->status->archive);
+    if (m->status != NULL && strcmp(m->state, "unreachable") != 0)
+        pgbouncer_document(row, m->status);
     if (m->status == NULL || strcmp(m->state, "unreachable") == 0 || strcmp(m->role, "witness") == 0)
         return; /* what it said last is no news, or there is no PostgreSQL */
     document_task(row, m->status);

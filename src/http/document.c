@@ -181,6 +181,7 @@ static json_t *document_ours(struct http *h)
     document_task(ours, self);
     local_status_document(h, ours);
     json_add(ours, "vip", vip_document(&self->vip));
+    pgbouncer_document(ours, self);
     json_add(ours, "data", document_data(agent_facts(h->agent)));
     return ours;
 }

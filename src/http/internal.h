@@ -337,6 +337,9 @@ json_t *document_failsafe(const struct http *h);
 /* Add what a member is busy with: task, and where it is known task_percent, task_bytes, task_total_bytes. */
 void document_task(json_t *object, const struct member_status *s);
 /* Add query_error and query_age_ms if the member's status query keeps failing. */
+/* Adds "pgbouncer" to a member that has poolers. */
+void pgbouncer_document(json_t *object, const struct member_status *status);
+void pgbouncer_metrics(const struct member_status *self, const char *labels, struct buf *out);
 /* Adds "archive" to a member that has a backlog. */
 void archive_document(json_t *member, const struct archive_status *status);
 /* vip.c; NULL if no virtual IP is configured */

@@ -189,3 +189,16 @@ tests:
         summary: "Slot cdc of c was recreated: its consumer has missed changes"
         description: "`pgquorum slots` says which. The consumer must start over with a snapshot."
         runbook: docs/runbooks/slot-gap.md
+- name: a PgBouncer stays paused
+  interval: 1m
+  input_series:
+  - {series: 'pgquorum_pgbouncer_paused{scope="c",name="a",address="p:6432"}', values: '1 0 1x5'}
+  alert_rule_test:
+  - {eval_time: 4m, alertname: PgquorumPgbouncerFailing}
+  - eval_time: 6m
+    alertname: PgquorumPgbouncerFailing
+    exp_alerts:
+    - exp_labels: {scope: c, name: a, address: "p:6432", severity: warning}
+      exp_annotations:
+        summary: PgBouncer at p:6432 is paused, or a cannot manage it
+        runbook: docs/pgbouncer.md

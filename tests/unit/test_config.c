@@ -103,6 +103,38 @@ static void assert_line(struct buf *lines, const char *words)
         fail_msg("'%s' is not in: %s", words, buf_cstr(lines));
 }
 
+static void test_pgbouncer(void **state)
+{
+    static const char *const wrong[][2] = {
+        {"include_file: relative.ini", "absolute path"},
+        {"databases: {app: ''}", "pgbouncer.include_file: is missing"},
+        {"include_file: /f, host: 'a,b'", "one socket directory or host"},
+        {"include_file: /f, databases: {'a b': ''}", "'a b' is not allowed"},
+        {"include_file: /f, databases: {pgbouncer: ''}", "'pgbouncer' is not allowed"},
+        {"include_file: /f, databases: {app: \"user=a\\n[pgbouncer]\"}", "on one line"},
+        {"include_file: /f, databases: {app: \"connect_query='open\"}", "on one line"},
+        {"include_file: /f, databases: {app: 5}", "on one line"},
+        {"include_file: /f, databases: {app: 'user=a port = 5'}", "host, port and password are not allowed"},
+        {"include_file: /f, databases: {app: 'password=hidden'}", "host, port and password are not allowed"},
+        {"remote: ['a:1', 'a:2', 'a:3', 'a:4', 'a:5', 'a:6', 'a:7', 'a:8', 'a:9']", "at most 8"},
+        {"remote: [a]", "pgbouncer.remote"},
+        {"drain_timeout: 30", "more than pgbouncer.drain_timeout"},
+    };
+    struct fixture *f = *state;
+    char text[1024];
+
+    load_right(f, BASE);
+    assert_false(f->config->pgbouncer.configured);
+    load_right(f, BASE "pgbouncer: {include_file: /f, databases: {'*': null, a.b: \"connect_query='a ''b'' host=c' user=u\"}}");
+    assert_true(f->config->pgbouncer.configured);
+    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
+        snprintf(text, sizeof(text), BASE "pgbouncer: {%s}\n", wrong[i][0]);
+        load(f, text);
+        assert_line(&f->report.errors, wrong[i][1]);
+        assert_null(strstr(buf_cstr(&f->report.errors), "hidden"));
+    }
+}
+
 static void test_defaults(void **state)
 {
     struct fixture *f = *state;
@@ -1107,6 +1139,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(test_defaults),
+        TEST(test_pgbouncer),
         TEST(test_sample_is_right),
         TEST(test_every_value),
         TEST(test_times),

@@ -43,6 +43,7 @@ static void fill(struct member_status *s)
     strcpy(s->reason_code, "following");
     s->pending_restart_reason = strdup("{\"max_connections\": {\"old_value\": \"100\"}}");
     s->scheduled_restart = strdup("{\"schedule\": \"x\"}");
+    s->pgbouncer = strdup("{\"request\": 7}");
     s->slots_restart = true;
     strcpy(s->slots_turn, "node3");
     s->slots_version = 17;
@@ -100,6 +101,7 @@ static void test_round_trip(void **state)
     assert_int_equal(strlen(t.reason), REASON_LEN - 1);
     assert_string_equal(t.reason_code, "following");
     assert_string_equal(t.pending_restart_reason, s.pending_restart_reason);
+    assert_string_equal(t.pgbouncer, s.pgbouncer);
     assert_string_equal(t.slots_turn, "node3");
     assert_int_equal(t.slots_version, 17);
     assert_true(t.raft_full);

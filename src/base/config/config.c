@@ -15,6 +15,7 @@ static int load(struct loading *l)
         return rv;
     config_walk(l);
     config_check_keys(l);
+    config_check_pgbouncer(l);
     rv = config_derive(l);
     if (rv != 0 || l->out_of_memory)
         return ERR_NOMEM;

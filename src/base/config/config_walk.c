@@ -96,7 +96,7 @@ static void unknown_key(struct loading *l, const char *section, unsigned section
         config_remark(l, path,
                       "unknown key, ignored; expected name, scope, restapi, raft, postgresql, bootstrap, "
                       "tags, log, "
-                      "ctl, watchdog, vip");
+                      "ctl, watchdog, vip, pgbouncer");
     else
         config_remark(l, path, "unknown key, ignored; expected a key of the section %s", section);
 }

@@ -23,6 +23,7 @@ struct loading {
 int config_convert_legacy(struct loading *l);
 void config_walk(struct loading *l);
 void config_check_keys(struct loading *l);
+void config_check_pgbouncer(struct loading *l);
 int config_derive(struct loading *l);
 void config_check_connect_address(struct loading *l, const char *path, const char *address);
 void config_check_vip(struct loading *l); /* also fills config->vip.parsed */

@@ -9,10 +9,12 @@
 
 #include <signal.h>
 
-enum { CHECKPOINT_MS = 3600 * 1000 };
+enum { CHECKPOINT_MS = 3600 * 1000,
+       MAY_STOP_EVERY_MS = 1 };
 
 struct stop {
     bool immediate;
+    bool planned; /* of a primary that serves clients */
 };
 OP_STATE(struct stop, NULL);
 
@@ -59,12 +61,29 @@ static void stop_signal(struct pg *pg, int err)
         uv_timer_start(&pg->op.timer, stop_harder, kill_after_ms, kill_after_ms);
 }
 
+static bool must_wait(struct pg *pg, bool first)
+{
+    return self(pg)->planned && pg->op.abort_err == 0 && pg->process.pid != 0 && pg->hooks.may_stop != NULL &&
+           !pg->hooks.may_stop(pg->hooks.ctx, first);
+}
+
+static void await_poolers(struct pg *pg, int err)
+{
+    (void)err;
+    if (must_wait(pg, false))
+        op_wait(pg, MAY_STOP_EVERY_MS, await_poolers);
+    else
+        seq_archiver_stop(pg, stop_signal);
+}
+
 static void stop_archiver(struct pg *pg, int err)
 {
     if (err == ERR_TIMEOUT && pg->op.abort_err == 0)
         log_warning(pg->cfg.log, "before_stop did not end within pg_ctl_timeout: stopping without it");
     if (self(pg)->immediate)
         stop_signal(pg, 0);
+    else if (must_wait(pg, true))
+        op_wait(pg, MAY_STOP_EVERY_MS, await_poolers);
     else
         seq_archiver_stop(pg, stop_signal);
 }
@@ -106,6 +125,7 @@ void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
 {
     op_enter(pg, &sequence, after);
     self(pg)->immediate = immediate;
+    self(pg)->planned = checkpoint;
     consumers_found(pg, NULL);
     if (pg->facts.run != PG_RUN_UP) {
         op_wait(pg, 0, stop_signal);

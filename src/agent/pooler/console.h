@@ -1,0 +1,42 @@
+#ifndef PGQUORUM_POOLER_CONSOLE_H
+#define PGQUORUM_POOLER_CONSOLE_H
+
+/* A non-blocking client of PgBouncer's admin console. It connects when needed and stays connected. */
+
+#include "pgquorum/config.h"
+#include "pgquorum/err.h"
+
+#include <libpq-fe.h>
+#include <uv.h>
+
+enum { CONSOLE_TIMEOUT_MS = 2000,
+       CONSOLE_COMMAND_LEN = 192 };
+
+struct console {
+    /* set by the owner */
+    uv_loop_t *loop;
+    unsigned *open_handles;
+    char host[ADDR_LEN];
+    int port;
+    /* err: 0, ERR_SQL, ERR_CONN or ERR_TIMEOUT. `rows` is borrowed, and NULL on errors. */
+    void (*answered)(void *ctx, int err, const PGresult *rows);
+    void (*disconnected)(void *ctx);
+    void *ctx;
+
+    struct sql *sql;
+    char command[CONSOLE_COMMAND_LEN];
+    uint64_t timeout_ms;
+    char errmsg[ERRMSG_LEN];
+};
+
+/* One command at a time. Returns 0 and calls `answered` later, or an error with `errmsg`. */
+int console_send(struct console *c, const struct config_pgbouncer *login, const char *command, uint64_t timeout_ms);
+bool console_has_show_state(const struct console *c);
+/* A value by its column's name, which unlike its position is the same in all versions; "" if absent. */
+const char *console_value(const PGresult *rows, int row, const char *column);
+/* `verb "database"`; the name must be shorter than NAME_LEN. */
+void console_database_command(const char *verb, const char *database, char ret[CONSOLE_COMMAND_LEN]);
+/* No callback follows. */
+void console_close(struct console *c);
+
+#endif

@@ -1,0 +1,28 @@
+#ifndef PGQUORUM_POOLER_DISK_H
+#define PGQUORUM_POOLER_DISK_H
+
+/* A pooler's file operations, in the thread pool. */
+
+#include "pgquorum/err.h"
+#include "pgquorum/ports.h"
+
+enum disk_action {
+    DISK_READ,    /* a missing file is no error */
+    DISK_WRITE,   /* survives the agent */
+    DISK_SYNC,    /* also survives the host */
+    DISK_REMOVE,  /* a missing file is no error */
+    DISK_INCLUDE, /* writes the include file if it differs; without a text, only creates it */
+};
+
+struct disk_job;
+
+/* `errmsg` is "" on success. `text` is the content that was read, NULL none. Both are borrowed. */
+typedef void (*disk_cb)(void *ctx, const char *errmsg, const char *text);
+
+/* Copies the texts. NULL when out of memory. The job frees itself after the callback. */
+struct disk_job *disk_start(const struct port_work *work, enum disk_action action, const char *path, const char *text,
+                            disk_cb cb, void *ctx);
+/* No callback follows. Accepts NULL. */
+void disk_abandon(struct disk_job *job);
+
+#endif

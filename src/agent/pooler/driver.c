@@ -1,0 +1,475 @@
+#include "driver.h"
+
+#include "pgquorum/utf8.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { DISK_TIMEOUT_MS = 2000 };
+
+static uint64_t driver_now(const struct driver *d)
+{
+    return d->context->clock->now_ms(d->context->clock->ctx);
+}
+
+static void set_problem(struct driver *d, enum driver_problem kind, const char *text)
+{
+    char shown[REASON_LEN];
+
+    snprintf(shown, sizeof(shown), "%.*s", REASON_LEN - 1, text);
+    utf8_sanitize(shown, strlen(shown));
+    if (shown[0] != '\0' && strcmp(shown, d->problems[kind]) != 0)
+        log_warning(d->context->log, "PgBouncer at %s: %s", d->address, shown);
+    memcpy(d->problems[kind], shown, sizeof(shown));
+}
+
+static void finish(struct driver *d, enum pooler_outcome outcome)
+{
+    d->result.outcome = outcome;
+    pooler_finish(&d->machine, &d->result, driver_now(d));
+    d->context->dirty = true;
+}
+
+static void replace(json_t **at, json_t *value)
+{
+    json_decref(*at);
+    *at = value;
+}
+
+/* ---- files ---- */
+
+/* A record holds the databases to resume as a JSON array, or `true` for the whole pooler. */
+static enum pooler_record parse_record(struct driver *d, const char *text)
+{
+    if (text == NULL)
+        return RECORD_NONE;
+    log_info(d->context->log, "PgBouncer at %s was left paused and will be resumed", d->address);
+    replace(&d->to_resume, json_loads(text, 0, NULL));
+    return json_is_array(d->to_resume) ? RECORD_KILL : RECORD_PAUSE;
+}
+
+static void end_file_step(struct driver *d, const char *errmsg, const char *text)
+{
+    d->job_until_ms = 0;
+    set_problem(d, d->machine.step == STEP_WRITE_INCLUDE ? PROBLEM_INCLUDE : PROBLEM_RECORD, errmsg);
+    if (d->machine.step == STEP_READ_RECORD)
+        d->result.record = parse_record(d, text);
+    finish(d, errmsg[0] == '\0' ? OUTCOME_OK : OUTCOME_FAILED);
+}
+
+static void disk_done(void *ctx, const char *errmsg, const char *text)
+{
+    struct driver *d = ctx;
+
+    d->job = NULL;
+    if (d->job_until_ms != 0)
+        end_file_step(d, errmsg, text);
+}
+
+static void disk_hangs(struct driver *d)
+{
+    end_file_step(d, "a file operation does not finish; check the disks of raft.data_dir and the include file", NULL);
+}
+
+static void start_disk(struct driver *d, enum disk_action action, const char *path, const char *text)
+{
+    if (d->job != NULL) {
+        disk_hangs(d);
+        return;
+    }
+    d->job = disk_start(d->context->work, action, path, text, disk_done, d);
+    d->job_until_ms = driver_now(d) + DISK_TIMEOUT_MS;
+    if (d->job == NULL)
+        end_file_step(d, "out of memory", NULL);
+}
+
+static void start_record(struct driver *d, enum disk_action action, const char *text)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof(path), "%s/pgbouncer-%08" PRIx32 ".paused", d->context->config->raft.data_dir,
+             crc32c(0, d->address, strlen(d->address)));
+    /* The pause of a local pooler ends with the host. */
+    start_disk(d, action == DISK_WRITE && d->machine.remote ? DISK_SYNC : action, path, text);
+}
+
+static void record_kill(struct driver *d)
+{
+    char *text = json_dumps(d->to_resume, 0);
+
+    if (text != NULL)
+        start_record(d, DISK_WRITE, text);
+    else
+        end_file_step(d, "out of memory", NULL);
+    free(text);
+}
+
+static void write_include(struct driver *d)
+{
+    if (d->retired)
+        end_file_step(d, "", NULL);
+    else if (include_file_copy(&d->written, &d->context->wanted))
+        start_disk(d, DISK_INCLUDE, d->context->config->pgbouncer.include_file, d->written.text);
+    else
+        end_file_step(d, "out of memory", NULL);
+}
+
+/* ---- the console ---- */
+
+static void fail(struct driver *d, int err)
+{
+    set_problem(d, PROBLEM_CONSOLE, d->console.errmsg);
+    finish(d, err == ERR_TIMEOUT ? OUTCOME_TIMEOUT : OUTCOME_FAILED);
+}
+
+static void succeed(struct driver *d)
+{
+    set_problem(d, PROBLEM_CONSOLE, "");
+    finish(d, OUTCOME_OK);
+}
+
+static void send_command(struct driver *d, const char *command,
+                         void (*on_answer)(struct driver *d, int err, const PGresult *rows))
+{
+    const struct config_pgbouncer *config = &d->context->config->pgbouncer;
+    int timeout_ms = d->machine.step == STEP_PAUSE ? config->drain_timeout_ms : CONSOLE_TIMEOUT_MS;
+    int rv = console_send(&d->console, config, command, (uint64_t)timeout_ms);
+
+    d->on_answer = on_answer;
+    if (rv != 0)
+        fail(d, rv);
+}
+
+/* PgBouncer gives all errors the same SQLSTATE, and does not translate them. */
+static bool refused_with(const struct driver *d, int err, const char *text)
+{
+    return err == ERR_SQL && strstr(d->console.errmsg, text) != NULL;
+}
+
+static bool already_paused(const struct driver *d, int err)
+{
+    return refused_with(d, err, "already suspended/paused");
+}
+
+static bool has_value(const PGresult *rows, int row, const char *column, const char *value)
+{
+    return strcmp(console_value(rows, row, column), value) == 0;
+}
+
+static void got_state(struct driver *d, int err, const PGresult *rows)
+{
+    if (err != 0) {
+        fail(d, err);
+        return;
+    }
+    for (int row = 0; row < PQntuples(rows); row++) {
+        if (has_value(rows, row, "key", "active"))
+            d->result.paused = has_value(rows, row, "value", "no");
+    }
+    succeed(d);
+}
+
+static void got_probe(struct driver *d, int err, const PGresult *rows)
+{
+    (void)rows;
+    d->result.paused = already_paused(d, err);
+    if (d->result.paused || refused_with(d, err, "cannot pause admin db"))
+        succeed(d);
+    else
+        fail(d, err);
+}
+
+static bool leads_to_primary(const struct driver *d, const PGresult *rows, int row)
+{
+    return has_value(rows, row, "host", d->written.host) &&
+           strtol(console_value(rows, row, "port"), NULL, 10) == d->written.port;
+}
+
+static void judge_include(struct driver *d, const PGresult *rows)
+{
+    bool loaded = false, overridden = false;
+    char text[ERRMSG_LEN];
+
+    for (int row = 0; row < PQntuples(rows); row++) {
+        const char *name = console_value(rows, row, "name");
+
+        if (strcmp(name, INCLUDE_FILE_MARKER) == 0) {
+            loaded = has_value(rows, row, "database", d->written.label);
+            d->result.elsewhere = !leads_to_primary(d, rows, row);
+        } else if (json_object_get(d->context->config->pgbouncer.databases, name) != NULL) {
+            overridden = overridden || !leads_to_primary(d, rows, row);
+        }
+    }
+    d->result.outdated = !loaded || overridden;
+    if (!d->result.outdated) {
+        set_problem(d, PROBLEM_RELOAD, "");
+    } else if (d->machine.route == ROUTE_RELOADED) {
+        errmsg_set(text, "RELOAD did not point it at the primary: %s %s",
+                   loaded ? "pgbouncer.ini redefines a database of"
+                          : "check its log, admin_users, and that [databases] has %include",
+                   d->context->config->pgbouncer.include_file);
+        set_problem(d, PROBLEM_RELOAD, text);
+    }
+}
+
+static void got_databases(struct driver *d, int err, const PGresult *rows)
+{
+    if (err != 0) {
+        fail(d, err);
+        return;
+    }
+    replace(&d->databases, json_object());
+    for (int row = 0; row < PQntuples(rows); row++) {
+        if (d->machine.remote || leads_to_primary(d, rows, row))
+            json_object_set_new(d->databases, console_value(rows, row, "name"),
+                                json_boolean(has_value(rows, row, "paused", "1")));
+    }
+    if (d->written.text != NULL && !d->retired)
+        judge_include(d, rows);
+    /* Before 1.19 only the choice of an error message reveals a pause. PgBouncer logs it, so it is used sparingly. */
+    if (console_has_show_state(&d->console))
+        send_command(d, "SHOW STATE", got_state);
+    else if (d->machine.probing)
+        send_command(d, "PAUSE pgbouncer", got_probe);
+    else
+        succeed(d);
+}
+
+/* The next inspection judges the effect, so that a refusal cannot hold up RESUME. */
+static void reloaded(struct driver *d, int err, const PGresult *rows)
+{
+    (void)rows;
+    if (err != 0 && err != ERR_SQL) {
+        fail(d, err);
+        return;
+    }
+    if (d->problems[PROBLEM_RELOAD][0] == '\0')
+        log_info(d->context->log, "reloaded PgBouncer at %s for the primary at %s port %d", d->address,
+                 d->written.host, d->written.port);
+    succeed(d);
+}
+
+static void got_pools(struct driver *d, int err, const PGresult *rows)
+{
+    if (err != 0) {
+        fail(d, err);
+        return;
+    }
+    for (int row = 0; row < PQntuples(rows); row++)
+        d->result.count += !has_value(rows, row, "sv_login", "0");
+    succeed(d);
+}
+
+static void paused(struct driver *d, int err, const PGresult *rows)
+{
+    (void)rows;
+    if (err == 0) {
+        log_info(d->context->log, "paused PgBouncer at %s", d->address);
+        succeed(d);
+    } else if (already_paused(d, err)) {
+        finish(d, OUTCOME_ALREADY_PAUSED);
+    } else if (err == ERR_TIMEOUT) {
+        log_warning(d->context->log, "PgBouncer at %s did not drain within pgbouncer.drain_timeout", d->address);
+        finish(d, OUTCOME_TIMEOUT);
+    } else {
+        fail(d, err);
+    }
+}
+
+static void resumed(struct driver *d, int err, const PGresult *rows)
+{
+    (void)rows;
+    if (err == 0)
+        log_info(d->context->log, "resumed PgBouncer at %s", d->address);
+    if (err == 0 || refused_with(d, err, "is not paused") || refused_with(d, err, "is shutting down"))
+        succeed(d);
+    else
+        fail(d, err);
+}
+
+/* After RELOAD, PgBouncer closes outdated connections itself, except those that a client is using. A remote pooler is
+ * searched before this node has the virtual IP, so each connection to that address is outdated. */
+static bool is_stale(const struct driver *d, const PGresult *rows, int row)
+{
+    const struct vip_address *vip = &d->context->config->vip.parsed;
+    char address[VIP_TEXT_LEN];
+
+    if (d->machine.remote)
+        return vip->family != 0 && has_value(rows, row, "addr", vip_address_text(vip, address));
+    return !d->context->spare_connections && has_value(rows, row, "close_needed", "1") &&
+           has_value(rows, row, "state", "active");
+}
+
+static void got_servers(struct driver *d, int err, const PGresult *rows)
+{
+    if (err != 0) {
+        fail(d, err);
+        return;
+    }
+    replace(&d->to_kill, json_array());
+    replace(&d->to_resume, json_array());
+    for (int row = 0; row < PQntuples(rows); row++) {
+        const char *name = console_value(rows, row, "database");
+        const json_t *held = json_object_get(d->databases, name);
+
+        if (held == NULL || !is_stale(d, rows, row))
+            continue;
+        if (json_is_true(held) || json_array_append_new(d->to_resume, json_string(name)) == 0)
+            json_array_append_new(d->to_kill, json_string(name));
+        json_object_del(d->databases, name); /* once each */
+    }
+    d->result.count = (unsigned)json_array_size(d->to_kill);
+    succeed(d);
+}
+
+static void walked(struct driver *d, int err, const PGresult *rows);
+
+/* Sends KILL or RESUME for the next database of the step's list. */
+static void walk(struct driver *d)
+{
+    bool kill = d->machine.step == STEP_KILL;
+    const char *name = json_string_value(json_array_get(kill ? d->to_kill : d->to_resume, d->next++));
+    char command[CONSOLE_COMMAND_LEN];
+
+    /* Without a name the commands apply to all databases. */
+    if (name == NULL || name[0] == '\0' || strlen(name) >= NAME_LEN) {
+        succeed(d);
+        return;
+    }
+    console_database_command(kill ? "KILL" : "RESUME", name, command);
+    if (kill)
+        log_info(d->context->log, "dropping the connections of PgBouncer at %s to the former primary: %s", d->address,
+                 command);
+    send_command(d, command, walked);
+}
+
+static void walked(struct driver *d, int err, const PGresult *rows)
+{
+    (void)rows;
+    if (already_paused(d, err))
+        finish(d, OUTCOME_ALREADY_PAUSED);
+    else if (err == 0 || (err == ERR_SQL && !refused_with(d, err, "admin access needed")))
+        walk(d); /* the database may be gone, or not paused */
+    else
+        fail(d, err);
+}
+
+static void console_answered(void *ctx, int err, const PGresult *rows)
+{
+    struct driver *d = ctx;
+
+    d->on_answer(d, err, rows);
+}
+
+static void console_disconnected(void *ctx)
+{
+    struct driver *d = ctx;
+
+    pooler_disconnected(&d->machine);
+    d->context->dirty = true;
+}
+
+/* ---- interface ---- */
+
+static void start_step(struct driver *d, enum pooler_step step)
+{
+    d->result = (struct pooler_result){0};
+    d->next = 0;
+    switch (step) {
+    case STEP_NONE:
+        break;
+    case STEP_READ_RECORD:
+        start_record(d, DISK_READ, NULL);
+        break;
+    case STEP_RECORD_PAUSE:
+        start_record(d, DISK_WRITE, "true");
+        break;
+    case STEP_RECORD_KILL:
+        record_kill(d);
+        break;
+    case STEP_ERASE_RECORD:
+        start_record(d, DISK_REMOVE, NULL);
+        break;
+    case STEP_WRITE_INCLUDE:
+        write_include(d);
+        break;
+    case STEP_INSPECT:
+        send_command(d, "SHOW DATABASES", got_databases);
+        break;
+    case STEP_RELOAD:
+        send_command(d, "RELOAD", reloaded);
+        break;
+    case STEP_COUNT_LOGINS:
+        send_command(d, "SHOW POOLS", got_pools);
+        break;
+    case STEP_PAUSE:
+        send_command(d, "PAUSE", paused);
+        break;
+    case STEP_RESUME:
+        send_command(d, "RESUME", resumed);
+        break;
+    case STEP_FIND_STALE:
+        send_command(d, "SHOW SERVERS", got_servers);
+        break;
+    case STEP_KILL:
+    case STEP_RESUME_KILLED:
+        walk(d);
+        break;
+    }
+}
+
+void driver_run(struct driver *d, const struct pooler_input *in)
+{
+    if (d->job_until_ms != 0 && in->now_ms >= d->job_until_ms)
+        disk_hangs(d);
+    if (d->machine.step == STEP_NONE)
+        start_step(d, pooler_advance(&d->machine, in));
+}
+
+uint64_t driver_due_ms(const struct driver *d, uint64_t now_ms)
+{
+    return d->job_until_ms != 0 ? d->job_until_ms : pooler_due_ms(&d->machine, now_ms);
+}
+
+const char *driver_problem(const struct driver *d)
+{
+    for (unsigned kind = 0; kind < PROBLEMS; kind++) {
+        if (d->problems[kind][0] != '\0')
+            return d->problems[kind];
+    }
+    return "";
+}
+
+struct driver *driver_new(struct driver_context *context, const char *host, int port, bool remote)
+{
+    struct driver *d = calloc(1, sizeof(*d));
+
+    if (d == NULL)
+        return NULL;
+    d->context = context;
+    d->machine.remote = remote;
+    d->console = (struct console){.loop = context->loop,
+                                  .open_handles = &context->open_handles,
+                                  .port = port,
+                                  .answered = console_answered,
+                                  .disconnected = console_disconnected,
+                                  .ctx = d};
+    snprintf(d->console.host, sizeof(d->console.host), "%s", host);
+    snprintf(d->address, sizeof(d->address), strchr(host, ':') != NULL ? "[%.240s]:%d" : "%.240s:%d", host, port);
+    return d;
+}
+
+void driver_free(struct driver *d)
+{
+    console_close(&d->console);
+    disk_abandon(d->job);
+    include_file_close(&d->written);
+    json_decref(d->databases);
+    json_decref(d->to_kill);
+    json_decref(d->to_resume);
+    free(d);
+}

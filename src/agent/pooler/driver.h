@@ -1,0 +1,59 @@
+#ifndef PGQUORUM_POOLER_DRIVER_H
+#define PGQUORUM_POOLER_DRIVER_H
+
+/* Carries out the steps of pooler.h for one PgBouncer. */
+
+#include "console.h"
+#include "disk.h"
+#include "include_file.h"
+#include "pgquorum/log.h"
+#include "pooler.h"
+
+/* Shared by the drivers of one agent. */
+struct driver_context {
+    uv_loop_t *loop;
+    unsigned open_handles;
+    const struct port_clock *clock;
+    const struct port_work *work;
+    struct log *log;
+    const struct config *config;
+    struct include_file wanted;
+    bool spare_connections; /* the server that `wanted` replaced still serves its clients */
+    bool dirty;             /* a driver has to run again */
+};
+
+enum driver_problem { PROBLEM_CONSOLE,
+                      PROBLEM_INCLUDE,
+                      PROBLEM_RELOAD,
+                      PROBLEM_RECORD,
+                      PROBLEMS };
+
+struct driver {
+    struct driver_context *context;
+    char address[ADDR_LEN];
+    struct pooler machine;
+    struct pooler_result result; /* of the running step */
+    struct console console;
+    void (*on_answer)(struct driver *d, int err, const PGresult *rows);
+    struct disk_job *job;
+    uint64_t job_until_ms; /* 0: the running step does not wait for the job */
+    struct include_file written;
+    json_t *databases; /* that lead to the cluster: name -> whether an operator has paused it */
+    json_t *to_kill;   /* names */
+    json_t *to_resume; /* names, as in the record */
+    size_t next;       /* in the list that the running step walks */
+    char problems[PROBLEMS][REASON_LEN];
+    /* for poolers.c */
+    bool retired;            /* no longer configured */
+    char claimant[NAME_LEN]; /* the member whose pause is watched */
+};
+
+/* NULL when out of memory. */
+struct driver *driver_new(struct driver_context *context, const char *host, int port, bool remote);
+void driver_free(struct driver *d);
+void driver_run(struct driver *d, const struct pooler_input *in);
+uint64_t driver_due_ms(const struct driver *d, uint64_t now_ms);
+/* What an operator has to fix, "" nothing. */
+const char *driver_problem(const struct driver *d);
+
+#endif

@@ -1,0 +1,330 @@
+/* Gathers the inputs of the move and of each pooler, runs them, and publishes the result. */
+
+#include "pgquorum/poolers.h"
+
+#include "move.h"
+#include "report.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    DRIVERS_MAX = 2 * (1 + PGBOUNCER_REMOTES_MAX), /* configured and retired */
+    MOVING_EVERY_MS = 100,                         /* members fall silent without an event */
+    IDLE_EVERY_MS = 5000,
+    EXIT_MARGIN_MS = 3 * CONSOLE_TIMEOUT_MS,
+};
+
+struct poolers {
+    struct driver_context context;
+    struct agent *agent;
+    struct driver *drivers[DRIVERS_MAX];
+    unsigned drivers_nr;
+    struct move move;
+    char primary[NAME_LEN]; /* the member that the include file names */
+    uint64_t epoch;         /* of the lock, as last seen */
+    uint64_t takeover;      /* as in pooler_input */
+    uint64_t wake_ms;
+    bool stopping;
+    struct log_once bad_host;
+};
+
+static uint64_t poolers_now(const struct poolers *p)
+{
+    return p->context.clock->now_ms(p->context.clock->ctx);
+}
+
+/* ---- the cluster ---- */
+
+static bool serves(const struct member_status *s, const struct state_lock *lock)
+{
+    return s != NULL && s->epoch == lock->epoch && s->state == PG_RUNNING &&
+           (s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER);
+}
+
+static const struct member_status *live_status(const struct poolers *p, const struct reports *reports, const char *name)
+{
+    const struct peer_report *peer = reports_find(reports, name);
+
+    if (strcmp(name, p->context.config->name) == 0)
+        return agent_self(p->agent);
+    return peer != NULL ? peer->status : NULL;
+}
+
+static void point_at(struct poolers *p, const struct reports *reports, const struct agent_member *primary)
+{
+    struct driver_context *c = &p->context;
+    const struct member_status *former = live_status(p, reports, p->primary);
+    bool moved = c->wanted.port != primary->port || strcmp(c->wanted.host, primary->host) != 0;
+
+    if (!include_file_set(&c->wanted, c->config->pgbouncer.databases, primary->host, primary->port)) {
+        if (log_changed(&p->bad_host, poolers_now(p), 0, primary->host))
+            log_warning(c->log, "PgBouncer cannot be pointed at %s: \"%s\" is not a host name or an IP address",
+                        primary->name, primary->host);
+        return;
+    }
+    /* A former standby leader keeps running, and so does a primary whose address has changed. */
+    if (moved)
+        c->spare_connections = former != NULL && former->state == PG_RUNNING &&
+                               (former == primary->status || primary->status->role == ROLE_STANDBY_LEADER);
+    memcpy(p->primary, primary->name, sizeof(p->primary));
+}
+
+/* Returns whether the lock holder serves clients. */
+static bool follow_primary(struct poolers *p, const struct reports *reports)
+{
+    const struct state_lock *lock = &agent_state(p->agent)->lock;
+    struct agent_member members[MEMBERS_MAX];
+    unsigned n;
+
+    if (lock->phase != LOCK_HELD || !serves(live_status(p, reports, lock->holder), lock))
+        return false;
+    n = agent_members(p->agent, members, MEMBERS_MAX);
+    for (unsigned i = 0; i < n; i++) {
+        if (members[i].leader && members[i].status != NULL)
+            point_at(p, reports, &members[i]);
+    }
+    return true;
+}
+
+static void note_takeover(struct poolers *p)
+{
+    const struct state_lock *lock = &agent_state(p->agent)->lock;
+    bool planned = p->move.phase != MOVE_NONE && p->move.request != 0;
+
+    if (lock->epoch == p->epoch)
+        return;
+    p->epoch = lock->epoch;
+    if (!planned && strcmp(lock->holder, p->context.config->name) == 0 && agent_facts(p->agent)->recovery &&
+        agent_facts(p->agent)->run == PG_RUN_UP && p->primary[0] != '\0' && strcmp(p->primary, lock->holder) != 0 &&
+        agent_dynconf(p->agent)->standby_cluster == NULL)
+        p->takeover = lock->epoch;
+}
+
+static bool has_successor(const struct reports *reports)
+{
+    for (unsigned i = 0; i < reports->nr; i++) {
+        const struct member_status *s = reports->peers[i].status;
+
+        if (s->epoch != 0 || (s->state == PG_RUNNING && !s->nofailover))
+            return true;
+    }
+    return false;
+}
+
+/* ---- the move ---- */
+
+static bool drivers_ready(const struct poolers *p)
+{
+    for (unsigned i = 0; i < p->drivers_nr; i++) {
+        const struct driver *d = p->drivers[i];
+        uint64_t request = move_request_for(&p->move, d->machine.remote);
+
+        if (!d->retired && request != 0 && !pooler_ready(&d->machine, request))
+            return false;
+    }
+    return true;
+}
+
+static void advance_move(struct poolers *p, const struct reports *reports, uint64_t stop_asked)
+{
+    const struct config_pgbouncer *config = &p->context.config->pgbouncer;
+    enum pg_order_kind order = agent_facts(p->agent)->order;
+    const struct move before = p->move;
+    struct move_input in = {
+        .now_ms = poolers_now(p),
+        .drain_timeout_ms = (uint32_t)config->drain_timeout_ms,
+        .pause_timeout_ms = (uint32_t)config->pause_timeout_ms,
+        .stop_asked = stop_asked,
+        .holder_request = reports_request(reports, agent_state(p->agent)->lock.holder),
+        .stop_running = order == PG_ORDER_STOP || order == PG_ORDER_RESTART,
+        .drained = drivers_ready(p) && reports_ready(reports, p->move.request),
+        .no_successor = p->stopping && !has_successor(reports),
+    };
+
+    in.primary_open = follow_primary(p, reports) && in.holder_request == 0;
+    move_advance(&p->move, &in);
+    if (before.phase == MOVE_DRAINING && p->move.phase == MOVE_STOPPING && !in.drained)
+        log_warning(p->context.log, "stopping PostgreSQL although not every PgBouncer has drained: "
+                                    "pgbouncer.drain_timeout has passed");
+    if (before.phase != MOVE_NONE && before.request != 0 && p->move.phase == MOVE_NONE && in.now_ms >= before.until_ms)
+        log_warning(p->context.log, "resuming PgBouncer although there is no primary: "
+                                    "pgbouncer.pause_timeout has passed");
+}
+
+/* ---- the poolers ---- */
+
+static void run_driver(struct poolers *p, struct driver *d, const struct reports *reports, uint64_t now_ms)
+{
+    struct pooler_input in = {
+        .now_ms = now_ms,
+        .drain_timeout_ms = (uint32_t)p->context.config->pgbouncer.drain_timeout_ms,
+        .request = d->retired ? 0 : move_request_for(&p->move, d->machine.remote),
+        .moving = p->move.phase != MOVE_NONE,
+        .route_version = p->context.wanted.version,
+        .takeover = p->takeover,
+        .claim = d->machine.remote ? reports_claim(reports, d->address, d->claimant) : CLAIM_NONE,
+        .witnessed = !d->machine.remote || reports_witnessed(reports, d->address),
+    };
+
+    driver_run(d, &in);
+}
+
+static void drop_retired(struct poolers *p, uint64_t now_ms)
+{
+    unsigned kept = 0;
+
+    for (unsigned i = 0; i < p->drivers_nr; i++) {
+        if (p->drivers[i]->retired && pooler_settled(&p->drivers[i]->machine, now_ms))
+            driver_free(p->drivers[i]);
+        else
+            p->drivers[kept++] = p->drivers[i];
+    }
+    p->drivers_nr = kept;
+}
+
+static bool in_use(const struct poolers *p)
+{
+    return p->context.config->pgbouncer.configured || p->drivers_nr > 0;
+}
+
+static void publish(struct poolers *p)
+{
+    uint64_t ready = p->move.phase != MOVE_NONE && drivers_ready(p) ? p->move.request : 0;
+    char *text = in_use(p) ? report_text(move_published(&p->move), ready, p->drivers, p->drivers_nr) : NULL;
+
+    if (text != NULL || !in_use(p))
+        agent_publish_pgbouncer(p->agent, text);
+    free(text);
+}
+
+static void run(struct poolers *p, uint64_t stop_asked)
+{
+    uint64_t now_ms = poolers_now(p);
+    struct reports reports;
+
+    p->context.dirty = false;
+    reports_read(&reports, agent_dcs(p->agent), now_ms);
+    note_takeover(p);
+    advance_move(p, &reports, stop_asked);
+    p->wake_ms = now_ms + (p->move.phase != MOVE_NONE ? MOVING_EVERY_MS : IDLE_EVERY_MS);
+    for (unsigned i = 0; i < p->drivers_nr; i++) {
+        run_driver(p, p->drivers[i], &reports, now_ms);
+        if (driver_due_ms(p->drivers[i], now_ms) < p->wake_ms)
+            p->wake_ms = driver_due_ms(p->drivers[i], now_ms);
+    }
+    reports_close(&reports);
+    drop_retired(p, now_ms);
+    publish(p);
+}
+
+void poolers_run(struct poolers *p)
+{
+    run(p, 0);
+}
+
+uint64_t poolers_due_ms(const struct poolers *p)
+{
+    if (!in_use(p) && agent_self(p->agent)->pgbouncer == NULL)
+        return UINT64_MAX;
+    return p->context.dirty ? 0 : p->wake_ms;
+}
+
+void poolers_touch(struct poolers *p)
+{
+    p->context.dirty = true;
+}
+
+bool poolers_may_stop(struct poolers *p, bool first)
+{
+    if (!in_use(p))
+        return true;
+    if (first) /* the ID only has to differ from earlier ones */
+        run(p, p->context.clock->wall_us(p->context.clock->ctx) | 1);
+    return p->move.phase != MOVE_DRAINING;
+}
+
+void poolers_stopping(struct poolers *p)
+{
+    p->stopping = true;
+    poolers_touch(p);
+}
+
+bool poolers_may_exit(const struct poolers *p)
+{
+    uint64_t now_ms = poolers_now(p);
+
+    for (unsigned i = 0; i < p->drivers_nr; i++) {
+        if (!pooler_settled(&p->drivers[i]->machine, now_ms))
+            return now_ms >= p->move.until_ms + EXIT_MARGIN_MS;
+    }
+    return true;
+}
+
+/* ---- configuration ---- */
+
+static void want_driver(struct poolers *p, const char *host, int port, bool remote)
+{
+    struct driver *d;
+
+    for (unsigned i = 0; i < p->drivers_nr; i++) {
+        d = p->drivers[i];
+        if (d->machine.remote == remote && d->console.port == port && strcmp(d->console.host, host) == 0) {
+            d->retired = false;
+            pooler_reconfigured(&d->machine);
+            return;
+        }
+    }
+    d = p->drivers_nr < DRIVERS_MAX ? driver_new(&p->context, host, port, remote) : NULL;
+    if (d == NULL) {
+        log_error(p->context.log, "PgBouncer at %s port %d is not managed: out of memory; reload again", host, port);
+        return;
+    }
+    d->machine.takeover = p->takeover;
+    p->drivers[p->drivers_nr++] = d;
+}
+
+void poolers_reconfigure(struct poolers *p, const struct config *config)
+{
+    const struct config_pgbouncer *section = &config->pgbouncer;
+    char host[ADDR_LEN];
+    int port;
+
+    p->context.config = config;
+    for (unsigned i = 0; i < p->drivers_nr; i++)
+        p->drivers[i]->retired = true;
+    if (section->include_file != NULL)
+        want_driver(p, section->host, section->port, false);
+    for (size_t i = 0; i < section->remote.n; i++) {
+        if (config_split_address(section->remote.items[i], 0, host, sizeof(host), &port) == 0)
+            want_driver(p, host, port, true);
+    }
+    poolers_touch(p);
+}
+
+struct poolers *poolers_new(const struct poolers_config *cfg)
+{
+    struct poolers *p = calloc(1, sizeof(*p));
+
+    if (p == NULL)
+        return NULL;
+    p->context = (struct driver_context){.loop = cfg->loop, .clock = cfg->clock, .work = cfg->work, .log = cfg->log};
+    p->agent = cfg->agent;
+    p->move = move_initial(poolers_now(p), (uint32_t)cfg->config->pgbouncer.pause_timeout_ms);
+    poolers_reconfigure(p, cfg->config);
+    return p;
+}
+
+void poolers_close(struct poolers *p)
+{
+    while (p != NULL && p->drivers_nr > 0)
+        driver_free(p->drivers[--p->drivers_nr]);
+}
+
+void poolers_free(struct poolers *p)
+{
+    if (p != NULL)
+        include_file_close(&p->context.wanted);
+    free(p);
+}

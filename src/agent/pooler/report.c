@@ -1,0 +1,140 @@
+#include "report.h"
+
+#include <string.h>
+
+enum { LIVE_MS = 2000 };
+
+static const char *state_name(const struct pooler *p)
+{
+    static const char *const names[] = {
+        [POOLER_ACTIVE] = "active",
+        [POOLER_HELD] = "paused_by_operator",
+        [POOLER_PREPARING] = "pausing",
+        [POOLER_PAUSING] = "pausing",
+        [POOLER_PAUSED] = "paused",
+        [POOLER_RESUMING] = "resuming",
+        [POOLER_WATCHING] = "paused_by_member",
+    };
+
+    /* Others take "paused_by_member" as proof of a record. */
+    return names[p->state == POOLER_WATCHING && p->record != RECORD_PAUSE ? POOLER_ACTIVE : p->state];
+}
+
+char *report_text(uint64_t request, uint64_t ready, struct driver *const *drivers, unsigned drivers_nr)
+{
+    json_t *poolers = json_array(), *report;
+    char *text;
+
+    for (unsigned i = 0; i < drivers_nr; i++) {
+        const struct driver *d = drivers[i];
+        const char *problem = driver_problem(d);
+        bool unknown = d->machine.state == POOLER_ACTIVE && d->problems[PROBLEM_CONSOLE][0] != '\0';
+
+        json_array_append_new(poolers, json_pack("{s:s, s:b, s:s, s:s*}", "address", d->address, "remote",
+                                                 d->machine.remote, "state",
+                                                 unknown ? "unreachable" : state_name(&d->machine), "error",
+                                                 problem[0] != '\0' ? problem : NULL));
+    }
+    report = json_pack("{s:I, s:I, s:o}", "request", (json_int_t)request, "ready", (json_int_t)ready, "poolers",
+                       poolers);
+    text = json_dumps(report, JSON_COMPACT);
+    json_decref(report);
+    return text;
+}
+
+void reports_read(struct reports *r, const struct dcs *dcs, uint64_t now_ms)
+{
+    struct dcs_peer peers[MEMBERS_MAX];
+    unsigned n = dcs_peers(dcs, peers, MEMBERS_MAX);
+
+    r->nr = 0;
+    for (unsigned i = 0; i < n; i++) {
+        const struct member_status *s = peers[i].status;
+
+        if (s != NULL && peers[i].info->connected && now_ms <= peers[i].status_ms + LIVE_MS)
+            r->peers[r->nr++] = (struct peer_report){s, s->pgbouncer ? json_loads(s->pgbouncer, 0, NULL) : NULL};
+    }
+}
+
+void reports_close(struct reports *r)
+{
+    while (r->nr > 0)
+        json_decref(r->peers[--r->nr].report);
+}
+
+const struct peer_report *reports_find(const struct reports *r, const char *name)
+{
+    for (unsigned i = 0; i < r->nr; i++) {
+        if (strcmp(r->peers[i].status->name, name) == 0)
+            return &r->peers[i];
+    }
+    return NULL;
+}
+
+static uint64_t report_id(const struct peer_report *peer, const char *key)
+{
+    return peer != NULL ? (uint64_t)json_integer_value(json_object_get(peer->report, key)) : 0;
+}
+
+uint64_t reports_request(const struct reports *r, const char *holder)
+{
+    return report_id(reports_find(r, holder), "request");
+}
+
+bool reports_ready(const struct reports *r, uint64_t request)
+{
+    for (unsigned i = 0; i < r->nr; i++) {
+        if (r->peers[i].report != NULL && report_id(&r->peers[i], "ready") != request)
+            return false;
+    }
+    return true;
+}
+
+/* NULL if the member does not list this remote pooler. */
+static const char *remote_state(const struct peer_report *peer, const char *address)
+{
+    const json_t *pooler;
+    size_t i;
+
+    json_array_foreach(json_object_get(peer->report, "poolers"), i, pooler)
+    {
+        const char *listed = json_string_value(json_object_get(pooler, "address"));
+
+        if (json_is_true(json_object_get(pooler, "remote")) && listed != NULL && strcmp(listed, address) == 0)
+            return json_string_value(json_object_get(pooler, "state"));
+    }
+    return NULL;
+}
+
+static bool is_claim(const char *state)
+{
+    return state != NULL &&
+           (strcmp(state, "pausing") == 0 || strcmp(state, "paused") == 0 || strcmp(state, "resuming") == 0);
+}
+
+bool reports_witnessed(const struct reports *r, const char *address)
+{
+    for (unsigned i = 0; i < r->nr; i++) {
+        const char *state = remote_state(&r->peers[i], address);
+
+        if (state != NULL && strcmp(state, "paused_by_member") != 0 && !is_claim(state))
+            return false;
+    }
+    return true;
+}
+
+enum pooler_claim reports_claim(const struct reports *r, const char *address, char claimant[NAME_LEN])
+{
+    const struct peer_report *former = reports_find(r, claimant);
+
+    for (unsigned i = 0; i < r->nr; i++) {
+        if (is_claim(remote_state(&r->peers[i], address))) {
+            memcpy(claimant, r->peers[i].status->name, NAME_LEN);
+            return CLAIM_LIVE;
+        }
+    }
+    if (claimant[0] != '\0' && (former == NULL || remote_state(former, address) == NULL))
+        return CLAIM_LOST;
+    claimant[0] = '\0';
+    return CLAIM_NONE;
+}

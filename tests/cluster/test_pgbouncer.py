@@ -1,0 +1,268 @@
+"""The agents drive real PgBouncer processes (docs/pgbouncer.md)."""
+
+import contextlib
+import os
+import signal
+import threading
+
+import psycopg2
+import pytest
+
+from pgbouncers import (ADMIN_PASSWORD, ConsoleTap, Pgbench, PgBouncer, configure, one_per_node, records, reported,
+                        running, switch_over, wait_routed)
+from processes import thaw, wait_for
+
+
+def open_transaction(pooler, dbname="postgres"):
+    connection = pooler.connect(dbname)
+    connection.cursor().execute("begin; select 1")
+    return connection
+
+
+def is_broken(connection):
+    """Sends nothing, so that only the other end can have ended the connection."""
+    try:
+        connection.poll()
+    except psycopg2.Error:
+        return True
+    return bool(connection.closed)
+
+
+def request_switchover(primary):
+    """In the background: the agent may die before it answers."""
+    def request():
+        with contextlib.suppress(OSError):
+            while primary.rest("/switchover", "POST", {"leader": primary.name}, timeout=60)[0] == 412:
+                threading.Event().wait(0.1)
+
+    threading.Thread(target=request, daemon=True).start()
+
+
+def reload(node):
+    node.process.send_signal(signal.SIGHUP)
+
+
+def test_switchovers_fail_no_transaction(make_cluster):
+    cluster = make_cluster(ttl=20)
+    poolers = one_per_node(cluster)
+    with running(poolers.values()):
+        wait_routed(cluster.start(), poolers)
+        with Pgbench(cluster, [pooler.port for pooler in poolers.values()], "-c", 2, "-R", 60) as pgbench:
+            for _ in range(2):
+                pgbench.wait_progress()
+                switch_over(cluster)
+            pgbench.wait_progress()
+            pgbench.finish()
+        wait_routed(cluster, poolers)
+        for node, pooler in poolers.items():
+            assert reported(node) == [{"address": f"{pooler.directory}:{pooler.port}", "remote": False,
+                                       "state": "active"}]
+            assert not [line for line in node.complaints() if "PgBouncer" in line]
+            assert pooler.log().count("RESUME command issued") == 2 and "KILL" not in pooler.log()
+
+
+def test_restarts_and_an_orderly_stop_fail_no_transaction(make_cluster):
+    cluster = make_cluster(ttl=20)
+    poolers = one_per_node(cluster, databases={"postgres": "pool_size=5"})
+    with running(poolers.values()):
+        wait_routed(cluster.start(), poolers)
+        with Pgbench(cluster, [pooler.port for pooler in poolers.values()], "-c", 2, "-R", 60) as pgbench:
+            pgbench.wait_progress()
+            cluster.cli("restart", "--rolling", "--force")
+            pgbench.wait_progress()
+            primary = cluster.wait_healthy()
+            assert primary.rest("/restart", "POST", {}, timeout=60)[0] == 200
+            pgbench.wait_progress()
+            assert cluster.wait_healthy() is primary
+            cluster.wait_caught_up()
+            assert primary.stop() == 0
+            successor = cluster.wait_primary()
+            poolers[primary].wait_serves(successor)
+            assert not records(primary)
+            pgbench.wait_progress()
+            pgbench.finish()
+
+        # Without a successor there is nothing to wait for.
+        for node in sorted(set(cluster.nodes) - {primary}, key=lambda node: node is successor):
+            before = poolers[node].log().count("PAUSE command issued")
+            assert node.stop() == 0
+            assert poolers[node].log().count("PAUSE command issued") == before
+
+
+@pytest.mark.parametrize("role", ["primary", "standby"])
+def test_an_agent_killed_at_any_step_leaves_no_pause(make_cluster, role):
+    cluster = make_cluster(ttl=20)
+    poolers = one_per_node(cluster, drain_timeout=1)
+    with contextlib.ExitStack() as stack:
+        taps = {node: stack.enter_context(contextlib.closing(ConsoleTap(p.port))) for node, p in poolers.items()}
+        for node, pooler in poolers.items():
+            configure(node, host="127.0.0.1", port=taps[node].port, **pooler.allow_admin())
+        stack.enter_context(running(poolers.values()))
+        primary = wait_routed(cluster.start(), poolers)
+        for command, delivered, paused in (("PAUSE", False, False), ("PAUSE", True, True), ("RELOAD", False, True),
+                                           ("RELOAD", True, True), ("RESUME", False, True), ("RESUME", True, False)):
+            victim = primary if role == "primary" else cluster.standbys()[0]
+            taps[victim].arm(command, delivered, victim.kill_agent)
+            request_switchover(primary)
+            wait_for(taps[victim].sprung.is_set, f"{command} from {victim}")
+            assert records(victim) and poolers[victim].paused() == paused
+            victim.start()
+            cluster.wait_primary(other_than=primary)
+            primary = wait_routed(cluster, poolers)
+
+
+def test_nothing_blocks_the_move(make_cluster):
+    """A long transaction, a frozen pooler and a dead one; then a pause that finds no primary."""
+    cluster = make_cluster(ttl=20)
+    poolers = one_per_node(cluster, drain_timeout=1)
+    with running(poolers.values()):
+        old = wait_routed(cluster.start(), poolers)
+        frozen, dead = cluster.standbys()
+        transaction = open_transaction(poolers[old])
+        idle = poolers[old].connect()
+        poolers[frozen].process.send_signal(signal.SIGSTOP)
+        poolers[dead].kill()
+        new = switch_over(cluster)
+        assert "not every PgBouncer has drained" in old.log()
+        wait_for(lambda: is_broken(transaction), "the end of the long transaction")
+        poolers[old].wait_serves(new)
+        idle.cursor().execute("create table survived ()")
+
+        wait_for(lambda: reported(frozen)[0]["state"] == reported(dead)[0]["state"] == "unreachable", "both errors")
+        wait_for(lambda: "error" in cluster.members(old)[dead.name]["pgbouncer"][0], "the error on another member")
+        doctor = cluster.cli("doctor", check=False)
+        assert doctor.returncode != 0 and f"{dead}: PgBouncer at {poolers[dead].directory}" in doctor.stdout
+        assert any(line.startswith("pgquorum_pgbouncer_failing{") and line.endswith('"} 1')
+                   for line in dead.rest("/metrics")[1].splitlines())
+        poolers[frozen].process.send_signal(signal.SIGCONT)
+        poolers[dead].start()
+        wait_routed(cluster, poolers)
+        wait_for(lambda: not any("error" in reported(node)[0] for node in cluster.nodes), "no error")
+
+        for node in cluster.nodes:
+            node.extra["postgresql"] = {"pre_promote": "sleep 600"}
+            configure(node, pause_timeout=2)
+            reload(node)
+            wait_for(lambda: "reloaded the configuration" in node.log(), "the reload")
+        request_switchover(new)
+        for node, pooler in poolers.items():
+            wait_for(lambda: "pause_timeout has passed" in node.log(), "the deadline of the pause")
+            wait_for(lambda: not pooler.paused(), "RESUME without a primary")
+        assert not cluster.primaries()
+
+
+def test_an_operators_pause_stays(make_cluster):
+    cluster = make_cluster(ttl=20)
+    poolers = one_per_node(cluster, databases={"postgres": None, "Other-db": "dbname=postgres"})
+    with running(poolers.values()):
+        whole = wait_routed(cluster.start(), poolers)
+        partly = cluster.standbys()[0]
+        assert poolers[whole].admin("PAUSE") == poolers[partly].admin('PAUSE "Other-db"') == "PAUSE\n"
+        new = switch_over(cluster)
+        poolers[partly].wait_serves(new)
+        wait_for(lambda: f"|{new.pg_port}|" in poolers[whole].admin("SHOW DATABASES"), "the new primary's port")
+        assert reported(whole)[0]["state"] == "paused_by_operator" and not records(whole)
+        assert "was paused by an operator" in cluster.cli("doctor", check=False).stdout
+        assert poolers[whole].admin("RESUME") == poolers[partly].admin('RESUME "Other-db"') == "RESUME\n"
+        wait_routed(cluster, poolers, "Other-db")
+        wait_for(lambda: reported(whole)[0]["state"] == "active", "the end of the operator's pause")
+
+
+def test_a_failover_drops_connections_to_the_former_primary(make_cluster):
+    """The frozen host's kernel still answers keepalives. One agent dies between KILL and RESUME."""
+    cluster = make_cluster()
+    poolers = one_per_node(cluster, databases={"*": None, "Other-db": "dbname=postgres"})
+    with contextlib.ExitStack() as stack:
+        taps = {node: stack.enter_context(contextlib.closing(ConsoleTap(p.port))) for node, p in poolers.items()}
+        for node, pooler in poolers.items():
+            configure(node, host="127.0.0.1", port=taps[node].port, **pooler.allow_admin())
+        stack.enter_context(running(poolers.values()))
+        old = wait_routed(cluster.start(), poolers)
+        successor, victim = cluster.standbys()
+        victim.extra["tags"] = {"nofailover": True}
+        victim.write_config()
+        reload(victim)
+        wait_for(lambda: "tags" in cluster.members(successor)[victim.name], "the tag")
+        stuck = [open_transaction(poolers[successor], "Other-db"), open_transaction(poolers[victim])]
+        bystander = poolers[successor].connect()
+        taps[victim].arm("KILL postgres", True, victim.kill_agent)
+        frozen = old.freeze_all()
+        wait_for(taps[victim].sprung.is_set, "KILL")
+        assert records(victim)
+        victim.start()
+        wait_for(lambda: all(map(is_broken, stuck)), "the end of the transactions")
+        wait_for(lambda: successor.status("/primary") == 200, "the new primary")
+        poolers[successor].wait_serves(successor, "Other-db")
+        poolers[victim].wait_serves(successor)
+        assert not is_broken(bystander)
+        thaw(frozen)
+        wait_routed(cluster, poolers)
+
+
+def test_another_agent_resumes_a_remote_pooler(make_cluster):
+    cluster = make_cluster()
+    remote = PgBouncer(cluster, "remote")
+    with contextlib.closing(ConsoleTap(remote.port)) as tap:
+        login = remote.allow_admin()
+        for node in cluster.nodes:
+            configure(node, remote=[f"127.0.0.1:{tap.port}"], **login)
+        with running([remote]):
+            cluster.start()
+            switch_over(cluster)
+            old = wait_routed(cluster, {})
+            assert remote.log().count("PAUSE command issued") == remote.log().count("RESUME command issued") == 1
+
+            tap.arm("PAUSE", True, old.kill_all)
+            request_switchover(old)
+            wait_for(tap.sprung.is_set, "PAUSE")
+            cluster.wait_primary(other_than=old)
+            wait_for(lambda: not remote.paused(), "RESUME from another agent")
+            assert remote.log().count("PAUSE command issued") == 2
+            old.start()
+            wait_routed(cluster, {})
+
+            assert remote.admin("PAUSE") == "PAUSE\n"
+            switch_over(cluster)
+            wait_routed(cluster, {})
+            assert remote.paused()
+
+
+def test_mistakes_are_reported(make_cluster):
+    cluster = make_cluster(size=1)
+    poolers = one_per_node(cluster)
+    (node, pooler), = poolers.items()
+    foreign = pooler.directory / "foreign.ini"
+    pooler.write(foreign, "precious = host=elsewhere\n")
+    configure(node, **pooler.allow_admin())
+
+    def expect(error, **section):
+        configure(node, **section)
+        reload(node)
+        wait_for(lambda: error in reported(node)[0]["error"] and len(reported(node)) == 1, error)
+
+    with running([pooler]):
+        wait_routed(cluster.start(), poolers)
+        expect("was not written by pgquorum", include_file=str(foreign), databases={"app": None})
+        assert foreign.read_text() == "precious = host=elsewhere\n"
+        expect("%include", include_file=str(pooler.directory / "not included.ini"))
+        expect("authentication failed", include_file=str(pooler.include), host="127.0.0.1",
+               password="wrong " + ADMIN_PASSWORD)
+        shown = node.log() + str(node.rest("/cluster")) + node.rest("/metrics")[1]
+        assert ADMIN_PASSWORD not in shown + cluster.cli("doctor", check=False).stdout
+
+        configure(node, password=ADMIN_PASSWORD, databases={"app": "dbname=postgres"})
+        reload(node)
+        wait_routed(cluster, poolers, "app")
+        wait_for(lambda: "error" not in reported(node)[0], "no error")
+
+        written = os.stat(pooler.include).st_mtime_ns, os.stat(node.raft).st_mtime_ns
+        pooler.kill()
+        wait_for(lambda: reported(node)[0]["state"] == "unreachable", "the error")
+        pooler.start()
+        wait_for(lambda: reported(node)[0]["state"] == "active", "a new inspection")
+        assert (os.stat(pooler.include).st_mtime_ns, os.stat(node.raft).st_mtime_ns) == written
+
+        del node.extra["pgbouncer"]
+        node.write_config()
+        reload(node)
+        wait_for(lambda: "pgbouncer" not in node.rest("/patroni")[1]["pgquorum"], "no pooler")

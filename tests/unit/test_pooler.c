@@ -1,0 +1,493 @@
+/* Every transition of the machines in pooler.h and move.h, and random runs against a model of PgBouncer. */
+
+#include "agent/pooler/move.h"
+#include "agent/pooler/pooler.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+struct rig {
+    struct pooler p;
+    struct pooler_input in;
+};
+
+/* The next step must be `step`; it ends with the given fields of struct pooler_result. */
+#define STEP(r, step, ...)                                                          \
+    do {                                                                            \
+        assert_int_equal(pooler_advance(&(r).p, &(r).in), step);                    \
+        pooler_finish(&(r).p, &(struct pooler_result){__VA_ARGS__}, (r).in.now_ms); \
+    } while (0)
+#define OK .outcome = OUTCOME_OK
+#define IDLE(r, expected)                                             \
+    do {                                                              \
+        assert_int_equal(pooler_advance(&(r).p, &(r).in), STEP_NONE); \
+        assert_int_equal((r).p.state, expected);                      \
+    } while (0)
+
+static struct rig fresh(bool remote)
+{
+    return (struct rig){.p = {.remote = remote},
+                        .in = {.now_ms = 1, .drain_timeout_ms = 5000, .route_version = 1, .witnessed = true}};
+}
+
+static struct rig active(bool remote)
+{
+    struct rig r = fresh(remote);
+
+    STEP(r, STEP_READ_RECORD, .record = RECORD_NONE);
+    if (!remote)
+        STEP(r, STEP_WRITE_INCLUDE, OK);
+    STEP(r, STEP_INSPECT, OK);
+    IDLE(r, POOLER_ACTIVE);
+    return r;
+}
+
+static void request(struct rig *r, uint64_t id)
+{
+    r->in.request = id;
+    r->in.moving = id != 0;
+}
+
+static struct rig preparing(bool remote)
+{
+    struct rig r = active(remote);
+
+    request(&r, 7);
+    assert_false(pooler_ready(&r.p, 7));
+    STEP(r, STEP_INSPECT, OK);
+    assert_true(r.p.probing);
+    STEP(r, STEP_RECORD_PAUSE, OK);
+    assert_false(pooler_ready(&r.p, 7));
+    return r;
+}
+
+static struct rig paused(void)
+{
+    struct rig r = preparing(false);
+
+    STEP(r, STEP_COUNT_LOGINS, OK);
+    STEP(r, STEP_PAUSE, OK);
+    IDLE(r, POOLER_PAUSED);
+    assert_true(pooler_ready(&r.p, 7));
+    assert_false(pooler_ready(&r.p, 8));
+    assert_false(pooler_settled(&r.p, r.in.now_ms));
+    return r;
+}
+
+static void expect_resume(struct rig *r)
+{
+    STEP(*r, STEP_RESUME, OK);
+    STEP(*r, STEP_ERASE_RECORD, OK);
+    assert_true(pooler_settled(&r->p, r->in.now_ms));
+}
+
+static void repoint(struct rig *r)
+{
+    r->in.route_version += 2;
+    STEP(*r, STEP_WRITE_INCLUDE, OK);
+    STEP(*r, STEP_INSPECT, .outdated = true, .elsewhere = true);
+    STEP(*r, STEP_RELOAD, OK);
+}
+
+static void idle_only_inspects(void **state)
+{
+    struct rig r = active(false);
+
+    (void)state;
+    for (int i = 0; i < 10; i++) {
+        r.in.now_ms = pooler_due_ms(&r.p, r.in.now_ms);
+        STEP(r, STEP_INSPECT, OK);
+        assert_false(r.p.probing);
+        IDLE(r, POOLER_ACTIVE);
+    }
+    pooler_reconfigured(&r.p);
+    STEP(r, STEP_WRITE_INCLUDE, OK);
+}
+
+static void repoints_before_it_resumes(void **state)
+{
+    struct rig r = paused();
+
+    (void)state;
+    request(&r, 0);
+    repoint(&r);
+    STEP(r, STEP_INSPECT, OK);
+    expect_resume(&r);
+    STEP(r, STEP_FIND_STALE, OK);
+    IDLE(r, POOLER_ACTIVE);
+}
+
+static void resumes_even_if_it_cannot_repoint(void **state)
+{
+    struct rig r = paused();
+
+    (void)state;
+    request(&r, 0);
+    repoint(&r);
+    STEP(r, STEP_INSPECT, .outdated = true);
+    expect_resume(&r);
+    IDLE(r, POOLER_ACTIVE);
+    r.in.now_ms += 5000;
+    STEP(r, STEP_WRITE_INCLUDE, OK);
+
+    r = paused();
+    request(&r, 0);
+    r.in.route_version = 3;
+    STEP(r, STEP_WRITE_INCLUDE, .outcome = OUTCOME_FAILED);
+    expect_resume(&r);
+}
+
+static void waits_for_logins_and_witnesses_within_a_deadline(void **state)
+{
+    struct rig r = preparing(true);
+
+    (void)state;
+    r.in.witnessed = false;
+    IDLE(r, POOLER_PREPARING);
+    r.in.witnessed = true;
+    STEP(r, STEP_COUNT_LOGINS, .count = 1);
+    IDLE(r, POOLER_PREPARING);
+    r.in.now_ms = pooler_due_ms(&r.p, r.in.now_ms);
+    STEP(r, STEP_COUNT_LOGINS, .count = 1);
+    r.in.now_ms += 1000;
+    STEP(r, STEP_PAUSE, OK);
+
+    r = preparing(true);
+    request(&r, 0);
+    STEP(r, STEP_ERASE_RECORD, OK);
+    IDLE(r, POOLER_ACTIVE);
+}
+
+static void does_not_pause_without_a_record(void **state)
+{
+    struct rig r = active(false);
+
+    (void)state;
+    request(&r, 7);
+    STEP(r, STEP_INSPECT, OK);
+    STEP(r, STEP_RECORD_PAUSE, .outcome = OUTCOME_FAILED);
+    IDLE(r, POOLER_PREPARING);
+    assert_true(pooler_ready(&r.p, 7));
+    request(&r, 0);
+    r.in.now_ms += 1000;
+    STEP(r, STEP_ERASE_RECORD, OK);
+}
+
+static void an_unanswered_pause_is_resumed(void **state)
+{
+    struct rig r = preparing(false);
+
+    (void)state;
+    STEP(r, STEP_COUNT_LOGINS, OK);
+    STEP(r, STEP_PAUSE, .outcome = OUTCOME_TIMEOUT);
+    IDLE(r, POOLER_PAUSED);
+    request(&r, 0);
+    STEP(r, STEP_INSPECT, OK);
+    STEP(r, STEP_RESUME, .outcome = OUTCOME_FAILED);
+    IDLE(r, POOLER_RESUMING);
+    assert_true(pooler_settled(&r.p, r.in.now_ms));
+    r.in.now_ms += 1000;
+    STEP(r, STEP_INSPECT, OK);
+    expect_resume(&r);
+}
+
+static void a_dead_pooler_is_not_waited_for(void **state)
+{
+    struct rig r = active(false);
+
+    (void)state;
+    request(&r, 7);
+    STEP(r, STEP_INSPECT, .outcome = OUTCOME_FAILED);
+    assert_true(pooler_ready(&r.p, 7));
+    assert_false(pooler_ready(&r.p, 8)); /* it may be back */
+    request(&r, 8);
+    STEP(r, STEP_INSPECT, .outcome = OUTCOME_TIMEOUT);
+    assert_true(pooler_ready(&r.p, 9));
+}
+
+static void a_restarted_pooler_is_paused_again(void **state)
+{
+    struct rig r = paused();
+
+    (void)state;
+    pooler_disconnected(&r.p);
+    STEP(r, STEP_INSPECT, .paused = true);
+    IDLE(r, POOLER_PAUSED);
+    r.in.now_ms += 10;
+    pooler_disconnected(&r.p);
+    STEP(r, STEP_INSPECT, OK);
+    STEP(r, STEP_COUNT_LOGINS, OK);
+    STEP(r, STEP_PAUSE, OK);
+}
+
+static void an_operators_pause_is_never_resumed(void **state)
+{
+    struct rig r = active(false);
+
+    (void)state;
+    request(&r, 7);
+    STEP(r, STEP_INSPECT, .paused = true);
+    assert_true(pooler_ready(&r.p, 7));
+    request(&r, 0);
+    IDLE(r, POOLER_HELD);
+    r.in.now_ms = pooler_due_ms(&r.p, r.in.now_ms);
+    STEP(r, STEP_INSPECT, OK);
+    IDLE(r, POOLER_ACTIVE);
+
+    r = preparing(false);
+    STEP(r, STEP_COUNT_LOGINS, OK);
+    STEP(r, STEP_PAUSE, .outcome = OUTCOME_ALREADY_PAUSED);
+    STEP(r, STEP_ERASE_RECORD, OK);
+    IDLE(r, POOLER_HELD);
+    request(&r, 8);
+    STEP(r, STEP_INSPECT, OK);
+    assert_int_equal(r.p.state, POOLER_PREPARING);
+}
+
+static void a_restarted_agent_finishes_its_record(void **state)
+{
+    struct rig r = fresh(true);
+
+    (void)state;
+    r.in.moving = true;
+    STEP(r, STEP_READ_RECORD, .record = RECORD_PAUSE);
+    STEP(r, STEP_INSPECT, .paused = true);
+    IDLE(r, POOLER_PAUSED);
+    r.in.moving = false;
+    expect_resume(&r);
+
+    r = fresh(true);
+    STEP(r, STEP_READ_RECORD, .record = RECORD_KILL);
+    STEP(r, STEP_RESUME_KILLED, OK);
+    STEP(r, STEP_ERASE_RECORD, OK);
+}
+
+static void a_failover_kills_stale_connections(void **state)
+{
+    for (enum pooler_outcome kill = OUTCOME_OK; kill <= OUTCOME_ALREADY_PAUSED; kill++) {
+        struct rig r = active(false);
+
+        repoint(&r);
+        STEP(r, STEP_INSPECT, OK);
+        STEP(r, STEP_FIND_STALE, .count = 2);
+        STEP(r, STEP_RECORD_KILL, OK);
+        STEP(r, STEP_KILL, .outcome = kill);
+        r.in.now_ms += 1000;
+        STEP(r, STEP_RESUME_KILLED, OK);
+        STEP(r, STEP_ERASE_RECORD, OK);
+        assert_int_equal(r.p.state, kill == OUTCOME_ALREADY_PAUSED ? POOLER_HELD : POOLER_ACTIVE);
+        assert_int_equal(r.p.sweep, kill == OUTCOME_ALREADY_PAUSED ? SWEEP_DUE : SWEEP_NONE);
+    }
+    (void)state;
+}
+
+static void a_remote_pooler_is_swept_at_once_or_never(void **state)
+{
+    struct rig r = active(true);
+
+    (void)state;
+    r.in.takeover = 2;
+    STEP(r, STEP_INSPECT, OK);
+    STEP(r, STEP_FIND_STALE, .count = 1);
+    STEP(r, STEP_RECORD_KILL, .outcome = OUTCOME_FAILED);
+    IDLE(r, POOLER_ACTIVE);
+
+    r = active(true);
+    r.in.takeover = 2;
+    STEP(r, STEP_INSPECT, .outcome = OUTCOME_TIMEOUT);
+    r.in.now_ms += 3000;
+    STEP(r, STEP_INSPECT, OK);
+    IDLE(r, POOLER_ACTIVE);
+}
+
+static struct rig watching(void)
+{
+    struct rig r = active(true);
+
+    r.in.moving = true;
+    r.in.claim = CLAIM_LIVE;
+    STEP(r, STEP_RECORD_PAUSE, OK);
+    IDLE(r, POOLER_WATCHING);
+    return r;
+}
+
+static void a_watcher_resumes_only_for_a_lost_or_late_claimant(void **state)
+{
+    struct rig r = watching();
+
+    (void)state;
+    r.in.claim = CLAIM_NONE;
+    STEP(r, STEP_ERASE_RECORD, OK);
+    IDLE(r, POOLER_ACTIVE);
+
+    r = watching();
+    r.in.claim = CLAIM_LOST;
+    IDLE(r, POOLER_WATCHING);
+    r.in.moving = false;
+    expect_resume(&r);
+
+    r = watching();
+    r.in.moving = false;
+    IDLE(r, POOLER_WATCHING);
+    r.in.now_ms = pooler_due_ms(&r.p, r.in.now_ms);
+    expect_resume(&r);
+
+    r = watching(); /* its own switchover follows at once */
+    request(&r, 8);
+    IDLE(r, POOLER_WATCHING);
+    assert_false(pooler_ready(&r.p, 8));
+    r.in.claim = CLAIM_NONE;
+    STEP(r, STEP_ERASE_RECORD, OK);
+    STEP(r, STEP_INSPECT, OK);
+    assert_int_equal(r.p.state, POOLER_PREPARING);
+}
+
+/* ---- random runs ---- */
+
+struct world {
+    uint64_t random;
+    bool faults;
+    bool paused, database_paused;
+    enum pooler_record file;
+};
+
+static bool chance(struct world *w, unsigned one_in)
+{
+    w->random = w->random * UINT64_C(6364136223846793005) + UINT64_C(1442695040888963407);
+    return w->faults && (w->random >> 33) % one_in == 0;
+}
+
+/* A step that fails may have taken effect. */
+static struct pooler_result perform(struct world *w, enum pooler_step step)
+{
+    struct pooler_result result = {.record = w->file, .paused = w->paused, .count = chance(w, 2)};
+
+    result.outdated = result.elsewhere = chance(w, 4);
+    if (step != STEP_READ_RECORD && chance(w, 8))
+        result.outcome = chance(w, 2) ? OUTCOME_FAILED : OUTCOME_TIMEOUT;
+    if (result.outcome != OUTCOME_OK && chance(w, 2))
+        return result;
+    if (step == STEP_RECORD_PAUSE || step == STEP_RECORD_KILL || step == STEP_ERASE_RECORD)
+        w->file = step == STEP_RECORD_PAUSE ? RECORD_PAUSE : (step == STEP_RECORD_KILL ? RECORD_KILL : RECORD_NONE);
+    if (step == STEP_PAUSE || step == STEP_RESUME)
+        w->paused = step == STEP_PAUSE;
+    if (step == STEP_KILL || step == STEP_RESUME_KILLED)
+        w->database_paused = step == STEP_KILL;
+    return result;
+}
+
+static void no_pause_is_unrecorded_or_left_behind(void **state)
+{
+    unsigned pauses = 0, kills = 0;
+
+    (void)state;
+    for (uint64_t seed = 1; seed <= 2000; seed++) {
+        struct world w = {.random = seed, .file = RECORD_NONE};
+        struct rig r = fresh(seed % 2 == 0);
+
+        for (uint64_t turn = 1; turn <= 400; turn++) {
+            enum pooler_step step;
+            struct pooler_result result;
+
+            w.faults = turn <= 350;
+            r.in.now_ms += chance(&w, 4) || !w.faults ? 400 : 1;
+            if (chance(&w, 12) || !w.faults)
+                request(&r, chance(&w, 2) ? turn : 0);
+            r.in.route_version += chance(&w, 30) ? 2 : 0;
+            r.in.takeover += chance(&w, 30);
+            step = pooler_advance(&r.p, &r.in);
+            result = perform(&w, step);
+            pauses += step == STEP_PAUSE;
+            kills += step == STEP_KILL;
+            assert_true(!w.paused || w.file == RECORD_PAUSE);
+            assert_true(!w.database_paused || w.file == RECORD_KILL);
+            if (chance(&w, 40)) /* the agent dies */
+                r.p = (struct pooler){.remote = r.p.remote};
+            else if (step != STEP_NONE)
+                pooler_finish(&r.p, &result, r.in.now_ms);
+        }
+        assert_false(w.paused || w.database_paused);
+        assert_int_equal(w.file, RECORD_NONE);
+    }
+    assert_true(pauses > 1000 && kills > 1000);
+}
+
+/* ---- the move ---- */
+
+#define MOVE(m, expected, ...)                                                                                \
+    do {                                                                                                      \
+        move_advance(&(m), &(struct move_input){.drain_timeout_ms = 5, .pause_timeout_ms = 30, __VA_ARGS__}); \
+        assert_int_equal((m).phase, expected);                                                                \
+    } while (0)
+
+static void the_primary_stops_when_drained_or_late(void **state)
+{
+    struct move m = move_initial(0, 30), draining;
+
+    (void)state;
+    MOVE(m, MOVE_WAITING, .now_ms = 29);
+    assert_int_equal(move_request_for(&m, false), 0);
+    MOVE(m, MOVE_NONE, .primary_open = true);
+    MOVE(m, MOVE_NONE, .stop_asked = 7, .no_successor = true);
+    MOVE(m, MOVE_DRAINING, .stop_asked = 7, .drained = true);
+    MOVE(m, MOVE_DRAINING, .now_ms = 4, .stop_running = true, .primary_open = true);
+    assert_int_equal(move_published(&m), 7);
+    draining = m;
+    MOVE(m, MOVE_STOPPING, .now_ms = 5, .stop_running = true);
+    MOVE(m, MOVE_NONE, .now_ms = 30, .stop_running = true);
+    m = draining;
+    MOVE(m, MOVE_NONE, .now_ms = 30, .stop_running = true);
+    m = draining;
+    MOVE(m, MOVE_WAITING, .now_ms = 1);
+    m = draining;
+    MOVE(m, MOVE_STOPPING, .stop_running = true, .drained = true);
+    MOVE(m, MOVE_STOPPING, .stop_running = true);
+    MOVE(m, MOVE_WAITING, .now_ms = 1);
+    assert_int_equal(move_published(&m), 0);
+    assert_int_equal(move_request_for(&m, true), 7);
+    MOVE(m, MOVE_NONE, .no_successor = true);
+    assert_int_equal(move_request_for(&m, false), 0);
+}
+
+static void a_request_is_followed_once(void **state)
+{
+    struct move m = {0};
+
+    (void)state;
+    MOVE(m, MOVE_WAITING, .holder_request = 7);
+    assert_int_equal(move_request_for(&m, false), 7);
+    assert_int_equal(move_request_for(&m, true), 0);
+    assert_int_equal(move_published(&m), 0);
+    MOVE(m, MOVE_WAITING, .now_ms = 29, .holder_request = 7);
+    MOVE(m, MOVE_NONE, .now_ms = 30, .holder_request = 7);
+    MOVE(m, MOVE_NONE, .now_ms = 31, .holder_request = 7);
+    MOVE(m, MOVE_WAITING, .now_ms = 31, .holder_request = 8);
+    MOVE(m, MOVE_DRAINING, .now_ms = 32, .stop_asked = 9);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(idle_only_inspects),
+        cmocka_unit_test(repoints_before_it_resumes),
+        cmocka_unit_test(resumes_even_if_it_cannot_repoint),
+        cmocka_unit_test(waits_for_logins_and_witnesses_within_a_deadline),
+        cmocka_unit_test(does_not_pause_without_a_record),
+        cmocka_unit_test(an_unanswered_pause_is_resumed),
+        cmocka_unit_test(a_dead_pooler_is_not_waited_for),
+        cmocka_unit_test(a_restarted_pooler_is_paused_again),
+        cmocka_unit_test(an_operators_pause_is_never_resumed),
+        cmocka_unit_test(a_restarted_agent_finishes_its_record),
+        cmocka_unit_test(a_failover_kills_stale_connections),
+        cmocka_unit_test(a_remote_pooler_is_swept_at_once_or_never),
+        cmocka_unit_test(a_watcher_resumes_only_for_a_lost_or_late_claimant),
+        cmocka_unit_test(no_pause_is_unrecorded_or_left_behind),
+        cmocka_unit_test(the_primary_stops_when_drained_or_late),
+        cmocka_unit_test(a_request_is_followed_once),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

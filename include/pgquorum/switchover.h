@@ -24,6 +24,7 @@ struct switchover {
     uint64_t missed_id;          /* the newest one that was missed */
     uint64_t open_ms;            /* when a primary first ran here for it: its standbys reconnect a moment later */
     uint64_t stop_ms;            /* when STOPPING began */
+    uint64_t down_ms;            /* when HANDING_OVER began */
 };
 
 void switchover_advance(struct switchover *s, const struct ha_view *v, const struct ha_event *e);

@@ -421,6 +421,11 @@ static void test_switchover(void **state)
     assert_int_equal(p.lsn, 2000);
     n2->lsn = 1999;
     s.v.switchover.stop_ms = NOW - 5000;
+    s.v.switchover.down_ms = NOW - 100; /* a slow stop does not use up the candidate's time */
+    p = decide(&s);
+    assert_false(p.also & (HA_CLEAR_REQUEST | HA_RELEASE));
+    assert_int_equal(p.role, HA_KEEP);
+    s.v.switchover.down_ms = NOW - 2000;
     p = decide(&s);
     assert_true(p.also & HA_CLEAR_REQUEST);
     assert_int_equal(p.role, HA_START_PRIMARY);

@@ -140,6 +140,7 @@ static void switchover_until_stopped(void)
     s.pg.order = PG_ORDER_NONE;
     view();
     assert_int_equal(s.v.switchover.phase, SWITCHOVER_HANDING_OVER);
+    assert_int_equal(s.v.switchover.down_ms, s.v.now_ms);
 }
 
 static void test_switchover_completes(void **state)

@@ -6,6 +6,7 @@
 #include <string.h>
 
 enum { SWITCHOVER_WANTED_MS = 500 }; /* who would lose a slot, or has less priority, lets others come first */
+enum { SWITCHOVER_REPORT_MS = 2000 }; /* for the candidate to report the last WAL, however long the stop took */
 
 static bool invariant(const struct switchover *s, const struct ha_view *v)
 {
@@ -51,8 +52,10 @@ void switchover_advance(struct switchover *s, const struct ha_view *v, const str
         s->stop_ms = v->now_ms;
     }
     if (e->kind == EVENT_VIEW && s->phase == SWITCHOVER_STOPPING && v->pg->run == PG_RUN_NONE &&
-        v->pg->order == PG_ORDER_NONE)
+        v->pg->order == PG_ORDER_NONE) {
         s->phase = SWITCHOVER_HANDING_OVER;
+        s->down_ms = v->now_ms;
+    }
     if (e->kind == EVENT_VIEW && s->phase == SWITCHOVER_HANDING_OVER && !v->lock.ours)
         s->phase = SWITCHOVER_RELEASED;
     assert(invariant(s, v));
@@ -120,6 +123,13 @@ static bool loses_nothing(const struct ha_view *v, const struct ha_peer *p)
     return p->lsn >= v->last.stopped_lsn;
 }
 
+static uint64_t catchup_deadline_ms(const struct switchover *s)
+{
+    uint64_t usual_ms = s->stop_ms + SWITCHOVER_CATCHUP_MS, earliest_ms = s->down_ms + SWITCHOVER_REPORT_MS;
+
+    return usual_ms > earliest_ms ? usual_ms : earliest_ms;
+}
+
 bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
 {
     bool any = v->request.candidate[0] == 0;
@@ -152,8 +162,8 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
             say(plan, REASON_switchover_handover, to->name);
         return true;
     }
-    if (v->now_ms < v->switchover.stop_ms + SWITCHOVER_CATCHUP_MS) {
-        wake_at(plan, v->switchover.stop_ms + SWITCHOVER_CATCHUP_MS);
+    if (v->now_ms < catchup_deadline_ms(&v->switchover)) {
+        wake_at(plan, catchup_deadline_ms(&v->switchover));
         say(plan, REASON_switchover_awaits_wal);
         return true;
     }

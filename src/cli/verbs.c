@@ -59,6 +59,7 @@ static const struct cli_option edit_config_options[] = {
     OPTIONS_END,
 };
 static const struct cli_option group_options[] = {GROUP_OPTION, OPTIONS_END};
+static const struct cli_option report_options[] = {FORMAT_OPTION, GROUP_OPTION, OPTIONS_END};
 static const struct cli_option history_options[] = {
     {0, "phases", NULL, "Show the cause of each change of primary, and the duration of its phases"},
     FORMAT_OPTION,
@@ -215,9 +216,9 @@ static const struct cli_verb verbs[] = {
     {"topology", "Print the members of a cluster as a tree", "[OPTIONS] [CLUSTER_NAMES]...", "topology",
      topology_verb, topology_options},
     {"explain", "Explain why there is a leader or none, and what a loss would mean", "[OPTIONS] [CLUSTER_NAME]",
-     "explain", explain_verb, history_options},
+     "explain", explain_verb, report_options},
     {"doctor", "Look for what is wrong or will be", "[OPTIONS] [CLUSTER_NAME]", "doctor", doctor_verb,
-     history_options},
+     report_options},
     {"switchover", "Hand over to a replica", "[OPTIONS] [CLUSTER_NAME]",
      "switchover --candidate node2 --scheduled 2030-01-01T03:00", switchover_verb, switchover_options},
     {"failover", "Fail over to a given replica", "[OPTIONS] [CLUSTER_NAME]", "failover --candidate node2",

@@ -27,6 +27,7 @@ def test_switchover_is_recorded(calm):
     assert list(change["phases_ms"]) == ["detect", "fence", "elect", "promote"]
     assert sum(change["phases_ms"].values()) == change["total_ms"] > 0
     assert "switchover" in calm.cli("history", "--phases").stdout
+    assert calm.cli("explain", "--phases", check=False).returncode == 2
     (row,) = wait_for(lambda: new.rest("/history")[1], "the history")
     assert (len(row), row[0], row[2]) == (5, change["from_timeline"], "no recovery target specified")
 

@@ -352,6 +352,42 @@ static void test_left_running_by_an_earlier_agent(void **state)
     watchdog_free(w);
 }
 
+static void test_nowayout_after_the_mode_is_set_to_off(void **state)
+{
+    struct config_watchdog off = config(0);
+    struct watchdog_status status = {0};
+    struct watchdog *w;
+
+    (void)state;
+    device.traits.running = true;
+    w = watchdog_new(&off, &port, output, NULL, &fakes);
+    assert_string_equal(told(), "");
+    watchdog_free(w);
+    device.traits.nowayout = true;
+    w = watchdog_new(&off, &port, output, NULL, &fakes);
+    assert_true(longest_gap_ms(w) < 1000);
+    assert_true(watchdog_report(w, &status) && status.nowayout);
+    watchdog_free(w);
+}
+
+static void test_no_warning_of_a_device_that_is_never_opened(void **state)
+{
+    struct config_watchdog c = config(1), off = config(0);
+    struct watchdog_status status = {0};
+    struct watchdog *w;
+
+    (void)state;
+    device.traits.nowayout = true;
+    w = watchdog_new(&c, &port, output, NULL, &fakes);
+    assert_true(watchdog_report(w, &status) && status.nowayout);
+    watchdog_reconfigure(w, &off);
+    assert_true(watchdog_report(w, &status) && !status.nowayout);
+    device.missing = true; /* or not writable */
+    watchdog_reconfigure(w, &c);
+    assert_true(watchdog_report(w, &status) && !status.nowayout);
+    watchdog_free(w);
+}
+
 static void test_sysfs(void **state)
 {
     static const char *const files[][2] = {{"nowayout", "1\n"}, {"state", "inactive\n"}, {"min_timeout", "5\n"}};
@@ -403,6 +439,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_nowayout_is_fed_after_a_demotion, setup, teardown),
         cmocka_unit_test_setup_teardown(test_nowayout_with_an_unusable_timeout, setup, teardown),
         cmocka_unit_test_setup_teardown(test_left_running_by_an_earlier_agent, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_nowayout_after_the_mode_is_set_to_off, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_no_warning_of_a_device_that_is_never_opened, setup, teardown),
         cmocka_unit_test_setup_teardown(test_sysfs, setup, teardown),
         cmocka_unit_test_setup_teardown(test_required, setup, teardown),
         cmocka_unit_test_setup_teardown(test_automatic_goes_on_without, setup, teardown),

@@ -288,8 +288,9 @@ void watchdog_run(struct watchdog *w)
 bool watchdog_report(const struct watchdog *w, struct watchdog_status *status)
 {
     bool on = w->config->mode != MODE_OFF, changed;
-    struct watchdog_status now = {.state = "ready", .timeout_s = w->timeout_s, .nowayout = w->traits.nowayout};
+    struct watchdog_status now = {.state = "ready", .timeout_s = w->timeout_s};
 
+    now.nowayout = w->traits.nowayout && (w->fd >= 0 || (on && w->traits.writable)); /* else the agent never starts it */
     if (!on)
         now.state = "off";
     else if (w->timeout_s != 0)
@@ -331,11 +332,11 @@ struct watchdog *watchdog_new(const struct config_watchdog *config, const struct
         w->system.inspect = system->inspect;
     w->fd = -1;
     w->due_ms = UINT64_MAX;
-    if (config->mode != MODE_OFF)
-        w->system.inspect(config->device, &w->traits);
-    /* An earlier agent left it running, and it would reset a host that no longer leads. If another program owns the
-     * device, opening fails. */
-    if (w->traits.running && open_device(w, INT_MAX))
+    w->system.inspect(config->device, &w->traits);
+    /* An earlier agent left it running, and it would reset a host that no longer leads. One with nowayout may date from
+     * before the mode was set to off. If another program owns the device, opening fails. */
+    if (w->traits.running && w->traits.writable && (config->mode != MODE_OFF || w->traits.nowayout) &&
+        open_device(w, INT_MAX))
         watchdog_stop(w);
     return w;
 }

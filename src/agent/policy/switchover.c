@@ -5,7 +5,7 @@
 #include <assert.h>
 #include <string.h>
 
-enum { SWITCHOVER_WANTED_MS = 500 }; /* who would lose a slot, or has less priority, lets others come first */
+enum { SWITCHOVER_WANTED_MS = 500 };  /* who would lose a slot, or has less priority, lets others come first */
 enum { SWITCHOVER_REPORT_MS = 2000 }; /* for the candidate to report the last WAL, however long the stop took */
 
 static bool invariant(const struct switchover *s, const struct ha_view *v)

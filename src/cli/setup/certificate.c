@@ -131,6 +131,8 @@ json_t *certificate_issue(const json_t *authority, const char *const *names)
     struct buf alternatives;
     json_t *pair = NULL;
 
+    if (names[0] == NULL)
+        return NULL;
     buf_init(&alternatives, 1 << 16);
     for (const char *const *name = names; *name != NULL; name++)
         append_name(&alternatives, *name);

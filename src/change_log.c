@@ -108,6 +108,13 @@ static void find_holder(struct agent *a, struct change_input *in)
     }
 }
 
+static enum change_route route_to(const struct member_status *holder)
+{
+    if (holder == NULL || holder->vip.address[0] == 0)
+        return ROUTE_NONE;
+    return holder->vip.held ? ROUTE_DONE : ROUTE_PENDING;
+}
+
 void change_log_run(struct change_log *c, struct agent *a)
 {
     const struct state *s = agent_state(a);
@@ -117,6 +124,7 @@ void change_log_run(struct change_log *c, struct agent *a)
     if (s->request.id != 0 && s->request.scheduled_at_us <= c->clock->wall_us(c->clock->ctx))
         in.request = s->request.kind;
     find_holder(a, &in);
+    in.route = route_to(in.holder);
     if (change_watch_step(&c->watch, &in, &change))
         record(c, &change);
     if (c->unsaved && !c->writing)

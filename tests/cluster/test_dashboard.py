@@ -6,7 +6,9 @@ import shutil
 
 import pytest
 
+import isolation
 from processes import wait_for
+from vip_cluster import IPV4, Machine, VipCluster
 
 webdriver = pytest.importorskip("selenium.webdriver", reason="needs Debian's python3-selenium")
 
@@ -138,3 +140,23 @@ def test_degraded_leaderless_and_disconnected(shared, page):
     page.shows("#summary", "does not answer")
     shared.start().wait_healthy()
     page.level("")
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+def test_virtual_ip(page):
+    with VipCluster(size=2, ttl=10) as cluster:
+        cluster.start().wait_healthy()
+        (second,) = cluster.standbys()
+        page.open(second)
+        page.shows(".node.leader dd", f"{IPV4} on eth0")
+        cluster.cli("switchover", "--force")
+        page.shows("#history", "route ")
+        holders = [card.split()[0] for card in page.read(".node") if IPV4 in card]
+        assert holders == [second.name]
+        stranger = Machine(cluster.network, 50)
+        try:
+            stranger.ip("address", "add", IPV4, "dev", "eth0")
+            page.shows(".node.warn", f"Another machine ({stranger.mac})")
+            page.level("warn")
+        finally:
+            stranger.close()

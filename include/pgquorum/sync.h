@@ -50,6 +50,13 @@ bool sync_trusts(const struct state *s, const char *name);
  * any was removed. */
 bool sync_remove_admitted(const struct state *s, uint64_t index, struct state_sync *record);
 
+/* How long commits wait for a standby that sends no status. It leaves a second of ttl to replace the standby, but is at least
+ * two status intervals. */
+static inline uint64_t sync_silence_ms(uint32_t ttl_ms)
+{
+    return ttl_ms > 3000 ? ttl_ms - 1000 : 2000;
+}
+
 struct sync_peer { /* a member that streams from us */
     char name[NAME_LEN];
     bool usable;    /* its agent says it runs, may be synchronous and does not ask to be released */

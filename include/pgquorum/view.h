@@ -35,6 +35,7 @@ struct ha_peer { /* another member, known by its record or its status */
     char replicatefrom[NAME_LEN];
     bool running;      /* its PostgreSQL is up */
     bool in_sync;      /* listed in the sync record (or its primary) */
+    uint64_t silent_ms; /* without a newer status it stops being sync_usable then */
     bool sync_usable;  /* may be a synchronous standby of ours */
     int sync_priority;
     bool checkpoint_pending;

@@ -8,6 +8,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -204,10 +205,40 @@ static void test_copies_after_member_slots_ttl(void **state)
     }
 }
 
+/* In mode `on`, commits wait for as long as PostgreSQL names the lost standby. */
+static void test_lost_standby_is_replaced_within_ttl(void **state)
+{
+    static struct sim s;
+
+    (void)state;
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        unsigned ttl_s = seed % 2 == 0 ? 3 : 10;
+        struct sim_node *primary, *lost;
+        char name[NAME_LEN];
+
+        sim_init(&s, seed, 3, ttl_s);
+        expect_complete(&s, ttl_s);
+        primary = sim_primary(&s);
+        assert_true(sim_configure(primary, "{\"synchronous_mode\": true}"));
+        sim_run(&s, 10000 + seed * 100);
+        snprintf(name, sizeof(name), "%s", dcs_state(primary->dcs)->sync.standbys[0]);
+        assert_string_equal(primary->pg.sync_names, name);
+        lost = &s.nodes[(primary->index + 1) % 3];
+        if (strcmp(lost->name, name) != 0)
+            lost = &s.nodes[(primary->index + 2) % 3];
+        sim_freeze(lost, MINUTE);
+        sim_run(&s, ttl_s * 1000 - 200); /* the rest is for the reload */
+        assert_string_equal(s.failure, "");
+        assert_null(strstr(primary->pg.sync_names, name));
+        sim_close(&s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_primary_goes_on), cmocka_unit_test(test_storage_timeout),
                                        cmocka_unit_test(test_lowered_ttl_takes_effect),
+                                       cmocka_unit_test(test_lost_standby_is_replaced_within_ttl),
                                        cmocka_unit_test(test_member_slots_ttl),
                                        cmocka_unit_test(test_copies_after_member_slots_ttl)};
 

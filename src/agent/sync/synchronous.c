@@ -388,6 +388,10 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
             log_info(a->cfg.log, "%s", step->reason);
         break;
     }
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        if (v->peers[i].in_sync && v->peers[i].sync_usable)
+            agent_wake_at(a, v->peers[i].silent_ms);
+    }
     if (a->sync.hurry) {
         if (v->now_ms >= a->refresh_ms + HURRY_MS) {
             a->refresh_ms = v->now_ms;

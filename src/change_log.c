@@ -1,5 +1,6 @@
 #include "change_log.h"
 
+#include "agent/pooler/report.h"
 #include "http/internal.h"
 #include "raft/storage/storage_file.h"
 
@@ -110,9 +111,11 @@ static void find_holder(struct agent *a, struct change_input *in)
 
 static enum change_route route_to(const struct member_status *holder)
 {
-    if (holder == NULL || holder->vip.address[0] == 0)
+    if (holder == NULL || (holder->vip.address[0] == 0 && holder->pgbouncer == NULL))
         return ROUTE_NONE;
-    return holder->vip.held ? ROUTE_DONE : ROUTE_PENDING;
+    if ((holder->vip.address[0] != 0 && !holder->vip.held) || !report_all_active(holder->pgbouncer))
+        return ROUTE_PENDING;
+    return ROUTE_DONE;
 }
 
 void change_log_run(struct change_log *c, struct agent *a)
@@ -124,7 +127,8 @@ void change_log_run(struct change_log *c, struct agent *a)
     if (s->request.id != 0 && s->request.scheduled_at_us <= c->clock->wall_us(c->clock->ctx))
         in.request = s->request.kind;
     find_holder(a, &in);
-    in.route = route_to(in.holder);
+    if (c->watch.state == WATCH_PROMOTE || c->watch.state == WATCH_ROUTE)
+        in.route = route_to(in.holder);
     if (change_watch_step(&c->watch, &in, &change))
         record(c, &change);
     if (c->unsaved && !c->writing)

@@ -42,6 +42,21 @@ char *report_text(uint64_t request, uint64_t ready, struct driver *const *driver
     return text;
 }
 
+bool report_all_active(const char *text)
+{
+    json_t *report = text != NULL ? json_loads(text, 0, NULL) : NULL;
+    const json_t *poolers = json_object_get(report, "poolers");
+    bool active = true;
+
+    for (size_t i = 0; i < json_array_size(poolers); i++) {
+        const char *state = json_string_value(json_object_get(json_array_get(poolers, i), "state"));
+
+        active = active && state != NULL && strcmp(state, "active") == 0;
+    }
+    json_decref(report);
+    return active;
+}
+
 void reports_read(struct reports *r, const struct dcs *dcs, uint64_t now_ms)
 {
     struct dcs_peer peers[MEMBERS_MAX];

@@ -23,6 +23,8 @@ struct reports {
 
 /* To be freed; NULL when out of memory. */
 char *report_text(uint64_t request, uint64_t ready, struct driver *const *drivers, unsigned drivers_nr);
+/* No pooler of this report is paused or unreachable. NULL is a report without poolers. */
+bool report_all_active(const char *text);
 
 void reports_read(struct reports *r, const struct dcs *dcs, uint64_t now_ms);
 void reports_close(struct reports *r);

@@ -1,5 +1,5 @@
 # Everything from the distribution's packages, linked statically where the package has an archive, so
-# that the binary needs libc, libpq and OpenSSL only (and libmnl, if it was built on Debian 12).
+# that the binary needs libc, libpq and OpenSSL only.
 find_package(PkgConfig REQUIRED)
 
 function(static_library name header)
@@ -14,7 +14,12 @@ static_library(uv uv.h libuv_a.a libuv.a)
 target_link_libraries(dep_uv INTERFACE dl pthread rt)
 static_library(yaml yaml.h libyaml.a)
 static_library(jansson jansson.h libjansson.a)
-static_library(mnl libmnl/libmnl.h libmnl.a libmnl.so) # Debian 12 has no archive of it
+# Debian 12 has no archive of libmnl: scripts/install-dependencies puts Debian 13's here.
+list(APPEND CMAKE_LIBRARY_PATH /usr/local/lib/pgquorum/libmnl)
+if(NOT mnl_ARCHIVE MATCHES "\\.a$")
+  unset(mnl_ARCHIVE CACHE)
+endif()
+static_library(mnl libmnl/libmnl.h libmnl.a libmnl.so)
 
 # libraft: exactly 0.22.1. Older ones have known safety bugs, later ones change who frees memory.
 find_path(raft_INCLUDE raft.h)

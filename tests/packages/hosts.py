@@ -174,6 +174,14 @@ def boot(hosts):
         host.wait_booted()
 
 
+def reboot(hosts):
+    for host in hosts:
+        host.run("systemctl reboot --no-block", check=False)
+    for host in hosts:
+        host.wait_off()
+    boot(hosts)
+
+
 def wait_streaming(databases, witnesses=()):
     """Waits until exactly these are the members, with one primary and all other databases streaming from it."""
     def primary():

@@ -3,15 +3,20 @@
 import pytest
 
 from appliance import at_a_terminal, install, join_command, new_token
-from hosts import boot, wait_for, wait_streaming
+from hosts import SUBNET, boot, reboot, wait_for, wait_streaming
 from writer import Writer, assert_kept, create_table
+
+VIP = f"{SUBNET}.100"  # of the cluster with a witness
 
 
 def wait_tolerant(databases, witnesses):
     """Streaming, and `doctor` finds no fault: among other things, a standby could take over."""
     wait_streaming(databases, witnesses)
     wait_for(lambda: databases[0].run("pgquorum doctor", check=False).returncode == 0, "doctor to pass")
-    return wait_streaming(databases, witnesses)
+    primary = wait_streaming(databases, witnesses)
+    if witnesses:
+        wait_for(lambda: [host for host in databases if VIP in host.text("ip address")] == [primary], "the virtual IP")
+    return primary
 
 
 def write_some(databases):
@@ -28,7 +33,7 @@ def test_life_of_a_cluster(site, deb, next_deb, witnesses_nr):
         assert host.succeeds("pg_isready") == (host in databases), "Debian's own cluster"
 
     first = databases[0]
-    said = at_a_terminal(first, "sudo pgquorum init")
+    said = at_a_terminal(first, f"sudo pgquorum init --vip {VIP}/24" if witnesses else "sudo pgquorum init")
     for host in databases[1:]:
         at_a_terminal(host, join_command(said))
     for host in witnesses:
@@ -49,11 +54,7 @@ def test_life_of_a_cluster(site, deb, next_deb, witnesses_nr):
     assert wait_tolerant(databases, witnesses) is not first
 
     # All hosts reboot: in order, and then after a power cut.
-    for host in site.hosts:
-        host.run("systemctl reboot --no-block", check=False)
-    for host in site.hosts:
-        host.wait_off()
-    boot(site.hosts)
+    reboot(site.hosts)
     wait_tolerant(databases, witnesses)
     acknowledged += write_some(databases)
     for host in site.hosts:
@@ -84,3 +85,26 @@ def test_life_of_a_cluster(site, deb, next_deb, witnesses_nr):
     wait_tolerant(databases, witnesses)
     new.run(f"sudo pgquorum switchover --force --candidate {new.name}")
     assert_kept([new], acknowledged)
+
+
+def test_adopt_debians_cluster(site, deb):
+    first, second = hosts = site.add(2)
+    install(deb, hosts)
+    create_table(first)
+    first.sql("insert into writes default values")
+    first.run(f"echo 'host all app {SUBNET}.0/24 scram-sha-256' | tee -a /etc/postgresql/*/main/pg_hba.conf")
+    said = at_a_terminal(first, "sudo pgquorum init --adopt /var/lib/postgresql/*/main")
+    at_a_terminal(second, join_command(said))
+
+    reboot(hosts)
+    assert wait_streaming(hosts) is first
+    assert "pgquorum.service" in first.text("cat /proc/$(head -n 1 /var/lib/postgresql/*/main/postmaster.pid)/cgroup")
+    acknowledged = [1, *write_some(hosts)]
+    wait_for(lambda: first.succeeds(f"pgquorum switchover --force --candidate {second.name}"), "a switchover")
+    assert wait_streaming(hosts) is second
+    assert_kept(hosts, acknowledged)
+
+    # PostgreSQL came only as a recommendation, and purging Debian's PostgreSQL would delete the cluster `main`.
+    for host, directory in ((second, "pgquorum"), (first, "main")):
+        host.run("sudo -E apt -y purge --autoremove pgquorum")
+        host.run(f"ls /var/lib/postgresql/*/{directory}/global/pg_control /var/lib/pgquorum/*/lock /etc/pgquorum/*.yml")

@@ -38,6 +38,7 @@ def test_contents(tmp_path):
     # A library that is newly linked in must get its licence in scripts/package.
     link = output("ninja", "-C", ROOT / "build", "-t", "commands", "-s", "src/pgquorum")
     archives = re.findall(r"/usr/lib/\S+\.a\b", link)
+    assert "libmnl.a" in link and "LGPL-2.1" in (doc / "licenses/libmnl.copyright").read_text()
     owners = {line.split(":")[0] for line in output("dpkg-query", "--search", *archives).splitlines()}
     assert owners and owners <= set(re.findall(r"\((\S+)\): ", (doc / "licenses/README").read_text()))
 

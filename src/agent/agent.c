@@ -102,7 +102,7 @@ void agent_pg_changed(struct agent *a)
 void agent_reload(struct agent *a, const struct config *config)
 {
     a->config = config;
-    a->slots.told_version = 0; /* tags may have changed */
+    agent_slots_reload(a);
     agent_set_member(a);
     agent_use_settings(a);
     agent_touch(a);

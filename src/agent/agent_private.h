@@ -17,7 +17,8 @@
 #include "timeline_origins.h"
 #include "vip/vip_agent.h"
 
-/* Any file of the agent reads any part. A part is written by the file that is named beside it. */
+/* Any file of the agent reads any part. A part is written by the file that is named beside it,
+ * and set up and freed by agent.c. */
 struct agent {
     struct agent_config cfg;
     const struct config *config;
@@ -29,7 +30,7 @@ struct agent {
 
     struct dynconf dynconf;                  /* dynamic_config.c */
     struct agent_settings settings;          /* dynamic_config.c */
-    struct agent_memory memory; /* observe.c */
+    struct agent_memory memory;              /* observe.c */
     struct agent_requests requests;          /* requests.c */
     struct agent_pending pending[PROPOSALS]; /* proposals.c */
     struct agent_grant grant;                /* leader_lock.c */

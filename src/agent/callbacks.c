@@ -82,7 +82,7 @@ void agent_run_callbacks(struct agent *a)
     bool reloaded = pg->reloads != a->callbacks.reloads;
 
     announce_demotion(a);
-    if (!a->view.raft.ready || !a->view.cluster.initialized || a->requests.stopping || pg->run != PG_RUN_UP || pg_position_ms(pg) == 0 ||
+    if (!a->view.raft.ready || !a->view.cluster.initialized || a->requests.stopping || !pg_role_known(pg) ||
         pg->order != PG_ORDER_NONE)
         return;
     a->callbacks.reloads = pg->reloads;

@@ -161,7 +161,8 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     if (lock->timeline > v->cluster.timeline)
         v->cluster.timeline = lock->timeline;
     v->lock.reserved_timeline = lock->timeline_ours ? lock->timeline_top : 0;
-    v->lock.paused_before = a->dynconf.pause && a->grant.unordered_epoch == lock->epoch && s->config.version < lock->granted_index;
+    v->lock.paused_before =
+        a->dynconf.pause && a->grant.unordered_epoch == lock->epoch && s->config.version < lock->granted_index;
 
     /* Until the log was read again the guard's page alone says how long PostgreSQL may go on. */
     page_holds = page->armed && !page->released;

@@ -135,7 +135,7 @@ static void agent_run_checkpoint(struct agent *a, const struct ha_view *v)
 
 void agent_run_primary(struct agent *a, const struct ha_view *v)
 {
-    if (v->pg->run != PG_RUN_UP || v->pg->recovery || pg_position_ms(v->pg) == 0 || !v->lease.valid)
+    if (!pg_is_open(v->pg) || !v->lease.valid)
         return;
     agent_run_checkpoint(a, v);
     agent_run_timeline(a, v);

@@ -46,7 +46,7 @@ static enum pg_role status_role(const struct agent *a)
 
     if (pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF || pg->data == PG_DATA_UNKNOWN)
         return ROLE_UNINITIALIZED;
-    if (pg->run == PG_RUN_UP && pg_position_ms(pg) != 0)
+    if (pg_role_known(pg))
         return pg->recovery ? agent_standby_role(a) : ROLE_PRIMARY;
     if (pg->standby_signal)
         return ROLE_REPLICA;
@@ -136,7 +136,7 @@ static bool agent_make_status(struct agent *a)
     s->data_known = pg->data != PG_DATA_UNKNOWN && pg->data != PG_DATA_UNREADABLE &&
                     (pg->data != PG_DATA_USED || pg->system_id != 0 || pg->order != PG_ORDER_LOOK);
     s->data_empty = pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF;
-    s->data_standby = pg->run == PG_RUN_UP && pg_position_ms(pg) != 0 ? pg->recovery : pg->standby_signal;
+    s->data_standby = pg_role_known(pg) ? pg->recovery : pg->standby_signal;
     snprintf(s->upstream, sizeof(s->upstream), "%s",
              pg->run == PG_RUN_UP && pg->recovery ? a->executed.upstream : "");
     snprintf(s->task, sizeof(s->task), "%s", task_name(pg->order));

@@ -53,7 +53,7 @@ bool ha_view_writable(const struct ha_view *v)
         return false;
     if (v->guard.maybe_promoting)
         return true;
-    if (pg->run == PG_RUN_UP && pg_position_ms(pg) != 0)
+    if (pg_role_known(pg))
         return !pg->recovery;
     /* Starting, stopping, or not asked yet: what the signal file made of it. */
     return !pg->standby_signal;

@@ -45,20 +45,15 @@ static bool invariant(const struct ha_view *v)
 
 /* ---- watching ---- */
 
-static bool role_known(const struct pg_facts *pg)
-{
-    return pg->run == PG_RUN_UP && pg_position_ms(pg) != 0;
-}
-
 static bool is_standby(const struct pg_facts *pg)
 {
-    return role_known(pg) ? pg->recovery
-                          : pg->standby_signal || pg->order == PG_ORDER_START_STANDBY;
+    return pg_role_known(pg) ? pg->recovery
+                             : pg->standby_signal || pg->order == PG_ORDER_START_STANDBY;
 }
 
 static bool leads(const struct ha_view *v)
 {
-    return role_known(v->pg) && (!v->pg->recovery || v->dynconf->standby_cluster != NULL);
+    return pg_role_known(v->pg) && (!v->pg->recovery || v->dynconf->standby_cluster != NULL);
 }
 
 static bool is_candidate(const struct ha_view *v)
@@ -143,7 +138,7 @@ static void observe(struct ha_view *v)
         a->progress_ms = v->now_ms;
     a->replayed_lsn = pg->replayed_lsn;
     /* Without a received position, pg_wal may hold more than was replayed. */
-    if (role_known(pg) && pg->received_lsn != 0) {
+    if (pg_role_known(pg) && pg->received_lsn != 0) {
         a->end_lsn = decide_own_lsn(pg);
         a->timeline = pg->timeline;
     }

@@ -835,6 +835,11 @@ bool agent_run_slots(struct agent *a)
     return !holder && has_turn(a, primary);
 }
 
+void agent_slots_reload(struct agent *a)
+{
+    a->slots.told_version = 0; /* tags may have changed */
+}
+
 static bool slots_moved(const struct slots_plan *plan, const struct member_status *before)
 {
     for (unsigned i = 0; i < plan->slots_nr; i++) {

@@ -33,6 +33,7 @@ struct agent_slots {
 /* True: a restart would load copies of slots, and it is this standby's turn. */
 bool agent_run_slots(struct agent *a);
 void agent_slots_restarting(struct agent *a);
+void agent_slots_reload(struct agent *a);
 /* True: a consumer has confirmed something here (docs/slots.md, clause 11). */
 bool agent_tell_slots(const struct agent *a, struct member_status *to);
 /* How many declared slots this member does not show as ready (docs/slots.md, 7). */

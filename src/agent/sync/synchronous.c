@@ -225,7 +225,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
     const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
-    bool up = pg->run == PG_RUN_UP && pg_position_ms(pg) != 0;
+    bool up = pg_role_known(pg);
     bool open = up && !pg->recovery;
     bool known = open && pg->flush_lsn != 0; /* SQL has shown the primary's setting and its standbys */
     struct sync_view s;

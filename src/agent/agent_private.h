@@ -67,5 +67,9 @@ static inline void agent_wake_at(struct agent *a, uint64_t at_ms)
 }
 
 bool agent_holds(const struct agent *a); /* held, ours, and the guard's page agrees */
+/* The ttl that the deadlines before the lease's end are fractions of. A lowered one counts at once, while the lock
+ * record keeps the greatest of the epoch. A raised one counts from the first renewal that asked for it: a fifth of it
+ * may be more than what is left of the old lease. */
+uint32_t agent_ttl_ms(const struct agent *a);
 
 #endif

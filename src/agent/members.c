@@ -171,6 +171,21 @@ uint64_t agent_lease_left_ms(const struct agent *a)
     return until_ms > now_ms ? until_ms - now_ms : 0;
 }
 
+uint32_t agent_ttl_ms(const struct agent *a)
+{
+    uint32_t recorded_ms = dcs_state(a->cfg.dcs)->lock.ttl_ms, running_ms = dcs_lease_ttl(a->cfg.dcs);
+    uint32_t ttl_ms = a->dynconf.ttl_ms;
+    struct guard_facts page;
+
+    if (running_ms == 0) {
+        a->cfg.guard.facts(a->cfg.guard.ctx, &page);
+        running_ms = guard_ttl_ms(&page);
+    }
+    if (recorded_ms != 0 && recorded_ms < ttl_ms)
+        ttl_ms = recorded_ms;
+    return running_ms != 0 && running_ms < ttl_ms ? running_ms : ttl_ms;
+}
+
 bool agent_holds(const struct agent *a)
 {
     return a->view.raft.ready && ha_view_holds(&a->view);

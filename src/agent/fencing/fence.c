@@ -5,21 +5,6 @@
 
 enum { FENCE_EVERY_MS = 100 };
 
-uint32_t agent_ttl_ms(const struct agent *a)
-{
-    uint32_t recorded_ms = dcs_state(a->cfg.dcs)->lock.ttl_ms, running_ms = dcs_lease_ttl(a->cfg.dcs);
-    uint32_t ttl_ms = a->dynconf.ttl_ms;
-    struct guard_facts page;
-
-    if (running_ms == 0) {
-        a->cfg.guard.facts(a->cfg.guard.ctx, &page);
-        running_ms = guard_ttl_ms(&page);
-    }
-    if (recorded_ms != 0 && recorded_ms < ttl_ms)
-        ttl_ms = recorded_ms;
-    return running_ms != 0 && running_ms < ttl_ms ? running_ms : ttl_ms;
-}
-
 void agent_fence(struct agent *a)
 {
     uint64_t now_ms = agent_now(a);

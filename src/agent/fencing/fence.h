@@ -12,10 +12,6 @@ struct agent_fence {
     uint64_t fenced_ms;
 };
 
-/* The ttl that the deadlines before the lease's end are fractions of. A lowered one counts at once, while the lock
- * record keeps the greatest of the epoch. A raised one counts from the first renewal that asked for it: a fifth of it
- * may be more than what is left of the old lease. */
-uint32_t agent_ttl_ms(const struct agent *a);
 /* Kills PostgreSQL now. */
 void agent_fence(struct agent *a);
 void agent_arm(struct agent *a, uint64_t until_ms);

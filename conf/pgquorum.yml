@@ -86,6 +86,9 @@ postgresql:
   # callbacks:
   #   on_role_change: /etc/pgquorum/on_role_change.sh
 
+# vip:                    # an address that follows the primary: docs/virtual-ip.md
+#   address: 10.0.0.100/24
+
 tags: {}
 # nofailover: true        # never primary
 # noloadbalance: true     # /replica answers 503

@@ -278,6 +278,7 @@ def test_failures_and_reload(make):
     cluster.cli("switchover", "--force", check=False)  # it may stop waiting first
     cluster.wait_primary(other_than=incapable)
     assert cluster.wait_healthy() is capable
+    assert '"phase":"sealed"' in Path(capable.directory, "trace").read_text(), "the lock had to expire"
     assert re.search(rf"wrong .* on {incapable}: cannot remove", doctor(cluster))
     incapable.machine.ip("address", "del", f"{cluster.host}/32", "dev", "eth0")
 

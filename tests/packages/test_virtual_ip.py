@@ -1,0 +1,36 @@
+"""`init --vip` and `join`, under the shipped unit."""
+
+import socket
+
+from appliance import at_a_terminal, install, join_command
+from hosts import SUBNET, wait_for, wait_streaming
+
+VIP = f"{SUBNET}.100"
+
+
+def test_virtual_ip(site, deb, next_deb):
+    first, second = hosts = site.add(2)
+    install(deb, hosts)
+    at_a_terminal(second, join_command(at_a_terminal(first, f"sudo pgquorum init --vip {VIP}/24")))
+
+    def served_by(host):
+        assert wait_streaming(hosts) is host
+        wait_for(lambda: f"ok     the virtual IP {VIP}/24 is on {host}" in host.run("pgquorum doctor", False).stdout,
+                 f"doctor to find the address on {host}")
+        assert [other for other in hosts if VIP in other.text("ip address")] == [host]
+        socket.create_connection((VIP, 5432), timeout=10).close()
+        held = host.sql("create temp table t (line text);"
+                        "copy t from program 'grep -E -h -o ''^Cap(Inh|Prm|Eff|Amb):.*'' /proc/self/status "
+                        "/proc/$(head -1 postmaster.pid)/status | cut -f 2'; select distinct line from t")
+        assert held == 16 * "0"
+
+    served_by(first)
+    first.run("systemctl restart pgquorum")
+    served_by(second)
+
+    second.run("systemd-run --unit=watch -p StandardOutput=file:/tmp/addresses ip monitor address")
+    wait_for(lambda: VIP in second.path("/tmp/addresses").read_text(), "a renewal")
+    second.put(next_deb)
+    assert "PostgreSQL kept running" in second.text("sudo -E apt -y install ./next.deb")
+    served_by(second)
+    assert "Deleted" not in second.path("/tmp/addresses").read_text()

@@ -23,7 +23,7 @@ ADMIN_PASSWORD = "console " + PASSWORD
 
 
 class PgBouncer:
-    def __init__(self, cluster, name):
+    def __init__(self, cluster, name, listen="127.0.0.1"):
         self.cluster = cluster
         self.directory = pathlib.Path(cluster.directory, f"pgbouncer-{name}")
         self.include = self.directory / "databases.ini"
@@ -34,7 +34,7 @@ class PgBouncer:
         text = pathlib.Path(ROOT, "conf", "pgbouncer-managed.ini").read_text()
         for old, new in (
             ("/var/lib/pgquorum/pgbouncer-databases.ini", self.include),
-            ("listen_addr = *", "listen_addr = 127.0.0.1"),
+            ("listen_addr = *", f"listen_addr = {listen}"),
             ("listen_port = 6432", f"listen_port = {self.port}"),
             ("/var/run/postgresql", self.directory),
             ("/etc/pgbouncer/userlist.txt", self.directory / "userlist.txt"),
@@ -169,18 +169,19 @@ class Pgbench:
         shutil.rmtree(self.directory, ignore_errors=True)
         cluster.make_directory(self.directory)
         primary = cluster.wait_healthy()
-        run(self.command(primary.pg_port, "-i", "-q", "-s", scale), env=environment(PGPASSWORD=PASSWORD), limit=600)
+        run(self.command(primary.address, primary.pg_port, "-i", "-q", "-s", scale),
+            env=environment(PGPASSWORD=PASSWORD), limit=600)
         cluster.wait_caught_up()
         self.processes = [
-            subprocess.Popen(self.command(port, "-n", "-T", 86400, "-l", *options), cwd=self.directory, text=True,
-                             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+            subprocess.Popen(self.command("127.0.0.1", port, "-n", "-T", 86400, "-l", *options), cwd=self.directory,
+                             text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                              env=environment(PGPASSWORD=PASSWORD), **popen_user())
             for port in ports
         ]
 
     @staticmethod
-    def command(port, *options):
-        words = (os.path.join(bin_dir(), "pgbench"), "-h", "127.0.0.1", "-p", port, "-U", "postgres", *options)
+    def command(host, port, *options):
+        words = (os.path.join(bin_dir(), "pgbench"), "-h", host, "-p", port, "-U", "postgres", *options)
         return [str(word) for word in words] + ["postgres"]
 
     def __enter__(self):

@@ -8,9 +8,11 @@ import threading
 import psycopg2
 import pytest
 
+import isolation
 from pgbouncers import (ADMIN_PASSWORD, ConsoleTap, Pgbench, PgBouncer, configure, one_per_node, records, reported,
                         running, switch_over, wait_routed)
 from processes import thaw, wait_for
+from vip_cluster import VipCluster
 
 
 def open_transaction(pooler, dbname="postgres"):
@@ -225,6 +227,35 @@ def test_another_agent_resumes_a_remote_pooler(make_cluster):
             switch_over(cluster)
             wait_routed(cluster, {})
             assert remote.paused()
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+def test_a_remote_pooler_behind_the_virtual_ip():
+    with VipCluster() as cluster:
+        remote = PgBouncer(cluster, "remote", listen="*")
+        remote.write(remote.include, f"* = host={cluster.host}\n")
+        login = remote.allow_admin()
+        for node in cluster.nodes:
+            node.extra["restapi"] = {"allow_unauthenticated": True}
+            configure(node, remote=[f"{cluster.host.rsplit('.', 1)[0]}.254:{remote.port}"], **login)
+        with running([remote]):
+            wait_routed(cluster.start(), {None: remote})
+            with Pgbench(cluster, [remote.port], "-c", 3, "-R", 100) as pgbench:
+                for _ in range(2):
+                    pgbench.wait_progress()
+                    switch_over(cluster)
+                pgbench.wait_progress()
+                pgbench.finish()
+            old = wait_routed(cluster, {None: remote})
+            assert remote.log().count("PAUSE command issued") == 2 and "KILL" not in remote.log()
+
+            stuck = open_transaction(remote)
+            old.freeze_all()
+            wait_for(lambda: is_broken(stuck), "the end of the transaction")
+            wait_for(lambda: "RESUME 'postgres'" in remote.log(), "KILL and RESUME")
+            wait_for(lambda: cluster.holders() not in ([], [old]), "the address on the new primary")
+            remote.wait_serves(old)  # all nodes have the same port
+        assert not cluster.crashes()
 
 
 def test_mistakes_are_reported(make_cluster):

@@ -71,21 +71,28 @@ static void point_at(struct poolers *p, const struct reports *reports, const str
     memcpy(p->primary, primary->name, sizeof(p->primary));
 }
 
+/* Remote poolers would fail to connect. */
+static bool awaits_vip(const struct poolers *p, const struct vip_status *vip)
+{
+    return p->context.config->pgbouncer.remote.n > 0 && vip->address[0] != '\0' && !vip->held && vip->error[0] == '\0';
+}
+
 /* Returns whether the lock holder serves clients. */
 static bool follow_primary(struct poolers *p, const struct reports *reports)
 {
     const struct state_lock *lock = &agent_state(p->agent)->lock;
+    const struct member_status *holder = live_status(p, reports, lock->holder);
     struct agent_member members[MEMBERS_MAX];
     unsigned n;
 
-    if (lock->phase != LOCK_HELD || !serves(live_status(p, reports, lock->holder), lock))
+    if (lock->phase != LOCK_HELD || !serves(holder, lock))
         return false;
     n = agent_members(p->agent, members, MEMBERS_MAX);
     for (unsigned i = 0; i < n; i++) {
         if (members[i].leader && members[i].status != NULL)
             point_at(p, reports, &members[i]);
     }
-    return true;
+    return !awaits_vip(p, &holder->vip);
 }
 
 static void note_takeover(struct poolers *p)

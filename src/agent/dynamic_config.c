@@ -1,5 +1,6 @@
 #include "agent_private.h"
 #include "pgquorum/known_members.h"
+#include "pgquorum/matched_texts.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -42,7 +43,7 @@ void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap
                                                              : agent_bootstrap_config(a);
     if (c.config.json == NULL)
         return;
-    snprintf(c.config.author, sizeof(c.config.author), "%s:%.40s", bootstrap ? "bootstrap" : "adoption",
+    snprintf(c.config.author, sizeof(c.config.author), "%s%.40s", bootstrap ? TEXT_AUTHOR_BOOTSTRAP : "adoption:",
              v->name);
     c.config.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
     agent_propose(a, PROPOSAL_CONFIG, &c);

@@ -1,10 +1,9 @@
 #include "gather.h"
 #include "agent_private.h"
 #include "pgquorum/eligibility.h"
+#include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
-#include "pgquorum/upstream.h"
 
-#include <inttypes.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -195,7 +194,8 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
     v->cluster.initialized = s->cluster.system_id != 0;
     v->cluster.system_id = s->cluster.system_id;
     v->cluster.config_version = s->config.version;
-    v->cluster.config_bootstrapping = strncmp(first_config(s)->author, "bootstrap:", 10) == 0;
+    v->cluster.config_bootstrapping =
+        strncmp(first_config(s)->author, TEXT_AUTHOR_BOOTSTRAP, strlen(TEXT_AUTHOR_BOOTSTRAP)) == 0;
     v->dynconf = &a->dynconf;
     v->request = s->request;
     if (a->pending[PROPOSAL_CLEAR].out)

@@ -3,6 +3,7 @@
 #include "pgquorum/address.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/matched_texts.h"
 #include "pgquorum/rate.h"
 
 #include <arpa/inet.h>
@@ -631,7 +632,7 @@ static void connection_cb(uv_stream_t *listener, int status)
         return;
     }
     if (net->tls == NULL && !is_loopback((struct sockaddr *)&remote)) {
-        conn_fail(c, "without raft.password or raft.certfile only loopback addresses may connect");
+        conn_fail(c, "without " TEXT_SECRET_KEY " or raft.certfile only loopback addresses may connect");
         return;
     }
     if (net->half_open > NET_HALF_OPEN_MAX)

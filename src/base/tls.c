@@ -2,6 +2,7 @@
 
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/matched_texts.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
@@ -663,8 +664,8 @@ static void note_peer(struct tls *tls)
 static const char *not_tls_text(const struct tls *tls)
 {
     return tls->context->kind == TLS_PSK || tls->context->kind == TLS_MUTUAL
-               ? "the other end does not speak TLS 1.3 (an unrelated client, or a node without raft.password or "
-                 "raft.certfile)"
+               ? "the other end does not speak TLS 1.3 (an unrelated client, or a node without " TEXT_SECRET_KEY
+                 " or raft.certfile)"
                : "the other end does not speak TLS";
 }
 
@@ -699,7 +700,7 @@ static int tls_fail(struct tls *tls)
     } else if (tls->context->kind == TLS_PSK && alert) {
         errmsg_set(
             tls->errmsg,
-            "the peer refuses us: its shared secret (raft.password) or scope differs, or it uses "
+            "the peer refuses us: its shared secret (" TEXT_SECRET_KEY ") or scope differs, or it uses "
             "certificates (%s)",
             text);
     } else if (tls->context->kind == TLS_PSK &&
@@ -708,7 +709,7 @@ static int tls_fail(struct tls *tls)
                 reason == SSL_R_NO_SHARED_CIPHER || reason == SSL_R_CERTIFICATE_VERIFY_FAILED ||
                 reason == SSL_R_BAD_PSK || reason == SSL_R_BAD_PSK_IDENTITY ||
                 reason == SSL_R_NO_CERTIFICATE_SET)) {
-        errmsg_set(tls->errmsg, "peer does not know the shared secret (raft.password)");
+        errmsg_set(tls->errmsg, "peer does not know the shared secret (" TEXT_SECRET_KEY ")");
     } else if (reason == SSL_R_CERTIFICATE_VERIFY_FAILED) {
         errmsg_set(tls->errmsg, "the certificate of the other end is not accepted: %s",
                    X509_verify_cert_error_string(verify));
@@ -732,7 +733,7 @@ static int tls_handshake(struct tls *tls)
         return SSL_get_error(tls->ssl, rv) == SSL_ERROR_WANT_READ ? 0 : tls_fail(tls);
     if (tls->context->kind == TLS_PSK && !SSL_session_reused(tls->ssl)) {
         tls->failed = true;
-        errmsg_set(tls->errmsg, "peer does not know the shared secret (raft.password)");
+        errmsg_set(tls->errmsg, "peer does not know the shared secret (" TEXT_SECRET_KEY ")");
         return ERR_AUTH;
     }
     tls->established = true;

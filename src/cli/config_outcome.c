@@ -2,6 +2,7 @@
 
 #include "pgquorum/config_changes.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/matched_texts.h"
 #include "pgquorum/nearest.h"
 
 #include <stdlib.h>
@@ -76,7 +77,7 @@ static void judge_document(struct config_outcome *outcome, const json_t *before,
         note(outcome, json_sprintf("refused: %s", errmsg));
     for (char *line = strtok_r((char *)buf_cstr(&warnings), "\n", &rest); line != NULL && !warnings.failed;
          line = strtok_r(NULL, "\n", &rest)) {
-        if (strstr(buf_cstr(&old_warnings), line) == NULL && strstr(line, "belongs in the local") == NULL)
+        if (strstr(buf_cstr(&old_warnings), line) == NULL && strstr(line, TEXT_LOCAL_KEY) == NULL)
             note(outcome, json_sprintf("note: %s", line));
     }
     buf_close(&old_warnings);

@@ -1,5 +1,6 @@
 #include "internal.h"
 #include "join/joiner.h"
+#include "pgquorum/matched_texts.h"
 
 #include <string.h>
 
@@ -65,7 +66,7 @@ const char *join_refusal(const json_t *raft)
     {
         if (json_is_true(json_object_get(peer, "connected")))
             return "";
-        if (waiting[0] != '\0' && strstr(member_text(peer, "refused"), "raft.password") == NULL)
+        if (waiting[0] != '\0' && strstr(member_text(peer, "refused"), TEXT_SECRET_KEY) == NULL)
             return ""; /* not there yet, or new like this one */
         if (words[0] == '\0')
             words = member_text(peer, "refused");

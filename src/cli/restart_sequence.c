@@ -4,6 +4,7 @@
 #include "restart_sequence.h"
 
 #include "pgquorum/dynconf.h"
+#include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
 
 #include <stdarg.h>
@@ -151,7 +152,7 @@ static enum outcome request_restart(const struct cli *cli, const json_t *member,
         progress(cli, "Failed: another restart is already scheduled on member %s", name);
     else
         progress(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, text);
-    return strcmp(text, "restart conditions are not satisfied") == 0 ? SKIPPED : FAILED;
+    return strcmp(text, TEXT_RESTART_UNFIT) == 0 ? SKIPPED : FAILED;
 }
 
 int restart_in_turn(const struct cli *cli, const json_t *members, const char *body)
@@ -296,9 +297,9 @@ static bool request_switchover(const struct rolling *roll)
 
     while ((status = member_call(roll->cli, roll->leader, "POST", "/switchover", body, RESTART_MS, text,
                                  sizeof(text))) == 412 &&
-           strstr(text, "does not match") == NULL && now_s() < until)
+           strstr(text, TEXT_LEADER_MISMATCH) == NULL && now_s() < until)
         cli_sleep_ms(5 * POLL_MS);
-    going = status == 200 || strstr(text, "status unknown") != NULL; /* the checkpoint can take long */
+    going = status == 200 || strstr(text, TEXT_STATUS_UNKNOWN) != NULL; /* the checkpoint can take long */
     progress(roll->cli, "%s%s", going ? "" : "Failed: ", text);
     free(body);
     json_decref(request);

@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "pgquorum/matched_texts.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -237,8 +238,8 @@ static int order_send(const struct cli *cli, const struct cluster *c, const stru
         cli_timestamp(cli, 5, stamp, sizeof(stamp));
         cli_say(cli, "%s %s", stamp, buf_cstr(&call.answer));
     } else {
-        bool unknown = strstr(buf_cstr(&call.answer), "status unknown") != NULL ||
-                       strstr(buf_cstr(&call.answer), "outcome unknown") != NULL;
+        bool unknown = strstr(buf_cstr(&call.answer), TEXT_STATUS_UNKNOWN) != NULL ||
+                       strstr(buf_cstr(&call.answer), err_text(ERR_UNKNOWN)) != NULL;
 
         cli_say(cli, "%s %s, details: %d, %s", title_case(o), unknown ? "result unknown" : "failed",
                 call.status, buf_cstr(&call.answer));

@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "pgquorum/matched_texts.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -65,7 +66,7 @@ static const char *impossible(struct http *h, const struct order *o, const struc
 
     if (o->leader[0] != 0 &&
         (lock_of(h)->phase == LOCK_FREE || strcmp(lock_of(h)->holder, o->leader) != 0))
-        return "leader name does not match";
+        return TEXT_LEADER_MISMATCH;
     if (o->unfenced[0] != 0 && !lock_of(h)->unenforced && agent_state(h->agent)->failsafe.ids_nr == 0)
         return "unfenced is not needed: the holder of the lock stops its PostgreSQL by itself when its "
                "lease ends; repeat without it";
@@ -239,7 +240,8 @@ static void answer_expired(struct switchover_op *s, const struct forecast *f)
             snprintf(cause, sizeof cause, "%s may not lead: %s", candidate.name, obstacle);
     }
     pending_end(&s->op);
-    reply_textf(ended.op.request, 503, "%s status unknown after %u seconds; operation may still be in progress%s%s",
+    reply_textf(ended.op.request, 503,
+                "%s " TEXT_STATUS_UNKNOWN " after %u seconds; operation may still be in progress%s%s",
                 ended.order.failover ? "Failover" : "Switchover", ended.wait_s, cause[0] != 0 ? "; " : "", cause);
 }
 

@@ -1,4 +1,5 @@
 #include "internal.h"
+#include "pgquorum/matched_texts.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -132,7 +133,7 @@ static void reply_restart_refused(struct http_request *r, int err, const char *w
     else if (err == ERR_REJECTED && words == NULL)
         reply_text(r, 503, "restart failed: this primary has no lease, which a majority of the members gives, and "
                            "could not open again");
-    else if (words != NULL && words[0] != 0 && strcmp(words, "restart failed") != 0)
+    else if (words != NULL && words[0] != 0)
         reply_textf(r, 503, "restart failed: %s", words);
     else
         reply_text(r, 503, "restart failed");
@@ -162,7 +163,7 @@ static void restart_start(struct http_request *r, const struct restart_order *or
     int rv;
 
     if (!restart_fits(order, agent_self(h->agent))) {
-        reply_text(r, 503, "restart conditions are not satisfied");
+        reply_text(r, 503, TEXT_RESTART_UNFIT);
         return;
     }
     restart = pending_new(r, sizeof *restart, restart_step);

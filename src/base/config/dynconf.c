@@ -7,6 +7,7 @@
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/limits.h"
+#include "pgquorum/matched_texts.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -509,9 +510,7 @@ static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errms
         value_parse_bool(item, &d->use_slots);
     for (size_t i = 0; i < sizeof(postgresql_local) / sizeof(postgresql_local[0]); i++) {
         if (json_object_del(d->postgresql, postgresql_local[i]) == 0 && warnings != NULL)
-            buf_printf(warnings,
-                       "postgresql.%s: belongs in the local configuration file; ignored\n",
-                       postgresql_local[i]);
+            buf_printf(warnings, "postgresql.%s: " TEXT_LOCAL_KEY "; ignored\n", postgresql_local[i]);
     }
     return 0;
 }

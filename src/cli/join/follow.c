@@ -2,6 +2,7 @@
 #include "joiner.h"
 
 #include "pgquorum/dynconf.h"
+#include "pgquorum/matched_texts.h"
 
 #include <string.h>
 
@@ -127,7 +128,7 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
     int rv = SETUP_WAITING;
 
     (void)ctx;
-    if (strncmp(waiting, "not admitted", strlen("not admitted")) == 0 || strstr(refused, "refused by") != NULL)
+    if (json_is_true(json_object_get(raft, "admission_refused")) || strstr(refused, TEXT_REFUSED_BY) != NULL)
         snprintf(progress, CLI_TEXT_LEN, "%s", refused);
     else if (waiting[0] != 0 || !json_is_true(json_object_get(cluster, "quorum")) || state == NULL)
         snprintf(progress, CLI_TEXT_LEN, "contacting the members");

@@ -2,6 +2,7 @@
 
 #include "pgquorum/dynconf.h"
 #include "pgquorum/join_protocol.h"
+#include "pgquorum/matched_texts.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -15,7 +16,7 @@ enum {
 /* A member that has just started needs a moment until every record shows the command format. */
 static bool is_too_early(struct http_call *call)
 {
-    return call->err == 0 && call->status == 503 && strstr(buf_cstr(&call->answer), "command format") != NULL;
+    return call->err == 0 && call->status == 503 && strstr(buf_cstr(&call->answer), TEXT_FORMAT_LACKING) != NULL;
 }
 
 static json_t *token_request(struct cli *cli, const char *method, const char *path, const char *body,

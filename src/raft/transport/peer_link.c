@@ -1,6 +1,7 @@
 #include "peer_private.h"
 
 #include "pgquorum/err.h"
+#include "pgquorum/matched_texts.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -238,7 +239,7 @@ static void link_refuse(struct link *l, enum hello_verdict v)
 
     l->state = LINK_REFUSING;
     l->since_ms = peers_now_ms(p);
-    snprintf(text, sizeof text, "%s%s", routine ? "" : "refused by this node: ", hello_verdict_text(v));
+    snprintf(text, sizeof text, "%s%s", routine ? "" : TEXT_REFUSED_BY " this node: ", hello_verdict_text(v));
     if (peer == NULL || peer->current != NULL) { /* e.g. an impostor beside the real one */
         if (!routine)
             log_stranger(l, text);
@@ -273,7 +274,7 @@ static void link_refused(struct link *l, enum hello_verdict v)
     else if (routine)
         snprintf(by.refusal, sizeof by.refusal, "%s", hello_verdict_text(v));
     else
-        snprintf(by.refusal, sizeof by.refusal, "refused by %s: %s", by.name,
+        snprintf(by.refusal, sizeof by.refusal, TEXT_REFUSED_BY " %s: %s", by.name,
                  hello_verdict_text(v));
     link_drop(l);
     if (!mutual && peer != NULL && peer->current == NULL && note_refusal(p, peer, v, by.refusal)) {

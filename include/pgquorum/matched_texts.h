@@ -1,0 +1,22 @@
+#ifndef PGQUORUM_MATCHED_TEXTS_H
+#define PGQUORUM_MATCHED_TEXTS_H
+
+/* Texts that one part of the program writes and another recognizes. The two may be of different releases, so do not
+ * reword these. */
+
+/* Patroni's plain-text REST answers, which share their status codes with others. */
+#define TEXT_STATUS_UNKNOWN "status unknown"
+#define TEXT_LEADER_MISMATCH "leader name does not match"
+#define TEXT_RESTART_UNFIT "restart conditions are not satisfied"
+
+/* In a peer's `refused` of GET /raft. */
+#define TEXT_SECRET_KEY "raft.password" /* the shared secret is missing or differs */
+#define TEXT_REFUSED_BY "refused by"    /* a hello was refused, and not as a normal step of a join */
+
+#define TEXT_FORMAT_LACKING "has not reported support for command format" /* dcs_supports() */
+#define TEXT_LOCAL_KEY "belongs in the local configuration file"          /* a warning of dynconf_parse() */
+
+/* Stored: begins the author of the first dynamic configuration if a bootstrap followed. */
+#define TEXT_AUTHOR_BOOTSTRAP "bootstrap:"
+
+#endif

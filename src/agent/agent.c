@@ -1,6 +1,7 @@
 #include "agent_private.h"
 #include "gather.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 /* Sequencing: an event marks the agent dirty; agent_run gathers a view, decides, logs a changed reason
@@ -92,6 +93,17 @@ void agent_dcs_changed(struct agent *a, unsigned what)
     if (what != DCS_POSITIONS)
         a->news_ms = agent_now(a);
     agent_touch(a);
+}
+
+void agent_leased(struct agent *a, uint64_t epoch, uint64_t until_ms)
+{
+    assert(epoch == dcs_lease_holding(a->cfg.dcs));
+    agent_vip_leased(a, epoch, until_ms);
+    if (!guard_state_arms(&a->memory.guard))
+        return;
+    agent_arm(a, until_ms);
+    if (ha_view_writable(&a->view))
+        (void)agent_feed(a, until_ms);
 }
 
 void agent_pg_changed(struct agent *a)

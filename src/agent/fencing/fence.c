@@ -41,17 +41,6 @@ void agent_run_watchdog(struct agent *a)
         a->cfg.watchdog.stop(a->cfg.watchdog.ctx);
 }
 
-void agent_leased(struct agent *a, uint64_t epoch, uint64_t until_ms)
-{
-    assert(epoch == dcs_lease_holding(a->cfg.dcs));
-    agent_vip_leased(a, epoch, until_ms);
-    if (!guard_state_arms(&a->memory.guard))
-        return;
-    agent_arm(a, until_ms);
-    if (ha_view_writable(&a->view))
-        (void)agent_feed(a, until_ms);
-}
-
 void agent_hold(struct agent *a, const struct ha_view *v)
 {
     struct guard_facts page;

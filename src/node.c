@@ -78,7 +78,7 @@ struct node {
     uint64_t watchdog_ms, watchdog_due_ms; /* systemd's: how often, and when next; 0: not at all */
     char status[REASON_LEN];               /* as last told to systemd */
 
-    bool closing, net_closed, pg_closed, http_closed, keep_guard;
+    bool closing, pg_closed, http_closed, keep_guard;
     bool exiting; /* the agent has ended; the poolers still wait for the next primary */
     int exit_code;
 };
@@ -191,13 +191,6 @@ static void node_check_cb(uv_check_t *check)
 static void node_handle_closed(uv_handle_t *handle)
 {
     (void)handle;
-}
-
-static void node_net_closed(void *ctx)
-{
-    struct node *n = ctx;
-
-    n->net_closed = true;
 }
 
 static void node_pg_closed(void *ctx)
@@ -804,7 +797,7 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
             (n->dcs == NULL || dcs_idle(n->dcs))) {
             dcs_free(n->dcs);
             n->dcs = NULL;
-            net_uv_close(n->net, node_net_closed, n);
+            net_uv_close(n->net, NULL, NULL);
             n->net = NULL;
         }
     }

@@ -86,9 +86,6 @@ int engine_receive(struct engine *e, uint64_t from, const char *address, const v
  * proposals in flight)/ERR_STOPPED without a cb. */
 typedef void (*engine_cb)(void *ctx, int err, uint64_t index);
 int engine_propose(struct engine *e, const void *bytes, size_t len, engine_cb cb, void *ctx);
-/* Commit a barrier in the current term (linearizable reads). A new leader commits one of its own
- * accord, so that engine_own_term_applied() becomes true without a proposal. */
-int engine_barrier(struct engine *e, engine_cb cb, void *ctx);
 /* Submit a new configuration (exactly one server added, removed, or changed in role or address; a new
  * one is added as spare or standby). Checks the preconditions. A server to be promoted is first brought
  * up to date; when that fails cb gets ERR_TIMEOUT, or ERR_NOTLEADER when leadership is lost meanwhile:

@@ -6,7 +6,6 @@
 
 #include <stddef.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* Reads the ports into a view. It changes nothing: observe.c adds what depends on earlier views. */

@@ -7,7 +7,7 @@
 
 /* What the API and the CLI are told: all from memory. */
 
-enum { SHOWN_FRESH_MS = 2000, UNREACHABLE_MS = 4000 };
+enum { UNREACHABLE_MS = 4000 };
 
 static bool member_is_witness(const struct agent_member *m)
 {

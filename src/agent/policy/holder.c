@@ -1,11 +1,5 @@
 #include "decide_private.h"
 
-#include "pgquorum/upstream.h"
-
-#include <assert.h>
-#include <stdio.h>
-#include <string.h>
-
 /* The lock is ours: PostgreSQL opens, goes on, is handed over or recovers from a crash. */
 
 enum {

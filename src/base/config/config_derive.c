@@ -2,7 +2,6 @@
 #include "loading.h"
 #include "pgquorum/err.h"
 
-#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -217,19 +217,6 @@ static int submit_barrier(struct engine *e, engine_cb cb, void *ctx)
     return submit(e, RAFT_BARRIER, nothing, sizeof nothing, cb, ctx);
 }
 
-int engine_barrier(struct engine *e, engine_cb cb, void *ctx)
-{
-    int rv;
-
-    assert(cb != NULL);
-    rv = may_propose(e);
-    if (rv != 0)
-        return rv;
-    if (e->pending.n >= PROPOSALS_MAX)
-        return ERR_BUSY;
-    return submit_barrier(e, cb, ctx);
-}
-
 int engine_transfer(struct engine *e, uint64_t id)
 {
     struct raft_event event = {.type = RAFT_TRANSFER, .transfer = {.server_id = id}};

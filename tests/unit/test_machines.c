@@ -501,6 +501,48 @@ static void test_rejoin_by_streaming(void **state)
     assert_int_equal(s.v.rejoin.divergence, PG_FOUND_NOTHING);
 }
 
+static void test_rejoin_forgets_obstacles(void **state)
+{
+    const struct rejoin *r = &s.v.rejoin;
+    const struct pg_result refused = {.kind = PG_ORDER_REWIND, .err = ERR_CHILD};
+    const struct pg_result gone = {
+        .kind = PG_ORDER_CHECK_DIVERGENCE, .finding = PG_FOUND_SAME, .wal_gone = true, .lsn = 5000};
+
+    (void)state;
+    depose();
+    end(refused);
+    view();
+    assert_int_not_equal(r->rewind_failed_ms, 0);
+    s.v.lock.epoch++;
+    view();
+    assert_int_equal(r->rewind_failed_ms, 0);
+    end(refused);
+    succeed(PG_ORDER_CLONE);
+    assert_int_equal(r->rewind_failed_ms, 0);
+
+    s.pg.replayed_lsn = 5000;
+    postgres(PG_RUN_UP, true);
+    begin(PG_ORDER_CHECK_DIVERGENCE, 0);
+    end(gone);
+    view();
+    assert_int_equal(r->wal_gone_lsn, 5000);
+    s.pg.replayed_lsn++; /* restored from the archive */
+    view();
+    assert_int_equal(r->wal_gone_lsn, 0);
+}
+
+static void test_rejoin_ends_with_a_promotion(void **state)
+{
+    (void)state;
+    depose();
+    postgres(PG_RUN_UP, true);
+    assert_int_equal(s.v.rejoin.phase, REJOIN_UNVERIFIED);
+    postgres(PG_RUN_UP, false);
+    assert_int_equal(s.v.rejoin.phase, REJOIN_PRIMARY);
+    compare(PG_FOUND_SAME); /* too late */
+    assert_int_equal(s.v.rejoin.phase, REJOIN_PRIMARY);
+}
+
 /* ---- restarts ---- */
 
 static void test_restart_decisions(void **state)
@@ -554,6 +596,8 @@ int main(void)
         cmocka_unit_test(test_rejoin_by_comparison),
         cmocka_unit_test(test_rejoin_by_rewind_or_clone),
         cmocka_unit_test(test_rejoin_by_streaming),
+        cmocka_unit_test(test_rejoin_forgets_obstacles),
+        cmocka_unit_test(test_rejoin_ends_with_a_promotion),
         cmocka_unit_test_setup(test_restart_decisions, as_standby),
     };
 

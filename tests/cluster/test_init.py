@@ -149,3 +149,13 @@ def test_the_sample_runs_only_with_passwords_of_the_operator(host):
     assert validate().returncode == 0
     FILE.write_text(re.sub(r"password_file: \S+", "password: change-me-long-random", sample))
     assert validate().returncode == 0
+
+
+def test_a_second_cluster_leaves_the_certificates_of_the_first(host):
+    host.command("init")
+    written = files_below(FILE.parent)
+    second = ("init", "--scope=second", "--port=5433", "--raft-port=7009", "--api-port=8009", "--data-dir=/var/lib/two")
+    result = host.command("-c", FILE.parent / "second.yml", *second, code=1)
+    assert "directory of its own" in result["error"] and not result["changed"]
+    assert files_below(FILE.parent) == written
+    host.command("-c", FILE.parent / "second/pgquorum.yml", *second)

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
 from plain_postgres import bin_dir
-from processes import wait_for
+from processes import PATIENCE, wait_for
 
 AS_POSTGRES = ("runuser", "-u", "postgres", "--")
 LOGINS = "select rolname, rolpassword from pg_authid where rolname in ('postgres', 'app') order by 1"
@@ -118,3 +118,42 @@ def test_plain_directory_with_command_line_options_and_an_interruption(host):
     assert shown == ["9MB", "on"]
     assert host.config()["postgresql"]["listen"] == f"localhost,{ADDRESS}:5600"
     assert "already set up" in host.command("init", "--adopt", "/var/lib/postgresql", code=1)["error"]
+
+
+def test_a_server_with_a_synchronous_standby_and_slots(host):
+    """No standby can confirm a commit in single-user mode."""
+    data, etc = host.create_main()
+    host.psql("select pg_create_physical_replication_slot('standby1', true)")
+    append(etc / "postgresql.conf", "synchronous_standby_names = 'standby1'\n")
+    first = host.command("init", "--adopt", data, "--stop-existing", before=("timeout", 20 * PATIENCE))
+    assert "synchronous_standby_names is kept" in "\n".join(first["warnings"])
+    host.start(first["start_command"])
+    host.command("init")
+    assert host.psql("show synchronous_standby_names") == "standby1"
+    assert host.psql("select slot_name from pg_replication_slots") == "standby1"
+
+
+def test_root_reads_nothing_on_behalf_of_postgres(host):
+    data, etc = host.create_main()
+    private = Path("/etc/only-for-root")
+    private.write_text("a b c\n")
+    private.chmod(0o600)
+    rules = (etc / "pg_hba.conf").read_text()
+    append(etc / "pg_hba.conf", f"local all @{private} peer\n")
+    assert f"{private}: Permission denied" in host.command("init", "--adopt", data, "--stop-existing", code=1)["error"]
+
+    (etc / "other_hba.conf").write_text(rules)
+    append(etc / "postgresql.conf", f"hba_file = '{etc}/other_hba.conf'\n")
+    (etc / "pg_hba.conf").unlink()
+    (etc / "pg_hba.conf").symlink_to(private)
+    assert "Permission denied" in host.command("init", "--adopt", data, "--stop-existing", code=1)["error"]
+    assert not (etc / "pg_hba.conf.before-pgquorum").exists()
+
+
+def test_an_earlier_copy_of_the_rules_is_kept(host):
+    data, etc = host.create_main()
+    (etc / "pg_hba.conf.before-pgquorum").write_text("# of an earlier adoption\n")
+    originals = files_below(etc)
+    host.command("init", "--adopt", data, "--stop-existing")
+    assert (etc / "pg_hba.conf.before-pgquorum").read_text() == "# of an earlier adoption\n"
+    assert (etc / "pg_hba.conf.before-pgquorum.2").read_bytes() == originals[etc / "pg_hba.conf"]

@@ -40,10 +40,10 @@ class Host(Node):
                       "--raft-data-dir", self.raft, *arguments[1:]], check=False, limit=180, **more)
         return {**json.loads(result.stdout), "code": result.returncode, "stderr": result.stderr}
 
-    def complete(self, *arguments):
+    def complete(self, *arguments, changed=True):
         """Runs the command, starts the agent as it says, and repeats it."""
         first = self.setup(*arguments)
-        assert first["code"] == 0 and first["changed"], first
+        assert (first["code"], first["changed"]) == (0, changed), first
         self.verb = first["start_command"].split()[-2]
         self.cluster.nodes.append(self)
         self.start()
@@ -272,3 +272,40 @@ def test_a_lost_host_is_replaced(make_cluster):
         assert cluster.members(lost)[name]["role"] == "quorum_standby"
         wait_for(lambda: voters(member) == sorted([*names, name]), "three voters")
         cluster.wait_healthy()
+
+
+def test_the_second_host_is_replaced_and_stays_without_a_vote(make_cluster):
+    cluster = make_cluster(size=0)
+    first, lost = Host(cluster, "n1"), Host(cluster, "n2")
+    first.complete("init", "--address", "127.0.0.1")
+    text = token(first, "create", "--uses=3")["token"]
+    lost.join(text)
+    for label, name, same_address, options in (("a", "n2", True, []), ("b", "n3", False, ["--replace=n2"])):
+        cluster.drop_node(lost)
+        wait_for(lambda: cluster.members(first)["n2"]["state"] == "unreachable", "n2 to be unreachable")
+        lost = Host(cluster, label, name, lost if same_address else None)
+        assert not lost.join(text, "--timeout=30", *options)["voter"]
+        assert (voters(first), sorted(cluster.members(first))) == (["n1"], ["n1", name])
+
+
+def test_a_join_that_is_killed_at_each_file_and_then_outlives_the_only_voter(make_cluster):
+    cluster = make_cluster(size=0)
+    first, second = Host(cluster, "n1"), Host(cluster, "n2")
+    text = first.complete("init", "--address", "127.0.0.1")["token"]
+    renames = "?rename,?renameat,?renameat2"
+    kills = 0
+    while not os.path.exists(second.config_path):
+        kills += 1
+        assert kills < 12
+        with contextlib.suppress(json.JSONDecodeError):
+            second.setup("join", text, before=["strace", "-e", f"trace={renames}", "-E", "ASAN_OPTIONS=detect_leaks=0",
+                                               "-e", f"inject={renames}:signal=KILL:when={kills}"])
+    assert kills > 5 and token(first, "list")[0]["used"] == 1
+    second.complete("join", text, changed=False)
+
+    cluster.drop_node(first)
+    second.stop()
+    cluster.cli("recover", "--lost", "n1", node=second)
+    second.start()
+    wait_for(lambda: second.status("/primary") == 200, "n2 to be the primary", 90)
+    assert voters(second) == ["n2"]

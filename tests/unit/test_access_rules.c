@@ -70,7 +70,7 @@ static json_t *read_text(const char *text, unsigned major, char *errmsg)
 
     put("hba", text);
     snprintf(path, sizeof(path), "%s/hba", directory);
-    return rules_read(path, major, errmsg);
+    return rules_read(&(struct setup){.major = major}, path, errmsg);
 }
 
 static void expect_refusal(const char *text, const char *words)

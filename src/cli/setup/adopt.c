@@ -17,7 +17,9 @@
 
 #define BACKUP_SUFFIX ".before-pgquorum"
 
-enum { SHARED_RULES_MAX = CONFIG_LEN_MAX / 4 };
+enum { SHARED_RULES_MAX = CONFIG_LEN_MAX / 4,
+       BACKUPS_MAX = 100,
+};
 
 struct adoption {
     struct setup *s;
@@ -59,11 +61,11 @@ static int read_rules(struct adoption *a)
 {
     char errmsg[ERRMSG_LEN];
 
-    a->hba = rules_read(a->server.hba_file, a->s->major, errmsg);
+    a->hba = rules_read(a->s, a->server.hba_file, errmsg);
     if (a->hba != NULL && access(a->server.ident_file, F_OK) != 0 && errno == ENOENT)
         a->ident = json_array();
     else if (a->hba != NULL)
-        a->ident = rules_read(a->server.ident_file, a->s->major, errmsg);
+        a->ident = rules_read(a->s, a->server.ident_file, errmsg);
     return a->ident != NULL ? 0 : setup_fail(a->s, SETUP_FAILED, "%s", errmsg);
 }
 
@@ -322,6 +324,26 @@ static int describe(struct adoption *a)
 
 /* ---- with the server stopped ---- */
 
+static bool holds_other_text(const struct setup *s, const char *path, const char *text)
+{
+    struct buf stored;
+    bool other = file_load_as_account(s, path, &stored) ? strcmp(buf_cstr(&stored), text) != 0 : errno != ENOENT;
+
+    buf_close(&stored);
+    return other;
+}
+
+/* The copy of an earlier adoption may be the only original. */
+static int store_copy(const struct setup *s, const char *path, const char *text, char ret[PATH_MAX])
+{
+    for (unsigned n = 2; holds_other_text(s, ret, text); n++) {
+        if (n > BACKUPS_MAX)
+            return EEXIST;
+        snprintf(ret, PATH_MAX, "%.*s" BACKUP_SUFFIX ".%u", 2 * SETUP_PATH_LEN, path, n);
+    }
+    return file_store(s, ret, text, 0600);
+}
+
 /* The agent generates this file from now on. */
 static int back_up(struct adoption *a, const char *name)
 {
@@ -331,7 +353,7 @@ static int back_up(struct adoption *a, const char *name)
 
     snprintf(path, sizeof(path), "%s/%s", a->config_dir, name);
     snprintf(copy, sizeof(copy), "%s/%s" BACKUP_SUFFIX, a->config_dir, name);
-    error = file_load(path, &text) ? file_store(a->s, copy, buf_cstr(&text), 0600) : errno;
+    error = file_load_as_account(a->s, path, &text) ? store_copy(a->s, path, buf_cstr(&text), copy) : errno;
     buf_close(&text);
     if (error == 0 || error == ENOENT)
         return 0;

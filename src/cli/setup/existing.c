@@ -289,7 +289,9 @@ void existing_forget(const struct setup *s)
 
 /* ---- single-user mode: a line is a transaction ---- */
 
+/* No standby can confirm a commit here. */
 static const char session[] = "SET default_transaction_read_only = off; SET role = none; SET statement_timeout = 0;"
+                              " SET synchronous_commit = local;"
                               " SET log_statement = none; SET log_min_error_statement = panic;"
                               " SET log_min_duration_statement = -1; SET search_path = pg_catalog\n";
 

@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <grp.h>
 #include <libgen.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -12,7 +13,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { FILE_MAX = 4 << 20 };
+enum { FILE_MAX = 4 << 20,
+       GROUPS_MAX = 1024,
+};
 
 bool file_load(const char *path, struct buf *ret)
 {
@@ -27,6 +30,26 @@ bool file_load(const char *path, struct buf *ret)
         buf_append(ret, bytes, (size_t)n);
     error = ret->failed ? EFBIG : (n < 0 ? errno : 0);
     close(fd);
+    errno = error;
+    return error == 0;
+}
+
+bool file_load_as_account(const struct setup *s, const char *path, struct buf *ret)
+{
+    gid_t gid = getegid(), groups[GROUPS_MAX];
+    int groups_nr, error;
+
+    if (geteuid() != 0 || s->uid == 0)
+        return file_load(path, ret);
+    groups_nr = getgroups(GROUPS_MAX, groups);
+    if (groups_nr >= 0 && initgroups(s->user, s->gid) == 0 && setegid(s->gid) == 0 && seteuid(s->uid) == 0) {
+        error = file_load(path, ret) ? 0 : errno;
+    } else {
+        error = errno;
+        buf_init(ret, FILE_MAX);
+    }
+    if (seteuid(0) != 0 || setegid(gid) != 0 || (groups_nr >= 0 && setgroups((size_t)groups_nr, groups) != 0))
+        error = errno;
     errno = error;
     return error == 0;
 }

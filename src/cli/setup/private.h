@@ -48,6 +48,8 @@ bool systemd_runs(void);
 
 /* A whole text file; false with errno set. The caller closes *ret in any case. */
 bool file_load(const char *path, struct buf *ret);
+/* The same with the permissions of the agent's user, for a file that this user names and will get a copy of. */
+bool file_load_as_account(const struct setup *s, const char *path, struct buf *ret);
 /* Replaces the file atomically and durably. It belongs to the agent's user. 0 or an errno value. */
 int file_store(const struct setup *s, const char *path, const char *text, mode_t mode);
 /* Gives the file its final name, durably. 0 or an errno value. */

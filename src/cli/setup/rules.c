@@ -19,7 +19,8 @@ enum { CONTINUATION_SINCE = 14,
 #define BLANKS " \t\r"
 
 struct reading {
-    unsigned major, depth, files;
+    const struct setup *s;
+    unsigned depth, files;
     char *errmsg;
 };
 
@@ -127,7 +128,7 @@ static bool add_rule(struct reading *r, const char *path, const char *rule, bool
     const char *argument = rule + len + (rule[len] == ' ');
     char other[PATH_MAX];
 
-    if (directives && r->major >= INCLUDE_SINCE && *argument != '\0' && argument[token_len(argument)] == '\0') {
+    if (directives && r->s->major >= INCLUDE_SINCE && *argument != '\0' && argument[token_len(argument)] == '\0') {
         resolve(path, argument, strlen(argument), other);
         if (is_word(rule, len, "include"))
             return read_file(r, other, true, lines);
@@ -153,7 +154,7 @@ static void take_line(const struct reading *r, const char **at, struct buf *line
 
         while (len > 0 && (*at)[len - 1] == '\r')
             len--;
-        continued = r->major >= CONTINUATION_SINCE && len > 0 && (*at)[len - 1] == '\\';
+        continued = r->s->major >= CONTINUATION_SINCE && len > 0 && (*at)[len - 1] == '\\';
         buf_append(line, *at, len - continued);
         *at += whole + ((*at)[whole] == '\n');
     }
@@ -193,7 +194,7 @@ static bool read_file(struct reading *r, const char *path, bool directives, json
         return false;
     }
     r->depth++;
-    if (!file_load(path, &text))
+    if (!file_load_as_account(r->s, path, &text))
         errmsg_set(r->errmsg, "cannot read %s: %s", path, strerror(errno));
     else if (strlen(buf_cstr(&text)) != text.len)
         errmsg_set(r->errmsg, "%s is not a text file: it has a zero byte", path);
@@ -204,9 +205,9 @@ static bool read_file(struct reading *r, const char *path, bool directives, json
     return ok;
 }
 
-json_t *rules_read(const char *path, unsigned major, char *errmsg)
+json_t *rules_read(const struct setup *s, const char *path, char *errmsg)
 {
-    struct reading r = {.major = major, .errmsg = errmsg};
+    struct reading r = {.s = s, .errmsg = errmsg};
     json_t *lines = json_array();
 
     if (read_file(&r, path, true, lines))

@@ -5,6 +5,7 @@
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/dynconf.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -29,6 +30,35 @@ static const struct {
     {"bootstrap", "Read once, when the cluster is created. Later edits have no effect."},
 };
 
+/* The certificates have fixed names, so those of another node in this directory would be overwritten. */
+static int check_neighbours(struct setup *s)
+{
+    DIR *directory = opendir(s->directory);
+    const struct dirent *entry;
+    int rv = 0;
+
+    while (rv == 0 && directory != NULL && (entry = readdir(directory)) != NULL) {
+        const char *suffix = strrchr(entry->d_name, '.');
+        char path[PATH_MAX], certificate[PATH_MAX];
+        struct buf text;
+
+        if (suffix == NULL || (strcmp(suffix, ".yml") != 0 && strcmp(suffix, ".yaml") != 0))
+            continue;
+        snprintf(path, sizeof(path), "%s/%s", s->directory, entry->d_name);
+        snprintf(certificate, sizeof(certificate), "%s/" SERVER_CERT, s->directory);
+        if (file_load(path, &text) && strstr(buf_cstr(&text), "/" SERVER_CERT) != NULL &&
+            access(certificate, F_OK) == 0)
+            rv = setup_fail(s, SETUP_FAILED,
+                            "%s uses the certificates in %s. Give the new node a directory of its own with -c, or move "
+                            "that file away if it is no longer used",
+                            path, s->directory);
+        buf_close(&text);
+    }
+    if (directory != NULL)
+        closedir(directory);
+    return rv;
+}
+
 int setup_lock(struct setup *s)
 {
     int rv;
@@ -44,7 +74,7 @@ int setup_lock(struct setup *s)
                           geteuid() != 0 ? "; run this command as root" : "");
     if (flock(s->lock_fd, LOCK_EX | LOCK_NB) != 0 || access(s->file, F_OK) == 0)
         return setup_fail(s, SETUP_FAILED, "another `pgquorum init` or `pgquorum join` is setting up this host");
-    return 0;
+    return s->witness ? 0 : check_neighbours(s);
 }
 
 /* ---- the document ---- */

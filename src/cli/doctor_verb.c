@@ -165,7 +165,10 @@ static void check_member(struct doctor *d, const json_t *member)
         found(d, LEVEL_WRONG, "see its log; pgquorum list shows the reason", "%s is %s", name, state);
     else if (!member_is_leader(member) && strcmp(state, "streaming") != 0 &&
              strcmp(member_text(member, "role"), "witness") != 0)
-        found(d, LEVEL_RISK, "see its PostgreSQL log; pgquorum reinit recreates it", "%s runs, but does not stream",
+        found(d, LEVEL_RISK, "see its PostgreSQL log and docs/runbooks/not-streaming.md", "%s runs, but does not stream",
+              name);
+    if (json_is_true(json_object_get(member, "disk_full")))
+        found(d, LEVEL_WRONG, "free some space; see docs/runbooks/disk-full.md", "the data or WAL disk of %s is full",
               name);
     if (member_text(member, "query_error")[0] != '\0')
         found(d, LEVEL_WRONG, "check its PostgreSQL log, pg_hba.conf and max_connections",

@@ -410,6 +410,8 @@ static void footer_print(const struct cluster *c, FILE *out)
         if (member_text(member, "reason")[0] != '\0' &&
             json_object_get(member, "task_percent") == NULL) /* that says it all */
             fprintf(out, " %s: %s\n", member_text(member, "name"), member_text(member, "reason"));
+        if (json_is_true(json_object_get(member, "disk_full")))
+            fprintf(out, " %s: its data or WAL disk is full\n", member_text(member, "name"));
         if (member_text(member, "config_fallback")[0] != '\0')
             fprintf(out, " %s runs with the last working configuration: %s\n", member_text(member, "name"),
                     member_text(member, "config_fallback"));

@@ -126,6 +126,8 @@ static void member_doing(json_t *row, const struct agent_member *m)
     document_query_error(row, m->status);
     json_add_text(row, "config_refused", m->status->config_refused);
     json_add_text(row, "config_fallback", m->status->config_fallback);
+    if ((m->status->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0)
+        json_add(row, "disk_full", json_true());
     json_add(row, "vip", vip_document(&m->status->vip));
     if (m->status->state != PG_RUNNING || m->status->query_error[0] != 0 ||
         (m->status->role == ROLE_REPLICA && !m->status->streaming && !m->status->in_archive_recovery)) {

@@ -92,6 +92,10 @@ def test_full_disk_of_the_primary(hanging_disks):
         writers.wait_writes(20)
         assert "MB are left on the disk of PostgreSQL's data or WAL" in old.log()
         assert "ended unexpectedly" not in old.log()
+        finding = f"wrong  the data or WAL disk of {old} is full"
+        wait_for(lambda: finding in cluster.cli("doctor", node=new, check=False).stdout, "doctor to name the disk", 20)
+        assert f" {old}: its data or WAL disk is full" in cluster.cli("list", node=new).stdout
         os.unlink(filler)
         assert cluster.wait_healthy() is new
+        wait_for(lambda: "disk_full" not in cluster.members(new)[old.name], "the end of the finding")
     cluster.verify(writers)

@@ -178,5 +178,5 @@ groups:
     labels: {severity: info}
     annotations:
       summary: "The leader of {{ $labels.scope }} has changed"
-      description: "`pgquorum history` shows when; the former primary's log shows why."
+      description: "`pgquorum history --phases` shows when and why."
       runbook: docs/runbooks/leader-changed.md

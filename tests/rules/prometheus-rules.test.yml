@@ -74,7 +74,7 @@ tests:
     - exp_labels: {scope: c, name: b, severity: info}
       exp_annotations:
         summary: The leader of c has changed
-        description: "`pgquorum history` shows when; the former primary's log shows why."
+        description: "`pgquorum history --phases` shows when and why."
         runbook: docs/runbooks/leader-changed.md
 - name: certificates expire and reloads fail
   interval: 1m

@@ -157,3 +157,19 @@ def test_an_earlier_copy_of_the_rules_is_kept(host):
     host.command("init", "--adopt", data, "--stop-existing")
     assert (etc / "pg_hba.conf.before-pgquorum").read_text() == "# of an earlier adoption\n"
     assert (etc / "pg_hba.conf.before-pgquorum.2").read_bytes() == originals[etc / "pg_hba.conf"]
+
+
+def test_stopped_server_with_its_own_certificate_slot_and_synchronous_standby(host):
+    data, etc = host.create_main()
+    sh(*AS_POSTGRES, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
+       "-subj", "/CN=own", "-keyout", etc / "own.key", "-out", etc / "own.crt")
+    host.psql("select pg_create_physical_replication_slot('backup', true)")
+    sh("pg_ctlcluster", host.major, "main", "stop")
+    append(etc / "postgresql.conf", f"ssl = on\nssl_cert_file = '{etc}/own.crt'\nssl_key_file = '{etc}/own.key'\n"
+           "synchronous_standby_names = 'old'\n")
+    result = host.init("--adopt", data)
+    assert result["ca_file"] is None and len(result["warnings"]) == 3
+    shown = [host.psql(f"show {name}") for name in ("ssl_cert_file", "synchronous_standby_names",
+                                                    "max_slot_wal_keep_size")]
+    assert shown == [f"{etc}/own.crt", "old", "-1"]
+    assert host.psql("select slot_name from pg_replication_slots") == "backup"

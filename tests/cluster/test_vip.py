@@ -297,6 +297,33 @@ def test_failures_and_reload(make):
     wait_for(lambda: not capable.machine.has(IPV6), "the removal")
 
 
+def test_host_addresses_change(make):
+    cluster = make(size=1, ttl=5).start()
+    node = cluster.wait_healthy()
+    served_by(cluster, node)
+    ip = node.machine.ip
+
+    ip("address", "add", "192.0.2.55/32", "dev", "lo")
+    wait_renewals(cluster, node, 2)
+    assert cluster.host in ip("address", "show", "dev", "eth0")
+    ip("address", "del", "192.0.2.55/32", "dev", "lo")
+
+    # As a DHCP client may do. The kernel takes an interface's first address as the source for such a route.
+    ip("address", "del", f"{node.address}/24", "dev", "eth0")
+    ip("address", "add", f"{node.address}/24", "dev", "eth0")
+    ip("route", "add", "203.0.113.0/24", "dev", "eth0")
+    wait_renewals(cluster, node, 2)
+    assert f"src {node.address} " in ip("route", "get", "203.0.113.1")
+
+    ip("address", "add", "192.0.2.56/24", "dev", "eth0")
+    with node.machine.watch(cluster.vip) as events:
+        ip("link", "set", "eth0", "down")
+        wait_renewals(cluster, node, 2)
+        ip("link", "set", "eth0", "up")
+        served_by(cluster, node)
+        assert "removed" not in events()
+
+
 def test_standby_leader(make):
     cluster = make(size=2, ttl=5).start()
     cluster.wait_healthy()

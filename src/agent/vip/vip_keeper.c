@@ -188,8 +188,11 @@ static bool set_address(struct vip_keeper *k)
 
     if (!inspect(k, &scan) || scan.foreign != 0 || scan.target == 0)
         return false;
-    if (scan.ours != 0 && scan.ours != scan.target && !remove_from(k, scan.ours))
-        return false;
+    if (scan.ours != 0 && (scan.ours != scan.target || scan.first)) {
+        if (!remove_from(k, scan.ours))
+            return false;
+        atomic_store(&k->page->vip_expires_ms, 0);
+    }
     now_ms = decide(k); /* the scan may have waited */
     if (k->step.lifetime_s == 0 || address_outdated(k))
         return true;

@@ -24,7 +24,8 @@ union request {
 struct scanning {
     const struct vip_address *address;
     struct vip_scan found;
-    unsigned target_bits; /* of the longest match */
+    unsigned target_rank;
+    unsigned last_own; /* the interface of the last global IPv4 address that is no virtual IP */
 };
 
 /* One address of a dump. */
@@ -97,25 +98,43 @@ static int read_attribute(const struct nlattr *attribute, void *ctx)
     return MNL_CB_OK;
 }
 
+/* Of this cluster or of another one on the host. */
+static bool is_virtual(const struct ifaddrmsg *message, const struct entry *entry)
+{
+    return message->ifa_prefixlen == 8 * entry->size && (entry->flags & IFA_F_NOPREFIXROUTE) != 0 &&
+           entry->lifetimes.ifa_prefered == 0 && entry->lifetimes.ifa_valid != UINT32_MAX;
+}
+
+/* The longest match wins. Among equals, an address with a subnet wins over a host address, such as one on `lo`. */
+static void consider_target(struct scanning *s, const struct ifaddrmsg *message, const struct entry *entry)
+{
+    unsigned bits = message->ifa_prefixlen < s->address->prefix ? message->ifa_prefixlen : s->address->prefix;
+    unsigned rank = 2 * bits + (message->ifa_prefixlen < 8 * entry->size);
+
+    if (bits > 0 && rank > s->target_rank && vip_address_matches(s->address, entry->bytes, bits)) {
+        s->target_rank = rank;
+        s->found.target = message->ifa_index;
+    }
+}
+
 static int scan_entry(const struct nlmsghdr *header, void *ctx)
 {
     struct scanning *s = ctx;
     const struct ifaddrmsg *message = mnl_nlmsg_get_payload(header);
     size_t size = vip_address_size(s->address);
     struct entry entry = {.size = size, .lifetimes = {.ifa_prefered = UINT32_MAX, .ifa_valid = UINT32_MAX}};
-    unsigned bits = message->ifa_prefixlen < s->address->prefix ? message->ifa_prefixlen : s->address->prefix;
 
     mnl_attr_parse(header, sizeof(*message), read_attribute, &entry);
     if (message->ifa_family != s->address->family || entry.bytes == NULL)
         return MNL_CB_OK;
     if (memcmp(entry.bytes, s->address->bytes, size) == 0) {
-        bool ours = message->ifa_prefixlen == 8 * size && (entry.flags & IFA_F_NOPREFIXROUTE) != 0 &&
-                    entry.lifetimes.ifa_prefered == 0 && entry.lifetimes.ifa_valid != UINT32_MAX;
-
-        *(ours ? &s->found.ours : &s->found.foreign) = message->ifa_index;
-    } else if (bits > s->target_bits && vip_address_matches(s->address, entry.bytes, bits)) {
-        s->target_bits = bits;
-        s->found.target = message->ifa_index;
+        *(is_virtual(message, &entry) ? &s->found.ours : &s->found.foreign) = message->ifa_index;
+    } else if (!is_virtual(message, &entry)) {
+        consider_target(s, message, &entry);
+        if (message->ifa_family == AF_INET && message->ifa_scope == RT_SCOPE_UNIVERSE) {
+            s->found.first |= s->found.ours == message->ifa_index && s->last_own != message->ifa_index;
+            s->last_own = message->ifa_index;
+        }
     }
     return MNL_CB_OK;
 }

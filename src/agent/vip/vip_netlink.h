@@ -10,6 +10,7 @@ struct vip_scan {
     unsigned target;  /* where the address belongs */
     unsigned ours;    /* where vip_netlink_set() has put it */
     unsigned foreign; /* where something else has configured it */
+    bool first;       /* ours precedes the interface's own IPv4 addresses, so some routes take it as their source */
 };
 
 int vip_netlink_scan(const struct vip_address *address, struct vip_scan *ret);

@@ -297,3 +297,40 @@ def test_mistakes_are_reported(make_cluster):
         node.write_config()
         reload(node)
         wait_for(lambda: "pgbouncer" not in node.rest("/patroni")[1]["pgquorum"], "no pooler")
+
+
+def test_a_stopping_agent_resumes_a_pooler_that_did_not_drain(make_cluster):
+    """The transaction is in another cluster's database, so the primary's stop does not end it."""
+    cluster = make_cluster(ttl=20)
+    poolers = one_per_node(cluster, drain_timeout=1)
+    with running(poolers.values()):
+        old = wait_routed(cluster.start(), poolers)
+        pooler = poolers[old]
+        other = f"other = host=127.0.0.1 port={cluster.standbys()[0].pg_port} dbname=postgres"
+        pooler.write(pooler.ini, pooler.ini.read_text().replace("[databases]\n", f"[databases]\n{other}\n"))
+        assert pooler.admin("RELOAD") == "RELOAD\n"
+        with contextlib.closing(open_transaction(pooler, "other")):
+            cluster.wait_caught_up()
+            assert old.stop() == 0
+            assert "did not drain" in old.log()
+            assert not pooler.paused() and not records(old)
+        pooler.wait_serves(cluster.wait_primary())
+
+
+def test_a_pooler_on_a_witness(make_cluster):
+    cluster = make_cluster(ttl=20)
+    *databases, witness = cluster.nodes
+    witness.verb = "witness"
+    poolers = one_per_node(cluster)
+    with running(poolers.values()):
+        old = cluster.start().wait_healthy(databases)
+        poolers[witness].wait_serves(old)
+        request_switchover(old)
+        new = cluster.wait_primary(other_than=old)
+        poolers[witness].wait_serves(new)
+        assert poolers[witness].log().count("PAUSE command issued") == 1
+
+        # A witness is no successor.
+        cluster.wait_healthy(databases)
+        assert old.stop() == 0 and new.stop() == 0
+        assert poolers[witness].log().count("PAUSE command issued") == 1

@@ -183,9 +183,11 @@ static void an_unanswered_pause_is_resumed(void **state)
     (void)state;
     STEP(r, STEP_COUNT_LOGINS, OK);
     STEP(r, STEP_PAUSE, .outcome = OUTCOME_TIMEOUT);
+    assert_true(pooler_ready(&r.p, 7));
+    assert_false(pooler_settled(&r.p, r.in.now_ms));
+    STEP(r, STEP_INSPECT, .paused = true);
     IDLE(r, POOLER_PAUSED);
     request(&r, 0);
-    STEP(r, STEP_INSPECT, OK);
     STEP(r, STEP_RESUME, .outcome = OUTCOME_FAILED);
     IDLE(r, POOLER_RESUMING);
     assert_true(pooler_settled(&r.p, r.in.now_ms));
@@ -263,6 +265,21 @@ static void a_restarted_agent_finishes_its_record(void **state)
     STEP(r, STEP_READ_RECORD, .record = RECORD_KILL);
     STEP(r, STEP_RESUME_KILLED, OK);
     STEP(r, STEP_ERASE_RECORD, OK);
+}
+
+static void an_unreadable_record_is_read_again(void **state)
+{
+    struct rig r = fresh(false);
+
+    (void)state;
+    STEP(r, STEP_READ_RECORD, .outcome = OUTCOME_FAILED);
+    STEP(r, STEP_WRITE_INCLUDE, OK);
+    STEP(r, STEP_INSPECT, .paused = true);
+    IDLE(r, POOLER_HELD);
+    r.in.now_ms = pooler_due_ms(&r.p, r.in.now_ms);
+    STEP(r, STEP_READ_RECORD, .record = RECORD_PAUSE);
+    STEP(r, STEP_INSPECT, .paused = true);
+    expect_resume(&r);
 }
 
 static void a_failover_kills_stale_connections(void **state)
@@ -481,6 +498,7 @@ int main(void)
         cmocka_unit_test(a_restarted_pooler_is_paused_again),
         cmocka_unit_test(an_operators_pause_is_never_resumed),
         cmocka_unit_test(a_restarted_agent_finishes_its_record),
+        cmocka_unit_test(an_unreadable_record_is_read_again),
         cmocka_unit_test(a_failover_kills_stale_connections),
         cmocka_unit_test(a_remote_pooler_is_swept_at_once_or_never),
         cmocka_unit_test(a_watcher_resumes_only_for_a_lost_or_late_claimant),

@@ -107,7 +107,7 @@ static enum pooler_step file_step(const struct pooler *p, uint64_t now_ms)
 {
     bool may_record = now_ms >= p->record_ms;
 
-    if (p->record == RECORD_UNREAD)
+    if (may_record && is_free(p) && p->record == RECORD_UNREAD)
         return STEP_READ_RECORD;
     if (may_record && !is_free(p) && p->record != RECORD_PAUSE)
         return STEP_RECORD_PAUSE;
@@ -177,7 +177,8 @@ static void finish_file(struct pooler *p, const struct pooler_result *r, uint64_
         p->route_ms = ok ? 0 : now_ms + RETRY_MS;
         p->inspect_ms = ok ? 0 : p->inspect_ms;
     } else if (p->step == STEP_READ_RECORD) {
-        p->record = ok ? r->record : RECORD_NONE;
+        p->record = ok ? r->record : RECORD_UNREAD;
+        p->record_ms = ok ? 0 : now_ms + RETRY_MS;
         if (p->record == RECORD_PAUSE)
             enter(p, POOLER_PAUSED);
     } else if (!ok) {
@@ -224,9 +225,10 @@ static void inspected(struct pooler *p, const struct pooler_result *r, uint64_t 
     p->inspect_ms = now_ms + (p->state == POOLER_HELD ? RETRY_MS : INSPECT_EVERY_MS);
 }
 
-static void console_failed(struct pooler *p, uint64_t now_ms)
+static void console_failed(struct pooler *p, enum pooler_outcome outcome, uint64_t now_ms)
 {
-    p->console_ms = now_ms + RETRY_MS;
+    /* A pooler that does not drain is not unreachable, and an exiting agent still has to resume it. */
+    p->console_ms = p->step == STEP_PAUSE && outcome == OUTCOME_TIMEOUT ? 0 : now_ms + RETRY_MS;
     p->inspect_ms = 0;
     p->excused = true;
     p->quiet = false;
@@ -283,7 +285,7 @@ void pooler_finish(struct pooler *p, const struct pooler_result *result, uint64_
     } else {
         p->hung = result->outcome == OUTCOME_TIMEOUT && p->step != STEP_PAUSE;
         if (result->outcome == OUTCOME_FAILED || result->outcome == OUTCOME_TIMEOUT)
-            console_failed(p, now_ms);
+            console_failed(p, result->outcome, now_ms);
         else
             finish_console(p, result, now_ms);
     }

@@ -98,7 +98,7 @@ static const struct cli_option restart_options[] = {
 static const struct cli_option restart_agent_options[] = {
     {0, "timeout", "SECONDS", "How long to wait for a running operation, and then for the new agent (60)"},
     {0, "supervised", NULL, "Do not check the systemd unit: a supervisor starts the new agent at once"},
-    {0, "force", NULL, "Do not wait for a running operation or check the configuration"},
+    {0, "force", NULL, "Ignore a running operation, failsafe mode and configuration errors"},
     OPTIONS_END,
 };
 static const struct cli_option members_options[] = {

@@ -46,6 +46,8 @@ def test_primary_goes_on_without_the_voters(databases):
         writers.wait_writes(20)
         for node in cluster.nodes:
             assert node.rest("/patroni")[1]["failsafe_mode_is_active"]
+            answer = cluster.cli("restart-agent", "--supervised", "--timeout", "1", node=node, check=False)
+            assert answer.returncode == 1 and "failsafe mode is active" in answer.stderr and node.running()
         assert cluster.primary() is leader
         for witness in witnesses:
             witness.start()

@@ -21,7 +21,7 @@ enum { POLL_MS = 50,
 
 /* What the agent's REST API shows. All empty if it does not answer. */
 struct report {
-    bool answered, holds_lock, sees_leader;
+    bool answered, holds_lock, sees_leader, failsafe;
     int64_t epoch;
     char version[NAME_LEN], server_started[NAME_LEN], task[CLI_TEXT_LEN];
 };
@@ -56,6 +56,7 @@ static struct report ask_through(const struct restart *r, const char *socket_dir
         report.answered = true;
         report.holds_lock = call.status == 200;
         report.sees_leader = !json_is_true(json_object_get(status, "cluster_unlocked"));
+        report.failsafe = json_is_true(json_object_get(status, "failsafe_mode_is_active"));
         report.epoch = json_integer_value(json_object_get(ours, "epoch"));
         snprintf(report.version, sizeof(report.version), "%s", member_text(ours, "version"));
         snprintf(report.task, sizeof(report.task), "%s", member_text(ours, "task"));
@@ -159,6 +160,10 @@ static int restart(struct restart *r)
         return 1;
     if (wait_until_idle(r) != 0)
         return 1;
+    /* A new agent can neither use nor renew a lease that rests on the failsafe record, even on a standby. */
+    if (r->before.failsafe && !cli_flag(cli, "force"))
+        return cli_error(cli, "the agent was not restarted, because failsafe mode is active and the primary would "
+                              "stop: try again when a majority of the voters is back, or add --force");
     if (local_agent_pid(cli) != r->agent.pid)
         return cli_error(cli, "the agent has ended meanwhile");
     if (kill(r->agent.pid, SIGKILL) != 0)

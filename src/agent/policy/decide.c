@@ -6,8 +6,7 @@
 #include <string.h>
 
 /* The policy, top down: safety first (a writable PostgreSQL without a lease), then the orderly stop,
- * then by who holds the lock. Situations and texts follow Patroni's (behaviour.md), reactions are ours
- * (design section 6). */
+ * then by who holds the lock. See docs/architecture.md. */
 
 enum {
     RELEASED_WAIT_MS = 2000,  /* after our own release: let the successor come up before we start */
@@ -35,7 +34,7 @@ static void free_empty(const struct ha_view *v, struct ha_plan *plan)
     }
 }
 
-/* behaviour.md 12: in pause an operator restarts the primary. Its lock was given back because it was down, and nobody has
+/* In pause an operator restarts the primary. Its lock was given back because it was down, and nobody has
  * led since. */
 static bool reopens(const struct ha_view *v)
 {
@@ -71,7 +70,7 @@ static void free_stopped(const struct ha_view *v, struct ha_plan *plan)
     say(plan, REASON_starting_without_leader);
 }
 
-/* behaviour.md 12: a primary that lost its lock in pause runs on, and takes a free one if nothing says that
+/* A primary that lost its lock in pause runs on, and takes a free one if nothing says that
  * somebody else's data counts; the first one wins. */
 static void free_primary(const struct ha_view *v, struct ha_plan *plan)
 {

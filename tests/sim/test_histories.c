@@ -381,6 +381,7 @@ static bool recovers(struct history *h)
         }
         if (sim_must_hand_over(s))
             (void)sim_switchover(s, "");
+        sim_follow_advice(s);
         for (unsigned k = 0; k < s->nodes_nr; k++) {
             say_that_it_is_the_same(s, &s->nodes[k]);
             sim_copy_anew(&s->nodes[k]);

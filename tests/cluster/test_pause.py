@@ -222,7 +222,7 @@ def test_scheduled_switchover_that_fell_into_a_pause(shared):
     shared.cli("pause", "--wait")
     wait_for(lambda: time.time() > due + 16, "its time to be past")
     shared.cli("resume", "--wait")
-    wait_for(lambda: "its time has passed" in leader.log(), "the order to be dropped")
+    wait_for(lambda: "its scheduled time has passed" in leader.log(), "the order to be dropped")
     assert shared.wait_healthy() is leader
 
 

@@ -8,6 +8,8 @@ ALARMING = re.compile(r"refus|reject|not accepted|not admitted|error|fatal|fail(
 AGENT_LINE = re.compile(r"[\d-]+ [\d:,]+ (INFO|WARNING|ERROR|CRITICAL): (.*)")
 # While a node waits for a majority, it names the peers that have not been started yet.
 PEER_NOT_STARTED = "cannot connect: connection refused"
+# Patroni's message. When the leader stops on a slow machine, a second candidate can ask for the lock too.
+ELECTION_LOST = "following new leader after trying and failing to obtain lock"
 
 
 def alarms(cluster):
@@ -17,7 +19,7 @@ def alarms(cluster):
         for node in cluster.nodes
         for line in node.whole_log().splitlines()
         if (match := AGENT_LINE.match(line))
-        and (match[1] != "INFO" or ALARMING.search(match[2].replace(PEER_NOT_STARTED, "")))
+        and (match[1] != "INFO" or ALARMING.search(match[2].replace(PEER_NOT_STARTED, "").replace(ELECTION_LOST, "")))
     ]
 
 

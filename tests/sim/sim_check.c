@@ -61,7 +61,6 @@ struct sim_check {
     struct state_lock lock; /* as of that index */
     struct state_failsafe failsafe;
     uint64_t request_id, config_version;
-    uint64_t granted_request, requested_epoch; /* the newest request that ended with a grant, and the epoch of that */
     uint64_t leased_epoch, leased_to_ms; /* the latest end, in world time, of a lease counted in that epoch */
     uint64_t leased_local_ms;            /* the newest one, by its holder's clock */
     bool any_wiped;
@@ -395,7 +394,7 @@ static void check_request(struct sim *s, const struct state *state)
         *list_at(&c->ended, c->ended_nr) = c->request_id;
         c->ended_nr++;
         s->stats.situations[SIM_SWITCHOVER_REFUSED] +=
-            state->request.last_id == c->request_id && c->granted_request != c->request_id;
+            state->request.last_id == c->request_id && strncmp(state->request.last_reason, "done", 4) != 0;
     }
     if (state->request.id != 0 && state->request.id != c->request_id) {
         for (size_t i = 0; i < c->ended_nr; i++) {
@@ -550,12 +549,9 @@ static void check_newest(struct sim_node *n, const struct state *state)
     c->failover_requested = state->request.id != 0 && state->request.kind == REQUEST_FAILOVER;
     note_lock(s, &state->lock);
     c->lock = state->lock;
-    if (state->lock.granted_index == state->index && c->request_id != 0 && state->request.id == 0) {
-        c->granted_request = c->request_id;
-        c->requested_epoch = state->lock.epoch;
-        s->stats.situations[SIM_SWITCHED_OVER]++;
-    }
     check_request(s, state);
+    if (state->request.last_id != 0 && strncmp(state->request.last_reason, "done", 4) == 0)
+        s->stats.situations[SIM_SWITCHED_OVER] += state->lock.granted_index == state->index;
     for (unsigned i = 0; i < state->sync.standbys_nr; i++)
         sync_hash = hash_text(sync_hash, state->sync.standbys[i]);
     if (sync_hash != c->sync_hash)
@@ -861,10 +857,11 @@ void sim_check_node(struct sim_node *n)
  * the pause was committed: a grant that was asked for by then may still be used. */
 static bool allowed_in_pause(const struct sim *s, const struct state *state, uint64_t epoch)
 {
-    bool requested = s->check->requested_epoch == epoch && s->check->granted_request == state->request.last_id;
+    char words[64];
 
+    snprintf(words, sizeof(words), "has the lock in epoch %" PRIu64, epoch);
     return !s->check->paused || s->world.now_ms < s->check->paused_ms + IN_FLIGHT_MS ||
-           s->check->granted_ms < s->check->paused_ms + IN_FLIGHT_MS || state->request.id != 0 || requested;
+           s->check->granted_ms < s->check->paused_ms + IN_FLIGHT_MS || state->request.id != 0 || strstr(state->request.last_reason, words) != NULL;
 }
 
 void sim_check_order(struct sim_node *n, const struct pg_order *order)

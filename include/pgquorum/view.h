@@ -82,6 +82,7 @@ struct ha_lock { /* as applied */
     uint32_t release_timeline;
     char successor[NAME_LEN];
     uint64_t free_since_ms; /* when this node saw it free; 0 not free */
+    uint64_t answered_ms;   /* since then, when one more member, this node included, last reported its final position */
 };
 
 struct ha_lease {

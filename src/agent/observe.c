@@ -40,7 +40,8 @@ static void observe_lock(struct agent *a, struct ha_view *v)
     m->lock_epoch = v->lock.epoch;
     m->lock_rules = a->settings.version;
     m->free_since_ms = is_free ? v->now_ms : 0;
-    m->fresh_at_free_nr = 0;
+    m->fresh_at_free_nr = m->answers_nr = 0;
+    m->answered_ms = 0;
     for (unsigned i = 0; i < v->peers_nr; i++) {
         v->peers[i].fresh_at_free = is_free && v->peers[i].fresh;
         if (v->peers[i].fresh_at_free)
@@ -48,6 +49,19 @@ static void observe_lock(struct agent *a, struct ha_view *v)
     }
     if (is_free)
         a->cfg.postgres.refresh(a->cfg.postgres.ctx);
+}
+
+static void observe_answers(struct agent_memory *m, struct ha_view *v)
+{
+    unsigned answers_nr = pg_position_ms(v->pg) >= m->free_since_ms;
+
+    for (unsigned i = 0; i < v->peers_nr; i++)
+        answers_nr += v->peers[i].final;
+    if (m->free_since_ms != 0 && answers_nr > m->answers_nr) {
+        m->answers_nr = answers_nr;
+        m->answered_ms = v->now_ms;
+    }
+    v->lock.answered_ms = m->answered_ms;
 }
 
 /* Greatest position of the holder of this epoch that is known to anybody who answered: who was away has heard less, and
@@ -97,6 +111,7 @@ void agent_observe(struct agent *a, struct ha_view *v)
     if (v->raft.ready)
         observe_lock(a, v);
     v->lock.free_since_ms = m->free_since_ms;
+    observe_answers(m, v);
     observe_holder_lsn(a, v);
     /* A stopping agent's wait for the release of the lock begins when PostgreSQL has ended. */
     if (v->asked.stop && !ha_view_leaves_postgres(v) && (v->pg->run != PG_RUN_NONE || v->pg->order != PG_ORDER_NONE))

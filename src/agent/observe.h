@@ -19,6 +19,8 @@ struct agent_memory {
     uint64_t free_since_ms;
     uint64_t fresh_at_free[MEMBERS_MAX]; /* node IDs */
     unsigned fresh_at_free_nr;
+    unsigned answers_nr; /* the most final positions that were known at once since the lock became free */
+    uint64_t answered_ms;
     uint64_t holder_lsn, holder_lsn_epoch;
     uint64_t lag_reference_lsn, lag_reference_ms; /* holder_lsn at the last reading of our position, and its time */
 };

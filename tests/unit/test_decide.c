@@ -484,6 +484,10 @@ static void test_race(void **state)
     assert_false(decide(&s).also & HA_TAKE_LOCK);
     s.v.lock.free_since_ms = NOW - 100;
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* rank 1 after 100 ms */
+    s.v.lock.answered_ms = NOW - 99; /* counted from the last answer */
+    assert_false(decide(&s).also & HA_TAKE_LOCK);
+    s.v.lock.answered_ms = NOW - 100;
+    assert_true(decide(&s).also & HA_TAKE_LOCK);
     n2->lsn = 1001;
     assert_false(decide(&s).also & HA_TAKE_LOCK); /* ahead: four seconds more */
     s.v.lock.free_since_ms = NOW - 4099;

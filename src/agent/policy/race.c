@@ -108,7 +108,7 @@ static bool race_awaits_position(const struct ha_view *v, const struct ha_peer *
 static bool race_won(const struct ha_view *v, struct ha_plan *plan)
 {
     enum lead_purpose purpose = race_purpose(v, v->name);
-    uint64_t delay_ms = 0;
+    uint64_t delay_ms = 0, turn_ms;
     unsigned rank = 0;
     const struct ha_peer *ahead = NULL;
     char text[REASON_LEN];
@@ -168,8 +168,12 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
         }
     }
     delay_ms += (uint64_t)rank * RACE_RANK_MS + (ahead != NULL ? RACE_BEHIND_MS : 0);
-    if (v->now_ms < race_start_ms(v) + delay_ms) {
-        wake_at(plan, race_start_ms(v) + delay_ms);
+    turn_ms = race_start_ms(v) + delay_ms;
+    /* A better candidate may have waited for the last answer, too. */
+    if (turn_ms < v->lock.answered_ms + (uint64_t)rank * RACE_RANK_MS)
+        turn_ms = v->lock.answered_ms + (uint64_t)rank * RACE_RANK_MS;
+    if (v->now_ms < turn_ms) {
+        wake_at(plan, turn_ms);
         return WAIT(plan, REASON_election_outranked, ahead != NULL ? DETAIL_more_wal : DETAIL_same_position);
     }
     return TAKE(plan, REASON_acquiring_by_election);

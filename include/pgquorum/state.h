@@ -9,6 +9,12 @@
 
 enum { FOUNDER_BIT = 62 }; /* ids of the first list have it set; a later one is the log index of its ADMIT */
 
+/* The log index at which the node with this ID was admitted; 0 for a founder. */
+static inline uint64_t state_admission(uint64_t node_id)
+{
+    return node_id >> FOUNDER_BIT == 0 ? node_id : 0;
+}
+
 enum lock_phase { LOCK_FREE = 0, LOCK_HELD = 1, LOCK_SEALED = 2 };
 
 struct state_cluster {

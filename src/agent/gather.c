@@ -65,7 +65,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
         gather_address(record->conn_url, &p->address);
         gather_tags(record, p);
     }
-    p->in_sync = sync_trusts(s, p->name);
+    p->in_sync = sync_trusts_node(s, p->name, p->id);
     p->sync_primary = p->in_sync && strcmp(s->sync.primary, p->name) == 0;
     p->witness = record != NULL && record->role == MEMBER_WITNESS;
     p->barred = !state_failsafe_allows(s, from->info->id);

@@ -1092,6 +1092,9 @@ static void test_readmitted_member(void **state)
     (void)state;
     assert_true(sync_trusts(&s, "a") && sync_trusts(&s, "c"));
     assert_false(sync_trusts(&s, "b"));
+    s.index = 11;
+    assert_true(sync_trusts_node(&s, "a", s.members[0].node_id) && sync_trusts_node(&s, "c", 9));
+    assert_false(sync_trusts_node(&s, "c", 12)); /* c returned, and this node has not applied that yet */
     assert_false(sync_remove_admitted(&s, 11, &record));
     assert_true(sync_remove_admitted(&s, 10, &record));
     assert_int_equal(record.standbys_nr, 1);

@@ -240,12 +240,17 @@ uint64_t sync_admission(const struct state *s, const char *name)
 {
     const struct state_member *member = state_find_member(s, name);
 
-    return member != NULL && member->node_id >> FOUNDER_BIT == 0 ? member->node_id : 0;
+    return member != NULL ? state_admission(member->node_id) : 0;
 }
 
 bool sync_trusts(const struct state *s, const char *name)
 {
     return state_sync_has(s, name) && sync_admission(s, name) <= s->sync.version;
+}
+
+bool sync_trusts_node(const struct state *s, const char *name, uint64_t node_id)
+{
+    return sync_trusts(s, name) && state_admission(node_id) <= s->index;
 }
 
 bool sync_remove_admitted(const struct state *s, uint64_t index, struct state_sync *record)

@@ -76,14 +76,6 @@ static uint64_t readmission(const struct agent *a, const char *name)
     return 0;
 }
 
-/* A node with a new Raft directory replays the log from before its admission. The record there speaks of its predecessor. */
-static bool admission_unapplied(const struct agent *a)
-{
-    uint64_t id = dcs_identity(a->cfg.dcs)->id;
-
-    return id >> FOUNDER_BIT == 0 && dcs_state(a->cfg.dcs)->index < id;
-}
-
 bool agent_sync_restorable(const struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -240,7 +232,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
 
     v->sync.active = record->active;
     v->sync.quorum = record->quorum;
-    v->sync.member = sync_trusts(dcs_state(a->cfg.dcs), v->name) && !admission_unapplied(a);
+    v->sync.member = sync_trusts_node(dcs_state(a->cfg.dcs), v->name, dcs_identity(a->cfg.dcs)->id);
     v->sync.primary = v->sync.member && strcmp(record->primary, v->name) == 0;
     gather_asked(a, v);
     /* An old answer may show a value that has been cleared since, and standbys that have fallen behind. */

@@ -124,7 +124,6 @@ struct pg_facts {
     int pid;
     uint64_t start_ticks;
     bool crashed;   /* the postmaster ended without an order of ours since the last start or adoption */
-    bool was_primary; /* the server that runs or ran last was out of recovery when last seen */
     bool adopted;   /* running when the agent came */
     /* from the status query; meaningful while run == PG_RUN_UP */
     bool recovery;  /* pg_is_in_recovery() */

@@ -136,7 +136,6 @@ static void fill(struct sim_pg *pg)
     struct sim_data *d = &pg->data;
 
     f->recovery = pg->recovery;
-    f->was_primary = !pg->recovery;
     f->wal_logical = pg->node->sim->setup.slots;
     f->query_ms = pg_local(pg);
     f->query_failing = false;
@@ -214,7 +213,6 @@ static void fill_from_files(struct sim_pg *pg)
     }
     f->run = PG_RUN_UP;
     f->recovery = pg->recovery;
-    f->was_primary = !pg->recovery;
     f->receiver_streaming = pg->recovery && pg->streaming;
     f->timeline = pg_timeline(pg);
     f->control.timeline = pg->data.control_timeline;

@@ -31,7 +31,6 @@ static void scene_holder(struct scene *s)
     s->v.lease.kill_ms = NOW + 2700;
     s->pg.recovery = false;
     s->pg.standby_signal = false;
-    s->pg.was_primary = true;
     s->pg.flush_lsn = 1000;
 }
 

@@ -797,7 +797,6 @@ static void test_crash_and_promote(void **state)
     kill(pid, SIGKILL);
     wait_for(&f.a, not_running, "the crash to be noticed");
     assert_true(facts(&f.a)->crashed);
-    assert_true(facts(&f.a)->was_primary);
     assert_int_equal(f.guard_pid, 0);
     wait_for(&f.a, control_read, "the control data of the dead server");
     assert_int_equal(facts(&f.a)->control.state, PG_CONTROL_IN_PRODUCTION);

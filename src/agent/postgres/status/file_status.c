@@ -188,7 +188,6 @@ static void publish(struct pg *pg, const struct inspect_job *inspect)
     else
         found_standby(pg, inspect);
     facts->recovery = !inspect->primary;
-    facts->was_primary = inspect->primary;
     if (facts->timeline < inspect->end.timeline)
         facts->timeline = inspect->end.timeline;
     facts->control.timeline = inspect->control.control.timeline;

@@ -344,7 +344,6 @@ static void read_status(struct pg *pg, const PGresult *res)
     if (found < column_number(res, COL_WAL_TIMELINE))
         found = (uint32_t)column_number(res, COL_WAL_TIMELINE);
     facts->recovery = column_bool(res, COL_RECOVERY);
-    facts->was_primary = !facts->recovery;
     facts->postmaster_start_us = column_number(res, COL_STARTED_US);
     facts->flush_lsn = column_lsn(res, COL_FLUSH);
     probe_wal(pg, column_lsn(res, COL_INSERT), column_lsn(res, COL_WAL_BLOCKED));

@@ -15,7 +15,7 @@
 #include <string.h>
 
 enum { QUERY_WAIT_MS = 2000,
-       QUERY_POLL_MS = 4,
+       QUERY_POLL_MS = 1,
        PROCESS_POLL_MS = 10 };
 
 struct reloaded_job {

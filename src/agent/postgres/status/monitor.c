@@ -74,11 +74,15 @@ enum {
     "   '(?n)^' || min_recovery_end_timeline || '\t([0-9A-F]{1,8}/[0-9A-F]{1,8})')::pg_lsn"        \
     "  END IS NOT TRUE)"
 
+/* Planning takes most of the status query's time, and a failover waits for the query several times. */
+#define EXECUTE_STATUS "EXECUTE pgquorum_status"
+
 /* Without a WAL receiver the control file names the timeline of the last restart point, and a standby that had received
  * more would pass for one that has nothing of the newer timeline: its vote for a successor would lose what it had
  * acknowledged. Its WAL files tell.
  * pg_stat_activity is read only while it matters (read_sync_names, probe_wal). */
 #define STATUS_QUERY(activity)                                                                     \
+    "DEALLOCATE ALL; PREPARE pgquorum_status AS "                                                  \
     "SELECT pg_is_in_recovery(),"                                                                  \
     " (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint,"                         \
     " CASE WHEN pg_is_in_recovery() THEN NULL"                                                     \
@@ -122,7 +126,7 @@ enum {
     " CASE WHEN pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)"             \
     "  THEN (SELECT" IF_REACHABLE("newest") " FROM"                                                \
     "   (SELECT ('x' || max(left(name, 8) COLLATE \"C\"))::bit(32)::bigint FROM pg_ls_waldir()"    \
-    "    WHERE name ~ '^[0-9A-F]{24}$') AS segments(newest)) END"
+    "    WHERE name ~ '^[0-9A-F]{24}$') AS segments(newest)) END; " EXECUTE_STATUS
 
 static const char status_query[] = STATUS_QUERY("NULL, NULL");
 /* The checkpointer reloads its configuration before either wait. The case of wait events differs between versions. */
@@ -434,6 +438,7 @@ static void drop(struct pg *pg)
 {
     sql_free(pg->monitor.sql);
     pg->monitor.sql = NULL;
+    pg->monitor.prepared = NULL;
 }
 
 /* The server answered: it is up. */
@@ -522,6 +527,7 @@ static void failed(struct pg *pg, int err)
 /* The connection stays. A single error is normal: the server may be promoted between two functions of the query. */
 static void query_rejected(struct pg *pg)
 {
+    pg->monitor.prepared = NULL;
     if (pg->file_status.failure == QUERY_OTHER)
         say_error(pg, sql_errmsg(pg->monitor.sql));
     pg->facts.query_failing = pg_position_ms(&pg->facts) != 0;
@@ -569,9 +575,11 @@ static void lost_cb(void *ctx)
 static void query(struct pg *pg)
 {
     const char *text = pg->monitor.sync_looks > 0 || pg->probe.wal_pending ? status_query_activity : status_query;
+    bool prepared = pg->monitor.prepared == text;
 
+    pg->monitor.prepared = text;
     pg->monitor.asked_ms = pg_now_ms(pg);
-    if (sql_query(pg->monitor.sql, text, QUERY_MS, status_cb, pg) == 0)
+    if (sql_query(pg->monitor.sql, prepared ? EXECUTE_STATUS : text, QUERY_MS, status_cb, pg) == 0)
         return;
     failed(pg, ERR_CONN);
     pg_changed(pg);

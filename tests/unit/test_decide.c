@@ -613,18 +613,19 @@ static void test_switchover_slots(void **state)
     n3->slots_missing = false;
     s.pg.run = PG_RUN_NONE;
     s.v.switchover.phase = SWITCHOVER_HANDING_OVER;
-    s.v.switchover.stop_ms = NOW - 100;
+    s.v.switchover.stop_ms = NOW - 3000; /* a slow stop does not use up the wait */
+    s.v.switchover.down_ms = NOW - 100;
     s.v.last.stopped_lsn = 1000;
     assert_false(decide(&s).also & HA_RELEASE);
     n3->lsn = 1000;
     assert_string_equal(decide(&s).successor, "n3");
     n3->lsn = 900;
-    s.v.switchover.stop_ms = NOW - 500;
+    s.v.switchover.down_ms = NOW - 500;
     assert_string_equal(decide(&s).successor, "n2");
     /* n3 is a moment behind, and wanted more. */
     n3->priority = n2->priority + 1;
     n2->slots_missing = false;
-    s.v.switchover.stop_ms = NOW - 100;
+    s.v.switchover.down_ms = NOW - 100;
     assert_false(decide(&s).also & HA_RELEASE);
     n3->lsn = 1000;
     assert_string_equal(decide(&s).successor, "n3");

@@ -148,8 +148,8 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
             to = p;
     }
     if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) &&
-        v->now_ms < v->switchover.stop_ms + SWITCHOVER_WANTED_MS) {
-        wake_at(plan, v->switchover.stop_ms + SWITCHOVER_WANTED_MS);
+        v->now_ms < v->switchover.down_ms + SWITCHOVER_WANTED_MS) {
+        wake_at(plan, v->switchover.down_ms + SWITCHOVER_WANTED_MS);
         say(plan, REASON_switchover_awaits_preferred, wanted->name,
             to->slots_missing && !wanted->slots_missing ? DETAIL_all_slots : DETAIL_higher_priority);
         return true;

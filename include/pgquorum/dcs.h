@@ -119,6 +119,8 @@ void dcs_lease_hold(struct dcs *d, uint64_t epoch, uint32_t ttl_ms, uint64_t unt
 bool dcs_lease_may_lower(const struct dcs *d, uint32_t ttl_ms); /* lease_holder_may_lower */
 void dcs_lease_drop(struct dcs *d);
 uint64_t dcs_lease_holding(const struct dcs *d); /* epoch being renewed, 0 none */
+/* A Raft leader starts handing over to the voter that it heard last. Any other node does nothing. */
+void dcs_transfer_leadership(struct dcs *d);
 bool dcs_removed(const struct dcs *d); /* a member says that this node was put out of the cluster */
 uint64_t dcs_lease_until(const struct dcs *d);   /* 0 none */
 uint32_t dcs_lease_ttl(const struct dcs *d);     /* of the renewal which that end is by; 0: it is the guard page's, or none */

@@ -155,6 +155,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
     case HA_EXIT:
         if (!a->executed.exited) {
             a->executed.exited = true;
+            agent_publish(a, true); /* with this plan's reason */
             dcs_lease_drop(a->cfg.dcs);
             a->cfg.exit(a->cfg.ctx, 0, plan->reason);
         }

@@ -127,6 +127,7 @@ void agent_stop(struct agent *a)
         return;
     a->requests.stopping = true;
     a->requests.stop_asked_ms = agent_now(a);
+    dcs_transfer_leadership(a->cfg.dcs); /* or the next primary would wait for an election timeout */
     /* Half a rewind would leave data that cannot be used; the end of a whole one is waited for. */
     rewinding = pg != NULL && pg->order == PG_ORDER_REWIND && pg->progress_percent <= 100;
     if (pg != NULL && pg->order != PG_ORDER_NONE && pg->order != PG_ORDER_STOP && pg->order != PG_ORDER_LOOK &&

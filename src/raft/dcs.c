@@ -397,24 +397,34 @@ static void dcs_run_leader(struct dcs *d, uint64_t now_ms)
     (void)dcs_propose_as_leader(d, &c, dcs_ignored);
 }
 
-/* Without space nothing is durable here, so nothing would be applied: another one must lead. */
-static void dcs_run_no_space(struct dcs *d, uint64_t now_ms)
+void dcs_transfer_leadership(struct dcs *d)
 {
     const struct engine_configuration *c;
+    const struct peer_info *best = NULL;
 
-    if (d->engine == NULL || engine_state(d->engine) != ENGINE_LEADER || storage_has_space(d->storage) ||
-        now_ms < d->no_space_ms)
+    if (d->failed || d->engine == NULL || engine_state(d->engine) != ENGINE_LEADER)
         return;
-    d->no_space_ms = now_ms + NO_SPACE_EVERY_MS;
-    log_error(d->log, "no space in raft.data_dir: handing Raft leadership over; free some space");
     c = engine_latest_configuration(d->engine);
     for (unsigned i = 0; i < c->n; i++) {
         const struct peer_info *peer = peers_find(d->peers, c->servers[i].id);
 
         if (c->servers[i].role == ENGINE_VOTER && peer != NULL && peer->connected &&
-            engine_transfer(d->engine, c->servers[i].id) == 0)
-            return;
+            (best == NULL || peer->heard_ms > best->heard_ms))
+            best = peer;
     }
+    if (best != NULL)
+        (void)engine_transfer(d->engine, best->id);
+}
+
+/* Without space nothing is durable here, so nothing would be applied: another one must lead. */
+static void dcs_run_no_space(struct dcs *d, uint64_t now_ms)
+{
+    if (d->engine == NULL || engine_state(d->engine) != ENGINE_LEADER || storage_has_space(d->storage) ||
+        now_ms < d->no_space_ms)
+        return;
+    d->no_space_ms = now_ms + NO_SPACE_EVERY_MS;
+    log_error(d->log, "no space in raft.data_dir: handing Raft leadership over; free some space");
+    dcs_transfer_leadership(d);
 }
 
 static void dcs_run_forward(struct dcs *d, uint64_t now_ms)

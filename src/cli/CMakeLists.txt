@@ -56,6 +56,7 @@ add_library(cli STATIC
   setup/setup.c
   setup/output.c
   setup/program.c
+  setup/account.c
   setup/files.c
   setup/address.c
   setup/postgres.c

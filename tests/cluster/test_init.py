@@ -159,3 +159,54 @@ def test_a_second_cluster_leaves_the_certificates_of_the_first(host):
     assert "directory of its own" in result["error"] and not result["changed"]
     assert files_below(FILE.parent) == written
     host.command("-c", FILE.parent / "second/pgquorum.yml", *second)
+
+
+def link(path, target, owner):
+    Path(path).symlink_to(target)
+    sh("chown", "-h", owner, path)
+
+
+def test_root_does_not_follow_a_link_of_postgres(host):
+    closed = Path("/etc/only-for-root")
+    (closed / "empty").mkdir(parents=True)
+    link("/var/lib/postgresql/link", closed, "postgres")
+    link("/var/lib/to-link", "postgresql/link", "root")
+    for arguments in (("init", "--data-dir=/var/lib/postgresql/link/new"),
+                      ("init", "--data-dir=/var/lib/postgresql/link/empty"),
+                      ("init", "--raft-data-dir=/var/lib/to-link/new"),
+                      ("-c", "/var/lib/postgresql/link/pgquorum.yml", "init")):
+        assert "symbolic link that root does not own" in host.command(*arguments, code=1)["error"]
+        assert [(path.name, path.owner()) for path in closed.rglob("*")] == [("empty", "root")]
+
+
+def test_directories_behind_the_operators_links(host):
+    """Root's link leads to a disk of root, and a link of postgres to a directory of postgres."""
+    Path("/var/lib/disk").mkdir()
+    sh("install", "-d", "-o", "postgres", "/var/lib/own")
+    link(f"/var/lib/postgresql/{host.major}", "../disk", "root")
+    link("/var/lib/postgresql/own", "/var/lib/own", "postgres")
+    host.init("--raft-data-dir=/var/lib/postgresql/own/raft")
+    assert Path("/var/lib/disk/pgquorum/PG_VERSION").exists() and Path("/var/lib/own/raft/lock").exists()
+
+
+def test_a_password_file_is_read_as_the_owner_of_the_configuration(host):
+    host.command("init")
+    secret = Path("/etc/only-for-root")
+    secret.write_text("a long secret that only root may read\n")
+    secret.chmod(0o600)
+    FILE.write_text(re.sub(r"password: \S+", f"password_file: {secret}", FILE.read_text(), count=1))
+    refused = sh(host.binary, "init", check=False)
+    assert refused.returncode == 1 and "Permission denied" in refused.stderr
+    sh("chown", "postgres", secret)
+    host.command("init")
+
+
+def test_the_operators_certificate_is_not_replaced(host):
+    FILE.parent.mkdir(exist_ok=True)
+    for name in ("postgresql.crt", "postgresql.key", "postgresql-ca.crt", "postgresql-ca.key"):
+        own = FILE.parent / name
+        own.write_text("mine")
+        result = host.command("init", code=1)
+        assert f"{own} exists and pgquorum did not write it" in result["error"] and not result["changed"]
+        assert files_below(FILE.parent) == {own: b"mine"}
+        own.unlink()

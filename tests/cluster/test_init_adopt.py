@@ -173,3 +173,45 @@ def test_stopped_server_with_its_own_certificate_slot_and_synchronous_standby(ho
                                                     "max_slot_wal_keep_size")]
     assert shown == [f"{etc}/own.crt", "old", "-1"]
     assert host.psql("select slot_name from pg_replication_slots") == "backup"
+
+
+def test_a_certificate_beside_the_configuration_is_used_or_refused(host):
+    data, etc = host.create_main()
+    cert, key = FILE.parent / "postgresql.crt", FILE.parent / "postgresql.key"
+    sh("install", "-d", "-o", "postgres", FILE.parent)
+    sh(*AS_POSTGRES, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
+       "-subj", "/CN=own", "-keyout", key, "-out", cert)
+    own = files_below(FILE.parent)
+    refused = host.command("init", "--adopt", data, "--stop-existing", code=1)
+    assert "did not write it" in refused["error"] and not refused["changed"]
+
+    append(etc / "postgresql.conf", f"ssl = on\nssl_cert_file = '{cert}'\nssl_key_file = '{key}'\n")
+    linked = Path("/var/lib/postgresql/linked")
+    sh(*AS_POSTGRES, "ln", "-s", data, linked)
+    host.init("--adopt", linked, "--stop-existing")
+    assert host.psql("show ssl_cert_file") == str(cert) and own.items() <= files_below(FILE.parent).items()
+
+
+def test_root_writes_nothing_through_a_link_of_postgres(host):
+    data, etc = host.create_main()
+    sh("pg_ctlcluster", host.major, "main", "stop")
+    moved = Path("/etc/only-for-root")
+    sh("mv", etc, moved)
+    sh("chown", "root:root", moved)
+    sh(*AS_POSTGRES, "ln", "-s", moved, etc)
+    (moved / "start.conf").write_text("auto\n")
+    before = files_below(moved)
+    assert "start.conf: Permission denied" in host.command("init", "--stop-existing", code=1)["error"]
+    assert files_below(moved) == before and not FILE.exists()
+
+
+def test_the_data_of_another_user(host):
+    sh("useradd", "--system", "--create-home", "--home-dir", "/var/lib/other", "other")
+    data, linked = Path("/var/lib/other/data"), Path("/var/lib/postgresql/linked")
+    sh("runuser", "-u", "other", "--", Path(bin_dir()) / "initdb", "-D", data, "--no-sync")
+    append(data / "postgresql.conf", "unix_socket_directories = '/var/lib/other'\n")
+    sh(*AS_POSTGRES, "ln", "-s", data, linked)
+    assert "data of another user" in host.command("init", "--adopt", linked, code=1)["error"]
+    for _ in ("first run", "repeated run"):
+        assert host.command("init", "--adopt", data, "--bin-dir", bin_dir())["start_command"].startswith(
+            "runuser -u other ")

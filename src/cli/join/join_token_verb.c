@@ -75,7 +75,7 @@ static int attempt_choose(struct joiner *joiner, bool *ret_repeated)
         return setup_fail(&joiner->setup, SETUP_FAILED, "cannot get random bytes: %s", strerror(errno));
     snprintf(text, sizeof(text), "%016" PRIx64 "%016" PRIx64, random[0], random[1]);
     attempt_path(&joiner->setup, path);
-    *ret_repeated = file_load(path, &stored) && stored.len == TOKEN_HASH_LEN;
+    *ret_repeated = file_load_as_account(&joiner->setup, path, &stored) && stored.len == TOKEN_HASH_LEN;
     memcpy(joiner->request.attempt, *ret_repeated ? buf_cstr(&stored) : text, TOKEN_HASH_LEN);
     buf_close(&stored);
     return 0;
@@ -86,7 +86,7 @@ static void attempt_remove(const struct setup *setup)
     char path[ATTEMPT_PATH_LEN];
 
     attempt_path(setup, path);
-    unlink(path);
+    (void)file_remove(setup, path);
 }
 
 static int attempt_write(struct joiner *joiner)

@@ -69,6 +69,18 @@ static int read_rules(struct adoption *a)
     return a->ident != NULL ? 0 : setup_fail(a->s, SETUP_FAILED, "%s", errmsg);
 }
 
+static bool tls_is_pinned(const struct setup *s)
+{
+    return existing_pins(s, "ssl") || existing_pins(s, "ssl_cert_file") || existing_pins(s, "ssl_key_file");
+}
+
+static bool gets_authority(const struct adoption *a)
+{
+    bool own = a->server.ssl && strstr(a->server.ssl_cert_file, "ssl-cert-snakeoil") == NULL;
+
+    return !own && !tls_is_pinned(a->s);
+}
+
 static int prepare(struct adoption *a)
 {
     struct setup *s = a->s;
@@ -77,6 +89,8 @@ static int prepare(struct adoption *a)
 
     if ((rv = existing_inspect(s, &a->server)) != 0 || (rv = check_layout(a)) != 0 || (rv = read_rules(a)) != 0 ||
         (rv = init_choose_address(s)) != 0 || (rv = setup_check_raft_dir(s, defaults_scope(s), raft_dir)) != 0)
+        return rv;
+    if (gets_authority(a) && (rv = setup_check_certificates(s, true)) != 0)
         return rv;
     if (cli_text(s->cli, "port") == NULL)
         s->port = a->server.port;
@@ -230,14 +244,12 @@ static void describe_host(struct adoption *a)
 /* Sets *ret_type to the connection type for pgquorum's own rules. */
 static int choose_tls(struct adoption *a, const char **ret_type)
 {
-    const char *cert = setting(a, "ssl_cert_file", "server.crt"), *name;
-    bool on = setting_is_on(a, "ssl"), own = on && strstr(cert, "ssl-cert-snakeoil") == NULL;
-    bool pinned = existing_pins(a->s, "ssl") || existing_pins(a->s, "ssl_cert_file") ||
-                  existing_pins(a->s, "ssl_key_file");
+    const char *cert = a->server.ssl_cert_file, *name;
+    bool on = a->server.ssl;
     json_t *role;
 
-    *ret_type = on || !pinned ? "hostssl" : "host";
-    if (!own && !pinned)
+    *ret_type = on || !tls_is_pinned(a->s) ? "hostssl" : "host";
+    if (gets_authority(a))
         return defaults_add_tls(a->s, a->description);
     if (!on) {
         setup_warn(a->s, "TLS stays off, because ALTER SYSTEM has set ssl or its files; replication is not encrypted");

@@ -13,7 +13,7 @@ static long number_of(const json_t *value)
     return json_is_string(value) ? strtol(json_string_value(value), NULL, 10) : (long)json_integer_value(value);
 }
 
-static struct debian_cluster cluster_of(const json_t *entry)
+static struct debian_cluster cluster_of(const struct setup *s, const json_t *entry)
 {
     struct debian_cluster cluster = {.major = (unsigned)number_of(json_object_get(entry, "version")),
                                      .port = (int)number_of(json_object_get(entry, "port"))};
@@ -22,7 +22,7 @@ static struct debian_cluster cluster_of(const json_t *entry)
     snprintf(cluster.name, sizeof(cluster.name), "%s", member_text(entry, "cluster"));
     snprintf(cluster.config_dir, sizeof(cluster.config_dir), "%s", member_text(entry, "configdir"));
     snprintf(cluster.data_dir, sizeof(cluster.data_dir), "%s", member_text(entry, "pgdata"));
-    cluster.running = postmaster_of(cluster.data_dir) != 0;
+    cluster.running = postmaster_of(s, cluster.data_dir) != 0;
     return cluster;
 }
 
@@ -40,7 +40,7 @@ bool debian_find(const struct setup *s, int port, struct debian_cluster *ret)
     buf_close(&output);
     json_array_foreach(list, i, entry)
     {
-        struct debian_cluster cluster = cluster_of(entry);
+        struct debian_cluster cluster = cluster_of(s, entry);
         bool has_port = cluster.port == port && (cluster.running || strcmp(cluster.start, "auto") == 0);
         bool own = same_directory(s->data_dir, cluster.data_dir);
 

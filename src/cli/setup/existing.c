@@ -1,6 +1,7 @@
 /* The server that `init --adopt` takes over. Its settings are read and its roles created in single-user mode, which
  * needs no password, admits no client, and ends by itself if this command is interrupted. */
 
+#include "account.h"
 #include "init.h"
 
 #include <errno.h>
@@ -58,19 +59,36 @@ static const char *tail_of(struct buf *output)
 
 /* ---- inspection ---- */
 
+/* The owner of the data becomes the agent's user. A link of postgres does not lead to another user's data. */
+static int find_owner(struct setup *s, struct stat *ret)
+{
+    if (stat(s->data_dir, ret) != 0 || ret->st_uid == s->uid)
+        return 0;
+    if (ret->st_uid == 0 || geteuid() != 0)
+        return 0; /* refused once it is known to be a data directory */
+    if (foreign_link_owner(s->data_dir) == s->uid)
+        return setup_fail(s, SETUP_FAILED, "a symbolic link of %s leads from %s to the data of another user; give the "
+                                           "real path",
+                          s->user, s->data_dir);
+    return setup_use_account(s, ret->st_uid);
+}
+
 static int check_directory(struct setup *s, unsigned *ret_major)
 {
     static const char *const recovery_files[] = {"standby.signal", "recovery.signal", "backup_label"};
     char path[PATH_MAX];
     struct buf version;
-    struct stat st;
-    int error = file_load(in_directory(s->data_dir, "PG_VERSION", path), &version) ? 0 : errno;
+    struct stat st = {0};
+    int error, rv = find_owner(s, &st);
 
+    if (rv != 0)
+        return rv;
+    error = file_load(s, in_directory(s->data_dir, "PG_VERSION", path), &version) ? 0 : errno;
     *ret_major = (unsigned)strtoul(buf_cstr(&version), NULL, 10);
     buf_close(&version);
     if (error == EACCES)
-        return setup_fail(s, SETUP_FAILED, "cannot read %s; run this command as root", s->data_dir);
-    if (*ret_major == 0 || !data_has(s, "global/pg_control") || stat(s->data_dir, &st) != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot read %s%s", s->data_dir, access_hint(path));
+    if (*ret_major == 0 || !data_has(s, "global/pg_control"))
         return setup_fail(s, SETUP_FAILED, "%s is not a PostgreSQL data directory; `SHOW data_directory` names it",
                           s->data_dir);
     for (size_t i = 0; i < sizeof(recovery_files) / sizeof(recovery_files[0]); i++) {
@@ -83,17 +101,17 @@ static int check_directory(struct setup *s, unsigned *ret_major)
                           "%s has patroni.dynamic.json, so Patroni or pgquorum manages it. To move from Patroni, use "
                           "`pgquorum migrate`. If nothing manages it any more, remove that file",
                           s->data_dir);
-    if (st.st_uid == 0 || (geteuid() != 0 && st.st_uid != geteuid()))
+    if (st.st_uid != s->uid)
         return setup_fail(s, SETUP_FAILED, "%s must belong to the user that runs PostgreSQL, not to user ID %u",
                           s->data_dir, (unsigned)st.st_uid);
-    return setup_use_account(s, st.st_uid);
+    return 0;
 }
 
 static bool stopped_by_us(const struct setup *s)
 {
     char path[PATH_MAX];
     struct buf text;
-    bool ours = file_load(in_directory(s->directory, STOPPED_MARKER, path), &text) &&
+    bool ours = file_load(s, in_directory(s->directory, STOPPED_MARKER, path), &text) &&
                 same_directory(buf_cstr(&text), s->data_dir);
 
     buf_close(&text);
@@ -105,7 +123,7 @@ static int read_options(struct setup *s, struct existing *e)
 {
     char path[PATH_MAX];
     struct buf text;
-    bool ok = file_load(in_directory(s->data_dir, "postmaster.opts", path), &text);
+    bool ok = file_load_as_account(s, in_directory(s->data_dir, "postmaster.opts", path), &text);
     const char *program = buf_cstr(&text), *at = strstr(program, " \""), *end;
     const char *slash = memrchr(program, '/', at != NULL ? (size_t)(at - program) : strlen(program));
 
@@ -125,14 +143,14 @@ static int read_options(struct setup *s, struct existing *e)
     return setup_fail(s, SETUP_FAILED, "cannot read the server's command line from %s", path);
 }
 
-static void find_unit(struct existing *e)
+static void find_unit(const struct setup *s, struct existing *e)
 {
     char path[PATH_MAX];
     const char *name;
     struct buf text;
 
     snprintf(path, sizeof(path), "/proc/%d/cgroup", (int)e->pid);
-    if (file_load(path, &text) && (name = strstr(buf_cstr(&text), ".slice/postgres")) != NULL) {
+    if (file_load(s, path, &text) && (name = strstr(buf_cstr(&text), ".slice/postgres")) != NULL) {
         name += strlen(".slice/");
         snprintf(e->unit, sizeof(e->unit), "%.*s", (int)strcspn(name, "/\n"), name);
     }
@@ -161,14 +179,18 @@ static int read_parameter(struct setup *s, const struct existing *e, const char 
 
 static int read_locations(struct setup *s, struct existing *e)
 {
-    char data_dir[SETUP_PATH_LEN], port[SETUP_PATH_LEN];
+    char data_dir[SETUP_PATH_LEN], port[SETUP_PATH_LEN], ssl[SETUP_PATH_LEN];
     int rv;
 
     if ((rv = read_parameter(s, e, "data_directory", data_dir)) != 0 ||
         (rv = read_parameter(s, e, "config_file", e->config_file)) != 0 ||
         (rv = read_parameter(s, e, "hba_file", e->hba_file)) != 0 ||
-        (rv = read_parameter(s, e, "ident_file", e->ident_file)) != 0 || (rv = read_parameter(s, e, "port", port)) != 0)
+        (rv = read_parameter(s, e, "ident_file", e->ident_file)) != 0 ||
+        (rv = read_parameter(s, e, "port", port)) != 0 ||
+        (rv = read_parameter(s, e, "ssl_cert_file", e->ssl_cert_file)) != 0 ||
+        (rv = read_parameter(s, e, "ssl", ssl)) != 0)
         return rv;
+    e->ssl = strcmp(ssl, "on") == 0;
     e->port = (int)strtol(port, NULL, 10);
     if (same_directory(data_dir, s->data_dir))
         return 0;
@@ -178,18 +200,18 @@ static int read_locations(struct setup *s, struct existing *e)
 
 int existing_inspect(struct setup *s, struct existing *e)
 {
-    unsigned major;
+    unsigned major = 0;
     int rv;
 
     *e = (struct existing){.options = json_array()};
     rv = check_directory(s, &major);
     if (rv != 0)
         return rv;
-    e->pid = postmaster_of(s->data_dir);
+    e->pid = postmaster_of(s, s->data_dir);
     if (debian_find(s, 0, &e->debian))
         json_array_append_new(e->options, json_sprintf("--config-file=%s/postgresql.conf", e->debian.config_dir));
     else if (e->pid != 0 && systemd_runs())
-        find_unit(e);
+        find_unit(s, e);
     /* Of a server that someone else stopped, the last start may have been pg_upgrade's, with fsync off. */
     if ((e->pid != 0 || stopped_by_us(s)) && (rv = read_options(s, e)) != 0)
         return rv;
@@ -211,7 +233,7 @@ bool existing_pins(const struct setup *s, const char *name)
     bool pinned;
 
     snprintf(line, sizeof(line), "\n%s =", name);
-    pinned = file_load(in_directory(s->data_dir, "postgresql.auto.conf", path), &text) &&
+    pinned = file_load_as_account(s, in_directory(s->data_dir, "postgresql.auto.conf", path), &text) &&
              strstr(buf_cstr(&text), line) != NULL;
     buf_close(&text);
     return pinned;
@@ -274,7 +296,7 @@ void existing_restore(struct setup *s, const struct existing *e)
         (void)debian_set_start(s, &e->debian, e->debian.start);
     if (e->unit[0] != '\0')
         (void)systemctl(s, "enable", e);
-    if (e->pid != 0 && postmaster_of(s->data_dir) == 0 && control(s, e, true) == 0) {
+    if (e->pid != 0 && postmaster_of(s, s->data_dir) == 0 && control(s, e, true) == 0) {
         existing_forget(s);
         setup_say(s, "PostgreSQL was not adopted, and runs again as before.");
     }
@@ -284,7 +306,7 @@ void existing_forget(const struct setup *s)
 {
     char path[PATH_MAX];
 
-    (void)unlink(in_directory(s->directory, STOPPED_MARKER, path));
+    (void)file_remove(s, in_directory(s->directory, STOPPED_MARKER, path));
 }
 
 /* ---- single-user mode: a line is a transaction ---- */

@@ -1,68 +1,84 @@
-/* Root writes into directories of the agent's user here, so nothing is changed through a symbolic link. */
+/* Every path is resolved by place_open here; see account.h. */
 
+#include "account.h"
 #include "private.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <grp.h>
-#include <libgen.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { FILE_MAX = 4 << 20,
-       GROUPS_MAX = 1024,
-};
+enum { FILE_MAX = 4 << 20 };
 
-bool file_load(const char *path, struct buf *ret)
+int file_open(const struct setup *s, const char *path)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK), error;
+    char own[sizeof("/proc/self/fd/-2147483648")];
+    struct place place;
+    int fd = -1;
+
+    if (place_open(s, path, &place)) {
+        snprintf(own, sizeof(own), "/proc/self/fd/%d", place.fd);
+        fd = open(own, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    }
+    place_close(&place);
+    return fd;
+}
+
+bool file_drain(int fd, struct buf *ret)
+{
+    int error = errno;
     char bytes[4096];
     ssize_t n = 0;
 
     buf_init(ret, FILE_MAX);
-    if (fd < 0)
-        return false;
-    while (!ret->failed && (n = read(fd, bytes, sizeof(bytes))) > 0)
-        buf_append(ret, bytes, (size_t)n);
-    error = ret->failed ? EFBIG : (n < 0 ? errno : 0);
-    close(fd);
+    if (fd >= 0) {
+        while (!ret->failed && (n = read(fd, bytes, sizeof(bytes))) > 0)
+            buf_append(ret, bytes, (size_t)n);
+        error = ret->failed ? EFBIG : (n < 0 ? errno : 0);
+        close(fd);
+    }
     errno = error;
     return error == 0;
+}
+
+bool file_load(const struct setup *s, const char *path, struct buf *ret)
+{
+    return file_drain(file_open(s, path), ret);
 }
 
 bool file_load_as_account(const struct setup *s, const char *path, struct buf *ret)
 {
-    gid_t gid = getegid(), groups[GROUPS_MAX];
-    int groups_nr, error;
+    struct account_scope scope;
+    int fd = account_enter(s, &scope) ? open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
 
-    if (geteuid() != 0 || s->uid == 0)
-        return file_load(path, ret);
-    groups_nr = getgroups(GROUPS_MAX, groups);
-    if (groups_nr >= 0 && initgroups(s->user, s->gid) == 0 && setegid(s->gid) == 0 && seteuid(s->uid) == 0) {
-        error = file_load(path, ret) ? 0 : errno;
-    } else {
-        error = errno;
-        buf_init(ret, FILE_MAX);
-    }
-    if (seteuid(0) != 0 || setegid(gid) != 0 || (groups_nr >= 0 && setgroups((size_t)groups_nr, groups) != 0))
-        error = errno;
-    errno = error;
-    return error == 0;
+    account_leave(&scope);
+    return file_drain(fd, ret);
 }
 
-int file_commit(const char *from, const char *to)
+static const char *last_name(const char *path)
 {
-    char copy[PATH_MAX];
+    return strrchr(path, '/') + 1;
+}
+
+static bool parent_open(const struct setup *s, const char *path, struct place *ret)
+{
+    char parent[PATH_MAX];
+
+    snprintf(parent, sizeof(parent), "%.*s", (int)(last_name(path) - path), path);
+    return place_open(s, parent, ret);
+}
+
+static int commit_in(int directory, const char *from, const char *to)
+{
     int fd, error;
 
-    if (rename(from, to) != 0)
+    if (renameat(directory, from, directory, to) != 0)
         return errno;
-    snprintf(copy, sizeof(copy), "%s", to);
-    fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    fd = openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return errno;
     error = fsync(fd) == 0 ? 0 : errno;
@@ -70,14 +86,23 @@ int file_commit(const char *from, const char *to)
     return error;
 }
 
-int file_store(const struct setup *s, const char *path, const char *text, mode_t mode)
+int file_commit(const struct setup *s, const char *from, const char *to)
+{
+    struct place parent;
+    int error = parent_open(s, to, &parent) ? commit_in(parent.fd, last_name(from), last_name(to)) : errno;
+
+    place_close(&parent);
+    return error;
+}
+
+static int store_in(const struct setup *s, int directory, const char *name, const char *text, mode_t mode)
 {
     char temporary[PATH_MAX];
     int fd, error = 0;
 
-    snprintf(temporary, sizeof(temporary), "%s.tmp", path);
-    (void)unlink(temporary); /* of an interrupted run */
-    fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    snprintf(temporary, sizeof(temporary), "%s.tmp", name);
+    (void)unlinkat(directory, temporary, 0); /* of an interrupted run */
+    fd = openat(directory, temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0)
         return errno;
     errno = ENOSPC; /* a short write sets none */
@@ -86,41 +111,99 @@ int file_store(const struct setup *s, const char *path, const char *text, mode_t
         error = errno;
     close(fd);
     if (error == 0)
-        error = file_commit(temporary, path);
+        error = commit_in(directory, temporary, name);
     if (error != 0)
-        (void)unlink(temporary);
+        (void)unlinkat(directory, temporary, 0);
     return error;
 }
 
-static bool hand_over(const struct setup *s, const char *path, bool to_account, mode_t mode)
+int file_store(const struct setup *s, const char *path, const char *text, mode_t mode)
 {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    struct place parent;
+    int error = parent_open(s, path, &parent) ? store_in(s, parent.fd, last_name(path), text, mode) : errno;
+
+    place_close(&parent);
+    return error;
+}
+
+bool file_remove(const struct setup *s, const char *path)
+{
+    struct place parent;
+    bool removed = parent_open(s, path, &parent) && unlinkat(parent.fd, last_name(path), 0) == 0;
+
+    place_close(&parent);
+    return removed;
+}
+
+static bool is_empty(DIR *directory)
+{
+    const struct dirent *entry;
+
+    while ((entry = readdir(directory)) != NULL) {
+        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
+            return false;
+    }
+    return true;
+}
+
+/* Changes only an empty directory: the owner of the parent can put another one in the place of a new one. */
+static bool hand_over(const struct setup *s, int parent, const char *name, bool to_account, mode_t mode)
+{
+    int fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    DIR *directory = fd >= 0 ? fdopendir(fd) : NULL;
     bool ok;
 
     if (fd < 0)
         return errno == ENOTDIR || errno == ELOOP; /* the target of a link stays as its owner made it */
-    ok = (!to_account || geteuid() != 0 || fchown(fd, s->uid, s->gid) == 0) && fchmod(fd, mode) == 0;
-    close(fd);
+    if (directory == NULL) {
+        close(fd);
+        return false;
+    }
+    ok = !is_empty(directory) ||
+         ((!to_account || geteuid() != 0 || fchown(fd, s->uid, s->gid) == 0) && fchmod(fd, mode) == 0);
+    closedir(directory);
     return ok;
+}
+
+static bool make_one(const struct setup *s, const char *path, bool private, bool last)
+{
+    const char *name = last_name(path)[0] != '\0' ? last_name(path) : ".";
+    struct place parent;
+    bool ok = parent_open(s, path, &parent);
+
+    if (ok)
+        ok = mkdirat(parent.fd, name, 0755) == 0 ? hand_over(s, parent.fd, name, private, 0755) : errno == EEXIST;
+    if (ok && private && last)
+        ok = hand_over(s, parent.fd, name, true, 0700);
+    place_close(&parent);
+    return ok;
+}
+
+const char *access_hint(const char *path)
+{
+    if (geteuid() != 0)
+        return "; run this command as root";
+    if (foreign_link_owner(path) == 0)
+        return "";
+    return "; the path has a symbolic link that root does not own, so the permissions of PostgreSQL's user apply";
 }
 
 int directory_make(struct setup *s, const char *path, bool private)
 {
     char part[PATH_MAX];
+    const char *cause;
     size_t len = 0;
     bool ok;
 
     do {
         len += 1 + strcspn(path + len + 1, "/");
         snprintf(part, sizeof(part), "%.*s", (int)len, path);
-        ok = mkdir(part, 0755) == 0 ? hand_over(s, part, private, 0755) : errno == EEXIST;
+        ok = make_one(s, part, private, path[len] == '\0');
     } while (ok && path[len] != '\0');
-    if (ok && private && directory_unused(path))
-        ok = hand_over(s, path, true, 0700);
     if (ok)
         return 0;
-    return setup_fail(s, SETUP_FAILED, "cannot create %s: %s%s", part, strerror(errno),
-                      geteuid() != 0 ? "; run this command as root" : "");
+    cause = strerror(errno);
+    return setup_fail(s, SETUP_FAILED, "cannot create %s: %s%s", part, cause, access_hint(part));
 }
 
 bool same_directory(const char *a, const char *b)
@@ -133,13 +216,11 @@ bool same_directory(const char *a, const char *b)
 bool directory_unused(const char *path)
 {
     DIR *directory = opendir(path);
-    const struct dirent *entry;
-    bool empty = true;
+    bool empty;
 
     if (directory == NULL)
         return errno == ENOENT;
-    while (empty && (entry = readdir(directory)) != NULL)
-        empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
+    empty = is_empty(directory);
     closedir(directory);
     return empty;
 }

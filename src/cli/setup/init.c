@@ -2,6 +2,7 @@
 
 #include "init.h"
 
+#include "account.h"
 #include "cli/join/token_verb.h"
 #include "cli/migrate.h"
 #include "pgquorum/join_protocol.h"
@@ -41,7 +42,8 @@ static int create(struct setup *s)
     int rv;
 
     if ((rv = setup_find_postgres(s, 0)) != 0 || (rv = init_choose_address(s)) != 0 ||
-        (rv = defaults_check_locale(s)) != 0 || (rv = setup_check_host(s)) != 0)
+        (rv = defaults_check_locale(s)) != 0 || (rv = setup_check_certificates(s, true)) != 0 ||
+        (rv = setup_check_host(s)) != 0)
         return rv;
     setup_say(s, "Creating the cluster %s on %s (%s), with PostgreSQL %u in %s.", defaults_scope(s), s->name,
               s->address, s->major, s->data_dir);
@@ -169,6 +171,7 @@ static void show_join_command(struct setup *s, unsigned missing)
 
 static int finish(struct setup *s)
 {
+    struct account_scope scope;
     size_t members = 0;
     int rv = setup_wait(s, check_writable, &members);
 
@@ -180,8 +183,11 @@ static int finish(struct setup *s)
     if (members >= TOLERANT_MEMBERS)
         return 0;
     setup_say(s, "\nNo failure is tolerated until the cluster has three members.");
-    show_join_command(s, (unsigned)(TOLERANT_MEMBERS - members));
-    return 0;
+    rv = account_require(s, &scope);
+    if (rv == 0)
+        show_join_command(s, (unsigned)(TOLERANT_MEMBERS - members));
+    account_leave(&scope);
+    return rv;
 }
 
 static int run(struct setup *s)

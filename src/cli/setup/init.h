@@ -37,6 +37,8 @@ struct existing {
     json_t *options;     /* the arguments with which its postmaster finds its files and settings */
     char config_file[SETUP_PATH_LEN], hba_file[SETUP_PATH_LEN], ident_file[SETUP_PATH_LEN];
     int port;
+    bool ssl;
+    char ssl_cert_file[SETUP_PATH_LEN];
 };
 
 /* Reads s->data_dir, and sets the account and the programs in `s`. It changes nothing. Call existing_close. */

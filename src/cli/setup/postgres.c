@@ -116,14 +116,14 @@ int setup_find_postgres(struct setup *s, unsigned major)
 }
 
 /* A stale postmaster.pid may name a process that now is something else; a server's working directory is its data. */
-pid_t postmaster_of(const char *data_dir)
+pid_t postmaster_of(const struct setup *s, const char *data_dir)
 {
     char path[PATH_MAX], cwd[PATH_MAX];
     struct buf text;
     long pid = 0;
 
     snprintf(path, sizeof(path), "%s/postmaster.pid", data_dir);
-    if (file_load(path, &text))
+    if (file_load(s, path, &text))
         pid = strtol(buf_cstr(&text), NULL, 10);
     buf_close(&text);
     if (pid <= 0 || pid > INT_MAX || (kill((pid_t)pid, 0) != 0 && errno == ESRCH))

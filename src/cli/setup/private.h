@@ -14,6 +14,8 @@ enum { DEFAULT_PORT = 5432 };
 
 /* Makes s->file the configuration of the command line client. */
 int setup_load(struct setup *s);
+/* Does the text start with SETUP_SIGNATURE of that command? */
+bool signed_by(const char *text, const char *command);
 /* The account that runs the agent. */
 int setup_use_account(struct setup *s, uid_t uid);
 /* In a repeated run: the value of the flag must be the one in the file, where NULL is none. */
@@ -44,16 +46,23 @@ int program_require(struct setup *s, const struct program *program);
 bool account_can(const struct setup *s, const char *test, const char *path);
 bool systemd_runs(void);
 
-/* ---- files.c ---- */
+/* ---- files.c: paths are absolute, and root follows only its own symbolic links (account.h) ---- */
 
+/* For reading; -1 with errno set. */
+int file_open(const struct setup *s, const char *path);
+/* file_load for the result of file_open, which it closes. */
+bool file_drain(int fd, struct buf *ret);
 /* A whole text file; false with errno set. The caller closes *ret in any case. */
-bool file_load(const char *path, struct buf *ret);
+bool file_load(const struct setup *s, const char *path, struct buf *ret);
 /* The same with the permissions of the agent's user, for a file that this user names and will get a copy of. */
 bool file_load_as_account(const struct setup *s, const char *path, struct buf *ret);
 /* Replaces the file atomically and durably. It belongs to the agent's user. 0 or an errno value. */
 int file_store(const struct setup *s, const char *path, const char *text, mode_t mode);
-/* Gives the file its final name, durably. 0 or an errno value. */
-int file_commit(const char *from, const char *to);
+/* Gives the file its final name in the same directory, durably. 0 or an errno value. */
+int file_commit(const struct setup *s, const char *from, const char *to);
+bool file_remove(const struct setup *s, const char *path);
+/* What to add to the message when access to the path was denied; may be "". */
+const char *access_hint(const char *path);
 /* Creates it with its parents. With `private` it belongs to the agent's user alone. */
 int directory_make(struct setup *s, const char *path, bool private);
 bool same_directory(const char *a, const char *b);
@@ -63,7 +72,7 @@ bool directory_unused(const char *path);
 /* ---- postgres.c ---- */
 
 /* The process ID of the server that runs on the data directory, 0 none. */
-pid_t postmaster_of(const char *data_dir);
+pid_t postmaster_of(const struct setup *s, const char *data_dir);
 
 /* ---- debian.c ---- */
 
@@ -85,6 +94,9 @@ int setup_check_raft_dir(struct setup *s, const char *scope, char ret[SETUP_PATH
 
 /* Excludes another init or join until setup_close. It creates the directory of the configuration file. */
 int setup_lock(struct setup *s);
+/* Fails if the operator has a file where the server's certificate or key would go or, `with_authority`, those of the
+ * certificate authority. setup_write checks this too; call it to refuse before anything is changed. */
+int setup_check_certificates(struct setup *s, bool with_authority);
 
 /* ---- certificate.c: P-256 keys, in PEM ---- */
 

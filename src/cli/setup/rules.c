@@ -1,5 +1,6 @@
 #include "rules.h"
 
+#include "account.h"
 #include "private.h"
 
 #include <errno.h>
@@ -209,8 +210,15 @@ json_t *rules_read(const struct setup *s, const char *path, char *errmsg)
 {
     struct reading r = {.s = s, .errmsg = errmsg};
     json_t *lines = json_array();
+    struct account_scope scope;
+    bool ok = account_enter(s, &scope);
 
-    if (read_file(&r, path, true, lines))
+    if (ok)
+        ok = read_file(&r, path, true, lines);
+    else
+        errmsg_set(errmsg, "cannot read %s: %s", path, strerror(errno));
+    account_leave(&scope);
+    if (ok)
         return lines;
     json_decref(lines);
     return NULL;

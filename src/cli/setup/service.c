@@ -1,6 +1,8 @@
+#include "account.h"
 #include "private.h"
 
 #include <limits.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
@@ -13,9 +15,14 @@ enum { POLL_MS = 200 };
 
 json_t *setup_get(const struct setup *s, const char *path)
 {
+    struct account_scope scope;
     char base[URL_LEN];
+    json_t *answer = NULL;
 
-    return cluster_own_base(s->cli, base) ? cli_get_json(s->cli, base, path) : NULL;
+    if (account_enter(s, &scope) && cluster_own_base(s->cli, base))
+        answer = cli_get_json(s->cli, base, path);
+    account_leave(&scope);
+    return answer;
 }
 
 static void own_program(char ret[PATH_MAX])
@@ -96,7 +103,7 @@ static int configure_unit(struct setup *s)
     int rv, error;
 
     if (!s->witness)
-        return unlink(DROP_IN) == 0 ? program_require(s, &(struct program){.argv = reload}) : 0;
+        return file_remove(s, DROP_IN) ? program_require(s, &(struct program){.argv = reload}) : 0;
     rv = directory_make(s, DROP_IN_DIR, false);
     if (rv != 0)
         return rv;
@@ -146,7 +153,7 @@ static time_t monotonic_s(void)
     return now.tv_sec;
 }
 
-int setup_wait(struct setup *s, setup_check check, void *ctx)
+static int poll_until_done(struct setup *s, setup_check check, void *ctx)
 {
     char shown[CLI_TEXT_LEN] = "";
     time_t since = monotonic_s();
@@ -169,4 +176,18 @@ int setup_wait(struct setup *s, setup_check check, void *ctx)
                               s->timeout_s, shown[0] != '\0' ? shown : "the agent does not answer");
         cli_sleep_ms(POLL_MS);
     }
+}
+
+int setup_wait(struct setup *s, setup_check check, void *ctx)
+{
+    struct account_scope scope;
+    int rv = account_require(s, &scope);
+
+    if (rv != 0)
+        return rv;
+    if (scope.entered) /* libpq looks for certificates there, and fails if it may not */
+        (void)setenv("HOME", s->home, 1);
+    rv = poll_until_done(s, check, ctx);
+    account_leave(&scope);
+    return rv;
 }

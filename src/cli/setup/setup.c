@@ -1,3 +1,4 @@
+#include "account.h"
 #include "private.h"
 
 #include "pgquorum/utf8.h"
@@ -7,6 +8,7 @@
 #include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { DEFAULT_RAFT_PORT = 7008,
@@ -133,12 +135,16 @@ int setup_load(struct setup *s)
     static char *const no_variables[] = {NULL}; /* the service does not get the caller's */
     char *const *variables = s->cli->io.environ_vars;
     const char *given = s->cli->config_file;
-    int rv;
+    struct account_scope scope;
+    int rv = account_require(s, &scope); /* the file names other files, such as a password_file */
 
+    if (rv != 0)
+        return rv;
     cli_close(s->cli);
     s->cli->config_file = s->file;
     s->cli->io.environ_vars = no_variables;
     rv = cli_open(s->cli);
+    account_leave(&scope);
     s->cli->io.environ_vars = variables;
     s->cli->config_file = given;
     return rv == 0 ? 0 : setup_fail(s, SETUP_FAILED, "correct %s and repeat the command", s->file);
@@ -175,14 +181,15 @@ static int resume_port(struct setup *s, const char *flag, const char *address, i
     return resume_text(s, flag, stored_text, given_text, sizeof(given_text));
 }
 
-static int resume(struct setup *s)
+/* The owner of the file is the agent's user, who after --adopt need not be postgres. */
+static int resume(struct setup *s, uid_t owner)
 {
     const char *address = cli_text(s->cli, "address");
     const struct config *config;
     char host[ADDR_LEN] = "";
-    int port, rv = setup_load(s);
+    int port, rv = geteuid() == 0 && owner != 0 ? setup_use_account(s, owner) : 0;
 
-    if (rv != 0)
+    if (rv != 0 || (rv = setup_load(s)) != 0)
         return rv;
     config = s->cli->config;
     if (config->scope == NULL || config->name == NULL || config->raft.self_addr == NULL)
@@ -203,21 +210,24 @@ static int resume(struct setup *s)
     return resume_port(s, "port", config->postgresql.listen, &s->port);
 }
 
-static bool signed_by(struct buf *text, const char *command)
+bool signed_by(const char *text, const char *command)
 {
     char signature[NAME_LEN];
 
     snprintf(signature, sizeof(signature), SETUP_SIGNATURE, command);
-    return strncmp(buf_cstr(text), signature, strlen(signature)) == 0;
+    return strncmp(text, signature, strlen(signature)) == 0;
 }
 
 static int inspect_file(struct setup *s)
 {
     struct buf text;
-    int rv = 0, error = file_load(s->file, &text) ? 0 : errno;
+    struct stat st;
+    int fd = file_open(s, s->file), rv = 0;
+    uid_t owner = fd >= 0 && fstat(fd, &st) == 0 ? st.st_uid : 0;
+    int error = file_drain(fd, &text) ? 0 : errno;
 
-    if (error == 0 && signed_by(&text, s->command))
-        rv = resume(s);
+    if (error == 0 && signed_by(buf_cstr(&text), s->command))
+        rv = resume(s, owner);
     else if (error == 0)
         rv = setup_fail(s, SETUP_FAILED,
                         "this host is already configured: %s exists, and `pgquorum %s` did not write it. Nothing was "
@@ -225,7 +235,7 @@ static int inspect_file(struct setup *s)
                         s->file, s->command);
     else if (error != ENOENT)
         rv = setup_fail(s, SETUP_FAILED, "cannot read %s: %s%s", s->file, strerror(error),
-                        error == EACCES ? "; run this command as root" : "");
+                        error == EACCES ? access_hint(s->file) : "");
     buf_close(&text);
     return rv;
 }

@@ -116,8 +116,8 @@ json_t *setup_get(const struct setup *s, const char *path);
 enum { SETUP_WAITING = -1 };
 /* Returns SETUP_WAITING, 0 when done, or the result of setup_fail. It may describe the progress. */
 typedef int (*setup_check)(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN]);
-/* Calls `check` five times a second and prints the progress when it changes. Gives SETUP_TIMEOUT once the progress
- * has not changed for --timeout seconds. */
+/* Calls `check` as the agent's user five times a second and prints the progress when it changes. Gives SETUP_TIMEOUT
+ * once the progress has not changed for --timeout seconds. */
 int setup_wait(struct setup *s, setup_check check, void *ctx);
 
 #endif

@@ -1,5 +1,6 @@
 /* The node's files. The configuration file gets its name last, so a run that was interrupted earlier starts afresh. */
 
+#include "account.h"
 #include "private.h"
 
 #include "pgquorum/cluster_description.h"
@@ -11,6 +12,7 @@
 #include <limits.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define SERVER_CERT "postgresql.crt"
@@ -46,7 +48,7 @@ static int check_neighbours(struct setup *s)
             continue;
         snprintf(path, sizeof(path), "%s/%s", s->directory, entry->d_name);
         snprintf(certificate, sizeof(certificate), "%s/" SERVER_CERT, s->directory);
-        if (file_load(path, &text) && strstr(buf_cstr(&text), "/" SERVER_CERT) != NULL &&
+        if (file_load(s, path, &text) && strstr(buf_cstr(&text), "/" SERVER_CERT) != NULL &&
             access(certificate, F_OK) == 0)
             rv = setup_fail(s, SETUP_FAILED,
                             "%s uses the certificates in %s. Give the new node a directory of its own with -c, or move "
@@ -59,8 +61,43 @@ static int check_neighbours(struct setup *s)
     return rv;
 }
 
+static bool is_generated(const char *text)
+{
+    return signed_by(text, "init") || signed_by(text, "join");
+}
+
+static bool is_operators(const struct setup *s, const char *path)
+{
+    struct buf text;
+    struct stat st;
+    bool generated;
+
+    if (lstat(path, &st) != 0)
+        return false;
+    generated = file_load(s, path, &text) && S_ISREG(st.st_mode) && is_generated(buf_cstr(&text));
+    buf_close(&text);
+    return !generated;
+}
+
+int setup_check_certificates(struct setup *s, bool with_authority)
+{
+    const char *const files[] = {SERVER_CERT, SERVER_KEY, CLUSTER_CA_CERT, CLUSTER_CA_KEY};
+    char path[PATH_MAX];
+
+    for (size_t i = 0; i < (with_authority ? 4 : 2); i++) {
+        snprintf(path, sizeof(path), "%s/%s", s->directory, files[i]);
+        if (is_operators(s, path))
+            return setup_fail(s, SETUP_FAILED,
+                              "%s exists and pgquorum did not write it, so it was left as it is. `pgquorum %s` needs "
+                              "that name for a file of its own; rename yours and repeat the command",
+                              path, s->command);
+    }
+    return 0;
+}
+
 int setup_lock(struct setup *s)
 {
+    struct place place;
     int rv;
 
     if (s->lock_fd >= 0)
@@ -68,10 +105,14 @@ int setup_lock(struct setup *s)
     rv = directory_make(s, s->directory, false);
     if (rv != 0)
         return rv;
-    s->lock_fd = open(s->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (s->lock_fd < 0 || faccessat(AT_FDCWD, s->directory, W_OK, AT_EACCESS) != 0)
-        return setup_fail(s, SETUP_FAILED, "cannot write to %s: %s%s", s->directory, strerror(errno),
-                          geteuid() != 0 ? "; run this command as root" : "");
+    if (place_open(s, s->directory, &place) && faccessat(place.fd, ".", W_OK, AT_EACCESS) == 0)
+        s->lock_fd = openat(place.fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    place_close(&place);
+    if (s->lock_fd < 0) {
+        const char *cause = strerror(errno);
+
+        return setup_fail(s, SETUP_FAILED, "cannot write to %s: %s%s", s->directory, cause, access_hint(s->directory));
+    }
     if (flock(s->lock_fd, LOCK_EX | LOCK_NB) != 0 || access(s->file, F_OK) == 0)
         return setup_fail(s, SETUP_FAILED, "another `pgquorum init` or `pgquorum join` is setting up this host");
     return s->witness ? 0 : check_neighbours(s);
@@ -151,13 +192,20 @@ static void render(const struct setup *s, const json_t *document, struct buf *ou
 
 /* ---- TLS ---- */
 
-static int store(struct setup *s, const char *name, const char *text, mode_t mode)
+/* The signature tells a repeated run that it may replace the file. PEM allows text before the first boundary. */
+static int store(struct setup *s, const char *name, const char *pem, mode_t mode)
 {
     char path[PATH_MAX];
+    struct buf text;
     int error;
 
     snprintf(path, sizeof(path), "%s/%s", s->directory, name);
-    error = file_store(s, path, text, mode);
+    buf_init(&text, 1 << 20);
+    if (!is_generated(pem))
+        buf_printf(&text, SETUP_SIGNATURE, s->command);
+    buf_printf(&text, "%s", pem);
+    error = text.failed ? EFBIG : file_store(s, path, buf_cstr(&text), mode);
+    buf_close(&text);
     return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
 }
 
@@ -215,12 +263,15 @@ static int write_tls(struct setup *s, const json_t *authority, json_t *document)
             setup_warn(s, "PostgreSQL cannot start until you copy %s (%s) to this host",
                        member_text(parameters, others[i]), others[i]);
     }
+    if (authority == NULL && !file_missing(parameters, "ssl_cert_file"))
+        return 0;
+    rv = setup_check_certificates(s, authority != NULL);
+    if (rv != 0)
+        return rv;
     if (authority != NULL) {
         rv = write_authority(s, authority, document);
         return rv == 0 ? write_certificate(s, authority, document) : rv;
     }
-    if (!file_missing(parameters, "ssl_cert_file"))
-        return 0;
     setup_warn(s, "%s does not exist here, so PostgreSQL gets a self-signed certificate; name your own in %s",
                member_text(parameters, "ssl_cert_file"), s->file);
     return write_certificate(s, NULL, document);
@@ -233,8 +284,9 @@ static int write_draft(struct setup *s, const json_t *document, const char *path
     static char *const no_variables[] = {NULL};
     struct config_report report;
     struct config *config = NULL;
+    struct account_scope scope;
     struct buf text;
-    int rv = 0, error;
+    int rv, error;
 
     buf_init(&text, 4 << 20);
     render(s, document, &text);
@@ -242,10 +294,14 @@ static int write_draft(struct setup *s, const json_t *document, const char *path
     buf_close(&text);
     if (error != 0)
         return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    if (!account_can(s, "-r", path))
+        return setup_fail(s, SETUP_FAILED, "the user %s cannot read files in %s", s->user, s->directory);
+    rv = account_require(s, &scope);
+    if (rv != 0)
+        return rv;
     if (config_load(path, no_variables, s->witness ? CONFIG_WITNESS : CONFIG_RUN, &config, &report) != 0)
         rv = setup_fail(s, SETUP_FAILED, "the configuration would be invalid:\n%s", buf_cstr(&report.errors));
-    else if (!account_can(s, "-r", path))
-        rv = setup_fail(s, SETUP_FAILED, "the user %s cannot read files in %s", s->user, s->directory);
+    account_leave(&scope);
     config_free(config);
     config_report_close(&report);
     return rv;
@@ -288,7 +344,7 @@ static int write_all(struct setup *s, const json_t *authority, json_t *document,
         return rv;
     if ((rv = write_draft(s, document, draft)) != 0 || (rv = stop_existing(s)) != 0)
         return rv;
-    error = file_commit(draft, s->file);
+    error = file_commit(s, draft, s->file);
     return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", s->file, strerror(error));
 }
 
@@ -311,7 +367,7 @@ int setup_write(struct setup *s, const json_t *description)
     rv = write_all(s, json_object_get(description, "tls"), document, draft);
     json_decref(document);
     if (rv != 0) {
-        (void)unlink(draft);
+        (void)file_remove(s, draft);
         return rv;
     }
     s->changed = true;

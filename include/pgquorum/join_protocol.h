@@ -44,6 +44,7 @@ bool join_token_parse(const char *text, struct join_token *ret);
 enum {
     JOIN_REQUEST_MAX = 512,
     JOIN_ANSWER_MAX = 1 << 20,
+    JOIN_TABLESPACES_MAX = 256, /* in an answer */
     JOIN_HOST_LEN = 46,
 };
 
@@ -76,6 +77,15 @@ int join_request_decode(const void *bytes, size_t len, struct join_request *ret)
 int join_answer_decode(const void *bytes, size_t len, json_t **ret); /* a new reference to an object */
 /* "host:port", with brackets for IPv6. */
 void join_address(const char *host, unsigned port, char ret[ADDR_LEN]);
+
+/* ---- the secrets and settings for joining hosts (offer.c) ---- */
+
+struct config;
+/* Those for both roles, as a new reference. Blocking. */
+json_t *join_offer_load(const struct config *config);
+/* The cluster description for the token's role, borrowed; NULL if this member lacks it. */
+json_t *join_offer_for(const json_t *offers, bool witness);
+bool join_offer_has_authority(const json_t *offer);
 
 /* ---- what two database hosts must have in common (platform.c) ---- */
 

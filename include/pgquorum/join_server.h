@@ -4,6 +4,7 @@
 #define PGQUORUM_JOIN_SERVER_H
 
 #include "pgquorum/agent.h"
+#include "pgquorum/join_protocol.h"
 #include "pgquorum/net_uv.h"
 
 struct join_server_config { /* all borrowed until join_server_free */
@@ -20,9 +21,7 @@ struct join_server;
 
 /* NULL: out of memory. */
 struct join_server *join_server_new(const struct join_server_config *config);
-/* The secrets and settings for joining hosts, as a new reference. Blocking. */
-json_t *join_offer_load(const struct config *config);
-/* Takes the reference. */
+/* Takes the reference to a result of join_offer_load. */
 void join_server_set_offer(struct join_server *server, json_t *offer);
 /* Call close before the network port closes, and free after the loop has ended. Both accept NULL. */
 void join_server_close(struct join_server *server);

@@ -8,7 +8,6 @@
 #include "pgquorum/join_server.h"
 
 #include "cluster_facts.h"
-#include "pgquorum/cluster_description.h"
 #include "pgquorum/join_protocol.h"
 #include "pgquorum/rate.h"
 #include "probe.h"
@@ -122,7 +121,7 @@ static void refuse(struct session *session, bool final, const char *reason)
 
 static json_t *offer_for(const struct session *session)
 {
-    return json_object_get(session->server->offer, session->witness ? "witness" : "database");
+    return join_offer_for(session->server->offer, session->witness);
 }
 
 /* ---- ASK and PROBE ---- */
@@ -145,6 +144,8 @@ static void finish_check(void *ctx)
     if (needs_survey(session)) {
         json_object_set_new(facts, "platform", json_deep_copy(survey->platform));
         json_object_set_new(facts, "data_bytes", json_integer((json_int_t)survey->data_bytes));
+        json_object_set_new(facts, "tablespaces", json_deep_copy(survey->tablespaces));
+        json_object_set_new(facts, "authority", json_boolean(join_offer_has_authority(offer_for(session))));
     }
     if (session->request.step == JOIN_PROBE) {
         ports = json_array();
@@ -382,12 +383,6 @@ struct join_server *join_server_new(const struct join_server_config *config)
     return server;
 }
 
-json_t *join_offer_load(const struct config *config)
-{
-    return json_pack("{s:o*, s:o*}", "witness", cluster_description(config, true), "database",
-                     config->witness ? NULL : cluster_description(config, false));
-}
-
 void join_server_set_offer(struct join_server *server, json_t *offer)
 {
     json_decref(server->offer);
@@ -409,6 +404,7 @@ void join_server_free(struct join_server *server)
     if (server == NULL)
         return;
     json_decref(server->survey.platform);
+    json_decref(server->survey.tablespaces);
     json_decref(server->offer);
     free(server);
 }

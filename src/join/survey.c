@@ -2,21 +2,23 @@
 
 #include "pgquorum/join_protocol.h"
 
+#include <dirent.h>
 #include <fts.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 #include <uv.h>
 
 enum { WALK_MS = 3000 };
 
-/* What a base backup copies into the data directory: neither pg_wal nor the tablespaces behind symbolic links. If the
- * time runs out, the result is a lower bound. */
-static uint64_t directory_bytes(char *directory)
+/* What a base backup copies of a directory: neither pg_wal nor what is behind symbolic links, and only subdirectories
+ * whose names start with `prefix`. If the time runs out, the result is a lower bound. */
+static uint64_t directory_bytes(char *directory, const char *prefix, uint64_t deadline_ns)
 {
     char *roots[] = {directory, NULL};
     FTS *walk = fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, NULL);
-    uint64_t bytes = 0, deadline_ns = uv_hrtime() + UINT64_C(1000000) * WALK_MS;
+    uint64_t bytes = 0;
     FTSENT *entry;
 
     if (walk == NULL)
@@ -24,19 +26,63 @@ static uint64_t directory_bytes(char *directory)
     while (uv_hrtime() < deadline_ns && (entry = fts_read(walk)) != NULL) {
         if (entry->fts_info == FTS_F)
             bytes += (uint64_t)entry->fts_statp->st_size;
-        else if (entry->fts_info == FTS_D && entry->fts_level == 1 && strcmp(entry->fts_name, "pg_wal") == 0)
+        else if (entry->fts_info == FTS_D && entry->fts_level == 1 &&
+                 (strcmp(entry->fts_name, "pg_wal") == 0 || strncmp(entry->fts_name, prefix, strlen(prefix)) != 0))
             fts_set(walk, entry, FTS_SKIP);
     }
     fts_close(walk);
     return bytes;
 }
 
+/* A tablespace has a subdirectory PG_MAJOR_CATALOGVERSION for each major version that has used it. */
+static void version_prefix(const char *data_dir, char ret[NAME_LEN])
+{
+    char path[PATH_MAX + sizeof("/PG_VERSION")], major[8] = "";
+    FILE *file;
+
+    snprintf(path, sizeof(path), "%s/PG_VERSION", data_dir);
+    file = fopen(path, "re");
+    snprintf(ret, NAME_LEN, "PG_");
+    if (file == NULL)
+        return;
+    if (fscanf(file, "%7[0-9]", major) == 1)
+        snprintf(ret, NAME_LEN, "PG_%s_", major);
+    fclose(file);
+}
+
+static json_t *list_tablespaces(const char *data_dir, uint64_t deadline_ns)
+{
+    char path[PATH_MAX + sizeof("/pg_tblspc")], target[PATH_MAX], prefix[NAME_LEN];
+    json_t *list = json_array();
+    const struct dirent *entry;
+    DIR *links;
+
+    version_prefix(data_dir, prefix);
+    snprintf(path, sizeof(path), "%s/pg_tblspc", data_dir);
+    links = opendir(path);
+    if (links == NULL)
+        return list;
+    while (json_array_size(list) < JOIN_TABLESPACES_MAX && (entry = readdir(links)) != NULL) {
+        ssize_t len = readlinkat(dirfd(links), entry->d_name, target, sizeof(target) - 1);
+
+        if (len <= 0 || target[0] != '/')
+            continue;
+        target[len] = 0;
+        json_array_append_new(list, json_pack("{s:s, s:I}", "path", target, "bytes",
+                                              (json_int_t)directory_bytes(target, prefix, deadline_ns)));
+    }
+    closedir(links);
+    return list;
+}
+
 static void survey_run(struct work *work)
 {
     struct survey *survey = (struct survey *)work;
+    uint64_t deadline_ns = uv_hrtime() + UINT64_C(1000000) * WALK_MS;
 
     survey->platform = join_platform(survey->bin_dir[0] != 0 ? survey->bin_dir : NULL);
-    survey->data_bytes = directory_bytes(survey->data_dir);
+    survey->data_bytes = directory_bytes(survey->data_dir, "", deadline_ns);
+    survey->tablespaces = list_tablespaces(survey->data_dir, deadline_ns);
 }
 
 static void survey_done(struct work *work)
@@ -55,7 +101,8 @@ void survey_start(struct survey *survey, const struct port_work *port, const str
         return;
     survey->running = true;
     json_decref(survey->platform);
-    survey->platform = NULL;
+    json_decref(survey->tablespaces);
+    survey->platform = survey->tablespaces = NULL;
     snprintf(survey->bin_dir, sizeof(survey->bin_dir), "%s", bin_dir != NULL ? bin_dir : "");
     snprintf(survey->data_dir, sizeof(survey->data_dir), "%s", config->postgresql.data_dir);
     survey->work = (struct work){.run = survey_run, .done = survey_done};

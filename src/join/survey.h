@@ -1,4 +1,4 @@
-/* Reads this host's platform and the size of its data directory, off the loop. */
+/* Reads this host's platform and the sizes of its data directory and tablespaces, off the loop. */
 #ifndef PGQUORUM_JOIN_SURVEY_H
 #define PGQUORUM_JOIN_SURVEY_H
 
@@ -14,7 +14,8 @@ struct survey {
     void *ctx;
     char bin_dir[PATH_MAX], data_dir[PATH_MAX];
     /* Valid unless running. */
-    json_t *platform; /* owned */
+    json_t *platform;    /* owned */
+    json_t *tablespaces; /* [{"path", "bytes"}], those outside the data directory; owned */
     uint64_t data_bytes;
 };
 

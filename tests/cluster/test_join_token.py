@@ -20,7 +20,7 @@ import isolation
 from pgquorum_cluster import PASSWORD, Node
 from plain_postgres import bin_dir, major
 from ports import free_ports
-from processes import run, wait_for
+from processes import environment, run, wait_for
 
 REFUSED, CHECK_FAILED = 5, 6
 
@@ -107,6 +107,11 @@ def test_init_then_two_hosts_with_one_token(make_cluster):
     cluster = make_cluster(size=0)
     first, second, third = (Host(cluster, name) for name in ("n1", "n2", "n3"))
     text = first.complete("init", "--address", "127.0.0.1")["token"]
+
+    own = Path(second.config_path).with_name("postgresql.key")
+    own.write_text("mine")
+    expect_refusal(second, 1, "pgquorum did not write it", text)
+    own.unlink()
 
     result = second.join(text)
     assert (result["voter"], result["failures_tolerated"]) == (False, 0)
@@ -201,6 +206,40 @@ def programs_with(cluster, postgres):
     return directory
 
 
+def with_glibc_version(cluster, version):
+    """An environment in which the C library reports that version."""
+    library = Path(cluster.directory, "glibc_version.so")
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, "-x", "c", "-"], text=True, check=True,
+                   input=f'const char *gnu_get_libc_version(void) {{ return "{version}"; }}')
+    library.chmod(0o755)
+    return environment(LD_PRELOAD=str(library),
+                       ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
+
+
+def test_tablespaces_count_towards_disk_space(founder):
+    host, location = Host(founder.cluster, "n2"), Path(founder.directory, "space")
+    text = token(founder, "create")["token"]
+    run(["mkdir", location])
+    founder.sql(f"create tablespace space location '{location}'")
+    (current,) = location.iterdir()
+    most = shutil.disk_usage(location).free * 2 // 3
+
+    def fill(directory, size):
+        (directory / "sparse").touch()
+        os.truncate(directory / "sparse", size)
+
+    fill(current, 2 * most)
+    expect_refusal(host, CHECK_FAILED, f"the tablespace {location} needs", text)
+    fill(current, most)
+    fill(Path(founder.data), most)  # each fits alone
+    expect_refusal(host, CHECK_FAILED, f"the tablespace {location} needs", text)
+    fill(current, 0)
+    fill(Path(founder.data), 0)
+    (location / "PG_11_201809051").mkdir()  # left by pg_upgrade, and not copied
+    fill(location / "PG_11_201809051", 2 * most)
+    assert host.setup("join", text)["code"] == 0
+
+
 def test_a_host_that_differs_is_refused(founder):
     cluster, host = founder.cluster, Host(founder.cluster, "n2")
     text = token(founder, "create")["token"]
@@ -214,6 +253,8 @@ def test_a_host_that_differs_is_refused(founder):
     expect_refusal(host, CHECK_FAILED, "MB of disk space", text)
     large.unlink()
 
+    other_glibc = with_glibc_version(cluster, "2.17")
+    expect_refusal(host, CHECK_FAILED, "glibc is 2.17 here", text, env=other_glibc)
     other_icu = programs_with(cluster, f'exec {bin_dir()}/postgres "$@" # libicui18n.so.9')
     expect_refusal(host, CHECK_FAILED, "ICU is 9 here", text, "--bin-dir", other_icu)
     result = host.setup("join", text, "--bin-dir", other_icu, "--ignore-collation")

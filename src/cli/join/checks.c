@@ -5,9 +5,11 @@
 
 #include <errno.h>
 #include <libgen.h>
+#include <limits.h>
 #include <netdb.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -23,7 +25,8 @@ struct checks {
     struct joiner *joiner;
     int listeners[JOIN_PORTS]; /* stand in for the agent and PostgreSQL; -1 none */
     json_t *platform;          /* this host's */
-    json_int_t data_bytes;     /* the largest that a member has reported */
+    json_t *largest;           /* the answer of the member with the most data; owned */
+    bool authority;            /* this host will get the certificate authority */
     bool compared;             /* with the platform of a member */
 };
 
@@ -127,41 +130,92 @@ static int compare_platform(struct checks *checks, const json_t *member, const j
 
 /* ---- disk space ---- */
 
-/* The directory need not exist yet. */
-static int check_space(struct setup *setup, const char *directory, uint64_t needed_mb)
+static uint64_t bytes_of(const json_t *object, const char *field)
 {
-    char copy[SETUP_PATH_LEN], *path = copy;
-    struct statvfs disk;
-    uint64_t free_mb;
+    json_int_t bytes = json_integer_value(json_object_get(object, field));
 
+    return bytes > 0 ? (uint64_t)bytes : 0;
+}
+
+static uint64_t total_bytes(const json_t *answer)
+{
+    const json_t *tablespaces = json_object_get(answer, "tablespaces");
+    uint64_t bytes = bytes_of(answer, "data_bytes");
+
+    for (size_t i = 0; i < json_array_size(tablespaces); i++)
+        bytes += bytes_of(json_array_get(tablespaces, i), "bytes");
+    return bytes;
+}
+
+/* What the directories so far need, by file system. */
+struct demands {
+    struct {
+        dev_t device;
+        uint64_t bytes;
+    } items[JOIN_TABLESPACES_MAX + 2];
+    size_t nr;
+};
+
+static uint64_t add_demand(struct demands *demands, dev_t device, uint64_t bytes)
+{
+    size_t i = 0;
+
+    while (i < demands->nr && demands->items[i].device != device)
+        i++;
+    if (i == demands->nr)
+        demands->items[demands->nr++].device = device;
+    return demands->items[i].bytes += bytes;
+}
+
+/* The directory need not exist yet. */
+static int check_space(struct setup *setup, struct demands *demands, const char *what, const char *directory,
+                       uint64_t bytes)
+{
+    char copy[PATH_MAX], *path = copy;
+    uint64_t free_mb, needed_mb;
+    struct statvfs disk;
+    struct stat st;
+
+    if (cli_flag(setup->cli, "ignore-disk-space"))
+        return 0;
     snprintf(copy, sizeof(copy), "%s", directory);
-    while (statvfs(path, &disk) != 0) {
+    while (stat(path, &st) != 0 || statvfs(path, &disk) != 0) {
         if (errno != ENOENT || strcmp(path, ".") == 0)
             return setup_fail(setup, JOIN_CHECK_FAILED, "cannot read the free space of %s: %s", path, strerror(errno));
         path = dirname(path);
     }
     free_mb = (uint64_t)disk.f_bavail * disk.f_frsize / MEGABYTE;
-    if (free_mb >= needed_mb || cli_flag(setup->cli, "ignore-disk-space"))
+    needed_mb = add_demand(demands, st.st_dev, bytes) / MEGABYTE;
+    if (free_mb >= needed_mb)
         return 0;
     return setup_fail(setup, JOIN_CHECK_FAILED,
-                      "%s needs %llu MB of disk space, but %llu MB are free. Free some or choose another directory; "
-                      "on a compressing file system use --ignore-disk-space",
-                      directory, (unsigned long long)needed_mb, (unsigned long long)free_mb);
+                      "the file system of the %s %s needs at least %llu MB of disk space, but %llu MB are free. Free "
+                      "some or use another file system; on a compressing one use --ignore-disk-space",
+                      what, directory, (unsigned long long)needed_mb, (unsigned long long)free_mb);
 }
 
 static int check_disks(const struct checks *checks)
 {
+    const json_t *tablespaces = json_object_get(checks->largest, "tablespaces");
     struct setup *setup = &checks->joiner->setup;
+    struct demands demands = {0};
     char raft_dir[SETUP_PATH_LEN];
     int rv = setup_check_raft_dir(setup, member_text(checks->joiner->facts, "scope"), raft_dir);
 
     if (rv == 0)
-        rv = check_space(setup, raft_dir, RAFT_RESERVE_MB);
+        rv = check_space(setup, &demands, "Raft directory", raft_dir, (uint64_t)RAFT_RESERVE_MB * MEGABYTE);
     if (rv != 0 || setup->witness)
         return rv;
     if (!checks->compared)
         return setup_fail(setup, SETUP_FAILED, "no member with a database answers; see `pgquorum list` on a member");
-    return check_space(setup, setup->data_dir, (uint64_t)checks->data_bytes / MEGABYTE + WAL_RESERVE_MB);
+    rv = check_space(setup, &demands, "data directory", setup->data_dir,
+                     bytes_of(checks->largest, "data_bytes") + (uint64_t)WAL_RESERVE_MB * MEGABYTE);
+    for (size_t i = 0; rv == 0 && i < json_array_size(tablespaces) && i < JOIN_TABLESPACES_MAX; i++) {
+        const json_t *tablespace = json_array_get(tablespaces, i);
+
+        rv = check_space(setup, &demands, "tablespace", member_text(tablespace, "path"), bytes_of(tablespace, "bytes"));
+    }
+    return rv;
 }
 
 /* ---- all of it ---- */
@@ -173,7 +227,6 @@ static int check_with_member(struct checks *checks, const json_t *member)
     char errmsg[ERRMSG_LEN], api[ADDR_LEN] = "";
     json_t *answer;
     enum exchange_result result = join_exchange(checks->joiner, JOIN_PROBE, raft, &answer, errmsg);
-    json_int_t data_bytes = json_integer_value(json_object_get(answer, "data_bytes"));
     int rv;
 
     if (result == EXCHANGE_UNREACHABLE)
@@ -193,8 +246,11 @@ static int check_with_member(struct checks *checks, const json_t *member)
         rv = check_inbound(checks, member, json_object_get(answer, "port_errors"));
     if (rv == 0 && json_object_get(answer, "platform") != NULL)
         rv = compare_platform(checks, member, json_object_get(answer, "platform"));
-    if (data_bytes > checks->data_bytes)
-        checks->data_bytes = data_bytes;
+    if (total_bytes(answer) > total_bytes(checks->largest)) {
+        json_decref(checks->largest);
+        checks->largest = json_incref(answer);
+    }
+    checks->authority = checks->authority || json_is_true(json_object_get(answer, "authority"));
     json_decref(answer);
     return rv;
 }
@@ -218,5 +274,8 @@ int join_check(struct joiner *joiner)
             close(checks.listeners[i]);
     }
     json_decref(checks.platform);
-    return rv == 0 ? check_disks(&checks) : rv;
+    if (rv == 0)
+        rv = check_disks(&checks);
+    json_decref(checks.largest);
+    return rv == 0 && checks.authority ? setup_check_certificates(&joiner->setup, true) : rv;
 }

@@ -1,4 +1,5 @@
 /* Join tokens: their text, their rules in the replicated state, and the TLS connection that they open. */
+#include "pgquorum/config.h"
 #include "pgquorum/err.h"
 #include "pgquorum/join_protocol.h"
 #include "pgquorum/recovery.h"
@@ -54,6 +55,24 @@ static void test_role_changes_the_proof(void **unused)
     assert_true(join_token_keys(&sample_token, &keys) && join_token_keys(&witness, &witness_keys));
     assert_memory_not_equal(keys.proof, witness_keys.proof, TOKEN_HASH_LEN);
     assert_memory_not_equal(keys.proof, keys.tls_key, TOKEN_HASH_LEN);
+}
+
+static void test_a_witness_gets_no_database_password(void **unused)
+{
+    struct config config = {.document = json_pack("{s:{s:s}, s:{s:{s:{s:s}}}}", "raft", "password", "of raft",
+                                                  "postgresql", "authentication", "superuser", "password", "of sql")};
+    json_t *offers = join_offer_load(&config);
+    char *witness = json_dumps(join_offer_for(offers, true), 0);
+    char *database = json_dumps(join_offer_for(offers, false), 0);
+
+    (void)unused;
+    assert_non_null(strstr(database, "of sql"));
+    assert_non_null(strstr(witness, "of raft"));
+    assert_null(strstr(witness, "of sql"));
+    free(witness);
+    free(database);
+    json_decref(offers);
+    json_decref(config.document);
 }
 
 static void test_request(void **unused)
@@ -308,6 +327,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_token_text),
         cmocka_unit_test(test_role_changes_the_proof),
+        cmocka_unit_test(test_a_witness_gets_no_database_password),
         cmocka_unit_test(test_request),
         STATE_TEST(test_uses_are_counted),
         STATE_TEST(test_expiry_and_revocation_also_end_repeats),

@@ -267,6 +267,7 @@ bool watchdog_usable(struct watchdog *w)
 
 uint64_t watchdog_due_ms(const struct watchdog *w)
 {
+    assert(!w->parked || (w->fd >= 0 && w->due_ms != UINT64_MAX)); /* S31 */
     return w->fd >= 0 ? w->due_ms : UINT64_MAX;
 }
 

@@ -31,8 +31,9 @@ void poolers_run(struct poolers *p);
 bool poolers_may_stop(struct poolers *p, bool first);
 /* The agent has been asked to exit. */
 void poolers_stopping(struct poolers *p);
-/* Nothing that this agent could still resume is paused. True shortly after pause_timeout at the latest. */
-bool poolers_may_exit(const struct poolers *p);
+/* Polled once the agent is ready to exit. True when nothing is left to resume; at the latest a few seconds after the
+ * first call or after the end of a move, whichever is later. */
+bool poolers_may_exit(struct poolers *p);
 /* Closes the connections. Free only after the loop has ended. Both accept NULL. */
 void poolers_close(struct poolers *p);
 void poolers_free(struct poolers *p);

@@ -12,6 +12,7 @@ import isolation
 from pgbouncers import (ADMIN_PASSWORD, ConsoleTap, Pgbench, PgBouncer, configure, one_per_node, records, reported,
                         running, switch_over, wait_routed)
 from processes import thaw, wait_for
+from test_certificates import Authority
 from vip_cluster import VipCluster
 
 
@@ -42,6 +43,17 @@ def request_switchover(primary):
 
 def reload(node):
     node.process.send_signal(signal.SIGHUP)
+
+
+@contextlib.contextmanager
+def tapped(poolers):
+    """Runs the poolers. Each agent reaches its console through a tap, with a password. Yields the taps by node."""
+    with contextlib.ExitStack() as stack:
+        taps = {node: stack.enter_context(contextlib.closing(ConsoleTap(p.port))) for node, p in poolers.items()}
+        for node, pooler in poolers.items():
+            configure(node, host="127.0.0.1", port=taps[node].port, **pooler.allow_admin())
+        stack.enter_context(running(poolers.values()))
+        yield taps
 
 
 def test_switchovers_fail_no_transaction(make_cluster):
@@ -95,11 +107,7 @@ def test_restarts_and_an_orderly_stop_fail_no_transaction(make_cluster):
 def test_an_agent_killed_at_any_step_leaves_no_pause(make_cluster, role):
     cluster = make_cluster(ttl=20)
     poolers = one_per_node(cluster, drain_timeout=1)
-    with contextlib.ExitStack() as stack:
-        taps = {node: stack.enter_context(contextlib.closing(ConsoleTap(p.port))) for node, p in poolers.items()}
-        for node, pooler in poolers.items():
-            configure(node, host="127.0.0.1", port=taps[node].port, **pooler.allow_admin())
-        stack.enter_context(running(poolers.values()))
+    with tapped(poolers) as taps:
         primary = wait_routed(cluster.start(), poolers)
         for command, delivered, paused in (("PAUSE", False, False), ("PAUSE", True, True), ("RELOAD", False, True),
                                            ("RELOAD", True, True), ("RESUME", False, True), ("RESUME", True, False)):
@@ -174,11 +182,7 @@ def test_a_failover_drops_connections_to_the_former_primary(make_cluster):
     """The frozen host's kernel still answers keepalives. One agent dies between KILL and RESUME."""
     cluster = make_cluster()
     poolers = one_per_node(cluster, databases={"*": None, "Other-db": "dbname=postgres"})
-    with contextlib.ExitStack() as stack:
-        taps = {node: stack.enter_context(contextlib.closing(ConsoleTap(p.port))) for node, p in poolers.items()}
-        for node, pooler in poolers.items():
-            configure(node, host="127.0.0.1", port=taps[node].port, **pooler.allow_admin())
-        stack.enter_context(running(poolers.values()))
+    with tapped(poolers) as taps:
         old = wait_routed(cluster.start(), poolers)
         successor, victim = cluster.standbys()
         victim.extra["tags"] = {"nofailover": True}
@@ -199,6 +203,60 @@ def test_a_failover_drops_connections_to_the_former_primary(make_cluster):
         assert not is_broken(bystander)
         thaw(frozen)
         wait_routed(cluster, poolers)
+
+
+def test_an_agent_stopped_after_kill_resumes(make_cluster):
+    """The agent also loses its connection to the console."""
+    cluster = make_cluster()
+    poolers = one_per_node(cluster, drain_timeout=0.5, pause_timeout=1)
+    with tapped(poolers) as taps:
+        old = wait_routed(cluster.start(), poolers)
+        successor, victim = cluster.standbys()
+        victim.extra["tags"] = {"nofailover": True}
+        victim.write_config()
+        reload(victim)
+        wait_for(lambda: "tags" in cluster.members(successor)[victim.name], "the tag")
+
+        def stop():
+            victim.process.terminate()
+            wait_for(lambda: not victim.postmaster(), "PostgreSQL to stop")
+
+        with contextlib.closing(open_transaction(poolers[victim])):
+            taps[victim].arm("KILL postgres", True, stop)
+            old.freeze_all()
+            wait_for(taps[victim].sprung.is_set, "KILL")
+            assert victim.wait_exit() == 0
+        assert "RESUME 'postgres'" in poolers[victim].log() and not records(victim)
+        poolers[victim].wait_serves(successor)
+
+
+def test_a_pause_whose_console_is_lost(make_cluster):
+    cluster = make_cluster(size=2, ttl=20)
+    poolers = one_per_node(cluster)
+    with tapped(poolers) as taps:
+        primary = wait_routed(cluster.start(), poolers)
+        (standby,) = cluster.standbys()
+
+        def remove_section():
+            del standby.extra["pgbouncer"]
+            standby.write_config()
+            reload(standby)
+            wait_for(lambda: "reloaded the configuration" in standby.log(), "the reload")
+
+        # The agent has to log in again, although the password is no longer configured.
+        taps[standby].arm("PAUSE", True, remove_section)
+        assert primary.rest("/restart", "POST", {}, timeout=60)[0] == 200
+        wait_for(taps[standby].sprung.is_set, "PAUSE")
+        wait_for(lambda: "pgbouncer" not in standby.rest("/patroni")[1]["pgquorum"], "no pooler")
+        assert not poolers[standby].paused()
+        wait_routed(cluster, poolers)
+
+        # A pooler that stays unreachable does not keep an agent from exiting.
+        taps[primary].arm("RESUME", False, poolers[primary].kill)
+        assert primary.rest("/restart", "POST", {}, timeout=60)[0] == 200
+        wait_for(taps[primary].sprung.is_set, "RESUME")
+        assert standby.stop() == 0 and primary.stop() == 0
+        assert "may still be paused" in primary.log() and records(primary)
 
 
 def test_another_agent_resumes_a_remote_pooler(make_cluster):
@@ -256,6 +314,23 @@ def test_a_remote_pooler_behind_the_virtual_ip():
             wait_for(lambda: cluster.holders() not in ([], [old]), "the address on the new primary")
             remote.wait_serves(old)  # all nodes have the same port
         assert not cluster.crashes()
+
+
+def test_the_sample_reaches_a_server_that_requires_tls(make_cluster):
+    """As one that `pgquorum init` has created does."""
+    cluster = make_cluster(size=1)
+    (node,) = cluster.nodes
+    server = Authority(cluster, "authority").section("server")
+    node.extra = {"postgresql": {
+        "parameters": {"ssl": "on", "ssl_cert_file": server["certfile"], "ssl_key_file": server["keyfile"]},
+        "pg_hba": ["local all all trust", "hostssl all,replication all all scram-sha-256"],
+    }}
+    poolers = one_per_node(cluster)
+    with running(poolers.values()):
+        wait_routed(cluster.start(), poolers)
+        with contextlib.closing(poolers[node].connect()) as connection, connection.cursor() as cursor:
+            cursor.execute("select ssl from pg_stat_ssl where pid = pg_backend_pid()")
+            assert cursor.fetchone() == (True,)
 
 
 def test_mistakes_are_reported(make_cluster):

@@ -73,7 +73,7 @@ static struct rig paused(void)
     IDLE(r, POOLER_PAUSED);
     assert_true(pooler_ready(&r.p, 7));
     assert_false(pooler_ready(&r.p, 8));
-    assert_false(pooler_settled(&r.p, r.in.now_ms));
+    assert_false(pooler_settled(&r.p));
     return r;
 }
 
@@ -81,7 +81,7 @@ static void expect_resume(struct rig *r)
 {
     STEP(*r, STEP_RESUME, OK);
     STEP(*r, STEP_ERASE_RECORD, OK);
-    assert_true(pooler_settled(&r->p, r->in.now_ms));
+    assert_true(pooler_settled(&r->p));
 }
 
 static void repoint(struct rig *r)
@@ -184,13 +184,13 @@ static void an_unanswered_pause_is_resumed(void **state)
     STEP(r, STEP_COUNT_LOGINS, OK);
     STEP(r, STEP_PAUSE, .outcome = OUTCOME_TIMEOUT);
     assert_true(pooler_ready(&r.p, 7));
-    assert_false(pooler_settled(&r.p, r.in.now_ms));
+    assert_false(pooler_settled(&r.p));
     STEP(r, STEP_INSPECT, .paused = true);
     IDLE(r, POOLER_PAUSED);
     request(&r, 0);
     STEP(r, STEP_RESUME, .outcome = OUTCOME_FAILED);
     IDLE(r, POOLER_RESUMING);
-    assert_true(pooler_settled(&r.p, r.in.now_ms));
+    assert_false(pooler_settled(&r.p));
     r.in.now_ms += 1000;
     STEP(r, STEP_INSPECT, OK);
     expect_resume(&r);

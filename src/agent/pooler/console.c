@@ -4,15 +4,50 @@
 
 #include <assert.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 
 enum { SHOW_STATE_VERSION = 11900 }; /* 1.19 */
 
-void console_close(struct console *c)
+static void login_close(struct console_login *login)
+{
+    free(login->username);
+    free(login->password);
+    free(login->sslmode);
+    free(login->sslrootcert);
+    *login = (struct console_login){0};
+}
+
+static bool copy_optional(char **ret, const char *text)
+{
+    return text == NULL || (*ret = strdup(text)) != NULL;
+}
+
+bool console_set_login(struct console *c, const struct config_pgbouncer *config)
+{
+    struct console_login login = {0};
+
+    if (!copy_optional(&login.username, config->username) || !copy_optional(&login.password, config->password) ||
+        !copy_optional(&login.sslmode, config->sslmode) || !copy_optional(&login.sslrootcert, config->sslrootcert)) {
+        login_close(&login);
+        return false;
+    }
+    login_close(&c->login);
+    c->login = login;
+    return true;
+}
+
+static void disconnect(struct console *c)
 {
     sql_free(c->sql);
     c->sql = NULL;
+}
+
+void console_close(struct console *c)
+{
+    disconnect(c);
+    login_close(&c->login);
 }
 
 /* Resets the connection, so that the kernel cannot deliver a PAUSE after the RESUME of a later connection. */
@@ -23,7 +58,7 @@ static void abort_connection(struct console *c)
 
     if (fd >= 0)
         (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once));
-    console_close(c);
+    disconnect(c);
 }
 
 static void answered(void *ctx, int err, const PGresult *rows)
@@ -42,7 +77,7 @@ static void lost(void *ctx)
 {
     struct console *c = ctx;
 
-    console_close(c);
+    disconnect(c);
     c->disconnected(c->ctx);
 }
 
@@ -69,8 +104,9 @@ static void opened(void *ctx, int err, const PGresult *rows)
         c->answered(c->ctx, err, NULL);
 }
 
-static int open_connection(struct console *c, const struct config_pgbouncer *login)
+static int open_connection(struct console *c)
 {
+    const struct console_login *login = &c->login;
     /* PgBouncer refuses the startup parameter `options`, so nothing is pinned. */
     struct sql_params params = {.options = "none"};
 
@@ -88,15 +124,15 @@ static int open_connection(struct console *c, const struct config_pgbouncer *log
     if (c->sql != NULL && sql_open(c->sql, &params, CONSOLE_TIMEOUT_MS, opened, c) == 0)
         return 0;
     errmsg_set(c->errmsg, "out of memory");
-    console_close(c);
+    disconnect(c);
     return ERR_NOMEM;
 }
 
-int console_send(struct console *c, const struct config_pgbouncer *login, const char *command, uint64_t timeout_ms)
+int console_send(struct console *c, const char *command, uint64_t timeout_ms)
 {
     snprintf(c->command, sizeof(c->command), "%s", command);
     c->timeout_ms = timeout_ms;
-    return c->sql != NULL ? query(c) : open_connection(c, login);
+    return c->sql != NULL ? query(c) : open_connection(c);
 }
 
 bool console_has_show_state(const struct console *c)

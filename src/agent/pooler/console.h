@@ -12,6 +12,11 @@
 enum { CONSOLE_TIMEOUT_MS = 2000,
        CONSOLE_COMMAND_LEN = 192 };
 
+/* A copy, because a pooler that a reload has removed may still have to be resumed. */
+struct console_login {
+    char *username, *password, *sslmode, *sslrootcert;
+};
+
 struct console {
     /* set by the owner */
     uv_loop_t *loop;
@@ -23,14 +28,17 @@ struct console {
     void (*disconnected)(void *ctx);
     void *ctx;
 
+    struct console_login login;
     struct sql *sql;
     char command[CONSOLE_COMMAND_LEN];
     uint64_t timeout_ms;
     char errmsg[ERRMSG_LEN];
 };
 
+/* For later connections. False when out of memory; the former login then stays. */
+bool console_set_login(struct console *c, const struct config_pgbouncer *config);
 /* One command at a time. Returns 0 and calls `answered` later, or an error with `errmsg`. */
-int console_send(struct console *c, const struct config_pgbouncer *login, const char *command, uint64_t timeout_ms);
+int console_send(struct console *c, const char *command, uint64_t timeout_ms);
 bool console_has_show_state(const struct console *c);
 /* A value by its column's name, which unlike its position is the same in all versions; "" if absent. */
 const char *console_value(const PGresult *rows, int row, const char *column);

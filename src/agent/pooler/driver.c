@@ -137,7 +137,7 @@ static void send_command(struct driver *d, const char *command,
 {
     const struct config_pgbouncer *config = &d->context->config->pgbouncer;
     int timeout_ms = d->machine.step == STEP_PAUSE ? config->drain_timeout_ms : CONSOLE_TIMEOUT_MS;
-    int rv = console_send(&d->console, config, command, (uint64_t)timeout_ms);
+    int rv = console_send(&d->console, command, (uint64_t)timeout_ms);
 
     d->on_answer = on_answer;
     if (rv != 0)
@@ -460,7 +460,10 @@ struct driver *driver_new(struct driver_context *context, const char *host, int 
                                   .ctx = d};
     snprintf(d->console.host, sizeof(d->console.host), "%s", host);
     snprintf(d->address, sizeof(d->address), strchr(host, ':') != NULL ? "[%.240s]:%d" : "%.240s:%d", host, port);
-    return d;
+    if (console_set_login(&d->console, &context->config->pgbouncer))
+        return d;
+    free(d);
+    return NULL;
 }
 
 void driver_free(struct driver *d)

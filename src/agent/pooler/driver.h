@@ -44,7 +44,7 @@ struct driver {
     size_t next;       /* in the list that the running step walks */
     char problems[PROBLEMS][REASON_LEN];
     /* for poolers.c */
-    bool retired;            /* no longer configured */
+    bool retired;            /* no longer configured; kept until it is resumed */
     char claimant[NAME_LEN]; /* the member whose pause is watched */
 };
 

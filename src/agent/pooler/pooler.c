@@ -227,7 +227,7 @@ static void inspected(struct pooler *p, const struct pooler_result *r, uint64_t 
 
 static void console_failed(struct pooler *p, enum pooler_outcome outcome, uint64_t now_ms)
 {
-    /* A pooler that does not drain is not unreachable, and an exiting agent still has to resume it. */
+    /* A pooler that does not drain is not unreachable. */
     p->console_ms = p->step == STEP_PAUSE && outcome == OUTCOME_TIMEOUT ? 0 : now_ms + RETRY_MS;
     p->inspect_ms = 0;
     p->excused = true;
@@ -323,9 +323,7 @@ bool pooler_ready(const struct pooler *p, uint64_t request)
     return p->hung || (p->request == request && (p->state == POOLER_PAUSED || p->excused));
 }
 
-bool pooler_settled(const struct pooler *p, uint64_t now_ms)
+bool pooler_settled(const struct pooler *p)
 {
-    bool unreachable = now_ms < p->console_ms;
-
-    return p->step == STEP_NONE && (unreachable || (is_free(p) && p->record != RECORD_KILL));
+    return p->step == STEP_NONE && is_free(p) && p->record != RECORD_KILL;
 }

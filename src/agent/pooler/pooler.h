@@ -136,7 +136,7 @@ void pooler_reconfigured(struct pooler *p);
 uint64_t pooler_due_ms(const struct pooler *p, uint64_t now_ms);
 /* The primary need not wait for this pooler any longer. */
 bool pooler_ready(const struct pooler *p, uint64_t request);
-/* Nothing is running, and nothing is left to resume that this agent could reach. */
-bool pooler_settled(const struct pooler *p, uint64_t now_ms);
+/* Nothing is running, and nothing is left to resume. */
+bool pooler_settled(const struct pooler *p);
 
 #endif

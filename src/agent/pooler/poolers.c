@@ -13,7 +13,7 @@ enum {
     DRIVERS_MAX = 2 * (1 + PGBOUNCER_REMOTES_MAX), /* configured and retired */
     MOVING_EVERY_MS = 100,                         /* members fall silent without an event */
     IDLE_EVERY_MS = 5000,
-    EXIT_MARGIN_MS = 3 * CONSOLE_TIMEOUT_MS,
+    EXIT_RESUME_MS = 3 * CONSOLE_TIMEOUT_MS, /* an exiting agent tries for so long to resume */
 };
 
 struct poolers {
@@ -26,6 +26,7 @@ struct poolers {
     uint64_t epoch;         /* of the lock, as last seen */
     uint64_t takeover;      /* as in pooler_input */
     uint64_t wake_ms;
+    uint64_t exit_ms; /* an exiting agent gives up then; 0 while it cannot begin to resume */
     bool stopping;
     struct log_once bad_host;
 };
@@ -178,12 +179,12 @@ static void run_driver(struct poolers *p, struct driver *d, const struct reports
     driver_run(d, &in);
 }
 
-static void drop_retired(struct poolers *p, uint64_t now_ms)
+static void drop_retired(struct poolers *p)
 {
     unsigned kept = 0;
 
     for (unsigned i = 0; i < p->drivers_nr; i++) {
-        if (p->drivers[i]->retired && pooler_settled(&p->drivers[i]->machine, now_ms))
+        if (p->drivers[i]->retired && pooler_settled(&p->drivers[i]->machine))
             driver_free(p->drivers[i]);
         else
             p->drivers[kept++] = p->drivers[i];
@@ -222,7 +223,7 @@ static void run(struct poolers *p, uint64_t stop_asked)
             p->wake_ms = driver_due_ms(p->drivers[i], now_ms);
     }
     reports_close(&reports);
-    drop_retired(p, now_ms);
+    drop_retired(p);
     publish(p);
 }
 
@@ -258,15 +259,20 @@ void poolers_stopping(struct poolers *p)
     poolers_touch(p);
 }
 
-bool poolers_may_exit(const struct poolers *p)
+bool poolers_may_exit(struct poolers *p)
 {
     uint64_t now_ms = poolers_now(p);
+    bool settled = true, moving = p->move.phase != MOVE_NONE; /* the move and PAUSE have their own deadlines */
 
     for (unsigned i = 0; i < p->drivers_nr; i++) {
-        if (!pooler_settled(&p->drivers[i]->machine, now_ms))
-            return now_ms >= p->move.until_ms + EXIT_MARGIN_MS;
+        settled = settled && pooler_settled(&p->drivers[i]->machine);
+        moving = moving || p->drivers[i]->machine.state == POOLER_PAUSING;
     }
-    return true;
+    if (moving)
+        p->exit_ms = 0;
+    else if (p->exit_ms == 0)
+        p->exit_ms = now_ms + EXIT_RESUME_MS;
+    return settled || (!moving && now_ms >= p->exit_ms);
 }
 
 /* ---- configuration ---- */
@@ -279,6 +285,9 @@ static void want_driver(struct poolers *p, const char *host, int port, bool remo
         d = p->drivers[i];
         if (d->machine.remote == remote && d->console.port == port && strcmp(d->console.host, host) == 0) {
             d->retired = false;
+            if (!console_set_login(&d->console, &p->context.config->pgbouncer))
+                log_error(p->context.log, "PgBouncer at %s keeps its former login: out of memory; reload again",
+                          d->address);
             pooler_reconfigured(&d->machine);
             return;
         }
@@ -325,8 +334,14 @@ struct poolers *poolers_new(const struct poolers_config *cfg)
 
 void poolers_close(struct poolers *p)
 {
-    while (p != NULL && p->drivers_nr > 0)
-        driver_free(p->drivers[--p->drivers_nr]);
+    while (p != NULL && p->drivers_nr > 0) {
+        struct driver *d = p->drivers[--p->drivers_nr];
+
+        if (d->machine.record == RECORD_PAUSE || d->machine.record == RECORD_KILL)
+            log_warning(p->context.log, "PgBouncer at %s may still be paused: %srun RESUME on its admin console",
+                        d->address, d->retired ? "" : "start the agent again, or ");
+        driver_free(d);
+    }
 }
 
 void poolers_free(struct poolers *p)

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import resource
 import select
 import shutil
 import signal
@@ -295,6 +296,52 @@ def test_failures_and_reload(make):
     wait_for(lambda: f"{incapable} has the virtual IP {IPV4} instead of {IPV6}" in doctor(cluster), "the difference")
     reload(capable, None)
     wait_for(lambda: not capable.machine.has(IPV6), "the removal")
+
+
+def test_guard_without_a_keeper(make):
+    cluster = make(size=1, ttl=5)
+    (node,) = cluster.nodes
+    node.extra = {"vip": None}
+    node.write_config()
+    cluster.start().wait_healthy()
+
+    def limit_threads(limit):
+        processes.run(["prlimit", "--pid", node.guard(), f"--nproc={limit}:"])
+
+    limit_threads(0)
+    node.extra = {}
+    node.write_config()
+    node.process.send_signal(signal.SIGHUP)
+    served_by(cluster, node)
+    wait_for(lambda: "ERROR: virtual IP: the guard cannot start a thread" in node.log(), "the error in the log")
+    wait_for(lambda: re.search(rf"wrong .* on {node}: the guard cannot start a thread", doctor(cluster)), "doctor")
+    assert metric(node, "failing") == "1"
+
+    limit_threads(resource.getrlimit(resource.RLIMIT_NPROC)[0])
+    wait_for(lambda: "error" not in node.vip(), "the guard to try again")
+    assert len(os.listdir(f"/proc/{node.guard()}/task")) > 1
+
+
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL], ids=["agent", "guard"])
+def test_exits_with_a_stuck_keeper(make, how):
+    cluster = make(size=1)
+    (node,) = cluster.nodes
+    library, flag = Path(cluster.directory, "stuck_keeper.so"), Path(cluster.directory, "stuck")
+    source = Path(__file__).with_name("stuck_keeper.c")
+    command("cc", "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", str(library), str(source))
+    library.chmod(0o755)
+    node.environ = {"LD_PRELOAD": str(library), "STUCK_KEEPER": str(flag),
+                    "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    served_by(cluster, cluster.start().wait_healthy())
+    guard = node.guard()
+    flag.touch()
+    node.process.send_signal(how)
+    code = node.wait_exit(20)
+    if how == signal.SIGTERM:
+        assert code == 0 and "about the virtual IP has not finished" in node.log()
+    wait_for(lambda: not processes.alive(guard), "the guard to exit", 20)
+    assert not node.postmaster()
+    wait_for(lambda: not cluster.holders(), "the end of the address's lifetime")
 
 
 def test_host_addresses_change(make):

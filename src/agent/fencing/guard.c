@@ -45,6 +45,7 @@ struct guard {
     int pid;
     bool child;    /* our own fork: to be waited for */
     bool wake_due; /* a message did not fit into the queue: again at the next change */
+    bool keep_page;
 };
 
 /* ---- fork ---- */
@@ -615,6 +616,11 @@ struct guard_page *guard_shared_page(const struct guard *g)
     return g->page;
 }
 
+void guard_keep_page(struct guard *g)
+{
+    g->keep_page = true;
+}
+
 int guard_pid(const struct guard *g)
 {
     return g->pid;
@@ -632,7 +638,8 @@ static void guard_release(struct guard *g)
 {
     if (g->dirfd >= 0)
         close(g->dirfd);
-    munmap(g->page, GUARD_PAGE_LEN);
+    if (!g->keep_page)
+        munmap(g->page, GUARD_PAGE_LEN);
     free(g);
 }
 

@@ -42,6 +42,7 @@ struct guard_page {
     _Atomic uint64_t slots[2][GUARD_SLOT_WORDS];
     /* Written by the keepers of the virtual IP in both processes; as in struct vip_moment. */
     _Atomic uint64_t vip_expires_ms, vip_yielded;
+    _Atomic uint64_t vip_guard_errno; /* by the guard: why its keeper has not started, 0 no failure */
 };
 static_assert(sizeof(struct guard_page) <= GUARD_PAGE_LEN, "the page holds both slots");
 
@@ -80,6 +81,7 @@ int guard_msg_send(int fd, const struct guard_msg *msg, int passed_fd);
 int guard_msg_recv(int fd, struct guard_msg *ret, int *ret_fd);
 
 struct guard_page *guard_shared_page(const struct guard *g); /* fixed after guard_attach() */
+void guard_keep_page(struct guard *g); /* a thread may use it until the process exits: never unmap it */
 uint64_t guard_now_ms(void); /* CLOCK_BOOTTIME */
 
 /* Body of the guard process; never returns. */

@@ -63,6 +63,7 @@ struct guard_process {
     bool answer_due; /* GUARD_SYNC: answered when the timer is set by the page it announced */
     bool ending;
     struct vip_keeper *keeper; /* NULL until the page names a virtual IP */
+    uint64_t keeper_until_ms;  /* of the wait for its last action; 0 not waiting */
 };
 
 static void fd_close(int *fd)
@@ -342,20 +343,43 @@ static void process_watch(struct guard_process *p)
     }
 }
 
-static void process_run_keeper(struct guard_process *p)
+/* False: the keeper could not be started. The agent reports that, because the guard has no log. */
+static bool process_run_keeper(struct guard_process *p)
 {
+    int error = 0;
+
     if (p->keeper != NULL)
         vip_keeper_wake(p->keeper);
-    else if (p->slot.vip.address.family != 0)
-        p->keeper = vip_keeper_start(p->page, NULL, NULL);
+    else if (p->slot.vip.address.family != 0 && (p->keeper = vip_keeper_start(p->page, NULL, NULL)) == NULL)
+        error = errno;
+    atomic_store(&p->page->vip_guard_errno, (uint64_t)error);
+    return error == 0;
 }
 
-/* The keeper still renews the virtual IP, or has not yet acted on this version of the page. */
-static bool process_keeps_vip(const struct guard_process *p, uint64_t sequence)
+/* Judged without the keeper, which may be stuck in the kernel. */
+static bool claim_has_ended(const struct vip_claim *claim, uint64_t now_ms)
+{
+    int pidfd;
+
+    if (claim->tenure != VIP_PAUSED)
+        return claim->tenure == VIP_NONE || now_ms >= claim->remove_ms;
+    pidfd = guard_open_postgres((int)claim->postmaster_pid, claim->postmaster_start);
+    if (pidfd >= 0)
+        close(pidfd);
+    return pidfd < 0;
+}
+
+/* The keeper still renews the virtual IP, or has not yet acted on this version of the page. Once the claim has ended,
+ * it has VIP_KEEPER_EXIT_MS; the address's lifetime does the rest. */
+static bool process_keeps_vip(struct guard_process *p, uint64_t sequence, uint64_t now_ms)
 {
     struct vip_report report;
 
     if (p->keeper == NULL || p->ending)
+        return false;
+    if (p->keeper_until_ms == 0 && claim_has_ended(&p->slot.vip, now_ms))
+        p->keeper_until_ms = now_ms + VIP_KEEPER_EXIT_MS;
+    if (p->keeper_until_ms != 0 && now_ms >= p->keeper_until_ms)
         return false;
     vip_keeper_report(p->keeper, &report);
     return report.wanted || report.sequence < sequence;
@@ -414,7 +438,7 @@ _Noreturn void guard_process_run(struct guard_page *page, int memfd, int agent_f
     struct guard_process process = {
         .page = page, .listener = -1, .candidate = -1, .postmaster = -1};
     struct guard_process *p = &process;
-    bool waiting, lingering;
+    bool waiting, lingering, retrying;
 
     p->build_id = build_id;
     (void)setsid();
@@ -435,15 +459,17 @@ _Noreturn void guard_process_run(struct guard_page *page, int memfd, int agent_f
 
         process_set_timer(p, process_enforce(p, now_ms));
         process_watch(p);
-        process_run_keeper(p);
+        retrying = !process_run_keeper(p);
         lingering = process_done(p);
-        if (lingering && !process_keeps_vip(p, sequence))
+        if (!lingering)
+            p->keeper_until_ms = 0;
+        else if (!process_keeps_vip(p, sequence, now_ms))
             _exit(0);
         waiting = sequence < p->want_sequence;
         if (p->answer_due && !waiting && p->agent >= 0) {
             process_send(p, p->agent, GUARD_DONE, -1);
             p->answer_due = false;
         }
-        process_wait(p, p->firing ? GUARD_AGAIN_MS : waiting ? GUARD_CATCH_UP_MS : lingering ? VIP_TICK_MS : -1);
+        process_wait(p, p->firing ? GUARD_AGAIN_MS : waiting ? GUARD_CATCH_UP_MS : lingering || retrying ? VIP_TICK_MS : -1);
     }
 }

@@ -4,6 +4,7 @@
 #include "pgquorum/log.h"
 #include "vip_keeper.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -61,8 +62,17 @@ static void keeper_changed(void *ctx)
 
 static void start_keeper(struct vip *v)
 {
-    if (v->keeper == NULL && v->claim.address.family != 0)
-        v->keeper = vip_keeper_start(guard_shared_page(v->cfg.guard), keeper_changed, v);
+    struct vip_status was;
+
+    if (v->keeper != NULL || v->claim.address.family == 0)
+        return;
+    was = v->report.status;
+    v->report.status.error[0] = 0;
+    v->keeper = vip_keeper_start(guard_shared_page(v->cfg.guard), keeper_changed, v);
+    if (v->keeper == NULL)
+        snprintf(v->report.status.error, sizeof(v->report.status.error),
+                 "the agent cannot start a thread to set the address: %s", strerror(errno));
+    log_changes(v, &was, &v->report.status);
 }
 
 static uint64_t expiry_ms(const struct vip_claim *claim, uint64_t now_ms)
@@ -115,7 +125,11 @@ void vip_close(struct vip *v)
 {
     if (v == NULL)
         return;
-    vip_keeper_stop(v->keeper);
+    if (!vip_keeper_stop(v->keeper)) {
+        log_warning(v->cfg.log, "exiting although a request to the kernel about the virtual IP has not finished; "
+                                "the address expires with its lifetime");
+        guard_keep_page(v->cfg.guard);
+    }
     v->keeper = NULL;
     uv_close((uv_handle_t *)&v->reported, NULL);
     uv_close((uv_handle_t *)&v->expired, NULL);
@@ -186,8 +200,6 @@ static void vip_status(void *ctx, struct vip_status *ret)
     *ret = v->report.status;
     snprintf(ret->address, sizeof(ret->address), "%.45s/%u", vip_address_text(&v->claim.address, text),
              (unsigned)v->claim.address.prefix);
-    if (v->keeper == NULL)
-        snprintf(ret->error, sizeof(ret->error), "cannot start a thread");
 }
 
 struct port_vip vip_port(struct vip *v)

@@ -4,6 +4,7 @@
 #include "vip_neighbour.h"
 #include "vip_netlink.h"
 
+#include <errno.h>
 #include <linux/capability.h>
 #include <net/if.h>
 #include <poll.h>
@@ -32,8 +33,9 @@ struct vip_keeper {
     pthread_t thread;
     int wake_fd;
     atomic_bool stopping, announce_asked;
-    pthread_mutex_t mutex; /* for `published` */
+    pthread_mutex_t mutex; /* for the next two */
     struct vip_report published;
+    bool abandoned;
 
     /* The rest belongs to the thread. */
     struct vip_claim claim;
@@ -293,18 +295,22 @@ static void tend_neighbours(struct vip_keeper *k, uint64_t now_ms)
 static void publish(struct vip_keeper *k)
 {
     struct vip_report report = k->report;
+    int guard_error = is_backup(k) ? 0 : (int)atomic_load(&k->page->vip_guard_errno);
     bool changed;
 
     if (report.status.error[0] == 0 && k->announce_error != 0 && report.wanted)
         snprintf(report.status.error, sizeof(report.status.error), "cannot announce the address on %s: %s",
                  report.status.interface, strerror(k->announce_error));
+    if (report.status.error[0] == 0 && guard_error != 0 && k->address.family != 0)
+        snprintf(report.status.error, sizeof(report.status.error),
+                 "the guard cannot start a thread to renew and remove the address: %s", strerror(guard_error));
     pthread_mutex_lock(&k->mutex);
     changed = vip_status_differs(&report.status, &k->published.status) ||
               (!report.wanted && report.sequence != k->published.sequence);
     k->published = report;
-    pthread_mutex_unlock(&k->mutex);
-    if (changed && !is_backup(k))
+    if (changed && !is_backup(k) && !k->abandoned)
         k->changed(k->ctx);
+    pthread_mutex_unlock(&k->mutex);
 }
 
 static void wait_until(const struct vip_keeper *k, uint64_t due_ms)
@@ -350,27 +356,29 @@ static void destroy(struct vip_keeper *k)
     free(k);
 }
 
-static bool start_thread(struct vip_keeper *k)
+/* Returns 0 or an error number. */
+static int start_thread(struct vip_keeper *k)
 {
     pthread_attr_t attributes;
     sigset_t all, before;
-    bool started;
+    int error = pthread_attr_init(&attributes);
 
-    if (pthread_attr_init(&attributes) != 0)
-        return false;
+    if (error != 0)
+        return error;
     (void)pthread_attr_setstacksize(&attributes, STACK_LEN);
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    started = pthread_create(&k->thread, &attributes, run, k) == 0;
+    error = pthread_create(&k->thread, &attributes, run, k);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     pthread_attr_destroy(&attributes);
-    return started;
+    return error;
 }
 
 struct vip_keeper *vip_keeper_start(struct guard_page *page, void (*changed)(void *ctx), void *ctx)
 {
     struct vip_keeper *k = calloc(1, sizeof(*k));
     struct guard_slot slot;
+    int error;
 
     if (k == NULL)
         return NULL;
@@ -380,11 +388,13 @@ struct vip_keeper *vip_keeper_start(struct guard_page *page, void (*changed)(voi
     k->ctx = ctx;
     k->address = slot.vip.address;
     k->server.pidfd = k->neighbour.fd = -1;
-    k->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     pthread_mutex_init(&k->mutex, NULL);
-    if (k->wake_fd >= 0 && start_thread(k))
+    k->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    error = k->wake_fd < 0 ? errno : start_thread(k);
+    if (error == 0)
         return k;
     destroy(k);
+    errno = error;
     return NULL;
 }
 
@@ -406,12 +416,24 @@ void vip_keeper_report(struct vip_keeper *k, struct vip_report *ret)
     pthread_mutex_unlock(&k->mutex);
 }
 
-void vip_keeper_stop(struct vip_keeper *k)
+bool vip_keeper_stop(struct vip_keeper *k)
 {
+    uint64_t until_ms = guard_now_ms() + VIP_KEEPER_EXIT_MS;
+
     if (k == NULL)
-        return;
+        return true;
     atomic_store(&k->stopping, true);
     vip_keeper_wake(k);
-    pthread_join(k->thread, NULL);
-    destroy(k);
+    do { /* pthread_timedjoin_np() would follow the wall clock */
+        if (pthread_tryjoin_np(k->thread, NULL) == 0) {
+            destroy(k);
+            return true;
+        }
+        (void)poll(NULL, 0, 1);
+    } while (guard_now_ms() < until_ms);
+    pthread_mutex_lock(&k->mutex);
+    k->abandoned = true;
+    pthread_mutex_unlock(&k->mutex);
+    pthread_detach(k->thread);
+    return false;
 }

@@ -7,6 +7,7 @@ import shutil
 import pytest
 
 import isolation
+from pgbouncers import one_per_node, running, wait_routed
 from processes import wait_for
 from vip_cluster import IPV4, Machine, VipCluster
 
@@ -140,6 +141,20 @@ def test_degraded_leaderless_and_disconnected(shared, page):
     page.shows("#summary", "does not answer")
     shared.start().wait_healthy()
     page.level("")
+
+
+def test_pgbouncer(make_cluster, page):
+    cluster = make_cluster(size=1)
+    poolers = one_per_node(cluster)
+    (pooler,) = poolers.values()
+    with running([pooler]):
+        page.open(wait_routed(cluster.start(), poolers))
+        page.shows(".node.good dl", "PgBouncer\nactive")
+        page.level("")
+        pooler.kill()
+        page.shows(".node.warn dl", "PgBouncer\nunreachable")
+        page.shows(".node p", f"PgBouncer at {pooler.directory}:{pooler.port}: ")
+        page.level("warn")
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")

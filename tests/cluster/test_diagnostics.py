@@ -100,7 +100,10 @@ def test_failing_status_query_is_shown(make_cluster):
     standby = cluster.standbys()[0]
     primary.sql("alter function pg_catalog.pg_is_wal_replay_paused rename to renamed")
     error = "pg_is_wal_replay_paused() does not exist"
+    wait_for(lambda: standby.value("select to_regproc('renamed') is not null"), "the standby to replay the change")
     for node in (primary, standby):
+        # The prepared statement outlives the function's name; a new connection prepares it again.
+        node.sql("select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'pgquorum heartbeat'")
         wait_for(lambda: error in explained(primary, node).get("query_error", ""), f"the error of {node}", limit=30)
     assert explained(primary, standby)["query_age_ms"] > 0
     assert primary.status("/primary") == 200

@@ -61,7 +61,7 @@ static const char *why_not_systemd(const struct setup *s)
 
 static void append_word(struct buf *out, const char *word)
 {
-    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./";
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./=+,";
     const char *quote = word[strspn(word, plain)] == '\0' ? "" : "'";
 
     buf_printf(out, "%s%s", out->len > 0 ? " " : "", quote);
@@ -74,22 +74,32 @@ static void append_word(struct buf *out, const char *word)
     buf_printf(out, "%s", quote);
 }
 
+static void append_words(struct buf *out, const char *const *words)
+{
+    for (; *words != NULL; words++)
+        append_word(out, *words);
+}
+
 static void print_command(struct setup *s, const char *why)
 {
-    char program[PATH_MAX];
-    const char *const words[] = {"runuser", "-u", s->user, "--", program, s->witness ? "witness" : "run", s->file};
-    enum { WORDS = sizeof(words) / sizeof(words[0]),
-           OWN_WORDS = 3,
-    };
+    /* A virtual IP needs capabilities, which only root can grant. */
+    bool vip = !s->witness && s->cli->config->vip.address != NULL, as_root = vip || geteuid() != s->uid;
+    char program[PATH_MAX], gid[16];
+    const char *const runuser[] = {"runuser", "-u", s->user, "--", NULL};
+    const char *const setpriv[] = {"setpriv", "--reuid", s->user, "--regid", gid, "--init-groups", "--reset-env",
+                                   "--inh-caps=+net_admin,+net_raw", "--ambient-caps=+net_admin,+net_raw", NULL};
+    const char *const agent[] = {program, s->witness ? "witness" : "run", s->file, NULL};
     struct buf command;
 
     own_program(program);
+    snprintf(gid, sizeof(gid), "%u", (unsigned)s->gid);
     buf_init(&command, 8 * PATH_MAX);
-    for (size_t i = geteuid() == s->uid ? WORDS - OWN_WORDS : 0; i < WORDS; i++)
-        append_word(&command, words[i]);
+    if (as_root)
+        append_words(&command, vip ? setpriv : runuser);
+    append_words(&command, agent);
     json_object_set_new(s->result, "start_command", json_string(buf_cstr(&command)));
     setup_say(s, "%s, so the agent was not started. Start it%s, and at every boot, with:\n\n    %s\n", why,
-              geteuid() == s->uid ? "" : " as root", buf_cstr(&command));
+              as_root ? " as root" : "", buf_cstr(&command));
     setup_say(s, "Then repeat this `pgquorum %s` command to finish.", s->command);
     buf_close(&command);
 }

@@ -30,6 +30,7 @@ add_library(cli STATIC
   pause_verb.c
   remove_verb.c
   local.c
+  config_owner.c
   recover_others.c
   recover_verb.c
   raft_verb.c

@@ -1,3 +1,4 @@
+#include "config_owner.h"
 #include "internal.h"
 
 #include <assert.h>
@@ -137,6 +138,7 @@ static int config_without_file(struct cli *cli, struct config_report *report)
 
 int cli_open(struct cli *cli)
 {
+    struct config_owner owner = {0};
     struct config_report report;
     char path[CLI_TEXT_LEN];
     int rv;
@@ -147,7 +149,7 @@ int cli_open(struct cli *cli)
     if (rv != 0)
         return rv;
     if (path[0] != '\0')
-        rv = config_load(path, cli->io.environ_vars, CONFIG_CLI, &cli->config, &report);
+        rv = config_owner_load(cli, path, CONFIG_CLI, &owner, &cli->config, &report);
     else
         rv = config_without_file(cli, &report);
     fputs(buf_cstr(&report.ignored), cli->io.err);
@@ -155,7 +157,13 @@ int cli_open(struct cli *cli)
     if (rv != 0)
         rv = cli_error(cli, "%s cannot be used", path[0] != '\0' ? path : "the environment");
     config_report_close(&report);
-    return rv == 0 ? client_open(cli) : rv;
+    if (rv == 0)
+        rv = client_open(cli);
+    account_leave(&owner.scope);
+    cli->foreign_config = owner.uid != 0;
+    if (rv != 0)
+        config_owner_explain(cli, &owner, path);
+    return rv;
 }
 
 void cli_close(struct cli *cli)

@@ -41,6 +41,7 @@ struct cli {
     bool insecure;                   /* -k */
     bool terminal, colours;          /* out is one, and may have them */
     struct config *config;           /* NULL until cli_open() */
+    bool foreign_config;             /* root has read it with its owner's permissions; see config_owner.h */
     struct http_client *http;
 };
 

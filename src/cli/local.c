@@ -31,6 +31,10 @@ int local_raft_open(struct cli *cli, bool make, struct port_fs *ret)
         return cli_error(cli, "%s belongs to another user: run this as the one that pgquorum runs as, for example: "
                               "sudo -u postgres %s ...",
                          directory, cli->program);
+    if (cli->foreign_config)
+        return cli_error(cli, "raft.data_dir %s belongs to root, but the configuration file does not; it must be a "
+                              "directory of the user that runs pgquorum",
+                         directory);
     if (ports_fs_open(directory, ret, errmsg) != 0)
         return cli_error(cli, "%s", errmsg);
     return 0;

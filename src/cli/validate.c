@@ -1,5 +1,7 @@
 #include "validate.h"
 
+#include "config_owner.h"
+
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -208,13 +210,17 @@ struct config *validate_file(struct findings *f, const char *path, enum config_u
     struct config *config = NULL;
     struct config_report report;
     unsigned before = f->errors;
-    int rv = config_load(path, f->cli->io.environ_vars, use, &config, &report);
+    struct config_owner owner;
+    int rv = config_owner_load(f->cli, path, use, &owner, &config, &report);
 
+    account_keep(&owner.scope); /* data_check runs a program that the file names */
     if (config != NULL)
         (void)config_check_files(config, &report);
     findings_add_report(f, &report);
     if ((rv != 0 || report.errors_nr > 0) && f->errors == before)
         finding_error(f, "%s: %s", path != NULL ? path : "environment", err_text(rv != 0 ? rv : ERR_INVALID));
+    if (f->errors > before)
+        config_owner_explain(f->cli, &owner, path);
     config_report_close(&report);
     if (config == NULL)
         return NULL;

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
 from pgquorum_cluster import ROOT
+from processes import wait_for
 
 
 def test_new_cluster_beside_debians_main(host):
@@ -119,6 +120,8 @@ def test_repeated_after_a_kill_at_each_file(host):
     assert result["uri"].startswith("postgresql://10.7.0.100:5500/")
     assert files_below(FILE.parent) == written
     assert host.config()["vip"] == {"address": "10.7.0.100/24"}
+    wait_for(lambda: host.login(host="10.7.0.100", port=5500, user="postgres", password=host.config()["postgresql"][
+        "authentication"]["superuser"]["password"]) is None, "a login at the virtual IP")
     assert host.psql("select count(*) from pg_hba_file_rules where address = '10.1.0.0'", "-p", 5500) == "1"
     certificate = sh("openssl", "x509", "-noout", "-text", "-in", FILE.parent / "postgresql.crt").stdout
     assert "IP Address:10.7.0.100" in certificate
@@ -199,6 +202,48 @@ def test_a_password_file_is_read_as_the_owner_of_the_configuration(host):
     assert refused.returncode == 1 and "Permission denied" in refused.stderr
     sh("chown", "postgres", secret)
     host.command("init")
+
+
+def test_other_commands_use_the_permissions_of_the_owner_too(host):
+    def run(*arguments, before=()):
+        result = sh(*before, host.binary, *arguments, check=False)
+        return result.stdout + result.stderr
+
+    host.init()
+    assert "Leader" in run("list") and "Error" not in run("token", "create")
+    original, secret, key = FILE.read_text(), Path("/etc/only-for-root"), Path("/etc/only-for-root.key")
+    secret.write_text("a long secret that only root may read\n")
+    secret.chmod(0o600)
+    sh("install", "-m", "600", FILE.parent / "postgresql.key", key)
+    as_sudo = ("env", f"SUDO_UID={pwd.getpwnam('postgres').pw_uid}")
+    for ctl in (f"authentication: {{username: me, password_file: {secret}}}",
+                f"certfile: {FILE.parent}/postgresql.crt, keyfile: {key}"):
+        FILE.write_text(f"{original}ctl: {{{ctl}}}\n")
+        for arguments in (("list",), ("-c", FILE.parent, "list"), ("token", "list")):
+            output = run(*arguments)
+            assert "Permission denied" in output and "belongs to postgres" in output, arguments
+        assert "that only root" not in run("validate-config", "--print")
+        assert "Leader" in run("list", before=as_sudo)
+        sh("chown", "4242", FILE)
+        assert "belongs to another user" in run("list")
+        sh("chown", "root", FILE)
+        assert "Leader" in run("list")
+        link(FILE.parent / "link", FILE, "postgres")
+        assert "Permission denied" in run("-c", FILE.parent / "link", "list")
+        (FILE.parent / "link").unlink()
+        sh("chown", "postgres", FILE)
+
+    home = Path("/var/lib/postgresql")
+    (home / "postgres").write_text(f"#!/bin/sh\nid -un > {home}/ran-as\n")
+    (home / "postgres").chmod(0o755)
+    FILE.write_text(re.sub(r"bin_dir: \S+", f"bin_dir: {home}", original))
+    run("validate-config")
+    assert (home / "ran-as").read_text() == "postgres\n"
+
+    closed = Path("/var/lib/closed")
+    closed.mkdir()
+    FILE.write_text(json.dumps({**host.config(), "raft": {**host.config()["raft"], "data_dir": str(closed)}}))
+    assert "belongs to root" in run("raft", "reseed", "--force") and not list(closed.iterdir())
 
 
 def test_the_operators_certificate_is_not_replaced(host):

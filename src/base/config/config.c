@@ -1,5 +1,6 @@
 /* Loads the local configuration. All problems are reported at once, not only the first. */
 #include "loading.h"
+#include "pgquorum/config_opener.h"
 #include "pgquorum/err.h"
 
 #include <assert.h>
@@ -29,6 +30,12 @@ static int load(struct loading *l)
 int config_load(const char *path, char *const *environ_vars, enum config_use use,
                 struct config **ret_config, struct config_report *ret_report)
 {
+    return config_load_with(NULL, path, environ_vars, use, ret_config, ret_report);
+}
+
+int config_load_with(const struct config_opener *opener, const char *path, char *const *environ_vars,
+                     enum config_use use, struct config **ret_config, struct config_report *ret_report)
+{
     struct loading l = {.use = use, .report = ret_report};
     int rv;
 
@@ -36,7 +43,7 @@ int config_load(const char *path, char *const *environ_vars, enum config_use use
     buf_init(&ret_report->errors, REPORT_LEN_MAX);
     buf_init(&ret_report->warnings, REPORT_LEN_MAX);
     buf_init(&ret_report->ignored, REPORT_LEN_MAX);
-    rv = config_source_load(path, environ_vars, &l.source, ret_report);
+    rv = config_source_load(opener, path, environ_vars, &l.source, ret_report);
     if (rv != 0)
         return rv;
     l.config = calloc(1, sizeof(*l.config));

@@ -82,7 +82,11 @@ void config_key_free(struct config *config);
 
 /* ---- documents and where their parts come from ---- */
 
+struct config_opener;
+
 struct config_source {
+    const struct config_opener *opener; /* NULL: fopen */
+
     json_t *document; /* object */
     json_t *places;   /* path -> "FILE:LINE:COLUMN" or "environment variable X" */
     char *name;       /* FILE or "environment" */
@@ -90,8 +94,8 @@ struct config_source {
 
 /* Read file, directory or environment as configuration.md section 1 says; errors go to the report.
  */
-int config_source_load(const char *path, char *const *environ_vars, struct config_source *ret,
-                       struct config_report *report);
+int config_source_load(const struct config_opener *opener, const char *path, char *const *environ_vars,
+                       struct config_source *ret, struct config_report *report);
 void config_source_close(struct config_source *source);
 /* Put what the files named by KEY_file hold in place of KEY, for every secret key. 0, ERR_INVALID (in the report) or
  * ERR_NOMEM. */

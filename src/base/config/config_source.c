@@ -3,6 +3,7 @@
  * is wrong with it. */
 #include "config_keys.h"
 
+#include "pgquorum/config_opener.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
 #include "yaml_hint.h"
@@ -20,9 +21,10 @@
 enum { FILE_PATH_LEN = 4096 };
 
 /* Whole file as text, at most YAML_LEN_MAX bytes and one more (which the parser then refuses). */
-static int read_file(const char *path, char **ret, size_t *ret_len, struct config_report *report)
+static int read_file(const struct config_opener *opener, const char *path, char **ret, size_t *ret_len,
+                     struct config_report *report)
 {
-    FILE *file = fopen(path, "re");
+    FILE *file = opener != NULL ? opener->open(opener->ctx, path) : fopen(path, "re");
     char *text;
     size_t len;
     int error;
@@ -133,7 +135,7 @@ static int merge_file(const char *path, struct config_source *source, struct con
 {
     char *text;
     size_t len;
-    int rv = read_file(path, &text, &len, report);
+    int rv = read_file(source->opener, path, &text, &len, report);
 
     if (rv != 0)
         return rv;
@@ -237,10 +239,10 @@ static int load_environment(const char *path, int path_errno, char *const *envir
     return 0;
 }
 
-int config_source_load(const char *path, char *const *environ_vars, struct config_source *ret,
-                       struct config_report *report)
+int config_source_load(const struct config_opener *opener, const char *path, char *const *environ_vars,
+                       struct config_source *ret, struct config_report *report)
 {
-    struct config_source source = {.document = json_object(), .places = json_object()};
+    struct config_source source = {.opener = opener, .document = json_object(), .places = json_object()};
     struct stat st;
     int rv = ERR_NOMEM;
 

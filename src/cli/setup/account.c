@@ -4,24 +4,36 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <limits.h>
+#include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 enum { LINKS_MAX = 40 }; /* as in the kernel */
+enum { NO_GROUP = 65534 }; /* for a user ID without an entry in the user database */
 
 bool account_enter(const struct setup *s, struct account_scope *scope)
 {
+    return account_enter_uid(s->uid, scope);
+}
+
+bool account_enter_uid(uid_t uid, struct account_scope *scope)
+{
+    const struct passwd *account;
+    gid_t gid;
+
     scope->entered = false;
-    if (geteuid() != 0 || s->uid == 0)
+    if (geteuid() != 0 || uid == 0)
         return true;
+    account = getpwuid(uid);
+    gid = account != NULL ? account->pw_gid : NO_GROUP;
     scope->gid = getegid();
     scope->groups_nr = getgroups(ACCOUNT_GROUPS_MAX, scope->groups);
-    if (scope->groups_nr < 0 || initgroups(s->user, s->gid) != 0)
+    if (scope->groups_nr < 0 || (account != NULL ? initgroups(account->pw_name, gid) : setgroups(0, NULL)) != 0)
         return false;
     scope->entered = true;
-    if (setegid(s->gid) == 0 && seteuid(s->uid) == 0)
+    if (setegid(gid) == 0 && seteuid(uid) == 0)
         return true;
     account_leave(scope);
     return false;
@@ -43,6 +55,16 @@ void account_leave(struct account_scope *scope)
         abort(); /* the saved user ID is root's, so this cannot fail */
     scope->entered = false;
     errno = error;
+}
+
+void account_keep(struct account_scope *scope)
+{
+    uid_t uid = geteuid();
+    gid_t gid = getegid();
+
+    if (scope->entered && (setresgid(gid, gid, gid) != 0 || setresuid(uid, uid, uid) != 0))
+        abort(); /* any process may set all its IDs to the effective one */
+    scope->entered = false;
 }
 
 /* ---- paths ---- */

@@ -17,10 +17,14 @@ struct account_scope {
 /* Root takes the effective IDs of the agent's user; for others, and in a nested scope, nothing changes. False with
  * errno set. Do not run programs inside the scope. */
 bool account_enter(const struct setup *s, struct account_scope *scope);
-/* The same, with a failure recorded: 0 or the exit code. */
+/* The same for any user. */
+bool account_enter_uid(uid_t uid, struct account_scope *scope);
+/* account_enter, with a failure recorded: 0 or the exit code. */
 int account_require(struct setup *s, struct account_scope *scope);
 /* Keeps errno. Harmless after a failed account_enter. */
 void account_leave(struct account_scope *scope);
+/* Instead of account_leave: the process stays that user for good, and may run programs. */
+void account_keep(struct account_scope *scope);
 
 struct place {
     int fd; /* O_PATH */

@@ -483,14 +483,15 @@ static bool passed(const struct pg_slot *slot, const struct slot_status *theirs)
 }
 
 /* There is WAL here of a primary that this agent has not heard (it was away or cut off), so that nobody has seen what that
- * one let go of; or it is dead, and when it was heard last it had let go of something that the copy needs. */
+ * one let go of; or it is dead, and when it was heard last it had let go of something that the copy needs. A primary
+ * whose status query fails counts as unheard: it publishes its slots as it last saw them. */
 static bool missed_a_primary(const struct planner *p, const struct pg_slot *slot)
 {
     const struct member_status *last = p->v->primary != NULL ? p->v->primary : p->v->former;
     const struct slot_status *theirs = last != NULL ? member_status_slot(last, slot->name) : NULL;
 
     return slot->timeline < p->v->pg->timeline &&
-           (p->first || theirs == NULL || theirs->generation == 0 || outdated(p, last) ||
+           (p->first || theirs == NULL || theirs->generation == 0 || outdated(p, last) || last->query_error[0] != '\0' ||
             (p->v->primary == NULL && passed(slot, theirs)));
 }
 

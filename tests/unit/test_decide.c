@@ -430,6 +430,27 @@ static void test_switchover(void **state)
     assert_int_equal(p.role, HA_START_PRIMARY);
 }
 
+/* After a forced stop, one standby of a quorum may lack what another has confirmed. */
+static void test_failover_after_forced_stop(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_holder(&s);
+    scene_peer(&s, "n2")->in_sync = true;
+    s.pg.run = PG_RUN_NONE;
+    s.v.request.id = 9;
+    s.v.request.kind = REQUEST_FAILOVER;
+    s.v.cluster.request_due = true;
+    snprintf(s.v.request.candidate, NAME_LEN, "n2");
+    s.v.switchover.phase = SWITCHOVER_HANDING_OVER;
+    s.v.switchover.stop_ms = s.v.switchover.down_ms = NOW - 1000;
+    s.v.sync.active = true;
+    assert_true(decide(&s).also & HA_RELEASE);
+    s.v.sync.quorum = 1;
+    assert_false(decide(&s).also & HA_RELEASE);
+}
+
 /* An order that cannot mean this primary ends at once, and PostgreSQL goes on. */
 static void test_order_for_somebody_else(void **state)
 {
@@ -1691,6 +1712,7 @@ int main(void)
         cmocka_unit_test(test_crash_nobody_answers),
         cmocka_unit_test(test_holder_gives_up_when_it_cannot_start),
         cmocka_unit_test(test_switchover),
+        cmocka_unit_test(test_failover_after_forced_stop),
         cmocka_unit_test(test_race),
         cmocka_unit_test(test_race_not_eligible),
         cmocka_unit_test(test_race_slots),

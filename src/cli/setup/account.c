@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { LINKS_MAX = 40 }; /* as in the kernel */
+enum { LINKS_MAX = 40 };   /* as in the kernel */
 enum { NO_GROUP = 65534 }; /* for a user ID without an entry in the user database */
 
 bool account_enter(const struct setup *s, struct account_scope *scope)

@@ -1,7 +1,10 @@
 """The commands of docs/install.md."""
 
 import re
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
+
+from hosts import ENVIRONMENT, PATIENCE
 
 
 def install(deb, databases, witnesses=()):
@@ -14,8 +17,19 @@ def install(deb, databases, witnesses=()):
 
 
 def at_a_terminal(host, command):
-    """The user agrees to stop the PostgreSQL cluster that Debian's package has started."""
-    return host.text(f"echo y | script --quiet --return --command '{command}' /dev/null")
+    """Answers each question with yes once it is asked: input that is typed ahead can be lost."""
+    line = f"timeout {300 * PATIENCE} script --quiet --return --command '{command}' /dev/null"
+    said, answered = b"", 0
+    with subprocess.Popen(host.shell(line), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          bufsize=0, env=ENVIRONMENT, start_new_session=True) as terminal:
+        while output := terminal.stdout.read(4096):
+            said += output
+            if said.lower().count(b"[y/n]") > answered:
+                terminal.stdin.write(b"y\n")
+                answered += 1
+    text = re.sub(r"\r\n?", "\n", said.decode())
+    assert terminal.returncode == 0, f"{host}: {command}: exit {terminal.returncode}\n{text}"
+    return text.strip()
 
 
 def join_command(said):

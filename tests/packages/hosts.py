@@ -101,12 +101,14 @@ class Host:
 
         wait_for(removed, f"the processes of {self} to end")
 
+    def shell(self, command):
+        return ["nsenter", f"--target={self.pid}", "--all", "--root", "sh", "-ec", f"cd /root; {command}"]
+
     def run(self, command, check=True):
         """Runs a shell command as root, in /root, without a terminal. Standard error is part of the output."""
         result = subprocess.run(
-            ["nsenter", f"--target={self.pid}", "--all", "--root", "sh", "-ec", f"cd /root; {command}"],
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=ENVIRONMENT,
-            start_new_session=True, timeout=300 * PATIENCE)
+            self.shell(command), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+            env=ENVIRONMENT, start_new_session=True, timeout=300 * PATIENCE)
         assert not check or result.returncode == 0, f"{self}: {command}: exit {result.returncode}\n{result.stdout}"
         return result
 

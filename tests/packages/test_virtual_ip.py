@@ -26,6 +26,9 @@ def test_virtual_ip(site, deb, next_deb):
 
     served_by(first)
     first.run("systemctl restart pgquorum")
+    if wait_streaming(hosts) is first:  # the only voter is back at once, and either host may win the election
+        served_by(first)
+        first.run("pgquorum switchover --force")
     served_by(second)
 
     second.run("systemd-run --unit=watch -p StandardOutput=file:/tmp/addresses ip monitor address")

@@ -68,6 +68,17 @@ def test_wiped_node_comes_back_by_itself(cluster, whose, data):
     cluster.verify(writers, lost_is_allowed=whose == "primary")
 
 
+def test_a_joining_node_finds_its_slot(make_cluster):
+    """With Patroni's default timings, the next look at the slots would come after the clone."""
+    cluster = make_cluster(size=1, ttl=30, dcs={"loop_wait": 10})
+    leader = cluster.start().wait_healthy()
+    for name in ("n2", "n3"):
+        cluster.add_node(name).start()
+        cluster.wait_healthy()
+    with open(os.path.join(leader.directory, "pglog", "postgresql.log"), encoding="utf-8") as log:
+        assert not [line for line in log if " ERROR: " in line]
+
+
 def test_node_without_a_vote(cluster):
     fourth = cluster.add_node("n4", raft={"voter": False})
     fourth.start()

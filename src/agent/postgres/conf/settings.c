@@ -343,6 +343,7 @@ void pg_members_changed(struct pg *pg, const struct state *state)
 {
     json_t *hosts = member_rules_hosts(state);
 
+    monitor_refresh(pg); /* slots are planned after a status query, and a new member needs its slot before it streams */
     if (hosts == NULL || pg->closing || json_equal(hosts, pg->settings.member_hosts)) {
         json_decref(hosts);
         return;

@@ -111,7 +111,7 @@ class ProductionLab(Lab):
             statements.append(f"create role {role} login {rights} password '{cheap_verifier(PASSWORD)}'")
             statements += [f"alter role {role} set {name} = '{value}'" for name, value in pinned.items()]
         superuser = self.sample["postgresql"]["authentication"]["superuser"]
-        with closing(primary.connect(user=superuser["username"], password=superuser["password"])) as connection:
+        with closing(primary.connect(user=superuser["username"])) as connection:
             connection.cursor().execute("; ".join([*statements, "commit"]))
         return True
 

@@ -6,10 +6,11 @@ import threading
 import time
 
 import psycopg2
+import pytest
 
 import checkers
 import processes
-from plain_postgres import bin_dir
+from plain_postgres import bin_dir, major
 from processes import wait_for
 
 
@@ -225,6 +226,7 @@ def test_agent_killed_and_not_restarted(durable):
     assert not checkers.acknowledged_after(old, leader.pg_port, lease_over)
 
 
+@pytest.mark.skipif(major() < 13, reason="a standby of PostgreSQL 12 follows an unfenced primary until it is restarted")
 def test_agent_and_guard_killed(durable):
     """Without agent and guard nothing ends PostgreSQL at the deadline: the documented limit is two
     failures at once. Nothing acknowledged may be lost under synchronous commit all the same."""
@@ -375,15 +377,16 @@ def test_promotion_that_has_much_to_replay(make_cluster):
     leader = cluster.wait_healthy()
     for node in cluster.standbys():
         node.sql("select pg_wal_replay_pause()")
+    strategy = "strategy file_copy" if major() >= 15 else ""
     for number in range(30):  # each step is shorter than the limit, also on a slow disk; together they are longer on most
-        leader.sql(f"create database d{number} strategy file_copy")  # copied, and synced, when it is replayed
+        leader.sql(f"create database d{number} {strategy}")  # copied, and synced, when it is replayed
     cluster.wait_caught_up(have="receive")
     leader.kill_all()
     successor = cluster.wait_primary(other_than=leader)
     assert "did not end in time" not in successor.log()
     assert successor.value("select count(*) from pg_database where datname like 'd%%'") == 30
     for node in cluster.standbys():
-        if node is not leader:
-            node.sql("select pg_wal_replay_resume()")
+        if node is not leader:  # PostgreSQL 12 is restarted to follow the successor
+            wait_for(lambda: node.sql("select pg_wal_replay_resume()"), "replay to resume")
     leader.start()
     cluster.wait_healthy()

@@ -178,17 +178,23 @@ def test_an_operators_pause_stays(make_cluster):
         wait_for(lambda: reported(whole)[0]["state"] == "active", "the end of the operator's pause")
 
 
+def choose_successor(cluster):
+    """Returns the standby that will win a failover, and the other one."""
+    successor, other = cluster.standbys()
+    other.extra["tags"] = {"nofailover": True}
+    other.write_config()
+    reload(other)
+    wait_for(lambda: "tags" in cluster.members(successor)[other.name], "the tag")
+    return successor, other
+
+
 def test_a_failover_drops_connections_to_the_former_primary(make_cluster):
     """The frozen host's kernel still answers keepalives. One agent dies between KILL and RESUME."""
     cluster = make_cluster()
     poolers = one_per_node(cluster, databases={"*": None, "Other-db": "dbname=postgres"})
     with tapped(poolers) as taps:
         old = wait_routed(cluster.start(), poolers)
-        successor, victim = cluster.standbys()
-        victim.extra["tags"] = {"nofailover": True}
-        victim.write_config()
-        reload(victim)
-        wait_for(lambda: "tags" in cluster.members(successor)[victim.name], "the tag")
+        successor, victim = choose_successor(cluster)
         stuck = [open_transaction(poolers[successor], "Other-db"), open_transaction(poolers[victim])]
         bystander = poolers[successor].connect()
         taps[victim].arm("KILL postgres", True, victim.kill_agent)
@@ -211,11 +217,7 @@ def test_an_agent_stopped_after_kill_resumes(make_cluster):
     poolers = one_per_node(cluster, drain_timeout=0.5, pause_timeout=1)
     with tapped(poolers) as taps:
         old = wait_routed(cluster.start(), poolers)
-        successor, victim = cluster.standbys()
-        victim.extra["tags"] = {"nofailover": True}
-        victim.write_config()
-        reload(victim)
-        wait_for(lambda: "tags" in cluster.members(successor)[victim.name], "the tag")
+        successor, victim = choose_successor(cluster)
 
         def stop():
             victim.process.terminate()

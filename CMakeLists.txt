@@ -40,8 +40,9 @@ include(cmake/dependencies.cmake)
 
 include_directories(include src)
 # One list of files per folder; dependencies point one way:
-# base <- raft <- agent <- http <- main, base <- http/client <- cli.
+# base <- os, raft <- agent <- http <- main, base <- http/client <- cli.
 add_subdirectory(src/base)
+add_subdirectory(src/os)
 add_subdirectory(src/raft)
 add_subdirectory(src/agent)
 add_subdirectory(src/join)

@@ -1,4 +1,11 @@
-add_executable(pgquorum main.c run.c init.c kernel.c node.c certificates.c change_log.c credentials.c host.c systemd.c)
+add_executable(pgquorum
+  main.c
+  node/certificates.c
+  node/change_log.c
+  node/credentials.c
+  node/host.c
+  node/node.c
+  node/run.c)
 target_link_libraries(pgquorum PRIVATE http joinserver cli)
 install(TARGETS pgquorum RUNTIME DESTINATION bin)
 

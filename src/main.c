@@ -1,6 +1,6 @@
+#include "node/run.h"
 #include "pgquorum/cli.h"
 #include "pgquorum/limits.h"
-#include "run.h"
 
 #include <stdbool.h>
 #include <stdint.h>

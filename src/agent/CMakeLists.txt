@@ -58,7 +58,6 @@ target_sources(core PRIVATE
   postgres/conf/conf_messages.c
   postgres/conf/fallback_plan.c
   postgres/wal/summarizer_path.c
-  postgres/io/session.c
   postgres/slots/slot_state.c
   postgres/slots/slotname.c)
 add_library(guard STATIC
@@ -110,19 +109,14 @@ add_library(agent STATIC
   postgres/pg.c
   postgres/ops/op.c
   postgres/ops/dispatch.c
-  postgres/io/job.c
   postgres/io/files.c
-  postgres/io/fs.c
   postgres/io/lock_file.c
-  postgres/io/child.c
-  postgres/io/sqlrun.c
   postgres/process.c
   postgres/status/monitor.c
   postgres/status/file_status.c
   postgres/wal/wal_end.c
   postgres/wal/segment.c
   postgres/wal/summarizer.c
-  postgres/io/procfs.c
   postgres/status/startup.c
   postgres/status/advance.c
   postgres/status/log_tail.c
@@ -154,8 +148,6 @@ add_library(agent STATIC
   postgres/ops/clone_result.c
   postgres/ops/tablespaces.c
   postgres/wal/wal_link.c
-  postgres/io/group_access.c
-  postgres/io/libpq_environment.c
   postgres/ops/restore.c
   postgres/ops/rewind.c
   postgres/ops/rewind_check.c
@@ -191,4 +183,4 @@ add_library(agent STATIC
   postgres/wal/wal_retry.c
   postgres/io/kept_file.c
   postgres/callbacks.c)
-target_link_libraries(agent PUBLIC sequencing adopted dep_pq)
+target_link_libraries(agent PUBLIC sequencing adopted os)

@@ -1,4 +1,4 @@
-#include "config_owner.h"
+#include "cli/config/config_owner.h"
 #include "internal.h"
 
 #include <assert.h>

@@ -1,54 +1,54 @@
 add_library(http STATIC
-  server.c
-  listener.c
-  local_status.c
-  local_listener.c
-  relay.c
-  relay_send.c
-  relay_serve.c
-  connection.c
-  parse.c
-  reply.c
-  op.c
   router.c
-  access.c
-  conceal.c
-  query.c
-  json.c
-  schedule.c
-  health.c
-  may_stop.c
-  document.c
-  archive.c
-  member_facts.c
-  vip.c
-  pgbouncer.c
-  forecast.c
-  explain.c
-  remedy.c
-  timeline_gaps.c
-  shell_settings.c
-  events.c
-  activity.c
-  api_read.c
-  api_config.c
-  api_config_report.c
-  api_findings.c
-  api_members.c
-  api_member_action.c
-  api_slots.c
-  api_replace.c
-  api_tokens.c
-  api_switchover.c
-  api_write.c
-  metrics.c)
+  api/api_config.c
+  api/api_config_report.c
+  api/api_findings.c
+  api/api_member_action.c
+  api/api_members.c
+  api/api_read.c
+  api/api_replace.c
+  api/api_slots.c
+  api/api_switchover.c
+  api/api_tokens.c
+  api/api_write.c
+  api/schedule.c
+  api/shell_settings.c
+  dashboard/activity.c
+  dashboard/events.c
+  explain/explain.c
+  explain/forecast.c
+  explain/remedy.c
+  explain/timeline_gaps.c
+  relay/relay.c
+  relay/relay_send.c
+  relay/relay_serve.c
+  server/access.c
+  server/conceal.c
+  server/connection.c
+  server/json.c
+  server/listener.c
+  server/local_listener.c
+  server/op.c
+  server/parse.c
+  server/query.c
+  server/reply.c
+  server/server.c
+  status/archive.c
+  status/document.c
+  status/health.c
+  status/local_status.c
+  status/may_stop.c
+  status/member_facts.c
+  status/metrics.c
+  status/pgbouncer.c
+  status/vip.c)
 target_link_libraries(http PUBLIC agent joinprotocol dep_llhttp dashboard m)
 
 # The page as an array of bytes.
 add_custom_command(OUTPUT dashboard.c
-  COMMAND ${CMAKE_COMMAND} -D INPUT=${CMAKE_CURRENT_SOURCE_DIR}/dashboard.html -D OUTPUT=dashboard.c
+  COMMAND ${CMAKE_COMMAND} -D INPUT=${CMAKE_CURRENT_SOURCE_DIR}/dashboard/dashboard.html -D OUTPUT=dashboard.c
           -D NAME=dashboard_html -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-  DEPENDS dashboard.html ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
+  DEPENDS dashboard/dashboard.html ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
 add_library(dashboard STATIC ${CMAKE_CURRENT_BINARY_DIR}/dashboard.c)
 add_library(httpclient STATIC
   client.c)

@@ -14,26 +14,13 @@
 
 /* What the files of this folder share.
  *
- *   server.c      life of struct http, the timer
- *   listener.c    listening socket, TLS context, reload of both
- *   local_listener.c  the Unix socket
- *   relay*.c      requests from that socket for other members
- *   connection.c  one client: pipelining, deadlines, TLS
- *   parse.c       bytes -> requests (llhttp), limits
- *   reply.c       rendering of answers
  *   router.c      path and method -> handler
- *   access.c      who may change something
- *   op.c          requests that wait for something
- *   query.c json.c schedule.c   small parsers and writers, pure
- *   health.c      the checks of section 2, pure, and their facts
- *   document.c    status document, cached
- *   forecast.c    what would follow the loss of a member
- *   explain.c     a forecast in words
- *   shell_settings.c   which settings can run programs, pure
- *   events.c      the cluster's document as server-sent events
- *   activity.c    recent events and samples of lag
- *   api_read.c api_config.c api_switchover.c api_write.c api_members.c api_slots.c metrics.c   the handlers
- *   dashboard.html     the page, built into the program */
+ *   server/       listeners, connections, parsing, access control, requests that wait, rendering of answers
+ *   relay/        requests from the Unix socket for other members
+ *   api/          the handlers
+ *   status/       the status documents, health checks and metrics
+ *   explain/      what would follow the loss of a member, and how to end an outage
+ *   dashboard/    the page, its server-sent events and recent activity */
 
 enum {
     HTTP_HEAD_MAX = 16384,

@@ -1,5 +1,5 @@
+#include "http/relay/relay.h"
 #include "internal.h"
-#include "relay.h"
 
 #include <string.h>
 

@@ -49,7 +49,7 @@ def table_names():
         if ".ROLE." in path:
             yield from (("key", path.replace("ROLE", role)) for role in ("superuser", "replication", "rewind"))
     yield from (("variable", variable[0]) for variable in c_array("environment.c", "variables"))
-    health = "".join(re.findall(r"\b(?:is|has)\(path, (.*?)\)", reference["source"]("http/health.c")))
+    health = "".join(re.findall(r"\b(?:is|has)\(path, (.*?)\)", reference["source"]("http/status/health.c")))
     yield from (("route", f"GET /{path}") for path in re.findall(r'"/?([\w-]*)"', health))
     tables = [(kind, reference[f"{kind}s"]()) for kind in ("route", "metric", "obstacle")]
     tables += [("reason", table) for table in reference["reason_tables"]().values()]

@@ -3,7 +3,7 @@
  * only valid messages, accepts requests only from members, and forgets every request in the end. */
 #include "fuzz.h"
 
-#include "http/relay.h"
+#include "http/relay/relay.h"
 #include "http_rig.h"
 
 #include "pgquorum/api_socket.h"

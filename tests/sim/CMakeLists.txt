@@ -20,7 +20,7 @@ add_library(sim STATIC
   sim_stop.c
   sim_stuck.c
   sim_world.c
-  ${CMAKE_SOURCE_DIR}/src/http/forecast.c
+  ${CMAKE_SOURCE_DIR}/src/http/explain/forecast.c
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_fs.c
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_net.c)
 target_include_directories(sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_SOURCE_DIR}/tests/unit)

@@ -1,6 +1,6 @@
 #include "pgquorum/cli.h"
 
-#include "cli/recover.h"
+#include "cli/membership/recover.h"
 #include "http_stub.h"
 
 #include <fcntl.h>

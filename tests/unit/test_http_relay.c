@@ -1,5 +1,5 @@
 /* The API's Unix socket and the relay, with the test as the peer channel and the other member. */
-#include "http/relay.h"
+#include "http/relay/relay.h"
 #include "http_rig.h"
 
 #include "pgquorum/api_socket.h"

@@ -1,4 +1,4 @@
-#include "agent/postgres/io/procfs.h"
+#include "os/procfs.h"
 
 #include <setjmp.h>
 #include <signal.h>

@@ -1,6 +1,6 @@
 #include "console.h"
 
-#include "agent/postgres/io/sqlrun.h"
+#include "os/sqlrun.h"
 
 #include <assert.h>
 #include <stdio.h>

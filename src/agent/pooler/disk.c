@@ -1,7 +1,7 @@
 #include "disk.h"
 
-#include "agent/postgres/io/fs.h"
 #include "include_file.h"
+#include "os/fs.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_BACKGROUND_H
 #define PGQUORUM_BACKGROUND_H
 
-#include "agent/postgres/io/fs.h"
+#include "os/fs.h"
 #include "pgquorum/postgres.h"
 
 struct statement { /* one that runs beside everything else; its result is not asked for */

@@ -2,8 +2,8 @@
 
 #include "reset.h"
 
-#include "cli/local.h"
-#include "cli/request.h"
+#include "cli/client/request.h"
+#include "cli/membership/local.h"
 #include "cli/setup/account.h"
 #include "pgquorum/kept_files.h"
 

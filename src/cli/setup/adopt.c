@@ -3,7 +3,7 @@
 
 #include "init.h"
 
-#include "cli/generate.h"
+#include "cli/config/generate.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
 #include "pgquorum/pgconf.h"

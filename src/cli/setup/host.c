@@ -1,6 +1,6 @@
 #include "private.h"
 
-#include "cli/validate.h"
+#include "cli/config/validate.h"
 #include "pgquorum/storage.h"
 
 #include <limits.h>

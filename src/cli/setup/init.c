@@ -4,7 +4,7 @@
 
 #include "account.h"
 #include "cli/join/token_verb.h"
-#include "cli/migrate.h"
+#include "cli/migrate/migrate.h"
 #include "pgquorum/join_protocol.h"
 #include "pgquorum/pgparse.h"
 #include "pgquorum/vip_address.h"

@@ -3,7 +3,7 @@
 #include "account.h"
 #include "private.h"
 
-#include "cli/validate.h"
+#include "cli/config/validate.h"
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/storage.h"

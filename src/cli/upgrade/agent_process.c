@@ -1,6 +1,6 @@
 #include "agent_process.h"
 
-#include "cli/local.h"
+#include "cli/membership/local.h"
 
 #include <errno.h>
 #include <grp.h>

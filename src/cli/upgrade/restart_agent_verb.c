@@ -5,7 +5,7 @@
  * be fenced, so everything that its start depends on is checked first. */
 
 #include "agent_process.h"
-#include "cli/local.h"
+#include "cli/membership/local.h"
 #include "pgquorum/dynconf.h"
 #include "service_unit.h"
 

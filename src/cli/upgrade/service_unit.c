@@ -1,6 +1,6 @@
 #include "service_unit.h"
 
-#include "cli/local.h"
+#include "cli/membership/local.h"
 
 #include <fnmatch.h>
 #include <stdlib.h>

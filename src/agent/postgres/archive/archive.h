@@ -2,7 +2,7 @@
 #define PGQUORUM_ARCHIVE_H
 
 #include "agent/postgres/archive/backlog_files.h"
-#include "agent/postgres/io/child.h"
+#include "os/child.h"
 #include "pgquorum/buf.h"
 
 struct pg;

@@ -7,10 +7,10 @@
 
 #include "backlog_files.h"
 
-#include "agent/postgres/io/fs.h"
-#include "agent/postgres/io/group_access.h"
 #include "agent/postgres/wal/segment.h"
 #include "agent/postgres/wal/wal_end.h"
+#include "os/fs.h"
+#include "os/group_access.h"
 
 #include <assert.h>
 #include <dirent.h>

@@ -6,8 +6,8 @@
  * it. */
 
 #include "settings.h"
-#include "agent/postgres/io/libpq_environment.h"
 #include "agent/postgres/pg.h"
+#include "os/libpq_environment.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
 

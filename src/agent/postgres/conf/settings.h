@@ -2,7 +2,7 @@
 #define PGQUORUM_POSTGRES_SETTINGS_H
 
 #include "agent/postgres/io/files.h"
-#include "agent/postgres/io/sqlrun.h"
+#include "os/sqlrun.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/config.h"
 #include "pgquorum/postgres.h"

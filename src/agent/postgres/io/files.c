@@ -4,12 +4,12 @@
 #include "files.h"
 
 #include "agent/postgres/conf/conf_judge.h"
-#include "agent/postgres/io/group_access.h"
 #include "agent/postgres/io/lock_file.h"
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/ops/tablespaces.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/timelines.h"
+#include "os/group_access.h"
 
 #include <assert.h>
 #include <dirent.h>

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_FILES_H
 #define PGQUORUM_FILES_H
 
-#include "agent/postgres/io/fs.h"
+#include "os/fs.h"
 
 enum { PG_FILES_MAX = 32 };
 

@@ -1,7 +1,7 @@
 #include "lock_file.h"
 
-#include "agent/postgres/io/fs.h"
-#include "agent/postgres/io/procfs.h"
+#include "os/fs.h"
+#include "os/procfs.h"
 
 #include <stdio.h>
 #include <stdlib.h>

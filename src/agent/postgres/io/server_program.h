@@ -2,7 +2,7 @@
 #ifndef PGQUORUM_SERVER_PROGRAM_H
 #define PGQUORUM_SERVER_PROGRAM_H
 
-#include "agent/postgres/io/fs.h"
+#include "os/fs.h"
 #include "pgquorum/buf.h"
 
 #include <jansson.h>

@@ -6,7 +6,7 @@
  * WAL, since they are on two disks. So the marker names the WAL directory as well, if it was empty when the work began. */
 
 #include "claim.h"
-#include "agent/postgres/io/fs.h"
+#include "os/fs.h"
 
 #include <fcntl.h>
 #include <inttypes.h>

@@ -1,7 +1,7 @@
 #include "clone_result.h"
 
-#include "agent/postgres/io/group_access.h"
 #include "agent/postgres/pg.h"
+#include "os/group_access.h"
 
 #include <fcntl.h>
 #include <stdio.h>

@@ -1,9 +1,9 @@
 #ifndef PGQUORUM_OP_H
 #define PGQUORUM_OP_H
 
-#include "agent/postgres/io/child.h"
-#include "agent/postgres/io/job.h"
-#include "agent/postgres/io/sqlrun.h"
+#include "os/child.h"
+#include "os/job.h"
+#include "os/sqlrun.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/postgres.h"
 

@@ -2,8 +2,8 @@
 
 #include "post_bootstrap.h"
 
-#include "agent/postgres/io/libpq_environment.h"
 #include "agent/postgres/pg.h"
+#include "os/libpq_environment.h"
 
 #include <string.h>
 

@@ -16,11 +16,11 @@
  * From PostgreSQL 17 on the same is done where its own synchronisation cannot work (slot_state.h). */
 
 #include "slots_copy.h"
-#include "agent/postgres/io/group_access.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/slots/slot_state.h"
 #include "agent/postgres/slots/slots_wal.h"
 #include "agent/postgres/wal/segment.h"
+#include "os/group_access.h"
 
 #include <ctype.h>
 #include <dirent.h>

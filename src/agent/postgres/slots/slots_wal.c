@@ -3,9 +3,9 @@
  * SLOT_WAL_FETCH bytes; what is half-fetched has a name that PostgreSQL removes at its start. */
 
 #include "slots_wal.h"
-#include "agent/postgres/io/group_access.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
+#include "os/group_access.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_UNVERIFIED_H
 #define PGQUORUM_UNVERIFIED_H
 
-#include "agent/postgres/io/fs.h"
+#include "os/fs.h"
 #include "pgquorum/postgres.h"
 
 /* A standby's copies of the declared logical slots, judged by their files because SQL is not available. */

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_ADVANCE_H
 #define PGQUORUM_ADVANCE_H
 
-#include "agent/postgres/io/procfs.h"
+#include "os/procfs.h"
 
 #include <uv.h>
 

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_LOG_TAIL_H
 #define PGQUORUM_LOG_TAIL_H
 
-#include "agent/postgres/io/fs.h"
+#include "os/fs.h"
 
 #include <sys/types.h>
 

@@ -4,8 +4,8 @@
  * writing: how much space is left on them? */
 
 #include "probe.h"
-#include "agent/postgres/io/group_access.h"
 #include "agent/postgres/pg.h"
+#include "os/group_access.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_STARTUP_H
 #define PGQUORUM_STARTUP_H
 
-#include "agent/postgres/io/procfs.h"
+#include "os/procfs.h"
 #include "pgquorum/limits.h"
 
 #include <uv.h>

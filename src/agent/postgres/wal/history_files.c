@@ -10,9 +10,9 @@
 
 #include "history_files.h"
 
-#include "agent/postgres/io/group_access.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
+#include "os/group_access.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_TAIL_H
 #define PGQUORUM_TAIL_H
 
-#include "agent/postgres/io/job.h"
+#include "os/job.h"
 #include "pgquorum/postgres.h"
 
 struct rest {

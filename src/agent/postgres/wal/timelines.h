@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_TIMELINES_H
 #define PGQUORUM_TIMELINES_H
 
-#include "agent/postgres/io/job.h"
+#include "os/job.h"
 
 /* Before a promotion. Write a reservation for every number from `from` to below `number` that has no history file,
  * durably. Of a timeline whose beginning this server has not reached the file is made to say that it begins here. NULL:

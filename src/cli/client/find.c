@@ -1,0 +1,802 @@
+#include "cli/internal.h"
+#include "foreign.h"
+#include "request.h"
+
+#include "pgquorum/dynconf.h"
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+/* Finding nodes (decisions.md "Finding and using nodes from the CLI"): everybody whose address is
+ * known is asked at once for /cluster and /state. An answer of a node that sees a quorum wins at
+ * once; without one, the youngest answer counts, after those members were asked too that only an
+ * answer named.
+ *
+ * Only answers of one cluster count: this host's, as its agent or else its Raft directory knows it. If the user names
+ * the nodes, or this is no member, it is the cluster to which most of the addresses belong. */
+
+enum { NODES_MAX = 2 * MEMBERS_MAX };
+
+struct node {
+    char base[URL_LEN];
+    char cluster_url[URL_LEN + 16], state_url[URL_LEN + 16];
+    bool asked;
+    struct cluster_ids ids; /* valid once its document is */
+};
+
+struct search {
+    const struct cli *cli;
+    const char *scope;       /* that is looked for; NULL: any */
+    bool for_host;           /* for this host's cluster, and `ours` has not been read yet */
+    bool has_local;          /* node 0 is this host's agent */
+    struct cluster_ids ours; /* all unknown until the cluster is chosen */
+    struct node nodes[NODES_MAX];
+    size_t nodes_nr;
+    struct http_call calls[2 * NODES_MAX]; /* of node i: 2 * i /cluster, 2 * i + 1 /state */
+    json_t *documents[NODES_MAX];
+};
+
+static uint64_t find_now_ms(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+/* ---- whom to ask ---- */
+
+static void base_make(const char *scheme, const char *host, int port, char ret[URL_LEN])
+{
+    snprintf(ret, URL_LEN, strchr(host, ':') != NULL ? "%s://[%s]:%d" : "%s://%s:%d", scheme, host, port);
+}
+
+static void node_add(struct search *s, const char *scheme, const char *host, int port)
+{
+    struct node *node = &s->nodes[s->nodes_nr];
+    char base[URL_LEN];
+
+    if (s->nodes_nr == NODES_MAX)
+        return;
+    base_make(scheme, host, port, base);
+    for (size_t i = 0; i < s->nodes_nr; i++)
+        if (strcasecmp(s->nodes[i].base, base) == 0)
+            return;
+    memcpy(node->base, base, sizeof(base));
+    snprintf(node->cluster_url, sizeof(node->cluster_url), "%s/cluster", base);
+    snprintf(node->state_url, sizeof(node->state_url), "%s/state", base);
+    s->nodes_nr++;
+}
+
+static const char *own_scheme(const struct cli *cli)
+{
+    return cli->config->restapi.certfile != NULL ? "https" : "http";
+}
+
+static const char *own_host(const char *host)
+{
+    static const char *const any[] = {"", "*", "0.0.0.0", "::"};
+
+    for (size_t i = 0; i < sizeof(any) / sizeof(any[0]); i++)
+        if (strcmp(host, any[i]) == 0)
+            return "127.0.0.1";
+    return host;
+}
+
+/* "[scheme://]host[:port][/...]" */
+static int given_add(const struct cli *cli, struct search *s, const char *text, size_t len)
+{
+    char address[ADDR_LEN], host[ADDR_LEN];
+    const char *scheme = own_scheme(cli), *at;
+    int port;
+
+    if (len >= sizeof(address))
+        return cli_error(cli, "%.*s: too long for an address", (int)len, text);
+    memcpy(address, text, len);
+    address[len] = '\0';
+    at = strstr(address, "://");
+    if (at != NULL) {
+        if (strncmp(address, "https://", 8) == 0)
+            scheme = "https";
+        else if (strncmp(address, "http://", 7) == 0)
+            scheme = "http";
+        else
+            return cli_error(cli, "Unknown dcs scheme: %.*s", (int)(at - address), address);
+        at += 3;
+    } else {
+        at = address;
+    }
+    address[(at - address) + (ptrdiff_t)strcspn(at, "/")] = '\0';
+    if (config_split_address(at, CLI_PORT, host, sizeof(host), &port) != 0)
+        return cli_error(cli, "%s: not an address; expected host[:port]", at);
+    node_add(s, scheme, own_host(host), port);
+    return 0;
+}
+
+static int nodes_given(const struct cli *cli, struct search *s, const char *list)
+{
+    while (*list != '\0') {
+        size_t len = strcspn(list, ",");
+        int rv = len > 0 ? given_add(cli, s, list, len) : 0;
+
+        if (rv != 0)
+            return rv;
+        list += len;
+        list += *list == ',';
+    }
+    return 0;
+}
+
+static bool own_address(const struct cli *cli, char ret_host[ADDR_LEN], int *ret_port)
+{
+    const struct config *config = cli->config;
+    const char *own = config->restapi.connect_address != NULL ? config->restapi.connect_address
+                                                              : config->restapi.listen;
+
+    return own != NULL && config_split_address(own, CLI_PORT, ret_host, ADDR_LEN, ret_port) == 0;
+}
+
+bool cluster_own_base(const struct cli *cli, char ret[URL_LEN])
+{
+    char host[ADDR_LEN];
+    int port;
+
+    if (!own_address(cli, host, &port))
+        return false;
+    base_make(own_scheme(cli), own_host(host), port, ret);
+    return true;
+}
+
+static void nodes_configured(const struct cli *cli, struct search *s)
+{
+    const struct config *config = cli->config;
+    int port = CLI_PORT, raft_port;
+    char host[ADDR_LEN];
+
+    s->for_host = true;
+    s->has_local = own_address(cli, host, &port);
+    if (s->has_local)
+        node_add(s, own_scheme(cli), own_host(host), port);
+    else
+        port = CLI_PORT;
+    for (size_t i = 0; i < config->raft.partner_addrs.n; i++)
+        if (config_split_address(config->raft.partner_addrs.items[i], CLI_PORT, host, sizeof(host),
+                                 &raft_port) == 0)
+            node_add(s, own_scheme(cli), host, port);
+}
+
+static int nodes_first(const struct cli *cli, struct search *s)
+{
+    const char *given = cli->nodes != NULL ? cli->nodes : cli_environ(cli, "DCS_URL");
+    int rv = 0;
+
+    s->for_host = cli->nodes_are_own;
+    if (given != NULL && given[0] != '\0')
+        rv = nodes_given(cli, s, given);
+    else
+        nodes_configured(cli, s);
+    if (rv == 0 && s->nodes_nr == 0)
+        rv = cli_error(cli, "no node is known: name some with -d host:port,... or a configuration "
+                            "file with -c");
+    return rv;
+}
+
+unsigned cluster_addresses(const struct cli *cli, char (*ret)[URL_LEN], unsigned max)
+{
+    struct search *s = calloc(1, sizeof(*s));
+    unsigned n = 0;
+
+    if (s != NULL && nodes_first(cli, s) == 0) {
+        for (; n < max && n < s->nodes_nr; n++)
+            memcpy(ret[n], s->nodes[n].base, URL_LEN);
+    }
+    free(s);
+    return n;
+}
+
+/* ---- asking ---- */
+
+static bool has_state(const struct search *s, size_t i)
+{
+    return s->calls[2 * i + 1].err == 0 && s->calls[2 * i + 1].status == 200;
+}
+
+/* The node's document, once both of its answers are there. */
+static const json_t *node_document(struct search *s, size_t i)
+{
+    struct http_call *cluster = &s->calls[2 * i];
+    json_t *document, *state;
+
+    if (s->documents[i] != NULL || !s->nodes[i].asked)
+        return s->documents[i];
+    if (!cluster->done || cluster->err != 0 || cluster->status != 200 || !s->calls[2 * i + 1].done)
+        return NULL;
+    document = json_loads(buf_cstr(&cluster->answer), 0, NULL);
+    if (!json_is_array(json_object_get(document, "members"))) {
+        json_decref(document);
+        return NULL;
+    }
+    state = has_state(s, i) ? json_loads(buf_cstr(&s->calls[2 * i + 1].answer), 0, NULL) : NULL;
+    s->nodes[i].ids = cluster_ids_of_answers(document, state);
+    json_decref(state);
+    s->documents[i] = document;
+    return document;
+}
+
+static bool document_quorum(const json_t *document)
+{
+    const json_t *quorum = json_object_get(document, "quorum");
+
+    return quorum == NULL || json_is_true(quorum);
+}
+
+static uint64_t document_age_ms(const json_t *document)
+{
+    json_int_t age_ms = json_integer_value(json_object_get(document, "age_ms"));
+
+    return age_ms > 0 ? (uint64_t)age_ms : 0;
+}
+
+/* ---- which cluster ---- */
+
+static bool in_scope(struct search *s, size_t i)
+{
+    const char *scope = s->nodes[i].ids.scope;
+
+    return node_document(s, i) != NULL && (s->scope == NULL || scope[0] == '\0' || strcmp(scope, s->scope) == 0);
+}
+
+/* Call it once the local agent has answered or failed. */
+static void choose_by_host(struct search *s)
+{
+    if (!s->for_host)
+        return;
+    s->for_host = false;
+    if (s->has_local && in_scope(s, 0) && cluster_ids_known(&s->nodes[0].ids))
+        s->ours = s->nodes[0].ids;
+    else
+        s->ours = cluster_ids_of_host(s->cli);
+}
+
+/* How many of the addresses answer for the cluster of node i, or are those of its members. */
+static size_t addresses_of_cluster(struct search *s, size_t i)
+{
+    const json_t *members = json_object_get(s->documents[i], "members");
+    char base[URL_LEN];
+    size_t n = 0;
+
+    for (size_t k = 0; k < s->nodes_nr; k++) {
+        bool belongs = in_scope(s, k) && cluster_ids_compare(&s->nodes[i].ids, &s->nodes[k].ids) == CLUSTER_SAME;
+
+        for (size_t m = 0; !belongs && m < json_array_size(members); m++)
+            belongs = member_base(json_array_get(members, m), base) && strcasecmp(base, s->nodes[k].base) == 0;
+        n += belongs;
+    }
+    return n;
+}
+
+/* Sets s->ours, unless no node knows its cluster yet. 0 or the exit code. */
+static int choose_cluster(struct search *s)
+{
+    size_t best = 0, most = 0, rival = s->nodes_nr;
+
+    choose_by_host(s);
+    if (cluster_ids_known(&s->ours))
+        return 0;
+    for (size_t i = 0; i < s->nodes_nr; i++) {
+        size_t n = in_scope(s, i) && cluster_ids_known(&s->nodes[i].ids) ? addresses_of_cluster(s, i) : 0;
+
+        if (n > most) {
+            best = i;
+            most = n;
+            rival = s->nodes_nr;
+        } else if (n > 0 && n == most && cluster_ids_compare(&s->nodes[best].ids, &s->nodes[i].ids) == CLUSTER_OTHER) {
+            rival = i;
+        }
+    }
+    if (rival < s->nodes_nr)
+        return cli_error(s->cli, "%s and %s belong to different clusters; name the nodes of only one with -d",
+                         s->nodes[best].base, s->nodes[rival].base);
+    if (most > 0)
+        s->ours = s->nodes[best].ids;
+    return 0;
+}
+
+static enum cluster_match node_match(struct search *s, size_t i)
+{
+    return in_scope(s, i) ? cluster_ids_compare(&s->ours, &s->nodes[i].ids) : CLUSTER_OTHER;
+}
+
+/* ---- which answer ---- */
+
+/* A cluster of 0.2.0 cannot be told from ours until it has a database, but it has a majority before that. */
+static int node_trust(struct search *s, size_t i)
+{
+    enum cluster_match match = node_match(s, i);
+
+    if (match == CLUSTER_OTHER)
+        return 0;
+    return match == CLUSTER_UNKNOWN && cluster_ids_known(&s->ours) && s->nodes[i].ids.cluster_id[0] != '\0' ? 1 : 2;
+}
+
+static bool node_suffices(struct search *s, size_t i)
+{
+    if (!in_scope(s, i) || !document_quorum(s->documents[i]) || !has_state(s, i))
+        return false;
+    if (cluster_ids_known(&s->ours))
+        return node_match(s, i) == CLUSTER_SAME;
+    /* A node with fewer members than there are addresses may be the one that does not belong. */
+    return json_array_size(json_object_get(s->documents[i], "members")) >= s->nodes_nr;
+}
+
+static bool enough_cb(void *ctx, struct http_call *call)
+{
+    struct search *s = ctx;
+
+    (void)call;
+    if (s->has_local && !(s->calls[0].done && s->calls[1].done))
+        return false;
+    choose_by_host(s);
+    for (size_t i = 0; i < s->nodes_nr; i++) {
+        if (node_suffices(s, i))
+            return true;
+    }
+    return false;
+}
+
+/* Ask those that were not asked yet. */
+static void search_ask(const struct cli *cli, struct search *s, unsigned timeout_ms)
+{
+    size_t first = 0;
+
+    while (first < s->nodes_nr && s->nodes[first].asked)
+        first++;
+    for (size_t i = first; i < s->nodes_nr; i++) {
+        s->nodes[i].asked = true;
+        s->calls[2 * i].url = s->nodes[i].cluster_url;
+        s->calls[2 * i + 1].url = s->nodes[i].state_url;
+    }
+    request_run(cli, &s->calls[2 * first], 2 * (s->nodes_nr - first), timeout_ms, enough_cb, s);
+}
+
+/* Nobody has answered in time: on a machine that is that busy an operator needs an answer all the more. */
+static void search_patiently(const struct cli *cli, struct search *s)
+{
+    bool slow = false;
+
+    for (size_t i = 0; i < s->nodes_nr; i++)
+        slow = slow || s->calls[2 * i].err == ERR_TIMEOUT;
+    if (!slow)
+        return;
+    fprintf(cli->io.err, "No node has answered within %d ms: asking again, for at most %d s\n", CLI_FIND_MS,
+            CLI_PATIENT_MS / 1000);
+    fflush(cli->io.err);
+    for (size_t i = 0; i < s->nodes_nr; i++) {
+        http_call_close(&s->calls[2 * i]);
+        http_call_close(&s->calls[2 * i + 1]);
+        s->calls[2 * i] = s->calls[2 * i + 1] = (struct http_call){0};
+        json_decref(s->documents[i]);
+        s->documents[i] = NULL;
+        s->nodes[i].asked = false;
+    }
+    search_ask(cli, s, CLI_PATIENT_MS);
+}
+
+/* A node whose Raft directory is new answers as well, and knows of nobody. */
+static bool document_blank(const json_t *document)
+{
+    return json_array_size(json_object_get(document, "members")) == 0;
+}
+
+static bool search_better(const json_t *one, const json_t *other)
+{
+    if (document_quorum(one) != document_quorum(other))
+        return document_quorum(one);
+    if (document_blank(one) != document_blank(other))
+        return document_blank(other);
+    return document_age_ms(one) < document_age_ms(other);
+}
+
+/* The first complete answer with a quorum cancels the other calls, and some of those nodes had answered /cluster only. */
+static bool node_better(struct search *s, size_t one, size_t other)
+{
+    if (node_trust(s, one) != node_trust(s, other))
+        return node_trust(s, one) > node_trust(s, other);
+    if (document_quorum(s->documents[one]) && document_quorum(s->documents[other])) {
+        if (has_state(s, one) != has_state(s, other))
+            return has_state(s, one);
+        if (s->has_local && other == 0 && !document_blank(s->documents[0]))
+            return false;
+    }
+    return search_better(s->documents[one], s->documents[other]);
+}
+
+/* Index of the best answer, nodes_nr when there is none. */
+static size_t search_best(struct search *s)
+{
+    size_t best = s->nodes_nr;
+
+    for (size_t i = 0; i < s->nodes_nr; i++) {
+        const json_t *document = node_document(s, i);
+
+        if (document != NULL &&
+            (best == s->nodes_nr || node_better(s, i, best)))
+            best = i;
+    }
+    return best;
+}
+
+/* Members that an answer names: nodes on one host have different REST ports. */
+static void nodes_named(struct search *s, const json_t *document)
+{
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(json_object_get(document, "members"), i, member)
+    {
+        char base[URL_LEN], host[ADDR_LEN];
+        int port;
+        bool tls;
+
+        if (!member_base(member, base))
+            continue;
+        tls = strncmp(base, "https://", 8) == 0;
+        if (config_split_address(base + (tls ? 8 : 7), tls ? 443 : 80, host, sizeof(host), &port) ==
+            0)
+            node_add(s, tls ? "https" : "http", host, port);
+    }
+}
+
+static int search_failed(const struct cli *cli, const struct search *s, const char *name)
+{
+    cli_error(cli, "no node%s%s answers", name != NULL ? " of cluster " : "",
+              name != NULL ? name : "");
+    for (size_t i = 0; i < s->nodes_nr; i++) {
+        const struct http_call *call = &s->calls[2 * i];
+
+        if (s->documents[i] != NULL)
+            fprintf(cli->io.err, "  %s: another cluster answers there\n", s->nodes[i].base);
+        else if (call->err == 0)
+            fprintf(cli->io.err, "  %s: status %d to /cluster\n", s->nodes[i].base, call->status);
+        else
+            fprintf(cli->io.err, "  %s: %s\n", s->nodes[i].base, call->errmsg);
+    }
+    return 1;
+}
+
+static void cluster_take(const struct cli *cli, struct search *s, size_t best, const char *name, struct cluster *ret)
+{
+    const char *scope = json_string_value(json_object_get(s->documents[best], "scope"));
+
+    memset(ret, 0, sizeof(*ret));
+    snprintf(ret->name, sizeof(ret->name), "%s", name != NULL ? name : scope != NULL ? scope : "");
+    if (scope != NULL && strcmp(scope, ret->name) != 0) { /* nothing is known of that one */
+        fprintf(cli->io.err, "Warning: the nodes that answer belong to cluster %s, not %s\n", scope, ret->name);
+        ret->document = json_pack("{s:[]}", "members");
+        ret->state = json_object();
+        ret->quorum = true;
+    } else {
+        snprintf(ret->base, sizeof(ret->base), "%s", s->nodes[best].base);
+        ret->quorum = document_quorum(s->documents[best]);
+        ret->age_ms = document_age_ms(s->documents[best]);
+        ret->document = json_loads(buf_cstr(&s->calls[2 * best].answer), 0, NULL); /* it may have been asked again */
+        if (has_state(s, best))
+            ret->state = json_loads(buf_cstr(&s->calls[2 * best + 1].answer), 0, NULL);
+    }
+}
+
+/* Subcommands decide by /state, so a missing answer must not pass for an empty state. */
+static int cluster_need_state(const struct cli *cli, struct cluster *c)
+{
+    int rv;
+
+    if (c->state == NULL)
+        c->state = cli_get_json(cli, c->base, "/state");
+    if (json_is_object(c->state))
+        return 0;
+    rv = cli_error(cli, "%s answers /cluster but not /state: try again, or name another node with -d", c->base);
+    cluster_close(c);
+    return rv;
+}
+
+/* Reports the answers of another cluster, and keeps later requests away from it. */
+static int search_note_foreign(struct cli *cli, struct search *s, size_t best)
+{
+    if (!foreign_begin(cli, cluster_ids_known(&s->ours) ? &s->ours : &s->nodes[best].ids))
+        return cli_error(cli, "out of memory");
+    for (size_t i = 0; i < s->nodes_nr; i++) {
+        if (s->documents[i] != NULL && (has_state(s, i) || i == best))
+            foreign_judge(cli, s->nodes[i].base, &s->nodes[i].ids);
+    }
+    foreign_probe_members(cli, json_object_get(s->documents[best], "members"));
+    return 0;
+}
+
+static int search_finish(struct cli *cli, struct search *s, const char *name, struct cluster *ret)
+{
+    size_t best = search_best(s);
+    int rv = 0;
+
+    if (best == s->nodes_nr)
+        return search_failed(cli, s, name);
+    /* cluster_take reports a cluster with another name than the one asked for. */
+    if (name == NULL || in_scope(s, best))
+        rv = cluster_ids_compare(&s->ours, &s->nodes[best].ids) == CLUSTER_OTHER ? search_failed(cli, s, name)
+                                                                                 : search_note_foreign(cli, s, best);
+    if (rv != 0)
+        return rv;
+    cluster_take(cli, s, best, name, ret);
+    return cluster_need_state(cli, ret);
+}
+
+static int cluster_search(struct cli *cli, const char *name, struct cluster *ret)
+{
+    uint64_t start_ms = find_now_ms(), now_ms;
+    struct search *s;
+    size_t best;
+    int rv;
+
+    s = calloc(1, sizeof(*s));
+    if (s == NULL)
+        return cli_error(cli, "out of memory");
+    rv = nodes_first(cli, s);
+    if (rv != 0)
+        goto out;
+    s->cli = cli;
+    s->scope = name == NULL && s->for_host ? cli->config->scope : name;
+    s->for_host = s->for_host && s->scope != NULL && cli->config->scope != NULL && strcmp(s->scope, cli->config->scope) == 0;
+    search_ask(cli, s, CLI_FIND_MS);
+    choose_by_host(s);
+    best = search_best(s);
+    if (best == s->nodes_nr || node_match(s, best) == CLUSTER_OTHER)
+        search_patiently(cli, s);
+    rv = choose_cluster(s);
+    if (rv != 0)
+        goto out;
+    best = search_best(s);
+    if (best < s->nodes_nr && node_match(s, best) != CLUSTER_OTHER && !document_quorum(s->documents[best])) {
+        nodes_named(s, s->documents[best]);
+        now_ms = find_now_ms();
+        search_ask(cli, s,
+                   now_ms < start_ms + CLI_TOTAL_MS ? (unsigned)(start_ms + CLI_TOTAL_MS - now_ms)
+                                                    : 1);
+    }
+    rv = search_finish(cli, s, name, ret);
+out:
+    for (size_t i = 0; i < s->nodes_nr; i++) {
+        json_decref(s->documents[i]);
+        http_call_close(&s->calls[2 * i]);
+        http_call_close(&s->calls[2 * i + 1]);
+    }
+    free(s);
+    return rv;
+}
+
+int cluster_find(struct cli *cli, const char *name, struct cluster *ret)
+{
+    int rv = cli_open(cli);
+
+    return rv != 0 ? rv : cluster_search(cli, name != NULL ? name : cli->config->scope, ret);
+}
+
+int cluster_find_any(struct cli *cli, struct cluster *ret)
+{
+    int rv = cli_open(cli);
+
+    return rv != 0 ? rv : cluster_search(cli, NULL, ret);
+}
+
+void cluster_close(struct cluster *c)
+{
+    json_decref(c->document);
+    json_decref(c->state);
+    memset(c, 0, sizeof(*c));
+}
+
+void cluster_say_quorum(const struct cli *cli, const struct cluster *c)
+{
+    if (!c->quorum)
+        fprintf(cli->io.err, "no quorum: what %s knew last\n", c->base);
+}
+
+int cluster_need_quorum(const struct cli *cli, const struct cluster *c)
+{
+    return c->quorum ? 0
+                     : cli_error(cli, "no quorum: %s reaches no majority of the voters, so nothing can be changed; "
+                                      "`list` shows the missing members", c->base);
+}
+
+/* ---- what the answers say ---- */
+
+const json_t *cluster_members(const struct cluster *c)
+{
+    return json_object_get(c->document, "members");
+}
+
+const json_t *cluster_member(const struct cluster *c, const char *name)
+{
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        if (strcmp(member_text(member, "name"), name) == 0)
+            return member;
+    }
+    return NULL;
+}
+
+const json_t *cluster_leader(const struct cluster *c)
+{
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        if (member_is_leader(member))
+            return member;
+    }
+    return NULL;
+}
+
+bool cluster_paused(const struct cluster *c)
+{
+    return json_is_true(json_object_get(c->document, "pause"));
+}
+
+int64_t cluster_setting(const struct cluster *c, const char *key, int64_t fallback)
+{
+    int64_t number;
+
+    return value_parse_int(json_object_get(json_object_get(c->state, "config"), key), "s", &number) ? number : fallback;
+}
+
+const char *member_text(const json_t *member, const char *key)
+{
+    const char *text = json_string_value(json_object_get(member, key));
+
+    return text != NULL ? text : "";
+}
+
+bool member_is_leader(const json_t *member)
+{
+    const char *role = member_text(member, "role");
+
+    return strcmp(role, "leader") == 0 || strcmp(role, "standby_leader") == 0;
+}
+
+bool member_tag(const json_t *member, const char *tag)
+{
+    return json_is_true(json_object_get(json_object_get(member, "tags"), tag));
+}
+
+bool member_may_lead(const json_t *member)
+{
+    const json_t *priority = json_object_get(json_object_get(member, "tags"), "failover_priority");
+
+    if (json_is_integer(priority) && json_integer_value(priority) <= 0)
+        return false;
+    return !member_tag(member, "nofailover") && !member_is_leader(member) &&
+           strcmp(member_text(member, "role"), "witness") != 0;
+}
+
+bool member_base(const json_t *member, char ret[URL_LEN])
+{
+    const char *url = member_text(member, "api_url"), *host = strstr(url, "://");
+    size_t len;
+
+    if (host == NULL || (strncmp(url, "http://", 7) != 0 && strncmp(url, "https://", 8) != 0))
+        return false;
+    len = (size_t)(host - url) + 3 + strcspn(host + 3, "/");
+    if (len >= URL_LEN || host[3] == '\0')
+        return false;
+    memcpy(ret, url, len);
+    ret[len] = '\0';
+    return true;
+}
+
+/* ---- requests ---- */
+
+bool cli_call(const struct cli *cli, const char *base, const char *method, const char *path,
+              const char *body, unsigned timeout_ms, struct http_call *ret)
+{
+    char url[URL_LEN + CLI_TEXT_LEN];
+
+    if (base[0] == '\0') { /* who answered serves another cluster: not for him */
+        ret->err = ERR_NOTFOUND;
+        snprintf(ret->errmsg, sizeof(ret->errmsg), "none of its nodes is known");
+        return false;
+    }
+    if (!foreign_allows(cli, base, timeout_ms, ret))
+        return false;
+    snprintf(url, sizeof(url), "%s%s", base, path);
+    ret->url = url;
+    ret->method = method;
+    ret->body = body;
+    request_run(cli, ret, 1, timeout_ms, NULL, NULL);
+    if (request_refused(ret) && strcmp(method, "GET") != 0)
+        request_retry_locally(cli, ret, timeout_ms);
+    ret->url = NULL;
+    return ret->err == 0;
+}
+
+bool cluster_read(const struct cli *cli, const struct cluster *c, const char *path, struct http_call *ret)
+{
+    char consistent[CLI_TEXT_LEN];
+
+    snprintf(consistent, sizeof(consistent), "%s%cconsistent=true", path, strchr(path, '?') != NULL ? '&' : '?');
+    if (c->quorum && cli_call(cli, c->base, "GET", consistent, NULL, CLI_PATIENT_MS, ret) && ret->status != 503)
+        return true;
+    if (c->quorum && c->base[0] != '\0') {
+        fprintf(cli->io.err, "no majority confirms it in time: what %s knows\n", c->base);
+        http_call_close(ret);
+    }
+    return cli_call(cli, c->base, "GET", path, NULL, CLI_CALL_MS, ret);
+}
+
+/* One node; true when it need not be tried elsewhere. */
+static bool call_try(const struct cli *cli, const char *base, const char *method, const char *path,
+                     const char *body, unsigned timeout_ms, struct http_call *ret)
+{
+    http_call_close(ret);
+    return cli_call(cli, base, method, path, body, timeout_ms, ret) || ret->sent;
+}
+
+static bool call_any(const struct cli *cli, const struct cluster *c, const json_t *first, const char *method,
+                     const char *path, const char *body, unsigned timeout_ms, struct http_call *ret)
+{
+    char base[URL_LEN];
+    const json_t *member;
+    size_t i;
+
+    buf_init(&ret->answer, 0);
+    if (first != NULL && strcmp(member_text(first, "state"), "unreachable") == 0)
+        first = NULL; /* the others know that it is silent: its turn comes last */
+    if (first != NULL && member_base(first, base) &&
+        call_try(cli, base, method, path, body, timeout_ms, ret))
+        return ret->err == 0;
+    if (call_try(cli, c->base, method, path, body, timeout_ms, ret))
+        return ret->err == 0;
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        if (member != first && member_base(member, base) && strcmp(base, c->base) != 0 &&
+            call_try(cli, base, method, path, body, timeout_ms, ret))
+            return ret->err == 0;
+    }
+    return false;
+}
+
+bool cluster_call(const struct cli *cli, const struct cluster *c, const json_t *first,
+                  const char *method, const char *path, const char *body, unsigned timeout_ms,
+                  struct http_call *ret)
+{
+    const json_t *own = cli->config->name != NULL ? cluster_member(c, cli->config->name) : NULL;
+    struct http_call again = {.if_match = ret->if_match};
+    bool answered = call_any(cli, c, first, method, path, body, timeout_ms, ret);
+    char base[URL_LEN];
+
+    /* Any member takes these requests. The local agent may be unable to forward to the one that refused. */
+    if (!answered || !request_refused(ret) || own == NULL || own == first || !member_base(own, base))
+        return answered;
+    if (!call_try(cli, base, method, path, body, timeout_ms, &again) || request_refused(&again)) {
+        http_call_close(&again);
+        return true;
+    }
+    http_call_close(ret);
+    *ret = again;
+    return ret->err == 0;
+}
+
+json_t *cli_get_json(const struct cli *cli, const char *base, const char *path)
+{
+    struct http_call call = {0};
+    json_t *json = NULL;
+
+    buf_init(&call.answer, 0);
+    if (cli_call(cli, base, "GET", path, NULL, CLI_CALL_MS, &call) && call.status == 200)
+        json = json_loads(buf_cstr(&call.answer), 0, NULL);
+    http_call_close(&call);
+    return json;
+}

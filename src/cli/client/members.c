@@ -1,0 +1,116 @@
+#include "cli/internal.h"
+
+#include <string.h>
+
+/* Choosing members by role and name, and asking each of them for something. */
+
+int role_get(const struct cli *cli, const char *fallback, const char **ret)
+{
+    static const char *const roles[] = {"leader",  "primary", "standby-leader",
+                                        "replica", "standby", "any"};
+    const char *role = cli_text(cli, "role");
+
+    *ret = role != NULL ? role : fallback;
+    for (size_t i = 0; i < sizeof(roles) / sizeof(roles[0]); i++)
+        if (strcmp(*ret, roles[i]) == 0)
+            return 0;
+    return cli_usage_error(cli,
+                           "Invalid value for '--role' / '-r': '%s' is not one of 'leader', "
+                           "'primary', 'standby-leader', 'replica', 'standby', 'any'.",
+                           role);
+}
+
+bool member_has_role(const json_t *member, const char *role)
+{
+    bool leader = member_is_leader(member);
+    bool standby_leader = strcmp(member_text(member, "role"), "standby_leader") == 0;
+
+    if (strcmp(role, "any") == 0)
+        return true;
+    if (strcmp(role, "leader") == 0)
+        return leader;
+    if (strcmp(role, "primary") == 0)
+        return leader && !standby_leader;
+    if (strcmp(role, "standby-leader") == 0)
+        return standby_leader;
+    return !leader;
+}
+
+static bool member_given(const struct cli *cli, const json_t *member, unsigned first, unsigned last)
+{
+    for (unsigned i = first; i < last; i++)
+        if (strcmp(cli->args.texts[i], member_text(member, "name")) == 0)
+            return true;
+    return first >= last;
+}
+
+int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned first,
+                   unsigned last, json_t **ret)
+{
+    json_t *selected = json_array(), *member;
+    size_t i;
+
+    cluster_print(cli, c, FORMAT_PRETTY, false);
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        if (member_has_role(member, role) && member_given(cli, member, first, last))
+            json_array_append(selected, member);
+    }
+    *ret = selected;
+    if (json_array_size(selected) > 0)
+        return 0;
+    json_decref(selected);
+    if (first >= last)
+        return cli_error(cli, "%s cluster doesn't have any members", c->name);
+    if (cli_text(cli, "role") == NULL && strcmp(role, "any") != 0) /* reinit */
+        return cli_error(cli, "No %s among provided members", role);
+    return cli_error(cli, "No '%s' among provided members", role);
+}
+
+void members_names(const json_t *members, char *ret, size_t len)
+{
+    const json_t *member;
+    size_t i, at = 0;
+
+    ret[0] = '\0';
+    json_array_foreach(members, i, member)
+    {
+        if (at + NAME_LEN + 2 < len)
+            at += (size_t)snprintf(ret + at, len - at, "%s%s", i > 0 ? ", " : "",
+                                   member_text(member, "name"));
+    }
+}
+
+int members_confirm(const struct cli *cli, const json_t *members, const char *action)
+{
+    char names[MEMBERS_MAX * (NAME_LEN + 2)];
+    bool sure;
+
+    if (cli_flag(cli, "force"))
+        return 0;
+    members_names(members, names, sizeof(names));
+    if (prompt_confirm(cli, &sure, "Are you sure you want to %s members %s?", action, names) != 0)
+        return 1;
+    return sure ? 0 : cli_error(cli, "Aborted %s", action);
+}
+
+int member_call(const struct cli *cli, const json_t *member, const char *method, const char *path,
+                const char *body, unsigned timeout_ms, char *ret_text, size_t len)
+{
+    struct http_call call = {0};
+    char base[URL_LEN];
+    int status = 0;
+
+    if (!member_base(member, base)) {
+        snprintf(ret_text, len, "it has no api_url");
+        return 0;
+    }
+    if (cli_call(cli, base, method, path, body, timeout_ms, &call)) {
+        status = call.status;
+        snprintf(ret_text, len, "%s", buf_cstr(&call.answer));
+    } else {
+        snprintf(ret_text, len, "%s%s", call.errmsg, call.sent ? "; outcome unknown" : "");
+    }
+    http_call_close(&call);
+    return status;
+}

@@ -1,0 +1,23 @@
+/* What every subcommand's request has in common beyond HTTP: authorization through the local agent, and the rule that
+ * a missing or malformed answer is an error, not an empty document. */
+#ifndef PGQUORUM_CLI_REQUEST_H
+#define PGQUORUM_CLI_REQUEST_H
+
+#include "cli/internal.h"
+
+/* Did the node refuse the request for lack of credentials or by its allowlist? Then it had no effect. */
+bool request_refused(const struct http_call *call);
+/* Sends a refused request again through the Unix socket of this host's agent, which accepts root and its own user and
+ * forwards requests for other members. If that is impossible, the refusal stays, with the reason appended. */
+void request_retry_locally(const struct cli *cli, struct http_call *call, unsigned timeout_ms);
+
+/* http_client_run() for requests to members. If their API admits only client certificates and the command line has
+ * none, the requests go through the local agent's socket. One that it cannot deliver fails as not sent. */
+void request_run(const struct cli *cli, struct http_call *calls, size_t n, unsigned timeout_ms,
+                 bool (*enough)(void *ctx, struct http_call *call), void *ctx);
+
+/* The document in a finished call, a new reference. Prints "WHAT cannot be read" with the cause and returns NULL unless
+ * the status is 200 and the body is JSON of that type. JSON_NULL stands for any type. */
+json_t *request_json(const struct cli *cli, struct http_call *call, json_type type, const char *what);
+
+#endif

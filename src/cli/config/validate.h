@@ -1,0 +1,40 @@
+#ifndef PGQUORUM_CLI_VALIDATE_H
+#define PGQUORUM_CLI_VALIDATE_H
+
+#include "cli/internal.h"
+
+/* Checks of a node's configuration, shared by validate-config, migrate and doctor. */
+
+/* ---- findings.c: each finding is printed at once, on standard error ---- */
+
+struct findings {
+    const struct cli *cli;
+    unsigned errors, warnings;
+};
+
+void finding_error(struct findings *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+void finding_warning(struct findings *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+void findings_add_report(struct findings *f, struct config_report *report);
+/* Prints "SUBJECT: GOOD (0 errors, 1 warning)", or BAD if there is an error. Returns the exit code. */
+int findings_verdict(const struct findings *f, FILE *out, const char *subject, const char *good, const char *bad);
+
+/* ---- validate.c ---- */
+
+/* Loads the file and checks it against this host, except for its ports. NULL if nothing could be read. */
+struct config *validate_file(struct findings *f, const char *path, enum config_use use);
+/* Does something listen there? "*" and "" are all addresses. */
+bool port_taken(const char *host, const char *port);
+/* Unless this node's agent runs. `raft_only`: another program still has the other ports. */
+void validate_ports(struct findings *f, const struct config *config, bool raft_only);
+
+/* ---- validate_host.c ---- */
+
+/* Warns of own addresses, directories and commands that this host lacks. */
+void validate_host(struct findings *f, const struct config *config);
+
+/* ---- weak_secrets.c ---- */
+
+/* Calls `report` for each secret that is a published sample or very short. The text names the key, not its value. */
+void weak_secrets(const struct config *config, void (*report)(void *ctx, const char *text), void *ctx);
+
+#endif

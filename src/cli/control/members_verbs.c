@@ -1,0 +1,317 @@
+#include "cli/internal.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+/* reload, reinit, flush: one request per member, one after the other. Exit 1 when one of
+ * them was refused. */
+
+enum { REINIT_POLL_MS = 500 };
+
+int cluster_required(struct cli *cli, struct cluster *ret)
+{
+    return cluster_find_members(cli, 0, ret);
+}
+
+/* A witness has no PostgreSQL to do anything with. */
+int witnesses_leave(const struct cli *cli, json_t *members)
+{
+    for (size_t i = json_array_size(members); i-- > 0;)
+        if (strcmp(member_text(json_array_get(members, i), "role"), "witness") == 0)
+            json_array_remove(members, i);
+    return json_array_size(members) > 0 ? 0 : cli_error(cli, "a witness has no PostgreSQL: name another member");
+}
+
+/* ---- reload ---- */
+
+static int reload_member(const struct cli *cli, const struct cluster *c, const json_t *member)
+{
+    const char *name = member_text(member, "name");
+    char text[CLI_TEXT_LEN];
+    int status = member_call(cli, member, "POST", "/reload", "{}", CLI_CALL_MS, text, sizeof(text));
+
+    if (status == 202)
+        cli_say(cli,
+                "Reload request received for member %s and will be processed within %d seconds",
+                name, (int)cluster_setting(c, "loop_wait", 1));
+    else if (status == 200)
+        cli_say(cli, "No changes to apply on member %s", name);
+    else
+        cli_say(cli, "Failed: reload for member %s, status code=%d, (%s)", name, status, text);
+    return status == 202 || status == 200 ? 0 : 1;
+}
+
+int reload_verb(struct cli *cli)
+{
+    json_t *members, *member;
+    const char *role;
+    struct cluster c;
+    size_t i;
+    int rv = role_get(cli, "any", &role);
+
+    if (rv == 0)
+        rv = cluster_required(cli, &c);
+    if (rv != 0)
+        return rv;
+    rv = members_select(cli, &c, role, 1, cli->args.texts_nr, &members);
+    if (rv == 0) {
+        rv = members_confirm(cli, members, "reload");
+        if (rv == 0)
+            json_array_foreach(members, i, member) rv |= reload_member(cli, &c, member);
+        json_decref(members);
+    }
+    cluster_close(&c);
+    return rv;
+}
+
+/* ---- reinit ---- */
+
+/* On a terminal one line that is written over: "n3: 42%". */
+static void reinit_progress(const struct cli *cli, const json_t *member, const json_t *status)
+{
+    const json_t *percent = json_object_get(json_object_get(status, "pgquorum"), "task_percent");
+
+    if (!cli->terminal || !json_is_integer(percent))
+        return;
+    fprintf(cli->io.out, "\r%s: %d%%\033[K\r", member_text(member, "name"), (int)json_integer_value(percent));
+    fflush(cli->io.out);
+}
+
+static json_t *reinit_status(const struct cli *cli, const json_t *member)
+{
+    char base[URL_LEN];
+
+    return member_base(member, base) ? cli_get_json(cli, base, "/patroni") : NULL;
+}
+
+/* The order is carried out a moment later: what runs until then is the old copy, known by its start. */
+static bool reinit_running(const struct cli *cli, const json_t *member)
+{
+    json_t *status = reinit_status(cli, member);
+    bool running = strcmp(member_text(status, "state"), "running") != 0 ||
+                   strcmp(member_text(status, "postmaster_start_time"), member_text(member, "old_start")) == 0;
+
+    reinit_progress(cli, member, status);
+    json_decref(status);
+    return running;
+}
+
+static void reinit_wait(const struct cli *cli, json_t *members)
+{
+    char names[MEMBERS_MAX * (NAME_LEN + 2)];
+
+    members_names(members, names, sizeof(names));
+    cli_say(cli, "Waiting for reinitialize to complete on: %s", names);
+    while (json_array_size(members) > 0) {
+        cli_sleep_ms(REINIT_POLL_MS);
+        for (size_t i = json_array_size(members); i-- > 0;) {
+            json_t *member = json_array_get(members, i);
+
+            if (reinit_running(cli, member))
+                continue;
+            cli_say(cli, "Reinitialize is completed on: %s", member_text(member, "name"));
+            json_array_remove(members, i);
+        }
+    }
+}
+
+static bool text_ends(const char *text, const char *end)
+{
+    size_t len = strlen(text), end_len = strlen(end);
+
+    return len >= end_len && strcmp(text + len - end_len, end) == 0;
+}
+
+static int reinit_member(const struct cli *cli, const json_t *member)
+{
+    const char *name = member_text(member, "name");
+    bool force = cli_flag(cli, "force"), again;
+    char text[CLI_TEXT_LEN], body[96];
+    int status;
+
+    for (;;) {
+        snprintf(body, sizeof(body), "{\"force\": %s, \"from_leader\": %s}",
+                 force ? "true" : "false", cli_flag(cli, "from-leader") ? "true" : "false");
+        status = member_call(cli, member, "POST", "/reinitialize", body, CLI_CALL_MS, text,
+                             sizeof(text));
+        if (status == 200) {
+            cli_say(cli, "Success: reinitialize for member %s", name);
+            return 0;
+        }
+        cli_say(cli, "Failed: reinitialize for member %s, status code=%d, (%s)", name, status,
+                text);
+        if (force || !text_ends(text, "already in progress"))
+            return 1;
+        if (prompt_confirm(cli, &again, "Do you want to cancel it and reinitialize anyway?") != 0 ||
+            !again)
+            return 1;
+        force = true;
+    }
+}
+
+/* Names were not given: one of the replicas, by question; with --force none. */
+static int reinit_ask(const struct cli *cli, json_t *members)
+{
+    char names[MEMBERS_MAX * (NAME_LEN + 2)], question[sizeof(names) + 64], name[NAME_LEN] = "";
+    bool found = false;
+
+    members_names(members, names, sizeof(names));
+    snprintf(question, sizeof(question), "Which member do you want to reinitialize [%s]?", names);
+    if (!cli_flag(cli, "force") && prompt_text(cli, question, "", name, sizeof(name)) != 0)
+        return 1;
+    for (size_t i = json_array_size(members); i-- > 0;) {
+        if (strcmp(member_text(json_array_get(members, i), "name"), name) == 0)
+            found = true;
+        else
+            json_array_remove(members, i);
+    }
+    if (found || cli_flag(cli, "force"))
+        return 0;
+    return cli_error(cli, "%s is not a member of cluster", name);
+}
+
+static int reinit_members(const struct cli *cli, json_t *members)
+{
+    int rv = cli->args.texts_nr > 1 ? 0 : reinit_ask(cli, members);
+    size_t i = 0;
+
+    if (rv == 0 && json_array_size(members) > 0)
+        rv = members_confirm(cli, members, "reinitialize");
+    if (rv != 0)
+        return rv;
+    while (i < json_array_size(members)) {
+        json_t *member = json_array_get(members, i);
+        json_t *status = cli_flag(cli, "wait") ? reinit_status(cli, member) : NULL;
+        bool unknown = cli_flag(cli, "wait") && status == NULL; /* the old server would pass for the new one */
+
+        json_object_set_new(member, "old_start", json_string(member_text(status, "postmaster_start_time")));
+        json_decref(status);
+        if (unknown)
+            cli_say(cli, "Failed: reinitialize for member %s, it does not answer /patroni", member_text(member, "name"));
+        if (!unknown && reinit_member(cli, member) == 0) {
+            i++;
+        } else {
+            json_array_remove(members, i);
+            rv = 1;
+        }
+    }
+    if (cli_flag(cli, "wait") && json_array_size(members) > 0)
+        reinit_wait(cli, members);
+    return rv;
+}
+
+int reinit_verb(struct cli *cli)
+{
+    json_t *members;
+    struct cluster c;
+    int rv = cluster_required(cli, &c);
+
+    if (rv != 0)
+        return rv;
+    rv = members_select(cli, &c, "replica", 1, cli->args.texts_nr, &members);
+    if (rv == 0) {
+        rv = witnesses_leave(cli, members);
+        if (rv == 0)
+            rv = reinit_members(cli, members);
+        json_decref(members);
+    }
+    cluster_close(&c);
+    return rv;
+}
+
+/* ---- flush ---- */
+
+bool restart_is_scheduled(const json_t *member)
+{
+    return json_is_object(json_object_get(member, "scheduled_restart"));
+}
+
+static int flush_restart(const struct cli *cli, const json_t *members)
+{
+    const json_t *member;
+    size_t i;
+    int rv = 0;
+
+    json_array_foreach(members, i, member)
+    {
+        const char *name = member_text(member, "name");
+        char text[CLI_TEXT_LEN];
+        int status;
+
+        if (!restart_is_scheduled(member)) {
+            cli_say(cli, "No scheduled restart for member %s", name);
+            continue;
+        }
+        status =
+            member_call(cli, member, "DELETE", "/restart", NULL, CLI_CALL_MS, text, sizeof(text));
+        if (status == 200) {
+            cli_say(cli, "Success: flush scheduled restart for member %s", name);
+        } else {
+            cli_say(cli, "Failed: flush scheduled restart for member %s, status code=%d, (%s)",
+                    name, status, text);
+            rv = 1;
+        }
+    }
+    return rv;
+}
+
+static int flush_switchover(const struct cli *cli, const struct cluster *c)
+{
+    struct http_call call = {0};
+    int rv = 1;
+
+    if (json_object_get(c->document, "scheduled_switchover") == NULL) {
+        cli_say(cli, "No pending scheduled switchover");
+        return 0;
+    }
+    if (!cluster_call(cli, c, cluster_leader(c), "DELETE", "/switchover", NULL, CLI_CALL_MS,
+                      &call)) {
+        (void)cli_error(cli, "Could not find any accessible member of cluster %s: %s", c->name,
+                        call.errmsg);
+    } else if (call.status == 200) {
+        cli_say(cli, "Success: scheduled switchover deleted");
+        rv = 0;
+    } else if (call.status == 404) {
+        cli_say(cli, "Failed: no switchover is scheduled");
+    } else {
+        const json_t *leader = cluster_leader(c);
+
+        cli_say(cli, "Failed: member=%s, status_code=%d, (%s)",
+                leader != NULL ? member_text(leader, "name") : c->base, call.status,
+                buf_cstr(&call.answer));
+    }
+    http_call_close(&call);
+    return rv;
+}
+
+int flush_verb(struct cli *cli)
+{
+    const char *what = cli->args.texts_nr > 0 ? cli->args.texts[cli->args.texts_nr - 1] : "", *role;
+    json_t *members;
+    struct cluster c;
+    int rv = role_get(cli, "any", &role);
+
+    if (rv != 0)
+        return rv;
+    if (strcmp(what, "restart") != 0 && strcmp(what, "switchover") != 0)
+        return cli_usage_error(cli,
+                               "Invalid value for 'TARGET': '%s' is not one of 'restart', "
+                               "'switchover'.",
+                               what);
+    rv = cluster_find_members(cli, 1, &c);
+    if (rv != 0)
+        return rv;
+    if (strcmp(what, "switchover") == 0) {
+        rv = flush_switchover(cli, &c);
+    } else {
+        rv = members_select(cli, &c, role, 1, cli->args.texts_nr - 1, &members);
+        if (rv == 0) {
+            rv = members_confirm(cli, members, "flush");
+            if (rv == 0)
+                rv = flush_restart(cli, members);
+            json_decref(members);
+        }
+    }
+    cluster_close(&c);
+    return rv;
+}

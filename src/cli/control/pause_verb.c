@@ -1,0 +1,100 @@
+#include "cli/internal.h"
+
+#include <string.h>
+
+/* pause and resume. */
+
+enum { PAUSE_POLL_MS = 200 };
+
+/* Nothing more is to be waited for: it has noticed, or it is silent and the cluster knows it to be down. */
+static bool member_settled(const struct cli *cli, const json_t *member, bool pause)
+{
+    struct http_call call = {0};
+    char base[URL_LEN];
+    const char *state = member_text(member, "state");
+    bool settled = strcmp(state, "unreachable") == 0 || strcmp(state, "stopped") == 0;
+
+    if (member_base(member, base) &&
+        cli_call(cli, base, "GET", "/patroni", NULL, CLI_FIND_MS, &call)) {
+        json_t *status = json_loads(buf_cstr(&call.answer), 0, NULL);
+
+        settled = json_is_object(status) && json_is_true(json_object_get(status, "pause")) == pause;
+        json_decref(status);
+    }
+    http_call_close(&call);
+    return settled;
+}
+
+/* Until every member has noticed, except those that the cluster knows to be down. */
+static void pause_wait(const struct cli *cli, const struct cluster *c, bool pause)
+{
+    int64_t seconds = cluster_setting(c, "loop_wait", 1) + 1;
+    json_t *left = json_copy((json_t *)(uintptr_t)cluster_members(c));
+    char names[MEMBERS_MAX * (NAME_LEN + 2)];
+
+    cli_say(cli, "'%s' request sent, waiting until it is recognized by all nodes",
+            pause ? "pause" : "resume");
+    fflush(cli->io.out);
+    for (int64_t ms = 0; ms < seconds * 1000 && json_array_size(left) > 0; ms += PAUSE_POLL_MS) {
+        for (size_t i = json_array_size(left); i-- > 0;)
+            if (member_settled(cli, json_array_get(left, i), pause))
+                json_array_remove(left, i);
+        if (json_array_size(left) > 0)
+            cli_sleep_ms(PAUSE_POLL_MS);
+    }
+    members_names(left, names, sizeof(names));
+    if (json_array_size(left) > 0)
+        cli_say(cli, "%s members didn't recognized pause state after %d seconds", names,
+                (int)seconds);
+    else
+        cli_say(cli, "Success: cluster management is %s", pause ? "paused" : "resumed");
+    json_decref(left);
+}
+
+static int pause_set(const struct cli *cli, const struct cluster *c, bool pause)
+{
+    struct http_call call = {0};
+    int rv = 0;
+
+    if (cluster_paused(c) == pause)
+        return cli_error(cli, pause ? "Cluster is already paused" : "Cluster is not paused");
+    if (!cluster_call(cli, c, cluster_leader(c), "PATCH", "/config",
+                      pause ? "{\"pause\": true}" : "{\"pause\": null}", CLI_CALL_MS, &call)) {
+        rv = call.sent ? cli_error(cli, "%s; outcome unknown, check with list", call.errmsg)
+                       : cli_error(cli, "Can not find accessible cluster member");
+    } else if (call.status != 200) {
+        cli_say(cli, "Failed: %s cluster management status code=%d, (%s)",
+                pause ? "pause" : "resume", call.status, buf_cstr(&call.answer));
+        rv = 1;
+    } else if (cli_flag(cli, "wait")) {
+        pause_wait(cli, c, pause);
+    } else {
+        cli_say(cli, "Success: cluster management is %s", pause ? "paused" : "resumed");
+    }
+    http_call_close(&call);
+    return rv;
+}
+
+static int pause_run(struct cli *cli, bool pause)
+{
+    struct cluster c;
+    int rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
+
+    if (rv != 0)
+        return rv;
+    rv = cluster_need_quorum(cli, &c);
+    if (rv == 0)
+        rv = pause_set(cli, &c, pause);
+    cluster_close(&c);
+    return rv;
+}
+
+int pause_verb(struct cli *cli)
+{
+    return pause_run(cli, true);
+}
+
+int resume_verb(struct cli *cli)
+{
+    return pause_run(cli, false);
+}

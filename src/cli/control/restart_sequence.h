@@ -1,0 +1,16 @@
+/* Restarts members one at a time, and stops at the first one that does not come back. */
+#ifndef PGQUORUM_RESTART_SEQUENCE_H
+#define PGQUORUM_RESTART_SEQUENCE_H
+
+#include "cli/internal.h"
+
+enum { RESTART_MS = 3600 * 1000 };
+
+/* Both take rows of /cluster and return the exit code. */
+
+/* Sends the request `body` to the standbys, then to the leader. */
+int restart_in_turn(const struct cli *cli, const json_t *members, const char *body);
+/* The same with a switchover in place of the leader's restart. `version` is that of --pg-version, or "". */
+int restart_rolling(const struct cli *cli, const struct cluster *cluster, const json_t *members, const char *version);
+
+#endif

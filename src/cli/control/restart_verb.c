@@ -1,0 +1,217 @@
+/* The restart subcommand: its options and questions, and the choice of members. */
+
+#include "cli/internal.h"
+#include "restart_sequence.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static bool version_valid(const char *text)
+{
+    unsigned parts = 0;
+
+    while (*text != '\0') {
+        size_t len = strspn(text, "0123456789");
+
+        if (len == 0 || len > 5)
+            return false;
+        parts++;
+        text += len;
+        if (*text == '.' && text[1] != '\0')
+            text++;
+        else if (*text != '\0')
+            return false;
+    }
+    return parts == 2 || parts == 3;
+}
+
+static int restart_time(const struct cli *cli, const struct cluster *c, char *ret, size_t len)
+{
+    const char *given = cli_text(cli, "scheduled");
+    time_t hint = (time_t)(cli_wall_us(cli) / 1000000) + 3600;
+    char question[128], example[32], text[CLI_TEXT_LEN] = "";
+    struct tm tm;
+
+    localtime_r(&hint, &tm);
+    strftime(example, sizeof(example), "%Y-%m-%dT%H:%M", &tm);
+    snprintf(question, sizeof(question), "When should the restart take place (e.g. %s) ", example);
+    if (given != NULL)
+        snprintf(text, sizeof(text), "%s", given);
+    else if (!cli_flag(cli, "force") && prompt_text(cli, question, "now", text, sizeof(text)) != 0)
+        return 1;
+    if (!when_parse(cli, text, ret, len))
+        return cli_error(cli,
+                         "Unable to parse scheduled timestamp (%s). It should be in an unambiguous "
+                         "format (e.g. ISO 8601)",
+                         text);
+    if (ret[0] != '\0' && cluster_paused(c))
+        return cli_error(cli, "Can't schedule restart in the paused state");
+    return 0;
+}
+
+static int restart_confirm(const struct cli *cli, const json_t *members, const char *scheduled)
+{
+    char names[MEMBERS_MAX * (NAME_LEN + 2)];
+    bool sure;
+    int rv;
+
+    if (scheduled[0] == '\0')
+        return members_confirm(cli, members, "restart");
+    if (cli_flag(cli, "force"))
+        return 0;
+    members_names(members, names, sizeof(names));
+    if (cli_flag(cli, "pending"))
+        rv = prompt_confirm(cli, &sure,
+                            "The nodes needing a restart will be identified at the time of the "
+                            "scheduled restart (%s) and may differ from those shown above. Is this "
+                            "fine?",
+                            scheduled);
+    else
+        rv = prompt_confirm(cli, &sure,
+                            "Are you sure you want to schedule restart of members %s at %s?", names,
+                            scheduled);
+    if (rv != 0)
+        return 1;
+    return sure ? 0 : cli_error(cli, "Aborted scheduled restart");
+}
+
+static int restart_version(const struct cli *cli, char *ret, size_t len)
+{
+    const char *given = cli_text(cli, "pg-version");
+
+    ret[0] = '\0';
+    if (given != NULL)
+        snprintf(ret, len, "%s", given);
+    else if (!cli_flag(cli, "force") &&
+             prompt_text(cli,
+                         "Restart if the PostgreSQL version is less than provided (e.g. 9.5.2) ",
+                         "", ret, len) != 0)
+        return 1;
+    if (ret[0] != '\0' && !version_valid(ret))
+        return cli_error(cli, "Invalid PostgreSQL version format: X.Y or X.Y.Z is accepted: %s",
+                         ret);
+    return 0;
+}
+
+static char *restart_body(const struct cli *cli, const char *scheduled, const char *version)
+{
+    json_t *body = json_object();
+    char *text;
+
+    if (cli_flag(cli, "pending"))
+        json_object_set_new(body, "restart_pending", json_true());
+    if (version[0] != '\0')
+        json_object_set_new(body, "postgres_version", json_string(version));
+    if (cli_text(cli, "timeout") != NULL)
+        json_object_set_new(body, "timeout", json_string(cli_text(cli, "timeout")));
+    if (scheduled[0] != '\0')
+        json_object_set_new(body, "schedule", json_string(scheduled));
+    text = json_dumps(body, 0);
+    json_decref(body);
+    return text;
+}
+
+static int restart_schedule(const struct cli *cli, const json_t *member, const char *body)
+{
+    const char *name = member_text(member, "name");
+    char text[CLI_TEXT_LEN];
+    int status;
+
+    if (cli_flag(cli, "force") && restart_is_scheduled(member)) {
+        status =
+            member_call(cli, member, "DELETE", "/restart", NULL, CLI_CALL_MS, text, sizeof(text));
+        if (status != 200)
+            cli_say(cli, "Failed: flush scheduled restart for member %s, status code=%d, (%s)",
+                    name, status, text);
+    }
+    status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, text, sizeof(text));
+    if (status == 202)
+        cli_say(cli, "Success: restart scheduled on member %s", name);
+    else if (status == 409)
+        cli_say(cli, "Failed: another restart is already scheduled on member %s", name);
+    else
+        cli_say(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, text);
+    return status == 202 ? 0 : 1;
+}
+
+/* With --any one of them, and with --pending (at once) those where one is pending. */
+static void restart_narrow(const struct cli *cli, json_t *members, const char *scheduled)
+{
+    size_t i = 0, keep;
+
+    while (cli_flag(cli, "pending") && scheduled[0] == '\0' && i < json_array_size(members)) {
+        if (json_is_true(json_object_get(json_array_get(members, i), "pending_restart")))
+            i++;
+        else
+            json_array_remove(members, i);
+    }
+    if (!cli_flag(cli, "any") || json_array_size(members) == 0)
+        return;
+    keep = (size_t)(cli_wall_us(cli) % json_array_size(members)); /* any one will do */
+    for (i = json_array_size(members); i-- > 0;)
+        if (i != keep)
+            json_array_remove(members, i);
+}
+
+static int restart_members(const struct cli *cli, const struct cluster *c, json_t *members)
+{
+    char scheduled[64], version[NAME_LEN], *body;
+    json_t *member;
+    size_t i;
+    int rv = restart_time(cli, c, scheduled, sizeof(scheduled));
+
+    if (rv == 0)
+        restart_narrow(cli, members, scheduled);
+    if (rv == 0 && json_array_size(members) == 0) {
+        cli_say(cli, "No restart is pending on any of these members");
+        return 0;
+    }
+    if (rv == 0)
+        rv = restart_confirm(cli, members, scheduled);
+    if (rv == 0)
+        rv = restart_version(cli, version, sizeof(version));
+    if (rv != 0)
+        return rv;
+    body = restart_body(cli, scheduled, version);
+    if (scheduled[0] == '\0')
+        rv = restart_in_turn(cli, members, body);
+    else
+        json_array_foreach(members, i, member) rv |= restart_schedule(cli, member, body);
+    free(body);
+    return rv;
+}
+
+/* --pending is judged later, once the members have loaded the newest configuration. */
+static int rolling_members(const struct cli *cli, const struct cluster *c, const json_t *members)
+{
+    char version[NAME_LEN] = "";
+    int rv = cli_flag(cli, "pg-version") ? restart_version(cli, version, sizeof(version)) : 0;
+
+    if (rv == 0)
+        rv = members_confirm(cli, members, "restart, one at a time and with a switchover,");
+    return rv != 0 ? rv : restart_rolling(cli, c, members, version);
+}
+
+int restart_verb(struct cli *cli)
+{
+    const char *role;
+    json_t *members;
+    struct cluster c;
+    int rv = role_get(cli, "any", &role);
+
+    if (rv == 0 && cli_flag(cli, "rolling") && (cli_flag(cli, "scheduled") || cli_flag(cli, "any")))
+        return cli_usage_error(cli, "--rolling cannot be combined with --scheduled or --any.");
+    if (rv == 0)
+        rv = cluster_required(cli, &c);
+    if (rv != 0)
+        return rv;
+    rv = members_select(cli, &c, role, 1, cli->args.texts_nr, &members);
+    if (rv == 0) {
+        rv = witnesses_leave(cli, members);
+        if (rv == 0)
+            rv = cli_flag(cli, "rolling") ? rolling_members(cli, &c, members) : restart_members(cli, &c, members);
+        json_decref(members);
+    }
+    cluster_close(&c);
+    return rv;
+}

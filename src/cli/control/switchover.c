@@ -1,0 +1,296 @@
+#include "cli/internal.h"
+#include "pgquorum/matched_texts.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+/* switchover and failover: the dialogue, then one request. */
+
+struct order {
+    bool failover;
+    const char *action; /* "switchover", "failover" */
+    char leader[NAME_LEN], candidate[NAME_LEN];
+    char unfenced[NAME_LEN]; /* holder whose PostgreSQL may stay writable, "" none */
+    char scheduled[64];      /* ISO 8601, "" now */
+};
+
+static bool forced(const struct cli *cli)
+{
+    return cli_flag(cli, "force");
+}
+
+static int order_leader(const struct cli *cli, const struct cluster *c, struct order *o)
+{
+    const json_t *leader = cluster_leader(c);
+    const char *given = cli_text(cli, "leader"), *name;
+    bool standby;
+
+    if (o->failover)
+        return 0;
+    if (leader == NULL)
+        return cli_error(cli, "This cluster has no leader");
+    if (given == NULL)
+        given = cli_text(cli, "primary");
+    name = member_text(leader, "name");
+    standby = strcmp(member_text(leader, "role"), "standby_leader") == 0;
+    snprintf(o->leader, sizeof(o->leader), "%s", given != NULL ? given : name);
+    if (given == NULL && !forced(cli) &&
+        prompt_text(cli, standby ? "Standby Leader" : "Primary", name, o->leader,
+                    sizeof(o->leader)) != 0)
+        return 1;
+    if (strcmp(o->leader, name) != 0)
+        return cli_error(cli, "Member %s is not the leader of cluster %s", o->leader, c->name);
+    return 0;
+}
+
+/* "['a', 'b']"; returns how many there are. */
+static size_t candidates_text(const struct cluster *c, char *ret, size_t len)
+{
+    const json_t *member;
+    size_t i, n = 0, at = 0;
+
+    at += (size_t)snprintf(ret, len, "Candidate [");
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        if (!member_may_lead(member) || at + NAME_LEN + 8 > len)
+            continue;
+        at += (size_t)snprintf(ret + at, len - at, "%s'%s'", n > 0 ? ", " : "",
+                               member_text(member, "name"));
+        n++;
+    }
+    snprintf(ret + at, len - at, "]");
+    return n;
+}
+
+static int order_candidate(const struct cli *cli, const struct cluster *c, struct order *o)
+{
+    const json_t *leader = cluster_leader(c), *member;
+    const char *given = cli_text(cli, "candidate");
+    char question[MEMBERS_MAX * (NAME_LEN + 4)];
+
+    if (candidates_text(c, question, sizeof(question)) == 0)
+        return cli_error(cli, "No candidates found to %s to", o->action);
+    snprintf(o->candidate, sizeof(o->candidate), "%s", given != NULL ? given : "");
+    if (given == NULL && !forced(cli) &&
+        prompt_text(cli, question, "", o->candidate, sizeof(o->candidate)) != 0)
+        return 1;
+    if (o->candidate[0] == '\0')
+        return o->failover
+                   ? cli_error(cli, "Failover could be performed only to a specific candidate")
+                   : 0;
+    if (leader != NULL && strcmp(o->candidate, member_text(leader, "name")) == 0)
+        return cli_error(cli, "Member %s is already the leader of cluster %s", o->candidate,
+                         c->name);
+    member = cluster_member(c, o->candidate);
+    if (member == NULL || !member_may_lead(member))
+        return cli_error(cli, "Member %s does not exist in cluster %s or is tagged as nofailover",
+                         o->candidate, c->name);
+    return 0;
+}
+
+/* Warns unless the cluster confirms that the candidate has every acknowledged commit. Returns whether it warned. */
+static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
+{
+    struct cluster explained = {.document = cli_get_json(cli, c->base, "/explain")};
+    const json_t *row = cluster_member(&explained, o->candidate);
+    json_int_t lag = json_integer_value(json_object_get(cluster_member(c, o->candidate), "lag"));
+    bool risk = !json_is_true(json_object_get(row, "has_all_commits"));
+
+    if (risk)
+        cli_say(cli, "Warning: %s may lack acknowledged commits, and a failover can lose them.", o->candidate);
+    if (risk && lag > 0)
+        cli_say(cli, "It is %lld bytes behind the leader's last known position.", (long long)lag);
+    if (risk && member_text(row, "obstacle")[0] != '\0')
+        cli_say(cli, "It would not be promoted automatically: %s.", member_text(row, "obstacle"));
+    cluster_close(&explained);
+    return risk;
+}
+
+/* With asynchronous replication every failover has this risk, and the final confirmation is the question about it. */
+static int order_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
+{
+    bool asynchronous = strcmp(member_text(cluster_member(c, o->candidate), "role"), "replica") == 0, sure;
+
+    if (!o->failover || !warn_of_data_loss(cli, c, o) || forced(cli) || !json_is_object(json_object_get(c->state, "sync")))
+        return 0;
+    if (prompt_confirm(cli, &sure, "Are you sure you want to failover to the %s node %s?",
+                       asynchronous ? "asynchronous" : "possibly lagging", o->candidate) != 0)
+        return 1;
+    return sure ? 0 : cli_error(cli, "Aborting failover");
+}
+
+static int order_time(const struct cli *cli, const struct cluster *c, struct order *o)
+{
+    const char *given = cli_text(cli, "scheduled");
+    time_t hint = (time_t)(cli_wall_us(cli) / 1000000) + 3600;
+    char question[128], example[32], text[CLI_TEXT_LEN] = "";
+    struct tm tm;
+
+    if (o->failover)
+        return 0;
+    localtime_r(&hint, &tm);
+    strftime(example, sizeof(example), "%Y-%m-%dT%H:%M", &tm);
+    snprintf(question, sizeof(question), "When should the switchover take place (e.g. %s ) ",
+             example);
+    if (given != NULL)
+        snprintf(text, sizeof(text), "%s", given);
+    else if (!forced(cli) && prompt_text(cli, question, "now", text, sizeof(text)) != 0)
+        return 1;
+    if (!when_parse(cli, text, o->scheduled, sizeof(o->scheduled)))
+        return cli_error(cli,
+                         "Unable to parse scheduled timestamp (%s). It should be in an unambiguous "
+                         "format (e.g. ISO 8601)",
+                         text);
+    if (o->scheduled[0] != '\0' && cluster_paused(c))
+        return cli_error(cli, "Can't schedule switchover in the paused state");
+    return 0;
+}
+
+static int order_confirm(const struct cli *cli, const struct cluster *c, const struct order *o)
+{
+    const json_t *leader = cluster_leader(c);
+    bool scheduled = o->scheduled[0] != '\0', sure;
+
+    if (forced(cli))
+        return 0;
+    if (prompt_confirm(cli, &sure, "Are you sure you want to %s%s%s cluster %s%s%s%s%s?",
+                       scheduled ? "schedule " : "", o->action, scheduled ? " of" : "", c->name,
+                       scheduled ? " at " : "", o->scheduled,
+                       leader != NULL ? ", demoting current leader " : "",
+                       leader != NULL ? member_text(leader, "name") : "") != 0)
+        return 1;
+    return sure ? 0 : cli_error(cli, "Aborting %s%s", scheduled ? "scheduled " : "", o->action);
+}
+
+/* In pause a holder does not stop its PostgreSQL at the end of its lease: taking the lock away from one
+ * that does not answer may leave two writable servers. So may, in failsafe mode, a successor that the holder
+ * has not heard of. Its name, given by hand, is the confirmation. */
+static int order_unfenced(const struct cli *cli, const struct cluster *c, struct order *o)
+{
+    const json_t *lock = json_object_get(c->state, "lock");
+    const char *given = o->failover ? cli_text(cli, "unfenced") : NULL;
+    const char *holder = json_string_value(json_object_get(lock, "holder"));
+
+    if (given == NULL)
+        return 0;
+    if (holder == NULL || strcmp(given, holder) != 0)
+        return cli_error(cli, "--unfenced must name the holder of the lock (%s), not %s",
+                         holder != NULL ? holder : "nobody holds it", given);
+    if (!json_is_true(json_object_get(lock, "unenforced")) && !json_is_object(json_object_get(c->state, "failsafe")))
+        return cli_error(cli,
+                         "--unfenced is not needed: %s stops its PostgreSQL by itself when its lease ends; "
+                         "repeat without it",
+                         holder);
+    snprintf(o->unfenced, sizeof(o->unfenced), "%s", given);
+    return 0;
+}
+
+static char *order_body(const struct order *o)
+{
+    json_t *body = json_object();
+    char *text;
+
+    if (!o->failover)
+        json_object_set_new(body, "leader", json_string(o->leader));
+    if (o->candidate[0] != '\0')
+        json_object_set_new(body, "candidate", json_string(o->candidate));
+    if (o->unfenced[0] != '\0')
+        json_object_set_new(body, "unfenced", json_string(o->unfenced));
+    if (o->scheduled[0] != '\0')
+        json_object_set_new(body, "scheduled_at", json_string(o->scheduled));
+    text = json_dumps(body, 0);
+    json_decref(body);
+    return text;
+}
+
+/* The server waits for the outcome this long at most, and a little more. */
+static unsigned order_timeout_ms(const struct cluster *c)
+{
+    int64_t loop_wait = cluster_setting(c, "loop_wait", 1);
+
+    return (unsigned)(2 * (loop_wait > 10 && loop_wait < 3600 ? loop_wait : 10) + 10) * 1000;
+}
+
+static const char *title_case(const struct order *o)
+{
+    return o->failover ? "Failover" : "Switchover";
+}
+
+static int order_send(const struct cli *cli, const struct cluster *c, const struct order *o)
+{
+    const json_t *leader = cluster_leader(c);
+    struct http_call call = {0};
+    char stamp[64], *body = order_body(o);
+    int rv = 0;
+
+    if (leader == NULL)
+        leader = cluster_member(c, o->candidate);
+    (void)cluster_call(cli, c, leader, "POST", o->failover ? "/failover" : "/switchover", body,
+                       order_timeout_ms(c), &call);
+    free(body);
+    if (call.err != 0 && call.sent) {
+        rv = cli_error(cli, "%s result unknown, details: %s; check the member list before repeating",
+                       title_case(o), call.errmsg);
+    } else if (call.err != 0) {
+        rv = cli_error(cli, "%s was not requested: no node takes the request: %s", title_case(o),
+                       call.errmsg);
+    } else if (call.status == 200 || call.status == 202) {
+        cli_timestamp(cli, 5, stamp, sizeof(stamp));
+        cli_say(cli, "%s %s", stamp, buf_cstr(&call.answer));
+    } else {
+        bool unknown = strstr(buf_cstr(&call.answer), TEXT_STATUS_UNKNOWN) != NULL ||
+                       strstr(buf_cstr(&call.answer), err_text(ERR_UNKNOWN)) != NULL;
+
+        cli_say(cli, "%s %s, details: %d, %s", title_case(o), unknown ? "result unknown" : "failed",
+                call.status, buf_cstr(&call.answer));
+        rv = 1;
+    }
+    http_call_close(&call);
+    return rv;
+}
+
+static int order_run(struct cli *cli, bool failover)
+{
+    const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
+    struct order order = {.failover = failover, .action = failover ? "failover" : "switchover"};
+    struct cluster c;
+    int rv = cluster_find(cli, name, &c);
+
+    if (rv != 0)
+        return rv;
+    cli_say(cli, "Current cluster topology");
+    cluster_print(cli, &c, FORMAT_PRETTY, false);
+    rv = cluster_need_quorum(cli, &c);
+    if (rv == 0)
+        rv = order_leader(cli, &c, &order);
+    if (rv == 0)
+        rv = order_candidate(cli, &c, &order);
+    if (rv == 0)
+        rv = order_unfenced(cli, &c, &order);
+    if (rv == 0)
+        rv = order_data_loss(cli, &c, &order);
+    if (rv == 0)
+        rv = order_time(cli, &c, &order);
+    if (rv == 0)
+        rv = order_confirm(cli, &c, &order);
+    if (rv == 0)
+        rv = order_send(cli, &c, &order);
+    cluster_close(&c);
+    if (rv == 0)
+        rv = cluster_find(cli, name, &c);
+    if (rv != 0)
+        return rv;
+    cluster_print(cli, &c, FORMAT_PRETTY, false);
+    cluster_close(&c);
+    return 0;
+}
+
+int switchover_verb(struct cli *cli)
+{
+    return order_run(cli, false);
+}
+
+int failover_verb(struct cli *cli)
+{
+    return order_run(cli, true);
+}

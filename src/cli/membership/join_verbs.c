@@ -1,0 +1,216 @@
+#include "cli/internal.h"
+#include "cli/join/joiner.h"
+#include "pgquorum/matched_texts.h"
+
+#include <string.h>
+
+/* join: follow the node of this configuration file until it is a member, with its vote if it wants one.
+ * replace: give the order that one member takes the place of another, and follow it with --wait. The nodes do
+ * the work by themselves; whoever stops these verbs stops nothing. */
+
+enum { FOLLOW_MS = 500, VAIN_LOOKS = 6 /* an agent that was just started */, ORDER_MS = 20000 };
+
+struct follower { /* says what is waited for, when that changes */
+    const struct cli *cli;
+    char said[CLI_TEXT_LEN];
+    unsigned vain; /* looks at an agent that did not answer, or that nobody lets in */
+};
+
+static void follow_say(struct follower *f, const char *words)
+{
+    if (words[0] == '\0' || strcmp(f->said, words) == 0)
+        return;
+    snprintf(f->said, sizeof(f->said), "%s", words);
+    cli_say(f->cli, "%s", words);
+    fflush(f->cli->io.out);
+}
+
+bool names_have(const json_t *names, const char *name)
+{
+    const json_t *entry;
+    size_t i;
+
+    json_array_foreach(names, i, entry)
+    {
+        if (json_is_string(entry) && strcmp(json_string_value(entry), name) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* ---- join ---- */
+
+static bool is_server(const json_t *raft, const char *name)
+{
+    const json_t *server;
+    size_t i;
+
+    json_array_foreach(json_object_get(raft, "servers"), i, server)
+    {
+        if (strcmp(member_text(server, "name"), name) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Why this node is not let in, or nobody talks to this member any more; "" neither. */
+const char *join_refusal(const json_t *raft)
+{
+    const char *waiting = member_text(raft, "waiting"), *words = "";
+    const json_t *peer;
+    size_t i;
+
+    if (json_is_true(json_object_get(raft, "admission_refused")))
+        return waiting;
+    json_array_foreach(json_object_get(raft, "peers"), i, peer)
+    {
+        if (json_is_true(json_object_get(peer, "connected")))
+            return "";
+        if (waiting[0] != '\0' && strstr(member_text(peer, "refused"), TEXT_SECRET_KEY) == NULL)
+            return ""; /* not there yet, or new like this one */
+        if (words[0] == '\0')
+            words = member_text(peer, "refused");
+    }
+    return words;
+}
+
+/* One look at the own node: -1 goes on, else the exit code. */
+static int join_look(struct follower *f, const char *base)
+{
+    const struct config *config = f->cli->config;
+    json_t *raft = cli_get_json(f->cli, base, "/raft"), *cluster = NULL;
+    const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft);
+    int rv = -1;
+
+    if ((raft == NULL || refused[0] != '\0') && ++f->vain < VAIN_LOOKS)
+        rv = -1;
+    else if (raft == NULL)
+        rv = cli_error(f->cli, "the agent of %s does not answer at %s: start it (pgquorum run CONFIG, or its systemd "
+                               "unit). It joins automatically; this command only shows the progress",
+                       config->name, base);
+    else if (refused[0] != '\0')
+        rv = cli_error(f->cli, "%s", refused);
+    else if (waiting[0] != '\0')
+        follow_say(f, waiting);
+    else if (is_server(raft, config->name) && (cluster = cli_get_json(f->cli, base, "/cluster")) != NULL) {
+        if (names_have(json_object_get(cluster, "voters"), config->name))
+            rv = 0;
+        else if (!config->raft.voter && member_text(cluster, "membership")[0] == '\0')
+            rv = 0;
+        else
+            follow_say(f, member_text(cluster, "membership"));
+    }
+    if (rv == 0)
+        cli_say(f->cli, "%s is a member of the cluster %s, %s", config->name, config->scope,
+                names_have(json_object_get(cluster, "voters"), config->name) ? "with a vote" : "without a vote");
+    json_decref(cluster);
+    json_decref(raft);
+    return rv;
+}
+
+static bool has_token_options(const struct cli *cli)
+{
+    for (const struct cli_option *option = cli->verb->options; !cli_option_ends(option); option++) {
+        if (strcmp(option->name, "group") != 0 && cli_flag(cli, option->name))
+            return true;
+    }
+    return false;
+}
+
+int join_verb(struct cli *cli)
+{
+    struct follower f = {.cli = cli};
+    char base[URL_LEN];
+    int rv;
+
+    if (cli->args.texts_nr > 0 || has_token_options(cli))
+        return join_by_token(cli);
+    rv = cli_open(cli);
+    if (rv != 0)
+        return rv;
+    if (cli->config->name == NULL || cli->config->scope == NULL || !cluster_own_base(cli, base))
+        return cli_error(cli, "join is for the node of a configuration file that has name, scope and restapi: name "
+                              "the file with -c");
+    while ((rv = join_look(&f, base)) < 0)
+        cli_sleep_ms(FOLLOW_MS);
+    return rv;
+}
+
+/* ---- replace ---- */
+
+static int replace_call(const struct cli *cli, const struct cluster *c, const char *method, const char *body)
+{
+    struct http_call call = {0};
+    int rv = 1;
+
+    if (!cluster_call(cli, c, cluster_leader(c), method, "/replace", body, ORDER_MS, &call))
+        rv = call.sent ? cli_error(cli, "%s; outcome unknown, check with list", call.errmsg)
+                       : cli_error(cli, "Can not find accessible cluster member");
+    else if (call.status == 200 || call.status == 202)
+        rv = 0;
+    if (call.status != 0)
+        cli_say(cli, "%s: %s", rv == 0 ? "Success" : "Failed", buf_cstr(&call.answer));
+    http_call_close(&call);
+    return rv;
+}
+
+/* Until the order has ended, by the removal of the old member or because it was taken back. */
+static int replace_follow(struct cli *cli, const char *scope, const char *old_name)
+{
+    struct follower f = {.cli = cli};
+    struct cluster c;
+    bool under_way = true, member = true;
+
+    while (under_way) {
+        cli_sleep_ms(FOLLOW_MS);
+        if (cluster_find(cli, scope, &c) != 0)
+            continue; /* it goes on without us, and we look again */
+        under_way = !c.quorum || c.base[0] == '\0' || json_object_get(c.document, "replacing") != NULL;
+        member = cluster_member(&c, old_name) != NULL;
+        follow_say(&f, member_text(c.document, "membership"));
+        cluster_close(&c);
+    }
+    return member ? cli_error(cli, "%s is still a member: the replacement was taken back", old_name) : 0;
+}
+
+static int replace_start(struct cli *cli, const struct cluster *c, const char *old_name, const char *new_name)
+{
+    bool yes = cli_flag(cli, "force");
+    char body[2 * NAME_LEN + 32];
+    int rv = 0;
+
+    if (strlen(old_name) >= NAME_LEN || strlen(new_name) >= NAME_LEN || strpbrk(old_name, "\"\\") != NULL ||
+        strpbrk(new_name, "\"\\") != NULL)
+        return cli_error(cli, "names are shorter than %d bytes and without quotes", NAME_LEN);
+    if (!yes && cluster_member(c, new_name) != NULL)
+        rv = prompt_confirm(cli, &yes, "%s is a member already: %s will be removed without a replacement. Are "
+                                       "you sure?", new_name, old_name);
+    else if (!yes)
+        rv = prompt_confirm(cli, &yes, "Are you sure you want to replace %s by %s in the cluster %s?", old_name,
+                            new_name, c->name);
+    if (rv == 0 && !yes)
+        rv = cli_error(cli, "Canceled replacing %s", old_name);
+    if (rv != 0)
+        return rv;
+    snprintf(body, sizeof(body), "{\"old\": \"%s\", \"new\": \"%s\"}", old_name, new_name);
+    rv = replace_call(cli, c, "POST", body);
+    return rv == 0 && cli_flag(cli, "wait") ? replace_follow(cli, c->name, old_name) : rv;
+}
+
+int replace_verb(struct cli *cli)
+{
+    unsigned n = cli->args.texts_nr, names = cli_flag(cli, "cancel") ? 0 : 2;
+    struct cluster c;
+    int rv;
+
+    if (n < names || n > names + 1)
+        return cli_usage_error(cli, "expected [CLUSTER_NAME] OLD_MEMBER NEW_MEMBER, or --cancel");
+    rv = cluster_find(cli, n > names ? cli->args.texts[0] : NULL, &c);
+    if (rv != 0)
+        return rv;
+    cluster_print(cli, &c, FORMAT_PRETTY, false);
+    rv = names == 0 ? replace_call(cli, &c, "DELETE", NULL)
+                    : replace_start(cli, &c, cli->args.texts[n - 2], cli->args.texts[n - 1]);
+    cluster_close(&c);
+    return rv;
+}

@@ -1,0 +1,45 @@
+#ifndef PGQUORUM_CLI_RECOVER_H
+#define PGQUORUM_CLI_RECOVER_H
+
+#include "cli/client/cluster_ids.h"
+#include "local.h"
+#include "pgquorum/recovery.h"
+
+/* What `recover` and `raft restore` know before they change anything. */
+
+struct other { /* a member besides this node */
+    char name[NAME_LEN], base[URL_LEN];
+    bool voter;
+    bool answers;  /* its agent does: it is not lost */
+    char doubt[ERRMSG_LEN]; /* why it may be there although it did not answer, "" not so */
+    bool quorum;   /* and it sees a majority */
+    bool blank;    /* and its Raft directory is new: it knows of no member, and its vote counts for nothing */
+    bool lost;     /* by the operator's word */
+    uint32_t timeline;
+    uint64_t lsn;
+    bool exact; /* its data ends there: it runs, or was stopped in order */
+};
+
+struct recover {
+    struct cli *cli;
+    struct recovery recovery; /* the Raft directory, locked */
+    bool restoring;           /* it is empty, and what follows comes from a backup */
+    struct identity from;     /* of the node that knew it */
+    struct replay *replay;    /* what is known of the cluster */
+    struct cluster_ids ids;   /* of that cluster */
+    struct recovery_self self;
+    uint64_t lsn;
+    bool exact;
+    struct other others[MEMBERS_MAX];
+    unsigned others_nr, voters_nr;
+    bool votes; /* this node did */
+};
+
+/* Fill ids, others and voters_nr from what is known. */
+void others_list(struct recover *r);
+/* Add those that the nodes of -d and of raft.partner_addrs know besides. Blocks for at most 5 s. */
+void others_find(struct recover *r);
+/* Ask all of them at once who they are and what data they have. Blocks for at most 5 s. */
+void others_ask(struct recover *r);
+
+#endif

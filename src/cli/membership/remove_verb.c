@@ -1,0 +1,89 @@
+#include "cli/internal.h"
+
+#include <string.h>
+
+/* remove NAME, leave: put a member out. The store is the cluster: there is nothing else to remove. */
+
+enum { REMOVE_MS = 20000 };
+
+static int remove_member(const struct cli *cli, const struct cluster *c, const char *name)
+{
+    struct http_call call = {0};
+    char path[sizeof "/members/" + NAME_LEN];
+    int rv = 1;
+
+    snprintf(path, sizeof(path), "/members/%s", name);
+    if (!cluster_call(cli, c, cluster_leader(c), "DELETE", path, NULL, REMOVE_MS, &call))
+        rv = call.sent ? cli_error(cli, "%s; outcome unknown, check with list", call.errmsg)
+                       : cli_error(cli, "Can not find accessible cluster member");
+    else
+        rv = call.status != 200; /* whoever stops the node behind us must not take a vote away that is needed */
+    if (call.status != 0)
+        cli_say(cli, "%s: %s", rv == 0 ? "Success" : call.status == 202 ? "Not yet" : "Failed", buf_cstr(&call.answer));
+    http_call_close(&call);
+    return rv;
+}
+
+/* A node that has just started knows of nobody. */
+static int no_member(const struct cli *cli, const struct cluster *c, const char *name)
+{
+    int rv = cluster_need_quorum(cli, c);
+
+    return rv != 0 ? rv : cli_error(cli, "There is no member %s in the cluster %s", name, c->name);
+}
+
+static int remove_confirmed(const struct cli *cli, const struct cluster *c, const char *name)
+{
+    bool yes = cli_flag(cli, "force");
+    int rv = cluster_need_quorum(cli, c);
+
+    if (rv == 0 && !yes)
+        rv = prompt_confirm(cli, &yes, "Are you sure you want to remove %s from the cluster %s?", name, c->name);
+    if (rv == 0 && !yes)
+        rv = cli_error(cli, "Canceled removing %s", name);
+    return rv != 0 ? rv : remove_member(cli, c, name);
+}
+
+int remove_verb(struct cli *cli)
+{
+    const char *name = cli->args.texts_nr == 0 ? NULL : cli->args.texts[cli->args.texts_nr - 1];
+    struct cluster c;
+    int rv;
+
+    if (name == NULL)
+        return cli_usage_error(cli, "Missing argument 'MEMBER_NAME'.");
+    rv = cluster_find(cli, cli->args.texts_nr > 1 ? cli->args.texts[0] : NULL, &c);
+    if (rv != 0)
+        return rv;
+    cluster_print(cli, &c, FORMAT_PRETTY, false);
+    if (cluster_member(&c, name) != NULL)
+        rv = remove_confirmed(cli, &c, name);
+    else if (strcmp(name, c.name) == 0)
+        rv = cli_error(cli, "%s is the cluster. Its store is the cluster itself: to dissolve it, stop "
+                            "pgquorum on all nodes and empty raft.data_dir there; the data of PostgreSQL "
+                            "stays. To remove one member: remove MEMBER_NAME", name);
+    else
+        rv = no_member(cli, &c, name);
+    cluster_close(&c);
+    return rv;
+}
+
+int leave_verb(struct cli *cli)
+{
+    const char *name;
+    struct cluster c;
+    int rv = cluster_find(cli, NULL, &c);
+
+    if (rv != 0)
+        return rv;
+    name = cli->config->name;
+    if (name == NULL)
+        rv = cli_error(cli, "leave is for the node of this configuration file, which names none (name); "
+                            "elsewhere: remove MEMBER_NAME");
+    else if (cluster_member(&c, name) == NULL)
+        rv = no_member(cli, &c, name);
+    else
+        rv = remove_confirmed(cli, &c, name);
+    cluster_close(&c);
+    return rv;
+}

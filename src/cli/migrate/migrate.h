@@ -1,0 +1,49 @@
+#ifndef PGQUORUM_CLI_MIGRATE_H
+#define PGQUORUM_CLI_MIGRATE_H
+
+#include "cli/config/validate.h"
+#include "pgquorum/dynconf.h"
+
+/* pgquorum migrate. It only reads from Patroni and PostgreSQL. */
+
+struct migration {
+    struct cli *cli; /* cli->config is Patroni's file */
+    struct findings findings;
+    const char *output;
+    char password_file[CLI_TEXT_LEN];
+    int raft_port;
+    uid_t owner; /* of the data directory: the user that will run pgquorum */
+    gid_t group;
+    /* from Patroni */
+    json_t *cluster;             /* its /cluster */
+    const json_t *self, *leader; /* members of it */
+    struct dynconf dynconf;      /* its /config, without `pause` */
+};
+
+static inline json_t *migration_members(const struct migration *m)
+{
+    return json_object_get(m->cluster, "members");
+}
+
+/* ---- migrate_patroni.c ---- */
+
+/* Fills the part that comes from Patroni. False after an error that rules out writing a file. */
+bool migrate_read_patroni(struct migration *m);
+/* Whether the members and the saved dynamic configuration are fit for the change. */
+void migrate_check_patroni(struct migration *m, const struct config *config);
+
+/* ---- migrate_file.c ---- */
+
+/* Writes the configuration file, and on the leader a new Raft password. `passfile` may be "". False after an error. */
+bool migrate_write(struct migration *m, const char *passfile);
+
+/* ---- migrate_postgres.c ---- */
+
+/* A connection with one of the agent's roles; the caller checks its status. */
+struct pg_conn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port);
+/* The password file that the local standby's WAL receiver uses; "" if there is none or it is unknown. */
+void migrate_passfile(const struct config *config, char ret[CLI_TEXT_LEN]);
+/* The agent's logins, and what it would change in the local server. */
+void migrate_check_postgres(struct migration *m, const struct config *config);
+
+#endif

@@ -1,0 +1,181 @@
+/* doctor: prints the agents' findings (GET /findings), and those that only a client can make. Exits 1 if one is wrong. */
+
+#include "cli/client/foreign.h"
+#include "cli/config/validate.h"
+#include "doctor.h"
+
+#include <string.h>
+
+struct doctor {
+    const struct cli *cli;
+    const struct cluster *cluster;
+    struct judgement judgement;
+    bool judged; /* the node that the search chose has given its findings */
+};
+
+static bool is_about(const json_t *entry, const char *member)
+{
+    return member == NULL || strcmp(member_text(entry, "member"), member) == 0;
+}
+
+static bool has_passed(const struct judgement *j, const char *what)
+{
+    for (size_t i = 0; i < json_array_size(j->passed); i++) {
+        if (strcmp(member_text(json_array_get(j->passed, i), "what"), what) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Takes what the answer says about `member`, or everything if that is NULL. */
+static void take_answer(struct judgement *j, const json_t *answer, const char *member)
+{
+    unsigned known_nr = j->nr;
+    const json_t *entry;
+    size_t i;
+
+    json_array_foreach(json_object_get(answer, "findings"), i, entry)
+    {
+        if (is_about(entry, member))
+            finding_import(j, entry, known_nr);
+    }
+    json_array_foreach(json_object_get(answer, "passed"), i, entry)
+    {
+        if (is_about(entry, member) && !has_passed(j, member_text(entry, "what")))
+            judgement_pass(j, NULL, "%s", member_text(entry, "what"));
+    }
+}
+
+/* A node knows best about itself, above all when it is cut off from the others. Returns the HTTP status, 0 for none. */
+static int ask_node(struct doctor *d, const char *base, unsigned timeout_ms, bool *ret_taken)
+{
+    struct http_call call = {0};
+    int status = cli_call(d->cli, base, "GET", "/findings", NULL, timeout_ms, &call) ? call.status : 0;
+    json_t *answer = status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
+
+    *ret_taken = json_is_array(json_object_get(answer, "findings"));
+    take_answer(&d->judgement, answer, d->judged ? member_text(answer, "node") : NULL);
+    json_decref(answer);
+    http_call_close(&call);
+    return status;
+}
+
+static void ask_members(struct doctor *d)
+{
+    struct judgement *j = &d->judgement;
+    char base[URL_LEN];
+    const json_t *member;
+    bool taken;
+    size_t i;
+
+    json_array_foreach(cluster_members(d->cluster), i, member)
+    {
+        const char *name = member_text(member, "name");
+        unsigned timeout_ms = strcmp(member_text(member, "state"), "unreachable") == 0 ? CLI_FIND_MS : CLI_PATIENT_MS;
+        int status;
+
+        if (!member_base(member, base)) /* it was admitted a moment ago */
+            continue;
+        status = ask_node(d, base, timeout_ms, &taken);
+        if (status == 0 && foreign_at_member(d->cli, member))
+            FINDING_ADD(j, foreign_cluster, name, name, base);
+        else if (status == 0)
+            FINDING_ADD(j, api_unreachable, name, name, member_text(member, "api_url"));
+        else if (!taken)
+            FINDING_ADD(j, agent_outdated, name, name);
+    }
+    /* This host's node may no longer be a member. */
+    if (d->cli->nodes == NULL && d->cli->config->name != NULL &&
+        cluster_member(d->cluster, d->cli->config->name) == NULL && cluster_own_base(d->cli, base))
+        (void)ask_node(d, base, CLI_FIND_MS, &taken);
+}
+
+static void add_weak_secret(void *ctx, const char *text)
+{
+    FINDING_ADD(ctx, weak_secret, NULL, text);
+}
+
+/* No agent reports these, since its findings need no credentials. */
+static void check_own_file(struct doctor *d)
+{
+    const struct config *config = d->cli->config;
+
+    if (config->restapi.listen != NULL && config->restapi.username == NULL && config->restapi.allow_unauthenticated)
+        FINDING_ADD(&d->judgement, api_unauthenticated, NULL);
+    weak_secrets(config, add_weak_secret, &d->judgement);
+}
+
+static void print_line(const struct cli *cli, const char *level, const char *colour, const char *what)
+{
+    if (cli->colours)
+        fprintf(cli->io.out, "\033[%sm%-5s\033[0m", colour, level);
+    else
+        fprintf(cli->io.out, "%-5s", level);
+    cli_say(cli, "  %s", what);
+}
+
+static void print_pretty(const struct cli *cli, const struct judgement *j)
+{
+    static const char *const colours[] = {[FINDING_NOTE] = "36", [FINDING_RISK] = "33", [FINDING_WRONG] = "31"};
+
+    for (unsigned i = 0; i < j->nr; i++) {
+        const struct finding *f = &j->list[i];
+
+        print_line(cli, finding_level_name(f->level), colours[f->level], f->what);
+        cli_say(cli, "       -> %s\n          %s: %s", f->advice, f->code, f->runbook);
+    }
+    for (size_t i = 0; i < json_array_size(j->passed); i++)
+        print_line(cli, "ok", "32", member_text(json_array_get(j->passed, i), "what"));
+}
+
+static void print_table(const struct cli *cli, const struct judgement *j, enum format format)
+{
+    static const struct column columns[] = {{"Level", false, NULL}, {"Finding", false, NULL}, {"Advice", false, NULL},
+                                            {"Code", false, NULL},  {"Member", false, NULL},  {"Runbook", false, NULL}};
+    json_t *rows = json_array();
+
+    for (unsigned i = 0; i < j->nr; i++) {
+        const struct finding *f = &j->list[i];
+
+        json_array_append_new(rows, json_pack("[s,s,s,s,s?,s]", finding_level_name(f->level), f->what, f->advice, f->code,
+                                              f->member[0] != '\0' ? f->member : NULL, f->runbook));
+    }
+    for (size_t i = 0; i < json_array_size(j->passed); i++)
+        json_array_append_new(rows, json_pack("[s,s,n,n,n,n]", "ok", member_text(json_array_get(j->passed, i), "what")));
+    table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
+    json_decref(rows);
+}
+
+int doctor_verb(struct cli *cli)
+{
+    struct cluster c;
+    struct doctor d = {.cli = cli, .cluster = &c};
+    enum format format;
+    bool taken;
+    int rv = format_get(cli, &format);
+
+    if (rv == 0)
+        rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
+    if (rv != 0)
+        return rv;
+    if (c.base[0] == '\0') {
+        rv = cli_error(cli, "none of the nodes of cluster %s is known", c.name);
+        cluster_close(&c);
+        return rv;
+    }
+    (void)ask_node(&d, c.base, CLI_CALL_MS, &taken);
+    d.judged = taken;
+    if (!d.judged)
+        doctor_essentials(cli, &c, &d.judgement);
+    ask_members(&d);
+    check_own_file(&d);
+    judgement_sort(&d.judgement);
+    if (format == FORMAT_PRETTY)
+        print_pretty(cli, &d.judgement);
+    else
+        print_table(cli, &d.judgement, format);
+    rv = d.judgement.failed ? cli_error(cli, "out of memory") : judgement_level(&d.judgement) == FINDING_WRONG;
+    judgement_close(&d.judgement);
+    cluster_close(&c);
+    return rv;
+}

@@ -1,0 +1,108 @@
+#include "cli/client/request.h"
+#include "cli/internal.h"
+
+/* explain: why there is a leader or none, who may take over, what the loss of each member would mean. */
+
+static json_t *explain_rows(const json_t *members)
+{
+    json_t *rows = json_array();
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(members, i, member)
+    {
+        const json_t *may = json_object_get(member, "may_take_over");
+        const char *obstacle = member_text(member, "obstacle");
+        json_t *row = json_array();
+
+        json_array_append_new(row, json_string(member_text(member, "name")));
+        json_array_append_new(row, json_string(may == NULL ? "leader" : json_is_true(may) ? "yes" : "no"));
+        json_array_append_new(row, obstacle[0] != '\0' ? json_string(obstacle) : json_null());
+        json_array_append_new(row, json_string(member_text(member, "if_lost")));
+        json_array_append_new(rows, row);
+    }
+    return rows;
+}
+
+static void remedies_print(const struct cli *cli, const json_t *remedies)
+{
+    const json_t *remedy;
+    size_t i;
+
+    json_array_foreach(remedies, i, remedy)
+    {
+        const char *host = member_text(remedy, "run_on");
+
+        cli_say(cli, "\n%s%s%s, %s:\n    %s\n  This loses %s.", i == 0 ? "To end the outage" : "Or",
+                host[0] != '\0' ? ", on " : "", host, member_text(remedy, "condition"), member_text(remedy, "command"),
+                member_text(remedy, "loses"));
+    }
+}
+
+/* For people: sentences instead of a wide table. */
+static void explain_print(const struct cli *cli, const struct cluster *c, const json_t *answer)
+{
+    const json_t *members = json_object_get(answer, "members"), *member;
+    const json_t *voters = json_object_get(answer, "voters");
+    size_t i;
+
+    cli_say(cli, "%s: %s", member_text(answer, "scope"), member_text(answer, "summary"));
+    cli_say(cli, "%d of %d voters answer, %d are needed", (int)json_integer_value(json_object_get(voters, "reachable")),
+            (int)json_integer_value(json_object_get(voters, "all")),
+            (int)json_integer_value(json_object_get(voters, "needed")));
+    refusals_print(c, cli->io.out);
+    remedies_print(cli, json_object_get(answer, "remedies"));
+    json_array_foreach(members, i, member)
+    {
+        const json_t *may = json_object_get(member, "may_take_over");
+        const char *reason = member_text(member, "reason");
+
+        cli_say(cli, "\n%s (%s, %s)", member_text(member, "name"), member_text(member, "role"),
+                member_text(member, "state"));
+        if (reason[0] != '\0')
+            cli_say(cli, "  reason:      %s", reason);
+        if (member_text(member, "query_error")[0] != '\0')
+            cli_say(cli, "  query fails: %s", member_text(member, "query_error"));
+        if (json_object_get(member, "query_age_ms") != NULL)
+            cli_say(cli, "  last answer: %lld s ago", (long long)json_integer_value(json_object_get(member, "query_age_ms")) / 1000);
+        if (json_is_true(may))
+            cli_say(cli, "  take over:   it could");
+        else if (may != NULL)
+            cli_say(cli, "  take over:   no: %s", member_text(member, "obstacle"));
+        if (member_text(member, "if_lost")[0] != '\0')
+            cli_say(cli, "  if lost now: %s", member_text(member, "if_lost"));
+    }
+}
+
+int explain_verb(struct cli *cli)
+{
+    static const struct column columns[] = {
+        {"Member", false, NULL}, {"May take over", false, NULL}, {"Obstacle", false, NULL}, {"If lost now", false, NULL}};
+    struct http_call call = {0};
+    json_t *answer, *rows;
+    enum format format;
+    struct cluster c;
+    int rv = format_get(cli, &format);
+
+    if (rv == 0)
+        rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
+    if (rv != 0)
+        return rv;
+    (void)cli_call(cli, c.base, "GET", "/explain", NULL, CLI_CALL_MS, &call);
+    answer = request_json(cli, &call, JSON_OBJECT, "the explanation");
+    if (answer == NULL) {
+        rv = 1;
+    } else {
+        if (format == FORMAT_PRETTY) {
+            explain_print(cli, &c, answer);
+        } else {
+            rows = explain_rows(json_object_get(answer, "members"));
+            table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
+            json_decref(rows);
+        }
+        json_decref(answer);
+    }
+    http_call_close(&call);
+    cluster_close(&c);
+    return rv;
+}

@@ -1,0 +1,92 @@
+/* health: one question to this host's agent, answered by the exit code and one line. */
+
+#include "cli/internal.h"
+#include "pgquorum/api_socket.h"
+#include "pgquorum/dynconf.h"
+
+#include <string.h>
+#include <unistd.h>
+
+enum { TIMEOUT_S = 2,
+       TIMEOUT_MAX_S = 600 };
+
+static const struct check {
+    const char *name, *path;
+    const char *yes, *no; /* for answers that have no text */
+} checks[] = {
+    {"ready", "/readiness?strict=true", "it is ready", "it neither leads nor streams within the lag limit"},
+    {"alive", "/liveness", "the agent runs", "the agent has made no decision for longer than ttl"},
+    {"primary", "/primary", "it is the primary", NULL},
+    {"may-stop", "/may-stop", "any one member may stop", "the running agent is too old to tell"},
+};
+
+/* The Unix socket needs no name service, certificate or password. Users who may not open it, and agents that have none,
+ * are left with the network. */
+static void ask(const struct cli *cli, const char *path, unsigned timeout_ms, struct http_call *call)
+{
+    char base[URL_LEN], url[2 * URL_LEN];
+
+    snprintf(url, sizeof(url), API_SOCKET_SELF "%s", path);
+    *call = (struct http_call){.url = url, .socket_dir = cli->config->raft.data_dir};
+    if (call->socket_dir != NULL)
+        http_client_run(cli->http, call, 1, timeout_ms, NULL, NULL);
+    if (call->socket_dir == NULL || (call->err != 0 && call->err != ERR_TIMEOUT && !call->connected)) {
+        if (!cluster_own_base(cli, base))
+            snprintf(base, sizeof(base), "http://127.0.0.1:%d", CLI_PORT);
+        snprintf(url, sizeof(url), "%s%s", base, path);
+        http_call_close(call);
+        *call = (struct http_call){.url = url};
+        http_client_run(cli->http, call, 1, timeout_ms, NULL, NULL);
+    }
+    call->url = NULL;
+}
+
+static void say_no(const struct cli *cli, const struct check *check, struct http_call *call)
+{
+    const char *text = buf_cstr(&call->answer);
+    json_t *status = json_loads(text, 0, NULL);
+
+    if (call->err != 0)
+        cli_say(cli, "no: the agent does not answer: %s", call->errmsg);
+    else if (call->status != 503)
+        cli_say(cli, "no: the answer has status %d", call->status);
+    else if (check->no == NULL)
+        cli_say(cli, "no: its role is %s and its state is %s: %s", member_text(status, "role"),
+                member_text(status, "state"), member_text(json_object_get(status, "pgquorum"), "reason"));
+    else if (status != NULL || text[0] == '\0')
+        cli_say(cli, "no: %s", check->no);
+    else
+        cli_say(cli, "no: %.*s", (int)strcspn(text, "\n"), text);
+    json_decref(status);
+}
+
+int health_verb(struct cli *cli)
+{
+    const struct check *check = checks, *end = checks + sizeof(checks) / sizeof(checks[0]);
+    const char *timeout = cli_text(cli, "timeout"), *file = cli_node_file(cli);
+    int64_t seconds = TIMEOUT_S;
+    struct http_call call;
+    int rv;
+
+    while (cli->args.texts_nr > 0 && check < end && strcmp(check->name, cli->args.texts[0]) != 0)
+        check++;
+    if (check == end || cli->args.texts_nr > 1)
+        return cli_usage_error(cli, "name one check: alive, ready, primary or may-stop");
+    if (cli->nodes != NULL)
+        return cli_usage_error(cli, "health asks only this host's agent; for another node, use GET %s", check->path);
+    if (timeout != NULL && (!value_parse_int_text(timeout, "s", &seconds) || seconds < 1 || seconds > TIMEOUT_MAX_S))
+        return cli_usage_error(cli, "--timeout must be 1 to %d seconds", TIMEOUT_MAX_S);
+    if (file != NULL && access(file, R_OK) == 0)
+        cli->config_file = file; /* not a client's patronictl.yaml */
+    rv = cli_open(cli);
+    if (rv != 0)
+        return rv;
+    ask(cli, check->path, (unsigned)seconds * 1000, &call);
+    rv = call.err == 0 && call.status == 200 ? 0 : 1;
+    if (rv == 0)
+        cli_say(cli, "yes: %s", check->yes);
+    else
+        say_no(cli, check, &call);
+    http_call_close(&call);
+    return rv;
+}

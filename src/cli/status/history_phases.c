@@ -1,0 +1,82 @@
+/* history --phases: the cause and the duration of each change of primary. */
+#include "cli/internal.h"
+
+#include <string.h>
+
+static json_int_t epoch_of(const json_t *change)
+{
+    return json_integer_value(json_object_get(change, "epoch"));
+}
+
+/* Keeps `all` sorted by epoch. Of several reports of one change, that of the new primary counts. */
+static void merge(json_t *all, json_t *change, const char *reporter)
+{
+    size_t at = 0;
+
+    while (at < json_array_size(all) && epoch_of(json_array_get(all, at)) < epoch_of(change))
+        at++;
+    if (at == json_array_size(all) || epoch_of(json_array_get(all, at)) != epoch_of(change))
+        json_array_insert(all, at, change);
+    else if (strcmp(member_text(change, "to"), reporter) == 0)
+        json_array_set(all, at, change);
+}
+
+/* NULL if no member has answered. */
+static json_t *collect(const struct cli *cli, const struct cluster *c)
+{
+    json_t *all = NULL;
+
+    for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
+        const json_t *member = json_array_get(cluster_members(c), i);
+        bool reachable = strcmp(member_text(member, "state"), "unreachable") != 0;
+        char base[URL_LEN];
+        json_t *answer = reachable && member_base(member, base) ? cli_get_json(cli, base, "/changes") : NULL;
+
+        if (all == NULL && json_is_array(answer))
+            all = json_array();
+        for (size_t k = 0; k < json_array_size(answer); k++)
+            merge(all, json_array_get(answer, k), member_text(member, "name"));
+        json_decref(answer);
+    }
+    return all;
+}
+
+int history_phases(const struct cli *cli, const struct cluster *c, enum format format)
+{
+    static const struct column columns[] = {
+        {"Timestamp", false, NULL},
+        {"From", false, NULL},
+        {"To", false, NULL},
+        {"Cause", false, NULL},
+        {"Detect", true, NULL},
+        {"Fence", true, NULL},
+        {"Elect", true, NULL},
+        {"Promote", true, NULL},
+        {"Route", true, NULL},
+        {"Total", true, NULL},
+    };
+    json_t *all = collect(cli, c), *rows;
+
+    if (all == NULL)
+        return cli_error(cli, "no member answers GET /changes; it needs pgquorum 0.2.0 or later");
+    if (format == FORMAT_JSON || format == FORMAT_YAML) {
+        objects_print(cli->io.out, format, all);
+        return 0;
+    }
+    rows = json_array();
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        const json_t *change = json_array_get(all, i), *ms = json_object_get(change, "phases_ms");
+
+        json_array_append_new(rows, json_pack("[s,s,s,s,O?,O?,O?,O?,O?,O?]", member_text(change, "time"),
+                                              member_text(change, "from"), member_text(change, "to"),
+                                              member_text(change, "cause"), json_object_get(ms, "detect"),
+                                              json_object_get(ms, "fence"), json_object_get(ms, "elect"),
+                                              json_object_get(ms, "promote"), json_object_get(ms, "route"),
+                                              json_object_get(change, "total_ms")));
+    }
+    table_print(cli->io.out, format, "Changes of primary, in milliseconds", columns,
+                sizeof(columns) / sizeof(columns[0]), rows);
+    json_decref(rows);
+    json_decref(all);
+    return 0;
+}

@@ -1,0 +1,611 @@
+#include "cli/internal.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* list and topology, and the cluster's table that the other verbs print. */
+
+enum { AGE_SHOWN_MS = 2000, REASON_SHOWN = 50, WATCH_MS = 2000, LIST_COLUMNS_MAX = 16 };
+
+/* Columns that appear only where a member has a value, or with -e; the last is for programs, to whom
+ * the other formats speak: for people it is part of the state. */
+enum { EXTRA_PENDING, EXTRA_REASON, EXTRA_SCHEDULED, EXTRA_TAGS, EXTRA_PROGRESS, EXTRA_NR };
+
+/* "sync_standby" -> "Sync Standby" */
+static json_t *role_cell(const char *role)
+{
+    char text[NAME_LEN];
+    bool start = true;
+    size_t i;
+
+    for (i = 0; role[i] != '\0' && i < sizeof(text) - 1; i++) {
+        text[i] = role[i] == '_' ? ' ' : role[i];
+        if (start)
+            text[i] = (char)toupper((unsigned char)text[i]);
+        start = text[i] == ' ';
+    }
+    text[i] = '\0';
+    return json_string(text);
+}
+
+/* Ports matter when one is unusual or two members share a host. */
+static bool ports_shown(const json_t *members)
+{
+    const json_t *one, *other;
+    size_t i, j;
+
+    json_array_foreach(members, i, one)
+    {
+        const json_t *port = json_object_get(one, "port");
+
+        if (json_is_integer(port) && json_integer_value(port) != 5432)
+            return true;
+        json_array_foreach(members, j, other)
+        {
+            if (i < j && member_text(one, "host")[0] != '\0' &&
+                strcmp(member_text(one, "host"), member_text(other, "host")) == 0)
+                return true;
+        }
+    }
+    return false;
+}
+
+static json_t *host_cell(const json_t *member, bool with_port)
+{
+    const char *host = member_text(member, "host");
+    const json_t *port = json_object_get(member, "port");
+
+    if (host[0] == '\0')
+        return json_null();
+    if (!with_port || !json_is_integer(port))
+        return json_string(host);
+    return json_sprintf("%s:%d", host, (int)json_integer_value(port));
+}
+
+static json_t *lag_cell(const json_t *lag)
+{
+    json_int_t bytes = json_integer_value(lag), mb = bytes >> 20, rest = bytes & ((1 << 20) - 1);
+
+    if (!json_is_integer(lag))
+        return json_null();
+    return json_integer(rest > 1 << 19 || (rest == 1 << 19 && mb % 2 == 1) ? mb + 1 : mb);
+}
+
+/* Receive or replay position; a member that publishes `lsn` only is shown by its state. */
+static void position_cells(json_t *row, const json_t *member, bool receive)
+{
+    const json_t *lsn = json_object_get(member, receive ? "receive_lsn" : "replay_lsn");
+    const json_t *lag = json_object_get(member, receive ? "receive_lag" : "replay_lag");
+    bool old = json_object_get(member, "receive_lsn") == NULL &&
+               json_object_get(member, "replay_lsn") == NULL;
+
+    if (member_is_leader(member))
+        lsn = lag = NULL;
+    else if (old && receive == (strcmp(member_text(member, "state"), "streaming") == 0))
+        lsn = json_object_get(member, "lsn"), lag = json_object_get(member, "lag");
+    json_array_append_new(row,
+                          json_is_string(lsn) ? json_string(json_string_value(lsn)) : json_null());
+    json_array_append_new(row, lag_cell(lag));
+}
+
+static json_t *buf_cell(struct buf *text)
+{
+    json_t *cell;
+
+    while (text->len > 0 && text->bytes[text->len - 1] == '\n')
+        text->len--;
+    cell = text->len > 0 ? json_string(buf_cstr(text)) : json_null();
+    buf_close(text);
+    return cell != NULL ? cell : json_null();
+}
+
+static json_t *reason_cell(const json_t *member, enum format format)
+{
+    bool pretty = format == FORMAT_PRETTY || format == FORMAT_TOPOLOGY;
+    const char *gap = "", *next_gap = format == FORMAT_TSV ? ", " : "\n"; /* a member is one line there */
+    json_t *reasons = json_object_get(member, "pending_restart_reason"), *change;
+    const char *name;
+    struct buf text;
+
+    buf_init(&text, 1 << 16);
+    json_object_foreach(reasons, name, change)
+    {
+        const char *old_value = member_text(change, "old_value");
+        const char *new_value = member_text(change, "new_value");
+
+        if (pretty && strlen(name) + 2 + strlen(old_value) + 2 + strlen(new_value) > REASON_SHOWN)
+            buf_printf(&text, "%s%s: [hidden - too long]", gap, name);
+        else
+            buf_printf(&text, "%s%s: %s->%s", gap, name, old_value, new_value);
+        gap = next_gap;
+    }
+    return buf_cell(&text);
+}
+
+static json_t *scheduled_cell(const json_t *member)
+{
+    const json_t *scheduled = json_object_get(member, "scheduled_restart");
+    const char *version = member_text(scheduled, "postgres_version");
+    const char *schedule = member_text(scheduled, "schedule");
+
+    if (schedule[0] == '\0')
+        return json_null();
+    return json_sprintf("%s%s%s", schedule, version[0] != '\0' ? " if version < " : "", version);
+}
+
+/* {a: 1, b: x} */
+static json_t *tags_flow(json_t *tags)
+{
+    const char *name, *gap = "";
+    struct buf text;
+    json_t *value;
+
+    buf_init(&text, 1 << 16);
+    buf_printf(&text, "{");
+    json_object_foreach(tags, name, value)
+    {
+        json_t *pair = json_object();
+
+        json_object_set(pair, name, value);
+        buf_printf(&text, "%s", gap);
+        yaml_dump(pair, &text);
+        while (text.len > 0 && text.bytes[text.len - 1] == '\n')
+            text.len--;
+        json_decref(pair);
+        gap = ", ";
+    }
+    buf_printf(&text, "}");
+    return buf_cell(&text);
+}
+
+static json_t *tags_cell(const json_t *member, enum format format)
+{
+    json_t *tags = json_object_get(member, "tags");
+    struct buf text;
+
+    if (json_object_size(tags) == 0)
+        return json_null();
+    if (format == FORMAT_JSON || format == FORMAT_YAML)
+        return json_incref(tags);
+    if (format != FORMAT_PRETTY)
+        return tags_flow(tags);
+    buf_init(&text, 1 << 16);
+    yaml_dump(tags, &text);
+    return buf_cell(&text);
+}
+
+/* "creating replica (42%)" for people, the bare state for programs. */
+static json_t *state_cell(const json_t *member, bool pretty)
+{
+    const json_t *percent = json_object_get(member, "task_percent");
+    const char *state = member_text(member, "state");
+    int number = (int)json_integer_value(percent);
+
+    if (!pretty || !json_is_integer(percent))
+        return json_string(state);
+    if (strcmp(state, "creating replica") == 0)
+        return json_sprintf("%s (%d%%)", state, number);
+    return json_sprintf("%s (%s %d%%)", state, member_text(member, "task"), number);
+}
+
+static json_t *progress_cell(const json_t *member, enum format format)
+{
+    json_t *percent = json_object_get(member, "task_percent");
+
+    if (!json_is_integer(percent))
+        return json_null();
+    if (format == FORMAT_TSV)
+        return json_sprintf("%d%%", (int)json_integer_value(percent));
+    return json_pack("{s:O,s:O*,s:O*}", "percent", percent, "bytes",
+                     json_object_get(member, "task_bytes"), "total_bytes",
+                     json_object_get(member, "task_total_bytes"));
+}
+
+static json_t *member_row(const struct cluster *c, const json_t *member, const char *shown,
+                          enum format format, bool with_port)
+{
+    bool pretty = format == FORMAT_PRETTY || format == FORMAT_TOPOLOGY;
+    const json_t *timeline = json_object_get(member, "timeline");
+    json_t *row = json_array();
+
+    if (!pretty)
+        json_array_append_new(row, json_string(c->name));
+    json_array_append_new(row, json_string(shown));
+    json_array_append_new(row, host_cell(member, with_port));
+    json_array_append_new(row, role_cell(member_text(member, "role")));
+    json_array_append_new(row, state_cell(member, pretty));
+    json_array_append_new(
+        row, json_is_integer(timeline) ? json_integer(json_integer_value(timeline)) : json_null());
+    position_cells(row, member, true);
+    position_cells(row, member, false);
+    json_array_append_new(row, json_is_true(json_object_get(member, "pending_restart"))
+                                   ? json_string("*")
+                                   : json_null());
+    json_array_append_new(row, reason_cell(member, format));
+    json_array_append_new(row, scheduled_cell(member));
+    json_array_append_new(row, tags_cell(member, format));
+    if (!pretty)
+        json_array_append_new(row, progress_cell(member, format));
+    return row;
+}
+
+/* ---- order of the rows ---- */
+
+static void branch_append(const json_t *members, const char *parent, bool leader_branch,
+                          unsigned depth, bool *done, json_t *ret)
+{
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(members, i, member)
+    {
+        const char *from = member_text(json_object_get(member, "tags"), "replicatefrom");
+        const char *name = member_text(member, "name");
+        const json_t *other;
+        bool cascades = false;
+        size_t j;
+
+        if (done[i] || member_is_leader(member))
+            continue;
+        json_array_foreach(members, j, other)
+        {
+            if (i != j && !member_is_leader(other) && strcmp(member_text(other, "name"), from) == 0)
+                cascades = true;
+        }
+        if (cascades ? strcmp(from, parent) != 0 : !leader_branch)
+            continue;
+        done[i] = true;
+        json_array_append_new(ret, json_pack("[O,s+]", member, "+ ", name));
+        json_array_append_new(json_array_get(ret, json_array_size(ret) - 1),
+                              json_integer((json_int_t)depth));
+        branch_append(members, name, false, depth + 1, done, ret);
+    }
+}
+
+/* Pairs [member, name as shown]; members is sorted by name. */
+static json_t *rows_order(const json_t *members, enum format format)
+{
+    json_t *ordered = json_array();
+    const json_t *member;
+    bool done[MEMBERS_MAX * 2] = {false};
+    size_t i;
+
+    if (format != FORMAT_TOPOLOGY || json_array_size(members) > sizeof(done)) {
+        json_array_foreach(members, i, member)
+            json_array_append_new(ordered, json_pack("[O,s]", member, member_text(member, "name")));
+        return ordered;
+    }
+    json_array_foreach(members, i, member)
+    {
+        if (!member_is_leader(member))
+            continue;
+        done[i] = true;
+        json_array_append_new(ordered, json_pack("[O,s]", member, member_text(member, "name")));
+    }
+    branch_append(members, "", true, 0, done, ordered);
+    json_array_foreach(members, i, member) /* those that name each other as upstream */
+    {
+        if (!done[i])
+            json_array_append_new(ordered,
+                                  json_pack("[O,s+]", member, "+ ", member_text(member, "name")));
+    }
+    return ordered;
+}
+
+static int name_compare(const void *a, const void *b)
+{
+    return strcmp(member_text(*(json_t *const *)a, "name"),
+                  member_text(*(json_t *const *)b, "name"));
+}
+
+static json_t *members_sorted(const json_t *members)
+{
+    size_t n = json_array_size(members);
+    json_t **list = calloc(n > 0 ? n : 1, sizeof(*list));
+    json_t *sorted = json_array();
+
+    for (size_t i = 0; list != NULL && i < n; i++)
+        list[i] = json_array_get(members, i);
+    if (list != NULL)
+        qsort(list, n, sizeof(*list), name_compare);
+    for (size_t i = 0; list != NULL && i < n; i++)
+        json_array_append(sorted, list[i]);
+    free(list);
+    return sorted;
+}
+
+/* ---- the table ---- */
+
+static json_t *rows_build(const struct cluster *c, enum format format)
+{
+    json_t *sorted = members_sorted(cluster_members(c));
+    json_t *ordered = rows_order(sorted, format), *rows = json_array(), *entry;
+    bool with_port = ports_shown(sorted);
+    size_t i;
+
+    json_array_foreach(ordered, i, entry)
+    {
+        char shown[CLI_TEXT_LEN];
+        json_int_t depth = json_integer_value(json_array_get(entry, 2));
+
+        snprintf(shown, sizeof(shown), "%*s%s", (int)(2 * depth), "",
+                 json_string_value(json_array_get(entry, 1)));
+        json_array_append_new(rows,
+                              member_row(c, json_array_get(entry, 0), shown, format, with_port));
+    }
+    json_decref(ordered);
+    json_decref(sorted);
+    return rows;
+}
+
+/* Drop those columns, from the first optional one on, that are empty; returns how many are left. */
+static size_t columns_drop(struct column *columns, size_t n, size_t first, json_t *rows)
+{
+    for (size_t j = n; j-- > first;) {
+        bool empty = true;
+        json_t *row;
+        size_t i;
+
+        json_array_foreach(rows, i, row) empty = empty && json_is_null(json_array_get(row, j));
+        if (!empty)
+            continue;
+        json_array_foreach(rows, i, row) json_array_remove(row, j);
+        memmove(&columns[j], &columns[j + 1], (n - j - 1) * sizeof(*columns));
+        n--;
+    }
+    return n;
+}
+
+static void title_make(const struct cluster *c, char *ret, size_t len)
+{
+    const json_t *system_id = json_object_get(c->state, "initialize");
+    const char *text = json_string_value(system_id);
+
+    if (text == NULL)
+        text = "uninitialized";
+    else if (text[0] == '\0')
+        text = "initializing";
+    snprintf(ret, len, " Cluster: %s (%s) ", c->name, text);
+}
+
+/* Above the table: who decides, and how much what follows can be trusted. Beside a format for programs only the
+ * latter. */
+static void trust_print(const struct cluster *c, bool pretty, FILE *out)
+{
+    const json_t *voters = json_object_get(c->document, "voters"), *voter;
+    const char *from = strstr(c->base, "://");
+    size_t i;
+
+    from = from != NULL ? from + 3 : c->base;
+    if (pretty && json_array_size(voters) > 0) {
+        fputs("voters:", out);
+        json_array_foreach(voters, i, voter)
+            fprintf(out, "%s %s", i > 0 ? "," : "", json_string_value(voter));
+        fputs("\n", out);
+    }
+    if (!c->quorum)
+        fprintf(
+            out,
+            "no quorum: %s of %s reaches no majority of the voters; this is what it knew last\n",
+            from, c->name);
+    if (c->age_ms > AGE_SHOWN_MS)
+        fprintf(out, "age: %" JSON_INTEGER_FORMAT ".%" JSON_INTEGER_FORMAT " s, according to %s\n",
+                (json_int_t)(c->age_ms / 1000), (json_int_t)(c->age_ms % 1000 / 100), from);
+}
+
+void refusals_print(const struct cluster *c, FILE *out)
+{
+    const json_t *caller = json_object_get(c->document, "refused_caller"), *member;
+    size_t i;
+
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        if (member_text(member, "refused")[0] != '\0')
+            fprintf(out, " No connection to %s: %s\n", member_text(member, "name"), member_text(member, "refused"));
+    }
+    if (member_text(c->document, "waiting")[0] != '\0')
+        fprintf(out, " %s takes no part in a cluster: %s\n", c->base, member_text(c->document, "waiting"));
+    if (caller != NULL)
+        fprintf(out, " %s at %s calls the cluster, and is refused: %s\n", member_text(caller, "name"),
+                member_text(caller, "address"), member_text(caller, "refused"));
+}
+
+static void footer_print(const struct cluster *c, FILE *out)
+{
+    const json_t *scheduled = json_object_get(c->document, "scheduled_switchover");
+    const json_t *replacing = json_object_get(c->document, "replacing");
+    const json_t *lock = json_object_get(c->state, "lock");
+    json_int_t lock_ttl_ms = json_integer_value(json_object_get(lock, "ttl_ms"));
+    int64_t ttl = cluster_setting(c, "ttl", 3) < 1 ? 1 : cluster_setting(c, "ttl", 3); /* as the nodes take it */
+
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        if (member_text(member, "reason")[0] != '\0' &&
+            json_object_get(member, "task_percent") == NULL) /* that says it all */
+            fprintf(out, " %s: %s\n", member_text(member, "name"), member_text(member, "reason"));
+        if (json_is_true(json_object_get(member, "disk_full")))
+            fprintf(out, " %s: its data or WAL disk is full\n", member_text(member, "name"));
+        if (member_text(member, "config_fallback")[0] != '\0')
+            fprintf(out, " %s runs with the last working configuration: %s\n", member_text(member, "name"),
+                    member_text(member, "config_fallback"));
+        if (member_text(member, "config_refused")[0] != '\0')
+            fprintf(out, " %s refuses %s\n", member_text(member, "name"), member_text(member, "config_refused"));
+    }
+    refusals_print(c, out);
+    if (member_text(c->document, "membership")[0] != '\0')
+        fprintf(out, " Membership: %s\n", member_text(c->document, "membership"));
+    else if (json_is_object(replacing)) /* nobody leads the Raft group at the moment */
+        fprintf(out, " Membership: %s replaces %s\n", member_text(replacing, "new"), member_text(replacing, "old"));
+    if (cluster_paused(c))
+        fprintf(out, " Maintenance mode: on\n");
+    if (scheduled != NULL) {
+        fprintf(out, " Switchover scheduled at: %s\n", member_text(scheduled, "at"));
+        if (member_text(scheduled, "from")[0] != '\0')
+            fprintf(out, "%24s: %s\n", "from", member_text(scheduled, "from"));
+        if (member_text(scheduled, "to")[0] != '\0')
+            fprintf(out, "%24s: %s\n", "to", member_text(scheduled, "to"));
+    }
+    if (cluster_leader(c) != NULL && lock_ttl_ms > ttl * 1000)
+        fprintf(out, " ttl %d, %d until the longer leases have expired and all members are upgraded\n", (int)ttl,
+                (int)(lock_ttl_ms / 1000));
+    if (json_is_true(json_object_get(lock, "abandoned")))
+        fprintf(out, " PostgreSQL of %s was left open: its agent was stopped in maintenance mode\n",
+                member_text(lock, "holder"));
+}
+
+static const char *state_colour(const char *text)
+{
+    static const char *const good[] = {"running", "streaming"};
+    static const char *const bad[] = {"unreachable", "crashed", "stopped", "start failed", "stop failed", "unknown"};
+
+    for (size_t i = 0; i < sizeof(good) / sizeof(good[0]); i++)
+        if (strcmp(text, good[i]) == 0)
+            return NULL;
+    for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
+        if (strcmp(text, bad[i]) == 0)
+            return "31";
+    return "33";
+}
+
+static const char *role_colour(const char *text)
+{
+    return strcmp(text, "Leader") == 0 || strcmp(text, "Standby Leader") == 0 ? "1;32" : NULL;
+}
+
+void cluster_print(const struct cli *cli, const struct cluster *c, enum format format,
+                   bool extended)
+{
+    bool pretty = format == FORMAT_PRETTY || format == FORMAT_TOPOLOGY;
+    struct column columns[LIST_COLUMNS_MAX] = {
+        {"Cluster", false, NULL},
+        {"Member", false, NULL},
+        {"Host", false, NULL},
+        {"Role", false, cli->colours ? role_colour : NULL},
+        {"State", false, cli->colours ? state_colour : NULL},
+        {"TL", true, NULL},
+        {"Receive LSN", true, NULL},
+        {pretty ? "Lag" : "Receive Lag", true, NULL},
+        {"Replay LSN", true, NULL},
+        {pretty ? "Lag" : "Replay Lag", true, NULL},
+        {"Pending restart", false, NULL},
+        {"Pending restart reason", false, NULL},
+        {"Scheduled restart", false, NULL},
+        {"Tags", false, NULL},
+        {"Progress", false, NULL},
+    };
+    struct column *shown = pretty ? columns + 1 : columns;
+    size_t n = pretty ? 13 : 15, first = pretty ? 13 - EXTRA_PROGRESS : 15 - EXTRA_NR;
+    json_t *rows = rows_build(c, format);
+    char title[CLI_TEXT_LEN];
+
+    title_make(c, title, sizeof(title));
+    if (!extended)
+        n = columns_drop(shown, n, first, rows);
+    trust_print(c, pretty, pretty ? cli->io.out : cli->io.err);
+    table_print(cli->io.out, format, title, shown, n, rows);
+    json_decref(rows);
+    if (pretty)
+        footer_print(c, cli->io.out);
+}
+
+/* ---- verbs ---- */
+
+static int list_once(struct cli *cli, enum format format)
+{
+    unsigned n = cli->args.texts_nr;
+    char stamp[64];
+
+    if (cli_flag(cli, "timestamp")) {
+        cli_timestamp(cli, 0, stamp, sizeof(stamp));
+        cli_say(cli, "%s", stamp);
+    }
+    for (unsigned i = 0; i < (n > 0 ? n : 1); i++) {
+        struct cluster c;
+        int rv = cluster_find(cli, n > 0 ? cli->args.texts[i] : NULL, &c);
+
+        if (rv != 0)
+            return rv;
+        cluster_print(cli, &c, format, cli_flag(cli, "extended"));
+        cluster_close(&c);
+    }
+    return 0;
+}
+
+int watch_get(const struct cli *cli, unsigned *ret_ms)
+{
+    const char *text = cli_text(cli, "watch");
+    double seconds;
+    char *end;
+
+    *ret_ms = cli_flag(cli, "W") ? WATCH_MS : 0;
+    if (text == NULL)
+        return 0;
+    seconds = strtod(text, &end);
+    if (end == text || *end != '\0' || !(seconds > 0) || seconds > 86400)
+        return cli_usage_error(
+            cli, "Invalid value for '--watch' / '-w': '%s' is not a valid float.", text);
+    *ret_ms = seconds < 0.001 ? 1 : (unsigned)(seconds * 1000);
+    return 0;
+}
+
+/* On a terminal each look is written over the last one: the screen does not flicker. */
+static int list_repaint(struct cli *cli, enum format format)
+{
+    FILE *terminal = cli->io.out;
+    char *text = NULL;
+    size_t len = 0;
+    int rv;
+
+    cli->io.out = open_memstream(&text, &len);
+    if (cli->io.out == NULL) {
+        cli->io.out = terminal;
+        return list_once(cli, format);
+    }
+    rv = list_once(cli, format);
+    fclose(cli->io.out);
+    cli->io.out = terminal;
+    fputs("\033[H", terminal);
+    for (size_t i = 0; i < len; i++) {
+        if (text[i] == '\n')
+            fputs("\033[K", terminal);
+        fputc(text[i], terminal);
+    }
+    fputs("\033[J", terminal);
+    free(text);
+    return rv;
+}
+
+static int list_run(struct cli *cli, enum format format)
+{
+    unsigned watch_ms;
+    int rv = watch_get(cli, &watch_ms);
+
+    if (rv != 0)
+        return rv;
+    if (watch_ms == 0)
+        return list_once(cli, format);
+    if (cli->terminal)
+        fputs("\033[2J", cli->io.out);
+    for (;;) { /* a failed look is not the end of watching */
+        (void)(cli->terminal ? list_repaint(cli, format) : list_once(cli, format));
+        fflush(cli->io.out);
+        cli_sleep_ms(watch_ms);
+    }
+}
+
+int list_verb(struct cli *cli)
+{
+    enum format format;
+    int rv = format_get(cli, &format);
+
+    return rv != 0 ? rv : list_run(cli, format);
+}
+
+int topology_verb(struct cli *cli)
+{
+    return list_run(cli, FORMAT_TOPOLOGY);
+}

@@ -1,0 +1,239 @@
+#include "cli/client/foreign.h"
+#include "cli/internal.h"
+
+#include <errno.h>
+#include <libpq-fe.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* query: SQL on the leader or a member of a role. The connection is kept while --watch repeats. */
+
+struct query {
+    struct cli *cli;
+    const char *role; /* "" by name */
+    char *sql, *password;
+    enum format format;
+    PGconn *conn;
+};
+
+static char *sql_read(const struct cli *cli, const char *path)
+{
+    FILE *file = strcmp(path, "-") == 0 ? cli->io.in : fopen(path, "re");
+    char *text = NULL;
+    size_t size = 0;
+
+    if (file == NULL || (getdelim(&text, &size, '\0', file) < 0 && ferror(file))) {
+        (void)cli_error(cli, "%s: %s", path, strerror(errno));
+        free(text);
+        text = NULL;
+    }
+    if (file != NULL && file != cli->io.in)
+        fclose(file);
+    return text;
+}
+
+static PGconn *member_connect(const struct query *q, const json_t *member)
+{
+    char port[16];
+    const char *keys[] = {"host", "port", "dbname", "user", "password", "connect_timeout",
+                          "fallback_application_name", NULL};
+    const char *values[] = {member_text(member, "host"), port, cli_text(q->cli, "dbname"),
+                            cli_text(q->cli, "username"), q->password, "5", "Patroni ctl", NULL};
+
+    snprintf(port, sizeof(port), "%d", (int)json_integer_value(json_object_get(member, "port")));
+    return PQconnectdbParams(keys, values, 0);
+}
+
+/* What a member was a moment ago it need not be now. */
+static bool recovery_fits(const struct query *q, PGconn *conn)
+{
+    bool standby = strcmp(q->role, "replica") == 0 || strcmp(q->role, "standby") == 0, fits;
+    PGresult *result;
+
+    if (q->role[0] == '\0' || strcmp(q->role, "leader") == 0 || strcmp(q->role, "any") == 0)
+        return true;
+    result = PQexec(conn, "SELECT pg_catalog.pg_is_in_recovery()");
+    fits = PQntuples(result) == 1 &&
+           (PQgetvalue(result, 0, 0)[0] == 't') == (standby || strcmp(q->role, "standby-leader") == 0);
+    PQclear(result);
+    return fits;
+}
+
+/* A connection to the first suitable member that answers; NULL none. */
+static PGconn *query_connect(const struct query *q)
+{
+    const char *name = cli_text(q->cli, "member");
+    PGconn *conn = NULL;
+    const json_t *member;
+    struct cluster c;
+    size_t i;
+
+    if (cluster_find(q->cli, q->cli->args.texts_nr > 0 ? q->cli->args.texts[0] : NULL, &c) != 0)
+        return NULL;
+    json_array_foreach(cluster_members(&c), i, member)
+    {
+        bool suits = name != NULL ? strcmp(member_text(member, "name"), name) == 0
+                                  : member_has_role(member, q->role);
+
+        if (conn != NULL || !suits || member_text(member, "host")[0] == '\0' || foreign_at_member(q->cli, member))
+            continue;
+        conn = member_connect(q, member);
+        if (PQstatus(conn) == CONNECTION_OK && recovery_fits(q, conn))
+            continue;
+        if (PQstatus(conn) != CONNECTION_OK)
+            fprintf(q->cli->io.err, "%s", PQerrorMessage(conn));
+        PQfinish(conn);
+        conn = NULL;
+    }
+    cluster_close(&c);
+    return conn;
+}
+
+/* One line with the time instead of a result; returns the exit code. */
+static int query_failed(const struct query *q, const char *text)
+{
+    char stamp[64];
+
+    cli_timestamp(q->cli, 0, stamp, sizeof(stamp));
+    cli_say(q->cli, "%s\t%s", stamp, text);
+    return 1;
+}
+
+/* As Patroni's client has it, which knows the values by their Python types. */
+static json_t *value_shown(const struct query *q, const PGresult *result, int row, int column)
+{
+    enum { BOOL = 16, INT8 = 20, INT2 = 21, INT4 = 23, OID = 26 }; /* of pg_type, fixed for ever */
+    const char *text = PQgetvalue(result, row, column);
+    bool typed = q->format == FORMAT_JSON || q->format == FORMAT_YAML;
+
+    if (PQgetisnull(result, row, column))
+        return typed ? json_null() : json_string("None");
+    switch (PQftype(result, column)) {
+    case BOOL:
+        if (typed)
+            return json_boolean(text[0] == 't');
+        return json_string(text[0] == 't' ? "True" : "False");
+    case INT8:
+    case INT2:
+    case INT4:
+    case OID:
+        return json_integer(strtoll(text, NULL, 10));
+    default:
+        return json_string_nocheck(text);
+    }
+}
+
+static void result_print(const struct query *q, const PGresult *result)
+{
+    const char *delimiter = cli_text(q->cli, "delimiter");
+    int n = PQnfields(result);
+    struct column *columns = calloc((size_t)n + 1, sizeof(*columns));
+    json_t *rows = json_array(), *objects = json_array();
+
+    for (int i = 0; i < PQntuples(result); i++) {
+        json_t *row = json_array(), *object = json_object();
+
+        for (int j = 0; j < n; j++) {
+            json_array_append_new(row, value_shown(q, result, i, j));
+            json_object_set(object, PQfname(result, j), json_array_get(row, (size_t)j));
+        }
+        json_array_append_new(rows, row);
+        json_array_append_new(objects, object);
+    }
+    for (int j = 0; columns != NULL && j < n; j++)
+        columns[j].title = PQfname(result, j);
+    if (columns == NULL)
+        (void)cli_error(q->cli, "out of memory");
+    else if (n > 0 && q->format == FORMAT_TSV)
+        table_tsv(q->cli->io.out, delimiter != NULL ? delimiter : "\t", columns, (size_t)n, rows);
+    else if (n > 0 && (q->format == FORMAT_JSON || q->format == FORMAT_YAML))
+        objects_print(q->cli->io.out, q->format, json_incref(objects));
+    else if (n > 0)
+        table_print(q->cli->io.out, q->format, NULL, columns, (size_t)n, rows);
+    json_decref(objects);
+    json_decref(rows);
+    free(columns);
+}
+
+static int query_once(struct query *q)
+{
+    const char *name = cli_text(q->cli, "member"), *state;
+    char text[CLI_TEXT_LEN];
+    PGresult *result;
+    int rv = 0;
+
+    if (q->conn == NULL)
+        q->conn = query_connect(q);
+    if (q->conn == NULL) {
+        if (name != NULL)
+            snprintf(text, sizeof(text), "No connection to member %s is available", name);
+        else
+            snprintf(text, sizeof(text), "No connection to role '%s' is available", q->role);
+        return query_failed(q, text);
+    }
+    result = PQexec(q->conn, q->sql);
+    if (PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK) {
+        result_print(q, result);
+    } else {
+        state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+        snprintf(text, sizeof(text), state != NULL ? "ERROR, SQLSTATE: %s" : "%s",
+                 state != NULL ? state : PQerrorMessage(q->conn));
+        text[strcspn(text, "\n")] = '\0';
+        fprintf(q->cli->io.err, "%s", PQerrorMessage(q->conn));
+        rv = query_failed(q, text);
+    }
+    PQclear(result);
+    if (PQstatus(q->conn) != CONNECTION_OK) {
+        PQfinish(q->conn);
+        q->conn = NULL;
+    }
+    return rv;
+}
+
+static int query_options(struct query *q)
+{
+    const struct cli *cli = q->cli;
+    const char *command = cli_text(cli, "command"), *file = cli_text(cli, "file");
+    int rv;
+
+    if (cli_text(cli, "member") != NULL && cli_text(cli, "role") != NULL)
+        return cli_error(cli, "--role and --member are mutually exclusive options");
+    if (command != NULL && file != NULL)
+        return cli_error(cli, "--file and --command are mutually exclusive options");
+    if (command == NULL && file == NULL)
+        return cli_error(cli, "You need to specify either --command or --file");
+    rv = role_get(cli, "leader", &q->role);
+    if (rv == 0)
+        rv = format_get(cli, &q->format);
+    if (rv != 0)
+        return rv;
+    if (cli_text(cli, "format") == NULL)
+        q->format = FORMAT_TSV;
+    q->sql = command != NULL ? strdup(command) : sql_read(cli, file);
+    if (q->sql == NULL)
+        return 1;
+    if (cli_flag(cli, "password"))
+        q->password = cli_password(cli, cli->io.out);
+    return 0;
+}
+
+int query_verb(struct cli *cli)
+{
+    struct query q = {.cli = cli};
+    unsigned watch_ms;
+    int rv = watch_get(cli, &watch_ms);
+
+    if (rv == 0)
+        rv = query_options(&q);
+    if (rv == 0)
+        rv = query_once(&q);
+    while (watch_ms > 0 && q.sql != NULL) {
+        fflush(cli->io.out);
+        cli_sleep_ms(watch_ms);
+        rv = query_once(&q);
+    }
+    PQfinish(q.conn);
+    free(q.sql);
+    free(q.password);
+    return rv;
+}

@@ -1,0 +1,357 @@
+#include "cli/client/request.h"
+#include "cli/internal.h"
+
+#include "pgquorum/pgparse.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* slots: each declared replication slot on each member. slots check: may a consumer with a position of its own go
+ * on with the slot? slots wait: until a slot, or each one, outlives a failover. */
+
+enum { WAIT_MS = 500, WAIT_S = 60, TOLD_MS = 3000 };
+
+static void add_rows(json_t *rows, const json_t *slots)
+{
+    const char *name, *member;
+    json_t *slot, *on;
+
+    json_object_foreach((json_t *)(uintptr_t)slots, name, slot)
+    {
+        json_object_foreach(json_object_get(slot, "members"), member, on)
+        {
+            const json_t *confirmed = json_object_get(on, "confirmed_lsn");
+            const json_t *position = confirmed != NULL ? confirmed : json_object_get(on, "restart_lsn");
+            const json_t *retained = json_object_get(on, "retained_bytes"), *reason = json_object_get(on, "reason");
+
+            json_array_append_new(
+                rows, json_pack("[s, s, s, O?, O?, O?, s]", name, member_text(slot, "type"), member, position,
+                                json_object_get(on, "generation"), retained,
+                                reason != NULL ? json_string_value(reason) : member_text(on, "condition")));
+        }
+    }
+}
+
+/* Clause 10: what the WAL that the primary keeps for a slot is coming to. */
+static void say_wal(const struct cli *cli, const char *name, const char *status)
+{
+    if (strcmp(status, "extended") == 0)
+        cli_say(cli, "%s keeps more WAL than max_wal_size: its consumer has stopped or is too slow.", name);
+    else if (strcmp(status, "unreserved") == 0)
+        cli_say(cli, "%s will be lost at the next checkpoint: start its consumer now, or raise max_slot_wal_keep_size.", name);
+    else if (strcmp(status, "lost") == 0)
+        cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs. It will be recreated.", name);
+}
+
+static void say_notes(const struct cli *cli, const json_t *slots)
+{
+    const char *name;
+    json_t *slot;
+
+    json_object_foreach((json_t *)(uintptr_t)slots, name, slot)
+    {
+        const json_t *gap = json_object_get(slot, "last_gap");
+
+        if (json_is_true(json_object_get(slot, "over_keep_max")))
+            cli_say(cli, "%s keeps more WAL than its keep_max: start its consumer, or remove it from `slots`.", name);
+        if (json_is_true(json_object_get(slot, "consumer_missing")))
+            cli_say(cli, "%s has had no consumer since the last promotion: see docs/runbooks/slot-consumer.md.", name);
+        say_wal(cli, name, member_text(slot, "wal_status"));
+        if (gap != NULL)
+            cli_say(cli, "%s was recreated at %s, %s: %s. What was not read between %s and %s is not delivered.", name,
+                    member_text(slot, "since"), member_text(gap, "to"), member_text(gap, "reason"),
+                    member_text(gap, "from"), member_text(gap, "to"));
+    }
+}
+
+/* The leader's position of the slot, "" unknown. */
+static const char *served_position(const struct cluster *c, const json_t *slot)
+{
+    const json_t *leader = cluster_leader(c);
+    const json_t *on = json_object_get(json_object_get(slot, "members"), leader != NULL ? member_text(leader, "name") : "");
+
+    return json_object_get(on, "confirmed_lsn") != NULL ? member_text(on, "confirmed_lsn") : member_text(on, "restart_lsn");
+}
+
+static bool is_number(const char *text)
+{
+    return text[0] != '\0' && text[strspn(text, "0123456789")] == '\0';
+}
+
+/* 0, or the error was printed. */
+static int check_usage(const struct cli *cli, bool checks, bool waits)
+{
+    const char *const *texts = cli->args.texts;
+    const char *lsn = cli_text(cli, "lsn"), *generation = cli_text(cli, "generation"), *timeout = cli_text(cli, "timeout");
+    unsigned most = checks || waits ? 2 : 1;
+    uint64_t at;
+
+    if (cli->args.texts_nr > most)
+        return cli_usage_error(cli, "Got unexpected extra argument (%s)", texts[most]);
+    if (checks && cli->args.texts_nr < 2)
+        return cli_usage_error(cli, "Missing argument 'SLOT'.");
+    if (lsn != NULL && !lsn_parse(lsn, &at))
+        return cli_usage_error(cli, "Invalid value for '--lsn': '%s' is no position like 16/B374D848.", lsn);
+    if (generation != NULL && !is_number(generation))
+        return cli_usage_error(cli, "Invalid value for '--generation': '%s' is no number.", generation);
+    if (timeout != NULL && !is_number(timeout))
+        return cli_usage_error(cli, "Invalid value for '--timeout': '%s' is no number of seconds.", timeout);
+    return 0;
+}
+
+/* `changes`: the answer of GET /changes. The cause alone proves nothing: the primary may have failed during the switchover. */
+static bool is_lossless(const json_t *changes, const json_t *fork)
+{
+    const json_t *change;
+    uint64_t released, at;
+    size_t i;
+
+    json_array_foreach(changes, i, change)
+    {
+        if (json_equal(json_object_get(change, "from_timeline"), json_object_get(fork, "timeline")))
+            return strcmp(member_text(change, "cause"), "switchover") == 0 && lsn_parse(member_text(fork, "lsn"), &at) &&
+                   lsn_parse(member_text(change, "released_lsn"), &released) && released <= at;
+    }
+    return false;
+}
+
+/* Leaves only the forks that may have discarded WAL. */
+static void remove_lossless_forks(const struct cli *cli, const struct cluster *c, json_t *forks)
+{
+    struct http_call call = {0};
+    json_t *changes = NULL;
+
+    if (json_array_size(forks) > 0 && cli_call(cli, c->base, "GET", "/changes", NULL, CLI_CALL_MS, &call) && call.status == 200)
+        changes = json_loads(buf_cstr(&call.answer), 0, NULL);
+    http_call_close(&call);
+    for (size_t i = json_array_size(forks); i-- > 0;) {
+        if (is_lossless(changes, json_array_get(forks, i)))
+            json_array_remove(forks, i);
+    }
+    json_decref(changes);
+}
+
+/* The end of a timeline that the consumer's position has passed and the slot has not; NULL none. A position names no
+ * timeline, so it may be one in WAL that a failover has discarded. */
+static const json_t *fork_passed(const struct cli *cli, const struct cluster *c, const json_t *answer)
+{
+    const json_t *slot = json_object_get(json_object_get(answer, "slots"), cli->args.texts[1]), *fork;
+    const char *lsn = cli_text(cli, "lsn");
+    uint64_t wanted, served, at;
+    size_t i;
+
+    if (lsn == NULL || !lsn_parse(lsn, &wanted) || !lsn_parse(served_position(c, slot), &served))
+        return NULL;
+    json_array_foreach(json_object_get(answer, "forks"), i, fork)
+    {
+        if (lsn_parse(member_text(fork, "lsn"), &at) && served <= at && at < wanted)
+            return fork;
+    }
+    return NULL;
+}
+
+/* The newest fork in the slot's lifetime that the consumer may have passed on the old timeline; NULL none. */
+static const json_t *fork_unchecked(const struct cli *cli, const json_t *answer, const json_t *slot)
+{
+    const json_t *forks = json_object_get(answer, "forks"), *fork, *found = NULL;
+    const char *lsn = cli_text(cli, "lsn");
+    uint64_t wanted = UINT64_MAX, since = 0, at;
+    size_t i;
+
+    if (lsn != NULL)
+        (void)lsn_parse(lsn, &wanted);
+    if (cli_text(cli, "generation") != NULL || json_object_get(slot, "last_gap") == NULL)
+        (void)lsn_parse(member_text(slot, "since_lsn"), &since);
+    json_array_foreach(forks, i, fork)
+    {
+        if (lsn_parse(member_text(fork, "lsn"), &at) && since <= at && at < wanted)
+            found = fork;
+    }
+    return found;
+}
+
+/* The consumer has read further than the primary's WAL goes, as far as that is known. */
+static bool undone(const struct cli *cli, const json_t *slots)
+{
+    const char *lsn = cli_text(cli, "lsn");
+    uint64_t wanted, end;
+
+    return lsn != NULL && lsn_parse(lsn, &wanted) &&
+           lsn_parse(member_text(json_object_get(slots, cli->args.texts[1]), "wal_end"), &end) && wanted > end;
+}
+
+static int check(const struct cli *cli, const struct cluster *c, const json_t *answer)
+{
+    const json_t *slots = json_object_get(answer, "slots"), *fork;
+    const char *name = cli->args.texts[1];
+    const char *lsn_option = cli_text(cli, "lsn"), *generation = cli_text(cli, "generation");
+    const json_t *slot = json_object_get(slots, name);
+    uint64_t wanted = 0, served;
+    const char *position;
+    json_int_t now;
+
+    if (lsn_option != NULL)
+        (void)lsn_parse(lsn_option, &wanted);
+    if (slot == NULL)
+        return cli_error(cli, "%s is not among the declared slots: it does not survive a failover", name);
+    now = json_integer_value(json_object_get(slot, "generation"));
+    if (generation != NULL && strtoll(generation, NULL, 10) != now)
+        return cli_error(cli, "%s is of generation %" JSON_INTEGER_FORMAT ", not %s: it was recreated, and changes are "
+                              "missing. Start over with a snapshot", name, now, generation);
+    position = served_position(c, slot);
+    if (!lsn_parse(position, &served))
+        return cli_error(cli, "%s has no position: there is no primary that serves it", name);
+    if (undone(cli, slots))
+        return cli_error(cli, "%s: the primary's WAL ends at %s, before your %s: a failover has undone changes that its "
+                              "consumer has read. Start over with a snapshot", name, member_text(slot, "wal_end"), lsn_option);
+    if (lsn_option != NULL && served > wanted)
+        return cli_error(cli, "%s goes on at %s, which is later than your %s: changes between them are not delivered. Start over "
+                              "with a snapshot", name, position, lsn_option);
+    remove_lossless_forks(cli, c, json_object_get(answer, "forks"));
+    fork = fork_passed(cli, c, answer);
+    if (fork != NULL)
+        return cli_error(cli, "%s: cannot tell whether changes are missing. Your %s is past %s, where the primary changed, and "
+                              "the slot is not. If the consumer read that position from the former primary, the failover has undone "
+                              "changes that it has read, and it would skip new ones: start over with a snapshot",
+                         name, lsn_option, member_text(fork, "lsn"));
+    fork = fork_unchecked(cli, answer, slot);
+    if (fork != NULL)
+        cli_say(cli, "%s goes on at %s, generation %" JSON_INTEGER_FORMAT ". This check cannot tell whether the consumer had "
+                     "read past the failover at %s: that needs --lsn with its position from before it resumed",
+                name, position, now, member_text(fork, "lsn"));
+    else if (json_object_get(answer, "forks") == NULL)
+        cli_say(cli, "%s goes on at %s, generation %" JSON_INTEGER_FORMAT ". This check cannot tell whether the consumer had "
+                     "read past a failover: that needs an agent of version 0.3.0 or later", name, position, now);
+    else
+        cli_say(cli, "%s goes on at %s, generation %" JSON_INTEGER_FORMAT ": nothing is missing", name, position, now);
+    return 0;
+}
+
+static int slots_print(const struct cli *cli, const json_t *answer, enum format format)
+{
+    static const struct column columns[] = {{"Slot", false, NULL},     {"Type", false, NULL},
+                                            {"Member", false, NULL},   {"Position", true, NULL},
+                                            {"Generation", true, NULL}, {"WAL kept", true, NULL},
+                                            {"Condition", false, NULL}};
+    const json_t *slots = json_object_get(answer, "slots");
+    json_t *rows = json_array();
+
+    add_rows(rows, slots);
+    add_rows(rows, json_object_get(answer, "undeclared"));
+    table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
+    json_decref(rows);
+    if (format != FORMAT_PRETTY)
+        return 0;
+    say_notes(cli, slots);
+    if (json_object_size(slots) > 0)
+        cli_say(cli, "Safe to fail over now: %s", json_is_true(json_object_get(answer, "safe_to_fail_over")) ? "yes" : "no");
+    return 0;
+}
+
+/* New reference; NULL after the error was printed. */
+static json_t *slots_get(const struct cli *cli, const struct cluster *c)
+{
+    struct http_call call = {0};
+    json_t *answer;
+
+    (void)cli_call(cli, c->base, "GET", "/slots", NULL, CLI_CALL_MS, &call);
+    answer = request_json(cli, &call, JSON_OBJECT, "the slots");
+    http_call_close(&call);
+    return answer;
+}
+
+/* What the slot waits for, "" nothing: it has a generation, and whoever takes over serves its consumer. */
+static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
+{
+    const char *member, *reason;
+    json_t *on;
+
+    ret[0] = '\0';
+    if (slot == NULL)
+        snprintf(ret, REASON_LEN, "%s is not among the declared slots", name);
+    if (slot == NULL || json_is_true(json_object_get(slot, "ready")))
+        return;
+    snprintf(ret, REASON_LEN, "%s would not outlive a failover: no member can take over, or its declaration is so new that "
+                              "not all know it", name);
+    json_object_foreach(json_object_get(slot, "members"), member, on)
+    {
+        reason = json_string_value(json_object_get(on, "reason"));
+        if (reason != NULL)
+            snprintf(ret, REASON_LEN, "%s on %s: %s", name, member, reason);
+    }
+}
+
+static int wait_ready(const struct cli *cli, const struct cluster *c)
+{
+    const char *only = cli->args.texts_nr > 1 ? cli->args.texts[1] : NULL, *name, *text = cli_text(cli, "timeout");
+    unsigned long left_ms = 1000 * (text != NULL ? strtoul(text, NULL, 10) : WAIT_S);
+    char words[REASON_LEN];
+    json_t *slot;
+
+    for (;;) {
+        json_t *answer = slots_get(cli, c), *slots = json_object_get(answer, "slots");
+
+        if (answer == NULL)
+            return 1;
+        words[0] = '\0';
+        if (only != NULL)
+            missing(only, json_object_get(slots, only), words);
+        json_object_foreach(slots, name, slot)
+        {
+            if (only == NULL && words[0] == '\0')
+                missing(name, slot, words);
+        }
+        json_decref(answer);
+        if (words[0] == '\0') {
+            cli_say(cli, "%s would outlive a failover now", only != NULL ? only : "every declared slot");
+            return 0;
+        }
+        if (left_ms < WAIT_MS)
+            return cli_error(cli, "%s", words);
+        left_ms -= WAIT_MS;
+        cli_sleep_ms(WAIT_MS);
+    }
+}
+
+/* What the primary tells of itself may be a second old: a consumer that is up to date has read more than that. */
+static json_t *slots_get_told(const struct cli *cli, const struct cluster *c)
+{
+    json_t *answer = slots_get(cli, c);
+
+    for (unsigned ms = 0; ms < TOLD_MS && answer != NULL && undone(cli, json_object_get(answer, "slots")); ms += WAIT_MS) {
+        json_decref(answer);
+        cli_sleep_ms(WAIT_MS);
+        answer = slots_get(cli, c);
+    }
+    return answer;
+}
+
+int slots_verb(struct cli *cli)
+{
+    const char *first = cli->args.texts_nr > 0 ? cli->args.texts[0] : "";
+    bool checks = strcmp(first, "check") == 0, waits = strcmp(first, "wait") == 0;
+    json_t *answer;
+    enum format format;
+    struct cluster c;
+    int rv = format_get(cli, &format);
+
+    if (rv == 0)
+        rv = check_usage(cli, checks, waits);
+    if (rv != 0)
+        return rv;
+    rv = cluster_find(cli, checks || waits || first[0] == '\0' ? NULL : first, &c);
+    if (rv != 0)
+        return rv;
+    cluster_say_quorum(cli, &c);
+    if (waits) {
+        rv = wait_ready(cli, &c);
+        cluster_close(&c);
+        return rv;
+    }
+    answer = checks ? slots_get_told(cli, &c) : slots_get(cli, &c);
+    rv = answer == NULL ? 1 : checks ? check(cli, &c, answer) : slots_print(cli, answer, format);
+    json_decref(answer);
+    cluster_close(&c);
+    return rv;
+}

@@ -1,0 +1,121 @@
+#include "cli/client/request.h"
+#include "cli/internal.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* state [KEY]: the replicated state, or one key of it, as JSON; version. */
+
+/* "/state?key=members/n1", percent-encoded. */
+static void state_path(const char *key, char *ret, size_t len)
+{
+    size_t at = (size_t)snprintf(ret, len, "/state%s", key != NULL ? "?key=" : "");
+
+    for (; key != NULL && *key != '\0' && at + 4 < len; key++) {
+        unsigned char c = (unsigned char)*key;
+
+        at += (size_t)snprintf(ret + at, len - at,
+                               isalnum(c) || strchr("-._~/", c) ? "%c" : "%%%02X", c);
+    }
+}
+
+int state_verb(struct cli *cli)
+{
+    const char *key = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
+    struct http_call call = {0};
+    char path[CLI_TEXT_LEN], *text;
+    struct cluster c;
+    json_t *value;
+    int rv = cluster_find(cli, NULL, &c);
+
+    if (rv != 0)
+        return rv;
+    state_path(key, path, sizeof(path));
+    cluster_say_quorum(cli, &c);
+    if (!cluster_read(cli, &c, path, &call)) {
+        rv = cli_error(cli, "the state cannot be read: %s", call.errmsg);
+    } else if (call.status != 200) {
+        rv = cli_error(cli, "%s", buf_cstr(&call.answer));
+    } else if ((value = request_json(cli, &call, JSON_NULL, "the state")) == NULL) {
+        rv = 1;
+    } else {
+        text = json_dumps(value, JSON_INDENT(2) | JSON_ENCODE_ANY);
+        cli_say(cli, "%s", text != NULL ? text : buf_cstr(&call.answer));
+        free(text);
+        json_decref(value);
+    }
+    http_call_close(&call);
+    cluster_close(&c);
+    return rv;
+}
+
+/* ---- version ---- */
+
+static void version_print(const struct cli *cli, const json_t *member)
+{
+    const char *name = member_text(member, "name");
+    struct http_call call = {0};
+    char base[URL_LEN], postgres[48] = "";
+    json_t *status = NULL;
+    const char *version, *own;
+    int number;
+
+    if (!member_base(member, base)) {
+        cli_say(cli, "%s: failed to get version: it has no api_url", name);
+        return;
+    }
+    if (cli_call(cli, base, "GET", "/patroni", NULL, CLI_CALL_MS / 5, &call))
+        status = json_loads(buf_cstr(&call.answer), 0, NULL);
+    version = member_text(json_object_get(status, "patroni"), "version");
+    own = member_text(json_object_get(status, "pgquorum"), "version");
+    number = (int)json_integer_value(json_object_get(status, "server_version"));
+    if (number >= 100000)
+        snprintf(postgres, sizeof(postgres), " PostgreSQL %d.%d", number / 10000, number % 10000);
+    else if (number > 0)
+        snprintf(postgres, sizeof(postgres), " PostgreSQL %d.%d.%d", number / 10000,
+                 number / 100 % 100, number % 100);
+    if (call.err != 0)
+        cli_say(cli, "%s: failed to get version: %s", name, call.errmsg);
+    else if (version[0] == '\0')
+        cli_say(cli, "%s: failed to get version: status code=%d", name, call.status);
+    else if (own[0] != '\0' && strcmp(cli->program, "patronictl") != 0)
+        cli_say(cli, "%s: pgquorum %s%s", name, own, postgres);
+    else
+        cli_say(cli, "%s: Patroni %s%s", name, version, postgres);
+    json_decref(status);
+    http_call_close(&call);
+}
+
+static bool version_wanted(const struct cli *cli, const json_t *member)
+{
+    for (unsigned i = 1; i < cli->args.texts_nr; i++)
+        if (strcmp(cli->args.texts[i], member_text(member, "name")) == 0)
+            return true;
+    return cli->args.texts_nr == 1;
+}
+
+int version_verb(struct cli *cli)
+{
+    const json_t *member;
+    struct cluster c;
+    size_t i;
+    int rv;
+
+    /* Scripts look for a version that has what they need. */
+    cli_say(cli, "%s version %s", cli->program,
+            strcmp(cli->program, "patronictl") == 0 ? PATRONI_VERSION : PGQUORUM_VERSION);
+    if (cli->args.texts_nr == 0)
+        return 0;
+    rv = cluster_find_members(cli, 0, &c);
+    if (rv != 0)
+        return rv;
+    cli_say(cli, "%s", "");
+    json_array_foreach(cluster_members(&c), i, member)
+    {
+        if (version_wanted(cli, member))
+            version_print(cli, member);
+    }
+    cluster_close(&c);
+    return 0;
+}

@@ -1,0 +1,307 @@
+#include "http/internal.h"
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* Changes of the dynamic configuration (rest-api.md 4.4, 4.5; decisions.md "Reads, writes,
+ * outcomes").
+ *
+ * The new object is made from the stored one, checked, and proposed with the version it was made
+ * from. Somebody else's change in between: made again from the newer one, until op_write_ms(), then
+ * 409. With If-Match the client says which version it means: any other is 412, and nothing is
+ * repeated. */
+
+struct config_op {
+    struct http_op op;
+    json_t *patch; /* merged into the stored object; NULL: `whole` replaces it */
+    json_t *whole;
+    json_t *next; /* what is being proposed */
+    bool matched; /* If-Match was given */
+    uint64_t expected;
+    bool proposed; /* a proposal is on its way */
+    char author[NAME_LEN];
+    char reason[REASON_LEN]; /* of the newest rejection */
+};
+
+static void config_cb(void *ctx, int err, uint64_t index, const char *reason);
+
+static void config_close(struct http_op *op)
+{
+    struct config_op *c = (struct config_op *)op;
+
+    json_decref(c->patch);
+    json_decref(c->whole);
+    json_decref(c->next);
+}
+
+static int failed_code(const struct config_op *c)
+{
+    return c->patch != NULL ? 503 : 502; /* PATCH, PUT */
+}
+
+static void config_answer(struct config_op *c, uint64_t version)
+{
+    struct http_request *r = c->op.request;
+    json_t *value = json_incref(c->next);
+    char extra[64];
+
+    snprintf(extra, sizeof extra, "ETag: \"%llu\"\r\n", (unsigned long long)version);
+    pending_end(&c->op);
+    reply_json_verbatim(r, 200, extra, value);
+}
+
+/* The object to store, in c->next; false: the request was answered. */
+static bool config_make(struct config_op *c, const struct state_config *stored, bool *ret_changed)
+{
+    json_t *old = stored->version == 0 ? NULL : json_from_text(stored->json);
+    struct http_request *r = c->op.request;
+    bool differs;
+
+    json_decref(c->next);
+    c->next = NULL;
+    if (c->patch != NULL && !json_is_object(old)) { /* nothing to merge into */
+        json_decref(old);
+        pending_end(&c->op);
+        reply_error(r, 503, NULL);
+        return false;
+    }
+    c->next = json_deep_copy(c->patch != NULL ? old : c->whole);
+    if (c->next == NULL) {
+        json_decref(old);
+        pending_end(&c->op);
+        reply_error(r, 500, err_text(ERR_NOMEM));
+        return false;
+    }
+    differs = c->patch == NULL || dynconf_merge(c->next, c->patch);
+    (void)dynconf_expand_new_slots(old, c->next);
+    *ret_changed = differs && !json_equal(old, c->next);
+    json_decref(old);
+    return true;
+}
+
+/* What runs programs on every host is changed only by somebody who has said who he is. */
+static bool config_allowed(struct config_op *c, const char *stored)
+{
+    json_t *before = json_from_text(stored);
+    struct http_request *r = c->op.request;
+    char path[256];
+    bool changed = !access_authenticated(r) && shell_setting_changed(before, c->next, path, sizeof path);
+
+    json_decref(before);
+    if (!changed)
+        return true;
+    pending_end(&c->op);
+    reply_textf(r, 403,
+                "%s can run programs on the database hosts: change it as an authenticated caller (configure "
+                "restapi.authentication), with the pgquorum command as root or the agent's user on a member, or in the "
+                "local configuration files",
+                path);
+    return false;
+}
+
+int config_refusal(const struct http *h, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
+{
+    struct dynconf parsed = {0};
+    char path[256], *text;
+    int rv, status = 0;
+
+    errmsg[0] = 0;
+    if (!dynconf_new_slots_valid(before, next, errmsg)) /* the caller would rely on WAL that nobody retains */
+        return 400;
+    if (parameter_named_twice(next, path, sizeof path)) {
+        errmsg_set(errmsg, "%s is given in two spellings, which are one name: set all but one of them to null", path);
+        return 400;
+    }
+    text = json_dumps(next, JSON_COMPACT);
+    if (text != NULL && strlen(text) >= CONFIG_LEN_MAX) {
+        free(text);
+        errmsg_set(errmsg, "the configuration would be larger than %d bytes", CONFIG_LEN_MAX);
+        return 413;
+    }
+    rv = text != NULL ? dynconf_parse(text, strlen(text), &parsed, NULL, errmsg) : ERR_NOMEM;
+    free(text);
+    if (rv != 0) {
+        if (errmsg[0] == 0)
+            errmsg_set(errmsg, "%s", err_text(rv));
+        return rv == ERR_INVALID ? 400 : 500;
+    }
+    if (parsed.ttl_ms != agent_dynconf(h->agent)->ttl_ms &&
+        config_watchdog_forbids_ttl(&h->config->watchdog, parsed.ttl_ms)) {
+        errmsg_set(errmsg, "ttl must be 2 or more: with watchdog.mode required, no member could be the primary");
+        status = 400;
+    }
+    dynconf_close(&parsed);
+    return status;
+}
+
+/* Values of known keys must make sense before anybody else sees them. */
+static bool config_check(struct config_op *c, const char *stored)
+{
+    json_t *before = json_from_text(stored);
+    struct http_request *r = c->op.request;
+    char errmsg[ERRMSG_LEN];
+    int status = config_refusal(r->http, before, c->next, errmsg);
+
+    json_decref(before);
+    if (status == 0)
+        return true;
+    pending_end(&c->op);
+    reply_text(r, status, errmsg);
+    return false;
+}
+
+static void config_propose(struct config_op *c, char *text)
+{
+    struct http *h = c->op.http;
+    struct command command = {.type = COMMAND_CONFIG};
+    uint64_t now_ms = http_now(h);
+    int rv;
+
+    command.config.expected_version = c->expected;
+    memcpy(command.config.author, c->author, sizeof c->author);
+    command.config.wall_us = h->clock->wall_us(h->clock->ctx);
+    command.config.json = text;
+    c->proposed = true;
+    c->op.callbacks++;
+    rv = dcs_propose(agent_dcs(h->agent), &command,
+                     c->op.deadline_ms > now_ms ? c->op.deadline_ms - now_ms : 1, config_cb, c);
+    if (rv == 0)
+        return;
+    c->op.callbacks--;
+    op_reply_failed(&c->op, failed_code(c), "the configuration was not written", rv, NULL);
+}
+
+static void config_try(struct config_op *c)
+{
+    const struct state_config *stored = &agent_state(c->op.http->agent)->config;
+    bool changed = false;
+    char *text;
+
+    c->expected = stored->version;
+    if (!config_make(c, stored, &changed))
+        return;
+    if (!changed) {
+        config_answer(c, stored->version);
+        return;
+    }
+    if (!config_allowed(c, stored->json) || !config_check(c, stored->json))
+        return;
+    text = json_dumps(c->next, JSON_COMPACT);
+    if (text == NULL) {
+        struct http_request *r = c->op.request;
+
+        pending_end(&c->op);
+        reply_error(r, 500, err_text(ERR_NOMEM));
+        return;
+    }
+    config_propose(c, text);
+    free(text);
+}
+
+static void config_conflict(struct config_op *c)
+{
+    struct http_request *r = c->op.request;
+    bool matched = c->matched;
+
+    pending_end(&c->op);
+    if (matched)
+        reply_text(r, 412, "the configuration was changed concurrently");
+    else
+        reply_error(r, 409, NULL);
+}
+
+static void config_cb(void *ctx, int err, uint64_t index, const char *reason)
+{
+    struct config_op *c = ctx;
+
+    if (!pending_called(&c->op))
+        return;
+    c->proposed = false;
+    if (err == 0) {
+        config_answer(c, index);
+    } else if (err != ERR_REJECTED) {
+        op_reply_failed(&c->op, failed_code(c), "the configuration was not written", err, reason);
+    } else if (c->matched) {
+        config_conflict(c);
+    } else if (agent_state(c->op.http->agent)->config.version != c->expected) {
+        config_try(c);
+    }
+    /* else: rejected, but this node has not applied the newer one yet: config_step() sees it come
+     */
+}
+
+static void config_step(struct http_op *op, bool expired)
+{
+    struct config_op *c = (struct config_op *)op;
+
+    if (c->proposed)
+        return; /* has a deadline of its own */
+    if (expired)
+        config_conflict(c);
+    else if (agent_state(op->http->agent)->config.version != c->expected)
+        config_try(c);
+}
+
+/* `"17"`, `W/"17"`, a list of those, `*`. True when there is no such header. */
+static bool etag_matches(const char *header, uint64_t version)
+{
+    char text[32];
+
+    if (header == NULL)
+        return true;
+    if (header[strspn(header, " ")] == '*')
+        return version != 0;
+    snprintf(text, sizeof text, "\"%llu\"", (unsigned long long)version);
+    return strstr(header, text) != NULL;
+}
+
+/* Takes patch or whole. */
+static void config_start(struct http_request *r, json_t *patch, json_t *whole)
+{
+    struct http *h = r->http;
+    struct config_op *c;
+
+    assert((patch == NULL) != (whole == NULL));
+    if (!etag_matches(r->if_match, agent_state(h->agent)->config.version)) {
+        json_decref(patch);
+        json_decref(whole);
+        reply_text(r, 412, "the configuration was changed concurrently");
+        return;
+    }
+    c = pending_new(r, sizeof *c, config_step);
+    if (c == NULL) {
+        json_decref(patch);
+        json_decref(whole);
+        return;
+    }
+    c->op.close = config_close;
+    c->patch = patch;
+    c->whole = whole;
+    c->matched = r->if_match != NULL;
+    api_author(r, c->author, sizeof c->author);
+    op_set_deadline(&c->op, op_write_ms(h));
+    config_try(c);
+}
+
+void api_patch_config(struct http_request *r)
+{
+    json_t *patch = json_body(r, false);
+
+    if (patch != NULL)
+        config_start(r, patch, NULL);
+}
+
+void api_put_config(struct http_request *r)
+{
+    json_t *whole = json_body(r, false);
+
+    if (whole != NULL)
+        config_start(r, NULL, whole);
+}
+
+/* Back to the defaults: the empty object. */
+void api_delete_config(struct http_request *r)
+{
+    config_start(r, NULL, json_object());
+}

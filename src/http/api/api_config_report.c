@@ -1,0 +1,102 @@
+/* GET /config-status and POST /check-config: what this member's PostgreSQL makes of a dynamic configuration. */
+
+#include "http/internal.h"
+
+#include "pgquorum/conf_report.h"
+
+#include <string.h>
+
+enum { CHECK_MS = 15000 };
+
+static bool has_postgres(struct http_request *r)
+{
+    if (r->http->pg == NULL)
+        reply_text(r, 404, "this member has no PostgreSQL");
+    return r->http->pg != NULL;
+}
+
+void api_config_status(struct http_request *r)
+{
+    const struct state_config *stored = &agent_state(r->http->agent)->config;
+    json_t *report, *document;
+
+    if (!has_postgres(r))
+        return;
+    report = conf_report_current(r->http->pg);
+    document = json_from_text(stored->json);
+    if (!json_equal(document, agent_dynconf(r->http->agent)->document))
+        json_add(report, "loaded", json_false());
+    json_decref(document);
+    json_add(report, "version", json_integer((json_int_t)stored->version));
+    reply_json(r, 200, NULL, report);
+}
+
+static void check_step(struct http_op *op, bool expired)
+{
+    struct http_request *r = op->request;
+
+    if (!expired)
+        return;
+    pending_end(op);
+    reply_text(r, 503, "PostgreSQL did not finish the check in time");
+}
+
+static void check_cb(void *ctx, json_t *report)
+{
+    struct http_op *op = ctx;
+    struct http_request *r = op->request;
+
+    if (!pending_called(op)) {
+        json_decref(report);
+        return;
+    }
+    pending_end(op);
+    if (report != NULL)
+        reply_json(r, 200, NULL, report);
+    else
+        reply_text(r, 503, "the files for the check cannot be written");
+}
+
+static void check_start(struct http_request *r, const struct dynconf *candidate)
+{
+    struct http_op *op = pending_new(r, sizeof(*op), check_step);
+    int rv;
+
+    if (op == NULL)
+        return;
+    rv = conf_report_check(r->http->pg, candidate, check_cb, op);
+    if (rv == 0) {
+        op->callbacks++;
+        op_set_deadline(op, CHECK_MS);
+        return;
+    }
+    pending_end(op);
+    if (rv == ERR_BUSY)
+        reply_text(r, 429, "another check is in progress");
+    else
+        reply_text(r, 503, rv == ERR_STOPPED ? "PostgreSQL is not running" : err_text(rv));
+}
+
+void api_check_config(struct http_request *r)
+{
+    char errmsg[ERRMSG_LEN] = "", path[256];
+    const json_t *before = agent_dynconf(r->http->agent)->document;
+    struct dynconf candidate;
+    int status;
+
+    if (!has_postgres(r))
+        return;
+    if (dynconf_parse(r->body != NULL ? r->body : "", r->body_len, &candidate, NULL, errmsg) != 0) {
+        reply_text(r, 400, errmsg);
+        return;
+    }
+    (void)dynconf_expand_new_slots(before, candidate.document);
+    /* PostgreSQL reads the files that these settings name, and quotes them in its messages. */
+    if (!access_authenticated(r) && shell_setting_changed(before, candidate.document, path, sizeof(path)))
+        reply_textf(r, 403, "only an authenticated caller may change %s", path);
+    else if ((status = config_refusal(r->http, before, candidate.document, errmsg)) != 0)
+        reply_text(r, status, errmsg);
+    else
+        check_start(r, &candidate);
+    dynconf_close(&candidate);
+}

@@ -1,0 +1,112 @@
+/* The judgement of health (judge.h) as GET /findings and as a metric. */
+
+#include "http/internal.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { WATCH_EVERY_MS = 1000 };
+
+bool findings_now(struct http *h, struct judgement *ret, char ret_summary[EXPLAIN_LEN])
+{
+    struct forecast *f = forecast_new(h->agent);
+    struct local_status local = local_status_now(h);
+    struct dcs_peer peers[MEMBERS_MAX];
+    char remedies[EXPLAIN_LEN];
+    struct judge_input in = {.forecast = f,
+                             .state = agent_state(h->agent),
+                             .local = &local,
+                             .leader_text = ret_summary,
+                             .removed = agent_removed(h->agent),
+                             .peers = peers,
+                             .peers_nr = dcs_peers(agent_dcs(h->agent), peers, MEMBERS_MAX),
+                             .stranger = dcs_stranger(agent_dcs(h->agent))};
+
+    *ret = (struct judgement){.failed = f == NULL};
+    if (f == NULL)
+        return false;
+    f->view.now_ms = http_now(h);
+    f->view.wall_us = h->clock->wall_us(h->clock->ctx);
+    in.leader_ready = forecast_leader_ready(f);
+    in.commits_wait = remedy_commits_wait(f);
+    in.remedies = remedies_text(f, remedies);
+    explain_leader(f, ret_summary);
+    judge(&in, &h->judge_memory, ret);
+    free(f);
+    if (judgement_level(ret) > FINDING_NOTE)
+        snprintf(ret_summary, EXPLAIN_LEN, "%s", ret->list[0].what);
+    else
+        strncat(ret_summary, ", and nothing is wrong", EXPLAIN_LEN - 1 - strlen(ret_summary));
+    return !ret->failed;
+}
+
+json_t *findings_document(struct http *h)
+{
+    char summary[EXPLAIN_LEN];
+    struct judgement j;
+    json_t *document = NULL;
+
+    if (findings_now(h, &j, summary)) {
+        const char *verdict = judgement_level(&j) > FINDING_NOTE ? finding_level_name(judgement_level(&j)) : "ok";
+        json_t *list = json_array();
+
+        for (unsigned i = 0; i < j.nr; i++)
+            json_array_append_new(list, finding_json(&j.list[i]));
+        document = json_pack("{s:s, s:s, s:s, s:o, s:o}", "verdict", verdict, "summary", summary, "node",
+                             h->config->name, "findings", list, "passed",
+                             j.passed != NULL ? json_incref(j.passed) : json_array());
+    }
+    judgement_close(&j);
+    return document;
+}
+
+void api_findings(struct http_request *r)
+{
+    reply_json(r, 200, NULL, findings_document(r->http));
+}
+
+void http_watch(struct http *h)
+{
+    char summary[EXPLAIN_LEN];
+    struct judgement j;
+
+    if (http_now(h) < h->watch_due_ms)
+        return;
+    h->watch_due_ms = http_now(h) + WATCH_EVERY_MS;
+    if (findings_now(h, &j, summary)) {
+        agent_publish_findings(h->agent, judge_own_text(&j));
+        activity_note(h, &j);
+    }
+    judgement_close(&j);
+}
+
+/* Prometheus refuses two samples with the same labels. */
+static bool repeats(const struct judgement *j, const struct finding *f)
+{
+    for (const struct finding *earlier = j->list; earlier < f; earlier++) {
+        if (earlier->level == f->level && strcmp(earlier->code, f->code) == 0 &&
+            strcmp(earlier->member, f->member) == 0)
+            return true;
+    }
+    return false;
+}
+
+void findings_metrics(struct http *h, const char *labels, struct buf *out)
+{
+    static const char *const metric[] = {
+        "pgquorum_finding", "1 for each finding that this node shows, with the labels code, level and member."};
+    char summary[EXPLAIN_LEN], code[2 * NAME_LEN], member[2 * NAME_LEN];
+    struct judgement j;
+
+    if (!findings_now(h, &j, summary))
+        out->failed = true;
+    buf_printf(out, "# HELP %s %s\n# TYPE %s gauge\n", metric[0], metric[1], metric[0]);
+    for (unsigned i = 0; i < j.nr; i++) {
+        label_escape(j.list[i].code, code, sizeof(code));
+        label_escape(j.list[i].member, member, sizeof(member));
+        if (!repeats(&j, &j.list[i]))
+            buf_printf(out, "%s%.*s,code=\"%s\",level=\"%s\",member=\"%s\"} 1\n", metric[0], (int)strlen(labels) - 1,
+                       labels, code, finding_level_name(j.list[i].level), member);
+    }
+    judgement_close(&j);
+}

@@ -1,0 +1,43 @@
+/* POST /members/NAME/ACTION: a restart, reload or reinitialization of any member, through any node. The name is part of
+ * the path so that an older node refuses the request instead of acting on itself. */
+#include "http/relay/relay.h"
+
+#include <string.h>
+
+static const struct action {
+    const char *path;
+    void (*handle)(struct http_request *r);
+} actions[] = {{"/restart", api_restart}, {"/reload", api_reload}, {"/reinitialize", api_reinitialize}};
+
+static const struct action *find_action(const char *path)
+{
+    for (size_t i = 0; path != NULL && i < sizeof(actions) / sizeof(actions[0]); i++) {
+        if (strcmp(path, actions[i].path) == 0)
+            return &actions[i];
+    }
+    return NULL;
+}
+
+void api_member_action(struct http_request *r)
+{
+    const char *from = strchr(r->path + strspn(r->path, "/"), '/'), *to = strrchr(r->path, '/');
+    const struct action *action = from != NULL && to > from ? find_action(to) : NULL;
+    const struct state_member *member;
+    char name[NAME_LEN + 1]; /* a name that was cut matches no member */
+
+    if (action == NULL) {
+        reply_text(r, 404, "the path must be /members/NAME/restart, reload or reinitialize");
+        return;
+    }
+    query_decode(from + 1, (size_t)(to - from - 1), name, sizeof(name));
+    member = state_find_member(agent_state(r->http->agent), name);
+    if (strcmp(name, r->http->config->name) == 0)
+        action->handle(r);
+    else if (member == NULL)
+        reply_text(r, 404, "the cluster has no member of that name");
+    else if (r->via == HTTP_VIA_NETWORK && r->http->config->restapi.username == NULL)
+        reply_textf(r, 403, "Access is denied: forwarding needs restapi.authentication. Send the request to %s itself",
+                    member->name);
+    else
+        relay_send(r, member, action->path);
+}

@@ -1,0 +1,96 @@
+#include "http/internal.h"
+#include "pgquorum/config.h"
+
+#include <stdio.h>
+#include <string.h>
+
+/* POST /replace {"old": NAME, "new": NAME}, DELETE /replace: the order that one member takes the place of
+ * another, and its end (docs/membership.md). Answered when the order is recorded; the Raft leader carries it
+ * out, /cluster shows how far it is. */
+
+struct replace_op {
+    struct http_op op; /* first */
+    char old_name[NAME_LEN], new_name[NAME_LEN]; /* "" the order is taken back */
+};
+
+static void replace_step(struct http_op *op, bool expired)
+{
+    (void)op; /* the proposal has a deadline of its own */
+    (void)expired;
+}
+
+static void reply_recorded(struct http_request *r, const char *old_name, const char *new_name)
+{
+    reply_textf(r, 202, "%s replaces %s: it joins, catches up and gets its vote, then %s is removed; list shows "
+                        "how far that is", new_name, old_name, old_name);
+}
+
+static void replace_cb(void *ctx, int err, uint64_t index, const char *reason)
+{
+    struct replace_op *p = ctx;
+    struct http_request *r = p->op.request;
+    struct replace_op told = *p;
+
+    (void)index;
+    if (!pending_called(&p->op))
+        return;
+    if (err != 0) {
+        op_reply_failed(&p->op, err == ERR_REJECTED ? 409 : 503, "no member is replaced", err, reason);
+        return;
+    }
+    pending_end(&p->op);
+    if (told.old_name[0] == 0)
+        reply_text(r, 200, "the replacement was canceled; a member that has already joined stays");
+    else
+        reply_recorded(r, told.old_name, told.new_name);
+}
+
+static void replace_propose(struct http_request *r, const char *old_name, const char *new_name)
+{
+    struct command c = {.type = COMMAND_REPLACE};
+    struct replace_op *p = pending_new(r, sizeof *p, replace_step);
+    int rv;
+
+    if (p == NULL)
+        return;
+    snprintf(p->old_name, sizeof p->old_name, "%s", old_name);
+    snprintf(p->new_name, sizeof p->new_name, "%s", new_name);
+    memcpy(c.replace.old_name, p->old_name, sizeof c.replace.old_name);
+    memcpy(c.replace.new_name, p->new_name, sizeof c.replace.new_name);
+    c.replace.expected_version = agent_state(r->http->agent)->replace.version;
+    p->op.callbacks++;
+    rv = dcs_propose(agent_dcs(r->http->agent), &c, op_write_ms(r->http), replace_cb, p);
+    if (rv == 0)
+        return;
+    p->op.callbacks--;
+    op_reply_failed(&p->op, 503, "no member is replaced", rv, NULL);
+}
+
+static const char *name_of(const json_t *body, const char *key)
+{
+    const char *text = json_string_value(json_object_get(body, key));
+
+    return text != NULL && text[0] != 0 && config_name_valid(text) ? text : NULL;
+}
+
+void api_replace(struct http_request *r)
+{
+    const struct state_replace *now = &agent_state(r->http->agent)->replace;
+    json_t *body = json_body(r, false);
+    const char *old_name = name_of(body, "old"), *new_name = name_of(body, "new");
+
+    if (body == NULL)
+        return;
+    if (old_name == NULL || new_name == NULL)
+        reply_text(r, 400, "name both members, as their configuration does: {\"old\": \"n1\", \"new\": \"n4\"}");
+    else if (strcmp(old_name, now->old_name) == 0 && strcmp(new_name, now->new_name) == 0)
+        reply_recorded(r, old_name, new_name); /* asked again */
+    else
+        replace_propose(r, old_name, new_name);
+    json_decref(body);
+}
+
+void api_delete_replace(struct http_request *r)
+{
+    replace_propose(r, "", "");
+}

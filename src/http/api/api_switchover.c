@@ -1,0 +1,404 @@
+#include "http/internal.h"
+#include "pgquorum/matched_texts.h"
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+/* POST /switchover, POST /failover, DELETE /switchover (rest-api.md section 6). The order becomes
+ * the `request` record; whoever holds the lock carries it out, and this node waits for what becomes
+ * of it: another holder that is ready to serve, or a request record that is gone without one. */
+
+struct order {     /* what the client asks for */
+    bool failover; /* by the path; decides the texts */
+    const char *action;
+    char leader[NAME_LEN], candidate[NAME_LEN];
+    char unfenced[NAME_LEN]; /* the operator's word: this holder's PostgreSQL may stay writable */
+    uint64_t scheduled_at_us;
+};
+
+struct switchover_op {
+    struct http_op op;
+    struct order order;
+    uint64_t id;
+    char old_holder[NAME_LEN]; /* "" the lock was free */
+    uint64_t old_epoch;
+    char new_holder[NAME_LEN]; /* the last member that took the lock since, "" none */
+    bool written;              /* the request record is known to have come into the replicated state */
+    bool deleting;
+    unsigned wait_s;
+};
+
+static const struct state_lock *lock_of(const struct http *h)
+{
+    return &agent_state(h->agent)->lock;
+}
+
+/* ---- possibility check (6.2) ---- */
+
+static bool in_sync(const struct state_sync *sync, const char *name)
+{
+    for (unsigned i = 0; sync->active && i < sync->standbys_nr; i++) {
+        if (strcasecmp(sync->standbys[i], name) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Members that come into question: the candidate, the synchronous ones, or all but the leader. */
+static bool considered(struct http *h, const struct order *o, const struct agent_member *m)
+{
+    if (o->candidate[0] != 0)
+        return strcmp(m->name, o->candidate) == 0;
+    if (agent_dynconf(h->agent)->sync_mode == SYNC_ON)
+        return in_sync(&agent_state(h->agent)->sync, m->name);
+    return !m->leader && m->record != NULL && m->record->api_url[0] != 0 &&
+           m->record->conn_url[0] != 0; /* a witness has no PostgreSQL */
+}
+
+/* NULL when possible, else the text to be filled with the action. */
+static const char *impossible(struct http *h, const struct order *o, const struct forecast *f)
+{
+    bool sync_on = agent_dynconf(h->agent)->sync_mode == SYNC_ON;
+    unsigned considered_nr = 0;
+    bool good = false;
+
+    if (o->leader[0] != 0 &&
+        (lock_of(h)->phase == LOCK_FREE || strcmp(lock_of(h)->holder, o->leader) != 0))
+        return TEXT_LEADER_MISMATCH;
+    if (o->unfenced[0] != 0 && !lock_of(h)->unenforced && agent_state(h->agent)->failsafe.ids_nr == 0)
+        return "unfenced is not needed: the holder of the lock stops its PostgreSQL by itself when its "
+               "lease ends; repeat without it";
+    if (o->unfenced[0] != 0 && strcmp(lock_of(h)->holder, o->unfenced) != 0)
+        return "unfenced must name the holder of the lock";
+    if (o->candidate[0] != 0 && strcmp(o->action, "switchover") == 0 && sync_on &&
+        !in_sync(&agent_state(h->agent)->sync, o->candidate))
+        return "candidate name does not match with sync_standby";
+    for (unsigned i = 0; i < f->members_nr; i++) {
+        if (!considered(h, o, &f->members[i].shown))
+            continue;
+        considered_nr++;
+        good = good || eligible_for(&f->view, &f->members[i].candidate, LEAD_REQUEST);
+    }
+    if (considered_nr == 0 && o->candidate[0] != 0)
+        return "candidate does not exists";
+    if (considered_nr == 0 && sync_on)
+        return "%s is not possible: can not find sync_standby";
+    if (considered_nr == 0)
+        return "%s is not possible: cluster does not have members except leader";
+    if (!good && !agent_quorum(h->agent))
+        return "%s is not possible: this node reaches no majority of the voters";
+    return good ? NULL : "%s is not possible: no good candidates have been found";
+}
+
+/* True, or the request was answered. */
+static bool check_possible(struct http_request *r, const struct order *o)
+{
+    struct forecast *f = forecast_new(r->http->agent);
+    const char *text;
+
+    if (f == NULL) {
+        reply_error(r, 500, err_text(ERR_NOMEM));
+        return false;
+    }
+    text = impossible(r->http, o, f);
+    free(f);
+    if (text == NULL)
+        return true;
+    if (strncmp(text, "%s", 2) == 0)
+        reply_textf(r, 412, "%s%s", o->action, text + 2);
+    else
+        reply_text(r, 412, text);
+    return false;
+}
+
+/* ---- the request's body (6.1) ---- */
+
+static bool get_name(const json_t *body, const char *key, char ret[NAME_LEN])
+{
+    const char *text = json_string_value(json_object_get(body, key));
+
+    ret[0] = 0;
+    if (text == NULL)
+        return true;
+    if (strlen(text) >= NAME_LEN)
+        return false;
+    memcpy(ret, text, strlen(text) + 1);
+    return true;
+}
+
+/* Rows 1 to 8; true, or the request was answered. */
+static bool order_read(struct http_request *r, const json_t *body, struct order *o)
+{
+    const json_t *scheduled_at = json_object_get(body, "scheduled_at");
+    bool paused = agent_dynconf(r->http->agent)->pause;
+    const char *text = NULL;
+
+    if (json_is_null(scheduled_at) ||
+        (json_is_string(scheduled_at) && json_string_length(scheduled_at) == 0))
+        scheduled_at = NULL;
+    o->action = o->failover ? "failover" : "switchover";
+    if (!get_name(body, "leader", o->leader) || !get_name(body, "candidate", o->candidate) ||
+        (o->candidate[0] == 0 && !get_name(body, "member", o->candidate)) ||
+        !get_name(body, "unfenced", o->unfenced))
+        text = "names are shorter than 64 bytes";
+    else if (o->failover && o->candidate[0] == 0)
+        text = "Failover could be performed only to a specific candidate";
+    else if (!o->failover && o->leader[0] == 0)
+        text = "Switchover could be performed only from a specific leader";
+    else if (o->unfenced[0] != 0 && (!o->failover || o->leader[0] != 0))
+        text = "unfenced is for a failover without a leader";
+    else if (o->failover && scheduled_at != NULL)
+        text = "Failover can't be scheduled";
+    else if (scheduled_at != NULL && paused)
+        text = "Can't schedule switchover in the paused state";
+    if (text != NULL) {
+        reply_text(r, 400, text);
+        return false;
+    }
+    if (scheduled_at != NULL && !schedule_get(r, scheduled_at, "switchover", &o->scheduled_at_us))
+        return false;
+    if (paused && o->candidate[0] == 0) {
+        reply_text(r, 400, "Switchover is possible only to a specific candidate in a paused state");
+        return false;
+    }
+    if (o->failover && o->leader[0] != 0) {
+        log_warning(r->http->log, "API: failover with a leader given is carried out as switchover");
+        o->failover = false;
+        o->action = "switchover";
+    }
+    if (o->leader[0] != 0 && strcmp(o->leader, o->candidate) == 0) {
+        reply_text(r, 400, "Switchover target and source are the same");
+        return false;
+    }
+    return true;
+}
+
+/* ---- what becomes of it ---- */
+
+static void answer_switched(struct switchover_op *s, const char *holder)
+{
+    const struct order o = s->order;
+    struct http_request *r = s->op.request;
+    char name[NAME_LEN];
+
+    snprintf(name, sizeof name, "%s", holder);
+    pending_end(&s->op);
+    if (o.candidate[0] == 0 || strcmp(o.candidate, name) == 0)
+        reply_textf(r, 200, "Successfully %s over to \"%s\"", o.failover ? "failed" : "switched",
+                    name);
+    else
+        reply_textf(r, 200, "%s over to \"%s\" instead of \"%s\"",
+                    o.failover ? "Failed" : "Switched", name, o.candidate);
+}
+
+static void answer_gone(struct switchover_op *s, const struct state_request *request)
+{
+    const char *what = s->order.failover ? "Failover failed" : "Switchover failed";
+    struct http_request *r = s->op.request;
+    char reason[REASON_LEN] = "";
+
+    if (request->last_id == s->id)
+        memcpy(reason, request->last_reason, sizeof reason);
+    pending_end(&s->op);
+    if (reason[0] != 0)
+        reply_textf(r, 503, "%s: %s", what, reason);
+    else
+        reply_text(r, 503, what);
+}
+
+static void answer_scheduled(struct switchover_op *s)
+{
+    struct http_request *r = s->op.request;
+
+    pending_end(&s->op);
+    reply_text(r, 202, "Switchover scheduled");
+}
+
+static void answer_not_promoted(struct switchover_op *s)
+{
+    const struct switchover_op ended = *s;
+
+    pending_end(&s->op);
+    reply_textf(ended.op.request, 503, "%s failed: \"%s\" was not promoted (see its log), and \"%s\" holds the lock again",
+                ended.order.failover ? "Failover" : "Switchover", ended.new_holder, ended.old_holder);
+}
+
+/* f is NULL when out of memory. */
+static void answer_expired(struct switchover_op *s, const struct forecast *f)
+{
+    const struct switchover_op ended = *s;
+    char cause[EXPLAIN_LEN] = "", obstacle[REASON_LEN], what[128];
+    struct ha_peer candidate;
+
+    if (f != NULL && s->written && !forecast_leader_ready(f)) {
+        explain_leader(f, cause);
+        candidate_named(&f->view, s->order.candidate, &candidate);
+        if (f->view.lock.phase == LOCK_FREE && candidate.name[0] != 0 &&
+            eligibility_describe(&f->view, &candidate, s->order.failover ? LEAD_FAILOVER : LEAD_SWITCHOVER, obstacle) != OBSTACLE_NONE)
+            snprintf(cause, sizeof cause, "%s may not lead: %s", candidate.name, obstacle);
+    }
+    pending_end(&s->op);
+    snprintf(what, sizeof what, "%s " TEXT_STATUS_UNKNOWN " after %u seconds; operation may still be in progress%s",
+             ended.order.failover ? "Failover" : "Switchover", ended.wait_s, cause[0] != 0 ? "; " : "");
+    reply_failure(ended.op.request, 503, what, cause);
+}
+
+static void switchover_step(struct http_op *op, bool expired)
+{
+    struct switchover_op *s = (struct switchover_op *)op;
+    const struct state *state = agent_state(op->http->agent);
+    const struct state_lock *lock = &state->lock;
+    bool held = lock->phase == LOCK_HELD;
+    bool gone = state->request.id != s->id;
+    bool moved = held && (strcmp(lock->holder, s->old_holder) != 0 ||
+                          (lock->epoch != s->old_epoch && strcmp(lock->holder, s->order.candidate) == 0));
+    struct forecast *f;
+
+    if (s->deleting)
+        return; /* the proposal has its own deadline */
+    s->written = s->written || !gone || state->request.last_id == s->id;
+    if (moved)
+        memcpy(s->new_holder, lock->holder, NAME_LEN);
+    f = moved || expired ? forecast_new(op->http->agent) : NULL;
+    if (s->written && s->order.scheduled_at_us != 0)
+        answer_scheduled(s);
+    else if (s->written && moved && f != NULL && f->view.lock.epoch == lock->epoch && forecast_leader_ready(f))
+        answer_switched(s, lock->holder);
+    else if (s->written && gone && s->new_holder[0] != 0 && held && !moved)
+        answer_not_promoted(s);
+    else if (s->written && gone && s->new_holder[0] == 0 && (held || s->old_holder[0] == 0))
+        answer_gone(s, &state->request); /* between two holders it is just being carried out */
+    else if (expired)
+        answer_expired(s, f);
+    free(f);
+}
+
+static void switchover_cb(void *ctx, int err, uint64_t index, const char *reason)
+{
+    struct switchover_op *s = ctx;
+
+    (void)index;
+    if (!pending_called(&s->op))
+        return;
+    s->written = s->written || err == 0;
+    /* Of an unknown outcome the replicated state tells more: the order arrives there or does not. */
+    if (err != 0 && err != ERR_UNKNOWN)
+        op_reply_failed(&s->op, 503, "failed to write failover key into DCS", err, reason);
+    else
+        switchover_step(&s->op, false);
+}
+
+static void switchover_propose(struct switchover_op *s)
+{
+    struct http *h = s->op.http;
+    const struct dynconf *d = agent_dynconf(h->agent);
+    struct command command = {.type = COMMAND_REQUEST};
+    unsigned loop_wait_s = (d->loop_wait_ms + 999) / 1000;
+    uint64_t random;
+    int rv;
+
+    h->clock->random(h->clock->ctx, &random, sizeof random);
+    s->id = state_next_request_id(agent_state(h->agent), random);
+    command.request.id = s->id;
+    command.request.kind = s->order.failover ? REQUEST_FAILOVER : REQUEST_SWITCHOVER;
+    memcpy(command.request.leader, s->order.leader, NAME_LEN);
+    memcpy(command.request.candidate, s->order.candidate, NAME_LEN);
+    memcpy(command.request.unfenced, s->order.unfenced, NAME_LEN);
+    command.request.scheduled_at_us = s->order.scheduled_at_us;
+    api_author(s->op.request, command.request.author, sizeof command.request.author);
+    s->wait_s = 2 * (loop_wait_s > 10 ? loop_wait_s : 10);
+    op_set_deadline(&s->op, s->wait_s * 1000);
+    s->op.callbacks++;
+    rv = dcs_propose(agent_dcs(h->agent), &command, op_write_ms(h), switchover_cb, s);
+    if (rv == 0)
+        return;
+    s->op.callbacks--;
+    op_reply_failed(&s->op, 503, "failed to write failover key into DCS", rv, NULL);
+}
+
+static void switchover_start(struct http_request *r, bool failover)
+{
+    json_t *body = json_body(r, false);
+    struct order order = {.failover = failover};
+    struct switchover_op *s;
+    bool readable;
+
+    if (body == NULL)
+        return;
+    readable = order_read(r, body, &order);
+    json_decref(body);
+    if (!readable)
+        return;
+    if (order.scheduled_at_us == 0 && !check_possible(r, &order))
+        return;
+    s = pending_new(r, sizeof *s, switchover_step);
+    if (s == NULL)
+        return;
+    s->order = order;
+    s->old_epoch = lock_of(r->http)->epoch;
+    if (lock_of(r->http)->phase != LOCK_FREE)
+        memcpy(s->old_holder, lock_of(r->http)->holder, NAME_LEN);
+    switchover_propose(s);
+}
+
+void api_switchover(struct http_request *r)
+{
+    switchover_start(r, false);
+}
+
+void api_failover(struct http_request *r)
+{
+    switchover_start(r, true);
+}
+
+/* ---- DELETE /switchover ---- */
+
+static void delete_cb(void *ctx, int err, uint64_t index, const char *reason)
+{
+    struct switchover_op *s = ctx;
+    struct http_request *r = s->op.request;
+
+    (void)index;
+    if (!pending_called(&s->op))
+        return;
+    if (err == 0) {
+        pending_end(&s->op);
+        reply_text(r, 200, "scheduled switchover deleted");
+    } else if (err == ERR_REJECTED) { /* carried out or replaced in this very moment */
+        pending_end(&s->op);
+        reply_error(r, 409, NULL);
+    } else {
+        op_reply_failed(&s->op, 503, "the switchover was not deleted", err, reason);
+    }
+}
+
+void api_delete_switchover(struct http_request *r)
+{
+    struct http *h = r->http;
+    const struct state_request *request = &agent_state(h->agent)->request;
+    struct command command = {.type = COMMAND_REQUEST_CLEAR};
+    struct switchover_op *s;
+    char author[NAME_LEN];
+    int rv;
+
+    if (request->id == 0 || request->scheduled_at_us == 0) {
+        reply_text(r, 404, "no switchover is scheduled");
+        return;
+    }
+    s = pending_new(r, sizeof *s, switchover_step);
+    if (s == NULL)
+        return;
+    s->deleting = true;
+    api_author(r, author, sizeof author);
+    command.request_clear.id = request->id;
+    snprintf(command.request_clear.reason, sizeof command.request_clear.reason, "deleted by %s",
+             author);
+    s->op.callbacks++;
+    rv = dcs_propose(agent_dcs(h->agent), &command, op_write_ms(h), delete_cb, s);
+    if (rv == 0)
+        return;
+    s->op.callbacks--;
+    op_reply_failed(&s->op, 503, "the switchover was not deleted", rv, NULL);
+}

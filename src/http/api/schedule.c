@@ -1,0 +1,41 @@
+#include "http/internal.h"
+
+#include "pgquorum/timestamp.h"
+
+enum schedule_problem schedule_parse(const char *text, uint64_t now_us, uint64_t *ret_us)
+{
+    struct timestamp t;
+    int64_t us;
+
+    if (!timestamp_parse(text, NULL, &t))
+        return SCHEDULE_UNPARSABLE;
+    if (!t.zoned)
+        return SCHEDULE_NO_ZONE;
+    us = ((int64_t)timegm(&t.tm) - t.offset_s) * 1000000 + t.us;
+    if (us < 0 || (uint64_t)us < now_us)
+        return SCHEDULE_PAST;
+    *ret_us = (uint64_t)us;
+    return SCHEDULE_OK;
+}
+
+bool schedule_get(struct http_request *r, const json_t *value, const char *action, uint64_t *ret_us)
+{
+    const struct port_clock *clock = r->http->clock;
+    const char *text = json_string_value(value);
+
+    switch (schedule_parse(text != NULL ? text : "", clock->wall_us(clock->ctx), ret_us)) {
+    case SCHEDULE_OK:
+        return true;
+    case SCHEDULE_NO_ZONE:
+        reply_textf(r, 400, "Timezone information is mandatory for the scheduled %s", action);
+        return false;
+    case SCHEDULE_PAST:
+        reply_textf(r, 422, "Cannot schedule %s in the past", action);
+        return false;
+    default:
+        reply_text(r, 422,
+                   "Unable to parse scheduled timestamp. It should be in an unambiguous "
+                   "format, e.g. ISO 8601");
+        return false;
+    }
+}

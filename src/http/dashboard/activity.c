@@ -1,0 +1,128 @@
+/* GET /activity: recent changes of the members' states and of what is wrong, and samples of lag, as this node has seen
+ * them. They are kept in memory, so that a dashboard opened after an incident shows what led to it. */
+#include "http/internal.h"
+
+#include <string.h>
+
+enum { SAMPLE_MS = 10000,
+       SAMPLES_MAX = 180,
+       EVENTS_MAX = 100 };
+
+static json_t *now_json(const struct http *h)
+{
+    return json_time(h->clock->wall_us(h->clock->ctx) / 1000000 * 1000000, 'T');
+}
+
+/* Takes `row`, adds the time to it, and drops the oldest rows beyond `max`. */
+static void append(const struct http *h, json_t **list, json_t *row, size_t max)
+{
+    if (*list == NULL)
+        *list = json_array();
+    json_add(row, "time", now_json(h));
+    json_array_append_new(*list, row);
+    while (json_array_size(*list) > max)
+        json_array_remove(*list, 0);
+}
+
+/* The first state seen of a member is no event. */
+static void note_states(struct http *h, const json_t *members)
+{
+    struct activity *a = &h->activity;
+    json_t *states = json_object();
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(members, i, member)
+    {
+        const char *name = json_string_value(json_object_get(member, "name"));
+        json_t *state = json_object_get(member, "state"), *before = json_object_get(a->states, name);
+
+        if (before != NULL && !json_equal(before, state))
+            append(h, &a->events, json_pack("{s:s, s:O, s:O}", "member", name, "from", before, "to", state),
+                   EVENTS_MAX);
+        json_object_set(states, name, state);
+    }
+    json_decref(a->states);
+    a->states = states;
+}
+
+/* Without a majority little can be judged, so the absence of a finding then resolves nothing. */
+static void note_findings(struct http *h, const struct judgement *j)
+{
+    struct activity *a = &h->activity;
+    json_t *wrong, *finding;
+    char key[2 * NAME_LEN];
+    const char *known;
+
+    if (a->wrong == NULL && !agent_quorum(h->agent))
+        return; /* every agent starts without a majority */
+    wrong = json_object();
+    for (unsigned i = 0; i < j->nr && j->list[i].level == FINDING_WRONG; i++) {
+        finding = finding_json(&j->list[i]);
+        snprintf(key, sizeof(key), "%s %s", j->list[i].code, j->list[i].member);
+        if (json_object_get(a->wrong, key) == NULL)
+            append(h, &a->events, json_pack("{s:O}", "began", finding), EVENTS_MAX);
+        json_add(wrong, key, finding);
+    }
+    if (!agent_quorum(h->agent))
+        json_object_update_missing(wrong, a->wrong);
+    json_object_foreach(a->wrong, known, finding)
+    {
+        if (json_object_get(wrong, known) == NULL)
+            append(h, &a->events, json_pack("{s:O}", "resolved", finding), EVENTS_MAX);
+    }
+    json_decref(a->wrong);
+    a->wrong = wrong;
+}
+
+static json_t *sample_of(const struct http *h, const json_t *members)
+{
+    json_t *lags = json_object(), *sample = json_pack("{s:o}", "replay_lag", lags);
+    const json_t *member;
+    size_t i;
+
+    if (sample == NULL || !agent_quorum(h->agent) || agent_cluster_unlocked(h->agent))
+        return sample; /* there is no position to measure from */
+    json_array_foreach(members, i, member)
+    {
+        json_t *lag = json_object_get(member, "replay_lag");
+
+        if (json_is_integer(lag))
+            json_object_set(lags, json_string_value(json_object_get(member, "name")), lag);
+    }
+    if (agent_leader_lsn(h->agent) != 0)
+        json_add(sample, "wal_position", json_integer((json_int_t)agent_leader_lsn(h->agent)));
+    return sample;
+}
+
+void activity_note(struct http *h, const struct judgement *j)
+{
+    struct activity *a = &h->activity;
+    json_t *cluster = cluster_document(h);
+
+    note_states(h, json_object_get(cluster, "members"));
+    note_findings(h, j);
+    if (http_now(h) >= a->sample_ms) {
+        append(h, &a->samples, sample_of(h, json_object_get(cluster, "members")), SAMPLES_MAX);
+        a->sample_ms = http_now(h) + SAMPLE_MS;
+    }
+    json_decref(cluster);
+}
+
+void activity_close(struct activity *a)
+{
+    json_decref(a->states);
+    json_decref(a->wrong);
+    json_decref(a->events);
+    json_decref(a->samples);
+}
+
+void api_activity(struct http_request *r)
+{
+    const struct activity *a = &r->http->activity;
+
+    reply_json(r, 200, NULL,
+               json_pack("{s:o, s:o, s:o}", "time", now_json(r->http), "events",
+                         a->events != NULL ? json_incref(a->events) : json_array(), "samples",
+                         a->samples != NULL ? json_incref(a->samples) : json_array()));
+}

@@ -1,0 +1,248 @@
+#include "http/internal.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* GET /explain: why there is a leader or none, who may take over and who may not, what the loss of each member
+ * would mean now. It puts a forecast into words and has no eligibility rules of its own. */
+
+enum obstacle explain_obstacle(const struct forecast *f, const struct forecast_member *m, char ret[EXPLAIN_LEN])
+{
+    enum obstacle obstacle = eligibility_describe(&f->view, &m->candidate, LEAD_ELECTION, ret);
+    const struct member_status *s = m->shown.status;
+    size_t at = strlen(ret);
+    bool needs_query = obstacle == OBSTACLE_STALE_POSITION || obstacle == OBSTACLE_UNVERIFIED_SLOT;
+    const char *detail = s == NULL                          ? ""
+                         : obstacle == OBSTACLE_NOT_RUNNING ? pg_state_text(s->state)
+                         : obstacle == OBSTACLE_BUSY        ? s->task
+                         : needs_query                      ? s->query_error
+                                                            : "";
+
+    if (detail[0] != 0)
+        snprintf(ret + at, EXPLAIN_LEN - at, " (%s)", detail);
+    return obstacle;
+}
+
+/* A subscription confirms rows to its publisher before a standby has them, and does not fetch them again. */
+static void add_subscriptions(const struct member_status *s, char ret[EXPLAIN_LEN])
+{
+    json_t *report = s != NULL ? json_from_text(s->subscriptions) : NULL;
+    const char *name = json_string_value(json_object_get(json_array_get(json_object_get(report, "list"), 0), "name"));
+    json_int_t more = json_integer_value(json_object_get(report, "count")) - 1;
+    size_t at = strlen(ret);
+    char others[48] = "";
+
+    if (more > 0)
+        snprintf(others, sizeof(others), " and %" JSON_INTEGER_FORMAT " more", more);
+    if (name != NULL)
+        snprintf(ret + at, EXPLAIN_LEN - at,
+                 "; subscription %s%s can lose rows for good without synchronous_commit = on (pgquorum doctor)", name, others);
+    json_decref(report);
+}
+
+static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
+{
+    struct ha_peer next;
+
+    if (f->view.dynconf->pause) {
+        snprintf(ret, EXPLAIN_LEN, "no member takes over in maintenance mode: writes stop until %s is back or you run "
+                                "`pgquorum failover --candidate NAME --unfenced %s`",
+                 lost->shown.name, lost->shown.name);
+        return;
+    }
+    if (!forecast_successor(f, &next)) {
+        snprintf(ret, EXPLAIN_LEN, "no member may take over: writes stop until %s is back", lost->shown.name);
+        return;
+    }
+    if (f->view.sync.active && lost->shown.status != NULL && lost->shown.status->local_commits[0] != '\0')
+        snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; writes can be lost: synchronous_commit is off or local for %s",
+                 next.name, f->ttl_ms / 1000 + 1, lost->shown.status->local_commits);
+    else if (f->view.sync.active)
+        snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; no acknowledged write is lost", next.name,
+                 f->ttl_ms / 1000 + 1);
+    else
+        snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; replication is asynchronous: what it has not "
+                                "received by then is lost (now %" PRIu64 " bytes)",
+                 next.name, f->ttl_ms / 1000 + 1, candidate_lag(f->leader_lsn, next.lsn, next.fork_lsn));
+    add_subscriptions(lost->shown.status, ret);
+    if (next.slots_missing) {
+        size_t at = strlen(ret);
+
+        snprintf(ret + at, EXPLAIN_LEN - at, "; a replication slot is lost (pgquorum slots)");
+    }
+}
+
+/* In failsafe mode the holder needs no majority while every member of the record answers. */
+static bool failsafe_covers(const struct forecast *f, const struct forecast_member *lost)
+{
+    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
+        if (!m->candidate.witness && !m->candidate.barred && (m == lost || !m->candidate.fresh))
+            return false;
+    }
+    return f->failsafe && f->view.lock.phase == LOCK_HELD;
+}
+
+void explain_loss(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
+{
+    const struct ha_view *v = &f->view;
+    unsigned left = forecast_voters_left(f, lost);
+
+    if (left < f->voters_needed && failsafe_covers(f, lost)) {
+        snprintf(ret, EXPLAIN_LEN, "%s goes on in failsafe mode; no failover is possible until a majority of the voters is back",
+                 v->lock.holder);
+    } else if (left < f->voters_needed) {
+        snprintf(ret, EXPLAIN_LEN, "%u of %u voters would be left, %u are needed: no node could be the leader, writes "
+                                "stop until one is back",
+                 left, f->voters, f->voters_needed);
+    } else if (lost == forecast_holder(f)) {
+        leader_lost(f, lost, ret);
+    } else if (v->lock.phase != LOCK_HELD) {
+        snprintf(ret, EXPLAIN_LEN, "there is no leader now; a majority of the voters would be left");
+    } else if (v->sync.active && v->dynconf->sync_strict && lost->candidate.in_sync && f->sync_standbys <= 1) {
+        snprintf(ret, EXPLAIN_LEN, "writes wait until another synchronous standby is there "
+                                "(synchronous_mode_strict)");
+    } else {
+        snprintf(ret, EXPLAIN_LEN, "%s goes on; %s", v->lock.holder,
+                 left == f->voters_needed ? "but no further voter may be lost then" : "nothing else changes");
+    }
+}
+
+static bool reachable(const struct forecast_member *m)
+{
+    return m != NULL && m->shown.status != NULL && m->candidate.fresh;
+}
+
+/* Only a standby's own agent reports whether it streams. */
+static void explain_waiting_commits(const struct forecast *f, char ret[EXPLAIN_LEN])
+{
+    int at = snprintf(ret, EXPLAIN_LEN, "%s is the leader, but commits wait for a synchronous standby "
+                                        "(synchronous_mode_strict)",
+                      f->view.lock.holder);
+
+    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
+        if (m->candidate.in_sync && !m->candidate.fresh) {
+            snprintf(ret + at, EXPLAIN_LEN - (size_t)at,
+                     ", unless the PostgreSQL of %s streams while its agent is unreachable", m->shown.name);
+            return;
+        }
+    }
+}
+
+void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN])
+{
+    const struct forecast_member *holder = forecast_holder(f);
+    const struct ha_view *v = &f->view;
+    struct ha_peer next;
+
+    if (f->waiting[0] != 0)
+        snprintf(ret, EXPLAIN_LEN, "there is no cluster yet: %s", f->waiting);
+    else if (!v->raft.quorum)
+        snprintf(ret, EXPLAIN_LEN, "%s reaches %u of %u voters and %u are needed: it cannot know whether there is a "
+                                "leader. Missing: %s",
+                 v->name, f->voters_reachable, f->voters, f->voters_needed,
+                 f->missing[0] != 0 ? f->missing : "contact with the Raft leader");
+    else if (remedy_commits_wait(f))
+        explain_waiting_commits(f, ret);
+    else if (forecast_leader_ready(f))
+        snprintf(ret, EXPLAIN_LEN, "%s is the leader", v->lock.holder);
+    else if (reachable(holder))
+        snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but its PostgreSQL is not running as the leader: %s", v->lock.holder,
+                 holder->shown.status->reason);
+    else if (v->lock.phase == LOCK_HELD && v->lock.unenforced && !v->lock.abandoned)
+        snprintf(ret, EXPLAIN_LEN, "%s holds the lock and is unreachable, and maintenance mode turned its fencing off: make sure "
+                                "it is down, then run `pgquorum failover --candidate NAME --unfenced %s`",
+                 v->lock.holder, v->lock.holder);
+    else if (v->lock.phase == LOCK_HELD)
+        snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but is unreachable: the lock is revoked when its lease has "
+                                "expired",
+                 v->lock.holder);
+    else if (v->lock.phase == LOCK_SEALED)
+        snprintf(ret, EXPLAIN_LEN, "there is no leader: the lock of %s is being revoked; the election begins when its "
+                                "lease has expired",
+                 v->lock.holder);
+    else if (v->dynconf->pause)
+        snprintf(ret, EXPLAIN_LEN, "there is no leader, and maintenance mode disables automatic failover: run resume, "
+                                "or failover with a candidate");
+    else if (!forecast_successor(f, &next))
+        snprintf(ret, EXPLAIN_LEN, "there is no leader: no member may take over");
+    else
+        snprintf(ret, EXPLAIN_LEN, "there is no leader: %s is about to take over", next.name);
+}
+
+static json_t *explain_row(const struct forecast *f, const struct forecast_member *m)
+{
+    char text[EXPLAIN_LEN];
+    enum obstacle obstacle = explain_obstacle(f, m, text);
+    json_t *row = json_object();
+
+    json_add_text(row, "name", m->shown.name);
+    json_add_text(row, "role", m->shown.role);
+    json_add_text(row, "state", m->shown.state);
+    if (m != forecast_holder(f)) {
+        json_add(row, "may_take_over", json_boolean(obstacle == OBSTACLE_NONE));
+        json_add_text(row, "obstacle", text);
+        json_add_text(row, "obstacle_code", obstacle != OBSTACLE_NONE ? obstacle_code(obstacle) : NULL);
+        json_add(row, "has_all_commits", json_boolean(eligibility_has_all_commits(&f->view, &m->candidate)));
+    }
+    if (m->shown.status != NULL)
+        json_add(row, "age_ms", json_integer((json_int_t)m->shown.age_ms));
+    if (!reachable(m))
+        return row; /* it is lost already */
+    json_add_text(row, "reason", m->shown.status->reason);
+    json_add_text(row, "reason_code", m->shown.status->reason_code);
+    document_query_error(row, m->shown.status);
+    explain_loss(f, m, text);
+    json_add_text(row, "if_lost", text);
+    return row;
+}
+
+/* NULL until this node has read the cluster's configuration. */
+static json_t *replication_json(const struct forecast *f)
+{
+    static const char *const modes[] = {[SYNC_OFF] = "off", [SYNC_ON] = "on", [SYNC_QUORUM] = "quorum"};
+    const struct dynconf *d = f->view.dynconf;
+
+    if (f->view.cluster.config_version == 0 || d->provisional)
+        return NULL;
+    return json_pack("{s:s, s:b, s:i, s:i}", "synchronous_mode", modes[d->sync_mode], "strict", d->sync_strict, "standbys",
+                     f->view.sync.active ? (int)f->sync_standbys : 0, "confirmations",
+                     f->view.sync.active ? (int)f->sync_standbys - (int)f->view.sync.quorum : 0);
+}
+
+void api_explain(struct http_request *r)
+{
+    struct forecast *f = forecast_new(r->http->agent);
+    json_t *answer, *rows;
+    char text[EXPLAIN_LEN];
+    struct ha_peer next;
+
+    if (f == NULL) {
+        reply_error(r, 500, err_text(ERR_NOMEM));
+        return;
+    }
+    answer = json_object();
+    rows = json_array();
+    explain_leader(f, text);
+    json_add_text(answer, "scope", r->http->config->scope);
+    json_add_text(answer, "node", r->http->config->name);
+    json_add(answer, "leader", f->view.lock.phase == LOCK_HELD ? json_string(f->view.lock.holder) : json_null());
+    json_add(answer, "leader_ready", json_boolean(forecast_leader_ready(f)));
+    json_add(answer, "successor", forecast_successor(f, &next) ? json_string(next.name) : json_null());
+    json_add_text(answer, "summary", text);
+    json_add(answer, "remedies", remedies_json(f));
+    json_add_text(answer, "reason", agent_reason(r->http->agent));
+    json_add_text(answer, "reason_code", reason_name(agent_reason_code(r->http->agent)));
+    json_add(answer, "voters", json_pack("{s:i, s:i, s:i}", "all", (int)f->voters, "reachable",
+                                         (int)f->voters_reachable, "needed", (int)f->voters_needed));
+    json_add(answer, "failures_tolerated", json_integer(forecast_failures_tolerated(f)));
+    json_add(answer, "replication", replication_json(f));
+    for (unsigned i = 0; i < f->members_nr; i++)
+        json_array_append_new(rows, explain_row(f, &f->members[i]));
+    json_add(answer, "members", rows);
+    json_add(answer, "timeline_gaps", timeline_gaps_json(f->view.name, &agent_facts(r->http->agent)->timelines));
+    json_add(answer, "quorum", json_boolean(f->view.raft.quorum));
+    json_add(answer, "age_ms", json_integer((json_int_t)agent_age_ms(r->http->agent)));
+    free(f);
+    reply_json(r, 200, NULL, answer);
+}

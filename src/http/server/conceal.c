@@ -1,0 +1,167 @@
+/* Callers without credentials get no value from a member's local files. PostgreSQL and other programs repeat such
+ * values in their messages, and those reach many fields, also from older members. So every sentence of an answer is
+ * filtered on its way out. A message that names a local value must put it in quotes, unless it is an absolute path. */
+
+#include "http/internal.h"
+
+#include "pgquorum/matched_texts.h"
+#include "pgquorum/pgconf.h"
+
+#include <ctype.h>
+#include <string.h>
+
+#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
+
+static const char *const quotes[] = {"\"", "'", "»", "«", "“", "„", "‘", "「"}; /* of PostgreSQL's translations too */
+static const char *const closing[] = {"\"", "'", "»", "«", "”", "“", "’", "」"};
+/* What is quoted after these is a key, or a name that the API shows anyway. */
+static const char *const public_after[] = {"parameter ", "server at ", "leader ", "replica ", "source ", "slot ",
+                                           "operation ", "subscription ", "is cluster ",
+                                           "use synchronous_standby_names = "};
+/* Fields with the replicated configuration, with what a member publishes on purpose, or with the program's own text. */
+static const char *const public_fields[] = {"config", "tags", "kept_directory", "advice", "command"};
+
+static size_t begins_with_any(const char *at, const char *const *list, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        if (strncmp(at, list[i], strlen(list[i])) == 0)
+            return strlen(list[i]);
+    }
+    return 0;
+}
+
+static bool follows(const char *text, const char *at, const char *words)
+{
+    return (size_t)(at - text) >= strlen(words) && strncmp(at - strlen(words), words, strlen(words)) == 0;
+}
+
+/* A value may contain quotation marks, so it is taken to end at the last one. A text that was cut has no such end. */
+static const char *quotation_end(const char *at)
+{
+    const char *end = NULL;
+    unsigned doubles = *at == '"';
+
+    for (at += begins_with_any(at, quotes, COUNT(quotes)); *at != '\0'; at++) {
+        size_t len = begins_with_any(at, closing, COUNT(closing));
+
+        doubles += *at == '"';
+        if (len > 0)
+            end = isalnum((unsigned char)at[len]) ? NULL : at + len;
+    }
+    return end != NULL && doubles % 2 == 0 ? end : at;
+}
+
+/* One of the program's own commands, as its messages advise them. */
+static bool quotes_command(const char *at, const char *close)
+{
+    static const char start[] = "'pgquorum ";
+
+    return strncmp(at, start, strlen(start)) == 0 && at + 1 + strspn(at + 1, "abcdefghijklmnopqrstuvwxyz -") == close;
+}
+
+/* The end of the value that begins at `at`, or `at` if none does. */
+static const char *value_end(const char *text, const char *at)
+{
+    size_t word = strcspn(at, " "), digits = strspn(at, "-0123456789.e+");
+    const char *ended = follows(text, at, ": ") ? strstr(text, "ended with status ") : NULL;
+
+    if (ended != NULL && ended < at) /* a program's own output follows */
+        return at + strlen(at);
+    if (at > text && isalnum((unsigned char)at[-1]))
+        return at;
+    if (begins_with_any(at, quotes, COUNT(quotes)) > 0)
+        return quotation_end(at);
+    if (*at == '/' && word > 1 && (at == text || at[-1] == ' '))
+        return at + word - (strchr(":;,", at[word - 1]) != NULL);
+    if (digits > 0 && follows(text, at, "(") && at[digits] == ')' && strstr(text, "max_connections (") != NULL)
+        return at + digits;
+    if (digits > 0 && strstr(at, "is outside the valid range") != NULL && (at == text || at[-1] == ' '))
+        return at + digits;
+    return at;
+}
+
+void conceal_text(const char *text, struct buf *out)
+{
+    for (const char *at = text, *end; *at != '\0'; at = end) {
+        const char *close = *at == '"' || *at == '\'' ? strchr(at + 1, *at) : NULL;
+        bool shown = close != NULL && quotes_command(at, close);
+
+        for (size_t i = 0; close != NULL && i < COUNT(public_after); i++)
+            shown = shown || follows(text, at, public_after[i]);
+        end = shown ? close + 1 : value_end(text, at);
+        if (!shown && end > at) {
+            buf_printf(out, TEXT_CONCEALED);
+            continue;
+        }
+        end += end == at;
+        buf_append(out, at, (size_t)(end - at));
+    }
+}
+
+/* PostgreSQL shows a number in its own unit, so it cannot be compared with the configured one. */
+static json_t *conceal_pending(json_t *pending, const json_t *parameters)
+{
+    json_t *copy = json_deep_copy(pending), *change, *value;
+    const char *name, *key;
+
+    json_object_foreach(copy, name, change)
+    {
+        const json_t *dynamic = json_object_get(parameters, name);
+
+        json_object_foreach(change, key, value)
+        {
+            const char *text = json_is_string(value) ? json_string_value(value) : "";
+            bool plain = strlen(text + strspn(text, "-0123456789.")) <= strlen("off");
+
+            if (!pgconf_is_controlled(name) && strlen(text) > 1 &&
+                !(dynamic != NULL && (plain || json_equal(value, dynamic))))
+                json_string_set(value, TEXT_CONCEALED);
+        }
+    }
+    return copy;
+}
+
+static json_t *conceal_value(const char *key, json_t *value, const json_t *parameters)
+{
+    json_t *copy, *item;
+    const char *name;
+    struct buf text;
+    size_t i;
+
+    for (i = 0; i < COUNT(public_fields); i++) {
+        if (strcmp(key, public_fields[i]) == 0)
+            return json_incref(value);
+    }
+    if (strcmp(key, "pending_restart_reason") == 0)
+        return conceal_pending(value, parameters);
+    copy = json_is_object(value) ? json_object() : json_is_array(value) ? json_array()
+                                                                        : NULL;
+    json_object_foreach(value, name, item)
+        json_object_set_new(copy, name, conceal_value(name, item, parameters));
+    json_array_foreach(value, i, item)
+        json_array_append_new(copy, conceal_value(key, item, parameters));
+    if (json_is_object(value) || json_is_array(value))
+        return copy;
+    if (!json_is_string(value) || strchr(json_string_value(value), ' ') == NULL)
+        return json_incref(value);
+    buf_init(&text, HTTP_OUT_MAX);
+    conceal_text(json_string_value(value), &text);
+    copy = json_string(buf_cstr(&text));
+    buf_close(&text);
+    return copy;
+}
+
+json_t *conceal_json(const struct http *h, json_t *value)
+{
+    const json_t *parameters = json_object_get(agent_dynconf(h->agent)->postgresql, "parameters");
+    json_t *copy = value != NULL ? conceal_value("", value, parameters) : NULL;
+
+    json_decref(value);
+    return copy;
+}
+
+/* The allowlist counts too, or a caller outside it could try passwords here. */
+bool conceal_needed(const struct http_request *r)
+{
+    return !access_authenticated(r) || access_judge(r->http->access, r, true) != ACCESS_GRANTED;
+}

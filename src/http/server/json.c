@@ -1,0 +1,133 @@
+#include "http/internal.h"
+
+#include <ctype.h>
+#include <math.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+void json_add(json_t *object, const char *key, json_t *value)
+{
+    if (value != NULL)
+        json_object_set_new(object, key, value);
+}
+
+void json_add_text(json_t *object, const char *key, const char *text)
+{
+    if (text != NULL && text[0] != 0)
+        json_add(object, key, json_string(text));
+}
+
+void json_add_true(json_t *object, const char *key, bool flag)
+{
+    if (flag)
+        json_add(object, key, json_true());
+}
+
+json_t *json_from_text(const char *text)
+{
+    return text == NULL ? NULL : json_loads(text, JSON_DECODE_ANY, NULL);
+}
+
+json_t *json_lsn(uint64_t lsn)
+{
+    char text[32];
+
+    snprintf(text, sizeof text, "%X/%X", (unsigned)(lsn >> 32), (unsigned)lsn);
+    return json_string(text);
+}
+
+json_t *json_time(uint64_t wall_us, char separator)
+{
+    time_t seconds = (time_t)(wall_us / 1000000);
+    unsigned fraction = (unsigned)(wall_us % 1000000);
+    char text[64];
+    struct tm tm;
+    size_t len;
+
+    if (gmtime_r(&seconds, &tm) == NULL)
+        return NULL;
+    len = strftime(text, sizeof text, separator == 'T' ? "%Y-%m-%dT%H:%M:%S" : "%Y-%m-%d %H:%M:%S",
+                   &tm);
+    if (fraction != 0)
+        snprintf(text + len, sizeof text - len, ".%06u+00:00", fraction);
+    else
+        snprintf(text + len, sizeof text - len, "+00:00");
+    return json_string(text);
+}
+
+/* A float as Python prints it: shortest form, always with a point or an exponent. */
+static void real_text(double value, char *ret, size_t len)
+{
+    for (int digits = 1; digits <= 17; digits++) {
+        char text[40];
+        double again;
+
+        snprintf(text, sizeof text, "%.*g", digits, value);
+        if (sscanf(text, "%lf", &again) != 1 || fabs(again - value) > 0)
+            continue;
+        snprintf(ret, len, "%s%s", text, strpbrk(text, ".en") == NULL ? ".0" : "");
+        return;
+    }
+    snprintf(ret, len, "%.17g", value);
+}
+
+void json_scalar_text(const json_t *value, char *ret, size_t len)
+{
+    ret[0] = 0;
+    switch (json_typeof(value)) {
+    case JSON_STRING:
+        strncat(ret, json_string_value(value), len - 1);
+        break;
+    case JSON_INTEGER:
+        snprintf(ret, len, "%" JSON_INTEGER_FORMAT, json_integer_value(value));
+        break;
+    case JSON_REAL:
+        real_text(json_real_value(value), ret, len);
+        break;
+    case JSON_TRUE:
+        snprintf(ret, len, "true");
+        break;
+    case JSON_FALSE:
+        snprintf(ret, len, "false");
+        break;
+    default:
+        break;
+    }
+}
+
+/* Jansson's cause is followed by a piece of the body, which must not get into an HTML page. */
+static void reply_malformed(struct http_request *r, const json_error_t *error)
+{
+    const char *quote = strstr(error->text, " near '");
+    char message[256];
+
+    snprintf(message, sizeof message, "Bad Request: malformed JSON at line %d, column %d: %.*s", error->line,
+             error->column, quote != NULL ? (int)(quote - error->text) : (int)strlen(error->text), error->text);
+    reply_error(r, 400, message);
+}
+
+json_t *json_body(struct http_request *r, bool optional)
+{
+    json_error_t error;
+    json_t *body;
+
+    if (!r->has_length || r->body_len == 0) {
+        if (optional)
+            return json_object();
+        reply_error(r, r->has_length ? 400 : 411, r->has_length ? "Bad Request: the body is empty" : NULL);
+        return NULL;
+    }
+    body = json_loadb(r->body, r->body_len, JSON_REJECT_DUPLICATES | JSON_DECODE_ANY, &error);
+    if (body == NULL) {
+        reply_malformed(r, &error);
+        return NULL;
+    }
+    if (!json_is_object(body) || (!optional && json_object_size(body) == 0)) {
+        reply_error(r, 400, json_is_object(body) ? "Bad Request: the JSON object is empty"
+                                                 : "Bad Request: the body must be a JSON object");
+        json_decref(body);
+        return NULL;
+    }
+    return body;
+}

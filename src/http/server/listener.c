@@ -1,0 +1,391 @@
+#include "http/internal.h"
+
+#include "pgquorum/tls.h"
+
+#include <assert.h>
+#include <netdb.h>
+#include <openssl/crypto.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* The listening socket and the TLS context, at start and at reload. What may block (names, files)
+ * is done by setup_run(): directly at start, on the thread pool at reload. A reload that fails
+ * leaves in use what was. */
+
+struct listener {
+    struct http *http;
+    uv_tcp_t tcp;
+    char address[ADDR_LEN]; /* restapi.listen it stands for */
+    struct sockaddr_storage bound;
+    unsigned accepted;
+    bool waiting; /* a connection is there, for the next turn of the loop */
+    struct listener *loopback[2]; /* of restapi.listen_loopback: IPv4 and IPv6, NULL none */
+};
+
+struct setup {
+    uv_work_t work;
+    struct http *http;
+    char *listen; /* to be opened, NULL: stays as it is */
+    char *certfile, *keyfile, *keyfile_password, *cafile, *ciphers;
+    int verify_client;
+    /* results */
+    struct addrinfo *found;
+    int port;
+    bool any; /* all addresses */
+    struct tls_context *tls;
+    int err;
+    char errmsg[ERRMSG_LEN];
+};
+
+enum { BACKLOG_MIN = 1024, REST_PORT = 8008 };
+
+/* ---- what may block ---- */
+
+static char *copy(const char *text)
+{
+    return text == NULL ? NULL : strdup(text);
+}
+
+static struct setup *setup_new(struct http *h)
+{
+    const struct config_restapi *restapi = &h->config->restapi;
+    struct setup *s = calloc(1, sizeof *s);
+
+    if (s == NULL)
+        return NULL;
+    s->http = h;
+    if (h->listener == NULL || strcmp(h->listener->address, restapi->listen) != 0)
+        s->listen = copy(restapi->listen);
+    s->certfile = copy(restapi->certfile);
+    s->keyfile = copy(restapi->keyfile);
+    s->keyfile_password = copy(restapi->keyfile_password);
+    s->cafile = copy(restapi->cafile);
+    s->ciphers = copy(restapi->ciphers);
+    s->verify_client = restapi->verify_client;
+    return s;
+}
+
+static void setup_free(struct setup *s)
+{
+    if (s->found != NULL)
+        freeaddrinfo(s->found);
+    tls_context_free(s->tls);
+    free(s->listen);
+    free(s->certfile);
+    free(s->keyfile);
+    free(s->keyfile_password);
+    free(s->cafile);
+    free(s->ciphers);
+    free(s);
+}
+
+static void setup_resolve(struct setup *s)
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
+    char host[ADDR_LEN], service[16];
+    int rv;
+
+    if (config_split_address(s->listen, REST_PORT, host, sizeof host, &s->port) != 0) {
+        s->err = ERR_INVALID;
+        errmsg_set(s->errmsg, "restapi.listen: '%s' is not host:port", s->listen);
+        return;
+    }
+    s->any = host[0] == 0 || strcmp(host, "*") == 0;
+    if (s->any)
+        return;
+    snprintf(service, sizeof service, "%d", s->port);
+    rv = getaddrinfo(host, service, &hints, &s->found);
+    if (rv != 0) {
+        s->found = NULL;
+        s->err = ERR_CONN;
+        errmsg_set(s->errmsg, "restapi.listen: cannot resolve %s: %s", host, gai_strerror(rv));
+    }
+}
+
+static void setup_run(struct setup *s)
+{
+    struct tls_files files = {
+        .certfile = s->certfile,
+        .keyfile = s->keyfile,
+        .keyfile_password = s->keyfile_password,
+        .cafile = s->cafile,
+    };
+    char words[ERRMSG_LEN] = "";
+
+    if (s->listen != NULL)
+        setup_resolve(s);
+    if (s->certfile == NULL || s->err != 0)
+        return;
+    s->err = tls_server_new(&files, (enum tls_verify)s->verify_client, s->ciphers, &s->tls, words);
+    if (s->err != 0) {
+        s->tls = NULL;
+        errmsg_set(s->errmsg, "restapi: %.480s", words);
+    }
+}
+
+/* ---- the socket ---- */
+
+static void listener_closed_cb(uv_handle_t *handle)
+{
+    struct listener *l = handle->data;
+    struct http *h = l->http;
+
+    free(l);
+    http_released(h);
+}
+
+void listener_close(struct listener *l)
+{
+    if (l == NULL)
+        return;
+    listener_close(l->loopback[0]);
+    listener_close(l->loopback[1]);
+    uv_close((uv_handle_t *)&l->tcp, listener_closed_cb);
+}
+
+static void listener_accept(struct listener *l)
+{
+    l->waiting = !connection_accept(l->http, (uv_stream_t *)&l->tcp);
+    if (l->waiting)
+        http_due(l->http, http_now(l->http) + HTTP_ACCEPT_MS);
+}
+
+static void listener_connection_cb(uv_stream_t *stream, int status)
+{
+    struct listener *l = stream->data;
+
+    if (status != 0) {
+        log_warning(l->http->log, "API: accept: %s", uv_strerror(status));
+    } else if (++l->accepted % HTTP_TURN_ACCEPTS == 0) { /* else a flood would never let go of the loop */
+        l->waiting = true;
+        http_next_turn(l->http);
+    } else {
+        listener_accept(l);
+    }
+}
+
+void listener_resume(struct listener *l)
+{
+    if (l == NULL)
+        return;
+    listener_resume(l->loopback[0]);
+    listener_resume(l->loopback[1]);
+    if (l->waiting)
+        listener_accept(l); /* libuv goes on to listen */
+}
+
+static int listener_bind(struct listener *l, const struct sockaddr *sa)
+{
+    int backlog = l->http->config->restapi.request_queue_size;
+    int rv = uv_tcp_bind(&l->tcp, sa, 0);
+
+    if (rv != 0)
+        return rv;
+    /* One loop accepts everything: Patroni's default of 5 would drop connections during a short
+     * stall, and a dropped SYN costs the health check a second. */
+    return uv_listen((uv_stream_t *)&l->tcp, backlog > BACKLOG_MIN ? backlog : BACKLOG_MIN,
+                     listener_connection_cb);
+}
+
+static int listener_try(struct http *h, const struct sockaddr *sa, struct listener **ret)
+{
+    struct listener *l = calloc(1, sizeof *l);
+    int rv;
+
+    if (l == NULL)
+        return UV_ENOMEM;
+    l->http = h;
+    rv = uv_tcp_init(h->loop, &l->tcp);
+    if (rv != 0) {
+        free(l);
+        return rv;
+    }
+    h->open++;
+    l->tcp.data = l;
+    memcpy(&l->bound, sa,
+           sa->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in));
+    rv = listener_bind(l, sa);
+    if (rv != 0) {
+        listener_close(l);
+        return rv;
+    }
+    *ret = l;
+    return 0;
+}
+
+static int setup_bind(struct setup *s, struct listener **ret)
+{
+    struct sockaddr_in6 any6;
+    struct sockaddr_in any4;
+    int rv = UV_EADDRNOTAVAIL;
+
+    if (s->any) { /* both families where the host has them, else IPv4 */
+        uv_ip6_addr("::", s->port, &any6);
+        rv = listener_try(s->http, (const struct sockaddr *)&any6, ret);
+        if (rv == 0 || rv == UV_EADDRINUSE || rv == UV_EACCES)
+            return rv;
+        uv_ip4_addr("0.0.0.0", s->port, &any4);
+        return listener_try(s->http, (const struct sockaddr *)&any4, ret);
+    }
+    for (struct addrinfo *at = s->found; at != NULL && rv != 0; at = at->ai_next)
+        rv = listener_try(s->http, at->ai_addr, ret);
+    return rv;
+}
+
+/* The new address may overlap the old one ("*" instead of one address, same port): then the old
+ * socket must go first, and comes back when the new one cannot be had. */
+static int setup_listen(struct setup *s)
+{
+    struct http *h = s->http;
+    struct listener *next = NULL;
+    struct sockaddr_storage old;
+    char old_address[ADDR_LEN];
+    int rv = setup_bind(s, &next);
+
+    if (rv == UV_EADDRINUSE && h->listener != NULL) {
+        old = h->listener->bound;
+        memcpy(old_address, h->listener->address, sizeof old_address);
+        listener_close(h->listener);
+        h->listener = NULL;
+        rv = setup_bind(s, &next);
+        if (rv != 0 && listener_try(h, (const struct sockaddr *)&old, &h->listener) == 0)
+            memcpy(h->listener->address, old_address, sizeof old_address);
+    }
+    if (rv != 0) {
+        errmsg_set(s->errmsg, "restapi.listen: cannot listen on %.200s: %s", s->listen,
+                   uv_strerror(rv));
+        return ERR_CONN;
+    }
+    snprintf(next->address, sizeof next->address, "%s", s->listen);
+    listener_close(h->listener);
+    h->listener = next;
+    return 0;
+}
+
+static bool serves_loopback(const struct listener *l)
+{
+    static const uint8_t any6[16], any4[16] = {[10] = 0xff, 0xff};
+    uint8_t address[16];
+
+    return !access_address((const struct sockaddr *)&l->bound, address) || access_loopback(address) ||
+           memcmp(address, any6, 16) == 0 || memcmp(address, any4, 16) == 0;
+}
+
+/* A convenience, so a failure does not keep the agent from running. */
+static void loopback_configure(struct http *h)
+{
+    struct listener *l = h->listener;
+    bool wanted = l != NULL && h->config->restapi.listen_loopback && !serves_loopback(l);
+    struct sockaddr_in6 ip6;
+    struct sockaddr_in ip4;
+    int port = http_port(h), rv = 0;
+
+    for (unsigned i = 0; l != NULL && !wanted && i < 2; i++) {
+        listener_close(l->loopback[i]);
+        l->loopback[i] = NULL;
+    }
+    if (!wanted)
+        return;
+    uv_ip4_addr("127.0.0.1", port, &ip4);
+    uv_ip6_addr("::1", port, &ip6);
+    if (l->loopback[0] == NULL)
+        rv = listener_try(h, (const struct sockaddr *)&ip4, &l->loopback[0]);
+    /* A host may lack IPv6. Beside another program on 127.0.0.1, `localhost` would lead to either. */
+    if (rv == 0 && l->loopback[1] == NULL &&
+        listener_try(h, (const struct sockaddr *)&ip6, &l->loopback[1]) == UV_EADDRINUSE)
+        rv = UV_EADDRINUSE;
+    if (rv != 0)
+        log_warning(h->log, "API: cannot listen on localhost:%d: %s; %s is served. Free the port and reload, or turn "
+                            "restapi.listen_loopback off", port, uv_strerror(rv), l->address);
+}
+
+static void setup_apply(struct setup *s)
+{
+    struct http *h = s->http;
+
+    if (s->err == 0 && s->listen != NULL)
+        s->err = setup_listen(s);
+    loopback_configure(h);
+    if (s->err != 0)
+        return;
+    tls_context_free(h->tls); /* connections keep the one they began with */
+    h->tls = s->tls;
+    s->tls = NULL;
+    h->version++; /* the documents show its expiry */
+}
+
+/* ---- at start, at reload ---- */
+
+int listener_start(struct http *h, char *errmsg)
+{
+    struct setup *s = h->config->restapi.listen != NULL ? setup_new(h) : NULL;
+    int rv;
+
+    if (s == NULL) {
+        errmsg_set(errmsg, "restapi.listen is missing");
+        return ERR_INVALID;
+    }
+    setup_run(s);
+    setup_apply(s);
+    rv = s->err;
+    if (rv != 0)
+        errmsg_set(errmsg, "%s", s->errmsg);
+    setup_free(s);
+    return rv;
+}
+
+static void setup_work_cb(uv_work_t *work)
+{
+    setup_run(work->data);
+    OPENSSL_thread_stop(); /* its state of this pool thread is not needed again */
+}
+
+static void setup_done_cb(uv_work_t *work, int status)
+{
+    struct setup *s = work->data;
+    struct http *h = s->http;
+
+    h->setting_up = false;
+    if (!h->closing && status == 0) {
+        setup_apply(s);
+        if (s->err != 0)
+            log_error(h->log, "API: %s; going on as before", s->errmsg);
+        http_configure_headers(h);
+    }
+    setup_free(s);
+    if (!h->closing && h->setup_again)
+        listener_reload(h);
+    http_released(h);
+}
+
+void listener_reload(struct http *h)
+{
+    struct setup *s;
+
+    h->setup_again = h->setting_up;
+    if (h->setting_up || h->config->restapi.listen == NULL)
+        return;
+    s = setup_new(h);
+    if (s == NULL)
+        return;
+    s->work.data = s;
+    if (uv_queue_work(h->loop, &s->work, setup_work_cb, setup_done_cb) != 0) {
+        setup_free(s);
+        return;
+    }
+    h->setting_up = true;
+    h->open++;
+}
+
+int http_port(const struct http *h)
+{
+    struct sockaddr_storage sa;
+    int len = sizeof sa;
+
+    if (h->listener == NULL ||
+        uv_tcp_getsockname(&h->listener->tcp, (struct sockaddr *)&sa, &len) != 0)
+        return 0;
+    if (sa.ss_family == AF_INET6)
+        return ntohs(((struct sockaddr_in6 *)&sa)->sin6_port);
+    return ntohs(((struct sockaddr_in *)&sa)->sin_port);
+}

@@ -1,0 +1,155 @@
+#include "http/internal.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+enum { WRITE_MS = 5000 };
+
+void *pending_new(struct http_request *r, size_t size,
+                  void (*step)(struct http_op *op, bool expired))
+{
+    struct http *h = r->http;
+    struct http_op *op;
+
+    assert(size >= sizeof *op);
+    if (h->ops_nr >= HTTP_OPS_MAX) {
+        reply_text(r, 503, "too many requests are waiting");
+        return NULL;
+    }
+    op = calloc(1, size);
+    if (op == NULL) {
+        reply_error(r, 500, err_text(ERR_NOMEM));
+        return NULL;
+    }
+    op->http = h;
+    op->request = r;
+    op->deadline_ms = UINT64_MAX;
+    op->step = step;
+    op->next = h->ops;
+    if (op->next != NULL)
+        op->next->prev = op;
+    h->ops = op;
+    h->ops_nr++;
+    connection_wait(r, op);
+    return op;
+}
+
+static void pending_unlink(struct http_op *op)
+{
+    struct http *h = op->http;
+
+    if (h == NULL)
+        return;
+    if (op->prev != NULL)
+        op->prev->next = op->next;
+    else
+        h->ops = op->next;
+    if (op->next != NULL)
+        op->next->prev = op->prev;
+    op->prev = op->next = NULL;
+    op->http = NULL;
+    assert(h->ops_nr > 0);
+    h->ops_nr--;
+}
+
+static void pending_free(struct http_op *op)
+{
+    if (op->close != NULL)
+        op->close(op);
+    free(op);
+}
+
+/* The bound counts operations with a callback outstanding too: a client that asks and leaves must
+ * not pile up proposals. */
+void pending_end(struct http_op *op)
+{
+    assert(!op->ended);
+    if (op->request != NULL)
+        connection_wait(op->request, NULL);
+    op->request = NULL;
+    op->ended = true;
+    if (op->callbacks > 0)
+        return;
+    pending_unlink(op);
+    pending_free(op);
+}
+
+bool pending_called(struct http_op *op)
+{
+    assert(op->callbacks > 0);
+    op->callbacks--;
+    if (!op->ended)
+        return true;
+    if (op->callbacks == 0) {
+        pending_unlink(op);
+        pending_free(op);
+    }
+    return false;
+}
+
+void op_set_deadline(struct http_op *op, uint64_t in_ms)
+{
+    op->deadline_ms = http_now(op->http) + in_ms;
+    http_due(op->http, op->deadline_ms);
+}
+
+uint64_t op_write_ms(const struct http *h)
+{
+    uint64_t retry_timeout_ms = agent_dynconf(h->agent)->retry_timeout_ms;
+
+    return retry_timeout_ms > WRITE_MS ? retry_timeout_ms : WRITE_MS;
+}
+
+void op_step_all(struct http *h)
+{
+    struct http_op *op, *next;
+
+    for (op = h->ops; op != NULL; op = next) {
+        next = op->next;
+        if (!op->ended)
+            op->step(op, false);
+    }
+}
+
+uint64_t op_expire_all(struct http *h, uint64_t now_ms)
+{
+    struct http_op *op, *next;
+    uint64_t due = UINT64_MAX;
+
+    for (op = h->ops; op != NULL; op = next) {
+        next = op->next;
+        if (op->ended)
+            continue;
+        if (op->deadline_ms <= now_ms)
+            op->step(op, true);
+        else if (op->deadline_ms < due)
+            due = op->deadline_ms;
+    }
+    return due;
+}
+
+void op_detach_all(struct http *h)
+{
+    while (h->ops != NULL) {
+        struct http_op *op = h->ops;
+
+        assert(op->ended); /* its connection was closed */
+        pending_unlink(op);
+    }
+}
+
+void op_reply_failed(struct http_op *op, int code, const char *what, int err, const char *reason)
+{
+    struct http_request *r = op->request;
+    char words[REASON_LEN];
+
+    assert(err != 0);
+    snprintf(words, sizeof words, "%s", reason != NULL ? reason : "");
+    pending_end(op);
+    if (err == ERR_UNKNOWN)
+        reply_text(r, 503, err_text(ERR_UNKNOWN));
+    else if (words[0] != 0)
+        reply_textf(r, code, "%s: %s", what, words);
+    else
+        reply_textf(r, code, "%s: %s", what, err_text(err));
+}

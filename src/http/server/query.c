@@ -1,0 +1,80 @@
+#include "http/internal.h"
+
+#include <string.h>
+
+static int hex(char c)
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    if (c >= 'a' && c <= 'f')
+        return c - 'a' + 10;
+    if (c >= 'A' && c <= 'F')
+        return c - 'A' + 10;
+    return -1;
+}
+
+void query_decode(const char *at, size_t len, char *ret, size_t ret_len)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < len && n + 1 < ret_len; i++) {
+        char c = at[i];
+
+        if (c == '+') {
+            c = ' ';
+        } else if (c == '%' && len - i > 2 && hex(at[i + 1]) >= 0 && hex(at[i + 2]) >= 0) {
+            c = (char)(hex(at[i + 1]) * 16 + hex(at[i + 2]));
+            i += 2;
+        }
+        if (c == 0)
+            break;
+        ret[n++] = c;
+    }
+    ret[n] = 0;
+}
+
+bool query_next(const char **at, char *key, size_t key_len, char *value, size_t value_len)
+{
+    while (**at != 0) {
+        const char *pair = *at;
+        size_t len = strcspn(pair, "&");
+        const char *mark = memchr(pair, '=', len);
+
+        *at = pair + len + (pair[len] == '&' ? 1 : 0);
+        if (mark == NULL || mark + 1 == pair + len)
+            continue; /* as urllib's parse_qs: a blank value is no value */
+        query_decode(pair, (size_t)(mark - pair), key, key_len);
+        query_decode(mark + 1, (size_t)(pair + len - mark - 1), value, value_len);
+        return true;
+    }
+    return false;
+}
+
+bool query_get(const char *query, const char *key, char *ret, size_t ret_len)
+{
+    char name[NAME_LEN], value[512];
+
+    while (query_next(&query, name, sizeof name, value, sizeof value)) {
+        if (strcmp(name, key) != 0)
+            continue;
+        ret[0] = 0;
+        strncat(ret, value, ret_len - 1);
+        return true;
+    }
+    return false;
+}
+
+bool query_flag(const char *query, const char *key)
+{
+    char text[16];
+    json_t *value;
+    bool flag = false;
+
+    if (!query_get(query, key, text, sizeof text))
+        return false;
+    value = json_string(text);
+    if (value == NULL || !value_parse_bool(value, &flag))
+        flag = false;
+    json_decref(value);
+    return flag;
+}

@@ -1,0 +1,175 @@
+#include "http/internal.h"
+
+#include <assert.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+const char *reply_reason(int code)
+{
+    switch (code) {
+    case 200:
+        return "OK";
+    case 202:
+        return "Accepted";
+    case 400:
+        return "Bad Request";
+    case 401:
+        return "Unauthorized";
+    case 403:
+        return "Forbidden";
+    case 404:
+        return "Not Found";
+    case 409:
+        return "Conflict";
+    case 411:
+        return "Length Required";
+    case 412:
+        return "Precondition Failed";
+    case 413:
+        return "Request Entity Too Large";
+    case 414:
+        return "Request-URI Too Long";
+    case 421:
+        return "Misdirected Request";
+    case 422:
+        return "Unprocessable Entity";
+    case 431:
+        return "Request Header Fields Too Large";
+    case 500:
+        return "Internal Server Error";
+    case 501:
+        return "Not Implemented";
+    case 502:
+        return "Bad Gateway";
+    case 503:
+        return "Service Unavailable";
+    case 505:
+        return "HTTP Version Not Supported";
+    default:
+        return "Unknown";
+    }
+}
+
+static const char *connection_line(const struct http_request *r)
+{
+    if (!r->keep_alive)
+        return "Connection: close\r\n";
+    return r->old ? "Connection: keep-alive\r\n" : "";
+}
+
+void reply_status(struct http_request *r, int code)
+{
+    char line[160];
+    int len = snprintf(line, sizeof line, "HTTP/1.1 %d %s\r\nContent-Length: 0\r\n%s\r\n", code,
+                       reply_reason(code), connection_line(r));
+
+    assert(len > 0);
+    assert(len < (int)sizeof line);
+    buf_append(connection_out(r), line, (size_t)len);
+    connection_answered(r, code);
+}
+
+void reply_body(struct http_request *r, int code, const char *content_type, const char *extra,
+                const void *body, size_t len)
+{
+    struct buf *out = connection_out(r);
+    char line[384];
+    int line_len;
+
+    line_len = snprintf(
+        line, sizeof line,
+        "HTTP/1.1 %d %s\r\nDate: %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\n%s", code,
+        reply_reason(code), http_date(r->http), content_type, len, connection_line(r));
+    assert(line_len > 0);
+    assert(line_len < (int)sizeof line);
+    buf_append(out, line, (size_t)line_len);
+    buf_append(out, r->http->headers.bytes, r->http->headers.len);
+    if (extra != NULL)
+        buf_append(out, extra, strlen(extra));
+    buf_append(out, "\r\n", 2);
+    buf_append(out, body, len);
+    connection_answered(r, code);
+}
+
+/* Clients of Patroni expect text as text/html. It may repeat what the request said: a browser must not run that. */
+static const char only_text[] = "Content-Security-Policy: default-src 'none'; sandbox\r\n";
+
+void reply_text(struct http_request *r, int code, const char *text)
+{
+    reply_body(r, code, "text/html", only_text, text, strlen(text));
+}
+
+void reply_textf(struct http_request *r, int code, const char *fmt, ...)
+{
+    char text[1024];
+    va_list args;
+
+    va_start(args, fmt);
+    vsnprintf(text, sizeof text, fmt, args);
+    va_end(args);
+    reply_text(r, code, text);
+}
+
+static void append_cause(const struct http_request *r, const char *text, struct buf *out)
+{
+    if (conceal_needed(r))
+        conceal_text(text, out);
+    else
+        buf_printf(out, "%s", text);
+}
+
+void reply_verdict(struct http_request *r, bool yes, const char *text)
+{
+    struct buf line;
+
+    buf_init(&line, HTTP_OUT_MAX);
+    append_cause(r, text, &line);
+    buf_append(&line, "\n", 1);
+    reply_body(r, yes ? 200 : 503, "text/plain; charset=utf-8", only_text, line.bytes, line.len);
+    buf_close(&line);
+}
+
+void reply_failure(struct http_request *r, int code, const char *what, const char *cause)
+{
+    struct buf text;
+
+    buf_init(&text, HTTP_OUT_MAX);
+    buf_printf(&text, "%s", what);
+    append_cause(r, cause, &text);
+    reply_text(r, code, buf_cstr(&text));
+    buf_close(&text);
+}
+
+void reply_json(struct http_request *r, int code, const char *extra, json_t *value)
+{
+    reply_json_verbatim(r, code, extra, conceal_needed(r) ? conceal_json(r->http, value) : value);
+}
+
+void reply_json_verbatim(struct http_request *r, int code, const char *extra, json_t *value)
+{
+    char *text =
+        value == NULL ? NULL : json_dumps(value, JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
+
+    json_decref(value);
+    if (text == NULL) {
+        reply_error(r, 500, err_text(ERR_NOMEM));
+        return;
+    }
+    reply_body(r, code, "application/json", extra, text, strlen(text));
+    free(text);
+}
+
+void reply_error(struct http_request *r, int code, const char *message)
+{
+    char page[512];
+
+    snprintf(page, sizeof page,
+             "<!DOCTYPE html>\n<html><head><title>Error response</title></head><body>\n"
+             "<h1>Error response</h1>\n<p>Error code: %d</p>\n<p>Message: %s.</p>\n"
+             "</body></html>\n",
+             code, message != NULL ? message : reply_reason(code));
+    r->keep_alive = false;
+    reply_body(r, code, "text/html;charset=utf-8", only_text, page, strlen(page));
+}

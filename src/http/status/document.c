@@ -1,0 +1,338 @@
+#include "http/internal.h"
+
+#include "pgquorum/pgparse.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+/* The status document (rest-api.md section 3). Nothing in it depends on the lease at this moment:
+ * that is what the status code tells. So the text is kept until a fact it shows has changed. */
+
+static bool effective_unknown(const struct member_status *self, const struct pg_facts *facts)
+{
+    return self->state == PG_RUNNING && !health_query_ok(facts);
+}
+
+static json_t *document_xlog(const struct pg_facts *facts)
+{
+    json_t *xlog = json_object();
+
+    if (!facts->recovery) {
+        json_add(xlog, "location", json_integer((json_int_t)facts->flush_lsn));
+        return xlog;
+    }
+    json_add(xlog, "received_location",
+             json_integer((json_int_t)(facts->received_lsn != 0 ? facts->received_lsn
+                                                                : facts->replayed_lsn)));
+    json_add(xlog, "replayed_location", json_integer((json_int_t)facts->replayed_lsn));
+    json_add(xlog, "replayed_timestamp",
+             facts->replayed_us == 0 ? json_null() : json_time(facts->replayed_us, ' '));
+    json_add(xlog, "paused", json_boolean(facts->replay_paused));
+    return xlog;
+}
+
+static json_t *document_senders(const struct pg_facts *facts)
+{
+    json_t *list;
+
+    if (facts->senders_nr == 0)
+        return NULL;
+    list = json_array();
+    for (unsigned i = 0; i < facts->senders_nr; i++) {
+        const struct pg_sender *s = &facts->senders[i];
+        json_t *row = json_object();
+
+        json_add(row, "usename", json_string(s->usename));
+        json_add(row, "application_name", json_string(s->application_name));
+        json_add(row, "client_addr",
+                 s->client_addr[0] != 0 ? json_string(s->client_addr) : json_null());
+        json_add(row, "state", json_string(s->state));
+        json_add(row, "sync_state", json_string(s->sync_state));
+        json_add(row, "sync_priority", json_integer(s->sync_priority));
+        json_array_append_new(list, row);
+    }
+    return list;
+}
+
+static void document_query(json_t *doc, const struct pg_facts *facts)
+{
+    const char *replication = health_replication_state(facts);
+
+    if (facts->postmaster_start_us != 0)
+        json_add(doc, "postmaster_start_time", json_time(facts->postmaster_start_us, ' '));
+    json_add(doc, "server_version", json_integer(facts->server_version));
+    json_add(doc, "xlog", document_xlog(facts));
+    if (facts->timeline != 0)
+        json_add(doc, "timeline", json_integer(facts->timeline));
+    if (facts->timelines.foreign != 0)
+        json_add(doc, "foreign_timeline", json_integer(facts->timelines.foreign));
+    if (replication != NULL)
+        json_add(doc, "replication_state", json_string(replication));
+    json_add(doc, "replication", document_senders(facts));
+}
+
+/* What an operator sets out to repeat: the schedule and its filters, not our own bookkeeping. */
+static json_t *document_scheduled_restart(const struct member_status *self)
+{
+    json_t *scheduled = json_from_text(self->scheduled_restart);
+
+    if (json_is_object(scheduled))
+        json_object_del(scheduled, "postmaster_start_time");
+    return scheduled;
+}
+
+bool document_has_positions(const struct member_status *s)
+{
+    return s->state == PG_RUNNING || s->state == PG_STARTING || s->state == PG_RESTARTING;
+}
+
+static void member_key_positions(json_t *key, const struct member_status *s)
+{
+    if (s->timeline != 0)
+        json_add(key, "timeline", json_integer(s->timeline));
+    if (member_status_lsn(s) != 0)
+        json_add(key, "xlog_location", json_integer((json_int_t)member_status_lsn(s)));
+    if (s->role == ROLE_PRIMARY)
+        return;
+    if (s->received_lsn != 0)
+        json_add(key, "receive_lsn", json_integer((json_int_t)s->received_lsn));
+    if (s->replayed_lsn != 0)
+        json_add(key, "replay_lsn", json_integer((json_int_t)s->replayed_lsn));
+    if (s->streaming || s->in_archive_recovery)
+        json_add(key, "replication_state", json_string(s->streaming ? "streaming" : "in archive recovery"));
+}
+
+/* What Patroni's member key has besides the record: here it comes from the member's newest status, not the log. */
+void document_member_key(json_t *key, const struct agent_member *m)
+{
+    const struct member_status *s = m->status;
+    bool silent = strcmp(m->state, "unreachable") == 0;
+
+    if (m->record != NULL && m->record->role == MEMBER_WITNESS) {
+        json_add(key, "state", json_string(m->state));
+        json_add(key, "role", json_string(m->role));
+        return;
+    }
+    json_add(key, "state", json_string(silent || s == NULL ? m->state : pg_state_text(s->state)));
+    if (silent || s == NULL)
+        return; /* what it said last is no news */
+    json_add(key, "role", json_string(pg_role_text(s->role)));
+    if (document_has_positions(s))
+        member_key_positions(key, s);
+    if (s->checkpoint_pending)
+        json_add(key, "checkpoint_after_promote", json_false());
+    json_add_true(key, "pause", s->pause);
+    json_add_true(key, "pending_restart", s->pending_restart);
+    if (s->pending_restart)
+        json_add(key, "pending_restart_reason", json_from_text(s->pending_restart_reason));
+    json_add(key, "scheduled_restart", json_from_text(s->scheduled_restart));
+    json_add(key, "age_ms", json_integer((json_int_t)m->age_ms));
+}
+
+json_t *document_failsafe(const struct http *h)
+{
+    const struct state *s = agent_state(h->agent);
+    json_t *names = json_from_text(s->failsafe.names);
+
+    if (json_is_object(names) || !agent_dynconf(h->agent)->failsafe_mode)
+        return names;
+    json_decref(names);
+    return state_failsafe_members(s);
+}
+
+void document_query_error(json_t *object, const struct member_status *s)
+{
+    json_add_text(object, "query_error", s->query_error);
+    if (s->query_age_ms != 0)
+        json_add(object, "query_age_ms", json_integer((json_int_t)s->query_age_ms));
+}
+
+void document_task(json_t *object, const struct member_status *s)
+{
+    json_add_text(object, "task", s->task);
+    if (s->task[0] == 0 || s->task_percent > 100)
+        return;
+    json_add(object, "task_percent", json_integer(s->task_percent));
+    json_add(object, "task_bytes", json_integer((json_int_t)s->task_bytes));
+    json_add(object, "task_total_bytes", json_integer((json_int_t)s->task_total_bytes));
+}
+
+/* Of a server that does not run: which of the survivors has the newest data is asked when nobody can start one. */
+static json_t *document_data(const struct pg_facts *facts)
+{
+    uint32_t timeline;
+    uint64_t lsn;
+    bool exact;
+
+    if (facts->run == PG_RUN_UP || !facts->control.valid)
+        return NULL;
+    control_position(&facts->control, &timeline, &lsn, &exact);
+    return json_pack("{s:I, s:I, s:b}", "timeline", (json_int_t)timeline, "location", (json_int_t)lsn, "exact", (int)exact);
+}
+
+void document_cluster_identity(struct http *h, json_t *object)
+{
+    char identity[CLUSTER_IDENTITY_LEN];
+
+    if (dcs_cluster_identity(agent_dcs(h->agent), identity))
+        json_add_text(object, "cluster_identity", identity);
+}
+
+static json_t *document_ours(struct http *h)
+{
+    json_t *ours = json_object();
+    const struct member_status *self = agent_self(h->agent);
+
+    json_add_text(ours, "version", PGQUORUM_VERSION);
+    document_cluster_identity(h, ours);
+    json_add_text(ours, "reason", agent_reason(h->agent));
+    json_add_text(ours, "reason_code", reason_name(agent_reason_code(h->agent)));
+    json_add_text(ours, "failure", agent_facts(h->agent)->failure);
+    json_add(ours, "epoch", json_integer((json_int_t)agent_state(h->agent)->lock.epoch));
+    document_task(ours, self);
+    local_status_document(h, ours);
+    json_add(ours, "vip", vip_document(&self->vip));
+    pgbouncer_document(ours, self);
+    json_add(ours, "data", document_data(agent_facts(h->agent)));
+    return ours;
+}
+
+/* The configured tags; NULL none. A node that asks to be released as synchronous standby says so, too. */
+static json_t *document_tags(struct http *h)
+{
+    const struct config_tags *tags = &h->config->tags;
+    bool asks = agent_self(h->agent)->nosync && !tags->nosync;
+    json_t *shown;
+
+    if (!asks && json_object_size(tags->published) == 0)
+        return NULL;
+    shown = tags->published != NULL ? json_copy(tags->published) : json_object();
+    if (asks) {
+        json_add(shown, "nosync", json_true());
+        json_add(shown, "sync_priority", json_integer(0));
+    }
+    return shown;
+}
+
+json_t *document_build(struct http *h)
+{
+    const struct member_status *self = agent_self(h->agent);
+    const struct pg_facts *facts = agent_facts(h->agent);
+    const struct dynconf *d = agent_dynconf(h->agent);
+    enum pg_role role = health_role(h);
+    bool listed = role == ROLE_REPLICA && health_standby_listed(h);
+    uint64_t system_id =
+        facts->system_id != 0 ? facts->system_id : agent_state(h->agent)->cluster.system_id;
+    json_t *doc = json_object(), *patroni = json_object();
+
+    json_add_text(doc, "state",
+                  effective_unknown(self, facts) ? "unknown" : pg_state_text(self->state));
+    json_add_text(doc, "role", h->config->witness ? "witness" : pg_role_text(role));
+    if (health_query_ok(facts))
+        document_query(doc, facts);
+    json_add_true(doc, "sync_standby", listed && d->sync_mode == SYNC_ON);
+    json_add_true(doc, "quorum_standby", listed && d->sync_mode == SYNC_QUORUM);
+    json_add_true(doc, "pause", d->pause);
+    json_add_true(doc, "cluster_unlocked", agent_cluster_unlocked(h->agent) || !health_view(h));
+    json_add_true(doc, "failsafe_mode_is_active", agent_failsafe_active(h->agent));
+    json_add(doc, "dcs_last_seen", json_integer(agent_dcs_last_seen(h->agent)));
+    json_add(doc, "tags", document_tags(h));
+    if (system_id != 0) {
+        char text[24];
+
+        snprintf(text, sizeof text, "%llu", (unsigned long long)system_id);
+        json_add_text(doc, "database_system_identifier", text);
+    }
+    json_add_true(doc, "pending_restart", self->pending_restart);
+    if (self->pending_restart)
+        json_add(doc, "pending_restart_reason", json_from_text(self->pending_restart_reason));
+    json_add(doc, "scheduled_restart", document_scheduled_restart(self));
+    json_add_true(doc, "watchdog_failed", self->watchdog_failed);
+    json_add_text(patroni, "version", PATRONI_VERSION);
+    json_add_text(patroni, "scope", h->config->scope);
+    json_add_text(patroni, "name", h->config->name);
+    json_add(doc, "patroni", patroni);
+    json_add(doc, "pgquorum", document_ours(h));
+    return doc;
+}
+
+static uint64_t text_hash(uint64_t hash, const char *text)
+{
+    if (text == NULL)
+        return hash * 31 + 1;
+    for (; *text != 0; text++)
+        hash = (hash ^ (unsigned char)*text) * UINT64_C(0x100000001b3);
+    return hash * 31 + 2;
+}
+
+/* Everything document_build() reads, cheaply; configuration and records by http_notify(). */
+static void document_key(struct http *h, uint64_t key[20])
+{
+    const struct member_status *self = agent_self(h->agent);
+    const struct pg_facts *facts = agent_facts(h->agent);
+    uint64_t hash = UINT64_C(0xcbf29ce484222325);
+
+    hash = text_hash(hash, self->pending_restart_reason);
+    hash = text_hash(hash, self->scheduled_restart);
+    hash = text_hash(hash, self->task);
+    hash = text_hash(hash, agent_reason(h->agent)) * 31 + agent_reason_code(h->agent);
+    hash = text_hash(hash, facts->failure);
+    hash = hash * 31 + self->task_bytes;
+    hash = hash * 31 + (facts->control.valid ? facts->control.checkpoint_lsn + facts->control.min_recovery_lsn : 0);
+    memcpy(key,
+           (uint64_t[20]){
+               h->version + 1, /* never all zero: nothing is cached at first */
+               agent_state(h->agent)->index,
+               (uint64_t)agent_dcs_last_seen(h->agent),
+               hash,
+               (uint64_t)self->state,
+               (uint64_t)self->role,
+               (uint64_t)facts->run << 8 | (uint64_t)facts->recovery << 1 |
+                   (uint64_t)facts->query_failing,
+               facts->query_ms,
+               facts->flush_lsn,
+               facts->received_lsn,
+               facts->replayed_lsn,
+               facts->replayed_us,
+               facts->timeline,
+               (uint64_t)facts->receiver_streaming << 2 | (uint64_t)facts->archive_recovery << 1 |
+                   (uint64_t)facts->replay_paused,
+               facts->senders_nr,
+               (uint64_t)self->pending_restart << 1 | (uint64_t)self->watchdog_failed,
+               (uint64_t)agent_failsafe_active(h->agent) << 2 | (uint64_t)agent_cluster_unlocked(h->agent) << 1 |
+                   (uint64_t)health_view(h),
+               facts->system_id,
+               self->task_percent,
+               facts->postmaster_start_us,
+           },
+           20 * sizeof key[0]);
+}
+
+const char *document_status(struct http *h, bool concealed, size_t *ret_len)
+{
+    struct document *d = &h->documents[concealed];
+    uint64_t key[20];
+    json_t *doc;
+    char *text;
+
+    document_key(h, key);
+    if (d->text == NULL || memcmp(key, d->key, sizeof key) != 0) {
+        doc = concealed ? conceal_json(h, document_build(h)) : document_build(h);
+        text = json_dumps(doc, JSON_REAL_PRECISION(15));
+        json_decref(doc);
+        if (text == NULL)
+            return NULL;
+        free(d->text);
+        d->text = text;
+        d->len = strlen(text);
+        memcpy(d->key, key, sizeof key);
+    }
+    *ret_len = d->len;
+    return d->text;
+}
+
+void document_close(struct document *d)
+{
+    free(d->text);
+    *d = (struct document){0};
+}

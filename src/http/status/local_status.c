@@ -1,0 +1,115 @@
+#include "http/internal.h"
+
+#include "pgquorum/primary_change.h"
+#include "pgquorum/tls.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <time.h>
+
+/* The state of the local configuration, in GET /patroni and as metrics. */
+
+struct local_status local_status_now(const struct http *h)
+{
+    struct local_status status = h->local != NULL ? *h->local : (struct local_status){0};
+
+    status.expires_s[CERTIFICATE_API] = tls_context_facts(h->tls).certificate.expires_s;
+    status.expires_s[CERTIFICATE_API_CA] = tls_context_facts(h->tls).ca.expires_s;
+    return status;
+}
+
+static json_t *watchdog_document(const struct watchdog_status *w)
+{
+    json_t *doc = json_object();
+
+    json_add_text(doc, "state", w->state);
+    if (w->timeout_s != 0)
+        json_add(doc, "timeout", json_integer(w->timeout_s));
+    if (w->minimum_ttl_s != 0)
+        json_add(doc, "minimum_ttl", json_integer(w->minimum_ttl_s));
+    json_add_true(doc, "nowayout", w->nowayout);
+    if (w->error[0] != 0)
+        json_add_text(doc, "error", w->error);
+    return doc;
+}
+
+void local_status_document(const struct http *h, json_t *ours)
+{
+    struct local_status status = local_status_now(h);
+    json_t *expiry = json_object();
+
+    for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
+        if (status.expires_s[use] != 0)
+            json_add(expiry, certificate_settings[use], json_integer(status.expires_s[use]));
+    }
+    if (json_object_size(expiry) > 0)
+        json_add(ours, "certificate_expiry", json_incref(expiry));
+    json_decref(expiry);
+    if (status.watchdog.state != NULL)
+        json_add(ours, "watchdog", watchdog_document(&status.watchdog));
+    json_add_true(ours, "reload_failed", status.reload_failed);
+    if (status.restart_keys[0] != 0)
+        json_add_text(ours, "agent_restart_keys", status.restart_keys);
+    if (status.peer_problem[0] != 0)
+        json_add_text(ours, "credentials_problem", status.peer_problem);
+}
+
+void api_changes(struct http_request *r)
+{
+    json_t *changes = local_status_now(r->http).changes;
+
+    reply_json(r, 200, NULL, changes != NULL ? json_incref(changes) : json_array());
+}
+
+static void gauge_head(struct buf *out, const char *name, const char *help)
+{
+    buf_printf(out, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name);
+}
+
+static void flag(struct buf *out, const char *labels, const char *name, const char *help, bool value)
+{
+    gauge_head(out, name, help);
+    buf_printf(out, "%s%s %d\n", name, labels, value);
+}
+
+/* Only the new primary reports a change: a node that lagged may have missed the request and recorded a wrong cause. */
+static void takeover_metrics(const struct http *h, const json_t *changes, const char *labels, struct buf *out)
+{
+    const char *name = "pgquorum_takeover_timestamp_seconds";
+
+    gauge_head(out, name, "When this node last became the leader, for each cause in `GET /changes`.");
+    for (enum change_cause cause = 0; cause <= CAUSE_LEASE_EXPIRED; cause++) {
+        const char *to, *recorded, *time, *newest = NULL;
+        struct tm tm = {0};
+
+        for (size_t i = 0; i < json_array_size(changes); i++) {
+            json_t *change = json_array_get(changes, i);
+
+            if (json_unpack(change, "{s:s, s:s, s:s}", "to", &to, "cause", &recorded, "time", &time) == 0 &&
+                strcmp(to, h->config->name) == 0 && strcmp(recorded, change_cause_name(cause)) == 0)
+                newest = time;
+        }
+        if (newest != NULL && strptime(newest, "%Y-%m-%dT%H:%M:%S", &tm) != NULL)
+            buf_printf(out, "%s%.*s,cause=\"%s\"} %" PRId64 "\n", name, (int)strlen(labels) - 1, labels,
+                       change_cause_name(cause), (int64_t)timegm(&tm));
+    }
+}
+
+void local_status_metrics(const struct http *h, const char *labels, struct buf *out)
+{
+    const char *name = "pgquorum_certificate_expiry_timestamp_seconds";
+    struct local_status status = local_status_now(h);
+
+    gauge_head(out, name, "When the first certificate of a file in use expires.");
+    for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
+        if (status.expires_s[use] != 0)
+            buf_printf(out, "%s%.*s,setting=\"%s\"} %" PRId64 "\n", name, (int)strlen(labels) - 1, labels,
+                       certificate_settings[use], status.expires_s[use]);
+    }
+    flag(out, labels, "pgquorum_reload_failed", "1 if the last reload of the local file was refused, 0 otherwise.",
+         status.reload_failed);
+    flag(out, labels, "pgquorum_raft_credentials_failing",
+         "1 if a new connection to a member fails with the reloaded credentials, 0 otherwise.",
+         status.peer_problem[0] != 0);
+    takeover_metrics(h, status.changes, labels, out);
+}

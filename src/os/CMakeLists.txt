@@ -1,0 +1,13 @@
+target_sources(core PRIVATE session.c)
+add_library(os STATIC
+  child.c
+  fs.c
+  group_access.c
+  init.c
+  job.c
+  kernel.c
+  libpq_environment.c
+  procfs.c
+  sqlrun.c
+  systemd.c)
+target_link_libraries(os PUBLIC base dep_pq)

@@ -1,0 +1,297 @@
+#include "fs.h"
+
+#include "group_access.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/sendfile.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { TREE_DEPTH_MAX = 64 };
+
+int file_failed(struct job *job, const char *what, const char *path)
+{
+    job->err = errno == ENOSPC ? ERR_NOSPACE : ERR_IO;
+    errmsg_set(job->errmsg, "cannot %s %s: %s", what, path, strerror(errno));
+    return job->err;
+}
+
+char *file_read(const char *path, size_t *ret_len)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC), saved;
+    char *text = NULL;
+    size_t len = 0, cap = 0;
+
+    if (fd < 0)
+        return NULL;
+    for (;;) {
+        ssize_t n;
+
+        if (len + 1 >= cap) {
+            char *grown;
+
+            cap = cap == 0 ? 16384 : cap * 2;
+            grown = cap > FILE_LEN_MAX ? NULL : realloc(text, cap);
+            if (grown == NULL) {
+                errno = EFBIG;
+                goto err;
+            }
+            text = grown;
+        }
+        n = read(fd, text + len, cap - len - 1);
+        if (n < 0)
+            goto err;
+        if (n == 0)
+            break;
+        len += (size_t)n;
+    }
+    close(fd);
+    text[len] = '\0';
+    *ret_len = len;
+    return text;
+err:
+    saved = errno;
+    free(text);
+    close(fd);
+    errno = saved;
+    return NULL;
+}
+
+bool file_head(const char *path, char *ret, size_t len)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    ssize_t n = fd >= 0 ? read(fd, ret, len - 1) : -1;
+
+    if (fd >= 0)
+        close(fd);
+    ret[n > 0 ? n : 0] = '\0';
+    return n >= 0;
+}
+
+int write_all(int fd, const void *bytes, size_t len)
+{
+    const char *text = bytes;
+
+    while (len > 0) {
+        ssize_t n = write(fd, text, len);
+
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n < 0)
+            return -1;
+        text += n;
+        len -= (size_t)n;
+    }
+    return 0;
+}
+
+bool same_file(const char *a, const char *b)
+{
+    struct stat first, second;
+
+    return stat(a, &first) == 0 && stat(b, &second) == 0 && first.st_dev == second.st_dev &&
+           first.st_ino == second.st_ino;
+}
+
+/* Closes the descriptors that are open, and keeps errno. */
+static bool close_both(int fd, int other, bool ok)
+{
+    int error = errno;
+
+    if (fd >= 0)
+        close(fd);
+    if (other >= 0)
+        close(other);
+    errno = error;
+    return ok;
+}
+
+bool write_synced(const char *path, const void *bytes, size_t len)
+{
+    int fd = group_access_open(path, O_WRONLY | O_TRUNC);
+
+    return close_both(fd, -1, fd >= 0 && write_all(fd, bytes, len) == 0 && fsync(fd) == 0);
+}
+
+bool file_read_at(const char *path, off_t offset, void *ret, size_t len)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+
+    return close_both(fd, -1, fd >= 0 && pread(fd, ret, len, offset) == (ssize_t)len);
+}
+
+bool file_copy(const char *from, const char *to, int flags)
+{
+    struct stat file;
+    off_t done = 0;
+    int in = open(from, O_RDONLY | O_CLOEXEC);
+    int out = in >= 0 && fstat(in, &file) == 0 ? open(to, O_WRONLY | O_CREAT | O_CLOEXEC | flags, 0600) : -1;
+    bool ok = out >= 0;
+
+    while (ok && done < file.st_size)
+        ok = sendfile(out, in, &done, (size_t)(file.st_size - done)) > 0;
+    ok = ok && fchmod(out, file.st_mode & ACCESSPERMS) == 0 &&
+         futimens(out, (struct timespec[]){file.st_atim, file.st_mtim}) == 0 && fsync(out) == 0;
+    return close_both(in, out, ok);
+}
+
+bool directory_synced(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+    return close_both(fd, -1, fd >= 0 && fsync(fd) == 0);
+}
+
+void sync_parent(const char *path)
+{
+    char dir[PG_PATH_LEN];
+    char *slash;
+
+    snprintf(dir, sizeof(dir), "%s", path);
+    slash = strrchr(dir, '/');
+    if (slash == NULL)
+        return;
+    slash[slash == dir ? 1 : 0] = '\0';
+    (void)directory_synced(dir);
+}
+
+mode_t final_mode(const char *path, int mode)
+{
+    return (mode & FILE_SECRET) != 0 ? (mode_t)(mode & ~FILE_SECRET) : group_access_mode(path, (mode_t)mode);
+}
+
+int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync)
+{
+    char temporary[PG_PATH_LEN + 16];
+    int fd;
+
+    snprintf(temporary, sizeof(temporary), "%s.tmp", path);
+    (void)unlink(temporary);
+    fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode != 0 ? 0600 : 0666);
+    if (fd < 0)
+        return file_failed(job, "create", temporary);
+    if ((mode != 0 && fchmod(fd, final_mode(path, mode)) != 0) || write_all(fd, text, strlen(text)) != 0 ||
+        (sync && fsync(fd) != 0)) {
+        int rv = file_failed(job, "write", temporary);
+
+        close(fd);
+        (void)unlink(temporary);
+        return rv;
+    }
+    close(fd);
+    if (rename(temporary, path) != 0) {
+        int rv = file_failed(job, "rename", temporary);
+
+        (void)unlink(temporary);
+        return rv;
+    }
+    if (sync)
+        sync_parent(path);
+    return 0;
+}
+
+void real_path(const char *path, char ret[PG_PATH_LEN])
+{
+    char *real = realpath(path, NULL);
+
+    if (real != NULL && strlen(real) < PG_PATH_LEN)
+        memcpy(ret, real, strlen(real) + 1);
+    else if (ret != path)
+        memcpy(ret, path, strlen(path) + 1);
+    free(real);
+}
+
+int directory_empty(const char *path)
+{
+    DIR *dir = opendir(path);
+    struct dirent *entry;
+    int empty = 1;
+
+    if (dir == NULL)
+        return errno == ENOENT ? 1 : -1;
+    while ((entry = readdir(dir)) != NULL) {
+        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0 &&
+            strcmp(entry->d_name, "lost+found") != 0)
+            empty = 0;
+    }
+    closedir(dir);
+    return empty;
+}
+
+static int tree_clear(struct job *job, const char *path, bool links, unsigned depth);
+
+/* One entry, with what a link leads to when that is a directory (WAL directory, tablespaces): the
+ * data there belongs to the directory that is removed. */
+static int tree_remove(struct job *job, const char *path, bool links, unsigned depth, bool follow)
+{
+    struct stat st;
+    char target[PATH_MAX];
+
+    if (lstat(path, &st) != 0)
+        return errno == ENOENT ? 0 : file_failed(job, "look at", path);
+    if (follow && S_ISLNK(st.st_mode) && realpath(path, target) != NULL && stat(target, &st) == 0 &&
+        S_ISDIR(st.st_mode)) {
+        int rv = tree_clear(job, target, links, depth + 1);
+
+        if (rv != 0)
+            return rv;
+        (void)directory_synced(target); /* on another disk: without the link nobody would know whose it is */
+        lstat(path, &st);
+    }
+    if (S_ISDIR(st.st_mode)) {
+        int rv;
+
+        if (rmdir(path) == 0) /* needs no access to an empty directory, such as lost+found */
+            return 0;
+        rv = tree_clear(job, path, links, depth + 1);
+        if (rv != 0)
+            return rv;
+        return rmdir(path) == 0 ? 0 : file_failed(job, "remove", path);
+    }
+    return unlink(path) == 0 ? 0 : file_failed(job, "remove", path);
+}
+
+/* With `links`, what they lead to is cleared too: pg_wal at the top and the entries of pg_tblspc, nothing else. An
+ * operator's link to an archive or a backup is only a link. */
+static int tree_clear(struct job *job, const char *path, bool links, unsigned depth)
+{
+    DIR *dir;
+    struct dirent *entry;
+    const char *name = strrchr(path, '/');
+    bool tablespaces = links && depth == 1 && name != NULL && strcmp(name, "/pg_tblspc") == 0;
+    int rv = 0;
+
+    if (depth > TREE_DEPTH_MAX) {
+        errno = ELOOP;
+        return file_failed(job, "remove", path);
+    }
+    dir = opendir(path);
+    if (dir == NULL)
+        return errno == ENOENT ? 0 : file_failed(job, "open", path);
+    while (rv == 0 && (entry = readdir(dir)) != NULL) {
+        char child[PATH_MAX];
+
+        if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
+            continue;
+        if (snprintf(child, sizeof(child), "%s/%s", path, entry->d_name) >= (int)sizeof(child)) {
+            errno = ENAMETOOLONG;
+            rv = file_failed(job, "remove", path);
+        } else {
+            rv = tree_remove(job, child, links, depth,
+                             tablespaces || (links && depth == 0 && strcmp(entry->d_name, "pg_wal") == 0));
+        }
+    }
+    closedir(dir);
+    return rv;
+}
+
+int directory_clear(struct job *job, const char *path, bool links)
+{
+    return tree_clear(job, path, links, 0);
+}

@@ -1,0 +1,34 @@
+#ifndef PGQUORUM_FS_H
+#define PGQUORUM_FS_H
+
+#include "job.h"
+
+/* File system helpers. They block: for the thread pool. Those with a job return 0, or job->err with a message. */
+
+enum { PG_PATH_LEN = 1024,
+       FILE_LEN_MAX = 4 << 20 };
+/* Modes 0600 and 0700 follow the data directory's group access (group_access.h), unless this flag is added. */
+enum { FILE_SECRET = 1 << 16 };
+
+int file_failed(struct job *job, const char *what, const char *path); /* by errno */
+char *file_read(const char *path, size_t *ret_len);                   /* the whole file, to be freed; NULL with errno */
+bool file_head(const char *path, char *ret, size_t len);              /* as a string; false: unreadable */
+mode_t final_mode(const char *path, int mode);
+int write_all(int fd, const void *bytes, size_t len); /* 0, or -1 with errno */
+bool same_file(const char *a, const char *b);
+/* These three return false with errno. */
+bool write_synced(const char *path, const void *bytes, size_t len);
+bool file_read_at(const char *path, off_t offset, void *ret, size_t len);
+bool file_copy(const char *from, const char *to, int flags); /* with mode and times, synced; O_EXCL or O_TRUNC */
+/* Writes a temporary file and renames it, so that readers never see half a file. Generated files need no sync: they are
+ * compared and written again before every start. */
+int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync);
+/* The path without links, or unchanged if it cannot be resolved. ret may be path. */
+void real_path(const char *path, char ret[PG_PATH_LEN]);
+bool directory_synced(const char *path); /* false with errno */
+void sync_parent(const char *path);
+int directory_empty(const char *path); /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
+/* Removes the contents. With `links`, also those of a linked pg_wal and of the tablespaces. */
+int directory_clear(struct job *job, const char *path, bool links);
+
+#endif

@@ -1,0 +1,368 @@
+/* Titles are "postgres: CLUSTER: KIND ACTIVITY" or "postgres: CLUSTER: USER DATABASE HOST ACTIVITY". With
+ * update_process_title = off only ACTIVITY is missing. */
+
+#include "procfs.h"
+
+#include "fs.h"
+
+#include <dirent.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum { STAT_MINFLT = 10 }; /* field number in /proc/PID/stat; three more counts of faults follow, ... */
+enum { STAT_UTIME = 14 };  /* ... then this and stime */
+enum { DESCENDANTS_MAX = 32,
+       WORKERS_MAX = 1024 };
+
+/* Reads the thread's file, since the process's own counters include its ended children. Empty if unreadable. */
+static void read_text(int pid, const char *name, char *ret, size_t size)
+{
+    char path[96];
+
+    snprintf(path, sizeof(path), "/proc/%d/task/%d/%s", pid, pid, name);
+    (void)file_head(path, ret, size);
+}
+
+static void read_title(int pid, char ret[PROCFS_TITLE_LEN])
+{
+    read_text(pid, "cmdline", ret, PROCFS_TITLE_LEN);
+    for (size_t n = strlen(ret); n > 0 && ret[n - 1] == ' '; n--)
+        ret[n - 1] = '\0';
+}
+
+static uint64_t number_after(const char *text, const char *label, int base)
+{
+    const char *at = strstr(text, label);
+
+    return at != NULL ? strtoull(at + strlen(label), NULL, base) : 0;
+}
+
+void procfs_sample(int pid, struct procfs_sample *ret)
+{
+    char text[8192], *at;
+
+    memset(ret, 0, sizeof(*ret));
+    /* Signals before the state: procfs_reloaded() relies on this order. */
+    read_text(pid, "status", text, sizeof(text));
+    ret->switches = number_after(text, "\nvoluntary_ctxt_switches:", 10);
+    ret->reload_pending = (number_after(text, "\nShdPnd:", 16) & (1U << (SIGHUP - 1))) != 0;
+    read_text(pid, "stat", text, sizeof(text));
+    at = strrchr(text, ')');
+    if (at == NULL || at[1] != ' ')
+        return;
+    ret->pid = pid;
+    ret->state = at[2];
+    for (unsigned field = 2; at != NULL && field < STAT_MINFLT; field++)
+        at = strchr(at + 1, ' ');
+    if (at != NULL) {
+        for (unsigned i = 0; i < 4; i++)
+            ret->faults += strtoull(at, &at, 10);
+        ret->cpu_ticks = strtoull(at, &at, 10);
+        ret->cpu_ticks += strtoull(at, NULL, 10);
+    }
+    read_text(pid, "io", text, sizeof(text));
+    ret->io_bytes = number_after(text, "rchar:", 10) + number_after(text, "wchar:", 10);
+    read_title(pid, ret->title);
+}
+
+bool procfs_reloaded(int pid)
+{
+    struct procfs_sample sample;
+    char waits_in[128];
+
+    procfs_sample(pid, &sample);
+    read_text(pid, "wchan", waits_in, sizeof(waits_in));
+    return sample.state == 'S' && !sample.reload_pending && strstr(waits_in, "futex") == NULL;
+}
+
+bool procfs_polls(int pid)
+{
+    char waits_in[128];
+
+    read_text(pid, "wchan", waits_in, sizeof(waits_in));
+    return strstr(waits_in, "poll") != NULL || strstr(waits_in, "select") != NULL;
+}
+
+struct stat_line { /* of /proc/PID/stat */
+    char state;
+    int parent;
+    uint64_t start_ticks; /* clock ticks since boot */
+};
+
+/* False when there is no such process. */
+static bool stat_read(int pid, struct stat_line *ret)
+{
+    char path[64], text[1024];
+    const char *at;
+
+    snprintf(path, sizeof(path), "/proc/%d/stat", pid);
+    (void)file_head(path, text, sizeof(text));
+    at = strrchr(text, ')'); /* the name may hold blanks and parentheses */
+    if (at == NULL || at[1] != ' ')
+        return false;
+    at += 2;
+    ret->state = *at; /* field 3 */
+    for (unsigned field = 3; field < 22; field++) {
+        if (field == 4)
+            ret->parent = (int)strtol(at, NULL, 10);
+        at = strchr(at, ' ');
+        if (at == NULL)
+            return false;
+        at++;
+    }
+    ret->start_ticks = strtoull(at, NULL, 10);
+    return true;
+}
+
+uint64_t process_birth_ticks(int pid)
+{
+    struct stat_line line;
+
+    return stat_read(pid, &line) ? line.start_ticks : 0;
+}
+
+static bool dead(const struct stat_line *line)
+{
+    return line->state == 'Z' || line->state == 'X';
+}
+
+uint64_t process_start_ticks(int pid)
+{
+    struct stat_line line;
+
+    return stat_read(pid, &line) && !dead(&line) ? line.start_ticks : 0;
+}
+
+int process_parent(int pid)
+{
+    struct stat_line line;
+
+    return stat_read(pid, &line) ? line.parent : 0;
+}
+
+bool process_zombie(int pid)
+{
+    struct stat_line line;
+
+    return stat_read(pid, &line) && dead(&line);
+}
+
+/* ---- children ---- */
+
+struct children {
+    int parent;
+    FILE *list;
+    DIR *all; /* instead, on a kernel without CONFIG_PROC_CHILDREN */
+};
+
+static struct children children_open(int parent)
+{
+    struct children children = {.parent = parent};
+    char path[96];
+
+    snprintf(path, sizeof(path), "/proc/%d/task/%d/children", parent, parent);
+    children.list = fopen(path, "re");
+    if (children.list == NULL && parent != 0)
+        children.all = opendir("/proc");
+    return children;
+}
+
+/* 0: no more. */
+static int children_next(struct children *children)
+{
+    const struct dirent *entry;
+    char word[16];
+
+    if (children->list != NULL)
+        return fscanf(children->list, "%15s", word) == 1 ? (int)strtol(word, NULL, 10) : 0;
+    while (children->all != NULL && (entry = readdir(children->all)) != NULL) {
+        int pid = (int)strtol(entry->d_name, NULL, 10);
+
+        if (pid > 0 && process_parent(pid) == children->parent)
+            return pid;
+    }
+    return 0;
+}
+
+static void children_close(struct children *children)
+{
+    if (children->list != NULL)
+        fclose(children->list);
+    if (children->all != NULL)
+        closedir(children->all);
+}
+
+int procfs_first_child(int parent)
+{
+    struct children children = children_open(parent);
+    int pid = children_next(&children);
+
+    children_close(&children);
+    return pid;
+}
+
+void procfs_add_work(int pid, bool thread, struct procfs_work *sum)
+{
+    struct procfs_sample sample;
+    char path[64], text[1024], *at;
+
+    procfs_sample(pid, &sample);
+    sum->io_waits += sample.state == 'D' ? sample.switches : 0;
+    if (thread) {
+        sum->io_bytes += sample.io_bytes;
+        sum->cpu_ticks += sample.cpu_ticks;
+        return;
+    }
+    snprintf(path, sizeof(path), "/proc/%d/io", pid);
+    (void)file_head(path, text, sizeof(text));
+    sum->io_bytes += number_after(text, "rchar:", 10) + number_after(text, "wchar:", 10);
+    snprintf(path, sizeof(path), "/proc/%d/stat", pid);
+    (void)file_head(path, text, sizeof(text));
+    at = strrchr(text, ')');
+    for (unsigned field = 2; at != NULL && field < STAT_UTIME; field++)
+        at = strchr(at + 1, ' ');
+    for (unsigned i = 0; at != NULL && i < 4; i++) /* utime, stime, cutime, cstime */
+        sum->cpu_ticks += strtoull(at, &at, 10);
+}
+
+void procfs_add_descendants(int ancestor, struct procfs_work *sum)
+{
+    int found[WORKERS_MAX] = {ancestor};
+    unsigned n = 1;
+
+    for (unsigned i = 0; i < n; i++) {
+        struct children children = children_open(found[i]);
+
+        while (n < WORKERS_MAX && (found[n] = children_next(&children)) != 0)
+            procfs_add_work(found[n++], false, sum);
+        children_close(&children);
+    }
+}
+
+/* What follows the client's "HOST(PORT)" or "[local]"; NULL for a process without a client. */
+static const char *session_activity(const char *title)
+{
+    const char *activity = strstr(title, " [local]"), *at = strrchr(title, ':'); /* a colon ends the cluster's name */
+
+    if (activity != NULL)
+        return activity + strlen(" [local]");
+    while (at != NULL && (at = strchr(at + 1, '(')) != NULL) { /* the activity may have parentheses too */
+        size_t digits = strspn(at + 1, "0123456789");
+
+        if (digits > 0 && at[1 + digits] == ')')
+            return at + digits + 2;
+    }
+    return NULL;
+}
+
+int procfs_auxiliary(int postmaster, const char *kind)
+{
+    struct children children = children_open(postmaster);
+    char title[PROCFS_TITLE_LEN];
+    int pid;
+
+    while ((pid = children_next(&children)) != 0) {
+        const char *colon;
+
+        read_title(pid, title);
+        colon = strrchr(title, ':');
+        if (session_activity(title) == NULL && colon != NULL && colon[1] == ' ' &&
+            strncmp(colon + 2, kind, strlen(kind)) == 0)
+            break;
+    }
+    children_close(&children);
+    return pid;
+}
+
+bool procfs_has_walsender(int postmaster)
+{
+    struct children children = children_open(postmaster);
+    char title[PROCFS_TITLE_LEN];
+    bool found = false;
+    int pid;
+
+    while (!found && (pid = children_next(&children)) != 0) {
+        read_title(pid, title);
+        found = strstr(title, ": walsender ") != NULL;
+    }
+    children_close(&children);
+    return found;
+}
+
+uint64_t procfs_work_of(int postmaster, const char *const *kinds, unsigned kinds_nr)
+{
+    struct children children = children_open(postmaster);
+    struct procfs_sample child;
+    uint64_t work = 0;
+
+    for (int pid = children_next(&children); pid != 0; pid = children_next(&children)) {
+        char prefix[32];
+
+        read_title(pid, child.title);
+        for (unsigned i = 0; i < kinds_nr; i++) {
+            snprintf(prefix, sizeof(prefix), ": %s", kinds[i]);
+            if (strstr(child.title, prefix) == NULL)
+                continue;
+            procfs_sample(pid, &child);
+            /* In pages, because a wakeup is a read too. An fsync() counts no bytes, but wakes up after each I/O. */
+            work += child.io_bytes / 8192 + child.cpu_ticks / 10 + (child.state == 'D' ? child.switches : 0);
+        }
+    }
+    children_close(&children);
+    return work;
+}
+
+static bool terminate_session(int postmaster, int pid)
+{
+    int pidfd = (int)syscall(SYS_pidfd_open, pid, 0); /* first, so that the checks are about the signalled process */
+    char title[PROCFS_TITLE_LEN];
+    const char *activity;
+    bool sent;
+
+    if (pidfd < 0)
+        return false;
+    read_title(pid, title);
+    activity = session_activity(title);
+    sent = activity != NULL && strcmp(activity, " idle") != 0 && strstr(title, ": walsender ") == NULL &&
+           process_parent(pid) == postmaster && syscall(SYS_pidfd_send_signal, pidfd, SIGTERM, NULL, 0) == 0;
+    close(pidfd);
+    return sent;
+}
+
+unsigned procfs_terminate_sessions(int postmaster, int spared_pid)
+{
+    struct children children = children_open(postmaster);
+    unsigned n = 0;
+
+    for (int pid = children_next(&children); pid != 0; pid = children_next(&children))
+        n += pid != spared_pid && terminate_session(postmaster, pid);
+    children_close(&children);
+    return n;
+}
+
+void procfs_kill_descendants(int ancestor)
+{
+    int doomed[DESCENDANTS_MAX], pidfds[DESCENDANTS_MAX];
+    unsigned n = 0;
+
+    for (unsigned i = 0; i <= n; i++) {
+        struct children children = children_open(i == 0 ? ancestor : doomed[i - 1]);
+
+        while (n < DESCENDANTS_MAX && (doomed[n] = children_next(&children)) != 0) {
+            pidfds[n] = (int)syscall(SYS_pidfd_open, doomed[n], 0);
+            if (pidfds[n] >= 0 && process_parent(doomed[n]) == children.parent)
+                n++;
+            else if (pidfds[n] >= 0)
+                close(pidfds[n]);
+        }
+        children_close(&children);
+    }
+    for (unsigned i = 0; i < n; i++) { /* parents first, so that a script cannot go on to its next command */
+        (void)syscall(SYS_pidfd_send_signal, pidfds[i], SIGKILL, NULL, 0);
+        close(pidfds[i]);
+    }
+}

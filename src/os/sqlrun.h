@@ -1,0 +1,50 @@
+#ifndef PGQUORUM_SQLRUN_H
+#define PGQUORUM_SQLRUN_H
+
+#include "pgquorum/pgparse.h"
+#include "session.h"
+
+#include <libpq-fe.h>
+#include <stdbool.h>
+#include <uv.h>
+
+/* One asynchronous libpq connection. Callbacks run on the loop, never inside the call that starts the work. */
+
+enum { PG_PARAMS_MAX = 32 };
+
+struct sql;
+/* res: the last result of the query, borrowed, NULL for the opening and on errors. The callee may
+ * sql_free() the connection in it. */
+typedef void (*sql_cb)(void *ctx, int err, const PGresult *res);
+
+struct sql_params { /* borrowed texts; a NULL value is left out */
+    const char *keys[PG_PARAMS_MAX];
+    const char *values[PG_PARAMS_MAX];
+    char host_text[ADDR_LEN], port_text[PORT_LEN]; /* room for what two of the values point to */
+    char options[SESSION_OPTIONS_LEN];             /* pinned settings; sql_open() requires them */
+    unsigned n;
+};
+void sql_param(struct sql_params *p, const char *key, const char *value);
+
+/* open_handles is counted up and down with the libuv handles in use. NULL when out of memory. */
+struct sql *sql_new(uv_loop_t *loop, unsigned *open_handles);
+/* Connect, resolving the host's name first. 0, or ERR_NOMEM without a callback. */
+int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_ms, sql_cb cb,
+             void *ctx);
+/* Run a query on an open, idle connection. After an error in the connection only sql_free is left.
+ */
+int sql_query(struct sql *sql, const char *text, uint64_t timeout_ms, sql_cb cb, void *ctx);
+/* Called once when an idle connection breaks. */
+void sql_on_lost(struct sql *sql, void (*cb)(void *ctx), void *ctx);
+bool sql_usable(const struct sql *sql);
+int sql_server_version(const struct sql *sql);
+int sql_backend_pid(const struct sql *sql); /* process that serves the connection, 0 unknown */
+/* The server refused with cannot_connect_now: it starts, stops or recovers. */
+bool sql_refused_for_now(const struct sql *sql);
+bool sql_server_full(const struct sql *sql); /* it refused with too_many_connections */
+const char *sql_errmsg(const struct sql *sql);
+PGconn *sql_conn(struct sql *sql);
+/* No callback comes any more; NULL is accepted. */
+void sql_free(struct sql *sql);
+
+#endif

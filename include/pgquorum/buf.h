@@ -50,8 +50,6 @@ const uint8_t *reader_bytes(struct reader *r, size_t len);
 /* Copy a length-prefixed text into dst (size dst_len, NUL-terminated); fails when it does not fit or
  * holds a NUL byte. */
 void reader_str(struct reader *r, char *dst, size_t dst_len);
-/* Same, freshly malloc'ed; NULL (and failed) when longer than max or damaged. Caller frees. */
-char *reader_str_dup(struct reader *r, size_t max);
 /* True when nothing failed and nothing is left: the exact-length check of every decoder. */
 bool reader_done(const struct reader *r);
 

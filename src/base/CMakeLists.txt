@@ -2,6 +2,7 @@
 add_library(core STATIC
   err.c
   buf.c
+  fields.c
   utf8.c
   nearest.c
   timestamp.c

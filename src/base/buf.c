@@ -197,29 +197,6 @@ void reader_str(struct reader *r, char *dst, size_t dst_len)
     dst[len] = 0;
 }
 
-char *reader_str_dup(struct reader *r, size_t max)
-{
-    uint32_t len = reader_u32(r);
-    const uint8_t *bytes;
-    char *text;
-
-    if (len > max)
-        r->failed = true;
-    bytes = reader_bytes(r, len);
-    if (bytes == NULL)
-        return NULL;
-    text = malloc((size_t)len + 1);
-    if (text == NULL || (len > 0 && memchr(bytes, 0, len) != NULL)) {
-        free(text);
-        r->failed = true;
-        return NULL;
-    }
-    if (len > 0)
-        memcpy(text, bytes, len);
-    text[len] = 0;
-    return text;
-}
-
 bool reader_done(const struct reader *r)
 {
     return !r->failed && r->left == 0;

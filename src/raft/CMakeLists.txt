@@ -1,5 +1,4 @@
 target_sources(core PRIVATE
-  state/fields.c
   state/command.c
   state/state.c
   state/state_lock.c

@@ -67,7 +67,7 @@ static void write_all(struct buf *b)
 static bool read_all(const uint8_t *bytes, size_t len)
 {
     struct reader r;
-    char text[8], *dup;
+    char text[8];
     bool right;
 
     reader_init(&r, bytes, len);
@@ -79,9 +79,8 @@ static bool read_all(const uint8_t *bytes, size_t len)
     right = strcmp(text, "text") == 0 && right;
     reader_str(&r, text, sizeof(text));
     right = text[0] == 0 && right;
-    dup = reader_str_dup(&r, 6);
-    right = dup != NULL && strcmp(dup, "longer") == 0 && right;
-    free(dup);
+    reader_str(&r, text, sizeof(text));
+    right = strcmp(text, "longer") == 0 && right;
     return right && reader_done(&r);
 }
 
@@ -117,9 +116,6 @@ static void test_texts_are_bounded(void **state)
     reader_str(&r, text, sizeof(text));
     assert_true(r.failed);
     assert_string_equal(text, "");
-    reader_init(&r, b.bytes, b.len);
-    assert_null(reader_str_dup(&r, 3));
-    assert_true(r.failed);
     assert_int_equal(reader_u8(&r), 0);
     buf_clear(&b);
     buf_u32(&b, 3);
@@ -127,12 +123,11 @@ static void test_texts_are_bounded(void **state)
     reader_init(&r, b.bytes, b.len);
     reader_str(&r, text, sizeof(text));
     assert_true(r.failed);
-    reader_init(&r, b.bytes, b.len);
-    assert_null(reader_str_dup(&r, 3));
     buf_clear(&b);
     buf_u32(&b, UINT32_MAX);
     reader_init(&r, b.bytes, b.len);
-    assert_null(reader_str_dup(&r, SIZE_MAX));
+    reader_str(&r, text, sizeof(text));
+    assert_true(r.failed);
     buf_close(&b);
 }
 

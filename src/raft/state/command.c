@@ -1,8 +1,8 @@
 #include "pgquorum/command.h"
 
-#include "fields.h"
 #include "format.h"
 #include "pgquorum/err.h"
+#include "pgquorum/fields.h"
 
 #include <assert.h>
 #include <string.h>

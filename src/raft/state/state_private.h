@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_RAFT_STATE_PRIVATE_H
 #define PGQUORUM_RAFT_STATE_PRIVATE_H
 
-#include "fields.h"
+#include "pgquorum/fields.h"
 #include "pgquorum/state.h"
 
 enum { PROPOSERS_MAX = 2 * MEMBERS_MAX };

@@ -93,10 +93,8 @@ static void check_snapshot(const uint8_t *bytes, size_t len)
     assert(rv == 0 || rv == ERR_MALFORMED || rv == ERR_NEWER);
     if (rv == 0) {
         state_snapshot(&s, &again);
-        if (again.bytes[VERSION_AT] == image.bytes[VERSION_AT]) { /* else an older version was read */
-            assert(again.len == image.len);
-            assert(memcmp(again.bytes, image.bytes, image.len) == 0);
-        }
+        assert(again.len == image.len);
+        assert(memcmp(again.bytes, image.bytes, image.len) == 0);
         pass_through(&s);
         check_json(&s);
     } else {

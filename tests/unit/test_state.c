@@ -1491,42 +1491,8 @@ static void test_snapshot_lies(void **unused)
     buf_close(&b);
 }
 
-/* Two members and a grant, as version 1 wrote them. */
-static const char snapshot_1[] =
-    "707173740103000000000000004b6452535fb3f6910000000000000000000000000000000000000000000000"
-    "000000000000000000000000000001020000006e3146000000000000000100000000000000b80b0000000003"
-    "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
-    "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
-    "0002000000020000006e310700000000000000460000000000000003000000613a3100000000000000000000"
-    "00000000000001000000020000007b7d020000006e320800000000000000500000000000000003000000623a"
-    "3100000000000000000000000000000000010000000000000000000000000000000000000000000000000000"
-    "0000000000000000000000000000000000000000000000000000000000000000000000000000e9fbfbb4";
-
-static void test_snapshot_version_1(void **unused)
-{
-    uint8_t bytes[sizeof snapshot_1 / 2];
-    struct state s;
-
-    (void)unused;
-    for (size_t i = 0; i < sizeof bytes; i++) {
-        char pair[3] = {snapshot_1[2 * i], snapshot_1[2 * i + 1], 0};
-
-        bytes[i] = (uint8_t)strtoul(pair, NULL, 16);
-    }
-    state_init(&s);
-    assert_int_equal(state_restore(&s, bytes, sizeof bytes), 0);
-    assert_int_equal(s.index, 3);
-    assert_int_equal(s.members_nr, 2);
-    assert_int_equal(state_find_member(&s, "n2")->node_id, 8);
-    assert_int_equal(s.members[0].role, MEMBER_ROLE_UNSET);
-    assert_int_equal(s.removed_nr, 0);
-    assert_string_equal(s.lock.holder, "n1");
-    ACCEPT(&s, STATE_MEMBERS, role("n2", 8, MEMBER_NONVOTER));
-    state_close(&s);
-}
-
-/* It ends before the numbers of timelines and the replacement. What the log has heard of counts as taken. */
-static void test_snapshot_version_2(void **unused)
+/* No release wrote a version before 10. */
+static void test_snapshot_unreleased_versions(void **unused)
 {
     struct state s, t;
     struct buf b;
@@ -1536,23 +1502,11 @@ static void test_snapshot_version_2(void **unused)
     state_init(&t);
     buf_init(&b, FRAME_LEN_MAX);
     state_snapshot(&s, &b);
-    b.bytes[4] = 2;
-    b.len -= 3 * sizeof(uint32_t); /* two numbers of timelines, and no generations of slots */
-    b.len -= sizeof(uint64_t) + 2 * (sizeof(uint32_t) + strlen("n2"));
-    b.len -= sizeof(uint32_t) + s.members_nr * sizeof(uint64_t); /* turns */
-    b.len -= sizeof(uint64_t) + sizeof(uint32_t) + s.failsafe.ids_nr * sizeof(uint64_t);
-    b.len -= sizeof(uint8_t); /* whether the number is the epoch's */
-    b.len -= sizeof(uint32_t) + s.members_nr * sizeof(uint32_t); /* timelines that they led */
-    b.len -= 2 * sizeof(uint64_t) + sizeof(uint8_t) + 3 * sizeof(uint32_t); /* the synchronous set before the grant */
-    put_checksum(&b);
-    assert_int_equal(state_restore(&t, b.bytes, b.len), 0);
-    assert_int_equal(t.lock.timeline, 0);
-    assert_int_equal(t.lock.timeline_top, 3); /* timeline 2 has ended */
-    assert_true(t.lock.timeline_ours);
-    assert_int_equal(t.replace.version, 0);
-    ACCEPT(&t, STATE_LOCK, release("n1", 1));
-    ACCEPT(&t, STATE_LOCK, grant("n2", 2));
-    assert_int_equal(t.lock.timeline_top, 4);
+    for (uint8_t version = 0; version <= 10; version++) {
+        b.bytes[4] = version;
+        put_checksum(&b);
+        assert_int_equal(state_restore(&t, b.bytes, b.len), version < 10 ? ERR_MALFORMED : 0);
+    }
     state_close(&s);
     state_close(&t);
     buf_close(&b);
@@ -1701,8 +1655,7 @@ int main(void)
         cmocka_unit_test(test_snapshot_damaged),
         cmocka_unit_test(test_snapshot_lies),
         cmocka_unit_test(test_slot_generations),
-        cmocka_unit_test(test_snapshot_version_1),
-        cmocka_unit_test(test_snapshot_version_2),
+        cmocka_unit_test(test_snapshot_unreleased_versions),
         cmocka_unit_test(test_digest),
         cmocka_unit_test(test_json),
     };

@@ -264,7 +264,6 @@ void state_init(struct state *s)
 void state_close(struct state *s)
 {
     fields_close(state_fields, s);
-    fields_close(state_fields_4, s);
     state_init(s);
 }
 

@@ -85,8 +85,7 @@ void state_reject(struct state_result *ret, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
 
 /* state_snapshot.c */
-/* Every field of struct state, in the order of the snapshot. What versions 2 and 3 of the snapshot added
- * stands in state_snapshot.c and owns no memory. */
-extern const struct field state_fields[], state_fields_4[];
+/* The fields of snapshot version 10. Those that version 11 added own no memory. */
+extern const struct field state_fields[];
 
 #endif

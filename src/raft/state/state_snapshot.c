@@ -8,8 +8,8 @@
 
 /* A snapshot: u32 magic, u8 version, the fields below, u32 CRC-32C of all before it. The checksum
  * stands last in every version, so damage is told from a newer version. Each later version adds
- * fields behind those of the one before; older ones are still read. A cluster writes the version of its command format,
- * which all its members can read. */
+ * fields behind those of the one before; every released one is still read. A cluster writes the version of its
+ * command format, which all its members can read. */
 
 enum { SNAPSHOT_MAGIC = 0x74737170 /* "pqst" */ };
 
@@ -95,6 +95,48 @@ static const struct field proposer_fields[] = {
 };
 _Static_assert(ORDER_NR == 7, "every order stands in proposer_fields");
 
+static const struct field member_role_fields[] = {
+    FIELD_MAX_OF(FIELD_ENUM, struct state_member, role, MEMBER_WITNESS),
+    END,
+};
+
+static const struct field removed_fields[] = {
+    TEXT(state_removed, name),
+    U64(state_removed, node_id),
+    U64(state_removed, incarnation),
+    U64(state_removed, index),
+    BOOL(state_removed, replaced),
+    END,
+};
+
+static const struct field generation_fields[] = {
+    TEXT(state_slot, name),
+    U64(state_slot, generation),
+    U64(state_slot, lsn),
+    U64(state_slot, previous),
+    U64(state_slot, lost_lsn),
+    U32(state_slot, gaps),
+    U64(state_slot, wall_us),
+    TEXT(state_slot, reason),
+    END,
+};
+
+static const struct field member_turn_fields[] = {
+    U64(state_member, turn),
+    END,
+};
+
+static const struct field id_fields[] = {
+    {.kind = FIELD_U64},
+    END,
+};
+
+static const struct field member_led_fields[] = {
+    U32(state_member, led_timeline),
+    END,
+};
+
+/* Version 10, the first that was released. */
 const struct field state_fields[] = {
     U64(state, index),
     U64(state, digest),
@@ -145,106 +187,20 @@ const struct field state_fields[] = {
     OWNED(state, failsafe.names, CONFIG_LEN_MAX),
     FIELD_LIST_OF(FIELD_OWNED_ARRAY, struct state, proposers, proposers_nr, PROPOSERS_MAX,
                   proposer_fields),
-    END,
-};
-
-static const struct field member_role_fields[] = {
-    FIELD_MAX_OF(FIELD_ENUM, struct state_member, role, MEMBER_WITNESS),
-    END,
-};
-
-static const struct field removed_fields[] = {
-    TEXT(state_removed, name),
-    U64(state_removed, node_id),
-    U64(state_removed, incarnation),
-    U64(state_removed, index),
-    BOOL(state_removed, replaced),
-    END,
-};
-
-/* Since version 2. The members are walked a second time, for what version 1 does not say of them. */
-static const struct field state_fields_2[] = {
-    FIELD_LIST_OF(FIELD_ARRAY, struct state, members, members_nr, MEMBERS_MAX, member_role_fields),
+    FIELD_LIST_OF(FIELD_REVISIT, struct state, members, members_nr, MEMBERS_MAX, member_role_fields),
     FIELD_LIST_OF(FIELD_ARRAY, struct state, removed, removed_nr, REMOVED_MAX, removed_fields),
     U64(state, sync.version),
-    END,
-};
-
-/* Since version 3. Without them the next grant starts to count from the timelines that are known. */
-static const struct field state_fields_3[] = {
     U32(state, lock.timeline),
     U32(state, lock.timeline_top),
-    END,
-};
-
-static const struct field generation_fields[] = {
-    TEXT(state_slot, name),
-    U64(state_slot, generation),
-    U64(state_slot, lsn),
-    U64(state_slot, previous),
-    U64(state_slot, lost_lsn),
-    U32(state_slot, gaps),
-    U64(state_slot, wall_us),
-    TEXT(state_slot, reason),
-    END,
-};
-
-/* Since version 4. */
-const struct field state_fields_4[] = {
     FIELD_LIST_OF(FIELD_OWNED_ARRAY, struct state, slots, slots_nr, SLOTS_MAX, generation_fields),
-    END,
-};
-
-/* Since version 5. */
-static const struct field state_fields_5[] = {
     U64(state, replace.version),
     TEXT(state, replace.old_name),
     TEXT(state, replace.new_name),
-    END,
-};
-
-static const struct field member_turn_fields[] = {
-    U64(state_member, turn),
-    END,
-};
-
-/* Since version 6: the members once more. */
-static const struct field state_fields_6[] = {
-    FIELD_LIST_OF(FIELD_ARRAY, struct state, members, members_nr, MEMBERS_MAX, member_turn_fields),
-    END,
-};
-
-static const struct field id_fields[] = {
-    {.kind = FIELD_U64},
-    END,
-};
-
-/* Since version 7. */
-static const struct field state_fields_7[] = {
+    FIELD_LIST_OF(FIELD_REVISIT, struct state, members, members_nr, MEMBERS_MAX, member_turn_fields),
     U64(state, failsafe.version),
     FIELD_LIST_OF(FIELD_ARRAY, struct state, failsafe.ids, failsafe.ids_nr, MEMBERS_MAX, id_fields),
-    END,
-};
-
-/* Since version 8. Before it every epoch had a number of its own. */
-static const struct field state_fields_8[] = {
     BOOL(state, lock.timeline_ours),
-    END,
-};
-
-static const struct field member_led_fields[] = {
-    U32(state_member, led_timeline),
-    END,
-};
-
-/* Since version 9: the members once more. */
-static const struct field state_fields_9[] = {
-    FIELD_LIST_OF(FIELD_ARRAY, struct state, members, members_nr, MEMBERS_MAX, member_led_fields),
-    END,
-};
-
-/* Since version 10. */
-static const struct field state_fields_10[] = {
+    FIELD_LIST_OF(FIELD_REVISIT, struct state, members, members_nr, MEMBERS_MAX, member_led_fields),
     U64(state, sync_before_epoch),
     U64(state, sync_before.version),
     BOOL(state, sync_before.active),
@@ -426,15 +382,6 @@ void state_snapshot(const struct state *s, struct buf *out)
     buf_u32(out, SNAPSHOT_MAGIC);
     buf_u8(out, version);
     fields_encode(state_fields, s, out);
-    fields_encode(state_fields_2, s, out);
-    fields_encode(state_fields_3, s, out);
-    fields_encode(state_fields_4, s, out);
-    fields_encode(state_fields_5, s, out);
-    fields_encode(state_fields_6, s, out);
-    fields_encode(state_fields_7, s, out);
-    fields_encode(state_fields_8, s, out);
-    fields_encode(state_fields_9, s, out);
-    fields_encode(state_fields_10, s, out);
     if (version >= 11)
         fields_encode(state_fields_11, s, out);
     if (version >= 12 || has_tokens(s))
@@ -443,38 +390,6 @@ void state_snapshot(const struct state *s, struct buf *out)
         fields_encode(state_fields_12, s, out);
     if (!out->failed)
         buf_u32(out, crc32c(0, out->bytes + start, out->len - start));
-}
-
-/* What an older snapshot does not say: every number that the log has heard of counts as taken. */
-static void reserve_known_timelines(struct state *s)
-{
-    uint32_t known = s->lock.grant_timeline;
-
-    if (s->history_nr > 0 && s->history[s->history_nr - 1].timeline >= known)
-        known = s->history[s->history_nr - 1].timeline + 1;
-    s->lock.timeline = 0;
-    s->lock.timeline_top = known;
-}
-
-/* Fields that walk the members again; the list stays as long as version 1 says. */
-static int decode_again(const struct field *fields, struct reader *r, struct state *s)
-{
-    unsigned members_nr = s->members_nr;
-    int rv = fields_decode(fields, r, s);
-
-    if (s->members_nr != members_nr) {
-        s->members_nr = members_nr; /* they own their tags */
-        return ERR_MALFORMED;
-    }
-    return rv;
-}
-
-/* Format 1 also had the versions before its last one. */
-static bool version_fits(uint8_t version, uint32_t format)
-{
-    if (format > COMMAND_FORMAT)
-        return false;
-    return format <= 1 ? version <= format_snapshot_version(1) : version == format_snapshot_version(format);
 }
 
 int state_restore(struct state *s, const void *bytes, size_t len)
@@ -493,32 +408,10 @@ int state_restore(struct state *s, const void *bytes, size_t len)
     if (reader_u32(&r) != SNAPSHOT_MAGIC)
         return ERR_MALFORMED;
     version = reader_u8(&r);
-    if (version == 0 || version > format_snapshot_version(COMMAND_FORMAT))
-        return version == 0 ? ERR_MALFORMED : ERR_NEWER;
+    if (version > format_snapshot_version(COMMAND_FORMAT))
+        return ERR_NEWER;
     state_init(&fresh);
     rv = fields_decode(state_fields, &r, &fresh);
-    if (rv == 0 && version >= 2)
-        rv = decode_again(state_fields_2, &r, &fresh);
-    if (rv == 0 && version >= 3)
-        rv = fields_decode(state_fields_3, &r, &fresh);
-    else if (rv == 0)
-        reserve_known_timelines(&fresh);
-    if (rv == 0 && version >= 4)
-        rv = fields_decode(state_fields_4, &r, &fresh);
-    if (rv == 0 && version >= 5)
-        rv = fields_decode(state_fields_5, &r, &fresh);
-    if (rv == 0 && version >= 6)
-        rv = decode_again(state_fields_6, &r, &fresh);
-    if (rv == 0 && version >= 7)
-        rv = fields_decode(state_fields_7, &r, &fresh);
-    if (rv == 0 && version >= 8)
-        rv = fields_decode(state_fields_8, &r, &fresh);
-    else if (rv == 0)
-        fresh.lock.timeline_ours = fresh.lock.phase != LOCK_FREE;
-    if (rv == 0 && version >= 9)
-        rv = decode_again(state_fields_9, &r, &fresh);
-    if (rv == 0 && version >= 10)
-        rv = fields_decode(state_fields_10, &r, &fresh);
     if (rv == 0 && version >= 11)
         rv = fields_decode(state_fields_11, &r, &fresh);
     if (rv == 0 && version == 11 && r.left > 0)
@@ -527,7 +420,7 @@ int state_restore(struct state *s, const void *bytes, size_t len)
         rv = fields_decode(state_fields_tokens, &r, &fresh);
     if (rv == 0 && version >= 12)
         rv = fields_decode(state_fields_12, &r, &fresh);
-    if (rv == 0 && !version_fits(version, fresh.cluster.format))
+    if (rv == 0 && (fresh.cluster.format > COMMAND_FORMAT || version != format_snapshot_version(fresh.cluster.format)))
         rv = ERR_MALFORMED;
     if (rv == 0 && (!reader_done(&r) || !state_valid(&fresh)))
         rv = ERR_MALFORMED;

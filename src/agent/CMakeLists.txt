@@ -107,6 +107,7 @@ add_library(agent STATIC
   vip/vip.c
   fencing/watchdog_sysfs.c
   postgres/pg.c
+  postgres/configured.c
   postgres/ops/op.c
   postgres/ops/dispatch.c
   postgres/io/files.c
@@ -125,6 +126,7 @@ add_library(agent STATIC
   postgres/ops/promote_reload.c
   postgres/status/rows.c
   postgres/conf/settings.c
+  postgres/conf/connections.c
   postgres/conf/restore_command.c
   postgres/io/server_program.c
   postgres/conf/conf_judge.c

@@ -36,11 +36,6 @@ void pg_run_move(struct pg *pg, enum pg_run next)
     assert((next == PG_RUN_NONE) == (pg->process.pid == 0));
 }
 
-uint64_t pg_now_ms(const struct pg *pg)
-{
-    return pg->cfg.clock->now_ms(pg->cfg.clock->ctx);
-}
-
 /* ---- delivery ---- */
 
 static void closed(struct pg *pg)
@@ -89,158 +84,6 @@ static void kick_cb(uv_timer_t *timer)
         pg->hooks.done(pg->hooks.ctx, &result);
         settings_apply(pg);
     }
-}
-
-void pg_kick(struct pg *pg)
-{
-    if (!uv_is_closing((uv_handle_t *)&pg->kick))
-        uv_timer_start(&pg->kick, kick_cb, 0, 0);
-}
-
-void pg_changed(struct pg *pg)
-{
-    pg->changed = true;
-    pg_kick(pg);
-}
-
-void pg_handle_opened(struct pg *pg)
-{
-    pg->open_handles++;
-}
-
-void pg_handle_closed(uv_handle_t *handle)
-{
-    struct pg *pg = handle->data;
-
-    pg->open_handles--;
-}
-
-/* ---- places ---- */
-
-void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
-{
-    const char *dir = pg->config->postgresql.bin_dir;
-    const char *other = json_string_value(json_object_get(pg->config->postgresql.bin_name, name));
-
-    if (dir != NULL && dir[0] != '\0')
-        snprintf(ret, PG_PATH_LEN, "%s/%s", dir, other != NULL ? other : name);
-    else
-        snprintf(ret, PG_PATH_LEN, "%s", other != NULL ? other : name);
-}
-
-void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
-{
-    if (snprintf(ret, PG_PATH_LEN, "%s/%s", pg->data_dir, name) >= PG_PATH_LEN)
-        ret[0] = '\0';
-}
-
-const json_t *pg_setting(const struct pg *pg, const char *key)
-{
-    return pgconf_setting(pg->config->postgresql.settings, pg->dynamic, key);
-}
-
-const char *pg_setting_text(const struct pg *pg, const char *key)
-{
-    return pgconf_setting_text(pg->config->postgresql.settings, pg->dynamic, key);
-}
-
-uint64_t pg_ctl_timeout_ms(const struct pg *pg)
-{
-    const json_t *value = pg_setting(pg, "pg_ctl_timeout");
-    int64_t seconds;
-
-    if (value == NULL || !value_parse_int(value, "s", &seconds) || seconds < 0)
-        seconds = 60;
-    return (uint64_t)seconds * 1000;
-}
-
-static void set_pgpass(struct pg *pg)
-{
-    const struct config *config = pg->config;
-    const char *home = getenv("HOME");
-
-    if (config->postgresql.pgpass != NULL)
-        snprintf(pg->pgpass, sizeof(pg->pgpass), "%s", config->postgresql.pgpass);
-    else if (config->raft.data_dir != NULL) /* several nodes of one user must not share the file */
-        snprintf(pg->pgpass, sizeof(pg->pgpass), "%s/pgpass", config->raft.data_dir);
-    else
-        snprintf(pg->pgpass, sizeof(pg->pgpass), "%s/pgpass", home != NULL ? home : "/tmp");
-}
-
-/* The first absolute socket directory; none named: "", libpq's default; no absolute one: TCP. */
-static void socket_host(const struct pg *pg, char ret[ADDR_LEN])
-{
-    static const char name[] = "unix_socket_directories";
-    const json_t *local = json_object_get(pg->config->postgresql.settings, "parameters");
-    const char *dirs = json_string_value(json_object_get(local, name));
-    char list[ADDR_LEN], *at, *word;
-
-    if (dirs == NULL)
-        dirs = json_string_value(json_object_get(json_object_get(pg->dynamic, "parameters"), name));
-    ret[0] = '\0';
-    if (dirs == NULL)
-        return;
-    snprintf(list, sizeof(list), "%s", dirs);
-    for (word = strtok_r(list, ", ", &at); word != NULL; word = strtok_r(NULL, ", ", &at)) {
-        if (word[0] == '/') {
-            snprintf(ret, ADDR_LEN, "%s", word);
-            return;
-        }
-    }
-    snprintf(ret, ADDR_LEN, "%s", pg->tcp_host);
-}
-
-void pg_new_address(struct pg *pg)
-{
-    const struct config_postgresql *postgresql = &pg->config->postgresql;
-    char socket[ADDR_LEN];
-
-    if (pg->process.pid != 0)
-        return;
-    snprintf(pg->port_text, sizeof(pg->port_text), "%d", pg->port);
-    conninfo_local_host(pg->listen, pg->tcp_host);
-    socket_host(pg, socket);
-    if (pg->op.running && pg->op.order.kind == PG_ORDER_LOOK && pg->adopted.socket_dir[0] != '\0')
-        snprintf(socket, sizeof(socket), "%s", pg->adopted.socket_dir); /* of the server that is being adopted */
-    snprintf(pg->local_host, sizeof(pg->local_host), "%s", postgresql->use_unix_socket ? socket : pg->tcp_host);
-    snprintf(pg->replication_host, sizeof(pg->replication_host), "%s",
-             postgresql->use_unix_socket_repl ? socket : pg->tcp_host);
-}
-
-static int set_config(struct pg *pg, const struct config *config, char *errmsg)
-{
-    const struct config_postgresql *postgresql = &config->postgresql;
-    const char *data_dir = postgresql->data_dir;
-    size_t len;
-
-    if (data_dir == NULL || data_dir[0] == '\0' || strlen(data_dir) > PG_PATH_LEN - 64) {
-        errmsg_set(errmsg, "postgresql.data_dir: missing or too long");
-        return ERR_INVALID;
-    }
-    if (postgresql->listen == NULL || config_split_address(postgresql->listen, 5432, pg->listen,
-                                                           sizeof(pg->listen), &pg->port) != 0) {
-        errmsg_set(errmsg, "postgresql.listen: expected host:port");
-        return ERR_INVALID;
-    }
-    pg->config = config;
-    snprintf(pg->data_dir, sizeof(pg->data_dir), "%s", data_dir);
-    len = strlen(pg->data_dir);
-    while (len > 1 && pg->data_dir[len - 1] == '/')
-        pg->data_dir[--len] = '\0';
-    if (pg->real_dir[0] == '\0')
-        snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", pg->data_dir);
-    snprintf(pg->config_dir, sizeof(pg->config_dir), "%s",
-             postgresql->config_dir != NULL ? postgresql->config_dir : pg->data_dir);
-    snprintf(pg->marker, sizeof(pg->marker), "%.*s.pgquorum-unfinished", PG_PATH_LEN - 32,
-             pg->data_dir);
-    if (config->raft.data_dir != NULL)
-        snprintf(pg->marker2, sizeof(pg->marker2), "%.*s/data-unfinished", PG_PATH_LEN - 32,
-                 config->raft.data_dir);
-    if (pg->exe[0] == '\0')
-        pg_bin(pg, "postgres", pg->exe);
-    set_pgpass(pg);
-    pg_new_address(pg);
-    return 0;
 }
 
 /* ---- the table ---- */
@@ -511,13 +354,14 @@ int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg 
     pg->use_slots = true;
     pg->facts.progress_percent = 255;
     pg->facts.storage_ok = true;
-    rv = set_config(pg, cfg->config, errmsg);
+    rv = pg_configure(pg, cfg->config, errmsg);
     if (rv != 0) {
         free(pg);
         return rv;
     }
     uv_timer_init(pg->loop, &pg->kick);
     pg->kick.data = pg;
+    pg->kick_cb = kick_cb;
     op_init(pg);
     each_timer(pg, timer_open);
     timer_open(pg, &pg->backlog.timer); /* backlog_close() decides when it is closed */
@@ -530,7 +374,7 @@ void pg_reconfigure(struct pg *pg, const struct config *config)
 {
     char errmsg[ERRMSG_LEN];
 
-    if (set_config(pg, config, errmsg) != 0) {
+    if (pg_configure(pg, config, errmsg) != 0) {
         log_error(pg->cfg.log, "PostgreSQL keeps its configuration: %s", errmsg);
         return;
     }

@@ -9,10 +9,12 @@
 #include "agent/postgres/background.h"
 #include "agent/postgres/callbacks.h"
 #include "agent/postgres/conf/conf_check.h"
+#include "agent/postgres/conf/connections.h"
 #include "agent/postgres/conf/fallback.h"
 #include "agent/postgres/conf/in_effect.h"
 #include "agent/postgres/conf/restore_command.h"
 #include "agent/postgres/conf/settings.h"
+#include "agent/postgres/configured.h"
 #include "agent/postgres/io/kept_file.h"
 #include "agent/postgres/ops/compare.h"
 #include "agent/postgres/ops/consumers.h"
@@ -48,6 +50,7 @@ struct pg {
     struct pg_facts facts;
     unsigned open_handles;
     uv_timer_t kick;
+    uv_timer_cb kick_cb;
     bool changed, closing;
     bool start_again; /* the newest start comes after one that has failed, and the server has not been up since */
     void (*close_cb)(void *ctx);
@@ -125,21 +128,29 @@ struct pg {
     unsigned history_nr;
 };
 
-/* Facts changed: tell, outside of the current call. */
-void pg_changed(struct pg *pg);
-void pg_kick(struct pg *pg);
-uint64_t pg_now_ms(const struct pg *pg);
 void pg_run_move(struct pg *pg, enum pg_run next);
-void pg_handle_opened(struct pg *pg);
-void pg_handle_closed(uv_handle_t *handle); /* data = struct pg */
-/* No server runs: the next one listens where the newest configuration says. */
-void pg_new_address(struct pg *pg);
-/* "<bin_dir>/<name>", by bin_name. */
-void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]);
-void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]); /* "<data_dir>/<name>" */
-/* A setting that may be local or dynamic. */
-const json_t *pg_setting(const struct pg *pg, const char *key);
-const char *pg_setting_text(const struct pg *pg, const char *key);
-uint64_t pg_ctl_timeout_ms(const struct pg *pg);
+
+static inline uint64_t pg_now_ms(const struct pg *pg)
+{
+    return pg->cfg.clock->now_ms(pg->cfg.clock->ctx);
+}
+
+static inline void pg_kick(struct pg *pg)
+{
+    if (!uv_is_closing((uv_handle_t *)&pg->kick))
+        uv_timer_start(&pg->kick, pg->kick_cb, 0, 0);
+}
+
+/* Facts changed: tell, outside of the current call. */
+static inline void pg_changed(struct pg *pg)
+{
+    pg->changed = true;
+    pg_kick(pg);
+}
+
+static inline void pg_handle_closed(uv_handle_t *handle)
+{
+    ((struct pg *)handle->data)->open_handles--;
+}
 
 #endif

@@ -17,14 +17,6 @@ struct record_job {
     json_t *record;
 };
 
-void in_effect_path(const struct pg *pg, char *ret, size_t len)
-{
-    const char *directory = pg->config->raft.data_dir;
-
-    if (directory == NULL || (size_t)snprintf(ret, len, "%s/postgresql-in-effect.json", directory) >= len)
-        ret[0] = '\0';
-}
-
 /* A record without settings withdraws those of an earlier server: they are no longer what was last in effect. */
 static void record_run(struct job *job)
 {

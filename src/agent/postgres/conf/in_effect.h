@@ -17,9 +17,6 @@ struct in_effect {
     bool saving, save_again;
 };
 
-/* Path of the record; "" if the node has no directory for it. It is outside the data directory, which may be replaced
- * by another member's. */
-void in_effect_path(const struct pg *pg, char *ret, size_t len);
 /* Queries over the open connection pg->settings.sql, then calls `after`, also after an error. */
 void in_effect_read(struct pg *pg, void (*after)(struct pg *pg));
 /* After a change of facts.run. */

@@ -3,7 +3,7 @@
 
 #include "method.h"
 #include "pgquorum/pgconf.h"
-#include "agent/postgres/conf/settings.h"
+#include "agent/postgres/conf/connections.h"
 
 #include <string.h>
 

@@ -165,7 +165,7 @@ static bool tee_start(struct pg *pg, int input, int copy)
     if (shell == NULL)
         return false;
     shell->data = pg;
-    pg_handle_opened(pg);
+    pg->open_handles++;
     child_close_fds();
     if (uv_spawn(pg->loop, shell, &options) == 0)
         return true;
@@ -234,7 +234,7 @@ void seq_start_log(struct pg *pg, op_next after)
     uv_timer_init(pg->loop, &log->timer);
     log->pipe.data = log->timer.data = log;
     log->handles = 2;
-    pg_handle_opened(pg);
+    pg->open_handles++;
     pg->start_log = log;
     op_job(pg, log_job_new(pg, &log->position, false), position_read);
 }

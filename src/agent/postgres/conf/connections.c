@@ -1,0 +1,293 @@
+/* Logins and connection strings, for the agent, for PostgreSQL and for its programs; and the password file. */
+
+#include "connections.h"
+
+#include "agent/postgres/pg.h"
+#include "os/libpq_environment.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define SERVICE_FILE ".service" /* behind the path of pgpass */
+
+const struct config_role *settings_rewind_role(const struct pg *pg)
+{
+    const struct config_role *rewind = &pg->config->postgresql.rewind;
+
+    return rewind->username != NULL ? rewind : &pg->config->postgresql.superuser;
+}
+
+static const char *database(const struct pg *pg)
+{
+    const char *name = pg->config->postgresql.database;
+
+    return name != NULL ? name : "postgres";
+}
+
+/* Every connection of the agent gets its login and its pinned settings here. */
+static void session_params(const struct pg *pg, const struct config_role *role, enum session_kind kind,
+                           const char *overrides, struct sql_params *params)
+{
+    session_options(kind, pg->major, overrides, params->options);
+    sql_param(params, "options", params->options);
+    sql_param(params, "client_encoding", SESSION_ENCODING);
+    sql_param(params, "target_session_attrs", "any"); /* whatever the environment says */
+    sql_param(params, "user", role->username);
+    sql_param(params, "password", role->password);
+    sql_param(params, "sslmode", role->sslmode);
+    sql_param(params, "sslcert", role->sslcert);
+    sql_param(params, "sslkey", role->sslkey);
+    sql_param(params, "sslpassword", role->sslpassword);
+    sql_param(params, "sslrootcert", role->sslrootcert);
+    sql_param(params, "sslcrl", role->sslcrl);
+    sql_param(params, "sslcrldir", role->sslcrldir);
+    /* without it libpq may ask Kerberos first, which blocks */
+    sql_param(params, "gssencmode", role->gssencmode != NULL ? role->gssencmode : "disable");
+    sql_param(params, "channel_binding", role->channel_binding);
+    sql_param(params, "krbsrvname", pg->config->postgresql.krbsrvname);
+    if (pg->libpq_version >= 170000) /* an older one refuses to connect */
+        sql_param(params, "sslnegotiation", role->sslnegotiation);
+}
+
+void settings_local_params(struct pg *pg, struct sql_params *params, const char *application_name,
+                           const char *options)
+{
+    if (pg->local_host[0] != '\0')
+        sql_param(params, "host", pg->local_host);
+    sql_param(params, "port", pg->port_text);
+    sql_param(params, "dbname", database(pg));
+    session_params(pg, &pg->config->postgresql.superuser, SESSION_SUPERUSER, options, params);
+    sql_param(params, "application_name", application_name);
+}
+
+void settings_local_replication_params(struct pg *pg, struct sql_params *params)
+{
+    if (pg->replication_host[0] != '\0')
+        sql_param(params, "host", pg->replication_host);
+    sql_param(params, "port", pg->port_text);
+    sql_param(params, "replication", "true");
+    session_params(pg, &pg->config->postgresql.replication, SESSION_REPLICATION, NULL, params);
+    sql_param(params, "application_name", "pgquorum check");
+}
+
+/* One for all hosts, or a list of them; "" none. */
+static const char *upstream_ports(const struct pg_upstream *up, char number[PORT_LEN])
+{
+    snprintf(number, PORT_LEN, "%d", up->port);
+    return up->ports[0] != '\0' ? up->ports : up->port != 0 ? number
+                                                            : "";
+}
+
+bool settings_upstream_params(struct pg *pg, const struct config_role *role, unsigned n, struct sql_params *params)
+{
+    return settings_server_params(pg, &pg->op.order.upstream, role, n, params);
+}
+
+bool settings_server_params(struct pg *pg, const struct pg_upstream *up, const struct config_role *role, unsigned n,
+                            struct sql_params *params)
+{
+    char number[PORT_LEN];
+
+    if (!conninfo_host(up->host, upstream_ports(up, number), n, params->host_text, params->port_text))
+        return false;
+    sql_param(params, "host", params->host_text);
+    sql_param(params, "port", params->port_text);
+    sql_param(params, "dbname", database(pg));
+    if (role == &pg->config->postgresql.replication)
+        sql_param(params, "replication", "true");
+    session_params(pg, role, role == &pg->config->postgresql.replication ? SESSION_REPLICATION : SESSION_SQL,
+                   "-c statement_timeout=5000 -c default_transaction_read_only=off", params);
+    sql_param(params, "application_name", "pgquorum check");
+    return true;
+}
+
+/* All these wait for an answer for as long as it takes, a walreceiver that connects as well. A host that vanished or
+ * came back without the connection never gives one, and the system would ask after two hours. */
+static void put_limits(struct buf *out)
+{
+    conninfo_append(out, "connect_timeout", "10");
+    conninfo_append(out, "keepalives_idle", "5");
+    conninfo_append(out, "keepalives_interval", "5");
+    conninfo_append(out, "keepalives_count", "3");
+    conninfo_append(out, "tcp_user_timeout", "20000"); /* ms */
+}
+
+/* libpq has no file for the password of a key but the service file, and on a command line everybody could read it. */
+static const char *role_service(const struct pg *pg, const struct config_role *role)
+{
+    return role == &pg->config->postgresql.replication ? "pgquorum_replication"
+           : role == &pg->config->postgresql.rewind    ? "pgquorum_rewind"
+                                                       : "pgquorum_superuser";
+}
+
+static void service_text(const struct pg *pg, struct buf *out)
+{
+    const struct config_postgresql *postgresql = &pg->config->postgresql;
+    const struct config_role *roles[] = {&postgresql->replication, &postgresql->rewind, &postgresql->superuser};
+
+    for (size_t i = 0; i < sizeof(roles) / sizeof(roles[0]); i++) {
+        if (roles[i]->sslpassword != NULL)
+            buf_printf(out, "[%s]\nsslpassword=%s\n", role_service(pg, roles[i]), roles[i]->sslpassword);
+    }
+}
+
+const char *const *settings_service(struct pg *pg)
+{
+    struct settings *settings = &pg->settings;
+    const struct config_postgresql *postgresql = &pg->config->postgresql;
+
+    if (postgresql->replication.sslpassword == NULL && postgresql->rewind.sslpassword == NULL &&
+        postgresql->superuser.sslpassword == NULL)
+        return NULL;
+    snprintf(settings->service, sizeof(settings->service), "PGSERVICEFILE=%s" SERVICE_FILE, pg->pgpass);
+    settings->service_extra[0] = settings->service;
+    return settings->service_extra;
+}
+
+/* The password of a key is for PostgreSQL's own file only: a program has the service file. */
+static void put_ssl(const struct pg *pg, const struct config_role *role, bool for_program, struct buf *out)
+{
+    conninfo_append(out, "sslmode", role->sslmode != NULL ? role->sslmode : "prefer");
+    conninfo_append(out, "sslcert", role->sslcert);
+    conninfo_append(out, "sslkey", role->sslkey);
+    if (role->sslpassword != NULL && for_program)
+        conninfo_append(out, "service", role_service(pg, role));
+    else if (pg->major >= 13 || pg->major == 0)
+        conninfo_append(out, "sslpassword", role->sslpassword);
+    conninfo_append(out, "sslrootcert", role->sslrootcert);
+    conninfo_append(out, "sslcrl", role->sslcrl);
+    if (pg->major >= 14)
+        conninfo_append(out, "sslcrldir", role->sslcrldir);
+}
+
+static void put_method(const struct pg *pg, const struct config_role *role, struct buf *out)
+{
+    conninfo_append(out, "krbsrvname", pg->config->postgresql.krbsrvname);
+    conninfo_append(out, "gssencmode", role->gssencmode != NULL ? role->gssencmode : "prefer");
+    if (pg->major >= 13)
+        conninfo_append(out, "channel_binding",
+                        role->channel_binding != NULL ? role->channel_binding : "prefer");
+    if (pg->major >= 17)
+        conninfo_append(out, "sslnegotiation", role->sslnegotiation);
+}
+
+/* With a NULL value the keyword is left out, unless the environment would then supply it. */
+static void put_pinned(struct buf *out, const char *keyword, const char *value)
+{
+    conninfo_append(out, keyword, libpq_environment_pin(keyword, value));
+}
+
+/* Keyword order as configuration.md 8 shows it. Without a name it is for a program. */
+void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up,
+                       bool with_name, struct buf *out)
+{
+    char number[PORT_LEN];
+    const char *ports = upstream_ports(up, number);
+
+    conninfo_append(out, "dbname", database(pg));
+    conninfo_append(out, "user", role->username);
+    conninfo_append(out, "passfile", pg->pgpass);
+    put_pinned(out, "host", up->host[0] != '\0' ? up->host : NULL);
+    put_pinned(out, "port", ports[0] != '\0' ? ports : NULL);
+    put_ssl(pg, role, !with_name, out);
+    if (with_name)
+        conninfo_append(out, "application_name", pg->config->name);
+    put_limits(out);
+    put_method(pg, role, out);
+    put_pinned(out, "target_session_attrs", strchr(up->host, ',') != NULL ? "read-write" : NULL);
+    put_pinned(out, "hostaddr", NULL);
+    put_pinned(out, "password", NULL);
+    if (with_name)
+        put_pinned(out, "options", NULL);
+}
+
+void settings_program_conninfo(struct pg *pg, const struct config_role *role, enum session_kind kind, struct buf *out)
+{
+    char options[SESSION_OPTIONS_LEN];
+
+    settings_conninfo(pg, role, &pg->op.order.upstream, false, out);
+    session_options(kind, pg->major, NULL, options);
+    conninfo_append(out, "options", options);
+    conninfo_append(out, "client_encoding", SESSION_ENCODING);
+}
+
+void settings_local_conninfo(struct pg *pg, struct buf *out)
+{
+    const struct config_role *role = &pg->config->postgresql.superuser;
+
+    conninfo_append(out, "dbname", database(pg));
+    conninfo_append(out, "user", role->username);
+    put_pinned(out, "host", pg->local_host[0] != '\0' ? pg->local_host : NULL);
+    conninfo_append(out, "port", pg->port_text);
+    put_pinned(out, "target_session_attrs", NULL);
+    put_pinned(out, "hostaddr", NULL);
+    put_pinned(out, "password", NULL);
+    put_ssl(pg, role, true, out);
+    put_method(pg, role, out);
+}
+
+static void pgpass_line(struct buf *out, const char *host, const char *port,
+                        const struct config_role *role)
+{
+    if (role->password == NULL)
+        return;
+    pgpass_field(out, host);
+    buf_append(out, ":", 1);
+    pgpass_field(out, port);
+    buf_append(out, ":*:", 3);
+    pgpass_field(out, role->username);
+    buf_append(out, ":", 1);
+    pgpass_field(out, role->password);
+    buf_append(out, "\n", 1);
+}
+
+static void pgpass_text(struct pg *pg, const struct pg_upstream *up, struct buf *out)
+{
+    const struct config_postgresql *postgresql = &pg->config->postgresql;
+    char number[PORT_LEN], host[ADDR_LEN], port[PORT_LEN];
+    const char *ports = upstream_ports(up, number);
+
+    for (unsigned i = 0; up->host[0] != '\0' && conninfo_host(up->host, ports, i, host, port); i++) {
+        pgpass_line(out, host, port, &postgresql->replication);
+        pgpass_line(out, host, port, &postgresql->superuser);
+        if (postgresql->rewind.username != NULL)
+            pgpass_line(out, host, port, &postgresql->rewind);
+    }
+    if (pg->local_host[0] != '\0')
+        pgpass_line(out, pg->local_host, pg->port_text, &postgresql->superuser);
+    /* libpq looks its default socket directory up as "localhost", also when it is named */
+    if (pg->local_host[0] == '\0' || pg->local_host[0] == '/')
+        pgpass_line(out, "localhost", pg->port_text, &postgresql->superuser);
+}
+
+static void add_secret(struct files *files, const char *path, struct buf *text)
+{
+    if (text->len > 0)
+        files_add(files, FILE_WRITE, path, NULL, buf_cstr(text), 0600 | FILE_SECRET, false);
+    if (text->failed)
+        files->failed = true;
+    if (text->len > 0)
+        explicit_bzero(text->bytes, text->len);
+}
+
+void settings_add_pgpass(struct pg *pg, const struct pg_upstream *up, struct files *files)
+{
+    char parent[PG_PATH_LEN], service[PG_PATH_LEN + 16];
+    struct buf text;
+    char *slash;
+
+    snprintf(parent, sizeof(parent), "%s", pg->pgpass);
+    slash = strrchr(parent, '/');
+    if (slash != NULL && slash != parent) {
+        *slash = '\0';
+        files_add(files, FILE_MKDIR, parent, NULL, NULL, 0700, true);
+    }
+    buf_init(&text, 1 << 16);
+    pgpass_text(pg, up, &text);
+    add_secret(files, pg->pgpass, &text);
+    buf_clear(&text);
+    service_text(pg, &text);
+    snprintf(service, sizeof(service), "%s" SERVICE_FILE, pg->pgpass);
+    add_secret(files, service, &text);
+    buf_close(&text);
+}

@@ -1,0 +1,34 @@
+#ifndef PGQUORUM_CONNECTIONS_H
+#define PGQUORUM_CONNECTIONS_H
+
+#include "agent/postgres/io/files.h"
+#include "os/sqlrun.h"
+#include "pgquorum/config.h"
+#include "pgquorum/postgres.h"
+
+/* Connection strings: the upstream as role (replication or rewind). */
+void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up,
+                       bool with_name, struct buf *out);
+/* The string for pg_basebackup or pg_rewind: the order's upstream, with pinned settings. */
+void settings_program_conninfo(struct pg *pg, const struct config_role *role, enum session_kind kind, struct buf *out);
+/* Environment for a program that gets such a string: where the passwords of client keys are. NULL: there are none, and
+ * the operator's own service file counts. */
+const char *const *settings_service(struct pg *pg);
+const struct config_role *settings_rewind_role(const struct pg *pg);
+/* A superuser connection to the local server. `options` override the pinned settings (session.h); NULL none. */
+void settings_local_params(struct pg *pg, struct sql_params *params, const char *application_name,
+                           const char *options);
+/* A replication connection to the local server. */
+void settings_local_replication_params(struct pg *pg, struct sql_params *params);
+/* The order's upstream: its host n, of several. False: it has no more. The replication role gets a replication
+ * connection. */
+bool settings_upstream_params(struct pg *pg, const struct config_role *role, unsigned n, struct sql_params *params);
+/* The same for another server than the order's upstream. */
+bool settings_server_params(struct pg *pg, const struct pg_upstream *up, const struct config_role *role, unsigned n,
+                            struct sql_params *params);
+/* Local superuser connection as text without password. */
+void settings_local_conninfo(struct pg *pg, struct buf *out);
+/* The password file for connections to `up` and to the local server. */
+void settings_add_pgpass(struct pg *pg, const struct pg_upstream *up, struct files *files);
+
+#endif

@@ -1,0 +1,33 @@
+#ifndef PGQUORUM_CONFIGURED_H
+#define PGQUORUM_CONFIGURED_H
+
+#include "os/fs.h"
+#include "pgquorum/config.h"
+
+struct pg;
+
+/* Takes a new local configuration, or leaves everything as it is and returns ERR_INVALID. */
+int pg_configure(struct pg *pg, const struct config *config, char *errmsg);
+/* No server runs: the next one listens where the newest configuration says. */
+void pg_new_address(struct pg *pg);
+
+/* "<bin_dir>/<name>", by bin_name. */
+void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]);
+void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]); /* "<data_dir>/<name>" */
+/* The generated postgresql.conf, and the file that it includes. */
+void settings_conf_path(const struct pg *pg, char ret[PG_PATH_LEN]);
+void settings_include(const struct pg *pg, char ret[PG_PATH_LEN]);
+/* "--config-file=..." for the server program. */
+void settings_config_option(const struct pg *pg, char ret[PG_PATH_LEN + 32]);
+/* Path of the record; "" if the node has no directory for it. It is outside the data directory, which may be replaced
+ * by another member's. */
+void in_effect_path(const struct pg *pg, char *ret, size_t len);
+
+/* A setting that may be local or dynamic. */
+const json_t *pg_setting(const struct pg *pg, const char *key);
+const char *pg_setting_text(const struct pg *pg, const char *key);
+uint64_t pg_ctl_timeout_ms(const struct pg *pg);
+/* The lines of "pg_hba" or "pg_ident" for a role; NULL none. */
+const json_t *settings_access_list(const struct pg *pg, const char *setting, const char *role);
+
+#endif

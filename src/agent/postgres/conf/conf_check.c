@@ -83,6 +83,7 @@ void conf_check_plan(struct pg *pg, const struct pgconf_in *in, json_t *paramete
         files->job.err = ERR_NOMEM;
         return;
     }
+    files->judge_free = conf_judge_free;
     limit_trials(pg, &files->judge->program);
     if (!pg->settings.promoting) /* a promotion overrides some values, which then go unjudged */
         files->judge->hash = hash;
@@ -91,6 +92,30 @@ void conf_check_plan(struct pg *pg, const struct pgconf_in *in, json_t *paramete
 bool conf_check_keeps(const struct pg *pg, const struct files *files, const char *setting)
 {
     return files->judge == NULL && json_object_get(pg->conf_check.refused, setting) != NULL;
+}
+
+int conf_check_write_parameters(struct files *files, const struct file_action *a)
+{
+    struct file_action accepted = *a;
+    struct buf text;
+    int rv;
+
+    if (files->judge == NULL)
+        return files_write(files, a, false);
+    buf_init(&text, FILE_LEN_MAX);
+    rv = conf_judge_parameters(files->judge, &files->job, a->path, a->text, &text);
+    accepted.text = (char *)(uintptr_t)buf_cstr(&text);
+    if (rv == 0)
+        rv = files_write(files, &accepted, false);
+    buf_close(&text);
+    return rv;
+}
+
+int conf_check_write_access(struct files *files, const struct file_action *a)
+{
+    if (files->judge != NULL && !conf_judge_access(files->judge, a->other, a->path, a->text))
+        return 0;
+    return files_write(files, a, false);
 }
 
 bool conf_check_written(struct pg *pg, const struct files *files)

@@ -6,6 +6,7 @@
 
 #include <stdatomic.h>
 
+struct file_action;
 struct files;
 struct pg;
 
@@ -25,6 +26,10 @@ void conf_check_plan(struct pg *pg, const struct pgconf_in *in, json_t *paramete
                      struct files *files);
 /* Whether "pg_hba" or "pg_ident" is known to be refused, so that `files` must leave its file alone. */
 bool conf_check_keeps(const struct pg *pg, const struct files *files, const char *setting);
+/* File actions. In postgresql.conf, what the server would refuse keeps its value. The file of the list `other`, pg_hba
+ * or pg_ident, is not written if the server would refuse it. */
+int conf_check_write_parameters(struct files *files, const struct file_action *action);
+int conf_check_write_access(struct files *files, const struct file_action *action);
 /* After `files` are written. Returns true if a new verdict refuses something. */
 bool conf_check_written(struct pg *pg, const struct files *files);
 /* A refusal may depend on other files, such as certificates: judge again at the next opportunity. */

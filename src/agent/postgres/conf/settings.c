@@ -83,7 +83,7 @@ static void add_lines(struct pg *pg, struct files *files, const json_t *paramete
     settings_access_text(pg, list, &text);
     files->failed |= text.failed;
     if (!conf_check_keeps(pg, files, setting))
-        files_add(files, FILE_ACCESS, path, setting, buf_cstr(&text), 0600, false);
+        files_add_call(files, conf_check_write_access, path, setting, buf_cstr(&text));
     buf_close(&text);
 }
 
@@ -217,7 +217,7 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
         add_lines(pg, files, parameters, "hba_file", pgconf_role(&in), "pg_hba", "pg_hba.conf");
         add_lines(pg, files, parameters, "ident_file", pgconf_role(&in), "pg_ident", "pg_ident.conf");
         if (!access_only)
-            files_add(files, FILE_CONF, conf, NULL, buf_cstr(&text), 0600, false);
+            files_add_call(files, conf_check_write_parameters, conf, NULL, buf_cstr(&text));
         join(path, pg->data_dir, "postgresql.auto.conf");
         if (!pg->settings.keep_auto && !access_only)
             /* what commits wait for is in the replicated state: another value would make that a lie */

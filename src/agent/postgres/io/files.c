@@ -3,12 +3,9 @@
 
 #include "files.h"
 
-#include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/io/lock_file.h"
 #include "agent/postgres/ops/claim.h"
-#include "agent/postgres/ops/tablespaces.h"
 #include "agent/postgres/pg.h"
-#include "agent/postgres/wal/timelines.h"
 #include "os/group_access.h"
 
 #include <assert.h>
@@ -21,7 +18,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static int do_write(struct files *files, const struct file_action *a, bool sync)
+int files_write(struct files *files, const struct file_action *a, bool sync)
 {
     size_t len;
     char *old = file_read(a->path, &len);
@@ -35,23 +32,6 @@ static int do_write(struct files *files, const struct file_action *a, bool sync)
         return 0;
     files->changed = true;
     return write_atomically(&files->job, a->path, a->text, a->mode, sync);
-}
-
-static int do_conf(struct files *files, const struct file_action *a)
-{
-    struct file_action accepted = *a;
-    struct buf text;
-    int rv;
-
-    if (files->judge == NULL)
-        return do_write(files, a, false);
-    buf_init(&text, FILE_LEN_MAX);
-    rv = conf_judge_parameters(files->judge, &files->job, a->path, a->text, &text);
-    accepted.text = (char *)(uintptr_t)buf_cstr(&text);
-    if (rv == 0)
-        rv = do_write(files, &accepted, false);
-    buf_close(&text);
-    return rv;
 }
 
 static int do_ensure(struct files *files, const struct file_action *a, int flags)
@@ -292,15 +272,11 @@ static int do_action(struct files *files, const struct file_action *a)
 {
     switch (a->kind) {
     case FILE_WRITE:
-        return do_write(files, a, false);
-    case FILE_CONF:
-        return do_conf(files, a);
-    case FILE_ACCESS:
-        if (files->judge != NULL && !conf_judge_access(files->judge, a->other, a->path, a->text))
-            return 0;
-        return do_write(files, a, false);
+        return files_write(files, a, false);
+    case FILE_CALL:
+        return a->call(files, a);
     case FILE_MARK:
-        return do_write(files, a, true);
+        return files_write(files, a, true);
     case FILE_ENSURE:
         return do_ensure(files, a, 0);
     case FILE_TOUCH:
@@ -337,16 +313,10 @@ static int do_action(struct files *files, const struct file_action *a)
         return directory_clear(&files->job, a->path, true);
     case FILE_CLEAR_WAL:
         return do_clear_wal(files, a);
-    case FILE_EXPECT_OWN:
-        return tablespaces_expect_own(&files->job, a->path, a->other);
-    case FILE_TABLESPACES:
-        return tablespaces_clear(&files->job, a->path);
     case FILE_RENAME:
         return do_rename(files, a);
     case FILE_ASIDE:
         return has_links(a->path) ? 0 : do_rename(files, a);
-    case FILE_TORN_WAL:
-        return timelines_drop_torn(&files->job, a->path);
     case FILE_REMOVE_TREE:
         if (directory_clear(&files->job, a->path, false) != 0)
             return files->job.err;
@@ -386,7 +356,8 @@ static void files_close(struct job *job)
         free(a->other);
         free(a->text);
     }
-    conf_judge_free(files->judge);
+    if (files->judge != NULL)
+        files->judge_free(files->judge);
 }
 
 struct files *files_new(void)
@@ -418,6 +389,12 @@ void files_add(struct files *files, enum file_kind kind, const char *path, const
         files->failed = true;
         files->job.err = ERR_NOMEM;
     }
+}
+
+void files_add_call(struct files *files, file_call call, const char *path, const char *other, const char *text)
+{
+    files_add(files, FILE_CALL, path, other, text, 0600, false);
+    files->actions[files->n - 1].call = call;
 }
 
 void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind, const char *name)

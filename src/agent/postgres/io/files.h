@@ -7,8 +7,6 @@ enum { PG_FILES_MAX = 32 };
 
 enum file_kind {
     FILE_WRITE,          /* text, atomically, only when the contents differ */
-    FILE_CONF,           /* same for postgresql.conf; what the server would refuse keeps its value (`judge`) */
-    FILE_ACCESS,         /* same for the list `other`, pg_hba or pg_ident; not if the server would refuse it */
     FILE_ENSURE,         /* create when missing; it is given `text` while it is empty */
     FILE_TOUCH,          /* create empty or truncate */
     FILE_REMOVE,         /* when it exists */
@@ -23,18 +21,22 @@ enum file_kind {
     FILE_CLAIM,          /* FILE_MARK of work (`text`) in the directory `other`, NULL any, and in files.waldir */
     FILE_EXPECT_EMPTY,   /* ERR_EXISTS when the directory is not */
     FILE_EXPECT_CLAIMED, /* ERR_EXISTS when it is neither empty nor the one that the marker `other` is about */
-    FILE_EXPECT_OWN,     /* ERR_EXISTS when a tablespace of `path` holds a name without the prefix `other` */
     FILE_NO_LOST_FOUND,  /* remove lost+found from the directory; fails unless it is empty */
     FILE_CLEAR,          /* remove everything inside the directory, and in the WAL directory and tablespaces outside */
     FILE_CLEAR_WAL,      /* remove what is in files.waldir if the marker `path` says that unfinished work has left it */
-    FILE_TABLESPACES,    /* clear those that the record `path` names (ops/tablespaces.h) */
     FILE_RENAME,         /* path to other; an older other is removed with everything in it */
     FILE_ASIDE,          /* same, unless the directory is a link or links lead out of it: nothing happens then */
     FILE_REMOVE_TREE,    /* links are removed, not followed */
-    FILE_TORN_WAL,       /* path is pg_wal: timelines_drop_torn() */
+    FILE_CALL,           /* files_add_call() */
 };
+struct files;
+struct file_action;
+/* An action that another module defines. It runs in the pool, and returns 0 or files->job.err. */
+typedef int (*file_call)(struct files *files, const struct file_action *action);
+
 struct file_action {
     enum file_kind kind;
+    file_call call;
     char *path, *other, *text;
     int mode;
     bool optional; /* failure is ignored */
@@ -46,12 +48,14 @@ struct files {
     bool failed;              /* an action could not be added: out of memory */
     bool changed;             /* a FILE_WRITE, FILE_ORIGINAL or FILE_AUTO changed something */
     struct conf_judge *judge; /* owned; NULL: the texts have been judged before */
+    void (*judge_free)(struct conf_judge *judge);
     char waldir[PG_PATH_LEN]; /* where initdb or a copy is told to put the WAL, "" inside the data directory */
 };
 struct files *files_new(void);
 /* Texts are copied. */
 void files_add(struct files *files, enum file_kind kind, const char *path, const char *other,
                const char *text, int mode, bool optional);
+void files_add_call(struct files *files, file_call call, const char *path, const char *other, const char *text);
 /* An action on the file `name` of the data directory. */
 void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind, const char *name);
 /* The marker that is sure to be written. */
@@ -61,5 +65,7 @@ void files_add_data(struct files *files, const struct pg *pg, enum file_kind kin
 /* The same action on each of the markers. */
 void files_add_markers(struct files *files, const struct pg *pg, enum file_kind kind, const char *other,
                        const char *text);
+/* In the pool: FILE_WRITE, or FILE_MARK with `sync`. */
+int files_write(struct files *files, const struct file_action *action, bool sync);
 
 #endif

@@ -107,7 +107,7 @@ static void clone_adjusted(struct pg *pg, int err)
         /* whatever the copy brought along: it must not start as a primary by accident */
         files_add_in(files, pg, FILE_ENSURE, "standby.signal");
         files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
-        tablespaces_add(files, pg, FILE_UNMARK);
+        tablespaces_forget(files, pg, false);
         files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
         aside_path(pg, path);
         files_add(files, FILE_REMOVE_TREE, path, NULL, NULL, 0, true);
@@ -169,7 +169,7 @@ static void basebackup_ended(struct pg *pg, int err)
     self(pg)->method_err = err;
     files = files_new();
     if (files != NULL)
-        tablespaces_add(files, pg, refused ? FILE_UNMARK : FILE_TABLESPACES);
+        tablespaces_forget(files, pg, !refused);
     op_job(pg, files != NULL ? &files->job : NULL, basebackup_cleared);
 }
 
@@ -387,7 +387,7 @@ static void try_method(struct pg *pg, int err)
             files_add_data(files, pg, FILE_ASIDE, aside, true);
         }
         files_add_data(files, pg, FILE_CLEAR, NULL, false);
-        tablespaces_add(files, pg, FILE_TABLESPACES); /* after a crash or a cancellation */
+        tablespaces_forget(files, pg, true); /* after a crash or a cancellation */
         if (self(pg)->wal.linked) /* a method with keep_data may have removed the link */
             files_add(files, FILE_CLEAR, self(pg)->wal.target, NULL, NULL, 0, false);
         parked_path(pg, parked);
@@ -427,7 +427,7 @@ static void clone_prepare(struct pg *pg, int err)
         files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
         (void)wal_directory(pg, files->waldir);
         if (has_old_data(pg)) /* it has come since that attempt */
-            tablespaces_add(files, pg, FILE_UNMARK);
+            tablespaces_forget(files, pg, false);
         files_add(files, FILE_CLEAR_WAL, sure_marker(pg), NULL, NULL, 0, false);
         files_add_markers(files, pg, FILE_MARK, NULL, "clone\n");
         settings_add_pgpass(pg, &pg->op.order.upstream, files);
@@ -515,16 +515,14 @@ static void clone_allowed(struct pg *pg, int err)
 static void clone_version_known(struct pg *pg, int err)
 {
     struct files *files;
-    char prefix[32];
 
     if (err != 0 || pg->op.order.reinits.count == 0) {
         clone_allowed(pg, err);
         return;
     }
-    snprintf(prefix, sizeof(prefix), "PG_%u_", pg->binary_major);
     files = files_new();
     if (files != NULL)
-        files_add(files, FILE_EXPECT_OWN, pg->data_dir, prefix, NULL, 0, false);
+        tablespaces_expect_own(files, pg);
     op_job(pg, files != NULL ? &files->job : NULL, clone_allowed);
 }
 

@@ -96,7 +96,7 @@ static void promote_file(struct pg *pg, int err)
         return;
     files = files_new();
     if (files != NULL) {
-        files_add_in(files, pg, FILE_TORN_WAL, "pg_wal");
+        timelines_drop_torn(files, pg);
         files_add_in(files, pg, FILE_TOUCH, "promote");
     }
     op_job(pg, files != NULL ? &files->job : NULL, promote_signal);

@@ -7,6 +7,7 @@
 #include "agent/postgres/slots/slots_copy.h"
 #include "agent/postgres/status/start_log.h"
 #include "agent/postgres/wal/segment.h"
+#include "agent/postgres/wal/timelines.h"
 
 #include <dirent.h>
 #include <stdio.h>
@@ -184,7 +185,7 @@ static void write_files(struct pg *pg, int err)
             archive_end(pg, files);
         files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
         if (start->standby)
-            files_add_in(files, pg, FILE_TORN_WAL, "pg_wal");
+            timelines_drop_torn(files, pg);
         files_add_in(files, pg, FILE_REMOVE, "promote");
     }
     op_job(pg, files != NULL ? &files->job : NULL, files_written);

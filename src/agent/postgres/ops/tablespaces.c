@@ -92,14 +92,6 @@ void seq_tablespaces_claim(struct pg *pg, op_next after)
         op_return(pg, 0);
 }
 
-void tablespaces_add(struct files *files, const struct pg *pg, enum file_kind kind)
-{
-    char path[PATH_MAX];
-
-    record_path(pg, path);
-    files_add(files, kind, path, NULL, NULL, 0, false);
-}
-
 static int expect_only(struct job *job, const char *link, const char *prefix)
 {
     DIR *dir = opendir(link);
@@ -123,8 +115,10 @@ static int expect_only(struct job *job, const char *link, const char *prefix)
     return job->err;
 }
 
-int tablespaces_expect_own(struct job *job, const char *data_dir, const char *prefix)
+static int expect_own(struct files *files, const struct file_action *action)
 {
+    struct job *job = &files->job;
+    const char *data_dir = action->path, *prefix = action->other;
     char path[PATH_MAX];
     const struct dirent *entry;
     DIR *dir;
@@ -140,6 +134,14 @@ int tablespaces_expect_own(struct job *job, const char *data_dir, const char *pr
     }
     closedir(dir);
     return job->err;
+}
+
+void tablespaces_expect_own(struct files *files, const struct pg *pg)
+{
+    char prefix[32];
+
+    snprintf(prefix, sizeof(prefix), "PG_%u_", pg->binary_major);
+    files_add_call(files, expect_own, pg->data_dir, prefix, NULL);
 }
 
 /* A base backup writes only the subdirectory of its version, PG_<major>_<catalog>. */
@@ -160,8 +162,10 @@ static void clear_directory(struct job *job, const char *path)
     (void)directory_synced(path); /* before the record forgets it */
 }
 
-int tablespaces_clear(struct job *job, const char *record)
+static int clear_recorded(struct files *files, const struct file_action *action)
 {
+    struct job *job = &files->job;
+    const char *record = action->path;
     char *text = file_read(record, &(size_t){0}), *rest = text;
 
     if (text == NULL)
@@ -177,4 +181,15 @@ int tablespaces_clear(struct job *job, const char *record)
         file_failed(job, "remove", record);
     sync_parent(record);
     return job->err;
+}
+
+void tablespaces_forget(struct files *files, const struct pg *pg, bool clear)
+{
+    char path[PATH_MAX];
+
+    record_path(pg, path);
+    if (clear)
+        files_add_call(files, clear_recorded, path, NULL, NULL);
+    else
+        files_add(files, FILE_UNMARK, path, NULL, NULL, 0, false);
 }

@@ -9,11 +9,9 @@
 
 /* Asks the source for its tablespaces, and writes the record. Without an SQL login there it names none. */
 void seq_tablespaces_claim(struct pg *pg, op_next after);
-/* Adds FILE_TABLESPACES, or FILE_UNMARK to leave the files. Both remove the record. */
-void tablespaces_add(struct files *files, const struct pg *pg, enum file_kind kind);
-/* In the pool. */
-int tablespaces_clear(struct job *job, const char *record);
-/* In the pool. ERR_EXISTS if a tablespace directory of `data_dir` holds an entry whose name lacks the prefix. */
-int tablespaces_expect_own(struct job *job, const char *data_dir, const char *prefix);
+/* Adds an action that removes the record and, with `clear`, the copied files in the directories that it names. */
+void tablespaces_forget(struct files *files, const struct pg *pg, bool clear);
+/* Adds an action that fails with ERR_EXISTS if a tablespace directory holds more than this version's files. */
+void tablespaces_expect_own(struct files *files, const struct pg *pg);
 
 #endif

@@ -149,8 +149,10 @@ static uint64_t history_begin(const char *dir, uint32_t timeline)
     return begin;
 }
 
-int timelines_drop_torn(struct job *job, const char *dir)
+static int drop_torn(struct files *files, const struct file_action *action)
 {
+    struct job *job = &files->job;
+    const char *dir = action->path;
     char path[PG_PATH_LEN + 300];
     uint32_t timeline, high, low, known = 0;
     const struct dirent *entry;
@@ -178,4 +180,12 @@ int timelines_drop_torn(struct job *job, const char *dir)
     }
     closedir(list);
     return job->err;
+}
+
+void timelines_drop_torn(struct files *files, const struct pg *pg)
+{
+    char dir[PG_PATH_LEN];
+
+    pg_data_path(pg, "pg_wal", dir);
+    files_add_call(files, drop_torn, dir, NULL, NULL);
 }

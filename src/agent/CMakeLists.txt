@@ -114,6 +114,8 @@ add_library(agent STATIC
   postgres/io/lock_file.c
   postgres/process.c
   postgres/status/monitor.c
+  postgres/status/sync_names.c
+  postgres/status/control.c
   postgres/status/file_status.c
   postgres/wal/wal_end.c
   postgres/wal/segment.c

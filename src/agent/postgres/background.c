@@ -1,8 +1,6 @@
-/* Statements that run beside everything else, PostgreSQL's own timeline history after a promotion, and
- * pg_control of a server that cannot be asked. */
+/* Statements that run beside everything else, and PostgreSQL's own timeline history after a promotion. */
 
 #include "background.h"
-#include "agent/postgres/ops/senders.h"
 #include "agent/postgres/pg.h"
 
 #include <assert.h>
@@ -230,126 +228,8 @@ void history_check(struct pg *pg)
     background->history_running = job_submit(pg, &job->job, history_done) == 0;
 }
 
-/* ---- control data ---- */
-
-enum { CONTROL_MS = 20000, CONTROL_AGAIN_MS = 1000, CONTROL_SOON_MS = 5, LIMITS_MS = 5000 };
-
-enum {
-    STATE_AT = 16, /* offset of the state in pg_control */
-    DB_SHUTDOWNED = 1,
-    DB_SHUTDOWNED_IN_RECOVERY = 2,
-};
-
-bool control_shut_down(const char *path)
-{
-    uint32_t state = 0;
-    bool found = file_read_at(path, STATE_AT, &state, sizeof(state));
-
-    return found && (state == DB_SHUTDOWNED || state == DB_SHUTDOWNED_IN_RECOVERY);
-}
-
-static void control_timer_cb(uv_timer_t *timer)
-{
-    struct pg *pg = timer->data;
-
-    if (pg->facts.run == PG_RUN_STOPPING || pg->facts.run == PG_RUN_NONE)
-        control_refresh(pg);
-}
-
-void control_server_gone(struct pg *pg, bool crashed_primary, bool read_by_order)
-{
-    struct pg_control *control = &pg->facts.control;
-
-    control->valid = control->valid && crashed_primary;
-    if (control->valid) {
-        control->state = PG_CONTROL_IN_PRODUCTION;
-        if (control->min_recovery_timeline < pg->facts.timeline) /* the checkpoint after its promotion may be missing */
-            control->min_recovery_timeline = pg->facts.timeline;
-        pg->control.control = *control;
-    }
-    uv_timer_stop(&pg->background.timer);
-    if (read_by_order)
-        return;
-    uv_update_time(pg->loop); /* ending what was left of the server has taken a while */
-    uv_timer_start(&pg->background.timer, control_timer_cb, control->valid ? CONTROL_AGAIN_MS : CONTROL_SOON_MS, 0);
-}
-
-void control_watch_stop(struct pg *pg)
-{
-    uv_timer_start(&pg->background.timer, control_timer_cb, CONTROL_AGAIN_MS, 0);
-}
-
-/* Above what this server was started with? Its control file follows the primary. */
-static bool limits_grew(const struct controldata *from, const struct controldata *to)
-{
-    return from->has_limits && to->has_limits &&
-           (to->max_connections > from->max_connections || to->max_worker_processes > from->max_worker_processes ||
-            to->max_wal_senders > from->max_wal_senders ||
-            to->max_prepared_transactions > from->max_prepared_transactions ||
-            to->max_locks_per_transaction > from->max_locks_per_transaction);
-}
-
-void limits_check(struct pg *pg)
-{
-    bool paused = pg->facts.recovery && pg->facts.replay_paused;
-
-    if (!paused)
-        pg->facts.limits_short = false;
-    if (!paused || pg->facts.limits_short || pg_now_ms(pg) < pg->background.limits_ms + LIMITS_MS)
-        return;
-    pg->background.limits_ms = pg_now_ms(pg);
-    control_refresh(pg);
-}
-
-static void control_cb(void *ctx, const struct child_result *result)
-{
-    struct pg *pg = ctx;
-    enum pg_run run = pg->facts.run;
-    struct controldata data;
-
-    pg->background.control = NULL;
-    if (pg->closing)
-        return;
-    if (pg->background.control_again) { /* the server ended meanwhile */
-        pg->background.control_again = false;
-        control_refresh(pg);
-        return;
-    }
-    if (result->err != 0 || controldata_parse(result->output, &data, NULL) != 0) {
-        /* looked at again when it matters */
-    } else if (run == PG_RUN_NONE || run == PG_RUN_STOPPING) {
-        pg->control = data;
-        pg->facts.control = data.control;
-        pg->facts.system_id = data.control.system_id;
-        pg_changed(pg);
-    } else if (run == PG_RUN_UP && pg->facts.recovery && pg->facts.replay_paused && limits_grew(&pg->control, &data)) {
-        pg->facts.limits_short = true;
-        pg_changed(pg);
-    }
-    senders_check(pg);
-    if (pg->facts.run == PG_RUN_STOPPING)
-        control_watch_stop(pg);
-}
-
-void control_refresh(struct pg *pg)
-{
-    char program[PG_PATH_LEN], errmsg[ERRMSG_LEN];
-    const char *argv[] = {program, pg->data_dir, NULL};
-    struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = CONTROL_MS};
-
-    pg->background.control_again = pg->background.control != NULL;
-    if (pg->closing || pg->background.control != NULL)
-        return;
-    pg_bin(pg, "pg_controldata", program);
-    if (child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &pg->background.control,
-                    errmsg) != 0)
-        pg->background.control = NULL;
-}
-
 void background_close(struct pg *pg)
 {
-    if (pg->background.control != NULL)
-        child_cancel(pg->background.control);
     sql_free(pg->background.checkpoint.sql);
     sql_free(pg->background.wal_switch.sql);
     sql_free(pg->background.sync_wake.sql);

@@ -12,35 +12,18 @@ struct statement { /* one that runs beside everything else; its result is not as
     uint64_t timeout_ms;
 };
 
-struct background { /* CHECKPOINT, WAL switches, history, control data */
-    struct child *control;
-    bool control_again;
-    uint64_t limits_ms; /* when a paused standby's limits were looked at last */
-    uv_timer_t timer;
+struct background {
     struct statement checkpoint, wal_switch, sync_wake, snapshot;
     unsigned followers;                       /* at the last look; when one more has come, */
     uint64_t snapshots_until_ms, snapshot_ms; /* snapshots are written for a while */
     bool history_running;
     uint32_t history_timeline; /* what `history` belongs to */
-    uint64_t senders;          /* during a stop: how far the walsenders are, ... */
-    uint64_t senders_ms;       /* ... and since when */
 };
 void checkpoint_want(struct pg *pg);
 void sync_wake(struct pg *pg);      /* synchronous_standby_names has changed */
 void snapshot_check(struct pg *pg); /* after each status of the server */
 void wal_want(struct pg *pg, uint64_t lsn);
 void history_check(struct pg *pg);
-/* In the pool. The pg_control at `path` shows a clean shutdown. */
-bool control_shut_down(const char *path);
-/* Read pg_control in the background. */
-void control_refresh(struct pg *pg);
-/* The server has ended. pg_control is read anew, but not at once: to start a program holds up the loop, and a new
- * primary may wait for what comes next. What is known of a primary that crashed is good enough until then. */
-void control_server_gone(struct pg *pg, bool crashed_primary, bool read_by_order);
-/* The same again and again while a stop lasts: "shut down" may show long before its end, while WAL is archived. */
-void control_watch_stop(struct pg *pg);
-/* After each status of the server. */
-void limits_check(struct pg *pg);
 void background_close(struct pg *pg);
 
 struct history_job {

@@ -7,6 +7,7 @@
 #include "pg.h"
 #include "agent/postgres/ops/dispatch.h"
 #include "agent/postgres/status/start_log.h"
+#include "agent/postgres/status/sync_names.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -14,26 +15,30 @@
 #include <string.h>
 #include <strings.h>
 
-#define BIT(n) (1u << (n))
+/* ---- events ---- */
 
-/* NONE -> STARTING -> UP -> STOPPING -> NONE; back to STARTING when the server refuses connections
- * again (a backend crashed); a dead postmaster: any state -> NONE. */
-static const uint32_t run_next[] = {
-    [PG_RUN_NONE] = BIT(PG_RUN_STARTING),
-    [PG_RUN_STARTING] = BIT(PG_RUN_UP) | BIT(PG_RUN_STOPPING) | BIT(PG_RUN_NONE),
-    [PG_RUN_UP] = BIT(PG_RUN_STARTING) | BIT(PG_RUN_STOPPING) | BIT(PG_RUN_NONE),
-    [PG_RUN_STOPPING] = BIT(PG_RUN_NONE),
+enum { CONSUMERS_MAX = 8 };
+
+static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
+    [PG_EVENT_OPERATION_POLLS] = {monitor_refresh},
+    [PG_EVENT_DATA_REPLACED] = {kept_files_again},
+    [PG_EVENT_SERVER_STARTED] = {monitor_server_started, sync_names_reset, file_status_server_started, liveness_reset},
+    [PG_EVENT_SERVER_GONE] = {liveness_reset, monitor_server_gone},
+    [PG_EVENT_RUN_CHANGED] = {start_log_run_changed, in_effect_run_changed},
+    [PG_EVENT_CONNECTED] = {liveness_learn_address},
+    [PG_EVENT_STATUS_READ] = {probe_wal, limits_check, sync_names_read, archive_status_read,
+                              history_archive_set_restore, restore_command_loaded, snapshot_check, slots_hurry},
+    [PG_EVENT_QUERY_ENDED] = {file_status_query_ended},
+    [PG_EVENT_FIRST_ANSWER] = {process_server_up, settings_server_up},
+    [PG_EVENT_SETTINGS_DUE] = {settings_apply},
+    [PG_EVENT_ANSWERED] = {history_check, history_files_check, rest_check, backlog_check, summarizer_check,
+                           subscriptions_check, wal_retry_check},
 };
 
-void pg_run_move(struct pg *pg, enum pg_run next)
+static void notify(struct pg *pg, enum pg_event event)
 {
-    if (pg->facts.run == next)
-        return;
-    assert(run_next[pg->facts.run] & BIT(next));
-    pg->facts.run = next;
-    start_log_run_changed(pg);
-    in_effect_run_changed(pg);
-    assert((next == PG_RUN_NONE) == (pg->process.pid == 0));
+    for (unsigned i = 0; i < CONSUMERS_MAX && consumers[event][i] != NULL; i++)
+        consumers[event][i](pg);
 }
 
 /* ---- delivery ---- */
@@ -327,10 +332,10 @@ static void timer_close(struct pg *pg, uv_timer_t *timer)
 
 static void each_timer(struct pg *pg, void (*apply)(struct pg *pg, uv_timer_t *timer))
 {
-    uv_timer_t *timers[] = {&pg->op.timer,      &pg->op.deadline,    &pg->monitor.timer,    &pg->settings.timer,
-                            &pg->process.again, &pg->probe.timer,    &pg->background.timer, &pg->consumers.timer,
-                            &pg->startup.timer, &pg->archiver.timer, &pg->file_status.timer,
-                            &pg->advance.timer, &pg->liveness.timer};
+    uv_timer_t *timers[] = {
+        &pg->op.timer, &pg->op.deadline, &pg->monitor.timer, &pg->settings.timer, &pg->process.again,
+        &pg->probe.timer, &pg->control_watch.timer, &pg->consumers.timer, &pg->startup.timer, &pg->archiver.timer,
+        &pg->file_status.timer, &pg->advance.timer, &pg->liveness.timer};
 
     for (size_t i = 0; i < sizeof(timers) / sizeof(timers[0]); i++)
         apply(pg, timers[i]);
@@ -362,6 +367,7 @@ int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg 
     uv_timer_init(pg->loop, &pg->kick);
     pg->kick.data = pg;
     pg->kick_cb = kick_cb;
+    pg->notify = notify;
     op_init(pg);
     each_timer(pg, timer_open);
     timer_open(pg, &pg->backlog.timer); /* backlog_close() decides when it is closed */
@@ -400,12 +406,14 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     logins_close(pg);
     streaming_error_close(pg);
     callbacks_close(pg);
+    control_close(pg);
     background_close(pg);
     archive_close(pg);
     backlog_close(pg);
     history_archive_close(pg);
     history_fetch_close(pg);
     process_close(pg);
+    liveness_reset(pg);
     start_log_close(pg);
     each_timer(pg, timer_close);
     pg_kick(pg);

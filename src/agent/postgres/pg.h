@@ -22,6 +22,7 @@
 #include "agent/postgres/process.h"
 #include "agent/postgres/slots/slots.h"
 #include "agent/postgres/status/advance.h"
+#include "agent/postgres/status/control.h"
 #include "agent/postgres/status/failure.h"
 #include "agent/postgres/status/file_status.h"
 #include "agent/postgres/status/liveness.h"
@@ -42,6 +43,23 @@
 /* The PostgreSQL port (pgquorum/postgres.h): its configuration, what the agent wants, and the modules that last as long
  * as the port. The state of an operation is private to its file in ops/. */
 
+/* A module calls only those below it (docs/architecture.md). What those above must know is an event: pg.c lists its
+ * consumers, which run inside pg_notify(), in that order. */
+enum pg_event {
+    PG_EVENT_OPERATION_POLLS, /* op.c: it has begun to wait for a status query */
+    PG_EVENT_DATA_REPLACED,   /* a clone or rewind has ended, with or without success */
+    PG_EVENT_SERVER_STARTED,  /* process.c: or adopted */
+    PG_EVENT_SERVER_GONE,     /* facts.run does not say so yet */
+    PG_EVENT_RUN_CHANGED,
+    PG_EVENT_CONNECTED,    /* monitor.c: monitor.sql is open */
+    PG_EVENT_STATUS_READ,  /* monitor_text() has the answer; facts.run and query_ms are still those from before */
+    PG_EVENT_QUERY_ENDED,  /* monitor.failure has the outcome */
+    PG_EVENT_FIRST_ANSWER, /* of this postmaster */
+    PG_EVENT_SETTINGS_DUE, /* the server may have missed a change while it started or recovered */
+    PG_EVENT_ANSWERED,     /* the server is up, and all facts of the answer are in place */
+    PG_EVENTS
+};
+
 struct pg {
     struct pg_config cfg;
     struct pg_hooks hooks;
@@ -51,6 +69,7 @@ struct pg {
     unsigned open_handles;
     uv_timer_t kick;
     uv_timer_cb kick_cb;
+    void (*notify)(struct pg *pg, enum pg_event event);
     bool changed, closing;
     bool start_again; /* the newest start comes after one that has failed, and the server has not been up since */
     void (*close_cb)(void *ctx);
@@ -114,6 +133,7 @@ struct pg {
     struct consumers consumers;
     struct callbacks callbacks;
     struct background background;
+    struct control_watch control_watch;
     struct kept_file kept_files[PG_FILES];
     struct rest rest;
     struct archive archive;
@@ -128,7 +148,10 @@ struct pg {
     unsigned history_nr;
 };
 
-void pg_run_move(struct pg *pg, enum pg_run next);
+static inline void pg_notify(struct pg *pg, enum pg_event event)
+{
+    pg->notify(pg, event);
+}
 
 static inline uint64_t pg_now_ms(const struct pg *pg)
 {

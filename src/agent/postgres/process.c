@@ -22,6 +22,27 @@
 
 enum { AGAIN_MS = 200 };
 
+#define BIT(n) (1u << (n))
+
+/* NONE -> STARTING -> UP -> STOPPING -> NONE; back to STARTING when the server refuses connections
+ * again (a backend crashed); a dead postmaster: any state -> NONE. */
+static const uint32_t run_next[] = {
+    [PG_RUN_NONE] = BIT(PG_RUN_STARTING),
+    [PG_RUN_STARTING] = BIT(PG_RUN_UP) | BIT(PG_RUN_STOPPING) | BIT(PG_RUN_NONE),
+    [PG_RUN_UP] = BIT(PG_RUN_STARTING) | BIT(PG_RUN_STOPPING) | BIT(PG_RUN_NONE),
+    [PG_RUN_STOPPING] = BIT(PG_RUN_NONE),
+};
+
+void pg_run_move(struct pg *pg, enum pg_run next)
+{
+    if (pg->facts.run == next)
+        return;
+    assert(run_next[pg->facts.run] & BIT(next));
+    pg->facts.run = next;
+    pg_notify(pg, PG_EVENT_RUN_CHANGED);
+    assert((next == PG_RUN_NONE) == (pg->process.pid == 0));
+}
+
 static void learn_exe(struct pg *pg, int pid)
 {
     static const char deleted[] = " (deleted)";
@@ -76,7 +97,6 @@ static void forget(struct pg *pg)
     process->pid = 0;
     process->survivors = 0;
     process->start_ticks = 0;
-    liveness_reset(pg);
 }
 
 static void again_cb(uv_timer_t *timer);
@@ -92,7 +112,7 @@ static void gone(struct pg *pg)
 
     forget(pg);
     pg_new_address(pg);
-    monitor_server_gone(pg);
+    pg_notify(pg, PG_EVENT_SERVER_GONE);
     guard_set_postmaster(pg->cfg.guard, 0, 0, pg->real_dir, pg->data_inode, pg->exe);
     pg->facts.pid = 0;
     pg->facts.start_ticks = 0;
@@ -254,8 +274,7 @@ static int watch(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
     process->exited_ok = process->shut_down = false;
     pg->facts.crashed = pg->facts.shut_down = false;
     pg_run_move(pg, PG_RUN_STARTING);
-    monitor_server_started(pg);
-    liveness_reset(pg);
+    pg_notify(pg, PG_EVENT_SERVER_STARTED);
     pg_changed(pg);
     return 0;
 err_after_pidfd:

@@ -1,6 +1,8 @@
 #ifndef PGQUORUM_PROCESS_H
 #define PGQUORUM_PROCESS_H
 
+#include "pgquorum/postgres.h"
+
 #include <stdbool.h>
 #include <uv.h>
 
@@ -22,6 +24,7 @@ struct process {
     int survivors;       /* of its processes, when it was last killed or found dead: said on change */
     uv_timer_t again;    /* looks whether they are gone */
 };
+void pg_run_move(struct pg *pg, enum pg_run next);
 int process_start(struct pg *pg, const char *const *argv, char *errmsg);
 /* A server found running. ERR_NOTFOUND when it is gone meanwhile. */
 int process_adopt(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg);

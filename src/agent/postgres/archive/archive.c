@@ -36,6 +36,13 @@ void archive_set_mode(struct pg *pg, const char *mode)
     }
 }
 
+void archive_status_read(struct pg *pg)
+{
+    archive_set_mode(pg, monitor_text(pg, COL_ARCHIVE_MODE));
+    archive_set_command(pg, monitor_text(pg, COL_ARCHIVE_COMMAND));
+    pg->archive.library = monitor_bool(pg, COL_ARCHIVE_LIBRARY);
+}
+
 const char *archive_parameter(struct pg *pg)
 {
     struct buf *output = &pg->op.output;

@@ -30,6 +30,7 @@ int archive_command_start(struct pg *pg, const char *dir, const char *name, chil
                           char *errmsg);
 void archive_set_command(struct pg *pg, const char *command);
 void archive_set_mode(struct pg *pg, const char *mode);
+void archive_status_read(struct pg *pg); /* PG_EVENT_STATUS_READ */
 /* The value that seq_parameter() has read. It may have several lines. */
 const char *archive_parameter(struct pg *pg);
 /* Keeps `failed` and facts.last_archived up to date. It queries only while the archiver has work. */

@@ -315,10 +315,10 @@ void history_archive_run(struct pg *pg)
         h->running = submit(pg, h->list.timeline, own_run, own_checked);
 }
 
-void history_archive_set_restore(struct pg *pg, const char *setting)
+void history_archive_set_restore(struct pg *pg)
 {
     struct history_archive *h = &pg->history_archive;
-    const char *command = restore_command_of_setting(pg, setting);
+    const char *setting = monitor_text(pg, COL_RESTORE), *command = restore_command_of_setting(pg, setting);
 
     pg->facts.timelines.unfiltered =
         pg->facts.recovery && command == setting && restore_command_needs_filter(pg, command);

@@ -24,7 +24,7 @@ struct history_archive {
 };
 
 /* The server's restore_command, after each of its answers. */
-void history_archive_set_restore(struct pg *pg, const char *setting);
+void history_archive_set_restore(struct pg *pg);
 /* Whenever the list of history_files.c is current. */
 void history_archive_run(struct pg *pg);
 void history_archive_close(struct pg *pg);

@@ -210,8 +210,9 @@ bool restore_command_known(struct pg *pg)
     return !c->reading;
 }
 
-void restore_command_loaded(struct pg *pg, uint64_t loaded_us)
+void restore_command_loaded(struct pg *pg)
 {
+    uint64_t loaded_us = monitor_number(pg, COL_LOADED_US);
     struct restore_command *c = &pg->restore_command;
 
     if (!pg->facts.recovery) { /* a primary reads the included files itself, and so does its rewind */

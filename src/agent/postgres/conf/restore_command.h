@@ -27,8 +27,8 @@ const char *restore_command_of_setting(const struct pg *pg, const char *setting)
 void seq_included_restore_command(struct pg *pg, op_next after);
 /* False while the included files have to be read first. settings_apply() is called afterwards. */
 bool restore_command_known(struct pg *pg);
-/* After each status query, with pg_conf_load_time(). */
-void restore_command_loaded(struct pg *pg, uint64_t loaded_us);
+/* PG_EVENT_STATUS_READ: the server may have reloaded its configuration. */
+void restore_command_loaded(struct pg *pg);
 void restore_command_close(struct pg *pg);
 
 #endif

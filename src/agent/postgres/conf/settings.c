@@ -363,7 +363,7 @@ static bool may_apply(const struct pg *pg)
     case PG_ORDER_START_STANDBY:
     case PG_ORDER_RESTART:
         /* A postmaster that refuses connections has installed its handler for SIGHUP. */
-        if (locked_out(pg) || (standby_starts(pg) && pg->file_status.failure == QUERY_REFUSED))
+        if (locked_out(pg) || (standby_starts(pg) && pg->monitor.failure == QUERY_REFUSED))
             break;
         return false;
     default:
@@ -434,7 +434,6 @@ bool settings_loaded(const struct pg *pg)
 
 void settings_server_up(struct pg *pg)
 {
-    process_server_up(pg);
     if (pg->facts.adopted) {
         if (pg->epoch == 0)
             pg->epoch = pg->facts.epoch_loaded;

@@ -61,6 +61,7 @@ int operation_begin(struct pg *pg, const struct pg_order *order)
     if (pg->op.running)
         return ERR_BUSY;
     op_begin(pg, order, default_timeout_ms(pg, order->kind));
+    conf_check_operation_begins(pg);
     history_files_order(pg, order->kind);
     orders[order->kind](pg);
     return 0;

@@ -61,7 +61,6 @@ void op_begin(struct pg *pg, const struct pg_order *order, uint64_t timeout_ms)
     op->running = true;
     op->ended = false;
     op->order = *order;
-    conf_check_operation_begins(pg);
     memset(&op->result, 0, sizeof(op->result));
     op->result.kind = order->kind;
     op->abort_err = 0;
@@ -96,7 +95,7 @@ void op_end(struct pg *pg, int err)
     else
         keep_words(op, err_text(err));
     if (op->order.kind == PG_ORDER_CLONE || op->order.kind == PG_ORDER_REWIND)
-        kept_files_again(pg);
+        pg_notify(pg, PG_EVENT_DATA_REPLACED);
     op->ended = true;
     pg_changed(pg);
 }
@@ -413,7 +412,7 @@ void op_until(struct pg *pg, int (*until)(struct pg *pg), uint64_t poll_ms, op_n
     op->until = until;
     op->poll_ms = poll_ms;
     if (poll_ms != 0)
-        monitor_refresh(pg);
+        pg_notify(pg, PG_EVENT_OPERATION_POLLS);
     pg_changed(pg); /* it may be true already */
 }
 

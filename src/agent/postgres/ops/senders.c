@@ -94,23 +94,23 @@ static struct progress children_walk(struct pg *pg, const char *kind, void (*eac
 
 void senders_check(struct pg *pg)
 {
-    struct background *background = &pg->background;
+    struct control_watch *watch = &pg->control_watch;
     enum pg_control_state state = pg->facts.control.state;
     uint64_t now_ms = pg_now_ms(pg);
     struct progress progress;
 
     if (pg->process.pid == 0 || pg->facts.run != PG_RUN_STOPPING || !pg->facts.control.valid ||
         (state != PG_CONTROL_SHUTDOWN && state != PG_CONTROL_SHUTDOWN_IN_RECOVERY)) {
-        background->senders = 0;
+        watch->senders = 0;
         return;
     }
     progress = children_walk(pg, " walsender ", NULL);
-    if (progress.digest != background->senders) {
-        background->senders = progress.digest;
-        background->senders_ms = now_ms;
+    if (progress.digest != watch->senders) {
+        watch->senders = progress.digest;
+        watch->senders_ms = now_ms;
     } else if (progress.digest != 0 &&
-               now_ms - background->senders_ms >= (progress.partial ? SENDERS_UNSEEN_MS : SENDERS_STUCK_MS)) {
+               now_ms - watch->senders_ms >= (progress.partial ? SENDERS_UNSEEN_MS : SENDERS_STUCK_MS)) {
         children_walk(pg, " walsender ", sender_end);
-        background->senders_ms = now_ms;
+        watch->senders_ms = now_ms;
     }
 }

@@ -108,7 +108,7 @@ static bool lacks_received_lsn(const struct pg *pg)
 
 static bool wanted(const struct pg *pg)
 {
-    enum query_failure failure = pg->file_status.failure;
+    enum query_failure failure = pg->monitor.failure;
     const struct pg_facts *facts = &pg->facts;
 
     if (failure == QUERY_ANSWERED)
@@ -138,7 +138,7 @@ static void found_standby(struct pg *pg, const struct inspect_job *inspect)
     facts->received_lsn = inspect->end.lsn;
     facts->copies_timeline = inspect->copies_timeline;
     facts->flush_lsn = 0;
-    pg->file_status.closed = pg->file_status.failure == QUERY_REFUSED;
+    pg->file_status.closed = pg->monitor.failure == QUERY_REFUSED;
     if (pg->file_status.closed && !known)
         log_warning(pg->cfg.log, "the standby accepts no connections, probably because a transaction with more than 64 "
                                  "subtransactions was open at its last checkpoint; it can still be promoted");
@@ -199,7 +199,7 @@ static void finish(struct pg *pg)
 static bool current(const struct pg *pg)
 {
     return !pg->closing && pg->file_status.postmaster == pg->process.pid && wanted(pg) &&
-           (pg->file_status.failure == QUERY_ANSWERED || pg->facts.query_ms < pg->file_status.began_ms);
+           (pg->monitor.failure == QUERY_ANSWERED || pg->facts.query_ms < pg->file_status.began_ms);
 }
 
 static void inspect_done(struct pg *pg, struct job *job)
@@ -213,10 +213,10 @@ static void inspect_done(struct pg *pg, struct job *job)
             log_info(pg->cfg.log, "the standby's WAL ends before its minimum recovery point: it cannot accept "
                                   "connections or be promoted until it receives more");
         status->again = status->again || inspect->standby == WAL_END_MORE;
-        if (status->failure == QUERY_ANSWERED) {
+        if (pg->monitor.failure == QUERY_ANSWERED) {
             status->local_end_lsn = inspect->standby == WAL_END_FOUND ? inspect->end.lsn : 0;
             monitor_refresh(pg);
-        } else if (inspect->standby == WAL_END_FOUND || (inspect->primary && status->failure != QUERY_REFUSED)) {
+        } else if (inspect->standby == WAL_END_FOUND || (inspect->primary && pg->monitor.failure != QUERY_REFUSED)) {
             publish(pg, inspect);
         }
     }
@@ -281,15 +281,16 @@ static void timer_cb(uv_timer_t *timer)
     }
 }
 
-void file_status_query_ended(struct pg *pg, enum query_failure failure)
+void file_status_query_ended(struct pg *pg)
 {
     struct file_status *status = &pg->file_status;
+    bool failing = pg->monitor.failure != QUERY_ANSWERED;
 
     /* One failure is normal at a crash or promotion, and starting a program then would delay the failover. */
-    if (failure != QUERY_ANSWERED && status->failure == QUERY_ANSWERED && !status->busy)
+    if (failing && !status->failing && !status->busy)
         status->began_ms = pg_now_ms(pg);
-    status->failure = failure;
-    status->closed = status->closed && failure != QUERY_ANSWERED;
+    status->failing = failing;
+    status->closed = status->closed && failing;
     schedule(pg);
 }
 
@@ -303,7 +304,7 @@ void file_status_server_started(struct pg *pg)
 {
     pg->facts.files_ms = pg->file_status.local_end_lsn = 0;
     pg->file_status.end = (struct wal_position){0};
-    file_status_query_ended(pg, QUERY_ANSWERED);
+    file_status_query_ended(pg);
 }
 
 void file_status_close(struct pg *pg)

@@ -8,19 +8,10 @@
 
 struct pg;
 
-/* Why the last status query failed. */
-enum query_failure {
-    QUERY_ANSWERED,
-    QUERY_REFUSED, /* 57P03: the server starts, stops or recovers */
-    QUERY_NO_SLOT, /* 53300: too many connections */
-    QUERY_TIMED_OUT,
-    QUERY_OTHER,
-};
-
 struct file_status {
     uv_timer_t timer;
-    enum query_failure failure;
-    bool closed; /* a consistent standby that refuses connections: a refusal is no sign of a restart */
+    bool failing; /* the status query, when it last ended */
+    bool closed;  /* a consistent standby that refuses connections: a refusal is no sign of a restart */
     bool busy, again;
     struct child *control;
     int postmaster;          /* that the running inspection is about, ... */
@@ -30,8 +21,8 @@ struct file_status {
 };
 
 void file_status_server_started(struct pg *pg);
-/* The outcome of each status query. Inspections repeat for as long as it fails. */
-void file_status_query_ended(struct pg *pg, enum query_failure failure);
+/* After each status query. Inspections repeat for as long as it fails. */
+void file_status_query_ended(struct pg *pg);
 /* Inspect as soon as possible, if the status query fails. */
 void file_status_refresh(struct pg *pg);
 void file_status_close(struct pg *pg);

@@ -105,11 +105,11 @@ static void sample_done(struct pg *pg, struct job *job)
         end_attempt(l, false);
     *facts = (struct pg_liveness){
         .at_ms = now_ms,
-        .unanswered = l->address_len != 0 ? l->unanswered : pg->file_status.failure == QUERY_TIMED_OUT && suspect,
+        .unanswered = l->address_len != 0 ? l->unanswered : pg->monitor.failure == QUERY_TIMED_OUT && suspect,
         .state = state_of(&sample->process),
         .work = work,
         .stopping = sample->stopping,
-        .stop_work = sample->process.pid != 0 ? sample->stop_work + pg->background.senders : now_ms,
+        .stop_work = sample->process.pid != 0 ? sample->stop_work + pg->control_watch.senders : now_ms,
         .stop_timeout_ms = pg_ctl_timeout_ms(pg)};
     if (l->fd < 0 && l->address_len != 0 &&
         (l->unanswered || (suspect && sample->process.state != 'R') || now_ms >= l->tried_ms + ROUTINE_MS)) {
@@ -150,11 +150,11 @@ void liveness_reset(struct pg *pg)
         uv_timer_stop(&l->timer);
 }
 
-void liveness_learn_address(struct pg *pg, int fd)
+void liveness_learn_address(struct pg *pg)
 {
     struct liveness *l = &pg->liveness;
     socklen_t len = sizeof(l->address);
 
-    if (getpeername(fd, (struct sockaddr *)&l->address, &len) == 0)
+    if (getpeername(PQsocket(sql_conn(pg->monitor.sql)), (struct sockaddr *)&l->address, &len) == 0)
         l->address_len = len;
 }

@@ -19,7 +19,7 @@ struct liveness {
 
 /* A postmaster was started, adopted or is gone; or the port closes. */
 void liveness_reset(struct pg *pg);
-/* `fd` is a connection to the running server. */
-void liveness_learn_address(struct pg *pg, int fd);
+/* The status connection has been opened. */
+void liveness_learn_address(struct pg *pg);
 
 #endif

@@ -13,6 +13,7 @@
 #include "pgquorum/utf8.h"
 #include "pgquorum/view.h"
 
+#include <assert.h>
 #include <signal.h>
 #include <errno.h>
 #include <stdio.h>
@@ -25,51 +26,10 @@ enum {
     FAILING_MS = 500,
     HURRIED = 100, /* attempts to reach a server that starts, 20 ms apart, ... */
     SILENT = 200,  /* ... and so many in all without a word, when nobody listens yet */
-    SYNC_LOOKS = 200, /* looks, 20 ms apart, at a changed synchronous_standby_names, ... */
-    SYNC_AGAIN = 50,  /* ... of which so many until somebody else must have set it */
-    SYNC_CLEANUP = 10, /* ... or archive_cleanup_command may be holding up the checkpointer */
+    SYNC_LOOKS = 200, /* looks, 20 ms apart, at a changed synchronous_standby_names */
 };
 
 static void ask(struct pg *pg);
-
-/* Column numbers of the status query. */
-enum {
-    COL_RECOVERY,
-    COL_STARTED_US,
-    COL_TIMELINE,
-    COL_CONTROL_TIMELINE,
-    COL_FLUSH,
-    COL_INSERT,
-    COL_RECEIVED,
-    COL_REPLAYED,
-    COL_PAUSED,
-    COL_REPLAYED_US,
-    COL_RECEIVER,
-    COL_CONNINFO,
-    COL_SYNC_NAMES,
-    COL_CHECKPOINTER,
-    COL_WAL_BLOCKED,
-    COL_EPOCH,
-    COL_ARCHIVE_MODE,
-    COL_RESTORE,
-    COL_LOADED_US,
-    COL_STOPPING,
-    COL_SENDERS,
-    COL_SLOTS,
-    COL_TLS_LOADED_US,
-    COL_TLS_CERT,
-    COL_TLS_CA,
-    COL_WAL_LEVEL,
-    COL_REDO,
-    COL_AWAITED,
-    COL_SLOT_WAL_LIMIT,
-    COL_ROLES,
-    COL_ARCHIVE_COMMAND,
-    COL_ARCHIVE_LIBRARY,
-    COL_SUMMARIZER_FAILING,
-    COL_WAL_TIMELINE,
-    COL_NR,
-};
 
 /* The timeline in the column `tli`, or NULL if it forked off before the minimum recovery point. A standby that has replayed
  * past the fork still receives WAL of that timeline, but can never replay it and must not win an election with it. */
@@ -86,7 +46,7 @@ enum {
 /* Without a WAL receiver the control file names the timeline of the last restart point, and a standby that had received
  * more would pass for one that has nothing of the newer timeline: its vote for a successor would lose what it had
  * acknowledged. Its WAL files tell.
- * pg_stat_activity is read only while it matters (read_sync_names, probe_wal). */
+ * pg_stat_activity is read only while it matters (sync_names.c, probe_wal). */
 #define STATUS_QUERY(activity)                                                                     \
     "DEALLOCATE ALL; PREPARE pgquorum_status AS "                                                  \
     "SELECT pg_is_in_recovery(),"                                                                  \
@@ -152,40 +112,44 @@ static const char status_query_activity[] =
 
 /* ---- reading the answer ---- */
 
-static const char *column(const PGresult *res, int col)
+static const char *text_or_null(const struct pg *pg, enum status_column column)
 {
-    return PQgetisnull(res, 0, col) ? NULL : PQgetvalue(res, 0, col);
+    assert(pg->monitor.answer != NULL);
+    return PQgetisnull(pg->monitor.answer, 0, column) ? NULL : PQgetvalue(pg->monitor.answer, 0, column);
 }
 
-static uint64_t column_lsn(const PGresult *res, int col)
+const char *monitor_text(const struct pg *pg, enum status_column column)
 {
-    const char *text = column(res, col);
+    const char *text = text_or_null(pg, column);
+
+    return text != NULL ? text : "";
+}
+
+uint64_t monitor_lsn(const struct pg *pg, enum status_column column)
+{
     uint64_t lsn;
 
-    return text != NULL && lsn_parse(text, &lsn) ? lsn : 0;
+    return lsn_parse(monitor_text(pg, column), &lsn) ? lsn : 0;
 }
 
-static uint64_t column_number(const PGresult *res, int col)
+uint64_t monitor_number(const struct pg *pg, enum status_column column)
 {
-    const char *text = column(res, col);
-
-    return text != NULL ? strtoull(text, NULL, 10) : 0;
+    return strtoull(monitor_text(pg, column), NULL, 10);
 }
 
-static void read_tls(struct pg_tls *tls, const PGresult *res)
+bool monitor_bool(const struct pg *pg, enum status_column column)
 {
-    bool on = column(res, COL_TLS_LOADED_US) != NULL;
-
-    tls->loaded_us = column_number(res, COL_TLS_LOADED_US);
-    snprintf(tls->cert_file, sizeof(tls->cert_file), "%s", on ? PQgetvalue(res, 0, COL_TLS_CERT) : "");
-    snprintf(tls->ca_file, sizeof(tls->ca_file), "%s", on ? PQgetvalue(res, 0, COL_TLS_CA) : "");
+    return monitor_text(pg, column)[0] == 't';
 }
 
-static bool column_bool(const PGresult *res, int col)
+static void read_tls(struct pg *pg)
 {
-    const char *text = column(res, col);
+    struct pg_tls *tls = &pg->facts.tls;
+    bool on = text_or_null(pg, COL_TLS_LOADED_US) != NULL;
 
-    return text != NULL && text[0] == 't';
+    tls->loaded_us = monitor_number(pg, COL_TLS_LOADED_US);
+    snprintf(tls->cert_file, sizeof(tls->cert_file), "%s", on ? monitor_text(pg, COL_TLS_CERT) : "");
+    snprintf(tls->ca_file, sizeof(tls->ca_file), "%s", on ? monitor_text(pg, COL_TLS_CA) : "");
 }
 
 static void member_text(const json_t *object, const char *key, char *ret, size_t len)
@@ -203,14 +167,10 @@ static uint64_t member_lsn(const json_t *object, const char *key)
     return text != NULL && lsn_parse(text, &lsn) ? lsn : 0;
 }
 
-static json_t *column_json(const PGresult *res, int col)
+static void read_receiver(struct pg *pg, uint32_t *ret_timeline)
 {
-    return rows_parse(column(res, col));
-}
-
-static void read_receiver(const PGresult *res, struct pg_facts *facts, uint32_t *ret_timeline)
-{
-    json_t *receiver = column_json(res, COL_RECEIVER);
+    struct pg_facts *facts = &pg->facts;
+    json_t *receiver = rows_parse(text_or_null(pg, COL_RECEIVER));
     const char *status = json_string_value(json_object_get(receiver, "status"));
 
     facts->receiver_streaming = status != NULL && strcmp(status, "streaming") == 0;
@@ -221,10 +181,10 @@ static void read_receiver(const PGresult *res, struct pg_facts *facts, uint32_t 
     json_decref(receiver);
 }
 
-static void read_senders(struct pg *pg, const PGresult *res)
+static void read_senders(struct pg *pg)
 {
     struct pg_facts *facts = &pg->facts;
-    json_t *list = column_json(res, COL_SENDERS), *row;
+    json_t *list = rows_parse(text_or_null(pg, COL_SENDERS)), *row;
     size_t i;
 
     rows_trim_senders(pg, list);
@@ -279,10 +239,10 @@ static enum slot_wal wal_of(const char *text)
     return wal;
 }
 
-static void read_slots(struct pg *pg, const PGresult *res)
+static void read_slots(struct pg *pg)
 {
     struct pg_facts *facts = &pg->facts;
-    json_t *list = column_json(res, COL_SLOTS), *row;
+    json_t *list = rows_parse(text_or_null(pg, COL_SLOTS)), *row;
     size_t i;
 
     rows_trim_slots(pg, list);
@@ -324,107 +284,53 @@ static uint64_t slot_wal_limit(const char *text)
     return mb < 0 ? SLOT_WAL_UNLIMITED : mb == 0 ? 1 : (uint64_t)mb << 20;
 }
 
-/* Commits begin to wait only when the checkpointer has read the file, which it does not while it writes
- * a checkpoint somebody asked for: it must have been seen idle after the change. (The walsenders, which
- * release the waiting, look at the top of their loop: what is sent after the change is judged by it.) */
-static void read_sync_names(struct pg *pg, const PGresult *res)
-{
-    struct monitor *monitor = &pg->monitor;
-    const char *text = column(res, COL_SYNC_NAMES);
-    bool same = strcmp(monitor->sync_names, text != NULL ? text : "") == 0, other;
-
-    if (!same)
-        monitor->sync_changed_ms = pg_now_ms(pg);
-    if (!same && text != NULL && text[0] != '\0' && monitor->sync_names[0] != '\0')
-        sync_wake(pg);
-    snprintf(monitor->sync_names, sizeof(monitor->sync_names), "%s", text != NULL ? text : "");
-    other = pg->sync_known && pg->sync_names != NULL && strcmp(pg->sync_names, monitor->sync_names) != 0;
-    if (pg->facts.sync_names[0] != '\0' || monitor->sync_names[0] == '\0' ||
-        (same && column_bool(res, COL_CHECKPOINTER)) || pg->background.checkpoint.succeeded_ms > monitor->sync_changed_ms)
-        memcpy(pg->facts.sync_names, monitor->sync_names, sizeof(pg->facts.sync_names));
-    pg->facts.sync_names_set = monitor->sync_names[0] != '\0';
-    pg->facts.sync_names_loading = strcmp(pg->facts.sync_names, monitor->sync_names) != 0;
-    if (pg->facts.sync_names_loading || other)
-        monitor->sync_looks++;
-    else
-        monitor->sync_looks = 0;
-    if (!other && pg->sync_known && pg->sync_names != NULL && monitor->sync_looks % SYNC_CLEANUP == SYNC_CLEANUP - 1)
-        startup_end_cleanup(pg);
-    /* Before 14 the checkpointer shows no wait event during a spread checkpoint, and none at all with track_activities off.
-     * A checkpoint that is requested after the change proves the reload too. */
-    if (!other && pg->major < 14 && !pg->facts.recovery && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1)
-        checkpoint_want(pg);
-    if (other && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1) {
-        log_warning(pg->cfg.log,
-                    "synchronous_standby_names is still '%.200s', not '%.200s' as synchronous mode needs it: setting it "
-                    "again, also if ALTER SYSTEM has changed it",
-                    monitor->sync_names, pg->sync_names);
-        pg->settings.reload_forced = true;
-        settings_apply(pg);
-    }
-}
-
-static void read_status(struct pg *pg, const PGresult *res)
+static void read_status(struct pg *pg)
 {
     struct pg_facts *facts = &pg->facts;
-    const char *text;
-    uint32_t received_timeline, found = (uint32_t)column_number(res, COL_CONTROL_TIMELINE);
+    uint32_t received_timeline, found = (uint32_t)monitor_number(pg, COL_CONTROL_TIMELINE);
 
-    if (found < column_number(res, COL_WAL_TIMELINE))
-        found = (uint32_t)column_number(res, COL_WAL_TIMELINE);
-    facts->recovery = column_bool(res, COL_RECOVERY);
-    facts->postmaster_start_us = column_number(res, COL_STARTED_US);
-    facts->flush_lsn = column_lsn(res, COL_FLUSH);
-    probe_wal(pg, column_lsn(res, COL_INSERT), column_lsn(res, COL_WAL_BLOCKED));
-    facts->received_lsn = column_lsn(res, COL_RECEIVED);
+    if (found < monitor_number(pg, COL_WAL_TIMELINE))
+        found = (uint32_t)monitor_number(pg, COL_WAL_TIMELINE);
+    facts->recovery = monitor_bool(pg, COL_IN_RECOVERY);
+    facts->postmaster_start_us = monitor_number(pg, COL_STARTED_US);
+    facts->flush_lsn = monitor_lsn(pg, COL_FLUSH);
+    facts->received_lsn = monitor_lsn(pg, COL_RECEIVED);
     if (facts->received_lsn != 0) /* it is NULL again after a backend has crashed */
         pg->file_status.local_end_lsn = 0;
     else if (facts->recovery)
         facts->received_lsn = pg->file_status.local_end_lsn;
-    facts->replayed_lsn = column_lsn(res, COL_REPLAYED);
+    facts->replayed_lsn = monitor_lsn(pg, COL_REPLAYED);
     /* A receiver that was just started asks from the beginning of a segment: what was replayed is here. */
     if (facts->received_lsn != 0 && facts->received_lsn < facts->replayed_lsn)
         facts->received_lsn = facts->replayed_lsn;
-    facts->replay_paused = column_bool(res, COL_PAUSED);
-    limits_check(pg);
-    facts->replayed_us = column_number(res, COL_REPLAYED_US);
-    read_receiver(res, facts, &received_timeline);
-    pg->monitor.receiver_runs = column(res, COL_RECEIVER) != NULL;
-    pg->monitor.has_conninfo = column_bool(res, COL_CONNINFO);
+    facts->replay_paused = monitor_bool(pg, COL_PAUSED);
+    facts->replayed_us = monitor_number(pg, COL_REPLAYED_US);
+    read_receiver(pg, &received_timeline);
+    pg->monitor.receiver_runs = text_or_null(pg, COL_RECEIVER) != NULL;
+    pg->monitor.has_conninfo = monitor_bool(pg, COL_CONNINFO);
     facts->detached = facts->detached && !pg->monitor.receiver_runs && !pg->monitor.has_conninfo;
     if (!facts->recovery)
-        facts->timeline = (uint32_t)column_number(res, COL_TIMELINE);
+        facts->timeline = (uint32_t)monitor_number(pg, COL_PRIMARY_TIMELINE);
     else if (received_timeline != 0)
         facts->timeline = received_timeline;
     else if (facts->timeline < found)
         facts->timeline = found;
     if (facts->control.valid) /* shows when the checkpoint after a promotion is done */
-        facts->control.timeline = (uint32_t)column_number(res, COL_CONTROL_TIMELINE);
-    read_sync_names(pg, res);
-    facts->epoch_loaded = column_number(res, COL_EPOCH);
-    text = column(res, COL_ARCHIVE_MODE);
-    archive_set_mode(pg, text != NULL ? text : "");
-    pg->archive.library = column_bool(res, COL_ARCHIVE_LIBRARY);
-    pg->summarizer.failing = column_bool(res, COL_SUMMARIZER_FAILING);
-    text = column(res, COL_ARCHIVE_COMMAND);
-    archive_set_command(pg, text != NULL ? text : "");
-    text = column(res, COL_RESTORE);
-    history_archive_set_restore(pg, text != NULL ? text : "");
-    restore_command_loaded(pg, column_number(res, COL_LOADED_US));
-    facts->archive_recovery = facts->recovery && !facts->receiver_streaming && text != NULL && text[0] != '\0';
+        facts->control.timeline = (uint32_t)monitor_number(pg, COL_CONTROL_TIMELINE);
+    facts->epoch_loaded = monitor_number(pg, COL_EPOCH);
+    pg->summarizer.failing = monitor_bool(pg, COL_SUMMARIZER_FAILING);
+    facts->archive_recovery = facts->recovery && !facts->receiver_streaming && monitor_text(pg, COL_RESTORE)[0] != '\0';
     facts->server_version = sql_server_version(pg->monitor.sql);
-    read_senders(pg, res);
-    snapshot_check(pg);
-    read_slots(pg, res);
-    slots_hurry(pg);
-    facts->slot_wal_limit = slot_wal_limit(column(res, COL_SLOT_WAL_LIMIT));
-    read_tls(&facts->tls, res);
-    pg->logins.local_sum = column_number(res, COL_ROLES) + column_number(res, COL_LOADED_US);
-    facts->wal_logical = column_bool(res, COL_WAL_LEVEL);
-    text = column(res, COL_AWAITED); /* NULL before 17 */
-    snprintf(facts->awaited_slots, sizeof(facts->awaited_slots), "%s", text != NULL ? text : "");
+    read_senders(pg);
+    read_slots(pg);
+    facts->slot_wal_limit = slot_wal_limit(text_or_null(pg, COL_SLOT_WAL_LIMIT));
+    read_tls(pg);
+    pg->logins.local_sum = monitor_number(pg, COL_ROLES) + monitor_number(pg, COL_LOADED_US);
+    facts->wal_logical = monitor_bool(pg, COL_WAL_LEVEL);
+    snprintf(facts->awaited_slots, sizeof(facts->awaited_slots), "%s", monitor_text(pg, COL_AWAITED));
     if (facts->control.valid)
-        facts->control.redo_lsn = column_lsn(res, COL_REDO);
+        facts->control.redo_lsn = monitor_lsn(pg, COL_REDO);
+    pg_notify(pg, PG_EVENT_STATUS_READ);
     facts->query_ms = pg_now_ms(pg);
     facts->query_failing = false;
     if (facts->server_version > 0)
@@ -475,18 +381,24 @@ static void drop(struct pg *pg)
     pg->monitor.prepared = NULL;
 }
 
+static void query_ended(struct pg *pg, enum query_failure failure)
+{
+    pg->monitor.failure = failure;
+    pg_notify(pg, PG_EVENT_QUERY_ENDED);
+}
+
 /* The server answered: it is up. */
 static void answered(struct pg *pg, const PGresult *res)
 {
     struct monitor *monitor = &pg->monitor;
     bool first = !monitor->was_up, started = pg->facts.run == PG_RUN_STARTING;
 
-    if (PQntuples(res) != 1 || PQnfields(res) != COL_NR)
+    if (PQntuples(res) != 1 || PQnfields(res) != STATUS_COLUMNS)
         return;
-    read_status(pg, res);
+    read_status(pg);
     monitor->facts_ms = monitor->asked_ms;
     monitor->was_up = true;
-    file_status_query_ended(pg, QUERY_ANSWERED);
+    query_ended(pg, QUERY_ANSWERED);
     monitor->errmsg[0] = '\0';
     monitor->said = (struct log_once){0}; /* what comes back is news */
     pg->facts.problem[0] = '\0';
@@ -495,16 +407,10 @@ static void answered(struct pg *pg, const PGresult *res)
         pg_run_move(pg, PG_RUN_UP);
     pg->start_again = false; /* whatever happens to this server is new */
     if (first)
-        settings_server_up(pg);
+        pg_notify(pg, PG_EVENT_FIRST_ANSWER);
     else if (started)
-        settings_apply(pg); /* what changed while it recovered by itself */
-    history_check(pg);
-    history_files_check(pg);
-    rest_check(pg);
-    backlog_check(pg);
-    summarizer_check(pg);
-    subscriptions_check(pg);
-    wal_retry_check(pg);
+        pg_notify(pg, PG_EVENT_SETTINGS_DUE);
+    pg_notify(pg, PG_EVENT_ANSWERED);
 }
 
 /* Logged once per change, and a fact for the operator as long as it lasts. */
@@ -549,9 +455,9 @@ static void failed(struct pg *pg, int err)
         say_problem(pg, advice, monitor->errmsg);
     else if (!refused && (pg_position_ms(&pg->facts) != 0 || monitor->attempts > SILENT))
         say_error(pg, monitor->errmsg);
-    file_status_query_ended(pg, failure_of(monitor->sql, err));
+    query_ended(pg, failure_of(monitor->sql, err));
     if (monitor->attempts == HURRIED)
-        settings_apply(pg); /* a change made early in a slow start may be its remedy */
+        pg_notify(pg, PG_EVENT_SETTINGS_DUE); /* a change made early in a slow start may be its remedy */
     drop(pg);
     if (pg_position_ms(&pg->facts) == 0)
         return; /* still starting: nothing is known yet */
@@ -564,10 +470,10 @@ static void failed(struct pg *pg, int err)
 static void query_rejected(struct pg *pg)
 {
     pg->monitor.prepared = NULL;
-    if (pg->file_status.failure == QUERY_OTHER)
+    if (pg->monitor.failure == QUERY_OTHER)
         say_error(pg, sql_errmsg(pg->monitor.sql));
     pg->facts.query_failing = pg_position_ms(&pg->facts) != 0;
-    file_status_query_ended(pg, QUERY_OTHER);
+    query_ended(pg, QUERY_OTHER);
 }
 
 /* A smart shutdown (SIGTERM from somebody else) refuses new clients and waits for the open sessions, ours included. */
@@ -585,7 +491,8 @@ static void status_cb(void *ctx, int err, const PGresult *res)
 {
     struct pg *pg = ctx;
 
-    if (err == 0 && PQntuples(res) == 1 && column_bool(res, COL_STOPPING))
+    pg->monitor.answer = res;
+    if (err == 0 && PQntuples(res) == 1 && monitor_bool(pg, COL_STOPPING))
         shutdown_seen(pg);
     else if (err == 0)
         answered(pg, res);
@@ -593,6 +500,7 @@ static void status_cb(void *ctx, int err, const PGresult *res)
         query_rejected(pg);
     else
         failed(pg, err);
+    pg->monitor.answer = NULL;
     pg_changed(pg);
     ask_later(pg);
 }
@@ -638,7 +546,7 @@ static void open_cb(void *ctx, int err, const PGresult *res)
         return;
     }
     if (err == 0) {
-        liveness_learn_address(pg, PQsocket(sql_conn(pg->monitor.sql)));
+        pg_notify(pg, PG_EVENT_CONNECTED);
         sql_on_lost(pg->monitor.sql, lost_cb, pg);
         query(pg);
         return;
@@ -698,11 +606,7 @@ void monitor_server_started(struct pg *pg)
     pg->monitor.was_up = false;
     pg->facts.query_ms = 0;
     pg->facts.progress_ms = pg_now_ms(pg);
-    file_status_server_started(pg);
-    pg->facts.sync_names[0] = '\0';
-    pg->facts.sync_names_loading = false;
-    pg->monitor.sync_names[0] = '\0';
-    pg->monitor.sync_looks = 0;
+    pg->monitor.failure = QUERY_ANSWERED;
     pg->facts.timeline = 0; /* grows while a server runs, may be lower after a rewind or clone */
     pg->facts.query_failing = false;
     pg->facts.problem[0] = '\0';

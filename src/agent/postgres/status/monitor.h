@@ -1,12 +1,61 @@
 #ifndef PGQUORUM_MONITOR_H
 #define PGQUORUM_MONITOR_H
 
+#include "os/sqlrun.h"
 #include "pgquorum/log.h"
 #include "pgquorum/postgres.h"
 
 #include <uv.h>
 
 struct pg;
+
+/* Column numbers of the status query. */
+enum status_column {
+    COL_IN_RECOVERY,
+    COL_STARTED_US,
+    COL_PRIMARY_TIMELINE,
+    COL_CONTROL_TIMELINE,
+    COL_FLUSH,
+    COL_INSERT,
+    COL_RECEIVED,
+    COL_REPLAYED,
+    COL_PAUSED,
+    COL_REPLAYED_US,
+    COL_RECEIVER,
+    COL_CONNINFO,
+    COL_SYNC_NAMES,
+    COL_CHECKPOINTER,
+    COL_WAL_BLOCKED,
+    COL_EPOCH,
+    COL_ARCHIVE_MODE,
+    COL_RESTORE,
+    COL_LOADED_US,
+    COL_STOPPING,
+    COL_SENDERS,
+    COL_SLOTS,
+    COL_TLS_LOADED_US,
+    COL_TLS_CERT,
+    COL_TLS_CA,
+    COL_WAL_LEVEL,
+    COL_REDO,
+    COL_AWAITED,
+    COL_SLOT_WAL_LIMIT,
+    COL_ROLES,
+    COL_ARCHIVE_COMMAND,
+    COL_ARCHIVE_LIBRARY,
+    COL_SUMMARIZER_FAILING,
+    COL_WAL_TIMELINE,
+    STATUS_COLUMNS,
+};
+
+/* Why the last status query failed. */
+enum query_failure {
+    QUERY_ANSWERED,
+    QUERY_REFUSED, /* 57P03: the server starts, stops or recovers */
+    QUERY_NO_SLOT, /* 53300: too many connections */
+    QUERY_TIMED_OUT,
+    QUERY_OTHER,
+};
 
 struct monitor {
     struct sql *sql;
@@ -18,6 +67,8 @@ struct monitor {
     bool receiver_runs;          /* in any state, at the last reading */
     unsigned attempts;           /* since the start of the server */
     bool was_up;                 /* the running server has answered once */
+    const PGresult *answer;      /* while it is being read */
+    enum query_failure failure;
     char errmsg[ERRMSG_LEN];
     struct log_once said;
     char sync_names[SYNC_NAMES_LEN]; /* as loaded by our backend; the facts' value follows */
@@ -29,5 +80,11 @@ void monitor_server_gone(struct pg *pg);
 void monitor_refresh(struct pg *pg);
 /* Close the connection, no queries until the server is started again. */
 void monitor_stop(struct pg *pg);
+
+/* A column of the answer, for the consumers of PG_EVENT_STATUS_READ. NULL reads as "", 0 or false. */
+const char *monitor_text(const struct pg *pg, enum status_column column);
+uint64_t monitor_lsn(const struct pg *pg, enum status_column column);
+uint64_t monitor_number(const struct pg *pg, enum status_column column);
+bool monitor_bool(const struct pg *pg, enum status_column column);
 
 #endif

@@ -169,10 +169,11 @@ static void probe_done(struct pg *pg, struct job *job)
 
 /* Unflushed WAL alone proves nothing: without a synchronous commit it stays in the buffers until the WAL writer wakes, which
  * may take 25 times wal_writer_delay. */
-void probe_wal(struct pg *pg, uint64_t insert_lsn, uint64_t blocked_lsn)
+void probe_wal(struct pg *pg)
 {
     struct probe *probe = &pg->probe;
-    uint64_t flush_lsn = pg->facts.flush_lsn;
+    uint64_t flush_lsn = pg->facts.flush_lsn, insert_lsn = monitor_lsn(pg, COL_INSERT);
+    uint64_t blocked_lsn = monitor_lsn(pg, COL_WAL_BLOCKED); /* the write position if a process waits for WAL I/O */
 
     probe->wal_pending = insert_lsn > flush_lsn + WAL_WAITS && flush_lsn == probe->wal_flush;
     probe->wal_stuck = probe->wal_pending && blocked_lsn != 0 && blocked_lsn == probe->wal_blocked;

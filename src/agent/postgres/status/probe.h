@@ -19,8 +19,7 @@ struct probe {
 };
 void probe_start(struct pg *pg);
 void probe_want(struct pg *pg, bool on);
-/* The primary's WAL insert position, together with facts.flush_lsn of the same answer. blocked_lsn: the write position
- * if a process waits for WAL I/O, else 0; needed only while probe.wal_pending. */
-void probe_wal(struct pg *pg, uint64_t insert_lsn, uint64_t blocked_lsn);
+/* PG_EVENT_STATUS_READ: is the WAL that a primary inserts flushed? */
+void probe_wal(struct pg *pg);
 
 #endif

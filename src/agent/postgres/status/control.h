@@ -1,0 +1,31 @@
+#ifndef PGQUORUM_CONTROL_H
+#define PGQUORUM_CONTROL_H
+
+#include "os/child.h"
+#include "pgquorum/pgparse.h"
+
+struct pg;
+
+struct control_watch {
+    struct child *child;
+    bool again;
+    uint64_t limits_ms; /* when a paused standby's limits were looked at last */
+    uv_timer_t timer;
+    uint64_t senders;    /* during a stop: how far the walsenders are, ... */
+    uint64_t senders_ms; /* ... and since when */
+};
+
+/* In the pool. The pg_control at `path` shows a clean shutdown. */
+bool control_shut_down(const char *path);
+/* Read pg_control in the background. */
+void control_refresh(struct pg *pg);
+/* The server has ended. pg_control is read anew, but not at once: to start a program holds up the loop, and a new
+ * primary may wait for what comes next. What is known of a primary that crashed is good enough until then. */
+void control_server_gone(struct pg *pg, bool crashed_primary, bool read_by_order);
+/* The same again and again while a stop lasts: "shut down" may show long before its end, while WAL is archived. */
+void control_watch_stop(struct pg *pg);
+/* After each status of the server. */
+void limits_check(struct pg *pg);
+void control_close(struct pg *pg);
+
+#endif

@@ -1,0 +1,63 @@
+/* Follows synchronous_standby_names from the moment it is written until all of the server uses it. */
+
+#include "sync_names.h"
+
+#include "agent/postgres/pg.h"
+
+#include <stdio.h>
+#include <string.h>
+
+/* In status queries, 20 ms apart. */
+enum {
+    SYNC_AGAIN = 50,   /* until somebody else must have set it */
+    SYNC_CLEANUP = 10, /* until archive_cleanup_command may be holding up the checkpointer */
+};
+
+/* Commits begin to wait only when the checkpointer has read the file, which it does not while it writes
+ * a checkpoint somebody asked for: it must have been seen idle after the change. (The walsenders, which
+ * release the waiting, look at the top of their loop: what is sent after the change is judged by it.) */
+void sync_names_read(struct pg *pg)
+{
+    struct monitor *monitor = &pg->monitor;
+    const char *text = monitor_text(pg, COL_SYNC_NAMES);
+    bool same = strcmp(monitor->sync_names, text) == 0, other;
+
+    if (!same)
+        monitor->sync_changed_ms = pg_now_ms(pg);
+    if (!same && text[0] != '\0' && monitor->sync_names[0] != '\0')
+        sync_wake(pg);
+    snprintf(monitor->sync_names, sizeof(monitor->sync_names), "%s", text);
+    other = pg->sync_known && pg->sync_names != NULL && strcmp(pg->sync_names, monitor->sync_names) != 0;
+    if (pg->facts.sync_names[0] != '\0' || monitor->sync_names[0] == '\0' ||
+        (same && monitor_bool(pg, COL_CHECKPOINTER)) ||
+        pg->background.checkpoint.succeeded_ms > monitor->sync_changed_ms)
+        memcpy(pg->facts.sync_names, monitor->sync_names, sizeof(pg->facts.sync_names));
+    pg->facts.sync_names_set = monitor->sync_names[0] != '\0';
+    pg->facts.sync_names_loading = strcmp(pg->facts.sync_names, monitor->sync_names) != 0;
+    if (pg->facts.sync_names_loading || other)
+        monitor->sync_looks++;
+    else
+        monitor->sync_looks = 0;
+    if (!other && pg->sync_known && pg->sync_names != NULL && monitor->sync_looks % SYNC_CLEANUP == SYNC_CLEANUP - 1)
+        startup_end_cleanup(pg);
+    /* Before 14 the checkpointer shows no wait event during a spread checkpoint, and none at all with track_activities
+     * off. A checkpoint that is requested after the change proves the reload too. */
+    if (!other && pg->major < 14 && !pg->facts.recovery && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1)
+        checkpoint_want(pg);
+    if (other && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1) {
+        log_warning(pg->cfg.log,
+                    "synchronous_standby_names is still '%.200s', not '%.200s' as synchronous mode needs it: setting "
+                    "it again, also if ALTER SYSTEM has changed it",
+                    monitor->sync_names, pg->sync_names);
+        pg->settings.reload_forced = true;
+        settings_apply(pg);
+    }
+}
+
+void sync_names_reset(struct pg *pg)
+{
+    pg->facts.sync_names[0] = '\0';
+    pg->facts.sync_names_loading = false;
+    pg->monitor.sync_names[0] = '\0';
+    pg->monitor.sync_looks = 0;
+}

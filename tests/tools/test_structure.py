@@ -1,13 +1,15 @@
-"""The structure that docs/architecture.md describes, by the symbols of the objects in build/."""
+"""The structure that docs/architecture.md describes, by the sources and the objects in build/."""
 
 import functools
 import json
+import re
 import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 LAYERS = ["base", "os", "raft", "agent", "join", "http", "cli"]  # the rest of src/ is above them all
 LARGEST_CYCLE = 8
+PORT = ROOT / "src/agent/postgres"
 
 
 @functools.cache
@@ -62,3 +64,36 @@ def test_no_layer_calls_a_higher_one():
     assert {layer(source) for source in calls()} == set(range(len(LAYERS) + 1))
     upwards = [(source, to) for source, called in calls().items() for to in called if layer(to) > layer(source)]
     assert sorted(upwards) == []
+
+
+def written_facts(text):
+    """Fields of pg_facts that are assigned, filled by a function of libc, or given to a pointer that is not const."""
+    text = re.sub(r"const struct \w+ \*\w+ = &", "", text)
+    fact = r"facts(?:\.|->)((?:timelines\.)?\w+)"
+    if "struct timeline_facts *facts" in text:
+        text = re.sub(r"\bfacts->", "facts.timelines.", text)
+    patterns = [
+        fact + r"(?:\.\w+|\[[^]]*\])*(?: [-+|&]?= |\+\+|--)",
+        r"(?:snprintf|mem\w+)\((?:pg->)?" + fact,
+        r"\*\w+ = &[^;,=]*" + fact,
+    ]
+    return {name for pattern in patterns for name in re.findall(pattern, text)} - {"timelines"}
+
+
+def test_each_fact_has_the_one_writer_that_pg_h_names():
+    table = (PORT / "pg.h").read_text().split("Any file reads any of the facts")[1].split("*/")[0]
+    owned = {}
+    for word in table.split("\n", 1)[1].replace("*", "").split():
+        if word.endswith(".c"):
+            names = owned[word] = set()
+        else:
+            assert all(word not in others for others in owned.values()), word
+            names.add(word)
+    struct = (ROOT / "include/pgquorum/postgres.h").read_text().split("struct pg_facts {")[1].split("\n};")[0]
+    fields = re.findall(r"(\w+)(?:\[[^]]*\])?[,;]", re.sub(r"/\*.*?\*/", "", struct, flags=re.S))
+    assert {name.split(".")[0] for names in owned.values() for name in names} == set(fields)
+    for path in PORT.rglob("*.c"):
+        source = str(path.relative_to(PORT))
+        written = written_facts(re.sub(r"\bs->facts", "", path.read_text()))  # a job's own copy
+        assert written <= owned.get(source, set()), source
+        assert written or source not in owned, source

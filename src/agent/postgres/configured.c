@@ -55,6 +55,13 @@ void settings_config_option(const struct pg *pg, char ret[PG_PATH_LEN + 32])
     snprintf(ret, PG_PATH_LEN + 32, "--config-file=%s", conf);
 }
 
+void reinits_path(const struct pg *pg, char ret[PG_PATH_LEN])
+{
+    const char *directory = pg->config->raft.data_dir;
+
+    snprintf(ret, PG_PATH_LEN, "%.*s/auto-reinit", PG_PATH_LEN - 32, directory != NULL ? directory : "");
+}
+
 void in_effect_path(const struct pg *pg, char *ret, size_t len)
 {
     const char *directory = pg->config->raft.data_dir;

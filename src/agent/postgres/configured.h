@@ -19,6 +19,8 @@ void settings_conf_path(const struct pg *pg, char ret[PG_PATH_LEN]);
 void settings_include(const struct pg *pg, char ret[PG_PATH_LEN]);
 /* "--config-file=..." for the server program. */
 void settings_config_option(const struct pg *pg, char ret[PG_PATH_LEN + 32]);
+/* The file of struct reinit_record. */
+void reinits_path(const struct pg *pg, char ret[PG_PATH_LEN]);
 /* Path of the record; "" if the node has no directory for it. It is outside the data directory, which may be replaced
  * by another member's. */
 void in_effect_path(const struct pg *pg, char *ret, size_t len);

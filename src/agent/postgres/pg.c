@@ -21,9 +21,11 @@ enum { CONSUMERS_MAX = 8 };
 
 static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
     [PG_EVENT_OPERATION_POLLS] = {monitor_refresh},
+    [PG_EVENT_OTHER_DATA] = {data_look_again},
     [PG_EVENT_DATA_REPLACED] = {kept_files_again},
-    [PG_EVENT_SERVER_STARTED] = {monitor_server_started, sync_names_reset, file_status_server_started, liveness_reset},
-    [PG_EVENT_SERVER_GONE] = {liveness_reset, monitor_server_gone},
+    [PG_EVENT_SERVER_STARTED] = {monitor_server_started, control_server_started, settings_server_started,
+                                 sync_names_reset, file_status_server_started, liveness_reset},
+    [PG_EVENT_SERVER_GONE] = {liveness_reset, monitor_server_gone, settings_server_gone},
     [PG_EVENT_RUN_CHANGED] = {start_log_run_changed, in_effect_run_changed},
     [PG_EVENT_CONNECTED] = {liveness_learn_address},
     [PG_EVENT_STATUS_READ] = {probe_wal, limits_check, sync_names_read, archive_status_read,
@@ -82,10 +84,7 @@ static void kick_cb(uv_timer_t *timer)
     if (pg->op.ended && !pg->closing) {
         struct pg_result result = pg->op.result;
 
-        pg->facts.order = PG_ORDER_NONE; /* no earlier: a stop without its position would pass for one that was forced */
-        pg->op.running = false;
-        pg->op.ended = false;
-        advance_check(pg);
+        op_delivered(pg); /* no earlier: a stop without its position would pass for one that was forced */
         pg->hooks.done(pg->hooks.ctx, &result);
         settings_apply(pg);
     }
@@ -171,7 +170,7 @@ static void port_want_upstream(void *ctx, const struct pg_upstream *upstream)
         return;
     pg->upstream = *upstream;
     pg->upstream_known = true;
-    pg->facts.detached = false;
+    monitor_set_detached(pg, false);
     wal_retry_reset(pg);
     settings_apply(pg);
 }
@@ -357,8 +356,6 @@ int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg 
     pg->process.pidfd = pg->liveness.fd = -1;
     pg->loop_wait_ms = 1000;
     pg->use_slots = true;
-    pg->facts.progress_percent = 255;
-    pg->facts.storage_ok = true;
     rv = pg_configure(pg, cfg->config, errmsg);
     if (rv != 0) {
         free(pg);

@@ -18,6 +18,7 @@
 #include "agent/postgres/io/kept_file.h"
 #include "agent/postgres/ops/compare.h"
 #include "agent/postgres/ops/consumers.h"
+#include "agent/postgres/ops/look.h"
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/process.h"
 #include "agent/postgres/slots/slots.h"
@@ -47,6 +48,7 @@
  * consumers, which run inside pg_notify(), in that order. */
 enum pg_event {
     PG_EVENT_OPERATION_POLLS, /* op.c: it has begun to wait for a status query */
+    PG_EVENT_OTHER_DATA,      /* a job has found other data than we knew of (ops/claim.c) */
     PG_EVENT_DATA_REPLACED,   /* a clone or rewind has ended, with or without success */
     PG_EVENT_SERVER_STARTED,  /* process.c: or adopted */
     PG_EVENT_SERVER_GONE,     /* facts.run does not say so yet */
@@ -60,6 +62,36 @@ enum pg_event {
     PG_EVENTS
 };
 
+/* Any file reads any of the facts. A fact is written by the file that is named beside it, and freed by pg.c.
+ *
+ * process.c                  run pid start_ticks crashed shut_down adopted
+ * ops/op.c                   order order_started_ms progress_percent progress_bytes progress_total
+ * ops/look.c                 data data_errmsg replaceable half_rewound dynamic_json dynamic_errmsg reinits
+ *                            standby_signal recovery_signal
+ * status/monitor.c           recovery timeline flush_lsn received_lsn replayed_lsn replayed_us replay_paused
+ *                            receiver_streaming receiver_host receiver_port latest_end_lsn archive_recovery detached
+ *                            senders senders_nr slots slots_nr awaited_slots slot_wal_limit wal_logical tls
+ *                            server_version postmaster_start_us epoch_loaded query_ms query_failing login_rejected
+ *                            problem
+ * status/sync_names.c        sync_names sync_names_loading sync_names_set
+ * status/file_status.c       files_ms copies_timeline
+ * status/control.c           control system_id limits_short
+ * status/advance.c           advanced_ms progress_ms
+ * status/liveness.c          liveness
+ * status/probe.c             storage_ok storage_ms agent_shortage disk_low disk_full
+ * status/failure.c           failure
+ * status/logins.c            login_member login_error
+ * status/streaming_error.c   streaming_error
+ * status/subscriptions.c     subscriptions local_commits
+ * conf/settings.c            reloads pending_restart pending_restart_reason recovery_stale
+ * conf/conf_check.c          config_refused
+ * conf/fallback.c            config_fallback
+ * wal/summarizer.c           summaries
+ * wal/history_files.c        timelines.timeline timelines.skipped timelines.skipped_nr timelines.stopped
+ * archive/history_archive.c  timelines.unarchived_nr timelines.unarchived_newest timelines.unfiltered
+ * archive/history_fetch.c    timelines.foreign
+ * archive/archive.c          last_archived
+ * archive/backlog.c          archive last_wal */
 struct pg {
     struct pg_config cfg;
     struct pg_hooks hooks;

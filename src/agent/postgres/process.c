@@ -326,6 +326,7 @@ int process_start(struct pg *pg, const char *const *argv, char *errmsg)
     int rv, output;
 
     assert(pg->process.pid == 0);
+    pg->facts.adopted = false;
     if (child == NULL || options.env == NULL) {
         free(child);
         free(options.env);

@@ -432,6 +432,23 @@ bool settings_loaded(const struct pg *pg)
            !pg->restore_command.apply && settings->sql == NULL && !uv_is_active((const uv_handle_t *)&settings->timer);
 }
 
+void settings_need_restart(struct pg *pg)
+{
+    pg->facts.recovery_stale = true;
+}
+
+void settings_server_started(struct pg *pg)
+{
+    pg->facts.recovery_stale = false;
+}
+
+void settings_server_gone(struct pg *pg)
+{
+    pg->facts.pending_restart = false;
+    free(pg->facts.pending_restart_reason);
+    pg->facts.pending_restart_reason = NULL;
+}
+
 void settings_server_up(struct pg *pg)
 {
     if (pg->facts.adopted) {

@@ -32,7 +32,11 @@ void settings_access_text(const struct pg *pg, const json_t *list, struct buf *o
 bool settings_loaded(const struct pg *pg);
 /* Apply wants to the running server in the background. */
 void settings_apply(struct pg *pg);
+/* The standby takes up its recovery settings only at a start: facts.recovery_stale. */
+void settings_need_restart(struct pg *pg);
+void settings_server_started(struct pg *pg);
 void settings_server_up(struct pg *pg);
+void settings_server_gone(struct pg *pg);
 void settings_close(struct pg *pg);
 
 #endif

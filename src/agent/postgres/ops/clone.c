@@ -61,13 +61,13 @@ static bool has_old_data(const struct pg *pg)
 static void clone_control(struct pg *pg, int err)
 {
     if (err == 0)
-        pg->facts.data = PG_DATA_USED;
+        data_set(pg, PG_DATA_USED, false);
     op_end(pg, err);
 }
 
 static void clone_cleaned(struct pg *pg, int err)
 {
-    pg->facts.progress_percent = 255;
+    op_progress_unknown(pg);
     if (!op_return_if_error(pg, err))
         seq_control(pg, clone_control);
 }
@@ -403,13 +403,6 @@ static void try_method(struct pg *pg, int err)
 
 /* ---- begin ---- */
 
-void clone_record_path(const struct pg *pg, char *ret)
-{
-    const char *directory = pg->config->raft.data_dir;
-
-    snprintf(ret, PG_PATH_LEN, "%.*s/auto-reinit", PG_PATH_LEN - 32, directory != NULL ? directory : "");
-}
-
 static void clone_prepare(struct pg *pg, int err)
 {
     char aside[PG_PATH_LEN];
@@ -436,8 +429,8 @@ static void clone_prepare(struct pg *pg, int err)
             files_add_data(files, pg, FILE_ASIDE, aside, true);
         }
     }
-    pg->facts.data = PG_DATA_HALF;
-    pg->facts.half_rewound = pg->vanished = false;
+    data_set(pg, PG_DATA_HALF, false);
+    pg->vanished = false;
     pg->major = pg->binary_major;
     op_job(pg, files != NULL ? &files->job : NULL, try_method);
 }
@@ -447,7 +440,7 @@ static void clone_counted(struct pg *pg, int err)
     if (op_return_if_error(pg, err))
         return;
     if (pg->op.order.reinits.count != 0)
-        pg->facts.reinits = pg->op.order.reinits;
+        data_set_reinits(pg, &pg->op.order.reinits);
     seq_wal_link_find(pg, &self(pg)->wal, clone_prepare);
 }
 
@@ -462,7 +455,7 @@ static void clone_wal_kept(struct pg *pg, int err)
         clone_counted(pg, err);
         return;
     }
-    clone_record_path(pg, path);
+    reinits_path(pg, path);
     snprintf(text, sizeof(text), "%u %" PRIu64 " %" PRIu64 "\n", record->count, record->first_us, record->last_us);
     files = files_new();
     if (files != NULL)

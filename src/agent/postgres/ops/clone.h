@@ -4,7 +4,5 @@
 struct pg;
 
 void order_clone(struct pg *pg);
-/* The file of struct reinit_record; PG_PATH_LEN bytes. */
-void clone_record_path(const struct pg *pg, char *ret);
 
 #endif

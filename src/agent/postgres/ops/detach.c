@@ -76,7 +76,7 @@ static void detached(struct pg *pg, int err)
         return;
     }
     assert(pg->upstream.host[0] == '\0');
-    pg->facts.detached = err == 0;
+    monitor_set_detached(pg, err == 0);
     op_end(pg, err);
 }
 
@@ -131,7 +131,7 @@ static void files_checked(struct pg *pg, int err)
     } else if (pg->major >= RELOADS_CONNINFO && pg->facts.query_failing) {
         end_receiver(pg, 0);
     } else {
-        pg->facts.recovery_stale = true; /* PostgreSQL 12, or a value from the command line */
+        settings_need_restart(pg); /* PostgreSQL 12, or a value from the command line */
         op_end(pg, 0);
     }
 }

@@ -4,7 +4,6 @@
 #include "agent/postgres/ops/detach.h"
 #include "agent/postgres/ops/divergence.h"
 #include "agent/postgres/ops/initdb.h"
-#include "agent/postgres/ops/look.h"
 #include "agent/postgres/ops/lossless.h"
 #include "agent/postgres/ops/post_bootstrap.h"
 #include "agent/postgres/ops/promote.h"

@@ -22,7 +22,7 @@ static void pwfile_path(const struct pg *pg, char ret[PG_PATH_LEN])
 static void initdb_cleaned(struct pg *pg, int err)
 {
     if (err == 0)
-        pg->facts.data = PG_DATA_USED;
+        data_set(pg, PG_DATA_USED, pg->facts.half_rewound);
     op_end(pg, err);
 }
 
@@ -62,7 +62,7 @@ static void append_hba(struct pg *pg, struct files *files)
 static void initdb_failed(struct pg *pg, int err)
 {
     if (err == 0)
-        pg->facts.data = PG_DATA_EMPTY;
+        data_set(pg, PG_DATA_EMPTY, pg->facts.half_rewound);
     op_end(pg, pg->op.abort_err != 0 ? pg->op.abort_err : ERR_CHILD);
 }
 

@@ -1,9 +1,9 @@
-/* LOOK: what is in the data directory, and does a server run on it? A running one is adopted. */
+/* LOOK: what is in the data directory, and does a server run on it? A running one is adopted. Between two inspections,
+ * the operations that change the directory report here. */
 
 #include "look.h"
 #include "agent/postgres/io/lock_file.h"
 #include "agent/postgres/ops/claim.h"
-#include "agent/postgres/ops/clone.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
 
@@ -259,23 +259,16 @@ static void looked(struct pg *pg, int err)
     snprintf(facts->data_errmsg, sizeof(facts->data_errmsg), "%s",
              pg->vanished ? "its data was there a moment ago, and it is empty now: mount its volume again; or, if it is meant to "
                             "be empty, restart pgquorum" : look->words);
-    free(facts->dynamic_json);
-    facts->dynamic_json = look->dynamic_json;
-    look->dynamic_json = NULL;
-    memcpy(facts->dynamic_errmsg, look->dynamic_words, sizeof(facts->dynamic_errmsg));
-    facts->standby_signal = look->standby_signal;
-    facts->recovery_signal = look->recovery_signal;
+    data_take_dynamic_json(pg, &look->dynamic_json, look->dynamic_words);
+    data_set_signals(pg, look->standby_signal, look->recovery_signal);
     snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", look->real_dir);
     if (pg->process.pid == 0) {
         snprintf(pg->exe, sizeof(pg->exe), "%s", look->exe);
         pg->data_inode = look->inode;
         pg->adopted = look->adopted;
     }
-    if (look->data == PG_DATA_EMPTY) {
-        facts->system_id = 0;
-        facts->control = (struct pg_control){0};
-        pg->control = (struct controldata){0};
-    }
+    if (look->data == PG_DATA_EMPTY)
+        control_set(pg, &(struct controldata){0});
     pg->major = look->major;
     facts->half_rewound = look->half_rewound;
     facts->reinits = look->reinits;
@@ -296,8 +289,40 @@ void order_look(struct pg *pg)
         snprintf(look->marker2, sizeof(look->marker2), "%s", pg->marker2);
         pg_bin(pg, "postgres", look->exe);
         settings_config_option(pg, look->config_option);
-        clone_record_path(pg, look->reinits_path);
+        reinits_path(pg, look->reinits_path);
     }
     op_enter(pg, &sequence, op_end);
     op_job(pg, look != NULL ? &look->job : NULL, looked);
+}
+
+/* ---- reports of other operations ---- */
+
+void data_set(struct pg *pg, enum pg_data data, bool half_rewound)
+{
+    pg->facts.data = data;
+    pg->facts.half_rewound = half_rewound;
+}
+
+void data_look_again(struct pg *pg)
+{
+    pg->facts.data = PG_DATA_UNKNOWN;
+}
+
+void data_set_signals(struct pg *pg, bool standby_signal, bool recovery_signal)
+{
+    pg->facts.standby_signal = standby_signal;
+    pg->facts.recovery_signal = recovery_signal;
+}
+
+void data_set_reinits(struct pg *pg, const struct reinit_record *reinits)
+{
+    pg->facts.reinits = *reinits;
+}
+
+void data_take_dynamic_json(struct pg *pg, char **text, const char errmsg[REASON_LEN])
+{
+    free(pg->facts.dynamic_json);
+    pg->facts.dynamic_json = *text;
+    *text = NULL;
+    memcpy(pg->facts.dynamic_errmsg, errmsg, REASON_LEN);
 }

@@ -17,11 +17,8 @@ static void control_read(struct pg *pg, int err)
         if (err != 0 && pg->op.result.errmsg[0] == '\0')
             errmsg_set(pg->op.result.errmsg, "%s", errmsg);
     }
-    if (err == 0) {
-        pg->control = data;
-        pg->facts.control = data.control;
-        pg->facts.system_id = data.control.system_id;
-    }
+    if (err == 0)
+        control_set(pg, &data);
     op_return(pg, err);
 }
 

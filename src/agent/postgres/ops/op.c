@@ -67,11 +67,12 @@ void op_begin(struct pg *pg, const struct pg_order *order, uint64_t timeout_ms)
     op->next = NULL;
     op->began_ms = now_ms;
     pg->facts.order = order->kind;
-    pg->facts.order_started_ms = pg->facts.progress_ms = now_ms;
+    pg->facts.order_started_ms = now_ms;
+    advance_note_recovery(pg);
     if (pg->facts.run != PG_RUN_STOPPING) /* repeating a stop is no progress */
         advance_note(pg);
     advance_check(pg);
-    pg->facts.progress_percent = 255;
+    op_progress_unknown(pg);
     pg->facts.progress_bytes = pg->facts.progress_total = 0;
     if (order->deadline_ms != 0)
         timeout_ms = order->deadline_ms > now_ms ? order->deadline_ms - now_ms : 1;
@@ -98,6 +99,14 @@ void op_end(struct pg *pg, int err)
         pg_notify(pg, PG_EVENT_DATA_REPLACED);
     op->ended = true;
     pg_changed(pg);
+}
+
+void op_delivered(struct pg *pg)
+{
+    assert(pg->op.ended);
+    pg->facts.order = PG_ORDER_NONE;
+    pg->op.running = pg->op.ended = false;
+    advance_check(pg);
 }
 
 void op_fail(struct pg *pg, int err, const char *fmt, ...)
@@ -164,6 +173,11 @@ bool op_progress(struct pg *pg, const char *line)
     pg->facts.progress_bytes = bytes;
     pg->facts.progress_total = total;
     return true;
+}
+
+void op_progress_unknown(struct pg *pg)
+{
+    pg->facts.progress_percent = 255;
 }
 
 static void aborted_cb(uv_timer_t *timer)
@@ -263,8 +277,8 @@ static void job_cb(struct pg *pg, struct job *job)
     pg->op.job = NULL;
     if (job->err != 0)
         keep_words(&pg->op, job->errmsg);
-    if (job->err == ERR_EXISTS) /* other data than we knew of (claim.c): to be looked at */
-        pg->facts.data = PG_DATA_UNKNOWN;
+    if (job->err == ERR_EXISTS)
+        pg_notify(pg, PG_EVENT_OTHER_DATA);
     if (pg->op.next == NULL)
         return;
     pg->op.done_job = job;
@@ -460,6 +474,7 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
 
 void op_init(struct pg *pg)
 {
+    op_progress_unknown(pg);
     buf_init(&pg->op.output, PG_OUTPUT_MAX + 1);
     buf_init(&pg->op.errors, PG_OUTPUT_MAX + 1);
 }

@@ -75,10 +75,13 @@ void op_cancel(struct pg *pg, int err);
 /* Ends the operation from any depth. The first message in result.errmsg is kept. */
 void op_end(struct pg *pg, int err);
 void op_fail(struct pg *pg, int err, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+/* The result goes to the agent now, and the next operation may begin. */
+void op_delivered(struct pg *pg);
 /* A new limit for a stop, restart or promotion, counted from now; 0 none. The order's deadline overrides it. */
 void op_limit(struct pg *pg, uint64_t timeout_ms);
 /* If the line is a progress report of pg_basebackup or pg_rewind, publishes it and returns true. */
 bool op_progress(struct pg *pg, const char *line);
+void op_progress_unknown(struct pg *pg);
 void op_close(struct pg *pg);
 /* After op_close(), once no job runs: a job may use a frame's memory. */
 void op_free(struct pg *pg);

@@ -32,7 +32,7 @@ static int promoted(struct pg *pg)
 {
     if (pg->facts.replayed_lsn > self(pg)->replayed_lsn) {
         self(pg)->replayed_lsn = pg->facts.replayed_lsn;
-        pg->facts.progress_ms = pg_now_ms(pg);
+        advance_note_recovery(pg);
         op_limit(pg, pg_ctl_timeout_ms(pg));
     }
     if (pg->process.pid == 0) {
@@ -64,7 +64,7 @@ static void promote_done(struct pg *pg, int err)
     if (err == 0) {
         pg->op.result.timeline = pg->facts.timeline;
         pg->op.result.lsn = pg->facts.flush_lsn;
-        pg->facts.standby_signal = false;
+        data_set_signals(pg, false, pg->facts.recovery_signal);
         log_info(pg->cfg.log, "promoted: timeline %u, %u ms after the request", pg->facts.timeline,
                  (unsigned)(pg_now_ms(pg) - pg->op.began_ms));
         promoted_number(pg);
@@ -82,7 +82,7 @@ static void promote_signal(struct pg *pg, int err)
     }
     assert(pg->facts.epoch_loaded == pg->op.order.epoch);
     pg->op.result.may_open = true;
-    pg->facts.progress_ms = pg_now_ms(pg);
+    advance_note_recovery(pg);
     self(pg)->replayed_lsn = pg->facts.replayed_lsn;
     process_signal(pg, SIGUSR1);
     op_until(pg, promoted, PROMOTE_POLL_MS, promote_done);

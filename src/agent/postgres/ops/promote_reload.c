@@ -52,7 +52,7 @@ static void processes_checked(struct pg *pg, int err)
         return;
     }
     if (err == 0)
-        pg->facts.epoch_loaded = pg->op.order.epoch;
+        monitor_set_epoch(pg, pg->op.order.epoch);
     op_return(pg, err);
 }
 

@@ -183,12 +183,8 @@ static void config_read(struct pg *pg, int err)
 {
     struct config_job *config = (struct config_job *)(void *)pg->op.done_job;
 
-    if (err == 0) {
-        free(pg->facts.dynamic_json);
-        pg->facts.dynamic_json = config->text;
-        config->text = NULL;
-        memcpy(pg->facts.dynamic_errmsg, config->errmsg, sizeof(config->errmsg));
-    }
+    if (err == 0)
+        data_take_dynamic_json(pg, &config->text, config->errmsg);
     copied(pg, err);
 }
 

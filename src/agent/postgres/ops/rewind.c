@@ -64,13 +64,13 @@ static void rewind_marked_off(struct pg *pg, int err)
 {
     int outcome = self(pg)->err;
 
-    if (pg->op.done_job != NULL && pg->op.done_job->err == 0) { /* the marker is gone, even after a cancellation */
-        pg->facts.data = PG_DATA_USED;
-        pg->facts.half_rewound = false;
+    if (pg->op.done_job != NULL && pg->op.done_job->err == 0) /* the marker is gone, even after a cancellation */
+        data_set(pg, PG_DATA_USED, false);
+    op_progress_unknown(pg);
+    if (outcome == 0 && err == 0) {
+        data_set_signals(pg, true, pg->facts.recovery_signal);
+        pg->settings.synced = true;
     }
-    pg->facts.progress_percent = 255;
-    if (outcome == 0 && err == 0)
-        pg->facts.standby_signal = pg->settings.synced = true;
     rewind_end(pg, outcome != 0 ? outcome : err);
 }
 
@@ -117,10 +117,8 @@ static void rewind_line(struct pg *pg, bool is_error, const char *line)
 /* The marker could not be written: nothing was changed, and the data is as good as before. */
 static void rewind_unmarked(struct pg *pg, int err)
 {
-    if (err == 0 || pg->op.abort_err != 0) { /* what the disk has is looked at again */
-        pg->facts.data = PG_DATA_UNKNOWN;
-        pg->facts.half_rewound = false;
-    }
+    if (err == 0 || pg->op.abort_err != 0) /* what the disk has is looked at again */
+        data_set(pg, PG_DATA_UNKNOWN, false);
     rewind_end(pg, self(pg)->err);
 }
 
@@ -204,8 +202,7 @@ static void rewind_mark(struct pg *pg, int err)
         json_decref(settings_files(pg, true, files)); /* restore_command, for one, may be newer than the last start */
         files_add_markers(files, pg, FILE_MARK, NULL, "rewind\n");
     }
-    pg->facts.data = PG_DATA_HALF;
-    pg->facts.half_rewound = true;
+    data_set(pg, PG_DATA_HALF, true);
     op_job(pg, files != NULL ? &files->job : NULL, rewind_marked);
 }
 

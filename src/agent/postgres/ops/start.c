@@ -71,12 +71,10 @@ static void spawn(struct pg *pg, int err)
     if (op_return_if_error(pg, err))
         return;
     pg->settings.synced = false;
-    pg->facts.standby_signal = start->standby;
-    pg->facts.recovery_signal = false;
+    data_set_signals(pg, start->standby, false);
     pg_bin(pg, "postgres", program);
     settings_config_option(pg, config_file);
     argv_append(argv, 4, &start->arguments, start->arguments_nr);
-    pg->facts.adopted = false;
     pg->start_again = pg->op.order.again;
     err = process_start(pg, argv, pg->op.result.errmsg);
     if (op_return_if_error(pg, err))

@@ -88,6 +88,11 @@ void advance_note(struct pg *pg)
     pg->facts.advanced_ms = pg_now_ms(pg);
 }
 
+void advance_note_recovery(struct pg *pg)
+{
+    pg->facts.progress_ms = pg_now_ms(pg);
+}
+
 void advance_check(struct pg *pg)
 {
     uv_timer_t *timer = &pg->advance.timer;

@@ -18,5 +18,7 @@ struct advance {
 void advance_check(struct pg *pg);
 /* The running operation has advanced in a way that /proc does not show. */
 void advance_note(struct pg *pg);
+/* A start or promotion has begun or advanced: facts.progress_ms. */
+void advance_note_recovery(struct pg *pg);
 
 #endif

@@ -26,6 +26,24 @@ bool control_shut_down(const char *path)
     return found && (state == DB_SHUTDOWNED || state == DB_SHUTDOWNED_IN_RECOVERY);
 }
 
+void control_set(struct pg *pg, const struct controldata *data)
+{
+    pg->control = *data;
+    pg->facts.control = data->control;
+    pg->facts.system_id = data->control.system_id;
+}
+
+void control_set_checkpoint(struct pg *pg, uint32_t timeline, uint64_t redo_lsn)
+{
+    pg->facts.control.timeline = timeline;
+    pg->facts.control.redo_lsn = redo_lsn;
+}
+
+void control_server_started(struct pg *pg)
+{
+    pg->facts.limits_short = false;
+}
+
 static void control_timer_cb(uv_timer_t *timer)
 {
     struct pg *pg = timer->data;
@@ -96,9 +114,7 @@ static void control_cb(void *ctx, const struct child_result *result)
     if (result->err != 0 || controldata_parse(result->output, &data, NULL) != 0) {
         /* looked at again when it matters */
     } else if (run == PG_RUN_NONE || run == PG_RUN_STOPPING) {
-        pg->control = data;
-        pg->facts.control = data.control;
-        pg->facts.system_id = data.control.system_id;
+        control_set(pg, &data);
         pg_changed(pg);
     } else if (run == PG_RUN_UP && pg->facts.recovery && pg->facts.replay_paused && limits_grew(&pg->control, &data)) {
         pg->facts.limits_short = true;

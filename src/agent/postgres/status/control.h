@@ -17,6 +17,10 @@ struct control_watch {
 
 /* In the pool. The pg_control at `path` shows a clean shutdown. */
 bool control_shut_down(const char *path);
+void control_set(struct pg *pg, const struct controldata *data);
+/* The latest checkpoint of the running server. */
+void control_set_checkpoint(struct pg *pg, uint32_t timeline, uint64_t redo_lsn);
+void control_server_started(struct pg *pg);
 /* Read pg_control in the background. */
 void control_refresh(struct pg *pg);
 /* The server has ended. pg_control is read anew, but not at once: to start a program holds up the loop, and a new

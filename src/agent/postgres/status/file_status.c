@@ -121,54 +121,28 @@ static bool wanted(const struct pg *pg)
            (failure == QUERY_REFUSED && facts->standby_signal && startup_idle(pg));
 }
 
-static void found_standby(struct pg *pg, const struct inspect_job *inspect)
-{
-    struct pg_facts *facts = &pg->facts;
-    uint64_t replayed_lsn = control_end(&inspect->control.control).lsn;
-    bool known = facts->run == PG_RUN_UP;
-
-    assert(!inspect->control.in_backup && inspect->end.lsn >= inspect->control.control.min_recovery_lsn);
-    facts->receiver_streaming =
-        inspect->receiver.pid != 0 && (facts->receiver_streaming || (known && inspect->end.lsn > facts->received_lsn) ||
-                                       strstr(inspect->receiver.title, " streaming ") != NULL);
-    pg->monitor.receiver_runs = inspect->receiver.pid != 0;
-    facts->detached = facts->detached && !pg->monitor.receiver_runs;
-    if (!known || facts->replayed_lsn < replayed_lsn)
-        facts->replayed_lsn = replayed_lsn;
-    facts->received_lsn = inspect->end.lsn;
-    facts->copies_timeline = inspect->copies_timeline;
-    facts->flush_lsn = 0;
-    pg->file_status.closed = pg->monitor.failure == QUERY_REFUSED;
-    if (pg->file_status.closed && !known)
-        log_warning(pg->cfg.log, "the standby accepts no connections, probably because a transaction with more than 64 "
-                                 "subtransactions was open at its last checkpoint; it can still be promoted");
-    if (pg->file_status.closed)
-        snprintf(facts->problem, sizeof(facts->problem), "the standby does not accept connections yet");
-}
-
-static void found_primary(struct pg *pg)
-{
-    if (pg->facts.run != PG_RUN_UP)
-        pg->facts.flush_lsn = 0; /* not known without SQL */
-    pg->facts.receiver_streaming = pg->facts.archive_recovery = false;
-    pg->file_status.closed = false;
-}
-
 static void publish(struct pg *pg, const struct inspect_job *inspect)
 {
-    struct pg_facts *facts = &pg->facts;
-    bool started = facts->run == PG_RUN_STARTING;
+    const struct pg_control *control = &inspect->control.control;
+    struct file_status *status = &pg->file_status;
+    bool started = pg->facts.run == PG_RUN_STARTING;
+    struct file_reading reading = {.primary = inspect->primary,
+                                   .end = inspect->end,
+                                   .replayed_lsn = control_end(control).lsn,
+                                   .receiver_runs = inspect->receiver.pid != 0,
+                                   .receiver_streams = strstr(inspect->receiver.title, " streaming ") != NULL};
 
-    if (inspect->primary)
-        found_primary(pg);
-    else
-        found_standby(pg, inspect);
-    facts->recovery = !inspect->primary;
-    if (facts->timeline < inspect->end.timeline)
-        facts->timeline = inspect->end.timeline;
-    facts->control.timeline = inspect->control.control.timeline;
-    facts->query_failing = true;
-    facts->files_ms = pg->file_status.began_ms;
+    if (!inspect->primary) {
+        assert(!inspect->control.in_backup && inspect->end.lsn >= control->min_recovery_lsn);
+        pg->facts.copies_timeline = inspect->copies_timeline;
+    }
+    status->closed = !inspect->primary && pg->monitor.failure == QUERY_REFUSED;
+    if (status->closed && pg->facts.run != PG_RUN_UP)
+        log_warning(pg->cfg.log, "the standby accepts no connections, probably because a transaction with more than 64 "
+                                 "subtransactions was open at its last checkpoint; it can still be promoted");
+    monitor_files_read(pg, &reading);
+    control_set_checkpoint(pg, control->timeline, pg->facts.control.redo_lsn);
+    pg->facts.files_ms = status->began_ms;
     pg_run_move(pg, PG_RUN_UP);
     if (started)
         settings_apply(pg);

@@ -316,7 +316,7 @@ static void read_status(struct pg *pg)
     else if (facts->timeline < found)
         facts->timeline = found;
     if (facts->control.valid) /* shows when the checkpoint after a promotion is done */
-        facts->control.timeline = (uint32_t)monitor_number(pg, COL_CONTROL_TIMELINE);
+        control_set_checkpoint(pg, (uint32_t)monitor_number(pg, COL_CONTROL_TIMELINE), monitor_lsn(pg, COL_REDO));
     facts->epoch_loaded = monitor_number(pg, COL_EPOCH);
     pg->summarizer.failing = monitor_bool(pg, COL_SUMMARIZER_FAILING);
     facts->archive_recovery = facts->recovery && !facts->receiver_streaming && monitor_text(pg, COL_RESTORE)[0] != '\0';
@@ -328,13 +328,49 @@ static void read_status(struct pg *pg)
     pg->logins.local_sum = monitor_number(pg, COL_ROLES) + monitor_number(pg, COL_LOADED_US);
     facts->wal_logical = monitor_bool(pg, COL_WAL_LEVEL);
     snprintf(facts->awaited_slots, sizeof(facts->awaited_slots), "%s", monitor_text(pg, COL_AWAITED));
-    if (facts->control.valid)
-        facts->control.redo_lsn = monitor_lsn(pg, COL_REDO);
     pg_notify(pg, PG_EVENT_STATUS_READ);
     facts->query_ms = pg_now_ms(pg);
     facts->query_failing = false;
     if (facts->server_version > 0)
         pg->major = (unsigned)facts->server_version / 10000;
+}
+
+/* ---- what is known without an answer ---- */
+
+void monitor_files_read(struct pg *pg, const struct file_reading *reading)
+{
+    struct pg_facts *facts = &pg->facts;
+    bool known = facts->run == PG_RUN_UP;
+
+    facts->query_failing = true;
+    facts->recovery = !reading->primary;
+    if (facts->timeline < reading->end.timeline)
+        facts->timeline = reading->end.timeline;
+    if (!reading->primary || !known) /* a primary's is not known without SQL */
+        facts->flush_lsn = 0;
+    if (reading->primary) {
+        facts->receiver_streaming = facts->archive_recovery = false;
+        return;
+    }
+    facts->receiver_streaming = reading->receiver_runs && (facts->receiver_streaming || reading->receiver_streams ||
+                                                           (known && reading->end.lsn > facts->received_lsn));
+    pg->monitor.receiver_runs = reading->receiver_runs;
+    facts->detached = facts->detached && !reading->receiver_runs;
+    if (!known || facts->replayed_lsn < reading->replayed_lsn)
+        facts->replayed_lsn = reading->replayed_lsn;
+    facts->received_lsn = reading->end.lsn;
+    if (pg->file_status.closed)
+        snprintf(facts->problem, sizeof(facts->problem), "the standby does not accept connections yet");
+}
+
+void monitor_set_detached(struct pg *pg, bool detached)
+{
+    pg->facts.detached = detached;
+}
+
+void monitor_set_epoch(struct pg *pg, uint64_t epoch)
+{
+    pg->facts.epoch_loaded = epoch;
 }
 
 /* ---- rhythm ---- */
@@ -598,14 +634,12 @@ void monitor_stop(struct pg *pg)
 void monitor_server_started(struct pg *pg)
 {
     monitor_stop(pg);
-    pg->facts.limits_short = false;
-    pg->facts.recovery_stale = false;
     pg->facts.detached = false;
     pg->monitor.has_conninfo = !pg->upstream_known || pg->upstream.host[0] != '\0' || pg->process.child == NULL;
     pg->monitor.attempts = 0;
     pg->monitor.was_up = false;
     pg->facts.query_ms = 0;
-    pg->facts.progress_ms = pg_now_ms(pg);
+    advance_note_recovery(pg);
     pg->monitor.failure = QUERY_ANSWERED;
     pg->facts.timeline = 0; /* grows while a server runs, may be lower after a rewind or clone */
     pg->facts.query_failing = false;
@@ -626,7 +660,4 @@ void monitor_server_gone(struct pg *pg)
     pg->wal_retry = (struct wal_retry){0};
     facts->senders_nr = 0;
     facts->receiver_host[0] = '\0';
-    facts->pending_restart = false;
-    free(facts->pending_restart_reason);
-    facts->pending_restart_reason = NULL;
 }

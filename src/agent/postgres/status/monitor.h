@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_MONITOR_H
 #define PGQUORUM_MONITOR_H
 
+#include "agent/postgres/wal/wal_end.h"
 #include "os/sqlrun.h"
 #include "pgquorum/log.h"
 #include "pgquorum/postgres.h"
@@ -86,5 +87,17 @@ const char *monitor_text(const struct pg *pg, enum status_column column);
 uint64_t monitor_lsn(const struct pg *pg, enum status_column column);
 uint64_t monitor_number(const struct pg *pg, enum status_column column);
 bool monitor_bool(const struct pg *pg, enum status_column column);
+
+/* What the server's files and processes show while the query fails (file_status.c). */
+struct file_reading {
+    bool primary;
+    struct wal_position end; /* of the WAL */
+    uint64_t replayed_lsn;   /* a lower bound */
+    bool receiver_runs, receiver_streams;
+};
+void monitor_files_read(struct pg *pg, const struct file_reading *reading);
+void monitor_set_detached(struct pg *pg, bool detached);
+/* It is proved without SQL that the server has loaded this pgquorum.epoch. */
+void monitor_set_epoch(struct pg *pg, uint64_t epoch);
 
 #endif

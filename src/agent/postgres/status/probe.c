@@ -229,5 +229,6 @@ void probe_want(struct pg *pg, bool on)
 
 void probe_start(struct pg *pg)
 {
+    pg->facts.storage_ok = true;
     uv_timer_start(&pg->probe.timer, timer_cb, PROBE_MS, SPACE_MS);
 }

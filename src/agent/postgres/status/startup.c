@@ -283,12 +283,12 @@ static void sample_done(struct pg *pg, struct job *job)
     if (fetched || (other_run && promoting(pg)) ||
         process_worked(pg, &sample->process)) {
         watch->empty_restores = 0;
-        pg->facts.progress_ms = pg_now_ms(pg);
+        advance_note_recovery(pg);
         if (promoting(pg))
             op_limit(pg, pg_ctl_timeout_ms(pg));
     }
     if (promoting(pg) && sample->runs_command && sample->restore.pid == 0)
-        pg->facts.progress_ms = pg_now_ms(pg); /* recovery_end_command: pg_ctl_timeout is its limit */
+        advance_note_recovery(pg); /* recovery_end_command: pg_ctl_timeout is its limit */
     watch->sample_ms = pg_now_ms(pg);
     watch->process = sample->process;
     watch->restore = sample->restore;
@@ -309,7 +309,7 @@ static void timer_cb(uv_timer_t *timer)
     struct sample_job *sample;
 
     if (pg->facts.order == PG_ORDER_PROMOTE && pg->op.child != NULL) /* pre_promote has its own limit */
-        pg->facts.progress_ms = pg_now_ms(pg);
+        advance_note_recovery(pg);
     if (pg->startup.busy || (sample = job_new(sizeof(*sample), sample_run)) == NULL)
         return;
     if (pg->facts.order == PG_ORDER_PROMOTE)
@@ -331,7 +331,7 @@ void startup_check(struct pg *pg)
         bool switches = (watch->upstream[0] != '\0' || watch->backlog_lsn != 0) && pg->facts.run == PG_RUN_UP;
 
         if (pg->major == 12 && pg->file_status.closed && pg->facts.run == PG_RUN_UP)
-            pg->facts.recovery_stale = true; /* primary_conninfo needs a restart, and no query can tell us */
+            settings_need_restart(pg); /* primary_conninfo needs a restart, and no query can tell us */
         watch->backlog_lsn = switches ? pg->facts.received_lsn : 0;
         memcpy(watch->upstream, pg->upstream.name, sizeof(watch->upstream));
     }

@@ -8,6 +8,7 @@ add_library(os STATIC
   kernel.c
   libpq_environment.c
   procfs.c
+  program.c
   sqlrun.c
   systemd.c)
 target_link_libraries(os PUBLIC base dep_pq)

@@ -1,4 +1,5 @@
 unit_test(test_buf core)
+unit_test(test_program os)
 unit_test(test_nearest core)
 unit_test(test_value core)
 unit_test(test_dynconf core)

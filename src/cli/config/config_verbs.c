@@ -2,6 +2,8 @@
 #include "cli/internal.h"
 #include "config_outcome.h"
 
+#include "os/fs.h"
+#include "os/program.h"
 #include "pgquorum/dynconf.h"
 
 #include <errno.h>
@@ -311,18 +313,12 @@ static const char *editor_name(const struct cli *cli)
 static int shell_run(const char *command, const char *file)
 {
     char script[CLI_TEXT_LEN];
-    int status, pid;
+    const char *const argv[] = {"sh", "-c", script, "sh", file, NULL};
+    int status;
 
     snprintf(script, sizeof(script), "%s \"$1\"", command);
-    pid = fork();
-    if (pid == 0) {
-        execl("/bin/sh", "sh", "-c", script, "sh", file, (char *)NULL);
-        _exit(127);
-    }
-    while (pid > 0 && waitpid(pid, &status, 0) < 0)
-        if (errno != EINTR)
-            return -1;
-    if (pid < 0)
+    status = program_run(&(struct program){.argv = argv, .path = "/bin/sh"}, NULL);
+    if (status < 0)
         return -1;
     return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
 }
@@ -380,26 +376,31 @@ static int editor_run(const struct cli *cli, const struct cluster *c, const char
 
 /* ---- showing and storing ---- */
 
-static FILE *pager_open(const struct cli *cli)
+/* NULL none */
+static const char *pager_name(const struct cli *cli)
 {
     const char *pager = cli_environ(cli, "PAGER");
 
-    if (!cli->terminal)
-        return NULL;
-    if (pager == NULL || pager[0] == '\0')
-        pager = program_found(cli, "less")   ? "less -FRX"
-                : program_found(cli, "more") ? "more"
-                                             : NULL;
-    return pager != NULL ? popen(pager, "we") : NULL;
+    if (pager != NULL && pager[0] != '\0')
+        return pager;
+    if (program_found(cli, "less"))
+        return "less -FRX";
+    return program_found(cli, "more") ? "more" : NULL;
 }
 
 static void changes_print(const struct cli *cli, const char *before, const char *after)
 {
-    FILE *pager = pager_open(cli);
+    const char *pager = cli->terminal ? pager_name(cli) : NULL, *const argv[] = {"sh", "-c", pager, NULL};
+    char *diff = NULL;
+    size_t len;
+    FILE *paged = pager != NULL ? open_memstream(&diff, &len) : NULL;
 
-    diff_print(pager != NULL ? pager : cli->io.out, before, after);
-    if (pager != NULL)
-        pclose(pager);
+    if (paged != NULL)
+        diff_print(paged, before, after);
+    if (paged == NULL || fclose(paged) != 0 ||
+        program_run(&(struct program){.argv = argv, .path = "/bin/sh", .input = diff}, NULL) < 0)
+        diff_print(cli->io.out, before, after);
+    free(diff);
 }
 
 static int config_put(const struct cli *cli, const struct cluster *c, const char *etag,

@@ -1,6 +1,8 @@
 #include "validate.h"
 
 #include "config_owner.h"
+#include "os/fs.h"
+#include "os/program.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -127,19 +129,24 @@ static void partners_check(struct findings *f, const struct config *config)
     }
 }
 
+/* The first number in the first line of PG_VERSION, or of what a program prints for --version. */
 static void version_read(const char *path, bool program, char ret[16])
 {
-    char command[CLI_TEXT_LEN], text[128] = "";
-    FILE *file;
+    const char *const argv[] = {path, "--version", NULL};
+    char text[128];
+    const char *digits;
+    struct buf output;
 
-    snprintf(command, sizeof(command), "'%s' --version", path);
-    file = program ? popen(command, "re") : fopen(path, "re");
-    if (file != NULL && fgets(text, sizeof(text), file) == NULL)
-        text[0] = '\0';
-    if (file != NULL)
-        (void)(program ? pclose(file) : fclose(file));
-    snprintf(ret, 16, "%.*s", (int)strspn(text + strcspn(text, "0123456789"), "0123456789"),
-             text + strcspn(text, "0123456789"));
+    buf_init(&output, 1 << 16);
+    if (program) {
+        (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDOUT}, &output);
+        snprintf(text, sizeof(text), "%s", buf_cstr(&output));
+    } else {
+        (void)file_head(path, text, sizeof(text));
+    }
+    buf_close(&output);
+    digits = text + strcspn(text, "0123456789\n");
+    snprintf(ret, 16, "%.*s", (int)strspn(digits, "0123456789"), digits);
 }
 
 /* Number of entries; 0 when it is not there, -1 with errno when it cannot be read. */
@@ -177,7 +184,7 @@ static void data_check(struct findings *f, const struct config *config)
         return;
     }
     snprintf(path, sizeof(path), "%s/postgres", bin_dir != NULL ? bin_dir : "");
-    if (bin_dir == NULL || strchr(path, '\'') != NULL)
+    if (bin_dir == NULL)
         return;
     version_read(path, true, of_program);
     if (of_program[0] == '\0' || strcmp(of_data, of_program) == 0)

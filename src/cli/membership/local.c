@@ -1,16 +1,15 @@
 #include "local.h"
 
 #include "cli/setup/account.h"
+#include "os/program.h"
 #include "pgquorum/peer.h"
 #include "pgquorum/uv_ports.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <spawn.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 int local_raft_open(struct cli *cli, bool make, struct port_fs *ret)
@@ -106,38 +105,14 @@ int local_read(const struct cli *cli, const char *path, struct buf *ret)
     return cli_error(cli, "%s cannot be read", path);
 }
 
-bool program_output(char *const *argv, char *const *environ_vars, struct buf *out)
-{
-    posix_spawn_file_actions_t actions;
-    char bytes[4096];
-    int fds[2], status = -1;
-    pid_t pid;
-    ssize_t n;
-    bool spawned;
-
-    if (pipe(fds) != 0)
-        return false;
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, fds[1], STDOUT_FILENO);
-    posix_spawn_file_actions_addclose(&actions, fds[0]);
-    spawned = posix_spawnp(&pid, argv[0], &actions, NULL, argv, environ_vars) == 0;
-    posix_spawn_file_actions_destroy(&actions);
-    close(fds[1]);
-    while (spawned && ((n = read(fds[0], bytes, sizeof(bytes))) > 0 || (n < 0 && errno == EINTR)))
-        buf_append(out, bytes, n > 0 ? (size_t)n : 0);
-    close(fds[0]);
-    while (spawned && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        ;
-    return spawned && status == 0 && !out->failed;
-}
-
 bool local_control(const struct cli *cli, struct controldata *ret)
 {
     const struct config_postgresql *postgresql = &cli->config->postgresql;
     const char *name = json_string_value(json_object_get(postgresql->bin_name, "pg_controldata"));
     char program[CLI_TEXT_LEN], path[] = "PATH=/usr/bin:/bin", language[] = "LC_ALL=C";
     char *const environ_vars[] = {path, language, NULL};
-    char *const argv[] = {program, postgresql->data_dir, NULL};
+    const char *const argv[] = {program, postgresql->data_dir, NULL};
+    const struct program control = {.argv = argv, .environment = environ_vars, .capture = CAPTURE_STDOUT};
     struct buf out;
     bool ok;
 
@@ -146,7 +121,7 @@ bool local_control(const struct cli *cli, struct controldata *ret)
     snprintf(program, sizeof(program), "%s%s%s", postgresql->bin_dir != NULL ? postgresql->bin_dir : "",
              postgresql->bin_dir != NULL ? "/" : "", name != NULL ? name : "pg_controldata");
     buf_init(&out, 65536);
-    ok = program_output(argv, environ_vars, &out) && controldata_parse(buf_cstr(&out), ret, NULL) == 0;
+    ok = program_run(&control, &out) == 0 && !out.failed && controldata_parse(buf_cstr(&out), ret, NULL) == 0;
     buf_close(&out);
     return ok;
 }

@@ -19,8 +19,6 @@ bool local_replay(const struct cli *cli, struct identity *ret_identity, struct r
 int local_running(const struct cli *cli); /* "pgquorum runs here: stop it first"; returns 1 */
 /* Whoever holds the lock of the Raft directory; 0: nobody, so no agent runs. */
 pid_t local_agent_pid(const struct cli *cli);
-/* Standard output of a program, without a shell. False: it cannot be run, or fails. */
-bool program_output(char *const *argv, char *const *environ_vars, struct buf *out);
 /* A whole file of the operator's. Close *ret after 0. */
 int local_read(const struct cli *cli, const char *path, struct buf *ret);
 /* pg_controldata of the configured data directory. False: no answer that can be read. */

@@ -161,7 +161,7 @@ static int stop_postgres(struct setup *s)
     snprintf(program, sizeof(program), "%s%spg_ctl", s->bin_dir, s->bin_dir[0] != '\0' ? "/" : "");
     setup_say(s, "Stopping PostgreSQL.");
     s->changed = true;
-    return program_require(s, &(struct program){.argv = argv, .as_account = true, .patient = true});
+    return program_require(s, &(struct setup_command){.argv = argv, .as_account = true, .patient = true});
 }
 
 static int write_plan(struct setup *s, const json_t *plan)

@@ -35,7 +35,8 @@ bool debian_find(const struct setup *s, int port, struct debian_cluster *ret)
     size_t i;
 
     *ret = (struct debian_cluster){0};
-    if (program_run(s, &(struct program){.argv = argv}, &output) && (start = strstr(buf_cstr(&output), "[{")) != NULL)
+    if (setup_run(s, &(struct setup_command){.argv = argv}, &output) &&
+        (start = strstr(buf_cstr(&output), "[{")) != NULL)
         list = json_loads(start, JSON_DISABLE_EOF_CHECK, NULL); /* warnings may surround it */
     buf_close(&output);
     json_array_foreach(list, i, entry)
@@ -64,7 +65,7 @@ int debian_set_start(struct setup *s, const struct debian_cluster *cluster, cons
     if (error != 0)
         return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
     s->changed = true;
-    return systemd_runs() && geteuid() == 0 ? program_require(s, &(struct program){.argv = reload}) : 0;
+    return systemd_runs() && geteuid() == 0 ? program_require(s, &(struct setup_command){.argv = reload}) : 0;
 }
 
 int debian_control(struct setup *s, const struct debian_cluster *cluster, const char *action)
@@ -73,5 +74,5 @@ int debian_control(struct setup *s, const struct debian_cluster *cluster, const 
     const char *const argv[] = {"pg_ctlcluster", major, cluster->name, action, NULL};
 
     snprintf(major, sizeof(major), "%u", cluster->major);
-    return program_require(s, &(struct program){.argv = argv, .patient = true});
+    return program_require(s, &(struct setup_command){.argv = argv, .patient = true});
 }

@@ -49,7 +49,8 @@ static bool run_server(const struct setup *s, const struct existing *e, const ch
         argv[n++] = json_string_value(option);
     }
     argv[n] = words[2];
-    return program_run(s, &(struct program){.argv = argv, .input = input, .as_account = true, .patient = true}, output);
+    return setup_run(s, &(struct setup_command){.argv = argv, .input = input, .as_account = true, .patient = true},
+                     output);
 }
 
 static const char *tail_of(struct buf *output)
@@ -246,7 +247,7 @@ static int systemctl(struct setup *s, const char *action, const struct existing 
 {
     const char *const argv[] = {"systemctl", action, e->unit, NULL};
 
-    return program_require(s, &(struct program){.argv = argv, .patient = true});
+    return program_require(s, &(struct setup_command){.argv = argv, .patient = true});
 }
 
 static int control(struct setup *s, const struct existing *e, bool start)
@@ -261,7 +262,7 @@ static int control(struct setup *s, const struct existing *e, bool start)
         return debian_control(s, &e->debian, start ? "start" : "stop");
     if (e->unit[0] != '\0')
         return systemctl(s, start ? "start" : "stop", e);
-    return program_require(s, &(struct program){.argv = argv, .as_account = true, .patient = true});
+    return program_require(s, &(struct setup_command){.argv = argv, .as_account = true, .patient = true});
 }
 
 int existing_stop(struct setup *s, const struct existing *e)

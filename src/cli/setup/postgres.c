@@ -30,7 +30,7 @@ static unsigned major_of(const struct setup *s, const char *bin_dir)
             return 0;
     }
     snprintf(path, sizeof(path), "%s/postgres", bin_dir);
-    if (program_run(s, &(struct program){.argv = argv, .as_account = true}, &output)) {
+    if (setup_run(s, &(struct setup_command){.argv = argv, .as_account = true}, &output)) {
         const char *text = buf_cstr(&output);
 
         major = (unsigned)strtoul(text + strcspn(text, "0123456789"), NULL, 10);

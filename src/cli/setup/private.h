@@ -40,7 +40,7 @@ int setup_consent(struct setup *s, const char *situation, const char *question, 
 
 /* ---- program.c ---- */
 
-struct program {
+struct setup_command {
     const char *const *argv;
     const char *input; /* standard input, NULL none */
     bool as_account;   /* as the agent's user */
@@ -48,9 +48,9 @@ struct program {
 };
 /* Runs it without a shell, in the C locale. True if it exits with 0. Standard output and error are in *output, which
  * the caller closes in any case. */
-bool program_run(const struct setup *s, const struct program *program, struct buf *output);
+bool setup_run(const struct setup *s, const struct setup_command *program, struct buf *output);
 /* The same; a failure is recorded with the program's output. */
-int program_require(struct setup *s, const struct program *program);
+int program_require(struct setup *s, const struct setup_command *program);
 /* test(1), such as "-w", as the agent's user. */
 bool account_can(const struct setup *s, const char *test, const char *path);
 bool systemd_runs(void);

@@ -39,7 +39,7 @@ static bool systemctl_says(const struct setup *s, const char *action)
 {
     const char *const argv[] = {"systemctl", action, UNIT, NULL};
     struct buf output;
-    bool yes = program_run(s, &(struct program){.argv = argv}, &output);
+    bool yes = setup_run(s, &(struct setup_command){.argv = argv}, &output);
 
     buf_close(&output);
     return yes;
@@ -138,7 +138,7 @@ static int configure_unit(struct setup *s)
     int rv, error;
 
     if (!s->witness)
-        return file_remove(s, DROP_IN) ? program_require(s, &(struct program){.argv = reload}) : 0;
+        return file_remove(s, DROP_IN) ? program_require(s, &(struct setup_command){.argv = reload}) : 0;
     rv = directory_make(s, DROP_IN_DIR, false);
     if (rv != 0)
         return rv;
@@ -148,7 +148,7 @@ static int configure_unit(struct setup *s)
     error = file_store(&root, DROP_IN, text, 0644);
     if (error != 0)
         return setup_fail(s, SETUP_FAILED, "cannot write " DROP_IN ": %s", strerror(error));
-    return program_require(s, &(struct program){.argv = reload});
+    return program_require(s, &(struct setup_command){.argv = reload});
 }
 
 int setup_start(struct setup *s)
@@ -170,7 +170,7 @@ int setup_start(struct setup *s)
     rv = configure_unit(s);
     if (rv != 0)
         return rv;
-    rv = program_require(s, &(struct program){.argv = enable});
+    rv = program_require(s, &(struct setup_command){.argv = enable});
     if (rv != 0) {
         setup_say(s, "`journalctl -u pgquorum` shows why. Correct it and repeat this command.");
         return rv;
@@ -188,7 +188,7 @@ int setup_stop(struct setup *s)
     if (why_not_systemd(s) != NULL)
         return 0;
     s->changed = true;
-    rv = program_require(s, &(struct program){.argv = disable, .patient = true});
+    rv = program_require(s, &(struct setup_command){.argv = disable, .patient = true});
     if (rv == 0)
         setup_say(s, "Stopped " UNIT ", which no longer starts at boot.");
     return rv;
@@ -200,7 +200,7 @@ int setup_restore_unit(struct setup *s)
 
     if (why_not_systemd(s) != NULL || file_commit(s, DROP_IN, DROP_IN ".reset") != 0)
         return 0;
-    return program_require(s, &(struct program){.argv = reload});
+    return program_require(s, &(struct setup_command){.argv = reload});
 }
 
 static time_t monotonic_s(void)

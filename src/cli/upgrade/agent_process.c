@@ -1,16 +1,17 @@
 #include "agent_process.h"
 
 #include "cli/membership/local.h"
+#include "os/program.h"
 
 #include <errno.h>
 #include <grp.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 enum { GROUPS_MAX = 1024,
        VALIDATE_S = 60,
+       OUTPUT_MAX = 16 << 20,
        PROC_PATH_LEN = 64 };
 
 static int read_proc(const struct cli *cli, pid_t pid, const char *name, struct buf *ret)
@@ -113,12 +114,15 @@ static size_t status_ids(const struct buf *status, const char *label, id_t ret[G
     return n;
 }
 
-static bool become_agent(const struct agent_process *agent)
+/* In the new process. */
+static bool become_agent(const void *ctx)
 {
+    const struct agent_process *agent = ctx;
     char directory[PROC_PATH_LEN];
     id_t ids[GROUPS_MAX];
     size_t groups_nr = status_ids(&agent->status, "\nGroups:", ids);
 
+    alarm(VALIDATE_S);
     snprintf(directory, sizeof(directory), "/proc/%d/cwd", (int)agent->pid);
     if (chdir(directory) != 0 || setsid() < 0)
         return false;
@@ -127,41 +131,33 @@ static bool become_agent(const struct agent_process *agent)
             status_ids(&agent->status, "\nUid:", ids) > 0 && setuid(ids[0]) == 0);
 }
 
-static _Noreturn void exec_validation(const struct agent_process *agent, int output)
+int agent_process_validate(const struct cli *cli, const struct agent_process *agent)
 {
     const char *argv[6] = {"pgquorum", "validate-config", "--ignore-listen-port"};
-    char **environment = split_strings(&agent->environment);
+    const struct program validation = {.argv = argv,
+                                       .path = agent->program,
+                                       .environment = split_strings(&agent->environment),
+                                       .input = "",
+                                       .capture = CAPTURE_STDOUT | CAPTURE_STDERR,
+                                       .prepare = become_agent,
+                                       .ctx = agent};
+    struct buf output;
     size_t n = 3;
+    int status;
 
     if (agent->witness)
         argv[n++] = "--witness";
     if (agent->config_path[0] != '\0')
         argv[n] = agent->config_path;
-    alarm(VALIDATE_S);
-    if (dup2(output, STDOUT_FILENO) >= 0 && dup2(output, STDERR_FILENO) >= 0 &&
-        freopen("/dev/null", "r", stdin) != NULL && environment != NULL && become_agent(agent))
-        execve(agent->program, (char *const *)argv, environment);
-    dprintf(output, "cannot run %s: %s\n", agent->program, strerror(errno));
-    _exit(1);
-}
-
-int agent_process_validate(const struct cli *cli, const struct agent_process *agent)
-{
-    FILE *output = tmpfile();
-    pid_t child = output != NULL ? fork() : -1;
-    int status = -1, rv = 0;
-
-    if (child == 0)
-        exec_validation(agent, fileno(output));
-    if (child < 0 || waitpid(child, &status, 0) < 0) {
-        rv = cli_error(cli, "cannot check the configuration: %s", strerror(errno));
-    } else if (status != 0) {
-        rewind(output);
-        for (int c = fgetc(output); c != EOF; c = fgetc(output))
-            fputc(c, cli->io.err);
-        rv = cli_error(cli, "%s would not start with this configuration; the agent was not restarted", agent->program);
-    }
-    if (output != NULL)
-        fclose(output);
-    return rv;
+    buf_init(&output, OUTPUT_MAX);
+    status = validation.environment != NULL ? program_run(&validation, &output) : -1;
+    if (status < 0)
+        fprintf(cli->io.err, "cannot run %s: %s\n", agent->program, strerror(errno));
+    else if (status != 0)
+        fputs(buf_cstr(&output), cli->io.err);
+    buf_close(&output);
+    free((void *)validation.environment);
+    if (status == 0)
+        return 0;
+    return cli_error(cli, "%s would not start with this configuration; the agent was not restarted", agent->program);
 }

@@ -1,6 +1,6 @@
 #include "service_unit.h"
 
-#include "cli/membership/local.h"
+#include "os/program.h"
 
 #include <fnmatch.h>
 #include <stdlib.h>
@@ -76,8 +76,9 @@ static void take_program(const char *properties, struct agent_process *agent)
 
 int service_unit_check(const struct cli *cli, struct agent_process *agent)
 {
-    char unit[UNIT_LEN], systemctl[] = "systemctl", show[] = "show", last_option[] = "--";
-    char *const argv[] = {systemctl, show, last_option, unit, NULL};
+    char unit[UNIT_LEN];
+    const char *const argv[] = {"systemctl", "show", "--", unit, NULL};
+    const struct program show = {.argv = argv, .environment = cli->io.environ_vars, .capture = CAPTURE_STDOUT};
     const char *objection = "cannot be inspected with systemctl show";
     struct buf properties;
 
@@ -85,7 +86,7 @@ int service_unit_check(const struct cli *cli, struct agent_process *agent)
         return cli_error(cli, "the agent is not a systemd service, so nothing may start a new one; if another "
                               "supervisor does so at once and leaves PostgreSQL alone, add --supervised");
     buf_init(&properties, PROPERTIES_MAX);
-    if (program_output(argv, cli->io.environ_vars, &properties))
+    if (program_run(&show, &properties) == 0 && !properties.failed)
         objection = service_unit_objection(buf_cstr(&properties), agent->pid);
     take_program(buf_cstr(&properties), agent);
     buf_close(&properties);

@@ -1,14 +1,12 @@
 #include "server_program.h"
 
 #include "agent/postgres/pg.h"
+#include "os/clock.h"
+#include "os/program.h"
 
 #include <assert.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
-#include <poll.h>
-#include <signal.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,7 +15,6 @@
 #include <unistd.h>
 
 enum { SILENCE_MS = 20000,
-       POLL_MS = 5,
        TRIAL_ARGV_MAX = 48 };
 
 #define TRIAL_DIRECTORY "/tmp/pgquorum-check-XXXXXX" /* short enough for a socket */
@@ -29,108 +26,63 @@ void server_program_init(struct server_program *program, const struct pg *pg)
     program->major = pg->major;
 }
 
-static uint64_t now_ms(void)
-{
-    return uv_hrtime() / 1000000;
-}
-
 void server_program_limit(struct server_program *program, uint64_t limit_ms)
 {
-    program->end_ms = now_ms() + limit_ms;
+    program->end_ms = monotonic_ms() + limit_ms;
 }
 
 bool server_program_time_is_up(const struct server_program *program)
 {
-    return (program->end_ms != 0 && now_ms() >= program->end_ms) ||
+    return (program->end_ms != 0 && monotonic_ms() >= program->end_ms) ||
            (program->operations != NULL && atomic_load(program->operations) != program->operation);
 }
 
-/* Returns the PID of the program, which leads a new session and has `output` as descriptor `fd`, or -1. */
-static pid_t launch(const char *const *argv, int fd, int output)
+static bool time_is_up(const void *program)
 {
-    char **env = child_environ(NULL, true, false);
-    posix_spawn_file_actions_t actions;
-    posix_spawnattr_t attributes;
-    pid_t pid = -1;
-
-    posix_spawnattr_init(&attributes);
-    posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID);
-    posix_spawn_file_actions_init(&actions);
-    for (int standard = STDIN_FILENO; standard <= STDERR_FILENO; standard++)
-        posix_spawn_file_actions_addopen(&actions, standard, "/dev/null", O_RDWR, 0);
-    posix_spawn_file_actions_adddup2(&actions, output, fd);
-    if (env == NULL || posix_spawnp(&pid, argv[0], &actions, &attributes, (char *const *)argv, env) != 0)
-        pid = -1;
-    posix_spawn_file_actions_destroy(&actions);
-    posix_spawnattr_destroy(&attributes);
-    free((void *)env);
-    return pid;
+    return server_program_time_is_up(program);
 }
 
-/* False if the writer fell silent before the end, or if the time of `trial` (NULL: no trial) is up. */
-static bool read_to_end(int fd, const struct server_program *trial, struct buf *out)
+/* Replaces `out` with the stream `capture`. `timed`: whose time limit applies, NULL none. */
+static enum program_result run(const char *const *argv, unsigned capture, const struct server_program *timed,
+                               struct buf *out)
 {
-    uint64_t heard_ms = now_ms();
-
-    while (now_ms() < heard_ms + SILENCE_MS && (trial == NULL || !server_program_time_is_up(trial))) {
-        struct pollfd readable = {.fd = fd, .events = POLLIN};
-        char bytes[4096];
-        ssize_t len;
-
-        if (poll(&readable, 1, POLL_MS) <= 0)
-            continue;
-        len = read(fd, bytes, sizeof(bytes));
-        if (len <= 0)
-            return len == 0;
-        heard_ms = now_ms();
-        if (out->len + (size_t)len < out->max)
-            buf_append(out, bytes, (size_t)len);
-    }
-    return false;
-}
-
-static enum program_result run(const char *const *argv, int fd, const struct server_program *trial, struct buf *out)
-{
-    int ends[2], status = -1;
-    bool ended;
-    pid_t pid;
+    char **environment = child_environ(NULL, true, false);
+    const struct program trial = {.argv = argv,
+                                  .environment = environment,
+                                  .capture = capture,
+                                  .silence_ms = SILENCE_MS,
+                                  .cancelled = timed != NULL ? time_is_up : NULL,
+                                  .ctx = timed};
+    int status;
 
     buf_clear(out);
-    if (pipe2(ends, O_CLOEXEC) != 0)
+    status = environment != NULL ? program_run(&trial, out) : -1;
+    free((void *)environment);
+    if (status < 0 || !WIFEXITED(status))
         return PROGRAM_UNKNOWN;
-    pid = launch(argv, fd, ends[1]);
-    close(ends[1]);
-    ended = pid > 0 && read_to_end(ends[0], trial, out);
-    close(ends[0]);
-    if (pid > 0 && !ended)
-        kill(-pid, SIGKILL);
-    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        continue;
-    if (!ended || !WIFEXITED(status))
-        return PROGRAM_UNKNOWN;
-    return WEXITSTATUS(status) == 0 ? PROGRAM_OK : PROGRAM_FAILED;
+    return status == 0 ? PROGRAM_OK : PROGRAM_FAILED;
 }
 
 static enum program_result ask(const struct server_program *program, const char *conf, const char *name,
-                               const char *extra, int fd, struct buf *out)
+                               const char *extra, unsigned capture, struct buf *out)
 {
     char option[PG_PATH_LEN + 64];
     const char *argv[] = {program->exe, "-C", name, "-D", program->data_dir, option, "--lc_messages=C",
                           "--log_min_messages=warning", "--log_error_verbosity=default", extra, NULL};
 
     snprintf(option, sizeof(option), "--config-file=%s", conf);
-    return run(argv, fd, NULL, out);
+    return run(argv, capture, NULL, out);
 }
 
 enum program_result server_program_check(const struct server_program *program, const char *conf, struct buf *log)
 {
-    return ask(program, conf, "data_directory", NULL, STDERR_FILENO, log);
+    return ask(program, conf, "data_directory", NULL, CAPTURE_STDERR, log);
 }
 
 static enum program_result show(const struct server_program *program, const char *conf, const char *name,
                                 const char *extra, struct buf *value)
 {
-    enum program_result result = ask(program, conf, name, extra, STDOUT_FILENO, value);
+    enum program_result result = ask(program, conf, name, extra, CAPTURE_STDOUT, value);
 
     if (value->len > 0 && value->bytes[value->len - 1] == '\n')
         value->len--;
@@ -155,7 +107,7 @@ enum program_result server_program_finds(const struct server_program *program, c
     static const char script[] = "cd \"$1\" || exit 0; case $2 in */*) test -x \"$2\";; *) command -v \"$2\";; esac";
     const char *argv[] = {"/bin/sh", "-c", script, "sh", program->data_dir, name, NULL};
 
-    return run(argv, STDOUT_FILENO, program, out);
+    return run(argv, CAPTURE_STDOUT, program, out);
 }
 
 static bool put_file(const char *directory, const char *name, const void *bytes, size_t len)
@@ -239,7 +191,7 @@ bool server_program_trial(const struct server_program *program, const json_t *se
     if (mkdtemp(directory) == NULL)
         return false;
     tried = put_data(program, directory) && put_configuration(directory, settings) &&
-            run(argv, STDERR_FILENO, NULL, log) != PROGRAM_UNKNOWN;
+            run(argv, CAPTURE_STDERR, NULL, log) != PROGRAM_UNKNOWN;
     (void)nftw(directory, remove_entry, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     return tried;
 }
@@ -284,7 +236,7 @@ enum program_result server_program_try_start(const struct server_program *progra
     snprintf(alter_system, sizeof(alter_system), "%s/postgresql.auto.conf", program->data_dir);
     if (!options.failed && put_data(program, directory) &&
         (access(alter_system, F_OK) != 0 || copy_file(program->data_dir, directory, "postgresql.auto.conf")))
-        result = run(argv, STDERR_FILENO, program, log);
+        result = run(argv, CAPTURE_STDERR, program, log);
     if (result == PROGRAM_FAILED && strstr(buf_cstr(log), "no socket created for listening") != NULL)
         result = PROGRAM_OK;
     else if (result == PROGRAM_FAILED && strstr(buf_cstr(log), directory) != NULL) /* about the trial itself */

@@ -1,5 +1,6 @@
 #include "pgquorum/http_client.h"
 
+#include "os/clock.h"
 #include "pgquorum/api_socket.h"
 
 #include <arpa/inet.h>
@@ -66,14 +67,6 @@ struct exchange {
     char value[HTTP_VALUE_LEN];
     bool in_value, complete;
 };
-
-static uint64_t client_now_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
 
 /* ---- client ---- */
 
@@ -734,7 +727,7 @@ void http_client_run(const struct http_client *c, struct http_call *calls, size_
                      unsigned timeout_ms, bool (*enough)(void *ctx, struct http_call *req),
                      void *ctx)
 {
-    uint64_t deadline_ms = client_now_ms() + timeout_ms, now_ms;
+    uint64_t deadline_ms = monotonic_ms() + timeout_ms, now_ms;
     struct exchange *exchanges = calloc(n > 0 ? n : 1, sizeof(*exchanges));
     struct pollfd *fds = calloc(n > 0 ? n : 1, sizeof(*fds));
     bool *told = calloc(n > 0 ? n : 1, sizeof(*told));
@@ -759,7 +752,7 @@ void http_client_run(const struct http_client *c, struct http_call *calls, size_
                 goto out;
             }
         }
-        now_ms = client_now_ms();
+        now_ms = monotonic_ms();
         if (running == 0 || now_ms >= deadline_ms)
             break;
         exchanges_wait(exchanges, fds, n, deadline_ms - now_ms);

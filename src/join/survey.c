@@ -1,5 +1,6 @@
 #include "survey.h"
 
+#include "os/fs.h"
 #include "pgquorum/join_protocol.h"
 
 #include <dirent.h>
@@ -37,17 +38,12 @@ static uint64_t directory_bytes(char *directory, const char *prefix, uint64_t de
 /* A tablespace has a subdirectory PG_MAJOR_CATALOGVERSION for each major version that has used it. */
 static void version_prefix(const char *data_dir, char ret[NAME_LEN])
 {
-    char path[PATH_MAX + sizeof("/PG_VERSION")], major[8] = "";
-    FILE *file;
+    char path[PATH_MAX + sizeof("/PG_VERSION")], major[8];
 
     snprintf(path, sizeof(path), "%s/PG_VERSION", data_dir);
-    file = fopen(path, "re");
-    snprintf(ret, NAME_LEN, "PG_");
-    if (file == NULL)
-        return;
-    if (fscanf(file, "%7[0-9]", major) == 1)
-        snprintf(ret, NAME_LEN, "PG_%s_", major);
-    fclose(file);
+    (void)file_head(path, major, sizeof(major));
+    major[strspn(major, "0123456789")] = '\0';
+    snprintf(ret, NAME_LEN, "PG_%s%s", major, major[0] != '\0' ? "_" : "");
 }
 
 static json_t *list_tablespaces(const char *data_dir, uint64_t deadline_ns)

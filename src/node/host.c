@@ -1,6 +1,7 @@
 #include "host.h"
 
 #include "os/fs.h"
+#include "os/procfs.h"
 
 #include <dirent.h>
 #include <pthread.h>
@@ -97,13 +98,6 @@ static size_t cgroup_dir(char ret[PG_PATH_LEN])
     return 0;
 }
 
-static uint64_t counter(const char *text, const char *name)
-{
-    const char *at = strstr(text, name);
-
-    return at != NULL ? strtoull(at + strlen(name), NULL, 10) : 0;
-}
-
 /* The share of periods with throttling since the last call. Both versions of cgroups name the counters alike. */
 static uint32_t level_throttled(const char *dir, unsigned level)
 {
@@ -113,8 +107,8 @@ static uint32_t level_throttled(const char *dir, unsigned level)
 
     snprintf(path, sizeof(path), "%s/cpu.stat", dir);
     (void)file_head(path, text, sizeof(text));
-    periods = host.cgroups[level].periods = counter(text, "nr_periods ");
-    throttled = host.cgroups[level].throttled = counter(text, "nr_throttled ");
+    periods = host.cgroups[level].periods = number_after(text, "nr_periods ", 10);
+    throttled = host.cgroups[level].throttled = number_after(text, "nr_throttled ", 10);
     if (periods_before == 0 || periods < periods_before + PERIODS_MIN || throttled < throttled_before ||
         throttled - throttled_before > periods - periods_before)
         return 0;

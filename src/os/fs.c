@@ -74,6 +74,17 @@ bool file_head(const char *path, char *ret, size_t len)
     return n >= 0;
 }
 
+bool stream_read(FILE *file, size_t max, struct buf *ret)
+{
+    char bytes[4096];
+    size_t n;
+
+    buf_init(ret, max);
+    while ((n = fread(bytes, 1, sizeof(bytes), file)) > 0)
+        buf_append(ret, bytes, n);
+    return ferror(file) == 0 && !ret->failed;
+}
+
 int write_all(int fd, const void *bytes, size_t len)
 {
     const char *text = bytes;
@@ -148,17 +159,15 @@ bool directory_synced(const char *path)
     return close_both(fd, -1, fd >= 0 && fsync(fd) == 0);
 }
 
-void sync_parent(const char *path)
+int sync_parent(const char *path)
 {
-    char dir[PG_PATH_LEN];
-    char *slash;
+    const char *slash = strrchr(path, '/');
+    char parent[PATH_MAX];
 
-    snprintf(dir, sizeof(dir), "%s", path);
-    slash = strrchr(dir, '/');
     if (slash == NULL)
-        return;
-    slash[slash == dir ? 1 : 0] = '\0';
-    (void)directory_synced(dir);
+        return 0;
+    snprintf(parent, sizeof(parent), "%.*s", (int)(slash + 1 - path), path);
+    return directory_synced(parent) ? 0 : errno;
 }
 
 mode_t final_mode(const char *path, int mode)

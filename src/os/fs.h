@@ -2,8 +2,12 @@
 #define PGQUORUM_FS_H
 
 #include "job.h"
+#include "pgquorum/buf.h"
 
-/* File system helpers. They block: for the thread pool. Those with a job return 0, or job->err with a message. */
+#include <stdio.h>
+
+/* File system helpers. They block: for the thread pool and the CLI.
+ * Those with a job return 0, or job->err with a message. */
 
 enum { PG_PATH_LEN = 1024,
        FILE_LEN_MAX = 4 << 20 };
@@ -13,6 +17,7 @@ enum { FILE_SECRET = 1 << 16 };
 int file_failed(struct job *job, const char *what, const char *path); /* by errno */
 char *file_read(const char *path, size_t *ret_len);                   /* the whole file, to be freed; NULL with errno */
 bool file_head(const char *path, char *ret, size_t len);              /* as a string; false: unreadable */
+bool stream_read(FILE *file, size_t max, struct buf *ret);            /* to its end; close *ret in any case */
 mode_t final_mode(const char *path, int mode);
 int write_all(int fd, const void *bytes, size_t len); /* 0, or -1 with errno */
 bool same_file(const char *a, const char *b);
@@ -26,8 +31,8 @@ int write_atomically(struct job *job, const char *path, const char *text, int mo
 /* The path without links, or unchanged if it cannot be resolved. ret may be path. */
 void real_path(const char *path, char ret[PG_PATH_LEN]);
 bool directory_synced(const char *path); /* false with errno */
-void sync_parent(const char *path);
-int directory_empty(const char *path); /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
+int sync_parent(const char *path);       /* 0 or an errno value */
+int directory_empty(const char *path);   /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
 /* Removes the contents. With `links`, also those of a linked pg_wal and of the tablespaces. */
 int directory_clear(struct job *job, const char *path, bool links);
 

@@ -34,7 +34,7 @@ static void read_title(int pid, char ret[PROCFS_TITLE_LEN])
         ret[n - 1] = '\0';
 }
 
-static uint64_t number_after(const char *text, const char *label, int base)
+uint64_t number_after(const char *text, const char *label, int base)
 {
     const char *at = strstr(text, label);
 

@@ -17,6 +17,8 @@ struct procfs_sample {
     char title[PROCFS_TITLE_LEN];
 };
 
+uint64_t number_after(const char *text, const char *label, int base); /* 0 without the label */
+
 /* These four do not block. */
 uint64_t process_start_ticks(int pid); /* clock ticks since boot; 0: no such live process */
 uint64_t process_birth_ticks(int pid); /* the same, also for a zombie */

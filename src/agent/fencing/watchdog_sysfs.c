@@ -1,7 +1,8 @@
 /* Reads a watchdog's properties without opening the device, since opening starts it. */
 #include "pgquorum/watchdog.h"
 
-#include <fcntl.h>
+#include "os/fs.h"
+
 #include <linux/major.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,28 +13,22 @@
 
 enum { TEXT_LEN = 32 };
 
-static const char *attribute(int directory, const char *name, char text[TEXT_LEN])
+static const char *attribute(const char *directory, const char *name, char text[TEXT_LEN])
 {
-    int fd = openat(directory, name, O_RDONLY | O_CLOEXEC);
-    ssize_t len = fd >= 0 ? read(fd, text, TEXT_LEN - 1) : 0;
+    char path[PG_PATH_LEN];
 
-    if (fd >= 0)
-        close(fd);
-    text[len > 0 ? len : 0] = 0;
+    snprintf(path, sizeof(path), "%s/%s", directory, name);
+    (void)file_head(path, text, TEXT_LEN);
     return text;
 }
 
 void watchdog_sysfs_read(const char *directory, struct watchdog_traits *ret)
 {
-    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     char text[TEXT_LEN];
 
-    if (fd < 0)
-        return;
-    ret->nowayout = attribute(fd, "nowayout", text)[0] == '1';
-    ret->running = strcmp(attribute(fd, "state", text), "active\n") == 0;
-    ret->shortest_s = (int)strtol(attribute(fd, "min_timeout", text), NULL, 10);
-    close(fd);
+    ret->nowayout = attribute(directory, "nowayout", text)[0] == '1';
+    ret->running = strcmp(attribute(directory, "state", text), "active\n") == 0;
+    ret->shortest_s = (int)strtol(attribute(directory, "min_timeout", text), NULL, 10);
 }
 
 void watchdog_inspect(const char *device, struct watchdog_traits *ret)

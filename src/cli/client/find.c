@@ -2,6 +2,7 @@
 #include "foreign.h"
 #include "request.h"
 
+#include "os/clock.h"
 #include "pgquorum/dynconf.h"
 
 #include <assert.h>
@@ -37,14 +38,6 @@ struct search {
     struct http_call calls[2 * NODES_MAX]; /* of node i: 2 * i /cluster, 2 * i + 1 /state */
     json_t *documents[NODES_MAX];
 };
-
-static uint64_t find_now_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
 
 /* ---- whom to ask ---- */
 
@@ -533,7 +526,7 @@ static int search_finish(struct cli *cli, struct search *s, const char *name, st
 
 static int cluster_search(struct cli *cli, const char *name, struct cluster *ret)
 {
-    uint64_t start_ms = find_now_ms(), now_ms;
+    uint64_t start_ms = monotonic_ms(), now_ms;
     struct search *s;
     size_t best;
     int rv;
@@ -558,7 +551,7 @@ static int cluster_search(struct cli *cli, const char *name, struct cluster *ret
     best = search_best(s);
     if (best < s->nodes_nr && node_match(s, best) != CLUSTER_OTHER && !document_quorum(s->documents[best])) {
         nodes_named(s, s->documents[best]);
-        now_ms = find_now_ms();
+        now_ms = monotonic_ms();
         search_ask(cli, s,
                    now_ms < start_ms + CLI_TOTAL_MS ? (unsigned)(start_ms + CLI_TOTAL_MS - now_ms)
                                                     : 1);

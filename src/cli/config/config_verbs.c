@@ -187,17 +187,6 @@ static int pair_set(const struct cli *cli, json_t *config, const char *prefix, c
     return 0;
 }
 
-static bool text_read(FILE *file, struct buf *ret)
-{
-    char bytes[4096];
-    size_t n;
-
-    buf_init(ret, 1 << 20);
-    while ((n = fread(bytes, 1, sizeof(bytes), file)) > 0)
-        buf_append(ret, bytes, n);
-    return !ferror(file) && !ret->failed;
-}
-
 /* The YAML map in a file, "-" for standard input. 0 and *ret, or the exit code. */
 static int document_read(const struct cli *cli, const char *path, json_t **ret)
 {
@@ -210,7 +199,7 @@ static int document_read(const struct cli *cli, const char *path, json_t **ret)
 
     if (file == NULL)
         return cli_error(cli, "%s: %s", path, strerror(errno));
-    whole = text_read(file, &text);
+    whole = stream_read(file, 1 << 20, &text);
     if (!input)
         fclose(file);
     *ret = NULL;
@@ -325,15 +314,9 @@ static int shell_run(const char *command, const char *file)
 
 static bool file_fill(int fd, const char *text)
 {
-    FILE *file = fdopen(fd, "w");
-    bool good;
+    bool good = write_all(fd, text, strlen(text)) == 0;
 
-    if (file == NULL) {
-        close(fd);
-        return false;
-    }
-    good = fputs(text, file) >= 0;
-    return fclose(file) == 0 && good;
+    return close(fd) == 0 && good;
 }
 
 /* Let the user edit the text: *ret_text is what the file held then. 0 or the exit code. */
@@ -363,7 +346,7 @@ static int editor_run(const struct cli *cli, const struct cluster *c, const char
     file = fopen(path, "re");
     if (file != NULL) {
         buf_close(ret_text);
-        (void)text_read(file, ret_text);
+        (void)stream_read(file, 1 << 20, ret_text);
         fclose(file);
     }
     unlink(path);

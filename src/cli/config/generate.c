@@ -1,5 +1,6 @@
 #include "generate.h"
 
+#include "os/fs.h"
 #include "pgquorum/dynconf.h"
 
 #include <arpa/inet.h>
@@ -120,16 +121,13 @@ void generate_text(json_t *document, struct buf *out)
 
 int generate_file(const char *path, const char *text)
 {
-    ssize_t written;
-    int fd, error = 0;
+    int fd, error;
 
     parents_make(path);
     fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600); /* passwords will stand in it */
     if (fd < 0)
         return errno;
-    written = write(fd, text, strlen(text));
-    if (written != (ssize_t)strlen(text))
-        error = written < 0 ? errno : ENOSPC;
+    error = write_all(fd, text, strlen(text)) == 0 ? 0 : errno;
     close(fd);
     return error;
 }

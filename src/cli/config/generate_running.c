@@ -1,4 +1,5 @@
 #include "generate.h"
+#include "os/fs.h"
 #include "pgquorum/timeline_archive.h"
 
 #include <libpq-fe.h>
@@ -95,19 +96,13 @@ static json_t *lines_read(const char *path)
 /* Where the running server's program lies: postmaster.pid names its process. */
 static void bin_dir_get(const char *data_dir, char *ret, size_t len)
 {
-    char path[PATH_MAX + 32], program[PATH_MAX] = "";
-    ssize_t size = -1;
-    int pid = 0;
-    FILE *file;
+    char path[PATH_MAX + 32], program[PATH_MAX] = "", head[32];
+    ssize_t size;
 
     snprintf(path, sizeof(path), "%s/postmaster.pid", data_dir);
-    file = fopen(path, "re");
-    if (file != NULL && fscanf(file, "%d", &pid) == 1) {
-        snprintf(path, sizeof(path), "/proc/%d/exe", pid);
-        size = readlink(path, program, sizeof(program) - 1);
-    }
-    if (file != NULL)
-        fclose(file);
+    (void)file_head(path, head, sizeof(head));
+    snprintf(path, sizeof(path), "/proc/%ld/exe", strtol(head, NULL, 10));
+    size = readlink(path, program, sizeof(program) - 1);
     snprintf(ret, len, FIXME);
     if (size > 0 && strrchr(program, '/') != NULL)
         snprintf(ret, len, "%.*s", (int)(strrchr(program, '/') - program), program);

@@ -1,6 +1,7 @@
 #include "local.h"
 
 #include "cli/setup/account.h"
+#include "os/fs.h"
 #include "os/program.h"
 #include "pgquorum/peer.h"
 #include "pgquorum/uv_ports.h"
@@ -88,16 +89,11 @@ pid_t local_agent_pid(const struct cli *cli)
 int local_read(const struct cli *cli, const char *path, struct buf *ret)
 {
     FILE *file = fopen(path, "re");
-    char bytes[65536];
-    size_t n;
     bool ok;
 
     if (file == NULL)
         return cli_error(cli, "%s: %s", path, strerror(errno));
-    buf_init(ret, SIZE_MAX / 2);
-    while ((n = fread(bytes, 1, sizeof(bytes), file)) > 0)
-        buf_append(ret, bytes, n);
-    ok = ferror(file) == 0 && !ret->failed;
+    ok = stream_read(file, SIZE_MAX / 2, ret);
     fclose(file);
     if (ok)
         return 0;

@@ -1,5 +1,6 @@
 #include "local.h"
 
+#include "os/fs.h"
 #include "pgquorum/nearest.h"
 #include "pgquorum/recovery.h"
 #include "pgquorum/uv_ports.h"
@@ -240,7 +241,7 @@ static int look_again(const struct port_fs *fs, struct buf *out, char *errmsg)
 static int write_new_file(const struct cli *cli, const char *path, const struct buf *bytes)
 {
     char aside[PATH_MAX];
-    int fd, rv = 1;
+    int fd, rv = 0;
 
     if (access(path, F_OK) == 0)
         return cli_error(cli, "%s is there already", path);
@@ -249,22 +250,12 @@ static int write_new_file(const struct cli *cli, const char *path, const struct 
     fd = open(aside, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
         return cli_error(cli, "%s: %s", aside, strerror(errno));
-    for (size_t at = 0; at < bytes->len;) {
-        ssize_t n = write(fd, bytes->bytes + at, bytes->len - at);
-
-        if (n < 0 && errno != EINTR)
-            goto err;
-        at += n > 0 ? (size_t)n : 0;
+    if (write_all(fd, bytes->bytes, bytes->len) != 0 || fchmod(fd, 0600) != 0 || fsync(fd) != 0 ||
+        rename(aside, path) != 0) {
+        rv = cli_error(cli, "%s: %s", aside, strerror(errno));
+        unlink(aside);
     }
-    if (fchmod(fd, 0600) != 0 || fsync(fd) != 0 || rename(aside, path) != 0)
-        goto err;
     close(fd);
-    return 0;
-
-err:
-    rv = cli_error(cli, "%s: %s", aside, strerror(errno));
-    close(fd);
-    unlink(aside);
     return rv;
 }
 

@@ -3,6 +3,7 @@
 #include "reset.h"
 
 #include "cli/setup/account.h"
+#include "os/fs.h"
 #include "pgquorum/cluster_description.h"
 
 #include <dirent.h>
@@ -33,20 +34,12 @@ static int open_directory(int at, const char *path)
     return openat(at, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 }
 
-/* The directory that holds `path`. 0 or an errno value. */
-static int sync_parent(const char *path)
+/* The account need not be able to read the parent. 0 or an errno value. */
+static int sync_parent_if_readable(const char *path)
 {
-    const char *slash = strrchr(path, '/');
-    char parent[PATH_MAX];
-    int fd, error;
+    int error = sync_parent(path);
 
-    snprintf(parent, sizeof(parent), "%.*s/.", slash != NULL ? (int)(slash - path) : 0, path);
-    fd = open_directory(AT_FDCWD, parent);
-    if (fd < 0)
-        return errno == EACCES ? 0 : errno; /* the account need not be able to read a parent */
-    error = fsync(fd) == 0 ? 0 : errno;
-    close(fd);
-    return error;
+    return error == EACCES ? 0 : error;
 }
 
 /* ---- beside the configuration file ---- */
@@ -115,7 +108,7 @@ static int move_entries(const json_t *directory, const char *target)
 {
     DIR *listing = opendir(member_text(directory, "from"));
     int to = listing != NULL ? open_directory(AT_FDCWD, target) : -1;
-    int error = to >= 0 ? sync_parent(target) : errno;
+    int error = to >= 0 ? sync_parent_if_readable(target) : errno;
 
     if (to >= 0 && error == 0)
         error = move_listed(directory, listing, to);
@@ -131,7 +124,7 @@ static int rename_once(const char *from, const char *to)
 {
     int error = rename_new(AT_FDCWD, from, AT_FDCWD, to);
 
-    return error == 0 || error == EEXIST || error == ENOENT ? sync_parent(to) : error;
+    return error == 0 || error == EEXIST || error == ENOENT ? sync_parent_if_readable(to) : error;
 }
 
 static int relink(const char *path, const char *target)
@@ -144,7 +137,7 @@ static int relink(const char *path, const char *target)
     snprintf(draft, sizeof(draft), "%s.tmp", path);
     if ((symlink(target, draft) != 0 && errno != EEXIST) || rename(draft, path) != 0)
         return errno;
-    return sync_parent(path);
+    return sync_parent_if_readable(path);
 }
 
 /* ---- the steps ---- */

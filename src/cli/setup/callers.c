@@ -2,6 +2,7 @@
  * calling it. This host has no secret, so it recognizes a call by its first bytes and answers nothing. */
 
 #include "init.h"
+#include "os/clock.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -40,14 +41,6 @@ static bool read_call(int fd, char ret_caller[SETUP_HOST_LEN])
            getnameinfo((struct sockaddr *)&peer, len, ret_caller, SETUP_HOST_LEN, NULL, 0, NI_NUMERICHOST) == 0;
 }
 
-static int64_t monotonic_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 static void replace_connection(struct pollfd *slot, int fd)
 {
     if (slot->fd >= 0)
@@ -59,13 +52,13 @@ static void replace_connection(struct pollfd *slot, int fd)
 static bool wait_for_call(int listener, char ret_caller[SETUP_HOST_LEN])
 {
     struct pollfd fds[CONNECTIONS_MAX + 1];
-    int64_t end_ms = monotonic_ms() + LISTEN_MS, left_ms;
+    int64_t end_ms = (int64_t)monotonic_ms() + LISTEN_MS, left_ms;
     bool called = false;
     size_t next = 0;
 
     for (size_t i = 0; i <= CONNECTIONS_MAX; i++)
         fds[i] = (struct pollfd){.fd = i == CONNECTIONS_MAX ? listener : -1, .events = POLLIN};
-    while (!called && (left_ms = end_ms - monotonic_ms()) > 0) {
+    while (!called && (left_ms = end_ms - (int64_t)monotonic_ms()) > 0) {
         if (poll(fds, CONNECTIONS_MAX + 1, (int)left_ms) <= 0)
             continue;
         for (size_t i = 0; i < CONNECTIONS_MAX; i++) {

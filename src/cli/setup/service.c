@@ -1,4 +1,5 @@
 #include "account.h"
+#include "os/clock.h"
 #include "private.h"
 
 #include <limits.h>
@@ -203,18 +204,10 @@ int setup_restore_unit(struct setup *s)
     return program_require(s, &(struct setup_command){.argv = reload});
 }
 
-static time_t monotonic_s(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec;
-}
-
 static int poll_until_done(struct setup *s, setup_check check, void *ctx)
 {
     char shown[CLI_TEXT_LEN] = "";
-    time_t since = monotonic_s();
+    uint64_t since = monotonic_ms() / 1000;
 
     for (;;) {
         char progress[CLI_TEXT_LEN] = "";
@@ -225,9 +218,9 @@ static int poll_until_done(struct setup *s, setup_check check, void *ctx)
         if (progress[0] != '\0' && strcmp(progress, shown) != 0) {
             memcpy(shown, progress, sizeof(shown));
             setup_say(s, "  %s", shown);
-            since = monotonic_s();
+            since = monotonic_ms() / 1000;
         }
-        if (monotonic_s() - since > (time_t)s->timeout_s)
+        if (monotonic_ms() / 1000 - since > s->timeout_s)
             return setup_fail(s, SETUP_TIMEOUT,
                               "no progress for %u s: %s. The agent keeps trying; see its log (journalctl -u pgquorum), "
                               "and repeat this command to go on waiting",

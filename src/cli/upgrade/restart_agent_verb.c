@@ -6,6 +6,7 @@
 
 #include "agent_process.h"
 #include "cli/membership/local.h"
+#include "os/clock.h"
 #include "pgquorum/dynconf.h"
 #include "service_unit.h"
 
@@ -33,11 +34,6 @@ struct restart {
     struct agent_process agent;
     struct report before;
 };
-
-static uint64_t now_ms(void)
-{
-    return uv_hrtime() / 1000000;
-}
 
 static struct report ask_through(const struct restart *r, const char *socket_dir)
 {
@@ -79,13 +75,13 @@ static struct report ask(const struct restart *r)
 /* A base backup, a rewind or a promotion would have to start over. An agent that hangs is not waited for. */
 static int wait_until_idle(struct restart *r)
 {
-    uint64_t deadline_ms = now_ms() + r->timeout_ms;
+    uint64_t deadline_ms = monotonic_ms() + r->timeout_ms;
 
     for (bool announced = false;; announced = true) {
         r->before = ask(r);
         if (r->before.task[0] == '\0' || cli_flag(r->cli, "force"))
             return 0;
-        if (now_ms() >= deadline_ms)
+        if (monotonic_ms() >= deadline_ms)
             return cli_error(r->cli, "the agent was not restarted, because it is busy (%s): try again, or add --force",
                              r->before.task);
         if (!announced) {
@@ -130,7 +126,7 @@ static int conclude(const struct restart *r, const struct report *now)
 
 static int wait_for_successor(const struct restart *r)
 {
-    uint64_t deadline_ms = now_ms() + r->timeout_ms;
+    uint64_t deadline_ms = monotonic_ms() + r->timeout_ms;
 
     for (;;) {
         pid_t pid = local_agent_pid(r->cli);
@@ -143,7 +139,7 @@ static int wait_for_successor(const struct restart *r)
         }
         if (problem == NULL)
             return conclude(r, &now);
-        if (now_ms() >= deadline_ms)
+        if (monotonic_ms() >= deadline_ms)
             return cli_error(r->cli, "the old agent has ended, but the new one %s; see its log", problem);
         cli_sleep_ms(POLL_MS);
     }

@@ -3,6 +3,7 @@ add_library(core STATIC
   err.c
   buf.c
   fields.c
+  json.c
   utf8.c
   nearest.c
   timestamp.c

@@ -4,6 +4,7 @@
 #include "pgquorum/cli.h"
 #include "pgquorum/config.h"
 #include "pgquorum/http_client.h"
+#include "pgquorum/json.h"
 #include "pgquorum/limits.h"
 #include <jansson.h>
 #include <stdbool.h>
@@ -110,7 +111,6 @@ const json_t *cluster_leader(const struct cluster *c);                   /* NULL
 bool cluster_paused(const struct cluster *c);
 /* A number of the dynamic configuration, `fallback` when it is not set. */
 int64_t cluster_setting(const struct cluster *c, const char *key, int64_t fallback);
-const char *member_text(const json_t *member, const char *key); /* "" when missing */
 bool member_is_leader(const json_t *member);
 bool member_tag(const json_t *member, const char *tag);
 /* May be promoted: neither nofailover nor a witness. */

@@ -5,6 +5,7 @@
 #include "pgquorum/err.h"
 #include "pgquorum/forecast.h"
 #include "pgquorum/http.h"
+#include "pgquorum/json.h"
 #include "pgquorum/judge.h"
 
 #include <llhttp.h>
@@ -265,12 +266,7 @@ bool query_next(const char **at, char *key, size_t key_len, char *value, size_t 
 bool query_flag(const char *query, const char *key);
 
 /* ---- json.c ---- */
-void json_add(json_t *object, const char *key, json_t *value); /* takes value; NULL is left out */
-void json_add_text(json_t *object, const char *key, const char *text); /* "" and NULL left out */
-void json_add_true(json_t *object, const char *key, bool flag);        /* only when set */
-json_t *json_from_text(const char *text);                              /* NULL in, NULL out */
-json_t *json_lsn(uint64_t lsn);                                        /* "X/X" */
-json_t *json_time(uint64_t wall_us, char separator); /* 2026-01-31T10:00:00.000001+00:00 */
+json_t *json_lsn(uint64_t lsn); /* "X/X" */
 /* Python's str(value).lower() of a scalar, as tags are compared. */
 void json_scalar_text(const json_t *value, char *ret, size_t len);
 /* Body of a request (section 1.2): new reference to an object, or NULL and the request is answered.

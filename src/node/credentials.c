@@ -1,4 +1,5 @@
 #include "credentials.h"
+#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -32,16 +33,11 @@ int credentials_load(const struct config *config, struct tls_context **ret, char
     return rv;
 }
 
-static bool same_secret(const char *a, const char *b)
-{
-    return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
-}
-
 bool credentials_unchanged(const struct config *before, const struct config *after)
 {
     return before->raft.certfile == NULL && after->raft.certfile == NULL &&
-           same_secret(before->raft.password, after->raft.password) &&
-           same_secret(before->raft.accepted_password, after->raft.accepted_password);
+           same_text(before->raft.password, after->raft.password) &&
+           same_text(before->raft.accepted_password, after->raft.accepted_password);
 }
 
 static void trial_opened(void *ctx, struct net_conn *conn, const char *cert_name)

@@ -2,6 +2,7 @@
 
 #include "pgquorum/findings.h"
 
+#include "pgquorum/json.h"
 #include "pgquorum/utf8.h"
 
 #include <assert.h>
@@ -89,17 +90,10 @@ struct finding *finding_add(struct judgement *j, enum finding_code code, const c
     return f;
 }
 
-static const char *text_of(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-
-    return text != NULL ? text : "";
-}
-
 void finding_import(struct judgement *j, const json_t *finding, unsigned known_nr)
 {
-    const struct finding *known = judgement_find(j, text_of(finding, "code"), text_of(finding, "member"));
-    const char *level = text_of(finding, "level");
+    const struct finding *known = judgement_find(j, member_text(finding, "code"), member_text(finding, "member"));
+    const char *level = member_text(finding, "level");
     struct finding *f;
 
     if (known != NULL && known < j->list + known_nr)
@@ -107,11 +101,11 @@ void finding_import(struct judgement *j, const json_t *finding, unsigned known_n
     f = append(j);
     f->level = strcmp(level, "wrong") == 0 ? FINDING_WRONG : strcmp(level, "note") == 0 ? FINDING_NOTE
                                                                                         : FINDING_RISK;
-    COPY(f->code, text_of(finding, "code"));
-    COPY(f->member, text_of(finding, "member"));
-    COPY(f->what, text_of(finding, "what"));
-    COPY(f->advice, text_of(finding, "advice"));
-    COPY(f->runbook, text_of(finding, "runbook"));
+    COPY(f->code, member_text(finding, "code"));
+    COPY(f->member, member_text(finding, "member"));
+    COPY(f->what, member_text(finding, "what"));
+    COPY(f->advice, member_text(finding, "advice"));
+    COPY(f->runbook, member_text(finding, "runbook"));
 }
 
 json_t *finding_json(const struct finding *f)

@@ -24,13 +24,6 @@ bool judge_has_postgres(const struct forecast_member *m)
     return judge_present(m) && strcmp(m->shown.role, "witness") != 0;
 }
 
-const char *judge_text(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-
-    return text != NULL ? text : "";
-}
-
 const char *judge_date(int64_t seconds, char ret[32])
 {
     time_t time = (time_t)seconds;

@@ -29,12 +29,12 @@ bool judge_leader_changing(const struct judge_input *in)
 static void judge_last_change(struct judgement *j, const struct judge_input *in)
 {
     const json_t *change = json_array_get(in->local->changes, json_array_size(in->local->changes) - 1);
-    const char *cause = judge_text(change, "cause"), *time = judge_text(change, "time");
+    const char *cause = member_text(change, "cause"), *time = member_text(change, "time");
     struct timestamp utc;
 
     if (strcmp(cause, "switchover") != 0 && timestamp_parse(time, NULL, &utc) &&
         (int64_t)(in->forecast->view.wall_us / 1000000) < timegm(&utc.tm) + RECENT_S)
-        FINDING_ADD(j, recent_failover, NULL, judge_text(change, "to"), judge_text(change, "from"), cause);
+        FINDING_ADD(j, recent_failover, NULL, member_text(change, "to"), member_text(change, "from"), cause);
 }
 
 void judge_leader(struct judgement *j, const struct judge_input *in)

@@ -117,8 +117,8 @@ void judge_durability(struct judgement *j, const struct judge_input *in, const s
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *row = json_array_get(list, i);
 
-        FINDING_ADD(j, subscription_unsafe, m->shown.name, judge_text(row, "name"),
-                    judge_text(row, "synchronous_commit"), judge_text(row, "database"), judge_text(row, "name"));
+        FINDING_ADD(j, subscription_unsafe, m->shown.name, member_text(row, "name"),
+                    member_text(row, "synchronous_commit"), member_text(row, "database"), member_text(row, "name"));
     }
     json_decref(report);
     if (unlisted > 0)

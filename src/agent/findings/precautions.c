@@ -148,7 +148,7 @@ static bool judge_poolers_of(struct judgement *j, const struct forecast_member *
         const json_t *pooler = json_array_get(poolers, i);
         int held = (int)json_integer_value(json_object_get(pooler, "held_databases"));
 
-        if (held > 0 && strcmp(judge_text(pooler, "state"), "active") == 0)
+        if (held > 0 && strcmp(member_text(pooler, "state"), "active") == 0)
             FINDING_ADD(j, pgbouncer_database_held, m->shown.name, m->shown.name, held)->grace_ms = GRACE_MOMENT_MS;
         local = local || !json_is_true(json_object_get(pooler, "remote"));
         *ret_any = true;

@@ -50,10 +50,10 @@ static void judge_member_poolers(struct judgement *j, const struct forecast_memb
 
     for (size_t i = 0; i < json_array_size(poolers); i++) {
         const json_t *pooler = json_array_get(poolers, i);
-        const char *address = judge_text(pooler, "address"), *state = judge_text(pooler, "state");
+        const char *address = member_text(pooler, "address"), *state = member_text(pooler, "state");
 
-        if (judge_text(pooler, "error")[0] != 0)
-            FINDING_ADD(j, pgbouncer_failing, name, name, address, judge_text(pooler, "error"));
+        if (member_text(pooler, "error")[0] != 0)
+            FINDING_ADD(j, pgbouncer_failing, name, name, address, member_text(pooler, "error"));
         else if (strcmp(state, "paused_by_operator") == 0)
             FINDING_ADD(j, pgbouncer_paused_by_operator, name, name, address);
         else if (strcmp(state, "active") != 0)

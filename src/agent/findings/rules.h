@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_FINDINGS_RULES_H
 #define PGQUORUM_FINDINGS_RULES_H
 
+#include "pgquorum/json.h"
 #include "pgquorum/judge.h"
 
 #include <string.h>
@@ -37,8 +38,6 @@ bool judge_has_postgres(const struct forecast_member *m);
 bool judge_in_transition(const struct forecast_member *m);
 /* A switchover, or a restart of the primary, is under way. */
 bool judge_leader_changing(const struct judge_input *in);
-/* A member of a JSON object as text; "" if there is none. */
-const char *judge_text(const json_t *object, const char *key);
 /* Formats Unix time, and returns `ret`. */
 const char *judge_date(int64_t seconds, char ret[32]);
 

@@ -1,6 +1,8 @@
 #include "pgquorum/config_changes.h"
 
 #include "config_keys.h"
+#include "pgquorum/json.h"
+#include "pgquorum/text.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -10,11 +12,6 @@ enum { PATH_LEN = 512 };
 
 /* The table of keys describes the dynamic configuration as this section of the local file. */
 static const char table_prefix[] = "bootstrap.dcs.";
-
-static bool starts_with(const char *text, const char *start)
-{
-    return strncmp(text, start, strlen(start)) == 0;
-}
 
 static const struct config_key *find_key(const char *path)
 {
@@ -91,13 +88,6 @@ static json_t *describe(const char *section, const char *name, const char *path,
     return change;
 }
 
-static json_t *value_of(const json_t *object, const char *name)
-{
-    json_t *value = json_object_get(object, name);
-
-    return json_is_null(value) ? NULL : value;
-}
-
 /* The recursion follows the table of keys, so it is three levels deep at most. */
 static void compare(const char *section, const json_t *before, const json_t *after, json_t *changes)
 {
@@ -108,7 +98,7 @@ static void compare(const char *section, const json_t *before, const json_t *aft
     json_object_update(names, (json_t *)after);
     json_object_foreach(names, name, either)
     {
-        const json_t *old_value = value_of(before, name), *value = value_of(after, name);
+        const json_t *old_value = json_given(before, name), *value = json_given(after, name);
         const struct config_key *key;
         char path[PATH_LEN];
 

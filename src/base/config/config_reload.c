@@ -1,5 +1,6 @@
 /* What a reload cannot apply, by the flags in the table of keys. */
 #include "config_keys.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -13,18 +14,13 @@ static size_t value_size(const struct config_key *key)
     return key->type == KEY_BOOL ? sizeof(bool) : sizeof(int);
 }
 
-static bool text_differs(const char *a, const char *b)
-{
-    return a == NULL || b == NULL ? a != b : strcmp(a, b) != 0;
-}
-
 static bool differs(const struct config_key *key, const struct config *a, const struct config *b)
 {
     const void *at_a = (const char *)a + key->at;
     const void *at_b = (const char *)b + key->at;
 
     if (key->type == KEY_TEXT)
-        return text_differs(*(char *const *)at_a, *(char *const *)at_b);
+        return !same_text(*(char *const *)at_a, *(char *const *)at_b);
     return memcmp(at_a, at_b, value_size(key)) != 0;
 }
 

@@ -6,6 +6,7 @@
 
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/json.h"
 #include "pgquorum/limits.h"
 #include "pgquorum/matched_texts.h"
 
@@ -176,16 +177,9 @@ static int field_expected(const struct field *field, const char *key, char *errm
     return ERR_INVALID;
 }
 
-static const json_t *get(const json_t *object, const char *key)
-{
-    const json_t *value = json_object_get(object, key);
-
-    return json_is_null(value) ? NULL : value; /* null counts as "not given" everywhere */
-}
-
 bool dynconf_lacks_default(const json_t *document, const struct dynconf_default *setting)
 {
-    return get(document, setting->key) == NULL;
+    return json_given(document, setting->key) == NULL;
 }
 
 void dynconf_add_new_defaults(json_t *document)
@@ -200,13 +194,13 @@ static int field_parse(struct dynconf *d, const struct field *field, struct buf 
                        char *errmsg)
 {
     const char *key = field->key;
-    const json_t *value = get(d->document, key);
+    const json_t *value = json_given(d->document, key);
     int64_t number = field->dflt;
     bool yes;
 
     if (value == NULL && field->alias != NULL) {
         key = field->alias;
-        value = get(d->document, key);
+        value = json_given(d->document, key);
     }
     if (value == NULL) {
         field_store(d, field, field->dflt);
@@ -235,7 +229,7 @@ static int field_parse(struct dynconf *d, const struct field *field, struct buf 
 
 static int parse_sync_mode(struct dynconf *d, char *errmsg)
 {
-    const json_t *value = get(d->document, "synchronous_mode");
+    const json_t *value = json_given(d->document, "synchronous_mode");
     bool on = false;
 
     d->sync_mode = SYNC_OFF;
@@ -297,13 +291,14 @@ static json_t *slot_normal(const json_t *value)
 
 static bool slot_budget_parse(const json_t *slot, int64_t *ret_max, bool *ret_drop)
 {
-    const json_t *max = get(slot, "keep_max");
-    const char *action = json_string_value(get(slot, "keep_max_action"));
+    const json_t *max = json_given(slot, "keep_max");
+    const char *action = json_string_value(json_given(slot, "keep_max_action"));
 
     *ret_max = (int64_t)10 << 30;
     *ret_drop = action != NULL && strcmp(action, "drop") == 0;
     return (max == NULL || (value_parse_int(max, "B", ret_max) && *ret_max >= 0)) &&
-           (get(slot, "keep_max_action") == NULL || *ret_drop || (action != NULL && strcmp(action, "warn") == 0));
+           (json_given(slot, "keep_max_action") == NULL || *ret_drop ||
+            (action != NULL && strcmp(action, "warn") == 0));
 }
 
 void dynconf_slot_budget(const json_t *slot, uint64_t *ret_max, bool *ret_drop)
@@ -320,12 +315,12 @@ void dynconf_slot_budget(const json_t *slot, uint64_t *ret_max, bool *ret_drop)
 /* `cluster_type` says in which kind of cluster, both unless it is set. In a standby cluster nobody moves logical ones. */
 static bool slot_kept(const struct dynconf *d, const json_t *slot)
 {
-    const char *only = json_string_value(get(slot, "cluster_type"));
+    const char *only = json_string_value(json_given(slot, "cluster_type"));
 
     if (d->standby_cluster == NULL)
         return only == NULL || strcmp(only, "standby") != 0;
     return (only == NULL || strcmp(only, "primary") != 0) &&
-           strcmp(json_string_value(get(slot, "type")), "physical") == 0;
+           strcmp(json_string_value(json_given(slot, "type")), "physical") == 0;
 }
 
 static const char *const slots_keys[] = {"permanent_replication_slots", "permanent_slots", "slots"};
@@ -395,7 +390,7 @@ static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
     json_t *slot;
 
     for (size_t i = 0; i < 3 && (value == NULL || json_object_size(value) == 0); i++) {
-        value = get(d->document, keys[i]);
+        value = json_given(d->document, keys[i]);
         if (value != NULL && !json_is_object(value)) {
             errmsg_set(errmsg, "%s: expected a map of slot names", keys[i]);
             return ERR_INVALID;
@@ -440,7 +435,7 @@ static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
 
 static int parse_ignore_slots(struct dynconf *d, char *errmsg)
 {
-    const json_t *value = get(d->document, "ignore_slots");
+    const json_t *value = json_given(d->document, "ignore_slots");
 
     if (value == NULL)
         return 0;
@@ -464,7 +459,7 @@ static bool scalar_not_empty(const json_t *value)
 
 static int parse_standby_cluster(struct dynconf *d, char *errmsg)
 {
-    const json_t *value = get(d->document, "standby_cluster"), *item, *port;
+    const json_t *value = json_given(d->document, "standby_cluster"), *item, *port;
     json_t *known;
 
     if (value == NULL)
@@ -473,7 +468,7 @@ static int parse_standby_cluster(struct dynconf *d, char *errmsg)
         errmsg_set(errmsg, "standby_cluster: expected a map with host, port or restore_command");
         return ERR_INVALID;
     }
-    port = get(value, "port"); /* a list, like the hosts', is text */
+    port = json_given(value, "port"); /* a list, like the hosts', is text */
     if (port != NULL &&
         !(json_is_integer(port) && json_integer_value(port) >= 0 &&
           json_integer_value(port) <= 65535) &&
@@ -482,14 +477,14 @@ static int parse_standby_cluster(struct dynconf *d, char *errmsg)
         errmsg_set(errmsg, "standby_cluster.port: expected a port number, 1 to 65535");
         return ERR_INVALID;
     }
-    if (!scalar_not_empty(get(value, "host")) && !scalar_not_empty(port) &&
-        !scalar_not_empty(get(value, "restore_command")))
+    if (!scalar_not_empty(json_given(value, "host")) && !scalar_not_empty(port) &&
+        !scalar_not_empty(json_given(value, "restore_command")))
         return 0; /* there, but not active */
     known = json_object();
     if (known == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < sizeof(standby_cluster_keys) / sizeof(standby_cluster_keys[0]); i++) {
-        item = get(value, standby_cluster_keys[i]);
+        item = json_given(value, standby_cluster_keys[i]);
         if (item != NULL &&
             json_object_set_new(known, standby_cluster_keys[i], json_deep_copy(item)) != 0) {
             json_decref(known);
@@ -537,7 +532,7 @@ static const char *shape_expected(const json_t *value, enum shape shape)
 
 static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errmsg)
 {
-    const json_t *value = get(d->document, "postgresql"), *item;
+    const json_t *value = json_given(d->document, "postgresql"), *item;
     const char *expected;
 
     d->use_slots = true;
@@ -549,14 +544,14 @@ static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errms
         return ERR_INVALID;
     }
     for (size_t i = 0; i < sizeof(postgresql_shapes) / sizeof(postgresql_shapes[0]); i++) {
-        item = get(d->postgresql, postgresql_shapes[i].key);
+        item = json_given(d->postgresql, postgresql_shapes[i].key);
         expected = item == NULL ? NULL : shape_expected(item, postgresql_shapes[i].shape);
         if (expected != NULL) {
             errmsg_set(errmsg, "postgresql.%s: expected %s", postgresql_shapes[i].key, expected);
             return ERR_INVALID;
         }
     }
-    item = get(d->postgresql, "use_slots");
+    item = json_given(d->postgresql, "use_slots");
     if (item != NULL)
         value_parse_bool(item, &d->use_slots);
     for (size_t i = 0; i < sizeof(postgresql_local) / sizeof(postgresql_local[0]); i++) {

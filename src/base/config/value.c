@@ -1,6 +1,7 @@
 /* Values as PostgreSQL and Patroni write them: integers with an optional unit, booleans in words.
  */
 #include "pgquorum/dynconf.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <ctype.h>
@@ -51,17 +52,6 @@ static const char *skip_space(const char *at)
     return at;
 }
 
-static int digit_value(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F')
-        return c - 'A' + 10;
-    return 99;
-}
-
 /* Append one digit; false when the number leaves the range of int64_t. */
 static bool push_digit(uint64_t *number, unsigned base, int digit)
 {
@@ -76,8 +66,8 @@ static bool scan_digits(const char **at, unsigned base, uint64_t *number)
 {
     const char *start = *at;
 
-    for (; digit_value(**at) < (int)base; (*at)++)
-        if (!push_digit(number, base, digit_value(**at)))
+    for (; hex_digit(**at) < (int)base; (*at)++)
+        if (!push_digit(number, base, hex_digit(**at)))
             return false;
     return *at > start;
 }

@@ -225,13 +225,6 @@ static bool document_quorum(const json_t *document)
     return quorum == NULL || json_is_true(quorum);
 }
 
-static uint64_t document_age_ms(const json_t *document)
-{
-    json_int_t age_ms = json_integer_value(json_object_get(document, "age_ms"));
-
-    return age_ms > 0 ? (uint64_t)age_ms : 0;
-}
-
 /* ---- which cluster ---- */
 
 static bool in_scope(struct search *s, size_t i)
@@ -389,7 +382,7 @@ static bool search_better(const json_t *one, const json_t *other)
         return document_quorum(one);
     if (document_blank(one) != document_blank(other))
         return document_blank(other);
-    return document_age_ms(one) < document_age_ms(other);
+    return member_count(one, "age_ms") < member_count(other, "age_ms");
 }
 
 /* The first complete answer with a quorum cancels the other calls, and some of those nodes had answered /cluster only. */
@@ -473,7 +466,7 @@ static void cluster_take(const struct cli *cli, struct search *s, size_t best, c
     } else {
         snprintf(ret->base, sizeof(ret->base), "%s", s->nodes[best].base);
         ret->quorum = document_quorum(s->documents[best]);
-        ret->age_ms = document_age_ms(s->documents[best]);
+        ret->age_ms = member_count(s->documents[best], "age_ms");
         ret->document = json_loads(buf_cstr(&s->calls[2 * best].answer), 0, NULL); /* it may have been asked again */
         if (has_state(s, best))
             ret->state = json_loads(buf_cstr(&s->calls[2 * best + 1].answer), 0, NULL);
@@ -610,15 +603,7 @@ const json_t *cluster_members(const struct cluster *c)
 
 const json_t *cluster_member(const struct cluster *c, const char *name)
 {
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(cluster_members(c), i, member)
-    {
-        if (strcmp(member_text(member, "name"), name) == 0)
-            return member;
-    }
-    return NULL;
+    return json_find_named(cluster_members(c), name);
 }
 
 const json_t *cluster_leader(const struct cluster *c)
@@ -644,13 +629,6 @@ int64_t cluster_setting(const struct cluster *c, const char *key, int64_t fallba
     int64_t number;
 
     return value_parse_int(json_object_get(json_object_get(c->state, "config"), key), "s", &number) ? number : fallback;
-}
-
-const char *member_text(const json_t *member, const char *key)
-{
-    const char *text = json_string_value(json_object_get(member, key));
-
-    return text != NULL ? text : "";
 }
 
 bool member_is_leader(const json_t *member)

@@ -109,20 +109,13 @@ static int compare_platform(struct checks *checks, const json_t *member, const j
 
 /* ---- disk space ---- */
 
-static uint64_t bytes_of(const json_t *object, const char *field)
-{
-    json_int_t bytes = json_integer_value(json_object_get(object, field));
-
-    return bytes > 0 ? (uint64_t)bytes : 0;
-}
-
 static uint64_t total_bytes(const json_t *answer)
 {
     const json_t *tablespaces = json_object_get(answer, "tablespaces");
-    uint64_t bytes = bytes_of(answer, "data_bytes");
+    uint64_t bytes = member_count(answer, "data_bytes");
 
     for (size_t i = 0; i < json_array_size(tablespaces); i++)
-        bytes += bytes_of(json_array_get(tablespaces, i), "bytes");
+        bytes += member_count(json_array_get(tablespaces, i), "bytes");
     return bytes;
 }
 
@@ -188,11 +181,12 @@ static int check_disks(const struct checks *checks)
     if (!checks->compared)
         return setup_fail(setup, SETUP_FAILED, "no member with a database answers; see `pgquorum list` on a member");
     rv = check_space(setup, &demands, "data directory", setup->data_dir,
-                     bytes_of(checks->largest, "data_bytes") + (uint64_t)WAL_RESERVE_MB * MEGABYTE);
+                     member_count(checks->largest, "data_bytes") + (uint64_t)WAL_RESERVE_MB * MEGABYTE);
     for (size_t i = 0; rv == 0 && i < json_array_size(tablespaces) && i < JOIN_TABLESPACES_MAX; i++) {
         const json_t *tablespace = json_array_get(tablespaces, i);
 
-        rv = check_space(setup, &demands, "tablespace", member_text(tablespace, "path"), bytes_of(tablespace, "bytes"));
+        rv = check_space(setup, &demands, "tablespace", member_text(tablespace, "path"),
+                         member_count(tablespace, "bytes"));
     }
     return rv;
 }

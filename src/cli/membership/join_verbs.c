@@ -40,19 +40,6 @@ bool names_have(const json_t *names, const char *name)
 
 /* ---- join ---- */
 
-static bool is_server(const json_t *raft, const char *name)
-{
-    const json_t *server;
-    size_t i;
-
-    json_array_foreach(json_object_get(raft, "servers"), i, server)
-    {
-        if (strcmp(member_text(server, "name"), name) == 0)
-            return true;
-    }
-    return false;
-}
-
 /* Why this node is not let in, or nobody talks to this member any more; "" neither. */
 const char *join_refusal(const json_t *raft)
 {
@@ -92,7 +79,8 @@ static int join_look(struct follower *f, const char *base)
         rv = cli_error(f->cli, "%s", refused);
     else if (waiting[0] != '\0')
         follow_say(f, waiting);
-    else if (is_server(raft, config->name) && (cluster = cli_get_json(f->cli, base, "/cluster")) != NULL) {
+    else if (json_find_named(json_object_get(raft, "servers"), config->name) != NULL &&
+             (cluster = cli_get_json(f->cli, base, "/cluster")) != NULL) {
         if (names_have(json_object_get(cluster, "voters"), config->name))
             rv = 0;
         else if (!config->raft.voter && member_text(cluster, "membership")[0] == '\0')

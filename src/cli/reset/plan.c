@@ -7,6 +7,7 @@
 #include "cli/setup/init.h"
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/kept_files.h"
+#include "pgquorum/text.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -34,11 +35,6 @@ void reset_target(const json_t *plan, const json_t *directory, char ret[PATH_MAX
 void reset_config_target(const struct setup *s, const json_t *plan, char ret[PATH_MAX])
 {
     snprintf(ret, PATH_MAX, "%s/" MARK "%s", s->directory, member_text(plan, "stamp"));
-}
-
-static bool starts_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
 bool reset_takes(const json_t *directory, const char *name)

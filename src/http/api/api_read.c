@@ -428,14 +428,6 @@ static const char *engine_role_text(enum engine_role role)
     }
 }
 
-static json_t *id_text(uint64_t id) /* 63 bits do not survive a JavaScript number */
-{
-    char text[24];
-
-    snprintf(text, sizeof text, "%llu", (unsigned long long)id);
-    return json_string(text);
-}
-
 static void raft_servers(json_t *raft, struct http *h, const struct engine *e)
 {
     const struct engine_configuration *c = engine_latest_configuration(e);
@@ -446,7 +438,7 @@ static void raft_servers(json_t *raft, struct http *h, const struct engine *e)
             state_find_member_id(agent_state(h->agent), c->servers[i].id);
         json_t *row = json_object();
 
-        json_add(row, "id", id_text(c->servers[i].id));
+        json_add(row, "id", json_id(c->servers[i].id));
         json_add_text(row, "name", m != NULL ? m->name : NULL);
         json_add(row, "address", json_string(c->servers[i].address));
         json_add(row, "role", json_string(engine_role_text(c->servers[i].role)));
@@ -463,7 +455,7 @@ static void raft_engine(json_t *raft, struct http *h, const struct engine *e)
 
     json_add(raft, "state", json_string(engine_state_text(engine_state(e))));
     if (leader != 0)
-        json_add(raft, "leader_id", id_text(leader));
+        json_add(raft, "leader_id", json_id(leader));
     json_add_text(raft, "leader", m != NULL && leader != 0 ? m->name : NULL);
     json_add(raft, "term", json_integer((json_int_t)engine_term(e)));
     json_add(raft, "last_index", json_integer((json_int_t)engine_last_index(e)));
@@ -483,7 +475,7 @@ static json_t *raft_peers(struct http *h)
         const struct peer_info *info = peers[i].info;
         json_t *row = json_object();
 
-        json_add(row, "id", id_text(info->id));
+        json_add(row, "id", json_id(info->id));
         json_add_text(row, "name", info->name);
         json_add(row, "address", json_string(info->address));
         json_add(row, "connected", json_boolean(info->connected));
@@ -504,7 +496,7 @@ void api_raft(struct http_request *r)
     json_t *raft = json_object();
     char waiting[512];
 
-    json_add(raft, "id", id_text(identity->id));
+    json_add(raft, "id", json_id(identity->id));
     json_add(raft, "name", json_string(h->config->name));
     json_add(raft, "ready", json_boolean(dcs_ready(dcs)));
     dcs_waiting(dcs, waiting, sizeof waiting);

@@ -4,55 +4,12 @@
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
-
-void json_add(json_t *object, const char *key, json_t *value)
-{
-    if (value != NULL)
-        json_object_set_new(object, key, value);
-}
-
-void json_add_text(json_t *object, const char *key, const char *text)
-{
-    if (text != NULL && text[0] != 0)
-        json_add(object, key, json_string(text));
-}
-
-void json_add_true(json_t *object, const char *key, bool flag)
-{
-    if (flag)
-        json_add(object, key, json_true());
-}
-
-json_t *json_from_text(const char *text)
-{
-    return text == NULL ? NULL : json_loads(text, JSON_DECODE_ANY, NULL);
-}
 
 json_t *json_lsn(uint64_t lsn)
 {
     char text[32];
 
     snprintf(text, sizeof text, "%X/%X", (unsigned)(lsn >> 32), (unsigned)lsn);
-    return json_string(text);
-}
-
-json_t *json_time(uint64_t wall_us, char separator)
-{
-    time_t seconds = (time_t)(wall_us / 1000000);
-    unsigned fraction = (unsigned)(wall_us % 1000000);
-    char text[64];
-    struct tm tm;
-    size_t len;
-
-    if (gmtime_r(&seconds, &tm) == NULL)
-        return NULL;
-    len = strftime(text, sizeof text, separator == 'T' ? "%Y-%m-%dT%H:%M:%S" : "%Y-%m-%d %H:%M:%S",
-                   &tm);
-    if (fraction != 0)
-        snprintf(text + len, sizeof text - len, ".%06u+00:00", fraction);
-    else
-        snprintf(text + len, sizeof text - len, "+00:00");
     return json_string(text);
 }
 

@@ -1,17 +1,7 @@
 #include "http/internal.h"
+#include "pgquorum/text.h"
 
 #include <string.h>
-
-static int hex(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F')
-        return c - 'A' + 10;
-    return -1;
-}
 
 void query_decode(const char *at, size_t len, char *ret, size_t ret_len)
 {
@@ -22,8 +12,8 @@ void query_decode(const char *at, size_t len, char *ret, size_t ret_len)
 
         if (c == '+') {
             c = ' ';
-        } else if (c == '%' && len - i > 2 && hex(at[i + 1]) >= 0 && hex(at[i + 2]) >= 0) {
-            c = (char)(hex(at[i + 1]) * 16 + hex(at[i + 2]));
+        } else if (c == '%' && len - i > 2 && hex_digit(at[i + 1]) < 16 && hex_digit(at[i + 2]) < 16) {
+            c = (char)(hex_digit(at[i + 1]) * 16 + hex_digit(at[i + 2]));
             i += 2;
         }
         if (c == 0)

@@ -1,3 +1,4 @@
+#include "pgquorum/json.h"
 #include "pgquorum/state.h"
 
 #include <assert.h>
@@ -5,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 /* The replicated state under the key names that Patroni's users know. Only looked at, never read
  * back. */
@@ -30,19 +30,10 @@ static json_t *text_json(const char *text)
     return json;
 }
 
-/* Text whatever its size: ids lie beyond 2^53, where readers of JSON round. */
-static json_t *id_json(uint64_t id)
-{
-    char text[24];
-
-    snprintf(text, sizeof text, "%" PRIu64, id);
-    return json_string(text);
-}
-
 /* JSON's integers are signed 64 bits here: what does not fit is shown as text. */
 static json_t *number_json(uint64_t number)
 {
-    return number <= INT64_MAX ? json_integer((json_int_t)number) : id_json(number);
+    return number <= INT64_MAX ? json_integer((json_int_t)number) : json_id(number);
 }
 
 static void put_text(json_t *object, const char *key, const char *text)
@@ -64,7 +55,7 @@ static void put_number(json_t *object, const char *key, uint64_t number)
 
 static void put_id(json_t *object, const char *key, uint64_t id)
 {
-    json_object_set_new(object, key, id_json(id));
+    json_object_set_new(object, key, json_id(id));
 }
 
 static void put_bool(json_t *object, const char *key, bool fact)
@@ -87,12 +78,7 @@ static json_t *leader_json(const struct state *s)
 
 static json_t *initialize_json(const struct state *s)
 {
-    char text[24];
-
-    if (s->cluster.system_id == 0)
-        return NULL;
-    snprintf(text, sizeof text, "%" PRIu64, s->cluster.system_id);
-    return json_string(text);
+    return s->cluster.system_id == 0 ? NULL : json_id(s->cluster.system_id);
 }
 
 static json_t *config_json(const struct state *s)
@@ -188,22 +174,6 @@ static json_t *status_json(const struct state *s)
     return object;
 }
 
-/* ISO 8601 with microseconds when there are some, in UTC. */
-static json_t *time_json(uint64_t wall_us)
-{
-    time_t seconds = (time_t)(wall_us / 1000000);
-    char day[32], text[64];
-    struct tm tm;
-
-    if (gmtime_r(&seconds, &tm) == NULL || strftime(day, sizeof day, "%Y-%m-%dT%H:%M:%S", &tm) == 0)
-        return json_null();
-    if (wall_us % 1000000 == 0)
-        snprintf(text, sizeof text, "%s+00:00", day);
-    else
-        snprintf(text, sizeof text, "%s.%06" PRIu64 "+00:00", day, wall_us % 1000000);
-    return json_string(text);
-}
-
 static json_t *failover_json(const struct state *s)
 {
     const struct state_request *r = &s->request;
@@ -215,7 +185,7 @@ static json_t *failover_json(const struct state *s)
     put_text_if(object, "leader", r->leader);
     put_text_if(object, "member", r->candidate);
     if (r->scheduled_at_us != 0)
-        json_object_set_new(object, "scheduled_at", time_json(r->scheduled_at_us));
+        json_object_set_new(object, "scheduled_at", json_time(r->scheduled_at_us, 'T'));
     put_number(object, "id", r->id);
     put_text(object, "kind", r->kind == REQUEST_SWITCHOVER ? "switchover" : "failover");
     put_text_if(object, "author", r->author);
@@ -322,7 +292,7 @@ static json_t *slots_json(const struct state *s)
         put_number(object, "generation", slot->generation);
         put_number(object, "lsn", slot->lsn);
         put_number(object, "gaps", slot->gaps);
-        json_object_set_new(object, "time", time_json(slot->wall_us));
+        json_object_set_new(object, "time", json_time(slot->wall_us, 'T'));
         if (slot->previous != 0) {
             put_number(object, "previous_generation", slot->previous);
             put_number(object, "lost_lsn", slot->lost_lsn);

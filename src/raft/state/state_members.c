@@ -1,6 +1,7 @@
 #include "state_private.h"
 
 #include "pgquorum/err.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -161,11 +162,6 @@ static bool is_holder(const struct state *s, const char *name)
 
 /* ---- MEMBER: what a node says of itself ---- */
 
-static bool tags_equal(const char *a, const char *b)
-{
-    return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
-}
-
 static bool member_equal(const struct state_member *m, const struct command *c)
 {
     return strcmp(m->raft_addr, c->member.raft_addr) == 0 &&
@@ -173,7 +169,7 @@ static bool member_equal(const struct state_member *m, const struct command *c)
            strcmp(m->conn_url, c->member.conn_url) == 0 &&
            strcmp(m->proxy_url, c->member.proxy_url) == 0 &&
            strcmp(m->version, c->member.version) == 0 && m->format_max == c->member.format_max &&
-           tags_equal(m->tags, c->member.tags);
+           same_text(m->tags, c->member.tags);
 }
 
 static void member_write(struct state_member *m, struct command *c)

@@ -1,0 +1,83 @@
+#include "pgquorum/json.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+const char *member_text(const json_t *object, const char *key)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+
+    return text != NULL ? text : "";
+}
+
+uint64_t member_count(const json_t *object, const char *key)
+{
+    json_int_t count = json_integer_value(json_object_get(object, key));
+
+    return count > 0 ? (uint64_t)count : 0;
+}
+
+json_t *json_given(const json_t *object, const char *key)
+{
+    json_t *value = json_object_get(object, key);
+
+    return json_is_null(value) ? NULL : value;
+}
+
+json_t *json_find_named(const json_t *array, const char *name)
+{
+    for (size_t i = 0; i < json_array_size(array); i++) {
+        if (strcmp(member_text(json_array_get(array, i), "name"), name) == 0)
+            return json_array_get(array, i);
+    }
+    return NULL;
+}
+
+json_t *json_id(uint64_t id)
+{
+    return json_sprintf("%" PRIu64, id);
+}
+
+void json_add(json_t *object, const char *key, json_t *value)
+{
+    if (value != NULL)
+        json_object_set_new(object, key, value);
+}
+
+void json_add_text(json_t *object, const char *key, const char *text)
+{
+    if (text != NULL && text[0] != 0)
+        json_add(object, key, json_string(text));
+}
+
+void json_add_true(json_t *object, const char *key, bool flag)
+{
+    if (flag)
+        json_add(object, key, json_true());
+}
+
+json_t *json_from_text(const char *text)
+{
+    return text == NULL ? NULL : json_loads(text, JSON_DECODE_ANY, NULL);
+}
+
+json_t *json_time(uint64_t wall_us, char separator)
+{
+    time_t seconds = (time_t)(wall_us / 1000000);
+    unsigned fraction = (unsigned)(wall_us % 1000000);
+    char text[64];
+    struct tm tm;
+    size_t len;
+
+    if (gmtime_r(&seconds, &tm) == NULL)
+        return NULL;
+    len = strftime(text, sizeof text, separator == 'T' ? "%Y-%m-%dT%H:%M:%S" : "%Y-%m-%d %H:%M:%S",
+                   &tm);
+    if (fraction != 0)
+        snprintf(text + len, sizeof text - len, ".%06u+00:00", fraction);
+    else
+        snprintf(text + len, sizeof text - len, "+00:00");
+    return json_string(text);
+}

@@ -13,7 +13,6 @@
  * not known yet is refused. */
 
 enum {
-    ACCESS_NETS_MAX = 1024,
     ACCESS_HOSTS_MAX = 256,
     ACCESS_ADDRESSES_MAX = 16, /* of one name */
     CREDENTIALS_MAX = 512,

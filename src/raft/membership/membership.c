@@ -38,7 +38,7 @@ static void say(struct membership_plan *plan, const char *fmt, ...)
 
 /* ---- facts ---- */
 
-static const struct membership_peer *find_peer(const struct membership_view *v, uint64_t id)
+const struct membership_peer *membership_find_peer(const struct membership_view *v, uint64_t id)
 {
     for (unsigned i = 0; i < v->peers_nr; i++) {
         if (v->peers[i].id == id)
@@ -49,7 +49,7 @@ static const struct membership_peer *find_peer(const struct membership_view *v, 
 
 static bool reachable(const struct membership_view *v, uint64_t id)
 {
-    const struct membership_peer *peer = find_peer(v, id);
+    const struct membership_peer *peer = membership_find_peer(v, id);
 
     return id == v->self_id || (peer != NULL && peer->reachable);
 }
@@ -61,7 +61,7 @@ static unsigned able_voters(const struct membership_view *v, const struct engine
 
     *ret_full = 0;
     for (unsigned i = 0; i < c->n; i++) {
-        const struct membership_peer *peer = find_peer(v, c->servers[i].id);
+        const struct membership_peer *peer = membership_find_peer(v, c->servers[i].id);
 
         if (c->servers[i].role != ENGINE_VOTER || !reachable(v, c->servers[i].id))
             continue;
@@ -229,7 +229,7 @@ static bool move(const struct membership_view *v, const struct state_member *m, 
 static bool promote(const struct membership_view *v, const struct state_member *m,
                     struct membership_plan *plan)
 {
-    const struct membership_peer *peer = find_peer(v, m->node_id);
+    const struct membership_peer *peer = membership_find_peer(v, m->node_id);
     struct engine_server *at = next_server(v, plan, m->node_id);
     const char *obstacle;
     char what[NAME_LEN + 48];

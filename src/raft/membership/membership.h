@@ -48,5 +48,7 @@ const char *token_vote_obstacle(const struct membership_view *view, const struct
 /* The order of replacement in the state (replace.c): may the old member go now? Words: what is done or waited
  * for, "" when there is no order. */
 bool replace_next(const struct membership_view *v, char ret_words[REASON_LEN]);
+/* NULL none */
+const struct membership_peer *membership_find_peer(const struct membership_view *v, uint64_t id);
 
 #endif

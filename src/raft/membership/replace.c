@@ -28,18 +28,9 @@ static bool votes(const struct engine_configuration *c, const struct state_membe
     return server != NULL && server->role == ENGINE_VOTER;
 }
 
-static const struct membership_peer *peer_of(const struct membership_view *v, const struct state_member *m)
-{
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (v->peers[i].id == m->node_id)
-            return &v->peers[i];
-    }
-    return NULL;
-}
-
 static bool is_there(const struct membership_view *v, const struct state_member *m)
 {
-    const struct membership_peer *peer = peer_of(v, m);
+    const struct membership_peer *peer = membership_find_peer(v, m->node_id);
 
     return peer != NULL ? peer->reachable : m->node_id == v->self_id;
 }
@@ -47,7 +38,7 @@ static bool is_there(const struct membership_view *v, const struct state_member 
 /* What it said last, so only of one that is there. */
 static bool has_data(const struct membership_view *v, const struct state_member *m)
 {
-    const struct membership_peer *peer = peer_of(v, m);
+    const struct membership_peer *peer = membership_find_peer(v, m->node_id);
 
     return m->role == MEMBER_WITNESS || (peer != NULL ? peer->has_data : v->self_has_data);
 }

@@ -20,7 +20,6 @@ enum {
     RECORD_SECTOR = 512, /* unit that the disk writes wholly or not at all */
     LOG_HEADER_LEN = RECORD_OVERHEAD + 20,
     LOG_TERM_LEN = RECORD_OVERHEAD + 32,
-    LOG_ENTRY_OVERHEAD = RECORD_OVERHEAD + 17,
     STORAGE_LEN_MAX = 1 << 30,
 };
 

@@ -188,8 +188,9 @@ struct http_op {
     uint64_t deadline_ms; /* UINT64_MAX none */
     unsigned callbacks;   /* on their way: proposals, barriers, restarts */
     bool ended;           /* freed with the last callback */
-    /* Look whether what it waits for happened; expired: time is up, must end it. */
+    /* Look whether what it waits for happened; expired: time is up, must end it. May be NULL. */
     void (*step)(struct http_op *op, bool expired);
+    const char *failure;               /* of op_propose() */
     void (*close)(struct http_op *op); /* frees what the derived struct owns; may be NULL */
 };
 
@@ -209,6 +210,11 @@ uint64_t op_expire_all(struct http *h, uint64_t now_ms);
 void op_detach_all(struct http *h);
 /* Answer of a proposal or barrier that did not succeed: 503 with what is known. */
 void op_reply_failed(struct http_op *op, int code, const char *what, int err, const char *reason);
+/* Proposes the command, with op as the context of `cb`. `failure` begins the answer if that is refused at once. */
+void op_propose(struct http_op *op, const struct command *command, const char *failure,
+                void (*cb)(void *ctx, int err, uint64_t index, const char *reason));
+/* For `cb`, in place of pending_called(). False: the operation has ended, and a failure has been answered. */
+bool op_committed(struct http_op *op, int err, const char *reason);
 
 /* ---- access.c ---- */
 struct access_net { /* normalised: IPv4 inside IPv6 */

@@ -33,12 +33,8 @@ static void remove_cb(void *ctx, int err, uint64_t index, const char *reason)
     struct remove_op *m = ctx;
 
     (void)index;
-    if (!pending_called(&m->op))
+    if (!op_committed(&m->op, err, reason))
         return;
-    if (err != 0) {
-        op_reply_failed(&m->op, err == ERR_REJECTED ? 409 : 503, "the member was not removed", err, reason);
-        return;
-    }
     m->stage = REMOVE_DONE;
     op_set_deadline(&m->op, REMOVE_WAIT_MS);
     m->op.step(&m->op, false);
@@ -46,19 +42,12 @@ static void remove_cb(void *ctx, int err, uint64_t index, const char *reason)
 
 static void remove_propose(struct remove_op *m)
 {
-    struct agent *agent = m->op.http->agent;
     struct command c = {.type = COMMAND_MEMBER_REMOVE};
-    int rv;
 
     memcpy(c.member_remove.name, m->name, sizeof c.member_remove.name);
     m->stage = REMOVE_ASKED;
     m->op.deadline_ms = UINT64_MAX; /* the proposal has one of its own */
-    m->op.callbacks++;
-    rv = dcs_propose(agent_dcs(agent), &c, op_write_ms(m->op.http), remove_cb, m);
-    if (rv == 0)
-        return;
-    m->op.callbacks--;
-    op_reply_failed(&m->op, 503, "the member was not removed", rv, NULL);
+    op_propose(&m->op, &c, "the member was not removed", remove_cb);
 }
 
 static void remove_step(struct http_op *op, bool expired)

@@ -13,12 +13,6 @@ struct replace_op {
     char old_name[NAME_LEN], new_name[NAME_LEN]; /* "" the order is taken back */
 };
 
-static void replace_step(struct http_op *op, bool expired)
-{
-    (void)op; /* the proposal has a deadline of its own */
-    (void)expired;
-}
-
 static void reply_recorded(struct http_request *r, const char *old_name, const char *new_name)
 {
     reply_textf(r, 202, "%s replaces %s: it joins, catches up and gets its vote, then %s is removed; list shows "
@@ -32,12 +26,8 @@ static void replace_cb(void *ctx, int err, uint64_t index, const char *reason)
     struct replace_op told = *p;
 
     (void)index;
-    if (!pending_called(&p->op))
+    if (!op_committed(&p->op, err, reason))
         return;
-    if (err != 0) {
-        op_reply_failed(&p->op, err == ERR_REJECTED ? 409 : 503, "no member is replaced", err, reason);
-        return;
-    }
     pending_end(&p->op);
     if (told.old_name[0] == 0)
         reply_text(r, 200, "the replacement was canceled; a member that has already joined stays");
@@ -48,8 +38,7 @@ static void replace_cb(void *ctx, int err, uint64_t index, const char *reason)
 static void replace_propose(struct http_request *r, const char *old_name, const char *new_name)
 {
     struct command c = {.type = COMMAND_REPLACE};
-    struct replace_op *p = pending_new(r, sizeof *p, replace_step);
-    int rv;
+    struct replace_op *p = pending_new(r, sizeof *p, NULL);
 
     if (p == NULL)
         return;
@@ -58,12 +47,7 @@ static void replace_propose(struct http_request *r, const char *old_name, const 
     memcpy(c.replace.old_name, p->old_name, sizeof c.replace.old_name);
     memcpy(c.replace.new_name, p->new_name, sizeof c.replace.new_name);
     c.replace.expected_version = agent_state(r->http->agent)->replace.version;
-    p->op.callbacks++;
-    rv = dcs_propose(agent_dcs(r->http->agent), &c, op_write_ms(r->http), replace_cb, p);
-    if (rv == 0)
-        return;
-    p->op.callbacks--;
-    op_reply_failed(&p->op, 503, "no member is replaced", rv, NULL);
+    op_propose(&p->op, &c, "no member is replaced", replace_cb);
 }
 
 static const char *name_of(const json_t *body, const char *key)

@@ -26,7 +26,6 @@ struct switchover_op {
     uint64_t old_epoch;
     char new_holder[NAME_LEN]; /* the last member that took the lock since, "" none */
     bool written;              /* the request record is known to have come into the replicated state */
-    bool deleting;
     unsigned wait_s;
 };
 
@@ -256,8 +255,6 @@ static void switchover_step(struct http_op *op, bool expired)
                           (lock->epoch != s->old_epoch && strcmp(lock->holder, s->order.candidate) == 0));
     struct forecast *f;
 
-    if (s->deleting)
-        return; /* the proposal has its own deadline */
     s->written = s->written || !gone || state->request.last_id == s->id;
     if (moved)
         memcpy(s->new_holder, lock->holder, NAME_LEN);
@@ -285,7 +282,7 @@ static void switchover_cb(void *ctx, int err, uint64_t index, const char *reason
     s->written = s->written || err == 0;
     /* Of an unknown outcome the replicated state tells more: the order arrives there or does not. */
     if (err != 0 && err != ERR_UNKNOWN)
-        op_reply_failed(&s->op, 503, "failed to write failover key into DCS", err, reason);
+        op_reply_failed(&s->op, 503, s->op.failure, err, reason);
     else
         switchover_step(&s->op, false);
 }
@@ -297,7 +294,6 @@ static void switchover_propose(struct switchover_op *s)
     struct command command = {.type = COMMAND_REQUEST};
     unsigned loop_wait_s = (d->loop_wait_ms + 999) / 1000;
     uint64_t random;
-    int rv;
 
     h->clock->random(h->clock->ctx, &random, sizeof random);
     s->id = state_next_request_id(agent_state(h->agent), random);
@@ -310,12 +306,7 @@ static void switchover_propose(struct switchover_op *s)
     api_author(s->op.request, command.request.author, sizeof command.request.author);
     s->wait_s = 2 * (loop_wait_s > 10 ? loop_wait_s : 10);
     op_set_deadline(&s->op, s->wait_s * 1000);
-    s->op.callbacks++;
-    rv = dcs_propose(agent_dcs(h->agent), &command, op_write_ms(h), switchover_cb, s);
-    if (rv == 0)
-        return;
-    s->op.callbacks--;
-    op_reply_failed(&s->op, 503, "failed to write failover key into DCS", rv, NULL);
+    op_propose(&s->op, &command, "failed to write failover key into DCS", switchover_cb);
 }
 
 static void switchover_start(struct http_request *r, bool failover)
@@ -370,7 +361,7 @@ static void delete_cb(void *ctx, int err, uint64_t index, const char *reason)
         pending_end(&s->op);
         reply_error(r, 409, NULL);
     } else {
-        op_reply_failed(&s->op, 503, "the switchover was not deleted", err, reason);
+        op_reply_failed(&s->op, 503, s->op.failure, err, reason);
     }
 }
 
@@ -381,24 +372,17 @@ void api_delete_switchover(struct http_request *r)
     struct command command = {.type = COMMAND_REQUEST_CLEAR};
     struct switchover_op *s;
     char author[NAME_LEN];
-    int rv;
 
     if (request->id == 0 || request->scheduled_at_us == 0) {
         reply_text(r, 404, "no switchover is scheduled");
         return;
     }
-    s = pending_new(r, sizeof *s, switchover_step);
+    s = pending_new(r, sizeof *s, NULL);
     if (s == NULL)
         return;
-    s->deleting = true;
     api_author(r, author, sizeof author);
     command.request_clear.id = request->id;
     snprintf(command.request_clear.reason, sizeof command.request_clear.reason, "deleted by %s",
              author);
-    s->op.callbacks++;
-    rv = dcs_propose(agent_dcs(h->agent), &command, op_write_ms(h), delete_cb, s);
-    if (rv == 0)
-        return;
-    s->op.callbacks--;
-    op_reply_failed(&s->op, 503, "the switchover was not deleted", rv, NULL);
+    op_propose(&s->op, &command, "the switchover was not deleted", delete_cb);
 }

@@ -51,12 +51,6 @@ void api_tokens(struct http_request *request)
 
 /* ---- changes ---- */
 
-static void token_step(struct http_op *op, bool expired)
-{
-    (void)op; /* the proposal has its own deadline */
-    (void)expired;
-}
-
 static void token_close(struct http_op *op)
 {
     OPENSSL_cleanse(((struct token_op *)op)->text, JOIN_TOKEN_LEN);
@@ -70,12 +64,8 @@ static void token_committed(void *ctx, int err, uint64_t index, const char *reas
     json_t *document;
 
     (void)index;
-    if (!pending_called(&pending->op))
+    if (!op_committed(&pending->op, err, reason))
         return;
-    if (err != 0) {
-        op_reply_failed(&pending->op, err == ERR_REJECTED ? 409 : 503, "no token was changed", err, reason);
-        return;
-    }
     record = state_find_token(agent_state(request->http->agent), pending->record.id);
     document = token_json(request->http, record != NULL ? record : &pending->record);
     json_add_text(document, "token", pending->text);
@@ -88,23 +78,18 @@ static void propose(struct http_request *request, const struct command *command,
     struct dcs *dcs = agent_dcs(request->http->agent);
     char why_not[REASON_LEN];
     struct token_op *pending;
-    int rv;
 
     if (!dcs_supports(dcs, command->type, why_not)) {
         reply_textf(request, 503, "no token was changed: %s", why_not);
         return;
     }
-    pending = pending_new(request, sizeof(*pending), token_step);
+    pending = pending_new(request, sizeof(*pending), NULL);
     if (pending == NULL)
         return;
     pending->op.close = token_close;
     pending->record = command->token;
     snprintf(pending->text, sizeof(pending->text), "%s", text);
-    rv = dcs_propose(dcs, command, op_write_ms(request->http), token_committed, pending);
-    if (rv == 0)
-        pending->op.callbacks++;
-    else
-        op_reply_failed(&pending->op, 503, "no token was changed", rv, NULL);
+    op_propose(&pending->op, command, "no token was changed", token_committed);
 }
 
 /* This member comes first: it is the one that certainly knows the token. */

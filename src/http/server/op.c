@@ -89,6 +89,7 @@ bool pending_called(struct http_op *op)
 
 void op_set_deadline(struct http_op *op, uint64_t in_ms)
 {
+    assert(op->step != NULL);
     op->deadline_ms = http_now(op->http) + in_ms;
     http_due(op->http, op->deadline_ms);
 }
@@ -106,7 +107,7 @@ void op_step_all(struct http *h)
 
     for (op = h->ops; op != NULL; op = next) {
         next = op->next;
-        if (!op->ended)
+        if (!op->ended && op->step != NULL)
             op->step(op, false);
     }
 }
@@ -152,4 +153,27 @@ void op_reply_failed(struct http_op *op, int code, const char *what, int err, co
         reply_textf(r, code, "%s: %s", what, words);
     else
         reply_textf(r, code, "%s: %s", what, err_text(err));
+}
+
+void op_propose(struct http_op *op, const struct command *command, const char *failure,
+                void (*cb)(void *ctx, int err, uint64_t index, const char *reason))
+{
+    int rv;
+
+    op->failure = failure;
+    op->callbacks++;
+    rv = dcs_propose(agent_dcs(op->http->agent), command, op_write_ms(op->http), cb, op);
+    if (rv == 0)
+        return;
+    op->callbacks--;
+    op_reply_failed(op, 503, failure, rv, NULL);
+}
+
+bool op_committed(struct http_op *op, int err, const char *reason)
+{
+    if (!pending_called(op))
+        return false;
+    if (err != 0)
+        op_reply_failed(op, err == ERR_REJECTED ? 409 : 503, op->failure, err, reason);
+    return err == 0;
 }

@@ -25,30 +25,6 @@ static bool version_valid(const char *text)
     return parts == 2 || parts == 3;
 }
 
-static int restart_time(const struct cli *cli, const struct cluster *c, char *ret, size_t len)
-{
-    const char *given = cli_text(cli, "scheduled");
-    time_t hint = (time_t)(cli_wall_us(cli) / 1000000) + 3600;
-    char question[128], example[32], text[CLI_TEXT_LEN] = "";
-    struct tm tm;
-
-    localtime_r(&hint, &tm);
-    strftime(example, sizeof(example), "%Y-%m-%dT%H:%M", &tm);
-    snprintf(question, sizeof(question), "When should the restart take place (e.g. %s) ", example);
-    if (given != NULL)
-        snprintf(text, sizeof(text), "%s", given);
-    else if (!cli_flag(cli, "force") && prompt_text(cli, question, "now", text, sizeof(text)) != 0)
-        return 1;
-    if (!when_parse(cli, text, ret, len))
-        return cli_error(cli,
-                         "Unable to parse scheduled timestamp (%s). It should be in an unambiguous "
-                         "format (e.g. ISO 8601)",
-                         text);
-    if (ret[0] != '\0' && cluster_paused(c))
-        return cli_error(cli, "Can't schedule restart in the paused state");
-    return 0;
-}
-
 static int restart_confirm(const struct cli *cli, const json_t *members, const char *scheduled)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
@@ -158,7 +134,7 @@ static int restart_members(const struct cli *cli, const struct cluster *c, json_
     char scheduled[64], version[NAME_LEN], *body;
     json_t *member;
     size_t i;
-    int rv = restart_time(cli, c, scheduled, sizeof(scheduled));
+    int rv = when_ask(cli, c, "restart", scheduled, sizeof(scheduled));
 
     if (rv == 0)
         restart_narrow(cli, members, scheduled);

@@ -119,33 +119,6 @@ static int order_data_loss(const struct cli *cli, const struct cluster *c, const
     return sure ? 0 : cli_error(cli, "Aborting failover");
 }
 
-static int order_time(const struct cli *cli, const struct cluster *c, struct order *o)
-{
-    const char *given = cli_text(cli, "scheduled");
-    time_t hint = (time_t)(cli_wall_us(cli) / 1000000) + 3600;
-    char question[128], example[32], text[CLI_TEXT_LEN] = "";
-    struct tm tm;
-
-    if (o->failover)
-        return 0;
-    localtime_r(&hint, &tm);
-    strftime(example, sizeof(example), "%Y-%m-%dT%H:%M", &tm);
-    snprintf(question, sizeof(question), "When should the switchover take place (e.g. %s ) ",
-             example);
-    if (given != NULL)
-        snprintf(text, sizeof(text), "%s", given);
-    else if (!forced(cli) && prompt_text(cli, question, "now", text, sizeof(text)) != 0)
-        return 1;
-    if (!when_parse(cli, text, o->scheduled, sizeof(o->scheduled)))
-        return cli_error(cli,
-                         "Unable to parse scheduled timestamp (%s). It should be in an unambiguous "
-                         "format (e.g. ISO 8601)",
-                         text);
-    if (o->scheduled[0] != '\0' && cluster_paused(c))
-        return cli_error(cli, "Can't schedule switchover in the paused state");
-    return 0;
-}
-
 static int order_confirm(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
     const json_t *leader = cluster_leader(c);
@@ -269,8 +242,8 @@ static int order_run(struct cli *cli, bool failover)
         rv = order_unfenced(cli, &c, &order);
     if (rv == 0)
         rv = order_data_loss(cli, &c, &order);
-    if (rv == 0)
-        rv = order_time(cli, &c, &order);
+    if (rv == 0 && !order.failover)
+        rv = when_ask(cli, &c, "switchover", order.scheduled, sizeof(order.scheduled));
     if (rv == 0)
         rv = order_confirm(cli, &c, &order);
     if (rv == 0)

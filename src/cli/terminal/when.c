@@ -32,3 +32,28 @@ bool when_parse(const struct cli *cli, const char *text, char *ret, size_t len)
              minutes / 60, minutes % 60);
     return true;
 }
+
+int when_ask(const struct cli *cli, const struct cluster *c, const char *action, char *ret, size_t len)
+{
+    const char *given = cli_text(cli, "scheduled");
+    time_t hint = (time_t)(cli_wall_us(cli) / 1000000) + 3600;
+    char question[128], example[32], text[CLI_TEXT_LEN] = "";
+    struct tm tm;
+
+    localtime_r(&hint, &tm);
+    strftime(example, sizeof(example), "%Y-%m-%dT%H:%M", &tm);
+    snprintf(question, sizeof(question), "When should the %s take place (e.g. %s%s) ", action, example,
+             strcmp(action, "switchover") == 0 ? " " : ""); /* as patronictl asks */
+    if (given != NULL)
+        snprintf(text, sizeof(text), "%s", given);
+    else if (!cli_flag(cli, "force") && prompt_text(cli, question, "now", text, sizeof(text)) != 0)
+        return 1;
+    if (!when_parse(cli, text, ret, len))
+        return cli_error(cli,
+                         "Unable to parse scheduled timestamp (%s). It should be in an unambiguous "
+                         "format (e.g. ISO 8601)",
+                         text);
+    if (ret[0] != '\0' && cluster_paused(c))
+        return cli_error(cli, "Can't schedule %s in the paused state", action);
+    return 0;
+}

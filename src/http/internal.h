@@ -399,6 +399,7 @@ void api_readiness(struct http_request *r);
 void api_may_stop(struct http_request *r);
 void api_cluster(struct http_request *r);
 json_t *cluster_document(struct http *h); /* NULL: out of memory */
+json_t *member_replay_lag(const struct http *h, const struct agent_member *m); /* as in /cluster; NULL unknown */
 void api_events(struct http_request *r);
 void api_explain(struct http_request *r);
 json_t *timeline_gaps_json(const char *name, const struct timeline_facts *facts);

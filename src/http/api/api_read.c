@@ -101,10 +101,23 @@ static void member_lsn(json_t *row, const char *name, const char *lag_name, uint
 }
 
 /* What a member that is not heard said last is no news: it must not look as if it had everything. */
+static bool positions_known(const struct agent_member *m)
+{
+    return m->status != NULL && strcmp(m->state, "unreachable") != 0 && document_has_positions(m->status) &&
+           (m->status->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0;
+}
+
+json_t *member_replay_lag(const struct http *h, const struct agent_member *m)
+{
+    if (m->leader || !positions_known(m) || m->status->replayed_lsn == 0)
+        return NULL;
+    return json_integer((json_int_t)candidate_lag(agent_leader_lsn(h->agent), m->status->replayed_lsn,
+                                                  candidate_fork_lsn(agent_state(h->agent), m->status->timeline)));
+}
+
 static void member_positions(json_t *row, const struct state *state, const struct agent_member *m, uint64_t leader_lsn)
 {
-    bool known = m->status != NULL && strcmp(m->state, "unreachable") != 0 && document_has_positions(m->status) &&
-                 (m->status->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0;
+    bool known = positions_known(m);
     const struct member_status *s = known ? m->status : NULL;
     uint64_t fork_lsn = known ? candidate_fork_lsn(state, s->timeline) : 0;
 

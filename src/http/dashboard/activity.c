@@ -2,6 +2,7 @@
  * them. They are kept in memory, so that a dashboard opened after an incident shows what led to it. */
 #include "http/internal.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 enum { SAMPLE_MS = 10000,
@@ -25,22 +26,18 @@ static void append(const struct http *h, json_t **list, json_t *row, size_t max)
 }
 
 /* The first state seen of a member is no event. */
-static void note_states(struct http *h, const json_t *members)
+static void note_states(struct http *h, const struct agent_member *members, unsigned n)
 {
     struct activity *a = &h->activity;
     json_t *states = json_object();
-    const json_t *member;
-    size_t i;
 
-    json_array_foreach(members, i, member)
-    {
-        const char *name = json_string_value(json_object_get(member, "name"));
-        json_t *state = json_object_get(member, "state"), *before = json_object_get(a->states, name);
+    for (const struct agent_member *m = members; m < members + n; m++) {
+        const char *before = json_string_value(json_object_get(a->states, m->name));
 
-        if (before != NULL && !json_equal(before, state))
-            append(h, &a->events, json_pack("{s:s, s:O, s:O}", "member", name, "from", before, "to", state),
+        if (before != NULL && strcmp(before, m->state) != 0)
+            append(h, &a->events, json_pack("{s:s, s:s, s:s}", "member", m->name, "from", before, "to", m->state),
                    EVENTS_MAX);
-        json_object_set(states, name, state);
+        json_add(states, m->name, json_string(m->state));
     }
     json_decref(a->states);
     a->states = states;
@@ -75,21 +72,14 @@ static void note_findings(struct http *h, const struct judgement *j)
     a->wrong = wrong;
 }
 
-static json_t *sample_of(const struct http *h, const json_t *members)
+static json_t *sample_of(const struct http *h, const struct agent_member *members, unsigned n)
 {
     json_t *lags = json_object(), *sample = json_pack("{s:o}", "replay_lag", lags);
-    const json_t *member;
-    size_t i;
 
     if (sample == NULL || !agent_quorum(h->agent) || agent_cluster_unlocked(h->agent))
         return sample; /* there is no position to measure from */
-    json_array_foreach(members, i, member)
-    {
-        json_t *lag = json_object_get(member, "replay_lag");
-
-        if (json_is_integer(lag))
-            json_object_set(lags, json_string_value(json_object_get(member, "name")), lag);
-    }
+    for (unsigned i = 0; i < n; i++)
+        json_add(lags, members[i].name, member_replay_lag(h, &members[i]));
     if (agent_leader_lsn(h->agent) != 0)
         json_add(sample, "wal_position", json_integer((json_int_t)agent_leader_lsn(h->agent)));
     return sample;
@@ -98,15 +88,19 @@ static json_t *sample_of(const struct http *h, const json_t *members)
 void activity_note(struct http *h, const struct judgement *j)
 {
     struct activity *a = &h->activity;
-    json_t *cluster = cluster_document(h);
+    struct agent_member *members = calloc(MEMBERS_MAX, sizeof(*members));
+    unsigned n;
 
-    note_states(h, json_object_get(cluster, "members"));
+    if (members == NULL)
+        return;
+    n = agent_members(h->agent, members, MEMBERS_MAX);
+    note_states(h, members, n);
     note_findings(h, j);
     if (http_now(h) >= a->sample_ms) {
-        append(h, &a->samples, sample_of(h, json_object_get(cluster, "members")), SAMPLES_MAX);
+        append(h, &a->samples, sample_of(h, members, n), SAMPLES_MAX);
         a->sample_ms = http_now(h) + SAMPLE_MS;
     }
-    json_decref(cluster);
+    free(members);
 }
 
 void activity_close(struct activity *a)

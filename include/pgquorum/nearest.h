@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-/* A search over candidates that are not in an array: call nearest_offer() for each, then read `best`. */
+/* Call nearest_offer() for each candidate, then read `best`. */
 struct nearest {
     const char *word;
     const char *best;  /* NULL while no candidate is near enough; of equally near ones, the first */
@@ -15,9 +15,6 @@ struct nearest {
 struct nearest nearest_begin(const char *word);
 /* Keeps the pointer, not a copy. */
 void nearest_offer(struct nearest *search, const char *candidate);
-
-/* The nearest of `count` words, or NULL if none is near enough. */
-const char *nearest_word(const char *word, const char *const *words, size_t count);
 
 /* Edit distance with transpositions, or limit + 1 if it is greater or a word is longer than 63 bytes. */
 unsigned nearest_distance(const char *a, const char *b, unsigned limit);

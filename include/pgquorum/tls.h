@@ -45,8 +45,6 @@ int tls_server_new(const struct tls_files *files, enum tls_verify verify, const 
 int tls_client_new(const struct tls_files *files, bool insecure, struct tls_context **ret_context,
                    char *errmsg);
 void tls_context_free(struct tls_context *context); /* NULL is accepted */
-/* Serial number of our certificate in hex, "" without one: tells on reload whether it changed. */
-const char *tls_context_serial(const struct tls_context *context);
 
 struct tls_file_facts {
     int64_t expires_s; /* Unix time at which the first of its certificates expires; 0: none could be read */

@@ -49,12 +49,3 @@ void nearest_offer(struct nearest *search, const char *candidate)
         search->best = candidate;
     }
 }
-
-const char *nearest_word(const char *word, const char *const *words, size_t count)
-{
-    struct nearest search = nearest_begin(word);
-
-    for (size_t i = 0; i < count; i++)
-        nearest_offer(&search, words[i]);
-    return search.best;
-}

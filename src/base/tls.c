@@ -53,7 +53,6 @@ struct tls_context {
     struct psk psk, accepted;
     struct buf guest_identity; /* of a guest's own context, else empty */
     struct tls_context_facts facts;
-    char serial[64];
 };
 
 struct tls {
@@ -211,11 +210,6 @@ void tls_context_free(struct tls_context *c)
     free(c);
 }
 
-const char *tls_context_serial(const struct tls_context *c)
-{
-    return c->serial;
-}
-
 struct tls_context_facts tls_context_facts(const struct tls_context *c)
 {
     return c != NULL ? c->facts : (struct tls_context_facts){0};
@@ -243,18 +237,6 @@ static void common_name(const X509 *cert, char *ret, size_t size)
     OPENSSL_free(text);
 }
 
-static void note_serial(struct tls_context *c)
-{
-    const X509 *cert = SSL_CTX_get0_certificate(c->ctx);
-    BIGNUM *serial = cert == NULL ? NULL : ASN1_INTEGER_to_BN(X509_get0_serialNumber(cert), NULL);
-    char *hex = serial == NULL ? NULL : BN_bn2hex(serial);
-
-    if (hex != NULL)
-        snprintf(c->serial, sizeof c->serial, "%s", hex);
-    OPENSSL_free(hex);
-    BN_free(serial);
-}
-
 static int load_certificate(struct tls_context *c, const struct tls_files *f, char *errmsg)
 {
     const char *keyfile = f->keyfile == NULL ? f->certfile : f->keyfile;
@@ -277,7 +259,6 @@ static int load_certificate(struct tls_context *c, const struct tls_files *f, ch
                    f->certfile);
         return ERR_INVALID;
     }
-    note_serial(c);
     note_file(c, f->certfile, &c->facts.certificate);
     common_name(SSL_CTX_get0_certificate(c->ctx), c->facts.name, sizeof c->facts.name);
     return 0;

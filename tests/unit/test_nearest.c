@@ -6,6 +6,15 @@
 
 #include <cmocka.h>
 
+static const char *nearest_word(const char *word, const char *const *words, size_t count)
+{
+    struct nearest search = nearest_begin(word);
+
+    for (size_t i = 0; i < count; i++)
+        nearest_offer(&search, words[i]);
+    return search.best;
+}
+
 static void test_nearest_word(void **state)
 {
     static const char *const words[] = {"list", "reload", "restart", "resume", "switchover"};

@@ -348,8 +348,6 @@ static void mutual_certificates(void **state)
     good = mutual(&f, N1, CA);
     foreign = mutual(&f, FOREIGN, OTHER_CA);
     trusting = mutual(&f, FOREIGN, CA); /* foreign certificate, but trusts ours */
-    assert_string_equal(tls_context_serial(good), "02");
-    assert_string_equal(tls_context_serial(secret), "");
 
     pair_new(&p, good, good, NULL);
     expect_good(&p);

@@ -112,6 +112,7 @@ add_library(agent STATIC
   postgres/ops/dispatch.c
   postgres/io/files.c
   postgres/io/lock_file.c
+  postgres/io/submit.c
   postgres/process.c
   postgres/status/monitor.c
   postgres/status/sync_names.c

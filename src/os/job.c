@@ -1,7 +1,6 @@
 /* Work in the thread pool. Its callback runs on the loop, never inside the call that submits it. */
 
 #include "job.h"
-#include "agent/postgres/pg.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -18,7 +17,7 @@ void *job_new(size_t size, void (*run)(struct job *job))
     return job;
 }
 
-static void job_free(struct job *job)
+void job_free(struct job *job)
 {
     if (job->close != NULL)
         job->close(job);
@@ -36,39 +35,36 @@ static void work_cb(uv_work_t *req)
 static void after_cb(uv_work_t *req, int status)
 {
     struct job *job = req->data;
-    struct pg *pg = job->pg;
 
     if (status != 0) {
         job->err = ERR_CANCELED;
         errmsg_set(job->errmsg, "%s", uv_strerror(status));
     }
-    pg->open_handles--;
+    (*job->open_handles)--;
     if (job->in_turn) { /* the next one may begin */
-        assert(pg->jobs == job);
-        pg->jobs = job->next;
-        if (pg->jobs != NULL)
-            uv_queue_work(pg->loop, &pg->jobs->req, work_cb, after_cb);
+        assert(*job->turns == job);
+        *job->turns = job->next;
+        if (job->next != NULL)
+            uv_queue_work(req->loop, &job->next->req, work_cb, after_cb);
     }
-    job->done(pg, job);
-    job_free(job);
-    pg_kick(pg);
+    job->ended(job);
 }
 
-int job_submit(struct pg *pg, struct job *job, void (*done)(struct pg *pg, struct job *job))
+void job_start(struct job *job, uv_loop_t *loop, unsigned *open_handles, struct job **turns,
+               void (*ended)(struct job *job))
 {
-    struct job **last = &pg->jobs;
+    struct job **last = turns;
 
-    assert(job != NULL);
-    job->pg = pg;
-    job->done = done;
+    job->open_handles = open_handles;
+    job->turns = turns;
+    job->ended = ended;
     job->req.data = job;
-    pg->open_handles++;
+    (*open_handles)++;
     if (job->in_turn) {
         while (*last != NULL)
             last = &(*last)->next;
         *last = job;
     }
-    if (!job->in_turn || pg->jobs == job)
-        uv_queue_work(pg->loop, &job->req, work_cb, after_cb); /* fails for a NULL callback only */
-    return 0;
+    if (!job->in_turn || *turns == job)
+        uv_queue_work(loop, &job->req, work_cb, after_cb); /* fails for a NULL callback only */
 }

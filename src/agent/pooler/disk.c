@@ -63,7 +63,7 @@ static void run(struct work *work)
     }
 }
 
-static void job_free(struct disk_job *job)
+static void disk_job_free(struct disk_job *job)
 {
     free(job->path);
     free(job->text);
@@ -76,7 +76,7 @@ static void done(struct work *work)
 
     if (job->cb != NULL)
         job->cb(job->ctx, job->outcome.errmsg, job->text);
-    job_free(job);
+    disk_job_free(job);
 }
 
 struct disk_job *disk_start(const struct port_work *work, enum disk_action action, const char *path, const char *text,
@@ -90,7 +90,7 @@ struct disk_job *disk_start(const struct port_work *work, enum disk_action actio
     job->path = strdup(path);
     job->text = text != NULL ? strdup(text) : NULL;
     if (job->path == NULL || (text != NULL && job->text == NULL)) {
-        job_free(job);
+        disk_job_free(job);
         return NULL;
     }
     work->submit(work->ctx, &job->work);

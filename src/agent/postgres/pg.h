@@ -16,6 +16,7 @@
 #include "agent/postgres/conf/settings.h"
 #include "agent/postgres/configured.h"
 #include "agent/postgres/io/kept_file.h"
+#include "agent/postgres/io/submit.h"
 #include "agent/postgres/ops/compare.h"
 #include "agent/postgres/ops/consumers.h"
 #include "agent/postgres/ops/look.h"

@@ -3,6 +3,8 @@
 
 #include "os/fs.h"
 
+struct pg;
+
 enum { PG_FILES_MAX = 32 };
 
 enum file_kind {

@@ -8,6 +8,8 @@
 #include <jansson.h>
 #include <stdatomic.h>
 
+struct pg;
+
 struct server_program {
     char exe[PG_PATH_LEN], data_dir[PG_PATH_LEN];
     unsigned major;

@@ -5,6 +5,8 @@
 
 #include <sys/types.h>
 
+struct pg;
+
 enum { TAIL_BYTES = 1 << 16 };
 
 struct log_position {

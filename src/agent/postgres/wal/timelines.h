@@ -3,6 +3,8 @@
 
 #include "agent/postgres/io/files.h"
 
+struct pg;
+
 /* Before a promotion. Write a reservation for every number from `from` to below `number` that has no history file,
  * durably. Of a timeline whose beginning this server has not reached the file is made to say that it begins here. NULL:
  * out of memory; job.err: ERR_INVALID when `number` itself has one, ERR_IO, ERR_TOOBIG. */

@@ -406,6 +406,11 @@ void seq_backlog(struct pg *pg, enum backlog_step step, op_next after)
         read_mode(pg, 0);
 }
 
+void seq_backlog_replace(struct pg *pg, op_next after)
+{
+    seq_backlog(pg, BACKLOG_REPLACE, after);
+}
+
 static void drain_step(struct pg *pg, int err)
 {
     struct backlog *backlog = &pg->backlog;

@@ -38,6 +38,7 @@ struct backlog {
 /* A step of the running operation. Except for BACKLOG_FIND, no server runs, and after an error the data directory must
  * not be used or changed. It never waits for the archive. */
 void seq_backlog(struct pg *pg, enum backlog_step step, void (*after)(struct pg *pg, int err));
+void seq_backlog_replace(struct pg *pg, void (*after)(struct pg *pg, int err)); /* with BACKLOG_REPLACE */
 /* A step before a start. Waits until the backlog is archived, the command fails or a few seconds have passed. */
 void seq_backlog_drain(struct pg *pg, void (*after)(struct pg *pg, int err));
 /* A step before a replica method that overwrites the old files. */

@@ -276,6 +276,8 @@ void settings_add_pgpass(struct pg *pg, const struct pg_upstream *up, struct fil
     struct buf text;
     char *slash;
 
+    if (files == NULL)
+        return;
     snprintf(parent, sizeof(parent), "%s", pg->pgpass);
     slash = strrchr(parent, '/');
     if (slash != NULL && slash != parent) {

@@ -134,7 +134,7 @@ static void hold(struct settings *settings, json_t *held)
     settings->held = held;
 }
 
-json_t *settings_files(struct pg *pg, bool standby, struct files *files)
+static json_t *add_files(struct pg *pg, bool standby, struct files *files)
 {
     char include[PG_PATH_LEN], conf[PG_PATH_LEN], path[PG_PATH_LEN], slot[NAME_LEN];
     /* A walreceiver that is being started holds the promotion up until its connection has failed. One that streams goes on to
@@ -236,6 +236,27 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files)
     buf_close(&conninfo);
     buf_close(&warnings);
     return parameters;
+}
+
+json_t *settings_files(struct pg *pg, bool standby, struct files *files)
+{
+    return files != NULL ? add_files(pg, standby, files) : NULL;
+}
+
+static void standby_written(struct pg *pg, int err)
+{
+    if (err == 0)
+        (void)conf_check_written(pg, (struct files *)(void *)pg->op.done_job);
+    op_return(pg, err);
+}
+
+void seq_standby_settings(struct pg *pg, op_next after)
+{
+    struct files *files = files_new();
+
+    json_decref(settings_files(pg, true, files));
+    op_enter(pg, NULL, after);
+    op_files(pg, files, standby_written);
 }
 
 /* ---- pending restarts ---- */

@@ -2,6 +2,7 @@
 #define PGQUORUM_POSTGRES_SETTINGS_H
 
 #include "agent/postgres/io/files.h"
+#include "agent/postgres/ops/op.h"
 #include "os/sqlrun.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/config.h"
@@ -27,6 +28,8 @@ struct settings {
 /* Add everything that has to be written for a server in this role. Parameters as used for the
  * command line are returned as a new reference. */
 json_t *settings_files(struct pg *pg, bool standby, struct files *files);
+/* Writes the files of a running standby. The caller has them reloaded. */
+void seq_standby_settings(struct pg *pg, op_next after);
 void settings_access_text(const struct pg *pg, const json_t *list, struct buf *out);
 /* The running server has the newest settings, and has been asked about them. */
 bool settings_loaded(const struct pg *pg);

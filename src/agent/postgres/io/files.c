@@ -374,9 +374,12 @@ struct files *files_new(void)
 void files_add(struct files *files, enum file_kind kind, const char *path, const char *other,
                const char *text, int mode, bool optional)
 {
-    struct file_action *a = &files->actions[files->n];
+    struct file_action *a;
 
+    if (files == NULL)
+        return;
     assert(files->n < PG_FILES_MAX);
+    a = &files->actions[files->n];
     a->kind = kind;
     a->mode = mode;
     a->optional = optional;
@@ -394,7 +397,8 @@ void files_add(struct files *files, enum file_kind kind, const char *path, const
 void files_add_call(struct files *files, file_call call, const char *path, const char *other, const char *text)
 {
     files_add(files, FILE_CALL, path, other, text, 0600, false);
-    files->actions[files->n - 1].call = call;
+    if (files != NULL)
+        files->actions[files->n - 1].call = call;
 }
 
 void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind, const char *name)
@@ -407,6 +411,8 @@ void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind,
 
 void files_add_data(struct files *files, const struct pg *pg, enum file_kind kind, const char *other, bool optional)
 {
+    if (files == NULL)
+        return;
     trace_event(pg->cfg.trace, other != NULL ? "data.move" : "data.discard", "\"order\":%d", (int)pg->op.order.kind);
     files_add(files, kind, pg->data_dir, other, NULL, 0, optional);
 }

@@ -53,6 +53,7 @@ struct files {
     void (*judge_free)(struct conf_judge *judge);
     char waldir[PG_PATH_LEN]; /* where initdb or a copy is told to put the WAL, "" inside the data directory */
 };
+/* NULL when out of memory. Whatever adds to a list accepts that, and op_files() reports it. */
 struct files *files_new(void);
 /* Texts are copied. */
 void files_add(struct files *files, enum file_kind kind, const char *path, const char *other,

@@ -81,9 +81,8 @@ static void make_room(struct pg *pg)
     log_warning(pg->cfg.log, "no space for the copy beside the old data: removing the old data now");
     self(pg)->made_room = true;
     aside_path(pg, aside);
-    if (files != NULL)
-        files_add(files, FILE_REMOVE_TREE, aside, NULL, NULL, 0, false);
-    op_job(pg, files != NULL ? &files->job : NULL, try_method);
+    files_add(files, FILE_REMOVE_TREE, aside, NULL, NULL, 0, false);
+    op_files(pg, files, try_method);
 }
 
 /* Here, not on the primary, whose errors are passed on in its own words. */
@@ -103,19 +102,17 @@ static void clone_adjusted(struct pg *pg, int err)
     if (op_return_if_error(pg, err))
         return;
     files = files_new();
-    if (files != NULL) {
-        /* whatever the copy brought along: it must not start as a primary by accident */
-        files_add_in(files, pg, FILE_ENSURE, "standby.signal");
-        files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
-        tablespaces_forget(files, pg, false);
-        files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
-        aside_path(pg, path);
-        files_add(files, FILE_REMOVE_TREE, path, NULL, NULL, 0, true);
-        parked_path(pg, path);
-        files_add(files, FILE_RMDIR, path, NULL, NULL, 0, true);
-        wal_link_forget(files, pg);
-    }
-    op_job(pg, files != NULL ? &files->job : NULL, clone_cleaned);
+    /* whatever the copy brought along: it must not start as a primary by accident */
+    files_add_in(files, pg, FILE_ENSURE, "standby.signal");
+    files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
+    tablespaces_forget(files, pg, false);
+    files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
+    aside_path(pg, path);
+    files_add(files, FILE_REMOVE_TREE, path, NULL, NULL, 0, true);
+    parked_path(pg, path);
+    files_add(files, FILE_RMDIR, path, NULL, NULL, 0, true);
+    wal_link_forget(files, pg);
+    op_files(pg, files, clone_cleaned);
 }
 
 static void clone_copied(struct pg *pg, int err)
@@ -168,9 +165,8 @@ static void basebackup_ended(struct pg *pg, int err)
     }
     self(pg)->method_err = err;
     files = files_new();
-    if (files != NULL)
-        tablespaces_forget(files, pg, !refused);
-    op_job(pg, files != NULL ? &files->job : NULL, basebackup_cleared);
+    tablespaces_forget(files, pg, !refused);
+    op_files(pg, files, basebackup_cleared);
 }
 
 static void run_basebackup(struct pg *pg, int err)
@@ -380,107 +376,40 @@ static void try_method(struct pg *pg, int err)
         return;
     }
     files = files_new();
-    if (files != NULL) {
-        files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
-        if (kept_before(pg, self(pg)->method) && !without) {
-            aside_path(pg, aside);
-            files_add_data(files, pg, FILE_ASIDE, aside, true);
-        }
-        files_add_data(files, pg, FILE_CLEAR, NULL, false);
-        tablespaces_forget(files, pg, true); /* after a crash or a cancellation */
-        if (self(pg)->wal.linked) /* a method with keep_data may have removed the link */
-            files_add(files, FILE_CLEAR, self(pg)->wal.target, NULL, NULL, 0, false);
-        parked_path(pg, parked);
-        files_add(files, FILE_RENAME, without ? pg->data_dir : parked, without ? parked : pg->data_dir, NULL, 0, true);
-        files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
-        (void)wal_directory(pg, files->waldir);
-        files_add_markers(files, pg, FILE_CLAIM, pg->data_dir, without ? CLAIM_RECREATED : "clone");
-        if (without) /* it was there only to give the marker its file system and time */
-            files_add(files, FILE_RMDIR, pg->data_dir, NULL, NULL, 0, true);
+    files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
+    if (kept_before(pg, self(pg)->method) && !without) {
+        aside_path(pg, aside);
+        files_add_data(files, pg, FILE_ASIDE, aside, true);
     }
-    op_job(pg, files != NULL ? &files->job : NULL, run_method);
+    files_add_data(files, pg, FILE_CLEAR, NULL, false);
+    tablespaces_forget(files, pg, true); /* after a crash or a cancellation */
+    if (self(pg)->wal.linked) /* a method with keep_data may have removed the link */
+        files_add(files, FILE_CLEAR, self(pg)->wal.target, NULL, NULL, 0, false);
+    parked_path(pg, parked);
+    files_add(files, FILE_RENAME, without ? pg->data_dir : parked, without ? parked : pg->data_dir, NULL, 0, true);
+    files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
+    if (files != NULL)
+        (void)wal_directory(pg, files->waldir);
+    files_add_markers(files, pg, FILE_CLAIM, pg->data_dir, without ? CLAIM_RECREATED : "clone");
+    if (without) /* it was there only to give the marker its file system and time */
+        files_add(files, FILE_RMDIR, pg->data_dir, NULL, NULL, 0, true);
+    op_files(pg, files, run_method);
 }
 
 /* ---- begin ---- */
 
-static void clone_prepare(struct pg *pg, int err)
+/* Tablespace directories are emptied. Without an operator, not those that also hold other files. */
+static void check_tablespaces(struct pg *pg, op_next next)
 {
-    char aside[PG_PATH_LEN];
-    struct files *files;
-    unsigned first = 0;
-
-    if (op_return_if_error(pg, err))
-        return;
-    files = files_new();
-    if (files != NULL) {
-        if (pg->facts.data == PG_DATA_EMPTY)
-            files_add(files, FILE_EXPECT_EMPTY, pg->data_dir, NULL, NULL, 0, false);
-        else if (pg->facts.data == PG_DATA_HALF && !pg->facts.half_rewound)
-            files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
-        files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
-        (void)wal_directory(pg, files->waldir);
-        if (has_old_data(pg)) /* it has come since that attempt */
-            tablespaces_forget(files, pg, false);
-        files_add(files, FILE_CLEAR_WAL, sure_marker(pg), NULL, NULL, 0, false);
-        files_add_markers(files, pg, FILE_MARK, NULL, "clone\n");
-        settings_add_pgpass(pg, &pg->op.order.upstream, files);
-        if (has_old_data(pg) && !keeps_data(pg, usable_method(pg, &first))) {
-            aside_path(pg, aside);
-            files_add_data(files, pg, FILE_ASIDE, aside, true);
-        }
-    }
-    data_set(pg, PG_DATA_HALF, false);
-    pg->vanished = false;
-    pg->major = pg->binary_major;
-    op_job(pg, files != NULL ? &files->job : NULL, try_method);
-}
-
-static void clone_counted(struct pg *pg, int err)
-{
-    if (op_return_if_error(pg, err))
-        return;
-    if (pg->op.order.reinits.count != 0)
-        data_set_reinits(pg, &pg->op.order.reinits);
-    seq_wal_link_find(pg, &self(pg)->wal, clone_prepare);
-}
-
-/* An automatic base backup that cannot be counted does not begin. */
-static void clone_wal_kept(struct pg *pg, int err)
-{
-    const struct reinit_record *record = &pg->op.order.reinits;
-    char path[PG_PATH_LEN], text[64];
     struct files *files;
 
-    if (err != 0 || record->count == 0) {
-        clone_counted(pg, err);
+    if (pg->op.order.reinits.count == 0) {
+        next(pg, 0);
         return;
     }
-    reinits_path(pg, path);
-    snprintf(text, sizeof(text), "%u %" PRIu64 " %" PRIu64 "\n", record->count, record->first_us, record->last_us);
     files = files_new();
-    if (files != NULL)
-        files_add(files, FILE_MARK, path, NULL, text, 0600, false);
-    op_job(pg, files != NULL ? &files->job : NULL, clone_counted);
-}
-
-static void clone_stopped(struct pg *pg, int err)
-{
-    if (!op_return_if_error(pg, err))
-        seq_backlog(pg, BACKLOG_REPLACE, clone_wal_kept);
-}
-
-static void clone_logged_in(struct pg *pg, int err)
-{
-    char cause[ERRMSG_LEN];
-
-    op_sql_close(pg);
-    if (err == 0) {
-        seq_stop(pg, true, false, clone_stopped);
-        return;
-    }
-    errmsg_set(cause, "%s", login_error(pg->op.result.errmsg));
-    errmsg_set(pg->op.result.errmsg, "no replication login on %s, the data is kept: %s", pg->op.order.upstream.name, cause);
-    op_end(pg, err);
+    tablespaces_expect_own(files, pg);
+    op_files(pg, files, next);
 }
 
 /* Without a replication login on the one source host, this base backup cannot succeed. */
@@ -492,35 +421,94 @@ static bool needs_login(const struct pg *pg)
            strchr(host, ',') == NULL;
 }
 
-static void clone_allowed(struct pg *pg, int err)
+static void logged_in(struct pg *pg, int err)
+{
+    char cause[ERRMSG_LEN];
+
+    op_sql_close(pg);
+    if (err != 0) {
+        errmsg_set(cause, "%s", login_error(pg->op.result.errmsg));
+        errmsg_set(pg->op.result.errmsg, "no replication login on %s, the data is kept: %s",
+                   pg->op.order.upstream.name, cause);
+    }
+    op_continue(pg, err);
+}
+
+static void check_login(struct pg *pg, op_next next)
 {
     struct sql_params params = {.n = 0};
 
-    if (op_return_if_error(pg, err))
-        return;
     if (has_old_data(pg) && needs_login(pg) && settings_upstream_params(pg, &pg->config->postgresql.replication, 0, &params))
-        op_sql_open(pg, &params, clone_logged_in);
+        op_sql_open(pg, &params, logged_in);
     else
-        seq_stop(pg, true, false, clone_stopped);
+        next(pg, 0);
 }
 
-/* Tablespace directories are emptied. Without an operator, not those that also hold other files. */
-static void clone_version_known(struct pg *pg, int err)
+static void stop_server(struct pg *pg, op_next next)
 {
+    seq_stop(pg, true, false, next);
+}
+
+/* An automatic base backup that cannot be counted does not begin. */
+static void count_reinit(struct pg *pg, op_next next)
+{
+    const struct reinit_record *record = &pg->op.order.reinits;
+    char path[PG_PATH_LEN], text[64];
     struct files *files;
 
-    if (err != 0 || pg->op.order.reinits.count == 0) {
-        clone_allowed(pg, err);
+    if (record->count == 0) {
+        next(pg, 0);
         return;
     }
+    reinits_path(pg, path);
+    snprintf(text, sizeof(text), "%u %" PRIu64 " %" PRIu64 "\n", record->count, record->first_us, record->last_us);
     files = files_new();
+    files_add(files, FILE_MARK, path, NULL, text, 0600, false);
+    op_files(pg, files, next);
+}
+
+static void find_wal_link(struct pg *pg, op_next next)
+{
+    if (pg->op.order.reinits.count != 0) /* it is counted now */
+        data_set_reinits(pg, &pg->op.order.reinits);
+    seq_wal_link_find(pg, &self(pg)->wal, next);
+}
+
+static void clone_prepare(struct pg *pg, op_next next)
+{
+    char aside[PG_PATH_LEN];
+    struct files *files = files_new();
+    unsigned first = 0;
+
+    if (pg->facts.data == PG_DATA_EMPTY)
+        files_add(files, FILE_EXPECT_EMPTY, pg->data_dir, NULL, NULL, 0, false);
+    else if (pg->facts.data == PG_DATA_HALF && !pg->facts.half_rewound)
+        files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
+    files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
     if (files != NULL)
-        tablespaces_expect_own(files, pg);
-    op_job(pg, files != NULL ? &files->job : NULL, clone_allowed);
+        (void)wal_directory(pg, files->waldir);
+    if (has_old_data(pg)) /* it has come since that attempt */
+        tablespaces_forget(files, pg, false);
+    files_add(files, FILE_CLEAR_WAL, sure_marker(pg), NULL, NULL, 0, false);
+    files_add_markers(files, pg, FILE_MARK, NULL, "clone\n");
+    settings_add_pgpass(pg, &pg->op.order.upstream, files);
+    if (has_old_data(pg) && !keeps_data(pg, usable_method(pg, &first))) {
+        aside_path(pg, aside);
+        files_add_data(files, pg, FILE_ASIDE, aside, true);
+    }
+    data_set(pg, PG_DATA_HALF, false);
+    pg->vanished = false;
+    pg->major = pg->binary_major;
+    op_files(pg, files, next);
 }
 
 void order_clone(struct pg *pg)
 {
+    static const op_step steps[] = {
+        seq_version, /* the binaries may have been upgraded since the last inspection */
+        check_tablespaces, check_login, stop_server, seq_backlog_replace, count_reinit, find_wal_link, clone_prepare,
+        NULL};
+
     if (has_old_data(pg) && !pg->op.order.may_replace) {
         op_fail(pg, ERR_EXISTS, "the data directory holds data that may not be replaced");
         return;
@@ -530,5 +518,5 @@ void order_clone(struct pg *pg)
         return;
     }
     op_enter(pg, &sequence, op_end);
-    seq_version(pg, clone_version_known); /* the binaries may have been upgraded since the last inspection */
+    op_steps(pg, steps, try_method);
 }

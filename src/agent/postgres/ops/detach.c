@@ -182,7 +182,6 @@ static void written(struct pg *pg, int err)
 {
     if (op_return_if_error(pg, err))
         return;
-    (void)conf_check_written(pg, (struct files *)(void *)pg->op.done_job);
     process_signal(pg, SIGHUP);
     if (pg->major >= RELOADS_CONNINFO)
         signal_processes(pg, reload_run, reload_sent);
@@ -192,8 +191,6 @@ static void written(struct pg *pg, int err)
 
 void order_detach(struct pg *pg)
 {
-    struct files *files;
-
     if (pg->facts.run != PG_RUN_UP || !pg->facts.recovery) {
         op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a standby");
         return;
@@ -201,8 +198,5 @@ void order_detach(struct pg *pg)
     op_enter(pg, &sequence, op_end);
     pg->upstream = (struct pg_upstream){0};
     pg->upstream_known = true;
-    files = files_new();
-    if (files != NULL)
-        json_decref(settings_files(pg, true, files));
-    op_job(pg, files != NULL ? &files->job : NULL, written);
+    seq_standby_settings(pg, written);
 }

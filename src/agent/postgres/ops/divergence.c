@@ -70,7 +70,7 @@ static void divergence_compare(struct pg *pg)
 
     assert(self(pg)->local.timeline != 0);
     history_files_prepare(pg); /* the empty job waits for it */
-    op_job(pg, files != NULL ? &files->job : NULL, divergence_history);
+    op_files(pg, files, divergence_history);
 }
 
 /* The shutdown checkpoint's end: equal to the switch point when the standby had all of it. */

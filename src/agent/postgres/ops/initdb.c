@@ -26,24 +26,6 @@ static void initdb_cleaned(struct pg *pg, int err)
     op_end(pg, err);
 }
 
-static void initdb_control(struct pg *pg, int err)
-{
-    struct files *files;
-
-    if (op_return_if_error(pg, err))
-        return;
-    files = files_new();
-    if (files != NULL)
-        files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
-    op_job(pg, files != NULL ? &files->job : NULL, initdb_cleaned);
-}
-
-static void initdb_settings_done(struct pg *pg, int err)
-{
-    if (!op_return_if_error(pg, err))
-        seq_control(pg, initdb_control);
-}
-
 /* bootstrap.pg_hba is appended to initdb's file unless the operator gives the whole file. */
 static void append_hba(struct pg *pg, struct files *files)
 {
@@ -66,6 +48,22 @@ static void initdb_failed(struct pg *pg, int err)
     op_end(pg, pg->op.abort_err != 0 ? pg->op.abort_err : ERR_CHILD);
 }
 
+static void unmark(struct pg *pg, op_next next)
+{
+    struct files *files = files_new();
+
+    files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
+    op_files(pg, files, next);
+}
+
+static void settings_written(struct pg *pg, int err)
+{
+    static const op_step steps[] = {seq_control, unmark, NULL};
+
+    if (!op_return_if_error(pg, err))
+        op_steps(pg, steps, initdb_cleaned);
+}
+
 /* The last steps, whatever has made the data directory. */
 static void bootstrapped(struct pg *pg, int err)
 {
@@ -73,22 +71,17 @@ static void bootstrapped(struct pg *pg, int err)
     struct files *files = files_new();
 
     pwfile_path(pg, pwfile);
-    if (files != NULL)
-        files_add(files, FILE_REMOVE, pwfile, NULL, NULL, 0, true);
+    files_add(files, FILE_REMOVE, pwfile, NULL, NULL, 0, true);
     if (err != 0) { /* keep what was made for whoever wants to know why; where that cannot be renamed, the marker stays */
         snprintf(failed, sizeof(failed), "%s.failed", pg->data_dir);
-        if (files != NULL) {
-            files_add_data(files, pg, FILE_RENAME, failed, false);
-            files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
-        }
-        op_job(pg, files != NULL ? &files->job : NULL, initdb_failed);
+        files_add_data(files, pg, FILE_RENAME, failed, false);
+        files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
+        op_files(pg, files, initdb_failed);
         return;
     }
-    if (files != NULL) {
-        json_decref(settings_files(pg, false, files));
-        append_hba(pg, files);
-    }
-    op_job(pg, files != NULL ? &files->job : NULL, initdb_settings_done);
+    json_decref(settings_files(pg, false, files));
+    append_hba(pg, files);
+    op_files(pg, files, settings_written);
 }
 
 static void initdb_run(struct pg *pg, int err)
@@ -145,34 +138,33 @@ void order_initdb(struct pg *pg)
         op_fail(pg, ERR_EXISTS, "the data directory is in use");
         return;
     }
+    op_enter(pg, NULL, op_end);
     files = files_new();
-    if (files != NULL) {
-        if (pg->facts.data == PG_DATA_EMPTY)
-            files_add(files, FILE_EXPECT_EMPTY, pg->data_dir, NULL, NULL, 0, false);
-        if (!custom)
-            files_add(files, FILE_NO_LOST_FOUND, pg->data_dir, NULL, NULL, 0, false);
-        if (pg->facts.data == PG_DATA_HALF) {
-            snprintf(failed, sizeof(failed), "%s.failed", pg->data_dir);
-            files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
-            files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
-            /* A mount point, for one, cannot be renamed. What a rewind has left was a server's data: never cleared here. */
-            files_add_data(files, pg, FILE_RENAME, failed, !pg->facts.half_rewound);
-            files_add_data(files, pg, FILE_CLEAR, NULL, false);
-        }
-        if (!custom)
-            pgconf_waldir(json_object_get(pg->config->bootstrap, "initdb"), files->waldir, sizeof(files->waldir));
-        files_add(files, FILE_CLEAR_WAL, sure_marker(pg), NULL, NULL, 0, false);
-        if (!custom)
-            files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
-        /* It names the directory, so that other data put there is not taken for a failed initdb; a method makes its own. */
-        files_add_markers(files, pg, FILE_CLAIM, custom ? NULL : pg->data_dir, "initdb");
-        settings_add_pgpass(pg, &pg->upstream, files); /* makes its directory */
-        if (password != NULL) {
-            pwfile_path(pg, pwfile);
-            snprintf(text, sizeof(text), "%s\n", password);
-            files_add(files, FILE_WRITE, pwfile, NULL, text, 0600 | FILE_SECRET, false);
-            explicit_bzero(text, sizeof(text));
-        }
+    if (pg->facts.data == PG_DATA_EMPTY)
+        files_add(files, FILE_EXPECT_EMPTY, pg->data_dir, NULL, NULL, 0, false);
+    if (!custom)
+        files_add(files, FILE_NO_LOST_FOUND, pg->data_dir, NULL, NULL, 0, false);
+    if (pg->facts.data == PG_DATA_HALF) {
+        snprintf(failed, sizeof(failed), "%s.failed", pg->data_dir);
+        files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
+        files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+        /* A mount point, for one, cannot be renamed. What a rewind has left was a server's data: never cleared here. */
+        files_add_data(files, pg, FILE_RENAME, failed, !pg->facts.half_rewound);
+        files_add_data(files, pg, FILE_CLEAR, NULL, false);
     }
-    op_job(pg, files != NULL ? &files->job : NULL, custom ? restore_run : initdb_run);
+    if (!custom && files != NULL)
+        pgconf_waldir(json_object_get(pg->config->bootstrap, "initdb"), files->waldir, sizeof(files->waldir));
+    files_add(files, FILE_CLEAR_WAL, sure_marker(pg), NULL, NULL, 0, false);
+    if (!custom)
+        files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
+    /* It names the directory, so that other data put there is not taken for a failed initdb; a method makes its own. */
+    files_add_markers(files, pg, FILE_CLAIM, custom ? NULL : pg->data_dir, "initdb");
+    settings_add_pgpass(pg, &pg->upstream, files); /* makes its directory */
+    if (password != NULL) {
+        pwfile_path(pg, pwfile);
+        snprintf(text, sizeof(text), "%s\n", password);
+        files_add(files, FILE_WRITE, pwfile, NULL, text, 0600 | FILE_SECRET, false);
+        explicit_bzero(text, sizeof(text));
+    }
+    op_files(pg, files, custom ? restore_run : initdb_run);
 }

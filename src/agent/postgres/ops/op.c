@@ -250,6 +250,27 @@ bool op_return_if_error(struct pg *pg, int err)
     return err != 0;
 }
 
+void op_steps(struct pg *pg, const op_step *steps, op_next end)
+{
+    assert(pg->op.depth > 0);
+    pg->op.frames[pg->op.depth - 1].steps = steps;
+    pg->op.frames[pg->op.depth - 1].steps_end = end;
+    op_continue(pg, 0);
+}
+
+void op_continue(struct pg *pg, int err)
+{
+    struct op_frame *frame;
+
+    assert(pg->op.depth > 0 && pg->op.next == NULL);
+    frame = &pg->op.frames[pg->op.depth - 1];
+    assert(frame->steps != NULL);
+    if (err != 0 || *frame->steps == NULL)
+        frame->steps_end(pg, err);
+    else
+        (*frame->steps++)(pg, op_continue);
+}
+
 void op_free(struct pg *pg)
 {
     while (pg->op.depth > 0)
@@ -295,6 +316,11 @@ void op_job(struct pg *pg, struct job *job, op_next next)
         return;
     }
     pg->op.job = job;
+}
+
+void op_files(struct pg *pg, struct files *files, op_next next)
+{
+    op_job(pg, files != NULL ? &files->job : NULL, next);
 }
 
 static void child_cb_(void *ctx, const struct child_result *result)

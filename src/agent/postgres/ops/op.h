@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_OP_H
 #define PGQUORUM_OP_H
 
+#include "agent/postgres/io/files.h"
 #include "os/child.h"
 #include "os/job.h"
 #include "os/sqlrun.h"
@@ -18,6 +19,8 @@
  * frame holds the state, which is private to one file and zeroed on entry, and the caller's continuation. */
 
 typedef void (*op_next)(struct pg *pg, int err);
+/* An entry of a list for op_steps(). It calls `next` once, now or later, unless it ends the list in another way. */
+typedef void (*op_step)(struct pg *pg, op_next next);
 
 enum { OP_DEPTH_MAX = 6,
        OP_STATE_MAX = 8192 };
@@ -38,6 +41,8 @@ struct sequence {
 struct op_frame {
     const struct sequence *sequence; /* NULL: no state */
     op_next after;
+    const op_step *steps;                                    /* what is left of its list, ... */
+    op_next steps_end;                                       /* ... and what follows that */
     _Alignas(max_align_t) unsigned char state[OP_STATE_MAX]; /* not allocated, so that a stop needs no memory */
 };
 
@@ -94,8 +99,15 @@ void *op_state(const struct pg *pg, const struct sequence *sequence);
 void op_return(struct pg *pg, int err);
 bool op_return_if_error(struct pg *pg, int err);
 
+/* Runs a static, NULL-terminated list in the innermost frame, in place of any earlier list there. `end` gets the first
+ * error, or 0 after the last step. A step can read what the one before it has produced. */
+void op_steps(struct pg *pg, const op_step *steps, op_next end);
+/* The `next` of each step in a list, for a step that has a callback of its own. */
+void op_continue(struct pg *pg, int err);
+
 /* The steps. Each calls `next` once, later. */
 void op_job(struct pg *pg, struct job *job, op_next next);
+void op_files(struct pg *pg, struct files *files, op_next next);
 void op_child(struct pg *pg, const struct child_options *options, op_next next);
 /* Passes each line of the output to `line` instead of collecting it. */
 void op_child_lines(struct pg *pg, const struct child_options *options,

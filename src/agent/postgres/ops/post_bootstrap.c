@@ -85,23 +85,68 @@ static void run_statements(struct pg *pg, struct buf *text, op_next next)
     buf_close(text);
 }
 
-static void bootstrap_checkpoint(struct pg *pg, int err)
+static void connect_locally(struct pg *pg, op_next next)
 {
-    if (!op_return_if_error(pg, err))
-        op_sql_query(pg, "CHECKPOINT", SQL_MS, op_end);
+    struct sql_params params = {.n = 0};
+
+    settings_local_params(pg, &params, "pgquorum bootstrap", NULL);
+    op_sql_open(pg, &params, next);
 }
 
-static void bootstrap_roles(struct pg *pg, int err)
+static void bootstrap_quiet(struct pg *pg, op_next next)
+{
+    op_sql_query(pg, quiet, SQL_MS, next);
+}
+
+static void bootstrap_superuser(struct pg *pg, op_next next)
+{
+    const struct config_role *superuser = &pg->config->postgresql.superuser;
+    struct buf text;
+
+    if (superuser->username == NULL || superuser->password == NULL) {
+        next(pg, 0);
+        return;
+    }
+    buf_init(&text, PG_OUTPUT_MAX);
+    role_append(&text, sql_conn(pg->op.sql), superuser, "SUPERUSER LOGIN");
+    run_statements(pg, &text, next);
+}
+
+static void command_ended(struct pg *pg, int err)
+{
+    if (err != 0 && pg->op.output.len > 0) /* its errors are in the log already */
+        log_error(pg->cfg.log, "post_bootstrap output: %.1000s", buf_cstr(&pg->op.output));
+    op_continue(pg, err);
+}
+
+#define BOOTSTRAP_OPTIONS "-c synchronous_commit=local -c statement_timeout=0"
+
+static void bootstrap_command(struct pg *pg, op_next next)
+{
+    const char *const *service = settings_service(pg);
+    const char *extra[] = {"PGOPTIONS=" BOOTSTRAP_OPTIONS, service != NULL ? service[0] : NULL, NULL};
+    const char *command =
+        json_string_value(json_object_get(pg->config->bootstrap, "post_bootstrap"));
+    const char *args[2] = {NULL};
+    struct buf conninfo;
+
+    if (command == NULL)
+        command = json_string_value(json_object_get(pg->config->bootstrap, "post_init"));
+    buf_init(&conninfo, 4096);
+    settings_local_conninfo(pg, &conninfo);
+    if (libpq_environment_pin("options", NULL) != NULL) /* a service would override PGOPTIONS */
+        conninfo_append(&conninfo, "options", BOOTSTRAP_OPTIONS);
+    args[0] = buf_cstr(&conninfo);
+    if (!op_command(pg, command, args, extra, 0, command_ended))
+        next(pg, 0);
+    buf_close(&conninfo);
+}
+
+static void bootstrap_roles(struct pg *pg, op_next next)
 {
     const struct config_postgresql *postgresql = &pg->config->postgresql;
     struct buf text;
 
-    if (err != 0) {
-        if (pg->op.output.len > 0) /* its errors are in the log already */
-            log_error(pg->cfg.log, "post_bootstrap output: %.1000s", buf_cstr(&pg->op.output));
-        op_end(pg, err);
-        return;
-    }
     buf_init(&text, PG_OUTPUT_MAX);
     if (postgresql->replication.username != NULL &&
         (postgresql->superuser.username == NULL ||
@@ -113,64 +158,24 @@ static void bootstrap_roles(struct pg *pg, int err)
         role_append(&text, sql_conn(pg->op.sql), &postgresql->rewind, "LOGIN");
         append_rewind_grants(pg, &text, postgresql->rewind.username);
     }
-    run_statements(pg, &text, bootstrap_checkpoint);
+    run_statements(pg, &text, next);
 }
 
-#define BOOTSTRAP_OPTIONS "-c synchronous_commit=local -c statement_timeout=0"
-
-static void bootstrap_command(struct pg *pg, int err)
+static void bootstrap_checkpoint(struct pg *pg, op_next next)
 {
-    const char *const *service = settings_service(pg);
-    const char *extra[] = {"PGOPTIONS=" BOOTSTRAP_OPTIONS, service != NULL ? service[0] : NULL, NULL};
-    const char *command =
-        json_string_value(json_object_get(pg->config->bootstrap, "post_bootstrap"));
-    const char *args[2] = {NULL};
-    struct buf conninfo;
-
-    if (op_return_if_error(pg, err))
-        return;
-    if (command == NULL)
-        command = json_string_value(json_object_get(pg->config->bootstrap, "post_init"));
-    buf_init(&conninfo, 4096);
-    settings_local_conninfo(pg, &conninfo);
-    if (libpq_environment_pin("options", NULL) != NULL) /* a service would override PGOPTIONS */
-        conninfo_append(&conninfo, "options", BOOTSTRAP_OPTIONS);
-    args[0] = buf_cstr(&conninfo);
-    if (!op_command(pg, command, args, extra, 0, bootstrap_roles))
-        bootstrap_roles(pg, 0);
-    buf_close(&conninfo);
-}
-
-static void bootstrap_superuser(struct pg *pg, int err)
-{
-    const struct config_role *superuser = &pg->config->postgresql.superuser;
-    struct buf text;
-
-    if (op_return_if_error(pg, err))
-        return;
-    if (superuser->username == NULL || superuser->password == NULL) {
-        bootstrap_command(pg, 0);
-        return;
-    }
-    buf_init(&text, PG_OUTPUT_MAX);
-    role_append(&text, sql_conn(pg->op.sql), superuser, "SUPERUSER LOGIN");
-    run_statements(pg, &text, bootstrap_command);
-}
-
-static void bootstrap_quiet(struct pg *pg, int err)
-{
-    if (!op_return_if_error(pg, err))
-        op_sql_query(pg, quiet, SQL_MS, bootstrap_superuser);
+    op_sql_query(pg, "CHECKPOINT", SQL_MS, next);
 }
 
 void order_post_bootstrap(struct pg *pg)
 {
-    struct sql_params params = {.n = 0};
+    static const op_step steps[] = {
+        connect_locally, bootstrap_quiet, bootstrap_superuser, bootstrap_command, bootstrap_roles,
+        bootstrap_checkpoint, NULL};
 
     if (pg->facts.run != PG_RUN_UP || pg->facts.recovery) {
         op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a primary");
         return;
     }
-    settings_local_params(pg, &params, "pgquorum bootstrap", NULL);
-    op_sql_open(pg, &params, bootstrap_quiet);
+    op_enter(pg, NULL, op_end);
+    op_steps(pg, steps, op_return);
 }

@@ -26,6 +26,82 @@ static void promote_close(void *state)
 
 OP_STATE(struct promote, promote_close);
 
+static void slots_dropped(struct pg *pg, int err)
+{
+    if (op_return_if_error(pg, pg->op.abort_err))
+        return;
+    if (err != 0) /* then they go right after the promotion */
+        log_warning(pg->cfg.log, "replication slots that are not ready are not dropped: %s", pg->op.result.errmsg);
+    pg->op.result.errmsg[0] = '\0';
+    op_sql_close(pg);
+    op_continue(pg, 0);
+}
+
+static void promote_drop_slots(struct pg *pg, int err)
+{
+    if (err != 0) {
+        slots_dropped(pg, err);
+        return;
+    }
+    log_warning(pg->cfg.log, "dropping copies of replication slots that are not ready");
+    op_sql_query(pg, buf_cstr(&self(pg)->drop_slots), SLOTS_MS, slots_dropped);
+}
+
+/* Copies of logical slots that are not ready go before any client could read from them. */
+static void drop_unready_slots(struct pg *pg, op_next next)
+{
+    struct sql_params params = {.n = 0};
+
+    buf_init(&self(pg)->drop_slots, PG_OUTPUT_MAX);
+    if (!slots_unready(pg, &self(pg)->drop_slots)) {
+        next(pg, 0);
+        return;
+    }
+    settings_local_params(pg, &params, "pgquorum promotion", NULL);
+    op_sql_open_within(pg, &params, SLOTS_MS, promote_drop_slots);
+}
+
+static void write_settings(struct pg *pg, op_next next)
+{
+    pg->epoch = pg->op.order.epoch;
+    pg->settings.promoting = true;
+    seq_standby_settings(pg, next);
+    pg->settings.promoting = false;
+}
+
+static void pre_promote(struct pg *pg, op_next next)
+{
+    op_limit(pg, 0); /* it may wait for somebody's word */
+    if (!op_command(pg, pg_setting_text(pg, "pre_promote"), NULL, NULL, PRE_PROMOTE_MS, next))
+        next(pg, 0);
+}
+
+/* Numbers below the reserved one are made to look taken, and it must be free. (S8, timelines.c) */
+static void reserve_timeline(struct pg *pg, op_next next)
+{
+    uint32_t own = pg->facts.timeline, reserved = pg->op.order.timeline;
+
+    op_limit(pg, pg_ctl_timeout_ms(pg));
+    if (reserved != 0 && own == 0)
+        op_fail(pg, ERR_UNKNOWN, "the timeline of the server is not known: not promoted");
+    else if (reserved <= own)
+        next(pg, 0);
+    else {
+        pg->op.result.number_used = true;
+        op_job(pg, timelines_reserve(pg, own + 1, reserved), next);
+    }
+}
+
+/* What pg_ctl promote does: the file, then the signal. */
+static void promote_file(struct pg *pg, op_next next)
+{
+    struct files *files = files_new();
+
+    timelines_drop_torn(files, pg);
+    files_add_in(files, pg, FILE_TOUCH, "promote");
+    op_files(pg, files, next);
+}
+
 /* PostgreSQL replays what it has received before it opens, however much that is: only one that gets no further is given
  * up. */
 static int promoted(struct pg *pg)
@@ -44,6 +120,20 @@ static int promoted(struct pg *pg)
         return -ERR_CHILD;
     }
     return pg->facts.run == PG_RUN_UP && !pg->facts.recovery;
+}
+
+static void promote_signal(struct pg *pg, op_next next)
+{
+    if (pg->process.pid == 0) {
+        next(pg, ERR_STOPPED);
+        return;
+    }
+    assert(pg->facts.epoch_loaded == pg->op.order.epoch);
+    pg->op.result.may_open = true;
+    advance_note_recovery(pg);
+    self(pg)->replayed_lsn = pg->facts.replayed_lsn;
+    process_signal(pg, SIGUSR1);
+    op_until(pg, promoted, PROMOTE_POLL_MS, next);
 }
 
 /* S8: the number must be the one that was reserved, or one that PostgreSQL found free above it. */
@@ -73,125 +163,16 @@ static void promote_done(struct pg *pg, int err)
     op_end(pg, err);
 }
 
-/* What pg_ctl promote does: the file, then the signal. */
-static void promote_signal(struct pg *pg, int err)
-{
-    if (err != 0 || pg->process.pid == 0) {
-        op_end(pg, err != 0 ? err : ERR_STOPPED);
-        return;
-    }
-    assert(pg->facts.epoch_loaded == pg->op.order.epoch);
-    pg->op.result.may_open = true;
-    advance_note_recovery(pg);
-    self(pg)->replayed_lsn = pg->facts.replayed_lsn;
-    process_signal(pg, SIGUSR1);
-    op_until(pg, promoted, PROMOTE_POLL_MS, promote_done);
-}
-
-static void promote_file(struct pg *pg, int err)
-{
-    struct files *files;
-
-    if (op_return_if_error(pg, err))
-        return;
-    files = files_new();
-    if (files != NULL) {
-        timelines_drop_torn(files, pg);
-        files_add_in(files, pg, FILE_TOUCH, "promote");
-    }
-    op_job(pg, files != NULL ? &files->job : NULL, promote_signal);
-}
-
-/* Numbers below the reserved one are made to look taken, and it must be free. (S8, timelines.c) */
-static void promote_reserve(struct pg *pg, int err)
-{
-    uint32_t own = pg->facts.timeline, reserved = pg->op.order.timeline;
-
-    op_limit(pg, pg_ctl_timeout_ms(pg));
-    if (err == 0 && reserved != 0 && own == 0)
-        op_fail(pg, ERR_UNKNOWN, "the timeline of the server is not known: not promoted");
-    else if (err != 0 || reserved <= own)
-        promote_file(pg, err);
-    else {
-        pg->op.result.number_used = true;
-        op_job(pg, timelines_reserve(pg, own + 1, reserved), promote_file);
-    }
-}
-
-static void promote_find_free(struct pg *pg, int err)
-{
-    if (!op_return_if_error(pg, err))
-        seq_find_free_timeline(pg, promote_reserve);
-}
-
-static void pre_promote(struct pg *pg, int err)
-{
-    if (op_return_if_error(pg, err))
-        return;
-    op_limit(pg, 0); /* it may wait for somebody's word */
-    if (!op_command(pg, pg_setting_text(pg, "pre_promote"), NULL, NULL, PRE_PROMOTE_MS, promote_find_free))
-        promote_find_free(pg, 0);
-}
-
-static void epoch_written(struct pg *pg, int err)
-{
-    if (op_return_if_error(pg, err))
-        return;
-    (void)conf_check_written(pg, (struct files *)(void *)pg->op.done_job);
-    seq_promote_reload(pg, pre_promote);
-}
-
-static void write_settings(struct pg *pg, int err)
-{
-    struct files *files;
-
-    if (op_return_if_error(pg, err))
-        return;
-    pg->epoch = pg->op.order.epoch;
-    files = files_new();
-    pg->settings.promoting = true;
-    if (files != NULL)
-        json_decref(settings_files(pg, true, files));
-    pg->settings.promoting = false;
-    op_job(pg, files != NULL ? &files->job : NULL, epoch_written);
-}
-
-static void promote_begin(struct pg *pg, int err)
-{
-    if (op_return_if_error(pg, pg->op.abort_err))
-        return;
-    if (err != 0) /* then they go right after the promotion */
-        log_warning(pg->cfg.log, "replication slots that are not ready are not dropped: %s", pg->op.result.errmsg);
-    pg->op.result.errmsg[0] = '\0';
-    op_sql_close(pg);
-    seq_summarizer_promotion(pg, write_settings);
-}
-
-static void promote_drop_slots(struct pg *pg, int err)
-{
-    if (err != 0) {
-        promote_begin(pg, err);
-        return;
-    }
-    log_warning(pg->cfg.log, "dropping copies of replication slots that are not ready");
-    op_sql_query(pg, buf_cstr(&self(pg)->drop_slots), SLOTS_MS, promote_begin);
-}
-
-/* Copies of logical slots that are not ready go before any client could read from them. */
 void order_promote(struct pg *pg)
 {
-    struct sql_params params = {.n = 0};
+    static const op_step steps[] = {
+        drop_unready_slots, seq_summarizer_promotion, write_settings, seq_promote_reload, pre_promote,
+        seq_find_free_timeline, reserve_timeline, promote_file, promote_signal, NULL};
 
     if (pg->facts.run != PG_RUN_UP || !pg->facts.recovery) {
         op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a standby");
         return;
     }
     op_enter(pg, &sequence, op_end);
-    buf_init(&self(pg)->drop_slots, PG_OUTPUT_MAX);
-    if (!slots_unready(pg, &self(pg)->drop_slots)) {
-        promote_begin(pg, 0);
-        return;
-    }
-    settings_local_params(pg, &params, "pgquorum promotion", NULL);
-    op_sql_open_within(pg, &params, SLOTS_MS, promote_drop_slots);
+    op_steps(pg, steps, promote_done);
 }

@@ -63,13 +63,12 @@ static void recover_prepare(struct pg *pg, int err)
         return;
     }
     files = files_new();
-    if (files != NULL) { /* "standby mode is not supported by single-user servers" */
-        files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
-        json_decref(settings_files(pg, false, files));
-        files_add_in(files, pg, FILE_REMOVE, "standby.signal");
-        files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
-    }
-    op_job(pg, files != NULL ? &files->job : NULL, recover_run);
+    files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+    json_decref(settings_files(pg, false, files));
+    /* "standby mode is not supported by single-user servers" */
+    files_add_in(files, pg, FILE_REMOVE, "standby.signal");
+    files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
+    op_files(pg, files, recover_run);
 }
 
 void seq_recover(struct pg *pg, op_next after)

@@ -109,24 +109,22 @@ static void copied(struct pg *pg, int err)
     if (op_return_if_error(pg, err))
         return;
     files = files_new();
-    if (files != NULL) {
-        pg_data_path(pg, "standby.signal", standby);
-        pg_data_path(pg, "recovery.signal", recovery);
-        pg->settings.restoring = recovery_settings(pg, section);
-        pg->settings.keep_auto = keep;
-        json_decref(settings_files(pg, false, files));
-        json_decref(pg->settings.restoring);
-        pg->settings.restoring = NULL;
-        pg->settings.keep_auto = false;
-        if (json_is_object(json_object_get(section, "recovery_conf")))
-            files_add(files, FILE_ENSURE, recovery, NULL, NULL, 0600, false);
-        else if (keep) /* "standby mode is not supported by single-user servers" */
-            files_add(files, FILE_RENAME, standby, recovery, NULL, 0, false);
-        else
-            files_add(files, FILE_REMOVE, recovery, NULL, NULL, 0, false);
-        files_add(files, FILE_REMOVE, standby, NULL, NULL, 0, false);
-    }
-    op_job(pg, files != NULL ? &files->job : NULL, recover);
+    pg_data_path(pg, "standby.signal", standby);
+    pg_data_path(pg, "recovery.signal", recovery);
+    pg->settings.restoring = recovery_settings(pg, section);
+    pg->settings.keep_auto = keep;
+    json_decref(settings_files(pg, false, files));
+    json_decref(pg->settings.restoring);
+    pg->settings.restoring = NULL;
+    pg->settings.keep_auto = false;
+    if (json_is_object(json_object_get(section, "recovery_conf")))
+        files_add(files, FILE_ENSURE, recovery, NULL, NULL, 0600, false);
+    else if (keep) /* "standby mode is not supported by single-user servers" */
+        files_add(files, FILE_RENAME, standby, recovery, NULL, 0, false);
+    else
+        files_add(files, FILE_REMOVE, recovery, NULL, NULL, 0, false);
+    files_add(files, FILE_REMOVE, standby, NULL, NULL, 0, false);
+    op_files(pg, files, recover);
 }
 
 /* ---- the backup's dynamic configuration (agent/restored_config.c) ---- */

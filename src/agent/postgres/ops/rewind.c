@@ -85,12 +85,10 @@ static void rewind_released(struct pg *pg, int err)
         return;
     }
     files = files_new();
-    if (files != NULL) {
-        if (err == 0) /* it is to follow now, whatever was copied along */
-            files_add_in(files, pg, FILE_ENSURE, "standby.signal");
-        files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
-    }
-    op_job(pg, files != NULL ? &files->job : NULL, rewind_marked_off);
+    if (err == 0) /* it is to follow now, whatever was copied along */
+        files_add_in(files, pg, FILE_ENSURE, "standby.signal");
+    files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
+    op_files(pg, files, rewind_marked_off);
 }
 
 static void rewound(struct pg *pg, int err)
@@ -127,9 +125,8 @@ static void rewind_not_marked(struct pg *pg, int err)
     struct files *files = files_new();
 
     self(pg)->err = err;
-    if (files != NULL)
-        files_add_markers(files, pg, FILE_UNMARK, NULL, NULL); /* of two one may be there */
-    op_job(pg, files != NULL ? &files->job : NULL, rewind_unmarked);
+    files_add_markers(files, pg, FILE_UNMARK, NULL, NULL); /* of two one may be there */
+    op_files(pg, files, rewind_unmarked);
 }
 
 static void rewind_run(struct pg *pg, int err)
@@ -197,35 +194,16 @@ static void rewind_mark(struct pg *pg, int err)
     }
     pg->upstream = pg->op.order.upstream; /* for the password file; the next start names the one to follow */
     files = files_new();
-    if (files != NULL) {
-        files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
-        json_decref(settings_files(pg, true, files)); /* restore_command, for one, may be newer than the last start */
-        files_add_markers(files, pg, FILE_MARK, NULL, "rewind\n");
-    }
+    files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+    json_decref(settings_files(pg, true, files)); /* restore_command, for one, may be newer than the last start */
+    files_add_markers(files, pg, FILE_MARK, NULL, "rewind\n");
     data_set(pg, PG_DATA_HALF, true);
-    op_job(pg, files != NULL ? &files->job : NULL, rewind_marked);
+    op_files(pg, files, rewind_marked);
 }
 
-static void rewind_repaired(struct pg *pg, int err)
+static void stop_server(struct pg *pg, op_next next)
 {
-    if (err != 0)
-        rewind_end(pg, err);
-    else
-        seq_recover(pg, rewind_mark);
-}
-
-static void rewind_checked(struct pg *pg, int err)
-{
-    if (err != 0)
-        rewind_end(pg, err);
-    else
-        seq_repair(pg, rewind_repaired);
-}
-
-static void rewind_backlog_kept(struct pg *pg, int err)
-{
-    if (!op_return_if_error(pg, err))
-        seq_rewind_check(pg, &self(pg)->check, rewind_checked);
+    seq_stop(pg, false, false, next);
 }
 
 /* A standby that has come to the upstream's own timeline follows it, whatever was found before it stopped. Recovery would
@@ -238,31 +216,40 @@ static bool follows_already(const struct pg *pg)
            control->min_recovery_timeline != 0 && control->min_recovery_timeline == pg->compared.timeline;
 }
 
-static void rewind_needed(struct pg *pg, int err)
+static void end_if_following(struct pg *pg, op_next next)
 {
-    if (err == 0 && !follows_already(pg)) {
-        seq_backlog(pg, BACKLOG_REPLACE, rewind_backlog_kept);
+    if (!follows_already(pg)) {
+        next(pg, 0);
         return;
     }
-    if (err == 0)
-        log_info(pg->cfg.log, "this standby is on timeline %" PRIu32 " of %s already: nothing to rewind",
-                 pg->compared.timeline, pg->op.order.upstream.name);
-    op_end(pg, err);
+    log_info(pg->cfg.log, "this standby is on timeline %" PRIu32 " of %s already: nothing to rewind",
+             pg->compared.timeline, pg->op.order.upstream.name);
+    op_end(pg, 0);
 }
 
-static void rewind_stopped(struct pg *pg, int err)
+static void check(struct pg *pg, op_next next)
 {
+    seq_rewind_check(pg, &self(pg)->check, next);
+}
+
+/* From here on every exit leads through rewind_end(). */
+static void rewind_prepare(struct pg *pg, int err)
+{
+    static const op_step steps[] = {check, seq_repair, seq_recover, NULL};
+
     if (!op_return_if_error(pg, err))
-        seq_control(pg, rewind_needed);
+        op_steps(pg, steps, rewind_mark);
 }
 
 void order_rewind(struct pg *pg)
 {
+    static const op_step steps[] = {stop_server, seq_control, end_if_following, seq_backlog_replace, NULL};
+
     if (pg->facts.data != PG_DATA_USED) {
         op_fail(pg, ERR_INVALID, "there is no whole data directory to rewind");
         return;
     }
     pg->epoch = 0;
     op_enter(pg, &sequence, op_end);
-    seq_stop(pg, false, false, rewind_stopped);
+    op_steps(pg, steps, rewind_prepare);
 }

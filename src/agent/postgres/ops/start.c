@@ -26,63 +26,11 @@ static void start_close(void *state)
 
 OP_STATE(struct start, start_close);
 
-static int started(struct pg *pg)
+static void launch(struct pg *pg, int err);
+
+static void keep_backlog(struct pg *pg, op_next next)
 {
-    if (pg->process.pid == 0) {
-        errmsg_set(pg->op.result.errmsg, "%s",
-                   pg->failure_step == FAILURE_START ? pg->facts.failure : "PostgreSQL ended during its start: see its log");
-        return -ERR_CHILD;
-    }
-    if (pg->op.order.kind == PG_ORDER_RESTART && pg->file_status.closed) {
-        if (pg->facts.receiver_streaming) /* it opens when the primary's transaction ends */
-            return 0;
-        errmsg_set(pg->op.result.errmsg, "the standby has restarted, but does not accept connections yet");
-        return -ERR_REFUSED;
-    }
-    return pg->facts.run == PG_RUN_UP && pg_position_ms(&pg->facts) != 0;
-}
-
-static void look_for_logical(struct pg *pg, int err);
-
-static void start_retry(struct pg *pg, int err)
-{
-    if (op_return_if_error(pg, err))
-        return;
-    pg->op.result.errmsg[0] = '\0';
-    seq_start_log(pg, look_for_logical);
-}
-
-static void start_end(struct pg *pg, int err)
-{
-    if (fallback_retry(pg, err, start_retry))
-        return;
-    if (err == ERR_TIMEOUT && pg->monitor.errmsg[0] != '\0')
-        errmsg_set(pg->op.result.errmsg, "PostgreSQL did not accept connections in time: %s",
-                   pg->monitor.errmsg);
-    op_return(pg, err);
-}
-
-static void spawn(struct pg *pg, int err)
-{
-    struct start *start = self(pg);
-    char program[PG_PATH_LEN], config_file[PG_PATH_LEN + 32];
-    const char *argv[PG_ARGV_MAX] = {program, "-D", pg->data_dir, config_file};
-
-    if (op_return_if_error(pg, err))
-        return;
-    pg->settings.synced = false;
-    data_set_signals(pg, start->standby, false);
-    pg_bin(pg, "postgres", program);
-    settings_config_option(pg, config_file);
-    argv_append(argv, 4, &start->arguments, start->arguments_nr);
-    pg->start_again = pg->op.order.again;
-    err = process_start(pg, argv, pg->op.result.errmsg);
-    if (op_return_if_error(pg, err))
-        return;
-    log_write(pg->cfg.log, pg->start_again ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO, "started PostgreSQL as %s (pid %d)",
-              start->standby ? "a standby" : "a primary", pg->process.pid);
-    fallback_started(pg);
-    op_until(pg, started, 0, start_end);
+    seq_backlog(pg, BACKLOG_STANDBY, next);
 }
 
 /* PostgreSQL refuses to start with a logical slot and a lower wal_level: whoever lowers it would stop the cluster for
@@ -114,6 +62,17 @@ static void logical_run(struct job *job)
     }
     if (dir != NULL)
         closedir(dir);
+}
+
+static void look_for_logical(struct pg *pg, op_next next)
+{
+    struct logical_job *logical = job_new(sizeof(*logical), logical_run);
+
+    if (logical != NULL) {
+        snprintf(logical->dir, sizeof(logical->dir), "%s/pg_replslot", pg->data_dir);
+        snprintf(logical->real_dir, sizeof(logical->real_dir), "%s", pg->data_dir);
+    }
+    op_job(pg, logical != NULL ? &logical->job : NULL, next);
 }
 
 static void keep_wal_level(struct pg *pg, const struct logical_job *logical, json_t *parameters)
@@ -148,28 +107,15 @@ static void archive_end(const struct pg *pg, struct files *files)
         files_add(files, FILE_ENSURE, path, NULL, NULL, 0600, false);
 }
 
-static void files_written(struct pg *pg, int err)
-{
-    if (err == 0 && conf_check_written(pg, (struct files *)(void *)pg->op.done_job))
-        look_for_logical(pg, 0); /* the arguments may have a value that has just been refused */
-    else if (err == 0 && archives_end(pg) && !pg->op.order.archive_end)
-        seq_backlog_drain(pg, spawn); /* the operator promotes the other cluster once this server runs */
-    else
-        spawn(pg, err);
-}
-
-static void write_files(struct pg *pg, int err)
+static void write_files(struct pg *pg, op_next next)
 {
     const struct logical_job *logical = (const struct logical_job *)(void *)pg->op.done_job;
     struct start *start = self(pg);
-    struct files *files;
+    struct files *files = files_new();
     json_t *parameters;
 
-    if (op_return_if_error(pg, err))
-        return;
     snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", logical->real_dir); /* it may have been made since the last look */
     history_files_prepare(pg);
-    files = files_new();
     if (files != NULL) {
         files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
         parameters = settings_files(pg, start->standby, files);
@@ -186,61 +132,83 @@ static void write_files(struct pg *pg, int err)
             timelines_drop_torn(files, pg);
         files_add_in(files, pg, FILE_REMOVE, "promote");
     }
-    op_job(pg, files != NULL ? &files->job : NULL, files_written);
+    op_files(pg, files, next);
 }
 
-static void look_for_logical(struct pg *pg, int err)
+static void files_written(struct pg *pg, op_next next)
 {
-    struct logical_job *logical;
+    if (conf_check_written(pg, (struct files *)(void *)pg->op.done_job))
+        launch(pg, 0); /* the arguments may have a value that has just been refused */
+    else if (archives_end(pg) && !pg->op.order.archive_end)
+        seq_backlog_drain(pg, next); /* the operator promotes the other cluster once this server runs */
+    else
+        next(pg, 0);
+}
 
+static int started(struct pg *pg)
+{
+    if (pg->process.pid == 0) {
+        errmsg_set(pg->op.result.errmsg, "%s",
+                   pg->failure_step == FAILURE_START ? pg->facts.failure : "PostgreSQL ended during its start: see its log");
+        return -ERR_CHILD;
+    }
+    if (pg->op.order.kind == PG_ORDER_RESTART && pg->file_status.closed) {
+        if (pg->facts.receiver_streaming) /* it opens when the primary's transaction ends */
+            return 0;
+        errmsg_set(pg->op.result.errmsg, "the standby has restarted, but does not accept connections yet");
+        return -ERR_REFUSED;
+    }
+    return pg->facts.run == PG_RUN_UP && pg_position_ms(&pg->facts) != 0;
+}
+
+static void start_retry(struct pg *pg, int err)
+{
     if (op_return_if_error(pg, err))
         return;
-    logical = job_new(sizeof(*logical), logical_run);
-    if (logical != NULL) {
-        snprintf(logical->dir, sizeof(logical->dir), "%s/pg_replslot", pg->data_dir);
-        snprintf(logical->real_dir, sizeof(logical->real_dir), "%s", pg->data_dir);
+    pg->op.result.errmsg[0] = '\0';
+    seq_start_log(pg, launch);
+}
+
+static void start_end(struct pg *pg, int err)
+{
+    if (fallback_retry(pg, err, start_retry))
+        return;
+    if (err == ERR_TIMEOUT && pg->monitor.errmsg[0] != '\0')
+        errmsg_set(pg->op.result.errmsg, "PostgreSQL did not accept connections in time: %s",
+                   pg->monitor.errmsg);
+    op_return(pg, err);
+}
+
+static void spawn(struct pg *pg, op_next next)
+{
+    struct start *start = self(pg);
+    char program[PG_PATH_LEN], config_file[PG_PATH_LEN + 32];
+    const char *argv[PG_ARGV_MAX] = {program, "-D", pg->data_dir, config_file};
+    int err;
+
+    pg->settings.synced = false;
+    data_set_signals(pg, start->standby, false);
+    pg_bin(pg, "postgres", program);
+    settings_config_option(pg, config_file);
+    argv_append(argv, 4, &start->arguments, start->arguments_nr);
+    pg->start_again = pg->op.order.again;
+    err = process_start(pg, argv, pg->op.result.errmsg);
+    if (err != 0) {
+        next(pg, err);
+        return;
     }
-    op_job(pg, logical != NULL ? &logical->job : NULL, write_files);
+    log_write(pg->cfg.log, pg->start_again ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO, "started PostgreSQL as %s (pid %d)",
+              start->standby ? "a standby" : "a primary", pg->process.pid);
+    fallback_started(pg);
+    op_until(pg, started, 0, start_end);
 }
 
-static void start_history_fetched(struct pg *pg, int err)
+static void launch(struct pg *pg, int err)
 {
+    static const op_step steps[] = {look_for_logical, write_files, files_written, spawn, NULL};
+
     if (!op_return_if_error(pg, err))
-        seq_copy_slots(pg, look_for_logical);
-}
-
-static void start_command_read(struct pg *pg, int err)
-{
-    if (!op_return_if_error(pg, err))
-        seq_fetch_history(pg, start_history_fetched);
-}
-
-static void start_backlog_kept(struct pg *pg, int err)
-{
-    if (!op_return_if_error(pg, err))
-        seq_included_restore_command(pg, start_command_read);
-}
-
-static void start_control(struct pg *pg, int err)
-{
-    if (err != 0)
-        op_return(pg, err);
-    else if (self(pg)->standby)
-        seq_backlog(pg, BACKLOG_STANDBY, start_backlog_kept);
-    else
-        seq_keep_positions(pg, look_for_logical);
-}
-
-static void start_prepared(struct pg *pg, int err)
-{
-    if (!op_return_if_error(pg, err))
-        seq_control(pg, start_control); /* a standby needs the primary's limits from it */
-}
-
-static void start_repaired(struct pg *pg, int err)
-{
-    if (!op_return_if_error(pg, err))
-        seq_start_log(pg, start_prepared);
+        op_steps(pg, steps, op_return);
 }
 
 static void start_refused(struct pg *pg, int err)
@@ -254,6 +222,10 @@ static void start_refused(struct pg *pg, int err)
 
 void seq_start(struct pg *pg, bool standby, op_next after)
 {
+    static const op_step for_primary[] = {seq_repair, seq_start_log, seq_control, seq_keep_positions, NULL};
+    static const op_step for_standby[] = {
+        seq_repair, seq_start_log, seq_control, /* for the primary's limits */
+        keep_backlog, seq_included_restore_command, seq_fetch_history, seq_copy_slots, NULL};
     struct start *start = op_enter(pg, &sequence, after);
 
     start->standby = standby;
@@ -263,7 +235,7 @@ void seq_start(struct pg *pg, bool standby, op_next after)
     if (pg->process.pid != 0 || pg->facts.data != PG_DATA_USED)
         op_wait(pg, 0, start_refused); /* what an interrupted clone or rewind left must never run */
     else
-        seq_repair(pg, start_repaired);
+        op_steps(pg, standby ? for_standby : for_primary, launch);
 }
 
 void order_start(struct pg *pg)

@@ -22,65 +22,38 @@ enum {
 
 /* ---- statements ---- */
 
-static void statement_end(struct statement *statement, int err)
-{
-    if (err != 0)
-        log_warning(statement->pg->cfg.log, "%.40s: %s", statement->text, sql_errmsg(statement->sql));
-    else
-        statement->succeeded_ms = statement->began_ms;
-    sql_free(statement->sql);
-    statement->sql = NULL;
-    monitor_refresh(statement->pg); /* shows what it has changed */
-}
-
-static void statement_done_cb(void *ctx, int err, const PGresult *res)
-{
-    (void)res;
-    statement_end(ctx, err);
-}
-
-static void statement_open_cb(void *ctx, int err, const PGresult *res)
+static void statement_done(void *ctx, int err, const PGresult *res)
 {
     struct statement *statement = ctx;
 
     (void)res;
-    if (err == 0 && sql_query(statement->sql, statement->text, statement->timeout_ms, statement_done_cb,
-                              statement) == 0)
-        return;
-    statement_end(statement, err != 0 ? err : ERR_CONN);
+    if (err != 0)
+        log_warning(statement->pg->cfg.log, "%.40s: %s", statement->query.text, sql_errmsg(statement->query.sql));
+    else
+        statement->succeeded_ms = statement->began_ms;
+    local_query_close(&statement->query);
+    monitor_refresh(statement->pg); /* shows what it has changed */
 }
 
-/* The text is in place. */
-static void statement_run(struct pg *pg, struct statement *statement, const char *application_name,
+static void statement_run(struct pg *pg, struct statement *statement, const char *application_name, const char *text,
                           uint64_t timeout_ms)
 {
-    struct sql_params params = {.n = 0};
-
-    assert(statement->sql == NULL);
     statement->pg = pg;
     statement->began_ms = pg_now_ms(pg);
-    statement->timeout_ms = timeout_ms;
-    statement->sql = sql_new(pg->loop, &pg->open_handles);
-    if (statement->sql == NULL)
-        return;
-    settings_local_params(pg, &params, application_name, NULL);
-    if (sql_open(statement->sql, &params, 5000, statement_open_cb, statement) != 0)
-        statement_end(statement, ERR_NOMEM);
+    statement->query = (struct local_query){
+        .text = text, .timeout_ms = timeout_ms, .cb = statement_done, .ctx = statement};
+    (void)local_query_run(pg, &statement->query, application_name, NULL);
 }
 
 static bool statement_may_run(const struct pg *pg, const struct statement *statement)
 {
-    return statement->sql == NULL && pg->facts.run == PG_RUN_UP && !pg->closing;
+    return statement->query.sql == NULL && pg->facts.run == PG_RUN_UP && !pg->closing;
 }
 
 void checkpoint_want(struct pg *pg)
 {
-    struct statement *statement = &pg->background.checkpoint;
-
-    if (!statement_may_run(pg, statement))
-        return;
-    snprintf(statement->text, sizeof(statement->text), "CHECKPOINT");
-    statement_run(pg, statement, "pgquorum checkpoint", CHECKPOINT_MS);
+    if (statement_may_run(pg, &pg->background.checkpoint))
+        statement_run(pg, &pg->background.checkpoint, "pgquorum checkpoint", "CHECKPOINT", CHECKPOINT_MS);
 }
 
 /* A commit that waits for a standby which nobody waits for any more is released by the next answer of one that counts.
@@ -88,12 +61,8 @@ void checkpoint_want(struct pg *pg)
  * (wal_receiver_status_interval). An empty transaction that waits for nobody makes it answer now. */
 void sync_wake(struct pg *pg)
 {
-    struct statement *statement = &pg->background.sync_wake;
-
-    if (!statement_may_run(pg, statement) || pg->facts.recovery)
-        return;
-    snprintf(statement->text, sizeof(statement->text), "SELECT txid_current()");
-    statement_run(pg, statement, "pgquorum synchronous", SYNC_WAKE_MS);
+    if (statement_may_run(pg, &pg->background.sync_wake) && !pg->facts.recovery)
+        statement_run(pg, &pg->background.sync_wake, "pgquorum synchronous", "SELECT txid_current()", SYNC_WAKE_MS);
 }
 
 /* PostgreSQL finishes a standby's copy of a failover slot when the slot has passed a list of the transactions that run.
@@ -111,8 +80,7 @@ void snapshot_check(struct pg *pg)
         !statement_may_run(pg, &background->snapshot))
         return;
     background->snapshot_ms = now_ms;
-    snprintf(background->snapshot.text, sizeof(background->snapshot.text), "SELECT pg_log_standby_snapshot()");
-    statement_run(pg, &background->snapshot, "pgquorum slots", SYNC_WAKE_MS);
+    statement_run(pg, &background->snapshot, "pgquorum slots", "SELECT pg_log_standby_snapshot()", SYNC_WAKE_MS);
 }
 
 /* A segment with nothing in it is not ended: so a small record goes into each. */
@@ -124,11 +92,11 @@ void wal_want(struct pg *pg, uint64_t lsn)
     if (!statement_may_run(pg, statement) || pg->facts.recovery || flush_lsn == 0 || segment_size == 0 ||
         lsn / segment_size <= flush_lsn / segment_size || pg_now_ms(pg) < statement->began_ms + WAL_SWITCH_EVERY_MS)
         return;
-    snprintf(statement->text, sizeof(statement->text),
+    snprintf(pg->background.wal_switch_text, sizeof(pg->background.wal_switch_text),
              "SELECT CASE WHEN pg_logical_emit_message(false, 'pgquorum', '') IS NOT NULL"
              " THEN pg_switch_wal() END FROM generate_series(1, %" PRIu64 ")",
              lsn / segment_size - flush_lsn / segment_size);
-    statement_run(pg, statement, "pgquorum wal", WAL_SWITCH_MS);
+    statement_run(pg, statement, "pgquorum wal", pg->background.wal_switch_text, WAL_SWITCH_MS);
 }
 
 /* ---- history ---- */
@@ -230,10 +198,8 @@ void history_check(struct pg *pg)
 
 void background_close(struct pg *pg)
 {
-    sql_free(pg->background.checkpoint.sql);
-    sql_free(pg->background.wal_switch.sql);
-    sql_free(pg->background.sync_wake.sql);
-    sql_free(pg->background.snapshot.sql);
-    pg->background.checkpoint.sql = pg->background.wal_switch.sql = pg->background.sync_wake.sql = pg->background.snapshot.sql =
-        NULL;
+    local_query_close(&pg->background.checkpoint.query);
+    local_query_close(&pg->background.wal_switch.query);
+    local_query_close(&pg->background.sync_wake.query);
+    local_query_close(&pg->background.snapshot.query);
 }

@@ -1,19 +1,19 @@
 #ifndef PGQUORUM_BACKGROUND_H
 #define PGQUORUM_BACKGROUND_H
 
+#include "agent/postgres/conf/connections.h"
 #include "os/fs.h"
 #include "pgquorum/postgres.h"
 
 struct statement { /* one that runs beside everything else; its result is not asked for */
     struct pg *pg;
-    struct sql *sql; /* NULL: none runs */
-    char text[256];
+    struct local_query query;
     uint64_t began_ms, succeeded_ms; /* start of the newest run, and of the newest one that succeeded */
-    uint64_t timeout_ms;
 };
 
 struct background {
     struct statement checkpoint, wal_switch, sync_wake, snapshot;
+    char wal_switch_text[256];
     unsigned followers;                       /* at the last look; when one more has come, */
     uint64_t snapshots_until_ms, snapshot_ms; /* snapshots are written for a while */
     bool history_running;

@@ -42,6 +42,8 @@
 #include "pgquorum/ports.h"
 #include "pgquorum/trace.h"
 
+#include <stdlib.h>
+
 /* The PostgreSQL port (pgquorum/postgres.h): its configuration, what the agent wants, and the modules that last as long
  * as the port. The state of an operation is private to its file in ops/. */
 
@@ -207,6 +209,12 @@ static inline void pg_changed(struct pg *pg)
 static inline void pg_handle_closed(uv_handle_t *handle)
 {
     ((struct pg *)handle->data)->open_handles--;
+}
+
+static inline void pg_handle_freed(uv_handle_t *handle)
+{
+    pg_handle_closed(handle);
+    free(handle);
 }
 
 #endif

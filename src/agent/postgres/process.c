@@ -66,14 +66,6 @@ void process_server_up(struct pg *pg)
     guard_set_postmaster(pg->cfg.guard, pg->process.pid, pg->process.start_ticks, pg->real_dir, pg->data_inode, pg->exe);
 }
 
-static void poll_closed_cb(uv_handle_t *handle)
-{
-    struct pg *pg = handle->data;
-
-    pg->open_handles--;
-    free(handle);
-}
-
 static void free_spare_fds(struct process *process)
 {
     while (process->spare_nr > 0)
@@ -87,7 +79,7 @@ static void forget(struct pg *pg)
     free_spare_fds(process);
     if (process->poll != NULL) {
         process->poll->data = pg;
-        uv_close((uv_handle_t *)process->poll, poll_closed_cb);
+        uv_close((uv_handle_t *)process->poll, pg_handle_freed);
         process->poll = NULL;
     }
     uv_timer_stop(&process->again);
@@ -283,14 +275,6 @@ err_after_pidfd:
     return ERR_NOTFOUND;
 }
 
-static void child_closed_cb(uv_handle_t *handle)
-{
-    struct pg *pg = handle->data;
-
-    pg->open_handles--;
-    free(handle);
-}
-
 /* libuv has reaped it; what it means is decided by the pidfd. */
 static void reaped_cb(uv_process_t *child, int64_t status, int signal)
 {
@@ -303,7 +287,7 @@ static void reaped_cb(uv_process_t *child, int64_t status, int signal)
         pg->process.child = NULL;
         pg->process.exited_ok = status == 0 && signal == 0;
     }
-    uv_close((uv_handle_t *)child, child_closed_cb);
+    uv_close((uv_handle_t *)child, pg_handle_freed);
 }
 
 int process_start(struct pg *pg, const char *const *argv, char *errmsg)
@@ -348,7 +332,7 @@ int process_start(struct pg *pg, const char *const *argv, char *errmsg)
     free(options.env);
     if (rv != 0) {
         errmsg_set(errmsg, "cannot start %s: %s", argv[0], uv_strerror(rv));
-        uv_close((uv_handle_t *)child, child_closed_cb);
+        uv_close((uv_handle_t *)child, pg_handle_freed);
         return ERR_CHILD;
     }
     pg->process.child = child;
@@ -388,7 +372,7 @@ void process_close(struct pg *pg)
 {
     forget(pg);
     if (pg->process.child != NULL) {
-        uv_close((uv_handle_t *)pg->process.child, child_closed_cb);
+        uv_close((uv_handle_t *)pg->process.child, pg_handle_freed);
         pg->process.child = NULL;
     }
 }

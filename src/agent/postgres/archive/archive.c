@@ -107,26 +107,16 @@ static void failure_read(void *ctx, int err, const PGresult *res)
         last->wall_us = strtoull(PQgetvalue(res, 0, 2), NULL, 10);
         archive->asks_left -= archive->asks_left > 0;
     }
-    sql_free(archive->sql);
-    archive->sql = NULL;
-}
-
-static void failure_ask(void *ctx, int err, const PGresult *res)
-{
-    static const char query[] =
-        "SELECT CASE WHEN last_failed_time > coalesce(last_archived_time, '-infinity') THEN last_failed_wal END,"
-        " last_archived_wal, (extract(epoch FROM last_archived_time) * 1000000)::bigint FROM pg_stat_archiver";
-    struct pg *pg = ctx;
-
-    if (err != 0 || sql_query(pg->archive.sql, query, FAILURE_QUERY_MS, failure_read, pg) != 0)
-        failure_read(pg, ERR_CONN, res);
+    local_query_close(&archive->query);
 }
 
 /* Not a part of the status query: before PostgreSQL 15 it waits for the statistics collector. */
 void archive_check_failure(struct pg *pg, bool files_wait)
 {
+    static const char query[] =
+        "SELECT CASE WHEN last_failed_time > coalesce(last_archived_time, '-infinity') THEN last_failed_wal END,"
+        " last_archived_wal, (extract(epoch FROM last_archived_time) * 1000000)::bigint FROM pg_stat_archiver";
     struct archive *archive = &pg->archive;
-    struct sql_params params = {.n = 0};
     bool archives = archive->mode == ARCHIVE_ALWAYS || (archive->mode == ARCHIVE_ON && !pg->facts.recovery);
     uint64_t lsn = pg->facts.recovery ? pg->facts.received_lsn : pg->facts.flush_lsn;
     uint64_t segment = 1 + lsn / (pg->facts.control.wal_segment_size != 0 ? pg->facts.control.wal_segment_size : 1 << 20);
@@ -136,18 +126,15 @@ void archive_check_failure(struct pg *pg, bool files_wait)
     if (files_wait || (archives && segment != archive->segment))
         archive->asks_left = 2; /* the first answer may be from just before the file was archived */
     archive->segment = archives ? segment : 0;
-    if (archive->asks_left == 0 || archive->sql != NULL || pg->closing || pg->facts.run != PG_RUN_UP ||
+    if (archive->asks_left == 0 || archive->query.sql != NULL || pg->closing || pg->facts.run != PG_RUN_UP ||
         pg_now_ms(pg) < archive->asked_ms + FAILURE_EVERY_MS)
         return;
     archive->asked_ms = pg_now_ms(pg);
-    archive->sql = sql_new(pg->loop, &pg->open_handles);
-    settings_local_params(pg, &params, "pgquorum archive", NULL);
-    if (archive->sql != NULL && sql_open(archive->sql, &params, FAILURE_QUERY_MS, failure_ask, pg) != 0)
-        failure_read(pg, ERR_NOMEM, NULL);
+    archive->query = (struct local_query){.text = query, .timeout_ms = FAILURE_QUERY_MS, .cb = failure_read, .ctx = pg};
+    (void)local_query_run(pg, &archive->query, "pgquorum archive", NULL);
 }
 
 void archive_close(struct pg *pg)
 {
-    sql_free(pg->archive.sql);
-    pg->archive.sql = NULL;
+    local_query_close(&pg->archive.query);
 }

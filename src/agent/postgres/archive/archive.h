@@ -2,6 +2,7 @@
 #define PGQUORUM_ARCHIVE_H
 
 #include "agent/postgres/archive/backlog_files.h"
+#include "agent/postgres/conf/connections.h"
 #include "os/child.h"
 #include "pgquorum/buf.h"
 
@@ -17,7 +18,7 @@ struct archive {
     char *command;                 /* archive_command, NULL not known yet */
     bool library;                  /* archive_library is set */
     char failed[BACKLOG_NAME_LEN]; /* the archiver's last attempt failed on this file, "" not so */
-    struct sql *sql;
+    struct local_query query;
     uint64_t asked_ms;
     uint64_t segment;   /* 1 + the number of the WAL segment that was current at the last check; 0 none */
     unsigned asks_left; /* queries of pg_stat_archiver that are still due */

@@ -31,4 +31,16 @@ void settings_local_conninfo(struct pg *pg, struct buf *out);
 /* The password file for connections to `up` and to the local server. */
 void settings_add_pgpass(struct pg *pg, const struct pg_upstream *up, struct files *files);
 
+/* One query to the local server, over a connection of its own. */
+struct local_query {
+    const char *text; /* borrowed until the callback */
+    uint64_t timeout_ms;
+    sql_cb cb; /* called once, also if no connection can be opened; it calls local_query_close() */
+    void *ctx;
+    struct sql *sql; /* NULL: none runs */
+};
+/* False, without a callback, when out of memory. */
+bool local_query_run(struct pg *pg, struct local_query *query, const char *application_name, const char *options);
+void local_query_close(struct local_query *query);
+
 #endif

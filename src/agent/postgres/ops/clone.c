@@ -5,7 +5,7 @@
  * aside first and removed after success; where the directory cannot be renamed (a mount point) it
  * is emptied. Nothing is emptied that appeared after the last look (claim.c). Methods are tried in their order. */
 
-#include "clone.h"
+#include "dispatch.h"
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/ops/clone_result.h"
 #include "agent/postgres/ops/method.h"

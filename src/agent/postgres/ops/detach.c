@@ -5,7 +5,7 @@
  * before it replaces one that has ended, and right after it has requested one from the postmaster. The password file
  * loses the upstream's line as well. */
 
-#include "detach.h"
+#include "dispatch.h"
 
 #include "agent/postgres/conf/conf_messages.h"
 #include "agent/postgres/ops/on_disk.h"

@@ -8,4 +8,14 @@ struct pg;
 /* Starts the operation of this kind. ERR_BUSY if one is running. */
 int operation_begin(struct pg *pg, const struct pg_order *order);
 
+/* The operations that offer nothing else, each in the file of its name. */
+void order_clone(struct pg *pg);
+void order_detach(struct pg *pg);
+void order_check_divergence(struct pg *pg);
+void order_initdb(struct pg *pg);
+void order_check_lossless(struct pg *pg);
+void order_promote(struct pg *pg);
+void order_restart(struct pg *pg);
+void order_rewind(struct pg *pg);
+
 #endif

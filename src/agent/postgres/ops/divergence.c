@@ -1,7 +1,7 @@
 /* CHECK_DIVERGENCE: finds where the WAL of this data directory ends, and compares that with the upstream's history.
  * What is not known for certain is an error, never a finding. */
 
-#include "divergence.h"
+#include "dispatch.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"

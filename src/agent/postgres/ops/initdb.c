@@ -3,7 +3,7 @@
  * A marker beside the data directory, synced before initdb begins and removed after everything is
  * written, tells a half-made directory from a whole one, whatever happens in between. */
 
-#include "initdb.h"
+#include "dispatch.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/restore.h"
 #include "agent/postgres/pg.h"

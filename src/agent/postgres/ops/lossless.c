@@ -1,7 +1,7 @@
 /* CHECK_LOSSLESS: does the WAL of this stopped server hold anything beyond a standby's position? What is not known for
  * certain is an error, never a finding. */
 
-#include "lossless.h"
+#include "dispatch.h"
 
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"

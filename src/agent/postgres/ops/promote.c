@@ -1,6 +1,6 @@
 /* PROMOTE: drop unready slots, load the new epoch, run pre_promote, reserve the timeline ID, signal, wait. */
 
-#include "promote.h"
+#include "dispatch.h"
 
 #include "agent/postgres/ops/promote_reload.h"
 #include "agent/postgres/pg.h"

@@ -1,4 +1,4 @@
-#include "restart.h"
+#include "dispatch.h"
 
 #include "agent/postgres/ops/start.h"
 #include "agent/postgres/ops/stop.h"

@@ -5,7 +5,7 @@
  * data that must not start. pg_rewind tells when it begins to change things; before that a failure
  * leaves the directory as it was. */
 
-#include "rewind.h"
+#include "dispatch.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/recover.h"
 #include "agent/postgres/ops/repair.h"

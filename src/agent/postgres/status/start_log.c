@@ -117,17 +117,11 @@ static void read_cb(uv_stream_t *stream, ssize_t len, const uv_buf_t *chunk)
         uv_timer_start(&log->timer, drained_cb, 0, 0);
 }
 
-static void shell_closed_cb(uv_handle_t *handle)
-{
-    pg_handle_closed(handle);
-    free(handle);
-}
-
 static void shell_exit_cb(uv_process_t *shell, int64_t status, int signal)
 {
     (void)status;
     (void)signal;
-    uv_close((uv_handle_t *)shell, shell_closed_cb);
+    uv_close((uv_handle_t *)shell, pg_handle_freed);
 }
 
 /* The shell exits at once. With SIGPIPE ignored, tee goes on after the agent has closed `copy`. The
@@ -169,7 +163,7 @@ static bool tee_start(struct pg *pg, int input, int copy)
     child_close_fds();
     if (uv_spawn(pg->loop, shell, &options) == 0)
         return true;
-    uv_close((uv_handle_t *)shell, shell_closed_cb);
+    uv_close((uv_handle_t *)shell, pg_handle_freed);
     return false;
 }
 

@@ -64,19 +64,9 @@ static void answered(void *ctx, int err, const PGresult *res)
     subscriptions_close(pg);
 }
 
-static void opened(void *ctx, int err, const PGresult *res)
-{
-    struct pg *pg = ctx;
-
-    (void)res;
-    if (err != 0 || sql_query(pg->subscriptions.sql, query, QUERY_MS, answered, pg) != 0)
-        answered(pg, ERR_CONN, NULL);
-}
-
 void subscriptions_check(struct pg *pg)
 {
     struct subscriptions *s = &pg->subscriptions;
-    struct sql_params params = {.n = 0};
 
     if (pg->facts.recovery) {
         subscriptions_close(pg);
@@ -85,20 +75,18 @@ void subscriptions_check(struct pg *pg)
         s->asked_ms = s->asked_lsn = 0;
         return;
     }
-    if (s->sql != NULL || pg->closing || pg->op.running || pg->facts.flush_lsn == s->asked_lsn ||
+    if (s->query.sql != NULL || pg->closing || pg->op.running || pg->facts.flush_lsn == s->asked_lsn ||
         (s->asked_ms != 0 && pg_now_ms(pg) < s->asked_ms + EVERY_MS))
         return;
     s->asked_ms = pg_now_ms(pg);
     s->asked_lsn = pg->facts.flush_lsn;
-    s->sql = sql_new(pg->loop, &pg->open_handles);
-    settings_local_params(pg, &params, "pgquorum subscriptions",
-                          "-c statement_timeout=2000 -c log_min_error_statement=fatal");
-    if (s->sql == NULL || sql_open(s->sql, &params, QUERY_MS, opened, pg) != 0)
+    s->query = (struct local_query){.text = query, .timeout_ms = QUERY_MS, .cb = answered, .ctx = pg};
+    if (!local_query_run(pg, &s->query, "pgquorum subscriptions",
+                         "-c statement_timeout=2000 -c log_min_error_statement=fatal"))
         answered(pg, ERR_NOMEM, NULL);
 }
 
 void subscriptions_close(struct pg *pg)
 {
-    sql_free(pg->subscriptions.sql);
-    pg->subscriptions.sql = NULL;
+    local_query_close(&pg->subscriptions.query);
 }

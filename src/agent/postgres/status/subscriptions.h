@@ -1,12 +1,12 @@
 #ifndef PGQUORUM_SUBSCRIPTIONS_H
 #define PGQUORUM_SUBSCRIPTIONS_H
 
-#include <stdint.h>
+#include "agent/postgres/conf/connections.h"
 
 struct pg;
 
 struct subscriptions {
-    struct sql *sql;              /* NULL: no query runs */
+    struct local_query query;
     uint64_t asked_ms, asked_lsn; /* of the last query; the position is 0 if that failed */
 };
 

@@ -1,8 +1,0 @@
-#ifndef PGQUORUM_POSTGRES_DETACH_H
-#define PGQUORUM_POSTGRES_DETACH_H
-
-struct pg;
-
-void order_detach(struct pg *pg);
-
-#endif

@@ -1,8 +1,0 @@
-#ifndef PGQUORUM_LOSSLESS_H
-#define PGQUORUM_LOSSLESS_H
-
-struct pg;
-
-void order_check_lossless(struct pg *pg);
-
-#endif

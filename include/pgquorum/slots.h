@@ -68,6 +68,8 @@ struct copy_progress { /* zeroed for each new primary */
 /* `theirs`: that slot in the view's `primary`. */
 void copy_progress_note(struct copy_progress *progress, const struct slots_view *v, const struct pg_slot *copy,
                         const struct slot_status *theirs);
+/* A member's copy (NULL: it keeps none) has yet to reach this position of the primary's slot. */
+bool copy_trails(const struct slot_status *copy, const struct slot_position *goal);
 
 /* What is remembered of a declared slot. */
 struct slot_proof {

@@ -1538,6 +1538,18 @@ static void test_copies_follow_a_given_up_slot(void **state)
     free(r);
 }
 
+static void test_switchover_waits_for_a_copy_that_is_new(void **state)
+{
+    const struct slot_position goal = {.lsn = 500, .generation = 13};
+
+    (void)state;
+    assert_true(copy_trails(&(struct slot_status){.condition = SLOT_IDLE}, &goal));
+    assert_true(copy_trails(&(struct slot_status){.confirmed_lsn = 499, .generation = 13}, &goal));
+    assert_false(copy_trails(&(struct slot_status){.confirmed_lsn = 500}, &goal));
+    assert_false(copy_trails(&(struct slot_status){.confirmed_lsn = 499, .generation = 12}, &goal));
+    assert_false(copy_trails(NULL, &goal));
+}
+
 /* A slot declared under a member's name follows that member, and is an ordinary declared slot after its removal. */
 static void test_permanent_member_slot(void **state)
 {
@@ -1655,6 +1667,7 @@ int main(void)
         cmocka_unit_test(test_given_up_slot_waits_for_its_member),
         cmocka_unit_test(test_member_without_data_keeps_no_wal),
         cmocka_unit_test(test_copies_follow_a_given_up_slot),
+        cmocka_unit_test(test_switchover_waits_for_a_copy_that_is_new),
         cmocka_unit_test(test_permanent_member_slot),
         cmocka_unit_test(test_members_when_idle),
         cmocka_unit_test(test_ignored),

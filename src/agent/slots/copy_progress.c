@@ -42,3 +42,11 @@ void copy_progress_note(struct copy_progress *progress, const struct slots_view 
     progress->ahead = lasts(&progress->ahead_ms, progress->read && lsn > theirs->confirmed_lsn, now_ms, COPY_AHEAD_MS);
     assert(!progress->ahead || (!progress->moved && !progress->lagging && !progress->stuck));
 }
+
+/* A copy without a generation counts: it may have become ready since its member last published its status. */
+bool copy_trails(const struct slot_status *copy, const struct slot_position *goal)
+{
+    assert(goal->generation != 0);
+    return copy != NULL && (copy->generation == 0 || copy->generation == goal->generation) &&
+           copy->confirmed_lsn < goal->lsn;
+}

@@ -68,9 +68,7 @@ bool agent_slots_trailing(const struct agent *a, const struct member_status *st)
     if (handover->request_id != request_id || !handover->known)
         return true;
     for (const struct slot_position *goal = handover->positions; goal < handover->positions + handover->nr; goal++) {
-        const struct slot_status *copy = member_status_slot(st, goal->name);
-
-        if (copy != NULL && copy->generation == goal->generation && copy->confirmed_lsn < goal->lsn)
+        if (copy_trails(member_status_slot(st, goal->name), goal))
             return true;
     }
     return false;

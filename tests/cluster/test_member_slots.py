@@ -7,9 +7,11 @@ import re
 import time
 
 import pytest
+from psycopg2.extras import PhysicalReplicationConnection
 
 from blows import node_frozen
 from disks import Disk
+from pgquorum_cluster import PASSWORD
 from processes import thaw, wait_for
 
 FROZEN_ROUNDS = int(os.environ.get("PGQUORUM_FROZEN_ROUNDS", "2"))
@@ -162,6 +164,27 @@ def test_entry_that_declares_no_slot(make_cluster):
     assert set(slots(primary)) == {"valid"}
 
 
+def resume_without_the_agent(cluster, primary, member):
+    """The member's slot is used again while its agent is away. That agent must still learn that it was given up."""
+
+    def recorded():
+        return primary.rest("/state?key=status")[1]["slots"]
+
+    frozen = member.freeze_agent()
+    wait_for(lambda: ("member_unreachable", member.name) in findings(primary), "the agent to be missed")
+    dsn = primary.dsn(user="replicator", password=f"'replication {PASSWORD}'")
+    with contextlib.closing(PhysicalReplicationConnection(dsn)) as receiver:
+        stream = receiver.cursor()
+        position = primary.value("select (pg_current_wal_flush_lsn() - '0/0')::bigint")
+        stream.start_replication(slot_name=member.name, start_lsn=position)
+        stream.send_feedback(write_lsn=position, flush_lsn=position, force=True)
+        wait_for(lambda: member.name in slots(primary), "the slot to retain WAL")
+        primary.rest("/config", "PATCH", {"slots": {"last": {"type": "physical"}}})
+        wait_for(lambda: "last" in recorded(), "a new record of the slots", 30)
+        assert recorded()[member.name] == 0
+    thaw(frozen)
+
+
 def test_unused_slot_is_given_up_before_the_disk_is_full(make_cluster):
     """A standby with a wrong password misses more WAL than the disks of the others can hold."""
     cluster = make_cluster(dcs={"postgresql": {"parameters": {"max_wal_size": "80MB", "wal_keep_size": "16MB"}}})
@@ -191,6 +214,8 @@ def test_unused_slot_is_given_up_before_the_disk_is_full(make_cluster):
         cluster.wait_healthy([primary, other])
         wait_maintained(cluster, [other, primary], "later")
         assert broken.name not in slots(primary) and broken.name not in slots(other)
+
+        resume_without_the_agent(cluster, other, broken)
 
         broken.extra = {}
         broken.write_config()

@@ -348,6 +348,15 @@ static uint64_t generation_of(const struct agent *a, const struct slot_status *s
     return member_is_away(a, slot->name) ? SLOT_RETAINED : SLOT_MEMBER;
 }
 
+/* S19. A server can resume streaming while its agent is away. That agent learns from the record alone that catalog rows
+ * were unprotected meanwhile (own_slot_dropped()). Only PostgreSQL 17 awaits slots, and it invalidates such copies itself. */
+static bool recorded_as_given_up(const struct agent *a, const struct slot_status *slot, const struct awaited_plan *awaited)
+{
+    return slot->condition == SLOT_GIVEN_UP || (slots_given_up(&dcs_state(a->cfg.dcs)->status, slot->name) &&
+                                                slot->generation == SLOT_MEMBER && member_is_away(a, slot->name) &&
+                                                !recorded_as_awaited(awaited, slot->name));
+}
+
 /* S19. The record names a member's slot that is gone or receives no feedback. That cannot wait: by it the member trusts its
  * copies (own_slot_dropped()). */
 static bool recorded_slot_gone(const struct agent *a)
@@ -409,7 +418,7 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
     slots[0].generation = managed ? SLOT_AWAITED : SLOT_MEMBER;
     for (unsigned i = 0; i < plan->slots_nr && n < SLOTS_MAX; i++) {
         const struct slot_status *slot = &plan->slots[i];
-        bool given_up = slot->condition == SLOT_GIVEN_UP;
+        bool given_up = recorded_as_given_up(a, slot, awaited);
 
         if (!given_up && (slot->restart_lsn == 0 || plan->entries[i] == ENTRY_NONE))
             continue;

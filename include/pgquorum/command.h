@@ -3,6 +3,7 @@
 
 #include "pgquorum/buf.h"
 #include "pgquorum/limits.h"
+#include "pgquorum/state_procedures.h"
 #include "pgquorum/state_tokens.h"
 #include "pgquorum/timeline.h"
 #include <stdbool.h>
@@ -15,7 +16,7 @@
  * A command carries the format that introduced its type; COMMAND_FORMAT is the newest one known. To add a type, see
  * docs/raft-storage.md, "Command formats". */
 
-enum { COMMAND_FORMAT = 2, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
+enum { COMMAND_FORMAT = 3, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
 
 enum command_type { /* on disk: never renumber or reuse */
     COMMAND_NOOP = 1,
@@ -53,6 +54,8 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_TOKEN = 32,     /* a new join token */
     COMMAND_TOKEN_REVOKE = 33,
     COMMAND_TOKEN_USE = 34, /* a host uses a token, before it gets any secret */
+    /* format 3 */
+    COMMAND_PROCEDURE = 35, /* starts a procedure (ID 0) or replaces its record */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */
@@ -219,6 +222,10 @@ struct command {
         struct timeline_origin origin;
         struct token_record token; /* TOKEN; TOKEN_REVOKE: only its id */
         struct token_use token_use;
+        struct {
+            uint64_t expected_version;     /* of struct state_procedures */
+            struct state_procedure record; /* its texts are owned by the command */
+        } procedure;
     };
 };
 

@@ -156,6 +156,7 @@ struct state {
     unsigned removed_nr;
     struct state_replace replace;
     struct state_tokens tokens;
+    struct state_procedures procedures;
     struct state_request request;
     struct state_history *history; /* oldest first */
     unsigned history_nr;
@@ -181,6 +182,7 @@ enum {
     STATE_HISTORY = 1 << 7,
     STATE_FAILSAFE = 1 << 8,
     STATE_SLOTS = 1 << 9,
+    STATE_PROCEDURES = 1 << 10,
 };
 
 /* Outcome of one applied command. */

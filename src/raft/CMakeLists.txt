@@ -6,6 +6,7 @@ target_sources(core PRIVATE
   state/state_members.c
   state/state_slots.c
   state/state_origins.c
+  state/state_procedures.c
   state/state_tokens.c
   state/timeline_notes.c
   membership/cluster_identity.c

@@ -18,12 +18,13 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_TOKEN_USE };
+enum { COMMAND_LAST = COMMAND_PROCEDURE };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
 {
     static struct slot_position slots[] = {{"one", 1, 2}, {"two", 0xfedcba9876543210u, 3}};
+    static char json[] = "{}";
 
     memset(c, 0, sizeof *c);
     c->type = type;
@@ -183,6 +184,11 @@ static void sample(enum command_type type, struct command *c)
         break;
     case COMMAND_TOKEN_USE:
         c->token_use = (struct token_use){7, 4, {3}, "n4", "10.0.0.4:7008", "n3"};
+        break;
+    case COMMAND_PROCEDURE:
+        c->procedure.expected_version = 15;
+        c->procedure.record = (struct state_procedure){
+            9, PROCEDURE_PARKED, "kind", "root@n1", "step", "n2", "cancel", 4, json, json, json};
         break;
     case COMMAND_TURN:
         strcpy(c->turn.name, "n4");

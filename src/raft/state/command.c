@@ -116,6 +116,8 @@ static const struct {
     [COMMAND_TOKEN_USE] = {"token_use", FIELDS{U64(token_use.id), U64(token_use.wall_us), BYTES(token_use.attempt),
                                                TEXT(token_use.name), TEXT(token_use.raft_addr),
                                                TEXT(token_use.replaces), END}},
+    [COMMAND_PROCEDURE] = {"procedure", FIELDS{U64(procedure.expected_version),
+                                               PROCEDURE_FIELDS(struct command, procedure.record.), END}},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 

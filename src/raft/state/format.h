@@ -6,4 +6,14 @@
 /* The snapshot version that a cluster at this command format writes. Format 0 (no command yet) counts as 1. */
 uint8_t format_snapshot_version(uint32_t format);
 
+/* The fields of a struct state_procedure that stands at `path` in `type`: in its command, and in a snapshot. */
+#define PROCEDURE_FIELDS(type, path)                                                                    \
+    FIELD_OF(FIELD_U64, type, path id), FIELD_MAX_OF(FIELD_ENUM, type, path state, PROCEDURE_CANCELED), \
+        FIELD_SIZED_OF(FIELD_TEXT, type, path kind), FIELD_SIZED_OF(FIELD_TEXT, type, path author),     \
+        FIELD_SIZED_OF(FIELD_TEXT, type, path step), FIELD_SIZED_OF(FIELD_TEXT, type, path member),     \
+        FIELD_SIZED_OF(FIELD_TEXT, type, path request), FIELD_OF(FIELD_U64, type, path changed_us),     \
+        FIELD_MAX_OF(FIELD_OWNED_TEXT, type, path arguments, PROCEDURE_JSON_MAX),                       \
+        FIELD_MAX_OF(FIELD_OWNED_TEXT, type, path data, PROCEDURE_JSON_MAX),                            \
+        FIELD_MAX_OF(FIELD_OWNED_TEXT, type, path log, PROCEDURE_JSON_MAX)
+
 #endif

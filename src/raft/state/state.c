@@ -83,6 +83,7 @@ static const struct {
     [COMMAND_TOKEN] = {state_rule_token, ORDER_NONE},
     [COMMAND_TOKEN_REVOKE] = {state_rule_token_revoke, ORDER_NONE},
     [COMMAND_TOKEN_USE] = {state_rule_token_use, ORDER_NONE},
+    [COMMAND_PROCEDURE] = {state_rule_procedure, ORDER_NONE},
 };
 
 static struct state_proposer *proposer_find(const struct state *s, uint64_t proposer)
@@ -264,6 +265,7 @@ void state_init(struct state *s)
 void state_close(struct state *s)
 {
     fields_close(state_fields, s);
+    fields_close(state_fields_12, s);
     state_init(s);
 }
 

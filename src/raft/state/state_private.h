@@ -67,6 +67,10 @@ bool state_names_sorted(char names[][NAME_LEN], unsigned n);
 state_rule state_rule_token, state_rule_token_revoke, state_rule_token_use;
 void state_forget_joiner(struct state *state, const char *name);
 
+/* state_procedures.c */
+state_rule state_rule_procedure;
+bool state_procedures_valid(const struct state *s);
+
 /* state_slots.c */
 state_rule state_rule_slot;
 /* Room for one more generation: 0 or ERR_NOMEM. */
@@ -85,7 +89,7 @@ void state_reject(struct state_result *ret, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
 
 /* state_snapshot.c */
-/* The fields of snapshot version 10. Those that version 11 added own no memory. */
-extern const struct field state_fields[];
+/* The fields of snapshot version 10, and those that version 12 added. Those of version 11 own no memory. */
+extern const struct field state_fields[], state_fields_12[];
 
 #endif

@@ -109,6 +109,10 @@ void state_recover(struct state *s, const struct recovery_self *self, uint64_t g
     s->sync_before_epoch = 0;
     s->replace = (struct state_replace){.version = s->index};
     s->tokens.records_nr = 0; /* their uses and revocations may be lost */
+    for (struct state_procedure *p = s->procedures.list; p < s->procedures.list + s->procedures.nr; p++) {
+        if (p->state == PROCEDURE_RUNNING) /* its later steps may be lost */
+            p->state = PROCEDURE_CANCELED;
+    }
     if (s->request.id != 0)
         state_end_request(s, "the cluster was recovered");
     free(s->failsafe.names);

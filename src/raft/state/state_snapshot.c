@@ -251,8 +251,12 @@ static const struct field state_fields_tokens[] = {
     END,
 };
 
+static const struct field procedure_fields[] = {PROCEDURE_FIELDS(struct state_procedure, ), END};
+
 /* Since version 12: state that only commands of format 3 change. */
-static const struct field state_fields_12[] = {
+const struct field state_fields_12[] = {
+    U64(state, procedures.version),
+    FIELD_LIST_OF(FIELD_ARRAY, struct state, procedures.list, procedures.nr, PROCEDURES_MAX, procedure_fields),
     END,
 };
 
@@ -370,6 +374,7 @@ static bool state_valid(const struct state *s)
 {
     return lock_valid(s) && config_valid(s) && members_valid(s) && removed_valid(s) && replace_valid(s) &&
            failsafe_valid(s) && history_valid(s) && state_origins_valid(s) && proposers_valid(s) && slots_valid(s) &&
+           state_procedures_valid(s) &&
            state_names_sorted((char(*)[NAME_LEN])s->sync.standbys, s->sync.standbys_nr) &&
            state_names_sorted((char(*)[NAME_LEN])s->sync_before.standbys, s->sync_before.standbys_nr);
 }

@@ -95,6 +95,8 @@ unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned
 /* What the Raft leader does about the membership, or why it waits; "" when there is nothing to do. Borrowed until the
  * next turn of the loop. */
 const char *agent_membership(const struct agent *a);
+/* What the running procedure waits for, as "member NAME: why"; "" nothing. Borrowed likewise. */
+const char *agent_procedure_wait(const struct agent *a);
 /* The view of the last decision, with the newest statuses of the other members. Valid for this turn of the loop. */
 struct ha_view;
 void agent_view(const struct agent *a, struct ha_view *ret);

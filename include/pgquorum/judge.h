@@ -11,8 +11,9 @@ struct judge_input {
     const struct forecast *forecast; /* the view, this node's PostgreSQL (view.pg), and each member with its status */
     const struct state *state;
     const struct local_status *local;
-    const char *leader_text; /* why there is a leader or none, as `explain` says it */
-    const char *remedies;    /* the commands that `explain` names in an outage; NULL or "" none */
+    const char *leader_text;    /* why there is a leader or none, as `explain` says it */
+    const char *remedies;       /* the commands that `explain` names in an outage; NULL or "" none */
+    const char *procedure_wait; /* agent_procedure_wait(); may be NULL */
     bool leader_ready;
     bool commits_wait;            /* for a standby, with synchronous_mode_strict */
     bool removed;                 /* a member says that this node was removed */

@@ -391,6 +391,7 @@ struct port_postgres {
     /* Wanted state, applied idempotently in the background whenever the server runs and no order
      * contradicts; the newest call wins. */
     void (*want_settings)(void *ctx, const struct dynconf *dynconf); /* copies what it needs */
+    bool (*settings_loaded)(void *ctx); /* the facts reflect them; NULL in a port where they always do */
     void (*want_upstream)(void *ctx, const struct pg_upstream *upstream); /* of a running standby */
     /* Slots this member keeps: the declared ones, which a standby copies from the primary when it starts, and
      * those `awaited`, for synchronized_standby_slots. */

@@ -199,6 +199,10 @@ struct member_status {
     bool reports_links;               /* false before 0.3.0, where the next two are unknown */
     char unlinked[REASON_LEN];        /* the members to which it has no connection: "a, b"; may be cut */
     bool own_sync_names;              /* a primary whose synchronous_standby_names is the user's */
+    /* While a procedure runs (procedure.h): */
+    uint64_t procedure_version;       /* it has applied this one, and is not restarting or stopping; else 0 */
+    bool settings_loading;            /* pending_restart may not reflect the newest configuration yet */
+    char procedure_error[REASON_LEN]; /* why its task or its start has failed; kept until the next procedure */
 };
 
 void member_status_init(struct member_status *s);

@@ -8,6 +8,7 @@ target_sources(core PRIVATE
   findings/leader.c
   findings/postgres.c
   findings/precautions.c
+  findings/procedures.c
   findings/repairs.c
   findings/routing.c
   findings/settings.c
@@ -37,6 +38,9 @@ target_sources(core PRIVATE
   policy/outcomes.c
   policy/rejoin.c
   policy/switchover.c
+  procedures/procedure.c
+  procedures/rolling_restart.c
+  procedures/single_restart.c
   pooler/include_file.c
   pooler/move.c
   pooler/pooler.c
@@ -86,6 +90,7 @@ add_library(sequencing STATIC
   members.c
   observe.c
   primary_tasks.c
+  procedures/runner.c
   proposals.c
   publish.c
   requests.c

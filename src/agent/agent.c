@@ -45,10 +45,11 @@ void agent_run(struct agent *a)
     ha_decide(&a->view, &a->plan);
     slots_turn = agent_run_slots(a);
     agent_confirm_dynconf(a); /* after the slots, on which hot_standby_feedback depends */
-    hurry = agent_run_slots_handover(a) || (a->plan.also & HA_HURRY) != 0;
+    hurry = agent_run_slots_handover(a) || (a->plan.also & HA_HURRY) != 0 || agent_procedure(a) != NULL;
     dcs_want_every_status(a->cfg.dcs, hurry);
     agent_publish_tail(a, NULL);
     agent_publish(a, hurry);
+    agent_run_procedure(a);
     agent_run_restart(a, restart_decide(&a->view, &a->requests.scheduled, &a->status, slots_turn, &a->plan));
     agent_say(a, &a->plan);
     agent_run_origins(a);
@@ -87,7 +88,7 @@ uint64_t agent_due_ms(const struct agent *a)
 void agent_dcs_changed(struct agent *a, unsigned what)
 {
     if (what & (STATE_LOCK | STATE_CONFIG | STATE_MEMBERS | STATE_REQUEST | STATE_HISTORY | STATE_SYNC |
-                STATE_CLUSTER | STATE_SLOTS | DCS_PEERS))
+                STATE_CLUSTER | STATE_SLOTS | STATE_PROCEDURES | DCS_PEERS))
         a->cfg.notify(a->cfg.ctx);
     if (what & STATE_SLOTS)
         agent_say_generations(a);

@@ -9,6 +9,7 @@
 #include "observe.h"
 #include "pgquorum/guard.h"
 #include "primary_tasks.h"
+#include "procedures/runner.h"
 #include "proposals.h"
 #include "publish.h"
 #include "requests.h"
@@ -33,6 +34,7 @@ struct agent {
     struct agent_memory memory;              /* observe.c */
     struct agent_requests requests;          /* requests.c */
     struct agent_pending pending[PROPOSALS]; /* proposals.c */
+    struct agent_procedure procedure;        /* procedures/runner.c */
     struct agent_grant grant;                /* leader_lock.c */
     struct agent_fence fence;                /* fencing/fence.c */
     struct agent_executed executed;          /* execute.c */

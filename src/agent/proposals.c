@@ -19,6 +19,8 @@ static void agent_proposed(void *ctx, int err, uint64_t index, const char *reaso
         [PROPOSAL_SYNC] = "synchronous set",
         [PROPOSAL_SLOT] = "generation of a replication slot",
         [PROPOSAL_FAILSAFE] = "failsafe record",
+        [PROPOSAL_PROCEDURE] = "step of a procedure",
+        [PROPOSAL_SWITCHOVER] = "switchover of a procedure",
     };
     struct agent_pending *p = ctx;
     struct agent *a = p->agent;

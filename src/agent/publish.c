@@ -162,6 +162,7 @@ static bool agent_make_status(struct agent *a)
     status_links(a, s);
     status_candidate(v, s);
     status_measurements(v, s);
+    agent_procedure_status(a, s);
     s->hang_ms = v->hang.silent_ms;
     s->agent_shortage = pg->agent_shortage;
     s->raft_full = !v->raft.has_space;

@@ -71,6 +71,11 @@ void agent_run_restart(struct agent *a, enum restart_step step)
 
     if (step == RESTART_NOTHING)
         return;
+    if ((step == RESTART_FOR_SLOTS || step == RESTART_SCHEDULED) && !agent_take_turn(a, step == RESTART_SCHEDULED)) {
+        if (step == RESTART_SCHEDULED && a->view.raft.quorum)
+            a->requests.scheduled.at_us = a->view.wall_us; /* waiting for its turn does not make it stale */
+        return;
+    }
     log_write(a->cfg.log, step == RESTART_FOR_LIMITS ? LOG_LEVEL_WARNING : LOG_LEVEL_INFO, "%s%s",
               step >= RESTART_SCHEDULED ? "scheduled restart of PostgreSQL: " : "", messages[step]);
     if (step <= RESTART_SCHEDULED)

@@ -199,6 +199,9 @@ static const struct field fields[] = {
     FIELD(reports_links, FIELD_BOOL),
     FIELD(unlinked, FIELD_UTF8),
     FIELD(own_sync_names, FIELD_BOOL),
+    URGENT(procedure_version, FIELD_U64),
+    URGENT(settings_loading, FIELD_BOOL),
+    URGENT(procedure_error, FIELD_UTF8),
     {.kind = FIELD_END},
 };
 

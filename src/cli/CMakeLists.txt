@@ -21,6 +21,7 @@ add_library(cli STATIC
   config/weak_secrets.c
   control/members_verbs.c
   control/pause_verb.c
+  control/procedure_verb.c
   control/restart_sequence.c
   control/restart_verb.c
   control/standby_verbs.c

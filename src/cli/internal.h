@@ -153,6 +153,20 @@ int cluster_required(struct cli *cli, struct cluster *ret);
 int witnesses_leave(const struct cli *cli, json_t *members);
 bool restart_is_scheduled(const json_t *member);
 
+/* ---- procedures (procedure_verb.c) ---- */
+
+enum { PROCEDURE_POLL_MS = 100, PROCEDURE_UNAVAILABLE = -1 };
+struct progress { /* what has been printed; starts zeroed */
+    size_t lines;
+    uint64_t at_ms;
+};
+/* Prints the new lines of a procedure's log and, now and then, what it waits for. */
+void progress_show(const struct cli *cli, struct progress *shown, const json_t *log, const char *waiting);
+/* Waits for a procedure that is in progress, then starts this one and follows it to its end. Returns the exit code, or
+ * PROCEDURE_UNAVAILABLE if a member is too old or the caller is not authenticated. `stopped`: the error if it fails. */
+int procedure_run(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
+                  const char *stopped);
+
 /* ---- tables (table.c) ---- */
 
 enum format { FORMAT_PRETTY, FORMAT_TOPOLOGY, FORMAT_TSV, FORMAT_JSON, FORMAT_YAML };
@@ -213,6 +227,7 @@ int slots_verb(struct cli *cli);
 int version_verb(struct cli *cli);
 int dsn_verb(struct cli *cli);
 int restart_verb(struct cli *cli);
+int procedure_verb(struct cli *cli);
 int restart_agent_verb(struct cli *cli);
 int reload_verb(struct cli *cli);
 int reinit_verb(struct cli *cli);

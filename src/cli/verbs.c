@@ -240,6 +240,8 @@ static const struct cli_verb verbs[] = {
      failover_verb, failover_options},
     {"restart", "Restart PostgreSQL of members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",
      "restart main --pending --role replica", restart_verb, restart_options},
+    {"procedure", "Follow or cancel the cluster's newest procedure, such as a rolling restart",
+     "[OPTIONS] {attach|cancel}", "procedure attach", procedure_verb, NULL},
     {"restart-agent", "Replace this host's agent with the installed program; PostgreSQL keeps running", "[OPTIONS]",
      "restart-agent", restart_agent_verb, restart_agent_options},
     {"reload", "Reload the configuration of members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",

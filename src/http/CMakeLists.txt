@@ -6,6 +6,7 @@ add_library(http STATIC
   api/api_member_action.c
   api/api_members.c
   api/api_read.c
+  api/api_procedures.c
   api/api_replace.c
   api/api_slots.c
   api/api_switchover.c

@@ -424,6 +424,10 @@ void api_put_config(struct http_request *r);
 void api_delete_config(struct http_request *r);
 void api_delete_member(struct http_request *r);
 void api_member_action(struct http_request *r);
+json_t *procedure_document(struct http *h); /* of the running one; NULL none */
+void api_procedures(struct http_request *r);
+void api_start_procedure(struct http_request *r);
+void api_cancel_procedure(struct http_request *r);
 void api_replace(struct http_request *r);
 void api_delete_replace(struct http_request *r);
 void api_tokens(struct http_request *request);

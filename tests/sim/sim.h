@@ -47,6 +47,12 @@ struct sim_work {
     struct sim_work *next;
 };
 
+struct sim_turn { /* sim_procedure.c */
+    uint64_t operator_life;    /* of the agent that has an operator's restart to do, 0 none */
+    bool planned, given;       /* its last order was a restart that could have waited; in a procedure's turn */
+    uint64_t version, pg_life; /* of the last such turn, and of the server before it */
+};
+
 struct sim_node {
     struct sim *sim;
     unsigned index;
@@ -79,6 +85,7 @@ struct sim_node {
     int (*pg_order)(void *ctx, const struct pg_order *order); /* the model's own */
     char name[NAME_LEN];
     uint64_t restart_ms; /* when an operator last ordered a restart of it, 0 never */
+    struct sim_turn turn;
     struct config config;
     struct port_clock clock;
     struct fake_fs *fs;

@@ -1,6 +1,7 @@
 #include "sim_fault.h"
 
 #include "sim_check.h"
+#include "sim_procedure.h"
 #include "sim_members.h"
 
 #include "raft/transport/frame.h"
@@ -636,6 +637,12 @@ static bool ordered(struct sim *s, const struct sim_item *item, struct sim_node 
         return sim_repeat(n);
     case SIM_FAULT_RESTART:
         return sim_restart(n);
+    case SIM_FAULT_ROLLING_RESTART:
+        return sim_rolling_restart(n, "{}");
+    case SIM_FAULT_SCHEDULE_RESTART:
+        return sim_schedule_restart(n, 1);
+    case SIM_FAULT_CANCEL_PROCEDURE:
+        return sim_cancel_procedure(n);
     case SIM_FAULT_REINITIALIZE:
         return agent_reinitialize(n->agent, item->number != 0, false, errmsg) == 0;
     case SIM_FAULT_PAUSE:

@@ -66,7 +66,10 @@ enum { /* what an item needs */
     X(REMOVE, "remove", MEMBERS, FAULT_TARGET)           /* it joins again afterwards */                       \
     X(VOTE, "vote", MEMBERS, FAULT_TARGET | FAULT_LASTS) /* restarted with the other raft.voter, and back */   \
     X(UNFENCE, "unfence", PROCESS, FAULT_TARGET | FAULT_LASTS | FAULT_APART) /* agent and guard are killed */  \
-    X(NEW_HOST, "new-host", MEMBERS, FAULT_TARGET | FAULT_LASTS) /* an empty machine in its place */
+    X(NEW_HOST, "new-host", MEMBERS, FAULT_TARGET | FAULT_LASTS) /* an empty machine in its place */           \
+    X(ROLLING_RESTART, "rolling-restart", ORDER, FAULT_TARGET | FAULT_ORDER | FAULT_APART)                     \
+    X(SCHEDULE_RESTART, "schedule-restart", ORDER, FAULT_TARGET | FAULT_ORDER | FAULT_APART)                   \
+    X(CANCEL_PROCEDURE, "cancel-procedure", ORDER, FAULT_TARGET | FAULT_ORDER | FAULT_APART)
 
 enum sim_fault {
 #define X(id, name, family, needs) SIM_FAULT_##id,

@@ -1,6 +1,7 @@
 #include "sim.h"
 
 #include "sim_check.h"
+#include "sim_procedure.h"
 
 #include "pgquorum/state.h"
 
@@ -400,6 +401,7 @@ static int order_seen(void *ctx, const struct pg_order *order)
              order->upstream.name[0] != 0 ? " from " : "", order->upstream.name);
     sim_mix(n->sim, (uint64_t)order->kind << 40 | (uint64_t)n->index << 32 | (uint32_t)order->epoch);
     sim_check_order(n, order);
+    sim_procedure_order(n, order);
     sim_stop_order(n, order);
     return 0;
 }

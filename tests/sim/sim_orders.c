@@ -194,8 +194,9 @@ bool sim_configure(struct sim_node *n, const char *patch)
 
 static void restarted(void *ctx, int err, const char *words)
 {
-    const struct sim_node *n = ctx;
+    struct sim_node *n = ctx;
 
+    n->turn.operator_life = 0;
     sim_note(n->sim, n, "  restart: %s", err == 0 ? "done" : words);
 }
 
@@ -203,7 +204,10 @@ bool sim_restart(struct sim_node *n)
 {
     sim_touch(n);
     n->restart_ms = n->sim->world.now_ms;
-    return agent_restart(n->agent, 0, restarted, n) == 0;
+    if (agent_restart(n->agent, 0, restarted, n) != 0)
+        return false;
+    n->turn.operator_life = n->lives;
+    return true;
 }
 
 void sim_copy_anew(struct sim_node *n)

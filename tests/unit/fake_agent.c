@@ -264,6 +264,12 @@ void agent_publish_findings(struct agent *a, char *text)
     a->self.findings = text;
 }
 
+const char *agent_procedure_wait(const struct agent *a)
+{
+    (void)a;
+    return "member n2: it does not stream";
+}
+
 const char *agent_membership(const struct agent *a)
 {
     return a->self.membership;

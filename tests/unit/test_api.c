@@ -131,6 +131,17 @@ static void credentials(struct rig *rig)
     rig->config.restapi.password = password;
 }
 
+#define ADMIN "Authorization: Basic YWRtaW46c2VjcmV0\r\n"
+#define ROLLING(arguments) "{\"kind\": \"rolling_restart\", \"arguments\": " arguments "}"
+
+static void rolling(struct rig *rig)
+{
+    struct command c = {.type = COMMAND_PROCEDURE, .procedure.record.kind = "rolling_restart"};
+
+    credentials(rig);
+    assert_int_equal(fake_apply(&rig->agent, &c), 0);
+}
+
 static void no_proposals(struct rig *rig)
 {
     rig->agent.dcs.propose_rv = ERR_BUSY;
@@ -590,6 +601,20 @@ static const struct row rows[] = {
     {"POST", "/replace", NULL, "{\"old\":\"n9\",\"new\":\"n4\"}", NULL, 409, NULL, "there is no member n9"},
     {"POST", "/replace", NULL, "{\"old\":\"n1\",\"new\":\"n4\"}", no_proposals, 503, NULL, "no member is replaced"},
     {"DELETE", "/replace", NULL, NULL, NULL, 409, NULL, "no member is being replaced"},
+    /* procedures */
+    {"GET", "/procedures", NULL, NULL, rolling, 200, NULL, "member n2: it does not stream"},
+    {"GET", "/cluster", NULL, NULL, rolling, 200, NULL, "rolling_restart"},
+    {"POST", "/procedures", NULL, ROLLING("{}"), NULL, 403, NULL, "only an authenticated caller"},
+    {"DELETE", "/procedures/1", NULL, NULL, NULL, 403, NULL, "only an authenticated caller"},
+    {"POST", "/procedures", ADMIN, ROLLING("{\"members\": [\"n1\"], \"timeout\": 9}"), credentials, 202, NULL, "id"},
+    {"POST", "/procedures", ADMIN, ROLLING("{}"), rolling, 409, NULL, "(rolling_restart) is in progress"},
+    {"POST", "/procedures", ADMIN, ROLLING("{\"members\": [\"n9\"]}"), credentials, 400, NULL, "only members"},
+    {"POST", "/procedures", ADMIN, ROLLING("{\"members\": []}"), credentials, 400, NULL, "expected"},
+    {"POST", "/procedures", ADMIN, ROLLING("{\"password\": \"x\"}"), credentials, 400, NULL, "expected"},
+    {"POST", "/procedures", ADMIN, ROLLING("{\"timeout\": 0}"), credentials, 400, NULL, "Timeout should be"},
+    {"POST", "/procedures", ADMIN, "{\"kind\": \"single_restart\", \"arguments\": {}}", credentials, 400, NULL,
+     "no such kind"},
+    {"DELETE", "/procedures/999", ADMIN, NULL, rolling, 404, NULL, "no procedure with this ID"},
     /* DELETE /switchover (6.4) */
     {"DELETE", "/switchover", NULL, NULL, NULL, 404, "no switchover is scheduled", NULL},
     {"DELETE", "/switchover", NULL, NULL, order_immediate, 404, "no switchover is scheduled", NULL},

@@ -74,6 +74,23 @@ static void hung_primary(void **state)
                         "pgquorum edit-config -s primary_hang_timeout=15");
 }
 
+static void procedure_that_waits_or_has_failed(void **state)
+{
+    struct judge_scene *t = *state;
+    struct state_procedure *p = &t->state.procedures.list[t->state.procedures.nr++];
+
+    *p = (struct state_procedure){.kind = "rolling_restart", .member = "n1", .changed_us = t->f.view.wall_us};
+    t->in.procedure_wait = "member n1: it does not stream";
+    expect(t, "procedure_waiting", "n1", FINDING_NOTE, "waits for member n1: it does not stream");
+    lasts(t, 61);
+    expect(t, "procedure_waiting", "n1", FINDING_RISK, "rolling_restart");
+    p->state = PROCEDURE_FAILED;
+    expect_none(t, "procedure_waiting");
+    expect(t, "procedure_failed", "n1", FINDING_NOTE, "rolling_restart has failed");
+    t->f.view.wall_us += UINT64_C(86400000000);
+    expect_none(t, "procedure_failed");
+}
+
 static void lost_member(void **state)
 {
     struct judge_scene *t = *state;
@@ -301,6 +318,7 @@ int main(void)
         JUDGE_TEST(worst_comes_first),
         JUDGE_TEST(texts_stay_text),
         JUDGE_TEST(hung_primary),
+        JUDGE_TEST(procedure_that_waits_or_has_failed),
         JUDGE_TEST(lost_member),
         JUDGE_TEST(grace_begins_anew),
         JUDGE_TEST(standby_that_only_restores_is_wrong_in_the_end),

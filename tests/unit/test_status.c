@@ -64,6 +64,9 @@ static void fill(struct member_status *s)
     s->reinit_us = 22;
     s->reports_links = s->own_sync_names = true;
     strcpy(s->unlinked, "node2, node3");
+    s->procedure_version = 23;
+    s->settings_loading = true;
+    strcpy(s->procedure_error, "it has failed");
     s->slots_restart = true;
     strcpy(s->slots_turn, "node3");
     s->slots_version = 17;

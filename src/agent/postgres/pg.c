@@ -160,6 +160,11 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
     settings_apply(pg);
 }
 
+static bool port_settings_loaded(void *ctx)
+{
+    return settings_loaded(ctx);
+}
+
 static void port_want_upstream(void *ctx, const struct pg_upstream *upstream)
 {
     struct pg *pg = ctx;
@@ -295,6 +300,7 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .fence = port_fence,
         .refresh = port_refresh,
         .want_settings = port_want_settings,
+        .settings_loaded = port_settings_loaded,
         .want_upstream = port_want_upstream,
         .want_slots = port_want_slots,
         .want_slot_route = port_want_slot_route,

@@ -17,6 +17,7 @@ bool findings_now(struct http *h, struct judgement *ret, char ret_summary[EXPLAI
                              .state = agent_state(h->agent),
                              .local = &local,
                              .leader_text = ret_summary,
+                             .procedure_wait = agent_procedure_wait(h->agent),
                              .removed = agent_removed(h->agent),
                              .peers = peers,
                              .peers_nr = dcs_peers(agent_dcs(h->agent), peers, MEMBERS_MAX),

@@ -16,7 +16,7 @@ static const char *const quotes[] = {"\"", "'", "»", "«", "“", "„", "‘",
 static const char *const closing[] = {"\"", "'", "»", "«", "”", "“", "’", "」"};
 /* What is quoted after these is a key, or a name that the API shows anyway. */
 static const char *const public_after[] = {"parameter ", "server at ", "leader ", "replica ", "source ", "slot ",
-                                           "operation ", "subscription ", "is cluster ",
+                                           "operation ", "subscription ", "is cluster ", "switched over to ",
                                            "use synchronous_standby_names = "};
 /* Fields with the replicated configuration, with what a member publishes on purpose, or with the program's own text. */
 static const char *const public_fields[] = {"config", "tags", "kept_directory", "advice", "command"};

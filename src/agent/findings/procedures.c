@@ -1,0 +1,16 @@
+/* Rules about the newest procedure. */
+
+#include "rules.h"
+
+static const uint64_t failure_shown_us = UINT64_C(86400000000);
+
+void judge_procedures(struct judgement *j, const struct judge_input *in)
+{
+    const struct state_procedures *all = &in->state->procedures;
+    const struct state_procedure *p = state_running_procedure(all), *last = all->list + all->nr - (all->nr > 0);
+
+    if (p != NULL && in->procedure_wait != NULL && in->procedure_wait[0] != '\0')
+        FINDING_ADD(j, procedure_waiting, p->member, p->kind, in->procedure_wait)->grace_ms = GRACE_OPERATION_MS;
+    if (last->state == PROCEDURE_FAILED && in->forecast->view.wall_us < last->changed_us + failure_shown_us)
+        FINDING_ADD(j, procedure_failed, last->member, last->kind);
+}

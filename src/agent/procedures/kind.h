@@ -1,0 +1,49 @@
+/* What the kinds of procedure share (procedure.c). */
+#ifndef PGQUORUM_PROCEDURES_KIND_H
+#define PGQUORUM_PROCEDURES_KIND_H
+
+#include "pgquorum/dynconf.h"
+#include "pgquorum/json.h"
+#include "pgquorum/matched_texts.h"
+#include "pgquorum/procedure.h"
+
+#include <assert.h>
+#include <string.h>
+
+enum { FAILING_MS = 15000 }; /* the wait for a member that does not answer, or fails to start */
+
+/* One call of a kind's function, which ends in procedure_wait(), procedure_go() or procedure_end(). */
+struct procedure_call {
+    const struct procedure_view *view;
+    const struct state_procedure *record;
+    struct procedure_member turn;   /* record->member; if that was removed, it does not answer */
+    json_t *arguments, *data, *log; /* changes to the last two count only if the record changes */
+    uint64_t waited_ms;             /* since the record last changed */
+    struct procedure_step *step;
+    const struct procedure_member *awaited; /* NULL: the cluster */
+    const char *lack;
+    bool failing; /* the wait ends after FAILING_MS */
+};
+
+enum need { NEED_SERVER,
+            NEED_WAL /* streaming, or from the archive */,
+            NEED_STREAMING };
+
+/* `lack` is a literal. These three return false, for use in a condition. */
+bool procedure_wait(struct procedure_call *c, const struct procedure_member *awaited, const char *lack);
+bool procedure_go(struct procedure_call *c, const char *step, const char *member);
+bool procedure_end(struct procedure_call *c, enum procedure_state state, const char *member);
+void procedure_say(struct procedure_call *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* These return true, or wait. */
+bool procedure_ready(struct procedure_call *c, const struct procedure_member *m, enum need need);
+bool procedure_settled(struct procedure_call *c); /* every member that answers has the record, and is not restarting */
+/* Notes in `data` how a member runs before its restart, and compares with that. */
+void procedure_note_server(json_t *data, const struct member_status *status);
+bool procedure_restarted(const struct procedure_call *c, const struct member_status *status);
+bool procedure_flag(const json_t *object, const char *key);
+
+void rolling_restart_next(struct procedure_call *c);
+const char *rolling_restart_refusal(const struct state *s, json_t *arguments);
+void single_restart_next(struct procedure_call *c);
+
+#endif

@@ -1,0 +1,301 @@
+/* Restarts the standbys one at a time, and then replaces the leader's restart by a switchover.
+ *
+ *   "" (choose a member) ──► restart ───────────────► ""
+ *                        └─► switchover ──► rejoin ──► ""
+ *
+ * A standby may not run with certain limits below the primary's. If one is lowered, a promoted standby would keep the
+ * old value, so the primary restarts in place, and the standbys once they have replayed that.
+ *
+ * data: "leader" (at the start), "in_place" (until that restart), "lowered" (after it), "lsn" (the leader's, then),
+ * "done" (names), "steps" (their number); of the member whose turn it is, "leads" and procedure_note_server(). */
+
+#include "kind.h"
+
+#include "pgquorum/pgconf.h"
+
+enum { CANDIDATE_MS = 60000 }; /* for a standby to become eligible; then the switchover fails with its own message */
+
+#define EACH_MEMBER(c, m)                                         \
+    for (const struct procedure_member *(m) = (c)->view->members; \
+         (m) < (c)->view->members + (c)->view->members_nr; (m)++)
+#define FAILED_RESTART "Failed: restart for member %s, status code=503, (restart failed: %s" TEXT_CONCEALED ")"
+
+const char *rolling_restart_refusal(const struct state *s, json_t *arguments)
+{
+    json_t *members = NULL, *timeout;
+    json_int_t older_than;
+    int pending;
+
+    if (json_unpack(arguments, "{s?o, s?b, s?I, s?o !}", "members", &members, "pending", &pending, "older_than",
+                    &older_than, "timeout", &timeout) != 0 ||
+        (members != NULL && (json_array_size(members) == 0 || json_array_size(members) > MEMBERS_MAX)))
+        return "expected {\"members\": [NAME, ...], \"pending\": BOOLEAN, \"older_than\": 170005, \"timeout\": 300}";
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const char *name = json_string_value(json_array_get(members, i));
+        const struct state_member *m = name != NULL ? state_find_member(s, name) : NULL;
+
+        if (m == NULL || m->role == MEMBER_WITNESS)
+            return "members may name only members that have a PostgreSQL";
+    }
+    return NULL;
+}
+
+static bool listed(const json_t *names, const char *name)
+{
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        const char *text = json_string_value(json_array_get(names, i));
+
+        if (text != NULL && strcmp(text, name) == 0)
+            return true;
+    }
+    return false;
+}
+
+static bool selected(const struct procedure_call *c, const struct procedure_member *m)
+{
+    const json_t *names = json_object_get(c->arguments, "members");
+
+    return names == NULL || listed(names, m->name);
+}
+
+static bool stopping(const struct procedure_call *c)
+{
+    return c->view->pause || c->record->request[0] != '\0';
+}
+
+static const struct procedure_member *serving_leader(const struct procedure_call *c)
+{
+    EACH_MEMBER(c, m)
+    {
+        if (m->leader && m->status != NULL && m->status->state == PG_RUNNING && m->status->role != ROLE_REPLICA)
+            return m;
+    }
+    return NULL;
+}
+
+/* S38. Whether a member may stop now; otherwise it waits. */
+static bool cluster_ready(struct procedure_call *c)
+{
+    EACH_MEMBER(c, m)
+    {
+        if (selected(c, m) && !procedure_ready(c, m, NEED_WAL))
+            return false;
+    }
+    if (serving_leader(c) == NULL || c->view->request_due)
+        return procedure_wait(c, NULL, "it has no leader, or is changing it");
+    return procedure_settled(c);
+}
+
+/* ---- whose turn it is ---- */
+
+/* Whether a pending change lowers one of those limits; with `only`, whether all do. */
+static bool lowers_limit(const struct member_status *s, bool only)
+{
+    json_t *changes = json_from_text(s->pending_restart_reason);
+    size_t lowered = 0, all = json_object_size(changes);
+    int64_t before, after;
+    const char *name;
+    json_t *change;
+
+    json_object_foreach(changes, name, change)
+    {
+        lowered += pgconf_control_limit(NULL, name) >= 0 &&
+                   value_parse_int(json_object_get(change, "old_value"), NULL, &before) &&
+                   value_parse_int(json_object_get(change, "new_value"), NULL, &after) && after < before;
+    }
+    json_decref(changes);
+    return only ? lowered == all : lowered > 0;
+}
+
+static bool due(const struct procedure_call *c, const struct procedure_member *m)
+{
+    int older_than = (int)member_count(c->arguments, "older_than");
+    bool pending = procedure_flag(c->arguments, "pending");
+
+    if (!selected(c, m) || listed(json_object_get(c->data, "done"), m->name))
+        return false;
+    if (procedure_flag(c->data, "lowered"))
+        return lowers_limit(m->status, false);
+    if (procedure_flag(c->data, "in_place") && !m->leader && pending && lowers_limit(m->status, true))
+        return false; /* its restart would change nothing yet */
+    return (!pending || m->status->pending_restart) && (older_than == 0 || m->status->server_version < older_than);
+}
+
+static bool begin(struct procedure_call *c, const struct procedure_member *leader)
+{
+    bool in_place = due(c, leader) && leader->status->role == ROLE_PRIMARY && lowers_limit(leader->status, false);
+    bool candidate = false;
+
+    EACH_MEMBER(c, m)
+    {
+        candidate = candidate || (m != leader && m->may_lead);
+    }
+    if (due(c, leader) && !in_place && !candidate) {
+        procedure_say(c, "Failed: no standby can take over from %s; restart it without --rolling", leader->name);
+        return procedure_end(c, PROCEDURE_FAILED, leader->name);
+    }
+    if (in_place)
+        procedure_say(c, "A limit is lowered that standbys may not have below the primary's, "
+                         "so the primary is restarted in place");
+    json_object_update_new(c->data, json_pack("{s:[s], s:b, s:[], s:I}", "leader", leader->name, "in_place", in_place,
+                                              "done", "lsn", (json_int_t)leader->status->flush_lsn));
+    return procedure_go(c, "", "");
+}
+
+static void give_turn(struct procedure_call *c, const struct procedure_member *m)
+{
+    bool in_place = procedure_flag(c->data, "in_place"), switchover = m->leader && !in_place;
+    const char *restart = m->leader ? "restarting the leader" : "restarting standby";
+    int steps = (int)member_count(c->data, "steps") + 1;
+
+    if (m->leader && !listed(json_object_get(c->data, "leader"), m->name)) {
+        procedure_say(c, "Failed: member %s has become the leader", m->name);
+        procedure_end(c, PROCEDURE_FAILED, m->name);
+        return;
+    }
+    if (!m->leader && !in_place && lowers_limit(m->status, false) &&
+        m->status->replayed_lsn < member_count(c->data, "lsn")) {
+        procedure_wait(c, m, "it has not replayed the primary's restart");
+        return;
+    }
+    procedure_say(c, "Step %d: %s %s", steps, switchover ? "switching over from" : restart, m->name);
+    json_object_set_new(c->data, "steps", json_integer(steps));
+    json_object_set_new(c->data, "leads", json_boolean(m->leader));
+    procedure_note_server(c->data, m->status);
+    procedure_go(c, switchover ? "switchover" : "restart", m->name);
+}
+
+/* A restart may not have helped: a setting can depend on the role, or on a member that was left out. */
+static void finish(struct procedure_call *c)
+{
+    int older_than = (int)member_count(c->arguments, "older_than");
+    size_t lines = json_array_size(c->log);
+
+    EACH_MEMBER(c, m)
+    {
+        const struct member_status *s = selected(c, m) ? m->status : NULL;
+        json_t *changes = s != NULL && s->pending_restart ? json_from_text(s->pending_restart_reason) : NULL;
+
+        if (json_object_size(changes) > 0 && older_than == 0)
+            procedure_say(c, "Failed: a restart is still pending on member %s, for %s", m->name,
+                          json_object_iter_key(json_object_iter(changes)));
+        if (s != NULL && s->server_version < older_than && !procedure_flag(c->arguments, "pending"))
+            procedure_say(c, "Failed: member %s still runs PostgreSQL %d.%d; install the new version there", m->name,
+                          s->server_version / 10000, s->server_version % 10000);
+        json_decref(changes);
+    }
+    procedure_end(c, json_array_size(c->log) > lines ? PROCEDURE_FAILED : PROCEDURE_SUCCEEDED, "");
+    if (json_array_size(c->log) == lines)
+        procedure_say(c, member_count(c->data, "steps") > 0 ? "Rolling restart complete"
+                                                            : "None of these members needs a restart");
+}
+
+static void choose(struct procedure_call *c)
+{
+    const struct procedure_member *leader = serving_leader(c), *next = NULL;
+
+    if (!cluster_ready(c))
+        return;
+    EACH_MEMBER(c, m)
+    {
+        if ((next == NULL || next == leader) && due(c, m))
+            next = m;
+    }
+    if (json_object_get(c->data, "leader") == NULL)
+        begin(c, leader);
+    else if (next != NULL)
+        give_turn(c, next);
+    else
+        finish(c);
+}
+
+/* ---- a member's turn ---- */
+
+static void ask(struct procedure_call *c, enum procedure_task task)
+{
+    if (stopping(c) || c->turn.leader != procedure_flag(c->data, "leads")) {
+        procedure_go(c, "", "");
+    } else if (cluster_ready(c)) {
+        bool early = task == TASK_SWITCHOVER && !c->view->successor && c->waited_ms < CANDIDATE_MS;
+
+        c->step->task = early ? TASK_NONE : task;
+        procedure_wait(c, &c->turn, early ? "no standby can take over from it yet" : "it has not begun");
+    }
+}
+
+static void await_restart(struct procedure_call *c)
+{
+    if (c->turn.status != NULL && c->turn.status->procedure_error[0] != '\0') {
+        procedure_say(c, FAILED_RESTART, c->turn.name, "");
+        procedure_end(c, PROCEDURE_FAILED, c->turn.name);
+        return;
+    }
+    if (!procedure_ready(c, &c->turn, procedure_flag(c->data, "streaming") ? NEED_STREAMING : NEED_WAL))
+        return;
+    assert(c->turn.status != NULL);
+    if (!procedure_restarted(c, c->turn.status)) {
+        ask(c, TASK_RESTART);
+    } else if (c->turn.status->config_fallback[0] != '\0') {
+        procedure_say(c, FAILED_RESTART, c->turn.name, "PostgreSQL runs with the last working configuration: ");
+        procedure_end(c, PROCEDURE_FAILED, c->turn.name);
+    } else {
+        if (procedure_flag(c->data, "leads")) /* the standbys' second pass begins */
+            json_object_update_new(c->data, json_pack("{s:b, s:b, s:[], s:I}", "in_place", false, "lowered", true,
+                                                      "done", "lsn", (json_int_t)c->turn.status->flush_lsn));
+        json_array_append_new(json_object_get(c->data, "done"), json_string(c->turn.name));
+        procedure_say(c, "Success: restart on member %s", c->turn.name);
+        procedure_go(c, "", "");
+    }
+}
+
+static void await_switchover(struct procedure_call *c)
+{
+    const struct procedure_member *leader = serving_leader(c);
+
+    if (leader == NULL) {
+        procedure_wait(c, &c->turn, "no member has taken over from it");
+    } else if (!c->turn.leader) {
+        procedure_say(c, "Successfully switched over to \"%s\"", leader->name);
+        procedure_go(c, "rejoin", c->turn.name);
+    } else if (leader->status->procedure_error[0] != '\0') {
+        procedure_say(c, "Failed: Switchover failed: " TEXT_CONCEALED);
+        procedure_end(c, PROCEDURE_FAILED, c->turn.name);
+    } else if (procedure_ready(c, leader, NEED_SERVER)) {
+        ask(c, TASK_SWITCHOVER);
+    }
+}
+
+static void await_rejoin(struct procedure_call *c)
+{
+    if (!procedure_ready(c, &c->turn, NEED_WAL))
+        return;
+    if (!procedure_restarted(c, c->turn.status) || c->turn.leader) {
+        procedure_go(c, "", ""); /* the former leader of a standby cluster keeps running */
+    } else if (c->turn.status->config_fallback[0] != '\0') {
+        procedure_say(c, "Failed: member %s runs with the last working configuration: " TEXT_CONCEALED, c->turn.name);
+        procedure_end(c, PROCEDURE_FAILED, c->turn.name);
+    } else {
+        json_array_append_new(json_object_get(c->data, "done"), json_string(c->turn.name));
+        procedure_say(c, "Success: member %s is back as a standby", c->turn.name);
+        procedure_go(c, "", "");
+    }
+}
+
+void rolling_restart_next(struct procedure_call *c)
+{
+    const char *step = c->record->step;
+
+    /* A member that is down keeps its turn for a while, so that no other procedure stops a second one. */
+    if (stopping(c) && (step[0] == '\0' || c->waited_ms > FAILING_MS)) {
+        procedure_say(c, c->view->pause ? "Canceled: maintenance mode is on" : "Canceled on request");
+        procedure_end(c, PROCEDURE_CANCELED, "");
+    } else if (strcmp(step, "restart") == 0) {
+        await_restart(c);
+    } else if (strcmp(step, "switchover") == 0) {
+        await_switchover(c);
+    } else if (strcmp(step, "rejoin") == 0) {
+        await_rejoin(c);
+    } else {
+        choose(c);
+    }
+}

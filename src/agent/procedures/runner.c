@@ -1,0 +1,145 @@
+/* A task only makes the request that an operator could make, so the policy puts fencing and failover first. */
+
+#include "agent/agent_private.h"
+#include "pgquorum/eligibility.h"
+
+#include <stdio.h>
+#include <string.h>
+
+const struct state_procedure *agent_procedure(const struct agent *a)
+{
+    return a->view.raft.ready && a->view.raft.quorum ? state_running_procedure(&agent_state(a)->procedures) : NULL;
+}
+
+const char *agent_procedure_wait(const struct agent *a)
+{
+    return a->procedure.step.waiting;
+}
+
+void agent_procedure_status(struct agent *a, struct member_status *s)
+{
+    const struct state_procedure *p = agent_procedure(a);
+    const struct port_postgres *port = &a->cfg.postgres;
+    const struct ha_view *v = &a->view;
+    bool leaving = a->requests.restart_asked || v->asked.stop || a->pending[PROPOSAL_SWITCHOVER].out ||
+                   (v->lock.ours && v->cluster.request_due);
+    bool starting = s->state == PG_STARTING || s->state == PG_START_FAILED;
+
+    s->procedure_version = p != NULL && !leaving ? agent_state(a)->procedures.version : 0;
+    s->settings_loading = p != NULL && port->settings_loaded != NULL && !port->settings_loaded(port->ctx);
+    if (p == NULL)
+        return;
+    if (a->procedure.id != p->id)
+        a->procedure = (struct agent_procedure){.id = p->id};
+    snprintf(s->procedure_error, sizeof(s->procedure_error), "%s",
+             a->procedure.error[0] == '\0' && starting ? v->pg->failure : a->procedure.error);
+}
+
+static void gather(const struct agent *a, struct agent_member members[MEMBERS_MAX], struct procedure_view *ret)
+{
+    unsigned n = agent_members(a, members, MEMBERS_MAX);
+    struct ha_peer successor;
+
+    *ret = (struct procedure_view){.now_ms = a->view.now_ms,
+                                   .version = agent_state(a)->procedures.version,
+                                   .pause = a->dynconf.pause,
+                                   .request_due = a->view.cluster.request_due,
+                                   .successor = eligibility_successor(&a->view, LEAD_BEGIN_SWITCHOVER, &successor)};
+    for (const struct agent_member *m = members; m < members + n; m++) {
+        if (m->record->role != MEMBER_WITNESS)
+            ret->members[ret->members_nr++] = (struct procedure_member){
+                m->name, m->absent ? NULL : m->status, m->leader, m->status == NULL || !m->status->nofailover};
+    }
+}
+
+/* Closes the record. */
+static void propose(struct agent *a, struct state_procedure *record)
+{
+    struct command c = {.type = COMMAND_PROCEDURE, .procedure = {agent_state(a)->procedures.version, *record}};
+
+    c.procedure.record.changed_us = a->view.wall_us;
+    if (agent_propose(a, PROPOSAL_PROCEDURE, &c))
+        log_info(a->cfg.log, "procedure %s: %s %s", record->kind,
+                 record->state != PROCEDURE_RUNNING ? "ending" : record->step[0] != '\0' ? record->step
+                                                                                         : "next step",
+                 record->member);
+    state_procedure_close(record);
+}
+
+static void restarted(void *ctx, int err, const char *words)
+{
+    struct agent *a = ctx;
+
+    if (err != 0 && a->procedure.restarted_version != 0) /* else another procedure has begun since */
+        snprintf(a->procedure.error, REASON_LEN, "%s", words != NULL && words[0] != '\0' ? words : err_text(err));
+}
+
+static void switch_over(struct agent *a)
+{
+    const struct state *s = agent_state(a);
+    struct command c = {.type = COMMAND_REQUEST, .request = {.kind = REQUEST_SWITCHOVER, .author = "procedure"}};
+
+    if (a->procedure.request_id != 0 && s->request.last_id == a->procedure.request_id) {
+        snprintf(a->procedure.error, REASON_LEN, "%s", s->request.last_reason);
+        agent_touch(a);
+        return;
+    }
+    /* The lowest ID: an operator's request of the same moment replaces this one, and not the other way round. */
+    c.request.id = state_next_request_id(s, 0);
+    memcpy(c.request.leader, a->view.name, NAME_LEN);
+    if (agent_propose(a, PROPOSAL_SWITCHOVER, &c))
+        a->procedure.request_id = c.request.id;
+}
+
+/* A process begins one restart in a turn. */
+static bool has_task(const struct agent *a, enum procedure_task task)
+{
+    const struct state_procedure *p = agent_procedure(a);
+
+    return p != NULL && a->procedure.step.task == task && strcmp(p->member, a->view.name) == 0 &&
+           a->procedure.restarted_version != agent_state(a)->procedures.version;
+}
+
+void agent_run_procedure(struct agent *a)
+{
+    const struct state_procedure *p = agent_procedure(a);
+    struct procedure_step *step = &a->procedure.step;
+    struct agent_member members[MEMBERS_MAX];
+    struct procedure_view view;
+
+    if (p == NULL) {
+        a->procedure.clock.version = 0; /* time without a majority does not count */
+        step->waiting[0] = '\0';
+        return;
+    }
+    gather(a, members, &view);
+    procedure_next(&view, p, &a->procedure.clock, step);
+    if (step->changed && engine_leader_id(dcs_engine(a->cfg.dcs)) == a->view.node_id)
+        propose(a, &step->record);
+    state_procedure_close(&step->record);
+    if (has_task(a, TASK_RESTART) && agent_restart(a, step->timeout_ms, restarted, a) == 0)
+        a->procedure.restarted_version = view.version;
+    if (has_task(a, TASK_SWITCHOVER))
+        switch_over(a);
+}
+
+bool agent_take_turn(struct agent *a, bool scheduled)
+{
+    const struct state *s = agent_state(a);
+    struct state_procedure record;
+    char why_not[REASON_LEN];
+
+    if (has_task(a, TASK_OWN_RESTART)) {
+        a->procedure.restarted_version = s->procedures.version;
+        return true;
+    }
+    if (state_running_procedure(&s->procedures) != NULL)
+        return false;
+    /* Only an operator's request may raise the command format. A procedure that begins now waits for this restart. */
+    if (!a->view.raft.quorum || !dcs_supports(a->cfg.dcs, COMMAND_PROCEDURE, why_not) ||
+        (!scheduled && s->procedures.version == 0))
+        return true;
+    record = single_restart_record(&a->status);
+    propose(a, &record);
+    return false;
+}

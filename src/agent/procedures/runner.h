@@ -1,0 +1,24 @@
+/* This node's part in the running procedure (procedure.h). */
+#ifndef PGQUORUM_AGENT_PROCEDURES_RUNNER_H
+#define PGQUORUM_AGENT_PROCEDURES_RUNNER_H
+
+#include "pgquorum/agent.h"
+#include "pgquorum/procedure.h"
+
+struct agent_procedure {
+    uint64_t id; /* that the rest is about */
+    struct procedure_clock clock;
+    struct procedure_step step; /* the newest, without its record */
+    uint64_t restarted_version; /* at which this process last began a restart for it */
+    uint64_t request_id;        /* of the switchover that this process has proposed for it */
+    char error[REASON_LEN];     /* why either failed */
+};
+
+/* The running procedure; NULL if there is none, or if this node's state may be old. */
+const struct state_procedure *agent_procedure(const struct agent *a);
+void agent_procedure_status(struct agent *a, struct member_status *s);
+void agent_run_procedure(struct agent *a);
+/* Whether a restart that this node wants for itself may begin now. If not, it asks for a turn. */
+bool agent_take_turn(struct agent *a, bool scheduled);
+
+#endif

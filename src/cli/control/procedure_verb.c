@@ -1,0 +1,178 @@
+/* The procedure subcommand, and the terminal's side of every procedure. */
+
+#include "cli/internal.h"
+#include "os/clock.h"
+#include "pgquorum/procedure.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { PROGRESS_MS = 10000,
+       SILENCE_MS = 60000,
+       ATTEMPTS = 50 };
+enum end { SUCCEEDED,
+           STOPPED /* failed or canceled */,
+           LOST /* from sight */ };
+
+void progress_show(const struct cli *cli, struct progress *shown, const json_t *log, const char *waiting)
+{
+    uint64_t now_ms = monotonic_ms();
+
+    if (shown->at_ms == 0 || shown->lines < json_array_size(log))
+        shown->at_ms = now_ms;
+    for (; shown->lines < json_array_size(log); shown->lines++) {
+        const char *line = json_string_value(json_array_get(log, shown->lines));
+
+        cli_say(cli, "%s", line != NULL ? line : "");
+    }
+    if (waiting[0] != '\0' && now_ms >= shown->at_ms + PROGRESS_MS) {
+        cli_say(cli, "Waiting for %s", waiting);
+        shown->at_ms = now_ms;
+    }
+    fflush(cli->io.out);
+}
+
+static bool has_state(const json_t *procedure, const char *state)
+{
+    return strcmp(member_text(procedure, "state"), state) == 0;
+}
+
+/* The procedure with this ID, or the newest for 0, as a node with a majority knows it. NULL: it does not. */
+static json_t *procedure_get(const struct cli *cli, const char *base, uint64_t id)
+{
+    json_t *document = cli_get_json(cli, base, "/procedures"), *row, *found = NULL;
+    size_t i;
+
+    json_array_foreach(json_object_get(document, "procedures"), i, row)
+    {
+        if (json_is_true(json_object_get(document, "quorum")) && (id == 0 || member_count(row, "id") == id))
+            found = row;
+    }
+    json_incref(found);
+    json_decref(document);
+    return found;
+}
+
+/* Any node may be lost meanwhile, so another member is asked when one fails to answer. */
+static enum end follow(const struct cli *cli, const struct cluster *c, uint64_t id)
+{
+    const json_t *members = cluster_members(c);
+    uint64_t answered_ms = monotonic_ms();
+    struct progress shown = {0};
+    char base[URL_LEN];
+
+    memcpy(base, c->base, sizeof(base));
+    for (size_t next = 0; monotonic_ms() < answered_ms + SILENCE_MS; cli_sleep_ms(PROCEDURE_POLL_MS)) {
+        json_t *p = procedure_get(cli, base, id);
+        bool running = has_state(p, "running"), succeeded = has_state(p, "succeeded");
+
+        if (p == NULL) {
+            next = (next + 1) % (json_array_size(members) + 1);
+            if (!member_base(json_array_get(members, next), base))
+                memcpy(base, c->base, sizeof(base));
+            continue;
+        }
+        answered_ms = monotonic_ms();
+        progress_show(cli, &shown, json_object_get(p, "log"), member_text(p, "waiting"));
+        json_decref(p);
+        if (!running)
+            return succeeded ? SUCCEEDED : STOPPED;
+    }
+    cli_error(cli, "no member with a majority answers; the procedure may go on: see `pgquorum procedure attach`");
+    return LOST;
+}
+
+/* Sends one request, and returns its status; 0 without an answer. */
+static int send_request(const struct cli *cli, const struct cluster *c, const char *method, const char *path,
+                        const char *body, char ret_text[CLI_TEXT_LEN])
+{
+    struct http_call call = {0};
+    int status = cluster_call(cli, c, NULL, method, path, body, 2 * CLI_CALL_MS, &call) ? call.status : 0;
+
+    snprintf(ret_text, CLI_TEXT_LEN, "%s", status != 0 ? buf_cstr(&call.answer) : call.errmsg);
+    http_call_close(&call);
+    cli_sleep_ms(status == 409 ? PROCEDURE_POLL_MS : 0); /* the caller tries again */
+    return status;
+}
+
+/* False if one was in progress and has not succeeded. A member's own restart is not the operator's concern. */
+static bool await_other(const struct cli *cli, const struct cluster *c)
+{
+    json_t *other = procedure_get(cli, c->base, 0);
+    bool good = true;
+
+    if (has_state(other, "running")) {
+        cli_say(cli, "Waiting for the %s that %s has started", member_text(other, "kind"),
+                member_text(other, "author"));
+        good = follow(cli, c, member_count(other, "id")) == SUCCEEDED ||
+               strcmp(member_text(other, "kind"), PROCEDURE_SINGLE_RESTART) == 0;
+    }
+    json_decref(other);
+    return good;
+}
+
+int procedure_run(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
+                  const char *stopped)
+{
+    json_t *request = json_pack("{s:s, s:O}", "kind", kind, "arguments", arguments), *answer;
+    char *body = json_dumps(request, 0), text[CLI_TEXT_LEN] = "the one before it has not succeeded";
+    int status = 409;
+    enum end end;
+
+    for (unsigned i = 0; status == 409 && i < ATTEMPTS && await_other(cli, c); i++)
+        status = send_request(cli, c, "POST", "/procedures", body, text);
+    free(body);
+    json_decref(request);
+    if (status == 403 || status == 501)
+        return PROCEDURE_UNAVAILABLE;
+    if (status != 202)
+        return cli_error(cli, "cannot start the procedure: %s; see `pgquorum procedure attach`", text);
+    if (cli->terminal)
+        fputs("The cluster goes on if you leave; see `pgquorum procedure attach` and `... cancel`\n", cli->io.err);
+    answer = json_loads(text, 0, NULL);
+    end = follow(cli, c, member_count(answer, "id"));
+    json_decref(answer);
+    if (end == STOPPED)
+        cli_error(cli, "%s", stopped);
+    return end != SUCCEEDED;
+}
+
+/* ---- the subcommand ---- */
+
+/* Status 409: the procedure took a step in the same moment. */
+static int cancel(const struct cli *cli, const struct cluster *c, uint64_t id)
+{
+    char path[NAME_LEN], text[CLI_TEXT_LEN];
+    int status = 409;
+
+    snprintf(path, sizeof(path), "/procedures/%" PRIu64, id);
+    for (unsigned i = 0; status == 409 && i < ATTEMPTS; i++)
+        status = send_request(cli, c, "DELETE", path, NULL, text);
+    if (status != 202)
+        return cli_error(cli, "cannot cancel the procedure: %s", text);
+    return follow(cli, c, id) == LOST;
+}
+
+int procedure_verb(struct cli *cli)
+{
+    const char *action = cli->args.texts_nr == 1 ? cli->args.texts[0] : "";
+    struct cluster c;
+    json_t *p;
+    int rv;
+
+    if (strcmp(action, "attach") != 0 && strcmp(action, "cancel") != 0)
+        return cli_usage_error(cli, "Expected attach or cancel.");
+    if ((rv = cluster_find(cli, NULL, &c)) != 0)
+        return rv;
+    p = procedure_get(cli, c.base, 0);
+    if (p == NULL)
+        rv = cluster_need_quorum(cli, &c) != 0 ? 1 : cli_error(cli, "the cluster has run no procedure");
+    else if (strcmp(action, "cancel") == 0)
+        rv = cancel(cli, &c, member_count(p, "id"));
+    else
+        rv = follow(cli, &c, member_count(p, "id")) != SUCCEEDED;
+    json_decref(p);
+    cluster_close(&c);
+    return rv;
+}

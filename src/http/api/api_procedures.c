@@ -1,0 +1,125 @@
+/* GET /procedures, POST /procedures {"kind", "arguments"} and DELETE /procedures/ID (docs/procedures.md). */
+
+#include "http/internal.h"
+#include "pgquorum/procedure.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static json_t *procedure_json(struct http *h, const struct state_procedure *p)
+{
+    static const char *const states[] = {"running", "parked", "succeeded", "failed", "canceled"};
+    const struct member_status *status = NULL;
+    struct agent_member members[MEMBERS_MAX];
+    json_t *row = json_pack("{s:I, s:s}", "id", (json_int_t)p->id, "state", states[p->state]);
+
+    for (unsigned i = agent_members(h->agent, members, MEMBERS_MAX); i-- > 0;)
+        status = strcmp(members[i].name, p->member) == 0 ? members[i].status : status;
+    json_add_text(row, "kind", p->kind);
+    json_add(row, "arguments", json_from_text(p->arguments));
+    json_add_text(row, "author", p->author);
+    json_add(row, "changed", json_time(p->changed_us - p->changed_us % 1000000, 'T'));
+    json_add_text(row, "step", p->step);
+    json_add_text(row, "member", p->member);
+    json_add_text(row, "request", p->request);
+    json_add_text(row, "waiting", p->state == PROCEDURE_RUNNING ? agent_procedure_wait(h->agent) : NULL);
+    json_add(row, "log", procedure_log(p, status));
+    return row;
+}
+
+json_t *procedure_document(struct http *h)
+{
+    const struct state_procedure *p = state_running_procedure(&agent_state(h->agent)->procedures);
+
+    return p != NULL ? procedure_json(h, p) : NULL;
+}
+
+void api_procedures(struct http_request *r)
+{
+    const struct state_procedures *all = &agent_state(r->http->agent)->procedures;
+    bool current = agent_quorum(r->http->agent) && dcs_caught_up(agent_dcs(r->http->agent));
+    json_t *rows = json_array();
+
+    for (unsigned i = 0; i < all->nr; i++)
+        json_array_append_new(rows, procedure_json(r->http, &all->list[i]));
+    reply_json(r, 200, NULL, json_pack("{s:o, s:b}", "procedures", rows, "quorum", current));
+}
+
+/* ---- changes ---- */
+
+static bool refuse_anonymous(struct http_request *r)
+{
+    if (!access_authenticated(r))
+        reply_text(r, 403, "only an authenticated caller (configure restapi.authentication), or the pgquorum command "
+                           "as root or the agent's user on a member, may start or cancel a procedure");
+    return !access_authenticated(r);
+}
+
+static void committed(void *ctx, int err, uint64_t index, const char *reason)
+{
+    struct http_request *r = ((struct http_op *)ctx)->request;
+
+    if (!op_committed(ctx, err, reason))
+        return;
+    pending_end(ctx);
+    if (r->method == HTTP_METHOD_POST)
+        reply_json(r, 202, NULL, json_pack("{s:I}", "id", (json_int_t)index));
+    else
+        reply_text(r, 202, "the procedure ends after its current step");
+}
+
+static void start(struct http_request *r, const char *kind, json_t *arguments)
+{
+    const struct state *s = agent_state(r->http->agent);
+    struct command c = {.type = COMMAND_PROCEDURE, .procedure.expected_version = s->procedures.version};
+    struct state_procedure *p = &c.procedure.record;
+    const char *refusal = procedure_refusal(s, kind, arguments);
+    char why_not[REASON_LEN];
+    struct http_op *op;
+
+    snprintf(p->kind, sizeof(p->kind), "%s", kind);
+    api_author(r, p->author, sizeof(p->author));
+    p->changed_us = r->http->clock->wall_us(r->http->clock->ctx);
+    p->arguments = json_dumps(arguments, JSON_COMPACT);
+    if (refusal != NULL)
+        reply_text(r, 400, refusal);
+    else if (p->arguments == NULL)
+        reply_error(r, 500, err_text(ERR_NOMEM));
+    else if (!dcs_supports(agent_dcs(r->http->agent), c.type, why_not))
+        reply_text(r, 501, why_not); /* as a member of an older release answers */
+    else if ((op = pending_new(r, sizeof(*op), NULL)) != NULL)
+        op_propose(op, &c, "no procedure was started", committed);
+    state_procedure_close(p);
+}
+
+void api_start_procedure(struct http_request *r)
+{
+    json_t *body = refuse_anonymous(r) ? NULL : json_body(r, false), *arguments;
+    const char *kind;
+
+    if (body != NULL && json_unpack(body, "{s:s, s:o !}", "kind", &kind, "arguments", &arguments) == 0)
+        start(r, kind, arguments);
+    else if (body != NULL)
+        reply_text(r, 400, "expected {\"kind\": \"" PROCEDURE_ROLLING_RESTART "\", \"arguments\": {...}}");
+    json_decref(body);
+}
+
+void api_cancel_procedure(struct http_request *r)
+{
+    const struct state_procedures *all = &agent_state(r->http->agent)->procedures;
+    const struct state_procedure *p = state_running_procedure(all);
+    struct command c = {.type = COMMAND_PROCEDURE, .procedure.expected_version = all->version};
+    struct http_op *op;
+    char *end;
+
+    if (refuse_anonymous(r))
+        return;
+    if (p == NULL || p->id != strtoull(strrchr(r->path, '/') + 1, &end, 10) || *end != '\0') {
+        reply_text(r, 404, "no procedure with this ID is in progress");
+        return;
+    }
+    c.procedure.record = *p; /* its texts are borrowed */
+    strcpy(c.procedure.record.request, PROCEDURE_CANCEL);
+    if ((op = pending_new(r, sizeof(*op), NULL)) != NULL)
+        op_propose(op, &c, "the procedure was not canceled", committed);
+}

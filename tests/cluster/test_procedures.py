@@ -1,0 +1,174 @@
+"""A rolling restart belongs to the cluster: it outlives the terminal, and members take turns."""
+
+import base64
+import contextlib
+import datetime
+import os
+import signal
+import subprocess
+import time
+
+import pytest
+
+from findings import init_cluster, seen_everywhere, wait_settled
+from processes import environment, popen_user, wait_for
+from test_dashboard import page  # noqa: F401
+from test_releases import install
+from test_rolling_restart import postmasters, raise_and_lower_limits
+
+ROLLING = ("restart", "--rolling", "--force")
+
+
+@contextlib.contextmanager
+def terminal(node, *arguments):
+    command = [node.cluster.binary, "-c", node.config_path, *arguments]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment(),
+                          **popen_user()) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def procedures(node):
+    return node.rest("/procedures")[1]["procedures"]
+
+
+def ended(node, count=1):
+    def rows():
+        found = procedures(node)
+        return len(found) == count and found[-1]["state"] != "running" and found
+
+    return wait_for(rows, f"the end of procedure number {count}", 120)
+
+
+def credentials(node):
+    login = node.file()["restapi"]["authentication"]
+    return {"Authorization": "Basic " + base64.b64encode(f"{login['username']}:{login['password']}".encode()).decode()}
+
+
+def watch_turns(nodes, busy):
+    """Asks each node twice, so that the end of one restart and the start of the next do not look like an overlap."""
+    while busy():
+        assert "running" in [node.rest("/patroni")[1]["state"] for node in nodes * 2], "all were down together"
+        time.sleep(0.01)
+
+
+@contextlib.contextmanager
+def held_up(standby):
+    """Its shutdown waits for a backend that is stopped."""
+    with contextlib.closing(standby.connect()) as connection:
+        pid = connection.get_backend_pid()
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGCONT)
+
+
+def test_two_rolling_restarts_take_turns(make_cluster):
+    cluster = init_cluster(make_cluster)
+    first, second = standbys = cluster.standbys()
+    before = postmasters(cluster)
+    with terminal(first, *ROLLING, first.name) as one, terminal(second, *ROLLING, second.name) as other:
+        watch_turns(standbys, lambda: one.poll() is None or other.poll() is None)
+        for process in (one, other):
+            text = process.stdout.read()
+            assert process.returncode == 0 and text.endswith("Rolling restart complete\n"), text
+    assert [node for node, pid in postmasters(cluster).items() if pid != before[node]] == standbys
+    assert [row["state"] for row in procedures(first)] == ["succeeded"] * 2
+
+
+def test_scheduled_restarts_take_turns(make_cluster):
+    cluster = init_cluster(make_cluster)
+    standbys, before = cluster.standbys(), postmasters(cluster)
+    soon = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(seconds=5)
+    for node in standbys:
+        assert node.rest("/restart", "POST", {"schedule": soon.isoformat()}, headers=credentials(node))[0] == 202
+
+    def done():
+        rows = procedures(standbys[0])
+        return len(rows) == 2 and rows[-1]["state"] != "running"
+
+    limit = time.monotonic() + 120
+    watch_turns(standbys, lambda: not done() and time.monotonic() < limit)
+    rows = ended(standbys[0], 2)
+    assert {(row["kind"], row["state"], row["member"]) for row in rows} == {
+        ("single_restart", "succeeded", node.name) for node in standbys}
+    assert all(node.postmaster() != before[node] for node in standbys)
+
+
+def test_leave_attach_and_cancel(make_cluster, page):  # noqa: F811
+    cluster = init_cluster(make_cluster)
+    leader, (first, second) = cluster.primary(), cluster.standbys()
+    before = postmasters(cluster)
+    assert "has run no procedure" in cluster.cli("procedure", "attach", check=False).stderr
+    with held_up(first):
+        with terminal(leader, *ROLLING) as process:
+            assert any(line.startswith("Step 1") for line in process.stdout)
+        wait_for(lambda: first.rest("/patroni")[1]["state"] == "restarting", "the restart to begin")
+        seen_everywhere(second, "procedure_waiting", "note", first, f"waits for member {first.name}", page)
+        page.shows("#procedure", f"Step 1: restarting standby {first.name}")
+        page.button("Cancel procedure")
+        assert "In progress: rolling_restart" in cluster.cli("list").stdout
+        (row,) = procedures(second)
+        assert second.rest(f"/procedures/{row['id']}", "DELETE")[0] == 401
+        assert cluster.cli("procedure", "cancel").stdout.endswith("Canceled on request\n")
+    wait_settled(cluster)
+    assert [node for node, pid in postmasters(cluster).items() if pid != before[node]] == [first]
+
+    with terminal(leader, *ROLLING) as process:
+        assert any(line.startswith("Step 1") for line in process.stdout)
+    text = cluster.cli("procedure", "attach", node=second).stdout
+    assert text.startswith("Step 1: restarting standby") and text.endswith("Rolling restart complete\n"), text
+    assert cluster.wait_healthy() is not leader
+
+
+@pytest.mark.parametrize("lost", ["agent", "host"])
+def test_loss_at_every_step(make_cluster, lost):
+    """Each role is lost at each step, together with the terminal."""
+    cluster = init_cluster(make_cluster)
+    count = 0
+    with cluster.writers() as writers:
+        for line in ("Step 1", "Step 2", "Step 3", "Successfully switched"):
+            for role in range(3):
+                leader = wait_settled(cluster)
+                victim, before = [leader, *cluster.standbys()][role], postmasters(cluster)
+                writers.wait_writes()
+                with terminal(leader, *ROLLING) as process:
+                    assert any(text.startswith(line) for text in process.stdout)
+                victim.kill_agent() if lost == "agent" else victim.kill_all()
+                victim.start()
+                count += 1
+                row = ended(next(node for node in cluster.nodes if node is not victim), count)[-1]
+                cluster.wait_healthy()
+                if row["state"] == "succeeded":
+                    assert all(pid != before[node] for node, pid in postmasters(cluster).items())
+                else:
+                    assert row["state"] == "failed" and row["log"][-1].startswith("Failed: "), row
+                    assert lost == "host" or role == 0, row  # the primary's lease may have ended
+        cluster.verify(writers)
+
+
+def test_host_that_stays_away(make_cluster):
+    cluster = init_cluster(make_cluster)
+    leader, (first, second) = cluster.primary(), cluster.standbys()
+    before = postmasters(cluster)
+    with terminal(first, *ROLLING) as process:
+        with held_up(first):
+            assert any(line.startswith("Step 1") for line in process.stdout)
+            first.kill_all()
+        text = process.stdout.read()
+        assert process.wait() == 1 and f"Failed: member {first.name} is not ready: it does not answer" in text, text
+    assert (leader.postmaster(), second.postmaster()) == (before[leader], before[second])
+    seen_everywhere(leader, "procedure_failed", "note", first, "rolling_restart has failed")
+
+
+def test_older_member_leaves_it_to_the_terminal(make_cluster):
+    cluster = make_cluster(ttl=20)
+    cluster.nodes[2].binary = install(cluster, "0.2.0")
+    primary = cluster.start().wait_healthy()
+    raise_and_lower_limits(cluster, primary)
+    assert procedures(cluster.nodes[0]) == []
+    assert cluster.nodes[0].rest("/state")[1]["cluster"]["format"] < 3

@@ -89,7 +89,8 @@ struct ha_lock { /* as applied */
     uint64_t release_lsn;
     uint32_t release_timeline;
     char successor[NAME_LEN];
-    uint64_t free_since_ms; /* when this node saw it free; 0 not free */
+    uint64_t leaderless_ms; /* when this node saw it free, or a pause end since; 0 not free */
+    uint64_t free_since_ms; /* when the election began: then, or at a later change of the configuration */
     uint64_t answered_ms;   /* since then, when one more member, this node included, last reported its final position */
 };
 

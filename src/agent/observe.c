@@ -44,9 +44,13 @@ static void observe_lock(struct agent *a, struct ha_view *v)
     bool is_free = v->lock.phase == LOCK_FREE;
     /* What kept several nodes from the free lock may have ended for all of them: their turns begin again. */
     bool other_rules = v->cluster.initialized && m->lock_rules != a->settings.version;
+    bool still_free = is_free && m->free_since_ms != 0 && m->lock_epoch == v->lock.epoch;
 
-    if (is_free && m->free_since_ms != 0 && m->lock_epoch == v->lock.epoch && !other_rules)
+    if (still_free && !other_rules)
         return;
+    if (!still_free || (m->lock_paused && !v->dynconf->pause)) /* deadlines must pass however often the configuration changes */
+        m->leaderless_ms = is_free ? v->now_ms : 0;
+    m->lock_paused = v->dynconf->pause;
     m->lock_epoch = v->lock.epoch;
     m->lock_rules = a->settings.version;
     m->free_since_ms = is_free ? v->now_ms : 0;
@@ -120,6 +124,7 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->raft.ready_since_ms = since(v->raft.ready, &m->ready_ms, v->now_ms);
     if (v->raft.ready)
         observe_lock(a, v);
+    v->lock.leaderless_ms = m->leaderless_ms;
     v->lock.free_since_ms = m->free_since_ms;
     observe_answers(m, v);
     observe_holder_lsn(a, v);

@@ -1,6 +1,7 @@
 """Failover with a declared logical slot when the standbys accept no connection."""
 
 import contextlib
+import itertools
 import pathlib
 import signal
 
@@ -54,7 +55,14 @@ def test_only_candidates_drop_their_unverified_copies(make_cluster):
     for node in standbys:
         pathlib.Path(node.data, "pg_replslot", "cdc", "pgquorum").write_text("0 0\n")
         node.start()
-    successor = cluster.wait_primary(limit=60)
+    changes = itertools.count()
+
+    def elected():
+        """Each change of the configuration restarts the election, but must not put off the last resort."""
+        standbys[0].rest("/config", "PATCH", {"counter": next(changes)})
+        return cluster.primary()
+
+    successor = wait_for(elected, "a primary", 60)
     assert "drop copies of logical slots that cannot be verified" in successor.log()
     assert wait_for(lambda: successor.value("select count(*) from t where i = 2"), "the row") == 1
     wait_for(lambda: recorded_generation(successor) > generation, "a new generation of the slot")

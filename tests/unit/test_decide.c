@@ -13,7 +13,7 @@ static void scene_free(struct scene *s)
 {
     scene_init(s);
     s->v.lock.phase = LOCK_FREE;
-    s->v.lock.free_since_ms = NOW - 10;
+    s->v.lock.leaderless_ms = s->v.lock.free_since_ms = NOW - 10;
     s->pg.query_ms = NOW - 1;
     snprintf(s->v.lock.holder, sizeof(s->v.lock.holder), "n9");
 }
@@ -919,7 +919,7 @@ static void test_released_waits_for_its_successor(void **state)
     s.v.lock.epoch++; /* it came, and has given the lock back */
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
     s.v.lock.epoch--;
-    s.v.lock.free_since_ms = NOW - 2000;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 2000;
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
 }
 
@@ -1156,7 +1156,7 @@ static void test_bootstrap_order(void **state)
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     snprintf(s.v.name, NAME_LEN, "n4");
     assert_false(decide(&s).also & HA_TAKE_LOCK); /* others come first ... */
-    s.v.lock.free_since_ms = NOW - 4000;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 4000;
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* ... for two seconds each */
     s.v.config.nofailover = true;
     assert_false(decide(&s).also & HA_TAKE_LOCK);

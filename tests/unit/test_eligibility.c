@@ -74,9 +74,9 @@ static void test_silent_member_does_not_void_the_ranking(void **state)
     scene_init(&s);
     scene_peer(&s, "n2")->priority = 2;
     scene_peer(&s, "n3")->final = false;
-    s.v.lock.free_since_ms = NOW - 200; /* the wait for n3 ends, and it is n2's turn */
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 200; /* the wait for n3 ends, and it is n2's turn */
     assert_false(decide(&s).also & HA_TAKE_LOCK);
-    s.v.lock.free_since_ms = NOW - 300;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 300;
     assert_true(decide(&s).also & HA_TAKE_LOCK);
 }
 
@@ -88,7 +88,7 @@ static void test_late_request_is_for_its_candidate_only(void **state)
     (void)state;
     scene_init(&s);
     n2 = scene_peer(&s, "n2");
-    s.v.lock.free_since_ms = NOW - 60000;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 60000;
     s.v.request = (struct state_request){.id = 1, .kind = REQUEST_FAILOVER, .candidate = "n2"};
     s.v.cluster.request_due = true;
     s.v.switchover.due_ms = NOW;
@@ -151,9 +151,9 @@ static void test_unverified_copy_is_dropped_as_a_last_resort(void **state)
     scene_init(&s);
     s.pg.query_failing = s.v.local.slots_suspect = true;
     s.pg.files_ms = NOW;
-    s.v.lock.free_since_ms = NOW - 9999;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 9999;
     assert_false(restart_drops_copies(&s.v));
-    s.v.lock.free_since_ms = NOW - 10000;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 10000;
     assert_true(restart_drops_copies(&s.v));
 
     s.dynconf.slots_strict = true;

@@ -126,7 +126,7 @@ static void test_listed_node_is_copied_from_the_leader(void **state)
     s.v.sync.active = s.v.sync.member = true;
     assert_string_equal(copied(&s), "n2");
     s.v.lock.phase = LOCK_FREE;
-    s.v.lock.free_since_ms = NOW - 60000;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 60000;
     s.v.config.has_backup = true;
     s.pg.data = PG_DATA_EMPTY;
     s.pg.run = PG_RUN_NONE;
@@ -143,13 +143,13 @@ static void test_restore_without_leader(void **state)
     (void)state;
     setup(&s);
     s.v.lock.phase = LOCK_FREE;
-    s.v.lock.free_since_ms = NOW - 100;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 100;
     s.v.config.has_backup = true;
     s.pg.data = PG_DATA_EMPTY;
     s.pg.run = PG_RUN_NONE;
     plan = decide(&s);
     assert_int_equal(plan.role, HA_KEEP); /* most likely somebody leads in a moment */
-    s.v.lock.free_since_ms = NOW - 60000;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 60000;
     plan = decide(&s);
     assert_int_equal(plan.role, HA_CLONE);
     assert_string_equal(plan.upstream.name, "");

@@ -27,8 +27,8 @@ static void free_empty(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_data_unusable, v->pg->data_errmsg);
     } else if (!empty || !v->config.has_backup || v->dynconf->pause || ha_must_prove_writes(v)) {
         say(plan, REASON_waiting_for_leader);
-    } else if (v->now_ms < v->lock.free_since_ms + NO_LEADER_MS) {
-        wake_at(plan, v->lock.free_since_ms + NO_LEADER_MS);
+    } else if (v->now_ms < v->lock.leaderless_ms + NO_LEADER_MS) {
+        wake_at(plan, v->lock.leaderless_ms + NO_LEADER_MS);
         say(plan, REASON_waiting_for_leader);
     } else {
         decide_restore(v, plan);
@@ -54,8 +54,8 @@ static void free_stopped(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     /* No wait once a successor has had the lock and given it back: its promotion failed. */
-    if (v->page.released && v->page.epoch == v->lock.epoch && v->now_ms < v->lock.free_since_ms + RELEASED_WAIT_MS) {
-        wake_at(plan, v->lock.free_since_ms + RELEASED_WAIT_MS);
+    if (v->page.released && v->page.epoch == v->lock.epoch && v->now_ms < v->lock.leaderless_ms + RELEASED_WAIT_MS) {
+        wake_at(plan, v->lock.leaderless_ms + RELEASED_WAIT_MS);
         say(plan, REASON_released_awaiting_primary);
         return;
     }

@@ -81,7 +81,7 @@ bool restart_drops_copies(const struct ha_view *v)
 {
     struct ha_peer self, other;
 
-    if (v->lock.phase != LOCK_FREE || v->now_ms < v->lock.free_since_ms + LAST_RESORT_MS || v->dynconf->pause)
+    if (v->lock.phase != LOCK_FREE || v->now_ms < v->lock.leaderless_ms + LAST_RESORT_MS || v->dynconf->pause)
         return false;
     candidate_self(v, &self);
     return self.final && eligible_without_copies(v, &self, LEAD_ELECTION) &&

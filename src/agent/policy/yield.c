@@ -247,7 +247,7 @@ bool yield_sits_out(const struct ha_view *v)
 
     if (v->yield.fenced == 0 || v->yield.yielded_ms == 0 || v->lock.ours || decide_failover_ordered(v))
         return false;
-    if (v->lock.phase == LOCK_FREE && v->now_ms >= v->lock.free_since_ms + UNCLAIMED_MS)
+    if (v->lock.phase == LOCK_FREE && v->now_ms >= v->lock.leaderless_ms + UNCLAIMED_MS)
         return false;
     return v->now_ms < v->yield.yielded_ms + round_ms;
 }

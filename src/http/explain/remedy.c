@@ -175,7 +175,7 @@ static void without_holder(const struct search *s)
     const struct ha_view *v = &s->f->view;
     struct ha_peer next;
 
-    if (!v->dynconf->pause && (forecast_successor(s->f, &next) || v->now_ms < v->lock.free_since_ms + ELECTION_MS))
+    if (!v->dynconf->pause && (forecast_successor(s->f, &next) || v->now_ms < v->lock.leaderless_ms + ELECTION_MS))
         return;
     add_for_members(s, START);
     for (const struct forecast_member *m = s->f->members; m < s->f->members + s->f->members_nr; m++) {

@@ -9,7 +9,7 @@
 
 /* A small HTTP/1.1 client for the command line: several requests at once, one deadline for all of
  * them, one connection per request. Blocks in poll(). Not for the agent's loop. The caller ignores
- * SIGPIPE. */
+ * SIGPIPE. Without TLS, the password is sent only after the server has answered 401. */
 
 enum { HTTP_BODY_MAX = 16 << 20, HTTP_VALUE_LEN = 128 };
 
@@ -33,6 +33,8 @@ struct http_call {
     const char *if_match; /* header's value, NULL none */
     /* Not NULL: ask the agent with this Raft directory to deliver it (api_socket.h). ERR_NOTFOUND: there is none. */
     const char *socket_dir;
+    bool to_self;    /* with socket_dir: that agent answers, whatever the URL's address */
+    bool by_network; /* for request_run() of the command line: the caller wants to know whether the address answers */
     /* the answer: valid when err is 0; release with http_call_close() */
     bool done;
     int err; /* ERR_TIMEOUT, ERR_CONN, ERR_MALFORMED, ERR_TOOBIG, ERR_INVALID (url), ERR_CANCELED */

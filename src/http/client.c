@@ -52,6 +52,7 @@ struct exchange {
     enum http_step step;
     char host[HTTP_HOST_LEN], port[8];
     bool tls, ipv6;
+    bool with_password;
     const char *path;
     struct http_lookup *lookup;  /* while resolving */
     struct addrinfo *addresses;  /* of a look-up, freeaddrinfo */
@@ -330,13 +331,25 @@ static void parser_start(struct exchange *x)
     x->parser.data = x;
 }
 
+static void exchange_start(struct exchange *x, const struct http_client *c, struct http_call *req, bool challenged);
+
+static bool has_password(const struct exchange *x)
+{
+    return x->req->socket_dir == NULL && x->client->authorization != NULL;
+}
+
 static void exchange_complete(struct exchange *x)
 {
     x->req->status = llhttp_get_status_code(&x->parser);
-    if (x->req->answer.failed)
-        exchange_fail(x, ERR_TOOBIG, "the answer is longer than %d bytes", HTTP_BODY_MAX);
-    else
+    if (x->req->status == 401 && has_password(x) && !x->with_password) {
         exchange_end(x, 0);
+        http_call_close(x->req);
+        exchange_start(x, x->client, x->req, true);
+    } else if (x->req->answer.failed) {
+        exchange_fail(x, ERR_TOOBIG, "the answer is longer than %d bytes", HTTP_BODY_MAX);
+    } else {
+        exchange_end(x, 0);
+    }
 }
 
 static void parser_feed(struct exchange *x, const char *bytes, size_t len)
@@ -408,9 +421,9 @@ static void request_write(struct exchange *x)
     buf_printf(&x->out, x->ipv6 ? "Host: [%s]:%s\r\n" : "Host: %s:%s\r\n", x->host, x->port);
     buf_printf(&x->out, "User-Agent: pgquorum/%s\r\nAccept: */*\r\nConnection: close\r\n",
                PGQUORUM_VERSION);
-    if (req->socket_dir != NULL && strncmp(req->url, API_SOCKET_SELF "/", strlen(API_SOCKET_SELF "/")) != 0)
+    if (req->socket_dir != NULL && !req->to_self)
         buf_printf(&x->out, API_SOCKET_MEMBER_HEADER ": %.*s\r\n", (int)(x->path - req->url), req->url);
-    else if (req->socket_dir == NULL && x->client->authorization != NULL)
+    if (x->with_password)
         buf_printf(&x->out, "Authorization: %s\r\n", x->client->authorization);
     if (req->if_match != NULL)
         buf_printf(&x->out, "If-Match: %s\r\n", req->if_match);
@@ -645,7 +658,7 @@ static void step_local(struct exchange *x)
     step_connected(x);
 }
 
-static void exchange_start(struct exchange *x, const struct http_client *c, struct http_call *req)
+static void exchange_start(struct exchange *x, const struct http_client *c, struct http_call *req, bool challenged)
 {
     memset(x, 0, sizeof(*x));
     x->client = c;
@@ -662,6 +675,7 @@ static void exchange_start(struct exchange *x, const struct http_client *c, stru
         exchange_fail(x, ERR_INVALID, "%s: not an http or https address", req->url);
         return;
     }
+    x->with_password = has_password(x) && (x->tls || challenged);
     request_write(x);
     if (x->out.failed) {
         exchange_fail(x, ERR_TOOBIG, "the request is too long");
@@ -738,7 +752,7 @@ void http_client_run(const struct http_client *c, struct http_call *calls, size_
         goto out;
     }
     for (size_t i = 0; i < n; i++)
-        exchange_start(&exchanges[i], c, &calls[i]);
+        exchange_start(&exchanges[i], c, &calls[i], false);
     for (;;) {
         size_t running = 0;
 

@@ -423,6 +423,7 @@ void api_patch_config(struct http_request *r);
 void api_put_config(struct http_request *r);
 void api_delete_config(struct http_request *r);
 void api_delete_member(struct http_request *r);
+#define HTTP_REMOVED "%s is removed: stop pgquorum there" /* its answer */
 void api_member_action(struct http_request *r);
 json_t *procedure_document(struct http *h); /* of the running one; NULL none */
 void api_procedures(struct http_request *r);

@@ -159,6 +159,11 @@ bool dcs_ready(const struct dcs *d)
     return d->has_engine;
 }
 
+bool dcs_removed(const struct dcs *d)
+{
+    return d->removed;
+}
+
 bool dcs_caught_up(const struct dcs *d)
 {
     return d->has_engine;

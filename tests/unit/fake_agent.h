@@ -25,6 +25,7 @@ struct dcs {
     bool answers_lost; /* what is proposed is applied, and the proposer hears ERR_UNKNOWN */
     int outcome;    /* != 0: proposals end with it instead of being applied */
     bool has_engine;
+    bool removed;
     enum engine_state engine_state;
     struct engine_configuration configuration;
     struct peer_info peers[4];

@@ -556,7 +556,10 @@ static void configuration_names_nodes(void **state)
     char path[128], line[256], header[64];
 
     serve(f, CLUSTER, STATE);
-    on(f, "POST", "/reload", 202, "reload scheduled", NULL);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        on(f, "POST", "/reload", 401, "no auth header received", NULL);
+        on(f, "POST", "/reload", 202, "reload scheduled", NULL);
+    }
     var_set(f, "HOME", "/nonexistent");
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         file_write(f, "node.yml", path,

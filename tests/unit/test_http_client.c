@@ -28,6 +28,7 @@ static const struct stub_route routes[] = {
      "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 202 Accepted\r\nContent-Length: 2\r\n\r\nok", NULL},
     {"GET", "/", 200, "root", NULL},
     {"PATCH", "/config", 412, "no", NULL},
+    {"POST", "/reload", 401, "who?", NULL},
 };
 
 static struct http_client *client_new(const struct http_client_config *cfg)
@@ -112,6 +113,23 @@ static void answers_are_read(void **state)
     assert_failure(f, "/silent", ERR_TIMEOUT, 50);
 }
 
+static void password_waits_for_a_challenge(void **state)
+{
+    struct fixture *f = *state;
+    struct http_call req = {.method = "POST", .body = "{}"};
+
+    assert_answer(f, "/cluster", 200, "{\"members\": []}");
+    run_one(f, &req, "/reload", PLENTY_MS);
+    assert_int_equal(req.status, 401);
+    assert_string_equal(buf_cstr(&req.answer), "who?");
+    assert_null(strstr(f->stub.board->requests[0], "Authorization"));
+    assert_null(strstr(f->stub.board->requests[1], "Authorization"));
+    assert_non_null(strstr(f->stub.board->requests[2], "\r\nAuthorization: Basic YWRtaW46cGFzcyB3b3Jk\r\n"));
+    assert_non_null(strstr(f->stub.board->requests[2], "\r\n\r\n{}"));
+    assert_string_equal(f->stub.board->requests[3], "");
+    http_call_close(&req);
+}
+
 static void headers_go_both_ways(void **state)
 {
     struct fixture *f = *state;
@@ -120,7 +138,6 @@ static void headers_go_both_ways(void **state)
 
     run_one(f, &req, "/config", PLENTY_MS);
     assert_int_equal(req.status, 412);
-    assert_non_null(strstr(seen, "\r\nAuthorization: Basic YWRtaW46cGFzcyB3b3Jk\r\n"));
     assert_non_null(strstr(seen, "\r\nIf-Match: \"41\"\r\n"));
     assert_non_null(strstr(seen, "\r\nContent-Type: application/json\r\n"));
     assert_non_null(strstr(seen, "\r\nContent-Length: 8\r\n"));
@@ -346,6 +363,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(answers_are_read),    TEST(headers_go_both_ways), TEST(bad_addresses_fail),
         TEST(names_are_looked_up), TEST(many_at_once),         cmocka_unit_test(tls_is_verified),
+        TEST(password_waits_for_a_challenge),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -169,6 +169,23 @@ static void test_symbolic_link_is_not_followed(void **state)
     assert_int_equal(rmdir(other), 0);
 }
 
+static void test_leave_is_answered_without_the_connection(void **state)
+{
+    char request[NAME_LEN + 32];
+    struct client own, other;
+
+    (void)state;
+    snprintf(request, sizeof(request), "DELETE /members/%s", member(0)->name);
+    begin(&own, request, member(1)->api_url);
+    await(RELAY_REQUEST);
+    begin(&other, "DELETE /members/another", member(1)->api_url);
+    await(RELAY_REQUEST);
+    f.rig.agent.dcs.removed = true;
+    pass_time(RELAY_SILENCE_MS);
+    expect(&own, 200, "is removed");
+    expect(&other, 503, "outcome unknown");
+}
+
 static void test_undelivered_requests(void **state)
 {
     struct client c;
@@ -343,6 +360,7 @@ int main(void)
         TEST(test_socket_needs_no_password),
         TEST(test_symbolic_link_is_not_followed),
         TEST(test_undelivered_requests),
+        TEST(test_leave_is_answered_without_the_connection),
         TEST(test_long_request_is_sent_once),
         TEST(test_lost_answer_is_an_unknown_outcome),
         TEST(test_answer_is_kept_for_probes),

@@ -686,9 +686,10 @@ bool cli_call(const struct cli *cli, const char *base, const char *method, const
     ret->url = url;
     ret->method = method;
     ret->body = body;
-    request_run(cli, ret, 1, timeout_ms, NULL, NULL);
-    if (request_refused(ret) && strcmp(method, "GET") != 0)
-        request_retry_locally(cli, ret, timeout_ms);
+    if (strcmp(method, "GET") == 0)
+        request_run(cli, ret, 1, timeout_ms, NULL, NULL);
+    else
+        request_change(cli, base, ret, timeout_ms);
     ret->url = NULL;
     return ret->err == 0;
 }

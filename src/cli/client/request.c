@@ -9,29 +9,42 @@
 enum { VERIFY_CLIENT_REQUIRED = 2 }; /* of config_restapi */
 
 /* Nodes that the user names may belong to another cluster, with other rules. */
-static bool needs_socket(const struct cli *cli)
+static bool has_local_agent(const struct cli *cli)
 {
-    const struct config *config = cli->config;
     int fd;
 
-    if (config->restapi.certfile == NULL || config->restapi.verify_client != VERIFY_CLIENT_REQUIRED ||
-        config->ctl.certfile != NULL || config->raft.data_dir == NULL || cli->nodes != NULL ||
-        cli_environ(cli, "DCS_URL") != NULL)
+    if (cli->config->raft.data_dir == NULL || cli->nodes != NULL || cli_environ(cli, "DCS_URL") != NULL)
         return false;
-    fd = api_socket_connect(config->raft.data_dir);
+    fd = api_socket_connect(cli->config->raft.data_dir);
     if (fd >= 0)
         close(fd);
     return fd >= 0;
 }
 
+static bool lacks_certificate(const struct config *config)
+{
+    return config->restapi.certfile != NULL && config->restapi.verify_client == VERIFY_CLIENT_REQUIRED &&
+           config->ctl.certfile == NULL;
+}
+
+static bool is_for_this_host(const struct cli *cli, const char *url)
+{
+    char base[URL_LEN];
+
+    return cluster_own_base(cli, base) && strncmp(url, base, strlen(base)) == 0 && url[strlen(base)] == '/';
+}
+
+static bool is_read(const struct http_call *call)
+{
+    return call->method == NULL || strcmp(call->method, "GET") == 0;
+}
+
 /* Root and the agent's user may see what the API conceals from callers without credentials. */
 static void reveal(const struct cli *cli, struct http_call *call, unsigned timeout_ms)
 {
-    struct http_call local = {
-        .url = call->url, .method = call->method, .body = call->body, .socket_dir = cli->config->raft.data_dir};
+    struct http_call local = {.url = call->url, .socket_dir = cli->config->raft.data_dir};
 
-    if (call->err != 0 || call->status != 200 || local.socket_dir == NULL ||
-        (call->method != NULL && strcmp(call->method, "GET") != 0 && strstr(call->url, "/check-config") == NULL) ||
+    if (call->err != 0 || call->status != 200 || local.socket_dir == NULL || !is_read(call) ||
         strstr(buf_cstr(&call->answer), TEXT_CONCEALED) == NULL)
         return;
     http_client_run(cli->http, &local, 1, timeout_ms, NULL, NULL);
@@ -44,22 +57,30 @@ static void reveal(const struct cli *cli, struct http_call *call, unsigned timeo
     call->socket_dir = NULL;
 }
 
+static void fail_if_undelivered(struct http_call *call)
+{
+    if (call->err != 0 || call->status != API_SOCKET_UNDELIVERED)
+        return;
+    call->err = ERR_CONN;
+    call->sent = call->connected = false;
+    errmsg_set(call->errmsg, "local agent: %s", buf_cstr(&call->answer));
+}
+
 void request_run(const struct cli *cli, struct http_call *calls, size_t n, unsigned timeout_ms,
                  bool (*enough)(void *ctx, struct http_call *call), void *ctx)
 {
-    const char *socket_dir = needs_socket(cli) ? cli->config->raft.data_dir : NULL;
+    bool local = has_local_agent(cli), all = local && lacks_certificate(cli->config);
 
-    for (size_t i = 0; i < n; i++)
-        calls[i].socket_dir = socket_dir;
+    for (struct http_call *call = calls; call < calls + n; call++) {
+        call->to_self = local && !call->by_network && is_read(call) && is_for_this_host(cli, call->url);
+        call->socket_dir = all || call->to_self ? cli->config->raft.data_dir : NULL;
+    }
     http_client_run(cli->http, calls, n, timeout_ms, enough, ctx);
-    for (size_t i = 0; socket_dir == NULL && i < n; i++)
-        reveal(cli, &calls[i], timeout_ms);
-    for (struct http_call *call = calls; socket_dir != NULL && call < calls + n; call++) {
-        if (call->err != 0 || call->status != API_SOCKET_UNDELIVERED)
-            continue;
-        call->err = ERR_CONN;
-        call->sent = call->connected = false;
-        errmsg_set(call->errmsg, "local agent: %s", buf_cstr(&call->answer));
+    for (struct http_call *call = calls; call < calls + n; call++) {
+        if (call->socket_dir == NULL)
+            reveal(cli, call, timeout_ms);
+        else
+            fail_if_undelivered(call);
     }
 }
 
@@ -68,30 +89,43 @@ bool request_refused(const struct http_call *call)
     return call->err == 0 && (call->status == 401 || call->status == 403);
 }
 
-void request_retry_locally(const struct cli *cli, struct http_call *call, unsigned timeout_ms)
+/* A change that is lost on its way has an unknown outcome and cannot be repeated, so a read tries the way first. The
+ * answer of /liveness has no body, and the relay's own answers have one. `why` stays empty on a host without agent. */
+static bool socket_reaches(const struct cli *cli, const char *base, char why[ERRMSG_LEN])
 {
-    struct http_call local = {.url = call->url,
-                              .method = call->method,
-                              .body = call->body,
-                              .if_match = call->if_match,
-                              .socket_dir = cli->config->raft.data_dir};
+    char url[URL_LEN + sizeof("/liveness")];
+    struct http_call probe = {.url = url, .socket_dir = cli->config->raft.data_dir};
+    bool reaches;
 
-    if (local.socket_dir == NULL)
-        return;
-    http_client_run(cli->http, &local, 1, timeout_ms, NULL, NULL);
-    if (local.err == 0 && local.status == API_SOCKET_UNDELIVERED) {
-        buf_printf(&call->answer, "; local agent: %s", buf_cstr(&local.answer));
-    } else if (local.err == 0 || local.sent) {
+    if (probe.socket_dir == NULL)
+        return false;
+    snprintf(url, sizeof(url), "%s/liveness", base);
+    http_client_run(cli->http, &probe, 1, CLI_PATIENT_MS, NULL, NULL);
+    reaches = probe.err == 0 && probe.answer.len == 0;
+    if (probe.err != ERR_NOTFOUND)
+        errmsg_set(why, "%s", probe.err == 0 ? buf_cstr(&probe.answer) : probe.errmsg);
+    else if (probe.socket_dir[0] != '/')
+        errmsg_set(why, "raft.data_dir is relative: change to the agent's directory");
+    http_call_close(&probe);
+    return reaches;
+}
+
+void request_change(const struct cli *cli, const char *base, struct http_call *call, unsigned timeout_ms)
+{
+    char why[ERRMSG_LEN] = "";
+
+    if (socket_reaches(cli, base, why)) {
+        call->socket_dir = cli->config->raft.data_dir;
+        call->to_self = false;
+        http_client_run(cli->http, call, 1, timeout_ms, NULL, NULL);
+        fail_if_undelivered(call);
+        if (call->sent)
+            return;
         http_call_close(call);
-        *call = local;
-        call->socket_dir = NULL;
-        return;
-    } else if (local.err != ERR_NOTFOUND) {
-        buf_printf(&call->answer, "; local agent: %s", local.errmsg);
-    } else if (local.socket_dir[0] != '/') {
-        buf_printf(&call->answer, "; local agent: raft.data_dir is relative: change to the agent's directory");
     }
-    http_call_close(&local);
+    request_run(cli, call, 1, timeout_ms, NULL, NULL);
+    if (request_refused(call) && why[0] != '\0')
+        buf_printf(&call->answer, "; local agent: %s", why);
 }
 
 json_t *request_json(const struct cli *cli, struct http_call *call, json_type type, const char *what)

@@ -7,12 +7,13 @@
 
 /* Did the node refuse the request for lack of credentials or by its allowlist? Then it had no effect. */
 bool request_refused(const struct http_call *call);
-/* Sends a refused request again through the Unix socket of this host's agent, which accepts root and its own user and
- * forwards requests for other members. If that is impossible, the refusal stays, with the reason appended. */
-void request_retry_locally(const struct cli *cli, struct http_call *call, unsigned timeout_ms);
+/* Sends a request that may change something to the node at `base`. It goes through the Unix socket of this host's
+ * agent, which accepts root and its own user and forwards requests for other members. If that is impossible it goes
+ * over the network, and a refusal has the reason appended. */
+void request_change(const struct cli *cli, const char *base, struct http_call *call, unsigned timeout_ms);
 
-/* http_client_run() for requests to members. If their API admits only client certificates and the command line has
- * none, the requests go through the local agent's socket. One that it cannot deliver fails as not sent. */
+/* http_client_run() for requests to members. Reads from this host's agent use its socket. So do all requests if the API
+ * admits only client certificates and the command line has none; one that is not delivered fails as not sent. */
 void request_run(const struct cli *cli, struct http_call *calls, size_t n, unsigned timeout_ms,
                  bool (*enough)(void *ctx, struct http_call *call), void *ctx);
 

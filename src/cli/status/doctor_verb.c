@@ -49,7 +49,7 @@ static void take_answer(struct judgement *j, const json_t *answer, const char *m
 /* A node knows best about itself, above all when it is cut off from the others. Returns the HTTP status, 0 for none. */
 static int ask_node(struct doctor *d, const char *base, unsigned timeout_ms, bool *ret_taken)
 {
-    struct http_call call = {0};
+    struct http_call call = {.by_network = true};
     int status = cli_call(d->cli, base, "GET", "/findings", NULL, timeout_ms, &call) ? call.status : 0;
     json_t *answer = status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
 

@@ -27,7 +27,7 @@ static void ask(const struct cli *cli, const char *path, unsigned timeout_ms, st
     char base[URL_LEN], url[2 * URL_LEN];
 
     snprintf(url, sizeof(url), API_SOCKET_SELF "%s", path);
-    *call = (struct http_call){.url = url, .socket_dir = cli->config->raft.data_dir};
+    *call = (struct http_call){.url = url, .socket_dir = cli->config->raft.data_dir, .to_self = true};
     if (call->socket_dir != NULL)
         http_client_run(cli->http, call, 1, timeout_ms, NULL, NULL);
     if (call->socket_dir == NULL || (call->err != 0 && call->err != ERR_TIMEOUT && !call->connected)) {

@@ -67,7 +67,7 @@ static void remove_step(struct http_op *op, bool expired)
             reply_textf(r, 202, "%s will be removed as soon as possible; until then its vote counts: keep pgquorum "
                                 "running there. `list` shows the progress", name);
         else
-            reply_textf(r, 200, "%s is removed: stop pgquorum there", name);
+            reply_textf(r, 200, HTTP_REMOVED, name);
     }
 }
 

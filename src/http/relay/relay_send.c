@@ -23,11 +23,27 @@ static void give_up(struct relay_op *relay)
     reply_textf(r, 503, "the request was forwarded to %s, which did not answer it: %s", member, err_text(ERR_UNKNOWN));
 }
 
+/* The members drop their connections to a node that they have removed, and with them the answer to its request to
+ * leave. They refuse its next call as removed, but only once its vote no longer counts. */
+static bool has_left(const struct http_request *r)
+{
+    static const char prefix[] = "/members/";
+
+    return r->method == HTTP_METHOD_DELETE && strncmp(r->path, prefix, strlen(prefix)) == 0 &&
+           strcmp(r->path + strlen(prefix), r->http->config->name) == 0 && dcs_removed(agent_dcs(r->http->agent));
+}
+
 static void relay_step(struct http_op *op, bool expired)
 {
     struct relay_op *relay = (struct relay_op *)op;
     struct relay_message probe = {.peer = relay->peer, .type = RELAY_PROBE, .id = relay->id};
+    struct http_request *r = op->request;
 
+    if (has_left(r)) {
+        pending_end(op);
+        reply_textf(r, 200, HTTP_REMOVED, r->http->config->name);
+        return;
+    }
     if (!expired)
         return;
     if (http_now(op->http) - relay->heard_ms >= RELAY_SILENCE_MS) {

@@ -1,9 +1,11 @@
 """The hosts of the init profile. `pgquorum init` and `join` write their files, and the run never edits them."""
 
 import base64
+import http.client
 import json
 import os
 import shutil
+import ssl
 import subprocess
 from collections import Counter
 from contextlib import closing, suppress
@@ -58,6 +60,8 @@ class InitHost(Host):
         words += ("--data-dir", self.data, "--raft-data-dir", self.raft)
         # join refuses the name of a lost member until the others have noticed the loss.
         wait_for(lambda: self.command(*words, "--no-start"), f"pgquorum {words[0]} on {self}")
+        if words[0] == "init":
+            self.cluster.https.load_verify_locations(os.path.join(self.directory, "etc", "postgresql-ca.crt"))
         self.allow_agent()
         wait_for(lambda: self.status("/patroni"), f"the agent of {self}")
         assert self.command(*words)["running"]
@@ -76,6 +80,9 @@ class InitHost(Host):
             with suppress(FileNotFoundError):
                 os.unlink(self.inside(self.no_agent))
 
+    def connection(self, timeout):
+        return http.client.HTTPSConnection(self.address, self.rest_port, timeout=timeout, context=self.cluster.https)
+
     def rest(self, path, method="GET", body=None, timeout=5.0, headers=None):
         authorization = {"Authorization": "Basic " + base64.b64encode(self.cluster.api_login.encode()).decode()}
         return super().rest(path, method, body, timeout, {**authorization, **(headers or {})})
@@ -93,6 +100,7 @@ class InitLab(Lab):
         self.founder = self.nodes[0]
         self.operator = Operator(self.nodes)
         self.api_login = ""
+        self.https = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts the authority that `init` creates
         self.superuser = {}  # connection parameters
         self.holds = []  # the faults that hold replay now
         self.observed = Counter()  # situations that the faults set out to create, and how often they did

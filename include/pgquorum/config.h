@@ -29,6 +29,7 @@ struct config_restapi {
     bool listen_loopback;  /* ours: also on 127.0.0.1 and ::1, with the same port */
     char *username, *password;
     char *certfile, *keyfile, *keyfile_password, *cafile, *ciphers;
+    bool allow_http;   /* ours: with certfile, plain HTTP on the same port may read */
     int verify_client; /* 0 none, 1 optional, 2 required */
     struct config_list allowlist;
     bool allowlist_include_members;

@@ -85,6 +85,8 @@ struct config;
 json_t *join_offer_load(const struct config *config);
 /* The cluster description for the token's role, borrowed; NULL if this member lacks it. */
 json_t *join_offer_for(const json_t *offers, bool witness);
+/* A copy for one host, with a witness's certificate. NULL also if this member lacks the authority's key. */
+json_t *join_offer_to(const json_t *offers, bool witness, const struct join_request *request);
 bool join_offer_has_authority(const json_t *offer);
 
 /* ---- what two database hosts must have in common (platform.c) ---- */

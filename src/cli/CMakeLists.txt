@@ -51,7 +51,6 @@ add_library(cli STATIC
   setup/address.c
   setup/adopt.c
   setup/callers.c
-  setup/certificate.c
   setup/debian.c
   setup/defaults.c
   setup/existing.c

@@ -2,6 +2,7 @@
 
 #include "os/clock.h"
 #include "pgquorum/api_socket.h"
+#include "pgquorum/authority.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
@@ -117,6 +118,23 @@ static int client_certificate(SSL_CTX *ctx, const struct http_client_config *cfg
     return 0;
 }
 
+/* Only members have a certificate of the authority that `init` created, and they keep it when their address changes. So
+ * its names are not compared, as with sslmode=verify-ca. OpenSSL goes on to check the signatures and the dates. */
+static int verify_cb(int ok, X509_STORE_CTX *store)
+{
+    int error = X509_STORE_CTX_get_error(store);
+    char issuer[sizeof(AUTHORITY_ORGANISATION) + 1] = "";
+
+    if (ok || (error != X509_V_ERR_HOSTNAME_MISMATCH && error != X509_V_ERR_IP_ADDRESS_MISMATCH))
+        return ok;
+    (void)X509_NAME_get_text_by_NID(X509_get_issuer_name(X509_STORE_CTX_get0_cert(store)), NID_organizationName, issuer,
+                                    sizeof(issuer));
+    if (strcmp(issuer, AUTHORITY_ORGANISATION) != 0)
+        return 0;
+    X509_STORE_CTX_set_error(store, X509_V_OK);
+    return 1;
+}
+
 static int client_tls(struct http_client *c, const struct http_client_config *cfg, char *errmsg)
 {
     char words[256];
@@ -132,7 +150,7 @@ static int client_tls(struct http_client *c, const struct http_client_config *cf
     /* Servers that close without the alert are common; the parser knows whether the answer is
      * whole. */
     SSL_CTX_set_options(c->ssl_ctx, SSL_OP_IGNORE_UNEXPECTED_EOF);
-    SSL_CTX_set_verify(c->ssl_ctx, cfg->insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, NULL);
+    SSL_CTX_set_verify(c->ssl_ctx, cfg->insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, verify_cb);
     if (cfg->cacert != NULL && SSL_CTX_load_verify_locations(c->ssl_ctx, cfg->cacert, NULL) != 1) {
         errmsg_set(errmsg, "CA certificate %s: %s", cfg->cacert, tls_words(words, sizeof(words)));
         return ERR_INVALID;

@@ -236,6 +236,7 @@ void access_free(struct access *a);
 enum access_verdict {
     ACCESS_GRANTED,
     ACCESS_DENIED,
+    ACCESS_NO_TLS, /* plain HTTP on a port that has TLS */
     ACCESS_NO_CERTIFICATE,
     ACCESS_NO_CREDENTIALS,
     ACCESS_WRONG_CREDENTIALS,

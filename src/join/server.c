@@ -46,6 +46,7 @@ struct session {
     size_t received_len;
     struct join_request request;
     struct token_use use;
+    json_t *description; /* while claiming; owned */
     struct port_probe probes[JOIN_PORTS];
 };
 
@@ -147,6 +148,7 @@ static void finish_check(void *ctx)
         json_object_set_new(facts, "tablespaces", json_deep_copy(survey->tablespaces));
         json_object_set_new(facts, "authority", json_boolean(join_offer_has_authority(offer_for(session))));
     }
+    json_object_set_new(facts, "api_authority", json_boolean(json_object_get(offer_for(session), "api") != NULL));
     if (session->request.step == JOIN_PROBE) {
         ports = json_array();
         for (const struct port_probe *probe = session->probes; probe < session->probes + JOIN_PORTS; probe++)
@@ -185,17 +187,20 @@ static void begin_check(struct session *session)
 static void claimed(void *ctx, int err, uint64_t index, const char *reason)
 {
     struct session *session = ctx;
+    json_t *description = session->description;
 
     (void)index;
     assert(session->phase == SESSION_CLAIMING);
+    session->description = NULL;
     if (err != 0) {
+        json_decref(description);
         refuse(session, err == ERR_REJECTED,
                err == ERR_REJECTED ? reason : "the cluster did not confirm the use of the token in time");
         return;
     }
     log_info(session->server->cfg.log, "join: token %016" PRIx64 " admits %s at %s as a %s", session->token_id,
              session->use.name, session->use.raft_addr, session->witness ? "witness" : "database host");
-    answer(session, json_pack("{s:O}", "description", offer_for(session)));
+    answer(session, json_pack("{s:o}", "description", description));
 }
 
 static void begin_claim(struct session *session)
@@ -203,14 +208,18 @@ static void begin_claim(struct session *session)
     struct command command = {.type = COMMAND_TOKEN_USE, .token_use = session->use};
     int rv;
 
-    if (offer_for(session) == NULL) {
-        refuse(session, false, "this member does not have the settings for that role");
+    session->description = join_offer_to(session->server->offer, session->witness, &session->request);
+    if (session->description == NULL) {
+        refuse(session, false, "this member does not have the settings or the authority's key for that role");
         return;
     }
     session->phase = SESSION_CLAIMING;
     rv = dcs_propose(agent_dcs(session->server->cfg.agent), &command, CLAIM_MS, claimed, session);
-    if (rv != 0)
-        refuse(session, false, err_text(rv));
+    if (rv == 0)
+        return;
+    json_decref(session->description);
+    session->description = NULL;
+    refuse(session, false, err_text(rv));
 }
 
 /* ---- requests ---- */

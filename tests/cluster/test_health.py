@@ -121,7 +121,8 @@ def test_api_of_an_init_cluster_is_on_loopback(host):
         assert sh(host.binary, "health", "primary").stdout.startswith("yes")
     sh(host.binary, "reload", "--force")
     wait_for(lambda: curl("localhost:8008") == curl("127.0.0.1:8008") == "200", "the API on loopback")
-    assert curl("-X", "POST", "localhost:8008/reload") == "401"
+    assert curl("-X", "POST", "localhost:8008/reload") == "403"
+    assert curl("-X", "POST", "--cacert", FILE.parent / "postgresql-ca.crt", "https://localhost:8008/reload") == "401"
     for user in ("postgres", "nobody"):
         assert sh("runuser", "-u", user, "--", host.binary, "health").stdout.startswith("yes")
 

@@ -105,13 +105,14 @@ def test_repeated_after_a_kill_at_each_file(host):
     kills = 0
     while not FILE.exists():
         kills += 1
-        assert kills < 10
+        assert kills < 12
         sh("strace", "-e", f"trace={renames}", "-e", f"inject={renames}:signal=KILL:when={kills}",
            "-E", "ASAN_OPTIONS=detect_leaks=0", host.binary, "init", *options, check=False)
     assert kills > 5
     written = files_below(FILE.parent)
     assert sorted(path.name for path in written) == [
-        "pgquorum.yml", "postgresql-ca.crt", "postgresql-ca.key", "postgresql.crt", "postgresql.key"]
+        "api.crt", "api.key", "pgquorum.yml", "postgresql-ca.crt", "postgresql-ca.key", "postgresql.crt",
+        "postgresql.key"]
 
     assert "already set up with --port 5500" in host.command("init", "--port", 5432, code=1)["error"]
     assert "already set up with --scope no" in host.command("init", "--scope", "other", code=1)["error"]
@@ -249,7 +250,7 @@ def test_other_commands_use_the_permissions_of_the_owner_too(host):
 
 def test_the_operators_certificate_is_not_replaced(host):
     FILE.parent.mkdir(exist_ok=True)
-    for name in ("postgresql.crt", "postgresql.key", "postgresql-ca.crt", "postgresql-ca.key"):
+    for name in ("postgresql.crt", "postgresql.key", "postgresql-ca.crt", "postgresql-ca.key", "api.crt", "api.key"):
         own = FILE.parent / name
         own.write_text("mine")
         result = host.command("init", code=1)

@@ -183,6 +183,54 @@ static void expect_reload(struct rig *rig, const struct files *f, bool certifica
     secure_close(&s);
 }
 
+#define PASSWORD "Authorization: Basic dTpw\r\n"
+
+static int plain_status(struct rig *rig, const char *method, const char *path, const char *headers)
+{
+    struct reply reply;
+    int code;
+
+    rig_ask(rig, method, path, headers, NULL, &reply);
+    code = reply.code;
+    reply_close(&reply);
+    return code;
+}
+
+static void test_plain_http_only_reads(void **state)
+{
+    static char username[] = "u", password[] = "p";
+    struct files f;
+    struct secure s;
+    struct client c;
+    struct reply reply;
+    struct rig rig;
+
+    (void)state;
+    rig_open_tls(&rig, &f, TLS_VERIFY_NONE);
+    rig.config.restapi.allow_http = true;
+    rig.config.restapi.username = username;
+    rig.config.restapi.password = password;
+    rig_start(&rig);
+    assert_int_equal(plain_status(&rig, "GET", "/primary", ""), 200);
+    assert_int_equal(plain_status(&rig, "OPTIONS", "/replica", ""), 503);
+    assert_int_equal(plain_status(&rig, "GET", "/metrics", PASSWORD), 200);
+    assert_int_equal(plain_status(&rig, "POST", "/reload", ""), 403);
+    assert_int_equal(plain_status(&rig, "POST", "/reload", PASSWORD), 403);
+    assert_int_equal(rig.reloads, 0);
+    expect_reload(&rig, &f, false, "HTTP/1.1 401");
+    secure_open(&rig, &s, &f, false);
+    secure_say(&rig, &s, "POST /reload HTTP/1.1\r\n" PASSWORD "\r\n");
+    secure_wait(&rig, &s, "reload scheduled");
+    secure_close(&s);
+
+    rig.config.restapi.verify_client = TLS_VERIFY_REQUIRED; /* nobody reads without a certificate */
+    client_open(&rig, &c);
+    client_say(&rig, &c, "GET /primary HTTP/1.1\r\n\r\n");
+    assert_false(client_reply(&rig, &c, &reply));
+    client_close(&c);
+    rig_close_tls(&rig, &f);
+}
+
 static void test_certificates(void **state)
 {
     struct files f;
@@ -357,6 +405,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_requests),    cmocka_unit_test(test_certificates),
+        cmocka_unit_test(test_plain_http_only_reads),
         cmocka_unit_test(test_not_tls),     cmocka_unit_test(test_damage),
         cmocka_unit_test(test_client_ends), cmocka_unit_test(test_reload),
         cmocka_unit_test(test_bad_files),

@@ -1,4 +1,5 @@
 /* Join tokens: their text, their rules in the replicated state, and the TLS connection that they open. */
+#include "pgquorum/authority.h"
 #include "pgquorum/config.h"
 #include "pgquorum/err.h"
 #include "pgquorum/join_protocol.h"
@@ -73,6 +74,25 @@ static void test_a_witness_gets_no_database_password(void **unused)
     free(database);
     json_decref(offers);
     json_decref(config.document);
+}
+
+static void test_a_witness_gets_a_certificate_but_not_the_authority(void **unused)
+{
+    struct join_request request = {.name = "w", .host = "10.0.0.3"};
+    json_t *authority = certificate_authority("main");
+    json_t *offers = json_pack("{s:{s:O}, s:{s:{s:O}}}", "database", "api", authority, "witness", "api", "ca_cert",
+                               json_object_get(authority, "ca_cert"));
+    json_t *offer = join_offer_to(offers, true, &request);
+
+    (void)unused;
+    assert_non_null(json_object_get(json_object_get(offer, "api"), "cert"));
+    assert_non_null(json_object_get(json_object_get(offer, "api"), "key"));
+    assert_null(json_object_get(json_object_get(offer, "api"), "ca_key"));
+    json_object_del(offers, "database"); /* a witness cannot issue one */
+    assert_null(join_offer_to(offers, true, &request));
+    json_decref(offer);
+    json_decref(offers);
+    json_decref(authority);
 }
 
 static void test_request(void **unused)
@@ -328,6 +348,7 @@ int main(void)
         cmocka_unit_test(test_token_text),
         cmocka_unit_test(test_role_changes_the_proof),
         cmocka_unit_test(test_a_witness_gets_no_database_password),
+        cmocka_unit_test(test_a_witness_gets_a_certificate_but_not_the_authority),
         cmocka_unit_test(test_request),
         STATE_TEST(test_uses_are_counted),
         STATE_TEST(test_expiry_and_revocation_also_end_repeats),

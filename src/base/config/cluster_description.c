@@ -46,17 +46,15 @@ static void remove_key(json_t *section, const char *path)
     json_object_del(section, path);
 }
 
+/* `sibling` has a directory. */
 static json_t *read_beside(const char *sibling, const char *name)
 {
-    const char *slash = sibling != NULL ? strrchr(sibling, '/') : NULL;
     char path[PATH_MAX], text[PEM_LEN];
     json_t *value;
     FILE *file;
     size_t len;
 
-    if (slash == NULL)
-        return NULL;
-    snprintf(path, sizeof(path), "%.*s/%s", (int)(slash - sibling), sibling, name);
+    snprintf(path, sizeof(path), "%.*s/%s", (int)(strrchr(sibling, '/') - sibling), sibling, name);
     file = fopen(path, "re");
     if (file == NULL)
         return NULL;
@@ -67,27 +65,55 @@ static json_t *read_beside(const char *sibling, const char *name)
     return value;
 }
 
-/* NULL unless both files are there. */
+static bool is_named(const char *path, const char *name)
+{
+    const char *slash = path != NULL ? strrchr(path, '/') : NULL;
+
+    return slash != NULL && strcmp(slash + 1, name) == 0;
+}
+
+/* NULL unless PostgreSQL uses the authority, and both files are there. */
 static json_t *read_authority(const struct config *config)
 {
     const char *root = config->postgresql.replication.sslrootcert;
 
+    if (!is_named(root, CLUSTER_CA_CERT))
+        return NULL;
     return json_pack("{s:o, s:o}", "ca_cert", read_beside(root, CLUSTER_CA_CERT), "ca_key",
                      read_beside(root, CLUSTER_CA_KEY));
 }
 
+bool cluster_issued_api_certificate(const struct config *config)
+{
+    return is_named(config->restapi.certfile, API_CERT) && is_named(config->restapi.cafile, CLUSTER_CA_CERT);
+}
+
+/* Takes the paths of this host out of the document. */
+static json_t *describe_api(const struct config *config, bool for_witness, json_t *document)
+{
+    const char *root = config->restapi.cafile;
+
+    if (!cluster_issued_api_certificate(config))
+        return NULL;
+    remove_key(document, "restapi.certfile");
+    remove_key(document, "restapi.keyfile");
+    remove_key(document, "restapi.cafile");
+    return json_pack("{s:o*, s:o*}", "ca_cert", read_beside(root, CLUSTER_CA_CERT), "ca_key",
+                     for_witness ? NULL : read_beside(root, CLUSTER_CA_KEY));
+}
+
 json_t *cluster_description(const struct config *config, bool for_witness)
 {
-    json_t *document = json_deep_copy(config->document), *reduced;
+    json_t *document = json_deep_copy(config->document), *api = describe_api(config, for_witness, document), *reduced;
 
     config_remove_stores(document);
     for (size_t i = 0; i < sizeof(host_keys) / sizeof(host_keys[0]); i++)
         remove_key(document, host_keys[i]);
     if (document == NULL || !for_witness)
-        return json_pack("{s:o, s:o*}", "config", document, "tls", read_authority(config));
+        return json_pack("{s:o, s:o*, s:o*}", "config", document, "tls", read_authority(config), "api", api);
     reduced = json_object();
     for (size_t i = 0; i < sizeof(witness_sections) / sizeof(witness_sections[0]); i++)
         json_object_set(reduced, witness_sections[i], json_object_get(document, witness_sections[i]));
     json_decref(document);
-    return json_pack("{s:o}", "config", reduced);
+    return json_pack("{s:o, s:o*}", "config", reduced, "api", api);
 }

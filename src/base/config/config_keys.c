@@ -80,6 +80,7 @@ static const struct config_key keys[] = {
     {"restapi.cafile", KEY_TEXT, 0, AT(restapi.cafile), 0, 0, 0, NULL, NULL},
     {"restapi.ciphers", KEY_TEXT, 0, AT(restapi.ciphers), 0, 0, 0, NULL, NULL},
     {"restapi.verify_client", KEY_ENUM, 0, AT(restapi.verify_client), 0, 0, 0, "none|optional|required", NULL},
+    {"restapi.allow_http", KEY_BOOL, 0, AT(restapi.allow_http), 0, 0, 0, NULL, NULL},
     {"restapi.allowlist", KEY_TEXTS, 0, AT(restapi.allowlist), 0, 0, 0, NULL, NULL},
     {"restapi.allowlist_include_members", KEY_BOOL, 0, AT(restapi.allowlist_include_members), 0, 0, 0, NULL, NULL},
     {"restapi.allow_unauthenticated", KEY_BOOL, 0, AT(restapi.allow_unauthenticated), 0, 0, 0, NULL, NULL},

@@ -67,6 +67,7 @@ static const struct {
     {"RESTAPI_CAFILE", "restapi.cafile"},
     {"RESTAPI_CIPHERS", "restapi.ciphers"},
     {"RESTAPI_VERIFY_CLIENT", "restapi.verify_client"},
+    {"RESTAPI_ALLOW_HTTP", "restapi.allow_http"},
     {"RESTAPI_ALLOWLIST", "restapi.allowlist"},
     {"RESTAPI_ALLOWLIST_INCLUDE_MEMBERS", "restapi.allowlist_include_members"},
     {"RESTAPI_ALLOW_UNAUTHENTICATED", "restapi.allow_unauthenticated"},

@@ -39,22 +39,42 @@ static bool is_read(const struct http_call *call)
     return call->method == NULL || strcmp(call->method, "GET") == 0;
 }
 
+/* The first result stays unless this one is at least as good. */
+static void read_again(const struct cli *cli, struct http_call *call, struct http_call *again, unsigned timeout_ms)
+{
+    http_client_run(cli->http, again, 1, timeout_ms, NULL, NULL);
+    if (again->err != 0 || (call->err == 0 && again->status != call->status)) {
+        http_call_close(again);
+        return;
+    }
+    again->url = call->url;
+    http_call_close(call);
+    *call = *again;
+    call->socket_dir = NULL;
+}
+
 /* Root and the agent's user may see what the API conceals from callers without credentials. */
 static void reveal(const struct cli *cli, struct http_call *call, unsigned timeout_ms)
 {
     struct http_call local = {.url = call->url, .socket_dir = cli->config->raft.data_dir};
 
-    if (call->err != 0 || call->status != 200 || local.socket_dir == NULL || !is_read(call) ||
-        strstr(buf_cstr(&call->answer), TEXT_CONCEALED) == NULL)
+    if (call->err == 0 && call->status == 200 && local.socket_dir != NULL && is_read(call) &&
+        strstr(buf_cstr(&call->answer), TEXT_CONCEALED) != NULL)
+        read_again(cli, call, &local, timeout_ms);
+}
+
+/* Members publish an https address. A user who has found them by plain HTTP, and has no authority, reads that way. */
+static void read_without_tls(const struct cli *cli, struct http_call *call, unsigned timeout_ms)
+{
+    const char *given = cli->nodes != NULL ? cli->nodes : cli_environ(cli, "DCS_URL");
+    char url[URL_LEN + CLI_TEXT_LEN];
+    struct http_call plain = {.url = url};
+
+    if (cli->config->ctl.cacert != NULL || cli->config->restapi.certfile != NULL ||
+        (given != NULL && strstr(given, "https://") != NULL))
         return;
-    http_client_run(cli->http, &local, 1, timeout_ms, NULL, NULL);
-    if (local.err != 0 || local.status != 200) {
-        http_call_close(&local);
-        return;
-    }
-    http_call_close(call);
-    *call = local;
-    call->socket_dir = NULL;
+    snprintf(url, sizeof(url), "http%s", strstr(call->url, "://"));
+    read_again(cli, call, &plain, timeout_ms);
 }
 
 static void fail_if_undelivered(struct http_call *call)
@@ -77,6 +97,8 @@ void request_run(const struct cli *cli, struct http_call *calls, size_t n, unsig
     }
     http_client_run(cli->http, calls, n, timeout_ms, enough, ctx);
     for (struct http_call *call = calls; call < calls + n; call++) {
+        if (call->err == ERR_AUTH && is_read(call))
+            read_without_tls(cli, call, timeout_ms);
         if (call->socket_dir == NULL)
             reveal(cli, call, timeout_ms);
         else

@@ -24,7 +24,7 @@ struct checks {
     int listeners[JOIN_PORTS]; /* stand in for the agent and PostgreSQL; -1 none */
     json_t *platform;          /* this host's */
     json_t *largest;           /* the answer of the member with the most data; owned */
-    bool authority;            /* this host will get the certificate authority */
+    unsigned certificates;     /* the FILES_* that this host will get */
     bool compared;             /* with the platform of a member */
 };
 
@@ -223,7 +223,10 @@ static int check_with_member(struct checks *checks, const json_t *member)
         json_decref(checks->largest);
         checks->largest = json_incref(answer);
     }
-    checks->authority = checks->authority || json_is_true(json_object_get(answer, "authority"));
+    if (json_is_true(json_object_get(answer, "authority")))
+        checks->certificates |= FILES_AUTHORITY | FILES_POSTGRES;
+    if (json_is_true(json_object_get(answer, "api_authority")))
+        checks->certificates |= FILES_AUTHORITY | FILES_API;
     json_decref(answer);
     return rv;
 }
@@ -251,5 +254,5 @@ int join_check(struct joiner *joiner)
     if (rv == 0)
         rv = check_disks(&checks);
     json_decref(checks.largest);
-    return rv == 0 && checks.authority ? setup_check_certificates(&joiner->setup, true) : rv;
+    return rv == 0 ? setup_check_certificates(&joiner->setup, checks.certificates) : rv;
 }

@@ -310,7 +310,7 @@ static bool uses_certificates(const struct setup *s)
     bool uses = text != NULL && (strstr(text, "/" SERVER_CERT) != NULL || strstr(text, "/" CLUSTER_CA_CERT) != NULL);
 
     free(text);
-    return uses;
+    return uses || cluster_issued_api_certificate(s->cli->config);
 }
 
 /* Two resets within a second get different names. */

@@ -88,7 +88,7 @@ static int prepare(struct adoption *a)
     if ((rv = existing_inspect(s, &a->server)) != 0 || (rv = check_layout(a)) != 0 || (rv = read_rules(a)) != 0 ||
         (rv = init_choose_address(s)) != 0 || (rv = setup_check_raft_dir(s, defaults_scope(s), raft_dir)) != 0)
         return rv;
-    if (gets_authority(a) && (rv = setup_check_certificates(s, true)) != 0)
+    if ((rv = setup_check_certificates(s, FILES_AUTHORITY | FILES_API | (gets_authority(a) ? FILES_POSTGRES : 0))) != 0)
         return rv;
     if (cli_text(s->cli, "port") == NULL)
         s->port = a->server.port;
@@ -240,18 +240,20 @@ static void describe_host(struct adoption *a)
 /* ---- TLS and access ---- */
 
 /* Sets *ret_type to the connection type for pgquorum's own rules. */
-static int choose_tls(struct adoption *a, const char **ret_type)
+static void choose_tls(struct adoption *a, const char **ret_type)
 {
     const char *cert = a->server.ssl_cert_file, *name;
     bool on = a->server.ssl;
     json_t *role;
 
     *ret_type = on || !tls_is_pinned(a->s) ? "hostssl" : "host";
-    if (gets_authority(a))
-        return defaults_add_tls(a->s, a->description);
+    if (gets_authority(a)) {
+        defaults_add_tls(a->description);
+        return;
+    }
     if (!on) {
         setup_warn(a->s, "TLS stays off, because ALTER SYSTEM has set ssl or its files; replication is not encrypted");
-        return 0;
+        return;
     }
     json_object_foreach(section_at(a->local, "authentication"), name, role)
     {
@@ -259,7 +261,6 @@ static int choose_tls(struct adoption *a, const char **ret_type)
     }
     if (cert[0] == '/')
         setup_warn(a->s, "the server keeps its certificate; put %s and its key on each new host first", cert);
-    return 0;
 }
 
 static void store_rules(struct adoption *a, const char *key, json_t *rules)
@@ -312,7 +313,6 @@ static void describe_access(struct adoption *a, const char *type)
 static int describe(struct adoption *a)
 {
     const char *type;
-    int rv;
 
     a->description = defaults_description(a->s, ADOPTED_SUPERUSER, ADOPTED_REPLICATOR);
     if (a->description == NULL)
@@ -326,10 +326,9 @@ static int describe(struct adoption *a)
     enable_replication(a);
     keep_consumers(a);
     describe_host(a);
-    rv = choose_tls(a, &type);
-    if (rv == 0)
-        describe_access(a, type);
-    return rv;
+    choose_tls(a, &type);
+    describe_access(a, type);
+    return 0;
 }
 
 /* ---- with the server stopped ---- */

@@ -2,6 +2,7 @@
 
 #include "init.h"
 
+#include "pgquorum/authority.h"
 #include "pgquorum/member_rules.h"
 #include "pgquorum/utf8.h"
 
@@ -132,34 +133,34 @@ json_t *defaults_description(struct setup *s, const char *superuser, const char 
                                "password", new_secret(), "restapi", "authentication", new_login("admin"), "postgresql",
                                "use_unix_socket", true, "authentication", "superuser", new_login(superuser),
                                "replication", new_login(replicator));
+    json_t *description = json_pack("{s:o, s:o}", "config", config, "api", certificate_authority(defaults_scope(s)));
 
-    if (config == NULL) {
-        (void)setup_fail(s, SETUP_FAILED, "cannot generate passwords");
+    if (description == NULL) {
+        (void)setup_fail(s, SETUP_FAILED, "cannot generate passwords and a certificate authority");
         return NULL;
     }
     json_object_set_new(section_at(config, "restapi"), "listen_loopback", json_true());
+    json_object_set_new(section_at(config, "restapi"), "allow_http", json_true());
     json_object_set_new(section_at(config, "bootstrap.dcs"), "synchronous_mode", json_string("quorum"));
     json_object_set_new(section_at(config, "bootstrap.dcs.postgresql"), "use_pg_rewind", json_true());
     json_object_set_new(section_at(config, "bootstrap.dcs"), "auto_reinit_per_day", json_integer(4));
     json_object_set_new(section_at(config, "raft"), "auto_reseed", json_true());
     if (vip != NULL)
         json_object_set_new(section_at(config, "vip"), "address", json_string(vip));
-    return json_pack("{s:o}", "config", config);
+    return description;
 }
 
-int defaults_add_tls(struct setup *s, json_t *description)
+void defaults_add_tls(json_t *description)
 {
     json_t *role, *roles = section_at(description, "config.postgresql.authentication");
     const char *name;
 
-    if (json_object_set_new(description, "tls", certificate_authority(defaults_scope(s))) != 0)
-        return setup_fail(s, SETUP_FAILED, "cannot create a certificate authority");
+    json_object_set(description, "tls", json_object_get(description, "api"));
     json_object_foreach(roles, name, role)
     {
         /* Only members have a certificate of this authority, and `readdress` needs no new one. */
         json_object_set_new(role, "sslmode", json_string("verify-ca"));
     }
-    return 0;
 }
 
 void defaults_add_allowed(const struct setup *s, const char *type, json_t *rules)
@@ -211,10 +212,9 @@ json_t *defaults_new_cluster(struct setup *s)
 {
     json_t *description = defaults_description(s, "postgres", "replicator"), *parameters;
 
-    if (description == NULL || defaults_add_tls(s, description) != 0) {
-        json_decref(description);
+    if (description == NULL)
         return NULL;
-    }
+    defaults_add_tls(description);
     json_object_set_new(section_at(description, "config.bootstrap"), "initdb",
                         json_pack("[s, {s:s}, {s:s}, {s:s}]", "data-checksums", "encoding", "UTF8", "locale",
                                   chosen_locale(s), "auth-host", INIT_METHOD));

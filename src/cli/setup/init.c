@@ -42,7 +42,8 @@ static int create(struct setup *s)
     int rv;
 
     if ((rv = setup_find_postgres(s, 0)) != 0 || (rv = init_choose_address(s)) != 0 ||
-        (rv = defaults_check_locale(s)) != 0 || (rv = setup_check_certificates(s, true)) != 0 ||
+        (rv = defaults_check_locale(s)) != 0 ||
+        (rv = setup_check_certificates(s, FILES_POSTGRES | FILES_AUTHORITY | FILES_API)) != 0 ||
         (rv = setup_check_host(s)) != 0 || (rv = init_check_callers(s)) != 0)
         return rv;
     setup_say(s, "Creating the cluster %s on %s (%s), with PostgreSQL %u in %s.", defaults_scope(s), s->name,
@@ -132,12 +133,13 @@ static void show_connection(struct setup *s)
     bool v6 = strchr(host, ':') != NULL, own_roles = json_object_get(config->bootstrap, "initdb") != NULL;
     json_t *uri = json_sprintf("postgresql://%s%.*s%s:%d/postgres%s", v6 ? "[" : "", (int)strcspn(host, "/"), host,
                                v6 ? "]" : "", s->port, ca != NULL ? "?sslmode=require" : "");
-    char api[ADDR_LEN];
+    char api[URL_LEN] = "";
 
-    setup_endpoint(s, s->api_port, api);
+    (void)cluster_own_base(s->cli, api);
     json_object_set(s->result, "uri", uri);
     json_object_set_new(s->result, "ca_file", ca != NULL ? json_string(ca) : json_null());
-    json_object_set_new(s->result, "dashboard", json_sprintf("http://%s/dashboard", api));
+    json_object_set_new(s->result, "dashboard", json_sprintf("%s/dashboard", api));
+    json_object_set_new(s->result, "api_ca_file", json_pack("s?", config->restapi.cafile));
     setup_say(s, "\nConnect:");
     if (own_roles && pg->use_unix_socket && s->port == DEFAULT_PORT)
         setup_say(s, "    here        sudo -u %s psql", s->user);
@@ -148,7 +150,9 @@ static void show_connection(struct setup *s)
         setup_say(s, "                Once the others have joined, `pgquorum dsn -f uri` lists all hosts.");
     if (own_roles)
         setup_say(s, "    password    of %s: under `superuser` in %s", pg->superuser.username, s->file);
-    setup_say(s, "    dashboard   http://%s/dashboard", api);
+    setup_say(s, "    dashboard   %s/dashboard", api);
+    if (config->restapi.cafile != NULL)
+        setup_say(s, "                Its certificate authority is %s.", config->restapi.cafile);
     json_decref(uri);
 }
 

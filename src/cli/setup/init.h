@@ -15,8 +15,8 @@ int defaults_check_locale(struct setup *s);
 const char *defaults_scope(const struct setup *s);
 /* What a new and an adopted cluster have in common, with new secrets and these two roles. NULL on failure. */
 json_t *defaults_description(struct setup *s, const char *superuser, const char *replicator);
-/* Adds a certificate authority, against which the roles verify the servers. */
-int defaults_add_tls(struct setup *s, json_t *description);
+/* PostgreSQL uses the API's certificate authority too, and the roles verify the servers against it. */
+void defaults_add_tls(json_t *description);
 /* Appends a rule of pg_hba.conf for each --allow; `type` is host or hostssl. */
 void defaults_add_allowed(const struct setup *s, const char *type, json_t *rules);
 void defaults_bound_slots(struct setup *s, json_t *parameters);

@@ -111,16 +111,11 @@ int setup_lock_directory(struct setup *s);
 int setup_lock(struct setup *s);
 /* It exists, and neither `init` nor `join` wrote it. */
 bool file_is_operators(const struct setup *s, const char *path);
-/* Fails if the operator has a file where the server's certificate or key would go or, `with_authority`, those of the
- * certificate authority. setup_write checks this too; call it to refuse before anything is changed. */
-int setup_check_certificates(struct setup *s, bool with_authority);
-
-/* ---- certificate.c: P-256 keys, in PEM ---- */
-
-/* {"ca_cert", "ca_key"}; NULL on failure. */
-json_t *certificate_authority(const char *scope);
-/* {"cert", "key"} of a server with these host names and addresses (NULL-terminated). Self-signed if `authority` is
- * NULL. NULL on failure. */
-json_t *certificate_issue(const json_t *authority, const char *const *names);
+enum { FILES_POSTGRES = 1,
+       FILES_AUTHORITY = 2,
+       FILES_API = 4 };
+/* Fails if the operator or another node has a file where these certificates or their keys would go. setup_write checks
+ * this too; call it to refuse before anything is changed. */
+int setup_check_certificates(struct setup *s, unsigned files);
 
 #endif

@@ -4,6 +4,7 @@
 #include "private.h"
 
 #include "cli/config/validate.h"
+#include "pgquorum/authority.h"
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/storage.h"
@@ -33,7 +34,7 @@ static const struct {
 };
 
 /* The certificates have fixed names, so those of another node in this directory would be overwritten. */
-static int check_neighbours(struct setup *s)
+static int check_neighbours(struct setup *s, const char *name)
 {
     DIR *directory = opendir(s->directory);
     const struct dirent *entry;
@@ -47,9 +48,8 @@ static int check_neighbours(struct setup *s)
         if (suffix == NULL || (strcmp(suffix, ".yml") != 0 && strcmp(suffix, ".yaml") != 0))
             continue;
         snprintf(path, sizeof(path), "%s/%s", s->directory, entry->d_name);
-        snprintf(certificate, sizeof(certificate), "%s/" SERVER_CERT, s->directory);
-        if (file_load(s, path, &text) && strstr(buf_cstr(&text), "/" SERVER_CERT) != NULL &&
-            access(certificate, F_OK) == 0)
+        snprintf(certificate, sizeof(certificate), "%s%s", s->directory, name);
+        if (file_load(s, path, &text) && strstr(buf_cstr(&text), name) != NULL && access(certificate, F_OK) == 0)
             rv = setup_fail(s, SETUP_FAILED,
                             "%s uses the certificates in %s. Give the new node a directory of its own with -c, or move "
                             "that file away if it is no longer used",
@@ -79,20 +79,30 @@ bool file_is_operators(const struct setup *s, const char *path)
     return !generated;
 }
 
-int setup_check_certificates(struct setup *s, bool with_authority)
+int setup_check_certificates(struct setup *s, unsigned files)
 {
-    const char *const files[] = {SERVER_CERT, SERVER_KEY, CLUSTER_CA_CERT, CLUSTER_CA_KEY};
+    static const struct {
+        unsigned kind;
+        const char *name;
+    } all[] = {
+        {FILES_POSTGRES, SERVER_CERT},
+        {FILES_POSTGRES, SERVER_KEY},
+        {FILES_AUTHORITY, CLUSTER_CA_CERT},
+        {FILES_AUTHORITY, CLUSTER_CA_KEY},
+        {FILES_API, API_CERT},
+        {FILES_API, API_KEY},
+    };
     char path[PATH_MAX];
 
-    for (size_t i = 0; i < (with_authority ? 4 : 2); i++) {
-        snprintf(path, sizeof(path), "%s/%s", s->directory, files[i]);
-        if (file_is_operators(s, path))
+    for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
+        snprintf(path, sizeof(path), "%s/%s", s->directory, all[i].name);
+        if ((files & all[i].kind) != 0 && file_is_operators(s, path))
             return setup_fail(s, SETUP_FAILED,
                               "%s exists and pgquorum did not write it, so it was left as it is. `pgquorum %s` needs "
                               "that name for a file of its own; rename yours and repeat the command",
                               path, s->command);
     }
-    return 0;
+    return (files & FILES_AUTHORITY) != 0 ? check_neighbours(s, "/" CLUSTER_CA_CERT) : 0;
 }
 
 static int fail_locked(struct setup *s)
@@ -129,7 +139,7 @@ int setup_lock(struct setup *s)
         return rv;
     if (access(s->file, F_OK) == 0)
         return fail_locked(s);
-    return s->witness ? 0 : check_neighbours(s);
+    return s->witness ? 0 : check_neighbours(s, "/" SERVER_CERT);
 }
 
 /* ---- the document ---- */
@@ -223,7 +233,9 @@ static int store(struct setup *s, const char *name, const char *pem, mode_t mode
     return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
 }
 
-static int write_certificate(struct setup *s, const json_t *authority, json_t *document)
+/* A witness has got its certificate with the authority's. */
+static int write_certificate(struct setup *s, json_t *authority, const json_t *document, const char *cert_file,
+                             const char *key_file)
 {
     const char *vip_prefix = member_text(json_object_get(document, "vip"), "address");
     char host[HOST_NAME_MAX + 1] = "", vip[SETUP_HOST_LEN];
@@ -233,29 +245,14 @@ static int write_certificate(struct setup *s, const json_t *authority, json_t *d
 
     (void)gethostname(host, sizeof(host) - 1);
     snprintf(vip, sizeof(vip), "%.*s", (int)strcspn(vip_prefix, "/"), vip_prefix);
-    pair = certificate_issue(authority, names);
+    pair = json_object_get(authority, "cert") != NULL ? json_incref(authority) : certificate_issue(authority, names);
     if (pair == NULL)
-        return setup_fail(s, SETUP_FAILED, "cannot issue a certificate for PostgreSQL");
-    rv = store(s, SERVER_KEY, member_text(pair, "key"), 0600);
+        return setup_fail(s, SETUP_FAILED, "cannot issue the certificate %s", cert_file);
+    rv = store(s, key_file, member_text(pair, "key"), 0600);
     if (rv == 0)
-        rv = store(s, SERVER_CERT, member_text(pair, "cert"), 0644);
+        rv = store(s, cert_file, member_text(pair, "cert"), 0644);
     json_decref(pair);
-    merge(document, json_pack("{s:{s:{s:s, s:o, s:o}}}", "postgresql", "parameters", "ssl", "on", "ssl_cert_file",
-                              beside_file(s, SERVER_CERT), "ssl_key_file", beside_file(s, SERVER_KEY)));
     return rv;
-}
-
-static int write_authority(struct setup *s, const json_t *authority, json_t *document)
-{
-    json_t *role, *roles = json_object_get(json_object_get(document, "postgresql"), "authentication");
-    int rv = store(s, CLUSTER_CA_KEY, member_text(authority, "ca_key"), 0600);
-    const char *name;
-
-    json_object_foreach(roles, name, role)
-    {
-        json_object_set_new(role, "sslrootcert", beside_file(s, CLUSTER_CA_CERT));
-    }
-    return rv == 0 ? store(s, CLUSTER_CA_CERT, member_text(authority, "ca_cert"), 0644) : rv;
 }
 
 static bool file_missing(const json_t *parameters, const char *name)
@@ -266,10 +263,12 @@ static bool file_missing(const json_t *parameters, const char *name)
 }
 
 /* Without an authority the cluster uses the operator's own certificates, which this host may not have yet. */
-static int write_tls(struct setup *s, const json_t *authority, json_t *document)
+static int write_postgres_tls(struct setup *s, json_t *authority, json_t *document)
 {
     static const char *const others[] = {"ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file"};
-    const json_t *parameters = json_object_get(json_object_get(document, "postgresql"), "parameters");
+    json_t *section = json_object_get(document, "postgresql"), *role;
+    const json_t *parameters = json_object_get(section, "parameters");
+    const char *name;
     int rv;
 
     for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
@@ -279,16 +278,41 @@ static int write_tls(struct setup *s, const json_t *authority, json_t *document)
     }
     if (authority == NULL && !file_missing(parameters, "ssl_cert_file"))
         return 0;
-    rv = setup_check_certificates(s, authority != NULL);
-    if (rv != 0)
-        return rv;
-    if (authority != NULL) {
-        rv = write_authority(s, authority, document);
-        return rv == 0 ? write_certificate(s, authority, document) : rv;
+    rv = setup_check_certificates(s, FILES_POSTGRES);
+    if (rv == 0 && authority == NULL)
+        setup_warn(s, "%s does not exist here, so PostgreSQL gets a self-signed certificate; name your own in %s",
+                   member_text(parameters, "ssl_cert_file"), s->file);
+    json_object_foreach(json_object_get(section, "authentication"), name, role)
+    {
+        if (authority != NULL)
+            json_object_set_new(role, "sslrootcert", beside_file(s, CLUSTER_CA_CERT));
     }
-    setup_warn(s, "%s does not exist here, so PostgreSQL gets a self-signed certificate; name your own in %s",
-               member_text(parameters, "ssl_cert_file"), s->file);
-    return write_certificate(s, NULL, document);
+    merge(document, json_pack("{s:{s:{s:s, s:o, s:o}}}", "postgresql", "parameters", "ssl", "on", "ssl_cert_file",
+                              beside_file(s, SERVER_CERT), "ssl_key_file", beside_file(s, SERVER_KEY)));
+    return rv == 0 ? write_certificate(s, authority, document, SERVER_CERT, SERVER_KEY) : rv;
+}
+
+static int write_authority(struct setup *s, const json_t *authority)
+{
+    int rv = setup_check_certificates(s, FILES_AUTHORITY);
+
+    if (rv == 0 && !s->witness)
+        rv = store(s, CLUSTER_CA_KEY, member_text(authority, "ca_key"), 0600);
+    return rv == 0 ? store(s, CLUSTER_CA_CERT, member_text(authority, "ca_cert"), 0644) : rv;
+}
+
+static int write_tls(struct setup *s, const json_t *description, json_t *document)
+{
+    json_t *postgres = json_object_get(description, "tls"), *api = json_object_get(description, "api");
+    int rv = postgres != NULL || api != NULL ? write_authority(s, api != NULL ? api : postgres) : 0;
+
+    if (rv == 0 && !s->witness)
+        rv = write_postgres_tls(s, postgres, document);
+    if (rv != 0 || api == NULL || (rv = setup_check_certificates(s, FILES_API)) != 0)
+        return rv;
+    merge(document, json_pack("{s:{s:o, s:o, s:o}}", "restapi", "certfile", beside_file(s, API_CERT), "keyfile",
+                              beside_file(s, API_KEY), "cafile", beside_file(s, CLUSTER_CA_CERT)));
+    return write_certificate(s, api, document, API_CERT, API_KEY);
 }
 
 /* ---- the file ---- */
@@ -362,7 +386,7 @@ static int write_permit(struct setup *s, const char *raft_dir)
     return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
 }
 
-static int write_all(struct setup *s, const json_t *authority, json_t *document, const char *draft)
+static int write_all(struct setup *s, const json_t *description, json_t *document, const char *draft)
 {
     char raft_dir[SETUP_PATH_LEN];
     int rv, error;
@@ -370,7 +394,7 @@ static int write_all(struct setup *s, const json_t *authority, json_t *document,
     if ((rv = setup_check_raft_dir(s, member_text(document, "scope"), raft_dir)) != 0 ||
         (rv = make_directory(s, raft_dir)) != 0)
         return rv;
-    if (!s->witness && ((rv = make_directory(s, s->data_dir)) != 0 || (rv = write_tls(s, authority, document)) != 0))
+    if ((!s->witness && (rv = make_directory(s, s->data_dir)) != 0) || (rv = write_tls(s, description, document)) != 0)
         return rv;
     if ((rv = write_draft(s, document, draft)) != 0 || (rv = write_permit(s, raft_dir)) != 0 ||
         (rv = stop_existing(s)) != 0)
@@ -407,7 +431,7 @@ int setup_write(struct setup *s, const json_t *description)
         (void)dynconf_merge(document, s->own);
     warn_of_loopback(s, document);
     snprintf(draft, sizeof(draft), "%s.new", s->file);
-    rv = write_all(s, json_object_get(description, "tls"), document, draft);
+    rv = write_all(s, description, document, draft);
     json_decref(document);
     if (rv != 0) {
         (void)file_remove(s, draft);

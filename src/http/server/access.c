@@ -415,6 +415,12 @@ static bool foreign_page(const struct http_request *r)
     return restapi->username == NULL && !(r->tls && restapi->verify_client != 0) && !host_is_address(r->host);
 }
 
+/* A forwarded request came over the Raft port. */
+static bool lacks_tls(const struct http_request *r)
+{
+    return r->http->tls != NULL && !r->tls && !r->forwarded;
+}
+
 bool access_authenticated(const struct http_request *r)
 {
     const struct config_restapi *restapi = &r->http->config->restapi;
@@ -422,7 +428,7 @@ bool access_authenticated(const struct http_request *r)
     if (r->via != HTTP_VIA_NETWORK)
         return true;
     if (restapi->username != NULL)
-        return r->authorization != NULL && /* let in before a reload asked for it */
+        return !lacks_tls(r) && r->authorization != NULL && /* let in before a reload asked for it */
                access_basic(r->authorization, restapi->username, restapi->password);
     return r->tls && restapi->verify_client != 0 && r->peer_certificate;
 }
@@ -441,6 +447,8 @@ enum access_verdict access_judge(struct access *a, const struct http_request *r,
         memset(address, 0, sizeof address);
     if (!allowlisted(a, address, member) || (r->forwarded && restapi->username == NULL))
         return ACCESS_DENIED;
+    if (lacks_tls(r)) /* never 401, which would ask a browser for the password */
+        return ACCESS_NO_TLS;
     if (foreign_page(r))
         return ACCESS_FOREIGN_PAGE;
     if (by_certificate && !r->peer_certificate)
@@ -469,6 +477,10 @@ bool access_check(struct access *a, struct http_request *r, bool member)
         return true;
     case ACCESS_DENIED:
         reply_text(r, 403, "Access is denied");
+        return false;
+    case ACCESS_NO_TLS:
+        reply_text(r, 403, "Access is denied: changes need TLS. Use https:// with the same address and port, and "
+                           "trust the cluster's authority (for pgquorum, set ctl.cacert)");
         return false;
     case ACCESS_FOREIGN_PAGE:
         reply_text(r, 403, "Access is denied: a page of another site asked for this (Origin is not Host)");

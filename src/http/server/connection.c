@@ -33,6 +33,8 @@ enum connection_state {
     CONNECTION_NR
 };
 
+enum { TLS_HANDSHAKE_RECORD = 22 }; /* the first byte of TLS, and of no HTTP request */
+
 #define BIT(state) (1u << (state))
 static const unsigned connection_next[CONNECTION_NR] = {
     [CONNECTION_HEAD] = BIT(CONNECTION_BODY) | BIT(CONNECTION_ANSWERING) | BIT(CONNECTION_CLOSING),
@@ -62,6 +64,7 @@ struct connection {
     struct buf out;     /* answers, plain */
     struct buf writing; /* owned by the running write */
     struct tls *tls;    /* NULL: plain HTTP */
+    bool undecided;     /* the first byte will tell whether it is TLS */
     bool tls_ended;     /* close_notify is queued */
     struct buf rest;    /* read, not parsed yet */
 
@@ -329,6 +332,12 @@ static void connection_read_cb(uv_stream_t *stream, ssize_t len, const uv_buf_t 
     }
     if (c->state == CONNECTION_LINGER)
         return;
+    if (c->undecided && bytes->base[0] != TLS_HANDSHAKE_RECORD) {
+        tls_free(c->tls);
+        c->tls = NULL;
+        c->request.tls = false;
+    }
+    c->undecided = false;
     if (c->tls != NULL)
         connection_receive_tls(c, bytes->base, (size_t)len);
     else
@@ -625,6 +634,7 @@ bool connection_accept(struct http *h, uv_stream_t *listener)
         log_warning(h->log, "API: out of memory for a connection");
         return false;
     }
+    c->undecided = h->config->restapi.allow_http && h->config->restapi.verify_client != TLS_VERIFY_REQUIRED;
     if (uv_accept(listener, (uv_stream_t *)&c->tcp) != 0) {
         connection_close(c);
         return true;

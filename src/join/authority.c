@@ -1,4 +1,6 @@
-#include "private.h"
+#include "pgquorum/authority.h"
+
+#include "pgquorum/buf.h"
 
 #include <arpa/inet.h>
 #include <openssl/pem.h>
@@ -87,10 +89,16 @@ static json_t *identity_export(const struct identity *id, const char *cert_field
     return pair;
 }
 
+static BIO *open_field(const json_t *authority, const char *field)
+{
+    const char *pem = json_string_value(json_object_get(authority, field));
+
+    return pem != NULL ? BIO_new_mem_buf(pem, -1) : NULL;
+}
+
 static bool authority_import(struct identity *id, const json_t *authority)
 {
-    BIO *cert = BIO_new_mem_buf(member_text(authority, "ca_cert"), -1);
-    BIO *key = BIO_new_mem_buf(member_text(authority, "ca_key"), -1);
+    BIO *cert = open_field(authority, "ca_cert"), *key = open_field(authority, "ca_key");
     char no_password[] = "";
 
     id->cert = cert != NULL ? PEM_read_bio_X509(cert, NULL, NULL, no_password) : NULL;
@@ -105,7 +113,7 @@ json_t *certificate_authority(const char *scope)
     struct identity ca = {0};
     json_t *pair = NULL;
 
-    if (identity_new(&ca, "pgquorum authority", scope) &&
+    if (identity_new(&ca, AUTHORITY_ORGANISATION, scope) &&
         extend(ca.cert, ca.cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
         extend(ca.cert, ca.cert, NID_key_usage, "critical,keyCertSign,cRLSign") && sign(&ca, &ca))
         pair = identity_export(&ca, "ca_cert", "ca_key");

@@ -1,0 +1,15 @@
+/* The certificate authority that `init` creates, and the certificates that it issues: P-256 keys, in PEM. */
+#ifndef PGQUORUM_AUTHORITY_H
+#define PGQUORUM_AUTHORITY_H
+
+#include <jansson.h>
+
+#define AUTHORITY_ORGANISATION "pgquorum authority" /* in its subject */
+
+/* {"ca_cert", "ca_key"}; NULL on failure. */
+json_t *certificate_authority(const char *scope);
+/* {"cert", "key"} of a server with these host names and addresses (NULL-terminated). Self-signed if `authority` is
+ * NULL. NULL on failure. */
+json_t *certificate_issue(const json_t *authority, const char *const *names);
+
+#endif

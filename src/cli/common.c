@@ -160,7 +160,7 @@ int cli_open(struct cli *cli)
     if (rv == 0)
         rv = client_open(cli);
     account_leave(&owner.scope);
-    cli->foreign_config = owner.uid != 0;
+    cli->config_owner = owner.uid;
     if (rv != 0)
         config_owner_explain(cli, &owner, path);
     return rv;

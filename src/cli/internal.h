@@ -42,7 +42,7 @@ struct cli {
     bool insecure;                   /* -k */
     bool terminal, colours;          /* out is one, and may have them */
     struct config *config;           /* NULL until cli_open() */
-    bool foreign_config;             /* root has read it with its owner's permissions; see config_owner.h */
+    uid_t config_owner;              /* not 0: root has read it with this user's permissions; see config_owner.h */
     struct http_client *http;
     bool nodes_are_own;      /* `nodes` comes from this host's Raft directory, not from the user */
     struct foreign *foreign; /* foreign.h; NULL until a search has ended */

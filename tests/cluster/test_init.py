@@ -1,8 +1,10 @@
 """`pgquorum init` as root on a Debian host without systemd."""
 
 import json
+import os
 import pwd
 import re
+import signal
 from pathlib import Path
 
 from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
@@ -246,6 +248,41 @@ def test_other_commands_use_the_permissions_of_the_owner_too(host):
     closed.mkdir()
     FILE.write_text(json.dumps({**host.config(), "raft": {**host.config()["raft"], "data_dir": str(closed)}}))
     assert "belongs to root" in run("raft", "reseed", "--force") and not list(closed.iterdir())
+
+
+def test_root_works_on_the_raft_directory_as_its_owner(host):
+    host.init("--ignore-callers")
+    home, raft = Path("/var/lib/postgresql"), next(Path("/var/lib/pgquorum").iterdir())
+    closed = Path("/var/lib/closed")
+    closed.mkdir(mode=0o700)
+    assert "The cluster knows" in sh(host.binary, "readdress").stdout
+    sh(host.binary, "raft", "inspect")
+    link(home / "saved.tmp", closed / "target", "postgres")
+    link(home / "link", closed, "postgres")
+    for path, owner in ((closed / "saved", "root"), (home / "saved", "postgres")):
+        sh(host.binary, "raft", "backup", path)
+        assert path.owner() == owner
+    assert "Permission denied" in sh(host.binary, "raft", "backup", home / "link/other", check=False).stderr
+
+    os.kill(int(sh("pgrep", "-P", host.agents[0].pid).stdout), signal.SIGTERM)  # the child of runuser
+    host.agents[0].wait(60)
+    (home / "pg_controldata").write_text(f"#!/bin/sh\necho $(id -ur) $(id -G) > {home}/ran-as\n")
+    (home / "pg_controldata").chmod(0o755)
+    FILE.write_text(re.sub(r"bin_dir: \S+", f"bin_dir: {home}", FILE.read_text()))
+    as_postgres = sh("runuser", "-u", "postgres", "--", "sh", "-c", "echo $(id -ur) $(id -G)").stdout
+    for owner in ("postgres", "root"):
+        sh("chown", owner, FILE)
+        assert "1 of 1 voters are there" in sh(host.binary, "recover", check=False).stderr
+        assert (home / "ran-as").read_text() == as_postgres
+        (home / "ran-as").unlink()
+    sh(host.binary, "raft", "reseed", "--force")
+    sh(host.binary, "raft", "restore", closed / "saved", "--force")
+    assert {path.owner() for path in raft.rglob("*")} == {"postgres"}
+
+    raft.rename(raft.with_name("moved"))
+    link(raft, closed, "postgres")
+    assert sh(host.binary, "raft", "reseed", "--force", check=False).returncode == 1
+    assert [path.name for path in closed.iterdir()] == ["saved"]
 
 
 def test_the_operators_certificate_is_not_replaced(host):

@@ -13,28 +13,41 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+bool local_enter(const struct cli *cli, struct account_scope *scope)
+{
+    uid_t uid = cli->config_owner;
+
+    if (uid == 0 && cli->config->raft.data_dir != NULL)
+        uid = path_owner(cli->config->raft.data_dir);
+    return account_enter_uid(uid, scope);
+}
+
 int local_raft_open(struct cli *cli, bool make, struct port_fs *ret)
 {
     const struct config *config = cli->config;
     const char *directory = config->raft.data_dir;
+    struct account_scope scope;
     char errmsg[ERRMSG_LEN];
     struct stat st;
 
     if (directory == NULL || config->name == NULL || config->scope == NULL || config->raft.self_addr == NULL)
         return cli_error(cli, "this is for a node of the cluster: name its configuration file (scope, name, raft) "
                               "with -c");
+    if (!local_enter(cli, &scope))
+        return cli_error(cli, "cannot switch to the user that runs pgquorum: %s", strerror(errno));
+    account_keep(&scope);
     if (stat(directory, &st) != 0) {
         if (!make || errno != ENOENT || geteuid() == 0) /* root would make it for itself */
             return cli_error(cli, "raft.data_dir %s: %s", directory, strerror(errno));
         st.st_uid = geteuid();
     }
-    if (st.st_uid != geteuid())
-        return cli_error(cli, "%s belongs to another user: run this as the one that pgquorum runs as, for example: "
-                              "sudo -u postgres %s ...",
-                         directory, cli->program);
-    if (cli->foreign_config)
+    if (cli->config_owner != 0 && st.st_uid == 0)
         return cli_error(cli, "raft.data_dir %s belongs to root, but the configuration file does not; it must be a "
                               "directory of the user that runs pgquorum",
+                         directory);
+    if (st.st_uid != geteuid())
+        return cli_error(cli, "%s belongs to another user: run this as that user, or with sudo. Root acts as the owner "
+                              "of the configuration file, or of a symbolic link in this path",
                          directory);
     if (ports_fs_open(directory, ret, errmsg) != 0)
         return cli_error(cli, "%s", errmsg);
@@ -51,7 +64,7 @@ bool local_replay(const struct cli *cli, struct identity *ret_identity, struct r
     struct stat st;
     bool ok;
 
-    if (directory != NULL && stat(directory, &st) == 0 && !(cli->foreign_config && st.st_uid == 0) &&
+    if (directory != NULL && stat(directory, &st) == 0 && !(cli->config_owner != 0 && st.st_uid == 0) &&
         account_enter_uid(st.st_uid, &scope)) {
         if (ports_fs_open(directory, &fs, errmsg) == 0) {
             storage_look(&fs, &look);

@@ -9,9 +9,12 @@
 /* What the verbs for a broken cluster do on this machine, with no agent running: its Raft directory and the
  * control file of its PostgreSQL. The errors are printed; the results are exit codes. */
 
-/* The file port of raft.data_dir: it must be there and belong to whoever runs this, else the agent could not
- * read what is written. `make`: made when it
- * is missing. Close it with ports_fs_close. */
+struct account_scope;
+/* account_enter_uid for the user who controls raft.data_dir: the owner of the configuration, or else path_owner. */
+bool local_enter(const struct cli *cli, struct account_scope *scope);
+/* The file port of raft.data_dir. Root becomes that user for good, unless it is inside local_enter. The directory must
+ * belong to that user, else the agent could not read what is written. `make`: made when it is missing. Close it with
+ * ports_fs_close. */
 int local_raft_open(struct cli *cli, bool make, struct port_fs *ret);
 /* Reads raft.data_dir without its lock, and as its owner; prints nothing. False: it is missing, new or damaged, or the
  * node was never admitted. Close *ret in any case. */

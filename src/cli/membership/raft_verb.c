@@ -1,5 +1,6 @@
 #include "local.h"
 
+#include "cli/setup/account.h"
 #include "os/fs.h"
 #include "pgquorum/nearest.h"
 #include "pgquorum/recovery.h"
@@ -247,7 +248,8 @@ static int write_new_file(const struct cli *cli, const char *path, const struct 
         return cli_error(cli, "%s is there already", path);
     if ((size_t)snprintf(aside, sizeof(aside), "%s.tmp", path) >= sizeof(aside))
         return cli_error(cli, "%s: too long", path);
-    fd = open(aside, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    (void)unlink(aside); /* of an interrupted run, or another user's link */
+    fd = open(aside, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0)
         return cli_error(cli, "%s: %s", aside, strerror(errno));
     if (write_all(fd, bytes->bytes, bytes->len) != 0 || fchmod(fd, 0600) != 0 || fsync(fd) != 0 ||
@@ -259,21 +261,31 @@ static int write_new_file(const struct cli *cli, const char *path, const struct 
     return rv;
 }
 
+/* Root reads as the agent's user, and writes as the user who controls the file's directory. */
 static int backup(struct cli *cli, const char *path)
 {
     char errmsg[ERRMSG_LEN] = "";
+    struct account_scope scope;
     struct port_fs fs;
     struct buf bytes;
-    int rv = local_raft_open(cli, false, &fs), err;
+    int rv, err;
 
-    if (rv != 0)
+    (void)local_enter(cli, &scope); /* local_raft_open reports a failure */
+    rv = local_raft_open(cli, false, &fs);
+    if (rv != 0) {
+        account_leave(&scope);
         return rv;
+    }
     buf_init(&bytes, SIZE_MAX / 2);
     err = look_again(&fs, &bytes, errmsg);
+    account_leave(&scope);
     if (err != 0)
         rv = cli_error(cli, "%s: %s", cli->config->raft.data_dir, errmsg[0] != 0 ? errmsg : err_text(err));
+    else if (!account_enter_uid(path_owner(path), &scope))
+        rv = cli_error(cli, "%s: cannot switch to the directory's owner: %s", path, strerror(errno));
     else
         rv = write_new_file(cli, path, &bytes);
+    account_leave(&scope);
     if (rv == 0)
         cli_say(cli, "Wrote %s, %zu bytes. It holds the dynamic configuration: keep it like a password.", path, bytes.len);
     buf_close(&bytes);

@@ -63,7 +63,7 @@ static bool check_patroni_file(struct migration *m)
                       data_dir, strerror(errno));
         return false;
     }
-    if (st.st_uid == 0 && m->cli->foreign_config) /* the checks would run its bin_dir as root */
+    if (st.st_uid == 0 && m->cli->config_owner != 0) /* the checks would run its bin_dir as root */
         finding_error(&m->findings, "postgresql.data_dir %s belongs to root, so PostgreSQL cannot run in it", data_dir);
     m->owner = st.st_uid;
     m->group = st.st_gid;

@@ -159,6 +159,26 @@ uid_t foreign_link_owner(const char *path)
     return owner;
 }
 
+uid_t path_owner(const char *path)
+{
+    struct walk walk = {.fd = AT_FDCWD};
+    struct stat st = {0};
+    uid_t above = 0;
+    int error = 0;
+
+    snprintf(walk.rest, sizeof(walk.rest), "%s%s", path[0] == '/' ? "" : "./", path);
+    while (error == 0 && walk.rest[0] != '\0') {
+        error = walk_step(&walk);
+        if (fstat(walk.fd, &st) == 0 && st.st_uid != 0)
+            above = st.st_uid;
+    }
+    if (walk.fd >= 0)
+        close(walk.fd);
+    if (walk.link_owner != 0)
+        return walk.link_owner;
+    return error == 0 ? st.st_uid : above;
+}
+
 bool place_open(const struct setup *s, const char *path, struct place *ret)
 {
     uid_t link_owner;

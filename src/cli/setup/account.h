@@ -37,5 +37,8 @@ bool place_open(const struct setup *s, const char *path, struct place *ret);
 void place_close(struct place *place);
 /* The owner of the first link in the path that is not root's; 0 if there is none. */
 uid_t foreign_link_owner(const char *path);
+/* The user as whom root may use a path: that owner, or else the file's. For a missing file, it is the owner of the
+ * innermost directory that is not root's. */
+uid_t path_owner(const char *path);
 
 #endif

@@ -38,6 +38,8 @@ bool join_token_keys(const struct join_token *token, struct join_keys *ret);
 bool join_hash(const uint8_t value[TOKEN_HASH_LEN], uint8_t ret[TOKEN_HASH_LEN]);
 /* False: it is no token, or it was mistyped or cut short. */
 bool join_token_parse(const char *text, struct join_token *ret);
+/* The same for pasted text: the token may be broken over lines, and stand in quotes or among other words. */
+bool join_token_find(const char *text, struct join_token *ret);
 
 /* ---- messages: one request and one answer per connection ---- */
 
@@ -87,6 +89,8 @@ json_t *join_offer_load(const struct config *config);
 json_t *join_offer_for(const json_t *offers, bool witness);
 /* A copy for one host, with a witness's certificate. NULL also if this member lacks the authority's key. */
 json_t *join_offer_to(const json_t *offers, bool witness, const struct join_request *request);
+/* The program of each command in its `postgresql` section, by key; a new reference. Arguments may be secret. */
+json_t *join_offer_programs(const json_t *offer);
 bool join_offer_has_authority(const json_t *offer);
 
 /* ---- what two database hosts must have in common (platform.c) ---- */

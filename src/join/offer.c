@@ -4,11 +4,47 @@
 #include "pgquorum/join_protocol.h"
 
 #include <assert.h>
+#include <string.h>
 
 json_t *join_offer_load(const struct config *config)
 {
     return json_pack("{s:o*, s:o*}", "witness", cluster_description(config, true), "database",
                      config->witness ? NULL : cluster_description(config, false));
+}
+
+/* The agent's own, those of replica methods, and PostgreSQL's such as archive_command, but not an extension's. */
+static bool is_command(const char *section, const char *key)
+{
+    const char *last = strrchr(key, '_') != NULL ? strrchr(key, '_') + 1 : key;
+
+    return strcmp(section, "callbacks") == 0 || strcmp(key, "pre_promote") == 0 || strcmp(key, "before_stop") == 0 ||
+           (strcmp(last, "command") == 0 && strchr(key, '.') == NULL);
+}
+
+/* Only a shell can tell what a first word with its syntax runs, and a relative path depends on the directory. */
+static void add_programs(json_t *programs, const char *section, json_t *settings)
+{
+    const char *key;
+    json_t *value;
+
+    json_object_foreach(settings, key, value)
+    {
+        const char *word = json_is_string(value) ? json_string_value(value) : "";
+        size_t len = word[0] == '"' || word[0] == '\'' ? strcspn(++word, "\"'") : strcspn(word, " \t\n");
+
+        add_programs(programs, key, value);
+        if (is_command(section, key) && len > 0 && len <= strcspn(word, "=$%`~#(){}<>;&|*?\\") &&
+            (word[0] == '/' || len <= strcspn(word, "/")))
+            json_object_set_new(programs, strcmp(key, "command") == 0 ? section : key, json_stringn(word, len));
+    }
+}
+
+json_t *join_offer_programs(const json_t *offer)
+{
+    json_t *programs = json_object();
+
+    add_programs(programs, "", json_object_get(json_object_get(offer, "config"), "postgresql"));
+    return programs;
 }
 
 bool join_offer_has_authority(const json_t *offer)

@@ -146,6 +146,7 @@ static void finish_check(void *ctx)
         json_object_set_new(facts, "platform", json_deep_copy(survey->platform));
         json_object_set_new(facts, "data_bytes", json_integer((json_int_t)survey->data_bytes));
         json_object_set_new(facts, "tablespaces", json_deep_copy(survey->tablespaces));
+        json_object_set_new(facts, "programs", join_offer_programs(offer_for(session)));
         json_object_set_new(facts, "authority", json_boolean(join_offer_has_authority(offer_for(session))));
     }
     json_object_set_new(facts, "api_authority", json_boolean(json_object_get(offer_for(session), "api") != NULL));

@@ -16,6 +16,8 @@ enum {
 };
 _Static_assert(PREFIX_LEN + (BYTES_MAX + 2) / 3 * 4 < JOIN_TOKEN_LEN, "the longest token fits");
 
+static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
 static void replace_all(char *text, char from, char to)
 {
     while ((text = strchr(text, from)) != NULL)
@@ -47,7 +49,6 @@ bool join_token_format(const struct join_token *token, char ret[JOIN_TOKEN_LEN])
 /* The number of bytes, 0 if the text is not base64url. */
 static size_t decode(const char *text, uint8_t ret[JOIN_TOKEN_LEN])
 {
-    static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     char padded[JOIN_TOKEN_LEN + 4] = "";
     size_t len = strnlen(text, JOIN_TOKEN_LEN), padded_len = (len + 3) / 4 * 4;
 
@@ -95,6 +96,27 @@ bool join_token_parse(const char *text, struct join_token *ret)
             return false;
     }
     return true;
+}
+
+/* The checksum tells where the token ends. */
+bool join_token_find(const char *text, struct join_token *ret)
+{
+    char joined[JOIN_TOKEN_LEN];
+    size_t len = 0;
+
+    for (const char *at = strstr(text, PREFIX); at != NULL; at += strspn(at, " \t\r\n\\")) {
+        size_t part = strspn(at, alphabet);
+
+        if (part == 0 || len + part >= sizeof(joined))
+            break;
+        memcpy(joined + len, at, part);
+        len += part;
+        at += part;
+        joined[len] = 0;
+        if (join_token_parse(joined, ret))
+            return true;
+    }
+    return false;
 }
 
 static bool derive(const struct join_token *token, const char *purpose, uint8_t ret[TOKEN_HASH_LEN])

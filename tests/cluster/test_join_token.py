@@ -17,7 +17,7 @@ import pytest
 import yaml
 
 import isolation
-from pgquorum_cluster import PASSWORD, Node
+from pgquorum_cluster import PASSWORD, Node, merge
 from plain_postgres import bin_dir, major
 from ports import free_ports
 from processes import environment, preload, run, wait_for
@@ -192,6 +192,34 @@ def test_bad_tokens_change_nothing(founder):
     token_file.write_text(good["token"] + "\n")
     assert host.complete("join", "--token-file", token_file)["role"] == "database"
     assert not [name for name in host.files() if name.endswith(".joining")]
+
+
+def test_missing_programs_and_pasted_tokens(make_cluster):
+    cluster = make_cluster(size=0)
+    first, second = Host(cluster, "n1"), Host(cluster, "n2")
+    first.setup("init", "--address", "127.0.0.1", "--ignore-callers")
+    file, script = Path(first.config_path), Path(cluster.directory, "on role change")
+    signature, _, rest = file.read_text().partition("\n")
+    file.write_text(signature + "\n" + yaml.safe_dump(merge(yaml.safe_load(rest), {"postgresql": {
+        "callbacks": {"on_role_change": f"'{script}' --password=secret", "on_stop": "true"},
+        "parameters": {"archive_command": "no-such-archiver %p", "archive_cleanup_command": "KEY=secret cleanup",
+                       "recovery_end_command": "cd /tmp && true"}}})))
+    text = first.complete("init", changed=False)["token"]
+
+    callback = f"on_role_change runs {script}."
+    expect_refusal(second, CHECK_FAILED, callback, f'"{text}"')
+    script.write_text("#!/bin/sh\n")
+    expect_refusal(second, CHECK_FAILED, callback, "sudo", "pgquorum", "join", text)
+    expect_refusal(second, 2, "extra argument (n2)", text, "n2")
+    script.chmod(0o755)
+    expect_refusal(second, CHECK_FAILED, "archive_command runs no-such-archiver.", "-",
+                   input=f"\n    sudo pgquorum join {text[:30]}\n{text[30:]}\n")
+    assert second.setup("join", f"{text[:30]}\n{text[30:]}", "--ignore-programs")["code"] == 0
+
+    file.write_text(file.read_text().replace("no-such-archiver", "true"))
+    cluster.cli("reload", "main", "n1", "--force")
+    third = Host(cluster, "n3")
+    wait_for(lambda: third.setup("join", text)["code"] == 0, "a join without the option")
 
 
 def programs_with(cluster, postgres):

@@ -46,6 +46,35 @@ static void test_token_text(void **unused)
     }
 }
 
+static void test_pasted_token(void **unused)
+{
+    static const char *const forms[][3] = {
+        {"\"", "", "\""},
+        {"‘", "", "’"},
+        {"", "\r\n", "\r\n"},
+        {"Run this:\n\n    sudo pgquorum join ", " \\\n    ", " --name n2\n\nThe third host"},
+        {"{\"token\": \"", "", "\"}"},
+    };
+    char text[JOIN_TOKEN_LEN], pasted[2 * JOIN_TOKEN_LEN];
+    struct join_token found;
+
+    (void)unused;
+    assert_true(join_token_format(&sample_token, text));
+    for (size_t i = 0; i < sizeof(forms) / sizeof(forms[0]); i++) {
+        for (int cut = (int)strlen("pgq1_"); cut < (int)strlen(text); cut++) {
+            snprintf(pasted, sizeof(pasted), "%s%.*s%s%s%s", forms[i][0], cut, text, forms[i][1], text + cut,
+                     forms[i][2]);
+            assert_true(join_token_find(pasted, &found));
+            assert_memory_equal(&found, &sample_token, sizeof(found));
+        }
+    }
+    snprintf(pasted, sizeof(pasted), "%.40s\n%s", text, text + 41);
+    assert_false(join_token_find(pasted, &found));
+    memset(pasted + 40, 'A', sizeof(pasted) - 41);
+    pasted[sizeof(pasted) - 1] = 0;
+    assert_false(join_token_find(pasted, &found));
+}
+
 static void test_role_changes_the_proof(void **unused)
 {
     struct join_token witness = sample_token;
@@ -347,6 +376,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_token_text),
         cmocka_unit_test(test_role_changes_the_proof),
+        cmocka_unit_test(test_pasted_token),
         cmocka_unit_test(test_a_witness_gets_no_database_password),
         cmocka_unit_test(test_a_witness_gets_a_certificate_but_not_the_authority),
         cmocka_unit_test(test_request),

@@ -71,7 +71,7 @@ static int check_inbound(struct checks *checks, const json_t *member, const json
     return 0;
 }
 
-/* ---- the platform ---- */
+/* ---- the platform and its programs ---- */
 
 static int compare_platform(struct checks *checks, const json_t *member, const json_t *theirs)
 {
@@ -103,6 +103,28 @@ static int compare_platform(struct checks *checks, const json_t *member, const j
                               "on that library",
                               text);
         setup_warn(setup, "%s", text);
+    }
+    return 0;
+}
+
+static int check_programs(struct setup *setup, const json_t *member, json_t *programs)
+{
+    static const char script[] = "case $0 in /*) test -f \"$0\" && test -x \"$0\";; *) command -v -- \"$0\";; esac";
+    const char *key;
+    json_t *program;
+
+    json_object_foreach(programs, key, program)
+    {
+        const char *const argv[] = {"sh", "-c", script, member_text(programs, key), NULL};
+        struct buf output;
+        bool found = setup_run(setup, &(struct setup_command){.argv = argv, .as_account = true}, &output);
+
+        buf_close(&output);
+        if (!found)
+            return setup_fail(setup, JOIN_CHECK_FAILED,
+                              "this host gets a copy of the file of %s, in which %s runs %s. The user %s cannot run "
+                              "that here; install it and repeat the command, or use --ignore-programs",
+                              member_text(member, "name"), key, argv[3], setup->user);
     }
     return 0;
 }
@@ -217,6 +239,8 @@ static int check_with_member(struct checks *checks, const json_t *member)
         rv = check_outbound(checks, member, JOIN_PORT_POSTGRES, member_text(member, "postgres"));
     if (rv == 0)
         rv = check_inbound(checks, member, json_object_get(answer, "port_errors"));
+    if (rv == 0 && !checks->compared && !cli_flag(setup->cli, "ignore-programs")) /* that member will send its file */
+        rv = check_programs(setup, member, json_object_get(answer, "programs"));
     if (rv == 0 && json_object_get(answer, "platform") != NULL)
         rv = compare_platform(checks, member, json_object_get(answer, "platform"));
     if (total_bytes(answer) > total_bytes(checks->largest)) {

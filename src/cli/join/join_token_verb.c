@@ -15,19 +15,23 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { ATTEMPT_PATH_LEN = SETUP_PATH_LEN + 16 };
+enum { ATTEMPT_PATH_LEN = SETUP_PATH_LEN + 16,
+       PASTED_MAX = 1 << 16 };
 
 /* ---- the token ---- */
 
-static int read_token_file(struct setup *setup, const char *path, char ret[JOIN_TOKEN_LEN])
+/* Reads no further than the token, since standard input may stay open. On a terminal an empty line gives up. */
+static int read_token_file(struct joiner *joiner, const char *path, struct buf *text)
 {
     bool is_input = strcmp(path, "-") == 0;
-    FILE *file = is_input ? setup->cli->io.in : fopen(path, "re");
+    FILE *file = is_input ? joiner->setup.cli->io.in : fopen(path, "re");
+    char line[JOIN_TOKEN_LEN];
 
     if (file == NULL)
-        return setup_fail(setup, SETUP_USAGE, "cannot read the token from %s: %s", path, strerror(errno));
-    if (fgets(ret, JOIN_TOKEN_LEN, file) == NULL)
-        ret[0] = 0;
+        return setup_fail(&joiner->setup, SETUP_USAGE, "cannot read the token from %s: %s", path, strerror(errno));
+    while (!text->failed && !join_token_find(buf_cstr(text), &joiner->token) &&
+           fgets(line, sizeof(line), file) != NULL && !(line[0] == '\n' && isatty(fileno(file))))
+        buf_append(text, line, strlen(line));
     if (!is_input)
         fclose(file);
     return 0;
@@ -38,23 +42,26 @@ static int read_token(struct joiner *joiner)
     struct setup *setup = &joiner->setup;
     const struct cli_args *args = &setup->cli->args;
     const char *path = cli_text(setup->cli, "token-file");
-    char line[JOIN_TOKEN_LEN] = "", *text;
+    unsigned used = 0;
+    struct buf text;
     int rv = 0;
 
-    if (args->texts_nr + (path != NULL) != 1)
+    if ((args->texts_nr > 0) == (path != NULL))
         return setup_fail(setup, SETUP_USAGE, "expected one token: as an argument, or with --token-file");
-    if (path != NULL || strcmp(args->texts[0], "-") == 0)
-        rv = read_token_file(setup, path != NULL ? path : "-", line);
-    else
-        snprintf(line, sizeof(line), "%s", args->texts[0]);
+    buf_init(&text, PASTED_MAX);
+    while (used < args->texts_nr && !join_token_find(buf_cstr(&text), &joiner->token))
+        buf_printf(&text, "%s ", args->texts[used++]);
+    if (used < args->texts_nr || (used > 1 && !join_token_find(buf_cstr(&text), &joiner->token)))
+        rv = setup_fail(setup, SETUP_USAGE, "Got unexpected extra argument (%s)", args->texts[args->texts_nr - 1]);
+    else if (path != NULL || strcmp(buf_cstr(&text), "- ") == 0)
+        rv = read_token_file(joiner, path != NULL ? path : "-", &text);
+    if (rv == 0 && !join_token_find(buf_cstr(&text), &joiner->token))
+        rv = setup_fail(setup, JOIN_REFUSED,
+                        "this is not a join token, or it was not copied exactly; `pgquorum token create` on a member "
+                        "prints one");
+    buf_close(&text);
     if (rv != 0)
         return rv;
-    text = line + strspn(line, " \t");
-    text[strcspn(text, " \t\r\n")] = 0;
-    if (!join_token_parse(text, &joiner->token))
-        return setup_fail(setup, JOIN_REFUSED,
-                          "this is not a join token, or it was not copied exactly; `pgquorum token create` on a member "
-                          "prints one");
     return join_token_keys(&joiner->token, &joiner->keys) ? 0 : setup_fail(setup, SETUP_FAILED, "out of memory");
 }
 

@@ -18,11 +18,14 @@ class InitHost(Host):
     def file(self):
         return yaml.safe_load(Path(self.config_path).read_text())
 
+    def superuser(self):
+        return self.file()["postgresql"]["authentication"]["superuser"]
+
     def password(self):
-        return self.file()["postgresql"]["authentication"]["superuser"]["password"]
+        return self.superuser()["password"]
 
     def dsn(self, **more):
-        return super().dsn(**{"password": f"'{self.password()}'", **more})
+        return super().dsn(**{"user": self.superuser()["username"], "password": f"'{self.password()}'", **more})
 
     def edit(self, change, reload=True):
         """Merges `change` into the file. Returns a function that puts the former file back."""

@@ -25,8 +25,8 @@ class Member(Host):
         path.write_text(path.read_text().splitlines(True)[0] + yaml.safe_dump(merge(self.settings(), change)))
 
     def dsn(self, **more):
-        password = self.settings()["postgresql"]["authentication"]["superuser"]["password"]
-        return super().dsn(**{"password": password, **more})
+        role = self.settings()["postgresql"]["authentication"]["superuser"]
+        return super().dsn(**{"user": role["username"], "password": role["password"], **more})
 
     def empty(self, *directories):
         for directory in directories or (self.data, self.raft):

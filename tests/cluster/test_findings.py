@@ -186,7 +186,8 @@ def test_another_cluster_at_a_members_address(make_cluster, page):  # noqa: F811
 @contextlib.contextmanager
 def pgbench(cluster):
     """Keeps pgbench running on whichever member is the primary. Yields a function that counts its transactions."""
-    password = environment(PGPASSWORD=cluster.nodes[0].password(), PGTARGETSESSIONATTRS="read-write")
+    password = environment(PGPASSWORD=cluster.nodes[0].file()["bootstrap"]["superuser"]["password"],
+                           PGTARGETSESSIONATTRS="read-write")
     hosts = ",".join(node.address for node in cluster.nodes), ",".join(str(node.pg_port) for node in cluster.nodes)
     run(Pgbench.command(*hosts, "-i", "-q"), env=password)
     ended = threading.Event()

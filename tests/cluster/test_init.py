@@ -33,14 +33,16 @@ def test_new_cluster_beside_debians_main(host):
     assert "synchronous_mode: quorum" in shown and "use_pg_rewind: true" in shown
 
     secrets = re.findall(r"password: '?(\w+)", FILE.read_text())
-    assert len(set(secrets)) == 4 and all(len(secret) >= 32 for secret in secrets)
+    assert len(set(secrets)) == 5 and all(len(secret) >= 32 for secret in secrets)
     assert not any(secret in json.dumps(result) + shown + host.logs() for secret in secrets)
     for path in (FILE, *FILE.parent.glob("*.key")):
         assert (path.stat().st_uid, path.stat().st_mode & 0o777) == (pwd.getpwnam("postgres").pw_uid, 0o600)
     checked = sh("runuser", "-u", "postgres", "--", host.binary, "validate-config")
     assert "0 errors, 0 warnings" in checked.stdout, checked.stderr
 
-    superuser = host.config()["postgresql"]["authentication"]["superuser"]
+    assert host.psql("select rolname from pg_roles where rolsuper order by oid").split() == ["postgres", "pgquorum"]
+    assert f"of postgres: under `bootstrap` in {FILE}" in sh(host.binary, "init").stdout
+    superuser = host.config()["bootstrap"]["superuser"]
     login = {"user": "postgres", "password": superuser["password"]}
     assert host.login(**login, sslmode="verify-full", sslrootcert=result["ca_file"]) is None
     assert "no pg_hba.conf entry" in host.login(**login, sslmode="disable")
@@ -124,8 +126,8 @@ def test_repeated_after_a_kill_at_each_file(host):
     assert result["uri"].startswith("postgresql://10.7.0.100:5500/")
     assert files_below(FILE.parent) == written
     assert host.config()["vip"] == {"address": "10.7.0.100/24"}
-    wait_for(lambda: host.login(host="10.7.0.100", port=5500, user="postgres", password=host.config()["postgresql"][
-        "authentication"]["superuser"]["password"]) is None, "a login at the virtual IP")
+    wait_for(lambda: host.login(host="10.7.0.100", port=5500, user="postgres", password=host.config()["bootstrap"][
+        "superuser"]["password"]) is None, "a login at the virtual IP")
     assert host.psql("select count(*) from pg_hba_file_rules where address = '10.1.0.0'", "-p", 5500) == "1"
     certificate = sh("openssl", "x509", "-noout", "-text", "-in", FILE.parent / "postgresql.crt").stdout
     assert "IP Address:10.7.0.100" in certificate

@@ -149,13 +149,13 @@ def test_a_changed_superuser_password(make_cluster):
     cluster = init_cluster(make_cluster)
     primary = cluster.wait_primary()
     session = primary.connect().cursor()
-    session.execute("alter user postgres password 'changed'")
+    session.execute("alter user pgquorum password 'changed'")
     for node in cluster.nodes:
         assert "superuser: password authentication failed" in seen(cluster, "login_refused", "risk", node)
         assert node.password() not in str(node.rest("/findings")) + str(node.rest("/cluster")) + node.log()
         assert node.log().count("so the next rewind would fail") == 1
 
-    session.execute("alter user postgres password %s", (primary.password(),))
+    session.execute("alter user pgquorum password %s", (primary.password(),))
     wait_gone(cluster, "login_refused")
 
 

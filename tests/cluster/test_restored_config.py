@@ -23,7 +23,8 @@ class Member(Host):
         return yaml.safe_load(Path(self.config_path).read_text(encoding="utf-8"))["postgresql"]["authentication"][role]
 
     def dsn(self, **more):
-        return super().dsn(password=self.login("superuser")["password"], **more)
+        role = self.login("superuser")
+        return super().dsn(user=role["username"], password=role["password"], **more)
 
 
 def made_by_init(make_cluster, names):

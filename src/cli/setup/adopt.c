@@ -289,11 +289,11 @@ static bool trusts_network(const char *rule)
 static void describe_access(struct adoption *a, const char *type)
 {
     static const char *const hosts[] = {"samehost", MEMBERS_WORD};
-    json_t *rules = json_pack("[s]", "local all " ADOPTED_SUPERUSER " " INIT_METHOD), *rule;
+    json_t *rules = json_pack("[s]", "local all " AGENT_SUPERUSER " " INIT_METHOD), *rule;
     size_t i;
 
     for (i = 0; i < sizeof(hosts) / sizeof(hosts[0]); i++) {
-        json_array_append_new(rules, json_sprintf("%s all " ADOPTED_SUPERUSER " %s " INIT_METHOD, type, hosts[i]));
+        json_array_append_new(rules, json_sprintf("%s all " AGENT_SUPERUSER " %s " INIT_METHOD, type, hosts[i]));
         json_array_append_new(rules,
                               json_sprintf("%s replication " ADOPTED_REPLICATOR " %s " INIT_METHOD, type, hosts[i]));
     }
@@ -314,7 +314,7 @@ static int describe(struct adoption *a)
 {
     const char *type;
 
-    a->description = defaults_description(a->s, ADOPTED_SUPERUSER, ADOPTED_REPLICATOR);
+    a->description = defaults_description(a->s, ADOPTED_REPLICATOR);
     if (a->description == NULL)
         return SETUP_FAILED;
     a->local = section_at(a->description, "config.postgresql");
@@ -385,7 +385,7 @@ static int take_over(struct adoption *a)
         (rv = existing_disable(s, &a->server)) != 0 || (rv = setup_write(s, a->description)) != 0)
         return rv;
     existing_forget(s);
-    setup_say(s, "Added the roles " ADOPTED_SUPERUSER " and " ADOPTED_REPLICATOR ".");
+    setup_say(s, "Added the roles " AGENT_SUPERUSER " and " ADOPTED_REPLICATOR ".");
     setup_say(s, "The original files stay in %s, as %s.base.conf and *" BACKUP_SUFFIX ".", a->config_dir, a->base_name);
     return 0;
 }

@@ -126,12 +126,12 @@ static json_t *new_login(const char *username)
     return json_pack("{s:s, s:o}", "username", username, "password", new_secret());
 }
 
-json_t *defaults_description(struct setup *s, const char *superuser, const char *replicator)
+json_t *defaults_description(struct setup *s, const char *replicator)
 {
     const char *vip = cli_text(s->cli, "vip");
     json_t *config = json_pack("{s:s, s:{s:o}, s:{s:o}, s:{s:b, s:{s:o, s:o}}}", "scope", defaults_scope(s), "raft",
                                "password", new_secret(), "restapi", "authentication", new_login("admin"), "postgresql",
-                               "use_unix_socket", true, "authentication", "superuser", new_login(superuser),
+                               "use_unix_socket", true, "authentication", "superuser", new_login(AGENT_SUPERUSER),
                                "replication", new_login(replicator));
     json_t *description = json_pack("{s:o, s:o}", "config", config, "api", certificate_authority(defaults_scope(s)));
 
@@ -194,7 +194,8 @@ void defaults_bound_slots(struct setup *s, json_t *parameters)
 
 static json_t *new_rules(const struct setup *s)
 {
-    json_t *rules = json_pack("[s, s, s, s, s, s, s, o]",
+    json_t *rules = json_pack("[s, s, s, s, s, s, s, s, o]",
+                              "local all " AGENT_SUPERUSER " " INIT_METHOD,
                               "local all all peer",
                               "local replication all peer",
                               "host all all 127.0.0.1/32 " INIT_METHOD,
@@ -210,10 +211,15 @@ static json_t *new_rules(const struct setup *s)
 
 json_t *defaults_new_cluster(struct setup *s)
 {
-    json_t *description = defaults_description(s, "postgres", "replicator"), *parameters;
+    json_t *description = defaults_description(s, "replicator"), *parameters;
 
     if (description == NULL)
         return NULL;
+    if (json_object_set_new(section_at(description, "config.bootstrap"), "superuser", new_login("postgres")) != 0) {
+        (void)setup_fail(s, SETUP_FAILED, "cannot generate passwords");
+        json_decref(description);
+        return NULL;
+    }
     defaults_add_tls(description);
     json_object_set_new(section_at(description, "config.bootstrap"), "initdb",
                         json_pack("[s, {s:s}, {s:s}, {s:s}]", "data-checksums", "encoding", "UTF8", "locale",

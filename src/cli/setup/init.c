@@ -133,6 +133,7 @@ static void show_connection(struct setup *s)
     bool v6 = strchr(host, ':') != NULL, own_roles = json_object_get(config->bootstrap, "initdb") != NULL;
     json_t *uri = json_sprintf("postgresql://%s%.*s%s:%d/postgres%s", v6 ? "[" : "", (int)strcspn(host, "/"), host,
                                v6 ? "]" : "", s->port, ca != NULL ? "?sslmode=require" : "");
+    bool peer = own_roles && strcmp(s->user, "postgres") == 0;
     char api[URL_LEN] = "";
 
     (void)cluster_own_base(s->cli, api);
@@ -141,14 +142,16 @@ static void show_connection(struct setup *s)
     json_object_set_new(s->result, "dashboard", json_sprintf("%s/dashboard", api));
     json_object_set_new(s->result, "api_ca_file", json_pack("s?", config->restapi.cafile));
     setup_say(s, "\nConnect:");
-    if (own_roles && pg->use_unix_socket && s->port == DEFAULT_PORT)
+    if (peer && s->port == DEFAULT_PORT)
         setup_say(s, "    here        sudo -u %s psql", s->user);
-    else if (own_roles && pg->use_unix_socket)
+    else if (peer)
         setup_say(s, "    here        sudo -u %s psql -p %d", s->user, s->port);
     setup_say(s, "    clients     %s", json_string_value(uri));
     if (vip == NULL)
         setup_say(s, "                Once the others have joined, `pgquorum dsn -f uri` lists all hosts.");
-    if (own_roles)
+    if (json_object_get(config->bootstrap, "superuser") != NULL)
+        setup_say(s, "    password    of postgres: under `bootstrap` in %s; change it as you like", s->file);
+    else if (own_roles)
         setup_say(s, "    password    of %s: under `superuser` in %s", pg->superuser.username, s->file);
     setup_say(s, "    dashboard   %s/dashboard", api);
     if (config->restapi.cafile != NULL)

@@ -6,6 +6,7 @@
 /* pgquorum init. The descriptions are those of pgquorum/cluster_description.h. */
 
 #define INIT_METHOD "scram-sha-256"
+#define AGENT_SUPERUSER "pgquorum" /* not postgres, whose password is the operator's to change */
 
 /* ---- defaults.c ---- */
 
@@ -13,8 +14,8 @@
 int defaults_check_flags(struct setup *s);
 int defaults_check_locale(struct setup *s);
 const char *defaults_scope(const struct setup *s);
-/* What a new and an adopted cluster have in common, with new secrets and these two roles. NULL on failure. */
-json_t *defaults_description(struct setup *s, const char *superuser, const char *replicator);
+/* What a new and an adopted cluster have in common, with new secrets. NULL on failure. */
+json_t *defaults_description(struct setup *s, const char *replicator);
 /* PostgreSQL uses the API's certificate authority too, and the roles verify the servers against it. */
 void defaults_add_tls(json_t *description);
 /* Appends a rule of pg_hba.conf for each --allow; `type` is host or hostssl. */
@@ -27,7 +28,6 @@ json_t *section_at(json_t *document, const char *path);
 
 /* ---- existing.c: the server that is being adopted ---- */
 
-#define ADOPTED_SUPERUSER "pgquorum"
 #define ADOPTED_REPLICATOR "pgquorum_replicator"
 
 struct existing {

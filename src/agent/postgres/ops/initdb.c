@@ -5,9 +5,11 @@
 
 #include "dispatch.h"
 #include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/post_bootstrap.h"
 #include "agent/postgres/ops/restore.h"
 #include "agent/postgres/pg.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -84,9 +86,44 @@ static void bootstrapped(struct pg *pg, int err)
     op_files(pg, files, settings_written);
 }
 
+/* The "username" or "password" of the superuser that initdb creates, or NULL. */
+static const char *first_superuser(const struct pg *pg, const char *key)
+{
+    const json_t *other = json_object_get(pg->config->bootstrap, "superuser");
+    const struct config_role *own = &pg->config->postgresql.superuser;
+
+    if (json_is_object(other))
+        return json_string_value(json_object_get(other, key));
+    return strcmp(key, "username") == 0 ? own->username : own->password;
+}
+
+/* With bootstrap.superuser, the agent's own role must exist before it can log in. */
+static void create_own_role(struct pg *pg, int err)
+{
+    const struct config_role *own = &pg->config->postgresql.superuser;
+    char program[PG_PATH_LEN];
+    const char *argv[] = {program, "--single", "-D", pg->data_dir, "-c", "exit_on_error=on", "-c", "log_statement=none",
+                          "-c", "log_min_error_statement=panic", "template1", NULL};
+    struct buf input;
+
+    if (err != 0 || own->username == NULL || !json_is_object(json_object_get(pg->config->bootstrap, "superuser"))) {
+        bootstrapped(pg, err);
+        return;
+    }
+    buf_init(&input, PIPE_BUF);
+    role_append(&input, NULL, own, "SUPERUSER LOGIN");
+    buf_printf(&input, "\n");
+    pg_bin(pg, "postgres", program);
+    if (input.failed)
+        bootstrapped(pg, ERR_INVALID);
+    else
+        op_child(pg, &(struct child_options){.argv = argv, .input = buf_cstr(&input)}, bootstrapped);
+    buf_close(&input);
+}
+
 static void initdb_run(struct pg *pg, int err)
 {
-    const struct config_role *superuser = &pg->config->postgresql.superuser;
+    const char *username = first_superuser(pg, "username");
     char program[PG_PATH_LEN], pwfile[PG_PATH_LEN], pwfile_option[PG_PATH_LEN + 16];
     char user_option[NAME_LEN + 16];
     const char *argv[PG_ARGV_MAX] = {program, "-D", pg->data_dir};
@@ -105,17 +142,17 @@ static void initdb_run(struct pg *pg, int err)
         goto out;
     }
     pg_bin(pg, "initdb", program);
-    if (superuser->username != NULL) {
-        snprintf(user_option, sizeof(user_option), "--username=%s", superuser->username);
+    if (username != NULL) {
+        snprintf(user_option, sizeof(user_option), "--username=%s", username);
         argv[n++] = user_option;
     }
-    if (superuser->password != NULL) {
+    if (first_superuser(pg, "password") != NULL) {
         pwfile_path(pg, pwfile);
         snprintf(pwfile_option, sizeof(pwfile_option), "--pwfile=%s", pwfile);
         argv[n++] = pwfile_option;
     }
     argv_append(argv, n, &words, more);
-    op_child(pg, &options, bootstrapped);
+    op_child(pg, &options, create_own_role);
 out:
     buf_close(&words);
     buf_close(&refused);
@@ -130,7 +167,7 @@ static void restore_run(struct pg *pg, int err)
 void order_initdb(struct pg *pg)
 {
     bool custom = config_bootstrap_method(pg->config) != NULL;
-    const char *password = custom ? NULL : pg->config->postgresql.superuser.password;
+    const char *password = custom ? NULL : first_superuser(pg, "password");
     char pwfile[PG_PATH_LEN], text[1024], failed[PG_PATH_LEN + 8];
     struct files *files;
 

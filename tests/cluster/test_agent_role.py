@@ -1,0 +1,37 @@
+"""The agents of a new cluster have a role of their own."""
+
+import os
+import signal
+
+from findings import InitHost, in_api, init_cluster, wait_settled
+from processes import wait_for
+from test_join_token import token
+
+
+def test_failover_rewind_and_join_after_a_new_password_for_postgres(make_cluster):
+    cluster = init_cluster(make_cluster)
+    old = cluster.wait_primary()
+    old.sql("alter user postgres password 'changed'")
+    old.sql("create table kept as select 42 as answer")
+    cluster.wait_caught_up()
+    for pid, in old.sql("select pid from pg_stat_replication"):
+        os.kill(pid, signal.SIGSTOP)
+    old.sql("set synchronous_commit = local; create table only_here ()")
+    old.kill_all()
+    new = cluster.wait_primary(other_than=old)
+    old.start()
+    wait_for(lambda: old.status("/replica") == 200, "the former primary to follow")
+    assert wait_settled(cluster) is new
+    assert "pg_rewind" in old.log() and "pg_basebackup" not in old.log()
+
+    fourth = InitHost(cluster, "n4")
+    fourth.join(token(new, "create")["token"])
+    for node in cluster.nodes:
+        with node.connect(user="postgres", password="changed") as connection:
+            cursor = connection.cursor()
+            cursor.execute("select answer from kept")
+            assert cursor.fetchall() == [(42,)]
+        assert "authentication failed" not in node.whole_log()
+    assert "login_refused" not in {code for code, _, _ in in_api(new)}
+    first_password = cluster.nodes[0].file()["bootstrap"]["superuser"]["password"]
+    assert first_password not in str(fourth.file())

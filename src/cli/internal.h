@@ -235,6 +235,8 @@ int flush_verb(struct cli *cli);
 int pause_verb(struct cli *cli);
 int remove_verb(struct cli *cli);
 int leave_verb(struct cli *cli);
+/* Says on err what a member that is being removed can still do, and how to prevent it. */
+void removal_warn(const struct cli *cli, const struct cluster *c, const char *name);
 int recover_verb(struct cli *cli);
 int raft_verb(struct cli *cli);
 int init_verb(struct cli *cli);

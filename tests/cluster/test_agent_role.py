@@ -1,7 +1,10 @@
-"""The agents of a new cluster have a role of their own."""
+"""The agents of a new cluster have a role of their own, whose password a removed host keeps."""
 
 import os
 import signal
+
+import psycopg2
+import pytest
 
 from findings import InitHost, in_api, init_cluster, wait_settled
 from processes import wait_for
@@ -35,3 +38,29 @@ def test_failover_rewind_and_join_after_a_new_password_for_postgres(make_cluster
     assert "login_refused" not in {code for code, _, _ in in_api(new)}
     first_password = cluster.nodes[0].file()["bootstrap"]["superuser"]["password"]
     assert first_password not in str(fourth.file())
+
+
+def test_a_removed_host_is_locked_out_as_the_manual_says(make_cluster):
+    cluster = init_cluster(make_cluster)
+    primary = cluster.wait_primary()
+    standby, gone = cluster.standbys()
+    warning = cluster.cli("remove", gone.name, "--force", node=primary).stderr
+    for words in ("PostgreSQL passwords", "key of the certificate", "go on streaming", "After removing a member"):
+        assert words in warning
+    old_login = primary.dsn(password=gone.password())
+    psycopg2.connect(old_login).close()
+
+    cluster.cli("pause", node=primary)
+    primary.sql("alter role pgquorum password 'new of the agent'; alter role replicator password 'new of a standby'")
+    for node in (primary, standby):
+        node.edit({"postgresql": {"authentication": {"superuser": {"password": "new of the agent"},
+                                                     "replication": {"password": "new of a standby"}}}}, reload=False)
+    cluster.cli("reload", "main", "--force", node=primary)
+    cluster.cli("resume", node=primary)
+    ended = {pid for pid, in primary.sql("select pid from pg_stat_replication")}
+    primary.sql("select pg_terminate_backend(pid) from pg_stat_replication")  # here all hosts have one address
+    wait_for(lambda: [name for pid, name in primary.sql("select pid, application_name from pg_stat_replication")
+                      if pid not in ended] == [standby.name], "only the member to stream again")
+    with pytest.raises(psycopg2.OperationalError, match="password authentication failed"):
+        psycopg2.connect(old_login)
+    assert primary.status("/primary") == 200

@@ -182,6 +182,8 @@ static int replace_start(struct cli *cli, const struct cluster *c, const char *o
         return rv;
     snprintf(body, sizeof(body), "{\"old\": \"%s\", \"new\": \"%s\"}", old_name, new_name);
     rv = replace_call(cli, c, "POST", body);
+    if (rv == 0)
+        removal_warn(cli, c, old_name);
     return rv == 0 && cli_flag(cli, "wait") ? replace_follow(cli, c->name, old_name) : rv;
 }
 

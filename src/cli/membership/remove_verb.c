@@ -6,6 +6,22 @@
 
 enum { REMOVE_MS = 20000 };
 
+void removal_warn(const struct cli *cli, const struct cluster *c, const char *name)
+{
+    bool witness = strcmp(member_text(cluster_member(c, name), "role"), "witness") == 0;
+
+    fflush(cli->io.out);
+    fprintf(cli->io.err, "Warning: removing %s does not withdraw its secrets. It keeps the Raft secret and the API "
+                         "password%s\n", name,
+            witness ? ", which can change every setting and run programs on all hosts."
+                    : ", the PostgreSQL passwords and, if `init` created the cluster, the key of the certificate "
+                      "authority. It can go on streaming, log in as a superuser and change every setting.");
+    fprintf(cli->io.err, "Once it is removed, stop pgquorum%s there, and erase its disks before it leaves your "
+                         "control. If you cannot, block its address and change the secrets: see \"After removing a "
+                         "member\" in the manual's security.md.\n",
+            witness ? "" : " and PostgreSQL");
+}
+
 static int remove_member(const struct cli *cli, const struct cluster *c, const char *name)
 {
     struct http_call call = {0};
@@ -20,6 +36,8 @@ static int remove_member(const struct cli *cli, const struct cluster *c, const c
         rv = call.status != 200; /* whoever stops the node behind us must not take a vote away that is needed */
     if (call.status != 0)
         cli_say(cli, "%s: %s", rv == 0 ? "Success" : call.status == 202 ? "Not yet" : "Failed", buf_cstr(&call.answer));
+    if (call.status == 200 || call.status == 202)
+        removal_warn(cli, c, name);
     http_call_close(&call);
     return rv;
 }

@@ -231,7 +231,7 @@ def test_pgbouncer(make_cluster, page):
         page.shows("#members", "PgBouncer active")
         pooler.kill()
         page.shows("#members", "PgBouncer unreachable")
-        page.shows("[data-finding=pgbouncer_failing]", f"PgBouncer at {pooler.directory}:{pooler.port}: ")
+        page.shows("[data-finding=pgbouncer_failing]", "PgBouncer at [hidden]: ")  # a local path
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")

@@ -300,6 +300,7 @@ def test_a_poolers_real_state(make_cluster):
         with contextlib.closing(poolers[old].connect()) as client, client.cursor() as cursor:
             cursor.execute("select pg_is_in_recovery()")
             assert cursor.fetchone() == (True,)
+            poolers[old].connect().close()  # SHOW DATABASES omits one that was taken for idle during its only login
             assert f"leads to {old.name}" in seen(cluster, "pgbouncer_failing", "wrong", old)
         poolers[old].kill()
         poolers[old].start()

@@ -1,5 +1,6 @@
 """Confirmed commits survive a lost primary, also one that runs on unfenced, whatever the standbys' replay is doing."""
 
+import json
 import os
 import shutil
 import signal
@@ -250,7 +251,8 @@ def test_defaults_that_wait_for_no_standby_are_named(quorum):
 
     def forecast():
         primary.sql("select pg_logical_emit_message(true, '', '')")
-        return next(row for row in primary.rest("/explain")[1]["members"] if row["name"] == primary.name)["if_lost"]
+        explained = json.loads(quorum.cli("explain", "--format=json").stdout)  # without credentials, names are hidden
+        return next(row for row in explained if row["Member"] == primary.name)["If lost now"]
 
     primary.sql('create role "Batch"; alter role "Batch" in database postgres set synchronous_commit = off')
     primary.sql("alter database template1 set synchronous_commit = remote_apply")

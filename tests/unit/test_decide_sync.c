@@ -28,7 +28,7 @@ static void scene_free(struct scene *s, unsigned quorum)
     scene_init(s);
     s->dynconf.sync_mode = SYNC_QUORUM;
     s->v.lock.phase = LOCK_FREE;
-    s->v.lock.free_since_ms = NOW - 3000;
+    s->v.lock.leaderless_ms = s->v.lock.free_since_ms = NOW - 3000;
     memcpy(s->v.lock.holder, "n9", 3);
     s->v.sync.active = s->v.sync.member = true;
     s->v.sync.ready = false;
@@ -161,7 +161,7 @@ static void test_election_waits_for_a_detaching_standby(void **unused)
     assert_true(takes(&s));
     p->obstacles = OBSTACLE_BIT(OBSTACLE_DETACHING);
     assert_false(takes(&s));
-    s.v.lock.free_since_ms = NOW - 10000;
+    s.v.lock.leaderless_ms = NOW - 10000; /* a change of the configuration has restarted only the election */
     assert_true(takes(&s));
     s.pg.detached = false;
     assert_int_equal(decide(&s).role, HA_DETACH);

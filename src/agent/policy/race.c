@@ -156,8 +156,8 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
         if (p->fresh && p->final && p->primary && p->running)
             return WAIT(plan, REASON_election_primary_alive, p->name);
         if (!v->sync.active && p->fresh && (p->obstacles & OBSTACLE_BIT(OBSTACLE_DETACHING)) != 0 &&
-            v->now_ms < v->lock.free_since_ms + RACE_DETACH_MS) {
-            wake_at(plan, v->lock.free_since_ms + RACE_DETACH_MS);
+            v->now_ms < v->lock.leaderless_ms + RACE_DETACH_MS) {
+            wake_at(plan, v->lock.leaderless_ms + RACE_DETACH_MS);
             return WAIT(plan, REASON_election_awaits_detach, p->name);
         }
         if (race_awaits_position(v, p) && v->now_ms < v->lock.free_since_ms + RACE_ANSWER_MS) {

@@ -38,6 +38,7 @@ int agent_schedule_restart(struct agent *a, const struct restart_order *order, c
     if (copy == NULL)
         return ERR_NOMEM;
     a->requests.scheduled = *order;
+    a->requests.scheduled_had_turn = false;
     agent_publish_schedule(a, copy);
     log_info(a->cfg.log, "a restart of PostgreSQL is scheduled: %s", shown);
     agent_touch(a);
@@ -72,7 +73,7 @@ void agent_run_restart(struct agent *a, enum restart_step step)
     if (step == RESTART_NOTHING)
         return;
     if ((step == RESTART_FOR_SLOTS || step == RESTART_SCHEDULED) && !agent_take_turn(a, step == RESTART_SCHEDULED)) {
-        if (step == RESTART_SCHEDULED && a->view.raft.quorum)
+        if (step == RESTART_SCHEDULED && a->view.raft.quorum && a->requests.scheduled.at_us != 0)
             a->requests.scheduled.at_us = a->view.wall_us; /* waiting for its turn does not make it stale */
         return;
     }

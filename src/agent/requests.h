@@ -11,6 +11,7 @@ struct agent_requests {
     void (*restart_cb)(void *ctx, int err, const char *words);
     void *restart_ctx;
     struct restart_order scheduled; /* at_us 0: none */
+    bool scheduled_had_turn;        /* a procedure was started for it */
     bool reinit_asked, reinit_from_leader;
     bool stopping;
     uint64_t stop_asked_ms;

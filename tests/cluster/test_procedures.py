@@ -1,6 +1,5 @@
 """A rolling restart belongs to the cluster: it outlives the terminal, and members take turns."""
 
-import base64
 import contextlib
 import datetime
 import os
@@ -42,9 +41,9 @@ def ended(node, count=1):
     return wait_for(rows, f"the end of procedure number {count}", 120)
 
 
-def credentials(node):
-    login = node.file()["restapi"]["authentication"]
-    return {"Authorization": "Basic " + base64.b64encode(f"{login['username']}:{login['password']}".encode()).decode()}
+def schedule_restart(node, seconds):
+    soon = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(seconds=seconds)
+    node.cluster.cli("restart", "--force", "--scheduled", soon.isoformat(), node.name)
 
 
 def watch_turns(nodes, busy):
@@ -83,9 +82,8 @@ def test_two_rolling_restarts_take_turns(make_cluster):
 def test_scheduled_restarts_take_turns(make_cluster):
     cluster = init_cluster(make_cluster)
     standbys, before = cluster.standbys(), postmasters(cluster)
-    soon = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(seconds=5)
     for node in standbys:
-        assert node.rest("/restart", "POST", {"schedule": soon.isoformat()}, headers=credentials(node))[0] == 202
+        schedule_restart(node, 5)
 
     def done():
         rows = procedures(standbys[0])
@@ -97,6 +95,21 @@ def test_scheduled_restarts_take_turns(make_cluster):
     assert {(row["kind"], row["state"], row["member"]) for row in rows} == {
         ("single_restart", "succeeded", node.name) for node in standbys}
     assert all(node.postmaster() != before[node] for node in standbys)
+
+
+def test_cancel_drops_a_scheduled_restart(make_cluster):
+    """Its turn waits for a standby that is restarting."""
+    cluster = init_cluster(make_cluster)
+    leader, (standby, _) = cluster.primary(), cluster.standbys()
+    postmaster = leader.postmaster()
+    with held_up(standby), terminal(standby, "restart", "--force", standby.name):
+        wait_for(lambda: standby.rest("/patroni")[1]["state"] == "restarting", "the restart to begin")
+        schedule_restart(leader, 5)
+        wait_for(lambda: procedures(leader), "the procedure")
+        cluster.cli("procedure", "cancel")
+        wait_for(lambda: "scheduled_restart" not in leader.rest("/patroni")[1], "the restart to be dropped")
+    wait_settled(cluster)
+    assert [row["state"] for row in procedures(leader)] == ["canceled"] and leader.postmaster() == postmaster
 
 
 def test_leave_attach_and_cancel(make_cluster, page):  # noqa: F811
@@ -113,7 +126,7 @@ def test_leave_attach_and_cancel(make_cluster, page):  # noqa: F811
         page.button("Cancel procedure")
         assert "In progress: rolling_restart" in cluster.cli("list").stdout
         (row,) = procedures(second)
-        assert second.rest(f"/procedures/{row['id']}", "DELETE")[0] == 401
+        assert second.rest(f"/procedures/{row['id']}", "DELETE")[0] == 403
         assert cluster.cli("procedure", "cancel").stdout.endswith("Canceled on request\n")
     wait_settled(cluster)
     assert [node for node, pid in postmasters(cluster).items() if pid != before[node]] == [first]

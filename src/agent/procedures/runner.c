@@ -126,6 +126,7 @@ void agent_run_procedure(struct agent *a)
 bool agent_take_turn(struct agent *a, bool scheduled)
 {
     const struct state *s = agent_state(a);
+    const struct state_procedure *running = state_running_procedure(&s->procedures);
     struct state_procedure record;
     char why_not[REASON_LEN];
 
@@ -133,8 +134,17 @@ bool agent_take_turn(struct agent *a, bool scheduled)
         a->procedure.restarted_version = s->procedures.version;
         return true;
     }
-    if (state_running_procedure(&s->procedures) != NULL)
+    if (running != NULL) {
+        if (scheduled && strcmp(running->kind, PROCEDURE_SINGLE_RESTART) == 0 &&
+            strcmp(running->member, a->view.name) == 0)
+            a->requests.scheduled_had_turn = true;
         return false;
+    }
+    if (scheduled && a->requests.scheduled_had_turn) {
+        log_warning(a->cfg.log, "scheduled restart of PostgreSQL: dropped: its procedure was canceled or failed");
+        agent_unschedule_restart(a);
+        return false;
+    }
     /* Only an operator's request may raise the command format. A procedure that begins now waits for this restart. */
     if (!a->view.raft.quorum || !dcs_supports(a->cfg.dcs, COMMAND_PROCEDURE, why_not) ||
         (!scheduled && s->procedures.version == 0))

@@ -18,7 +18,8 @@ struct agent_procedure {
 const struct state_procedure *agent_procedure(const struct agent *a);
 void agent_procedure_status(struct agent *a, struct member_status *s);
 void agent_run_procedure(struct agent *a);
-/* Whether a restart that this node wants for itself may begin now. If not, it asks for a turn. */
+/* Whether a restart that this node wants for itself may begin now. If not, it asks for a turn. A scheduled
+ * restart gets one turn only. */
 bool agent_take_turn(struct agent *a, bool scheduled);
 
 #endif

@@ -15,15 +15,13 @@ from pgquorum_cluster import PASSWORD
 from processes import wait_for
 from vip_cluster import IPV4, Machine, VipCluster
 
-webdriver = pytest.importorskip("selenium.webdriver", reason="needs Debian's python3-selenium")
-
 ADMIN = {"Authorization": "Basic " + base64.b64encode(b"admin:dashboard secret").decode()}
 HOSTILE = "<img src=x onerror=\"document.title='injected'\">"
 
 
 class Page:
-    def __init__(self, driver):
-        self.driver = driver
+    def __init__(self, driver, webdriver):
+        self.driver, self.actions, self.keys = driver, webdriver.ActionChains, webdriver.Keys
 
     def open(self, node):
         self.driver.get(f"http://{node.address}:{node.rest_port}/dashboard")
@@ -50,7 +48,7 @@ class Page:
         return question
 
     def type(self, *keys):
-        webdriver.ActionChains(self.driver).send_keys(*keys).perform()
+        self.actions(self.driver).send_keys(*keys).perform()
 
     def focused(self):
         return self.driver.switch_to.active_element
@@ -67,6 +65,7 @@ class Page:
 
 @pytest.fixture
 def page(tmp_path):
+    webdriver = pytest.importorskip("selenium.webdriver", reason="needs Debian's python3-selenium")
     if not shutil.which("chromium") or not shutil.which("chromedriver"):
         pytest.skip("needs Debian's chromium and chromium-driver")
     options = webdriver.ChromeOptions()
@@ -79,7 +78,7 @@ def page(tmp_path):
         options.add_argument("--no-sandbox")
     driver = webdriver.Chrome(service=webdriver.chrome.service.Service(shutil.which("chromedriver")), options=options)
     try:
-        yield Page(driver)
+        yield Page(driver, webdriver)
         assert [entry for entry in driver.get_log("browser") if entry["source"] != "network"] == []
     finally:
         driver.quit()
@@ -157,17 +156,17 @@ def test_keyboard(make_cluster, page):
     page.open(standby)
     page.authorize()
     button = page.button("Switch over", standby)
-    wait_for(lambda: page.type(webdriver.Keys.TAB) or page.focused() == button, "the focus to reach the button")
+    wait_for(lambda: page.type(page.keys.TAB) or page.focused() == button, "the focus to reach the button")
     page.driver.execute_script("getSelection().selectAllChildren(document.getElementById('uri'))")
     page.wait_refresh()
     assert page.focused() == button
     assert page.driver.execute_script("return getSelection().toString()") == page.read("#uri")[0]
 
-    page.type(webdriver.Keys.ENTER)
+    page.type(page.keys.ENTER)
     assert page.focused().text == "Cancel"
-    page.type(webdriver.Keys.ESCAPE)
+    page.type(page.keys.ESCAPE)
     assert (page.focused(), page.read("#said")) == (button, [""])
-    page.type(webdriver.Keys.ENTER, webdriver.Keys.TAB, webdriver.Keys.ENTER)
+    page.type(page.keys.ENTER, page.keys.TAB, page.keys.ENTER)
     page.shows(".box.leader", standby.name)
     assert page.focused().get_attribute("data-key") == standby.name  # the button is gone, and its row has the focus
 

@@ -24,6 +24,7 @@ struct node {
     char base[URL_LEN];
     char cluster_url[URL_LEN + 16], state_url[URL_LEN + 16];
     bool asked;
+    bool unverified;        /* its answers only tell that it is of another cluster */
     struct cluster_ids ids; /* valid once its document is */
 };
 
@@ -345,6 +346,8 @@ static void search_ask(const struct cli *cli, struct search *s, unsigned timeout
         s->calls[2 * i + 1].url = s->nodes[i].state_url;
     }
     request_run(cli, &s->calls[2 * first], 2 * (s->nodes_nr - first), timeout_ms, enough_cb, s);
+    for (size_t i = first; i < s->nodes_nr; i++)
+        s->nodes[i].unverified = foreign_identify(cli, &s->calls[2 * i], timeout_ms);
 }
 
 /* Nobody has answered in time: on a machine that is that busy an operator needs an answer all the more. */
@@ -505,7 +508,7 @@ static int search_finish(struct cli *cli, struct search *s, const char *name, st
     size_t best = search_best(s);
     int rv = 0;
 
-    if (best == s->nodes_nr)
+    if (best == s->nodes_nr || s->nodes[best].unverified)
         return search_failed(cli, s, name);
     /* cluster_take reports a cluster with another name than the one asked for. */
     if (name == NULL || in_scope(s, best))

@@ -42,6 +42,39 @@ static void probe_prepare(struct probe *probe, const char *base, struct http_cal
     calls[1] = (struct http_call){.url = probe->urls[1]};
 }
 
+bool foreign_identify(const struct cli *cli, struct http_call calls[2], unsigned timeout_ms)
+{
+    struct http_client *anonymous; /* plain HTTP must not get the password */
+    struct cluster_ids ours, theirs;
+    struct http_call plain[2];
+    char errmsg[ERRMSG_LEN];
+    struct probe probe;
+    json_t *answers[2];
+    bool other;
+
+    if (calls[0].err != ERR_AUTH || http_client_new(&(struct http_client_config){0}, &anonymous, errmsg) != 0)
+        return false;
+    for (int i = 0; i < 2; i++) {
+        snprintf(probe.urls[i], sizeof(probe.urls[i]), "http%s", strstr(calls[i].url, "://"));
+        plain[i] = (struct http_call){.url = probe.urls[i]};
+    }
+    http_client_run(anonymous, plain, 2, timeout_ms, NULL, NULL);
+    http_client_free(anonymous);
+    for (int i = 0; i < 2; i++)
+        answers[i] = plain[i].err == 0 ? json_loads(buf_cstr(&plain[i].answer), 0, NULL) : NULL;
+    ours = cluster_ids_of_host(cli);
+    theirs = cluster_ids_of_answers(answers[0], answers[1]);
+    other = cluster_ids_compare(&ours, &theirs) == CLUSTER_OTHER;
+    for (int i = 0; i < 2; i++) {
+        json_decref(answers[i]);
+        plain[i].url = calls[i].url;
+        http_call_close(other ? &calls[i] : &plain[i]);
+        if (other)
+            calls[i] = plain[i];
+    }
+    return other;
+}
+
 /* Closes the calls. False if the node did not answer; then `failure`, unless NULL, gets the cause. */
 static bool probe_finish(struct http_call calls[2], struct cluster_ids *ret, struct http_call *failure)
 {
@@ -72,6 +105,7 @@ static bool probe_one(const struct cli *cli, const char *base, unsigned timeout_
 
     probe_prepare(&probe, base, calls);
     request_run(cli, calls, 2, timeout_ms, NULL, NULL);
+    (void)foreign_identify(cli, calls, timeout_ms);
     return probe_finish(calls, ret, failure);
 }
 
@@ -164,6 +198,7 @@ void foreign_probe_members(const struct cli *cli, const json_t *members)
     for (size_t i = 0; i < n; i++) {
         struct cluster_ids theirs;
 
+        (void)foreign_identify(cli, &calls[2 * i], PROBE_MS);
         if (probe_finish(&calls[2 * i], &theirs, NULL))
             foreign_judge(cli, suspects[i]->base, &theirs);
     }

@@ -5,6 +5,9 @@
 
 #include "cluster_ids.h"
 
+/* For the calls to /cluster and /state of one node. Another cluster has another authority, so it fails the check of its
+ * certificate. True: plain HTTP shows that this happened, and its answers, unverified, replace the calls. */
+bool foreign_identify(const struct cli *cli, struct http_call calls[2], unsigned timeout_ms);
 /* A search has chosen this cluster. Forgets the verdicts of an earlier search. False: out of memory. */
 bool foreign_begin(struct cli *cli, const struct cluster_ids *ours);
 /* Judges the node at `base` by its answer, and warns once if it is of another cluster. */

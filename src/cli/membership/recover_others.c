@@ -160,11 +160,13 @@ void others_ask(struct recover *r)
             other->blank = json_array_size(json_object_get(document, "voters")) == 0;
             if (scope != NULL && strcmp(scope, r->cli->config->scope) != 0) /* another cluster has its address now */
                 other->answers = other->quorum = false;
-            if (other->answers && foreign_to(r->cli, other->base, &r->ids)) {
-                cli_say(r->cli, "Another cluster answers at the address of %s, %s.", other->name, other->base);
-                other->answers = other->quorum = false;
-            }
             json_decref(document);
+        }
+        if (((other->answers && calls[2 * i].err == 0) || calls[2 * i].err == ERR_AUTH) &&
+            foreign_to(r->cli, other->base, &r->ids)) {
+            cli_say(r->cli, "Another cluster answers at the address of %s, %s.", other->name, other->base);
+            other->answers = other->quorum = false;
+            other->doubt[0] = '\0';
         }
         /* Half an answer would read as "no majority" or as "no data". */
         if (other->answers && !(is_pgquorum(&calls[2 * i]) && is_pgquorum(&calls[2 * i + 1])))

@@ -48,7 +48,8 @@ static void observe_lock(struct agent *a, struct ha_view *v)
 
     if (still_free && !other_rules)
         return;
-    if (!still_free || (m->lock_paused && !v->dynconf->pause)) /* deadlines must pass however often the configuration changes */
+    /* Deadlines must pass however often the configuration changes. */
+    if (!still_free || (m->lock_paused && !v->dynconf->pause))
         m->leaderless_ms = is_free ? v->now_ms : 0;
     m->lock_paused = v->dynconf->pause;
     m->lock_epoch = v->lock.epoch;

@@ -20,7 +20,7 @@ struct agent_memory {
 
     uint64_t lock_epoch, lock_rules; /* as last seen; the rules are the version of the dynamic configuration */
     uint64_t leaderless_ms, free_since_ms;
-    bool lock_paused; /* as last seen */
+    bool lock_paused;                    /* as last seen */
     uint64_t fresh_at_free[MEMBERS_MAX]; /* node IDs */
     unsigned fresh_at_free_nr;
     unsigned answers_nr; /* the most final positions that were known at once since the lock became free */

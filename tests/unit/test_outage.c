@@ -175,7 +175,7 @@ static void test_no_remedy_without_an_outage(void **state)
     REMEDY(s[0].state = PG_STARTING, "");
     REMEDY((leader_lost(), f.view.lock.phase = LOCK_SEALED), "");
     REMEDY(leader_lost(), "");
-    REMEDY((leader_lost(), p[1].final = p[2].final = false, f.view.lock.leaderless_ms = f.view.lock.free_since_ms = NOW - 100), "");
+    REMEDY((leader_lost(), p[1].final = p[2].final = false, f.view.lock.leaderless_ms = NOW - 100), "");
 }
 
 static void test_remedies(void **state)

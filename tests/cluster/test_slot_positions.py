@@ -59,6 +59,7 @@ def test_switchover_waits_for_the_copy(make_cluster):
     cluster.cli("switchover", "--force", "--candidate", standby.name)
     assert cluster.wait_primary() is standby
     assert inserted(standby) == [2]
+    assert f"waiting for the replication slots of {standby.name}" in primary.log()
 
 
 def test_positions_are_published_while_the_primary_prepares_to_stop(make_cluster):

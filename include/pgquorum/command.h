@@ -15,7 +15,7 @@
  * src/raft/state/command.c. Little-endian, texts length-prefixed. Decoding accepts the exact length only.
  *
  * A command carries the format that introduced its type; COMMAND_FORMAT is the newest one known. To add a type, see
- * docs/raft-storage.md, "Command formats". */
+ * docs/internals/raft-storage.md, "Command formats". */
 
 enum { COMMAND_FORMAT = 3, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
 

@@ -1,5 +1,5 @@
 /* Join tokens as text, and the messages between a joining host and a member. No I/O.
- * See docs/membership-protocol.md, "Joining by token". */
+ * See docs/internals/membership-protocol.md, "Joining by token". */
 #ifndef PGQUORUM_JOIN_PROTOCOL_H
 #define PGQUORUM_JOIN_PROTOCOL_H
 

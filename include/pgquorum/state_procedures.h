@@ -1,5 +1,5 @@
 /* Procedures in the replicated state. The state machine knows no kind, so a new one needs no new format. See
- * procedure.h, and docs/raft-storage.md, "Procedures". */
+ * procedure.h, and docs/internals/raft-storage.md, "Procedures". */
 #ifndef PGQUORUM_STATE_PROCEDURES_H
 #define PGQUORUM_STATE_PROCEDURES_H
 

@@ -8,7 +8,7 @@
 
 /* Durable part of the built-in DCS: an append-only log of checksummed records (entries, term and vote,
  * truncation) in preallocated space, snapshots by write, sync, rename, sync of the directory, and the
- * identity file. Every write goes through the work port; only storage_open blocks. docs/raft-storage.md
+ * identity file. Every write goes through the work port; only storage_open blocks. docs/internals/raft-storage.md
  * describes the formats. */
 
 struct storage_entry {

@@ -24,8 +24,12 @@ def links(page):
         yield (page.parent / path).resolve() if path else page, anchor
 
 
+def missing(targets):
+    return [(to, anchor) for to, anchor in targets if not to.exists() or (anchor and anchor not in anchors(to))]
+
+
 def broken_links(page):
-    return [(to, anchor) for to, anchor in links(page) if not to.exists() or (anchor and anchor not in anchors(to))]
+    return missing(links(page))
 
 
 def reference(root, mode):
@@ -35,7 +39,7 @@ def reference(root, mode):
 
 
 def test_links():
-    pages = [*MANUAL, *ROOT.glob("tests/*/*.md"), *ROOT.glob("jepsen/*.md")]
+    pages = [*MANUAL, *ROOT.glob("tests/*.md"), *ROOT.glob("tests/*/*.md"), *ROOT.glob("jepsen/*.md")]
     assert {page: broken for page in pages if (broken := broken_links(page))} == {}
 
 
@@ -51,10 +55,16 @@ def test_every_page_is_listed():
 
 
 def test_pages_cited_by_the_sources_exist():
-    files = [path for top in ("src", "include", "conf", "scripts") for path in (ROOT / top).rglob("*")]
+    files = [path for top in ("src", "include", "conf", "scripts", "packaging") for path in (ROOT / top).rglob("*")]
     text = "".join(path.read_text(errors="replace") for path in files if path.is_file())
-    cited = set(re.findall(r"\bdocs/[\w/-]+\.md", text))
-    assert cited and [page for page in cited if not (ROOT / page).exists()] == []
+    cited = set(re.findall(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?", text))
+    assert cited and missing((ROOT / page, anchor) for page, anchor in cited) == []
+
+
+def test_links_that_releases_print_lead_somewhere():
+    lines = (ROOT / "tests/cluster/stored/links.txt").read_text().splitlines()
+    printed = [line.partition("#") for line in lines if not line.startswith("#")]
+    assert printed and missing((ROOT / page, anchor) for page, _, anchor in printed) == []
 
 
 def test_every_alert_has_a_runbook():
@@ -71,10 +81,12 @@ def test_reference_is_current():
 def test_a_new_route_makes_the_reference_stale(tmp_path):
     for top in ("docs", "scripts", "src", "include"):
         shutil.copytree(ROOT / top, tmp_path / top)
+    (tmp_path / "tests").mkdir()
+    shutil.copy(ROOT / "tests/compatibility.md", tmp_path / "tests")
     router = tmp_path / "src/http/router.c"
     router.write_text(router.read_text().replace("routes[] = {", 'routes[] = {\n    {HTTP_METHOD_GET, "new", f},'))
-    undescribed = "docs/api.md: fill in the empty cells of `GET /new`\n"
-    stale = "docs/api.md is out of date: run scripts/reference --write\n"
+    undescribed = "docs/reference/api.md: fill in the empty cells of `GET /new`\n"
+    stale = "docs/reference/api.md is out of date: run scripts/reference --write\n"
     assert reference(tmp_path, "--check") == (1, stale + undescribed)
     assert reference(tmp_path, "--write") == (1, undescribed)
     assert reference(tmp_path, "--check") == (1, undescribed)

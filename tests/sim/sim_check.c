@@ -683,7 +683,7 @@ static void check_change(struct sim *s, const struct engine_configuration *from,
 }
 
 /* S16: what is committed is not taken for a change under way, or for another entry: the next change would fail, or
- * drop a member. (C1 in docs/raft-storage.md) */
+ * drop a member. (C1 in docs/internals/raft-storage.md) */
 static void check_latest(struct sim_node *n)
 {
     const struct engine *e = dcs_engine(n->dcs);

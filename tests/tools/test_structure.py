@@ -1,4 +1,4 @@
-"""The structure that docs/architecture.md describes, by the sources and the objects in build/."""
+"""The structure that docs/internals/architecture.md describes, by the sources and the objects in build/."""
 
 import functools
 import json

@@ -13,7 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* Each work-around of the engine (docs/raft-storage.md, "C1" and so on) twice: with it nothing is
+/* Each work-around of the engine (docs/internals/raft-storage.md, "C1" and so on) twice: with it nothing is
  * wrong, without it the harm is seen. A test that only passed would show nothing. */
 
 /* ---- the library's memory, counted ---- */

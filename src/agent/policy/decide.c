@@ -7,7 +7,7 @@
 #include <string.h>
 
 /* The policy, top down: safety first (a writable PostgreSQL without a lease), then the orderly stop,
- * then by who holds the lock. See docs/architecture.md. */
+ * then by who holds the lock. See docs/internals/architecture.md. */
 
 enum {
     RELEASED_WAIT_MS = 2000,  /* after our own release: let the successor come up before we start */

@@ -47,7 +47,7 @@
 /* The PostgreSQL port (pgquorum/postgres.h): its configuration, what the agent wants, and the modules that last as long
  * as the port. The state of an operation is private to its file in ops/. */
 
-/* A module calls only those below it (docs/architecture.md). What those above must know is an event: pg.c lists its
+/* A module calls only those below it (docs/internals/architecture.md). Those above get events: pg.c lists its
  * consumers, which run inside pg_notify(), in that order. */
 enum pg_event {
     PG_EVENT_OPERATION_POLLS, /* op.c: it has begun to wait for a status query */

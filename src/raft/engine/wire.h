@@ -5,7 +5,7 @@
 
 #include <raft.h>
 
-/* Raft messages as bytes (docs/raft-storage.md). Decoding makes every check that can be made from
+/* Raft messages as bytes (docs/internals/raft-storage.md). Decoding makes every check that can be made from
  * the message alone, because the library makes none (its asserts are compiled out). */
 
 enum {

@@ -3,7 +3,7 @@
 
 #include "pgquorum/storage.h"
 
-/* Bytes of the files `log`, `snapshot` and `identity` (docs/raft-storage.md), without any file
+/* Bytes of the files `log`, `snapshot` and `identity` (docs/internals/raft-storage.md), without any file
  * access: storage.c reads and writes them. Private to this folder and its tests. */
 
 enum {                      /* on disk: never renumber or reuse */

@@ -127,6 +127,7 @@ add_library(agent STATIC
   postgres/io/files.c
   postgres/io/lock_file.c
   postgres/io/submit.c
+  postgres/io/upgrade_files.c
   postgres/process.c
   postgres/status/monitor.c
   postgres/status/sync_names.c

@@ -60,13 +60,6 @@ const char *copy_time_text(uint64_t us, char ret[COPY_TIME_LEN])
     return ret;
 }
 
-char *path_join(char ret[PG_PATH_LEN], const char *directory, const char *name)
-{
-    if (snprintf(ret, PG_PATH_LEN, "%s%s%s", directory, directory[0] != '\0' ? "/" : "", name) >= PG_PATH_LEN)
-        ret[0] = '\0';
-    return ret;
-}
-
 bool copy_write(struct copy *c, const char *directory, const char *name, const char *text)
 {
     char path[PG_PATH_LEN];
@@ -145,14 +138,6 @@ bool copy_control(struct copy *c, struct controldata *ret)
 
     buf_close(&text);
     return ok;
-}
-
-unsigned copy_major(const struct copy *c)
-{
-    char path[PG_PATH_LEN], text[16];
-
-    (void)file_head(path_join(path, c->data_dir, "PG_VERSION"), text, sizeof(text));
-    return (unsigned)strtoul(text, NULL, 10);
 }
 
 bool copy_has_promoted(const struct copy *c, const struct controldata *data)

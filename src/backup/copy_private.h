@@ -16,14 +16,11 @@ struct options {      /* of a program, for argv_append() */
 
 bool copy_fail(struct copy *c, const char *format, ...) __attribute__((format(printf, 2, 3))); /* false */
 void copy_say(struct copy *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Returns `ret`, which is "" if the path is too long. */
-char *path_join(char ret[PG_PATH_LEN], const char *directory, const char *name);
 bool copy_write(struct copy *c, const char *directory, const char *name, const char *text);
 bool copy_remove_tree(struct copy *c, const char *path); /* links are not followed */
 /* Runs one of PostgreSQL's programs, argv[0]. All that it prints is in *output, to be closed in any case. */
 bool copy_run(struct copy *c, const char *const *argv, const char *input, struct buf *output);
 bool copy_control(struct copy *c, struct controldata *ret);
-unsigned copy_major(const struct copy *c); /* 0 unknown */
 /* The disk of data_dir has room for this much, and for a live server's reserve if the copy is `beside`. */
 bool copy_has_room(struct copy *c, uint64_t bytes);
 /* The marker file in data_dir, {"plan", "timeline"}: written after a restore, and before a promotion to that timeline.

@@ -103,7 +103,7 @@ static bool run_single(struct copy *c, const json_t *plan, const struct controld
 
     server_options(c, plan, limits, &o);
     if (plan == NULL) /* the checkpoint that ends a recovery also removes WAL that is not archived yet */
-        ADD_OPTION(&o, "--wal_keep_%s=2097151", copy_major(c) >= 13 ? "size" : "segments");
+        ADD_OPTION(&o, "--wal_keep_%s=2097151", data_major(c->data_dir) >= 13 ? "size" : "segments");
     ADD_OPTION(&o, "template1");
     argv_append(argv, 6, &o.words, o.n);
     buf_init(&input, FILE_LEN_MAX);

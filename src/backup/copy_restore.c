@@ -51,7 +51,7 @@ static bool clear_tablespace(struct copy *c, const char *location)
     DIR *list = opendir(location);
     bool ok = true;
 
-    snprintf(prefix, sizeof(prefix), "PG_%u_", copy_major(c));
+    snprintf(prefix, sizeof(prefix), "PG_%u_", data_major(c->data_dir));
     if (unlink(path_join(path, c->data_dir, "global/pg_control")) == 0) /* it must never start without them */
         (void)sync_parent(path);
     while (ok && list != NULL && (entry = readdir(list)) != NULL) {

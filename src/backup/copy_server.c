@@ -52,7 +52,7 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
         ADD_OPTION(ret, "--%s", fixed_settings[i]);
     for (size_t i = 0; i < LIMITS; i++)
         ADD_OPTION(ret, "--%s=%lld", limit_names[i], (long long)pgconf_control_limit(limits, limit_names[i]));
-    if (copy_major(c) >= 18)
+    if (data_major(c->data_dir) >= 18)
         ADD_OPTION(ret, "--max_active_replication_origins=1024");
     ADD_OPTION(ret, "--port=" COPY_PORT);
     ADD_OPTION(ret, "--hba_file=%s/pg_hba.conf", c->home);

@@ -4,6 +4,7 @@
 #include "os/sqlrun.h"
 #include "pgquorum/json.h"
 #include "pgquorum/secrets.h"
+#include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 
 #include <errno.h>
@@ -202,7 +203,7 @@ static bool add_peers(struct backup_job *job, struct pgbackrest_site *site)
 }
 
 /* Settings that are only being tried get a file of their own, and so does a backup that names other hosts. */
-static bool configure(struct backup_job *job)
+bool job_configure(struct backup_job *job)
 {
     const json_t *candidate = json_object_get(job->arguments, "settings");
     const struct backup_settings *s = &job->settings;
@@ -241,7 +242,8 @@ int job_main(const char *name)
     read_input(&job);
     job_progress(&job, "starting");
     /* A procedure's job has arguments. It waits for one that an earlier agent has left. */
-    if ((job.arguments == NULL || lock(&job, "job.lock") >= 0) && configure(&job))
+    if ((job.arguments == NULL || lock(&job, "job.lock") >= 0) &&
+        (starts_with(name, "upgrade_") || job_configure(&job)))
         result = kind->run(&job);
     print(result != NULL ? "result" : "error", result != NULL ? result : mended(job.repository.errmsg));
     _exit(result == NULL); /* no job frees what it holds */

@@ -26,6 +26,8 @@ struct backup_job {
 #undef JOB
 
 int job_main(const char *kind);
+/* Sets `settings` and `repository`. It has been done already, except for the jobs of an upgrade. */
+bool job_configure(struct backup_job *job);
 json_t *job_fail(struct backup_job *job, const char *format, ...) __attribute__((format(printf, 2, 3))); /* NULL */
 /* A line for people. A job that says nothing for an hour is canceled; it may repeat itself. */
 void job_progress(struct backup_job *job, const char *format, ...) __attribute__((format(printf, 2, 3)));

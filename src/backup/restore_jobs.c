@@ -106,13 +106,6 @@ json_t *job_restore_plan(struct backup_job *job)
     return plan;
 }
 
-static bool has_file(const char *directory, const char *name)
-{
-    char path[PG_PATH_LEN];
-
-    return access(path_join(path, directory, name), F_OK) == 0;
-}
-
 static bool carry_settings(struct copy *c, const char *from, const char *to)
 {
     static const char *const names[] = {"postgresql.auto.conf", "postgresql.base.conf", "pg_hba.conf", "pg_ident.conf",

@@ -216,6 +216,28 @@ void real_path(const char *path, char ret[PG_PATH_LEN])
     free(real);
 }
 
+char *path_join(char ret[PG_PATH_LEN], const char *directory, const char *name)
+{
+    if (snprintf(ret, PG_PATH_LEN, "%s%s%s", directory, directory[0] != '\0' ? "/" : "", name) >= PG_PATH_LEN)
+        ret[0] = '\0';
+    return ret;
+}
+
+bool has_file(const char *directory, const char *name)
+{
+    char path[PG_PATH_LEN];
+
+    return access(path_join(path, directory, name), F_OK) == 0;
+}
+
+unsigned data_major(const char *data_dir)
+{
+    char path[PG_PATH_LEN], text[16];
+
+    (void)file_head(path_join(path, data_dir, "PG_VERSION"), text, sizeof(text));
+    return (unsigned)strtoul(text, NULL, 10);
+}
+
 int directory_empty(const char *path)
 {
     DIR *dir = opendir(path);

@@ -30,6 +30,10 @@ bool file_copy(const char *from, const char *to, int flags); /* with mode and ti
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync);
 /* The path without links, or unchanged if it cannot be resolved. ret may be path. */
 void real_path(const char *path, char ret[PG_PATH_LEN]);
+/* Returns `ret`, which is "" if the path is too long. */
+char *path_join(char ret[PG_PATH_LEN], const char *directory, const char *name);
+bool has_file(const char *directory, const char *name);
+unsigned data_major(const char *data_dir); /* by PG_VERSION; 0 unknown */
 bool directory_synced(const char *path); /* false with errno */
 int sync_parent(const char *path);       /* 0 or an errno value */
 int directory_empty(const char *path);   /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */

@@ -45,7 +45,7 @@ def largest_cycle(graph):
 
 
 def layer(source):
-    folder = source.split("/")[0]
+    folder = source.split("/")[0].replace("upgrade", "backup")  # the jobs are one layer
     return LAYERS.index(folder) if folder in LAYERS else len(LAYERS)
 
 

@@ -148,6 +148,7 @@ static void read_input(struct backup_job *job)
     job->directory = member_text(host, "directory");
     job->data_dir = absolute(host, "data_dir");
     job->config_dir = absolute(host, "config_dir");
+    (void)absolute(host, "config_file");
     job->bin_dir = absolute(host, "bin_dir");
     job->major = (unsigned)member_count(host, "major");
 }

@@ -46,6 +46,7 @@ add_library(base STATIC
   address.c
   api_socket.c
   capabilities.c
+  hand_over.c
   secrets.c
   tls.c
   tls_file.c

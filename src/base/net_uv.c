@@ -3,6 +3,7 @@
 #include "pgquorum/address.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/hand_over.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/rate.h"
 
@@ -54,6 +55,7 @@ struct net_conn {
     unsigned holds; /* open handles and requests that still refer to this memory */
     enum conn_state state;
     bool inbound, closing, writing, has_user;
+    bool heard;     /* its first bytes have arrived */
     bool abandoned; /* the other end closed it, or is gone */
     bool ended;     /* by the other end, as its kernel has said */
     bool gathering; /* what is pending was sent in this turn of the loop: net_uv_flush gives it to the kernel */
@@ -489,11 +491,28 @@ static void conn_received_tls(struct net_conn *c, const void *bytes, size_t len)
         conn_gather(c); /* key updates are answered */
 }
 
+/* True if these first bytes ask for a job (hand_over.h). The connection is then closed here. */
+static bool conn_handed_over(struct net_conn *c, const void *bytes, ssize_t len)
+{
+    bool first = c->inbound && !c->heard;
+    uv_os_fd_t fd;
+
+    c->heard = true;
+    if (!first || len != HAND_OVER_MAGIC_LEN || memcmp(bytes, HAND_OVER_MAGIC, HAND_OVER_MAGIC_LEN) != 0)
+        return false;
+    if (uv_fileno((uv_handle_t *)&c->tcp, &fd) == 0)
+        hand_over(fd);
+    conn_close(c); /* conn_fail() would log it as a stranger's */
+    if (c->has_user)
+        c->user.closed(c->user.ctx, c, false, "it is for a job");
+    return true;
+}
+
 static void read_cb(uv_stream_t *stream, ssize_t nread, const uv_buf_t *buf)
 {
     struct net_conn *c = stream->data;
 
-    if (nread == 0 || c->closing)
+    if (nread == 0 || c->closing || conn_handed_over(c, buf->base, nread))
         return;
     c->abandoned = nread < 0;
     c->ended = ended_by(nread);

@@ -10,5 +10,6 @@ add_library(os STATIC
   procfs.c
   program.c
   sqlrun.c
-  systemd.c)
+  systemd.c
+  tcp.c)
 target_link_libraries(os PUBLIC base dep_pq)

@@ -1,2 +1,4 @@
 add_executable(copy_driver copy_driver.c)
 target_link_libraries(copy_driver PRIVATE backup)
+add_executable(upgrade_driver upgrade_driver.c)
+target_link_libraries(upgrade_driver PRIVATE backup)

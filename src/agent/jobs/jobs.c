@@ -61,6 +61,19 @@ static json_t *roles_json(const struct config *c)
     return all;
 }
 
+/* For the jobs that send and receive an upgrade's bundle. */
+static void add_for_bundle(json_t *host, const struct pg *pg, const struct config_raft *raft)
+{
+    char conf[PG_PATH_LEN];
+
+    settings_conf_path(pg, conf);
+    json_add_text(host, "config_file", conf);
+    json_add(host, "raft",
+             json_pack("{s:s*, s:s*, s:s*, s:s*, s:s*, s:s*}", "password", raft->password, "accepted_password",
+                       raft->accepted_password, "certfile", raft->certfile, "keyfile", raft->keyfile,
+                       "keyfile_password", raft->keyfile_password, "cafile", raft->cafile));
+}
+
 static json_t *host_json(const struct jobs *j, json_t *arguments)
 {
     const struct config *c = agent_config(j->cfg.agent);
@@ -82,6 +95,8 @@ static json_t *host_json(const struct jobs *j, json_t *arguments)
                                                c->postgresql.settings));
     if (arguments != NULL && json_object_get(arguments, "replaces") != NULL) /* only a promotion needs them */
         json_object_set_new(host, "roles", roles_json(c));
+    if (pg != NULL && (json_object_get(arguments, "receivers") != NULL || json_object_get(arguments, "sender") != NULL))
+        add_for_bundle(host, pg, &c->raft);
     return host;
 }
 

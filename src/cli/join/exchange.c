@@ -1,86 +1,11 @@
 /* One request to a member, over TLS keyed by the token. Every wait has a deadline. */
 #include "joiner.h"
 
-#include "pgquorum/address.h"
-#include "pgquorum/tls.h"
+#include "os/clock.h"
 
-#include <errno.h>
-#include <netdb.h>
-#include <poll.h>
-#include <string.h>
-#include <sys/socket.h>
 #include <unistd.h>
-#include <uv.h>
 
-enum {
-    CONNECT_MS = 3500,
-    EXCHANGE_MS = 15000,
-};
-
-static int connect_once(const struct addrinfo *target)
-{
-    int fd = socket(target->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), error = 0;
-    socklen_t len = sizeof(error);
-
-    if (fd < 0)
-        return -errno;
-    if (connect(fd, target->ai_addr, target->ai_addrlen) != 0 && errno != EINPROGRESS)
-        error = errno;
-    else if (poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, CONNECT_MS) != 1)
-        error = ETIMEDOUT;
-    else
-        getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len);
-    if (error == 0)
-        return fd;
-    close(fd);
-    return -error;
-}
-
-int tcp_connect(const char *address, char errmsg[ERRMSG_LEN])
-{
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV}, *targets;
-    char host[ADDR_LEN], service[16];
-    int fd = -EINVAL, rv;
-    unsigned port;
-
-    if (address_split(address, host, &port) != 0) {
-        errmsg_set(errmsg, "not an address");
-        return -1;
-    }
-    snprintf(service, sizeof(service), "%u", port);
-    rv = getaddrinfo(host, service, &hints, &targets);
-    if (rv != 0) {
-        errmsg_set(errmsg, "%s", gai_strerror(rv));
-        return -1;
-    }
-    for (const struct addrinfo *target = targets; target != NULL && fd < 0; target = target->ai_next)
-        fd = connect_once(target);
-    freeaddrinfo(targets);
-    if (fd < 0)
-        errmsg_set(errmsg, "%s", strerror(-fd));
-    return fd < 0 ? -1 : fd;
-}
-
-/* Sends or receives once. 0, ERR_TIMEOUT, ERR_CONN, or the error of tls_feed. */
-static int transfer(int fd, struct tls *tls, uint64_t deadline_ms)
-{
-    const void *pending;
-    size_t pending_len = tls_pending(tls, &pending);
-    struct pollfd wait = {.fd = fd, .events = pending_len > 0 ? POLLOUT : POLLIN};
-    uint64_t now_ms = uv_hrtime() / 1000000;
-    uint8_t bytes[16384];
-    ssize_t len;
-
-    if (now_ms >= deadline_ms || poll(&wait, 1, (int)(deadline_ms - now_ms)) == 0)
-        return ERR_TIMEOUT;
-    len = pending_len > 0 ? send(fd, pending, pending_len, MSG_NOSIGNAL) : recv(fd, bytes, sizeof(bytes), 0);
-    if (len <= 0)
-        return len < 0 && (errno == EAGAIN || errno == EINTR) ? 0 : ERR_CONN;
-    if (pending_len == 0)
-        return tls_feed(tls, bytes, (size_t)len);
-    tls_sent(tls, (size_t)len);
-    return 0;
-}
+enum { EXCHANGE_MS = 15000 };
 
 static int receive_answer(int fd, struct tls *tls, uint64_t deadline_ms, json_t **ret_answer)
 {
@@ -93,7 +18,7 @@ static int receive_answer(int fd, struct tls *tls, uint64_t deadline_ms, json_t 
     while (rv == ERR_BUSY) {
         rv = tls_read(tls, bytes, sizeof(bytes), &len);
         if (rv == 0 && len == 0)
-            rv = transfer(fd, tls, deadline_ms);
+            rv = tcp_transfer(fd, tls, deadline_ms);
         buf_append(&received, bytes, len);
         if (rv == 0)
             rv = received.failed ? ERR_TOOBIG : join_answer_decode(received.bytes, received.len, ret_answer);
@@ -104,12 +29,12 @@ static int receive_answer(int fd, struct tls *tls, uint64_t deadline_ms, json_t 
 
 static int converse(int fd, struct tls *tls, const struct join_request *request, json_t **ret_answer)
 {
-    uint64_t deadline_ms = uv_hrtime() / 1000000 + EXCHANGE_MS;
+    uint64_t deadline_ms = monotonic_ms() + EXCHANGE_MS;
     struct buf out;
     int rv = 0;
 
     while (rv == 0 && !tls_established(tls))
-        rv = transfer(fd, tls, deadline_ms);
+        rv = tcp_transfer(fd, tls, deadline_ms);
     if (rv != 0)
         return rv;
     buf_init(&out, sizeof(uint32_t) + JOIN_REQUEST_MAX);

@@ -4,6 +4,7 @@
 #define PGQUORUM_CLI_JOIN_JOINER_H
 
 #include "cli/setup/setup.h"
+#include "os/tcp.h"
 #include "pgquorum/join_protocol.h"
 
 enum join_exit {
@@ -28,9 +29,6 @@ const char *join_refusal(const json_t *raft);
 int join_by_token(struct cli *cli);
 
 /* ---- exchange.c ---- */
-
-/* A connected non-blocking socket, or -1 with the cause. */
-int tcp_connect(const char *address, char errmsg[ERRMSG_LEN]);
 
 enum exchange_result {
     EXCHANGE_ANSWERED,

@@ -67,6 +67,13 @@ bool upgrade_unresolved(const char *data_dir)
     return is_marked(data_dir, UNRESOLVED);
 }
 
+bool upgrade_is_complete(const struct upgrade_paths *p)
+{
+    struct marker marker;
+
+    return marker_read(p, UNRESOLVED, &marker) && marker.system_id != 0;
+}
+
 bool upgrade_resolved(const char *data_dir)
 {
     return is_marked(data_dir, RESOLVED);
@@ -222,6 +229,10 @@ int upgrade_begin(struct job *job, const struct upgrade_paths *p, unsigned to)
     struct marker earlier;
     bool ours = marker_read(p, UNRESOLVED, &earlier) && earlier.to != 0;
 
+    if (earlier.system_id != 0) { /* the commit may be on its way */
+        errmsg_set(job->errmsg, "the new data directory %s is complete already", p->other);
+        return job->err = ERR_REJECTED;
+    }
     if (!ours && each_of_version(job, p->data, to, refuse_foreign) != 0)
         return job->err;
     if (marker_write(job, p, &(struct marker){data_major(p->data), ours ? earlier.to : to, 0}) != 0)
@@ -349,7 +360,7 @@ static int resolve(struct job *job, const struct upgrade_paths *p, uint64_t syst
         return file_failed(job, "exchange the data directory with", p->other);
     if (data_major(p->data) == marker.from)
         cancel(job, p);
-    else if (marker.system_id == 0 || data_major(p->data) != marker.to || sync_parent(p->data) != 0)
+    else if (data_major(p->data) == 0 || sync_parent(p->data) != 0)
         file_failed(job, "find the data of the upgrade in", p->data);
     else if (disable_old(job, p) == 0)
         move_wal(job, p);

@@ -25,10 +25,12 @@ void upgrade_paths(const char *data_dir, struct upgrade_paths *ret);
 /* For a job. Creates `work`. The next step ends this process, and all that it starts from now on, if they still run. */
 int upgrade_hold(struct job *job, const struct upgrade_paths *paths);
 bool upgrade_is_held(const char *data_dir);
-/* Makes the data unresolved. The tablespaces' directories for version `to` are ours from now on; 0: none. */
+/* Makes the data unresolved. The tablespaces' directories for version `to` are ours from now on; 0: none. Refuses
+ * once the new directory is complete. */
 int upgrade_begin(struct job *job, const struct upgrade_paths *paths, unsigned to);
 /* Makes the new directory durable, and then eligible for the switch. */
 int upgrade_complete(struct job *job, const struct upgrade_paths *paths, uint64_t system_id);
+bool upgrade_is_complete(const struct upgrade_paths *paths);
 bool upgrade_unresolved(const char *data_dir);
 /* Switches to the new directory if it is complete and has the cluster's system identifier. Otherwise it ends
  * pg_upgrade and its servers, and makes the old directory startable again. */

@@ -1,0 +1,116 @@
+/* The primary's job: pg_upgrade, and then the bundle for each receiver. Clients wait meanwhile, so the connections are
+ * made while pg_upgrade runs, and the primary syncs while the standbys do. */
+
+#include "channel.h"
+#include "os/clock.h"
+#include "pg_upgrade.h"
+#include "pgquorum/json.h"
+#include "prepare.h"
+
+#include <poll.h>
+#include <pthread.h>
+
+enum { LATE_MS = 5000, /* how long after pg_upgrade a receiver may still turn up */
+       POLL_MS = 2 };
+
+enum receiver_state { RECEIVER_AWAITED,
+                      RECEIVER_CONNECTED,
+                      RECEIVER_FAILED };
+
+struct receiver {
+    struct channel channel; /* belongs to its thread while the receiver is awaited */
+    _Atomic enum receiver_state state;
+    bool served; /* it has got all of the bundle so far */
+};
+
+struct receivers {
+    struct receiver list[MEMBERS_MAX];
+    size_t n;
+};
+
+static void *connect_receiver(void *ctx)
+{
+    struct receiver *r = ctx;
+
+    r->state = channel_connect(&r->channel) ? RECEIVER_CONNECTED : RECEIVER_FAILED;
+    return NULL;
+}
+
+/* The threads end with the process. */
+static void call_receivers(const struct backup_job *job, struct receivers *all)
+{
+    const json_t *names = json_object_get(job->arguments, "receivers");
+    pthread_t thread;
+
+    for (; all->n < json_array_size(names) && all->n < MEMBERS_MAX; all->n++) {
+        struct receiver *r = &all->list[all->n];
+
+        r->channel = (struct channel){.host = job->host,
+                                      .peer = json_string_value(json_array_get(names, all->n)),
+                                      .errmsg = "cannot start a thread"};
+        if (pthread_create(&thread, NULL, connect_receiver, r) != 0)
+            r->state = RECEIVER_FAILED;
+    }
+}
+
+static void await_receivers(struct receivers *all)
+{
+    uint64_t end_ms = monotonic_ms() + LATE_MS;
+
+    for (struct receiver *r = all->list; r < all->list + all->n; r++) {
+        while (r->state == RECEIVER_AWAITED && monotonic_ms() < end_ms)
+            poll(NULL, 0, POLL_MS);
+        r->served = r->state == RECEIVER_CONNECTED;
+    }
+}
+
+static void to_receivers(void *ctx, const void *bytes, size_t len)
+{
+    struct receivers *all = ctx;
+
+    for (struct receiver *r = all->list; r < all->list + all->n; r++) {
+        if (r->served && !(r->served = channel_write(&r->channel, bytes, len)))
+            r->state = RECEIVER_FAILED;
+    }
+}
+
+/* Returns why each of the others has not got the bundle. */
+static json_t *release_receivers(struct receivers *all)
+{
+    json_t *unsent = json_object();
+
+    for (struct receiver *r = all->list; r < all->list + all->n; r++) {
+        if (r->served)
+            channel_drain(&r->channel);
+        else
+            json_add_text(unsent, r->channel.peer,
+                          r->state == RECEIVER_FAILED ? r->channel.errmsg : "its job was not waiting for the bundle");
+    }
+    return unsent;
+}
+
+json_t *job_upgrade_convert(struct backup_job *job)
+{
+    static struct receivers receivers;
+    struct member_upgrade m = {0};
+    struct pg_control control;
+    struct buf old;
+    json_t *result;
+
+    if (member_begin(&m, job, true, false) != 0 || bundle_list_old(&m.io, m.paths.data, &old) != 0)
+        return member_result(&m);
+    call_receivers(job, &receivers);
+    job_progress(job, "running pg_upgrade");
+    if (pg_upgrade_run(&m) != 0 || member_control(&m, upgrade_new_bin_dir(job), m.paths.other, &control) != 0)
+        return member_result(&m);
+    job_progress(job, "sending the bundle");
+    m.summary.system_id = control.system_id;
+    await_receivers(&receivers);
+    if (bundle_write(&m.io, &m.paths, &old, to_receivers, &receivers, &m.summary) != 0 || member_carry(&m) != 0 ||
+        upgrade_complete(&m.io, &m.paths, control.system_id) != 0)
+        return member_result(&m);
+    result = member_result(&m);
+    json_add(result, "checkpoint_lsn", json_integer((json_int_t)control.checkpoint_lsn));
+    json_add(result, "unsent", release_receivers(&receivers));
+    return result;
+}

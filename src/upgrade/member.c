@@ -1,0 +1,54 @@
+#include "member.h"
+
+#include "backup/copy_private.h"
+#include "pgquorum/json.h"
+#include "prepare.h"
+#include "tree.h"
+
+#include <stdlib.h>
+
+int member_fail(struct member_upgrade *m, const char *errmsg)
+{
+    errmsg_set(m->io.errmsg, "%s", errmsg);
+    return m->io.err = ERR_IO;
+}
+
+int member_control(struct member_upgrade *m, const char *bin_dir, const char *data_dir, struct pg_control *ret)
+{
+    struct copy c = {.repository = &m->job->repository, .data_dir = data_dir, .bin_dir = bin_dir};
+    struct controldata data;
+
+    if (!copy_control(&c, &data))
+        return member_fail(m, m->job->repository.errmsg);
+    *ret = data.control;
+    return 0;
+}
+
+int member_begin(struct member_upgrade *m, struct backup_job *job, bool primary, bool keeper)
+{
+    uint64_t system_id = strtoull(member_text(job->arguments, "system_id"), NULL, 10);
+    struct pg_control control;
+
+    m->job = job;
+    umask(027); /* the data directory's mode decides on group access */
+    upgrade_paths(job->data_dir, &m->paths);
+    if ((upgrade_resolved(job->data_dir) && upgrade_discard(&m->io, job->data_dir) != 0) ||
+        upgrade_hold(&m->io, &m->paths) != 0 || member_control(m, job->bin_dir, m->paths.data, &control) != 0 ||
+        bundle_check_stop(&m->io, &control, primary, system_id, member_count(job->arguments, "stop_lsn")) != 0)
+        return m->io.err;
+    return upgrade_begin(&m->io, &m->paths, keeper ? 0 : (unsigned)member_count(job->arguments, "to"));
+}
+
+int member_carry(struct member_upgrade *m)
+{
+    if (!upgrade_carry_settings(m->job, m->paths.other))
+        return member_fail(m, m->job->repository.errmsg);
+    return tree_carry(&m->io, m->paths.data, m->paths.other);
+}
+
+json_t *member_result(struct member_upgrade *m)
+{
+    if (m->io.err != 0)
+        return job_fail(m->job, "%s", m->io.errmsg);
+    return json_pack("{s:o, s:s}", "system_id", json_id(m->summary.system_id), "digest", m->summary.digest);
+}

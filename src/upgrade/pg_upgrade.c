@@ -1,0 +1,154 @@
+/* Runs pg_upgrade --link on a stopped primary. It starts both servers several times; nothing but pg_upgrade may reach
+ * them, and they must not write to the tables. */
+
+#include "pg_upgrade.h"
+
+#include "agent/postgres/slots/slots.h"
+#include "os/program.h"
+#include "pgquorum/json.h"
+#include "pgquorum/text.h"
+#include "prepare.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { JOBS_MAX = 8,
+       SLOT_CHECKSUM_AT = 4, /* in ReplicationSlotOnDisk; it covers all that follows */
+       SLOT_DATABASE_AT = 80 };
+
+/* Background workers include those of subscriptions. The socket is in a private directory. */
+#define BOTH_SERVERS                                                                                    \
+    "-c max_worker_processes=0 -c synchronous_standby_names= -c default_transaction_read_only=off "     \
+    "-c ssl=off -c logging_collector=off -c log_destination=stderr -c lc_messages=C -c hba_file='%s' "
+
+/* pg_upgrade refuses a logical slot with unread changes, and ignores a physical one. As that, the slot still keeps its
+ * WAL and its catalog rows, so a cancel can put the original back. */
+static int disguise_slot(struct member_upgrade *m, const char *name)
+{
+    char state[PG_PATH_LEN], saved[PG_PATH_LEN], temporary[PG_PATH_LEN + 8], *bytes;
+    uint32_t checksum;
+    size_t len = 0;
+    bool ok;
+
+    snprintf(state, sizeof(state), "%.900s/pg_replslot/%.64s/state", m->paths.data, name);
+    snprintf(saved, sizeof(saved), "%.900s/" UPGRADE_SLOTS "/%.64s", m->paths.work, name);
+    snprintf(temporary, sizeof(temporary), "%s.tmp", state);
+    if (strchr(name, '/') != NULL || access(state, F_OK) != 0)
+        return 0;
+    bytes = file_read(state, &len);
+    ok = len > SLOT_DATABASE_AT + sizeof(uint32_t) && (link(state, saved) == 0 || errno == EEXIST) &&
+         sync_parent(saved) == 0 && directory_synced(m->paths.work);
+    if (ok) {
+        memset(bytes + SLOT_DATABASE_AT, 0, sizeof(uint32_t));
+        checksum = crc32c(0, bytes + SLOT_CHECKSUM_AT + sizeof(checksum), len - SLOT_CHECKSUM_AT - sizeof(checksum));
+        memcpy(bytes + SLOT_CHECKSUM_AT, &checksum, sizeof(checksum));
+    }
+    ok = ok && write_synced(temporary, bytes, len) && rename(temporary, state) == 0;
+    free(bytes);
+    return ok ? 0 : file_failed(&m->io, "set aside", state);
+}
+
+/* The logical slots that pg_upgrade has carried over keep their generation, on the new first timeline. */
+static int carry_generations(struct member_upgrade *m)
+{
+    char path[PG_PATH_LEN], note[PG_PATH_LEN], text[48];
+    DIR *slots = opendir(path_join(path, m->paths.other, "pg_replslot"));
+    const struct dirent *entry;
+
+    if (slots == NULL)
+        return file_failed(&m->io, "open", path);
+    while (m->io.err == 0 && (entry = readdir(slots)) != NULL) {
+        snprintf(note, sizeof(note), "pg_replslot/%s/" SLOT_NOTE_FILE, entry->d_name);
+        if (entry->d_name[0] == '.' || !file_head(path_join(path, m->paths.data, note), text, sizeof(text)))
+            continue;
+        snprintf(text, sizeof(text), "%llu 1\n", strtoull(text, NULL, 10));
+        write_atomically(&m->io, path_join(path, m->paths.other, note), text, 0600, false);
+    }
+    closedir(slots);
+    return m->io.err;
+}
+
+/* The line with the cause in the log file that pg_upgrade's output names, or else its own last paragraph. */
+static int explain(struct member_upgrade *m, const char *output)
+{
+    static const char *const levels[] = {"ERROR: ", "FATAL: ", "PANIC: ", "error: "};
+    const char *failure = strstr(output, "\nFailure, exiting"), *named = strstr(output, "few lines of \"");
+    const char *cause = failure != NULL ? failure : output + strlen(output);
+    char path[PG_PATH_LEN] = "", *log;
+
+    fputs(output, stderr);
+    while (cause > output && cause[-1] == '\n')
+        cause--;
+    while (cause > output && !starts_with(cause - 1, "\n\n"))
+        cause--;
+    cause += strspn(cause, "\n");
+    if (named != NULL && strstr(named, "\" or \"") != NULL) /* the second is the server's */
+        named = strstr(named, " or \"");
+    if (named != NULL)
+        (void)sscanf(named, "%*[^\"]\"%1000[^\"]", path);
+    log = file_read(path, &(size_t){0});
+    for (size_t i = sizeof(levels) / sizeof(levels[0]); log != NULL && i-- > 0;)
+        cause = strstr(log, levels[i]) != NULL ? strstr(log, levels[i]) : cause;
+    errmsg_set(m->io.errmsg, "pg_upgrade has failed: %.*s (the member's log has its output)",
+               (int)strcspn(cause, "\n"), cause);
+    free(log);
+    return m->io.err = ERR_CHILD;
+}
+
+static int run(struct member_upgrade *m, const char *hba)
+{
+    const struct upgrade_paths *p = &m->paths;
+    const char *new_bin_dir = upgrade_new_bin_dir(m->job);
+    char program[PG_PATH_LEN], old_server[4 * PG_PATH_LEN], new_server[2 * PG_PATH_LEN], jobs[24];
+    long processors = sysconf(_SC_NPROCESSORS_ONLN);
+    const char *argv[] = {"env", "-C", p->work, "LC_ALL=C", path_join(program, new_bin_dir, "pg_upgrade"),
+                          "--link", "--no-sync", "--jobs", jobs,
+                          "--old-bindir", upgrade_old_bin_dir(m->job), "--new-bindir", new_bin_dir,
+                          "--old-datadir", p->data, "--new-datadir", p->other,
+                          "--old-options", old_server, "--new-options", new_server,
+                          "--username", member_text(m->job->arguments, "user"), "--socketdir", p->work, NULL};
+    struct buf output;
+    int status;
+
+    snprintf(jobs, sizeof(jobs), "%ld", processors < JOBS_MAX ? processors : JOBS_MAX);
+    /* With archive_mode off, its checkpoints would remove WAL that a cancel still has to archive. */
+    snprintf(old_server, sizeof(old_server), BOTH_SERVERS "-c config_file='%s' -c archive_command= %s", hba,
+             member_text(m->job->host, "config_file"), data_major(p->data) >= 15 ? "-c archive_library=" : "");
+    snprintf(new_server, sizeof(new_server), BOTH_SERVERS "-c archive_mode=off", hba);
+    buf_init(&output, 64 << 20);
+    status = program_run(&(struct program){.argv = argv, .input = "", .capture = CAPTURE_STDOUT | CAPTURE_STDERR},
+                         &output);
+    if (status < 0)
+        file_failed(&m->io, "run", program);
+    else if (status > 0)
+        explain(m, buf_cstr(&output));
+    buf_close(&output);
+    return m->io.err;
+}
+
+int pg_upgrade_run(struct member_upgrade *m)
+{
+    /* initdb's files trust everyone. The script would delete the data directory, whose path stays. */
+    static const char *const unwanted[] = {"delete_old_cluster.sh", "data/postgresql.conf", "data/postgresql.auto.conf",
+                                           "data/pg_hba.conf", "data/pg_ident.conf"};
+    const json_t *lost = json_object_get(m->job->arguments, "slots_lost");
+    char path[PG_PATH_LEN];
+
+    if (mkdir(path_join(path, m->paths.work, UPGRADE_SLOTS), 0700) != 0 && errno != EEXIST)
+        return file_failed(&m->io, "create", path);
+    for (size_t i = 0; i < json_array_size(lost) && data_major(m->paths.data) >= 17 && m->io.err == 0; i++)
+        disguise_slot(m, json_string_value(json_array_get(lost, i)));
+    if (m->io.err != 0 ||
+        write_atomically(&m->io, path_join(path, m->paths.work, "pg_hba.conf"), "local all all trust\n", 0600, false) != 0 ||
+        run(m, path) != 0)
+        return m->io.err;
+    for (size_t i = 0; i < sizeof(unwanted) / sizeof(unwanted[0]); i++) {
+        if (unlink(path_join(path, m->paths.work, unwanted[i])) != 0 && errno != ENOENT)
+            return file_failed(&m->io, "remove", path);
+    }
+    return carry_generations(m);
+}

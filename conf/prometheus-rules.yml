@@ -184,7 +184,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "PostgreSQL on {{ $labels.name }} does not run with its configuration"
-      runbook: docs/configuration-errors.md
+      runbook: docs/settings.md
   - alert: PgquorumVirtualIp
     expr: pgquorum_vip_failing == 1 or pgquorum_vip_conflict == 1
     for: 1m

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Timeline history files: their text, and what the cluster knows about them (docs/timelines.md). All pure. */
+/* Timeline history files: their text, and what the cluster knows about them (docs/internals/archive.md). All pure. */
 
 enum { TIMELINE_ORIGINS_MAX = 128,
        TIMELINE_NOTES_MAX = 32,

@@ -8,7 +8,7 @@
  * whenever its stream breaks, and the setting cannot change while it runs.
  *
  * So a standby's restore_command is filtered and finds no history file. The agent fetches the one of the cluster's
- * timeline, and searches the archive for the ID of a promotion (S36, docs/timelines.md).
+ * timeline, and searches the archive for the ID of a promotion (S36, docs/internals/archive.md).
  *
  * The filter also keeps a partial segment from replacing a longer one in pg_wal, which may hold commits that the
  * standby has confirmed but not replayed. All pure. */

@@ -148,7 +148,7 @@ def test_agent_killed_and_restarted_under_load(calm):
 
 
 def test_all_agents_killed_and_restarted(calm):
-    """How a new version is installed on all nodes at once (docs/guide.md): each new agent adopts what runs."""
+    """How a new version is installed on all nodes at once (docs/upgrades.md): each new agent adopts what runs."""
     leader = calm.wait_primary()
     epoch, pids = leader.epoch(), [node.postmaster() for node in calm.nodes]
     with calm.writers(each=False) as writers:

@@ -10,6 +10,8 @@ import yaml
 
 ROOT = Path(pgquorum_cluster.ROOT)
 MANUAL = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
+# Kept only because releases print their names.
+POINTERS = {ROOT / f"docs/{name}.md" for name in ("guide", "fencing", "configuration-errors", "pgbackrest")}
 FENCED = re.compile(r"^ *```.*?^ *```", re.M | re.S)
 
 
@@ -50,8 +52,13 @@ def test_broken_links_are_found(tmp_path):
 
 
 def test_every_page_is_listed():
-    listed = {to for index in ("README.md", "docs/runbooks/README.md") for to, _ in links(ROOT / index)}
-    assert set(ROOT.glob("docs/**/*.md")) - listed == set()
+    listed = {to for index in (ROOT / "README.md", *ROOT.glob("docs/*/README.md")) for to, _ in links(index)}
+    assert set(ROOT.glob("docs/**/*.md")) - listed == POINTERS
+
+
+def test_the_manual_stays_short():
+    pages = set(ROOT.glob("docs/*.md")) - POINTERS
+    assert len(pages) <= 27 and sum(len(page.read_text().split()) for page in pages) <= 32000
 
 
 def test_pages_cited_by_the_sources_exist():

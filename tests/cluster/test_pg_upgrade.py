@@ -1,4 +1,4 @@
-"""A new major version of PostgreSQL: docs/guide.md 5, command by command. pg_upgrade gives the data another system
+"""A new major version of PostgreSQL: docs/runbooks/upgrade-by-hand.md. pg_upgrade gives the data another system
 identifier also within one version, and Debian has no two."""
 
 import os

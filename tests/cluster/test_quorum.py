@@ -127,7 +127,7 @@ def test_rejoin_by_rewind(shared):
 
 
 def test_raft_directories_made_anew(make_cluster):
-    """What docs/guide.md says of a lost Raft directory: the group is formed anew around the data."""
+    """What docs/recovery.md says of a lost Raft directory: the group is formed anew around the data."""
     cluster = make_cluster()
     cluster.start()
     leader = cluster.wait_healthy()

@@ -18,7 +18,7 @@ def test_quick_start(site, deb):
         if "TOKEN" in command:
             command = command.replace("TOKEN", join_command(said["init"]).split()[-1])
         for host in hosts:
-            if where in ("all", host.name):
+            if where in ("all", host.name.replace("host", "node")):
                 said[command.split()[2]] = at_a_terminal(host, command)
     listed = re.sub(r"\x1b\[[0-9;]*m", "", said["list"])
     assert (listed.count("| Leader "), listed.count("| streaming ")) == (1, 2)

@@ -1,4 +1,4 @@
-/* Keeps the history files in pg_wal complete and, wherever their content is known, genuine (docs/timelines.md).
+/* Keeps the history files in pg_wal complete and, wherever their content is known, genuine (docs/internals/archive.md).
  *
  * A WAL receiver asks its upstream for the file of every ID between their timelines, and fails for good if one is
  * missing. So every ID below the newest timeline has a file: an ancestor's is cut from the newest file, a skipped

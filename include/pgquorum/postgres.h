@@ -335,7 +335,8 @@ struct pg_order {
                          configuration allowed it and the facts were checked */
     bool again;       /* START_*: it has failed before, and was told */
     bool from_leader; /* CLONE: by pg_basebackup, whatever methods are configured */
-    uint64_t system_id; /* CLONE: that the copy must have, 0 any */
+    uint64_t system_id; /* CLONE: that the copy must have, 0 any. LEND, RECLAIM: the cluster's */
+    bool upgrade;       /* LEND: to the conversion of a major upgrade */
     struct reinit_record reinits; /* CLONE, unless count is 0: stored before the data is changed */
     uint64_t epoch;   /* PROMOTE, START_PRIMARY */
     uint64_t lsn;     /* CHECK_LOSSLESS: from this record boundary (standby's replayed LSN) ... */

@@ -1,6 +1,8 @@
-/* Statements that run beside everything else, and PostgreSQL's own timeline history after a promotion. */
+/* Work beside everything else: statements, PostgreSQL's own timeline history after a promotion, and the removal of what
+ * a major upgrade has left. */
 
 #include "background.h"
+#include "agent/postgres/io/upgrade_files.h"
 #include "agent/postgres/pg.h"
 
 #include <assert.h>
@@ -17,6 +19,7 @@ enum {
     SYNC_WAKE_MS = 10 * 1000,
     SNAPSHOTS_MS = 15 * 1000,
     SNAPSHOT_EVERY_MS = 1000,
+    DISCARD_MS = 3000, /* the server starts first: clients wait for it, and it needs the same disk */
     HISTORY_LEN = 1 << 20
 };
 
@@ -194,6 +197,45 @@ void history_check(struct pg *pg)
     if (job == NULL)
         return;
     background->history_running = job_submit(pg, &job->job, history_done) == 0;
+}
+
+/* ---- what a major upgrade has left ---- */
+
+struct discard_job {
+    struct job job;
+    char data_dir[PG_PATH_LEN];
+};
+
+static void discard_run(struct job *job)
+{
+    const char *data_dir = ((struct discard_job *)(void *)job)->data_dir;
+
+    if (upgrade_resolved(data_dir)) /* else the directory may be that of the next upgrade */
+        upgrade_discard(job, data_dir);
+}
+
+static void discard_done(struct pg *pg, struct job *job)
+{
+    if (job->err != 0)
+        log_warning(pg->cfg.log, "files of the major upgrade remain until the next start: %s", job->errmsg);
+}
+
+void leftovers_found(struct pg *pg)
+{
+    if (pg->background.discard_ms == 0)
+        pg->background.discard_ms = pg_now_ms(pg) + DISCARD_MS;
+}
+
+void leftovers_check(struct pg *pg)
+{
+    struct discard_job *discard;
+
+    if (pg->background.discard_ms == 0 || pg_now_ms(pg) < pg->background.discard_ms || pg->op.running ||
+        (discard = job_new(sizeof(*discard), discard_run)) == NULL)
+        return;
+    pg->background.discard_ms = 0;
+    memcpy(discard->data_dir, pg->data_dir, sizeof(discard->data_dir));
+    job_submit(pg, &discard->job, discard_done);
 }
 
 void background_close(struct pg *pg)

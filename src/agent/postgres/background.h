@@ -18,12 +18,15 @@ struct background {
     uint64_t snapshots_until_ms, snapshot_ms; /* snapshots are written for a while */
     bool history_running;
     uint32_t history_timeline; /* what `history` belongs to */
+    uint64_t discard_ms;       /* when to remove what a major upgrade has left; 0: there is nothing */
 };
 void checkpoint_want(struct pg *pg);
 void sync_wake(struct pg *pg);      /* synchronous_standby_names has changed */
 void snapshot_check(struct pg *pg); /* after each status of the server */
 void wal_want(struct pg *pg, uint64_t lsn);
 void history_check(struct pg *pg);
+void leftovers_found(struct pg *pg);
+void leftovers_check(struct pg *pg);
 void background_close(struct pg *pg);
 
 struct history_job {

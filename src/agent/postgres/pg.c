@@ -76,6 +76,7 @@ static void kick_cb(uv_timer_t *timer)
     advance_check(pg);
     history_fetch_check(pg);
     streaming_error_check(pg);
+    leftovers_check(pg);
     if (changed)
         op_check_until(pg);
     failure_update(pg);

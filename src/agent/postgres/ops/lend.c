@@ -1,11 +1,13 @@
 /* LEND and RECLAIM: the data directory passes to the jobs of a transition, and back.
  *
  * A lent directory has the marker of unfinished work. So it never starts, and its WAL, which may be of a timeline that
- * the cluster will not use, is not archived. */
+ * the cluster will not use, is not archived. For a major upgrade, the jobs write a marker of their own before they
+ * change anything. */
 
 #include "dispatch.h"
 
 #include "agent/postgres/io/lock_file.h"
+#include "agent/postgres/io/upgrade_files.h"
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/history_files.h"
@@ -13,11 +15,12 @@
 
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 static void marked(struct pg *pg, int err)
 {
     if (err == 0)
-        data_set_lent(pg);
+        data_set_lent(pg, pg->op.order.upgrade);
     else
         data_look_again(pg);
     op_end(pg, err);
@@ -28,17 +31,19 @@ static void mark(struct pg *pg, op_next next)
     struct files *files = files_new();
 
     files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
-    files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
-    files_add_markers(files, pg, FILE_CLAIM, pg->data_dir, CLAIM_LENT);
+    if (!pg->op.order.upgrade) {
+        files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
+        files_add_markers(files, pg, FILE_CLAIM, pg->data_dir, CLAIM_LENT);
+    }
     op_files(pg, files, next);
 }
 
 void order_lend(struct pg *pg)
 {
-    static const op_step steps[] = {seq_backlog_replace, mark, NULL};
+    static const op_step steps[] = {seq_backlog_replace, mark, NULL}, for_upgrade[] = {mark, NULL};
 
     op_enter(pg, NULL, op_end);
-    op_steps(pg, steps, marked);
+    op_steps(pg, pg->op.order.upgrade ? for_upgrade : steps, marked);
 }
 
 /* ---- in the pool ---- */
@@ -79,7 +84,28 @@ static int exchange(struct files *files, const struct file_action *a)
     return 0;
 }
 
+static int resolve(struct files *files, const struct file_action *a)
+{
+    return upgrade_resolve(&files->job, a->path, strtoull(a->text, NULL, 10));
+}
+
 /* ---- on the loop ---- */
+
+/* With a timeline, this is the keeper after a rollback. */
+static void end_upgrade(struct pg *pg, op_next next)
+{
+    const struct pg_order *order = &pg->op.order;
+    struct files *files = files_new();
+    char history[HISTORY_NAME_LEN], system_id[24];
+
+    history_name(order->timeline, history);
+    snprintf(system_id, sizeof(system_id), "%llu", (unsigned long long)order->system_id);
+    if (order->timeline != 0)
+        files_add_call(files, expect_timeline, pg->data_dir, NULL, history);
+    files_add_call(files, resolve, pg->data_dir, NULL, system_id);
+    files_add_in(files, pg, FILE_REMOVE, KEPT_COPY_FILE);
+    op_files(pg, files, next);
+}
 
 static void take_over(struct pg *pg, op_next next)
 {
@@ -124,8 +150,8 @@ static void keep_backlog(struct pg *pg, op_next next)
 
 void order_reclaim(struct pg *pg)
 {
-    static const op_step steps[] = {keep_backlog, take_over, NULL};
+    static const op_step steps[] = {keep_backlog, take_over, NULL}, after_upgrade[] = {end_upgrade, NULL};
 
     op_enter(pg, NULL, op_end);
-    op_steps(pg, steps, taken_over);
+    op_steps(pg, pg->upgrading ? after_upgrade : steps, taken_over);
 }

@@ -3,6 +3,7 @@
 
 #include "look.h"
 #include "agent/postgres/io/lock_file.h"
+#include "agent/postgres/io/upgrade_files.h"
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
@@ -31,6 +32,8 @@ struct look {
     struct guard_inode inode;
     unsigned major;
     bool listed, standby_signal, recovery_signal, half_rewound, lent;
+    bool upgrading, upgraded; /* unresolved; resolved, with leftovers */
+    bool converting;          /* a server that runs is pg_upgrade's: it has no clients, and RECLAIM stops it */
     const char *foreign; /* marker of a copy that was made into another directory, NULL none */
     int pid;
     uint64_t start_ticks;
@@ -92,8 +95,11 @@ static void look_at_directory(struct look *look)
     if (read_head(look->real_dir, "PG_VERSION", text, sizeof(text)))
         look->major = (unsigned)strtoul(text, NULL, 10);
     look->standby_signal = exists(look->real_dir, "standby.signal");
-    look->pid = server_in(look->real_dir, &look->start_ticks, &stale);
-    if (marked(look, look->marker) || marked(look, look->marker2))
+    look->upgraded = upgrade_resolved(look->real_dir);
+    look->lent = look->upgrading = upgrade_unresolved(look->real_dir); /* S54 */
+    look->converting = look->upgrading && upgrade_is_held(look->real_dir);
+    look->pid = look->converting ? 0 : server_in(look->real_dir, &look->start_ticks, &stale);
+    if (marked(look, look->marker) || marked(look, look->marker2) || look->upgrading)
         look->data = PG_DATA_HALF;
     if (look->foreign != NULL) {
         look->data = PG_DATA_UNREADABLE;
@@ -119,7 +125,7 @@ static void sweep(struct look *look)
     char text[32];
     int left, single = read_head(look->real_dir, "postmaster.pid", text, sizeof(text)) ? -atoi(text) : 0;
 
-    if (look->pid != 0 || look->data == PG_DATA_EMPTY)
+    if (look->pid != 0 || look->data == PG_DATA_EMPTY || look->converting)
         return;
     if (single > 0 && process_start_ticks(single) != 0)
         return; /* an operator's `postgres --single` has no postmaster */
@@ -273,6 +279,9 @@ static void looked(struct pg *pg, int err)
     pg->major = look->major;
     facts->half_rewound = look->half_rewound;
     facts->lent = look->lent && facts->data == PG_DATA_HALF;
+    pg->upgrading = look->upgrading;
+    if (look->upgraded)
+        leftovers_found(pg);
     facts->reinits = look->reinits;
     self(pg)->pid = look->pid;
     self(pg)->listed = look->listed;
@@ -306,8 +315,9 @@ void data_set(struct pg *pg, enum pg_data data, bool half_rewound)
     pg->facts.lent = false;
 }
 
-void data_set_lent(struct pg *pg)
+void data_set_lent(struct pg *pg, bool upgrading)
 {
+    pg->upgrading = upgrading;
     data_set(pg, PG_DATA_HALF, false);
     pg->facts.lent = true;
 }

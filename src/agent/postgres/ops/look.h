@@ -9,7 +9,7 @@ void order_look(struct pg *pg);
 
 /* For the operations that change the data directory. */
 void data_set(struct pg *pg, enum pg_data data, bool half_rewound);
-void data_set_lent(struct pg *pg);
+void data_set_lent(struct pg *pg, bool upgrading);
 void data_look_again(struct pg *pg);
 void data_set_signals(struct pg *pg, bool standby_signal, bool recovery_signal);
 void data_set_reinits(struct pg *pg, const struct reinit_record *reinits);

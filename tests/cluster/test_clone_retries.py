@@ -40,8 +40,8 @@ def test_break_inside_a_tablespace(make_cluster, fault):
 
     [(pid,)] = wait_for(lambda: primary.sql(COPYING), "the copy of the tablespace")
     if fault == "power_cut":
+        wait_for(lambda: os.listdir(target), "the first file")  # the server reports what it has sent
         node.kill_all()
-        assert os.listdir(target)
         node.start()
     else:
         primary.sql("select pg_terminate_backend(%s)", pid)

@@ -1,23 +1,20 @@
 #include "pgbackrest.h"
 
+#include "os/program.h"
 #include "pgquorum/json.h"
 #include "pgquorum/text.h"
 
 #include <ctype.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
-#include <unistd.h>
 
 enum { ARGUMENTS_MAX = 64,
        ERRORS_LEN = 8192,
-       INFO_MAX = 64 << 20,
-       NOT_STARTED = 127 };
+       OUTPUT_MAX = 64 << 20 };
 
 /* ---- the configuration ---- */
 
@@ -146,41 +143,36 @@ static void set_environment(const json_t *login)
     free(path);
 }
 
-static pid_t start(const struct pgbackrest *b, const char *const *argv, int output, int errors)
-{
-    pid_t pid = fork();
+struct command_run {
+    const struct pgbackrest *b;
+    struct buf *output;
+    unsigned *percent;
+};
 
-    if (pid != 0)
-        return pid;
+static bool prepare(const void *ctx)
+{
+    const struct pgbackrest *b = ((const struct command_run *)ctx)->b;
+
     signal(SIGTERM, SIG_DFL);
-    if (dup2(output, STDOUT_FILENO) >= 0 && dup2(errors, STDERR_FILENO) >= 0 &&
-        (b->prepare == NULL || b->prepare(b->ctx))) {
-        prctl(PR_SET_PDEATHSIG, SIGTERM); /* after a change of user, which resets it */
-        set_environment(b->login);
-        execvp(argv[0], (char *const *)argv);
-    }
-    dprintf(errors, "cannot run it: %s; install the package pgbackrest", strerror(errno));
-    _exit(NOT_STARTED);
+    if (b->prepare != NULL && !b->prepare(b->ctx))
+        return false;
+    prctl(PR_SET_PDEATHSIG, SIGTERM); /* after a change of user, which resets it */
+    set_environment(b->login);
+    return true;
 }
 
 /* A line about a file ends in "(8KB, 12.34%)", perhaps with a checksum behind it. Any line is a sign of life. */
-static void read_output(const struct pgbackrest *b, FILE *stream, struct buf *output)
+static void read_line(const void *ctx, const char *line, size_t len)
 {
-    char *line = NULL, *percent;
-    size_t size = 0;
-    unsigned done = 0;
+    const struct command_run *r = ctx;
+    const char *percent = strstr(line, "%)");
 
-    for (ssize_t len; (len = getline(&line, &size, stream)) > 0;) {
-        if (output != NULL) {
-            buf_append(output, line, (size_t)len);
-            continue;
-        }
-        if ((percent = strstr(line, "%)")) != NULL && (percent = memrchr(line, ' ', (size_t)(percent - line))) != NULL)
-            done = (unsigned)strtoul(percent, NULL, 10);
-        if (b->progress != NULL)
-            b->progress(b->ctx, done);
-    }
-    free(line);
+    if (percent != NULL && (percent = memrchr(line, ' ', (size_t)(percent - line))) != NULL)
+        *r->percent = (unsigned)strtoul(percent, NULL, 10);
+    if (r->output != NULL)
+        buf_append(r->output, line, len);
+    else if (r->b->progress != NULL)
+        r->b->progress(r->b->ctx, *r->percent);
 }
 
 /* On one line. */
@@ -199,36 +191,34 @@ static void set_error(struct pgbackrest *b, const char *command, const char *tex
 }
 
 /* Warnings come first, and may be many. If a host was not reached, only they say why. */
-static void read_errors(struct pgbackrest *b, const char *command, int fd)
+static const char *cause(struct buf *errors)
 {
-    char text[ERRORS_LEN] = "";
-    off_t size = lseek(fd, 0, SEEK_END);
-    const char *error;
+    const char *text = buf_cstr(errors), *error;
 
-    if (pread(fd, text, sizeof(text) - 1, size < ERRORS_LEN ? 0 : size - ERRORS_LEN + 1) <= 0)
-        snprintf(text, sizeof(text), "it has ended without a message, with status %d", b->code);
+    text += strlen(text) > ERRORS_LEN ? strlen(text) - ERRORS_LEN : 0;
     error = strstr(text, "WARN: unable to check pg") != NULL ? text : strstr(text, "ERROR: ");
-    set_error(b, command, error != NULL ? error : text);
+    return error != NULL ? error : text;
 }
 
 static bool run(struct pgbackrest *b, const char *const *argv, const char *command, struct buf *output)
 {
-    int errors = memfd_create("errors", MFD_CLOEXEC), ends[2] = {-1, -1}, status = -1;
-    pid_t pid = errors >= 0 && pipe2(ends, O_CLOEXEC) == 0 ? start(b, argv, ends[1], errors) : -1;
-    FILE *stream = pid > 0 ? fdopen(ends[0], "r") : NULL;
+    struct command_run r = {b, output, &(unsigned){0}};
+    struct buf errors;
+    int status;
 
-    errmsg_set(b->errmsg, "cannot run pgbackrest: %s", strerror(errno));
-    close(ends[1]);
-    if (stream != NULL)
-        read_output(b, stream, output);
-    (void)(stream != NULL ? fclose(stream) : close(ends[0]));
-    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        continue;
-    b->code = WIFEXITED(status) && WEXITSTATUS(status) != NOT_STARTED ? WEXITSTATUS(status) : -1;
-    if (pid > 0 && b->code != 0)
-        read_errors(b, command, errors);
-    close(errors);
-    return b->code == 0;
+    buf_init(&errors, OUTPUT_MAX);
+    status = program_run(
+        &(struct program){.argv = argv, .capture = CAPTURE_STDERR, .prepare = prepare, .line = read_line, .ctx = &r},
+        &errors);
+    b->code = status >= 0 && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+    if (status < 0)
+        buf_printf(&errors, "cannot run it: %s; install the package pgbackrest", strerror(errno));
+    else if (errors.len == 0)
+        buf_printf(&errors, "it has ended without a message, with status %d", b->code);
+    if (status != 0)
+        set_error(b, command, cause(&errors));
+    buf_close(&errors);
+    return status == 0;
 }
 
 bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct buf *output)
@@ -333,7 +323,7 @@ json_t *pgbackrest_info(struct pgbackrest *b)
     struct buf text;
     bool ran;
 
-    buf_init(&text, INFO_MAX);
+    buf_init(&text, OUTPUT_MAX);
     ran = pgbackrest_run(b, (const char *[]){"info", "--output=json", "--io-timeout=10", NULL}, &text);
     for (size_t i = 0; i < text.len; i++) /* a message may quote an encrypted file */
         text.bytes[i] = text.bytes[i] >= ' ' && text.bytes[i] <= '~' ? text.bytes[i] : ' ';

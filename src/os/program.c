@@ -8,6 +8,8 @@
 #include <poll.h>
 #include <signal.h>
 #include <spawn.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
@@ -131,6 +133,19 @@ static int run_trial(const struct program *p, struct buf *output)
     return ended ? status : -1;
 }
 
+/* Closes `fd`. */
+static void read_lines(const struct program *p, int fd)
+{
+    FILE *stream = fdopen(fd, "r");
+    char *line = NULL;
+    size_t size = 0;
+
+    for (ssize_t len; stream != NULL && (len = getline(&line, &size, stream)) > 0;)
+        p->line(p->ctx, line, (size_t)len);
+    free(line);
+    (void)(stream != NULL ? fclose(stream) : close(fd));
+}
+
 /* Input and output are files in memory: a pipe would stay open in a daemon that the program starts. */
 int program_run(const struct program *p, struct buf *output)
 {
@@ -139,22 +154,29 @@ int program_run(const struct program *p, struct buf *output)
            FAILURE,
            FILES };
     const char *input = p->input != NULL ? p->input : "";
-    int files[FILES], status = -1, error;
+    int files[FILES], lines[2] = {-1, -1}, status = -1, error;
     char bytes[4096];
     pid_t pid = -1;
     ssize_t len;
 
     assert(p->capture == 0 || output != NULL);
+    assert(p->line == NULL || (p->limit_ms == 0 && p->silence_ms == 0));
     if (p->silence_ms != 0)
         return run_trial(p, output);
     for (int i = 0; i < FILES; i++)
         files[i] = memfd_create("program", MFD_CLOEXEC);
     if (files[IN] >= 0 && files[OUT] >= 0 && files[FAILURE] >= 0 &&
-        pwrite(files[IN], input, strlen(input), 0) == (ssize_t)strlen(input)) {
-        const int streams[STREAMS] = {p->input != NULL ? files[IN] : -1, captured(p, STDOUT_FILENO, files[OUT]),
+        pwrite(files[IN], input, strlen(input), 0) == (ssize_t)strlen(input) &&
+        (p->line == NULL || pipe2(lines, O_CLOEXEC) == 0)) {
+        const int streams[STREAMS] = {p->input != NULL ? files[IN] : -1,
+                                      p->line != NULL ? lines[1] : captured(p, STDOUT_FILENO, files[OUT]),
                                       captured(p, STDERR_FILENO, files[OUT])};
 
         pid = p->prepare != NULL ? start_prepared(p, streams, files[FAILURE]) : start_directly(p, streams);
+    }
+    if (lines[0] >= 0) {
+        close(lines[1]);
+        read_lines(p, lines[0]);
     }
     if (pid > 0)
         status = wait_for(pid, p->limit_ms);

@@ -22,6 +22,8 @@ struct program {
      * A trial takes no `input`, `limit_ms` or `prepare`. */
     uint64_t silence_ms;
     bool (*cancelled)(const void *ctx);
+    /* Gets each line of the standard output as it comes, until that is closed. Not with `limit_ms` or a trial. */
+    void (*line)(const void *ctx, const char *text, size_t len);
     const void *ctx;
 };
 

@@ -283,7 +283,8 @@ def test_prometheus(shared):
 
 
 def test_rules_and_dashboard(shared):
-    subprocess.run(["promtool", "test", "rules", RULE_TESTS], check=True, env=environment())
+    slow = os.path.join(os.path.dirname(RULE_TESTS), "slow-alerts.test.yml")
+    subprocess.run(["promtool", "test", "rules", RULE_TESTS, slow], check=True, env=environment())
     present = set(re.findall(r"^# TYPE (\w+) ", shared.wait_primary().rest("/metrics")[1], re.M))
     assert json.loads(sample("grafana-dashboard.json"))["panels"]
     used = set()

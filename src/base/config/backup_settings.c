@@ -161,12 +161,18 @@ void backup_command(const char *directory, const char *stanza, const char *actio
 }
 
 /* A standby asks the archive several times before it is promoted or streams, and pgBackRest would wait a minute each
- * time for a repository that is down. So it waits briefly, and only once. Status 1 means that a file is not there. */
-static void put_fetch(struct buf *out, const char *directory, const char *stanza)
+ * time for a repository that is down. So it waits briefly, and only once. Its limit does not apply to a mounted
+ * directory, so a file there is read first. Status 1 means that a file is not there. */
+static void put_fetch(struct buf *out, const char *directory, const struct backup_settings *s)
 {
+    char info[NAME_LEN + 32];
+
+    snprintf(info, sizeof(info), "archive/%s/archive.info", s->stanza);
     put_path(out, "test ! -e ", directory, BACKUP_DOWN);
+    if (s->type == REPOSITORY_DIRECTORY)
+        put_path(out, " && timeout -s KILL 1 head -c 1 >/dev/null ", s->path, info);
     buf_printf(out, " && ");
-    put_program(out, directory, stanza, "--io-timeout=1 archive-get %f \"%p\"");
+    put_program(out, directory, s->stanza, "--io-timeout=1 archive-get %f \"%p\"");
     put_path(out, " || { test $? = 1 || true >", directory, BACKUP_DOWN);
     buf_printf(out, "; exit 1; }");
 }
@@ -179,7 +185,7 @@ json_t *backup_parameters(const struct backup_settings *settings, const char *di
     buf_init(&push, 1 << 16);
     buf_init(&get, 1 << 16);
     backup_command(directory, settings->stanza, "archive-push \"%p\"", &push);
-    put_fetch(&get, directory, settings->stanza);
+    put_fetch(&get, directory, settings);
     parameters = json_pack("{s:s, s:s, s:s, s:s}", "archive_mode", "on", "archive_timeout", "60s", "archive_command",
                            buf_cstr(&push), "restore_command", buf_cstr(&get));
     buf_close(&push);

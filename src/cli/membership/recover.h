@@ -15,6 +15,7 @@ struct other { /* a member besides this node */
     bool quorum;   /* and it sees a majority */
     bool blank;    /* and its Raft directory is new: it knows of no member, and its vote counts for nothing */
     bool lost;     /* by the operator's word */
+    uint32_t floor; /* a restore has discarded the data on lower timelines */
     uint32_t timeline;
     uint64_t lsn;
     bool exact; /* its data ends there: it runs, or was stopped in order */

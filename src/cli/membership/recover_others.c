@@ -60,6 +60,7 @@ static void take_position(struct other *other, const char *answer)
     }
     other->timeline = (uint32_t)json_integer_value(json_object_get(from, "timeline"));
     other->lsn = (uint64_t)lsn;
+    other->floor = (uint32_t)member_count(json_object_get(status, "pgquorum"), "timeline_floor");
     json_decref(status);
 }
 

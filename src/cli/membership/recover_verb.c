@@ -41,6 +41,8 @@ static void say_facts(const struct recover *r)
                 state->lock.unenforced ? ", which was in pause: its PostgreSQL may still accept writes" : "");
     if (state->status.lsn != 0)
         say_position(cli, "  last recorded position of a primary: ", state->lock.timeline, state->status.lsn, "");
+    if (state->transition.phase != TRANSITION_NONE)
+        cli_say(cli, "  a restore or upgrade had not ended: if it went on without this node, this data is outdated");
     fputc('\n', cli->io.out);
     if (r->self.timeline != 0)
         say_position(cli, "  this node: ", r->self.timeline, r->lsn,
@@ -96,6 +98,14 @@ static int check_others(const struct recover *r)
             return cli_error(cli, "%s has newer data than this node%s: run '%s recover' there. If its data is not to "
                                   "be used, stop pgquorum on it and name it as lost", r->others[i].name,
                              r->exact ? "" : " can tell of its own after a crash", cli->program);
+    }
+    for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
+        if (other->floor > r->replay->state.transition.floor && r->self.timeline != 0 &&
+            r->self.timeline < other->floor) /* S45 */
+            return cli_error(cli, "%s knows of a restore that has discarded this node's data. Recover on a node with "
+                                  "the restored data. To go on with the discarded data, stop pgquorum on %s and name "
+                                  "it as lost",
+                             other->name, other->name);
     }
     return 0;
 }

@@ -189,6 +189,8 @@ static json_t *document_ours(struct http *h)
     json_add_text(ours, "reason_code", reason_name(agent_reason_code(h->agent)));
     json_add_text(ours, "failure", agent_facts(h->agent)->failure);
     json_add(ours, "epoch", json_integer((json_int_t)agent_state(h->agent)->lock.epoch));
+    if (agent_state(h->agent)->transition.floor != 0)
+        json_add(ours, "timeline_floor", json_integer(agent_state(h->agent)->transition.floor));
     document_task(ours, self);
     local_status_document(h, ours);
     json_add(ours, "vip", vip_document(&self->vip));

@@ -159,7 +159,7 @@ static void read_line(struct copy *c, struct replay *r, const char *line)
     if (strstr(line, "selected new timeline ID") != NULL) {
         r->failed = true;
         line = "FATAL: recovery has ended instead of pausing. If a transaction with more than 64 subtransactions was "
-               "open from the backup to the target, choose a target after its end";
+               "open from the backup to the target, choose a target after its end, or an older backup";
     }
     if (strstr(line, "ERROR: ") != NULL || strstr(line, "FATAL: ") != NULL || strstr(line, "PANIC: ") != NULL ||
         (len > 0 && strstr(line, "HINT: ") != NULL))

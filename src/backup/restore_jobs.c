@@ -29,13 +29,6 @@ static const json_t *open_copy(struct backup_job *job, struct copy *ret)
     return json_object_get(job->arguments, "plan");
 }
 
-/* On the primary. pgBackRest switches the WAL, and waits until the archive has the segment. */
-json_t *job_restore_archive(struct backup_job *job)
-{
-    job_progress(job, "archiving the newest WAL");
-    return pgbackrest_run(&job->repository, (const char *[]){"check", NULL}, NULL) ? json_object() : NULL;
-}
-
 /* ---- a copy beside the data directory ---- */
 
 static bool is_link(const char *path)
@@ -75,6 +68,7 @@ static bool can_exchange(struct copy *c, const char *data_dir)
 
 /* ---- plan, copy, release ---- */
 
+/* With "tentative", the primary has not archived its newest WAL, and {"again"} says that the plan may need it. */
 json_t *job_restore_plan(struct backup_job *job)
 {
     const json_t *given = json_object_get(job->arguments, "target");
@@ -85,6 +79,7 @@ json_t *job_restore_plan(struct backup_job *job)
                                  .timeline = (uint32_t)member_count(job->arguments, "timeline"),
                                  .system_id = strtoull(member_text(job->arguments, "system_id"), NULL, 10),
                                  .complete = json_is_true(json_object_get(job->arguments, "complete"))};
+    bool tentative = json_is_true(json_object_get(job->arguments, "tentative"));
     uint32_t top = UINT32_MAX;
     struct copy c;
     json_t *plan;
@@ -94,13 +89,15 @@ json_t *job_restore_plan(struct backup_job *job)
         return job_fail(job, "%s, so a new directory cannot replace it; use --in-place", job->repository.errmsg);
     if (json_object_get(job->arguments, "instead") != NULL && (top = copy_top_timeline(&c)) == 0)
         return NULL;
-    if (top < target.timeline) {
+    if (top < target.timeline && !tentative) {
         if (target.time_us == 0 && target.name == NULL) /* the archive may end with data that an undo has discarded */
             return job_fail(job, "nothing was archived since the last restore or undo, so give the target as a time");
         target.timeline = (uint32_t)member_count(job->arguments, "instead");
         target.complete = false;
     }
-    plan = copy_plan(&c, &target);
+    plan = top >= target.timeline || !tentative ? copy_plan(&c, &target) : NULL;
+    if (plan == NULL && tentative && !c.lacks_room)
+        return json_pack("{s:b}", "again", true);
     if (plan == NULL && c.beside && c.lacks_room)
         job_fail(job, "%s; make room, or use --in-place", job->repository.errmsg);
     return plan;

@@ -27,6 +27,8 @@ static json_t *config;
 
 static void lead(unsigned member)
 {
+    state.lock.phase = member < MEMBERS ? LOCK_HELD : LOCK_FREE;
+    snprintf(state.lock.holder, NAME_LEN, "%s", member < MEMBERS ? names[member] : "");
     for (unsigned i = 0; i < MEMBERS; i++) {
         view.members[i].leader = i == member;
         s[i].role = i == member ? ROLE_PRIMARY : ROLE_REPLICA;

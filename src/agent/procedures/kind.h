@@ -51,7 +51,7 @@ bool procedure_settled(struct procedure_call *c); /* every member that answers h
 void procedure_note_server(json_t *data, const struct member_status *status);
 bool procedure_restarted(const struct procedure_call *c, const struct member_status *status);
 bool procedure_flag(const json_t *object, const char *key);
-/* NULL if there is none. The first finds witnesses too; the second only a leader that runs as the primary. */
+/* NULL if there is none. The first finds witnesses too; the second only a primary whose data counts. */
 const struct procedure_member *procedure_find(const struct procedure_view *v, const char *name);
 const struct procedure_member *procedure_primary(const struct procedure_view *v);
 /* Has the member run a job (backup/jobs.def), and waits until that has ended. Takes the arguments. The job is canceled

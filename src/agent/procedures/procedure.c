@@ -15,14 +15,16 @@ static const struct kind {
     const char *name;
     void (*next)(struct procedure_call *c);
     const char *(*refusal)(const struct state *s, json_t *arguments); /* NULL: only an agent starts it */
+    /* NULL: it can only be canceled */
+    const char *(*request_refusal)(const struct state *s, const struct state_procedure *p, const char *request);
 } kinds[] = {
-    {PROCEDURE_ROLLING_RESTART, rolling_restart_next, rolling_restart_refusal},
-    {PROCEDURE_SINGLE_RESTART, single_restart_next, NULL},
-    {PROCEDURE_BACKUP_SETUP, backup_setup_next, backup_setup_refusal},
-    {PROCEDURE_BACKUP, backup_next, backup_refusal},
-    {PROCEDURE_BACKUP_VERIFY, backup_verify_next, backup_verify_refusal},
-    {PROCEDURE_RESTORE, restore_next, restore_refusal},
-    {PROCEDURE_ROTATE, rotate_next, rotate_refusal},
+    {PROCEDURE_ROLLING_RESTART, rolling_restart_next, rolling_restart_refusal, NULL},
+    {PROCEDURE_SINGLE_RESTART, single_restart_next, NULL, NULL},
+    {PROCEDURE_BACKUP_SETUP, backup_setup_next, backup_setup_refusal, NULL},
+    {PROCEDURE_BACKUP, backup_next, backup_refusal, NULL},
+    {PROCEDURE_BACKUP_VERIFY, backup_verify_next, backup_verify_refusal, NULL},
+    {PROCEDURE_RESTORE, restore_next, restore_refusal, restore_request_refusal},
+    {PROCEDURE_ROTATE, rotate_next, rotate_refusal, NULL},
 };
 
 static const struct kind *kind_find(const char *name)
@@ -54,8 +56,10 @@ const char *procedure_refusal(const struct state *s, const char *name, json_t *a
 
 const char *procedure_request_refusal(const struct state *s, const struct state_procedure *p, const char *request)
 {
-    if (strcmp(p->kind, PROCEDURE_RESTORE) == 0)
-        return restore_request_refusal(s, p, request);
+    const struct kind *kind = kind_find(p->kind);
+
+    if (kind != NULL && kind->request_refusal != NULL)
+        return kind->request_refusal(s, p, request);
     return strcmp(request, PROCEDURE_CANCEL) == 0 ? NULL : "this kind of procedure can only be canceled";
 }
 
@@ -171,11 +175,13 @@ const struct procedure_member *procedure_find(const struct procedure_view *v, co
 
 const struct procedure_member *procedure_primary(const struct procedure_view *v)
 {
-    for (const struct procedure_member *m = v->members; m < v->members + v->members_nr; m++) {
-        if (m->leader && m->status != NULL && m->status->state == PG_RUNNING && m->status->role == ROLE_PRIMARY)
-            return m;
-    }
-    return NULL;
+    const struct state_lock *lock = &v->state->lock;
+    const struct procedure_member *m = procedure_find(v, lock->holder);
+    const struct member_status *s = m != NULL ? m->status : NULL;
+
+    if (lock->phase != LOCK_HELD || state_holder_deposed(v->state) || s == NULL)
+        return NULL;
+    return s->state == PG_RUNNING && s->role == ROLE_PRIMARY && s->epoch == lock->epoch ? m : NULL;
 }
 
 void procedure_note_server(json_t *data, const struct member_status *status)

@@ -4,11 +4,13 @@
  *   "" ─► archive ─► plan ─► leave ─► copy ─► READY ─switch─► promote ─► open ─► TRIAL ─finish─► clean
  *                                               └─cancel─► clean    clean ◄─ open ◄─ promote ◄─undo─┘
  *
+ * For a time or an LSN the plan is tried before "archive", since the archive usually has all that it needs.
  * READY and TRIAL are parked. A step that fails after READY parks the procedure again.
  *
  * arguments: "worker"; "place" (see below); at most one of "time_us", "lsn" and "name"; perhaps "backup", a label.
- * data: "complete" and "plan" (backup/copy.h); "socket" and "user" once the copy is ready; "taken", the highest
- * timeline that was seen in the archive; "switched_us"; "failed" if the last request has; "finished". */
+ * data: "tentative" (that first plan); "complete" and "plan" (backup/copy.h); "socket" and "user" once the copy is
+ * ready; "taken", the highest timeline that was seen in the archive; "switched_us"; "failed" if the last request has;
+ * "finished". */
 
 #include "kind.h"
 
@@ -94,28 +96,6 @@ static bool has_begun(const struct procedure_call *c)
     return transition(c)->procedure == c->record->id;
 }
 
-static const struct procedure_member *member_named(const struct procedure_call *c, const char *name)
-{
-    for (unsigned i = 0; i < c->view->members_nr; i++) {
-        if (same(c->view->members[i].name, name))
-            return &c->view->members[i];
-    }
-    return NULL;
-}
-
-/* The primary, if it accepts writes and its data counts. */
-static const struct procedure_member *primary(const struct procedure_call *c)
-{
-    const struct state *s = c->view->state;
-    const struct procedure_member *m = member_named(c, s->lock.holder);
-
-    if (s->lock.phase != LOCK_HELD || state_holder_deposed(s) || m == NULL || m->status == NULL)
-        return NULL;
-    return m->status->state == PG_RUNNING && m->status->role == ROLE_PRIMARY && m->status->epoch == s->lock.epoch
-               ? m
-               : NULL;
-}
-
 /* The arguments of a job on the worker's data, or on the keeper's. */
 static json_t *job_arguments(const struct procedure_call *c, bool beside)
 {
@@ -197,7 +177,7 @@ static bool may_inherit(struct procedure_call *c, const char *name)
 {
     const struct state_lock *lock = &c->view->state->lock;
 
-    if (lock->phase == LOCK_HELD && lock->unenforced && !lock->abandoned && primary(c) == NULL)
+    if (lock->phase == LOCK_HELD && lock->unenforced && !lock->abandoned && procedure_primary(c->view) == NULL)
         return refuse(c, "the leader was lost in maintenance mode and may still accept writes; first run "
                          "`pgquorum failover --unfenced LEADER`, or `pgquorum recover` if no standby is left");
     return state_may_inherit(c->view->state, name) ||
@@ -225,16 +205,27 @@ static json_t *run(struct procedure_call *c, const char *kind, json_t *arguments
 
 /* ---- the preparation ---- */
 
+static void go_plan(struct procedure_call *c, bool tentative)
+{
+    const struct procedure_member *leader = procedure_primary(c->view);
+
+    json_object_set_new(c->data, "tentative", json_boolean(tentative && leader != NULL));
+    if (leader != NULL && !tentative)
+        procedure_go(c, "archive", leader->name);
+    else
+        procedure_go(c, "plan", worker(c));
+}
+
 static void start(struct procedure_call *c)
 {
-    const struct procedure_member *m = member_named(c, worker(c)), *leader = primary(c);
+    const struct procedure_member *m = procedure_find(c->view, worker(c));
 
     if (json_given(c->view->config, "standby_cluster") != NULL)
         refuse(c, "this is a standby cluster; restore the cluster that it follows");
     else if (m == NULL || m->status == NULL || !m->may_lead)
         refuse(c, "the member that is to restore does not answer, or is tagged nofailover");
     else if (unpaused(c) && may_inherit(c, m->name))
-        procedure_go(c, leader != NULL ? "archive" : "plan", leader != NULL ? leader->name : m->name);
+        go_plan(c, member_count(c->arguments, "time_us") != 0 || member_count(c->arguments, "lsn") != 0);
 }
 
 /* Without the primary's newest WAL, the plan finds out whether the target needs it. */
@@ -242,8 +233,8 @@ static void archive(struct procedure_call *c)
 {
     struct job_report report = {.error = "it is no longer the primary"};
 
-    if (primary(c) != NULL && c->turn.leader)
-        report = procedure_job(c, &c->turn, "restore_archive", NULL);
+    if (procedure_primary(c->view) != NULL && c->turn.leader)
+        report = procedure_job(c, &c->turn, "flush", NULL);
     json_object_set_new(c->data, "complete", json_boolean(report.result != NULL));
     if (report.result != NULL || report.error != NULL)
         procedure_go(c, "plan", worker(c));
@@ -267,14 +258,19 @@ static void plan(struct procedure_call *c)
                                                 (json_int_t)timeline, "system_id",
                                                 json_sprintf("%llu", (unsigned long long)s->cluster.system_id),
                                                 "complete", procedure_flag(c->data, "complete")));
+    json_object_set(arguments, "tentative", json_object_get(c->data, "tentative"));
     if (timeline == s->transition.floor) /* its heir may have been lost before it archived anything */
         json_object_set_new(arguments, "instead", json_integer(s->lock.timeline < timeline ? s->lock.timeline : 0));
     if ((result = run(c, "restore_plan", arguments, "the plan")) == NULL || !unpaused(c))
         return;
+    if (procedure_flag(result, "again")) {
+        go_plan(c, false);
+        return;
+    }
     json_object_set(c->data, "plan", result);
     if (has_place(c, PLACE_BESIDE))
         begin(c, TRANSITION_BEGIN_BESIDE);
-    else if (has_place(c, PLACE_OVERWRITE) && (primary(c) == NULL || c->view->members_nr == 1))
+    else if (has_place(c, PLACE_OVERWRITE) && (procedure_primary(c->view) == NULL || c->view->members_nr == 1))
         begin(c, TRANSITION_BEGIN_FORCED);
     else
         procedure_go(c, "leave", worker(c));
@@ -300,9 +296,9 @@ static void leave(struct procedure_call *c)
         return;
     if (c->turn.leader)
         refuse(c, "the member that is to restore is the leader; choose a standby");
-    else if (strict && s->sync.active && !has_other_standby(c) && primary(c) != NULL)
+    else if (strict && s->sync.active && !has_other_standby(c) && procedure_primary(c->view) != NULL)
         refuse(c, "with synchronous_mode_strict, commits would wait for the only standby during the restore");
-    else if (primary(c) == NULL || c->view->request_due)
+    else if (procedure_primary(c->view) == NULL || c->view->request_due)
         procedure_wait(c, NULL, "it has no leader, or is changing it");
     else if (c->turn.status == NULL || state_sync_has(s, worker(c)))
         procedure_wait(c, &c->turn, "it has not left the synchronous set");
@@ -383,7 +379,8 @@ static void promote(struct procedure_call *c)
 
 static void await_primary(struct procedure_call *c)
 {
-    const struct procedure_member *leader = primary(c), *former = member_named(c, c->view->state->lock.holder);
+    const struct procedure_member *leader = procedure_primary(c->view);
+    const struct procedure_member *former = procedure_find(c->view, c->view->state->lock.holder);
     bool stopping = former != NULL && former->status != NULL && state_holder_deposed(c->view->state);
 
     if (leader == NULL) {
@@ -404,7 +401,8 @@ static void finish(struct procedure_call *c)
     const struct state_transition *t = transition(c);
     bool can_undo = restore_request_refusal(c->view->state, c->record, "undo") == NULL;
 
-    if (primary(c) == NULL && can_undo && member_named(c, t->keeper) != NULL && t->reserved == 0) {
+    if (procedure_primary(c->view) == NULL && can_undo && procedure_find(c->view, t->keeper) != NULL &&
+        t->reserved == 0) {
         refuse(c, "there is no primary with the restored data; wait for it, or run `pgquorum restore undo`");
         return;
     }

@@ -15,7 +15,7 @@ from plain_postgres import PlainPostgres, bin_dir, temporary_directory
 from ports import free_ports
 from processes import kill, run, wait_for, working_in
 
-DRIVER = Path(BINARY).parents[1] / "tests" / "cluster" / "copy_driver"
+DRIVER = os.environ.get("PGQUORUM_COPY_DRIVER") or Path(BINARY).parents[1] / "tests" / "cluster" / "copy_driver"
 
 
 class Server(PlainPostgres):

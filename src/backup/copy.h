@@ -51,6 +51,9 @@ json_t *copy_info(struct copy *c);
  *   bytes          size of the backup
  *   planned_us     tells plans apart */
 json_t *copy_plan(struct copy *c, const struct copy_target *target);
+/* Where the archive lacks WAL between one backup and the next. A new array, or NULL: {"segment", "from" (the last
+ * reachable commit), "to" (the end of the next backup, if there is one)}, in Unix time. */
+json_t *copy_gaps(struct copy *c);
 /* The highest timeline ID in the archive; 0 after an error. */
 uint32_t copy_top_timeline(struct copy *c);
 

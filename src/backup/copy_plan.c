@@ -284,6 +284,14 @@ static bool find_cut(struct search *s, const json_t *backup)
     return true;
 }
 
+/* Sets start_lsn and stop_lsn. False for a backup of another branch. */
+static bool take_backup(struct search *s, const json_t *backup)
+{
+    return lsn_parse(member_text(backup, "lsn_start"), &s->start_lsn) &&
+           lsn_parse(member_text(backup, "lsn_stop"), &s->stop_lsn) &&
+           ancestry_owner(&s->path, s->stop_lsn) == member_count(backup, "timeline");
+}
+
 /* The newest one that ends before the target. Its time is known only to the second, so the WAL decides. */
 static const json_t *choose_backup(struct search *s)
 {
@@ -294,9 +302,7 @@ static const json_t *choose_backup(struct search *s)
         const json_t *backup = json_array_get(backups, i - 1);
 
         if ((s->target.backup != NULL && strcmp(s->target.backup, member_text(backup, "label")) != 0) ||
-            !lsn_parse(member_text(backup, "lsn_start"), &s->start_lsn) ||
-            !lsn_parse(member_text(backup, "lsn_stop"), &s->stop_lsn) ||
-            ancestry_owner(&s->path, s->stop_lsn) != member_count(backup, "timeline"))
+            !take_backup(s, backup))
             continue;
         oldest = backup;
         if (s->target.time_us != 0 ? s->target.time_us < member_count(backup, "stop") * SECOND_US
@@ -381,4 +387,42 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
     free(s.path.lines);
     archived_close(&s.archive);
     return plan;
+}
+
+static json_t *list_gaps(struct search *s)
+{
+    const json_t *backups = json_object_get(s->archive.info, "backups"), *next = NULL;
+    uint64_t size = s->archive.segment_size, end = newest_segment(s) + 1;
+    json_t *gaps = json_array();
+    char name[WAL_NAME_LEN];
+
+    for (size_t i = json_array_size(backups); i > 0; i--) {
+        const json_t *backup = json_array_get(backups, i - 1);
+        uint64_t stop_s = member_count(backup, "stop"), gap, from_s;
+
+        if (!take_backup(s, backup))
+            continue;
+        for (gap = s->start_lsn / size; gap < end && archived(s, gap, name);)
+            gap++;
+        if (gap < end) {
+            (void)walk(s, bisect(s, s->start_lsn / size, gap > s->start_lsn / size ? gap - 1 : gap), to_target);
+            from_s = s->commit_us / SECOND_US > stop_s ? s->commit_us / SECOND_US : stop_s;
+            json_array_insert_new(gaps, 0, json_pack("{s:s, s:I, s:O*}", "segment", name, "from", (json_int_t)from_s,
+                                                     "to", json_object_get(next, "stop")));
+        }
+        if (gap >= (s->stop_lsn + size - 1) / size) /* else it is unusable, and ends no gap */
+            next = backup;
+        end = s->start_lsn / size;
+    }
+    return gaps;
+}
+
+json_t *copy_gaps(struct copy *c)
+{
+    struct search s = {0};
+    json_t *gaps = archived_open(&s.archive, c) && choose_timeline(&s) ? list_gaps(&s) : NULL;
+
+    free(s.path.lines);
+    archived_close(&s.archive);
+    return gaps;
 }

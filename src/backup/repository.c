@@ -1,5 +1,6 @@
 /* The jobs that look at the repository and back up into it. */
 
+#include "copy_private.h"
 #include "job.h"
 
 #include "pgquorum/json.h"
@@ -16,7 +17,8 @@
 enum { NICENESS = 10 };
 enum { SLOW_S = 10 };
 enum { WAL_RESERVE_MB = 256 };
-enum { LISTED_MAX = 150 }; /* what fits into a line of the job's output */
+enum { GAPS_EVERY_S = 3600 };
+enum { LISTED_MAX = 150, GAPS_MAX = 10 }; /* what fits into a line of the job's output */
 
 bool job_has_repository(const struct backup_job *job)
 {
@@ -46,6 +48,37 @@ static json_t *watched_info(struct backup_job *job)
     else
         mark_down(0);
     return info;
+}
+
+static bool is_primary(PGconn *conn)
+{
+    PGresult *res = PQexec(conn, "SELECT WHERE NOT pg_is_in_recovery()");
+    bool primary = PQntuples(res) == 1;
+
+    PQclear(res);
+    return primary;
+}
+
+/* The archive's list can be long, so the answer is kept. A gap comes with a new timeline. One that no backup has
+ * followed is looked at each time, since a former primary may return and fill it. */
+static json_t *gaps_of(struct backup_job *job, const json_t *info)
+{
+    char home[PG_PATH_LEN], path[PG_PATH_LEN];
+    json_t *key = json_sprintf("%s %.8s %lld", member_text(info, "wal_min"), member_text(info, "wal_max"),
+                               (long long)time(NULL) / GAPS_EVERY_S);
+    json_t *kept = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
+    json_t *gaps = json_object_get(kept, "gaps"), *last = json_array_get(gaps, json_array_size(gaps) - 1);
+    struct copy c;
+
+    if (json_equal(key, json_object_get(kept, "key")) && (last == NULL || json_given(last, "to") != NULL))
+        return gaps;
+    copy_for_job(job, &c);
+    c.home = path_join(home, job->directory, "check");
+    gaps = copy_gaps(&c);
+    while (json_array_size(gaps) > GAPS_MAX)
+        json_array_remove(gaps, 0);
+    (void)json_dump_file(json_pack("{s:O, s:O*}", "key", key, "gaps", gaps), path, 0);
+    return gaps;
 }
 
 /* The result is member_status.repository, with the newest backups. */
@@ -83,6 +116,8 @@ json_t *job_check(struct backup_job *job)
     if (job->login != NULL && (conn = job_connect(job)) != NULL) { /* a server that is down has its own finding */
         if (!job_owns_archiving(job, conn, OVERRIDE_NOTHING) && PQstatus(conn) == CONNECTION_OK)
             json_add_text(result, "error", job->repository.errmsg);
+        if (is_primary(conn))
+            json_object_set(result, "gaps", gaps_of(job, info));
         PQfinish(conn);
     }
     return result;
@@ -121,14 +156,15 @@ json_t *job_backup(struct backup_job *job)
 {
     bool expire = json_is_true(json_object_get(job->arguments, "expire"));
     const char *type = member_text(job->arguments, "type");
+    bool room = job_has_repository(job) && full_fits(job); /* known to be there */
     json_t *backups;
 
     (void)setpriority(PRIO_PROCESS, 0, NICENESS);
     job->repository.progress = show_percent;
     job->repository.ctx = job;
-    if (expire) /* for room; a failure shows again when the backup expires others */
+    if (!room && expire) /* a failure shows again when the backup expires others */
         (void)pgbackrest_run(&job->repository, (const char *[]){"expire", NULL}, NULL);
-    if ((strcmp(type, "full") == 0 && !full_fits(job)) ||
+    if ((!room && strcmp(type, "full") == 0 && !full_fits(job)) ||
         !pgbackrest_backup(&job->repository, type, json_is_true(json_object_get(job->arguments, "standby")), expire))
         return NULL;
     backups = json_object_get(pgbackrest_info(&job->repository), "backups");

@@ -25,8 +25,8 @@ def plain_cluster(make_cluster, size=3, witness=False, host_type=InitHost):
     cluster = make_cluster(size=0)
     first, *others = (host_type(cluster, f"n{number + 1}") for number in range(size))
     cluster.token = first.complete("init", "--address", "127.0.0.1", "--ignore-callers")["token"]
-    for host in others:
-        host.join(cluster.token)
+    for number, host in enumerate(others):  # the first token is for two hosts
+        host.join(cluster.token if number < 2 else token(first, "create")["token"])
     if witness:
         host_type(cluster, "w1").join(token(first, "create", "--witness")["token"])
     if size == 3 and not witness:

@@ -325,6 +325,42 @@ def test_the_repository_is_lost_with_the_primary(make_cluster):
     assert not any("restore_command fetched nothing" in node.log() for node in cluster.nodes)
 
 
+def test_a_mounted_repository_hangs_when_the_primary_is_lost(make_cluster):
+    cluster = cluster_of(make_cluster)
+    set_up(cluster)
+    former = healthy(cluster)
+    (info,) = cluster.repository.glob("archive/*/archive.info")
+    info.rename(cluster.repository / "aside")
+    os.mkfifo(info, 0o644)  # opening it hangs
+    former.kill_all()
+    new = cluster.wait_primary(other_than=former)
+    switch_wal(new)
+    assert Path(new.raft, "backup/repository-down").exists()
+    assert not any("restore_command fetched nothing" in node.log() for node in cluster.nodes)
+
+
+def test_the_window_shows_wal_that_a_lost_primary_had_not_archived(make_cluster):
+    cluster = cluster_of(make_cluster)
+    set_up(cluster)
+    check_often(cluster)
+    former = healthy(cluster)
+    wait_for(lambda: backup_json(cluster, "list").get("gaps") == [], "a window without gaps")
+    wait_archived(cluster.repository, switch_wal(former))
+    former.intercept('case "$*" in *archive-push*) exit 1; esac')
+    lost = switch_wal(former)
+    switch_wal(former)
+    cluster.wait_caught_up()
+    former.kill_all()
+    switch_wal(cluster.wait_primary(other_than=former))
+
+    shown = wait_for(lambda: (found := backup_json(cluster, "list")).get("gaps") and found, "the gap")
+    assert shown["gaps"] == [{"segment": lost, "from": shown["restorable_to"]}]
+    assert f"to the next backup: the WAL segment {lost} is missing" in backup(cluster, "list").stdout
+    backup(cluster, "now")
+    shown = wait_for(lambda: "to" in (found := backup_json(cluster, "list"))["gaps"][0] and found, "the gap's end")
+    assert shown["gaps"][0]["to"] == shown["backups"][-1]["stop"] <= shown["restorable_to"]
+
+
 def test_a_bucket_and_a_host_that_joins_later(make_cluster):
     cluster = cluster_of(make_cluster, size=2, witness=True)
     bucket = s3.Bucket(cluster)

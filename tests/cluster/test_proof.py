@@ -90,3 +90,18 @@ def test_the_only_member_proves_and_cleans_up_after_a_cancel_and_a_crash(make_cl
         file.write(b"damage")
     backup(cluster, "now")
     assert "checksum verification failed" in failure(cluster)
+
+
+def test_the_proof_moves_on_from_a_standby_that_is_lost(make_cluster):
+    cluster = backed_up_cluster(make_cluster)
+    primary = cluster.primary()
+    with ThreadPoolExecutor() as pool:
+        command = pool.submit(backup_json, cluster, "verify", node=primary)
+        (root,) = wait_for(lambda: copies(cluster), "the copy")
+        (lost,) = (node for node in cluster.nodes if str(root).startswith(f"{node.data}."))
+        lost.kill_all()
+        record = command.result()
+    assert record["state"] == "succeeded" and record["member"] not in (lost.name, primary.name)
+    assert f"Member {lost.name} does not answer" in record["log"]
+    lost.start()
+    wait_for(lambda: not copies(cluster), "the removal of the first copy")

@@ -16,6 +16,7 @@ from findings import gone_everywhere, seen_everywhere, wait_settled
 from pgbouncers import PgBouncer, running, wait_routed
 from pgquorum_cluster import PASSWORD
 from processes import PATIENCE, wait_for
+from test_dashboard import page  # noqa: F401
 
 SLOT_HINT = "streams or takes a base backup"
 
@@ -409,3 +410,24 @@ def test_rotated_roles_are_current_and_a_backup_follows(make_cluster):
     restore(cluster, "undo", "--force")
     assert_everywhere(cluster, [1, 2])
     assert_locked(retired)
+
+
+def test_recover_refuses_a_node_that_has_missed_the_switch(make_cluster):
+    cluster, target = with_an_accident(make_cluster, size=4, witness=True)
+    absent, worker, _ = (node for node in databases(cluster) if node is not cluster.primary())
+    assert absent.stop() == 0
+    prepare(cluster, target, "--in-place", "--member", worker.name, "--switch")
+    lost = [node for node in databases(cluster) if node is not absent]
+    for node in lost:
+        node.kill_all()
+    wait_for(lambda: not cluster.node("w1").rest("/cluster")[1]["quorum"], "the loss of the majority")
+    said = cluster.cli("recover", *(f"--lost={node.name}" for node in lost), node=absent, check=False)
+    assert said.returncode == 1 and "w1 knows of a restore that has discarded this node's data" in said.stderr, said
+
+
+def test_the_dashboard_reminds_of_a_restore(make_cluster, page):  # noqa: F811
+    cluster, target = with_an_accident(make_cluster, size=1)
+    page.open(prepare(cluster, target))
+    page.shows("#restore", "A restore is ready on n1")
+    restore(cluster, "switch", "--force")
+    page.shows("#restore", "A restore has switched")

@@ -88,7 +88,7 @@ static void print_list(const struct cli *cli, const json_t *list)
         {"Page errors", false, NULL},
     };
     const json_t *proof = json_object_get(list, "proof");
-    json_t *rows = json_array(), *backup;
+    json_t *rows = json_array(), *backup, *gap;
     size_t i;
 
     json_array_foreach(json_object_get(list, "backups"), i, backup)
@@ -105,6 +105,12 @@ static void print_list(const struct cli *cli, const json_t *list)
     if (json_given(list, "restorable_from") != NULL)
         cli_say(cli, "Restorable from %s to %s.", member_text(list, "restorable_from"),
                 member_text(list, "restorable_to"));
+    json_array_foreach(json_object_get(list, "gaps"), i, gap)
+    {
+        cli_say(cli, "NOT restorable from %s to %s: the WAL segment %s is missing.", member_text(gap, "from"),
+                json_given(gap, "to") != NULL ? member_text(gap, "to") : "the next backup",
+                member_text(gap, "segment"));
+    }
     if (json_given(list, "last_proof") != NULL)
         cli_say(cli, "Last proven at %s (took %.0f s).", member_text(list, "last_proof"),
                 json_number_value(json_object_get(proof, "seconds")));

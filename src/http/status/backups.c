@@ -9,21 +9,39 @@ static json_t *time_of(uint64_t seconds)
     return seconds != 0 ? json_time(seconds * 1000000, 'T') : NULL;
 }
 
+/* A copy of the rows, with two fields as text. */
+static json_t *with_times(const json_t *given, const char *first, const char *second)
+{
+    json_t *rows = json_deep_copy(given), *row;
+    size_t i;
+
+    json_array_foreach(rows, i, row)
+    {
+        json_add(row, first, time_of(member_count(row, first)));
+        json_add(row, second, time_of(member_count(row, second)));
+    }
+    return rows;
+}
+
 json_t *backups_report(struct http *h)
 {
     const struct state_procedure *proof =
         procedure_newest(&agent_state(h->agent)->procedures, PROCEDURE_BACKUP_VERIFY, true);
     struct agent_member members[MEMBERS_MAX];
     uint64_t archived_us = 0;
-    json_t *report = NULL;
+    json_t *report = NULL, *leaders = NULL;
 
     for (unsigned i = agent_members(h->agent, members, MEMBERS_MAX); i-- > 0;) {
         const struct member_status *s = members[i].status;
 
         backup_keep_newer(&report, s != NULL ? json_from_text(s->repository) : NULL);
-        if (s != NULL && members[i].leader)
+        if (s != NULL && members[i].leader && leaders == NULL) {
             archived_us = s->last_archived.wall_us;
+            leaders = json_from_text(s->repository);
+        }
     }
+    json_object_set(report, "gaps", json_object_get(leaders, "gaps")); /* only the primary looks for them */
+    json_decref(leaders);
     json_add(report, "archived", json_integer((json_int_t)(archived_us / 1000000)));
     json_add(report, "proven", json_integer(proof != NULL ? (json_int_t)(proof->changed_us / 1000000) : 0));
     return report;
@@ -32,35 +50,26 @@ json_t *backups_report(struct http *h)
 json_t *backups_document(struct http *h)
 {
     struct backup_settings settings;
-    json_t *document, *report;
-    uint64_t ended_s, archived_s;
+    json_t *document, *report, *gaps, *last;
+    uint64_t ended_s, reached_s;
 
     if (!backup_configured(agent_dynconf(h->agent)->document, &settings))
         return NULL;
     report = backups_report(h);
     ended_s = member_count(report, "ended");
-    archived_s = member_count(report, "archived");
+    gaps = json_object_get(report, "gaps");
+    last = json_array_get(gaps, json_array_size(gaps) - 1);
+    reached_s = last != NULL && json_given(last, "to") == NULL ? member_count(last, "from")
+                                                               : member_count(report, "archived");
     document = json_pack("{s:s, s:s, s:b}", "repository", settings.repository, "stanza", settings.stanza, "encrypted",
                          settings.encrypted);
     json_add(document, "restorable_from", time_of(member_count(report, "oldest")));
-    json_add(document, "restorable_to", time_of(ended_s != 0 && archived_s > ended_s ? archived_s : ended_s));
+    json_add(document, "restorable_to", time_of(ended_s != 0 && reached_s > ended_s ? reached_s : ended_s));
+    json_add(document, "gaps", with_times(gaps, "from", "to"));
     json_add(document, "last_backup", time_of(ended_s));
     json_add(document, "last_proof", time_of(member_count(report, "proven")));
     json_decref(report);
     return document;
-}
-
-static json_t *backup_rows(const json_t *backups)
-{
-    json_t *rows = json_deep_copy(backups), *row;
-    size_t i;
-
-    json_array_foreach(rows, i, row)
-    {
-        json_add(row, "start", time_of(member_count(row, "start")));
-        json_add(row, "stop", time_of(member_count(row, "stop")));
-    }
-    return rows;
 }
 
 void api_backups(struct http_request *r)
@@ -82,6 +91,6 @@ void api_backups(struct http_request *r)
         json_add_true(document, "current", own != NULL);
     json_add_text(document, "error", member_text(own, "error"));
     json_object_set(document, "count", json_object_get(own, "count"));
-    json_add(document, "backups", backup_rows(json_object_get(own, "backups")));
+    json_add(document, "backups", with_times(json_object_get(own, "backups"), "start", "stop"));
     reply_json(r, 200, NULL, document);
 }

@@ -15,6 +15,7 @@
 #define PROCEDURE_BACKUP "backup"
 #define PROCEDURE_BACKUP_VERIFY "backup_verify"
 #define PROCEDURE_RESTORE "restore"
+#define PROCEDURE_UPGRADE "upgrade"
 #define PROCEDURE_CANCEL "cancel" /* state_procedure.request */
 
 struct procedure_member {

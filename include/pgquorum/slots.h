@@ -30,6 +30,7 @@ struct slots_view {
     bool nostream;             /* a standby: its feedback cannot reach the primary, so it gets no logical copies */
     bool superseded;           /* a copy of a declared slot is slot_superseded() */
     bool sync_off;             /* a standby: the user has turned sync_replication_slots off */
+    bool upgraded;             /* state_holder_upgraded() */
     bool protect_disk;         /* member_slots_protect_disk */
     struct volume wal_disk;
     uint64_t now_ms;

@@ -20,7 +20,7 @@ enum lock_phase { LOCK_FREE = 0, LOCK_HELD = 1, LOCK_SEALED = 2 };
 struct state_cluster {
     uint8_t cluster_id[16];
     uint64_t generation;
-    uint64_t system_id; /* 0 = not initialised */
+    uint64_t system_id; /* 0 = not initialised; only a major upgrade changes it */
     uint32_t format; /* newest command format in the log: every member must know it */
     bool known; /* the CLUSTER command was applied */
 };
@@ -42,7 +42,7 @@ struct state_lock {
     /* facts of the running grant */
     uint32_t grant_timeline;
     uint64_t grant_lsn;
-    /* numbers of PostgreSQL's timelines; they outlive grants and never fall */
+    /* numbers of PostgreSQL's timelines; they outlive grants, and fall only with a new system identifier */
     uint32_t timeline;     /* newest one a holder has said to write on, 0 none yet */
     uint32_t timeline_top; /* newest one that a promotion was given (S8) */
     bool timeline_ours;    /* ... in this epoch, for which it may be used; else the epoch has none */
@@ -239,6 +239,10 @@ bool state_unfenced(const struct state *s);
 bool state_sync_has(const struct state *s, const char *name); /* primary or standby of `sync` */
 /* A transition has discarded or barred the holder's data. It has to stop PostgreSQL and release the lock. */
 bool state_holder_deposed(const struct state *s);
+/* A major upgrade stops the primary, and may still be committed. */
+bool state_converting(const struct state *s);
+/* The holder has had the lock since before the commit of a major upgrade. */
+bool state_holder_upgraded(const struct state *s);
 /* The holder has a timeline ID reserved, and has not written on it yet. */
 bool state_promotion_pending(const struct state *s);
 /* The transition's reserved timeline is still above all others. */

@@ -5,7 +5,15 @@
  *                       └──the procedure ends──► NONE  └──reserve, undo──► NONE
  *
  * The worker prepares the new data on a reserved timeline while the primary serves. The switch makes that timeline the
- * floor. The former primary is then the keeper of the former data, and an undo is the same switch to it. */
+ * floor. The former primary is then the keeper of the former data, and an undo is the same switch to it.
+ *
+ * A major upgrade (docs/major-upgrade.md) is the other kind:
+ *
+ *   NONE ──convert──► CONVERTING ──commit──► TRIAL, and on as above
+ *                         └──return, or the procedure ends──► NONE
+ *
+ * The worker is the lock holder, and converts its stopped primary within one epoch. The commit gives the cluster a new
+ * system identifier, whose timelines begin at 1. The keeper is a standby that stays on the old version. */
 #ifndef PGQUORUM_STATE_TRANSITION_H
 #define PGQUORUM_STATE_TRANSITION_H
 
@@ -18,6 +26,7 @@ enum transition_phase {
     TRANSITION_NONE = 0,
     TRANSITION_PREPARING = 1,
     TRANSITION_TRIAL = 2,
+    TRANSITION_CONVERTING = 3,
 };
 enum transition_action {
     TRANSITION_KEEP = 0,
@@ -28,7 +37,9 @@ enum transition_action {
     TRANSITION_SWITCH = 5,
     TRANSITION_UNDO = 6,
     TRANSITION_FINISH = 7,
-    TRANSITION_RETURN = 8, /* ends the preparation, and the worker's data is usable as a standby's */
+    TRANSITION_RETURN = 8, /* ends the preparation, and the worker's data is usable as a standby's; ends a conversion */
+    TRANSITION_CONVERT = 9,
+    TRANSITION_COMMIT = 10,
 };
 
 struct transition_change {
@@ -36,12 +47,28 @@ struct transition_change {
     char worker[NAME_LEN]; /* BEGIN */
     uint32_t timeline;     /* RESERVE: the new ID. SWITCH: the one from which the new data branches off */
     uint64_t lsn;          /* SWITCH, UNDO: the end of what the preparation has written on the reserved timeline */
+    /* CONVERT names whom the commit needs, "" none. COMMIT names those that are ready; the standby may be another. */
+    char keeper[NAME_LEN], standby[NAME_LEN];
+    uint64_t epoch;      /* CONVERT */
+    uint64_t system_id;  /* COMMIT, and so are the next two */
+    uint32_t from, to;   /* major versions */
+};
+
+struct state_upgrade {
+    uint64_t epoch;     /* of the newest conversion, ... */
+    bool needs_standby; /* ... and what it has promised besides the keeper */
+    uint64_t committed; /* log index of the newest commit, 0 none */
+    uint32_t major;     /* the cluster's version; 0 before the first commit */
+    /* The version that does not count: the old one after a commit, the new one after an undo. */
+    uint64_t other_system_id;
+    uint32_t other_major, other_timeline_top;
 };
 
 struct state_transition {
     uint64_t version;   /* log index of the newest change; 0: never written */
     uint64_t procedure; /* the ID of its owner. This and `worker` stay after the end */
     enum transition_phase phase;
+    bool upgrading; /* its kind; else it is a restore */
     char worker[NAME_LEN];
     char keeper[NAME_LEN]; /* "" none. If it is the worker, the former data lies beside its data directory */
     char heir[NAME_LEN];   /* from a switch or undo to the next grant: the member with the data that counts */
@@ -54,7 +81,8 @@ struct state_transition {
     uint64_t floor_lsn;    /* ... on this one, it may not lead before this LSN */
     uint64_t switched;     /* log index of the last switch or undo, 0 none */
     unsigned barred_nr;
-    char barred[MEMBERS_MAX][NAME_LEN]; /* workers and keepers, until COMMAND_CAUGHT_UP */
+    char barred[MEMBERS_MAX][NAME_LEN]; /* workers, keepers and those on another version, until COMMAND_CAUGHT_UP */
+    struct state_upgrade upgrade;
 };
 
 /* S44. The member may not lead, be a synchronous standby or be a source for others. */
@@ -71,6 +99,18 @@ static inline bool transition_discards(const struct state_transition *t, uint32_
 static inline bool transition_below_floor(const struct state_transition *t, uint32_t timeline, uint64_t lsn)
 {
     return timeline < t->floor || (timeline == t->floor && lsn < t->floor_lsn);
+}
+
+/* S50. Data of the version that does not count. It may be replaced once the upgrade has ended. */
+static inline bool transition_supersedes(const struct state_transition *t, uint64_t system_id)
+{
+    return system_id != 0 && system_id == t->upgrade.other_system_id;
+}
+
+/* From the commit until the operator finishes or rolls back. */
+static inline bool transition_on_new_version(const struct state_transition *t)
+{
+    return t->upgrading && t->phase == TRANSITION_TRIAL;
 }
 
 /* The directory beside the data directory: a format for its path and the procedure's ID. */

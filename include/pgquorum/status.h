@@ -209,6 +209,7 @@ struct member_status {
     char *job;        /* its newest: "procedure", "version", "kind", "running", and "progress", "result" or "error" */
     char *repository; /* what it last saw of the backups (backup/repository.c), with "version" and perhaps "error" */
     bool lent;                        /* as in struct pg_facts; at any time */
+    uint64_t stop_lsn; /* in a major upgrade's conversion: the checkpoint at which it has stopped cleanly; else 0 */
 };
 
 void member_status_init(struct member_status *s);

@@ -55,6 +55,7 @@ struct timeline_note {
     bool spent;                    /* that epoch has ended, and the ID will not be granted again */
 };
 struct timeline_notes {
+    uint64_t system_id; /* whose timelines they are */
     unsigned n;
     struct timeline_note notes[TIMELINE_NOTES_MAX]; /* by ID */
 };

@@ -55,6 +55,7 @@ struct ha_peer { /* another member, known by its record or its status */
     uint32_t timeline;
     uint64_t system_id;
     uint64_t lsn, received_lsn, replayed_lsn;
+    uint64_t stop_lsn; /* as in member_status */
     uint64_t fork_lsn; /* where the cluster's history leaves its timeline; 0 if it does not */
     uint64_t lag_reference_lsn; /* as in member_status */
     uint64_t epoch; /* under which it runs as holder */
@@ -87,6 +88,7 @@ struct ha_lock { /* as applied */
     bool paused_before;         /* ours since a pause that we had not heard of when we asked for it */
     bool unenforced;
     bool deposed;   /* state_holder_deposed() */
+    bool converting; /* state_converting() */
     bool abandoned; /* the last holder was left open on purpose (pause) */
     bool released;  /* free by release */
     uint64_t release_lsn;
@@ -207,6 +209,8 @@ bool ha_clone_backs_off(const struct ha_view *v);
 const struct ha_peer *ha_view_peer(const struct ha_view *v, const char *name);
 /* The timeline of the data here, whether or not PostgreSQL runs; 0 unknown. */
 uint32_t ha_view_timeline(const struct ha_view *v);
+/* The last checkpoint of a server that has shut down cleanly; else 0. */
+uint64_t ha_view_stop_lsn(const struct ha_view *v);
 /* A transition bars this node, or has discarded its data. The same for another member. */
 bool ha_view_outdated(const struct ha_view *v);
 bool ha_peer_outdated(const struct ha_view *v, const struct ha_peer *p);

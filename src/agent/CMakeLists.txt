@@ -46,6 +46,8 @@ target_sources(core PRIVATE
   procedures/backup_verify.c
   procedures/procedure.c
   procedures/restore.c
+  procedures/upgrade.c
+  procedures/upgrade_trial.c
   procedures/rolling_restart.c
   procedures/rotate.c
   procedures/single_restart.c

@@ -26,6 +26,12 @@ static void agent_hurry(struct agent *a, uint64_t now_ms)
     agent_wake_at(a, a->refresh_ms + pause_ms);
 }
 
+static bool wants_last_wal(const struct ha_view *v)
+{
+    return v->handover.phase == HANDOVER_WAITING ||
+           (v->lock.converting && v->lock.ours && v->pg->data == PG_DATA_USED && ha_view_stop_lsn(v) != 0);
+}
+
 void agent_run(struct agent *a)
 {
     uint64_t now_ms = agent_now(a);
@@ -41,7 +47,7 @@ void agent_run(struct agent *a)
         agent_end_reinitialize(a); /* it was about a standby */
     if (transition_sets_aside(&a->view.transition, a->view.name)) {
         agent_end_reinitialize(a);
-        agent_end_restart(a, ERR_CANCELED, "a restore needs the data directory");
+        agent_end_restart(a, ERR_CANCELED, "a restore or upgrade needs the data directory");
     }
     agent_follow_server(a);
     agent_load_founding(a);
@@ -60,7 +66,7 @@ void agent_run(struct agent *a)
     agent_carry_out(a, &a->view, &a->plan);
     /* Only a primary is judged by its storage, and an idle standby writes nothing. */
     a->cfg.postgres.want_storage_probe(a->cfg.postgres.ctx, agent_holds(a));
-    a->cfg.postgres.want_last_wal(a->cfg.postgres.ctx, a->view.handover.phase == HANDOVER_WAITING);
+    a->cfg.postgres.want_last_wal(a->cfg.postgres.ctx, wants_last_wal(&a->view));
     agent_want_files(a);
     agent_look_again(a, now_ms);
     agent_say_progress(a);

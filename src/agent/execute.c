@@ -171,11 +171,14 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         break;
     case HA_LEND:
         order.kind = PG_ORDER_LEND;
+        order.upgrade = v->lock.converting;
+        order.system_id = v->cluster.system_id;
         agent_order(a, &order);
         break;
     case HA_RECLAIM:
         order.kind = PG_ORDER_RECLAIM;
         order.timeline = plan->timeline;
+        order.system_id = v->cluster.system_id;
         order.beside = plan->timeline != 0 ? v->transition.heir_beside : 0;
         order.usable = v->transition.returned && strcmp(v->transition.worker, v->name) == 0;
         agent_order(a, &order);

@@ -107,6 +107,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->received_lsn = st->received_lsn;
     p->replayed_lsn = st->replayed_lsn;
     p->lsn = member_status_lsn(st);
+    p->stop_lsn = st->stop_lsn;
     p->fork_lsn = candidate_fork_lsn(s, st->timeline);
     p->lag_reference_lsn = st->lag_reference_lsn;
     p->epoch = st->epoch;
@@ -162,6 +163,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     v->lock.grant_lsn = lock->grant_lsn;
     v->lock.unenforced = lock->unenforced;
     v->lock.deposed = state_holder_deposed(s);
+    v->lock.converting = state_converting(s);
     v->lock.abandoned = lock->abandoned;
     v->lock.released = lock->released;
     v->lock.release_lsn = lock->release_lsn;

@@ -70,8 +70,8 @@ static const char *task_name(unsigned order)
         [PG_ORDER_CHECK_DIVERGENCE] = "comparing timelines",
         [PG_ORDER_CHECK_LOSSLESS] = "comparing WAL",
         [PG_ORDER_DETACH] = "stopping the WAL receiver",
-        [PG_ORDER_LEND] = "handing the data directory to a restore",
-        [PG_ORDER_RECLAIM] = "taking over the data directory from a restore",
+        [PG_ORDER_LEND] = "handing the data directory to a restore or upgrade",
+        [PG_ORDER_RECLAIM] = "taking over the data directory from a restore or upgrade",
     };
 
     return order < sizeof(names) / sizeof(names[0]) ? names[order] : "unknown task";
@@ -168,6 +168,8 @@ static bool agent_make_status(struct agent *a)
     s->hang_ms = v->hang.silent_ms;
     s->agent_shortage = pg->agent_shortage;
     s->lent = pg->lent && pg->run == PG_RUN_NONE && pg->order == PG_ORDER_NONE;
+    if (!v->lock.converting || !pg->lent) /* pg_upgrade starts and stops the old server once more */
+        s->stop_lsn = v->lock.converting ? ha_view_stop_lsn(v) : 0;
     s->raft_full = !v->raft.has_space;
     s->seen_epoch = v->lock.epoch;
     s->holder_lsn = a->memory.holder_lsn;

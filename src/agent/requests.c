@@ -112,7 +112,7 @@ int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errm
         return ERR_INVALID;
     }
     if (transition_sets_aside(&s->transition, a->config->name) || strcmp(s->transition.heir, a->config->name) == 0) {
-        errmsg_set(errmsg, "a restore needs the data directory of this member; finish or cancel the restore first");
+        errmsg_set(errmsg, "a restore or upgrade needs the data directory of this member; end that first");
         return ERR_INVALID;
     }
     if (a->view.pg != NULL && a->view.pg->data == PG_DATA_UNREADABLE && !a->view.pg->replaceable) {

@@ -45,6 +45,9 @@ static void agent_done_ok(struct agent *a, const struct pg_result *r)
                         ": unless restore_command brings it, run `pgquorum reinit` for this member",
                         (uint32_t)(r->lsn >> 32), (uint32_t)r->lsn);
         break;
+    case PG_ORDER_RECLAIM:
+        agent_sync_upgraded(a);
+        break;
     case PG_ORDER_CHECK_LOSSLESS:
         agent_publish_tail(a, &r->rest);
         break;

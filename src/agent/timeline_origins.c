@@ -12,6 +12,8 @@ static void resolve_own(struct agent *a, const struct timeline_notes *notes)
     struct own_origins *own = &a->origins;
     struct timeline_origin origin;
 
+    if (own->system_id != notes->system_id)
+        *own = (struct own_origins){.system_id = notes->system_id};
     for (unsigned i = 0; i < notes->n; i++) {
         if (timeline_origin_find(own->origins, own->n, notes->notes[i].origin.id) != NULL ||
             !timeline_note_resolve(&notes->notes[i], dcs_identity(a->cfg.dcs)->incarnation, &a->view.pg->timelines,

@@ -7,6 +7,7 @@ struct agent;
 
 /* What this node's data directory has proved about its own promotions; oldest first. */
 struct own_origins {
+    uint64_t system_id;
     unsigned n;
     struct timeline_origin origins[TIMELINE_NOTES_MAX];
 };

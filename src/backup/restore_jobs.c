@@ -189,26 +189,41 @@ static void append_logins(const struct backup_job *job, struct buf *out)
     }
 }
 
-/* Returns {"lsn"}, or {"taken"} if the archive has the timeline ID. An undo has no plan, and needs no archive. */
-json_t *job_restore_promote(struct backup_job *job)
+static json_t *promote(struct backup_job *job, struct copy *c, const json_t *plan)
 {
     struct copy_promotion promotion = {.timeline = (uint32_t)member_count(job->arguments, "timeline"),
                                        .replaces = (uint32_t)member_count(job->arguments, "replaces")};
-    struct copy c;
-    const json_t *plan = open_copy(job, &c);
-    uint32_t top = copy_top_timeline(&c);
     struct buf sql;
     uint64_t lsn;
 
-    if (top == 0 && plan != NULL)
-        return NULL;
-    if (top >= promotion.timeline)
-        return json_pack("{s:I}", "taken", (json_int_t)top);
     buf_init(&sql, FILE_LEN_MAX);
     append_logins(job, &sql);
     promotion.sql = buf_cstr(&sql);
-    lsn = sql.failed ? copy_fail(&c, "the agent's roles cannot be used in a statement")
-                     : copy_promote(&c, plan, &promotion);
+    lsn = sql.failed ? copy_fail(c, "the agent's roles cannot be used in a statement")
+                     : copy_promote(c, plan, &promotion);
     buf_close(&sql);
     return lsn != 0 ? json_pack("{s:I}", "lsn", (json_int_t)lsn) : NULL;
+}
+
+/* Returns {"lsn"}, or {"taken"} if the archive has the timeline ID. An undo has no plan, and needs no archive. */
+json_t *job_restore_promote(struct backup_job *job)
+{
+    struct copy c;
+    const json_t *plan = open_copy(job, &c);
+    uint32_t top = copy_top_timeline(&c);
+
+    if (top == 0 && plan != NULL)
+        return NULL;
+    if (top >= member_count(job->arguments, "timeline"))
+        return json_pack("{s:I}", "taken", (json_int_t)top);
+    return promote(job, &c, plan);
+}
+
+/* The rollback of a major upgrade is the same undo, on a cluster that may have no repository. */
+json_t *job_upgrade_promote(struct backup_job *job)
+{
+    struct copy c;
+
+    copy_for_job(job, &c);
+    return promote(job, &c, NULL);
 }

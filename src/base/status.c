@@ -207,6 +207,7 @@ static const struct field fields[] = {
     URGENT(secrets, FIELD_OBJECT),
     URGENT(rotation, FIELD_OBJECT),
     URGENT(lent, FIELD_BOOL),
+    URGENT(stop_lsn, FIELD_U64),
     {.kind = FIELD_END},
 };
 

@@ -27,6 +27,7 @@ add_library(cli STATIC
   control/procedure_verb.c
   control/restart_sequence.c
   control/restore_verb.c
+  control/upgrade_verb.c
   control/restart_verb.c
   control/rotate_verb.c
   control/standby_verbs.c

@@ -164,6 +164,8 @@ struct progress { /* what has been printed; starts zeroed */
 void progress_show(const struct cli *cli, struct progress *shown, const json_t *log, const char *waiting);
 /* Makes a request of a procedure, and follows it until it is parked or has ended. Returns the exit code. */
 int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t *procedure, const char *request);
+/* Reads c->state again, and replaces *newest by the newest procedure of this kind, if there is one. */
+int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind, json_t **newest);
 /* Waits for a procedure that is in progress, then starts this one and follows it to its end. Returns the exit code, or
  * PROCEDURE_UNAVAILABLE if a member is too old or the caller is not authenticated. `stopped`: the error if it fails. */
 int procedure_run(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
@@ -239,6 +241,7 @@ int restart_verb(struct cli *cli);
 int procedure_verb(struct cli *cli);
 int backup_verb(struct cli *cli);
 int restore_verb(struct cli *cli);
+int upgrade_verb(struct cli *cli);
 int rotate_verb(struct cli *cli);
 int restart_agent_verb(struct cli *cli);
 int reload_verb(struct cli *cli);

@@ -147,6 +147,19 @@ static const struct cli_option restore_options[] = {
     FORCE_OPTION,
     OPTIONS_END,
 };
+static const struct cli_option upgrade_options[] = {
+    {0, "to", "MAJOR", "The new major version of PostgreSQL, installed on every member"},
+    {0, "check", NULL, "Only check and rehearse"},
+    {0, "max-pause", "SECONDS", "Stay on the old version if writes pause so long (60, or four times the estimate)"},
+    {0, "keeper", "NAME", "The standby that keeps the old version until you finish"},
+    {0, "no-keeper", NULL, "Upgrade all standbys at once; there is no rollback"},
+    {0, "bin-dir", "DIRECTORY", "The new version's programs on every member, if they are not found"},
+    {0, "new-archive", NULL, "Your own archive commands keep the WAL of the two versions apart"},
+    {'f', "format", "FORMAT", "status: pretty, json or yaml"},
+    {'y', "yes", NULL, "The same as --force"},
+    FORCE_OPTION,
+    OPTIONS_END,
+};
 static const struct cli_option restart_agent_options[] = {
     {0, "timeout", "SECONDS", "How long to wait for a running operation, and then for the new agent (60)"},
     {0, "supervised", NULL, "Do not check the systemd unit: a supervisor starts the new agent at once"},
@@ -295,6 +308,8 @@ static const struct cli_verb verbs[] = {
     {"restore", "Restore the cluster to an earlier point, from its backups",
      "[OPTIONS] [status|psql|dump|switch|cancel|undo|finish] [-- PROGRAM_OPTIONS]", "restore --to 2030-01-01T10:30",
      restore_verb, restore_options},
+    {"upgrade", "Upgrade the cluster to a new major version of PostgreSQL", "[OPTIONS] [status|finish|rollback|cancel]",
+     "upgrade --to 18", upgrade_verb, upgrade_options},
     {"restart-agent", "Replace this host's agent with the installed program; PostgreSQL keeps running", "[OPTIONS]",
      "restart-agent", restart_agent_verb, restart_agent_options},
     {"reload", "Reload the configuration of members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",

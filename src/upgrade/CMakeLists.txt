@@ -4,6 +4,7 @@ target_sources(backup PRIVATE
   bundle_read.c
   bundle_write.c
   channel.c
+  checkpoint.c
   convert.c
   discard.c
   member.c

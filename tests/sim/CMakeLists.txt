@@ -13,6 +13,7 @@ add_library(sim STATIC
   sim_plan.c
   sim_procedure.c
   sim_restore.c
+  sim_upgrade.c
   sim_run.c
   sim_scenario.c
   sim_setup.c
@@ -51,9 +52,9 @@ function(sim_test name source)
 endfunction()
 sim_test(test_sim test_sim.c)
 sim_test(test_sim_pg test_sim_pg.c)
-foreach(topic membership failsafe ttl histories formats format_switch procedure reinit restore stop hang yield)
+foreach(topic membership failsafe ttl histories formats format_switch procedure reinit restore upgrade stop hang yield)
   sim_test(test_sim_${topic} test_${topic}.c)
 endforeach()
 target_link_options(test_sim_formats PRIVATE -Wl,--wrap=state_apply)
-explorations(test_sim test_sim_procedure test_sim_restore test_sim_membership test_sim_failsafe
+explorations(test_sim test_sim_procedure test_sim_restore test_sim_upgrade test_sim_membership test_sim_failsafe
   test_sim_histories test_sim_formats)

@@ -137,6 +137,7 @@ struct sim {
     struct sim_consumer consumer; /* sim_slots.h */
     struct sim_stop stop;
     struct sim_restore restore;
+    struct sim_upgrade upgrade;
     unsigned branches_nr;
     struct sim_agenda *agenda; /* sim_fault.h */
     struct sim_check *check;   /* sim_check.h */

@@ -389,7 +389,7 @@ static void check_system_id(struct sim_node *n, const struct state *state)
 {
     struct sim_check *c = n->sim->check;
 
-    if (state->cluster.system_id == 0)
+    if (state->cluster.system_id == 0 || state->transition.upgrade.committed != 0) /* see sim_upgrade.c */
         return;
     if (c->system_id != 0 && c->system_id != state->cluster.system_id)
         sim_fail(n->sim, "S18: %s has another system identifier", n->name);

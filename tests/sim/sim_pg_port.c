@@ -50,7 +50,7 @@ static void fill_control(struct sim_pg *pg)
     const struct sim_data *d = &pg->data;
 
     pg->facts.control = (struct pg_control){
-        .valid = d->kind == PG_DATA_USED || d->kind == PG_DATA_HALF,
+        .valid = (d->kind == PG_DATA_USED || d->kind == PG_DATA_HALF) && !d->control_hidden,
         .state = d->state,
         .system_id = d->system_id,
         .timeline = d->control_timeline,
@@ -979,6 +979,10 @@ static void step_lend(struct sim_pg *pg)
     }
     set_data(pg, PG_DATA_HALF, false);
     pg->data.lent = pg->facts.lent = true;
+    if (pg->order.upgrade) {
+        sim_upgrade_lend(pg);
+        fill_control(pg);
+    }
     order_done(pg);
 }
 
@@ -988,6 +992,14 @@ static void step_reclaim(struct sim_pg *pg)
 
     if (sim_pg_lives(pg) || (pg->order.timeline != 0 && sim_wal_timeline(pg->wals, from->wal) != pg->order.timeline)) {
         order_end(pg, ERR_NOTFOUND, "PostgreSQL is running, or the data of the restore is not there");
+        return;
+    }
+    if (pg->data.unresolved) {
+        sim_upgrade_resolve(pg);
+        set_data(pg, PG_DATA_USED, false);
+        pg->facts.standby_signal = pg->data.standby_signal;
+        fill_control(pg);
+        order_done(pg);
         return;
     }
     if (pg->order.usable && pg->order.timeline == 0 && pg->data.state != PG_CONTROL_SHUTDOWN_IN_RECOVERY)
@@ -1267,6 +1279,12 @@ static struct sim_pg_slot *slot_of_member(struct sim_pg *pg, const char *name)
     return NULL;
 }
 
+/* PostgreSQL reserves WAL from the last checkpoint on. Only the keeper of a major upgrade relies on that. */
+static uint64_t slot_start(const struct sim_pg *pg)
+{
+    return pg->node->sim->upgrade.committed != 0 ? pg->data.checkpoint_lsn : pg->data.flush_lsn;
+}
+
 /* All at once, and the next query shows them. */
 static void port_change_slots(void *ctx, const struct slot_step *steps, unsigned n)
 {
@@ -1282,7 +1300,7 @@ static void port_change_slots(void *ctx, const struct slot_step *steps, unsigned
         if (steps[i].action == SLOT_DROP)
             sim_slots_member_dropped(pg, steps[i].name);
         if (steps[i].action == SLOT_CREATE && !slot->exists)
-            *slot = (struct sim_pg_slot){.exists = true, .restart_lsn = steps[i].unreserved ? 0 : pg->data.flush_lsn};
+            *slot = (struct sim_pg_slot){.exists = true, .restart_lsn = steps[i].unreserved ? 0 : slot_start(pg)};
         else if (steps[i].action == SLOT_DROP)
             slot->exists = false;
         else if (steps[i].action == SLOT_ADVANCE && slot->exists && steps[i].lsn > slot->restart_lsn)

@@ -1,6 +1,8 @@
 #include "pgquorum/jobs.h"
 #include "pgquorum/json.h"
+#include "pgquorum/text.h"
 #include "sim_check.h"
+#include "sim_members.h"
 #include "sim_pg_private.h"
 
 #include <inttypes.h>
@@ -17,10 +19,10 @@ static void answered(void *ctx, int err, uint64_t index, const char *reason)
     const struct sim_node *n = ctx;
 
     (void)index;
-    sim_note(n->sim, n, "  restore: %s %s", err == 0 ? "accepted" : err_text(err), reason != NULL ? reason : "");
+    sim_note(n->sim, n, "  procedure: %s %s", err == 0 ? "accepted" : err_text(err), reason != NULL ? reason : "");
 }
 
-static bool propose(struct sim_node *n, const struct state_procedure *record)
+bool sim_procedure_propose(struct sim_node *n, const struct state_procedure *record)
 {
     struct command c = {.type = COMMAND_PROCEDURE, .procedure = {dcs_state(n->dcs)->procedures.version, *record}};
 
@@ -34,13 +36,13 @@ bool sim_restore_start(struct sim_node *n, const char *worker, const char *place
 
     snprintf(text, sizeof(text), "{\"worker\": \"%s\", \"place\": \"%s\"}", worker, place);
     n->sim->restore.forced = strcmp(place, "overwrite") == 0;
-    return propose(n, &(struct state_procedure){.kind = PROCEDURE_RESTORE, .arguments = text});
+    return sim_procedure_propose(n, &(struct state_procedure){.kind = PROCEDURE_RESTORE, .arguments = text});
 }
 
-bool sim_restore_request(struct sim_node *n, const char *request)
+bool sim_procedure_steer(struct sim_node *n, const char *kind, const char *request)
 {
     const struct state *state = dcs_state(n->dcs);
-    const struct state_procedure *p = procedure_newest(&state->procedures, PROCEDURE_RESTORE, false);
+    const struct state_procedure *p = procedure_newest(&state->procedures, kind, false);
     struct state_procedure next;
 
     if (p == NULL || p->state > PROCEDURE_PARKED || procedure_request_refusal(state, p, request) != NULL)
@@ -49,8 +51,51 @@ bool sim_restore_request(struct sim_node *n, const char *request)
     next.state = PROCEDURE_RUNNING;
     next.log = NULL;
     snprintf(next.request, sizeof(next.request), "%s", request);
-    sim_note(n->sim, n, "ORDER restore %s", request);
-    return propose(n, &next);
+    sim_note(n->sim, n, "ORDER %s %s", kind, request);
+    return sim_procedure_propose(n, &next);
+}
+
+struct sim_node *sim_informed(struct sim *s)
+{
+    struct sim_node *best = NULL;
+
+    for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (n->agent_up && dcs_ready(n->dcs) && dcs_quorum(n->dcs) && dcs_state(n->dcs)->index == sim_check_index(s))
+            best = n;
+    }
+    return best;
+}
+
+void sim_lose(struct sim_node *n)
+{
+    struct sim *s = n->sim;
+    uint64_t ms = sim_random(s, 2) == 0 ? 1 + sim_random(s, 2000) : sim_random(s, 40000);
+
+    if (!n->agent_up)
+        return;
+    sim_note(s, n, "FAULT for %u ms", (unsigned)ms);
+    switch (sim_random(s, 6)) {
+    case 0:
+        sim_kill_agent(n);
+        n->start_ms = s->world.now_ms + ms;
+        break;
+    case 1:
+        sim_stop_agent(n, ms);
+        break;
+    case 2:
+        sim_freeze(n, ms);
+        break;
+    case 3:
+        sim_kill_postgres(n);
+        break;
+    default:
+        for (unsigned i = 0, all = sim_random(s, 4) == 0; i < s->nodes_nr; i++) {
+            if (!s->nodes[i].up || (i != n->index && !all))
+                continue;
+            sim_power_off(&s->nodes[i]);
+            s->nodes[i].power_on_ms = s->world.now_ms + ms;
+        }
+    }
 }
 
 /* ---- the jobs ---- */
@@ -99,6 +144,8 @@ static void begin(struct sim_node *n, const struct job_request *wanted)
     job->due_ms += is(job, "restore_promote") ? s->restore.slow_ms : 0;
     sim_note(s, n, "  job %s", job->kind);
     check_lent(n);
+    if (starts_with(job->kind, "upgrade_"))
+        sim_upgrade_begin(n, wanted->arguments);
     if (is(job, "restore_copy") && !(job->data->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY &&
                                      job->data->wal.branch == s->restore.target.branch &&
                                      job->data->wal.lsn == s->restore.target.lsn)) {
@@ -134,6 +181,18 @@ static void end_promotion(struct sim_node *n, struct sim_data *d, uint32_t timel
     d->min_recovery_lsn = d->consistent_lsn = 0;
     d->control_timeline = d->newest_timeline = timeline;
     d->state = PG_CONTROL_SHUTDOWN;
+    d->standby_signal = false;
+}
+
+static void end_upgrade_job(struct sim_node *n)
+{
+    bool waits;
+    json_t *result = sim_upgrade_end(n, &waits);
+
+    if (waits)
+        n->job.due_ms = n->sim->world.now_ms + 20;
+    else
+        report(n, result != NULL ? "result" : "error", result != NULL ? result : json_string("it has failed"));
 }
 
 static void end(struct sim_node *n)
@@ -153,9 +212,11 @@ static void end(struct sim_node *n)
         report(n, "result", json_pack("{s:s}", "socket", "/"));
     } else if (is(job, "restore_promote") && job->timeline <= s->restore.foreign) {
         report(n, "result", json_pack("{s:i}", "taken", (int)s->restore.foreign));
-    } else if (is(job, "restore_promote")) {
+    } else if (is(job, "restore_promote") || is(job, "upgrade_promote")) {
         end_promotion(n, job->data, job->timeline);
         report(n, "result", json_pack("{s:I}", "lsn", (json_int_t)job->data->checkpoint_lsn));
+    } else if (starts_with(job->kind, "upgrade_")) {
+        end_upgrade_job(n);
     } else {
         if (is(job, "restore_release"))
             *job->data = (struct sim_data){0};
@@ -202,12 +263,15 @@ void sim_restore_applied(struct sim *s, const struct state *state)
         r->epoch = state->lock.epoch;
     }
     r->transition = *t;
+    sim_upgrade_applied(s, state);
     if (t->version == 0)
         return;
-    if (state->lock.granted_index == state->index && (holder->pg.data.lent || pg_timeline(&holder->pg) < r->floor))
+    if (state->lock.granted_index == state->index && (holder->pg.data.lent || pg_timeline(&holder->pg) < t->floor))
         sim_fail(s, "S45: %s is granted the lock with data that a restore has taken or discarded", holder->name);
     for (unsigned i = 0; i < state->sync.standbys_nr; i++) {
-        if (sim_node_named(s, state->sync.standbys[i])->pg.data.lent)
+        const struct sim_data *d = &sim_node_named(s, state->sync.standbys[i])->pg.data;
+
+        if (d->lent && !d->unresolved)
             sim_fail(s, "S44: %s is in the synchronous set, and a restore has its data", state->sync.standbys[i]);
     }
 }
@@ -219,6 +283,7 @@ void sim_restore_order(struct sim_node *n, const struct pg_order *order)
                                                                             : &n->sim->restore.transition;
     bool replaces = order->kind == PG_ORDER_REWIND || order->kind == PG_ORDER_CLONE;
 
+    sim_upgrade_order(n, t, order);
     if (replaces && t->phase == TRANSITION_TRIAL && strcmp(t->keeper, n->name) == 0 && strcmp(t->worker, n->name) != 0)
         sim_fail(n->sim, "S46: the keeper %s replaces the former data", n->name);
 }

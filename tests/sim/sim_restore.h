@@ -1,12 +1,13 @@
 #ifndef PGQUORUM_TESTS_SIM_RESTORE_H
 #define PGQUORUM_TESTS_SIM_RESTORE_H
 
-#include "sim_pg.h"
+#include "sim_upgrade.h"
 
 /* A restore: its jobs over an archive that has all WAL, the operator's requests, and the invariants S44 to S46. */
 
 struct sim;
 struct state;
+struct state_procedure;
 
 struct sim_job {            /* of one node; it ends with the agent */
     uint64_t life, version; /* of the agent that began it, and of the request */
@@ -15,6 +16,10 @@ struct sim_job {            /* of one node; it ends with the agent */
     uint32_t timeline; /* that a promotion is to take */
     char kind[NAME_LEN];
     struct sim_data *data;  /* that it works on */
+    /* of an upgrade's job */
+    bool keep, doomed;
+    uint64_t stop_lsn;
+    struct sim_pos delivered;
     struct sim_data beside; /* the directory beside the data directory */
 };
 
@@ -37,7 +42,12 @@ struct sim_restore {
 
 /* Through this node, whose agent runs. False: refused at once. */
 bool sim_restore_start(struct sim_node *n, const char *worker, const char *place);
-bool sim_restore_request(struct sim_node *n, const char *request);
+bool sim_procedure_propose(struct sim_node *n, const struct state_procedure *record);
+bool sim_procedure_steer(struct sim_node *n, const char *kind, const char *request);
+/* The node that has applied most, if it has a majority. */
+struct sim_node *sim_informed(struct sim *s);
+/* Its agent, its PostgreSQL or its host fails for a while; now and then all hosts do. */
+void sim_lose(struct sim_node *n);
 
 void sim_job_step(struct sim_node *n); /* after its agent has run */
 void sim_restore_applied(struct sim *s, const struct state *state);

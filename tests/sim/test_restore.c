@@ -34,22 +34,11 @@ static struct story {
     uint64_t asked_ms;
 } story;
 
-/* The node that has applied most, if it has a majority. */
-static struct sim_node *informed(void)
-{
-    struct sim_node *best = NULL;
-
-    for (struct sim_node *n = sim.nodes; n < sim.nodes + sim.nodes_nr; n++) {
-        if (n->agent_up && dcs_ready(n->dcs) && dcs_quorum(n->dcs) && dcs_state(n->dcs)->index == sim_check_index(&sim))
-            best = n;
-    }
-    return best;
-}
-
 static const struct state_procedure *procedure(void)
 {
-    return informed() != NULL ? procedure_newest(&dcs_state(informed()->dcs)->procedures, PROCEDURE_RESTORE, false)
-                              : NULL;
+    const struct sim_node *n = sim_informed(&sim);
+
+    return n != NULL ? procedure_newest(&dcs_state(n->dcs)->procedures, PROCEDURE_RESTORE, false) : NULL;
 }
 
 static void await(bool (*condition)(struct sim *s))
@@ -118,16 +107,16 @@ static bool operate(struct sim *s)
     const struct state_procedure *p;
     struct sim_node *through;
 
-    if (s->world.now_ms < story.asked_ms + ROUND_MS || (through = informed()) == NULL)
+    if (s->world.now_ms < story.asked_ms + ROUND_MS || (through = sim_informed(&sim)) == NULL)
         return false;
     story.asked_ms = s->world.now_ms;
     p = procedure();
     if (p == NULL || (p->state == PROCEDURE_FAILED && leaves_no_data()))
         sim_restore_start(through, story.worker->name, places[story.shape]);
     else if (strcmp(p->step, "ready") == 0 && p->state == PROCEDURE_PARKED)
-        sim_restore_request(through, strcmp(story.ending, "cancel") == 0 ? "cancel" : "switch");
+        sim_procedure_steer(through, PROCEDURE_RESTORE, strcmp(story.ending, "cancel") == 0 ? "cancel" : "switch");
     else if (p->state == PROCEDURE_PARKED && sim_random(s, 40) == 0) /* clients write to the restored data */
-        sim_restore_request(through, story.ending);
+        sim_procedure_steer(through, PROCEDURE_RESTORE, story.ending);
     else
         return p->state > PROCEDURE_PARKED;
     return false;
@@ -305,38 +294,7 @@ static uint64_t version;
 
 static bool stepped(struct sim *s)
 {
-    return operate(s) || (informed() != NULL && dcs_state(informed()->dcs)->procedures.version > version);
-}
-
-static void lose(struct sim_node *n)
-{
-    uint64_t ms = sim_random(&sim, 2) == 0 ? 1 + sim_random(&sim, 2000) : sim_random(&sim, 40000);
-
-    if (!n->agent_up)
-        return;
-    sim_note(&sim, n, "FAULT for %u ms", (unsigned)ms);
-    switch (sim_random(&sim, 6)) {
-    case 0:
-        sim_kill_agent(n);
-        n->start_ms = sim.world.now_ms + ms;
-        break;
-    case 1:
-        sim_stop_agent(n, ms);
-        break;
-    case 2:
-        sim_freeze(n, ms);
-        break;
-    case 3:
-        sim_kill_postgres(n);
-        break;
-    default:
-        for (unsigned i = 0, all = sim_random(&sim, 4) == 0; i < sim.nodes_nr; i++) {
-            if (!sim.nodes[i].up || (i != n->index && !all))
-                continue;
-            sim_power_off(&sim.nodes[i]);
-            sim.nodes[i].power_on_ms = sim.world.now_ms + ms;
-        }
-    }
+    return operate(s) || (sim_informed(s) != NULL && dcs_state(sim_informed(s)->dcs)->procedures.version > version);
 }
 
 /* L16. Nodes are lost when a step is recorded, or while it is carried out. */
@@ -355,11 +313,11 @@ static void test_loss_at_any_step(void **state)
         version = 0;
         for (unsigned steps = 0; steps < 16 && !operate(&sim); steps++) {
             await(stepped);
-            version = dcs_state(informed()->dcs)->procedures.version;
+            version = dcs_state(sim_informed(&sim)->dcs)->procedures.version;
             if (sim_random(&sim, 6) != 0)
                 continue;
             sim_run(&sim, sim_random(&sim, 2) * sim_random(&sim, 400));
-            lose(sim_random(&sim, 3) == 0 ? story.worker : &sim.nodes[sim_random(&sim, sim.nodes_nr)]);
+            sim_lose(sim_random(&sim, 3) == 0 ? story.worker : &sim.nodes[sim_random(&sim, sim.nodes_nr)]);
         }
         finish();
     }

@@ -440,6 +440,18 @@ static void no_pause_is_unrecorded_or_left_behind(void **state)
         assert_int_equal((m).phase, expected);                                                                \
     } while (0)
 
+static void pause_timeout_counts_from_the_end_of_a_conversion(void **state)
+{
+    struct move m = move_initial(0, 30);
+
+    (void)state;
+    MOVE(m, MOVE_WAITING, .now_ms = 1, .holder_request = 7);
+    MOVE(m, MOVE_WAITING, .now_ms = 100, .converting = true);
+    MOVE(m, MOVE_WAITING, .now_ms = 129);
+    MOVE(m, MOVE_NONE, .now_ms = 130);
+    MOVE(m, MOVE_NONE, .now_ms = 131, .converting = true);
+}
+
 static void the_primary_stops_when_drained_or_late(void **state)
 {
     struct move m = move_initial(0, 30), draining;
@@ -504,6 +516,7 @@ int main(void)
         cmocka_unit_test(a_watcher_resumes_only_for_a_lost_or_late_claimant),
         cmocka_unit_test(no_pause_is_unrecorded_or_left_behind),
         cmocka_unit_test(the_primary_stops_when_drained_or_late),
+        cmocka_unit_test(pause_timeout_counts_from_the_end_of_a_conversion),
         cmocka_unit_test(a_request_is_followed_once),
     };
 

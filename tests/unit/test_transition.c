@@ -1,4 +1,5 @@
-/* The state machine's rules for a restore, and each member's part. tests/sim/test_restore.c has whole clusters. */
+/* The state machine's rules for a restore and a major upgrade, and each member's part. tests/sim/test_restore.c and
+ * test_upgrade.c have whole clusters. */
 
 #include "pgquorum/eligibility.h"
 #include "pgquorum/err.h"
@@ -360,6 +361,110 @@ static void test_outdated_members_are_no_candidates_or_sources(void **unused)
     }
 }
 
+/* ---- a major upgrade ---- */
+
+enum { OLD = 15000,
+       NEW = 17000 };
+
+static bool upgrade(enum transition_action action, const char *keeper, const char *standby, uint64_t epoch)
+{
+    struct command c = {.type = COMMAND_PROCEDURE, .procedure.expected_version = state.procedures.version};
+
+    c.procedure.record = (struct state_procedure){.id = id, .kind = PROCEDURE_RESTORE};
+    c.procedure.transition =
+        (struct transition_change){.action = action, .epoch = epoch, .system_id = NEW, .from = 15, .to = 17};
+    snprintf(c.procedure.transition.keeper, NAME_LEN, "%s", keeper);
+    snprintf(c.procedure.transition.standby, NAME_LEN, "%s", standby);
+    return apply(c);
+}
+
+static void convert(void)
+{
+    assert_true(apply((struct command){.type = COMMAND_SYSTEM_ID, .system_id = {OLD}}));
+    assert_false(upgrade(TRANSITION_CONVERT, "n2", "n3", 2));
+    assert_false(upgrade(TRANSITION_CONVERT, "n1", "n3", 1));
+    assert_false(upgrade(TRANSITION_CONVERT, "n3", "n3", 1));
+    assert_true(upgrade(TRANSITION_CONVERT, "n2", "n3", 1));
+}
+
+static void test_the_commit_needs_the_epoch_and_both_partners(void **unused)
+{
+    (void)unused;
+    convert();
+    assert_false(upgrade(TRANSITION_COMMIT, "", "n3", 0));
+    assert_false(upgrade(TRANSITION_COMMIT, "n2", "", 0));
+    assert_false(change(TRANSITION_BEGIN, "n3", 0));
+    assert_false(apply((struct command){.type = COMMAND_CONFIG, .config.json = "{\"pause\": true}"}));
+    release();
+    assert_false(upgrade(TRANSITION_COMMIT, "n2", "n3", 0));
+    assert_true(grant(COMMAND_GRANT_PRIMARY, "n1", 3, 9000));
+    assert_false(upgrade(TRANSITION_COMMIT, "n2", "n3", 0));
+    assert_true(change(TRANSITION_RETURN, "", 0));
+    assert_true(state.cluster.system_id == OLD && state.lock.timeline == 3 && t->barred_nr == 0 && !t->returned);
+}
+
+static void test_the_commit_is_one_command(void **unused)
+{
+    (void)unused;
+    convert();
+    assert_true(upgrade(TRANSITION_COMMIT, "n2", "n3", 0));
+    assert_true(state.cluster.system_id == NEW && t->upgrade.major == 17 && transition_supersedes(t, OLD));
+    assert_true(state.lock.timeline == 1 && state.lock.timeline_top == 1 && !state_holder_deposed(&state));
+    assert_true(state.history_nr == 0 && state.status.lsn == 0 && state.slots[0].generation == 4);
+    assert_true(state_sync_has(&state, "n1") && state_sync_has(&state, "n3") && !state_sync_has(&state, "n2"));
+    /* Late commands about the old version. */
+    assert_false(apply((struct command){.type = COMMAND_TIMELINE, .timeline = {1, 3}}));
+    assert_false(apply((struct command){.type = COMMAND_HISTORY, .history = {1, 2, 100}}));
+    assert_false(step(PROCEDURE_FAILED, TRANSITION_KEEP, "", 0));
+    assert_false(change(TRANSITION_RETURN, "", 0));
+    release();
+    assert_false(caught_up("n2", t->version));
+    assert_false(grant(COMMAND_GRANT, "n2", 3, 9000));
+    assert_true(grant(COMMAND_GRANT, "n3", 1, 9000));
+    assert_int_equal(state.lock.timeline_top, 2);
+}
+
+static void test_a_rollback_continues_the_old_timelines(void **unused)
+{
+    (void)unused;
+    convert();
+    assert_true(upgrade(TRANSITION_COMMIT, "n2", "n3", 0));
+    release();
+    assert_true(grant(COMMAND_GRANT, "n3", 1, 9000));
+    assert_false(change(TRANSITION_UNDO, "", 0));
+    assert_false(change(TRANSITION_RESERVE, "", 3));
+    assert_true(change(TRANSITION_RESERVE, "", 4));
+    assert_int_equal(state.lock.timeline_top, 2);
+    assert_true(change(TRANSITION_UNDO, "", 0));
+    assert_true(state.cluster.system_id == OLD && t->upgrade.major == 15 && transition_supersedes(t, NEW));
+    assert_true(t->floor == 4 && state.slots[0].lsn == 0 && state_holder_deposed(&state));
+    assert_false(apply((struct command){.type = COMMAND_TIMELINE, .timeline = {2, 9}}));
+    release();
+    assert_false(grant(COMMAND_GRANT, "n1", 9, 9000));
+    assert_false(grant(COMMAND_GRANT, "n3", 9, 9000));
+    assert_true(grant(COMMAND_GRANT_PRIMARY, "n2", 4, LSN));
+}
+
+static void test_the_holder_lends_only_when_its_wal_is_elsewhere(void **unused)
+{
+    struct ha_peer *standby;
+
+    (void)unused;
+    scene_init(&scene);
+    scene.v.lock = (struct ha_lock){.phase = LOCK_HELD, .ours = true, .holder = "n1", .epoch = 4, .converting = true};
+    scene.v.page.epoch = 4;
+    scene.v.transition.upgrade.needs_standby = true;
+    scene.pg = (struct pg_facts){.data = PG_DATA_USED, .system_id = 77, .last_wal = LAST_WAL_FAILING};
+    scene.pg.control = (struct pg_control){.valid = true, .state = PG_CONTROL_SHUTDOWN, .checkpoint_lsn = LSN};
+    standby = scene_peer(&scene, "n2");
+    standby->lsn = LSN + 1;
+    assert_int_equal(decide(&scene).code, REASON_upgrade_awaits_archive);
+    scene.pg.last_wal = LAST_WAL_ARCHIVED;
+    assert_true(decide(&scene).role == HA_LEND && (decide(&scene).also & HA_HOLD));
+    standby->lsn = LSN;
+    assert_int_equal(decide(&scene).code, REASON_upgrade_awaits_standby);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -373,6 +478,10 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_another_restore_spares_the_heir, setup, teardown),
         cmocka_unit_test_setup_teardown(test_no_switch_to_a_member_outside_the_failsafe_record, setup, teardown),
         cmocka_unit_test_setup_teardown(test_undo, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_the_commit_needs_the_epoch_and_both_partners, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_the_commit_is_one_command, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_rollback_continues_the_old_timelines, setup, teardown),
+        cmocka_unit_test(test_the_holder_lends_only_when_its_wal_is_elsewhere),
         cmocka_unit_test(test_discarded_data_waits_for_the_archive_and_is_compared),
         cmocka_unit_test(test_the_keeper_is_not_repaired),
         cmocka_unit_test(test_data_is_reclaimed_only_after_its_job),

@@ -13,7 +13,7 @@ bool judge_leader_changing(const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
 
-    if ((v->request.id != 0 && v->cluster.request_due) || v->transition.heir[0] != 0)
+    if ((v->request.id != 0 && v->cluster.request_due) || v->transition.heir[0] != 0 || v->lock.converting)
         return true;
     if (v->lock.phase == LOCK_FREE)
         return v->lock.released && v->lock.successor[0] != 0;

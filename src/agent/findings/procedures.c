@@ -3,6 +3,7 @@
 #include "pgquorum/rotation.h"
 #include "rules.h"
 
+#include "pgquorum/pgparse.h"
 #include "pgquorum/procedure.h"
 
 static const uint64_t failure_shown_us = UINT64_C(86400000000);
@@ -23,7 +24,7 @@ static void judge_restore(struct judgement *j, const struct state *s)
     const struct state_transition *t = &s->transition;
     const struct state_procedure *p = state_running_procedure(&s->procedures);
 
-    if (t->phase == TRANSITION_NONE || (p != NULL && p->id == t->procedure))
+    if (t->phase == TRANSITION_NONE || t->upgrading || (p != NULL && p->id == t->procedure))
         return;
     if (t->phase == TRANSITION_PREPARING)
         FINDING_ADD(j, restore_unfinished, t->worker, t->worker,
@@ -36,6 +37,37 @@ static void judge_restore(struct judgement *j, const struct state *s)
                     "finish, or pgquorum restore undo");
 }
 
+static uint64_t retained_for(const struct judge_input *in, const char *member)
+{
+    char name[NAME_LEN];
+
+    slot_name(member, name);
+    EACH_MEMBER(in, m)
+    {
+        const struct member_status *s = m->shown.status;
+
+        if (m->shown.leader && s != NULL && member_status_slot(s, name) != NULL)
+            return member_status_retained(s, member_status_slot(s, name));
+    }
+    return 0;
+}
+
+static void judge_upgrade(struct judgement *j, const struct judge_input *in)
+{
+    const struct state_transition *t = &in->state->transition;
+
+    if (!transition_on_new_version(t))
+        return;
+    if (t->keeper[0] != 0)
+        FINDING_ADD(j, upgrade_unfinished, t->keeper, t->upgrade.major, t->keeper, t->upgrade.other_major,
+                    retained_for(in, t->keeper) >> 20);
+    EACH_MEMBER(in, m)
+    {
+        if (judge_present(m) && strcmp(m->shown.status->reason_code, "upgrade_missed") == 0)
+            FINDING_ADD(j, upgrade_missed, m->shown.name, m->shown.name, t->upgrade.major);
+    }
+}
+
 void judge_procedures(struct judgement *j, const struct judge_input *in)
 {
     const struct state_procedures *all = &in->state->procedures;
@@ -44,6 +76,7 @@ void judge_procedures(struct judgement *j, const struct judge_input *in)
     if (p != NULL && in->procedure_wait != NULL && in->procedure_wait[0] != '\0' && !job_runs(in))
         FINDING_ADD(j, procedure_waiting, p->member, p->kind, in->procedure_wait)->grace_ms = GRACE_OPERATION_MS;
     judge_restore(j, in->state);
+    judge_upgrade(j, in);
     if (last->state == PROCEDURE_FAILED && in->forecast->view.wall_us < last->changed_us + failure_shown_us)
         FINDING_ADD(j, procedure_failed, last->member, last->kind);
 }

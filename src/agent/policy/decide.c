@@ -250,7 +250,8 @@ static void decide_foreign_data(const struct ha_view *v, struct ha_plan *plan)
         else
             decide_keep_lease(v, plan);
     } else if (v->pg->run == PG_RUN_NONE) {
-        plan->also |= HA_FATAL;
+        if (!transition_bars(&v->transition, v->name)) /* else it may have missed two upgrades, and its vote counts */
+            plan->also |= HA_FATAL;
     } else if (v->pg->order == PG_ORDER_NONE) {
         plan->role = HA_STOP;
     }
@@ -280,7 +281,8 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
     } else if (v->config.witness) {
         say(plan, REASON_witness);
     } else if (v->cluster.initialized && v->pg->system_id != 0 && v->pg->system_id != v->cluster.system_id &&
-               v->pg->data == PG_DATA_USED && !(v->asked.reinit && held_elsewhere)) {
+               v->pg->data == PG_DATA_USED && !(v->asked.reinit && held_elsewhere) &&
+               !transition_supersedes(&v->transition, v->pg->system_id)) {
         decide_foreign_data(v, plan);
     } else if (v->local.guard_dead && !v->lock.ours && !ha_view_writable(v) && v->pg->order == PG_ORDER_NONE) {
         plan->also |= HA_FATAL;
@@ -322,5 +324,6 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
     assert(!transition_sets_aside(&v->transition, v->name) || plan->role == HA_KEEP || plan->role == HA_FENCE ||
            plan->role == HA_STOP || plan->role == HA_STOP_IMMEDIATE || plan->role == HA_LEND || plan->role == HA_EXIT ||
            v->asked.stop); /* S46 */
+    assert(!v->lock.converting || (plan->role != HA_START_PRIMARY && plan->role != HA_PROMOTE)); /* S48 */
     assert(plan->code != REASON_none);
 }

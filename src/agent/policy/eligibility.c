@@ -30,7 +30,7 @@ static const struct rule {
     const char *text; /* NULL: formatted by eligibility_describe() */
 } rules[] = {
     {OBSTACLE_WITNESS, ALWAYS, "witness", "it is a witness: it votes and has no PostgreSQL"},
-    {OBSTACLE_RESTORING, NOW, "restoring", "a restore uses its data directory, or it has not caught up since"},
+    {OBSTACLE_RESTORING, NOW, "restoring", "a restore or upgrade has set it aside, and it has not caught up since"},
     {OBSTACLE_UNREACHABLE, NOW, "unreachable", "it is unreachable"},
     {OBSTACLE_NOFAILOVER, ALWAYS, "nofailover",
      "it is tagged nofailover, or its failover_priority is 0 or less"},

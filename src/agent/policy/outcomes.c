@@ -46,6 +46,8 @@ static void succeeded(struct outcomes *o, const struct ha_view *v, const struct 
     } else if (e->operation == PG_ORDER_STOP) {
         o->stopped_lsn = e->result->lsn;
         o->stopped_timeline = e->result->timeline;
+    } else if (e->operation == PG_ORDER_RECLAIM) { /* its WAL ends elsewhere now */
+        o->stopped_lsn = o->stopped_timeline = 0;
     } else if (e->operation == PG_ORDER_POST_BOOTSTRAP) {
         o->post_bootstrap_done = true;
     } else if (e->operation == PG_ORDER_CLONE) {

@@ -4,7 +4,11 @@
  *   deposed holder   stops PostgreSQL as for a switchover, and releases the lock
  *   worker, keeper   stop PostgreSQL, and lend the data directory when a job needs it
  *   heir             reclaims the new data, and takes the lock without an election
- *   the others       rejoin as usual (rejoin.c) once the new primary is there */
+ *   the others       rejoin as usual (rejoin.c) once the new primary is there
+ *
+ * In a major upgrade's conversion the holder keeps the lock. It stops PostgreSQL, each standby stops at that checkpoint,
+ * and all lend their data directories. Reclaiming one gives it the version that the log shows then. Members that are
+ * left with the other version stay down until the upgrade has ended, and then take a base backup. */
 
 #include "decide_private.h"
 
@@ -54,7 +58,10 @@ static void set_aside(const struct ha_view *v, struct ha_plan *plan)
     if ((worker || v->transition.reserved != 0) && !v->pg->lent && !v->raft.replays_past &&
         !ha_recent(v, v->last.other_failed_ms))
         plan->role = HA_LEND;
-    say_plain(plan, worker ? REASON_restore_worker : REASON_restore_keeper);
+    if (v->transition.upgrading)
+        say(plan, REASON_upgrade_keeper, v->transition.upgrade.other_major);
+    else
+        say_plain(plan, worker ? REASON_restore_worker : REASON_restore_keeper);
 }
 
 /* Until the archive has the first segment of the new timeline, recovery would find the discarded WAL there. */
@@ -77,12 +84,79 @@ static bool awaits_primary(const struct ha_view *v, struct ha_plan *plan)
     return true;
 }
 
+/* ---- a major upgrade ---- */
+
+static bool converts_here(const struct ha_view *v)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    const struct pg_facts *pg = v->pg;
+
+    if (!v->lock.converting || v->lock.ours)
+        return v->lock.converting && ha_view_holds(v);
+    if (pg->lent || pg->data != PG_DATA_USED || !pg->standby_signal || pg->system_id != v->cluster.system_id)
+        return pg->lent;
+    return pg->run == PG_RUN_NONE || pg->run == PG_RUN_STOPPING ||
+           (holder != NULL && holder->fresh && holder->stop_lsn != 0 && pg->replayed_lsn > holder->stop_lsn);
+}
+
+/* S48. Once the directory is lent, the holder could no longer pass its WAL on (stop_handover.c). */
+static bool last_wal_is_elsewhere(const struct ha_view *v, uint64_t stop_lsn)
+{
+    for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
+        if (p->fresh && !p->restoring && !p->nofailover && (p->lsn > stop_lsn || p->stop_lsn == stop_lsn))
+            return true;
+    }
+    return v->transition.keeper[0] == '\0' && !v->transition.upgrade.needs_standby;
+}
+
+/* The procedure ends every wait here, and a conversion whose primary has not shut down cleanly. */
+static void convert(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct pg_facts *pg = v->pg;
+    uint64_t stop_lsn = ha_view_stop_lsn(v);
+
+    say(plan, REASON_upgrade_converting);
+    if (pg->lent || pg->data != PG_DATA_USED || v->raft.replays_past || (v->lock.ours && stop_lsn == 0))
+        return;
+    if (v->lock.ours && pg->last_wal != LAST_WAL_ARCHIVED && pg->last_wal != LAST_WAL_NO_ARCHIVE)
+        say(plan, REASON_upgrade_awaits_archive);
+    else if (v->lock.ours && !last_wal_is_elsewhere(v, stop_lsn))
+        say(plan, REASON_upgrade_awaits_standby);
+    else if (!ha_recent(v, v->last.other_failed_ms))
+        plan->role = HA_LEND;
+}
+
+static bool has_other_version(const struct ha_view *v)
+{
+    return v->pg->data == PG_DATA_USED && transition_supersedes(&v->transition, v->pg->system_id) &&
+           !(v->asked.reinit && v->lock.phase == LOCK_HELD && !v->lock.deposed);
+}
+
+/* S50 */
+static void leave_other_version(const struct ha_view *v, struct ha_plan *plan)
+{
+    if (transition_on_new_version(&v->transition))
+        say(plan, REASON_upgrade_missed, v->transition.upgrade.major);
+    else if (v->lock.phase != LOCK_HELD || v->lock.deposed || v->raft.replays_past || v->dynconf->pause)
+        say(plan, REASON_waiting_for_leader);
+    else
+        decide_clone(v, plan, ha_view_peer(v, v->lock.holder), true);
+}
+
+/* ---- both kinds ---- */
+
+/* The holder whose conversion has ended goes on, with either version, if it can take its data back. */
+static bool keeps_lock(const struct ha_view *v)
+{
+    return ha_view_holds(v) && !v->lock.deposed && v->pg->lent && !ha_recent(v, v->last.other_failed_ms);
+}
+
 bool decide_transition(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct pg_facts *pg = v->pg;
-    bool aside = transition_sets_aside(&v->transition, v->name);
+    bool aside = transition_sets_aside(&v->transition, v->name), converts = converts_here(v);
 
-    if (!aside && !is_heir(v) && !(v->lock.ours && v->lock.deposed) && !pg->lent)
+    if (!aside && !converts && !is_heir(v) && !(v->lock.ours && v->lock.deposed) && !pg->lent && !has_other_version(v))
         return awaits_primary(v, plan);
     if (v->lock.phase == LOCK_HELD)
         decide_keep_lease(v, plan);
@@ -91,8 +165,10 @@ bool decide_transition(const struct ha_view *v, struct ha_plan *plan)
     } else if (pg->run != PG_RUN_NONE) {
         plan->role = pg->run == PG_RUN_STOPPING ? HA_STOP_IMMEDIATE : HA_STOP;
         plan->checkpoint = pg_is_open(pg); /* which also has the poolers hold their clients */
-        say(plan, REASON_restore_stopping);
-    } else if (v->lock.ours) {
+        say_plain(plan, converts ? REASON_upgrade_stopping : REASON_restore_stopping);
+    } else if (converts) {
+        convert(v, plan);
+    } else if (v->lock.ours && !keeps_lock(v)) {
         decide_release(v, plan, "", 0);
         say(plan, REASON_restore_released);
     } else if (pg->data == PG_DATA_UNKNOWN) {
@@ -101,9 +177,11 @@ bool decide_transition(const struct ha_view *v, struct ha_plan *plan)
         set_aside(v, plan);
     } else if (is_heir(v)) {
         as_heir(v, plan);
-    } else {
-        assert(pg->lent);
+    } else if (pg->lent) {
         reclaim(v, plan, 0);
+    } else {
+        assert(has_other_version(v));
+        leave_other_version(v, plan);
     }
     return true;
 }

@@ -42,6 +42,14 @@ uint32_t ha_view_timeline(const struct ha_view *v)
     return control->min_recovery_timeline > control->timeline ? control->min_recovery_timeline : control->timeline;
 }
 
+uint64_t ha_view_stop_lsn(const struct ha_view *v)
+{
+    const struct pg_control *control = &v->pg->control;
+    bool clean = control->state == PG_CONTROL_SHUTDOWN || control->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY;
+
+    return v->pg->run == PG_RUN_NONE && control->valid && clean ? control->checkpoint_lsn : 0;
+}
+
 bool ha_view_outdated(const struct ha_view *v)
 {
     return transition_bars(&v->transition, v->name) || transition_discards(&v->transition, ha_view_timeline(v));
@@ -60,7 +68,8 @@ bool ha_view_caught_up(const struct ha_view *v)
     if (!v->raft.ready || v->lock.phase != LOCK_HELD || v->lock.deposed || holder == NULL || !holder->fresh ||
         !holder->primary || holder->epoch != v->lock.epoch)
         return false;
-    return pg->data == PG_DATA_USED && pg_role_known(pg) && pg->recovery && !pg->query_failing &&
+    return pg->data == PG_DATA_USED && pg->system_id == v->cluster.system_id && pg_role_known(pg) && pg->recovery &&
+           !pg->query_failing &&
            (pg->receiver_streaming || v->config.nostream) && pg->timeline == holder->timeline &&
            decide_own_lsn(pg) + v->dynconf->maximum_lag_on_failover >= holder->lsn;
 }

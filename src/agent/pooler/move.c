@@ -30,6 +30,8 @@ static enum move_phase next_phase(const struct move *m, const struct move_input 
 void move_advance(struct move *m, const struct move_input *in)
 {
     assert(in->pause_timeout_ms > 0);
+    if (in->converting)
+        m->until_ms = in->now_ms + in->pause_timeout_ms;
     if (in->stop_asked != 0 && !in->no_successor)
         begin(m, in, in->stop_asked, true);
     else if (in->holder_request != 0 && in->holder_request != m->request && !in->no_successor)

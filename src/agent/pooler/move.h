@@ -10,6 +10,7 @@
  *    └─────────────────────────── a new request of the lock holder ───────────────────┘
  *
  * pause_timeout also ends DRAINING and STOPPING. A request is followed once, so its deadline cannot be renewed.
+ * Only a major upgrade postpones it: the conversion has a limit of its own, and pause_timeout counts from its end.
  * Invariant: every phase but NONE has a deadline in the future. */
 
 #include <stdbool.h>
@@ -37,6 +38,7 @@ struct move_input {
     bool stop_running;       /* the operation that stops or restarts this node's PostgreSQL */
     bool drained;            /* every pooler is ready for this node's request */
     bool primary_open;       /* the lock holder serves clients and requests nothing */
+    bool converting;         /* a major upgrade keeps the primary stopped, as a majority confirms */
     bool no_successor;       /* this agent is exiting, and no other member can lead */
 };
 

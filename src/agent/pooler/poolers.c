@@ -148,6 +148,7 @@ static void advance_move(struct poolers *p, const struct reports *reports, uint6
         .holder_request = reports_request(reports, agent_state(p->agent)->lock.holder),
         .stop_running = order == PG_ORDER_STOP || order == PG_ORDER_RESTART,
         .drained = drivers_ready(p) && reports_ready(reports, p->move.request),
+        .converting = state_converting(agent_state(p->agent)) && agent_quorum(p->agent) && !p->stopping,
         .no_successor = p->stopping && !has_successor(reports),
     };
 

@@ -185,6 +185,8 @@ void history_check(struct pg *pg)
     struct history_job *job;
     uint32_t timeline = pg->facts.timeline;
 
+    if (pg->facts.recovery) /* after a major upgrade, a promotion may take the same ID again */
+        background->history_timeline = 0;
     if (pg->facts.recovery || timeline == 0 || background->history_running ||
         background->history_timeline == timeline || pg->closing)
         return;

@@ -121,12 +121,13 @@ static bool served(struct procedure_call *c, const char *name, json_t *hosts)
     return true;
 }
 
-/* S41. It may need any backup again, so none expires. */
+/* S41. It may need any backup again, and so may the rollback of an upgrade, so none expires. */
 bool restore_unfinished(const struct procedure_view *v)
 {
     const struct state_procedure *restore = procedure_newest(v->procedures, PROCEDURE_RESTORE, false);
 
-    return restore != NULL && (restore->state == PROCEDURE_RUNNING || restore->state == PROCEDURE_PARKED);
+    return (restore != NULL && (restore->state == PROCEDURE_RUNNING || restore->state == PROCEDURE_PARKED)) ||
+           (v->state != NULL && transition_on_new_version(&v->state->transition));
 }
 
 static bool await_backup(struct procedure_call *c, const char *type)

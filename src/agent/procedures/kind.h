@@ -76,6 +76,9 @@ const char *backup_verify_refusal(const struct state *s, json_t *arguments);
 void restore_next(struct procedure_call *c);
 const char *restore_refusal(const struct state *s, json_t *arguments);
 const char *restore_request_refusal(const struct state *s, const struct state_procedure *p, const char *request);
+void upgrade_next(struct procedure_call *c);
+const char *upgrade_refusal(const struct state *s, json_t *arguments);
+const char *upgrade_request_refusal(const struct state *s, const struct state_procedure *p, const char *request);
 void rotate_next(struct procedure_call *c);
 const char *rotate_refusal(const struct state *s, json_t *arguments);
 

@@ -24,6 +24,7 @@ static const struct kind {
     {PROCEDURE_BACKUP, backup_next, backup_refusal, NULL},
     {PROCEDURE_BACKUP_VERIFY, backup_verify_next, backup_verify_refusal, NULL},
     {PROCEDURE_RESTORE, restore_next, restore_refusal, restore_request_refusal},
+    {PROCEDURE_UPGRADE, upgrade_next, upgrade_refusal, upgrade_request_refusal},
     {PROCEDURE_ROTATE, rotate_next, rotate_refusal, NULL},
 };
 

@@ -42,7 +42,7 @@ const char *restore_refusal(const struct state *s, json_t *arguments)
     if (m == NULL || m->role == MEMBER_WITNESS)
         return "the worker must be a member that has a PostgreSQL";
     if (s->transition.phase != TRANSITION_NONE)
-        return "another restore has not ended; see `pgquorum restore status`";
+        return "another restore or an upgrade has not ended; see `pgquorum doctor`";
     return s->cluster.system_id == 0 ? "the cluster is not initialized; use `pgquorum init --from-backup`" : NULL;
 }
 

@@ -120,6 +120,21 @@ static bool permanent(const struct agent *a, const char *slot)
     return slots_owner(dcs_state(a->cfg.dcs), a->dynconf.slots, slot) != NULL;
 }
 
+/* The keeper of a major upgrade catches up from its slot, however long it is away. */
+static bool keeps_old_version(const struct state_transition *t, const char *name)
+{
+    return transition_on_new_version(t) && strcmp(t->keeper, name) == 0;
+}
+
+/* A restore's worker and keeper get their WAL from the archive. Who has missed an upgrade needs a base backup. */
+static bool needs_no_wal(const struct state_transition *t, const char *name, const struct member_status *st)
+{
+    bool missed = st != NULL && !st->lent && transition_bars(t, name) && transition_supersedes(t, st->system_id) &&
+                  st->state == PG_STOPPED && st->task[0] == 0;
+
+    return !keeps_old_version(t, name) && (missed || (st != NULL && st->needs_backup) || transition_sets_aside(t, name));
+}
+
 /* `followers`: only those that are told to stream from here (replicatefrom). */
 static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned peers_nr, bool followers,
                          struct wants *wants)
@@ -131,7 +146,8 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
         const struct state_member *m = &s->members[i];
         const struct dcs_peer *peer = peer_find(peers, peers_nr, m->node_id);
         const struct member_status *st = peer != NULL ? peer->status : NULL;
-        bool unused = streams_elsewhere(a, m, peer), kept;
+        bool keeper = keeps_old_version(&s->transition, m->name), kept;
+        bool unused = !keeper && streams_elsewhere(a, m, peer);
         struct slot_want *want;
 
         if (followers && !follows(a, m))
@@ -139,16 +155,15 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
         slot_name(m->name, name); /* nothing else than [a-z0-9_] goes into a statement */
         kept = permanent(a, name);
         if (strcmp(m->name, a->view.name) == 0 ||
-            (!kept && (!may_have_postgres(a, m, name) || expired(a, peer, a->slots.since_ms) || unused)))
+            (!kept && !keeper && (!may_have_postgres(a, m, name) || expired(a, peer, a->slots.since_ms) || unused)))
             continue;
         want = name[0] != 0 ? add(a, wants, name) : NULL;
         if (want == NULL)
             continue;
-        want->awaited = st != NULL && !st->nofailover && !unused;
+        want->awaited = st != NULL && !st->nofailover && !unused && !keeper;
         want->permanent = kept;
         want->unused = unused;
-        /* A transition's worker and keeper get their WAL from the archive. */
-        want->needs_backup = (st != NULL && st->needs_backup) || transition_sets_aside(&s->transition, m->name);
+        want->needs_backup = needs_no_wal(&s->transition, m->name, st);
         want->resumes = st != NULL && (st->state == PG_CREATING_REPLICA ||
                                        (a->view.pg->recovery && (st->streaming || st->role == ROLE_PRIMARY)));
         if (kept)
@@ -198,7 +213,7 @@ static void give_turn(struct agent *a, const struct dcs_peer *peers, unsigned pe
         const struct member_status *st = peers[i].status;
         const struct ha_peer *p = m != NULL ? ha_view_peer(&a->view, m->name) : NULL;
 
-        if (p == NULL || p->witness || p->nostream || st == NULL || !peers[i].info->connected ||
+        if (p == NULL || p->witness || p->nostream || p->restoring || st == NULL || !peers[i].info->connected ||
             a->view.now_ms > peers[i].status_ms + FRESH_MS)
             continue;
         if (st->state != PG_RUNNING || !st->streaming) {
@@ -815,6 +830,7 @@ bool agent_run_slots(struct agent *a)
                               .unsettled = !status_settled(a),
                               .timeline_top = s->lock.timeline_top,
                               .logical = v->pg->wal_logical,
+                              .upgraded = state_holder_upgraded(s),
                               .protect_disk = a->dynconf.member_slots_protect_disk,
                               .wal_disk = a->status.volumes[VOLUME_WAL],
                               .ignore = a->dynconf.ignore_slots,

@@ -411,7 +411,9 @@ static enum slot_condition hold(struct planner *p, const struct slot_want *want,
     if (want->logical && !p->v->logical)
         return SLOT_NOT_LOGICAL;
     if (slot == NULL) {
-        if (recorded != NULL && p->opened)
+        if (recorded != NULL && p->v->upgraded)
+            note_reason(p, want->name, "a major upgrade could not carry it over");
+        else if (recorded != NULL && p->opened)
             note_reason(p, want->name, not_ready);
         create(p, want, want->declared ? next_generation(p, known) : SLOT_MEMBER,
                recorded != NULL ? "it no longer exists; changes that its consumer has not read are lost" : NULL);

@@ -11,6 +11,7 @@
  * the version that this agent was told it had written in this epoch, and nothing of ours is under way. */
 
 enum { HURRY_MS = 100, SETTLE_MS = 5000 };
+enum { EXPECTED_MS = 15000 }; /* for the standby of a major upgrade to start */
 
 static bool holds(const struct ha_view *v)
 {
@@ -221,6 +222,34 @@ static void gather_asked(struct agent *a, struct ha_view *v)
         v->sync.asked_ms = a->sync.asked_ms;
 }
 
+/* S51. The commit has superseded all our proposals, and its standby has all WAL. So its record counts as ours, and the
+ * start is no reopening, which would empty it. */
+void agent_sync_upgraded(struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    struct agent_sync *sync = &a->sync;
+
+    if (!agent_holds(a) || !state_holder_upgraded(s) || s->sync.version != s->transition.upgrade.committed)
+        return;
+    sync->published = sync->published_from = s->sync.version;
+    sync->published_epoch = sync->proposed_epoch = s->lock.epoch;
+    sync->reopen_epoch = 0;
+    sync->unsettled = false;
+    sync->expected_ms = agent_now(a) + EXPECTED_MS;
+}
+
+/* S51. The upgraded standby starts at the same time as the primary. Commits wait for it rather than go without. */
+static bool expects_standby(struct agent *a, const struct ha_view *v, const struct sync_view *s)
+{
+    const struct ha_peer *peer = ha_view_peer(v, s->record->standbys[0]);
+
+    for (unsigned i = 0; peer != NULL && i < s->peers_nr; i++) {
+        if (s->peers[i].usable && strcmp(s->peers[i].name, peer->name) == 0)
+            a->sync.expected_ms = 0;
+    }
+    return v->now_ms < a->sync.expected_ms && peer != NULL && peer->fresh;
+}
+
 void agent_observe_sync(struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
@@ -249,7 +278,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     view_init(a, v, open, &s);
     v->sync.open = open;
     if (open) {
-        if (known)
+        if (known && !expects_standby(a, v, &s))
             sync_decide(&s, &a->sync.step);
         a->sync.hurry = in_change(&s, v);
         v->sync.ready = true;

@@ -23,6 +23,7 @@ struct agent_sync {
     bool hurry;
     unsigned unreported;   /* as in the last sync_view, ... */
     uint64_t settling_ms;  /* ... and until when it is `settling` */
+    uint64_t expected_ms;  /* until then the record stays as a major upgrade has set it */
     uint64_t asked_ms;     /* release asked for */
     char let_go[NAME_LEN]; /* a standby that is to be removed, ... */
     uint64_t let_go_ms;    /* ... not usable until then */
@@ -33,6 +34,8 @@ struct agent_sync {
 /* RELEASE_UNUSED restores the synchronous set of before the grant under a new version. Is that set still true? */
 bool agent_sync_restorable(const struct agent *a);
 void agent_observe_sync(struct agent *a, struct ha_view *v);
+/* The data directory was reclaimed. If a major upgrade was committed, the new version has not run yet. */
+void agent_sync_upgraded(struct agent *a);
 void agent_sync_yield(struct agent *a, const struct ha_view *v); /* in YIELD_RELEASING, after the above */
 /* Carry out the step of the newest view. */
 void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);

@@ -169,6 +169,29 @@ int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t
     return follow(cli, c, member_count(procedure, "id"), NULL) == LOST;
 }
 
+/* The consistent read comes first, so that the node has applied the last step. */
+int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind, json_t **newest)
+{
+    struct http_call call = {0};
+    json_t *state = cluster_read(cli, c, "/state", &call) ? json_from_text(buf_cstr(&call.answer)) : NULL;
+    json_t *all = cli_get_json(cli, c->base, "/procedures"), *row;
+    bool known = json_is_object(state) && json_is_true(json_object_get(all, "quorum"));
+    size_t i;
+
+    json_decref(c->state);
+    c->state = state;
+    json_array_foreach(json_object_get(all, "procedures"), i, row)
+    {
+        if (strcmp(member_text(row, "kind"), kind) != 0)
+            continue;
+        json_decref(*newest);
+        *newest = json_incref(row);
+    }
+    json_decref(all);
+    http_call_close(&call);
+    return known ? 0 : cli_error(cli, "no member with a majority answers; see `pgquorum explain`");
+}
+
 /* ---- the subcommand ---- */
 
 /* Status 409: the procedure took a step in the same moment. */

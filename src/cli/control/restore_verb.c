@@ -50,27 +50,9 @@ static const char *last_commit(const struct restore *r, char ret[COPY_TIME_LEN])
     return copy_time_text(member_count(json_object_get(data(r), "plan"), "commit_us"), ret);
 }
 
-/* The consistent read comes first, so that the node has applied the last step. */
 static int refresh(struct restore *r)
 {
-    struct http_call call = {0};
-    json_t *state = cluster_read(r->cli, &r->cluster, "/state", &call) ? json_from_text(buf_cstr(&call.answer)) : NULL;
-    json_t *all = cli_get_json(r->cli, r->cluster.base, "/procedures"), *row;
-    bool known = json_is_object(state) && json_is_true(json_object_get(all, "quorum"));
-    size_t i;
-
-    json_decref(r->cluster.state);
-    r->cluster.state = state;
-    json_array_foreach(json_object_get(all, "procedures"), i, row)
-    {
-        if (!is(row, "kind", PROCEDURE_RESTORE))
-            continue;
-        json_decref(r->procedure);
-        r->procedure = json_incref(row);
-    }
-    json_decref(all);
-    http_call_close(&call);
-    return known ? 0 : cli_error(r->cli, "no member with a majority answers; see `pgquorum explain`");
+    return procedure_refresh(r->cli, &r->cluster, PROCEDURE_RESTORE, &r->procedure);
 }
 
 static int confirm(const struct restore *r, const char *question)

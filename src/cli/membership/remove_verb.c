@@ -65,7 +65,8 @@ static int remove_confirmed(const struct cli *cli, const struct cluster *c, cons
                 "primary.\nKeep that directory, and run `pgquorum backup setup` with another --repository.",
                 name, backup.path);
     if (strcmp(member_text(transition, "keeper"), name) == 0)
-        cli_say(cli, "%s keeps the data from before the restore: `pgquorum restore undo` needs it.", name);
+        cli_say(cli, "%s keeps the data from before the %s: there is no way back without it.", name,
+                member_text(transition, "kind"));
     if (strcmp(member_text(transition, "heir"), name) == 0)
         cli_say(cli, "Since the restore, %s has the ONLY data that counts: without it, undo or restore again.", name);
     if (rv == 0 && !yes)

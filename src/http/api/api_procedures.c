@@ -19,7 +19,7 @@ static json_t *procedure_json(struct http *h, const struct state_procedure *p)
         status = strcmp(members[i].name, p->member) == 0 ? members[i].status : status;
     json_add_text(row, "kind", p->kind);
     json_add(row, "arguments", json_from_text(p->arguments));
-    if (strcmp(p->kind, PROCEDURE_RESTORE) == 0)
+    if (strcmp(p->kind, PROCEDURE_RESTORE) == 0 || strcmp(p->kind, PROCEDURE_UPGRADE) == 0)
         json_add(row, "data", json_from_text(p->data));
     json_add_text(row, "author", p->author);
     json_add(row, "changed", json_time(p->changed_us - p->changed_us % 1000000, 'T'));

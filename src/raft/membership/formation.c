@@ -158,7 +158,7 @@ bool formation_ran_initdb(const struct founding *founding, const struct state *s
     uint64_t system_id = state->cluster.system_id;
     bool older = system_id != 0 && system_id >> 32 < first->wall_us / 1000000;
 
-    return !founding->restores && !older &&
+    return !founding->restores && !older && state->transition.upgrade.committed == 0 &&
            strncmp(first->author, TEXT_AUTHOR_BOOTSTRAP, strlen(TEXT_AUTHOR_BOOTSTRAP)) == 0;
 }
 

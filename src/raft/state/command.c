@@ -119,9 +119,12 @@ static const struct {
     [COMMAND_PROCEDURE] = {"procedure", FIELDS{U64(procedure.expected_version),
                                                PROCEDURE_FIELDS(struct command, procedure.record.),
                                                FIELD_MAX_OF(FIELD_ENUM, struct command, procedure.transition.action,
-                                                            TRANSITION_RETURN),
+                                                            TRANSITION_COMMIT),
                                                TEXT(procedure.transition.worker),
-                                               U32(procedure.transition.timeline), U64(procedure.transition.lsn), END}},
+                                               U32(procedure.transition.timeline), U64(procedure.transition.lsn),
+                                               TEXT(procedure.transition.keeper), TEXT(procedure.transition.standby),
+                                               U64(procedure.transition.epoch), U64(procedure.transition.system_id),
+                                               U32(procedure.transition.from), U32(procedure.transition.to), END}},
     [COMMAND_CAUGHT_UP] = {"caught_up", FIELDS{U64(caught_up.expected_version), TEXT(caught_up.name), END}},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };

@@ -317,7 +317,7 @@ static json_t *replace_json(const struct state *s)
 
 static json_t *transition_json(const struct state *s)
 {
-    static const char *const phases[] = {"none", "preparing", "trial"};
+    static const char *const phases[] = {"none", "preparing", "trial", "converting"};
     const struct state_transition *t = &s->transition;
     json_t *object, *barred;
 
@@ -325,7 +325,10 @@ static json_t *transition_json(const struct state *s)
         return NULL;
     object = json_object();
     barred = json_array();
+    put_text(object, "kind", t->upgrading ? "upgrade" : "restore");
     put_text(object, "phase", phases[t->phase]);
+    if (t->upgrade.major != 0)
+        put_number(object, "major_version", t->upgrade.major);
     put_text_if(object, "worker", t->phase != TRANSITION_NONE ? t->worker : "");
     put_text_if(object, "keeper", t->keeper);
     put_text_if(object, "heir", t->heir);

@@ -61,8 +61,20 @@ bool state_led_at(const struct state *s, uint64_t epoch, struct state_result *re
     if (!state_held_at(s, epoch, ret))
         return false;
     if (state_holder_deposed(s))
-        state_reject(ret, "a restore replaces the data of %s", s->lock.holder);
+        state_reject(ret, "a restore or rollback replaces the data of %s", s->lock.holder);
     return !state_holder_deposed(s);
+}
+
+/* A late command about the other version's timelines must not count for this one's. */
+bool state_promoted_at(const struct state *s, uint64_t epoch, struct state_result *ret)
+{
+    if (!state_held_at(s, epoch, ret))
+        return false;
+    if (state_holder_upgraded(s) || (s->transition.upgrading && state_holder_deposed(s))) {
+        state_reject(ret, "the system identifier has changed in epoch %" PRIu64, epoch);
+        return false;
+    }
+    return true;
 }
 
 static bool ttl_fits(uint32_t ttl_ms, struct state_result *ret)
@@ -90,7 +102,7 @@ static bool grant_allowed(const struct state *s, const struct command *c, struct
     else if (member != NULL && member->role == MEMBER_WITNESS)
         state_reject(ret, "%s is a witness: it has no PostgreSQL", c->grant.name);
     else if (transition_bars(&s->transition, c->grant.name)) /* S44 */
-        state_reject(ret, "a restore uses the data directory of %s, or it has not caught up since", c->grant.name);
+        state_reject(ret, "a restore or upgrade has set %s aside, and it has not caught up since", c->grant.name);
     else if (transition_below_floor(&s->transition, c->grant.timeline, c->grant.lsn)) /* S45 */
         state_reject(ret, "a restore has discarded the data of %s: only timeline %" PRIu32 " and later ones count",
                      c->grant.name, s->transition.floor);
@@ -286,7 +298,7 @@ void state_rule_timeline(struct state *s, uint64_t index, struct command *c,
     unsigned at;
 
     (void)index;
-    if (!state_held_at(s, c->timeline.epoch, ret))
+    if (!state_promoted_at(s, c->timeline.epoch, ret))
         return;
     if (c->timeline.timeline <= lock->timeline) {
         state_reject(ret, "timeline %" PRIu32 " is not newer than %" PRIu32, c->timeline.timeline,

@@ -50,6 +50,8 @@ struct state_words state_lock_words(const struct state_lock *lock);
 bool state_held_at(const struct state *s, uint64_t epoch, struct state_result *ret);
 /* The same for a record about the holder's data, which must not be deposed. */
 bool state_led_at(const struct state *s, uint64_t epoch, struct state_result *ret);
+/* The same for a record about its timelines. */
+bool state_promoted_at(const struct state *s, uint64_t epoch, struct state_result *ret);
 
 /* state_records.c */
 state_rule state_rule_noop, state_rule_cluster, state_rule_system_id, state_rule_config,

@@ -49,7 +49,7 @@ void state_rule_sync(struct state *s, uint64_t index, struct command *c, struct 
     }
     for (unsigned i = 0; i < c->sync.standbys_nr; i++) {
         if (transition_bars(&s->transition, c->sync.standbys[i])) { /* S44 */
-            state_reject(ret, "a restore bars %s from the synchronous set", c->sync.standbys[i]);
+            state_reject(ret, "a restore or upgrade bars %s from the synchronous set", c->sync.standbys[i]);
             return;
         }
     }
@@ -82,7 +82,7 @@ void state_rule_history(struct state *s, uint64_t index, struct command *c,
     unsigned at = s->history_nr;
 
     (void)index;
-    if (!state_led_at(s, c->history.epoch, ret))
+    if (!state_led_at(s, c->history.epoch, ret) || !state_promoted_at(s, c->history.epoch, ret))
         return;
     while (at > 0 && s->history[at - 1].timeline > c->history.timeline)
         at--;
@@ -215,6 +215,10 @@ void state_rule_config(struct state *s, uint64_t index, struct command *c, struc
                      "the configuration was changed meanwhile: its version is %" PRIu64 ", %" PRIu64
                      " was expected",
                      s->config.version, c->config.expected_version);
+        return;
+    }
+    if (state_converting(s)) { /* in maintenance mode, nobody would start the primary again */
+        state_reject(ret, "a major upgrade has stopped the primary; try again when it runs");
         return;
     }
     if (c->config.json == NULL) {

@@ -259,7 +259,8 @@ const struct field state_fields_12[] = {
     FIELD_LIST_OF(FIELD_ARRAY, struct state, procedures.list, procedures.nr, PROCEDURES_MAX, procedure_fields),
     U64(state, transition.version),
     U64(state, transition.procedure),
-    FIELD_MAX_OF(FIELD_ENUM, struct state, transition.phase, TRANSITION_TRIAL),
+    FIELD_MAX_OF(FIELD_ENUM, struct state, transition.phase, TRANSITION_CONVERTING),
+    BOOL(state, transition.upgrading),
     TEXT(state, transition.worker),
     TEXT(state, transition.keeper),
     TEXT(state, transition.heir),
@@ -272,6 +273,13 @@ const struct field state_fields_12[] = {
     U64(state, transition.floor_lsn),
     U64(state, transition.switched),
     FIELD_LIST_OF(FIELD_ARRAY, struct state, transition.barred, transition.barred_nr, MEMBERS_MAX, name_fields),
+    U64(state, transition.upgrade.epoch),
+    BOOL(state, transition.upgrade.needs_standby),
+    U64(state, transition.upgrade.committed),
+    U32(state, transition.upgrade.major),
+    U64(state, transition.upgrade.other_system_id),
+    U32(state, transition.upgrade.other_major),
+    U32(state, transition.upgrade.other_timeline_top),
     END,
 };
 

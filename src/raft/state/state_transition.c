@@ -29,11 +29,23 @@ bool state_holder_deposed(const struct state *s)
            (s->lock.granted_index < s->transition.switched || transition_bars(&s->transition, s->lock.holder));
 }
 
+bool state_converting(const struct state *s)
+{
+    return s->transition.phase == TRANSITION_CONVERTING && s->lock.phase == LOCK_HELD &&
+           s->lock.epoch == s->transition.upgrade.epoch;
+}
+
+bool state_holder_upgraded(const struct state *s)
+{
+    return s->lock.phase != LOCK_FREE && s->lock.granted_index < s->transition.upgrade.committed;
+}
+
 bool state_transition_valid(const struct state *s)
 {
     const struct state_transition *t = &s->transition;
 
     return t->version <= s->index && t->switched <= t->version && t->floor <= s->lock.timeline_top &&
+           t->upgrade.committed <= t->version &&
            (t->phase == TRANSITION_NONE || (t->procedure != 0 && t->worker[0] != '\0'));
 }
 
@@ -71,7 +83,7 @@ void state_rule_caught_up(struct state *s, uint64_t index, struct command *c, st
     struct state_transition *t = &s->transition;
 
     if (c->caught_up.expected_version != t->version || transition_sets_aside(t, c->caught_up.name)) {
-        state_reject(ret, "a restore uses %s, or has changed meanwhile", c->caught_up.name);
+        state_reject(ret, "a restore or upgrade uses %s, or has changed meanwhile", c->caught_up.name);
         return;
     }
     remove_name(t->barred, &t->barred_nr, c->caught_up.name);
@@ -87,12 +99,52 @@ static const char *begin_refusal(const struct state *s, const struct transition_
     bool leads = s->lock.phase != LOCK_FREE && strcmp(s->lock.holder, change->worker) == 0;
 
     if (s->transition.phase != TRANSITION_NONE)
-        return "another restore has not ended";
+        return "another restore or upgrade has not ended";
     if (worker == NULL || worker->role == MEMBER_WITNESS)
         return "the worker is no member with a PostgreSQL";
     if (change->action == TRANSITION_BEGIN && (leads || state_sync_has(s, change->worker)))
         return "the worker leads or is in the synchronous set";
     return NULL;
+}
+
+static bool is_standby(const struct state *s, const char *name)
+{
+    const struct state_member *m = state_find_member(s, name);
+
+    return m != NULL && m->role != MEMBER_WITNESS && strcmp(name, s->lock.holder) != 0 &&
+           !transition_bars(&s->transition, name);
+}
+
+static const char *partners_refusal(const struct state *s, const struct transition_change *change)
+{
+    if ((change->keeper[0] != '\0' && (!is_standby(s, change->keeper) || strcmp(change->keeper, change->standby) == 0)) ||
+        (change->standby[0] != '\0' && !is_standby(s, change->standby)))
+        return "the keeper and the standby must be two other members that may lead";
+    return NULL;
+}
+
+static const char *convert_refusal(const struct state *s, const struct transition_change *change)
+{
+    if (s->transition.phase != TRANSITION_NONE)
+        return "another restore or upgrade has not ended";
+    if (s->lock.phase != LOCK_HELD || s->lock.epoch != change->epoch || state_holder_deposed(s) ||
+        state_promotion_pending(s) || s->lock.unenforced || state_find_member(s, s->lock.holder) == NULL)
+        return "the primary has changed";
+    return partners_refusal(s, change);
+}
+
+/* S49 */
+static const char *commit_refusal(const struct state *s, const struct transition_change *change)
+{
+    const struct state_transition *t = &s->transition;
+
+    if (!state_converting(s) || state_find_member(s, t->worker) == NULL)
+        return "the conversion has ended, or its member has lost the lock";
+    if (strcmp(change->keeper, t->keeper) != 0 || (t->upgrade.needs_standby && change->standby[0] == '\0'))
+        return "the keeper or the standby is not ready";
+    if (change->system_id == 0 || change->system_id == s->cluster.system_id || change->to <= change->from)
+        return "the system identifier or the version is not new";
+    return partners_refusal(s, change);
 }
 
 bool state_promotion_pending(const struct state *s)
@@ -122,6 +174,8 @@ static const char *switch_refusal(const struct state *s, enum transition_phase f
         return "there is no data to switch to";
     if (!state_may_inherit(s, from == TRANSITION_TRIAL ? t->keeper : t->worker))
         return "the failsafe record would deny that member the lock";
+    if (t->upgrading) /* nobody else takes timelines of the old version */
+        return t->reserved != 0 ? NULL : "no timeline is reserved";
     return state_reservation_stands(s) ? NULL : "a promotion has taken a newer timeline";
 }
 
@@ -132,16 +186,20 @@ const char *state_transition_refusal(const struct state *s, const struct state_p
     bool owner = t->phase != TRANSITION_NONE && next->id == t->procedure;
     bool ends = next->state != PROCEDURE_RUNNING && next->state != PROCEDURE_PARKED;
 
-    if (change->action >= TRANSITION_RESERVE && !owner)
-        return "the procedure has not begun a restore";
+    if (change->action >= TRANSITION_RESERVE && change->action != TRANSITION_CONVERT && !owner)
+        return "the procedure has not begun a restore or upgrade";
     switch (change->action) {
     case TRANSITION_KEEP:
-        return owner && ends && t->phase == TRANSITION_TRIAL ? "the restore must be finished or undone" : NULL;
+        return owner && ends && t->phase == TRANSITION_TRIAL ? "it must be finished or undone" : NULL;
     case TRANSITION_BEGIN:
     case TRANSITION_BEGIN_FORCED:
     case TRANSITION_BEGIN_BESIDE:
         return next->id == 0 || ends ? "only a procedure in progress begins a restore" : begin_refusal(s, change);
     case TRANSITION_RESERVE:
+        if (t->upgrading)
+            return t->phase != TRANSITION_TRIAL || change->timeline <= t->upgrade.other_timeline_top
+                       ? "the timeline ID is taken"
+                       : NULL;
         if (state_promotion_pending(s))
             return "a promotion is under way";
         if (t->phase == TRANSITION_TRIAL && t->heir[0] != '\0' && strcmp(t->keeper, t->worker) == 0)
@@ -154,7 +212,11 @@ const char *state_transition_refusal(const struct state *s, const struct state_p
     case TRANSITION_FINISH:
         return t->phase != TRANSITION_TRIAL ? "the restore has not switched" : NULL;
     case TRANSITION_RETURN:
-        return t->phase != TRANSITION_PREPARING || t->reserved != 0 ? "the worker's data is no standby's" : NULL;
+        return t->phase == TRANSITION_TRIAL || t->reserved != 0 ? "the worker's data is no standby's" : NULL;
+    case TRANSITION_CONVERT:
+        return next->id == 0 || ends ? "only a procedure in progress begins an upgrade" : convert_refusal(s, change);
+    case TRANSITION_COMMIT:
+        return ends ? "a commit does not end its procedure" : commit_refusal(s, change);
     }
     return "unknown action";
 }
@@ -181,6 +243,7 @@ static void begin(struct state *s, uint64_t index, uint64_t procedure, const str
 
     t->procedure = procedure;
     t->phase = TRANSITION_PREPARING;
+    t->upgrading = false;
     memcpy(t->worker, change->worker, NAME_LEN);
     t->beside = change->action == TRANSITION_BEGIN_BESIDE;
     t->returned = false;
@@ -190,6 +253,11 @@ static void begin(struct state *s, uint64_t index, uint64_t procedure, const str
         t->heir[0] = '\0';
     bar(s, t->worker);
     leave_sync(s, index, t->worker);
+}
+
+static const char *replaced_text(const struct state_transition *t)
+{
+    return t->upgrading ? "a major upgrade was rolled back" : "a restore has replaced the data";
 }
 
 /* No consumer may go on with the slot that it knows. The next primary records where the new one begins. */
@@ -204,7 +272,7 @@ static void void_slots(struct state *s, uint64_t index, uint64_t wall_us)
         slot->generation = index > slot->generation ? index : slot->generation + 1;
         slot->lsn = 0;
         slot->wall_us = wall_us;
-        snprintf(slot->reason, sizeof(slot->reason), "a restore has replaced the data");
+        snprintf(slot->reason, sizeof(slot->reason), "%s", replaced_text(&s->transition));
     }
 }
 
@@ -228,7 +296,7 @@ static void raise_floor(struct state *s, uint64_t index, const char *heir, uint6
         s->history_nr--;
     void_slots(s, index, wall_us);
     if (s->request.id != 0)
-        state_end_request(s, "a restore has replaced the data");
+        state_end_request(s, "%s", replaced_text(t));
 }
 
 /* The last holder has every acknowledged commit, unless its data was overwritten or never counted. */
@@ -243,6 +311,73 @@ static void switch_over(struct state *s, uint64_t index, uint32_t parent, uint64
     raise_floor(s, index, t->worker, wall_us);
     if (t->keeper[0] != '\0' && transition_sets_aside(t, t->keeper))
         bar(s, t->keeper);
+}
+
+static void convert(struct state *s, uint64_t procedure, const struct transition_change *change)
+{
+    struct state_transition *t = &s->transition;
+
+    t->procedure = procedure;
+    t->phase = TRANSITION_CONVERTING;
+    t->upgrading = true;
+    t->beside = t->returned = false;
+    memcpy(t->worker, s->lock.holder, NAME_LEN);
+    memcpy(t->keeper, change->keeper, NAME_LEN);
+    t->upgrade.epoch = change->epoch;
+    t->upgrade.needs_standby = change->standby[0] != '\0';
+}
+
+/* S49. No record of a timeline or a position applies to the other version, and all members but two are barred. */
+static void change_version(struct state *s, uint64_t system_id, uint32_t major, const char *leader, const char *standby)
+{
+    struct state_upgrade *u = &s->transition.upgrade;
+
+    u->other_system_id = s->cluster.system_id;
+    u->other_major = u->major;
+    u->other_timeline_top = s->lock.timeline_top;
+    u->major = major;
+    s->cluster.system_id = system_id;
+    s->lock.timeline = s->lock.timeline_top = s->lock.grant_timeline = 1;
+    s->lock.timeline_ours = false;
+    s->lock.grant_lsn = s->lock.release_lsn = s->lock.release_timeline = 0;
+    s->transition.floor_lsn = s->transition.floor = 0;
+    s->history_nr = s->origins_nr = 0;
+    s->status = (struct state_status){0};
+    s->sync_before_epoch = 0;
+    for (struct state_member *m = s->members; m < s->members + s->members_nr; m++) {
+        m->led_timeline = 0;
+        if (m->role != MEMBER_WITNESS && strcmp(m->name, leader) != 0 && strcmp(m->name, standby) != 0)
+            bar(s, m->name);
+    }
+}
+
+/* The standby has all that the primary has, so commits wait for it from the first one on. */
+static void commit(struct state *s, uint64_t index, const struct transition_change *change)
+{
+    struct state_transition *t = &s->transition;
+
+    t->phase = TRANSITION_TRIAL;
+    t->upgrade.committed = index;
+    t->upgrade.major = change->from;
+    change_version(s, change->system_id, change->to, t->worker, change->standby);
+    s->members[state_member_place(s, t->worker)].led_timeline = 1;
+    s->sync = (struct state_sync){.version = index, .active = s->sync.active};
+    if (!s->sync.active)
+        return;
+    memcpy(s->sync.primary, t->worker, NAME_LEN);
+    memcpy(s->sync.standbys[0], change->standby, NAME_LEN);
+    s->sync.standbys_nr = change->standby[0] != '\0';
+}
+
+static void undo(struct state *s, uint64_t index, uint64_t wall_us)
+{
+    struct state_transition *t = &s->transition;
+
+    if (t->upgrading) {
+        change_version(s, t->upgrade.other_system_id, t->upgrade.other_major, t->keeper, "");
+        s->lock.timeline_top = t->reserved;
+    }
+    raise_floor(s, index, t->keeper, wall_us);
 }
 
 static void end(struct state_transition *t)
@@ -269,26 +404,36 @@ unsigned state_transition_apply(struct state *s, uint64_t index, const struct st
         begin(s, index, next->id, change);
         break;
     case TRANSITION_RESERVE:
-        s->lock.timeline_top = change->timeline;
-        s->lock.timeline_ours = false;
+        if (t->upgrading) {
+            t->upgrade.other_timeline_top = change->timeline;
+        } else {
+            s->lock.timeline_top = change->timeline;
+            s->lock.timeline_ours = false;
+        }
         break;
     case TRANSITION_SWITCH:
         switch_over(s, index, change->timeline, next->changed_us);
         break;
     case TRANSITION_UNDO:
-        raise_floor(s, index, t->keeper, next->changed_us);
+        undo(s, index, next->changed_us);
         break;
     case TRANSITION_RETURN:
-        t->returned = true;
+        t->returned = !t->upgrading;
         break;
     case TRANSITION_FINISH:
         break;
+    case TRANSITION_CONVERT:
+        convert(s, next->id, change);
+        break;
+    case TRANSITION_COMMIT:
+        commit(s, index, change);
+        break;
     }
-    if (ends || change->action >= TRANSITION_UNDO)
+    if (ends || (change->action >= TRANSITION_UNDO && change->action <= TRANSITION_RETURN))
         end(t);
     if (t->switched == index)
         t->floor_lsn = change->lsn;
     t->reserved = change->action == TRANSITION_RESERVE ? change->timeline : 0;
     t->version = index;
-    return STATE_LOCK | STATE_SYNC | STATE_STATUS | STATE_HISTORY | STATE_SLOTS | STATE_REQUEST;
+    return STATE_CLUSTER | STATE_LOCK | STATE_SYNC | STATE_STATUS | STATE_HISTORY | STATE_SLOTS | STATE_REQUEST;
 }

@@ -61,6 +61,8 @@ void timeline_notes_take(struct timeline_notes *notes, const struct state *s)
 {
     const struct state_lock *lock = &s->lock;
 
+    if (notes->system_id != s->cluster.system_id)
+        *notes = (struct timeline_notes){.system_id = s->cluster.system_id};
     if (lock->timeline_ours)
         note_origin(note_of_grant(notes, lock), s);
     for (unsigned i = 0; lock->phase == LOCK_FREE && i < notes->n; i++) {

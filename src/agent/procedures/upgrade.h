@@ -1,0 +1,36 @@
+/* A major upgrade (docs/major-upgrade.md). The state machine's rules are in state_transition.h, the members' part is in
+ * policy/transition.c, and the jobs are in src/upgrade/.
+ *
+ *   "" ─► check ─► rehearse ─► READY ─confirm─► checkpoint ─► convert ─► open            upgrade.c
+ *           └─────────┴──────────┴────────────────┴─────────────┴─► clean: it has failed, or was canceled
+ *
+ *   open ─► stanza ─► analyze ─► backup ─► TRIAL ─finish─► build                         upgrade_trial.c
+ *    ▲                                       └─rollback─► promote ─┐
+ *    └─────────────────────────────────────────────────────────────┘
+ *
+ * READY and TRIAL are parked. A step that fails after the commit parks the procedure again.
+ *
+ * arguments: "to"; "keeper", a name or ""; "standby", whether one has to be upgraded with the primary; perhaps
+ * "max_pause" in seconds, "bin_dir", "new_archive" and "check".
+ * data: "from"; of the rehearsal "epoch", "checked_us", "max_pause" and its result; of the conversion "receivers",
+ * "old_system_id", "stop_lsn", "digest", "checkpoint_lsn", "committed_us" and "paused_ms"; "confirmed", "canceled",
+ * "analyzed", "stanza_due", "backup_due", "rolled_back"; "refused" if the last request has failed;
+ * what backup_take() keeps. */
+#ifndef PGQUORUM_PROCEDURES_UPGRADE_H
+#define PGQUORUM_PROCEDURES_UPGRADE_H
+
+#include "kind.h"
+
+static inline bool upgrade_committed(const struct state *s, const struct state_procedure *p)
+{
+    return s->transition.upgrade.committed > p->id;
+}
+
+/* The arguments that all jobs get, with `more`, which is taken. */
+json_t *upgrade_job_arguments(const struct procedure_call *c, json_t *more);
+/* Logs a line of a job's result; `member` is NULL unless it is about only that one. */
+void upgrade_say_line(struct procedure_call *c, const json_t *line, const char *member);
+/* From the commit on. */
+void upgrade_trial_next(struct procedure_call *c, const char *request);
+
+#endif

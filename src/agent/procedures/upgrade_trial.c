@@ -1,0 +1,269 @@
+/* A major upgrade, from its commit on (upgrade.h). */
+
+#include "upgrade.h"
+
+#include "pgquorum/pgparse.h"
+
+static bool same(const char *a, const char *b)
+{
+    return strcmp(a, b) == 0;
+}
+
+static const struct state_transition *transition(const struct procedure_call *c)
+{
+    return &c->view->state->transition;
+}
+
+/* A restore may have begun since a rollback or finish. */
+static bool on_trial(const struct procedure_call *c)
+{
+    return transition_on_new_version(transition(c)) && transition(c)->procedure == c->record->id;
+}
+
+/* Nothing is left to do for now. Without old data anywhere, there is nothing to decide. */
+static void rest(struct procedure_call *c, const char *member)
+{
+    const struct state_transition *t = transition(c);
+    bool settled = t->keeper[0] == '\0' && t->barred_nr == 0 && !procedure_flag(c->data, "refused") &&
+                   !procedure_flag(c->data, "stanza_due");
+
+    if (on_trial(c) && !settled) {
+        c->step->record.state = PROCEDURE_PARKED;
+        procedure_go(c, "trial", member);
+        return;
+    }
+    if (on_trial(c))
+        c->step->transition.action = TRANSITION_FINISH;
+    procedure_end(c, procedure_flag(c->data, "rolled_back") ? PROCEDURE_CANCELED : PROCEDURE_SUCCEEDED, member);
+}
+
+static void give_up(struct procedure_call *c, const char *member)
+{
+    json_object_set_new(c->data, "refused", json_true());
+    rest(c, member);
+}
+
+static bool refuse(struct procedure_call *c, const char *why)
+{
+    procedure_say(c, "Failed: %s", why);
+    give_up(c, "");
+    return false;
+}
+
+/* ---- after the commit, and after a rollback ---- */
+
+static void await_primary(struct procedure_call *c)
+{
+    const struct procedure_member *primary = procedure_primary(c->view);
+    uint64_t paused_ms = member_count(c->data, "paused_ms") + c->waited_ms;
+
+    if (primary == NULL) {
+        procedure_wait(c, c->turn.status != NULL ? &c->turn : NULL, "the primary does not accept writes yet");
+        return;
+    }
+    procedure_say(c, "Member %s is the primary, with PostgreSQL %u", primary->name, transition(c)->upgrade.major);
+    if (on_trial(c)) {
+        json_object_set_new(c->data, "paused_ms", json_integer((json_int_t)paused_ms));
+        procedure_say(c, "Writes paused for about %.1f s", (double)paused_ms / 1000);
+    }
+    procedure_go(c, "stanza", primary->name);
+}
+
+/* Has whichever member is the primary run a job. True when that has ended; an error undoes nothing. */
+static bool run_on_primary(struct procedure_call *c, const char *kind, const char *what, struct job_report *ret)
+{
+    const struct procedure_member *primary = procedure_primary(c->view);
+    const json_t *line;
+    size_t i;
+
+    if (primary == NULL)
+        return procedure_wait(c, NULL, "it has no primary");
+    *ret = procedure_job(c, primary, kind, NULL);
+    json_array_foreach(json_object_get(ret->result, "lines"), i, line)
+    {
+        upgrade_say_line(c, line, NULL);
+    }
+    if (ret->error != NULL)
+        procedure_say(c, "%-7s %s has failed; the log of member %s says why", "risk", what, primary->name);
+    return ret->result != NULL || ret->error != NULL;
+}
+
+static void back_up_or_rest(struct procedure_call *c)
+{
+    if (procedure_flag(c->data, "backup_due"))
+        procedure_go(c, "choose", "");
+    else
+        rest(c, "");
+}
+
+/* Archiving fails until this has succeeded, so `finish` repeats it. */
+static void stanza(struct procedure_call *c)
+{
+    struct job_report report;
+
+    if (!run_on_primary(c, "upgrade_stanza", "pgBackRest's stanza-upgrade", &report))
+        return;
+    json_object_update_new(c->data, json_pack("{s:b, s:b, s:i}", "stanza_due", report.result == NULL, "backup_due",
+                                              procedure_flag(report.result, "backup"), "attempts", 0));
+    if (procedure_flag(c->data, "analyzed") || procedure_flag(c->data, "rolled_back"))
+        back_up_or_rest(c);
+    else
+        procedure_go(c, "analyze", c->turn.name);
+}
+
+static void analyze(struct procedure_call *c)
+{
+    struct job_report report;
+
+    if (!run_on_primary(c, "upgrade_analyze", "ANALYZE", &report))
+        return;
+    json_object_set_new(c->data, "analyzed", json_true());
+    back_up_or_rest(c);
+}
+
+/* If it fails, the schedule tries again. */
+static void back_up(struct procedure_call *c)
+{
+    struct state_procedure *next = &c->step->record;
+    char member[NAME_LEN];
+
+    backup_take(c, "full");
+    if (next->state == PROCEDURE_RUNNING)
+        return;
+    memcpy(member, next->member, NAME_LEN);
+    json_object_del(c->data, "backup_due");
+    rest(c, member);
+}
+
+/* ---- finish ---- */
+
+/* The keeper replays all WAL of the new version, which its slot must have kept. */
+static bool can_catch_up(const struct procedure_call *c, const struct procedure_member *primary)
+{
+    const struct slot_status *slot;
+    char name[NAME_LEN];
+
+    slot_name(c->turn.name, name);
+    slot = member_status_slot(primary->status, name);
+    return slot != NULL && slot->wal != SLOT_WAL_LOST && slot->restart_lsn != 0 &&
+           slot->restart_lsn <= member_count(c->data, "checkpoint_lsn");
+}
+
+/* Without a primary on the new version, the keeper's data may be all that is left. */
+static void build(struct procedure_call *c)
+{
+    const struct procedure_member *primary = procedure_primary(c->view);
+    struct job_report report = {.error = ""};
+
+    if (primary == NULL) {
+        refuse(c, "there is no primary with the new version; wait for it, or run `pgquorum upgrade rollback`");
+        return;
+    }
+    if (c->turn.status != NULL && c->turn.status->lent && transition(c)->reserved == 0 && can_catch_up(c, primary))
+        report = procedure_job(c, &c->turn, "upgrade_build",
+                               upgrade_job_arguments(c, json_pack("{s:O*, s:O*, s:O*}", "system_id",
+                                                                  json_object_get(c->data, "old_system_id"), "stop_lsn",
+                                                                  json_object_get(c->data, "stop_lsn"), "digest",
+                                                                  json_object_get(c->data, "digest"))));
+    if (report.result == NULL && report.error == NULL)
+        return;
+    if (c->turn.name[0] != '\0')
+        procedure_say(c, "Member %s %s", c->turn.name,
+                      report.result != NULL ? "has built the new version from its own files, and catches up"
+                                            : "cannot use its own files, and takes a base backup");
+    c->step->transition.action = TRANSITION_FINISH;
+    if (procedure_flag(c->data, "stanza_due") || procedure_flag(c->data, "backup_due") ||
+        !procedure_flag(c->data, "analyzed"))
+        procedure_go(c, "stanza", primary->name);
+    else
+        procedure_end(c, PROCEDURE_SUCCEEDED, "");
+}
+
+/* ---- rollback ---- */
+
+/* After the undo no other member is eligible, so the keeper must be able to get the lock. */
+static bool may_roll_back(struct procedure_call *c)
+{
+    const struct procedure_member *keeper = procedure_find(c->view, transition(c)->keeper);
+    const struct state_lock *lock = &c->view->state->lock;
+
+    if (c->view->pause)
+        return refuse(c, "maintenance mode is on; run `pgquorum resume` first");
+    if (keeper == NULL || keeper->status == NULL)
+        return refuse(c, "the member that keeps the old version does not answer");
+    if (lock->phase == LOCK_HELD && lock->unenforced && !lock->abandoned && procedure_primary(c->view) == NULL)
+        return refuse(c, "the leader was lost in maintenance mode and may still accept writes; first run "
+                         "`pgquorum failover --unfenced LEADER`");
+    return state_may_inherit(c->view->state, keeper->name) || refuse(c, "failsafe mode would deny the keeper the lock");
+}
+
+static void reserve(struct procedure_call *c)
+{
+    uint32_t top = transition(c)->upgrade.other_timeline_top, own;
+
+    if (!may_roll_back(c))
+        return;
+    own = procedure_find(c->view, transition(c)->keeper)->status->timeline;
+    c->step->transition = (struct transition_change){.action = TRANSITION_RESERVE,
+                                                     .timeline = (own > top ? own : top) + 1};
+    procedure_go(c, "promote", transition(c)->keeper);
+}
+
+/* All that can fail happens here, while the new version still serves. */
+static void promote(struct procedure_call *c)
+{
+    const struct state_transition *t = transition(c);
+    struct job_report report = {0};
+
+    if (!may_roll_back(c))
+        return;
+    procedure_wait(c, &c->turn, "it has not stopped PostgreSQL");
+    if (c->turn.status->lent)
+        report = procedure_job(c, &c->turn, "upgrade_promote",
+                               json_pack("{s:I, s:I}", "timeline", (json_int_t)t->reserved, "replaces",
+                                         (json_int_t)c->turn.status->timeline));
+    if (report.error != NULL) {
+        procedure_say(c, "Failed: the rollback on member %s: " TEXT_CONCEALED, c->turn.name);
+        give_up(c, c->turn.name);
+    } else if (report.result != NULL) {
+        procedure_say(c, "Returning to PostgreSQL %u on member %s, timeline %u", t->upgrade.other_major, c->turn.name,
+                      t->reserved);
+        c->step->transition = (struct transition_change){.action = TRANSITION_UNDO,
+                                                         .lsn = member_count(report.result, "lsn")};
+        json_object_update_new(c->data, json_pack("{s:b, s:b}", "rolled_back", true, "stanza_due", true));
+        procedure_go(c, "open", c->turn.name);
+    }
+}
+
+void upgrade_trial_next(struct procedure_call *c, const char *request)
+{
+    static const struct {
+        const char *name;
+        void (*next)(struct procedure_call *c);
+    } steps[] = {
+        {"open", await_primary},
+        {"stanza", stanza},
+        {"analyze", analyze},
+        {"choose", back_up}, /* and the next two, which are backup_take()'s */
+        {"backup", back_up},
+        {"pause", back_up},
+        {"build", build},
+        {"promote", promote},
+    };
+
+    c->give_up = give_up;
+    json_object_del(c->data, "refused");
+    if (same(request, "rollback")) {
+        reserve(c);
+    } else if (same(request, "finish")) {
+        procedure_go(c, "build", transition(c)->keeper);
+    } else {
+        for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
+            if (same(c->record->step, steps[i].name)) {
+                steps[i].next(c);
+                return;
+            }
+        }
+        rest(c, "");
+    }
+}

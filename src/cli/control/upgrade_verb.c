@@ -1,0 +1,301 @@
+/* The upgrade subcommand (docs/major-upgrade.md). It chooses the keeper and asks the questions; the cluster does the
+ * work (agent/procedures/upgrade.h). */
+
+#include "backup/copy.h"
+#include "cli/internal.h"
+#include "pgquorum/procedure.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+struct upgrade {
+    struct cli *cli;
+    struct cluster cluster;
+    json_t *procedure; /* the newest upgrade; NULL none */
+};
+
+static bool is(const json_t *object, const char *key, const char *text)
+{
+    return strcmp(member_text(object, key), text) == 0;
+}
+
+static const json_t *data(const struct upgrade *u)
+{
+    return json_object_get(u->procedure, "data");
+}
+
+static unsigned old_major(const struct upgrade *u)
+{
+    return (unsigned)member_count(data(u), "from");
+}
+
+static unsigned new_major(const struct upgrade *u)
+{
+    return (unsigned)member_count(json_object_get(u->procedure, "arguments"), "to");
+}
+
+static const char *keeper(const struct upgrade *u)
+{
+    return member_text(json_object_get(u->procedure, "arguments"), "keeper");
+}
+
+static bool is_open(const struct upgrade *u)
+{
+    return is(u->procedure, "state", "running") || is(u->procedure, "state", "parked");
+}
+
+static bool on_trial(const struct upgrade *u)
+{
+    const json_t *transition = json_object_get(u->cluster.state, "transition");
+
+    return is(transition, "kind", PROCEDURE_UPGRADE) && is(transition, "phase", "trial");
+}
+
+static int refresh(struct upgrade *u)
+{
+    return procedure_refresh(u->cli, &u->cluster, PROCEDURE_UPGRADE, &u->procedure);
+}
+
+static bool confirmed(const struct upgrade *u, const char *question)
+{
+    bool yes = cli_flag(u->cli, "yes") || cli_flag(u->cli, "force");
+
+    return yes || (prompt_confirm(u->cli, &yes, "%s", question) == 0 && yes);
+}
+
+/* ---- status and requests ---- */
+
+static int status(struct upgrade *u)
+{
+    enum format format;
+
+    if (format_get(u->cli, &format) != 0)
+        return 2;
+    if (format == FORMAT_JSON || format == FORMAT_YAML)
+        objects_print(u->cli->io.out, format, u->procedure != NULL ? json_incref(u->procedure) : json_object());
+    else if (is(u->procedure, "state", "running"))
+        cli_say(u->cli, "An upgrade to PostgreSQL %u is in progress; follow it: pgquorum procedure attach",
+                new_major(u));
+    else if (!is_open(u))
+        cli_say(u->cli, "No upgrade is in progress.");
+    else if (!on_trial(u))
+        cli_say(u->cli, "An upgrade to PostgreSQL %u was checked but not confirmed; start it again, or: pgquorum "
+                        "upgrade cancel",
+                new_major(u));
+    else if (keeper(u)[0] != '\0')
+        cli_say(u->cli,
+                "The cluster runs PostgreSQL %u; %s keeps %u, and is no standby meanwhile.\n"
+                "When you are sure: pgquorum upgrade finish. To go back: pgquorum upgrade rollback",
+                new_major(u), keeper(u), old_major(u));
+    else
+        cli_say(u->cli, "The cluster runs PostgreSQL %u. Members that were left behind wait for: pgquorum upgrade finish",
+                new_major(u));
+    return 0;
+}
+
+static int request(struct upgrade *u, const char *name)
+{
+    if (procedure_steer(u->cli, &u->cluster, u->procedure, name) != 0 || refresh(u) != 0)
+        return 1;
+    if (json_is_true(json_object_get(data(u), "refused")) || is(u->procedure, "state", "running"))
+        return cli_error(u->cli, "the upgrade has not completed this step; see `pgquorum upgrade status`");
+    return 0;
+}
+
+static int cancel(struct upgrade *u)
+{
+    return request(u, PROCEDURE_CANCEL);
+}
+
+static int finish(struct upgrade *u)
+{
+    if (!on_trial(u))
+        return cli_error(u->cli, "the upgrade is not committed; see `pgquorum upgrade status`");
+    cli_say(u->cli, "Finishing DISCARDS the data of PostgreSQL %u. The upgrade can then no longer be rolled back.",
+            old_major(u));
+    if (!confirmed(u, "Finish?"))
+        return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
+    if (request(u, "finish") != 0)
+        return 1;
+    cli_say(u->cli, "The upgrade to PostgreSQL %u is finished. Keep the packages of %u until `pgquorum list` shows "
+                    "every member streaming.",
+            new_major(u), old_major(u));
+    return 0;
+}
+
+static int rollback(struct upgrade *u)
+{
+    char time[COPY_TIME_LEN];
+
+    if (!on_trial(u) || keeper(u)[0] == '\0')
+        return cli_error(u->cli, "the upgrade is not committed, or no member has kept the old version");
+    cli_say(u->cli,
+            "Rolling back DISCARDS all that was committed on PostgreSQL %u, since %s, and empties unlogged tables.\n"
+            "Subscriptions stay disabled, and consumers of replication slots must start over.\n"
+            "%s becomes the primary, and has no standby until another member has taken a base backup.",
+            new_major(u), copy_time_text(member_count(data(u), "committed_us"), time), keeper(u));
+    if (!confirmed(u, "Roll back?"))
+        return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
+    if (request(u, "rollback") != 0)
+        return 1;
+    cli_say(u->cli, "The cluster runs PostgreSQL %u again. The other members follow by themselves.", old_major(u));
+    return 0;
+}
+
+/* ---- the start ---- */
+
+static bool is_standby(const json_t *member)
+{
+    return member_may_lead(member) && is(member, "state", "streaming");
+}
+
+/* Counts the standbys that may lead, except this one, and that could confirm the new version's commits. */
+static unsigned other_standbys(const struct upgrade *u, const char *name)
+{
+    const json_t *member;
+    unsigned n = 0;
+    size_t i;
+
+    json_array_foreach(cluster_members(&u->cluster), i, member)
+    {
+        n += is_standby(member) && !member_tag(member, "nosync") && !is(member, "name", name);
+    }
+    return n;
+}
+
+/* The last standby by name, unless only another choice leaves one for the new version. "" none. */
+static const char *choose_keeper(const struct upgrade *u)
+{
+    const json_t *member;
+    const char *best = "";
+    size_t i;
+
+    json_array_foreach(cluster_members(&u->cluster), i, member)
+    {
+        if (is_standby(member) && (best[0] == '\0' || other_standbys(u, member_text(member, "name")) > 0))
+            best = member_text(member, "name");
+    }
+    return best;
+}
+
+static int add_partners(const struct upgrade *u, json_t *arguments)
+{
+    const struct cli *cli = u->cli;
+    const char *given = cli_text(cli, "keeper");
+    const char *name = given != NULL ? given : cli_flag(cli, "no-keeper") ? ""
+                                                                          : choose_keeper(u);
+    bool standby = other_standbys(u, name) > 0;
+
+    if (given != NULL && (cli_flag(cli, "no-keeper") || !is_standby(cluster_member(&u->cluster, given))))
+        return cli_error(cli, "--keeper must name a streaming standby that may lead, and excludes --no-keeper");
+    if (given == NULL && name[0] != '\0' && !standby && !cli_flag(cli, "check"))
+        return cli_error(cli,
+                         "%s is the only standby, so choose: with --keeper %s it keeps the old version, and there is "
+                         "no failover until you finish; with --no-keeper it is upgraded too, and there is no rollback",
+                         name, name);
+    json_object_update_new(arguments, json_pack("{s:s, s:b}", "keeper", name, "standby", standby));
+    return 0;
+}
+
+static int add_number(const struct cli *cli, const char *option, const char *key, json_t *arguments)
+{
+    const char *text = cli_text(cli, option);
+    char *end = NULL;
+    long value = text != NULL ? strtol(text, &end, 10) : 0;
+
+    if (text != NULL && (*end != '\0' || value < 1))
+        return cli_usage_error(cli, "--%s: '%s' is no positive whole number.", option, text);
+    return text != NULL ? json_object_set_new(arguments, key, json_integer(value)) : 0;
+}
+
+static int read_options(const struct upgrade *u, json_t *arguments)
+{
+    const char *bin_dir = cli_text(u->cli, "bin-dir");
+    int rv = add_number(u->cli, "to", "to", arguments);
+
+    if (rv == 0)
+        rv = add_number(u->cli, "max-pause", "max_pause", arguments);
+    if (rv == 0 && bin_dir != NULL &&
+        (bin_dir[0] != '/' || json_object_set_new(arguments, "bin_dir", json_string(bin_dir)) != 0))
+        rv = cli_usage_error(u->cli, "--bin-dir: expected an absolute path.");
+    json_object_update_new(arguments, json_pack("{s:b, s:b}", "check", cli_flag(u->cli, "check"), "new_archive",
+                                                cli_flag(u->cli, "new-archive")));
+    return rv != 0 ? rv : add_partners(u, arguments);
+}
+
+static void explain_cover(const struct upgrade *u)
+{
+    if (keeper(u)[0] != '\0')
+        cli_say(u->cli, "%s keeps PostgreSQL %u until you finish, so the upgrade can be rolled back.", keeper(u),
+                old_major(u));
+    else
+        cli_say(u->cli, "Once the new version has started there is NO WAY BACK, except from a backup.");
+    if (!json_is_true(json_object_get(json_object_get(u->procedure, "arguments"), "standby")))
+        cli_say(u->cli, "The new version runs WITHOUT A STANDBY%s: there is no failover.",
+                keeper(u)[0] != '\0' ? " until then" : "");
+    cli_say(u->cli, "If the pause reaches %llu s, the cluster stays on PostgreSQL %u and loses nothing.",
+            (unsigned long long)member_count(data(u), "max_pause"), old_major(u));
+}
+
+static int convert(struct upgrade *u)
+{
+    if (!confirmed(u, "Upgrade?"))
+        return cancel(u) != 0 ? 1 : cli_error(u->cli, "not confirmed; nothing was changed");
+    if (request(u, "confirm") != 0)
+        return 1;
+    if (is(u->procedure, "state", "failed") || is(u->procedure, "state", "canceled"))
+        return cli_error(u->cli, "the cluster stays on PostgreSQL %u; nothing was lost", old_major(u));
+    if (is_open(u))
+        return status(u);
+    cli_say(u->cli, "The upgrade to PostgreSQL %u is finished.", new_major(u));
+    return 0;
+}
+
+/* An upgrade that was checked but never confirmed gives way. */
+static int start(struct upgrade *u)
+{
+    json_t *arguments = json_object();
+    int rv = read_options(u, arguments);
+
+    if (rv == 0 && is(u->procedure, "state", "parked") && !on_trial(u))
+        rv = cancel(u);
+    if (rv == 0 && is_open(u))
+        rv = cli_error(u->cli, "another upgrade has not ended; see `pgquorum upgrade status`");
+    if (rv == 0)
+        rv = procedure_run(u->cli, &u->cluster, PROCEDURE_UPGRADE, arguments, "nothing was changed");
+    json_decref(arguments);
+    if (rv == PROCEDURE_UNAVAILABLE)
+        return cli_error(u->cli, "run this as root on a member, once all members have pgquorum 0.3.0 or later");
+    if (rv != 0 || (rv = refresh(u)) != 0)
+        return rv;
+    explain_cover(u);
+    return cli_flag(u->cli, "check") ? 0 : convert(u);
+}
+
+int upgrade_verb(struct cli *cli)
+{
+    static const struct action {
+        const char *name;
+        int (*run)(struct upgrade *u);
+    } actions[] = {{"", start}, {"status", status}, {"finish", finish}, {"rollback", rollback}, {"cancel", cancel}};
+    const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : "";
+    const struct action *action = NULL;
+    struct upgrade u = {.cli = cli};
+    int rv;
+
+    for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++)
+        action = strcmp(actions[i].name, name) == 0 ? &actions[i] : action;
+    if (action == NULL || cli->args.texts_nr > 1 || (cli_text(cli, "to") != NULL) != (action->run == start) ||
+        (cli_flag(cli, "check") && action->run != start))
+        return cli_usage_error(cli, "Expected --to MAJOR, status, finish, rollback or cancel.");
+    if ((rv = cluster_find(cli, NULL, &u.cluster)) != 0)
+        return rv;
+    rv = cluster_need_quorum(cli, &u.cluster) != 0 ? 1 : refresh(&u);
+    if (rv == 0 && action->run != start && action->run != status && !is_open(&u))
+        rv = cli_error(cli, "no upgrade is in progress");
+    if (rv == 0)
+        rv = action->run(&u);
+    json_decref(u.procedure);
+    cluster_close(&u.cluster);
+    return rv;
+}

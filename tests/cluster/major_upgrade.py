@@ -1,0 +1,195 @@
+"""For tests of `pgquorum upgrade`: clusters made by `init` and `join`, their data, and what must hold afterwards."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+import checkers
+from backups import databases, plain_cluster
+from findings import InitHost
+from postgres_versions import programs_of
+from processes import environment, popen_user, run, wait_for
+
+CONTENTS = {
+    "spaced": "select count(*), sum(n) from spaced where n > 0",
+    "large object": "select md5(lo_get(4242))",
+    "extension": "select count(*) from names where name = 'ALICE'",
+}
+
+
+def old_cluster(make_cluster, major, size=3, witness=False):
+    """See backups.plain_cluster(). `cluster.major` is the version."""
+
+    class OldHost(InitHost):
+        def setup(self, verb, *arguments, **more):
+            return super().setup(verb, *arguments, "--bin-dir", programs_of(major), **more)
+
+    cluster = plain_cluster(make_cluster, size, witness, OldHost)
+    cluster.major = major
+    return cluster
+
+
+def member(cluster):
+    return next(node for node in cluster.nodes if node.running())
+
+
+def upgrade(cluster, *words, node=None, check=True, **more):
+    """Runs `pgquorum upgrade ...`."""
+    return cluster.cli("upgrade", *words, node=node or member(cluster), check=check, limit=300, **more)
+
+
+def refused(cluster, *words, **more):
+    result = upgrade(cluster, *words, check=False, **more)
+    assert result.returncode != 0, result.stdout
+    return result.stdout + result.stderr
+
+
+def to(major):
+    return "--to", str(major), "--bin-dir", programs_of(major)
+
+
+def upgrade_in_background(cluster, node, *words):
+    return subprocess.Popen([cluster.binary, "-c", node.config_path, "upgrade", *words], cwd=cluster.directory,
+                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                            env=environment(), **popen_user())
+
+
+def record(cluster, node=None):
+    """The newest upgrade, as `upgrade status` shows it."""
+    rows = (node or member(cluster)).rest("/procedures")[1]["procedures"]
+    return next((row for row in reversed(rows) if row["kind"] == "upgrade"), {})
+
+
+class HeldPrograms:
+    """The new version's programs in a directory of their own, where some can be held up before they start."""
+
+    def __init__(self, cluster, major):
+        self.cluster, self.major = cluster, major
+        self.directory = Path(cluster.directory, f"held-{major}")
+        cluster.make_directory(str(self.directory))
+        for program in Path(programs_of(major)).iterdir():
+            own = self.directory / program.name
+            if program.name not in ("initdb", "pg_restore", "vacuumdb"):
+                own.symlink_to(program)
+                continue
+            own.write_text(f'#!/bin/sh\nwhile [ -e "$0.hold" ] && [ "$1" != -V ] && [ "$1" != --version ]; do\n'
+                           f'touch "$0.reached"; sleep 0.05\ndone\nexec {program} "$@"\n')
+            own.chmod(0o755)
+
+    def hold(self, name):
+        (self.directory / f"{name}.hold").touch()
+
+    def wait_held(self, name):
+        wait_for((self.directory / f"{name}.reached").exists, f"the start of {name}", 120)
+
+    def release(self):
+        for path in [*self.directory.glob("*.hold"), *self.directory.glob("*.reached")]:
+            path.unlink()
+
+    def start(self, *options, node=None):
+        words = "--to", str(self.major), "--bin-dir", str(self.directory), *options
+        return upgrade_in_background(self.cluster, node or member(self.cluster), *words)
+
+    def convert_until(self, name, *options, node=None):
+        """Starts the command, and confirms it. Returns its process once that program is held up."""
+        command = self.start(*options, node=node)
+        wait_for(lambda: command.poll() is not None or record(self.cluster).get("step") == "ready", "the checks", 120)
+        assert command.poll() is None, command.stdout.read()
+        self.hold(name)
+        command.stdin.write("y\n")
+        command.stdin.close()
+        self.wait_held(name)
+        return command
+
+
+def keeper_of(cluster):
+    return cluster.node(json.loads(upgrade(cluster, "status", "--format=json").stdout)["arguments"]["keeper"])
+
+
+def major_on_disk(node):
+    return int(Path(node.data, "PG_VERSION").read_text())
+
+
+def major_running(node):
+    return int(node.value("show server_version_num")) // 10000
+
+
+def space_of(node):
+    return os.path.join(node.directory, "space")
+
+
+def create_tablespace(cluster):
+    """The members share a machine. So each replays the creation in turn, and its directory is then moved."""
+    nodes, location = databases(cluster), os.path.join(cluster.directory, "space")
+    primary = cluster.wait_healthy(nodes)
+    standbys = [node for node in nodes if node is not primary]
+    for node in standbys:
+        node.sql("select pg_wal_replay_pause()")
+    for node in (primary, *standbys):
+        cluster.make_directory(location)
+        node.sql(f"create tablespace space location '{location}'" if node is primary else "select pg_wal_replay_resume()")
+        link = Path(node.data, "pg_tblspc", str(wait_for(
+            lambda: node.value("select max(oid) from pg_tablespace where spcname = 'space'"), f"the tablespace on {node}")))
+        os.rename(location, space_of(node))
+        run(["ln", "-sfn", space_of(node), link])
+        mapping = [{"tablespace-mapping": f"{space_of(other)}={space_of(node)}"} for other in nodes if other is not node]
+        node.edit({"postgresql": {"basebackup": mapping}})
+
+
+def fill(cluster):
+    """A tablespace, an unlogged table, a large object and an extension. Returns what contents() must show."""
+    create_tablespace(cluster)
+    primary = cluster.wait_primary()
+    connection = primary.connect()
+    with connection.cursor() as cursor:
+        cursor.execute("create extension citext")
+        cursor.execute("create table names (name citext primary key); insert into names values ('Alice'), ('Bob')")
+        cursor.execute("create table spaced (n int primary key, filler text) tablespace space")
+        cursor.execute("insert into spaced select n, repeat('x', 100) from generate_series(1, 20000) n")
+        cursor.execute("create unlogged table scratch as select generate_series(1, 100) n")
+        cursor.execute("select lo_from_bytea(4242, convert_to(repeat('large', 5000), 'UTF8'))")
+    connection.close()
+    return contents(primary)
+
+
+def contents(node):
+    return {name: node.sql(query) for name, query in CONTENTS.items()}
+
+
+def assert_rows(nodes, writers):
+    """Each of the nodes gets every acknowledged row. The standbys are read first: a read on the primary can send page
+    images, which would hide damage."""
+    assert writers.ok(), "nothing was written, so nothing was tested"
+    history = list(writers.history)
+    acknowledged = {op.id for op in checkers.acknowledged(history)}
+    for node in sorted(nodes, key=lambda node: node.status("/primary") == 200):
+        def missing():
+            return acknowledged - set(node.value(f"select array_agg(id) from {writers.table}") or [])
+
+        wait_for(lambda: not missing(), f"every acknowledged row on {node}")
+
+
+def assert_version(cluster, major, nodes=None):
+    """All these members run that version, and have left nothing of the other one. Returns the primary."""
+    nodes = nodes or databases(cluster)
+    primary = cluster.wait_healthy(nodes, 180)
+    for node in nodes:
+        assert (major_running(node), major_on_disk(node)) == (major, major), node
+        wait_for(lambda: not Path(node.data + ".upgrade").exists(), f"the other version's files to go on {node}")
+        if os.path.exists(space_of(node)):
+            wait_for(lambda: [name.split("_")[1] for name in os.listdir(space_of(node))] == [str(major)],
+                     f"the other version's tablespace to go on {node}")
+    return primary
+
+
+def amcheck(node, major):
+    password = node.superuser()["password"]
+    run([os.path.join(programs_of(major), "pg_amcheck"), "--install-missing", "--heapallindexed", "--host",
+         node.address, "--port", node.pg_port, "--username", node.superuser()["username"], "postgres"],
+        env=environment(PGPASSWORD=password))
+
+
+def longest_pause(writers):
+    ends = sorted(op.ended for op in writers.ok())
+    return max(later - earlier for earlier, later in zip(ends, ends[1:]))

@@ -1,0 +1,234 @@
+"""`pgquorum upgrade` with real PostgreSQL, on clusters made by `init` and `join`."""
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
+
+import pytest
+
+from backups import databases
+from findings import gone_everywhere, seen_everywhere, wait_settled
+from major_upgrade import (HeldPrograms, amcheck, assert_rows, assert_version, contents, fill, keeper_of,
+                           longest_pause, major_on_disk, major_running, old_cluster, record, refused, to, upgrade)
+from pgbouncers import PgBouncer, running, wait_routed
+from pgquorum_cluster import PASSWORD
+from processes import wait_for
+from slot_consumer import Consumer
+
+
+def switch_to(cluster, node, nodes=None):
+    wait_for(lambda: cluster.cli("switchover", "--candidate", node.name, "--force", check=False).returncode == 0 or
+             node.status("/primary") == 200, f"a switchover to {node}")
+    assert cluster.wait_healthy(nodes) is node
+
+
+def fail_over(cluster, nodes):
+    """Loses the primary's host, and brings it back. Returns the new primary."""
+    former = cluster.wait_primary()
+    former.kill_all()
+    cluster.wait_primary(other_than=former)
+    former.start()
+    return cluster.wait_healthy(nodes, 180)
+
+
+def slot(node):
+    return node.rest("/slots")[1]["slots"]["cdc"]
+
+
+def declare_slot(cluster):
+    cluster.cli("edit-config", "--force", "--pg", "wal_level=logical")
+    primary = cluster.wait_healthy()
+    if primary.value("show wal_level") != "logical":
+        cluster.cli("restart", "--rolling", "--force", limit=300)
+    cluster.cli("edit-config", "--force", "--set", "slots.cdc={type: logical, database: postgres, plugin: test_decoding}")
+    cluster.cli("slots", "wait", limit=300)
+    return slot(wait_settled(cluster))["generation"]
+
+
+def base_backups(node):
+    return node.whole_log().count("trying to bootstrap from")
+
+
+@pytest.mark.parametrize("old, new", [(15, 17), (17, 18), (13, 18)])
+def test_upgrade_under_a_writer(make_cluster, old, new):
+    cluster = old_cluster(make_cluster, old)
+    expected, generation = fill(cluster), declare_slot(cluster)
+    switch_to(cluster, cluster.standbys()[0])  # the old version is past timeline 1
+    primary = wait_settled(cluster)
+    primary.sql("insert into scratch values (0)")
+    primary.sql("alter system set work_mem = '7MB'")
+    copies, epoch = [base_backups(node) for node in cluster.nodes], primary.epoch()
+
+    with cluster.writers(each=False, limit=120) as writers:
+        consumer = Consumer(cluster.multi_dsn(), "cdc", writers.table)
+        consumer.start()
+        try:
+            consumer.wait_for([writers.wait_writes().id])
+            said = upgrade(cluster, *to(new), "--yes").stdout
+            writers.wait_writes()
+            writers.pause()
+            if old >= 17:
+                consumer.wait_for([op.id for op in writers.ok()])
+        finally:
+            consumer.stop()
+        print(said, f"writes paused for {longest_pause(writers):.2f} s")
+        keeper = keeper_of(cluster)
+        standby, = (node for node in cluster.nodes if node not in (primary, keeper))
+        assert_rows([primary, standby], writers)
+        assert contents(standby) == expected
+        assert assert_version(cluster, new, [primary, standby]) is primary
+        assert (primary.epoch(), primary.timeline(), primary.value("show work_mem")) == (epoch, 1, "7MB")
+        assert primary.value("select count(*) from scratch") > 0
+        assert (slot(primary)["generation"] == generation) == (old >= 17)
+        assert (keeper.postmaster(), major_on_disk(keeper), keeper.status("/replica")) == (None, old, 503)
+        seen_everywhere(primary, "upgrade_unfinished", "risk", keeper, f"keeps version {old}")
+        assert cluster.cli("reinit", keeper.name, "--force", check=False).returncode != 0
+        assert cluster.cli("failover", "--candidate", keeper.name, "--force", check=False).returncode != 0
+
+        writers.resume()
+        switch_to(cluster, standby, [primary, standby])
+        amcheck(standby, new)
+        assert "from its own files" in upgrade(cluster, "finish", "--yes").stdout
+        assert_version(cluster, new)
+        assert contents(keeper) == expected
+        gone_everywhere(standby, "upgrade_unfinished")
+        wait_settled(cluster)
+        switch_to(cluster, keeper)
+        amcheck(keeper, new)
+        writers.wait_writes()
+        cluster.verify(writers)
+    assert [base_backups(node) for node in cluster.nodes] == copies
+    assert [line[0] for line in keeper.rest("/history")[1]] == [1, 2]
+
+
+def test_check_and_a_declined_question_change_nothing(make_cluster):
+    cluster = old_cluster(make_cluster, 15)
+    postmasters = [node.postmaster() for node in cluster.nodes]
+    assert "n3 keeps PostgreSQL 15" in upgrade(cluster, *to(17), "--check").stdout
+    assert "not confirmed" in refused(cluster, *to(17), input="n\n")
+    assert "refused" in refused(cluster, "--to", "98", "--yes")
+    assert "no upgrade is in progress" in refused(cluster, "rollback", "--yes")
+    assert "--keeper must name" in refused(cluster, *to(17), "--keeper", cluster.primary().name)
+    cluster.cli("pause", "--wait")
+    assert "maintenance mode" in refused(cluster, *to(17), "--yes")
+    assert_version(cluster, 15)
+    assert [node.postmaster() for node in cluster.nodes] == postmasters
+
+
+def test_rollback_after_a_failover(make_cluster):
+    cluster = old_cluster(make_cluster, 15)
+    expected, system_id = fill(cluster), cluster.primary().system_id()
+    with cluster.writers(each=False) as writers:
+        writers.wait_writes()
+    upgrade(cluster, *to(17), "--yes")
+    keeper = keeper_of(cluster)
+    cluster.primary().sql("create table discarded ()")
+    fail_over(cluster, [node for node in cluster.nodes if node is not keeper])
+    keeper.kill_all()
+    keeper.start()
+    wait_for(lambda: "keeps PostgreSQL 15" in keeper.log(), "the keeper's agent")
+
+    assert "DISCARDS all that was committed on PostgreSQL 17, since 2" in refused(cluster, "rollback", input="n\n")
+    assert major_running(cluster.primary()) == 17
+    upgrade(cluster, "rollback", input="y\n")
+    assert assert_version(cluster, 15) is keeper
+    assert keeper.system_id() == system_id and keeper.value("select to_regclass('discarded')") is None
+    assert_rows(cluster.nodes, writers)
+    assert [contents(node) for node in cluster.nodes] == [expected] * 3
+
+    wait_settled(cluster)
+    upgrade(cluster, *to(17), "--no-keeper", "--yes")
+    if record(cluster)["state"] == "parked":
+        upgrade(cluster, "finish", "--yes")
+    assert_version(cluster, 17)
+    assert_rows(cluster.nodes, writers)
+
+
+def test_rollback_leaves_subscriptions_off(make_cluster):
+    cluster = old_cluster(make_cluster, 17)
+    primary = cluster.primary()
+    # It names a socket directory that does not exist, so it contacts nobody.
+    primary.sql(f"create subscription feed connection 'host={cluster.directory}/nowhere' publication nothing "
+                "with (connect = false)")
+    primary.sql("alter subscription feed enable")
+    upgrade(cluster, *to(18), "--yes")
+    assert primary.value("select subenabled from pg_subscription")
+    upgrade(cluster, "rollback", "--yes")
+    assert not assert_version(cluster, 17).value("select subenabled from pg_subscription")
+
+
+def test_a_single_member(make_cluster):
+    cluster = old_cluster(make_cluster, 15, size=1)
+    with cluster.writers(each=False, limit=120) as writers:
+        writers.wait_writes()
+        said = upgrade(cluster, *to(17), input="y\n").stdout
+        writers.wait_writes()
+        cluster.verify(writers)
+    assert "NO WAY BACK" in said and "WITHOUT A STANDBY" in said and "is finished" in said
+    assert_version(cluster, 17)
+
+
+@pytest.mark.parametrize("choice", ["keeper", "standby"])
+def test_two_database_members(make_cluster, choice):
+    cluster = old_cluster(make_cluster, 15, size=2, witness=True)
+    primary, other = databases(cluster)
+    assert "n2 is the only standby, so choose" in refused(cluster, *to(17), "--yes")
+    primary.sql("create table t as select 1 n")
+    said = upgrade(cluster, *to(17), "--yes", *(["--keeper", "n2"] if choice == "keeper" else ["--no-keeper"])).stdout
+    assert ("WITHOUT A STANDBY" in said, "NO WAY BACK" in said) == (choice == "keeper", choice == "standby")
+    primary.sql("insert into t values (2)")
+    if choice == "keeper":
+        upgrade(cluster, "finish", "--yes")
+    assert_version(cluster, 17)
+    wait_for(lambda: other.value("select sum(n) from t") == 3, "both rows")
+
+
+def test_a_member_that_was_down(make_cluster):
+    cluster = old_cluster(make_cluster, 15, size=4)
+    expected = fill(cluster)
+    primary, standby, keeper, down = cluster.nodes
+    down.stop()
+    assert "n4 does not run" in upgrade(cluster, *to(17), "--yes").stdout
+    down.start()
+    seen_everywhere(primary, "upgrade_missed", "risk", down)
+    assert (down.running(), down.postmaster(), major_on_disk(down)) == (True, None, 15)
+    upgrade(cluster, "finish", "--yes")
+    assert_version(cluster, 17)
+    assert contents(down) == expected
+
+
+def test_poolers_hold_their_clients_beyond_pause_timeout(make_cluster):
+    cluster = old_cluster(make_cluster, 15)
+    cluster.primary().sql("alter role postgres password %s", PASSWORD)
+    programs = HeldPrograms(cluster, 17)
+    cluster.primary().sql("create table t (n int)")
+    poolers = {node: PgBouncer(cluster, node.name) for node in cluster.nodes}
+    done = Event()
+
+    def write(pooler):
+        count = 0
+        with pooler.connect().cursor() as cursor:
+            while not done.is_set():
+                cursor.execute("begin; insert into t values (1)")
+                cursor.execute("commit")
+                count += 1
+                time.sleep(0.02)
+        return count
+
+    with running(poolers.values()), ThreadPoolExecutor(3) as pool:
+        for node, pooler in poolers.items():
+            node.edit({"pgbouncer": {**pooler.section(), "drain_timeout": "2s", "pause_timeout": "6s"}})
+        wait_routed(cluster, poolers)
+        clients = [pool.submit(write, pooler) for pooler in poolers.values()]
+        try:
+            command = programs.convert_until("pg_restore")
+            time.sleep(7)  # past pause_timeout
+            assert all(pooler.paused() for pooler in poolers.values())
+            programs.release()
+            assert command.wait() == 0, command.stdout.read()
+            upgrade(cluster, "finish", "--yes")
+            wait_routed(cluster, poolers)
+        finally:
+            done.set()
+        assert sum(client.result() for client in clients) == cluster.primary().value("select count(*) from t")
+    assert not any("pause_timeout has passed" in node.log() for node in cluster.nodes)

@@ -1,0 +1,138 @@
+"""An agent or a host is lost in each phase of `pgquorum upgrade`. tests/sim/test_upgrade.c tries far more moments."""
+
+import time
+
+import pytest
+
+from findings import wait_settled
+from major_upgrade import (HeldPrograms, assert_rows, assert_version, keeper_of, major_running, old_cluster, record,
+                           to, upgrade, upgrade_in_background)
+from processes import PATIENCE, wait_for
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    """n1 is the primary, n2 the standby, and n3 will be the keeper."""
+    return old_cluster(make_cluster, 15)
+
+
+def wait_ended(cluster, command, state):
+    wait_for(lambda: record(cluster)["state"] != "running", "the end of the procedure", 180)
+    command.wait(120 * PATIENCE)
+    assert record(cluster)["state"] == state, command.stdout.read()
+
+
+def at_once(condition, what):
+    """As wait_for(), for a phase that lasts a moment."""
+    deadline = time.monotonic() + 120 * PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline, what
+
+
+def test_the_primary_is_lost_during_the_rehearsal(cluster):
+    primary, _, keeper = cluster.nodes
+    programs = HeldPrograms(cluster, 17)
+    programs.hold("pg_restore")
+    with cluster.writers(each=False) as writers:
+        command = programs.start("--yes", node=keeper)
+        wait_for(lambda: record(cluster).get("step") == "rehearse", "the rehearsal", 120)
+        primary.kill_all()
+        programs.release()
+        cluster.wait_primary(other_than=primary)
+        primary.start()
+        wait_ended(cluster, command, "failed")
+        writers.wait_writes()
+        assert_rows(cluster.nodes, writers)
+    assert major_running(wait_settled(cluster)) == 15
+    upgrade(cluster, *to(17), "--yes")
+
+
+def test_each_loss_in_the_conversion_returns_to_the_old_version(cluster):
+    """The new server of pg_upgrade runs at that moment."""
+    programs = HeldPrograms(cluster, 17)
+    with cluster.writers(each=False) as writers:
+        for loss in ("max-pause", "cancel", "agent", "keeper", "standby", "host"):
+            primary = wait_settled(cluster)
+            standby, keeper = cluster.standbys()
+            victim = {"agent": primary, "host": primary, "keeper": keeper, "standby": standby}.get(loss)
+            options = ["--keeper", keeper.name, "--max-pause", str(15 if loss == "max-pause" else 600)]
+            writers.wait_writes()
+            command = programs.convert_until("pg_restore", *options, node=keeper if victim is standby else standby)
+            if loss == "cancel":
+                upgrade(cluster, "cancel")
+            elif loss == "agent":
+                victim.kill_agent()
+                victim.start()
+            elif victim:
+                victim.kill_all()
+            writers.wait_writes()
+            programs.release()
+            if victim and not victim.running():
+                victim.start()
+            wait_ended(cluster, command, "canceled" if loss == "cancel" else "failed")
+            assert command.returncode == 1
+            leader = assert_version(cluster, 15)
+            assert loss == "agent" or (leader is primary) == (loss != "host"), loss
+            assert_rows(cluster.nodes, writers)
+        wait_settled(cluster)
+        upgrade(cluster, *to(17), "--yes")
+        upgrade(cluster, "finish", "--yes")
+        assert_version(cluster, 17)
+        cluster.verify(writers)
+
+
+@pytest.mark.parametrize("moment", ["commit", "first write"])
+def test_the_primary_is_lost_right_after_the_commit(cluster, moment):
+    primary, standby, keeper = cluster.nodes
+    with cluster.writers(each=False) as writers:
+        command = upgrade_in_background(cluster, keeper, *to(17), "--yes")
+        at_once(lambda: "committed_us" in record(cluster, keeper).get("data", {}), "the commit")
+        if moment == "first write":
+            before = len(writers.ok())
+            at_once(lambda: len(writers.ok()) > before, "a write")
+        primary.kill_all()
+        assert cluster.wait_primary(other_than=primary) is standby
+        writers.wait_writes()
+        assert_rows([standby], writers)
+        primary.start()
+        wait_ended(cluster, command, "parked")
+        upgrade(cluster, "finish", "--yes")
+        assert_version(cluster, 17)
+        cluster.verify(writers)
+
+
+def test_all_hosts_are_lost_in_the_trial_and_the_keeper_at_the_finish(cluster):
+    programs = HeldPrograms(cluster, 17)
+    with cluster.writers(each=False) as writers:
+        command = programs.convert_until("vacuumdb")
+        for node in cluster.nodes:
+            node.kill_all()
+        programs.release()
+        for node in cluster.nodes:
+            node.start()
+        wait_ended(cluster, command, "parked")
+        writers.wait_writes()
+        keeper = keeper_of(cluster)
+        command = upgrade_in_background(cluster, cluster.nodes[0], "finish", "--yes")
+        at_once(lambda: record(cluster).get("step") != "trial", "the build")
+        keeper.kill_all()
+        keeper.start()
+        wait_ended(cluster, command, "succeeded")
+        assert_version(cluster, 17)
+        cluster.verify(writers)
+
+
+def test_the_keeper_is_lost_during_the_rollback(cluster):
+    with cluster.writers(each=False) as writers:
+        writers.wait_writes()
+    upgrade(cluster, *to(17), "--yes")
+    keeper = keeper_of(cluster)
+    command = upgrade_in_background(cluster, cluster.nodes[0], "rollback", "--yes")
+    at_once(lambda: record(cluster).get("step") != "trial", "the promotion")
+    time.sleep(0.1)  # into the job
+    keeper.kill_all()
+    keeper.start()
+    if command.wait(120 * PATIENCE) != 0:
+        wait_for(lambda: upgrade(cluster, "rollback", "--yes", check=False).returncode == 0, "the repeated rollback")
+    assert assert_version(cluster, 15) is keeper
+    assert_rows(cluster.nodes, writers)

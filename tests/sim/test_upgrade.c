@@ -1,0 +1,403 @@
+/* Major upgrades in whole clusters, with losses at any step. The simulator checks S48 to S50 and every other property at
+ * each event. UPGRADE_SEEDS=N runs more stories, and UPGRADE_SEED=N with SIM_TRACE=1 shows one. */
+
+#include "pgquorum/procedure.h"
+#include "sim_check.h"
+#include "sim_members.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+enum { LONG_MS = 900000,
+       ROUND_MS = 50,
+       MAX_PAUSE_S = 20,
+       STORIES = 40 };
+
+enum shape { THREE,
+             FIVE,
+             TWO_WITH_KEEPER, /* these two have a witness */
+             TWO_WITH_STANDBY,
+             SINGLE,
+             SHAPES };
+
+static struct sim sim;
+static struct story {
+    enum shape shape;
+    const char *ending; /* the operator's last request; NULL: none yet */
+    struct sim_node *primary, *keeper;
+    uint64_t old_system_id, asked_ms;
+    uint64_t first_id; /* a procedure with a lower one belongs to an earlier story */
+} story;
+
+static const struct state_procedure *procedure(void)
+{
+    const struct sim_node *n = sim_informed(&sim);
+    const struct state_procedure *p =
+        n != NULL ? procedure_newest(&dcs_state(n->dcs)->procedures, PROCEDURE_UPGRADE, false) : NULL;
+
+    return p != NULL && p->id >= story.first_id ? p : NULL;
+}
+
+static void await(bool (*condition)(struct sim *s))
+{
+    bool reached = sim_until(&sim, LONG_MS, condition);
+
+    if (sim.failure[0] != '\0' || !reached)
+        fail_msg("seed %u: %s", (unsigned)sim.setup.seed, sim.failure[0] != '\0' ? sim.failure : "L17: no end");
+}
+
+static struct sim_node *next_database(struct sim_node *n)
+{
+    do
+        n = &sim.nodes[(n->index + 1) % sim.nodes_nr];
+    while (n->config.witness);
+    return n;
+}
+
+static void switch_over(void)
+{
+    assert_true(sim_switchover(&sim, ""));
+    sim_run(&sim, 3000);
+    await(sim_healthy);
+    sim_run(&sim, 3000);
+}
+
+static void begin_story(enum shape shape, const char *ending)
+{
+    story = (struct story){.shape = shape, .ending = ending, .primary = sim_primary(&sim)};
+    story.keeper = shape <= TWO_WITH_KEEPER ? next_database(story.primary) : NULL;
+    story.old_system_id = story.primary->pg.data.system_id;
+    story.first_id = sim_check_index(&sim) + 1;
+}
+
+/* The old version is on a later timeline for every other seed. */
+static void start(uint64_t seed, enum shape shape, enum sync_mode mode, const char *ending)
+{
+    static const unsigned nodes[SHAPES] = {3, 5, 3, 3, 1};
+    struct sim_setup setup;
+
+    sim_setup_default(&setup);
+    setup.seed = seed;
+    setup.nodes = nodes[shape];
+    setup.witnesses = shape == TWO_WITH_KEEPER || shape == TWO_WITH_STANDBY ? 1 << 2 : 0;
+    setup.sync_mode = mode;
+    setup.failsafe = seed % 5 == 0;
+    setup.snapshot_entries = seed % 3 == 0 ? 8 : 0;
+    sim_open(&sim, &setup);
+    sim.trace = getenv("SIM_TRACE") != NULL;
+    await(sim_complete);
+    sim_run(&sim, 3000);
+    for (unsigned i = 0; i < 2 && seed % 2 == 0 && setup.nodes > 1; i++)
+        switch_over();
+    begin_story(shape, ending);
+}
+
+/* As the command does. True once the upgrade has ended. */
+static bool operate(struct sim *s)
+{
+    bool standby = story.shape != TWO_WITH_KEEPER && story.shape != SINGLE;
+    const struct state_procedure *p;
+    struct sim_node *through;
+    char arguments[REASON_LEN];
+
+    if (s->world.now_ms < story.asked_ms + ROUND_MS || (through = sim_informed(s)) == NULL)
+        return false;
+    story.asked_ms = s->world.now_ms;
+    p = procedure();
+    snprintf(arguments, sizeof(arguments), "{\"to\": 17, \"keeper\": \"%s\", \"standby\": %s, \"max_pause\": %d}",
+             story.keeper != NULL ? story.keeper->name : "", standby ? "true" : "false", MAX_PAUSE_S);
+    if (p == NULL)
+        sim_procedure_propose(through, &(struct state_procedure){.kind = PROCEDURE_UPGRADE, .arguments = arguments});
+    else if (p->state == PROCEDURE_PARKED && strcmp(p->step, "ready") == 0)
+        sim_procedure_steer(through, PROCEDURE_UPGRADE, "confirm");
+    else if (p->state == PROCEDURE_PARKED && story.ending != NULL && sim_random(s, 40) == 0) /* clients write */
+        sim_procedure_steer(through, PROCEDURE_UPGRADE, story.keeper != NULL ? story.ending : "finish");
+    else
+        return p->state > PROCEDURE_PARKED;
+    return false;
+}
+
+static bool settled(struct sim *s)
+{
+    return sim_healthy(s) && s->restore.transition.barred_nr == 0;
+}
+
+/* L17. All members have the old version, or all have the new one. */
+static enum procedure_state conclude(void)
+{
+    enum procedure_state outcome;
+
+    await(operate);
+    outcome = procedure()->state;
+    await(settled);
+    sim_run(&sim, 3000);
+    await(settled);
+    sim_clients_audit(&sim);
+    assert_string_equal(sim.failure, "");
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + sim.nodes_nr; n++) {
+        if (!n->config.witness && (n->pg.data.system_id != story.old_system_id) != (outcome == PROCEDURE_SUCCEEDED))
+            fail_msg("seed %u: %s has the wrong version", (unsigned)sim.setup.seed, n->name);
+    }
+    assert_int_equal(sim.restore.transition.phase, TRANSITION_NONE);
+    return outcome;
+}
+
+static enum procedure_state finish(void)
+{
+    enum procedure_state outcome = conclude();
+
+    sim_close(&sim);
+    return outcome;
+}
+
+static bool converting(struct sim *s)
+{
+    return operate(s) || strcmp(story.primary->job.kind, "upgrade_convert") == 0;
+}
+
+static bool committed(struct sim *s)
+{
+    return operate(s) || s->upgrade.committed != 0;
+}
+
+static bool on_trial(struct sim *s)
+{
+    return operate(s) || (procedure() != NULL && strcmp(procedure()->step, "trial") == 0);
+}
+
+/* Nothing is lost in any mode, the holder keeps its epoch, and no member takes a base backup. */
+static void test_each_shape(void **state)
+{
+    (void)state;
+    for (enum shape shape = 0; shape < SHAPES; shape++) {
+        uint64_t epoch;
+
+        start(shape + 1, shape, shape % 3, "finish");
+        epoch = story.primary->pg.epoch;
+        assert_int_equal(conclude(), PROCEDURE_SUCCEEDED);
+        assert_int_equal(story.primary->pg.epoch, epoch);
+        assert_int_equal(sim.clients.losses, 0);
+        assert_true(story.keeper == NULL || strstr(procedure()->log, "from its own files") != NULL);
+        if (shape != SINGLE) {
+            switch_over();
+            assert_int_equal(sim_primary(&sim)->pg.facts.timeline, 2);
+        }
+        sim_close(&sim);
+    }
+}
+
+static void test_failed_jobs_lose_nothing(void **state)
+{
+    static const char *const jobs[] = {"upgrade_check", "upgrade_rehearse", "upgrade_convert", "upgrade_receive"};
+
+    (void)state;
+    for (unsigned i = 0; i < sizeof(jobs) / sizeof(jobs[0]); i++) {
+        uint64_t life;
+
+        start(i + 1, THREE, SYNC_OFF, "finish");
+        life = story.primary->pg.life;
+        sim.restore.failing = jobs[i];
+        assert_int_equal(conclude(), PROCEDURE_FAILED);
+        assert_ptr_equal(sim_primary(&sim), story.primary);
+        assert_int_equal(story.primary->pg.life == life, i < 2);
+        assert_int_equal(sim.clients.losses, 0);
+        begin_story(THREE, "finish");
+        assert_int_equal(finish(), PROCEDURE_SUCCEEDED);
+    }
+}
+
+static void test_the_pause_has_a_limit(void **state)
+{
+    (void)state;
+    start(1, THREE, SYNC_QUORUM, "finish");
+    sim.upgrade.slow_ms = 3600000;
+    await(converting);
+    assert_false(sim_writable(&sim));
+    sim_run(&sim, (MAX_PAUSE_S + 10) * 1000);
+    assert_ptr_equal(sim_primary(&sim), story.primary);
+    assert_true(sim_writable(&sim));
+    assert_int_equal(finish(), PROCEDURE_FAILED);
+}
+
+/* S48. Also without synchronous replication. */
+static void test_a_primary_lost_in_the_conversion_loses_nothing(void **state)
+{
+    (void)state;
+    start(1, THREE, SYNC_OFF, "finish");
+    await(converting);
+    sim_power_off(story.primary);
+    sim_run(&sim, 30000);
+    assert_true(sim_writable(&sim));
+    assert_int_equal(sim.clients.losses, 0);
+    sim_power_on(story.primary);
+    assert_int_equal(finish(), PROCEDURE_FAILED);
+}
+
+/* S49. Of five members, another standby can stand in; nobody can for the keeper. */
+static void test_the_commit_needs_the_keeper_and_a_standby(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 3; i++) {
+        struct sim_node *lost;
+
+        start(1, i == 0 ? THREE : FIVE, SYNC_QUORUM, "finish");
+        lost = i == 1 ? story.keeper : next_database(story.keeper);
+        await(converting);
+        sim_power_off(lost);
+        lost->power_on_ms = sim.world.now_ms + 30000;
+        assert_int_equal(finish(), i < 2 ? PROCEDURE_FAILED : PROCEDURE_SUCCEEDED);
+    }
+}
+
+static bool acknowledges_on_new_version(struct sim *s)
+{
+    return operate(s) || s->wals.branches[s->clients.acked.branch].system_id != story.old_system_id;
+}
+
+/* S51. The standby starts late, and the primary's host is lost after its first commit. */
+static void test_it_fails_over_as_soon_as_it_accepts_writes(void **state)
+{
+    (void)state;
+    for (enum sync_mode mode = SYNC_ON; mode <= SYNC_QUORUM; mode++) {
+        start(mode, THREE, mode, NULL);
+        await(converting);
+        assert_true(sim_pg_fault(&next_database(story.keeper)->pg, SIM_PG_SLOW_START, 2000));
+        await(acknowledges_on_new_version);
+        sim_power_off(story.primary);
+        sim_run(&sim, 30000);
+        assert_ptr_equal(sim_primary(&sim), next_database(story.keeper));
+        assert_int_equal(sim.clients.losses, 0);
+        sim_power_on(story.primary);
+        story.ending = mode == SYNC_ON ? "finish" : "rollback";
+        assert_int_equal(finish(), mode == SYNC_ON ? PROCEDURE_SUCCEEDED : PROCEDURE_CANCELED);
+    }
+}
+
+/* S49, S50. The old version has a majority, and an operator who insists. */
+static void test_members_that_were_down_vote_and_never_lead(void **state)
+{
+    struct sim_node *down[2];
+
+    (void)state;
+    start(2, FIVE, SYNC_OFF, NULL);
+    down[0] = next_database(story.keeper);
+    down[1] = next_database(down[0]);
+    for (unsigned i = 0; i < 2; i++)
+        sim_power_off(down[i]);
+    sim_run(&sim, 5000);
+    await(on_trial);
+    for (unsigned i = 0; i < 2; i++)
+        sim_power_on(down[i]);
+    sim_run(&sim, 20000);
+    sim_power_off(story.primary);
+    sim_power_off(next_database(down[1]));
+    sim_run(&sim, 20000);
+    for (unsigned i = 0; i < 3; i++) {
+        struct sim_node *n = i < 2 ? down[i] : story.keeper;
+
+        assert_true(n->agent_up && dcs_quorum(n->dcs));
+        sim_request(n, REQUEST_FAILOVER, "", n->name);
+        sim_run(&sim, 8000);
+        assert_false(sim_writable(&sim));
+    }
+    story.ending = "finish";
+    assert_false(sim_until(&sim, 20000, operate)); /* it would discard all that is left */
+    story.ending = "rollback";
+    await(operate);
+    sim_power_on(story.primary);
+    sim_power_on(next_database(down[1]));
+    assert_int_equal(finish(), PROCEDURE_CANCELED);
+}
+
+static void test_the_keeper_catches_up_after_a_long_absence_and_a_failover(void **state)
+{
+    (void)state;
+    start(2, FIVE, SYNC_QUORUM, NULL);
+    assert_true(sim_configure(story.primary, "{\"member_slots_ttl\": 30}"));
+    await(on_trial);
+    sim_power_off(story.keeper);
+    sim_run(&sim, 60000);
+    sim_power_on(story.keeper);
+    sim_power_off(story.primary);
+    sim_run(&sim, 30000);
+    sim_power_on(story.primary);
+    story.ending = "finish";
+    assert_int_equal(conclude(), PROCEDURE_SUCCEEDED);
+    assert_non_null(strstr(procedure()->log, "from its own files"));
+    sim_close(&sim);
+}
+
+static void test_again_after_a_rollback_and_after_a_finish(void **state)
+{
+    (void)state;
+    start(2, THREE, SYNC_QUORUM, "rollback");
+    assert_int_equal(conclude(), PROCEDURE_CANCELED);
+    for (unsigned i = 0; i < 2; i++) {
+        switch_over();
+        begin_story(THREE, i == 0 ? "finish" : "rollback");
+        assert_int_equal(conclude(), i == 0 ? PROCEDURE_SUCCEEDED : PROCEDURE_CANCELED);
+    }
+    sim_close(&sim);
+}
+
+static uint64_t version;
+
+static bool stepped(struct sim *s)
+{
+    return operate(s) || (sim_informed(s) != NULL && dcs_state(sim_informed(s)->dcs)->procedures.version > version);
+}
+
+/* L17. Nodes are lost when a step is recorded, or while it is carried out. A loss before the pause only ends the
+ * upgrade, so most stories begin later. */
+static void test_loss_at_any_step(void **state)
+{
+    const char *seeds = getenv("UPGRADE_SEEDS"), *one = getenv("UPGRADE_SEED");
+    uint64_t first = one != NULL ? strtoull(one, NULL, 10) : 1;
+    uint64_t last = one != NULL ? first : seeds != NULL ? strtoull(seeds, NULL, 10)
+                                                        : STORIES;
+
+    (void)state;
+    for (uint64_t seed = first; seed <= last; seed++) {
+        start(seed, seed / 2 % 2 == 0 ? THREE : seed / 4 % SHAPES, seed % 7 % 3, seed % 11 % 2 ? "finish" : "rollback");
+        if (seed % 13 % 3 == 0)
+            await(committed);
+        version = 0;
+        for (unsigned steps = 0; steps < 24 && !operate(&sim); steps++) {
+            bool pause;
+
+            await(stepped);
+            version = dcs_state(sim_informed(&sim)->dcs)->procedures.version;
+            pause = sim.restore.transition.phase == TRANSITION_CONVERTING;
+            if (sim_random(&sim, sim.upgrade.committed != 0 || pause ? 3 : 30) != 0 && !(pause && seed % 2 == 0))
+                continue;
+            sim_run(&sim, sim_random(&sim, 3) * sim_random(&sim, pause ? 1500 : 200));
+            sim_lose(sim_random(&sim, 3) == 0 ? story.primary : &sim.nodes[sim_random(&sim, sim.nodes_nr)]);
+        }
+        finish();
+    }
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_each_shape),
+        cmocka_unit_test(test_failed_jobs_lose_nothing),
+        cmocka_unit_test(test_the_pause_has_a_limit),
+        cmocka_unit_test(test_a_primary_lost_in_the_conversion_loses_nothing),
+        cmocka_unit_test(test_the_commit_needs_the_keeper_and_a_standby),
+        cmocka_unit_test(test_it_fails_over_as_soon_as_it_accepts_writes),
+        cmocka_unit_test(test_members_that_were_down_vote_and_never_lead),
+        cmocka_unit_test(test_the_keeper_catches_up_after_a_long_absence_and_a_failover),
+        cmocka_unit_test(test_again_after_a_rollback_and_after_a_finish),
+        cmocka_unit_test(test_loss_at_any_step),
+    };
+
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

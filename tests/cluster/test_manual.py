@@ -5,7 +5,9 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import examples
 import pgquorum_cluster
+import pytest
 import yaml
 
 ROOT = Path(pgquorum_cluster.ROOT)
@@ -59,6 +61,20 @@ def test_every_page_is_listed():
 def test_the_manual_stays_short():
     pages = set(ROOT.glob("docs/*.md")) - POINTERS
     assert len(pages) <= 27 and sum(len(page.read_text().split()) for page in pages) <= 32000
+
+
+def test_examples_that_are_not_run_are_the_exception():
+    found = [example for page in examples.PAGES for example in examples.examples(page)]
+    assert 0 < len([example for example in found if example.not_run]) <= len(found) / 6
+
+
+def test_markers_of_examples():
+    text = '''```sh\na\n```\n1. x\n   <!-- run on node2 node3; given rain; prints "b" -->\n   ```console
+   $ c "d\n   e"\n   output\n   ```\n'''
+    found = [(each.commands, each.hosts, each.given, each.prints) for each in examples.parse(text)]
+    assert found == [("a", ["node1"], None, None), ('c "d\ne"', ["node2", "node3"], "rain", "b")]
+    with pytest.raises(ValueError, match="unknown marker"):
+        list(examples.parse("<!-- not run -->\n```sh\na\n```\n"))
 
 
 def test_pages_cited_by_the_sources_exist():

@@ -16,7 +16,7 @@ def install(deb, databases, witnesses=()):
         list(pool.map(on, [*databases, *witnesses]))
 
 
-def at_a_terminal(host, command):
+def in_a_terminal(host, command):
     """Answers each question with yes once it is asked: input that is typed ahead can be lost."""
     line = f"timeout {300 * PATIENCE} script --quiet --return --command '{command}' /dev/null"
     said, answered = b"", 0
@@ -27,9 +27,13 @@ def at_a_terminal(host, command):
             if said.lower().count(b"[y/n]") > answered:
                 terminal.stdin.write(b"y\n")
                 answered += 1
-    text = re.sub(r"\r\n?", "\n", said.decode())
-    assert terminal.returncode == 0, f"{host}: {command}: exit {terminal.returncode}\n{text}"
-    return text.strip()
+    return subprocess.CompletedProcess(command, terminal.returncode, re.sub(r"\r\n?", "\n", said.decode()).strip())
+
+
+def at_a_terminal(host, command):
+    result = in_a_terminal(host, command)
+    assert result.returncode == 0, f"{host}: {command}: exit {result.returncode}\n{result.stdout}"
+    return result.stdout
 
 
 def join_command(said):

@@ -12,8 +12,9 @@ from hosts import ROOT, Site, output
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
     report = (yield).get_result()
-    if report.failed and report.when == "call" and "site" in item.funcargs:
-        report.sections += item.funcargs["site"].journals().items()
+    if report.failed and report.when == "call":
+        site = item.funcargs["reader"].site if "reader" in item.funcargs else item.funcargs.get("site")
+        report.sections += site.journals().items() if site else []
 
 
 @pytest.fixture(scope="session")

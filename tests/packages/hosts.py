@@ -51,7 +51,7 @@ def own_cgroup():
 
 class Host:
     def __init__(self, site, number):
-        self.name, self.address = f"host{number}", f"{SUBNET}.{number}"
+        self.name, self.address = f"{site.prefix}{number}", f"{site.subnet}.{number}"
         self.image, self.directory = site.image, site.directory / self.name
         self.cgroup = own_cgroup() / f"{site.directory.name}-{self.name}"
         self.mac, self.unshare, self.pid = f"02:77:00:00:00:{number:02x}", None, None
@@ -142,9 +142,9 @@ class Host:
 class Site(contextlib.ExitStack):
     """While it is open, this process is on the hosts' network, so that it can be their client."""
 
-    def __init__(self, release):
+    def __init__(self, release, prefix="host", subnet=SUBNET):
         super().__init__()
-        self.image, self.hosts = image(release), []
+        self.image, self.hosts, self.prefix, self.subnet = image(release), [], prefix, subnet
 
     def __enter__(self):
         libc = ctypes.CDLL(None)
@@ -154,7 +154,7 @@ class Site(contextlib.ExitStack):
         self.callback(libc.setns, outside.fileno(), CLONE_NEWNET)
         output("ip", "link", "set", "lo", "up")
         output("ip", "link", "add", "bridge0", "address", "02:77:00:00:00:fe", "up", "type", "bridge")
-        output("ip", "address", "add", f"{SUBNET}.254/24", "dev", "bridge0")
+        output("ip", "address", "add", f"{self.subnet}.254/24", "dev", "bridge0")
         return self
 
     def add(self, count):

@@ -1,0 +1,173 @@
+"""Runs the manual's shell examples as printed, at a terminal, as a user with sudo.
+
+The tutorial makes the cluster, and the other pages share it. Each finds three streaming members with node1 as the
+primary, and the spare host node4. To run one page, select the tutorial and install.md too.
+"""
+
+import os
+import re
+import shutil
+
+import pytest
+import yaml
+
+from appliance import in_a_terminal
+from examples import PAGES, examples
+from hosts import Site, boot, output, wait_for, wait_streaming
+
+FIRST = ["tutorial.md", "install.md"]  # they install the packages
+LAST = ["security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
+ORDER = FIRST + [page for page in PAGES if page not in FIRST + LAST and any(e.hosts for e in examples(page))] + LAST
+HOME = "/home/dba"
+RAFT_BACKUP = "/var/lib/postgresql/main.raft"
+PREPARE = f"""
+useradd --create-home --shell /bin/bash dba
+chmod 755 {HOME}
+printf 'dba ALL=(ALL) NOPASSWD: ALL\\nDefaults env_keep += "DEBIAN_FRONTEND PAGER"\\n' >/etc/sudoers.d/dba
+mkdir -p /srv/shared/backup /mnt/backup
+echo '/srv/shared/backup /mnt/backup none bind' >>/etc/fstab
+mount /mnt/backup
+printf '#!/bin/sh\\n' | install /dev/stdin /usr/local/bin/role-changed
+"""
+
+
+def lend_curl(host):
+    """The images have none. This machine's runs there with its own libraries."""
+    program, directory = shutil.which("curl"), host.path("/opt/curl")
+    directory.mkdir()
+    for file in (program, *re.findall(r"(/\S+) \(0x", output("ldd", program))):
+        shutil.copy(file, directory)
+    wrapper = host.path("/usr/local/bin/curl")
+    wrapper.write_text('#!/bin/sh\nexec /opt/curl/ld-linux* --library-path /opt/curl /opt/curl/curl "$@"\n')
+    wrapper.chmod(0o755)
+
+
+class Reader:
+    """Types the examples, and does what the text around them asks for."""
+
+    def __init__(self, site, deb, next_deb):
+        self.site, self.next_deb = site, next_deb
+        self.hosts = {host.name: host for host in site.add(4)}
+        self.members = site.hosts[:3]
+        self.placeholders = {}
+        for host in site.hosts:
+            host.run(PREPARE)
+            shutil.copy(deb, host.path(HOME))
+            lend_curl(host)
+
+    def host(self, name):
+        if name not in ("primary", "standby"):
+            return self.hosts[name]
+        primary = self.settle()
+        return primary if name == "primary" else next(host for host in self.members if host is not primary)
+
+    def type(self, host, commands):
+        """Exported variables stay for the page's next example."""
+        for name, value in self.placeholders.items():
+            commands = re.sub(rf"\b{name}\b", lambda _: value, commands)
+        host.path(f"{HOME}/.example").write_text(
+            "stty rows 1000 cols 200; export PAGER=cat; cd; touch .variables; . ./.variables\n"
+            f"set -e -o pipefail\n{commands}\nexport -p >~/.variables\n")
+        return in_a_terminal(host, f"runuser -u dba -- bash {HOME}/.example")
+
+    def read(self, page):
+        for example in examples(page):
+            if example.given:
+                STEPS[example.given](self)
+            for host in map(self.host, example.hosts):
+                result = self.type(host, example.commands)
+                report = f"{page}:{example.line} on {host}:\n{example.commands}\n{result.stdout}"
+                print(report, flush=True)
+                assert result.returncode in ((0, 1) if example.may_fail else (0,)), report
+                assert (example.prints or "") in result.stdout, report
+                if token := re.search(r"\bpgq1_\S+", result.stdout):
+                    self.placeholders["TOKEN"] = token[0]
+
+    def settle(self):
+        """Returns the primary."""
+        for host in self.members:
+            if host.unshare is None:
+                boot([host])
+            host.run("systemctl start pgquorum")
+        wait_streaming(self.members)
+        wait_for(lambda: all(host.succeeds("pgquorum health may-stop") for host in self.members), "a healthy cluster")
+        return wait_streaming(self.members)
+
+    def turn_the_page(self):
+        if self.settle() is not self.members[0]:
+            self.members[0].run("pgquorum switchover --candidate node1 --force")
+            assert self.settle() is self.members[0]
+        for host in self.site.hosts:
+            host.run(f"rm -f {HOME}/.variables")
+
+    def lose(self, *names):
+        for name in names:
+            self.hosts[name].power_off()
+
+    def stop(self, *names):
+        for name in names:
+            self.hosts[name].run("systemctl stop pgquorum")
+
+    def lose_in_pause(self):
+        self.settle().run("pgquorum pause --wait")
+        self.lose("node1")
+
+    def lose_majority(self):
+        self.settle()
+        self.lose("node1", "node3")
+
+    def lose_raft_directory(self):
+        survivor = wait_streaming([self.hosts["node2"]])
+        survivor.run(f"pgquorum raft backup {RAFT_BACKUP}; systemctl stop pgquorum")
+        survivor.run("cd /var/lib/pgquorum/main-node2; rm -f identity log snapshot")
+        self.placeholders["FILE"] = RAFT_BACKUP
+
+    def note_the_time(self):
+        primary = self.settle()
+        self.placeholders["TIME"] = primary.sql("select pg_current_xact_id() \\gset\nselect now()")
+        primary.sql("select pg_current_xact_id()")
+
+    def bring_newer_package(self):
+        for host in self.members:
+            (package,) = host.path(HOME).glob("*.deb")
+            shutil.copy(self.next_deb, package)
+
+    def bring_credentials(self):
+        host = self.members[0]
+        host.run(f"install -m 644 /etc/pgquorum/postgresql-ca.crt {HOME}")
+        configuration = yaml.safe_load(host.path("/etc/pgquorum/pgquorum.yml").read_text())
+        self.placeholders["PASSWORD"] = configuration["restapi"]["authentication"]["password"]
+
+
+STEPS = {
+    "all standbys stream": Reader.settle,
+    "node2 is lost": lambda reader: reader.lose("node2"),
+    "node2 is back": lambda reader: boot([reader.hosts["node2"]]),
+    "node1 is lost in pause": Reader.lose_in_pause,
+    "node1 and node3 are lost": Reader.lose_majority,
+    "node2 and node3 are stopped": lambda reader: reader.stop("node2", "node3"),
+    "node4 is reset": lambda reader: reader.hosts["node4"].run("pgquorum reset --dissolve --force"),
+    "every Raft directory is lost": Reader.lose_raft_directory,
+    "TIME is a moment ago": Reader.note_the_time,
+    "a newer package": Reader.bring_newer_package,
+    "the API's credentials": Reader.bring_credentials,
+}
+
+
+@pytest.fixture(scope="module")
+def reader(deb, next_deb):
+    if os.geteuid() != 0:
+        pytest.skip("hosts in namespaces need root")
+    with Site("trixie", prefix="node", subnet="10.0.0") as site:
+        yield Reader(site, deb, next_deb)
+
+
+@pytest.mark.parametrize("page", ORDER)
+def test_page(reader, page):
+    if page != FIRST[0]:
+        reader.turn_the_page()
+    reader.read(page)
+    if page == LAST[-1]:
+        survivor = wait_streaming([reader.hosts["node2"]])
+        wait_for(lambda: survivor.succeeds("pgquorum health primary"), "the recovered primary")
+        assert survivor.sql("\\c app\nselect string_agg(item, ' ' order by id) from orders") == "tea coffee"

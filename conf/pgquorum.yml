@@ -1,10 +1,10 @@
-# pgquorum: configuration of one node. A patroni.yml is understood as it is; what follows shows the keys
+# pgquorum: configuration of one node. A patroni.yml with a raft section works too. These are the keys
 # that most clusters need. Check a file with:  pgquorum validate-config FILE
 #
 # `pgquorum init` and `join` write their own file; this one is for a setup by hand. It holds no password: put a long
 # random one into each password_file, the same on all hosts and readable only by the user that runs pgquorum.
 #
-# On every host the same file, but for `name` and the node's own addresses. Every value may also come from
+# The file is the same on every host, except for `name` and the node's own addresses. Every value may also come from
 # the environment (PGQUORUM_NAME, PGQUORUM_RAFT_PASSWORD, ...), which wins over the file.
 # YAML 1.1: on/off/yes/no are booleans, 0640 is octal; put texts that look like numbers in quotes.
 
@@ -22,17 +22,17 @@ raft:
   # keyfile: /etc/pgquorum/node1.key
   # cafile: /etc/pgquorum/ca.crt
   # bind_addr: 0.0.0.0:7008         # where to listen, if not at self_addr
-  # data_dir: /var/lib/pgquorum/main-node1   # a few MB; on a disk of its own if you can choose
+  # data_dir: /var/lib/pgquorum/main-node1   # a few MB; best on a disk of its own
   # voter: true                     # false: a node that does not count for the majority
   # auto_bootstrap: true            # false, once the cluster exists: an emptied host never runs initdb
   # auto_reseed: false              # true: a damaged Raft log is set aside at startup, once
-  # initial_primary: node1          # only when several used data directories meet at the first start
+  # initial_primary: node1          # whose data to keep if several nodes have some at the first start
 
 # Health checks (HAProxy), metrics (Prometheus), command line, dashboard.
 restapi:
   listen: 0.0.0.0:8008
   connect_address: 10.0.0.1:8008
-  authentication:                   # for everything that changes something
+  authentication:                   # required for changes
     username: admin
     password_file: /etc/pgquorum/api.password
   # certfile: /etc/pgquorum/node1.crt
@@ -49,7 +49,7 @@ bootstrap:
     retry_timeout: 1
     maximum_lag_on_failover: 1048576   # bytes a replica may be behind and still take over
     # synchronous_mode: quorum      # acknowledge a commit only when a standby has it; on, off or quorum
-    # storage_timeout: 10           # a primary whose disk hangs for so long hands over
+    # storage_timeout: 10           # a primary whose disk hangs this long hands over
     postgresql:
       use_pg_rewind: true
       use_slots: true

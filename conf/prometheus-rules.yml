@@ -56,7 +56,7 @@ groups:
     for: 1m
     labels: {severity: warning}
     annotations:
-      summary: "Nobody could take over from {{ $labels.name }} in {{ $labels.scope }}"
+      summary: "No member could take over from {{ $labels.name }} in {{ $labels.scope }}"
       description: "`pgquorum explain` says why for each member."
       runbook: docs/runbooks/no-successor.md
   - alert: PgquorumNotStreaming
@@ -86,7 +86,7 @@ groups:
     expr: pgquorum_guard_alive == 0
     labels: {severity: critical}
     annotations:
-      summary: "The guard of {{ $labels.name }} is gone"
+      summary: "The guard of {{ $labels.name }} has died"
       description: "This node will not be promoted. Its agent exits, and must be restarted to get a new guard."
       runbook: docs/runbooks/node-down.md
   - alert: PgquorumSlotRetainsWal

@@ -167,7 +167,7 @@ void agent_load_founding(struct agent *a)
                              "directory; bootstrap.dcs is not used");
     } else if (errmsg[0] != 0) {
         log_warning(a->cfg.log, "patroni.dynamic.json in the data directory is not used, bootstrap.dcs is: "
-                                "%s; put right what counts with `pgquorum edit-config`",
+                                "%s; correct it with `pgquorum edit-config`",
                     errmsg);
     } else {
         agent_found_without_copy(a);

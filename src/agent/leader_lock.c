@@ -14,7 +14,7 @@ static void agent_note_left_open(struct agent *a, uint64_t epoch)
     if (!last->unenforced || last->released || strcmp(last->holder, a->config->name) == 0)
         return;
     memcpy(a->grant.left_open, last->holder, sizeof(a->grant.left_open));
-    log_warning(a->cfg.log, "taking the lock after %s, which was not fenced: %s; its PostgreSQL may be open",
+    log_warning(a->cfg.log, "taking the lock after %s, which was not fenced: %s; its PostgreSQL may accept writes",
                 last->holder,
                 last->abandoned ? "its agent was stopped in pause" : "an operator named it as unfenced");
 }

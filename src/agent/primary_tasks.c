@@ -32,7 +32,7 @@ static void agent_run_history(struct agent *a, const struct ha_view *v)
     c.history.lsn = lines[n - 1].lsn;
     snprintf(c.history.reason, sizeof(c.history.reason), "%s", lines[n - 1].reason);
     if (a->grant.left_open[0] != 0 && a->grant.left_open_epoch == v->lock.epoch)
-        snprintf(c.history.reason, sizeof(c.history.reason), "PostgreSQL of %s may have been open; %.150s",
+        snprintf(c.history.reason, sizeof(c.history.reason), "PostgreSQL of %s may have accepted writes; %.150s",
                  a->grant.left_open, lines[n - 1].reason);
     snprintf(c.history.holder, sizeof(c.history.holder), "%s", v->name);
     gmtime_r(&seconds, &tm);

@@ -58,12 +58,12 @@ bool agent_unschedule_restart(struct agent *a)
 void agent_run_restart(struct agent *a, enum restart_step step)
 {
     static const char *const messages[] = {
-        [RESTART_FOR_LIMITS] = "restarting PostgreSQL: the primary's max_connections or the like was raised above this"
-                               " standby's, which has stopped replaying WAL until then",
-        [RESTART_FOR_RECOVERY] = "restarting PostgreSQL: whom it follows, or restore_command, has changed, and this "
-                                 "version takes that up at its start only",
-        [RESTART_FOR_SLOTS] = "restarting PostgreSQL to take over logical replication slots of the primary: this "
-                              "version reads them at its start only",
+        [RESTART_FOR_LIMITS] = "restarting PostgreSQL: a limit such as max_connections is higher on the primary, so "
+                               "this standby cannot replay WAL",
+        [RESTART_FOR_RECOVERY] = "restarting PostgreSQL to apply changed recovery settings: this version reads the "
+                                 "upstream and restore_command only at startup",
+        [RESTART_FOR_SLOTS] = "restarting PostgreSQL to copy the primary's logical replication slots: this "
+                              "version reads them only at startup",
         [RESTART_SCHEDULED] = "begins",
         [RESTART_DROP_STALE] = "dropped: its time has passed, or PostgreSQL was restarted since the request",
         [RESTART_DROP_UNFIT] = "not carried out: its conditions are not satisfied",

@@ -41,8 +41,8 @@ static void agent_done_ok(struct agent *a, const struct pg_result *r)
         if (a->memory.rejoin.wal_gone_lsn != 0 && a->view.rejoin.wal_gone_lsn == 0 &&
             a->dynconf.auto_reinit_per_day == 0)
             log_warning(a->cfg.log,
-                        "the primary has removed WAL that this standby needs, behind %" PRIX32 "/%" PRIX32
-                        ": unless restore_command brings it, run `pgquorum reinit` for this member",
+                        "the primary has removed WAL that this standby needs, after %" PRIX32 "/%" PRIX32
+                        ": unless restore_command provides it, run `pgquorum reinit` for this member",
                         (uint32_t)(r->lsn >> 32), (uint32_t)r->lsn);
         break;
     case PG_ORDER_RECLAIM:
@@ -76,7 +76,7 @@ static void agent_done_failed(struct agent *a, const struct pg_result *r)
             agent_timeline_used(a, false);
         if (r->may_open) {
             log_warning(a->cfg.log, "the promotion did not end in time: stopping PostgreSQL, it might "
-                                    "still open");
+                                    "still accept writes");
             agent_fence(a);
         }
     }

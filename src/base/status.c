@@ -64,7 +64,7 @@ static const struct {
     [SLOT_LOST] = {"lost", "PostgreSQL has removed WAL that it needs"},
     [SLOT_NOT_LOGICAL] = {"not_logical", "wal_level is not logical on this member"},
     [SLOT_NOT_HERE] = {"not_here", "this member is never promoted"},
-    [SLOT_IDLE] = {"idle", "PostgreSQL finishes the copy when the consumer confirms something; otherwise a restart of this member brings it"},
+    [SLOT_IDLE] = {"idle", "PostgreSQL finishes the copy when the consumer confirms something; otherwise this member restarts to copy it"},
     [SLOT_BEHIND] = {"behind", "the consumer may have read changes that this member lacks; ready when it has caught up"},
     [SLOT_MAKING] = {"being_made", "being created: PostgreSQL waits for open transactions on the primary to end"},
     [SLOT_MISMATCH] = {"mismatch", "its type, database or plugin differs from the declaration: correct `slots`, or "

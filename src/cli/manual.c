@@ -58,7 +58,7 @@ int manual_verb(struct cli *cli)
             "patronictl\n[\\fIOPTIONS\\fR] \\fICOMMAND\\fR [\\fIARGUMENTS\\fR]\n.SH DESCRIPTION\n"
             "pgquorum keeps a PostgreSQL cluster available when a server dies. One agent runs on each database host "
             "(\\fBpgquorum run\\fR); all other commands ask the agents' REST API and work from anywhere.\n"
-            ".SH OPTIONS\nThey may stand before or after the command.\n",
+            ".SH OPTIONS\nThey may come before or after the command.\n",
             PGQUORUM_VERSION);
     roff_options(out, cli_global_options);
     fputs(".SH COMMANDS\n", out);

@@ -91,7 +91,7 @@ int run_main(int argc, char **argv, char *const *environ_vars)
 
     if (argc == 2 && witness && strcmp(argv[1], "--help") == 0) {
         puts("usage: pgquorum witness CONFIG\n\nRun a voter without PostgreSQL: the third machine of two database "
-             "hosts. CONFIG has the\nsections scope, name, restapi, raft and log; others are passed over.\n"
+             "hosts. CONFIG has the\nsections scope, name, restapi, raft and log; others are ignored.\n"
              "Example: pgquorum witness /etc/pgquorum/witness.yml");
         return 0;
     }

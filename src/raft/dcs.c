@@ -125,7 +125,7 @@ static int dcs_engine_apply(void *ctx, uint64_t index, uint64_t term, int type, 
     state_apply(&d->state, index, bytes, len, &result);
     if (result.err != 0 && result.err != ERR_REJECTED) {
         errmsg_set(text,
-                   "Raft log entry %" PRIu64 " cannot be applied (%s). This binary must not go on: a newer "
+                   "Raft log entry %" PRIu64 " cannot be applied (%s). This binary cannot continue: a newer "
                    "version of pgquorum wrote it, or the log is damaged. Install the version that the "
                    "other nodes run and start again; nothing was changed.",
                    index, err_text(result.err));

@@ -389,7 +389,7 @@ static void members_misfit(const struct dcs_members *m, const char *scope, const
                                   "raft.partner_addrs of the new node", m->scope, m->namespace_);
     else if (system_id != 0 && ours != 0 && system_id != ours)
         snprintf(ret, REASON_LEN, "its data directory is of another PostgreSQL cluster (system identifier %" PRIu64
-                                  ", here %" PRIu64 "): move it away, then it gets a copy", system_id, ours);
+                                  ", here %" PRIu64 "): move it away, then it takes a base backup", system_id, ours);
 }
 
 /* A copied configuration may still have the address of the node that it was copied from. The log would take that for a new
@@ -562,7 +562,7 @@ static void members_drive(struct dcs_members *m, uint64_t now_ms)
     silent = plan.change ? members_silent(m, now_ms) : NULL;
     if (silent != NULL) {
         plan.change = false;
-        snprintf(plan.reason, sizeof(plan.reason), "the membership waits: is %s there?", silent);
+        snprintf(plan.reason, sizeof(plan.reason), "the membership change waits for an answer from %s", silent);
     }
     memcpy(m->reason, plan.reason, sizeof(m->reason));
     members_replace(m, &v);

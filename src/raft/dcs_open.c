@@ -75,7 +75,7 @@ static void dcs_note_address(struct dcs *d)
     if (strcmp(d->identity.self_addr, d->formation.self_addr) == 0)
         return;
     if (d->identity.joined)
-        log_info(d->log, "this node has moved from %s to %s: the membership follows when a majority is there",
+        log_info(d->log, "this node has moved from %s to %s: the membership is updated once a majority answers",
                  d->identity.self_addr, d->formation.self_addr);
     memcpy(d->identity.self_addr, d->formation.self_addr, sizeof(d->identity.self_addr));
     d->identity_dirty = true;

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import ids
 from history import OK, Op
 
-SAID = re.compile(r"recreated at (\S+) \(generation (\d+) after (\d+)\): .* had not read behind (\S+) and must")
+SAID = re.compile(r"recreated at (\S+) \(generation (\d+) after (\d+)\): .* had not read after (\S+) and must")
 
 
 @dataclass(frozen=True, order=True)

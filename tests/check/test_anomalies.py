@@ -222,7 +222,7 @@ def test_slot():
 def test_slot_made_anew():
     present = [1, 2, 3, 4, 5]
     told = slot.gaps_told("replication slot jepsen was recreated at 0/FA0 (generation 9 after 4): why. Its consumer has missed what it "
-                          "had not read behind 0/3E8 and must start over")
+                          "had not read after 0/3E8 and must start over")
     assert told == {slot.Gap(9, 1000, 4000)}
     assert slot.check(WRITES, present, [1, 4, 5], told) == []
     assert "2 changes were never delivered: 2 3" in slot.check(WRITES, present, [1, 4, 5])[0]

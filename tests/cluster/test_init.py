@@ -274,7 +274,7 @@ def test_root_works_on_the_raft_directory_as_its_owner(host):
     as_postgres = sh("runuser", "-u", "postgres", "--", "sh", "-c", "echo $(id -ur) $(id -G)").stdout
     for owner in ("postgres", "root"):
         sh("chown", owner, FILE)
-        assert "1 of 1 voters are there" in sh(host.binary, "recover", check=False).stderr
+        assert "1 of 1 voters answer" in sh(host.binary, "recover", check=False).stderr
         assert (home / "ran-as").read_text() == as_postgres
         (home / "ran-as").unlink()
     sh(host.binary, "raft", "reseed", "--force")

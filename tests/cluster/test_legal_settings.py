@@ -243,7 +243,7 @@ def test_disk_is_full_below_two_large_segments(make_cluster):
     try:
         cluster.give(node.data)
         cluster.start()
-        wait_for(lambda: "it cannot go on writing for long" in node.log(), "the report of a full disk", 30)
+        wait_for(lambda: "writes will soon fail" in node.log(), "the report of a full disk", 30)
     finally:
         node.kill_all()
         subprocess.run(["umount", node.data], check=True)

@@ -36,8 +36,8 @@ def resume(cluster):
 
 
 def says_left_open(new, old):
-    words = f"PostgreSQL of {old.name} may have been open"
-    wait_for(lambda: words in new.rest("/history")[1][-1][2], "the history says who was left open")
+    words = f"PostgreSQL of {old.name} may have accepted writes"
+    wait_for(lambda: words in new.rest("/history")[1][-1][2], "the history says who may still accept writes")
     assert f"taking the lock after {old.name}, which was not fenced" in new.log()
 
 
@@ -160,8 +160,8 @@ def test_abandoned_primary(paused):
     cluster, leader = paused
     other = others(cluster, leader)[0]
     assert leader.stop() == 0 and leader.postmaster() is not None
-    wait_for(lambda: lock(other)["abandoned"], "the word that it was left open")
-    assert f"PostgreSQL of {leader.name} was left open" in cluster.cli("list", node=other).stdout
+    wait_for(lambda: lock(other)["abandoned"], "the word that it may still accept writes")
+    assert f"PostgreSQL of {leader.name} may still accept writes" in cluster.cli("list", node=other).stdout
     cluster.patch({"pause": None}, node=other)
     new = cluster.wait_primary(other_than=leader)
     assert leader.postmaster() is not None, "nobody is there who could stop it"

@@ -6,7 +6,7 @@ from plain_postgres import major
 from processes import thaw, wait_for
 from test_slots import LOGICAL, ready, told
 
-RESTART = "restarting PostgreSQL to take over logical replication slots"
+RESTART = "restarting PostgreSQL to copy the primary's logical replication slots"
 WAL_LEVEL = {"postgresql": LOGICAL["postgresql"]}
 
 

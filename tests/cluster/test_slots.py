@@ -370,7 +370,7 @@ def test_all_slots_in_use(shared):
         primary.sql("select pg_create_physical_replication_slot(%s)", name)
     shared.patch({"slots": {"late": {"type": "physical"}}}, primary)
     wait_for(lambda: "replication slot late: all replication slots are in use" in primary.log(), "the warning")
-    assert "drop those that nobody needs, or raise max_replication_slots" in primary.log()
+    assert "drop unused slots, or raise max_replication_slots" in primary.log()
     primary.sql("select pg_drop_replication_slot(%s)", mine.pop())
     wait_for(lambda: "replication slot late: generation" in primary.log(), "the declared slot")
     shared.patch({"slots": {"late": None, "instead": {"type": "physical"}}}, primary)
@@ -397,7 +397,7 @@ def test_creation_is_waited_for(make_cluster):
         consumer.start()
         try:
             waited = cluster.cli("slots", "wait", "cdc", "--timeout", "100")
-            assert "cdc would outlive a failover now" in waited.stdout
+            assert "cdc would survive a failover now" in waited.stdout
             generation = told(cluster.wait_primary())["generation"]
             cluster.cli("switchover", "--force")
             assert wait_ready(cluster) == generation

@@ -662,7 +662,7 @@ static const struct row rows[] = {
     {"POST", "/restart", NULL, NULL, restart_busy, 503, "reinitialize already in progress", NULL},
     {"POST", "/restart", NULL, NULL, restart_stopped, 503,
      "restart failed: PostgreSQL is not running", NULL},
-    {"POST", "/restart", NULL, NULL, restart_without_lease, 503, NULL, "restart failed: this primary has no lease, which a majority"},
+    {"POST", "/restart", NULL, NULL, restart_without_lease, 503, NULL, "restart failed: this primary has no lease, which needs a majority"},
     {"DELETE", "/restart", NULL, NULL, NULL, 404, "no restarts are scheduled", NULL},
     {"DELETE", "/restart", NULL, NULL, restart_scheduled, 200, "scheduled restart deleted", NULL},
     /* reload, reinitialize, sigterm (8) */

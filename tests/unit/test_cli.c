@@ -1243,7 +1243,7 @@ static void slots_ready(void **state)
        "{\"slots\": {\"cdc\": {\"generation\": 9, \"ready\": true, \"over_keep_max\": true,"
        " \"wal_status\": \"unreserved\"}}}", NULL);
     assert_int_equal(run(f, "", "slots wait cdc"), 0);
-    assert_string_equal(f->out, "cdc would outlive a failover now\n");
+    assert_string_equal(f->out, "cdc would survive a failover now\n");
     assert_int_equal(run(f, "", "slots"), 0);
     assert_non_null(strstr(f->out, "cdc keeps more WAL than its keep_max"));
     assert_non_null(strstr(f->out, "cdc will be lost at the next checkpoint"));

@@ -363,14 +363,14 @@ static void test_roles(void **unused)
 
     (void)unused;
     w->s.members[2].role = MEMBER_NONVOTER;
-    expect_change(w, 3, C, ENGINE_STANDBY, "taking the vote of n3");
+    expect_change(w, 3, C, ENGINE_STANDBY, "removing the vote of n3");
     w = three();
     w->s.members[1].role = MEMBER_NONVOTER; /* M3 */
     expect_nothing(w, "n2 waits: it holds the lock");
     w = three();
     w->s.members[1].role = MEMBER_NONVOTER;
     w->s.lock.phase = LOCK_FREE;
-    expect_change(w, 3, B, ENGINE_STANDBY, "taking the vote of n2");
+    expect_change(w, 3, B, ENGINE_STANDBY, "removing the vote of n2");
     w = three();
     w->s.members[2].role = MEMBER_NONVOTER;
     peer(w, B, false, true);
@@ -481,7 +481,7 @@ static void test_replace(void **unused)
     w = replacing();
     w->peers[w->peers_nr - 1].has_data = false;
     w->s.members[3].role = MEMBER_WITNESS;
-    expect_replace(w, false, "a copy of the data would go");
+    expect_replace(w, false, "a copy of the data would be lost");
     w = replacing();
     w->peers[w->peers_nr - 1].has_data = false;
     w->s.members[2].role = w->s.members[3].role = MEMBER_WITNESS;

@@ -295,7 +295,7 @@ static int guard_greet(int dirfd, int *ret_fd, struct guard_msg *ret_hello, int 
         errmsg_set(errmsg, "another pgquorum runs with this directory: one process per node");
         return ERR_LOCKED;
     }
-    errmsg_set(errmsg, "guard: no answer from the one of this directory: %s", err_text(rv));
+    errmsg_set(errmsg, "guard: no answer from the guard of this directory: %s", err_text(rv));
     return rv;
 }
 
@@ -339,7 +339,7 @@ static int guard_adopt(struct guard *g, int fd, const struct guard_msg *hello, i
     rv = guard_order(&adopted, GUARD_ADOPT, 0, -1, deadline_ms);
     if (rv != 0) {
         munmap(page, GUARD_PAGE_LEN);
-        errmsg_set(errmsg, "guard: the one in this directory cannot be adopted: %s", err_text(rv));
+        errmsg_set(errmsg, "guard: the existing guard cannot be adopted: %s", err_text(rv));
         return rv;
     }
     (void)guard_send(g, g->fd, GUARD_END, 0, -1);

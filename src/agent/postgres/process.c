@@ -131,7 +131,7 @@ static bool kill_all(struct pg *pg)
         log_critical(
             pg->cfg.log,
             "%d processes of PostgreSQL survived SIGKILL: they hang in the kernel, most likely on "
-            "the disk of %s; they can do no more work, and end when it answers",
+            "the disk of %s; they do no more work, and exit when it responds",
             left, pg->real_dir);
     process->survivors = left;
     return left == 0;

@@ -299,7 +299,7 @@ void agent_say_generations(struct agent *a)
         else
             log_warning(a->cfg.log,
                         "replication slot %s was recreated at %s (generation %" PRIu64 " after %" PRIu64
-                        "): %s. Its consumer has missed what it had not read behind %s and must start over",
+                        "): %s. Its consumer has missed what it had not read after %s and must start over",
                         slot->name, to, slot->generation, slot->previous, slot->reason, from);
     }
     for (unsigned i = 0; i < s->slots_nr; i++) {
@@ -596,7 +596,7 @@ static void tell(struct agent *a, const char *const *awaited, unsigned awaited_n
     if (slots->told_version == a->settings.version && strcmp(slots->told_awaited, names) == 0)
         return;
     if (strcmp(slots->told_awaited, names) != 0 && agent_holds(a))
-        log_info(a->cfg.log, "consumers of replication slots see only what these have as well: %s",
+        log_info(a->cfg.log, "consumers of replication slots wait for these standbys: %s",
                  awaited_nr > 0 ? names : "nobody else");
     slots->told_version = a->settings.version;
     memcpy(slots->told_awaited, names, len + 1);

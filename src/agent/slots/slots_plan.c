@@ -347,7 +347,7 @@ static void record(struct planner *p, const struct slot_want *want, const struct
  * from it. */
 static bool over_budget(struct planner *p, const struct slot_want *want, const struct pg_slot *slot)
 {
-    static const char reason[] = "it kept more WAL than its keep_max for a consumer that did not come";
+    static const char reason[] = "it kept more WAL than its keep_max for a consumer that was not connected";
     uint64_t end = p->v->pg->flush_lsn, kept = slot->restart_lsn != 0 && end > slot->restart_lsn ? end - slot->restart_lsn : 0;
     bool over = want->keep_max != 0 && kept > want->keep_max;
     enum slots_alarm alarm = slot->wal == SLOT_WAL_UNRESERVED ? SLOTS_LOSING
@@ -650,7 +650,7 @@ static enum slot_condition follow_logical(struct planner *p, const struct slot_w
         return slot->generation != 0 && !proof->doubt ? SLOT_READY : SLOT_UNPROVEN;
     }
     if (slot->generation != 0 && slot->generation != theirs->generation) { /* clauses 3 and 8 */
-        drop(p, slot, "the primary has a younger one of this name");
+        drop(p, slot, "the primary has a newer slot of this name");
         return SLOT_OTHER;
     }
     /* Clause 2: a former primary's slot is ahead of the copy that its successor serves. A consumer that has gone back

@@ -137,7 +137,7 @@ static void check_raft_secrets(struct loading *l)
         config_problem(
             l, "raft.password",
             "is missing; expected a secret shared by all nodes, or raft.certfile, raft.keyfile and "
-            "raft.cafile: only addresses on loopback may do without");
+            "raft.cafile: only loopback addresses need neither");
 }
 
 /* A list of all voters, alike in every file, is a habit: this node's own address is taken out. */

@@ -389,7 +389,7 @@ void config_key_expected(const struct config_key *key, struct buf *out)
         buf_printf(out, key->dflt == 0 ? "host:port" : "host:port or host");
         return;
     case KEY_LISTEN:
-        buf_printf(out, "host:port, several hosts divided by commas");
+        buf_printf(out, "host:port, several hosts separated by commas");
         return;
     case KEY_INT:
     case KEY_SECONDS:

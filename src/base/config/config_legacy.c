@@ -49,7 +49,7 @@ static int adopt_legacy_name(struct loading *l)
     if (name == NULL)
         return 0;
     if (top != NULL && !json_equal(top, name))
-        config_remark(l, "postgresql.name", "ignored; the top-level `name` counts");
+        config_remark(l, "postgresql.name", "ignored; the top-level `name` applies");
     if (top == NULL &&
         (json_object_set(l->source.document, "name", name) != 0 ||
          json_object_set_new(l->source.places, "name",

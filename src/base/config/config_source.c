@@ -234,7 +234,7 @@ static int load_environment(const char *path, int path_errno, char *const *envir
         return ERR_NOTFOUND;
     }
     if (path != NULL)
-        config_warning(report, path, NULL, "cannot be read: %s; the environment alone counts",
+        config_warning(report, path, NULL, "cannot be read: %s; only the environment is used",
                        strerror(path_errno));
     if (used == 0) {
         config_error(report, "configuration", NULL, "Config is empty.");

@@ -418,7 +418,7 @@ static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
             if (!slot_budget_parse(slot, &max, &drop) && warnings != NULL)
                 buf_printf(warnings,
                            "%s.%s: keep_max is a size such as 10GB (0: no limit), keep_max_action warn or drop; the "
-                           "defaults count\n",
+                           "defaults apply\n",
                            key, name);
             if (json_object_set_new(slot_kept(d, slot) ? d->slots : d->slots_elsewhere, name, slot) != 0)
                 return ERR_NOMEM;

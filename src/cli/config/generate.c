@@ -85,7 +85,7 @@ static void section_write(struct buf *out, json_t *document, const char *name)
     if (out->len > 0 && json_is_object(value))
         buf_printf(out, "\n");
     if (strcmp(name, "bootstrap") == 0)
-        buf_printf(out, "# Read once, when the cluster is made: `dcs` becomes the dynamic configuration of all nodes.\n"
+        buf_printf(out, "# Read once, when the cluster is created: `dcs` becomes the dynamic configuration.\n"
                         "# Later edits here have no effect; use `pgquorum edit-config`.\n"
                         "# Local settings below win over dynamic ones.\n");
     if (strcmp(name, "raft") == 0)

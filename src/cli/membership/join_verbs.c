@@ -158,7 +158,7 @@ static int replace_follow(struct cli *cli, const char *scope, const char *old_na
         follow_say(&f, member_text(c.document, "membership"));
         cluster_close(&c);
     }
-    return member ? cli_error(cli, "%s is still a member: the replacement was taken back", old_name) : 0;
+    return member ? cli_error(cli, "%s is still a member: the replacement was canceled", old_name) : 0;
 }
 
 static int replace_start(struct cli *cli, const struct cluster *c, const char *old_name, const char *new_name)

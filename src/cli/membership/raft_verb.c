@@ -133,7 +133,7 @@ static int reseed_allowed(struct cli *cli, const struct port_fs *fs)
     if (c.base[0] == '\0') {
         cluster_close(&c);
         return cli_error(cli, "nothing was changed: the nodes that answer are of another cluster, and this directory may be the "
-                              "last that knows its own. Name a node that runs with -d host:port. To go on all the same: --force");
+                              "last that knows its own. Name a node that runs with -d host:port. To proceed anyway: --force");
     }
     quorum = others_have_majority(cli, &c);
     settled = has_other_primary(cli, &c) && !cluster_paused(&c);

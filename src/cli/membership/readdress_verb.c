@@ -46,7 +46,7 @@ static int readdress_running(const struct cli *cli, pid_t agent, const char *add
         cli_sleep_ms(LOOK_EVERY_MS); /* it reads the file first */
         known_address(cli, base, known);
         if (strcmp(known, address) == 0) {
-            cli_say(cli, "The cluster knows %s at %s. The files of the others may follow at leisure "
+            cli_say(cli, "The cluster knows %s at %s. Update the other members' files later "
                          "(raft.partner_addrs, then reload).", name, address);
             return 0;
         }

@@ -80,24 +80,24 @@ static int check_others(const struct recover *r)
         const struct other *other = &r->others[i];
 
         if (other->doubt[0] != '\0')
-            return cli_error(cli, "%s may be there: %s. See that this command can ask it (ctl.cacert, ctl.certfile), or stop "
+            return cli_error(cli, "%s may be there: %s. Let this command reach it (ctl.cacert, ctl.certfile), or stop "
                                   "pgquorum on it", other->name, other->doubt);
         if (other->quorum)
             return cli_error(cli, "%s answers and has a majority: there is nothing to recover. Start pgquorum here; "
                                   "if it is refused, run '%s raft reseed' first", other->name, cli->program);
         if (!r->restoring && other->blank)
-            return cli_error(cli, "%s answers, but its Raft directory is new, so that its vote counts for nothing: stop "
+            return cli_error(cli, "%s answers, but its Raft directory is new, so its vote does not count: stop "
                                   "pgquorum on it, and name it as lost", other->name);
         there += other->answers && other->voter;
     }
     if (!r->restoring && r->recovery.identity.superseded == 0 && there > r->voters_nr / 2)
-        return cli_error(cli, "%u of %u voters are there%s: that is a majority. Start pgquorum here instead", there,
+        return cli_error(cli, "%u of %u voters answer%s: that is a majority. Start pgquorum here instead", there,
                          r->voters_nr, r->votes ? ", including this node" : "");
     for (unsigned i = 0; i < r->others_nr; i++) {
         if (r->others[i].answers && is_ahead(r, &r->others[i]))
             return cli_error(cli, "%s has newer data than this node%s: run '%s recover' there. If its data is not to "
                                   "be used, stop pgquorum on it and name it as lost", r->others[i].name,
-                             r->exact ? "" : " can tell of its own after a crash", cli->program);
+                             r->exact ? "" : " can prove of its own after a crash", cli->program);
     }
     for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
         if (other->floor > r->replay->state.transition.floor && r->self.timeline != 0 &&
@@ -115,10 +115,10 @@ static int check_self(const struct recover *r)
     const struct config *config = r->cli->config;
 
     if (r->restoring && !r->recovery.empty)
-        return cli_error(r->cli, "%s is in use. If what it holds is of no worth: '%s raft reseed --force' first",
+        return cli_error(r->cli, "%s is in use. If its contents are not needed: '%s raft reseed --force' first",
                          config->raft.data_dir, r->cli->program);
     if (!r->restoring && (!r->from.joined || r->replay->configuration.n == 0))
-        return cli_error(r->cli, "%s holds nothing of a cluster: there is nothing to recover from. With a backup of it: "
+        return cli_error(r->cli, "%s holds no cluster state: there is nothing to recover from. With a backup of it: "
                                  "'%s raft restore FILE'", config->raft.data_dir, r->cli->program);
     if (strcmp(r->from.scope, config->scope) != 0 || (!r->restoring && strcmp(r->from.name, config->name) != 0))
         return cli_error(r->cli, "%s belongs to node %s of cluster %s",
@@ -185,7 +185,7 @@ static int ask_phrase(const struct cli *cli, const char *phrase)
     snprintf(question, sizeof(question), "To go on, type: %s", phrase);
     rv = prompt_text(cli, question, "no", answer, sizeof(answer));
     if (rv == 0 && strcmp(answer, phrase) != 0)
-        rv = cli_error(cli, "that is not what was asked for: nothing was changed");
+        rv = cli_error(cli, "the confirmation does not match: nothing was changed");
     return rv;
 }
 
@@ -263,13 +263,13 @@ static int recover_confirmed(struct recover *r)
                          r->restoring ? "Run 'raft reseed --force', then this again" : "Run this again");
     cli_say(cli, "Done: the cluster %s consists of %s.", cli->config->scope, r->self.name);
     if (r->self.timeline != 0)
-        cli_say(cli, "Next: start pgquorum here. The lock of the former primary runs out first, then PostgreSQL opens.");
+        cli_say(cli, "Next: start pgquorum here. PostgreSQL accepts writes once the former primary's lease has expired.");
     else
         cli_say(cli, "Next: start pgquorum here, then a node that has the data: it becomes the primary.");
     if (paused)
         cli_say(cli, "The cluster is paused, so no member is promoted: then run '%s resume'.", cli->program);
     if (r->others_nr > 0)
-        cli_say(cli, "On every other node that is there, or comes back: stop pgquorum, run '%s raft reseed', start it.",
+        cli_say(cli, "On every other node that runs or returns: stop pgquorum, run '%s raft reseed', start it.",
                 cli->program);
     return 0;
 }

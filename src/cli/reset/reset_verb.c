@@ -48,7 +48,7 @@ static int check_standing(struct setup *s, enum standing standing)
         return setup_fail(s, SETUP_UNDECIDED,
                           "no majority of the cluster %s confirms that %s was removed, so the cluster may need its "
                           "vote or its data. Nothing was changed. Start the other members, or name one with -d "
-                          "HOST:PORT. If the cluster is gone for good, repeat the command with --ignore-cluster",
+                          "HOST:PORT. If the cluster is permanently lost, repeat the command with --ignore-cluster",
                           scope, s->name);
     }
     return 0;

@@ -460,7 +460,7 @@ static void footer_print(const struct cluster *c, FILE *out)
         fprintf(out, " ttl %d, %d until the longer leases have expired and all members are upgraded\n", (int)ttl,
                 (int)(lock_ttl_ms / 1000));
     if (json_is_true(json_object_get(lock, "abandoned")))
-        fprintf(out, " PostgreSQL of %s was left open: its agent was stopped in maintenance mode\n",
+        fprintf(out, " PostgreSQL of %s may still accept writes: its agent was stopped in maintenance mode\n",
                 member_text(lock, "holder"));
 }
 

@@ -272,8 +272,8 @@ static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
         snprintf(ret, REASON_LEN, "%s is not among the declared slots", name);
     if (slot == NULL || json_is_true(json_object_get(slot, "ready")))
         return;
-    snprintf(ret, REASON_LEN, "%s would not outlive a failover: no member can take over, or its declaration is so new that "
-                              "not all know it", name);
+    snprintf(ret, REASON_LEN, "%s would not survive a failover: no member can take over, or its declaration is not yet "
+                              "known to all members", name);
     json_object_foreach(json_object_get(slot, "members"), member, on)
     {
         reason = json_string_value(json_object_get(on, "reason"));
@@ -304,7 +304,7 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
         }
         json_decref(answer);
         if (words[0] == '\0') {
-            cli_say(cli, "%s would outlive a failover now", only != NULL ? only : "every declared slot");
+            cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every declared slot");
             return 0;
         }
         if (left_ms < WAIT_MS)

@@ -16,7 +16,7 @@ struct replace_op {
 static void reply_recorded(struct http_request *r, const char *old_name, const char *new_name)
 {
     reply_textf(r, 202, "%s replaces %s: it joins, catches up and gets its vote, then %s is removed; list shows "
-                        "how far that is", new_name, old_name, old_name);
+                        "the progress", new_name, old_name, old_name);
 }
 
 static void replace_cb(void *ctx, int err, uint64_t index, const char *reason)

@@ -131,8 +131,8 @@ static void reply_restart_refused(struct http_request *r, int err, const char *w
     else if (err == ERR_INVALID && words == NULL)
         reply_text(r, 503, "restart failed: PostgreSQL is not running");
     else if (err == ERR_REJECTED && words == NULL)
-        reply_text(r, 503, "restart failed: this primary has no lease, which a majority of the members gives, and "
-                           "could not open again");
+        reply_text(r, 503, "restart failed: this primary has no lease, which needs a majority of the voters, so "
+                           "it could not accept writes again");
     else if (words != NULL && words[0] != 0)
         reply_failure(r, 503, "restart failed: ", words);
     else

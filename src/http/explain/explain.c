@@ -100,7 +100,7 @@ void explain_loss(const struct forecast *f, const struct forecast_member *lost, 
     } else if (v->lock.phase != LOCK_HELD) {
         snprintf(ret, EXPLAIN_LEN, "there is no leader now; a majority of the voters would be left");
     } else if (v->sync.active && v->dynconf->sync_strict && lost->candidate.in_sync && f->sync_standbys <= 1) {
-        snprintf(ret, EXPLAIN_LEN, "writes wait until another synchronous standby is there "
+        snprintf(ret, EXPLAIN_LEN, "writes wait until another standby is synchronous "
                                 "(synchronous_mode_strict)");
     } else {
         snprintf(ret, EXPLAIN_LEN, "%s goes on; %s", v->lock.holder,

@@ -501,7 +501,7 @@ bool access_check(struct access *a, struct http_request *r, bool member)
     default:
         reply_text(r, 403,
                    "Access is denied: restapi.authentication is not configured, so changes "
-                   "are taken from loopback addresses only, or from the pgquorum command of root "
+                   "are accepted from loopback addresses only, or from the pgquorum command of root "
                    "or the agent's user on a member (restapi.allow_unauthenticated: true lifts this)");
         return false;
     }

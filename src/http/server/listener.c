@@ -349,7 +349,7 @@ static void setup_done_cb(uv_work_t *work, int status)
     if (!h->closing && status == 0) {
         setup_apply(s);
         if (s->err != 0)
-            log_error(h->log, "API: %s; going on as before", s->errmsg);
+            log_error(h->log, "API: %s; keeping the previous listener", s->errmsg);
         http_configure_headers(h);
     }
     setup_free(s);

@@ -299,7 +299,7 @@ static bool keeps_own_vote(struct engine *e, const struct engine_configuration *
     if ((self != NULL && self->role == ENGINE_VOTER) || MUTANT(e, no_c11))
         return true;
     errmsg_set(errmsg,
-               "the Raft leader does not take away its own vote: leadership is being handed "
+               "the Raft leader does not remove its own vote: leadership is being handed "
                "over, ask the next leader");
     engine_transfer(e, 0);
     return false;

@@ -25,7 +25,7 @@ static int formation_add(struct formation *f, const char *scope, const char *add
     for (at = 0; at < f->n && f->nodes[at].id < id; at++)
         ;
     if (at < f->n && f->nodes[at].id == id) {
-        errmsg_set(errmsg, "raft: address %s stands twice among self_addr and partner_addrs", canonical);
+        errmsg_set(errmsg, "raft: address %s appears twice in self_addr and partner_addrs", canonical);
         return ERR_INVALID;
     }
     memmove(&f->nodes[at + 1], &f->nodes[at], (f->n - at) * sizeof(f->nodes[0]));

@@ -278,7 +278,7 @@ static bool demote(const struct membership_view *v, const struct state_member *m
     char what[NAME_LEN + 48];
 
     assert(at != NULL);
-    snprintf(what, sizeof what, "taking the vote of %s", m->name);
+    snprintf(what, sizeof what, "removing the vote of %s", m->name);
     if (is_holder(v->state, m->node_id)) {
         say(plan, "%s waits: it holds the lock; hand it over first", what);
         return false;
@@ -287,7 +287,7 @@ static bool demote(const struct membership_view *v, const struct state_member *m
     if (!quorum_stays(v, plan, what))
         return false;
     plan->reason[0] = 0;
-    say(plan, "%s, as its configuration wishes: %u voters remain", what, engine_configuration_voters(&plan->next));
+    say(plan, "%s, as its configuration requests: %u voters remain", what, engine_configuration_voters(&plan->next));
     return true;
 }
 

@@ -64,7 +64,7 @@ bool replace_next(const struct membership_view *v, char ret_words[REASON_LEN])
         return wait_for(ret_words, "%s cannot replace %s, which has a vote: remove raft.voter: false there",
                         new_name, old_name);
     if (next->role == MEMBER_WITNESS && (old->role == MEMBER_VOTER || old->role == MEMBER_NONVOTER))
-        return wait_for(ret_words, "%s cannot replace %s: it is a witness, and a copy of the data would go; call it off with "
+        return wait_for(ret_words, "%s cannot replace %s: it is a witness, so a copy of the data would be lost; use "
                                    "replace --cancel", new_name, old_name);
     if (votes(v->applied, old) && !votes(v->applied, next))
         return wait_for(ret_words, "%s replaces %s: it has no vote yet", new_name, old_name);

@@ -51,7 +51,7 @@ int backup_encode(const struct storage_look *look, struct buf *out, char *errmsg
     }
     rv = replay_run(&look->loaded, NULL, NULL, &replay, errmsg);
     if (rv == 0 && (!look->has_identity || replay.configuration.n == 0)) {
-        errmsg_set(errmsg, "it holds nothing of a cluster yet");
+        errmsg_set(errmsg, "it holds no cluster state yet");
         rv = ERR_NOTFOUND;
     }
     buf_init(&identity, STORAGE_LEN_MAX);

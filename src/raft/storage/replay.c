@@ -64,7 +64,7 @@ int replay_run(const struct storage_loaded *loaded, replay_cb cb, void *ctx, str
         if (loaded->entries[i].index <= ret->last_index)
             continue; /* kept for slow followers */
         if (loaded->entries[i].index != ret->last_index + 1) {
-            errmsg_set(errmsg, "the log does not go on where the snapshot ends");
+            errmsg_set(errmsg, "the log does not continue where the snapshot ends");
             return ERR_CORRUPT;
         }
         rv = replay_entry(&loaded->entries[i], ret, &result, errmsg);

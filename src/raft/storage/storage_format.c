@@ -409,7 +409,7 @@ bool log_foreign(const struct log_content *c, uint64_t owner)
     return c->owner != 0 && owner != 0 && c->owner != owner;
 }
 
-const char log_gap_text[] = "it begins behind the snapshot";
+const char log_gap_text[] = "it begins after the snapshot";
 const char log_missing_text[] = "it is missing, and with it this node's term and vote";
 const char log_foreign_text[] = "it is the log of another Raft directory, copied here";
 const char checksum_text[] = "its checksum or its contents are wrong";

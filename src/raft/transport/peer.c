@@ -546,7 +546,7 @@ void peers_judge_guests(struct peers *p)
 
         if (accepted && !l->peer->listed && h->id != 0 && p->hooks.judge != NULL &&
             p->hooks.judge(p->hooks.ctx, h->id, h->name, h->incarnation, h->turn, h->fresh, l->cert_name) != HELLO_OK)
-            link_end(l, false, "it belongs to the cluster no more");
+            link_end(l, false, "it is no longer a member");
     }
     peers_leave(p);
 }

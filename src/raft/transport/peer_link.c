@@ -456,7 +456,7 @@ static void link_got_hello(struct link *l)
 
     l->fixed_len = 0;
     if (hello_decode(l->fixed, &l->hello) != 0) {
-        log_stranger(l, "it does not greet as a node of pgquorum");
+        log_stranger(l, "its handshake is not that of a pgquorum node");
         link_end(l, false, "what answers there is not pgquorum");
         return;
     }
@@ -490,8 +490,8 @@ static void link_got_verdict(struct link *l)
 
     l->fixed_len = 0;
     if (verdict_decode(l->fixed, &v) != 0) {
-        log_stranger(l, "garbage instead of a verdict");
-        link_end(l, false, "garbage instead of a verdict");
+        log_stranger(l, "malformed answer to the handshake");
+        link_end(l, false, "malformed answer to the handshake");
     } else if (v != HELLO_OK) {
         link_refused(l, v);
     } else if (l->state == LINK_VERDICT) {
@@ -508,7 +508,7 @@ static size_t link_collect(struct link *l, const uint8_t *bytes, size_t len)
     memcpy(l->fixed + l->fixed_len, bytes, take);
     l->fixed_len += take;
     if (!l->heard_hello && !hello_plausible(l->fixed, l->fixed_len)) {
-        log_stranger(l, "it does not greet as a node of pgquorum");
+        log_stranger(l, "its handshake is not that of a pgquorum node");
         link_end(l, false, "what answers there is not pgquorum");
     } else if (l->fixed_len == want && !l->heard_hello) {
         link_got_hello(l);
@@ -680,6 +680,6 @@ void link_run(struct link *l, uint64_t now)
         return;
     }
     if (l->inbound && l->peer == NULL)
-        log_stranger(l, "no greeting in time");
-    link_end(l, false, "no greeting in time");
+        log_stranger(l, "no handshake in time");
+    link_end(l, false, "no handshake in time");
 }

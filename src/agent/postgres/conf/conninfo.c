@@ -186,7 +186,7 @@ const char *refusal_advice(const char *text)
         {"no password supplied", "the local PostgreSQL wants a password: set "
                                  "postgresql.authentication.superuser.password"},
         {"  28000: ", "the local PostgreSQL refuses postgresql.authentication.superuser.username: name "
-                      "a superuser that exists there and that its pg_hba.conf lets in from this host"},
+                      "a superuser that exists there and that its pg_hba.conf admits from this host"},
         {"  3D000: ", "the local PostgreSQL has no database of the name in postgresql.database: name "
                       "one that exists"},
     };

@@ -526,8 +526,8 @@ static void warn_local(const struct pgconf_in *in, const json_t *used, struct bu
             continue;
         warn(warnings, key, text,
              parameter->check == CHECK_NONE ? "no effect: it follows from postgresql.listen and scope"
-                                            : "no effect in a node's own file, since all need the same: set it by "
-                                              "`pgquorum edit-config`");
+                                            : "no effect in a node's own file, since all members need the same "
+                                              "value: set it by `pgquorum edit-config`");
     }
 }
 

@@ -78,7 +78,7 @@ static void make_room(struct pg *pg)
     struct files *files = files_new();
     char aside[PG_PATH_LEN];
 
-    log_warning(pg->cfg.log, "no space for the copy beside the old data: removing the old data now");
+    log_warning(pg->cfg.log, "no space for the base backup beside the old data: removing the old data now");
     self(pg)->made_room = true;
     aside_path(pg, aside);
     files_add(files, FILE_REMOVE_TREE, aside, NULL, NULL, 0, false);

@@ -26,7 +26,7 @@ static void timer_cb(uv_timer_t *timer)
             closed++;
     }
     if (closed > 0)
-        log_info(pg->cfg.log, "closing %u session(s) of logical replication that do not confirm: they go on with the "
+        log_info(pg->cfg.log, "closing %u session(s) of logical replication that do not confirm: they resume on the "
                               "next primary", closed);
 }
 

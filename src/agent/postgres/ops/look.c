@@ -104,8 +104,8 @@ static void look_at_directory(struct look *look)
     if (look->foreign != NULL) {
         look->data = PG_DATA_UNREADABLE;
         snprintf(look->words, sizeof(look->words),
-                 "%.60s was put here after a copy into another directory had been interrupted: if its data is good, "
-                 "remove %.80s", look->data_dir, look->foreign);
+                 "%.60s was put here after a base backup into another directory had been interrupted: if its data "
+                 "is good, remove %.80s", look->data_dir, look->foreign);
     } else if (look->data == PG_DATA_HALF) {
     } else if (look->major == 0 || !exists(look->real_dir, "global/pg_control")) {
         look->data = PG_DATA_UNREADABLE;

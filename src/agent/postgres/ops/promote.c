@@ -143,7 +143,7 @@ static void promoted_number(struct pg *pg)
         return;
     log_critical(pg->cfg.log,
                  "PostgreSQL took timeline %u although %u was reserved: another server may have created a "
-                 "timeline of that number. Switch over to another member now, then run `pgquorum reinit` on "
+                 "timeline with that ID. Switch over to another member now, then run `pgquorum reinit` on "
                  "every member that was down during this promotion, before it follows; do not mix their "
                  "WAL archives",
                  pg->facts.timeline, pg->op.order.timeline);

@@ -246,7 +246,7 @@ void order_rewind(struct pg *pg)
     static const op_step steps[] = {stop_server, seq_control, end_if_following, seq_backlog_replace, NULL};
 
     if (pg->facts.data != PG_DATA_USED) {
-        op_fail(pg, ERR_INVALID, "there is no whole data directory to rewind");
+        op_fail(pg, ERR_INVALID, "there is no complete data directory to rewind");
         return;
     }
     pg->epoch = 0;

@@ -216,7 +216,7 @@ static void start_refused(struct pg *pg, int err)
     if (err == 0 && pg->process.pid != 0)
         errmsg_set(pg->op.result.errmsg, "PostgreSQL is running already (pid %d)", pg->process.pid);
     else if (err == 0)
-        errmsg_set(pg->op.result.errmsg, "there is no whole data directory to start on");
+        errmsg_set(pg->op.result.errmsg, "there is no complete data directory to start on");
     op_return(pg, err != 0 ? err : ERR_EXISTS);
 }
 

@@ -68,7 +68,7 @@ static void failed(struct slots_lane *lane, const char *words)
 
     snprintf(text, sizeof(text), "replication slot %s: %.280s%s", name, words,
              strstr(words, "(53400)") != NULL /* configuration_limit_exceeded */
-                 ? ": drop those that nobody needs, or raise max_replication_slots"
+                 ? ": drop unused slots, or raise max_replication_slots"
                  : "");
     if (strcmp(failure->name, name) != 0) {
         *failure = (struct slots_failure){.retry_ms = 0};

@@ -112,7 +112,7 @@ static void judge(struct pg *pg, const char *why)
     else
         log_error(pg->cfg.log, "the storage of the data directory fails: %s",
                   probe->failed ? why
-                  : late        ? "a write does not come back"
+                  : late        ? "a write does not complete"
                                 : "WAL is inserted and not flushed");
     pg_changed(pg);
 }
@@ -131,8 +131,8 @@ static void judge_space(struct pg *pg, const struct probe_job *probe)
         return;
     if (is_full && !facts->disk_full)
         log_error(pg->cfg.log,
-                  "only %" PRIu64 " MB are left on the disk of PostgreSQL's data or WAL: it cannot go on "
-                  "writing for long; free some space",
+                  "only %" PRIu64 " MB are left on the disk of PostgreSQL's data or WAL: writes will "
+                  "soon fail; free some space",
                   probe->space >> 20);
     else if (is_low && !facts->disk_low)
         log_warning(pg->cfg.log,

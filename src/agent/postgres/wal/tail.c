@@ -135,7 +135,7 @@ static void add_run(struct job *job)
     } else if (memcmp(here, rest->bytes, rest->known) != 0) {
         close(fd);
         rest->job.err = ERR_CORRUPT;
-        errmsg_set(rest->job.errmsg, "the last WAL of the dead primary does not continue %s", rest->path);
+        errmsg_set(rest->job.errmsg, "the last WAL of the crashed primary does not continue %s", rest->path);
     } else if (pwrite(fd, rest->bytes + rest->known, left, at + rest->known) != (ssize_t)left || fdatasync(fd) != 0) {
         rest_failed(rest, fd, "write");
     } else {
@@ -154,7 +154,7 @@ static void add_done(struct pg *pg, struct job *job)
         log_warning(pg->cfg.log, "%s", job->errmsg);
         return;
     }
-    log_info(pg->cfg.log, "added the last %" PRIu32 " bytes of WAL that the dead primary could not send",
+    log_info(pg->cfg.log, "added the last %" PRIu32 " bytes of WAL that the crashed primary could not send",
              rest->len - rest->known);
     pg->rest.end_lsn = rest->lsn + rest->len;
     pg->rest.until_ms = pg_now_ms(pg) + REPLAY_MS;

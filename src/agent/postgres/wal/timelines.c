@@ -116,7 +116,7 @@ struct job *timelines_reserve(const struct pg *pg, uint32_t from, uint32_t numbe
     if (number - from > HISTORY_PLACEHOLDERS_MAX) {
         reserve->job.err = ERR_TOOBIG; /* nothing is written */
         errmsg_set(reserve->job.errmsg,
-                   "the number reserved for the new timeline, %" PRIu32 ", is more than %d above %" PRIu32
+                   "the ID reserved for the new timeline, %" PRIu32 ", is more than %d above %" PRIu32
                    ": compare `pgquorum state lock` with this server's timeline",
                    number, HISTORY_PLACEHOLDERS_MAX, from - 1);
     }

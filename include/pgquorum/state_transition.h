@@ -49,9 +49,9 @@ struct transition_change {
     uint64_t lsn;          /* SWITCH, UNDO: the end of what the preparation has written on the reserved timeline */
     /* CONVERT names whom the commit needs, "" none. COMMIT names those that are ready; the standby may be another. */
     char keeper[NAME_LEN], standby[NAME_LEN];
-    uint64_t epoch;      /* CONVERT */
-    uint64_t system_id;  /* COMMIT, and so are the next two */
-    uint32_t from, to;   /* major versions */
+    uint64_t epoch;     /* CONVERT */
+    uint64_t system_id; /* COMMIT, and so are the next two */
+    uint32_t from, to;  /* major versions */
 };
 
 struct state_upgrade {

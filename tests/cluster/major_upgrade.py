@@ -124,16 +124,16 @@ def create_tablespace(cluster):
     nodes, location = databases(cluster), os.path.join(cluster.directory, "space")
     primary = cluster.wait_healthy(nodes)
     standbys = [node for node in nodes if node is not primary]
+    create = f"create tablespace space location '{location}'"
     for node in standbys:
         node.sql("select pg_wal_replay_pause()")
     for node in (primary, *standbys):
         cluster.make_directory(location)
-        node.sql(f"create tablespace space location '{location}'" if node is primary else "select pg_wal_replay_resume()")
-        link = Path(node.data, "pg_tblspc", str(wait_for(
-            lambda: node.value("select max(oid) from pg_tablespace where spcname = 'space'"), f"the tablespace on {node}")))
+        node.sql(create if node is primary else "select pg_wal_replay_resume()")
+        oid = wait_for(lambda: node.value("select max(oid) from pg_tablespace where spcname = 'space'"), "its OID")
         os.rename(location, space_of(node))
-        run(["ln", "-sfn", space_of(node), link])
-        mapping = [{"tablespace-mapping": f"{space_of(other)}={space_of(node)}"} for other in nodes if other is not node]
+        run(["ln", "-sfn", space_of(node), f"{node.data}/pg_tblspc/{oid}"])
+        mapping = [{"tablespace-mapping": f"{space_of(other)}={space_of(node)}"} for other in nodes]
         node.edit({"postgresql": {"basebackup": mapping}})
 
 

@@ -40,7 +40,8 @@ def declare_slot(cluster):
     primary = cluster.wait_healthy()
     if primary.value("show wal_level") != "logical":
         cluster.cli("restart", "--rolling", "--force", limit=300)
-    cluster.cli("edit-config", "--force", "--set", "slots.cdc={type: logical, database: postgres, plugin: test_decoding}")
+    cluster.cli("edit-config", "--force", "--set",
+                "slots.cdc={type: logical, database: postgres, plugin: test_decoding}")
     cluster.cli("slots", "wait", limit=300)
     return slot(wait_settled(cluster))["generation"]
 

@@ -15,7 +15,7 @@ struct sim_job {            /* of one node; it ends with the agent */
     bool canceled;
     uint32_t timeline; /* that a promotion is to take */
     char kind[NAME_LEN];
-    struct sim_data *data;  /* that it works on */
+    struct sim_data *data; /* that it works on */
     /* of an upgrade's job */
     bool keep, doomed;
     uint64_t stop_lsn;

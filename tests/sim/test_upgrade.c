@@ -1,5 +1,5 @@
-/* Major upgrades in whole clusters, with losses at any step. The simulator checks S48 to S50 and every other property at
- * each event. UPGRADE_SEEDS=N runs more stories, and UPGRADE_SEED=N with SIM_TRACE=1 shows one. */
+/* Major upgrades in whole clusters, with losses at any step. The simulator checks S48 to S50 and every other property
+ * at each event. UPGRADE_SEEDS=N runs more stories, and UPGRADE_SEED=N with SIM_TRACE=1 shows one. */
 
 #include "pgquorum/procedure.h"
 #include "sim_check.h"

@@ -6,9 +6,9 @@
  *   heir             reclaims the new data, and takes the lock without an election
  *   the others       rejoin as usual (rejoin.c) once the new primary is there
  *
- * In a major upgrade's conversion the holder keeps the lock. It stops PostgreSQL, each standby stops at that checkpoint,
- * and all lend their data directories. Reclaiming one gives it the version that the log shows then. Members that are
- * left with the other version stay down until the upgrade has ended, and then take a base backup. */
+ * In a major upgrade's conversion the holder keeps the lock. It stops PostgreSQL, each standby stops at that
+ * checkpoint, and all lend their data directories. Reclaiming one gives it the version that the log shows then. Members
+ * that are left with the other version stay down until the upgrade has ended, and then take a base backup. */
 
 #include "decide_private.h"
 

@@ -468,8 +468,8 @@ static void convert(struct procedure_call *c)
             job_failed(c, all.failed, "the conversion");
         else
             refuse(c, "the keeper or the last standby does not answer, or has not received the new version's files");
-    } else if (report.result != NULL && (!needs_keeper || all.keeper_ready) && (!needs_standby || all.standby != NULL) &&
-               (!all.working || overdue)) {
+    } else if (report.result != NULL && (!needs_keeper || all.keeper_ready) &&
+               (!needs_standby || all.standby != NULL) && (!all.working || overdue)) {
         commit(c, report.result, all.standby);
     } else if (overdue) {
         procedure_say(c, "Failed: the pause has reached --max-pause, %llu s", (unsigned long long)max_pause_s(c));

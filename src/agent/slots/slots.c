@@ -132,7 +132,8 @@ static bool needs_no_wal(const struct state_transition *t, const char *name, con
     bool missed = st != NULL && !st->lent && transition_bars(t, name) && transition_supersedes(t, st->system_id) &&
                   st->state == PG_STOPPED && st->task[0] == 0;
 
-    return !keeps_old_version(t, name) && (missed || (st != NULL && st->needs_backup) || transition_sets_aside(t, name));
+    return !keeps_old_version(t, name) &&
+           (missed || (st != NULL && st->needs_backup) || transition_sets_aside(t, name));
 }
 
 /* `followers`: only those that are told to stream from here (replicatefrom). */

@@ -88,7 +88,7 @@ static int status(struct upgrade *u)
                 "When you are sure: pgquorum upgrade finish. To go back: pgquorum upgrade rollback",
                 new_major(u), keeper(u), old_major(u));
     else
-        cli_say(u->cli, "The cluster runs PostgreSQL %u. Members that were left behind wait for: pgquorum upgrade finish",
+        cli_say(u->cli, "The cluster runs PostgreSQL %u. Members on the old version wait for: pgquorum upgrade finish",
                 new_major(u));
     return 0;
 }

@@ -117,8 +117,10 @@ static bool is_standby(const struct state *s, const char *name)
 
 static const char *partners_refusal(const struct state *s, const struct transition_change *change)
 {
-    if ((change->keeper[0] != '\0' && (!is_standby(s, change->keeper) || strcmp(change->keeper, change->standby) == 0)) ||
-        (change->standby[0] != '\0' && !is_standby(s, change->standby)))
+    const char *keeper = change->keeper, *standby = change->standby;
+
+    if ((keeper[0] != '\0' && (!is_standby(s, keeper) || strcmp(keeper, standby) == 0)) ||
+        (standby[0] != '\0' && !is_standby(s, standby)))
         return "the keeper and the standby must be two other members that may lead";
     return NULL;
 }

@@ -115,8 +115,10 @@ static int run(struct member_upgrade *m, const char *hba)
     int status;
 
     snprintf(jobs, sizeof(jobs), "%ld", processors < JOBS_MAX ? processors : JOBS_MAX);
-    /* With archive_mode off, its checkpoints would remove WAL that a cancel still has to archive. */
-    snprintf(old_server, sizeof(old_server), BOTH_SERVERS "-c config_file='%s' -c archive_command= %s", hba,
+    /* With archive_mode off, its checkpoints would remove WAL that a cancel still has to archive. The lock table, which
+     * pg_dump fills, is sized by the number of processes; autovacuum does not run, but makes up for the workers. */
+    snprintf(old_server, sizeof(old_server),
+             BOTH_SERVERS "-c autovacuum_max_workers=100 -c config_file='%s' -c archive_command= %s", hba,
              member_text(m->job->host, "config_file"), data_major(p->data) >= 15 ? "-c archive_library=" : "");
     snprintf(new_server, sizeof(new_server), BOTH_SERVERS "-c archive_mode=off", hba);
     buf_init(&output, 64 << 20);

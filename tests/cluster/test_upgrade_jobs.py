@@ -254,12 +254,12 @@ def test_full_disk(site, who):
     try:
         subprocess.run(["cp", "-a", f"{saved}/.", full.root], check=True)
         disk = os.statvfs(full.root)
-        size = (disk.f_blocks - disk.f_bfree) * disk.f_frsize + (2 << 20)
+        size = (disk.f_blocks - disk.f_bfree) * disk.f_frsize + (64 << 10 if who == "primary" else 2 << 20)
         subprocess.run(["mount", "-o", f"remount,size={size}", full.root], check=True)
         jobs = {"standby": hosts["standby"].receive(), "keeper": hosts["keeper"].receive(keep=True)}
         jobs["primary"] = site.primary.convert(hosts["standby"], hosts["keeper"])
         outcomes = {name: job.outcome() for name, job in jobs.items()}
-        assert "No space left" in outcomes[who]["error"] or who == "primary" and "pg_upgrade" in outcomes[who]["error"]
+        assert ("pg_upgrade has failed" if who == "primary" else "No space left") in outcomes[who]["error"]
         assert who == "primary" or list(outcomes["primary"]["result"]["unsent"]) == [who]
         for host in hosts.values():
             assert host.cancel().start().sql("SELECT count(*) FROM t") == [1000]

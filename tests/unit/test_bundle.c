@@ -324,6 +324,15 @@ static void test_incomplete_directory_is_never_used(void **state)
     expect_version(15);
 }
 
+static void test_directory_without_a_marker_is_only_discarded(void **state)
+{
+    (void)state;
+    assert_int_equal(unlink("standby/data.upgrade/unresolved") + upgrade_resolve(&io, standby.data, NEW_ID), 0);
+    assert_true(upgrade_resolved(standby.data));
+    assert_int_equal(upgrade_discard(&io, standby.data), 0);
+    assert_true(exists("standby/data" OLD_TABLE) && !exists(standby.work));
+}
+
 static void test_outcome_survives_a_crash_at_any_step(void **state)
 {
     for (uint64_t id = OLD_ID; id <= NEW_ID; id += NEW_ID - OLD_ID) {
@@ -372,6 +381,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_paths_stay_in_the_new_data, setup, teardown),
         cmocka_unit_test_setup_teardown(test_only_the_committed_directory_is_used, setup, teardown),
         cmocka_unit_test_setup_teardown(test_incomplete_directory_is_never_used, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_directory_without_a_marker_is_only_discarded, setup, teardown),
         cmocka_unit_test_setup_teardown(test_outcome_survives_a_crash_at_any_step, setup, teardown),
         cmocka_unit_test_setup_teardown(test_cancel_ends_what_a_job_has_started, setup, teardown),
     };

@@ -371,6 +371,7 @@ static int resolve(struct job *job, const struct upgrade_paths *p, uint64_t syst
 int upgrade_resolve(struct job *job, const char *data_dir, uint64_t system_id)
 {
     struct upgrade_paths p;
+    char path[PG_PATH_LEN];
     int fd;
 
     upgrade_paths(data_dir, &p);
@@ -378,6 +379,8 @@ int upgrade_resolve(struct job *job, const char *data_dir, uint64_t system_id)
         return job->err;
     if (has_file(p.work, UNRESOLVED))
         resolve(job, &p, system_id);
+    else if (!has_file(p.work, RESOLVED)) /* no job has got that far; only the rehearsal's files are left */
+        write_atomically(job, path_join(path, p.work, RESOLVED), "", 0600, false);
     close(fd);
     return job->err;
 }

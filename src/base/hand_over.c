@@ -19,9 +19,9 @@ struct parcel { /* a message of one byte with one descriptor */
 
 static struct cmsghdr *parcel_init(struct parcel *p)
 {
-    *p = (struct parcel){
-        .message = {.msg_iov = &p->data, .msg_iovlen = 1, .msg_control = p->control, .msg_controllen = sizeof(p->control)},
-        .data = {&p->byte, 1}};
+    *p = (struct parcel){.data = {&p->byte, 1}};
+    p->message = (struct msghdr){
+        .msg_iov = &p->data, .msg_iovlen = 1, .msg_control = p->control, .msg_controllen = sizeof(p->control)};
     return CMSG_FIRSTHDR(&p->message);
 }
 

@@ -29,7 +29,7 @@ int bundle_check_stop(struct job *job, const struct pg_control *control, bool pr
                       uint64_t stop_lsn)
 {
     if (control->system_id != system_id)
-        errmsg_set(job->errmsg, "the data has the system identifier %" PRIu64 ", not the cluster's", control->system_id);
+        errmsg_set(job->errmsg, "the data has another system identifier, %" PRIu64, control->system_id);
     else if (control->state != (primary ? PG_CONTROL_SHUTDOWN : PG_CONTROL_SHUTDOWN_IN_RECOVERY))
         errmsg_set(job->errmsg, "PostgreSQL was not shut down cleanly as a %s", primary ? "primary" : "standby");
     else if (control->checkpoint_lsn != stop_lsn)

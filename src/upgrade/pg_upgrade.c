@@ -21,8 +21,8 @@ enum { JOBS_MAX = 8,
        SLOT_DATABASE_AT = 80 };
 
 /* Background workers include those of subscriptions. The socket is in a private directory. */
-#define BOTH_SERVERS                                                                                    \
-    "-c max_worker_processes=0 -c synchronous_standby_names= -c default_transaction_read_only=off "     \
+#define BOTH_SERVERS                                                                                \
+    "-c max_worker_processes=0 -c synchronous_standby_names= -c default_transaction_read_only=off " \
     "-c ssl=off -c logging_collector=off -c log_destination=stderr -c lc_messages=C -c hba_file='%s' "
 
 /* pg_upgrade refuses a logical slot with unread changes, and ignores a physical one. As that, the slot still keeps its
@@ -144,8 +144,8 @@ int pg_upgrade_run(struct member_upgrade *m)
         return file_failed(&m->io, "create", path);
     for (size_t i = 0; i < json_array_size(lost) && data_major(m->paths.data) >= 17 && m->io.err == 0; i++)
         disguise_slot(m, json_string_value(json_array_get(lost, i)));
-    if (m->io.err != 0 ||
-        write_atomically(&m->io, path_join(path, m->paths.work, "pg_hba.conf"), "local all all trust\n", 0600, false) != 0 ||
+    path_join(path, m->paths.work, "pg_hba.conf");
+    if (m->io.err != 0 || write_atomically(&m->io, path, "local all all trust\n", 0600, false) != 0 ||
         run(m, path) != 0)
         return m->io.err;
     for (size_t i = 0; i < sizeof(unwanted) / sizeof(unwanted[0]); i++) {

@@ -1,4 +1,4 @@
-/* The files of a data directory. Paths are relative to it. Functions with a job return 0, or job->err with a message. */
+/* A data directory's files, by paths relative to it. Functions with a job return 0, or job->err with a message. */
 #ifndef PGQUORUM_UPGRADE_TREE_H
 #define PGQUORUM_UPGRADE_TREE_H
 

@@ -232,7 +232,7 @@ def test_damaged_bundle_and_wrong_secret(site):
     bundle = keeper.work / "bundle"
     whole = bundle.read_bytes()
     middle = len(whole) // 2
-    flipped = whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1 :]
+    flipped = whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1:]
     for damaged, error in ((flipped, "is damaged"), (whole[:middle], "cannot read")):
         bundle.write_bytes(damaged)
         assert error in keeper.job("build", digest=made["digest"]).outcome()["error"]

@@ -34,7 +34,8 @@ static int run_job(char *kind, const char *address, const char *password)
     uv_loop_t *loop = uv_default_loop();
     struct port_clock clock = {.ctx = loop, .now_ms = now_ms};
     struct net_uv_config config = {.bind_addr = address, .clock = &clock};
-    uv_stdio_container_t streams[] = {{UV_INHERIT_FD, {.fd = 0}}, {UV_INHERIT_FD, {.fd = 1}}, {UV_INHERIT_FD, {.fd = 2}}};
+    uv_stdio_container_t streams[] = {
+        {UV_INHERIT_FD, {.fd = 0}}, {UV_INHERIT_FD, {.fd = 1}}, {UV_INHERIT_FD, {.fd = 2}}};
     uv_process_options_t options = {.exit_cb = exited,
                                     .file = "/proc/self/exe",
                                     .args = (char *[]){"upgrade_driver", "child", kind, NULL},

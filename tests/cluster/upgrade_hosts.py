@@ -90,7 +90,8 @@ class Host:
 
     def follow(self, primary, *options):
         program = f"{self.site.bin[primary.major]}/pg_basebackup"
-        run([program, *primary.login, "-D", self.data, "-NR", "-c", "fast", f"-T{primary.space}={self.space}", *options])
+        mapping = f"-T{primary.space}={self.space}"
+        run([program, *primary.login, "-D", self.data, "-NR", "-c", "fast", mapping, *options])
         return self.start()
 
     def start(self):
@@ -188,7 +189,7 @@ class Site:
         directory.mkdir()
         for name in set(os.listdir(real)) - {program}:
             (directory / name).symlink_to(f"{real}/{name}")
-        text = f'#!/bin/sh\nif [ "$1" != -V ] && [ "$1" != --version ]; then\n{script}\nfi\nexec {real}/{program} "$@"\n'
+        text = f'#!/bin/sh\nif [ "$1" != -V ]; then\n{script}\nfi\nexec {real}/{program} "$@"\n'
         (directory / program).write_text(text)
         (directory / program).chmod(0o755)
         self.bin[self.new] = str(directory)

@@ -32,6 +32,7 @@ static struct buf old_files, bundle;
 static size_t bundle_at;
 static unsigned crash_in; /* the process ends at this step from now; 0 never */
 
+/* NOLINTBEGIN(bugprone-reserved-identifier): the linker's names */
 int __real_rename(const char *from, const char *to), __wrap_rename(const char *from, const char *to);
 int __real_symlink(const char *target, const char *path), __wrap_symlink(const char *target, const char *path);
 int __wrap_fsync(int fd), __wrap_syncfs(int fd);
@@ -62,6 +63,8 @@ int __wrap_symlink(const char *target, const char *path)
 {
     return step() + __real_symlink(target, path);
 }
+
+/* NOLINTEND(bugprone-reserved-identifier) */
 
 static bool exists(const char *path)
 {

@@ -277,6 +277,7 @@ struct pg_upstream {
     int port;
     char ports[ADDR_LEN]; /* ... and theirs, if it is not the same one for all; else "" */
     bool remote; /* the primary or archive that a standby cluster follows: its own slot and settings count */
+    unsigned major; /* of the member's PostgreSQL, 0 unknown */
 };
 
 /* This member's place in the replication tree, as far as copies of slots depend on it. */

@@ -127,6 +127,7 @@ add_library(agent STATIC
   postgres/ops/op.c
   postgres/ops/dispatch.c
   postgres/io/files.c
+  postgres/io/layout.c
   postgres/io/lock_file.c
   postgres/io/submit.c
   postgres/io/upgrade_files.c

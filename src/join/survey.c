@@ -2,6 +2,7 @@
 
 #include "os/fs.h"
 #include "pgquorum/join_protocol.h"
+#include "pgquorum/programs.h"
 
 #include <dirent.h>
 #include <fts.h>
@@ -73,10 +74,12 @@ static json_t *list_tablespaces(const char *data_dir, uint64_t deadline_ns)
 
 static void survey_run(struct work *work)
 {
+    char bin_dir[BIN_DIR_LEN];
     struct survey *survey = (struct survey *)work;
     uint64_t deadline_ns = uv_hrtime() + UINT64_C(1000000) * WALK_MS;
 
-    survey->platform = join_platform(survey->bin_dir[0] != 0 ? survey->bin_dir : NULL);
+    (void)programs_find(survey->bin_dir, survey->state_dir, programs_data_major(survey->data_dir), bin_dir);
+    survey->platform = join_platform(bin_dir[0] != 0 ? bin_dir : NULL);
     survey->data_bytes = directory_bytes(survey->data_dir, "", deadline_ns);
     survey->tablespaces = list_tablespaces(survey->data_dir, deadline_ns);
 }
@@ -101,6 +104,7 @@ void survey_start(struct survey *survey, const struct port_work *port, const str
     survey->platform = survey->tablespaces = NULL;
     snprintf(survey->bin_dir, sizeof(survey->bin_dir), "%s", bin_dir != NULL ? bin_dir : "");
     snprintf(survey->data_dir, sizeof(survey->data_dir), "%s", config->postgresql.data_dir);
+    snprintf(survey->state_dir, sizeof(survey->state_dir), "%s", config->raft.data_dir);
     survey->work = (struct work){.run = survey_run, .done = survey_done};
     port->submit(port->ctx, &survey->work);
 }

@@ -12,7 +12,7 @@ struct survey {
     bool running;
     void (*done)(void *ctx);
     void *ctx;
-    char bin_dir[PATH_MAX], data_dir[PATH_MAX];
+    char bin_dir[PATH_MAX], data_dir[PATH_MAX], state_dir[PATH_MAX];
     /* Valid unless running. */
     json_t *platform;    /* owned */
     json_t *tablespaces; /* [{"path", "bytes"}], those outside the data directory; owned */

@@ -90,9 +90,11 @@ static json_t *host_json(const struct jobs *j, json_t *arguments)
                                         m->role == MEMBER_WITNESS));
     if (pg != NULL)
         json_object_update_new(host, json_pack("{s:s, s:s, s:s*, s:i, s:o, s:O}", "data_dir", pg->data_dir,
-                                               "config_dir", pg->config_dir, "bin_dir", c->postgresql.bin_dir, "major",
+                                               "config_dir", pg->config_dir, "bin_dir", pg_bin_dir(pg), "major",
                                                (int)pg->major, "login", login_json(pg), "postgresql",
                                                c->postgresql.settings));
+    json_add_text(host, "configured_bin_dir", c->postgresql.bin_dir);
+    json_add_true(host, "standby_cluster", agent_dynconf(j->cfg.agent)->standby_cluster != NULL);
     if (arguments != NULL && json_object_get(arguments, "replaces") != NULL) /* only a promotion needs them */
         json_object_set_new(host, "roles", roles_json(c));
     if (pg != NULL && (json_object_get(arguments, "receivers") != NULL || json_object_get(arguments, "sender") != NULL))

@@ -21,12 +21,19 @@ void absolute_path(const char *path, char ret[2 * PG_PATH_LEN])
     snprintf(ret, (size_t)2 * PG_PATH_LEN, "%s%s%s", current, path[0] != '/' ? "/" : "", path);
 }
 
+const char *pg_bin_dir(const struct pg *pg)
+{
+    const char *configured = pg->config->postgresql.bin_dir != NULL ? pg->config->postgresql.bin_dir : "";
+
+    return strcmp(configured, pg->layout.configured) == 0 ? pg->layout.bin_dir : configured;
+}
+
 void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
 {
-    const char *dir = pg->config->postgresql.bin_dir;
+    const char *dir = pg_bin_dir(pg);
     const char *other = json_string_value(json_object_get(pg->config->postgresql.bin_name, name));
 
-    if (dir != NULL && dir[0] != '\0')
+    if (dir[0] != '\0')
         snprintf(ret, PG_PATH_LEN, "%s/%s", dir, other != NULL ? other : name);
     else
         snprintf(ret, PG_PATH_LEN, "%s", other != NULL ? other : name);
@@ -178,6 +185,14 @@ void pg_new_address(struct pg *pg)
              postgresql->use_unix_socket_repl ? socket : pg->tcp_host);
 }
 
+void pg_new_config_dir(struct pg *pg)
+{
+    const char *configured = pg->config->postgresql.config_dir;
+    bool in_data = configured == NULL || (pg->layout.config_moved && strcmp(configured, pg->layout.config_dir) == 0);
+
+    snprintf(pg->config_dir, sizeof(pg->config_dir), "%s", in_data ? pg->data_dir : configured);
+}
+
 int pg_configure(struct pg *pg, const struct config *config, char *errmsg)
 {
     const struct config_postgresql *postgresql = &config->postgresql;
@@ -200,8 +215,7 @@ int pg_configure(struct pg *pg, const struct config *config, char *errmsg)
         pg->data_dir[--len] = '\0';
     if (pg->real_dir[0] == '\0')
         snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", pg->data_dir);
-    snprintf(pg->config_dir, sizeof(pg->config_dir), "%s",
-             postgresql->config_dir != NULL ? postgresql->config_dir : pg->data_dir);
+    pg_new_config_dir(pg);
     snprintf(pg->marker, sizeof(pg->marker), "%.*s.pgquorum-unfinished", PG_PATH_LEN - 32,
              pg->data_dir);
     if (config->raft.data_dir != NULL)

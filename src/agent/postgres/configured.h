@@ -11,6 +11,11 @@ int pg_configure(struct pg *pg, const struct config *config, char *errmsg);
 /* No server runs: the next one listens where the newest configuration says. */
 void pg_new_address(struct pg *pg);
 
+/* Sets pg->config_dir, by the configuration and pg->layout. */
+void pg_new_config_dir(struct pg *pg);
+
+/* That of the data's version (pgquorum/programs.h); "" stands for PATH. */
+const char *pg_bin_dir(const struct pg *pg);
 /* "<bin_dir>/<name>", by bin_name. */
 void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]);
 void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]); /* "<data_dir>/<name>" */

@@ -16,6 +16,7 @@
 #include "agent/postgres/conf/settings.h"
 #include "agent/postgres/configured.h"
 #include "agent/postgres/io/kept_file.h"
+#include "agent/postgres/io/layout.h"
 #include "agent/postgres/io/submit.h"
 #include "agent/postgres/ops/compare.h"
 #include "agent/postgres/ops/consumers.h"
@@ -113,6 +114,7 @@ struct pg {
     char data_dir[PG_PATH_LEN]; /* as configured */
     char real_dir[PG_PATH_LEN]; /* real path, once known; else as configured */
     struct guard_inode data_inode;
+    struct layout layout;
     char config_dir[PG_PATH_LEN];
     char exe[PG_PATH_LEN]; /* postgres binary, real path once known */
     char pgpass[PG_PATH_LEN];

@@ -1,6 +1,7 @@
 /* Checks that the directories and programs named by a configuration exist. */
 #include "loading.h"
 #include "pgquorum/err.h"
+#include "pgquorum/programs.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,7 +38,8 @@ int config_check_files(const struct config *config, struct config_report *report
 {
     static const char *const programs[] = {"postgres", "initdb", "pg_controldata", "pg_basebackup",
                                            "pg_rewind", "pg_waldump"};
-    const char *bin_dir = config->postgresql.bin_dir;
+    char found[BIN_DIR_LEN];
+    const char *bin_dir = programs_of_node(config, found);
     const char *data_dir = config->postgresql.data_dir;
     unsigned before = report->errors_nr;
     char words[256];

@@ -3,6 +3,7 @@
 #include "config_owner.h"
 #include "os/fs.h"
 #include "os/program.h"
+#include "pgquorum/programs.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -166,8 +167,9 @@ static int directory_count(const char *path)
 /* A directory with something in it must be one of PostgreSQL's, of the version that bin_dir has. */
 static void data_check(struct findings *f, const struct config *config)
 {
-    const char *data_dir = config->postgresql.data_dir, *bin_dir = config->postgresql.bin_dir;
-    char path[CLI_TEXT_LEN], of_data[16], of_program[16];
+    char found[BIN_DIR_LEN];
+    const char *data_dir = config->postgresql.data_dir, *bin_dir = programs_of_node(config, found);
+    char path[PG_PATH_LEN], of_data[16], of_program[16];
     int entries_nr = data_dir == NULL || config->witness ? 0 : directory_count(data_dir);
 
     if (entries_nr < 0) {

@@ -6,6 +6,7 @@
 #include "cli/membership/local.h"
 #include "cli/setup/account.h"
 #include "pgquorum/procedure.h"
+#include "pgquorum/programs.h"
 
 #include <errno.h>
 #include <libpq-fe.h>
@@ -225,8 +226,8 @@ static bool copy_answers(const struct restore *r)
 static int run_client(struct restore *r, const char *program)
 {
     const struct cli *cli = r->cli;
-    const char *bin_dir = cli->config->postgresql.bin_dir, *argv[CLI_ARGS_MAX + 16] = {program};
-    char path[CLI_TEXT_LEN * 2];
+    const char *argv[CLI_ARGS_MAX + 16] = {program};
+    char path[2 * BIN_DIR_LEN], bin_dir[BIN_DIR_LEN];
     struct account_scope scope;
     unsigned n = 1;
 
@@ -252,7 +253,8 @@ static int run_client(struct restore *r, const char *program)
     setenv("PGDATABASE", cli_text(cli, "dbname") != NULL ? cli_text(cli, "dbname") : "postgres", 1);
     unsetenv("PGHOSTADDR"); /* these two would lead to another server */
     unsetenv("PGSERVICE");
-    snprintf(path, sizeof(path), "%s%s%s", bin_dir != NULL ? bin_dir : "", bin_dir != NULL ? "/" : "", program);
+    (void)programs_of_node(cli->config, bin_dir);
+    snprintf(path, sizeof(path), "%s%s%s", bin_dir, bin_dir[0] != '\0' ? "/" : "", program);
     fflush(NULL);
     execvp(path, (char *const *)argv);
     return cli_error(cli, "cannot run %s: %s", path, strerror(errno));

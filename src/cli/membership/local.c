@@ -3,6 +3,7 @@
 #include "cli/setup/account.h"
 #include "os/fs.h"
 #include "os/program.h"
+#include "pgquorum/programs.h"
 #include "pgquorum/peer.h"
 #include "pgquorum/uv_ports.h"
 
@@ -118,7 +119,7 @@ bool local_control(const struct cli *cli, struct controldata *ret)
 {
     const struct config_postgresql *postgresql = &cli->config->postgresql;
     const char *name = json_string_value(json_object_get(postgresql->bin_name, "pg_controldata"));
-    char program[CLI_TEXT_LEN], path[] = "PATH=/usr/bin:/bin", language[] = "LC_ALL=C";
+    char program[2 * BIN_DIR_LEN], bin_dir[BIN_DIR_LEN], path[] = "PATH=/usr/bin:/bin", language[] = "LC_ALL=C";
     char *const environ_vars[] = {path, language, NULL};
     const char *const argv[] = {program, postgresql->data_dir, NULL};
     const struct program control = {.argv = argv, .environment = environ_vars, .capture = CAPTURE_STDOUT};
@@ -127,8 +128,9 @@ bool local_control(const struct cli *cli, struct controldata *ret)
 
     if (postgresql->data_dir == NULL)
         return false;
-    snprintf(program, sizeof(program), "%s%s%s", postgresql->bin_dir != NULL ? postgresql->bin_dir : "",
-             postgresql->bin_dir != NULL ? "/" : "", name != NULL ? name : "pg_controldata");
+    (void)programs_of_node(cli->config, bin_dir);
+    snprintf(program, sizeof(program), "%s%s%s", bin_dir, bin_dir[0] != '\0' ? "/" : "",
+             name != NULL ? name : "pg_controldata");
     buf_init(&out, 65536);
     ok = program_run(&control, &out) == 0 && !out.failed && controldata_parse(buf_cstr(&out), ret, NULL) == 0;
     buf_close(&out);

@@ -1,6 +1,7 @@
 #include "account.h"
 #include "private.h"
 
+#include "pgquorum/programs.h"
 #include "pgquorum/utf8.h"
 
 #include <errno.h>
@@ -184,6 +185,7 @@ static int resume_port(struct setup *s, const char *flag, const char *address, i
 /* The owner of the file is the agent's user, who after --adopt need not be postgres. */
 static int resume(struct setup *s, uid_t owner)
 {
+    char bin_dir[BIN_DIR_LEN];
     const char *address = cli_text(s->cli, "address");
     const struct config *config;
     char host[ADDR_LEN] = "";
@@ -204,7 +206,7 @@ static int resume(struct setup *s, uid_t owner)
         (rv = resume_port(s, "raft-port", config->raft.self_addr, &s->raft_port)) != 0 ||
         (rv = resume_port(s, "api-port", config->restapi.listen, &s->api_port)) != 0 || s->witness)
         return rv;
-    if ((rv = resume_text(s, "bin-dir", config->postgresql.bin_dir, s->bin_dir, sizeof(s->bin_dir))) != 0 ||
+    if ((rv = resume_text(s, "bin-dir", programs_of_node(config, bin_dir), s->bin_dir, sizeof(s->bin_dir))) != 0 ||
         (rv = resume_text(s, "data-dir", config->postgresql.data_dir, s->data_dir, sizeof(s->data_dir))) != 0)
         return rv;
     return resume_port(s, "port", config->postgresql.listen, &s->port);

@@ -65,11 +65,17 @@ static void clone_control(struct pg *pg, int err)
     op_end(pg, err);
 }
 
+static void clone_placed(struct pg *pg, int err)
+{
+    if (!op_return_if_error(pg, err))
+        seq_control(pg, clone_control);
+}
+
 static void clone_cleaned(struct pg *pg, int err)
 {
     op_progress_unknown(pg);
     if (!op_return_if_error(pg, err))
-        seq_control(pg, clone_control);
+        seq_layout(pg, pg->major, clone_placed);
 }
 
 /* The old data beside the copy is a comfort, no condition: without room for both the node would never come back. */
@@ -498,8 +504,25 @@ static void clone_prepare(struct pg *pg, op_next next)
     }
     data_set(pg, PG_DATA_HALF, false);
     pg->vanished = false;
-    pg->major = pg->binary_major;
     op_files(pg, files, next);
+}
+
+/* Only now: the steps before need the programs of the old data. */
+static void choose_programs(struct pg *pg, op_next next)
+{
+    seq_layout(pg, pg->op.order.upstream.major, next);
+}
+
+static void check_programs(struct pg *pg, op_next next)
+{
+    const struct pg_upstream *source = &pg->op.order.upstream;
+
+    pg->major = pg->binary_major;
+    if (source->major == 0 || source->major == pg->major)
+        next(pg, 0);
+    else
+        op_fail(pg, ERR_INVALID, "%s runs PostgreSQL %u, but this host's programs are of %u; install that version, or "
+                                 "name it in postgresql.bin_dir", source->name, source->major, pg->major);
 }
 
 void order_clone(struct pg *pg)
@@ -507,7 +530,7 @@ void order_clone(struct pg *pg)
     static const op_step steps[] = {
         seq_version, /* the binaries may have been upgraded since the last inspection */
         check_tablespaces, check_login, stop_server, seq_backlog_replace, count_reinit, find_wal_link, clone_prepare,
-        NULL};
+        choose_programs, check_programs, NULL};
 
     if (has_old_data(pg) && !pg->op.order.may_replace) {
         op_fail(pg, ERR_EXISTS, "the data directory holds data that may not be replaced");

@@ -7,6 +7,7 @@
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/json.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -21,8 +22,9 @@ enum { ADOPT_MS = 3000 };
 struct look {
     struct job job;
     char data_dir[PG_PATH_LEN], marker[PG_PATH_LEN], marker2[PG_PATH_LEN], exe[PG_PATH_LEN];
-    char config_option[PG_PATH_LEN + 32];
-    char reinits_path[PG_PATH_LEN];
+    char conf[PG_PATH_LEN], reinits_path[PG_PATH_LEN], in_effect_path[PG_PATH_LEN];
+    bool exe_in_bin_dir; /* else `exe` is as bin_name gives it */
+    struct layout layout;
     /* found */
     struct adopted adopted;
     struct reinit_record reinits;
@@ -142,6 +144,28 @@ static void sweep(struct look *look)
                left, look->real_dir);
 }
 
+/* Puts the file of that name in another directory. */
+static void move_path(char path[PG_PATH_LEN], const char *directory)
+{
+    char name[PG_PATH_LEN / 4];
+
+    snprintf(name, sizeof(name), "%.250s", basename(path));
+    snprintf(path, PG_PATH_LEN, "%.700s%s%s", directory, directory[0] != '\0' ? "/" : "", name);
+}
+
+/* A restore may have emptied a lent directory. It needs the programs that ran last. */
+static void find_layout(struct look *look)
+{
+    json_t *last = look->lent && look->major == 0 ? json_load_file(look->in_effect_path, 0, NULL) : NULL;
+    struct layout *layout = &look->layout;
+
+    layout_find(layout, last != NULL ? (unsigned)member_count(last, "major") : look->major);
+    json_decref(last);
+    if (look->exe_in_bin_dir || layout->bin_dir[0] != '\0')
+        move_path(look->exe, layout->bin_dir);
+    move_path(look->conf, layout->config_moved || layout->config_dir[0] == '\0' ? look->data_dir : layout->config_dir);
+}
+
 static void look_run(struct job *job)
 {
     struct look *look = (struct look *)(void *)job;
@@ -150,11 +174,12 @@ static void look_run(struct job *job)
     if (file_head(look->reinits_path, text, sizeof(text)))
         (void)sscanf(text, "%u %" SCNu64 " %" SCNu64, &look->reinits.count, &look->reinits.first_us, &look->reinits.last_us);
     look_at_directory(look);
+    find_layout(look);
     if (strchr(look->exe, '/') != NULL)
         real_path(look->exe, look->exe);
     sweep(look);
     if (look->pid != 0)
-        adopted_read(look->real_dir, strchr(look->config_option, '=') + 1, &look->adopted);
+        adopted_read(look->real_dir, look->conf, &look->adopted);
 }
 
 static void look_close(struct job *job)
@@ -277,6 +302,7 @@ static void looked(struct pg *pg, int err)
     if (look->data == PG_DATA_EMPTY)
         control_set(pg, &(struct controldata){0});
     pg->major = look->major;
+    layout_take(pg, &look->layout);
     facts->half_rewound = look->half_rewound;
     facts->lent = look->lent && facts->data == PG_DATA_HALF;
     pg->upgrading = look->upgrading;
@@ -299,7 +325,10 @@ void order_look(struct pg *pg)
         snprintf(look->marker, sizeof(look->marker), "%s", pg->marker);
         snprintf(look->marker2, sizeof(look->marker2), "%s", pg->marker2);
         pg_bin(pg, "postgres", look->exe);
-        settings_config_option(pg, look->config_option);
+        look->exe_in_bin_dir = pg_bin_dir(pg)[0] != '\0';
+        settings_conf_path(pg, look->conf);
+        in_effect_path(pg, look->in_effect_path, sizeof(look->in_effect_path));
+        layout_init(&look->layout, pg);
         reinits_path(pg, look->reinits_path);
     }
     op_enter(pg, &sequence, op_end);

@@ -52,6 +52,39 @@ void seq_version(struct pg *pg, op_next after)
     op_child(pg, &options, version_read);
 }
 
+struct layout_job {
+    struct job job;
+    struct layout layout;
+    unsigned major;
+};
+
+static void layout_run(struct job *job)
+{
+    struct layout_job *work = (struct layout_job *)(void *)job;
+
+    layout_find(&work->layout, work->major);
+}
+
+static void layout_found(struct pg *pg, int err)
+{
+    if (op_return_if_error(pg, err))
+        return;
+    layout_take(pg, &((struct layout_job *)(void *)pg->op.done_job)->layout);
+    seq_version(pg, op_return);
+}
+
+void seq_layout(struct pg *pg, unsigned major, op_next after)
+{
+    struct layout_job *work = job_new(sizeof(*work), layout_run);
+
+    if (work != NULL) {
+        layout_init(&work->layout, pg);
+        work->major = major;
+    }
+    op_enter(pg, NULL, after);
+    op_job(pg, work != NULL ? &work->job : NULL, layout_found);
+}
+
 void seq_parameter(struct pg *pg, const char *name, op_next after)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];

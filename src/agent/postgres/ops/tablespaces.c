@@ -140,7 +140,7 @@ void tablespaces_expect_own(struct files *files, const struct pg *pg)
 {
     char prefix[32];
 
-    snprintf(prefix, sizeof(prefix), "PG_%u_", pg->binary_major);
+    snprintf(prefix, sizeof(prefix), "PG_%u_", pg->major != 0 ? pg->major : pg->binary_major);
     files_add_call(files, expect_own, pg->data_dir, prefix, NULL);
 }
 

@@ -115,7 +115,11 @@ static int take_lock(struct job *job, const struct upgrade_paths *p)
     char path[PG_PATH_LEN];
     int fd = open(path_join(path, p->work, "lock"), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     uint64_t began_ms = monotonic_ms();
+    char own[32];
 
+    snprintf(own, sizeof(own), "/proc/self/fd/%d", HELD_FD);
+    if (fd != HELD_FD && same_file(own, path)) /* a job removes its own directory */
+        close(HELD_FD);
     while (fd >= 0 && fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK}) != 0) {
         if (errno != EAGAIN || monotonic_ms() > began_ms + END_MS) {
             file_failed(job, "end the processes of the upgrade that hold", path);

@@ -1,0 +1,73 @@
+/* The jobs of the primary once the version has changed. */
+
+#include "report.h"
+
+#include <stdlib.h>
+
+#define PUSH "archive-push"
+
+/* The operator's own archive_command names the stanza and the configuration, so it is run with another subcommand. */
+static void upgrade_own_stanza(struct report *r, const char *command)
+{
+    const char *push = strstr(command, PUSH), *file = push != NULL ? strstr(push, "%p") : NULL;
+    bool plain = file != NULL && strpbrk(command, ";&|`") == NULL;
+    json_t *script = plain ? json_sprintf("%.*sstanza-upgrade --no-online%.*s%s", (int)(push - command), command,
+                                          (int)(file - (push + strlen(PUSH))), push + strlen(PUSH), file + 2)
+                           : NULL;
+
+    r->programs.bin_dir = "/bin";
+    if (plain && report_run(r, NULL, (const char *[]){"sh", "-c", json_string_value(script), NULL}))
+        report_line(r, "risk", "pgBackRest's stanza has moved to PostgreSQL %u; take a full backup now", r->job->major);
+    else
+        report_line(r, "risk", "archiving fails until you run pgBackRest's stanza-upgrade; then take a full backup. %s",
+                    report_complaint(buf_cstr(&r->output)));
+}
+
+/* It also serves a rollback: the stanza takes whichever database is in the data directory. */
+json_t *job_upgrade_stanza(struct backup_job *job)
+{
+    struct pgbackrest *b = &job->repository;
+    struct report r;
+
+    report_init(&r, job);
+    if (backup_settings_parse(json_object_get(job->host, "settings"), &job->settings, b->errmsg) != 0) {
+        if (report_connect(&r) && strstr(member_text(r.facts, "archive_command"), "pgbackrest") != NULL)
+            upgrade_own_stanza(&r, member_text(r.facts, "archive_command"));
+        return r.result;
+    }
+    if (!job_configure(job))
+        return NULL;
+    if (!pgbackrest_run(b, (const char *[]){"stanza-upgrade", "--no-online", NULL}, NULL))
+        return job_fail(job, "archiving fails until the agent's user runs `pgbackrest --config=%s --stanza=%s "
+                             "--no-online stanza-upgrade` here: %s", b->config, b->stanza, b->errmsg);
+    report_line(&r, "ok", "backups continue with PostgreSQL %u", job->major);
+    json_add_true(r.result, "backup", true);
+    return r.result;
+}
+
+/* From 18, pg_upgrade keeps most statistics, which the first stages would replace with worse ones. */
+json_t *job_upgrade_analyze(struct backup_job *job)
+{
+    static const char sql[] = "SELECT format('in the database %s, run: %s', current_database(), string_agg(format("
+                              "'ALTER EXTENSION %I UPDATE;', name), ' ' ORDER BY name)) FROM pg_available_extensions "
+                              "WHERE installed_version <> default_version HAVING count(*) > 0";
+    json_t *updates;
+    struct report r;
+
+    report_init(&r, job);
+    r.programs.bin_dir = job->bin_dir;
+    if (!report_connect(&r))
+        return job_fail(job, "%s", member_text(r.result, "refused"));
+    updates = report_values_everywhere(&r, sql);
+    job_progress(job, "rebuilding the statistics");
+    report_export_login(&r);
+    if (report_run(&r, NULL, (const char *[]){"vacuumdb", "--all", "--analyze-in-stages", "--jobs=2",
+                                              job->major >= 18 ? "--missing-stats-only" : NULL, NULL}))
+        report_line(&r, "ok", "the statistics are rebuilt");
+    else
+        report_line(&r, "risk", "statistics are missing; run `vacuumdb --all --analyze-in-stages`: %s",
+                    report_complaint(buf_cstr(&r.output)));
+    for (void *at = json_object_iter(updates); at != NULL; at = json_object_iter_next(updates, at))
+        report_line(&r, "risk", "extensions keep their old versions; %s", json_object_iter_key(at));
+    return r.result;
+}

@@ -1,0 +1,166 @@
+/* The job "upgrade_rehearse": tries on the running primary all of pg_upgrade's work that needs no stop. */
+
+#include "report.h"
+
+#include "os/clock.h"
+
+#include <errno.h>
+#include <glob.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum { CARRIES_SLOTS = 17, /* the first old version whose logical slots and subscriptions pg_upgrade keeps */
+       FIXED_PAUSE_S = 4 };
+
+/* ---- what does not carry over ---- */
+
+static void check_replication(struct report *r)
+{
+    bool carried = r->job->major >= CARRIES_SLOTS;
+    json_t *subscriptions = report_values(r, "SELECT subname FROM pg_subscription"), *lost = json_array();
+    json_t *slots = report_values(r, carried ? "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NOT NULL AND "
+                                               "NOT temporary AND NOT active"
+                                             : "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NOT NULL AND "
+                                               "NOT temporary");
+
+    if (!carried && json_object_size(subscriptions) > 0)
+        report_line(r, "refused", "from PostgreSQL %u, subscriptions would lose their position; drop them, and create "
+                                  "them again afterwards: %s", r->job->major, report_list(subscriptions));
+    for (void *at = json_object_iter(slots); at != NULL; at = json_object_iter_next(slots, at))
+        json_array_append_new(lost, json_string(json_object_iter_key(at)));
+    json_add(r->result, "slots_lost", lost);
+    if (json_array_size(lost) > 0)
+        report_line(r, "risk", "logical slots cannot be carried over %s: %s. A declared one gets a new generation; "
+                               "their consumers must copy the data again",
+                    carried ? "without a connected consumer" : "from a version before 17", report_list(slots));
+}
+
+static void check_server(struct report *r)
+{
+    json_t *settings = report_values(r, "SELECT split_part(unnest(setconfig), '=', 1) FROM pg_db_role_setting WHERE "
+                                        "setrole = 0 AND setdatabase = 0");
+    json_t *stuck = report_values(r, "SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > "
+                                     "coalesce(last_archived_time, '-infinity') AND EXISTS (SELECT FROM "
+                                     "pg_ls_archive_statusdir() WHERE name = last_failed_wal || '.ready')");
+
+    if (json_object_size(settings) > 0)
+        report_line(r, "risk", "pg_upgrade loses what ALTER ROLE ALL has set; set it again afterwards: %s",
+                    report_list(settings));
+    if (json_object_size(stuck) > 0)
+        report_line(r, "refused", "archiving fails at %s, and the archive takes no WAL of the old version after the "
+                                  "upgrade; see `pgquorum doctor`", report_list(stuck));
+}
+
+/* ---- pg_upgrade --check ---- */
+
+/* It lists the objects at fault in a file, which is removed with the new directory. */
+static void refuse_with_details(struct report *r)
+{
+    char pattern[PG_PATH_LEN], details[REASON_LEN];
+    glob_t found = {0};
+
+    report_line(r, "refused", "pg_upgrade --check fails: %s", report_complaint(buf_cstr(&r->output)));
+    (void)glob(path_join(pattern, r->paths.other, "pg_upgrade_output.d/*/*.txt"), 0, NULL, &found);
+    for (size_t i = 0; i < found.gl_pathc && file_head(found.gl_pathv[i], details, sizeof(details)); i++)
+        report_line(r, "refused", "%s: %s", strrchr(found.gl_pathv[i], '/') + 1, report_complaint(details));
+}
+
+/* It must log in as the bootstrap superuser, for which the access rules may have no line. */
+static bool run_check(struct report *r)
+{
+    const char *user = member_text(r->facts, "user"), *old_dir = upgrade_old_bin_dir(r->job);
+    const char *argv[] = {"pg_upgrade", "--check", "--link", "-b", old_dir, "-B", r->programs.bin_dir, "-d",
+                          r->paths.data, "-D", r->paths.other, "-U", user, "-p", member_text(r->facts, "port"), "-P",
+                          SCRATCH_PORT, "-s", r->paths.work, "-O", "-c max_worker_processes=0", NULL};
+    bool ok;
+
+    job_progress(r->job, "running pg_upgrade --check");
+    if (strcmp(user, member_text(r->job->login, "user")) == 0)
+        setenv("PGPASSWORD", member_text(r->job->login, "password"), 1);
+    if (chdir(r->paths.work) != 0)
+        return report_refuse(r, "cannot enter %s: %s", r->paths.work, strerror(errno));
+    ok = report_run(r, NULL, argv);
+    if (!ok && strstr(buf_cstr(&r->output), "could not connect to source postmaster") != NULL) {
+        report_line(r, "risk", "pg_upgrade --check was not run, because %s cannot log in at the server's socket; if "
+                               "pg_upgrade objects later, the old version resumes", user);
+        ok = true;
+    } else if (!ok) {
+        refuse_with_details(r);
+    }
+    return chdir("/") == 0 && ok;
+}
+
+/* ---- the schema ---- */
+
+/* The options are pg_upgrade's, without tablespaces, whose directories are in use, and subscriptions. */
+static bool rehearse_database(struct report *r, const char *name, const char *file)
+{
+    static const char creating[] = "pg_restore: creating ";
+    bool is_template = strcmp(name, "template1") == 0;
+    const char *dump[] = {"pg_dump", "--schema-only", "--binary-upgrade", "--quote-all-identifiers", "--no-sync",
+                          "--no-subscriptions", "--lock-wait-timeout=60s", "-Fc", "-f", file, NULL};
+    const char *restore[] = {"pg_restore", "--create", "--exit-on-error", "--no-tablespaces", "--verbose", "-h",
+                             r->paths.work, "-p", SCRATCH_PORT, "-U", member_text(r->facts, "user"), "-d",
+                             is_template ? "postgres" : "template1", file,
+                             is_template || strcmp(name, "postgres") == 0 ? "--clean" : NULL, NULL};
+    const char *object = "the schema";
+
+    job_progress(r->job, "rehearsing the schema of %s", name);
+    setenv("PGDATABASE", name, 1); /* an argument would be read as a connection string */
+    if (!report_run(r, "pg_dump cannot read the schema", dump))
+        return false;
+    if (report_run(r, NULL, restore))
+        return true;
+    for (const char *at = buf_cstr(&r->output); (at = strstr(at, creating)) != NULL; at++)
+        object = at + strlen(creating);
+    return report_refuse(r, "in the database %s, %.*s does not restore on PostgreSQL %u; change or drop it: %s", name,
+                         (int)strcspn(object, "\n"), object, r->to, report_complaint(buf_cstr(&r->output)));
+}
+
+/* pg_upgrade --check passes a view on a column that is gone, and a role's setting for a parameter that is. */
+static bool rehearse_schema(struct report *r)
+{
+    static const char roles[] = "the roles and their settings do not restore on the new version";
+    json_t *names = report_values(r, "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2");
+    char file[PG_PATH_LEN];
+    bool ok;
+
+    report_export_login(r);
+    path_join(file, r->paths.work, "schema");
+    ok = names != NULL &&
+         report_run(r, roles, (const char *[]){"pg_dumpall", "--roles-only", "--binary-upgrade", "--no-role-passwords",
+                                               "--quote-all-identifiers", "--no-sync", "-f", file, NULL}) &&
+         report_run(r, roles, (const char *[]){"psql", "-Xq", "--set=ON_ERROR_STOP=1", "-h", r->paths.work,
+                                               "-p", SCRATCH_PORT, "-U", member_text(r->facts, "user"), "-d",
+                                               "template1", "-f", file, NULL});
+    for (void *at = json_object_iter(names); ok && at != NULL; at = json_object_iter_next(names, at))
+        ok = rehearse_database(r, json_object_iter_key(at), file);
+    return ok;
+}
+
+json_t *job_upgrade_rehearse(struct backup_job *job)
+{
+    uint64_t began_ms, pause_s;
+    struct report r;
+
+    report_init(&r, job);
+    if (!report_connect(&r))
+        return r.result;
+    json_add_text(r.result, "user", member_text(r.facts, "user"));
+    check_replication(&r);
+    check_server(&r);
+    if (scratch_create(&r, false) && run_check(&r) && scratch_start(&r)) {
+        began_ms = monotonic_ms();
+        if (rehearse_schema(&r)) { /* pg_upgrade also syncs, analyzes and freezes: up to as much again */
+            pause_s = FIXED_PAUSE_S + 2 * (monotonic_ms() - began_ms) / 1000;
+            json_add(r.result, "pause_s", json_integer((json_int_t)pause_s));
+            report_line(&r, "ok", "the schema restores on PostgreSQL %u; writes will pause for about %u s", r.to,
+                        (unsigned)pause_s);
+        }
+        (void)scratch_stop(&r);
+    }
+    if (json_given(r.result, "refused") != NULL || !json_is_true(json_object_get(job->arguments, "keep")) ||
+        !scratch_create(&r, true))
+        (void)scratch_remove(&r);
+    return r.result;
+}

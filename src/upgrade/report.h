@@ -1,0 +1,60 @@
+/* What the jobs before and after a conversion share. They tell the operator what they find, as their result:
+ * {"lines": [{"level": "ok", "risk" or "refused", "text"}], "refused": the first refusal}.
+ * A function that returns false or NULL has added a refusal. */
+#ifndef PGQUORUM_UPGRADE_REPORT_H
+#define PGQUORUM_UPGRADE_REPORT_H
+
+#include "agent/postgres/io/upgrade_files.h"
+#include "backup/copy_private.h"
+#include "pgquorum/json.h"
+#include "pgquorum/text.h"
+#include "prepare.h"
+
+#define SCRATCH_PORT "50431"
+
+struct report {
+    struct backup_job *job;
+    unsigned to;
+    struct upgrade_paths paths;
+    struct copy programs; /* for copy_run(), with the new version */
+    struct buf output;    /* of the last program */
+    PGconn *conn;         /* to the member's own server */
+    json_t *facts;        /* report_connect(): its row of template0 in pg_database, "user", and some parameters */
+    json_t *result;
+    size_t bytes; /* of the lines */
+};
+
+/* ---- report.c ---- */
+
+void report_init(struct report *r, struct backup_job *job);
+void report_line(struct report *r, const char *level, const char *format, ...) __attribute__((format(printf, 3, 4)));
+#define report_refuse(r, ...) (report_line(r, "refused", __VA_ARGS__), false)
+bool report_connect(struct report *r);
+/* The distinct values of the first column, as keys of a new object. */
+json_t *report_values(struct report *r, const char *sql);
+json_t *report_values_everywhere(struct report *r, const char *sql); /* in all databases */
+/* The keys with commas, valid until the next call. */
+const char *report_list(json_t *values);
+/* The client programs connect to the member's own server from now on. */
+void report_export_login(const struct report *r);
+/* `what` begins the refusal, which goes on with the program's complaint. NULL: no refusal. */
+bool report_run(struct report *r, const char *what, const char *const *argv);
+/* The text from its first error on, as one line, and without statements and values, which may be secret. Valid until
+ * the next call. */
+const char *report_complaint(const char *text);
+
+/* ---- scratch.c ---- */
+
+/* Replaces what is in paths.work by paths.other, which initdb makes like the old data directory. */
+bool scratch_create(struct report *r, bool sync);
+/* Its server archives nothing, runs no workers, and has only a socket in paths.work. */
+bool scratch_start(struct report *r);
+bool scratch_stop(struct report *r);
+bool scratch_remove(struct report *r);
+
+/* ---- settings.c ---- */
+
+/* Has the new server judge this member's parameters and access rules. It overwrites those in paths.other. */
+bool settings_judge(struct report *r);
+
+#endif

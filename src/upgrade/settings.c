@@ -1,0 +1,233 @@
+/* A member's configuration files pass to the new version. Each member keeps its own, because ALTER SYSTEM and the
+ * local configuration are not replicated. */
+
+#include "report.h"
+
+#include "agent/postgres/conf/conf_messages.h"
+#include "agent/postgres/conf/conf_trial.h"
+#include "agent/postgres/io/layout.h"
+#include "agent/postgres/io/server_program.h"
+#include "pgquorum/kept_files.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define LEFT_OUT "# Left out by pgquorum upgrade: "
+
+struct carry {
+    struct report *report;
+    const char *new_dir;
+    bool judged;            /* the copy is only for settings_judge() */
+    bool stays;             /* the configuration directory is elsewhere, and serves both versions */
+    char conf[PG_PATH_LEN]; /* the copy of the file that the agent generates */
+};
+
+/* ---- copying ---- */
+
+static bool is_configuration(const char *name, const struct stat *st)
+{
+    static const char *const others[] = {"PG_VERSION", "postmaster.*", "backup_*", "tablespace_map*", "*.signal",
+                                         "current_logfiles", "pgsql_tmp*", "start.conf", "pg_ctl.conf", "environment",
+                                         "*.log", "pg_internal.init", KEPT_COPY_FILE};
+
+    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
+        if (fnmatch(others[i], name, 0) == 0)
+            return false;
+    }
+    return S_ISLNK(st->st_mode) ? !starts_with(name, "pg_wal") : S_ISREG(st->st_mode) && st->st_size < FILE_LEN_MAX;
+}
+
+static bool has_configuration(const char *directory)
+{
+    char pattern[PG_PATH_LEN];
+    glob_t found = {0};
+    bool has = glob(path_join(pattern, directory, "*.conf"), 0, NULL, &found) == 0;
+
+    globfree(&found);
+    return has;
+}
+
+static bool copy_entry(const char *from, const char *to, const struct stat *st)
+{
+    char target[PG_PATH_LEN] = "", *bytes;
+    size_t len;
+    bool ok;
+    int fd;
+
+    (void)unlink(to); /* it may be a hard link of the original */
+    if (S_ISLNK(st->st_mode))
+        return readlink(from, target, sizeof(target) - 1) > 0 && symlink(target, to) == 0;
+    bytes = file_read(from, &len);
+    fd = bytes != NULL ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st->st_mode & 0750) : -1;
+    ok = fd >= 0 && write_all(fd, bytes, len) == 0;
+    free(bytes);
+    return ok && close(fd) == 0;
+}
+
+/* The new server has already made its own directories, or gets them from the primary. */
+static bool copy_directory(struct carry *c, const char *source, const char *target, bool all_directories)
+{
+    char from[PG_PATH_LEN], to[PG_PATH_LEN];
+    DIR *list = opendir(source);
+    bool ok = list != NULL || report_refuse(c->report, "cannot read %s: %s", source, strerror(errno));
+    struct stat st;
+
+    for (const struct dirent *entry; ok && (entry = readdir(list)) != NULL;) {
+        const char *name = entry->d_name;
+
+        if (name[0] == '.' || lstat(path_join(from, source, name), &st) != 0)
+            continue;
+        path_join(to, target, name);
+        if (S_ISDIR(st.st_mode) && (all_directories || fnmatch("*.d", name, 0) == 0 || has_configuration(from))) {
+            (void)mkdir(to, st.st_mode & 0750);
+            ok = copy_directory(c, from, to, true);
+        } else if (is_configuration(name, &st) && !copy_entry(from, to, &st)) {
+            ok = report_refuse(c->report, "cannot copy %s to %s: %s", from, to, strerror(errno));
+        }
+    }
+    if (list != NULL)
+        closedir(list);
+    return ok;
+}
+
+/* ---- editing the copy ---- */
+
+/* Turns that line into a comment. With 0, the lines that say where Debian's files are. */
+static bool leave_out(struct carry *c, const char *path, unsigned number)
+{
+    static const char *const places[] = {"data_directory", "hba_file", "ident_file", "external_pid_file", NULL};
+    char *text = file_read(path, &(size_t){0}), *rest = text, name[NAME_LEN];
+    struct buf out;
+
+    buf_init(&out, 2 * FILE_LEN_MAX);
+    for (unsigned n = 1; rest != NULL && *rest != '\0'; n++) {
+        const char *line = strsep(&rest, "\n");
+        bool left = number != 0 ? n == number : sscanf(line, " %63[a-z_]", name) == 1 && conf_is_listed(places, name);
+
+        buf_printf(&out, "%s%s\n", left ? LEFT_OUT : "", line);
+    }
+    return text == NULL || copy_write(&c->report->programs, "", path, buf_cstr(&out)) ||
+           report_refuse(c->report, "%s", c->report->job->repository.errmsg);
+}
+
+/* `extra` is NULL, or makes the server load its libraries too. */
+static bool ask_server(struct carry *c, const char *what, const char *extra)
+{
+    char conf[PG_PATH_LEN + 32], data[PG_PATH_LEN + 32];
+
+    snprintf(conf, sizeof(conf), "--config-file=%s", c->conf);
+    snprintf(data, sizeof(data), "--data_directory=%s", c->new_dir);
+    return report_run(c->report, what,
+                      (const char *[]){"postgres", "-C", extra != NULL ? "shared_memory_size" : "port", "-D", c->new_dir,
+                                       conf, data, "--lc_messages=C", "--log_min_messages=warning",
+                                       "--log_line_prefix=", extra, NULL});
+}
+
+/* A file of the operator's loses the line. What the agent generates must be changed at its source. */
+static bool handle_unknown(struct carry *c, const char *name, const char *path, unsigned line)
+{
+    static const char *const translated[] = {"wal_keep_segments", "promote_trigger_file", NULL};
+    const char *copied = starts_with(path, c->new_dir) ? path + strlen(c->new_dir) + 1 : NULL;
+    bool generated = strcmp(path, c->conf) == 0, system = same_text(copied, "postgresql.auto.conf");
+    struct report *r = c->report;
+
+    if (generated && c->judged && !conf_is_listed(translated, name))
+        report_line(r, "refused", "PostgreSQL %u has no parameter %s; remove it with `pgquorum edit-config -p %s=`, or "
+                                  "from this member's file", r->to, name, name);
+    else if (!generated && (copied == NULL || (c->stays && !system)))
+        report_line(r, "refused", "PostgreSQL %u has no parameter %s; remove it from %s, line %u", r->to, name,
+                    copied != NULL ? copied : path, line);
+    else if (!generated)
+        report_line(r, "risk", "PostgreSQL %u has no parameter %s, so the value from %s is left out", r->to, name,
+                    system ? "ALTER SYSTEM" : copied);
+    return copied != NULL && leave_out(c, path, line);
+}
+
+/* The server names all unknown parameters at once. */
+static bool leave_out_unknown(struct carry *c)
+{
+    static const char mark[] = "unrecognized configuration parameter \"";
+    char name[2 * NAME_LEN], path[PG_PATH_LEN];
+    bool ok = true;
+    unsigned line;
+
+    if (ask_server(c, NULL, NULL))
+        return true;
+    for (const char *at = buf_cstr(&c->report->output); (at = strstr(at, mark)) != NULL; at++) {
+        if (sscanf(at + strlen(mark), "%127[^\"]\" in file \"%1023[^\"]\" line %u", name, path, &line) == 3)
+            ok = handle_unknown(c, name, path, line) && ok;
+    }
+    return ok;
+}
+
+/* Debian's directory is that of one version. Its files move into the data directory (io/layout.h). */
+static bool carry(struct carry *c)
+{
+    static const char *const of_initdb[] = {"postgresql.conf", "pg_hba.conf", "pg_ident.conf"};
+    const struct backup_job *job = c->report->job;
+    const char *base = member_text(json_object_get(job->host, "postgresql"), "config_base_name");
+    bool apart = !same_file(job->config_dir, job->data_dir), ok;
+    unsigned debian = debian_config_major(job->config_dir);
+    char path[PG_PATH_LEN];
+
+    base = base[0] != '\0' ? base : "postgresql";
+    c->stays = apart && (debian == 0 || debian == c->report->to);
+    snprintf(c->conf, sizeof(c->conf), "%.900s/%.80s.conf", c->new_dir, base);
+    for (size_t i = 0; i < sizeof(of_initdb) / sizeof(of_initdb[0]); i++)
+        (void)unlink(path_join(path, c->new_dir, of_initdb[i]));
+    ok = copy_directory(c, job->data_dir, c->new_dir, false) &&
+         (copy_write(&c->report->programs, c->new_dir, KEPT_UPGRADED_FILE, "") ||
+          report_refuse(c->report, "%s", job->repository.errmsg));
+    if (!ok || (c->stays && !c->judged)) { /* only postgresql.auto.conf is left to do */
+        path_join(c->conf, "", "/dev/null");
+        return ok && leave_out_unknown(c);
+    }
+    snprintf(path, sizeof(path), "%.900s/%.80s.base.conf", c->new_dir, base);
+    return (!apart || (copy_directory(c, job->config_dir, c->new_dir, true) && leave_out(c, c->conf, 0) &&
+                       leave_out(c, path, 0))) &&
+           leave_out_unknown(c);
+}
+
+bool upgrade_carry_settings(struct backup_job *job, const char *new_dir)
+{
+    struct report r;
+
+    report_init(&r, job);
+    return (carry(&(struct carry){.report = &r, .new_dir = new_dir}) && json_given(r.result, "refused") == NULL) ||
+           job_fail(job, "%s", member_text(r.result, "refused")) != NULL;
+}
+
+/* ---- judging ---- */
+
+static bool judge_rules(struct report *r, const char *parameter)
+{
+    const char *path = member_text(r->facts, parameter);
+    struct server_program program = {.major = r->to};
+    char error[REASON_LEN];
+
+    path_join(program.exe, r->programs.bin_dir, "postgres");
+    path_join(program.data_dir, "", r->paths.other);
+    if (!server_program_trial(&program, json_pack("{s:s}", parameter, path), &r->output))
+        return report_refuse(r, "PostgreSQL %u could not be started to try %s", r->to, path);
+    return !conf_access_error(buf_cstr(&r->output), path, 0, error) ||
+           report_refuse(r, "PostgreSQL %u rejects %s: %s", r->to, path, error);
+}
+
+bool settings_judge(struct report *r)
+{
+    struct carry c = {.report = r, .new_dir = r->paths.other, .judged = true};
+    char error[REASON_LEN];
+
+    if (!carry(&c))
+        return false;
+    if (!ask_server(&c, NULL, "--ssl=off")) {
+        conf_parameter_error(buf_cstr(&r->output), error);
+        return report_refuse(r, "PostgreSQL %u rejects this member's settings: %s", r->to, report_complaint(error));
+    }
+    return judge_rules(r, "hba_file") && judge_rules(r, "ident_file");
+}

@@ -1,0 +1,230 @@
+"""The checks before a major upgrade. Each test gives the jobs a plain server, as an agent would."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+import isolation
+import plain_postgres
+from pgquorum_cluster import BAD_WORDS, BINARY
+from plain_postgres import PlainPostgres, temporary_directory
+from ports import free_ports
+from postgres_versions import programs_of
+from processes import environment, run, wait_for
+
+
+class Member(PlainPostgres):
+    def __init__(self, old, new, user="postgres"):
+        super().__init__(temporary_directory(), *free_ports(1))
+        self.old, self.new, self.user, self.host = old, new, user, {}
+        self.binary = shutil.copy(BINARY, self.directory)
+        self.state, self.work = f"{self.directory}/state", Path(self.data + ".upgrade")
+        run(["mkdir", self.state])
+
+    def sql(self, *statements, **more):
+        with self.connect(user=self.user, **more).cursor() as cursor:
+            for statement in statements:
+                cursor.execute(statement)
+        cursor.connection.close()
+
+    def dsn(self, **more):
+        return super().dsn(**{"user": self.user, **more})
+
+    def append(self, name, text):
+        run(["sh", "-c", 'mkdir -p "$(dirname "$0")" && echo "$1" >> "$0"', f"{self.data}/{name}", text])
+
+    def job(self, kind, **arguments):
+        login = {"host": self.directory, "port": str(self.port), "user": self.user, "dbname": "postgres"}
+        host = {"name": "n1", "state_dir": self.state, "data_dir": self.data, "config_dir": self.data, "login": login,
+                "bin_dir": programs_of(self.old), "major": self.old, **self.host,
+                "arguments": {"to": self.new, "bin_dir": programs_of(self.new), **arguments}}
+        said = run([self.binary, "backup-job", f"upgrade_{kind}"], input=json.dumps(host),
+                   limit=180, check=False)
+        assert not any(word in said.stderr for word in BAD_WORDS), said.stderr
+        return json.loads(said.stdout.splitlines()[-1])["result"]
+
+    def lines(self, kind, level, **arguments):
+        """Also checks that nothing stays."""
+        result = self.job(kind, **arguments)
+        assert not self.work.exists(), result
+        assert ("refused" in result) == (level == "refused"), result
+        return "\n".join(line["text"] for line in result["lines"] if line["level"] == level)
+
+
+@pytest.fixture
+def make_member(monkeypatch):
+    made = []
+
+    def make(old, new, *options, settings=(), user="postgres"):
+        """The configuration has the files that the agent makes."""
+        monkeypatch.setattr(plain_postgres, "bin_dir", lambda: programs_of(old))
+        member = Member(old, new, user)
+        made.append(member)
+        run([f"{programs_of(old)}/initdb", "-D", member.data, "-U", user, "-A", "trust", "--no-sync", *options])
+        run(["mv", "postgresql.conf", "postgresql.base.conf"], cwd=member.data)
+        member.append("postgresql.conf", "\n".join(("include 'postgresql.base.conf'", *settings)))
+        member.start()
+        return member
+
+    yield make
+    for member in made:
+        member.close()
+        shutil.rmtree(member.directory)
+
+
+def control(directory, major):
+    said = run([f"{programs_of(major)}/pg_controldata", directory], env=environment(LC_ALL="C")).stdout
+    return {key: value.strip() for key, value in (line.split(":", 1) for line in said.splitlines())}
+
+
+@pytest.mark.parametrize("old, new, options", [
+    (13, 18, ("--encoding=LATIN1", "--locale=C", "--wal-segsize=4", "--allow-group-access")),
+    (15, 17, ("--data-checksums", "--locale-provider=icu", "--icu-locale=de")),
+    (17, 18, ("--locale-provider=builtin", "--builtin-locale=C.UTF-8")),
+])
+def test_new_directory_is_made_like_the_old(make_member, old, new, options):
+    member = make_member(old, new, *options, user="the owner", settings=["shared_preload_libraries=pg_stat_statements"])
+    space = f"{member.directory}/space"
+    run(["mkdir", space])
+    member.sql(f"create tablespace space location '{space}'", 'create database "a=b c" tablespace space',
+               "create role app password 'secret'", "alter role app set work_mem = '7MB'", "select lo_create(0)")
+    member.sql("create extension hstore", "create table t (a hstore, b serial primary key)", dbname="'a=b c'")
+    assert f"PostgreSQL {new}." in member.lines("check", "ok")
+    result = member.job("rehearse", keep=True)
+    assert (result["user"], result["slots_lost"]) == ("the owner", []) and result["pause_s"] > 0, result
+    assert [line["level"] for line in result["lines"]] == ["ok"], result
+    before, after = control(member.data, old), control(member.work / "data", new)
+    for key in ("Bytes per WAL segment", "Data page checksum version"):
+        assert after[key] == before[key]
+    assert after["Database cluster state"] == "shut down"
+    assert (member.work / "data").stat().st_mode == os.stat(member.data).st_mode
+    assert len(os.listdir(member.work / "data/base")) == 3 and len(os.listdir(space)) == 1
+
+
+def test_versions_programs_and_archives(make_member):
+    member = make_member(13, 17, settings=["archive_mode=on"])
+    assert "must name a later" in member.lines("check", "refused", to=13)
+    assert "15 or later" in member.lines("check", "refused", to=14)
+    assert "apt install postgresql-99" in member.lines("check", "refused", to=99, bin_dir="")
+    assert f"not in {programs_of(13)}" in member.lines("check", "refused", bin_dir=programs_of(13))
+    member.host = {"standby_cluster": True}
+    assert "standby cluster" in member.lines("check", "refused")
+    member.host = {}
+
+    def archive_by(command):
+        member.sql(f"alter system set archive_command = '{command}'", "select pg_reload_conf(), pg_sleep(0.1)")
+
+    archive_by("false secret %p")
+    said = member.lines("check", "refused")
+    assert "not pgBackRest's" in said and "secret" not in said
+    assert "a new place" in member.lines("check", "risk", new_archive=True)
+    member.sql("create table t ()", "select pg_switch_wal()")
+    wait_for(lambda: "archive command failed" in Path(member.directory, "log").read_text(), "a failure")
+    wait_for(lambda: "archiving fails" in member.job("rehearse").get("refused", ""), "the refusal")
+    archive_by("pgbackrest --stanza=main archive-push %p")
+    member.new = 18
+    too_old = tuple(map(int, run(["pgbackrest", "version"]).stdout.split()[1].split("."))) < (2, 55)
+    assert ("needs 2.55" in member.job("check").get("refused", "")) == too_old
+
+
+def test_missing_extension_and_libraries(make_member):
+    member = make_member(13, 17)
+    member.sql("create database other")
+    member.sql("create extension adminpack", dbname="other")  # 17 has removed it
+    said = member.lines("check", "refused")
+    assert "the extension adminpack is not installed" in said and "$libdir/adminpack" in said
+    assert "loadable_libraries.txt" in member.lines("rehearse", "refused")
+    member.stop()
+    member.start("shared_preload_libraries=adminpack")
+    assert 'shared_preload_libraries: could not access file "adminpack"' in member.lines("check", "refused")
+
+
+def test_settings_are_judged_by_the_new_server(make_member):
+    member = make_member(13, 17)
+    member.sql("alter system set vacuum_defer_cleanup_age = 5")
+    member.append("postgresql.base.conf", "include_dir 'conf.d'")
+    member.append("conf.d/own.conf", "stats_temp_directory = pg_stat_tmp")
+    said = member.lines("check", "risk")
+    assert "vacuum_defer_cleanup_age, so the value from ALTER SYSTEM" in said
+    assert "stats_temp_directory, so the value from conf.d/own.conf" in said
+    assert "\nvacuum_defer_cleanup_age" in Path(member.data, "postgresql.auto.conf").read_text()
+
+    member.append("postgresql.conf", "old_snapshot_threshold = 1")
+    member.append("../outside.conf", "db_user_namespace = off")
+    member.append("postgresql.base.conf", f"include '{member.directory}/outside.conf'")
+    said = member.lines("check", "refused")
+    assert "edit-config -p old_snapshot_threshold=" in said and "outside.conf, line 1" in said
+    for name in ("postgresql.conf", "postgresql.base.conf"):
+        run(["sed", "-i", "$d", f"{member.data}/{name}"])
+
+    member.sql("alter system set password_encryption = 'on'")  # 14 takes only the name of a method
+    assert '"password_encryption"' in member.lines("check", "refused")
+    member.sql("alter system reset password_encryption")
+    member.append("pg_hba.conf", "hostssl all all ::1/128 trust clientcert=1")  # ... and no number here
+    assert "clientcert" in member.lines("check", "refused")
+
+
+def test_schema_that_pg_upgrades_check_passes(make_member):
+    member = make_member(15, 17)
+    member.sql("create view removed as select buffers_backend from pg_stat_bgwriter")
+    assert 'postgres, VIEW "public.removed" does not restore' in member.lines("rehearse", "refused", keep=True)
+    member.sql("drop view removed", "create role app", "alter role app set force_parallel_mode = on")
+    assert "force_parallel_mode" in member.lines("rehearse", "refused")
+    member.sql("drop role app", "alter database postgres set force_parallel_mode = on")
+    assert "force_parallel_mode" in member.lines("rehearse", "refused")
+    member.sql("alter database postgres reset all", "create table t (a regproc)")
+    assert "public.t.a" in member.lines("rehearse", "refused")
+    member.sql("drop table t", "alter role all set work_mem = '9MB'")
+    assert "ALTER ROLE ALL has set; set it again afterwards: work_mem" in member.lines("rehearse", "risk")
+
+
+@pytest.mark.parametrize("old", [15, 17])
+def test_slots_and_subscriptions(make_member, old):
+    member = make_member(old, 18, settings=["wal_level=logical"])
+    member.sql("select pg_create_logical_replication_slot('cdc', 'pgoutput')")
+    result = member.job("rehearse")
+    assert result["slots_lost"] == ["cdc"] and "refused" not in result, result
+    assert ("before 17" if old < 17 else "without a connected consumer") in result["lines"][0]["text"]
+    member.sql("create subscription feed connection 'host=/nonexistent' publication p with (connect = false)")
+    assert ("feed" in member.job("rehearse").get("refused", "")) == (old < 17)
+
+
+def test_bootstrap_superuser_without_a_login(make_member):
+    member = make_member(15, 17)
+    member.sql("create role agent superuser login", "alter role postgres nologin")
+    member.user = "agent"
+    assert "pg_upgrade --check was not run" in member.lines("rehearse", "risk")
+
+
+def test_disks(make_member):
+    if os.geteuid() != 0 or isolation.obstacle():
+        pytest.skip("needs root and namespaces")
+
+    def mount(*words):
+        assert os.spawnvp(os.P_WAIT, words[0], words) == 0
+
+    member = make_member(15, 17)
+    for place in (member.data, f"{member.data}/pg_wal"):
+        mount("mount", "--bind", place, place)
+        assert f"{place} is a mount point" in member.lines("check", "refused")
+        mount("umount", "--lazy", place)
+    inside, shared = f"{member.data}/inside", f"{member.directory}/shared"
+    run(["mkdir", "-p", inside, f"{shared}/PG_17_1"])
+    member.sql(f"create tablespace a location '{inside}'", f"create tablespace b location '{shared}'")
+    said = member.lines("check", "refused")
+    assert "is inside the data directory" in said and "already has files of PostgreSQL 17" in said
+    member.sql("drop tablespace a", "drop tablespace b")
+
+    member.stop()
+    small = f"{member.directory}/small"
+    os.mkdir(small)
+    mount("mount", "-t", "tmpfs", "-o", "size=160M", "tmpfs", small)
+    run(["mv", member.data, small])
+    member.data, member.work = f"{small}/data", Path(small, "data.upgrade")
+    member.start()
+    assert "too little room" in member.lines("check", "refused")
+    member.stop()
+    mount("umount", "--lazy", small)

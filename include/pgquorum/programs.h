@@ -11,8 +11,6 @@ enum { BIN_DIR_LEN = 960 };
  * upgrade has found. It counts while the first is still configured, so an operator's later edit wins. */
 #define PROGRAMS_RECORD "%s/postgresql-%u-programs"
 
-/* From PG_VERSION; 0 unknown. */
-unsigned programs_data_major(const char *data_dir);
 /* The directory for a major version (0 any): the recorded one, else the configured one's sibling with that number,
  * else the configured one. If that is gone, the next version that there is. "" stands for PATH. Returns `ret`. */
 const char *programs_find(const char *configured, const char *state_dir, unsigned major, char ret[BIN_DIR_LEN]);

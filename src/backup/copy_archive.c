@@ -19,7 +19,7 @@ enum { LIST_MAX = 1 << 30,
  * counts the stanza's major upgrades. */
 static void read_list(struct archive *a, char *text)
 {
-    unsigned newest = 0, upgrade;
+    unsigned wanted = (unsigned)member_count(a->info, "id"), newest = 0, upgrade;
     char *rest;
 
     for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
@@ -27,7 +27,7 @@ static void read_list(struct archive *a, char *text)
         size_t digits = name != NULL ? strspn(++name, "0123456789ABCDEF") : 0;
         uint32_t timeline = 0;
 
-        if (sscanf(line, "%*[0-9.]-%u", &upgrade) != 1 || upgrade < newest)
+        if (sscanf(line, "%*[0-9.]-%u", &upgrade) != 1 || upgrade < newest || (wanted != 0 && upgrade != wanted))
             continue;
         if (upgrade > newest) {
             json_object_clear(a->files);
@@ -178,7 +178,8 @@ json_t *copy_info(struct copy *c)
     if (json_array_size(json_object_get(info, "backups")) > 0)
         return info;
     if (info != NULL)
-        copy_fail(c, "the repository has no backup in the stanza %s", c->repository->stanza);
+        copy_fail(c, "the repository has no backup in the stanza %s%s", c->repository->stanza,
+                  json_given(info, "former") != NULL ? FORMER_BACKUPS : "");
     else if (strstr(errmsg, "CryptoError") != NULL || strstr(errmsg, "FormatError") != NULL)
         copy_fail(c, "the repository's passphrase is wrong or missing, or backup.info is damaged");
     else

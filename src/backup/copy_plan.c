@@ -317,9 +317,9 @@ static const json_t *choose_backup(struct search *s)
         copy_fail(s->archive.copy, "there is no backup%s of timeline %" PRIu32 " or its ancestors",
                   s->target.backup != NULL ? " with that label" : "", s->path.timeline);
     else
-        copy_fail(s->archive.copy, "the target is before the restorable window, which begins at %s (%s)",
+        copy_fail(s->archive.copy, "the target is before the restorable window, which begins at %s (%s)%s",
                   copy_time_text((member_count(oldest, "stop") + 1) * SECOND_US, time),
-                  member_text(oldest, "lsn_stop"));
+                  member_text(oldest, "lsn_stop"), json_given(s->archive.info, "former") != NULL ? FORMER_BACKUPS : "");
     return NULL;
 }
 

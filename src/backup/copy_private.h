@@ -6,6 +6,9 @@
 #include "copy.h"
 #include "os/program.h"
 
+#define FORMER_BACKUPS \
+    ", apart from backups of another PostgreSQL version, which `pgquorum init --from-backup --to TIME` restores"
+
 struct options {      /* of a program, for argv_append() */
     struct buf words; /* each with its NUL */
     unsigned n;

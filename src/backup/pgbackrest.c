@@ -288,17 +288,34 @@ static json_t *backup_json(const json_t *row)
 }
 
 /* A stanza also lists the databases from before a major upgrade. The current one has the highest ID. */
-static json_t *stanza_json(const json_t *stanza)
+static json_t *choose_database(const struct pgbackrest *b, const json_t *stanza)
 {
-    json_t *database = NULL, *info, *row;
+    json_t *database = NULL, *wanted = NULL, *row;
     size_t i;
 
+    json_array_foreach(json_object_get(stanza, "backup"), i, row)
+    {
+        if (b->label != NULL ? strcmp(b->label, member_text(row, "label")) == 0
+                             : (uint64_t)json_integer_value(at(row, "timestamp", "stop")) < b->until_s)
+            wanted = at(row, "database", "id");
+    }
     json_array_foreach(json_object_get(stanza, "db"), i, row)
     {
-        database = member_count(row, "id") > member_count(database, "id") ? row : database;
+        if (wanted != NULL ? json_equal(json_object_get(row, "id"), wanted)
+                           : member_count(row, "id") > member_count(database, "id"))
+            database = row;
     }
-    info = json_pack("{s:o, s:i, s:[]}", "system_id", json_id(member_count(database, "system-id")), "major",
-                     (int)strtol(member_text(database, "version"), NULL, 10), "backups");
+    return database;
+}
+
+static json_t *stanza_json(const struct pgbackrest *b, const json_t *stanza)
+{
+    json_t *database = choose_database(b, stanza), *all = json_object_get(stanza, "backup"), *info, *row;
+    size_t i;
+
+    info = json_pack("{s:o, s:i, s:O*, s:[]}", "system_id", json_id(member_count(database, "system-id")), "major",
+                     (int)strtol(member_text(database, "version"), NULL, 10), "id", json_object_get(database, "id"),
+                     "backups");
     json_array_foreach(json_object_get(stanza, "archive"), i, row)
     {
         if (json_equal(at(row, "database", "id"), json_object_get(database, "id"))) {
@@ -306,10 +323,12 @@ static json_t *stanza_json(const json_t *stanza)
             json_add_text(info, "wal_max", member_text(row, "max"));
         }
     }
-    json_array_foreach(json_object_get(stanza, "backup"), i, row)
+    json_array_foreach(all, i, row)
     {
         if (json_equal(at(row, "database", "id"), json_object_get(database, "id")))
             json_array_append_new(json_object_get(info, "backups"), backup_json(row));
+        else
+            json_add(info, "former", json_integer((json_int_t)member_count(info, "former") + 1));
     }
     return info;
 }
@@ -331,7 +350,7 @@ json_t *pgbackrest_info(struct pgbackrest *b)
     stanza = json_array_get(document, 0);
     status = json_object_get(json_array_get(json_object_get(stanza, "repo"), 0), "status");
     if (ran && status != NULL && (member_count(status, "code") == 0 || member_count(status, "code") == NO_BACKUPS))
-        info = stanza_json(stanza);
+        info = stanza_json(b, stanza);
     else if (ran)
         set_error(b, "info", status != NULL ? member_text(status, "message") : "its answer is not readable");
     json_decref(document);

@@ -17,6 +17,10 @@ struct pgbackrest { /* starts zeroed */
     bool (*prepare)(const void *ctx);              /* runs in the new process, as in struct program */
     void (*progress)(void *ctx, unsigned percent); /* called for each file of a backup or a restore */
     void *ctx;
+    /* pgbackrest_info() takes the database of the backup with this label, else of the last one that ends by this Unix
+     * time. It may be from before a major upgrade. */
+    const char *label;
+    uint64_t until_s;
     int code; /* exit status of the last command; -1: it did not run, or was killed */
     char errmsg[ERRMSG_LEN];
 };
@@ -43,7 +47,8 @@ bool pgbackrest_backup(struct pgbackrest *b, const char *type, bool standby, boo
 unsigned pgbackrest_version(struct pgbackrest *b, unsigned major);
 /* A new object, or NULL: {"system_id" (text), "major", "wal_min", "wal_max", "backups"} of the stanza's current
  * database. The backups are oldest first: {"label", "type", "start", "stop" (Unix time), "timeline", "wal_start",
- * "wal_stop", "lsn_start", "lsn_stop", "size", "stored" (bytes that it added), "error" (a page checksum was wrong)}. */
+ * "wal_stop", "lsn_start", "lsn_stop", "size", "stored" (bytes that it added), "error" (a page checksum was wrong)}.
+ * "id" is the database's number in the stanza, and "former" counts the backups of the others. */
 json_t *pgbackrest_info(struct pgbackrest *b);
 
 #endif

@@ -96,6 +96,7 @@ json_t *job_check(struct backup_job *job)
         return NULL;
     result = json_pack("{s:I, s:I, s:O}", "checked", (json_int_t)time(NULL), "count",
                        (json_int_t)json_array_size(backups), "backups", backups);
+    json_object_set(result, "former", json_object_get(info, "former"));
     json_object_set(result, "oldest", json_object_get(json_array_get(backups, 0), "stop"));
     json_array_foreach(backups, i, row)
     {

@@ -78,7 +78,7 @@ static void survey_run(struct work *work)
     struct survey *survey = (struct survey *)work;
     uint64_t deadline_ns = uv_hrtime() + UINT64_C(1000000) * WALK_MS;
 
-    (void)programs_find(survey->bin_dir, survey->state_dir, programs_data_major(survey->data_dir), bin_dir);
+    (void)programs_find(survey->bin_dir, survey->state_dir, data_major(survey->data_dir), bin_dir);
     survey->platform = join_platform(bin_dir[0] != 0 ? bin_dir : NULL);
     survey->data_bytes = directory_bytes(survey->data_dir, "", deadline_ns);
     survey->tablespaces = list_tablespaces(survey->data_dir, deadline_ns);

@@ -42,7 +42,7 @@ static bool find_programs(struct report *r)
     static char place[BIN_DIR_LEN];
     const char *given = member_text(r->job->arguments, "bin_dir");
     char version[NAME_LEN], path[PG_PATH_LEN], text[2 * PG_PATH_LEN];
-    bool found = has_version(r, given[0] != '\0' ? given : r->programs.bin_dir, version);
+    bool found = has_version(r, r->programs.bin_dir, version);
 
     for (size_t i = 0; !found && given[0] == '\0' && i < sizeof(usual) / sizeof(usual[0]); i++) {
         snprintf(place, sizeof(place), "%s%u%s", usual[i][0], r->to, usual[i][1]);
@@ -200,7 +200,10 @@ static void check_debian(struct report *r)
 static void check_archive(struct report *r)
 {
     static const char *const names[] = {"archive_command", "archive_library", "restore_command"};
-    bool needed = job_has_repository(r->job), renewed = json_is_true(json_object_get(r->job->arguments, "new_archive"));
+    struct backup_job *job = r->job;
+    bool renewed = json_is_true(json_object_get(job->arguments, "new_archive"));
+    bool needed = backup_settings_parse(json_object_get(job->host, "settings"), &job->settings,
+                                        job->repository.errmsg) == 0 && job_has_repository(job);
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         const char *value = member_text(r->facts, names[i]);
@@ -213,8 +216,8 @@ static void check_archive(struct report *r)
                         "names; %s", names[i],
                         renewed ? "it needs a new place" : "clear it for the upgrade, and give it a new place afterwards");
     }
-    if (needed && pgbackrest_version(&r->job->repository, r->to) == 0)
-        report_line(r, "refused", "%s", r->job->repository.errmsg);
+    if (needed && pgbackrest_version(&job->repository, r->to) == 0)
+        report_line(r, "refused", "%s", job->repository.errmsg);
 }
 
 /* ---- the job ---- */
@@ -233,7 +236,6 @@ json_t *job_upgrade_check(struct backup_job *job)
     struct report r;
 
     report_init(&r, job);
-    (void)backup_settings_parse(json_object_get(job->host, "settings"), &job->settings, job->repository.errmsg);
     if (job->data_dir[0] == '\0') {
         check_archive(&r);
         return r.result;

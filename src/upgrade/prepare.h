@@ -4,7 +4,7 @@
 
 #include "backup/job.h"
 
-/* Where the job "upgrade_check" has found the new programs. */
+/* The argument "bin_dir", or where the job "upgrade_check" has found the new programs. */
 const char *upgrade_new_bin_dir(const struct backup_job *job);
 /* job->bin_dir, unless that stands for PATH. */
 const char *upgrade_old_bin_dir(const struct backup_job *job);

@@ -15,6 +15,8 @@ const char *upgrade_new_bin_dir(const struct backup_job *job)
 {
     static char found[BIN_DIR_LEN];
 
+    if (member_text(job->arguments, "bin_dir")[0] != '\0')
+        return member_text(job->arguments, "bin_dir");
     return programs_find(member_text(job->host, "configured_bin_dir"), member_text(job->host, "state_dir"),
                          (unsigned)member_count(job->arguments, "to"), found);
 }
@@ -182,7 +184,7 @@ bool report_run(struct report *r, const char *what, const char *const *argv)
     buf_close(&r->output);
     if (copy_run(&r->programs, argv, "", &r->output))
         return true;
-    return what != NULL &&
-           report_refuse(r, "%s: %s", what,
-                         report_complaint(r->output.len > 0 ? buf_cstr(&r->output) : r->job->repository.errmsg));
+    if (r->output.len == 0)
+        buf_printf(&r->output, "%s", r->job->repository.errmsg);
+    return what != NULL && report_refuse(r, "%s: %s", what, report_complaint(buf_cstr(&r->output)));
 }

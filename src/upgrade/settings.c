@@ -168,7 +168,6 @@ static bool leave_out_unknown(struct carry *c)
 /* Debian's directory is that of one version. Its files move into the data directory (io/layout.h). */
 static bool carry(struct carry *c)
 {
-    static const char *const of_initdb[] = {"postgresql.conf", "pg_hba.conf", "pg_ident.conf"};
     const struct backup_job *job = c->report->job;
     const char *base = member_text(json_object_get(job->host, "postgresql"), "config_base_name");
     bool apart = !same_file(job->config_dir, job->data_dir), ok;
@@ -178,8 +177,6 @@ static bool carry(struct carry *c)
     base = base[0] != '\0' ? base : "postgresql";
     c->stays = apart && (debian == 0 || debian == c->report->to);
     snprintf(c->conf, sizeof(c->conf), "%.900s/%.80s.conf", c->new_dir, base);
-    for (size_t i = 0; i < sizeof(of_initdb) / sizeof(of_initdb[0]); i++)
-        (void)unlink(path_join(path, c->new_dir, of_initdb[i]));
     ok = copy_directory(c, job->data_dir, c->new_dir, false) &&
          (copy_write(&c->report->programs, c->new_dir, KEPT_UPGRADED_FILE, "") ||
           report_refuse(c->report, "%s", job->repository.errmsg));

@@ -25,13 +25,13 @@ class Member(PlainPostgres):
         run(["mkdir", self.state])
 
     def sql(self, *statements, **more):
-        with self.connect(user=self.user, **more).cursor() as cursor:
+        with self.connect(**more).cursor() as cursor:
             for statement in statements:
                 cursor.execute(statement)
         cursor.connection.close()
 
     def dsn(self, **more):
-        return super().dsn(**{"user": self.user, **more})
+        return super().dsn(**{"user": f"'{self.user}'", **more})
 
     def append(self, name, text):
         run(["sh", "-c", 'mkdir -p "$(dirname "$0")" && echo "$1" >> "$0"', f"{self.data}/{name}", text])

@@ -22,7 +22,7 @@ static void read_text(const char *path, char *ret, size_t len)
         fclose(file);
 }
 
-unsigned programs_data_major(const char *data_dir)
+static unsigned version_of(const char *data_dir)
 {
     char path[PATH_MAX], text[16];
 
@@ -99,7 +99,7 @@ const char *programs_find(const char *configured, const char *state_dir, unsigne
 const char *programs_of_node(const struct config *config, char ret[BIN_DIR_LEN])
 {
     const struct config_postgresql *postgresql = &config->postgresql;
-    unsigned major = postgresql->data_dir != NULL ? programs_data_major(postgresql->data_dir) : 0;
+    unsigned major = postgresql->data_dir != NULL ? version_of(postgresql->data_dir) : 0;
 
     return programs_find(postgresql->bin_dir, config->raft.data_dir, major, ret)[0] != '\0' ? ret : NULL;
 }

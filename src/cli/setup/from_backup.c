@@ -267,7 +267,8 @@ static int read_flags(struct recovery *r)
         return setup_fail(r->s, SETUP_USAGE, "--to: expected a time such as '2026-03-14 10:30+01', not '%s'", to);
     if (timeline != NULL && ((r->target.timeline = (uint32_t)strtoul(timeline, &end, 10)) == 0 || *end != '\0'))
         return setup_fail(r->s, SETUP_USAGE, "--timeline: expected a timeline ID, not '%s'", timeline);
-    r->target.backup = cli_text(r->s->cli, "backup");
+    r->repository.label = r->target.backup = cli_text(r->s->cli, "backup");
+    r->repository.until_s = r->target.time_us / 1000000;
     return read_repository(r->s, r->section, r->secret, &r->settings);
 }
 

@@ -92,5 +92,6 @@ void api_backups(struct http_request *r)
     json_add_text(document, "error", member_text(own, "error"));
     json_object_set(document, "count", json_object_get(own, "count"));
     json_add(document, "backups", with_times(json_object_get(own, "backups"), "start", "stop"));
+    json_object_set(document, "former", json_object_get(own, "former"));
     reply_json(r, 200, NULL, document);
 }

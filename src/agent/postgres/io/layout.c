@@ -94,15 +94,15 @@ static void unregister(struct layout *layout, unsigned major)
 
 void layout_find(struct layout *layout, unsigned major)
 {
-    unsigned data_major = programs_data_major(layout->data_dir), debian = debian_config_major(layout->config_dir);
+    unsigned of_data = data_major(layout->data_dir), debian = debian_config_major(layout->config_dir);
     char marker[PATH_MAX];
 
     (void)programs_find(layout->configured, layout->state_dir, major, layout->bin_dir);
     snprintf(marker, sizeof(marker), "%s/" KEPT_UPGRADED_FILE, layout->data_dir);
-    if (data_major == 0 || access(marker, F_OK) != 0)
+    if (of_data == 0 || access(marker, F_OK) != 0)
         return;
-    layout->config_moved = debian != 0 && debian != data_major;
-    unregister(layout, data_major);
+    layout->config_moved = debian != 0 && debian != of_data;
+    unregister(layout, of_data);
 }
 
 void layout_init(struct layout *layout, const struct pg *pg)

@@ -80,7 +80,7 @@ static bool run_check(struct report *r)
     if (chdir(r->paths.work) != 0)
         return report_refuse(r, "cannot enter %s: %s", r->paths.work, strerror(errno));
     ok = report_run(r, NULL, argv);
-    if (!ok && strstr(buf_cstr(&r->output), "could not connect to source postmaster") != NULL) {
+    if (!ok && strstr(buf_cstr(&r->output), "connection to server on socket") != NULL) {
         report_line(r, "risk", "pg_upgrade --check was not run, because %s cannot log in at the server's socket; if "
                                "pg_upgrade objects later, the old version resumes", user);
         ok = true;
@@ -98,7 +98,7 @@ static bool rehearse_database(struct report *r, const char *name, const char *fi
     static const char creating[] = "pg_restore: creating ";
     bool is_template = strcmp(name, "template1") == 0;
     const char *dump[] = {"pg_dump", "--schema-only", "--binary-upgrade", "--quote-all-identifiers", "--no-sync",
-                          "--no-subscriptions", "--lock-wait-timeout=60s", "-Fc", "-f", file, NULL};
+                          "--no-subscriptions", "--no-tablespaces", "--lock-wait-timeout=60s", "-Fc", "-f", file, NULL};
     const char *restore[] = {"pg_restore", "--create", "--exit-on-error", "--no-tablespaces", "--verbose", "-h",
                              r->paths.work, "-p", SCRATCH_PORT, "-U", member_text(r->facts, "user"), "-d",
                              is_template ? "postgres" : "template1", file,

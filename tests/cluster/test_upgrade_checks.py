@@ -94,7 +94,8 @@ def test_new_directory_is_made_like_the_old(make_member, old, new, options):
     member.sql("create extension hstore", "create table t (a hstore, b serial primary key)", dbname="'a=b c'")
     assert f"PostgreSQL {new}." in member.lines("check", "ok")
     result = member.job("rehearse", keep=True)
-    assert (result["user"], result["slots_lost"]) == ("the owner", []) and result["pause_s"] > 0, result
+    assert "refused" not in result, result["refused"]
+    assert (result["user"], result["slots_lost"]) == ("the owner", []) and result["pause_s"] > 0
     assert [line["level"] for line in result["lines"]] == ["ok"], result
     before, after = control(member.data, old), control(member.work / "data", new)
     for key in ("Bytes per WAL segment", "Data page checksum version"):

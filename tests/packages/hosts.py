@@ -40,6 +40,8 @@ def output(*command, **options):
 
 @functools.cache
 def image(release):
+    if release == "upgrade":
+        return output(ROOT / "scripts/dev/debian-upgrade-root")
     return output(ROOT / "scripts/dev/debian-root", release)
 
 

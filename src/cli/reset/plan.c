@@ -3,6 +3,7 @@
 
 #include "reset.h"
 
+#include "agent/postgres/io/layout.h"
 #include "cli/setup/account.h"
 #include "cli/setup/init.h"
 #include "pgquorum/cluster_description.h"
@@ -265,7 +266,8 @@ static void add_originals(struct planner *p)
 {
     static const char *const rules[] = {"pg_hba.conf", "pg_ident.conf"};
     const struct config_postgresql *pg = &p->s->cli->config->postgresql;
-    const char *directory = pg->config_dir != NULL ? pg->config_dir : p->s->data_dir;
+    bool apart = pg->config_dir != NULL && !debian_config_moved(pg->config_dir, p->s->data_dir);
+    const char *directory = apart ? pg->config_dir : p->s->data_dir;
     const char *base = pg->config_base_name != NULL ? pg->config_base_name : "postgresql";
     char original[PATH_MAX], later[PATH_MAX], generated[PATH_MAX];
 

@@ -2,21 +2,31 @@
 
 #include "agent/postgres/pg.h"
 #include "pgquorum/kept_files.h"
+#include "pgquorum/text.h"
 
 #include <errno.h>
 #include <limits.h>
 #include <string.h>
 #include <unistd.h>
 
-#define DEBIAN_CLUSTERS "/etc/postgresql/"
 #define UNREGISTERED ".before-upgrade"
+
+/* As postgresql-common chooses it. */
+static const char *debian_root(void)
+{
+    const char *root = getenv("PG_CLUSTER_CONF_ROOT");
+
+    return root != NULL ? root : "/etc/postgresql";
+}
 
 unsigned debian_config_major(const char *config_dir)
 {
     unsigned major = 0;
     char name;
 
-    return sscanf(config_dir, DEBIAN_CLUSTERS "%u/%c", &major, &name) == 2 ? major : 0;
+    if (!starts_with(config_dir, debian_root()))
+        return 0;
+    return sscanf(config_dir + strlen(debian_root()), "/%u/%c", &major, &name) == 2 ? major : 0;
 }
 
 /* The same directory, or one that contains it. */
@@ -48,7 +58,7 @@ static bool would_delete(const char *cluster, const char *data_dir)
     glob_t files = {0};
     bool found;
 
-    snprintf(path, sizeof(path), "/var/lib/postgresql/%s", cluster + strlen(DEBIAN_CLUSTERS));
+    snprintf(path, sizeof(path), "/var/lib/postgresql%s", cluster + strlen(debian_root()));
     found = holds(path, data_dir);
     snprintf(path, sizeof(path), "%s/pgdata", cluster);
     found = found || holds(path, data_dir);
@@ -64,8 +74,10 @@ static bool would_delete(const char *cluster, const char *data_dir)
 
 void debian_registrations(const char *data_dir, unsigned major, glob_t *ret)
 {
+    char pattern[PG_PATH_LEN];
+
     *ret = (glob_t){0};
-    (void)glob(DEBIAN_CLUSTERS "[0-9]*/*/postgresql.conf", 0, NULL, ret);
+    (void)glob(path_join(pattern, debian_root(), "[0-9]*/*/postgresql.conf"), 0, NULL, ret);
     for (size_t i = 0; i < ret->gl_pathc; i++) {
         char *path = ret->gl_pathv[i], cluster[PG_PATH_LEN];
 
@@ -92,17 +104,21 @@ static void unregister(struct layout *layout, unsigned major)
     globfree(&found);
 }
 
+bool debian_config_moved(const char *config_dir, const char *data_dir)
+{
+    unsigned debian = debian_config_major(config_dir);
+
+    return debian != 0 && has_file(data_dir, KEPT_UPGRADED_FILE) && debian != data_major(data_dir);
+}
+
 void layout_find(struct layout *layout, unsigned major)
 {
-    unsigned of_data = data_major(layout->data_dir), debian = debian_config_major(layout->config_dir);
-    char marker[PATH_MAX];
+    unsigned of_data = data_major(layout->data_dir);
 
     (void)programs_find(layout->configured, layout->state_dir, major, layout->bin_dir);
-    snprintf(marker, sizeof(marker), "%s/" KEPT_UPGRADED_FILE, layout->data_dir);
-    if (of_data == 0 || access(marker, F_OK) != 0)
-        return;
-    layout->config_moved = debian != 0 && debian != of_data;
-    unregister(layout, of_data);
+    layout->config_moved = debian_config_moved(layout->config_dir, layout->data_dir);
+    if (of_data != 0 && has_file(layout->data_dir, KEPT_UPGRADED_FILE))
+        unregister(layout, of_data);
 }
 
 void layout_init(struct layout *layout, const struct pg *pg)

@@ -14,7 +14,7 @@ struct layout {
     char configured[BIN_DIR_LEN], state_dir[PG_PATH_LEN], data_dir[PG_PATH_LEN], config_dir[PG_PATH_LEN];
     /* found */
     char bin_dir[BIN_DIR_LEN];
-    bool config_moved; /* into the data directory, from that of Debian's cluster of a former version */
+    bool config_moved;
     char errmsg[ERRMSG_LEN];
 };
 
@@ -26,6 +26,8 @@ void layout_take(struct pg *pg, const struct layout *layout);
 
 /* N if the directory is /etc/postgresql/N/NAME, else 0. */
 unsigned debian_config_major(const char *config_dir);
+/* It is that of a former version, and an upgrade has copied its files into the data directory. */
+bool debian_config_moved(const char *config_dir, const char *data_dir);
 /* The files postgresql.conf by which Debian knows clusters, of other versions than `major`, whose removal would delete
  * this data directory. Call globfree(); paths that do not count are "". */
 void debian_registrations(const char *data_dir, unsigned major, glob_t *ret);

@@ -1,0 +1,116 @@
+"""`pgquorum upgrade` from Debian 12's PostgreSQL 15 to Debian 13's 17, and the purge of 15 (docs/major-upgrade.md)."""
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from appliance import at_a_terminal, install, join_command, new_token
+from hosts import SUBNET, Site, reboot, wait_for, wait_streaming
+from test_appliance import write_some
+from test_backups import DROPPED, ROWS, use_directory, wait_everywhere, wait_settled
+from writer import assert_kept, create_table
+
+VERSION = "select current_setting('server_version_num')::int / 10000"
+
+
+@pytest.fixture
+def site():
+    if os.geteuid() != 0:
+        pytest.skip("hosts in namespaces need root")
+    with Site("upgrade") as opened:
+        yield opened
+
+
+def everywhere(hosts, command):
+    with ThreadPoolExecutor() as pool:
+        return list(pool.map(lambda host: host.text(command), hosts))
+
+
+def install_old(deb, hosts):
+    everywhere(hosts, "sudo -E apt -y install --no-install-recommends postgresql-15 pgbackrest")
+    install(deb, [], hosts)
+
+
+def upgrade_and_purge(hosts):
+    """Returns the primary, after a reboot of all."""
+    everywhere(hosts, "sudo -E apt -y install --no-install-recommends postgresql-17")
+    assert "pg_dropcluster --stop 17 main" in hosts[0].text("sudo pgquorum upgrade --to 17 --check")
+    everywhere(hosts, "sudo pg_dropcluster --stop 17 main")
+    said = at_a_terminal(hosts[0], f"sudo pgquorum upgrade --to 17 --keeper {hosts[-1].name} --max-pause 600")
+    assert "statistics are rebuilt" in said, said
+    at_a_terminal(hosts[0], "sudo pgquorum upgrade finish")
+    wait_settled(hosts)
+    everywhere(hosts, "sudo -E apt -y purge postgresql-15 postgresql-client-15; test ! -e /usr/lib/postgresql/15")
+    everywhere(hosts, "sudo pg_dropcluster 15 main || true")
+    reboot(hosts)
+    primary = wait_settled(hosts)
+    wait_everywhere(hosts, VERSION, "17")
+    everywhere(hosts, "sudo pgquorum validate-config /etc/pgquorum/pgquorum.yml && sudo pgquorum restart-agent")
+    wait_for(lambda: primary.succeeds("sudo pgquorum doctor"), "nothing to be wrong")
+    return wait_settled(hosts)
+
+
+def test_with_backups(site, deb):
+    hosts = site.add(3)
+    first = hosts[0]
+    install_old(deb, hosts)
+    said = at_a_terminal(first, "sudo pgquorum init")
+    for host in hosts[1:]:
+        at_a_terminal(host, join_command(said))
+    create_table(wait_settled(hosts))
+    repository = use_directory(site, hosts)
+    at_a_terminal(first, f"sudo pgquorum backup setup --repository {repository}")
+    acknowledged = write_some(hosts)
+    primary = wait_settled(hosts)
+    old_rows, old_time = primary.sql(ROWS), primary.sql("select clock_timestamp()")
+    acknowledged += write_some(hosts)
+
+    primary = upgrade_and_purge(hosts)
+    wait_for(lambda: " full " in first.text("sudo pgquorum backup list"), "the new version's first backup")
+    assert "Backups of another PostgreSQL version: 1." in first.text("sudo pgquorum backup list")
+    assert "init --from-backup" in first.run(f"sudo pgquorum restore --to '{old_time}' --force", check=False).stdout
+    acknowledged += write_some(hosts)
+    rows, time = primary.sql(ROWS), primary.sql("select clock_timestamp()")
+    primary.sql("drop table writes")
+    wait_everywhere(hosts, DROPPED, "t")
+    first.run(f"sudo pgquorum restore --to '{time}' --force --switch && sudo pgquorum restore finish --force")
+    wait_settled(hosts)
+    wait_everywhere(hosts, ROWS, rows)
+    assert_kept(hosts, acknowledged)
+
+    # One new host has only the old version. It cannot join, but it can restore an old backup.
+    old, new = site.add(2)
+    install_old(deb, [old])
+    refusal = old.run(f"sudo pgquorum join {new_token(first)}", check=False)
+    assert refusal.returncode != 0 and "PostgreSQL 17 is needed" in refusal.stdout
+    old.path("/root/time").write_text(old_time)
+    at_a_terminal(old, f'sudo pgquorum init --from-backup {repository} --to "$(cat time)"')
+    assert (old.sql(VERSION), old.sql(ROWS)) == ("15", old_rows)
+    install(deb, [new])
+    at_a_terminal(new, f"sudo pgquorum join {new_token(first)}")
+    wait_streaming([*hosts, new])
+    wait_everywhere([new], ROWS, rows)
+
+
+def test_adopted_cluster(site, deb):
+    hosts = site.add(3)
+    first, etc = hosts[0], "/etc/postgresql/15/main"
+    install_old(deb, hosts)
+    create_table(first)
+    first.sql("alter system set work_mem = '7MB'; alter system set vacuum_defer_cleanup_age = 1")
+    first.run(f"echo 'host all app {SUBNET}.0/24 scram-sha-256' >>{etc}/pg_hba.conf")
+    said = at_a_terminal(first, "sudo pgquorum init --adopt /var/lib/postgresql/15/main")
+    for host in hosts[1:]:
+        at_a_terminal(host, join_command(said))
+    assert wait_settled(hosts) is first
+    first.run(f"echo 'lock_timeout = 77s' >{etc}/conf.d/own.conf")
+    hosts[1].sql("alter system set work_mem = '9MB'")
+    acknowledged = write_some(hosts)
+
+    upgrade_and_purge(hosts)
+    assert first.sql("show data_directory") == "/var/lib/postgresql/15/main"
+    assert [host.sql("show work_mem") for host in hosts] == ["7MB", "9MB", "7MB"]
+    assert first.sql("show lock_timeout") == "77s"
+    wait_everywhere(hosts, "select count(*) from pg_hba_file_rules where user_name = '{app}'", "1")
+    assert_kept(hosts, acknowledged + write_some(hosts))

@@ -8,7 +8,8 @@ from pathlib import Path
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 PAGES = sorted(str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md") if page.parent.name != "internals")
 BLOCK = re.compile(r"^(?: *<!-- ([^\n]*) -->\n)? *```(sh|console)\n(.*?)^ *```", re.M | re.S)
-MARKER = re.compile(r'run on ([\w ]+)(?:; given ([^;]+))?(?:; prints "([^"]+)")?(?:; may fail: (.+))?|not run: (.+)')
+MARKER = re.compile(r'run on ([\w ]+)(?:; given ([^;]+))?(?:; declines "([^"]+)")?(?:; prints "([^"]+)")?'
+                    r"(?:; may fail: (.+))?|not run: (.+)")
 
 
 @dataclasses.dataclass
@@ -17,6 +18,7 @@ class Example:
     commands: str
     hosts: list
     given: str | None
+    declines: str | None
     prints: str | None
     may_fail: str | None
     not_run: str | None

@@ -16,8 +16,8 @@ def install(deb, databases, witnesses=()):
         list(pool.map(on, [*databases, *witnesses]))
 
 
-def in_a_terminal(host, command):
-    """Answers each question with yes once it is asked: input that is typed ahead can be lost."""
+def in_a_terminal(host, command, declined=None):
+    """Answers each question but the declined one with yes, once it is asked: input that is typed ahead can be lost."""
     line = f"timeout {300 * PATIENCE} script --quiet --return --command '{command}' /dev/null"
     said, answered = b"", 0
     with subprocess.Popen(host.shell(line), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
@@ -25,8 +25,10 @@ def in_a_terminal(host, command):
         while output := terminal.stdout.read(4096):
             said += output
             if said.lower().count(b"[y/n]") > answered:
-                terminal.stdin.write(b"y\n")
+                terminal.stdin.write(b"n\n" if declined and declined.encode() in said.splitlines()[-1] else b"y\n")
                 answered += 1
+            elif phrase := re.search(rb"To go on, type: (.*) \[no\]: \Z", said):
+                terminal.stdin.write(phrase[1] + b"\n")
     return subprocess.CompletedProcess(command, terminal.returncode, re.sub(r"\r\n?", "\n", said.decode()).strip())
 
 

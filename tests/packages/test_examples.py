@@ -61,21 +61,22 @@ class Reader:
         primary = self.settle()
         return primary if name == "primary" else next(host for host in self.members if host is not primary)
 
-    def type(self, host, commands):
+    def type(self, host, example):
         """Exported variables stay for the page's next example."""
+        commands = example.commands
         for name, value in self.placeholders.items():
             commands = re.sub(rf"\b{name}\b", lambda _: value, commands)
         host.path(f"{HOME}/.example").write_text(
             "stty rows 1000 cols 200; export PAGER=cat; cd; touch .variables; . ./.variables\n"
             f"set -e -o pipefail\n{commands}\nexport -p >~/.variables\n")
-        return in_a_terminal(host, f"runuser -u dba -- bash {HOME}/.example")
+        return in_a_terminal(host, f"runuser -u dba -- bash {HOME}/.example", example.declines)
 
     def read(self, page):
         for example in examples(page):
             if example.given:
                 STEPS[example.given](self)
             for host in map(self.host, example.hosts):
-                result = self.type(host, example.commands)
+                result = self.type(host, example)
                 report = f"{page}:{example.line} on {host}:\n{example.commands}\n{result.stdout}"
                 print(report, flush=True)
                 assert result.returncode in ((0, 1) if example.may_fail else (0,)), report
@@ -94,6 +95,11 @@ class Reader:
         return wait_streaming(self.members)
 
     def turn_the_page(self):
+        spare = self.hosts["node4"]
+        if spare.succeeds("test -e /etc/pgquorum/pgquorum.yml"):
+            if spare.name in self.members[1].members():
+                spare.run("pgquorum leave --force")
+            spare.run("pgquorum reset --dissolve --force; rm -rf /var/lib/postgresql/*/pgquorum")
         if self.settle() is not self.members[0]:
             self.members[0].run("pgquorum switchover --candidate node1 --force")
             assert self.settle() is self.members[0]
@@ -127,6 +133,10 @@ class Reader:
         self.placeholders["TIME"] = primary.sql("select pg_current_xact_id() \\gset\nselect now()")
         primary.sql("select pg_current_xact_id()")
 
+    def note_the_version(self):
+        """The hosts have no second minor release, so no member needs the restart."""
+        self.placeholders["VERSION"] = self.members[0].sql("show server_version").split()[0]
+
     def bring_newer_package(self):
         for host in self.members:
             (package,) = host.path(HOME).glob("*.deb")
@@ -149,6 +159,7 @@ STEPS = {
     "node4 is reset": lambda reader: reader.hosts["node4"].run("pgquorum reset --dissolve --force"),
     "every Raft directory is lost": Reader.lose_raft_directory,
     "TIME is a moment ago": Reader.note_the_time,
+    "VERSION is installed": Reader.note_the_version,
     "a newer package": Reader.bring_newer_package,
     "the API's credentials": Reader.bring_credentials,
 }

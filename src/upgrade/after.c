@@ -51,6 +51,10 @@ json_t *job_upgrade_analyze(struct backup_job *job)
     static const char sql[] = "SELECT format('in the database %s, run: %s', current_database(), string_agg(format("
                               "'ALTER EXTENSION %I UPDATE;', name), ' ' ORDER BY name)) FROM pg_available_extensions "
                               "WHERE installed_version <> default_version HAVING count(*) > 0";
+    /* Neither vacuumdb nor autovacuum analyzes a partitioned table itself. */
+    static const char parents[] = "DO $$DECLARE t regclass; BEGIN FOR t IN SELECT oid FROM pg_class WHERE relkind = 'p' "
+                                  "AND NOT relispartition AND relpersistence <> 't' AND oid NOT IN (SELECT starelid FROM "
+                                  "pg_statistic) LOOP EXECUTE 'ANALYZE ' || t; COMMIT; END LOOP; END$$";
     json_t *updates;
     struct report r;
 
@@ -61,12 +65,12 @@ json_t *job_upgrade_analyze(struct backup_job *job)
     updates = report_values_everywhere(&r, sql);
     job_progress(job, "rebuilding the statistics");
     report_export_login(&r);
-    if (report_run(&r, NULL, (const char *[]){"vacuumdb", "--all", "--analyze-in-stages", "--jobs=2",
+    if (!report_run(&r, NULL, (const char *[]){"vacuumdb", "--all", "--analyze-in-stages", "--jobs=2",
                                               job->major >= 18 ? "--missing-stats-only" : NULL, NULL}))
-        report_line(&r, "ok", "the statistics are rebuilt");
-    else
         report_line(&r, "risk", "statistics are missing; run `vacuumdb --all --analyze-in-stages`: %s",
                     report_complaint(buf_cstr(&r.output)));
+    else if (report_values_everywhere(&r, parents) != NULL)
+        report_line(&r, "ok", "the statistics are rebuilt");
     for (void *at = json_object_iter(updates); at != NULL; at = json_object_iter_next(updates, at))
         report_line(&r, "risk", "extensions keep their old versions; %s", json_object_iter_key(at));
     return r.result;

@@ -175,6 +175,7 @@ static void check_room(struct report *r)
 /* S55. The agent unregisters such a cluster before it starts the new data (io/layout.h). */
 static void check_debian(struct report *r)
 {
+    unsigned debian = debian_config_major(r->job->config_dir);
     char path[PG_PATH_LEN];
     glob_t found;
 
@@ -182,14 +183,20 @@ static void check_debian(struct report *r)
     for (size_t i = 0; i < found.gl_pathc; i++) {
         const char *directory = found.gl_pathv[i][0] != '\0' ? dirname(found.gl_pathv[i]) : NULL;
 
-        if (directory != NULL && access(directory, W_OK) == 0)
+        if (directory != NULL && same_file(directory, r->job->data_dir))
+            report_line(r, "refused", "purging the old package would delete the upgraded data through %s; remove that "
+                                      "link, and do not name it in config_dir", directory);
+        else if (directory != NULL && access(directory, W_OK) == 0)
             report_line(r, "ok", "Debian's cluster in %s will be unregistered, so that a purge spares the data", directory);
         else if (directory != NULL)
             report_line(r, "refused", "purging the old package would delete the upgraded data, and the agent cannot "
                                       "unregister Debian's cluster; let it write to %s", directory);
     }
+    if (debian != 0 && debian != r->to)
+        report_line(r, "risk", "the files in %s move into %s; edit them there from now on", r->job->config_dir,
+                    r->job->data_dir);
     snprintf(path, sizeof(path), "/etc/postgresql/%u/main/postgresql.conf", r->to);
-    if (access(path, F_OK) == 0 && debian_config_major(r->job->config_dir) != r->to)
+    if (access(path, F_OK) == 0 && debian != r->to)
         report_line(r, "risk", "Debian's psql may connect to the cluster %u/main instead of this one; if that is the "
                                "empty one of the package, run `pg_dropcluster --stop %u main`", r->to, r->to);
 }

@@ -35,17 +35,39 @@ static void check_replication(struct report *r)
                     carried ? "without a connected consumer" : "from a version before 17", report_list(slots));
 }
 
-static void check_server(struct report *r)
+/* The agent creates the members' slots again. */
+static void check_losses(struct report *r)
 {
-    json_t *settings = report_values(r, "SELECT split_part(unnest(setconfig), '=', 1) FROM pg_db_role_setting WHERE "
-                                        "setrole = 0 AND setdatabase = 0");
+    static const char *const losses[][2] = {
+        {"the consumers of these physical slots must start over, with a new base backup",
+         "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NULL AND NOT temporary"},
+        {"pg_upgrade loses these replication origins; note their positions, and create them again afterwards",
+         "SELECT roname FROM pg_replication_origin WHERE roname !~ '^pg_[0-9]'"},
+        {"pg_upgrade loses what ALTER ROLE ALL has set; set it again afterwards",
+         "SELECT split_part(unnest(setconfig), '=', 1) FROM pg_db_role_setting WHERE setrole = 0 AND setdatabase = 0"},
+        {"pg_upgrade loses the times of earlier commits",
+         "SELECT name FROM pg_settings WHERE name = 'track_commit_timestamp' AND setting = 'on'"}};
+    const json_t *members = json_object_get(r->job->host, "members");
+    char slot[NAME_LEN];
+
+    for (size_t i = 0; i < sizeof(losses) / sizeof(losses[0]); i++) {
+        json_t *names = report_values(r, losses[i][1]);
+
+        for (size_t m = 0; i == 0 && m < json_array_size(members); m++) {
+            slot_name(member_text(json_array_get(members, m), "name"), slot);
+            json_object_del(names, slot);
+        }
+        if (json_object_size(names) > 0)
+            report_line(r, "risk", "%s: %s", losses[i][0], report_list(names));
+    }
+}
+
+static void check_archiver(struct report *r)
+{
     json_t *stuck = report_values(r, "SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > "
                                      "coalesce(last_archived_time, '-infinity') AND EXISTS (SELECT FROM "
                                      "pg_ls_archive_statusdir() WHERE name = last_failed_wal || '.ready')");
 
-    if (json_object_size(settings) > 0)
-        report_line(r, "risk", "pg_upgrade loses what ALTER ROLE ALL has set; set it again afterwards: %s",
-                    report_list(settings));
     if (json_object_size(stuck) > 0)
         report_line(r, "refused", "archiving fails at %s, and the archive takes no WAL of the old version after the "
                                   "upgrade; see `pgquorum doctor`", report_list(stuck));
@@ -65,15 +87,19 @@ static void refuse_with_details(struct report *r)
         report_line(r, "refused", "%s: %s", strrchr(found.gl_pathv[i], '/') + 1, report_complaint(details));
 }
 
-/* It must log in as the bootstrap superuser, for which the access rules may have no line. */
+/* It must log in as the bootstrap superuser, for which the access rules may have no line. It would also start the old
+ * server if that has just stopped, without the leader lock; an unknown parameter prevents that. */
 static bool run_check(struct report *r)
 {
     const char *user = member_text(r->facts, "user"), *old_dir = upgrade_old_bin_dir(r->job);
     const char *argv[] = {"pg_upgrade", "--check", "--link", "-b", old_dir, "-B", r->programs.bin_dir, "-d",
                           r->paths.data, "-D", r->paths.other, "-U", user, "-p", member_text(r->facts, "port"), "-P",
-                          SCRATCH_PORT, "-s", r->paths.work, "-O", "-c max_worker_processes=0", NULL};
+                          SCRATCH_PORT, "-s", r->paths.work, "-O", "-c max_worker_processes=0", "-o",
+                          "-c pgquorum_must_not_start=1", NULL};
     bool ok;
 
+    if (json_object_size(report_values(r, "SELECT 1 FROM pg_roles WHERE oid = 10 AND NOT rolcanlogin")) > 0)
+        return report_refuse(r, "pg_upgrade must log in as %s; give that role LOGIN", user);
     job_progress(r->job, "running pg_upgrade --check");
     if (strcmp(user, member_text(r->job->login, "user")) == 0)
         setenv("PGPASSWORD", member_text(r->job->login, "password"), 1);
@@ -122,6 +148,7 @@ static bool rehearse_schema(struct report *r)
 {
     static const char roles[] = "the roles and their settings do not restore on the new version";
     json_t *names = report_values(r, "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2");
+    const char *user = member_text(r->facts, "user"); /* the dump creates every role but the current one */
     char file[PG_PATH_LEN];
     bool ok;
 
@@ -129,9 +156,9 @@ static bool rehearse_schema(struct report *r)
     path_join(file, r->paths.work, "schema");
     ok = names != NULL &&
          report_run(r, roles, (const char *[]){"pg_dumpall", "--roles-only", "--binary-upgrade", "--no-role-passwords",
-                                               "--quote-all-identifiers", "--no-sync", "-f", file, NULL}) &&
+                                               "--quote-all-identifiers", "--no-sync", "--role", user, "-f", file, NULL}) &&
          report_run(r, roles, (const char *[]){"psql", "-Xq", "--set=ON_ERROR_STOP=1", "-h", r->paths.work,
-                                               "-p", SCRATCH_PORT, "-U", member_text(r->facts, "user"), "-d",
+                                               "-p", SCRATCH_PORT, "-U", user, "-d",
                                                "template1", "-f", file, NULL});
     for (void *at = json_object_iter(names); ok && at != NULL; at = json_object_iter_next(names, at))
         ok = rehearse_database(r, json_object_iter_key(at), file);
@@ -148,7 +175,8 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
         return r.result;
     json_add_text(r.result, "user", member_text(r.facts, "user"));
     check_replication(&r);
-    check_server(&r);
+    check_losses(&r);
+    check_archiver(&r);
     if (scratch_create(&r, false) && run_check(&r) && scratch_start(&r)) {
         began_ms = monotonic_ms();
         if (rehearse_schema(&r)) { /* pg_upgrade also syncs, analyzes and freezes: up to as much again */

@@ -84,7 +84,7 @@ const char *report_list(json_t *values)
 static bool add_values(struct report *r, PGconn *conn, const char *sql, json_t *values)
 {
     PGresult *res = PQexec(conn, sql);
-    bool ok = PQresultStatus(res) == PGRES_TUPLES_OK ||
+    bool ok = PQresultStatus(res) == PGRES_TUPLES_OK || PQresultStatus(res) == PGRES_COMMAND_OK ||
               report_refuse(r, "a query has failed: %s", report_complaint(PQerrorMessage(conn)));
 
     for (int i = 0; ok && i < PQntuples(res); i++)

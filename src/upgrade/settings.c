@@ -29,17 +29,19 @@ struct carry {
 
 /* ---- copying ---- */
 
+/* At the top of the data directory, or of Debian's. */
 static bool is_configuration(const char *name, const struct stat *st)
 {
-    static const char *const others[] = {"PG_VERSION", "postmaster.*", "backup_*", "tablespace_map*", "*.signal",
-                                         "current_logfiles", "pgsql_tmp*", "start.conf", "pg_ctl.conf", "environment",
-                                         "*.log", "pg_internal.init", KEPT_COPY_FILE};
+    static const char *const others[] = {"PG_VERSION", "postmaster.pid", "postmaster.opts", "backup_label*",
+                                         "backup_manifest", "tablespace_map*", "*.signal", "current_logfiles", "pg_wal*",
+                                         "pgsql_tmp*", "*.log", KEPT_COPY_FILE, "start.conf", "pg_ctl.conf",
+                                         "environment", "pgdata", "log"};
 
     for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
         if (fnmatch(others[i], name, 0) == 0)
             return false;
     }
-    return S_ISLNK(st->st_mode) ? !starts_with(name, "pg_wal") : S_ISREG(st->st_mode) && st->st_size < FILE_LEN_MAX;
+    return st->st_size < FILE_LEN_MAX || fnmatch("*.conf", name, 0) == 0;
 }
 
 static bool has_configuration(const char *directory)
@@ -52,7 +54,8 @@ static bool has_configuration(const char *directory)
     return has;
 }
 
-static bool copy_entry(const char *from, const char *to, const struct stat *st)
+/* A link that leads out of its directory is made absolute if the copy is to work in another place. */
+static bool copy_entry(const char *from, const char *to, const struct stat *st, bool moves)
 {
     char target[PG_PATH_LEN] = "", *bytes;
     size_t len;
@@ -60,8 +63,14 @@ static bool copy_entry(const char *from, const char *to, const struct stat *st)
     int fd;
 
     (void)unlink(to); /* it may be a hard link of the original */
-    if (S_ISLNK(st->st_mode))
-        return readlink(from, target, sizeof(target) - 1) > 0 && symlink(target, to) == 0;
+    if (S_ISLNK(st->st_mode)) {
+        ok = readlink(from, target, sizeof(target) - 1) > 0;
+        if (moves && strstr(target, "..") != NULL)
+            real_path(from, target);
+        return ok && symlink(target, to) == 0;
+    }
+    if (!S_ISREG(st->st_mode))
+        return true;
     bytes = file_read(from, &len);
     fd = bytes != NULL ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st->st_mode & 0750) : -1;
     ok = fd >= 0 && write_all(fd, bytes, len) == 0;
@@ -69,9 +78,12 @@ static bool copy_entry(const char *from, const char *to, const struct stat *st)
     return ok && close(fd) == 0;
 }
 
-/* The new server has already made its own directories, or gets them from the primary. */
-static bool copy_directory(struct carry *c, const char *source, const char *target, bool all_directories)
+/* Of the data directory's own subdirectories, only those for configuration count. */
+static bool copy_directory(struct carry *c, const char *source, const char *target)
 {
+    const struct backup_job *job = c->report->job;
+    bool is_data = source == job->data_dir, top = is_data || source == job->config_dir;
+    bool moves = c->judged || !starts_with(source, job->data_dir);
     char from[PG_PATH_LEN], to[PG_PATH_LEN];
     DIR *list = opendir(source);
     bool ok = list != NULL || report_refuse(c->report, "cannot read %s: %s", source, strerror(errno));
@@ -83,10 +95,10 @@ static bool copy_directory(struct carry *c, const char *source, const char *targ
         if (name[0] == '.' || lstat(path_join(from, source, name), &st) != 0)
             continue;
         path_join(to, target, name);
-        if (S_ISDIR(st.st_mode) && (all_directories || fnmatch("*.d", name, 0) == 0 || has_configuration(from))) {
+        if (S_ISDIR(st.st_mode) && (!is_data || fnmatch("*.d", name, 0) == 0 || has_configuration(from))) {
             (void)mkdir(to, st.st_mode & 0750);
-            ok = copy_directory(c, from, to, true);
-        } else if (is_configuration(name, &st) && !copy_entry(from, to, &st)) {
+            ok = copy_directory(c, from, to);
+        } else if ((!top || is_configuration(name, &st)) && !copy_entry(from, to, &st, moves)) {
             ok = report_refuse(c->report, "cannot copy %s to %s: %s", from, to, strerror(errno));
         }
     }
@@ -109,6 +121,8 @@ static bool leave_out(struct carry *c, const char *path, unsigned number)
         const char *line = strsep(&rest, "\n");
         bool left = number != 0 ? n == number : sscanf(line, " %63[a-z_]", name) == 1 && conf_is_listed(places, name);
 
+        if (number == 0 && !c->stays && fnmatch("include_if_exists*'../*", line + strspn(line, " \t"), 0) == 0)
+            report_line(c->report, "refused", "make the path of include_if_exists in %s absolute", strrchr(path, '/') + 1);
         buf_printf(&out, "%s%s\n", left ? LEFT_OUT : "", line);
     }
     return text == NULL || copy_write(&c->report->programs, "", path, buf_cstr(&out)) ||
@@ -159,8 +173,10 @@ static bool leave_out_unknown(struct carry *c)
     if (ask_server(c, NULL, NULL))
         return true;
     for (const char *at = buf_cstr(&c->report->output); (at = strstr(at, mark)) != NULL; at++) {
-        if (sscanf(at + strlen(mark), "%127[^\"]\" in file \"%1023[^\"]\" line %u", name, path, &line) == 3)
-            ok = handle_unknown(c, name, path, line) && ok;
+        if (sscanf(at + strlen(mark), "%127[^\"]\" in file \"%1023[^\"]\" line %u", name, path, &line) != 3)
+            continue;
+        real_path(path, path); /* a link may lead to a file that is in use */
+        ok = handle_unknown(c, name, path, line) && ok;
     }
     return ok;
 }
@@ -177,7 +193,7 @@ static bool carry(struct carry *c)
     base = base[0] != '\0' ? base : "postgresql";
     c->stays = apart && (debian == 0 || debian == c->report->to);
     snprintf(c->conf, sizeof(c->conf), "%.900s/%.80s.conf", c->new_dir, base);
-    ok = copy_directory(c, job->data_dir, c->new_dir, false) &&
+    ok = copy_directory(c, job->data_dir, c->new_dir) &&
          (copy_write(&c->report->programs, c->new_dir, KEPT_UPGRADED_FILE, "") ||
           report_refuse(c->report, "%s", job->repository.errmsg));
     if (!ok || (c->stays && !c->judged)) { /* only postgresql.auto.conf is left to do */
@@ -185,7 +201,7 @@ static bool carry(struct carry *c)
         return ok && leave_out_unknown(c);
     }
     snprintf(path, sizeof(path), "%.900s/%.80s.base.conf", c->new_dir, base);
-    return (!apart || (copy_directory(c, job->config_dir, c->new_dir, true) && leave_out(c, c->conf, 0) &&
+    return (!apart || (copy_directory(c, job->config_dir, c->new_dir) && leave_out(c, c->conf, 0) &&
                        leave_out(c, path, 0))) &&
            leave_out_unknown(c);
 }
@@ -201,18 +217,21 @@ bool upgrade_carry_settings(struct backup_job *job, const char *new_dir)
 
 /* ---- judging ---- */
 
-static bool judge_rules(struct report *r, const char *parameter)
+static bool judge_rules(const struct carry *c, const char *parameter)
 {
-    const char *path = member_text(r->facts, parameter);
+    struct report *r = c->report;
+    const char *original = member_text(r->facts, parameter), *path = original;
     struct server_program program = {.major = r->to};
-    char error[REASON_LEN];
+    char error[REASON_LEN], copy[PG_PATH_LEN];
 
+    if (!c->stays && starts_with(original, r->job->config_dir) && !same_file(r->job->config_dir, r->job->data_dir))
+        path = path_join(copy, c->new_dir, original + strlen(r->job->config_dir) + 1);
     path_join(program.exe, r->programs.bin_dir, "postgres");
     path_join(program.data_dir, "", r->paths.other);
     if (!server_program_trial(&program, json_pack("{s:s}", parameter, path), &r->output))
         return report_refuse(r, "PostgreSQL %u could not be started to try %s", r->to, path);
     return !conf_access_error(buf_cstr(&r->output), path, 0, error) ||
-           report_refuse(r, "PostgreSQL %u rejects %s: %s", r->to, path, error);
+           report_refuse(r, "PostgreSQL %u rejects %s: %s", r->to, original, error);
 }
 
 bool settings_judge(struct report *r)
@@ -226,5 +245,5 @@ bool settings_judge(struct report *r)
         conf_parameter_error(buf_cstr(&r->output), error);
         return report_refuse(r, "PostgreSQL %u rejects this member's settings: %s", r->to, report_complaint(error));
     }
-    return judge_rules(r, "hba_file") && judge_rules(r, "ident_file");
+    return judge_rules(&c, "hba_file") && judge_rules(&c, "ident_file");
 }

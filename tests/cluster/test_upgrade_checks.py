@@ -42,7 +42,7 @@ class Member(PlainPostgres):
                 "bin_dir": programs_of(self.old), "major": self.old, **self.host,
                 "arguments": {"to": self.new, "bin_dir": programs_of(self.new), **arguments}}
         said = run([self.binary, "backup-job", f"upgrade_{kind}"], input=json.dumps(host),
-                   limit=180, check=False)
+                   limit=180, check=False, env=environment(PG_CLUSTER_CONF_ROOT=f"{self.directory}/etc"))
         assert not any(word in said.stderr for word in BAD_WORDS), said.stderr
         return json.loads(said.stdout.splitlines()[-1])["result"]
 
@@ -189,14 +189,58 @@ def test_slots_and_subscriptions(make_member, old):
     result = member.job("rehearse")
     assert result["slots_lost"] == ["cdc"] and "refused" not in result, result
     assert ("before 17" if old < 17 else "without a connected consumer") in result["lines"][0]["text"]
+    member.host = {"members": [{"name": "n-2"}]}
+    member.sql("select pg_create_physical_replication_slot(name) from unnest('{n_2,barman}'::text[]) name",
+               "select pg_replication_origin_create('sink')")
     member.sql("create subscription feed connection 'host=/nonexistent' publication p with (connect = false)")
-    assert ("feed" in member.job("rehearse").get("refused", "")) == (old < 17)
+    result = member.job("rehearse")
+    assert ("feed" in result.get("refused", "")) == (old < 17)
+    assert {"barman", "sink"} <= {line["text"].split(": ")[-1] for line in result["lines"]}
+
+
+def test_debians_layout(make_member):
+    member = make_member(15, 17)
+    member.stop()
+    main = Path(member.directory, "etc/15/main")
+    run(["sh", "-ec", """mkdir -p etc/15/main/conf.d shared; cd data
+        mv postgresql.conf postgresql.base.conf pg_ident.conf ../etc/15/main; cd ..
+        mv data/pg_hba.conf shared; cd etc/15/main; ln -s ../../../shared/pg_hba.conf .; ln -s "$0/shared" linked
+        echo "data_directory = '$0/data'\ninclude_dir 'conf.d'" >> postgresql.base.conf
+        echo vacuum_defer_cleanup_age = 1 > conf.d/backup_settings.conf""", member.directory], cwd=member.directory)
+    member.host = {"config_dir": str(main)}
+    member.start(f"config_file={main}/postgresql.conf", f"hba_file={main}/pg_hba.conf", f"ident_file={main}/pg_ident.conf")
+    said = "\n".join(line["text"] for line in member.job("check")["lines"] if line["level"] != "refused")
+    for words in ("will be unregistered", f"{main} move into", "from conf.d/backup_settings.conf", "accepts the settings"):
+        assert words in said
+
+    live = Path(member.directory, "shared/live.conf")
+    live.write_text("vacuum_defer_cleanup_age = 2\n")
+    (main / "conf.d/link.conf").write_text("include '../linked/live.conf'\n")
+    main.chmod(0o555)
+    said = member.lines("check", "refused")
+    main.chmod(0o755)
+    assert "cannot unregister" in said and f"remove it from {live}" in said
+    assert live.read_text() == "vacuum_defer_cleanup_age = 2\n"
+
+
+def test_statistics_and_extensions_afterwards(make_member):
+    member = make_member(17, 17, settings=["autovacuum=off"])
+    member.sql("create extension hstore version '1.4'", "create table p (n int) partition by range (n)",
+               "create table c partition of p default", "insert into p select generate_series(1, 99)")
+    said = [line["text"] for line in member.job("analyze")["lines"]]
+    assert said[0] == "the statistics are rebuilt" and said[1].endswith("postgres, run: ALTER EXTENSION hstore UPDATE;")
+    with member.connect().cursor() as cursor:
+        cursor.execute("select tablename from pg_stats where schemaname = 'public' order by 1")
+        assert cursor.fetchall() == [("c",), ("p",)]
 
 
 def test_bootstrap_superuser_without_a_login(make_member):
     member = make_member(15, 17)
     member.sql("create role agent superuser login", "alter role postgres nologin")
     member.user = "agent"
+    assert "give that role LOGIN" in member.lines("rehearse", "refused")
+    run(["sed", "-i", "1i local all postgres reject", f"{member.data}/pg_hba.conf"])
+    member.sql("alter role postgres login", "select pg_reload_conf()")
     assert "pg_upgrade --check was not run" in member.lines("rehearse", "risk")
 
 

@@ -61,7 +61,7 @@ static bool would_delete(const char *cluster, const char *data_dir)
     snprintf(path, sizeof(path), "/var/lib/postgresql%s", cluster + strlen(debian_root()));
     found = holds(path, data_dir);
     snprintf(path, sizeof(path), "%s/pgdata", cluster);
-    found = found || holds(path, data_dir);
+    found = found || holds(path, data_dir) || holds(cluster, data_dir);
     for (size_t i = 0; i < sizeof(patterns) / sizeof(patterns[0]); i++) {
         snprintf(path, sizeof(path), patterns[i], cluster);
         (void)glob(path, i > 0 ? GLOB_APPEND : 0, NULL, &files);

@@ -24,6 +24,7 @@ struct clone {
     int method_err;         /* how its command ended */
     bool without_directory; /* it runs for the second time, now without data_dir */
     bool made_room;         /* the old data was removed before the copy was complete */
+    bool has_programs;      /* of the source's version */
 };
 OP_STATE(struct clone, NULL);
 
@@ -507,30 +508,52 @@ static void clone_prepare(struct pg *pg, op_next next)
     op_files(pg, files, next);
 }
 
-/* Only now: the steps before need the programs of the old data. */
-static void choose_programs(struct pg *pg, op_next next)
-{
-    seq_layout(pg, pg->op.order.upstream.major, next);
-}
-
-static void check_programs(struct pg *pg, op_next next)
+static void programs_checked(struct pg *pg, int err)
 {
     const struct pg_upstream *source = &pg->op.order.upstream;
 
-    pg->major = pg->binary_major;
-    if (source->major == 0 || source->major == pg->major)
+    if (err == 0 && !self(pg)->has_programs)
+        op_fail(pg, ERR_INVALID, "%s runs PostgreSQL %u, which this host lacks; install it, or name its programs in "
+                                 "postgresql.bin_dir", source->name, source->major);
+    else
+        op_continue(pg, err);
+}
+
+static void programs_tried(struct pg *pg, int err)
+{
+    self(pg)->has_programs = err == 0 && pg->binary_major == pg->op.order.upstream.major;
+    seq_layout(pg, pg->major, programs_checked);
+}
+
+/* The steps up to clone_prepare() still need the programs of the old data. */
+static void check_programs(struct pg *pg, op_next next)
+{
+    unsigned major = pg->op.order.upstream.major;
+
+    if (major == 0 || major == pg->binary_major)
         next(pg, 0);
     else
-        op_fail(pg, ERR_INVALID, "%s runs PostgreSQL %u, but this host's programs are of %u; install that version, or "
-                                 "name it in postgresql.bin_dir", source->name, source->major, pg->major);
+        seq_layout(pg, major, programs_tried);
+}
+
+static void programs_chosen(struct pg *pg, int err)
+{
+    pg->major = pg->binary_major;
+    op_continue(pg, err);
+}
+
+static void choose_programs(struct pg *pg, op_next next)
+{
+    (void)next;
+    seq_layout(pg, pg->op.order.upstream.major, programs_chosen);
 }
 
 void order_clone(struct pg *pg)
 {
     static const op_step steps[] = {
         seq_version, /* the binaries may have been upgraded since the last inspection */
-        check_tablespaces, check_login, stop_server, seq_backlog_replace, count_reinit, find_wal_link, clone_prepare,
-        choose_programs, check_programs, NULL};
+        check_programs, check_tablespaces, check_login, stop_server, seq_backlog_replace, count_reinit, find_wal_link,
+        clone_prepare, choose_programs, NULL};
 
     if (has_old_data(pg) && !pg->op.order.may_replace) {
         op_fail(pg, ERR_EXISTS, "the data directory holds data that may not be replaced");

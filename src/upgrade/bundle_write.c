@@ -150,6 +150,20 @@ static bool is_unlogged_data(const char *full, const char *fork)
     return !starts_with(fork, "_init") && access(init, F_OK) == 0;
 }
 
+/* pg_upgrade renames pg_control between the old server's last run and the linking. */
+static int refuse_written(struct writer *w, const char *path, const struct stat *st)
+{
+    char renamed[PG_PATH_LEN];
+    struct stat control;
+    bool by_new = stat(path_join(renamed, w->paths->data, "global/pg_control.old"), &control) == 0 &&
+                  (st->st_mtim.tv_sec != control.st_ctim.tv_sec ? st->st_mtim.tv_sec > control.st_ctim.tv_sec
+                                                                : st->st_mtim.tv_nsec > control.st_ctim.tv_nsec);
+
+    errmsg_set(w->job->errmsg, "%s was written while pg_upgrade ran; find what writes to a server without clients%s",
+               path, by_new ? ". It was the new version, so this copy is damaged: switch over, and run `reinit`" : "");
+    return w->job->err = ERR_REJECTED;
+}
+
 static int put_entry(void *ctx, const char *path, const struct stat *st)
 {
     struct writer *w = ctx;
@@ -162,13 +176,8 @@ static int put_entry(void *ctx, const char *path, const struct stat *st)
         return TREE_SKIP;
     if (S_ISDIR(st->st_mode))
         return put(w, (struct record){.kind = RECORD_DIRECTORY, .path = path});
-    if (st->st_nlink > 1 && (old = find_unchanged(w, st)) == NULL) {
-        errmsg_set(w->job->errmsg,
-                   "%s was written while pg_upgrade ran, so the standbys lack that change; find what writes to a "
-                   "server that has no clients",
-                   path);
-        return w->job->err = ERR_REJECTED;
-    }
+    if (st->st_nlink > 1 && (old = find_unchanged(w, st)) == NULL)
+        return refuse_written(w, path, st);
     if (holds_relations(path) && fork != name && is_unlogged_data(full, fork))
         return 0;
     if (old == NULL)

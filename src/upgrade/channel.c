@@ -15,7 +15,8 @@
 
 enum { RETRY_MS = 50,
        HANDSHAKE_MS = 2000,
-       SILENCE_MS = 10000 };
+       WRITE_MS = 20000,  /* then the primary gives up one receiver, ... */
+       READ_MS = 300000 }; /* ... and the others must not have given up on the primary */
 
 static const char *raft_setting(const struct channel *c, const char *key)
 {
@@ -57,7 +58,7 @@ static int flush(struct channel *c)
     int err = 0;
 
     while (err == 0 && tls_pending(c->tls, &pending) > 0)
-        err = tcp_transfer(c->fd, c->tls, monotonic_ms() + SILENCE_MS);
+        err = tcp_transfer(c->fd, c->tls, monotonic_ms() + WRITE_MS);
     return err;
 }
 
@@ -133,7 +134,7 @@ bool channel_write(struct channel *c, const void *bytes, size_t len)
 
     if (c->tls != NULL)
         return succeeded(c, tls_write(c->tls, bytes, len)) && succeeded(c, flush(c));
-    for (size_t done = 0; done < len && err == 0 && (err = await(c, POLLOUT, SILENCE_MS)) == 0;) {
+    for (size_t done = 0; done < len && err == 0 && (err = await(c, POLLOUT, WRITE_MS)) == 0;) {
         ssize_t sent = send(c->fd, (const char *)bytes + done, len - done, MSG_NOSIGNAL);
 
         done += sent > 0 ? (size_t)sent : 0;
@@ -149,9 +150,9 @@ size_t channel_read(struct channel *c, void *bytes, size_t max)
 
     if (c->tls != NULL) {
         while ((err = tls_read(c->tls, bytes, max, &len)) == 0 && len == 0 &&
-               (err = tcp_transfer(c->fd, c->tls, monotonic_ms() + SILENCE_MS)) == 0)
+               (err = tcp_transfer(c->fd, c->tls, monotonic_ms() + READ_MS)) == 0)
             continue;
-    } else if ((err = await(c, POLLIN, SILENCE_MS)) == 0) {
+    } else if ((err = await(c, POLLIN, READ_MS)) == 0) {
         ssize_t received = recv(c->fd, bytes, max, 0);
 
         len = (size_t)received;
@@ -164,7 +165,7 @@ void channel_drain(struct channel *c)
 {
     char bytes[256];
 
-    while (channel_read(c, bytes, sizeof(bytes)) > 0)
+    while (await(c, POLLIN, WRITE_MS) == 0 && recv(c->fd, bytes, sizeof(bytes), 0) > 0)
         continue;
 }
 

@@ -5,6 +5,7 @@
 
 #include "agent/postgres/slots/slots.h"
 #include "os/program.h"
+#include "os/session.h"
 #include "pgquorum/json.h"
 #include "pgquorum/text.h"
 #include "prepare.h"
@@ -13,7 +14,6 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 enum { JOBS_MAX = 8,
@@ -29,19 +29,17 @@ enum { JOBS_MAX = 8,
  * WAL and its catalog rows, so a cancel can put the original back. */
 static int disguise_slot(struct member_upgrade *m, const char *name)
 {
-    char state[PG_PATH_LEN], saved[PG_PATH_LEN], temporary[PG_PATH_LEN + 8], *bytes;
+    char state[PG_PATH_LEN], temporary[PG_PATH_LEN + 8], *bytes;
     uint32_t checksum;
     size_t len = 0;
     bool ok;
 
     snprintf(state, sizeof(state), "%.900s/pg_replslot/%.64s/state", m->paths.data, name);
-    snprintf(saved, sizeof(saved), "%.900s/" UPGRADE_SLOTS "/%.64s", m->paths.work, name);
     snprintf(temporary, sizeof(temporary), "%s.tmp", state);
-    if (strchr(name, '/') != NULL || access(state, F_OK) != 0)
-        return 0;
+    if (strchr(name, '/') != NULL || access(state, F_OK) != 0 || upgrade_save_slot(&m->io, &m->paths, name, state) != 0)
+        return m->io.err;
     bytes = file_read(state, &len);
-    ok = len > SLOT_DATABASE_AT + sizeof(uint32_t) && (link(state, saved) == 0 || errno == EEXIST) &&
-         sync_parent(saved) == 0 && directory_synced(m->paths.work);
+    ok = len > SLOT_DATABASE_AT + sizeof(uint32_t);
     if (ok) {
         memset(bytes + SLOT_DATABASE_AT, 0, sizeof(uint32_t));
         checksum = crc32c(0, bytes + SLOT_CHECKSUM_AT + sizeof(checksum), len - SLOT_CHECKSUM_AT - sizeof(checksum));
@@ -104,8 +102,9 @@ static int run(struct member_upgrade *m, const char *hba)
     const struct upgrade_paths *p = &m->paths;
     const char *new_bin_dir = upgrade_new_bin_dir(m->job);
     char program[PG_PATH_LEN], old_server[4 * PG_PATH_LEN], new_server[2 * PG_PATH_LEN], jobs[24];
+    char sessions[SESSION_OPTIONS_LEN + 16] = "PGOPTIONS=";
     long processors = sysconf(_SC_NPROCESSORS_ONLN);
-    const char *argv[] = {"env", "-C", p->work, "LC_ALL=C", path_join(program, new_bin_dir, "pg_upgrade"),
+    const char *argv[] = {"env", "-C", p->work, "LC_ALL=C", sessions, path_join(program, new_bin_dir, "pg_upgrade"),
                           "--link", "--no-sync", "--jobs", jobs,
                           "--old-bindir", upgrade_old_bin_dir(m->job), "--new-bindir", new_bin_dir,
                           "--old-datadir", p->data, "--new-datadir", p->other,
@@ -114,6 +113,9 @@ static int run(struct member_upgrade *m, const char *hba)
     struct buf output;
     int status;
 
+    /* The new server also runs once the files are linked. A login trigger would then damage the old directory. */
+    session_options(SESSION_SUPERUSER, data_major(p->data), "-c session_preload_libraries= -c local_preload_libraries=",
+                    sessions + strlen(sessions));
     snprintf(jobs, sizeof(jobs), "%ld", processors < JOBS_MAX ? processors : JOBS_MAX);
     /* With archive_mode off, its checkpoints would remove WAL that a cancel still has to archive. The lock table, which
      * pg_dump fills, is sized by the number of processes; autovacuum does not run, but makes up for the workers. */
@@ -140,8 +142,6 @@ int pg_upgrade_run(struct member_upgrade *m)
     const json_t *lost = json_object_get(m->job->arguments, "slots_lost");
     char path[PG_PATH_LEN];
 
-    if (mkdir(path_join(path, m->paths.work, UPGRADE_SLOTS), 0700) != 0 && errno != EEXIST)
-        return file_failed(&m->io, "create", path);
     for (size_t i = 0; i < json_array_size(lost) && data_major(m->paths.data) >= 17 && m->io.err == 0; i++)
         disguise_slot(m, json_string_value(json_array_get(lost, i)));
     path_join(path, m->paths.work, "pg_hba.conf");

@@ -65,10 +65,12 @@ static int walk_directory(const struct walk *w, const char *directory)
             (tree_is_tablespace(directory) && !starts_with(name, w->version)))
             continue;
         if (path_join(path, directory, name)[0] == '\0' ||
-            fstatat(dirfd(dir), name, &st, tree_is_tablespace(path) ? 0 : AT_SYMLINK_NOFOLLOW) != 0)
-            file_failed(w->job, "inspect a file in", full);
-        else if (w->visit(w->ctx, path, &st) == 0 && S_ISDIR(st.st_mode))
+            fstatat(dirfd(dir), name, &st, tree_is_tablespace(path) ? 0 : AT_SYMLINK_NOFOLLOW) != 0) {
+            if (errno != ENOENT || tree_is_postgres(path)) /* others, such as logs, may come and go */
+                file_failed(w->job, "inspect a file in", full);
+        } else if (w->visit(w->ctx, path, &st) == 0 && S_ISDIR(st.st_mode)) {
             walk_directory(w, path);
+        }
     }
     if (w->job->err == 0 && errno != 0)
         file_failed(w->job, "read", full);
@@ -154,7 +156,8 @@ static int carry_entry(void *ctx, const char *path, const struct stat *st)
 
     if (begins_with_one_of(path, made_anew) || begins_with_one_of(path, left_behind))
         return TREE_SKIP;
-    if (duplicate(path_join(from, c->from, path), path_join(to, c->to, path), st) || errno == EEXIST)
+    if (duplicate(path_join(from, c->from, path), path_join(to, c->to, path), st) || errno == EEXIST ||
+        (errno == ENOENT && !has_file(c->from, path)))
         return 0;
     return file_failed(c->job, "give the new data directory", from);
 }

@@ -202,10 +202,21 @@ def test_directory_of_another_cluster_in_a_tablespace_stays(site):
     assert (foreign / "5").exists()
 
 
+def test_login_trigger_does_not_fire(make_site):
+    site = make_site(17, 18)
+    site.primary.sql(
+        "CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN UPDATE public.t SET v = now(); END'",
+        "CREATE EVENT TRIGGER audit ON login EXECUTE FUNCTION audit()",
+    )
+    site.pause()
+    site.primary.convert().result()
+
+
 def test_logical_slots(make_site):
     site = make_site(17, 18)
     primary, changes = site.primary, "SELECT data FROM pg_logical_slot_peek_changes('unread', NULL, NULL)"
     primary.sql("SELECT pg_create_logical_replication_slot('unread', 'test_decoding')", "INSERT INTO t VALUES (0)")
+    primary.sql("ALTER TABLE t ADD later int", "INSERT INTO t VALUES (-1)", "VACUUM FULL pg_attribute")
     unread = primary.sql(changes)
     primary.sql("SELECT pg_create_logical_replication_slot('read', 'test_decoding')")
     write(primary.data / "pg_replslot/read/pgquorum", "77 4\n")
@@ -213,8 +224,11 @@ def test_logical_slots(make_site):
     assert "logical replication slots" in primary.convert().outcome()["error"]
     primary.cancel().start()
     site.pause()
+    decoding = set(primary.data.glob("pg_logical/*/*"))
     primary.convert(slots_lost=["unread", "absent"]).result()
-    assert primary.cancel().start().sql(changes) == unread
+    assert {path.parent.name for path in decoding} == {"snapshots", "mappings"}
+    assert set(primary.cancel().data.glob("pg_logical/*/*")) >= decoding
+    assert primary.start().sql(changes) == unread
     site.pause()
     made = primary.convert(slots_lost=["unread"]).result()
     assert primary.conclude(made["system_id"]).start().sql("SELECT slot_name FROM pg_replication_slots") == ["read"]

@@ -356,6 +356,28 @@ static void test_outcome_survives_a_crash_at_any_step(void **state)
     }
 }
 
+static void test_linked_wal_survives_repeated_attempts(void **state)
+{
+    struct stat st;
+
+    (void)state;
+    assert_int_equal(upgrade_complete(&io, &primary, NEW_ID), 0);
+    for (unsigned i = 0; i < 4; i++) {
+        assert_int_equal(upgrade_resolve(&io, primary.data, NEW_ID), 0);
+        assert_true(stat("primary/data" NEW_SEGMENT, &st) == 0 && st.st_size == 1 << 20);
+        assert_int_equal(rename("primary/data.upgrade/resolved", "primary/data.upgrade/unresolved"), 0);
+    }
+}
+
+static void test_marker_of_removed_data_is_resolved(void **state)
+{
+    (void)state;
+    assert_int_equal(truncate("standby/data/PG_VERSION", 0), 0);
+    assert_int_not_equal(upgrade_resolve(&(struct job){0}, standby.data, NEW_ID), 0);
+    assert_int_equal(directory_clear(&io, standby.data, false) + upgrade_resolve(&io, standby.data, NEW_ID), 0);
+    assert_false(upgrade_unresolved(standby.data));
+}
+
 static void test_cancel_ends_what_a_job_has_started(void **state)
 {
     int status;
@@ -386,6 +408,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_incomplete_directory_is_never_used, setup, teardown),
         cmocka_unit_test_setup_teardown(test_directory_without_a_marker_is_only_discarded, setup, teardown),
         cmocka_unit_test_setup_teardown(test_outcome_survives_a_crash_at_any_step, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_linked_wal_survives_repeated_attempts, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_marker_of_removed_data_is_resolved, setup, teardown),
         cmocka_unit_test_setup_teardown(test_cancel_ends_what_a_job_has_started, setup, teardown),
     };
 

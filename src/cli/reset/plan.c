@@ -4,6 +4,7 @@
 #include "reset.h"
 
 #include "agent/postgres/io/layout.h"
+#include "agent/postgres/io/upgrade_files.h"
 #include "cli/setup/account.h"
 #include "cli/setup/init.h"
 #include "pgquorum/cluster_description.h"
@@ -237,11 +238,14 @@ static void add_neighbours(struct planner *p)
 {
     const char *slash = strrchr(p->s->data_dir, '/');
     char parent[SETUP_PATH_LEN], prefix[PATH_MAX], path[PATH_MAX];
+    struct upgrade_paths upgrade;
     const struct dirent *entry;
     DIR *listing;
 
     if (slash == NULL)
         return;
+    upgrade_paths(p->s->data_dir, &upgrade);
+    add_aside(p, upgrade.work);
     snprintf(parent, sizeof(parent), "%.*s", (int)(slash - p->s->data_dir), p->s->data_dir);
     snprintf(prefix, sizeof(prefix), "%s.pgquorum-", slash + 1);
     listing = opendir(parent);

@@ -16,6 +16,7 @@
 
 #define UNRESOLVED "unresolved" /* the marker file; it is renamed to the next one */
 #define RESOLVED "resolved"
+#define SLOTS "slots" /* state files that a cancel puts back into pg_replslot */
 #define OLD_WAL "pg_wal/pgquorum.old"
 
 enum { HELD_FD = 777, /* under this number, a job and all its descendants have the lock file open */
@@ -50,21 +51,19 @@ static int marker_write(struct job *job, const struct upgrade_paths *p, const st
 {
     char path[PG_PATH_LEN], text[64];
 
+    if (marker->from == 0 || (marker->to == 0 && marker->system_id != 0))
+        return file_failed(job, "read the versions for", p->work);
     snprintf(text, sizeof(text), "%u %u %" PRIu64 "\n", marker->from, marker->to, marker->system_id);
     return write_atomically(job, path_join(path, p->work, UNRESOLVED), text, 0600, true);
 }
 
-static bool is_marked(const char *data_dir, const char *name)
+/* Data whose marker cannot be looked up must not start either. */
+bool upgrade_unresolved(const char *data_dir)
 {
     struct upgrade_paths p;
 
     upgrade_paths(data_dir, &p);
-    return has_file(p.work, name);
-}
-
-bool upgrade_unresolved(const char *data_dir)
-{
-    return is_marked(data_dir, UNRESOLVED);
+    return has_file(p.work, UNRESOLVED) || (errno != ENOENT && errno != ENOTDIR);
 }
 
 bool upgrade_is_complete(const struct upgrade_paths *p)
@@ -76,7 +75,10 @@ bool upgrade_is_complete(const struct upgrade_paths *p)
 
 bool upgrade_resolved(const char *data_dir)
 {
-    return is_marked(data_dir, RESOLVED);
+    struct upgrade_paths p;
+
+    upgrade_paths(data_dir, &p);
+    return has_file(p.work, RESOLVED);
 }
 
 /* ---- the processes of a job ---- */
@@ -276,19 +278,54 @@ static int move(struct job *job, const char *from, const char *to)
     return rename(from, to) == 0 && sync_parent(to) == 0 ? 0 : file_failed(job, "rename", from);
 }
 
-static int put_slot_back(struct job *job, const char *path, const char *name, const void *data_dir)
+/* Decoding needs these files, and the old server removes them unless a logical slot does. `work` has links to them. */
+static const char *const decoding_files[] = {"pg_logical/snapshots", "pg_logical/mappings"};
+
+static int link_into(struct job *job, const char *path, const char *name, const void *directory)
 {
+    char to[PG_PATH_LEN];
+
+    return link(path, path_join(to, directory, name)) == 0 || errno == EEXIST ? 0 : file_failed(job, "link", path);
+}
+
+static int link_decoding_files(struct job *job, const char *from, const char *to)
+{
+    char path[PG_PATH_LEN];
+
+    for (size_t i = 0; i < sizeof(decoding_files) / sizeof(decoding_files[0]) && job->err == 0; i++) {
+        (void)mkdir(path_join(path, to, decoding_files[i]), 0700);
+        if (each_in(job, from, decoding_files[i], "", link_into, path) == 0 &&
+            !(directory_synced(path) && sync_parent(path) == 0))
+            file_failed(job, "sync", path);
+    }
+    return job->err;
+}
+
+int upgrade_save_slot(struct job *job, const struct upgrade_paths *p, const char *name, const char *state)
+{
+    char path[PG_PATH_LEN];
+
+    (void)mkdir(path_join(path, p->work, "pg_logical"), 0700);
+    (void)mkdir(path_join(path, p->work, SLOTS), 0700);
+    if (link_decoding_files(job, p->data, p->work) != 0 || link_into(job, state, name, path) != 0)
+        return job->err;
+    return directory_synced(path) && directory_synced(p->work) ? 0 : file_failed(job, "sync", path);
+}
+
+static int put_slot_back(struct job *job, const char *path, const char *name, const void *paths)
+{
+    const struct upgrade_paths *p = paths;
     char state[PG_PATH_LEN];
 
-    snprintf(state, sizeof(state), "%.900s/pg_replslot/%.64s/state", (const char *)data_dir, name);
-    return move(job, path, state);
+    snprintf(state, sizeof(state), "%.900s/pg_replslot/%.64s/state", p->data, name);
+    return link_decoding_files(job, p->work, p->data) != 0 ? job->err : move(job, path, state);
 }
 
 static int cancel(struct job *job, const struct upgrade_paths *p)
 {
     char control[PG_PATH_LEN], renamed[PG_PATH_LEN];
 
-    if (each_in(job, p->work, UPGRADE_SLOTS, "", put_slot_back, p->data) != 0 || has_file(p->data, "global/pg_control"))
+    if (each_in(job, p->work, SLOTS, "", put_slot_back, p) != 0 || has_file(p->data, "global/pg_control"))
         return job->err;
     return move(job, path_join(renamed, p->data, "global/pg_control.old"),
                 path_join(control, p->data, "global/pg_control"));
@@ -313,7 +350,10 @@ static int copy_wal(struct job *job, const char *path, const char *name, const v
 {
     char to[PG_PATH_LEN];
 
-    if (!is_wal_file(name) || link(path, path_join(to, wal, name)) == 0 || file_copy(path, to, O_TRUNC))
+    if (!is_wal_file(name))
+        return 0;
+    (void)unlink(path_join(to, wal, name)); /* an earlier attempt's link survives set_wal_aside() */
+    if (link(path, to) == 0 || file_copy(path, to, O_EXCL))
         return 0;
     return file_failed(job, "create", to);
 }
@@ -324,7 +364,7 @@ static int move_wal(struct job *job, const struct upgrade_paths *p)
     char target[PG_PATH_LEN] = "", wal[PG_PATH_LEN], path[PG_PATH_LEN];
 
     if (readlink(path_join(path, p->other, "pg_wal"), target, sizeof(target) - 1) < 0)
-        return errno == EINVAL ? 0 : file_failed(job, "read the link", path);
+        return errno == EINVAL || errno == ENOENT ? 0 : file_failed(job, "read the link", path);
     path_join(wal, p->data, "pg_wal");
     if (!has_file(p->work, "wal") && move(job, wal, path_join(path, p->work, "wal")) != 0)
         return job->err;
@@ -349,6 +389,7 @@ static int disable_old(struct job *job, const struct upgrade_paths *p)
 static int resolve(struct job *job, const struct upgrade_paths *p, uint64_t system_id)
 {
     char path[PG_PATH_LEN], resolved[PG_PATH_LEN];
+    unsigned major = data_major(p->data);
     struct marker marker;
     uint64_t ticks;
     bool stale;
@@ -359,14 +400,18 @@ static int resolve(struct job *job, const struct upgrade_paths *p, uint64_t syst
         errmsg_set(job->errmsg, "PostgreSQL runs in %s, whose upgrade has not ended; stop it", p->data);
         return job->err = ERR_EXISTS;
     }
-    if (marker.system_id != 0 && marker.system_id == system_id && data_major(p->data) == marker.from && /* S54 */
-        (renameat2(AT_FDCWD, p->data, AT_FDCWD, p->other, RENAME_EXCHANGE) != 0 || !directory_synced(p->work)))
-        return file_failed(job, "exchange the data directory with", p->other);
-    if (data_major(p->data) == marker.from)
+    if (major == 0 && (has_file(p->data, "PG_VERSION") || errno != ENOENT)) /* else the data has been removed */
+        return file_failed(job, "read the version of", p->data);
+    if (major == marker.from && marker.system_id != 0 && marker.system_id == system_id) { /* S54 */
+        if (renameat2(AT_FDCWD, p->data, AT_FDCWD, p->other, RENAME_EXCHANGE) != 0)
+            return file_failed(job, "exchange the data directory with", p->other);
+        major = marker.to;
+    }
+    if (major == marker.from)
         cancel(job, p);
-    else if (data_major(p->data) == 0 || sync_parent(p->data) != 0)
-        file_failed(job, "find the data of the upgrade in", p->data);
-    else if (disable_old(job, p) == 0)
+    else if (!directory_synced(p->work) || sync_parent(p->data) != 0)
+        file_failed(job, "sync", p->work);
+    else if (major != 0 && disable_old(job, p) == 0)
         move_wal(job, p);
     return job->err != 0 ? job->err
                          : move(job, path_join(path, p->work, UNRESOLVED), path_join(resolved, p->work, RESOLVED));

@@ -13,7 +13,6 @@
 #include <stdint.h>
 
 #define UPGRADE_SUFFIX ".upgrade"
-#define UPGRADE_SLOTS "slots" /* in `work`: state files that a cancel puts back into pg_replslot */
 
 struct upgrade_paths {
     char data[PG_PATH_LEN];  /* the data directory, without links */
@@ -28,6 +27,8 @@ bool upgrade_is_held(const char *data_dir);
 /* Makes the data unresolved. The tablespaces' directories for version `to` are ours from now on; 0: none. Refuses
  * once the new directory is complete. */
 int upgrade_begin(struct job *job, const struct upgrade_paths *paths, unsigned to);
+/* A cancel will put back this state file of a logical slot, and what its decoding needs. */
+int upgrade_save_slot(struct job *job, const struct upgrade_paths *paths, const char *name, const char *state);
 /* Makes the new directory durable, and then eligible for the switch. */
 int upgrade_complete(struct job *job, const struct upgrade_paths *paths, uint64_t system_id);
 bool upgrade_is_complete(const struct upgrade_paths *paths);

@@ -135,6 +135,11 @@ def create_tablespace(cluster):
         run(["ln", "-sfn", space_of(node), f"{node.data}/pg_tblspc/{oid}"])
         mapping = [{"tablespace-mapping": f"{space_of(other)}={space_of(node)}"} for other in nodes]
         node.edit({"postgresql": {"basebackup": mapping}})
+    primary.sql("checkpoint")  # so that no start replays the creation again
+    lsn = primary.value("select pg_current_wal_flush_lsn()")
+    for node in standbys:
+        wait_for(lambda: node.value("select pg_last_wal_replay_lsn() >= %s", lsn), f"the checkpoint on {node}")
+        node.sql("checkpoint")
 
 
 def fill(cluster):

@@ -83,18 +83,6 @@ static uint64_t last_restore(const struct ancestry *a, uint32_t *ret_replaces)
     return us;
 }
 
-uint32_t timeline_at_time(const json_t *files, uint32_t head, uint64_t time_us)
-{
-    struct ancestry a, former = {0};
-    uint32_t replaced = 0;
-    bool later = ancestry_read(files, head, &a) && last_restore(&a, &replaced) > time_us && replaced < head &&
-                 ancestry_read(files, replaced, &former);
-
-    free(a.lines);
-    free(former.lines);
-    return later ? timeline_at_time(files, replaced, time_us) : head;
-}
-
 /* Has the timeline a segment that begins at `lsn` or later? */
 static bool goes_on(const json_t *files, uint32_t timeline, uint64_t lsn, uint32_t segment_size)
 {
@@ -109,6 +97,31 @@ static bool goes_on(const json_t *files, uint32_t timeline, uint64_t lsn, uint32
             return true;
     }
     return false;
+}
+
+/* As after an undo. The last segment of that timeline is then whole only under the new name. */
+static bool continues(const struct ancestry *a, uint32_t timeline, const json_t *files, uint32_t segment_size)
+{
+    for (const struct pg_history_line *line = a->lines; line < a->lines + a->n; line++) {
+        if (line->timeline == timeline)
+            return !goes_on(files, timeline, line->lsn - line->lsn % segment_size, segment_size);
+    }
+    return false;
+}
+
+uint32_t timeline_at_time(const json_t *files, uint32_t head, uint64_t time_us, uint32_t segment_size)
+{
+    struct ancestry a, former = {0};
+    uint32_t replaced = 0, found = head;
+
+    if (ancestry_read(files, head, &a) && last_restore(&a, &replaced) > time_us && replaced < head &&
+        ancestry_read(files, replaced, &former))
+        found = timeline_at_time(files, replaced, time_us, segment_size);
+    if (continues(&a, found, files, segment_size))
+        found = head;
+    free(a.lines);
+    free(former.lines);
+    return found;
 }
 
 /* A restore has replaced it, or a failover has ended it. A copy that somebody has tried out does neither. */

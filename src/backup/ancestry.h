@@ -29,7 +29,7 @@ void history_of_restore(const char *text, uint64_t end_lsn, uint32_t replaces, u
 bool restore_entry(const struct pg_history_line *line, uint32_t *ret_replaces, uint64_t *ret_us);
 
 /* The branch on which the cluster was at that time: `head`, or one that a later restore has replaced. */
-uint32_t timeline_at_time(const json_t *files, uint32_t head, uint64_t time_us);
+uint32_t timeline_at_time(const json_t *files, uint32_t head, uint64_t time_us, uint32_t segment_size);
 /* The cluster's last timeline, judged from its newest backup. 0, with a message, if several may be that. */
 uint32_t timeline_head(const json_t *files, const json_t *backup, uint32_t segment_size, char *errmsg);
 

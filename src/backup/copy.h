@@ -24,6 +24,8 @@ struct copy {
     void (*progress)(void *ctx, const char *line);
     void *ctx;
     json_t *config; /* the backup's dynamic configuration, once it is restored; the caller frees it */
+    /* After copy_replay(): what a transaction that is open at the target makes unusable, for people; "" nothing. */
+    char caveat[REASON_LEN];
     /* Why a step has failed: */
     bool lacks_room;
     uint64_t tablespace_lsn; /* a tablespace is created there */
@@ -53,7 +55,7 @@ json_t *copy_info(struct copy *c);
 json_t *copy_plan(struct copy *c, const struct copy_target *target);
 /* Where the archive lacks WAL between one backup and the next. A new array, or NULL: {"segment", "from" (the last
  * reachable commit), "to" (the end of the next backup, if there is one)}, in Unix time. */
-json_t *copy_gaps(struct copy *c);
+json_t *copy_gaps(struct copy *c, uint32_t timeline);
 /* The highest timeline ID in the archive; 0 after an error. */
 uint32_t copy_top_timeline(struct copy *c);
 

@@ -228,9 +228,10 @@ static bool choose_timeline(struct search *s)
                                            a->segment_size, a->copy->repository->errmsg);
     if (s->target.timeline == 0)
         return false;
-    timeline = s->target.time_us != 0 ? timeline_at_time(a->files, s->target.timeline, s->target.time_us)
-                                      : s->target.timeline;
-    s->target.complete |= timeline != s->target.timeline; /* that branch has ended */
+    timeline = s->target.timeline;
+    if (s->target.time_us != 0)
+        timeline = timeline_at_time(a->files, timeline, s->target.time_us, a->segment_size);
+    s->target.complete &= timeline == s->target.timeline; /* a branch may have ended with WAL that was not archived */
     if (ancestry_read(a->files, timeline, &s->path))
         return check_history(s);
     return copy_fail(a->copy, "the archive has no history of timeline %" PRIu32 "; see `pgquorum doctor`", timeline);
@@ -407,8 +408,7 @@ static json_t *list_gaps(struct search *s)
         if (gap < end) {
             (void)walk(s, bisect(s, s->start_lsn / size, gap > s->start_lsn / size ? gap - 1 : gap), to_target);
             from_s = s->commit_us / SECOND_US > stop_s ? s->commit_us / SECOND_US : stop_s;
-            json_array_insert_new(gaps, 0, json_pack("{s:s, s:I, s:O*}", "segment", name, "from", (json_int_t)from_s,
-                                                     "to", json_object_get(next, "stop")));
+            json_array_insert_new(gaps, 0, json_pack("{s:s, s:I, s:O*}", "segment", name, "from", (json_int_t)from_s, "to", json_object_get(next, "stop")));
         }
         if (gap >= (s->stop_lsn + size - 1) / size) /* else it is unusable, and ends no gap */
             next = backup;
@@ -417,11 +417,15 @@ static json_t *list_gaps(struct search *s)
     return gaps;
 }
 
-json_t *copy_gaps(struct copy *c)
+json_t *copy_gaps(struct copy *c, uint32_t timeline)
 {
-    struct search s = {0};
+    struct search s = {.target.timeline = timeline};
     json_t *gaps = archived_open(&s.archive, c) && choose_timeline(&s) ? list_gaps(&s) : NULL;
 
+    if (s.archive.failed) {
+        json_decref(gaps);
+        gaps = NULL;
+    }
     free(s.path.lines);
     archived_close(&s.archive);
     return gaps;

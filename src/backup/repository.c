@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/statvfs.h>
@@ -18,7 +19,8 @@ enum { NICENESS = 10 };
 enum { SLOW_S = 10 };
 enum { WAL_RESERVE_MB = 256 };
 enum { GAPS_EVERY_S = 3600 };
-enum { LISTED_MAX = 150, GAPS_MAX = 10 }; /* what fits into a line of the job's output */
+enum { LISTED_MAX = 150,
+       GAPS_MAX = 10 }; /* what fits into a line of the job's output */
 
 bool job_has_repository(const struct backup_job *job)
 {
@@ -50,31 +52,33 @@ static json_t *watched_info(struct backup_job *job)
     return info;
 }
 
-static bool is_primary(PGconn *conn)
+/* 0 on a standby. */
+static uint32_t primary_timeline(PGconn *conn)
 {
-    PGresult *res = PQexec(conn, "SELECT WHERE NOT pg_is_in_recovery()");
-    bool primary = PQntuples(res) == 1;
+    PGresult *res = PQexec(conn, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) WHERE NOT pg_is_in_recovery()");
+    uint32_t timeline = PQntuples(res) == 1 ? (uint32_t)strtoul(PQgetvalue(res, 0, 0), NULL, 16) : 0;
 
     PQclear(res);
-    return primary;
+    return timeline;
 }
 
 /* The archive's list can be long, so the answer is kept. A gap comes with a new timeline. One that no backup has
  * followed is looked at each time, since a former primary may return and fill it. */
-static json_t *gaps_of(struct backup_job *job, const json_t *info)
+static json_t *gaps_of(struct backup_job *job, const json_t *info, uint32_t timeline)
 {
     char home[PG_PATH_LEN], path[PG_PATH_LEN];
-    json_t *key = json_sprintf("%s %.8s %lld", member_text(info, "wal_min"), member_text(info, "wal_max"),
-                               (long long)time(NULL) / GAPS_EVERY_S);
+    json_t *key = json_sprintf("%s %.8s %u %lld", member_text(info, "wal_min"), member_text(info, "wal_max"),
+                               (unsigned)timeline, (long long)time(NULL) / GAPS_EVERY_S);
     json_t *kept = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
     json_t *gaps = json_object_get(kept, "gaps"), *last = json_array_get(gaps, json_array_size(gaps) - 1);
     struct copy c;
 
-    if (json_equal(key, json_object_get(kept, "key")) && (last == NULL || json_given(last, "to") != NULL))
+    if (gaps != NULL && json_equal(key, json_object_get(kept, "key")) &&
+        (last == NULL || json_given(last, "to") != NULL))
         return gaps;
     copy_for_job(job, &c);
     c.home = path_join(home, job->directory, "check");
-    gaps = copy_gaps(&c);
+    gaps = copy_gaps(&c, timeline);
     while (json_array_size(gaps) > GAPS_MAX)
         json_array_remove(gaps, 0);
     (void)json_dump_file(json_pack("{s:O, s:O*}", "key", key, "gaps", gaps), path, 0);
@@ -86,6 +90,7 @@ json_t *job_check(struct backup_job *job)
 {
     json_t *info, *backups, *result, *row;
     struct statvfs fs;
+    uint32_t timeline;
     PGconn *conn;
     size_t i;
 
@@ -117,8 +122,8 @@ json_t *job_check(struct backup_job *job)
     if (job->login != NULL && (conn = job_connect(job)) != NULL) { /* a server that is down has its own finding */
         if (!job_owns_archiving(job, conn, OVERRIDE_NOTHING) && PQstatus(conn) == CONNECTION_OK)
             json_add_text(result, "error", job->repository.errmsg);
-        if (is_primary(conn))
-            json_object_set(result, "gaps", gaps_of(job, info));
+        if ((timeline = primary_timeline(conn)) != 0)
+            json_object_set(result, "gaps", gaps_of(job, info, timeline));
         PQfinish(conn);
     }
     return result;

@@ -189,7 +189,8 @@ def test_undo_and_a_later_restore_of_either_history(make_cluster):
     assert keeper.timeline() == worker.timeline() == timeline + 2
 
     wait_settled(cluster)
-    prepare(cluster, in_trial, "--switch")
+    said = refused(cluster, "--to", in_trial, "--force")  # nothing shows that the archive has all of that branch
+    prepare(cluster, said.split("the last reachable time is ")[1].splitlines()[0], "--switch")
     restore(cluster, "finish", "--force")
     assert_everywhere(cluster, [1, 2, 5])
 

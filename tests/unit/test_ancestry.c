@@ -50,11 +50,11 @@ static void test_the_branch_that_led_at_a_time(void **state)
                               "00000006.history", "1\t0/100" RESTORE(3, 2000) "\n4\t0/180" FAILOVER);
 
     (void)state;
-    assert_int_equal(timeline_at_time(files, 6, 2000), 6);
-    assert_int_equal(timeline_at_time(files, 6, 1999), 3);
-    assert_int_equal(timeline_at_time(files, 6, 999), 2);
+    assert_int_equal(timeline_at_time(files, 6, 2000, 1 << 24), 6);
+    assert_int_equal(timeline_at_time(files, 6, 1999, 1 << 24), 3);
+    assert_int_equal(timeline_at_time(files, 6, 999, 1 << 24), 2);
     json_object_del(files, "00000003.history"); /* it was undone before it had archived anything */
-    assert_int_equal(timeline_at_time(files, 6, 999), 6);
+    assert_int_equal(timeline_at_time(files, 6, 999, 1 << 24), 6);
     json_decref(files);
 }
 

@@ -103,7 +103,7 @@ static void print_list(const struct cli *cli, const json_t *list)
     if (member_count(list, "count") > json_array_size(rows))
         cli_say(cli, "These are the newest of %u backups.", (unsigned)member_count(list, "count"));
     if (json_given(list, "restorable_from") != NULL)
-        cli_say(cli, "Restorable from %s to %s.", member_text(list, "restorable_from"),
+        cli_say(cli, "Restorable from %s to about %s.", member_text(list, "restorable_from"),
                 member_text(list, "restorable_to"));
     json_array_foreach(json_object_get(list, "gaps"), i, gap)
     {

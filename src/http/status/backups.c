@@ -23,12 +23,20 @@ static json_t *with_times(const json_t *given, const char *first, const char *se
     return rows;
 }
 
+/* An archiver that is behind copies old WAL. */
+static uint64_t archived_until_s(const struct member_status *s, uint64_t now_s)
+{
+    uint64_t copied_s = s->last_archived.wall_us / 1000000, waiting_s = now_s - s->archive.age_s;
+
+    return s->archive.pending_files > 0 && waiting_s < copied_s ? waiting_s : copied_s;
+}
+
 json_t *backups_report(struct http *h)
 {
     const struct state_procedure *proof =
         procedure_newest(&agent_state(h->agent)->procedures, PROCEDURE_BACKUP_VERIFY, true);
     struct agent_member members[MEMBERS_MAX];
-    uint64_t archived_us = 0;
+    uint64_t archived_s = 0;
     json_t *report = NULL, *leaders = NULL;
 
     for (unsigned i = agent_members(h->agent, members, MEMBERS_MAX); i-- > 0;) {
@@ -36,13 +44,13 @@ json_t *backups_report(struct http *h)
 
         backup_keep_newer(&report, s != NULL ? json_from_text(s->repository) : NULL);
         if (s != NULL && members[i].leader && leaders == NULL) {
-            archived_us = s->last_archived.wall_us;
+            archived_s = archived_until_s(s, h->clock->wall_us(h->clock->ctx) / 1000000);
             leaders = json_from_text(s->repository);
         }
     }
     json_object_set(report, "gaps", json_object_get(leaders, "gaps")); /* only the primary looks for them */
     json_decref(leaders);
-    json_add(report, "archived", json_integer((json_int_t)(archived_us / 1000000)));
+    json_add(report, "archived", json_integer((json_int_t)archived_s));
     json_add(report, "proven", json_integer(proof != NULL ? (json_int_t)(proof->changed_us / 1000000) : 0));
     return report;
 }

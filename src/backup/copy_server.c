@@ -7,6 +7,7 @@
 #include "os/procfs.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/utf8.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -32,6 +33,7 @@ enum { LIMITS = sizeof(limit_names) / sizeof(limit_names[0]) };
 static const char *const fixed_settings[] = {
     "config_file=/dev/null", "ident_file=/dev/null", "listen_addresses=", "ssl=off",
     "shared_buffers=128MB", "huge_pages=off",
+    "lock_timeout=5s", /* a paused copy never releases a lock */
     /* It runs no workers and no commands of the original's. */
     "shared_preload_libraries=", "session_preload_libraries=", "max_logical_replication_workers=0",
     "primary_conninfo=", "synchronous_standby_names=", "archive_command=", "archive_cleanup_command=",
@@ -203,6 +205,21 @@ static bool raise_limits(struct controldata *limits, const struct controldata *n
     return raised;
 }
 
+/* Replay ends with a commit, but other transactions may be open there. */
+static void find_caveat(struct copy *c, PGconn *conn)
+{
+    PGresult *res = PQexec(
+        conn, "SELECT format('The database %I was being dropped at the target, and is unusable', datname)"
+              " FROM pg_catalog.pg_database WHERE datconnlimit = -2 UNION ALL"
+              " SELECT format('Tables in %I were locked at the target, as by an uncommitted DROP or ALTER, and cannot"
+              " be read before the switch', datname) FROM pg_catalog.pg_locks"
+              " JOIN pg_catalog.pg_database d ON d.oid = database WHERE mode = 'AccessExclusiveLock' LIMIT 1");
+
+    snprintf(c->caveat, sizeof(c->caveat), "%s", PQntuples(res) == 1 ? PQgetvalue(res, 0, 0) : "");
+    utf8_sanitize(c->caveat, strlen(c->caveat));
+    PQclear(res);
+}
+
 /* Roles are as they were at the target, and a rotation of secrets alternates their names. */
 static void find_user(struct copy *c)
 {
@@ -218,8 +235,10 @@ static void find_user(struct copy *c)
         PGconn *conn = PQconnectdbParams((const char *[]){"host", "port", "user", "dbname", "connect_timeout", NULL},
                                          (const char *[]){c->home, COPY_PORT, users[i], "template1", "10", NULL}, 0);
 
-        if (PQstatus(conn) == CONNECTION_OK)
+        if (PQstatus(conn) == CONNECTION_OK) {
             snprintf(c->user, sizeof(c->user), "%s", PQuser(conn));
+            find_caveat(c, conn);
+        }
         PQfinish(conn);
     }
 }

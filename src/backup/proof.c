@@ -98,7 +98,7 @@ static bool run_amcheck(struct copy *c, json_t *result)
     struct buf output;
     bool ok, unusable;
 
-    if (c->user[0] == '\0')
+    if (c->user[0] == '\0' || c->caveat[0] != '\0') /* it would wait for the locks */
         return true;
     copy_say(c, "running pg_amcheck");
     ok = copy_run(c, argv, NULL, &output);

@@ -149,7 +149,7 @@ json_t *job_restore_copy(struct backup_job *job)
         return job_fail(job, "%s has data that is no restored copy", c.data_dir);
     if ((restored || restore_files(job, &c, plan)) && copy_replay(&c, plan) &&
         (!c.beside || is_self_contained(&c, c.data_dir)))
-        return json_pack("{s:s, s:s}", "socket", c.home, "user", c.user);
+        return json_pack("{s:s, s:s, s:s}", "socket", c.home, "user", c.user, "caveat", c.caveat);
     memcpy(errmsg, job->repository.errmsg, sizeof(errmsg));
     if (c.beside && !restored)
         (void)copy_release(&c, plan, &standby);

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import psycopg2.errors
 import pytest
 
 import isolation
@@ -77,9 +78,10 @@ class Copy(Server):
         assert "error" not in result, result["error"]
         return result
 
-    def pause_at(self, **target):
+    def pause_at(self, caveat="", **target):
         self.planned = self.do("plan", **target)
-        assert self.do("replay") == {"user": "postgres"}
+        replayed = self.do("replay")
+        assert replayed["user"] == "postgres" and re.fullmatch(caveat, replayed["caveat"])
         return self
 
     def inspect(self, *statements, **more):
@@ -160,6 +162,47 @@ def test_targets_just_before_drop_table_and_drop_database(site):
     copy.serve()
     assert copy.sql("SELECT 1", dbname="other") == [1]
     assert copy.sql("SELECT timeline_id FROM pg_control_checkpoint(), pg_roles WHERE rolname = 'added'") == [4]
+
+
+def test_a_target_inside_a_drop_is_named(site):
+    primary = site.begin(before=["CREATE DATABASE other", "CREATE TABLE dropped ()"])
+    session = primary.connect()
+    session.cursor().execute("BEGIN; DROP TABLE dropped")
+    inside = primary.insert(1)
+    session.cursor().execute("COMMIT")
+    session.close()
+    # DROP DATABASE sets this before its commit.
+    primary.sql("UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'other'")
+    invalid = primary.insert(2)
+    primary.insert(3)
+    primary.archive()
+
+    copy = Copy(site, "copy").pause_at("Tables in postgres were locked .*", time_us=inside)
+    with pytest.raises(psycopg2.errors.LockNotAvailable):
+        copy.sql("TABLE dropped", host=copy.home, port=5432)
+    copy.pause_at("The database other was being dropped .*", time_us=invalid)
+
+
+def test_the_last_commits_of_a_replaced_timeline_are_found_or_missed_aloud(site):
+    primary = site.begin()
+    target = primary.insert(1)
+    primary.archive()
+    late = primary.insert(2)
+    primary.insert(3)
+    kill(primary.pids)
+    primary.process.wait()
+    copy = Copy(site, "copy").pause_at(time_us=target, complete=True)
+    copy.do("promote", timeline=2, replaces=1)
+    copy.serve().archive()
+    copy.stop()
+    again = Copy(site, "again")
+    assert "the archive ends before the target" in again.step("plan", time_us=late, timeline=2, complete=True)["error"]
+
+    keeper = Copy(site, "primary")
+    keeper.do("promote", timeline=3, replaces=2)
+    keeper.serve().insert(4)
+    keeper.archive()
+    assert again.pause_at(time_us=late, timeline=3, complete=True).rows() == [1, 2]
 
 
 def test_kinds_of_target_and_their_errors(site):

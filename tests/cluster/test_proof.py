@@ -3,6 +3,7 @@
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 from backups import backed_up_cluster, backup, backup_json
@@ -34,6 +35,11 @@ def test_the_proof_finds_what_pgbackrest_lets_pass(make_cluster):
     assert record["member"] != primary.name and not copies(cluster)
     assert not list((cluster.repository / "archive").rglob(f"{primary.timeline() + 1:08X}*"))
     assert "Last proven at" in backup(cluster, "list").stdout
+
+    with closing(primary.connect()) as session:
+        session.cursor().execute("BEGIN; LOCK t")
+        primary.sql("CREATE TABLE later ()")
+        assert not backup_json(cluster, "verify")["result"].get("amcheck")
 
     (segment,) = cluster.repository.rglob(f"{middle}-*")
     segment.rename(cluster.repository / "aside")

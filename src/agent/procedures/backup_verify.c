@@ -59,7 +59,8 @@ static void prove(struct procedure_call *c)
                       member_text(r.result, "backup"), member_text(r.result, "commit"),
                       (unsigned)member_count(r.result, "seconds"),
                       procedure_flag(r.result, "checksums") ? "has passed" : "was not run (checksums are off)",
-                      procedure_flag(r.result, "amcheck") ? "has passed" : "was not run (not installed)");
+                      procedure_flag(r.result, "amcheck") ? "has passed"
+                                                          : "was not run (not installed, or tables were locked)");
         procedure_end(c, PROCEDURE_SUCCEEDED, m->name);
     }
 }

@@ -8,9 +8,9 @@
  * READY and TRIAL are parked. A step that fails after READY parks the procedure again.
  *
  * arguments: "worker"; "place" (see below); at most one of "time_us", "lsn" and "name"; perhaps "backup", a label.
- * data: "tentative" (that first plan); "complete" and "plan" (backup/copy.h); "socket" and "user" once the copy is
- * ready; "taken", the highest timeline that was seen in the archive; "switched_us"; "failed" if the last request has;
- * "finished". */
+ * data: "tentative" (that first plan); "complete" and "plan" (backup/copy.h); "socket", "user" and "caveat" once
+ * the copy is ready; "taken", the highest timeline that was seen in the archive; "switched_us"; "failed" if the last
+ * request has; "finished". */
 
 #include "kind.h"
 

@@ -86,6 +86,12 @@ static void explain_former_data(const struct restore *r, const char *keeper)
                 worker(r), (unsigned long long)member_count(r->procedure, "id"));
 }
 
+static void explain_caveat(const struct restore *r)
+{
+    if (is(r->procedure, "step", "ready") && member_text(data(r), "caveat")[0] != '\0')
+        cli_say(r->cli, "%s. To avoid that, cancel and choose an earlier target.", member_text(data(r), "caveat"));
+}
+
 static int status(struct restore *r)
 {
     const char *keeper = transition(r, "keeper");
@@ -118,6 +124,7 @@ static int status(struct restore *r)
                 last_commit(r, time));
     if (is(r->procedure, "state", "parked") && is(r->procedure, "step", "trial"))
         explain_former_data(r, keeper);
+    explain_caveat(r);
     return 0;
 }
 
@@ -165,6 +172,7 @@ static int switch_over(struct restore *r)
 {
     if (!is(r->procedure, "step", "ready"))
         return cli_error(r->cli, "no copy is ready; see `pgquorum restore status`");
+    explain_caveat(r);
     explain_switch(r);
     return request(r, "switch", "Switch?") != 0 ? 1 : status(r);
 }
@@ -240,6 +248,8 @@ static int run_client(struct restore *r, const char *program)
     if (!local_enter(cli, &scope))
         return cli_error(cli, "cannot switch to the user that runs pgquorum: %s", strerror(errno));
     account_keep(&scope);
+    if (strcmp(program, "pg_dump") == 0) /* it turns the server's lock_timeout off */
+        argv[n++] = "--lock-wait-timeout=30s";
     if (cli_text(cli, "table") != NULL) {
         argv[n++] = "--strict-names";
         argv[n++] = "--table";

@@ -134,7 +134,8 @@ def create_tablespace(cluster):
         os.rename(location, space_of(node))
         run(["ln", "-sfn", space_of(node), f"{node.data}/pg_tblspc/{oid}"])
         mapping = [{"tablespace-mapping": f"{space_of(other)}={space_of(node)}"} for other in nodes]
-        node.edit({"postgresql": {"basebackup": mapping}})
+        if isinstance(node, InitHost):
+            node.edit({"postgresql": {"basebackup": mapping}})
     primary.sql("checkpoint")  # so that no start replays the creation again
     lsn = primary.value("select pg_current_wal_flush_lsn()")
     for node in standbys:

@@ -101,10 +101,13 @@ struct config_vip {
 
 enum { PGBOUNCER_REMOTES_MAX = 8 };
 
+#define PGBOUNCER_SETTINGS_FILE "pgbouncer-settings.ini" /* beside include_file */
+
 struct config_pgbouncer {
     bool configured;
     char *include_file; /* NULL: there is no local PgBouncer */
     json_t *databases;  /* object or NULL */
+    bool manage_access; /* the agent also writes PgBouncer's settings for logins and TLS */
     char *host;
     int port;
     char *username, *password, *sslmode, *sslrootcert;

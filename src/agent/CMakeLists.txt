@@ -51,6 +51,7 @@ target_sources(core PRIVATE
   procedures/rolling_restart.c
   procedures/rotate.c
   procedures/single_restart.c
+  pooler/access.c
   pooler/include_file.c
   pooler/move.c
   pooler/pooler.c

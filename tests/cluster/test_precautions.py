@@ -1,12 +1,12 @@
 """Trouble is named before it costs anything: each state is real, and every member reports it."""
 
-import contextlib
 import os
 import signal
 import subprocess
 import threading
 from pathlib import Path
 
+import psycopg2
 import pytest
 
 import isolation
@@ -291,19 +291,29 @@ def test_a_poolers_real_state(make_cluster):
             poolers[new].admin(undo)
             wait_gone(cluster, code)
 
-        # `postgres` stays behind from the former `*`, and nothing repoints it.
+        # PgBouncer would keep the former `*`. On the other host pgbouncer.ini has one of its own, which no client uses.
         poolers[old].wait_serves(old)
         reload(old, pgbouncer={"databases": {"template1": ""}})
         wait_for(lambda: "template1" in poolers[old].admin("SHOW DATABASES"), "the new include file")
+        sample = poolers[new].ini.read_text()
+        poolers[new].ini.write_text(f"{sample}[databases]\n* = host=127.0.0.1 port={old.pg_port}\n")
         switch_over(cluster)
         cluster.wait_healthy()
-        with contextlib.closing(poolers[old].connect()) as client, client.cursor() as cursor:
-            cursor.execute("select pg_is_in_recovery()")
-            assert cursor.fetchone() == (True,)
-            poolers[old].connect().close()  # SHOW DATABASES omits one that was taken for idle during its only login
-            assert f"leads to {old.name}" in seen(cluster, "pgbouncer_failing", "wrong", old)
-        poolers[old].kill()
-        poolers[old].start()
+        poolers[old].wait_serves(new, "template1")
+        with pytest.raises(psycopg2.OperationalError, match="not_in_pgbouncer_databases"):
+            poolers[old].connect().cursor().execute("select 1")
+        assert f"leads to {old.name}" in seen(cluster, "pgbouncer_failing", "wrong", new)
+        poolers[new].ini.write_text(sample)
+        poolers[new].kill()
+        poolers[new].start()
+        wait_gone(cluster, "pgbouncer_failing")
+
+        # A reload that fails after the include file.
+        poolers[old].ini.write_text((sample := poolers[old].ini.read_text()) + "no_such_setting = 1\n")
+        reload(old, pgbouncer={"databases": {"template1": "pool_size=3"}})
+        assert "stopped at an error" in seen(cluster, "pgbouncer_failing", "wrong", old)
+        poolers[old].ini.write_text(sample)
+        poolers[old].admin("RELOAD")
         wait_gone(cluster, "pgbouncer_failing")
 
         new.extra.pop("pgbouncer")
@@ -321,6 +331,8 @@ def test_a_pooler_exits_after_sigterm(make_cluster):
     pooler = one_per_node(cluster)[node]
     with running([pooler]):
         wait_routed(cluster.start(), {node: pooler})
+        if "PgBouncer 1.18" not in pooler.admin("SHOW VERSION"):
+            wait_for(lambda: "pgquorum" not in pooler.admin("SHOW CLIENTS"), "the agent to leave the console")
         pooler.process.terminate()
         wait_for(lambda: pooler.process.poll() is not None, f"the end of {PROGRAM}")
         seen(cluster, "pgbouncer_failing", "wrong", node)

@@ -1,11 +1,15 @@
 /* Every transition of the machines in pooler.h and move.h, and random runs against a model of PgBouncer. */
 
+#include "agent/pooler/access.h"
+#include "agent/pooler/include_file.h"
 #include "agent/pooler/move.h"
 #include "agent/pooler/pooler.h"
+#include "pgquorum/json.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -497,6 +501,53 @@ static void a_request_is_followed_once(void **state)
     MOVE(m, MOVE_DRAINING, .now_ms = 32, .stop_asked = 9);
 }
 
+/* ---- files ---- */
+
+static void assert_rule(const char *rule, const char *expected)
+{
+    char include[] = "/d/databases.ini";
+    json_t *dynamic = json_pack("{s:[s]}", "pg_hba", rule), *hosts = json_pack("[s]", "10.0.0.1/32");
+    json_t *files = access_files(&(struct config){.pgbouncer.include_file = include}, dynamic, hosts);
+
+    assert_string_equal(strstr(member_text(files, ACCESS_RULES), "md5\n") + strlen("md5\n"), expected);
+    json_decref(json_pack("[o, o, o]", files, dynamic, hosts));
+}
+
+static void admits_no_client_that_the_primary_refuses(void **state)
+{
+    (void)state;
+    assert_rule("hostssl all all {members} scram-sha-256", "hostssl all all 10.0.0.1/32 scram-sha-256\n");
+    assert_rule("host a, \"b c\" u 10.0.0.0 255.0.0.0 trust # x", "host a, \"b c\" u 10.0.0.0 255.0.0.0 md5\n");
+    assert_rule("host all all all md5", "host all all 0.0.0.0/0 md5\nhost all all ::/0 md5\n");
+    assert_rule("host all all samehost md5", "host all all 127.0.0.1/32 md5\nhost all all ::1/128 md5\n");
+    assert_rule("local all all peer", "");
+    assert_rule("host replication all all reject", "");
+    assert_rule("host all +staff 10.0.0.0/8 md5", "");
+    assert_rule("host all all .example.com md5", "");
+    assert_rule("host", "host all all 0.0.0.0/0 reject\nhost all all ::/0 reject\n");
+    assert_rule("host app +guests 10.0.0.0/8 reject", "host app all 10.0.0.0/8 reject\n");
+    assert_rule("host all u samenet reject", "host all u 0.0.0.0/0 reject\nhost all u ::/0 reject\n");
+    assert_rule("host all u samehost ldap ldapserver=x", "host all u 127.0.0.1/32 reject\nhost all u ::1/128 reject\n");
+    assert_rule("hostssl all u ::1/128 md5 clientcert=verify-ca", "hostssl all u ::1/128 reject\n");
+}
+
+static void replaces_only_a_wildcard_that_it_wrote(void **state)
+{
+    struct config config = {.pgbouncer.databases = json_pack("{s:n}", "app")};
+    struct include_file all = {0}, named = {0};
+
+    (void)state;
+    assert_true(include_file_set(&all, &(struct config){0}, NULL, 1, "old", 5432));
+    assert_true(include_file_set(&named, &config, NULL, 1, "new", 5432));
+    include_file_replace_wildcard(named.text, INCLUDE_FILE_HEADER);
+    assert_null(strstr(named.text, "\n*"));
+    include_file_replace_wildcard(named.text, all.text);
+    assert_non_null(strstr(named.text, "\n* = host=new port=5432 dbname=not_in_pgbouncer_databases\napp = "));
+    include_file_close(&all);
+    include_file_close(&named);
+    json_decref(config.pgbouncer.databases);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -518,6 +569,8 @@ int main(void)
         cmocka_unit_test(the_primary_stops_when_drained_or_late),
         cmocka_unit_test(pause_timeout_counts_from_the_end_of_a_conversion),
         cmocka_unit_test(a_request_is_followed_once),
+        cmocka_unit_test(admits_no_client_that_the_primary_refuses),
+        cmocka_unit_test(replaces_only_a_wildcard_that_it_wrote),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -136,7 +136,7 @@ int console_send(struct console *c, const char *command, uint64_t timeout_ms)
     return c->sql != NULL ? query(c) : open_connection(c);
 }
 
-void console_renew(struct console *c)
+void console_release(struct console *c)
 {
     if (c->sql != NULL && sql_server_version(c->sql) >= WAITS_FOR_CLIENTS_VERSION)
         disconnect(c);

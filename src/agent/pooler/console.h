@@ -1,7 +1,7 @@
 #ifndef PGQUORUM_POOLER_CONSOLE_H
 #define PGQUORUM_POOLER_CONSOLE_H
 
-/* A non-blocking client of PgBouncer's admin console. It connects when needed and stays connected. */
+/* A non-blocking client of PgBouncer's admin console. It connects when needed. */
 
 #include "pgquorum/config.h"
 #include "pgquorum/err.h"
@@ -39,9 +39,9 @@ struct console {
 bool console_set_login(struct console *c, const struct config_pgbouncer *config);
 /* One command at a time. Returns 0 and calls `answered` later, or an error with `errmsg`. */
 int console_send(struct console *c, const char *command, uint64_t timeout_ms);
-/* From 1.23 on, SIGTERM makes PgBouncer refuse new clients and wait for the others, this console included. There the
- * next command uses a new connection, which lets it exit or shows the refusal. */
-void console_renew(struct console *c);
+/* From 1.23 on, SIGTERM makes PgBouncer refuse new clients and wait for the others, this console included. There this
+ * closes the connection; call it when no command is about to follow. */
+void console_release(struct console *c);
 bool console_has_show_state(const struct console *c);
 /* A value by its column's name, which unlike its position is the same in all versions; "" if absent. */
 const char *console_value(const PGresult *rows, int row, const char *column);

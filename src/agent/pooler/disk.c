@@ -2,8 +2,10 @@
 
 #include "include_file.h"
 #include "os/fs.h"
+#include "pgquorum/text.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -12,32 +14,50 @@ struct disk_job {
     struct work work; /* first */
     enum disk_action action;
     char *path, *text;
+    json_t *beside;
     struct job outcome;
     disk_cb cb;
     void *ctx;
 };
 
-static char *read_if_present(struct disk_job *job)
+static char *read_if_present(struct disk_job *job, const char *path)
 {
     size_t len;
-    char *text = file_read(job->path, &len);
+    char *text = file_read(path, &len);
 
     if (text == NULL && errno != ENOENT)
-        file_failed(&job->outcome, "read", job->path);
+        file_failed(&job->outcome, "read", path);
     return text;
 }
 
+/* Without a text it only creates the file. */
+static void write_own(struct disk_job *job, const char *path, const char *present, const char *text, int mode)
+{
+    if (present != NULL && present[0] != '\0' && !starts_with(present + 1, " Written by pgquorum"))
+        errmsg_set(job->outcome.errmsg, "%s was not written by pgquorum: empty it, or change pgbouncer.include_file",
+                   path);
+    else if (job->outcome.errmsg[0] == '\0' && (present == NULL || (text != NULL && strcmp(present, text) != 0)))
+        write_atomically(&job->outcome, path, text != NULL ? text : INCLUDE_FILE_HEADER, mode | FILE_SECRET, false);
+}
+
+/* The include file comes last, so that its marker stands for the others too. */
 static void write_include(struct disk_job *job)
 {
-    static const char ours[] = "; Written by pgquorum";
-    char *present = read_if_present(job);
+    char path[PATH_MAX], *present;
+    const char *name;
+    json_t *text;
 
-    if (present != NULL && present[0] != '\0' && strncmp(present, ours, strlen(ours)) != 0)
-        errmsg_set(job->outcome.errmsg, "%s was not written by pgquorum: empty it, or change pgbouncer.include_file",
-                   job->path);
-    else if (job->outcome.err == 0 && (present == NULL || (job->text != NULL && strcmp(present, job->text) != 0)))
-        write_atomically(&job->outcome, job->path, job->text != NULL ? job->text : INCLUDE_FILE_HEADER,
-                         0644 | FILE_SECRET, false);
+    json_object_foreach(job->beside, name, text)
+    {
+        snprintf(path, sizeof(path), "%.*s/%s", (int)(strrchr(job->path, '/') - job->path), job->path, name);
+        present = read_if_present(job, path);
+        write_own(job, path, present, json_string_value(text), 0600);
+        free(present);
+    }
+    present = read_if_present(job, job->path);
+    if (present != NULL && job->text != NULL)
+        include_file_replace_wildcard(job->text, present);
+    write_own(job, job->path, present, job->text, 0644);
     free(present);
 }
 
@@ -47,7 +67,7 @@ static void run(struct work *work)
 
     switch (job->action) {
     case DISK_READ:
-        job->text = read_if_present(job);
+        job->text = read_if_present(job, job->path);
         break;
     case DISK_WRITE:
     case DISK_SYNC:
@@ -67,6 +87,7 @@ static void disk_job_free(struct disk_job *job)
 {
     free(job->path);
     free(job->text);
+    json_decref(job->beside);
     free(job);
 }
 
@@ -80,7 +101,7 @@ static void done(struct work *work)
 }
 
 struct disk_job *disk_start(const struct port_work *work, enum disk_action action, const char *path, const char *text,
-                            disk_cb cb, void *ctx)
+                            const json_t *beside, disk_cb cb, void *ctx)
 {
     struct disk_job *job = malloc(sizeof(*job));
 
@@ -89,7 +110,8 @@ struct disk_job *disk_start(const struct port_work *work, enum disk_action actio
     *job = (struct disk_job){.work = {.run = run, .done = done}, .action = action, .cb = cb, .ctx = ctx};
     job->path = strdup(path);
     job->text = text != NULL ? strdup(text) : NULL;
-    if (job->path == NULL || (text != NULL && job->text == NULL)) {
+    job->beside = json_deep_copy(beside);
+    if (job->path == NULL || (text != NULL && job->text == NULL) || (beside != NULL && job->beside == NULL)) {
         disk_job_free(job);
         return NULL;
     }

@@ -6,6 +6,8 @@
 #include "pgquorum/err.h"
 #include "pgquorum/ports.h"
 
+#include <jansson.h>
+
 enum disk_action {
     DISK_READ,    /* a missing file is no error */
     DISK_WRITE,   /* survives the agent */
@@ -19,9 +21,10 @@ struct disk_job;
 /* `errmsg` is "" on success. `text` is the content that was read, NULL none. Both are borrowed. */
 typedef void (*disk_cb)(void *ctx, const char *errmsg, const char *text);
 
-/* Copies the texts. NULL when out of memory. The job frees itself after the callback. */
+/* Copies the texts. For DISK_INCLUDE, `beside` may have those of more files in the same directory, by name. NULL when
+ * out of memory. The job frees itself after the callback. */
 struct disk_job *disk_start(const struct port_work *work, enum disk_action action, const char *path, const char *text,
-                            disk_cb cb, void *ctx);
+                            const json_t *beside, disk_cb cb, void *ctx);
 /* No callback follows. Accepts NULL. */
 void disk_abandon(struct disk_job *job);
 

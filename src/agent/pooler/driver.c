@@ -13,6 +13,9 @@ enum { DISK_TIMEOUT_MS = 2000,
        THOROUGH_EVERY_MS = 20000,
        ASTRAY_MS = 4000 };
 
+/* A name that no configuration has. */
+#define WILDCARD_PROBE "pgquorum_wildcard"
+
 static uint64_t driver_now(const struct driver *d)
 {
     return d->context->clock->now_ms(d->context->clock->ctx);
@@ -83,7 +86,7 @@ static void start_disk(struct driver *d, enum disk_action action, const char *pa
         disk_hangs(d);
         return;
     }
-    d->job = disk_start(d->context->work, action, path, text, disk_done, d);
+    d->job = disk_start(d->context->work, action, path, text, d->written.access, disk_done, d);
     d->job_until_ms = driver_now(d) + DISK_TIMEOUT_MS;
     if (d->job == NULL)
         end_file_step(d, "out of memory", NULL);
@@ -203,19 +206,25 @@ static void judge_other_databases(struct driver *d, const PGresult *rows)
     unsigned n = agent_members(d->context->agent, members, MEMBERS_MAX);
     const char *standby = NULL;
     char text[REASON_LEN] = "";
+    bool current = false, wildcard_seen = false;
 
     for (int row = 0; row < PQntuples(rows) && !d->result.outdated; row++) {
+        wildcard_seen = wildcard_seen || has_value(rows, row, "name", WILDCARD_PROBE);
         for (const struct agent_member *m = members; m < members + n; m++) {
+            current = current || (m->leader && m->port == d->written.port && strcmp(m->host, d->written.host) == 0);
             if (!m->leader && m->host[0] != '\0' && leads_to(rows, row, m->host, m->port) &&
                 has_value(rows, row, "name", console_value(rows, row, "database")) && !leads_to_primary(d, rows, row))
                 standby = m->name;
         }
     }
+    if (d->wildcard_asked && !wildcard_seen && !d->result.outdated)
+        return; /* PgBouncer hides an unused database within a moment; ask again */
+    d->wildcard_known = standby == NULL && !d->result.outdated;
     if (standby == NULL || agent_cluster_unlocked(d->context->agent))
         d->astray_ms = 0;
     else if (d->astray_ms == 0)
         d->astray_ms = driver_now(d);
-    else if (driver_now(d) >= d->astray_ms + ASTRAY_MS)
+    if (d->astray_ms != 0 && (current || driver_now(d) >= d->astray_ms + ASTRAY_MS))
         snprintf(text, sizeof(text),
                  "a database leads to %.63s, which is not the leader: see SHOW DATABASES, then correct pgbouncer.ini "
                  "or pgbouncer.databases, or restart PgBouncer",
@@ -225,7 +234,7 @@ static void judge_other_databases(struct driver *d, const PGresult *rows)
 
 static void judge_include(struct driver *d, const PGresult *rows)
 {
-    bool loaded = false, overridden = false;
+    bool loaded = false, overridden = false, partly = false;
     char text[ERRMSG_LEN];
 
     for (int row = 0; row < PQntuples(rows); row++) {
@@ -234,13 +243,17 @@ static void judge_include(struct driver *d, const PGresult *rows)
         if (strcmp(name, INCLUDE_FILE_MARKER) == 0) {
             loaded = has_value(rows, row, "database", d->written.label);
             d->result.elsewhere = !leads_to_primary(d, rows, row);
+        } else if (has_value(rows, row, "database", INCLUDE_FILE_MARKER)) {
+            partly = partly || strcmp(name, d->written.label) != 0;
         } else if (json_object_get(d->context->config->pgbouncer.databases, name) != NULL) {
             overridden = overridden || !leads_to_primary(d, rows, row);
         }
     }
     d->result.outdated = !loaded || overridden;
     if (!d->result.outdated) {
-        set_problem(d, PROBLEM_RELOAD, "");
+        set_problem(d, PROBLEM_RELOAD,
+                    partly ? "RELOAD stopped at an error in pgbouncer.ini: see PgBouncer's log, correct it and reload"
+                           : "");
     } else if (d->machine.route == ROUTE_RELOADED) {
         errmsg_set(text, "RELOAD did not point it at the primary: %s %s",
                    loaded ? "pgbouncer.ini redefines a database of"
@@ -281,14 +294,27 @@ static void got_databases(struct driver *d, int err, const PGresult *rows)
         succeed(d);
 }
 
+/* No command shows the `*` line. This one makes a database from it, or is refused if there is none. */
+static void asked_wildcard(struct driver *d, int err, const PGresult *rows)
+{
+    (void)rows;
+    d->wildcard_asked = err == 0;
+    if (err == 0 || err == ERR_SQL)
+        send_command(d, "SHOW DATABASES", got_databases);
+    else
+        fail(d, err);
+}
+
 static void inspect(struct driver *d)
 {
     d->thorough = d->machine.state == POOLER_ACTIVE && d->machine.request == 0 && driver_now(d) >= d->thorough_ms;
-    if (d->thorough) {
+    if (d->thorough)
         d->thorough_ms = driver_now(d) + THOROUGH_EVERY_MS;
-        console_renew(&d->console);
-    }
-    send_command(d, "SHOW DATABASES", got_databases);
+    d->wildcard_asked = false;
+    if (d->wildcard_known || d->written.text == NULL)
+        send_command(d, "SHOW DATABASES", got_databases);
+    else
+        send_command(d, "RECONNECT " WILDCARD_PROBE, asked_wildcard);
 }
 
 /* The next inspection judges the effect, so that a refusal cannot hold up RESUME. */
@@ -453,6 +479,7 @@ static void start_step(struct driver *d, enum pooler_step step)
         inspect(d);
         break;
     case STEP_RELOAD:
+        d->wildcard_known = false;
         send_command(d, "RELOAD", reloaded);
         break;
     case STEP_COUNT_LOGINS:
@@ -480,6 +507,8 @@ void driver_run(struct driver *d, const struct pooler_input *in)
         disk_hangs(d);
     if (d->machine.step == STEP_NONE)
         start_step(d, pooler_advance(&d->machine, in));
+    if (pooler_settled(&d->machine) && !in->moving)
+        console_release(&d->console);
 }
 
 uint64_t driver_due_ms(const struct driver *d, uint64_t now_ms)

@@ -18,6 +18,7 @@ struct driver_context {
     const struct port_work *work;
     struct log *log;
     const struct config *config;
+    uint64_t loaded_us; /* wall clock of that configuration's load */
     const struct agent *agent;
     struct include_file wanted;
     bool spare_connections; /* the server that `wanted` replaced still serves its clients */
@@ -47,6 +48,8 @@ struct driver {
     size_t next;             /* in the list that the running step walks */
     unsigned held_databases; /* of those that lead to the cluster: paused or disabled by an operator */
     uint64_t astray_ms;      /* since when a database leads to a standby, 0 none does */
+    bool wildcard_known;     /* since the last reload, an inspection has shown where `*` leads */
+    bool wildcard_asked;     /* the running inspection has made a database from `*` */
     bool thorough;           /* the running inspection may leave a line in PgBouncer's log, ... */
     uint64_t thorough_ms;    /* ... and the next one that may */
     char problems[PROBLEMS][REASON_LEN];

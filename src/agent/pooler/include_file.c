@@ -1,6 +1,8 @@
 #include "include_file.h"
 
+#include "access.h"
 #include "pgquorum/buf.h"
+#include "pgquorum/json.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -19,19 +21,30 @@ static bool host_is_plain(const char *host)
     return host[0] != '\0';
 }
 
-static void add_database(struct buf *text, const struct include_file *file, const char *name, const char *options)
+/* PgBouncer keeps a global auth_user for each database that it has seen, so a rotation would not reach those. */
+static void add_database(struct buf *text, const struct include_file *file, const char *auth_user, const char *name,
+                         const char *options)
 {
     bool more = options != NULL && options[0] != '\0';
 
-    buf_printf(text, "%s = host=%s port=%d%s%s\n", name, file->host, file->port, more ? " " : "", more ? options : "");
+    buf_printf(text, "%s = host=%s port=%d", name, file->host, file->port);
+    if (auth_user != NULL) {
+        buf_printf(text, " auth_user='");
+        for (; *auth_user != '\0'; auth_user++)
+            buf_printf(text, *auth_user == '\'' ? "'%c" : "%c", *auth_user);
+        buf_printf(text, "'");
+    }
+    buf_printf(text, "%s%s\n", more ? " " : "", more ? options : "");
 }
 
-bool include_file_set(struct include_file *file, json_t *databases, const char *host, int port)
+bool include_file_set(struct include_file *file, const struct config *config, json_t *access, uint64_t loaded_us,
+                      const char *host, int port)
 {
-    struct include_file next = {.port = port};
+    const char *name, *auth_user = access != NULL ? config->postgresql.superuser.username : NULL;
+    const char *rules = member_text(access, ACCESS_RULES), *settings = member_text(access, PGBOUNCER_SETTINGS_FILE);
+    struct include_file next = {.access = access, .port = port};
+    json_t *databases = config->pgbouncer.databases, *options;
     char marker[2 * NAME_LEN];
-    const char *name;
-    json_t *options;
     struct buf text;
     bool ok;
 
@@ -41,17 +54,29 @@ bool include_file_set(struct include_file *file, json_t *databases, const char *
     buf_init(&text, TEXT_MAX);
     buf_printf(&text, "%s", INCLUDE_FILE_HEADER);
     if (json_object_size(databases) == 0)
-        add_database(&text, &next, "*", NULL);
+        add_database(&text, &next, auth_user, "*", NULL);
+    else if (json_object_get(databases, "*") == NULL)
+        add_database(&text, &next, auth_user, INCLUDE_FILE_UNLISTED, "dbname=not_in_pgbouncer_databases");
     json_object_foreach(databases, name, options)
-        add_database(&text, &next, name, json_string_value(options));
-    next.version = crc32c(0, text.bytes, text.len) | 1;
+        add_database(&text, &next, auth_user, name, json_string_value(options));
+    next.version = crc32c(crc32c(crc32c(0, text.bytes, text.len), rules, strlen(rules)), settings, strlen(settings));
+    next.version = crc32c(next.version, &loaded_us, access != NULL ? sizeof(loaded_us) : 0) | 1;
     snprintf(next.label, sizeof(next.label), "pgquorum_%08" PRIx32, next.version);
     snprintf(marker, sizeof(marker), "dbname=%s", next.label);
-    add_database(&text, &next, INCLUDE_FILE_MARKER, marker);
+    add_database(&text, &next, NULL, next.label, "dbname=" INCLUDE_FILE_MARKER);
+    add_database(&text, &next, NULL, INCLUDE_FILE_MARKER, marker);
     next.text = (char *)(uintptr_t)buf_cstr(&text);
     ok = !text.failed && include_file_copy(file, &next);
     buf_close(&text);
     return ok;
+}
+
+void include_file_replace_wildcard(char *text, const char *former)
+{
+    char *comment = strstr(text, "\n" INCLUDE_FILE_UNLISTED);
+
+    if (comment != NULL && strstr(former, "\n* = ") != NULL)
+        memmove(comment + 1, comment + 2, strlen(comment + 1));
 }
 
 bool include_file_copy(struct include_file *to, const struct include_file *from)
@@ -60,7 +85,8 @@ bool include_file_copy(struct include_file *to, const struct include_file *from)
 
     if (text == NULL && from->text != NULL)
         return false;
-    free(to->text);
+    json_incref(from->access);
+    include_file_close(to);
     *to = *from;
     to->text = text;
     return true;
@@ -69,5 +95,6 @@ bool include_file_copy(struct include_file *to, const struct include_file *from)
 void include_file_close(struct include_file *file)
 {
     free(file->text);
+    json_decref(file->access);
     *file = (struct include_file){0};
 }

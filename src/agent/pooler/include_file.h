@@ -3,29 +3,35 @@
 
 /* Pure: the file with which the local PgBouncer finds the primary.
  *
- * RELOAD reports success even if it loaded nothing. So the file ends with a marker database whose dbname is the
- * checksum of the lines before it, and SHOW DATABASES tells which version is in effect. */
+ * Before 1.25 RELOAD reports success even if it failed. So the file ends with two markers, which SHOW DATABASES shows.
+ * INCLUDE_FILE_MARKER has the checksum of the lines before it as its dbname, and tells which version is in effect. The
+ * other has that checksum as its name. Only a reload that reads all of pgbouncer.ini drops the previous one.
+ *
+ * PgBouncer never forgets a `*` line; only another one replaces it. So a file without `*` has the comment
+ * INCLUDE_FILE_UNLISTED, which becomes such a line if the file that it replaces had one. It leads to no database. */
 
-#include "pgquorum/limits.h"
-
-#include <jansson.h>
-#include <stdbool.h>
-#include <stdint.h>
+#include "pgquorum/config.h"
 
 #define INCLUDE_FILE_HEADER "; Written by pgquorum, which overwrites changes. See pgbouncer.databases.\n"
 #define INCLUDE_FILE_MARKER "pgquorum_route"
+#define INCLUDE_FILE_UNLISTED ";*"
 
 struct include_file {
     char *text;           /* owned; NULL while no primary is known */
+    json_t *access;       /* owned; the result of access_files(), or NULL */
     uint32_t version;     /* odd; 0 while no primary is known */
     char label[NAME_LEN]; /* the marker's dbname */
     char host[ADDR_LEN];
     int port;
 };
 
-/* `databases` maps names to connection options; NULL or empty stands for "*". Returns false and leaves `file` as it is
- * if the host cannot be written into the file, or memory is short. */
-bool include_file_set(struct include_file *file, json_t *databases, const char *host, int port);
+/* With `access`, the version also follows its rules and `loaded_us`, the time of the configuration's last reload: that
+ * is when passwords and certificates change. Returns false and leaves `file` as it is if the host cannot be
+ * written into the file, or memory is short. */
+bool include_file_set(struct include_file *file, const struct config *config, json_t *access, uint64_t loaded_us,
+                      const char *host, int port);
+/* Makes a `*` line of that comment in `text` if `former` has one. */
+void include_file_replace_wildcard(char *text, const char *former);
 bool include_file_copy(struct include_file *to, const struct include_file *from);
 void include_file_close(struct include_file *file);
 

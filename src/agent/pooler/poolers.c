@@ -2,7 +2,9 @@
 
 #include "pgquorum/poolers.h"
 
+#include "access.h"
 #include "move.h"
+#include "pgquorum/member_rules.h"
 #include "report.h"
 
 #include <stdio.h>
@@ -53,13 +55,25 @@ static const struct member_status *live_status(const struct poolers *p, const st
     return peer != NULL ? peer->status : NULL;
 }
 
+static json_t *wanted_access(const struct poolers *p)
+{
+    json_t *hosts = member_rules_hosts(agent_state(p->agent));
+    json_t *access = access_files(p->context.config, agent_dynconf(p->agent)->postgresql, hosts);
+
+    json_decref(hosts);
+    return access;
+}
+
 static void point_at(struct poolers *p, const struct reports *reports, const struct agent_member *primary)
 {
     struct driver_context *c = &p->context;
     const struct member_status *former = live_status(p, reports, p->primary);
     bool moved = c->wanted.port != primary->port || strcmp(c->wanted.host, primary->host) != 0;
+    json_t *access = c->config->pgbouncer.manage_access ? wanted_access(p) : NULL;
+    bool set = include_file_set(&c->wanted, c->config, access, c->loaded_us, primary->host, primary->port);
 
-    if (!include_file_set(&c->wanted, c->config->pgbouncer.databases, primary->host, primary->port)) {
+    json_decref(access);
+    if (!set) {
         if (log_changed(&p->bad_host, poolers_now(p), 0, primary->host))
             log_warning(c->log, "PgBouncer cannot be pointed at %s: \"%s\" is not a host name or an IP address",
                         primary->name, primary->host);
@@ -309,6 +323,7 @@ void poolers_reconfigure(struct poolers *p, const struct config *config)
     int port;
 
     p->context.config = config;
+    p->context.loaded_us = p->context.clock->wall_us(p->context.clock->ctx);
     for (unsigned i = 0; i < p->drivers_nr; i++)
         p->drivers[i]->retired = true;
     if (section->include_file != NULL)

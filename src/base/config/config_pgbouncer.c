@@ -84,8 +84,10 @@ void config_check_pgbouncer(struct loading *l)
     if (c->include_file != NULL && (c->include_file[0] != '/' || strlen(c->include_file) >= PATH_LEN))
         config_problem(l, "pgbouncer.include_file", "expected an absolute path of less than %d bytes", PATH_LEN);
     if (c->include_file == NULL && (c->databases != NULL || config_value(l, "pgbouncer.host") != NULL ||
-                                    config_value(l, "pgbouncer.port") != NULL))
+                                    config_value(l, "pgbouncer.port") != NULL || c->manage_access))
         config_problem(l, "pgbouncer.include_file", "is missing; a local PgBouncer needs it");
+    if (c->manage_access && config_value(l, "postgresql.authentication.superuser") == NULL)
+        config_problem(l, "pgbouncer.manage_access", "needs postgresql.authentication.superuser to read passwords");
     if (c->host[0] == '\0' || c->host[strcspn(c->host, ",\b\t\n\f\r")] != '\0' || strlen(c->host) >= ADDR_LEN)
         config_problem(l, "pgbouncer.host", "expected one socket directory or host");
     if (c->remote.n > PGBOUNCER_REMOTES_MAX)

@@ -1,0 +1,150 @@
+#include "access.h"
+
+#include "pgquorum/buf.h"
+#include "pgquorum/member_rules.h"
+#include "pgquorum/pgconf.h"
+#include "pgquorum/text.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+
+#define NOTICE " Written by pgquorum, which overwrites changes. See pgbouncer.manage_access.\n"
+
+/* The owner of a database chooses its search_path, so every name and operator is qualified. */
+static const char auth_query[] =
+    "SELECT rolname, rolpassword FROM pg_catalog.pg_authid WHERE rolname OPERATOR(pg_catalog.=) $1 AND rolcanlogin "
+    "AND (rolvaliduntil OPERATOR(pg_catalog.<) pg_catalog.now()) IS NOT TRUE";
+
+enum { TEXT_MAX = 1 << 20,
+       FIELD_LEN = 256 };
+enum field { TYPE,
+             DATABASE,
+             USER,
+             ADDRESS,
+             METHOD,
+             NEXT,
+             FIELDS };
+
+static bool is_address(const char *text)
+{
+    char host[FIELD_LEN];
+    struct in6_addr address;
+
+    snprintf(host, sizeof(host), "%.*s", (int)strcspn(text, "/"), text);
+    return inet_pton(AF_INET, host, &address) == 1 || inet_pton(AF_INET6, host, &address) == 1;
+}
+
+/* False for names that PgBouncer reads differently: groups, files, regular expressions and some keywords. */
+static bool names_are_plain(const char *names)
+{
+    return names[0] != '\0' && strpbrk(names, "+@/") == NULL && strstr(names, "samerole") == NULL &&
+           strstr(names, "samegroup") == NULL && strstr(names, "replication") == NULL;
+}
+
+/* A list continues after a comma and blanks. */
+static void split_rule(const char *at, char fields[FIELDS][FIELD_LEN])
+{
+    for (unsigned i = 0; i < FIELDS; i++) {
+        const char *begin = at += strspn(at, " \t");
+
+        for (bool quoted = false; *at != '\0' && (quoted || strchr(" \t#", *at) == NULL); at++) {
+            quoted ^= *at == '"';
+            at += *at == ',' ? strspn(at + 1, " \t") : 0;
+        }
+        snprintf(fields[i], FIELD_LEN, "%.*s", (int)(at - begin), begin);
+    }
+}
+
+/* PgBouncer skips a rule that it cannot read, and it can pass on only passwords. So a rule with another method
+ * rejects, and a rejection is widened until PgBouncer can read it. */
+static void add_rule(struct buf *out, const char *rule)
+{
+    static const char *const everywhere[] = {"0.0.0.0/0", "::/0"}, *const loopback[] = {"127.0.0.1/32", "::1/128"};
+    char f[FIELDS][FIELD_LEN], address[2 * FIELD_LEN], method[FIELD_LEN + 2];
+    const char *const *addresses = NULL;
+    bool masked, admits, plain_database, plain_user;
+
+    split_rule(rule, f);
+    if (!starts_with(f[TYPE], "host") || same_text(f[TYPE], "hostgssenc") || same_text(f[DATABASE], "replication"))
+        return;
+    masked = is_address(f[METHOD]);
+    snprintf(address, sizeof(address), "%s%s%s", f[ADDRESS], masked ? " " : "", masked ? f[METHOD] : "");
+    snprintf(method, sizeof(method), " %s ", f[masked ? NEXT : METHOD]);
+    admits = strstr(" scram-sha-256 md5 password trust ", method) != NULL && strstr(rule, "clientcert=") == NULL;
+    plain_database = names_are_plain(f[DATABASE]);
+    plain_user = names_are_plain(f[USER]);
+    if (same_text(address, "samehost"))
+        addresses = loopback;
+    else if (same_text(address, "all") || (!admits && !is_address(f[ADDRESS])))
+        addresses = everywhere;
+    if (admits && (!plain_database || !plain_user || (addresses == NULL && !is_address(f[ADDRESS]))))
+        return;
+    for (unsigned i = 0; i < (addresses != NULL ? 2 : 1); i++) /* md5 uses SCRAM if the stored password allows it */
+        buf_printf(out, "%s %s %s %s %s\n", same_text(f[TYPE], "hostnogssenc") ? "host" : f[TYPE],
+                   plain_database ? f[DATABASE] : "all", plain_user ? f[USER] : "all",
+                   addresses != NULL ? addresses[i] : address,
+                   !admits ? "reject" : (same_text(method, " scram-sha-256 ") ? "scram-sha-256" : "md5"));
+}
+
+static void add_rules(struct buf *out, const json_t *local, const json_t *dynamic, const json_t *hosts)
+{
+    const json_t *own = pgconf_setting(local, dynamic, "pg_hba_primary");
+    json_t *rules = member_rules_expand(own != NULL ? own : pgconf_setting(local, dynamic, "pg_hba"), hosts);
+
+    buf_printf(out, "#" NOTICE "local all all md5\n");
+    for (size_t i = 0; i < json_array_size(rules); i++) {
+        if (json_is_string(json_array_get(rules, i)))
+            add_rule(out, json_string_value(json_array_get(rules, i)));
+    }
+    out->failed |= rules == NULL;
+    json_decref(rules);
+}
+
+static void add_quoted(struct buf *out, const char *text, char end)
+{
+    buf_printf(out, "\"");
+    for (; text != NULL && *text != '\0'; text++)
+        buf_printf(out, *text == '"' ? "\"%c" : "%c", *text);
+    buf_printf(out, "\"%c", end);
+}
+
+static void add_settings(struct buf *out, const struct config *config, const json_t *dynamic)
+{
+    const json_t *own = json_object_get(config->postgresql.settings, "parameters");
+    const char *cert = pgconf_setting_text(own, json_object_get(dynamic, "parameters"), "ssl_cert_file");
+    const char *key = pgconf_setting_text(own, json_object_get(dynamic, "parameters"), "ssl_key_file");
+    const char *path = config->pgbouncer.include_file;
+    const struct config_role *role = &config->postgresql.superuser;
+    int directory = (int)(strrchr(path, '/') - path);
+
+    buf_printf(out, ";" NOTICE "auth_type = hba\nauth_hba_file = %.*s/" ACCESS_RULES "\n", directory, path);
+    buf_printf(out, "auth_file = %.*s/" ACCESS_USERS "\nauth_query = %s\n", directory, path, auth_query);
+    buf_printf(out, "server_tls_sslmode = %s\n", role->sslmode != NULL ? role->sslmode : "prefer");
+    if (role->sslrootcert != NULL)
+        buf_printf(out, "server_tls_ca_file = %s\n", role->sslrootcert);
+    if (cert != NULL && cert[0] == '/' && key != NULL && key[0] == '/') /* the rules decide who must use TLS */
+        buf_printf(out, "client_tls_sslmode = prefer\nclient_tls_cert_file = %s\nclient_tls_key_file = %s\n", cert,
+                   key);
+}
+
+json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts)
+{
+    struct buf settings, users, rules;
+    json_t *files = NULL;
+
+    buf_init(&settings, TEXT_MAX);
+    buf_init(&users, TEXT_MAX);
+    buf_init(&rules, TEXT_MAX);
+    add_settings(&settings, config, dynamic);
+    buf_printf(&users, ";" NOTICE);
+    add_quoted(&users, config->postgresql.superuser.username, ' ');
+    add_quoted(&users, config->postgresql.superuser.password, '\n');
+    add_rules(&rules, config->postgresql.settings, dynamic, hosts);
+    if (!settings.failed && !users.failed && !rules.failed)
+        files = json_pack("{s:s, s:s, s:s}", PGBOUNCER_SETTINGS_FILE, buf_cstr(&settings), ACCESS_USERS,
+                          buf_cstr(&users), ACCESS_RULES, buf_cstr(&rules));
+    buf_close(&settings);
+    buf_close(&users);
+    buf_close(&rules);
+    return files;
+}

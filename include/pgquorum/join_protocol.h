@@ -91,6 +91,8 @@ json_t *join_offer_for(const json_t *offers, bool witness);
 json_t *join_offer_to(const json_t *offers, bool witness, const struct join_request *request);
 /* The program of each command in its `postgresql` section, by key; a new reference. Arguments may be secret. */
 json_t *join_offer_programs(const json_t *offer);
+/* Adds "shared_buffers" and "pgbouncer", for the new host's checks. `dynamic` is the cluster's `postgresql`. */
+void join_offer_needs(const json_t *offer, const json_t *dynamic, json_t *facts);
 bool join_offer_has_authority(const json_t *offer);
 
 /* ---- what two database hosts must have in common (platform.c) ---- */

@@ -82,7 +82,8 @@ add_library(guard STATIC
   fencing/guard_kill.c
   vip/vip_keeper.c
   vip/vip_neighbour.c
-  vip/vip_netlink.c)
+  vip/vip_netlink.c
+  vip/vip_probe.c)
 target_link_libraries(guard PUBLIC core dep_mnl pthread)
 add_library(adopted STATIC postgres/conf/adopted.c) # also for `pgquorum migrate`
 target_link_libraries(adopted PUBLIC core dep_pq)

@@ -1,4 +1,9 @@
+add_custom_command(OUTPUT pgbouncer_ini.c
+  COMMAND ${CMAKE_COMMAND} -D INPUT=${CMAKE_SOURCE_DIR}/conf/pgbouncer-managed.ini -D OUTPUT=pgbouncer_ini.c
+          -D NAME=pgbouncer_ini -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
+  DEPENDS ${CMAKE_SOURCE_DIR}/conf/pgbouncer-managed.ini ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
 add_library(cli STATIC
+  ${CMAKE_CURRENT_BINARY_DIR}/pgbouncer_ini.c
   cli.c
   backup/backup_setup.c
   backup/backup_verb.c
@@ -7,6 +12,7 @@ add_library(cli STATIC
   options.c
   verbs.c
   client/cluster_ids.c
+  client/connection.c
   client/find.c
   client/foreign.c
   client/member_args.c
@@ -56,6 +62,7 @@ add_library(cli STATIC
   setup/account.c
   setup/address.c
   setup/adopt.c
+  setup/application.c
   setup/callers.c
   setup/debian.c
   setup/defaults.c
@@ -64,7 +71,10 @@ add_library(cli STATIC
   setup/from_backup.c
   setup/host.c
   setup/init.c
+  setup/memory.c
   setup/output.c
+  setup/pgbouncer.c
+  setup/pgbouncer_verb.c
   setup/postgres.c
   setup/program.c
   setup/rules.c
@@ -90,4 +100,4 @@ add_library(cli STATIC
   upgrade/restart_agent_verb.c
   upgrade/service_unit.c)
 # Most verbs are clients of the REST API; those for a broken cluster work on the Raft directory itself.
-target_link_libraries(cli PUBLIC httpclient backup joinprotocol raftdcs adopted os)
+target_link_libraries(cli PUBLIC httpclient backup joinprotocol raftdcs adopted guard os)

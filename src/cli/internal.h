@@ -237,6 +237,7 @@ int state_verb(struct cli *cli);
 int slots_verb(struct cli *cli);
 int version_verb(struct cli *cli);
 int dsn_verb(struct cli *cli);
+int pgbouncer_verb(struct cli *cli);
 int restart_verb(struct cli *cli);
 int procedure_verb(struct cli *cli);
 int backup_verb(struct cli *cli);

@@ -29,6 +29,8 @@ static const struct cli_option init_options[] = {
     {0, "original-gone", NULL, "With --from-backup: the original will never run again, so continue its backups"},
     REPOSITORY_OPTIONS,
     {0, "scope", "NAME", "The cluster's name; default main"},
+    {0, "database", "NAME", "Also create this database, and a role of that name as its owner"},
+    {0, "pgbouncer", NULL, "Run PgBouncer on every database host"},
     {0, "vip", "ADDRESS/PREFIX", "A virtual IP that follows the primary"},
     {0, "allow", "NETWORK", "Also admit clients from there, such as 10.1.0.0/16. May be repeated"},
     {0, "locale", "LOCALE", "The locale of a new database; default C.UTF-8"},
@@ -97,10 +99,19 @@ static const struct cli_option show_config_options[] = {
 static const struct cli_option dsn_options[] = {
     ROLE_OPTION,
     {'m', "member", "NAME", "Name of a member"},
-    {'f', "format", "FORMAT", "host (one member), uri or jdbc (all members; finds the right one by itself)"},
-    {0, "dbname", "NAME", "Database for uri and jdbc, default postgres"},
-    {0, "username", "NAME", "User for uri and jdbc"},
+    {'f', "format", "FORMAT", "host (one member), or uri, jdbc or node (for libpq, pgJDBC and node-postgres)"},
+    {0, "via", "ROUTE", "members, vip or pgbouncer; default members, but for jdbc and node a virtual IP"},
+    {0, "dbname", "NAME", "Database for uri, jdbc and node, default postgres"},
+    {0, "username", "NAME", "User for uri, jdbc and node"},
+    {0, "answer-timeout", "SECONDS", "jdbc, node: give up on any statement whose answer takes longer"},
     GROUP_OPTION,
+    OPTIONS_END,
+};
+static const struct cli_option pgbouncer_options[] = {
+    PGBOUNCER_PORT_OPTION,
+    {0, "no-start", NULL, "Write the files, but do not start PgBouncer"},
+    {0, "timeout", "SECONDS", "Stop waiting after this long without progress; default 120"},
+    {'f', "format", "FORMAT", "Output format: pretty or json"},
     OPTIONS_END,
 };
 static const struct cli_option restart_options[] = {
@@ -332,6 +343,8 @@ static const struct cli_verb verbs[] = {
      "[OPTIONS] [CLUSTER_NAME | check SLOT | wait [SLOT]]", "slots check cdc --lsn 16/B374D848", slots_verb, slots_options},
     {"dsn", "Print a connection string", "[OPTIONS] [CLUSTER_NAME]", "dsn -f uri --dbname app", dsn_verb,
      dsn_options},
+    {"pgbouncer", "Install PgBouncer on this host, and let the agent manage it", "[OPTIONS] setup", "pgbouncer setup",
+     pgbouncer_verb, pgbouncer_options},
     {"query", "Run SQL on a member", "[OPTIONS] [CLUSTER_NAME]", "query -r replica -c 'SELECT now()'", query_verb,
      query_options},
     {"join", "Add this host to a cluster; without a token, follow the configured node until it is a member",

@@ -2,6 +2,7 @@
 #include "pgquorum/authority.h"
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/join_protocol.h"
+#include "pgquorum/json.h"
 
 #include <assert.h>
 #include <string.h>
@@ -45,6 +46,17 @@ json_t *join_offer_programs(const json_t *offer)
 
     add_programs(programs, "", json_object_get(json_object_get(offer, "config"), "postgresql"));
     return programs;
+}
+
+void join_offer_needs(const json_t *offer, const json_t *dynamic, json_t *facts)
+{
+    const json_t *config = json_object_get(offer, "config");
+    const json_t *own = json_object_get(json_object_get(config, "postgresql"), "parameters");
+    const json_t *size = json_given(own, "shared_buffers");
+
+    size = size != NULL ? size : json_given(json_object_get(dynamic, "parameters"), "shared_buffers");
+    json_add(facts, "shared_buffers", json_deep_copy(size));
+    json_add(facts, "pgbouncer", json_copy(json_object_get(json_object_get(config, "pgbouncer"), "manage_access")));
 }
 
 bool join_offer_has_authority(const json_t *offer)

@@ -151,6 +151,7 @@ static void finish_check(void *ctx)
         json_object_set_new(facts, "data_bytes", json_integer((json_int_t)survey->data_bytes));
         json_object_set_new(facts, "tablespaces", json_deep_copy(survey->tablespaces));
         json_object_set_new(facts, "programs", join_offer_programs(offer_for(session)));
+        join_offer_needs(offer_for(session), json_object_get(config, "postgresql"), facts);
         json_add_true(facts, "backups", backup_configured(config, &(struct backup_settings){0}));
         json_object_set_new(facts, "authority", json_boolean(join_offer_has_authority(offer_for(session))));
     }

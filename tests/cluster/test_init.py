@@ -1,11 +1,14 @@
 """`pgquorum init` as root on a Debian host without systemd."""
 
+import contextlib
 import json
 import os
 import pwd
 import re
 import signal
 from pathlib import Path
+
+import psycopg2
 
 from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
 from pgquorum_cluster import ROOT
@@ -55,6 +58,29 @@ def test_new_cluster_beside_debians_main(host):
     assert host.psql("select answer from kept", "-p", 5440) == "42"
 
 
+def test_an_applications_database_and_the_memory(host):
+    name = 'my "shop"; é'
+    small = Path(host.directory, "meminfo")
+    small.write_text("MemTotal: 8388608 kB\nMemAvailable: 2200000 kB\n")
+    sh("mount", "--bind", small, "/proc/meminfo")
+    host.init("--ignore-callers")
+    assert [host.psql(f"show {key}") for key in ("shared_buffers", "effective_cache_size", "maintenance_work_mem")] == [
+        "512MB", "1536MB", "128MB"]
+
+    result = host.command("init", "--database", name)
+    file = Path(result["password_file"])
+    password = file.read_text().strip()
+    assert result["changed"] and file.stat().st_mode & 0o777 == 0o600
+    assert password not in json.dumps(result) + host.logs()
+    assert not host.command("init", "--database", name)["changed"]
+    with contextlib.closing(psycopg2.connect(result["uri"], password=password)) as connection:
+        cursor = connection.cursor()
+        cursor.execute("create table t (); select current_database(), current_user, current_setting('is_superuser')")
+        assert cursor.fetchone() == (name, name, "off") and connection.info.ssl_in_use
+    host.psql("create database other")
+    assert "left as it is" in host.command("init", "--database", "other", code=1)["error"]
+
+
 def test_questions_on_a_terminal(host):
     host.create_main()
     host.add_interface("eth1", "192.168.7.1/24")
@@ -84,6 +110,9 @@ def test_refusals_change_nothing(host):
         (("--allow", "10.0.0.0/8 trust #"), 2, "--allow"),
         (("--vip", "10.7.0.100"), 2, "--vip"),
         (("--vip", f"{ADDRESS}/24"), 2, "own address"),
+        (("--database", "pg_x"), 2, "reserved"),
+        (("--database", "../x"), 2, "--database"),
+        (("--memory", "much"), 2, "--memory"),
         (("--locale", "xx_XX.UTF-8"), 2, "--locale"),
         (("--bin-dir", "/etc"), 1, "does not hold PostgreSQL"),
         (("--data-dir", used), 1, "not an empty directory"),

@@ -33,12 +33,16 @@ class Host(Node):
         self.name = name or label
 
     def setup(self, *arguments, before=(), **more):
-        """Runs init or join; returns the JSON output, with the exit code."""
-        result = run([*before, self.binary, "-c", self.config_path, arguments[0], "--format=json", "--no-start",
-                      "--name", self.name, "--port", self.pg_port, "--api-port", self.rest_port,
-                      "--raft-port", self.peer_port, "--bin-dir", bin_dir(), "--data-dir", self.data,
-                      "--raft-data-dir", self.raft, *arguments[1:]], check=False, limit=180, **more)
+        """Runs init or join; returns the JSON output, with the exit code. Many hosts share this machine's memory."""
+        small = ["--memory=512MB"] if "--memory" in run([self.binary, "help", "init"], check=False).stdout else []
+        result = self.run_setup([*before, self.binary, "-c", self.config_path, arguments[0], "--format=json",
+                                 "--no-start", "--name", self.name, "--port", self.pg_port,
+                                 "--api-port", self.rest_port, "--raft-port", self.peer_port, "--bin-dir", bin_dir(),
+                                 "--data-dir", self.data, "--raft-data-dir", self.raft, *small, *arguments[1:]], **more)
         return {**json.loads(result.stdout), "code": result.returncode, "stderr": result.stderr}
+
+    def run_setup(self, words, **more):
+        return run(words, check=False, limit=180, **more)
 
     def complete(self, *arguments, changed=True):
         """Runs the command, starts the agent as it says, and repeats it."""
@@ -112,6 +116,7 @@ def test_init_then_two_hosts_with_one_token(make_cluster):
     own.write_text("mine")
     expect_refusal(second, 1, "pgquorum did not write it", text)
     own.unlink()
+    expect_refusal(second, CHECK_FAILED, "shared_buffers of 128 MB need twice", text, "--memory=200MB")
 
     result = second.join(text)
     assert (result["voter"], result["failures_tolerated"]) == (False, 0)

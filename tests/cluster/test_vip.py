@@ -15,6 +15,7 @@ import pytest
 
 import isolation
 import processes
+from drivers import CabledHost
 from processes import wait_for
 from test_capabilities import capabilities
 from test_releases import build, neighbour  # noqa: F401
@@ -137,6 +138,28 @@ def test_follows_the_primary(make, vip):
         assert metric(second, "conflict") == "1" and cluster.holders() == [second]
     finally:
         stranger.close()
+
+
+@pytest.mark.parametrize("vip", [IPV4, IPV6])
+def test_a_new_address_that_a_neighbour_has(make, vip):
+    """Neither `init` nor a reload takes it."""
+    cluster = make(size=1, vip=vip, ttl=20)
+    node, = cluster.nodes
+    node.extra = {"vip": None}
+    node.write_config()
+    cluster.start().wait_healthy()
+    with contextlib.closing(Machine(cluster.network, 50)) as stranger:
+        stranger.ip("address", "add", vip, "dev", "eth0", *(["nodad"] if vip == IPV6 else []))
+        with contextlib.closing((founder := CabledHost(cluster, 9)).machine):
+            result = founder.setup("init", "--vip", vip)
+        assert (result["code"], result["changed"]) == (1, False) and stranger.mac in result["error"]
+
+        node.extra = {}
+        node.write_config()
+        node.process.send_signal(signal.SIGHUP)
+        wait_for(lambda: f"another machine ({stranger.mac}) has" in doctor(cluster), "the refusal")
+        assert cluster.holders() == [] and "the virtual IP is on" not in node.log()
+    wait_for(lambda: cluster.holders() == [node] and "error" not in node.vip(), "the address, once it is free")
 
 
 def test_lost_lease(make):

@@ -723,6 +723,34 @@ static void doctor_with_an_older_agent(void **state)
     assert_non_null(strstr(f->out, "ok     n1 is the leader\n"));
 }
 
+#define NOTICES "connect_timeout=2&tcp_user_timeout=2000&keepalives_idle=1&keepalives_interval=1"
+
+static void connection_routes(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER_OF(N1 ", " N2_WITH(", \"vip\": {\"address\": \"fd00::9/64\"}, \"pgbouncer\": "
+                                        "[{\"address\": \"/tmp:6432\", \"remote\": false}]"),
+                        ""),
+          "{\"config\": {\"ttl\": 30, \"postgresql\": {\"pg_hba\": [\"hostssl replication r all md5\"]}}}");
+    assert_run(f, 0, "", "dsn -f uri --via vip",
+               "postgresql://[fd00::9]:5432/postgres?connect_timeout=2&tcp_user_timeout=29000&keepalives_idle=1&"
+               "keepalives_interval=1&sslmode=require\n",
+               "");
+    assert_run(f, 0, "", "dsn -f jdbc",
+               "jdbc:postgresql://[fd00::9]:5432/postgres?connectTimeout=2&tcpKeepAlive=true&sslmode=require\n", "");
+    assert_run(f, 0, "", "dsn -f jdbc --via pgbouncer --answer-timeout 5",
+               "jdbc:postgresql://10.0.0.12:6432/postgres?connectTimeout=2&tcpKeepAlive=true&socketTimeout=5&"
+               "prepareThreshold=0&sslmode=require\n",
+               "");
+    assert_run(f, 0, "", "dsn -f node --username=a\"b",
+               "{\"host\": \"fd00::9\", \"port\": 5432, \"database\": \"postgres\", \"user\": \"a\\\"b\", "
+               "\"connectionTimeoutMillis\": 2000, \"keepAlive\": true, \"keepAliveInitialDelayMillis\": 1000, "
+               "\"ssl\": {\"rejectUnauthorized\": false}}\n",
+               "");
+    assert_int_equal(run(f, "", "dsn -f uri --via vip -r replica"), 2);
+}
+
 static void connection_strings(void **state)
 {
     struct fixture *f = *state;
@@ -730,14 +758,19 @@ static void connection_strings(void **state)
     serve(f, CLUSTER, STATE);
     assert_run(f, 0, "", "dsn", "host=10.0.0.11 port=5432\n", "");
     assert_run(f, 0, "", "dsn -f uri --dbname=a/b --username=u@h",
-               "postgresql://u%40h@10.0.0.11:5432,10.0.0.12:5432/a%2Fb?connect_timeout=2&"
-               "target_session_attrs=read-write\n",
+               "postgresql://u%40h@10.0.0.11:5432,10.0.0.12:5432/a%2Fb?" NOTICES "&target_session_attrs=read-write\n",
                "");
     assert_run(f, 0, "", "dsn -f uri -r replica",
-               "postgresql://10.0.0.11:5432,10.0.0.12:5432/postgres?connect_timeout=2&"
-               "target_session_attrs=prefer-standby\n",
+               "postgresql://10.0.0.11:5432,10.0.0.12:5432/postgres?" NOTICES "&target_session_attrs=prefer-standby\n",
                "");
-    assert_run(f, 0, "", "dsn -f jdbc -m n2", "jdbc:postgresql://10.0.0.12:5432/postgres?connectTimeout=2\n", "");
+    assert_run(f, 0, "", "dsn -f jdbc -m n2",
+               "jdbc:postgresql://10.0.0.12:5432/postgres?connectTimeout=2&tcpKeepAlive=true\n", "");
+    assert_run(f, 1, "", "dsn -f uri --via vip", "", "Error: the cluster has no virtual IP\n");
+    assert_int_equal(run(f, "", "dsn -f uri --via pgbouncer"), 1);
+    assert_int_equal(run(f, "", "dsn -f node"), 1);
+    assert_int_equal(run(f, "", "dsn -f uri --answer-timeout 5"), 2);
+    assert_int_equal(run(f, "", "dsn -f jdbc --answer-timeout 0"), 2);
+    assert_int_equal(run(f, "", "dsn --via vip"), 2);
     assert_run(f, 1, "", "dsn -f uri -m n9", "", "Error: Can not find a suitable member\n");
     assert_int_equal(run(f, "", "dsn -f odbc"), 2);
 }
@@ -1809,6 +1842,7 @@ int main(void)
         TEST(explained),
         TEST(examined),
         TEST(connection_strings),
+        TEST(connection_routes),
         TEST(query_needs_one_statement),
         TEST(clusters_follow_clusters),
         TEST(config_is_confirmed),

@@ -10,7 +10,20 @@
 #include <string.h>
 #include <uv.h>
 
-enum { EXPIRY_LATE_MS = 500 }; /* the kernel removes an expired address up to this much later */
+enum {
+    EXPIRY_LATE_MS = 500, /* the kernel removes an expired address up to this much later */
+    PROBE_EVERY_MS = 5000,
+};
+
+/* Of an address that a reload has given to the lock holder. */
+struct probe {
+    uv_work_t work;
+    bool running, unused;
+    uint64_t due_ms;
+    struct vip_address address;
+    char heard[VIP_TEXT_LEN]; /* written by the thread */
+    char owner[VIP_TEXT_LEN]; /* the machine that has the address, "" none */
+};
 
 struct vip {
     struct vip_config cfg;
@@ -22,6 +35,9 @@ struct vip {
     uint64_t expired_ms;       /* without a tenure: by then the kernel has removed the address */
     unsigned peers_heard;
     struct vip_report report;
+    bool configured;           /* the agent has given its first address, or none */
+    struct vip_address usable; /* the configured address, or the former one until a probe has found that unused */
+    struct probe probe;
 };
 
 static void log_changes(const struct vip *v, const struct vip_status *was, const struct vip_status *is)
@@ -145,13 +161,58 @@ static bool closed(const struct vip *v)
     return uv_is_closing((const uv_handle_t *)&v->reported) != 0;
 }
 
+static void probe_run(uv_work_t *work)
+{
+    struct probe *probe = &((struct vip *)work->data)->probe;
+
+    (void)vip_probe(&probe->address, probe->heard); /* the keeper reports the same errors */
+}
+
+static void probe_done(uv_work_t *work, int status)
+{
+    struct vip *v = work->data;
+    struct probe *probe = &v->probe;
+
+    (void)status;
+    probe->running = false;
+    if (closed(v))
+        return;
+    probe->unused = probe->heard[0] == 0;
+    if (!probe->unused && probe->owner[0] == 0)
+        log_error(v->cfg.log, "not taking the new virtual IP: another machine (%s) has it", probe->heard);
+    memcpy(probe->owner, probe->heard, sizeof(probe->owner));
+    probe->due_ms = probe->owner[0] != 0 ? guard_now_ms() + PROBE_EVERY_MS : 0;
+    v->cfg.changed(v->cfg.ctx);
+}
+
+/* Only a holder probes, and only after a reload: a standby would hear the primary, and a failover must not wait. */
+static void choose_address(struct vip *v, const struct vip_address *configured, bool holds)
+{
+    struct probe *probe = &v->probe;
+    bool unused = probe->unused && memcmp(configured, &probe->address, sizeof(*configured)) == 0;
+
+    probe->unused = false;
+    if (!v->configured || !holds || unused || configured->family == 0 ||
+        memcmp(configured->bytes, v->usable.bytes, sizeof(configured->bytes)) == 0) {
+        v->configured = true;
+        v->usable = *configured;
+        probe->owner[0] = 0;
+    } else if (!probe->running && guard_now_ms() >= probe->due_ms) {
+        probe->address = *configured;
+        probe->work.data = v;
+        probe->running = uv_queue_work(v->cfg.loop, &probe->work, probe_run, probe_done) == 0;
+    }
+}
+
 static void vip_update(void *ctx, const struct vip_address *configured, const struct vip_facts *facts)
 {
     struct vip *v = ctx;
-    struct vip_claim next = vip_claim_next(&v->claim, configured, facts);
+    struct vip_claim next;
 
     if (closed(v))
         return;
+    choose_address(v, configured, facts->holds);
+    next = vip_claim_next(&v->claim, &v->usable, facts);
     if (facts->holds && facts->renewed && facts->leased) /* so there is no other leader to yield to */
         atomic_store(&guard_shared_page(v->cfg.guard)->vip_yielded, 0);
     set_claim(v, &next);
@@ -192,14 +253,18 @@ static bool vip_release(void *ctx)
 static void vip_status(void *ctx, struct vip_status *ret)
 {
     struct vip *v = ctx;
+    const struct vip_address *address = v->claim.address.family != 0 ? &v->claim.address : &v->probe.address;
     char text[VIP_TEXT_LEN];
 
     *ret = (struct vip_status){0};
-    if (v->claim.address.family == 0)
+    if (v->claim.address.family == 0 && v->probe.owner[0] == 0)
         return;
     *ret = v->report.status;
-    snprintf(ret->address, sizeof(ret->address), "%.45s/%u", vip_address_text(&v->claim.address, text),
-             (unsigned)v->claim.address.prefix);
+    snprintf(ret->address, sizeof(ret->address), "%.45s/%u", vip_address_text(address, text),
+             (unsigned)address->prefix);
+    if (v->probe.owner[0] != 0)
+        snprintf(ret->error, sizeof(ret->error), "another machine (%.17s) has %.45s; choose an unused vip.address",
+                 v->probe.owner, vip_address_text(&v->probe.address, text));
 }
 
 struct port_vip vip_port(struct vip *v)

@@ -157,7 +157,7 @@ int vip_neighbour_open(struct vip_neighbour *n, const struct vip_address *addres
     return 0;
 }
 
-int vip_neighbour_announce(const struct vip_neighbour *n)
+static int send_packet(const struct vip_neighbour *n, bool announcement)
 {
     bool (*send_one)(const struct vip_neighbour *, const uint8_t[ETH_ALEN], bool) =
         n->address.family == AF_INET ? arp_send : discovery_send;
@@ -167,9 +167,21 @@ int vip_neighbour_announce(const struct vip_neighbour *n)
     if (n->fd < 0)
         return 0;
     error = read_mac(n->fd, n->interface, mac);
-    if (error == 0 && (!send_one(n, mac, true) || !send_one(n, mac, false)))
+    if (error == 0 && !send_one(n, mac, announcement))
         error = errno;
     return error;
+}
+
+int vip_neighbour_ask(const struct vip_neighbour *n)
+{
+    return send_packet(n, false);
+}
+
+int vip_neighbour_announce(const struct vip_neighbour *n)
+{
+    int error = send_packet(n, true);
+
+    return error == 0 ? vip_neighbour_ask(n) : error;
 }
 
 bool vip_neighbour_heard(const struct vip_neighbour *n, char ret_who[VIP_TEXT_LEN])

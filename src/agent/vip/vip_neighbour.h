@@ -11,8 +11,10 @@ struct vip_neighbour {
     struct vip_address address;
 };
 
-/* These two return 0 or an errno value. */
+/* These three return 0 or an errno value. */
 int vip_neighbour_open(struct vip_neighbour *n, const struct vip_address *address, unsigned interface);
+/* Ask whether another machine has the address. That changes no neighbour's cache. */
+int vip_neighbour_ask(const struct vip_neighbour *n);
 /* Announce the address, and ask whether another machine has it. */
 int vip_neighbour_announce(const struct vip_neighbour *n);
 /* Read what has arrived. True if another machine uses the address: `ret_who` is then its link-layer address. */

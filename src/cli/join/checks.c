@@ -25,6 +25,7 @@ struct checks {
     json_t *platform;          /* this host's */
     json_t *largest;           /* the answer of the member with the most data; owned */
     unsigned certificates;     /* the FILES_* that this host will get */
+    bool pgbouncer;            /* the member that will send its file manages one */
     bool compared;             /* with the platform of a member */
 };
 
@@ -110,12 +111,8 @@ static int compare_platform(struct checks *checks, const json_t *member, const j
 static bool can_run(struct setup *setup, const char *program)
 {
     static const char script[] = "case $0 in /*) test -f \"$0\" && test -x \"$0\";; *) command -v -- \"$0\";; esac";
-    const char *const argv[] = {"sh", "-c", script, program, NULL};
-    struct buf output;
-    bool found = setup_run(setup, &(struct setup_command){.argv = argv, .as_account = true}, &output);
 
-    buf_close(&output);
-    return found;
+    return program_succeeds(setup, (const char *[]){"sh", "-c", script, program, NULL}, true);
 }
 
 static int check_programs(struct setup *setup, const json_t *member, const json_t *answer)
@@ -250,6 +247,11 @@ static int check_with_member(struct checks *checks, const json_t *member)
         rv = check_inbound(checks, member, json_object_get(answer, "port_errors"));
     if (rv == 0 && !checks->compared && !cli_flag(setup->cli, "ignore-programs")) /* that member will send its file */
         rv = check_programs(setup, member, answer);
+    if (rv == 0 && !checks->compared && !setup->witness) {
+        checks->pgbouncer = json_is_true(json_object_get(answer, "pgbouncer"));
+        rv = memory_check(setup, json_object_get(answer, "shared_buffers"));
+        rv = rv == SETUP_FAILED ? JOIN_CHECK_FAILED : rv;
+    }
     if (rv == 0 && json_object_get(answer, "platform") != NULL)
         rv = compare_platform(checks, member, json_object_get(answer, "platform"));
     if (total_bytes(answer) > total_bytes(checks->largest)) {
@@ -287,5 +289,7 @@ int join_check(struct joiner *joiner)
     if (rv == 0)
         rv = check_disks(&checks);
     json_decref(checks.largest);
-    return rv == 0 ? setup_check_certificates(&joiner->setup, checks.certificates) : rv;
+    if (rv == 0)
+        rv = setup_check_certificates(&joiner->setup, checks.certificates);
+    return rv == 0 && checks.pgbouncer ? pgbouncer_check(&joiner->setup) : rv;
 }

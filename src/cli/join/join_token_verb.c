@@ -269,7 +269,7 @@ static int check_and_claim(struct joiner *joiner, bool repeated)
     if ((rv = find_postgres(joiner)) != 0 || (rv = setup_check_host(setup)) != 0 || (rv = join_check(joiner)) != 0)
         return rv;
     setup_say(setup, "Checked: ports in both directions, %sdisk space.",
-              setup->witness ? "" : "PostgreSQL's major version, architecture, collation libraries, ");
+              setup->witness ? "" : "PostgreSQL's major version, architecture, collation libraries, memory, ");
     return claim_and_write(joiner, repeated);
 }
 
@@ -352,6 +352,10 @@ int join_by_token(struct cli *cli)
     }
     if (rv == 0 && setup->running)
         rv = join_follow(setup);
+    if (rv == 0 && setup->running && !setup->witness && (rv = pgbouncer_start(setup)) == 0) {
+        setup_say(setup, "\nConnect:");
+        application_show(setup, NULL);
+    }
     json_decref(joiner.facts);
     return setup_close(setup, rv);
 }

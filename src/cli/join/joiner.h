@@ -9,7 +9,7 @@
 
 enum join_exit {
     JOIN_REFUSED = 5,      /* by the cluster: the token, the name or the address */
-    JOIN_CHECK_FAILED = 6, /* a port, the version, the platform, a program or disk space */
+    JOIN_CHECK_FAILED = 6, /* a port, the version, the platform, a program, memory or disk space */
 };
 
 struct joiner {
@@ -43,7 +43,8 @@ enum exchange_result join_exchange(const struct joiner *joiner, enum join_step s
 
 /* ---- checks.c ---- */
 
-/* Ports in both directions, platform, programs and disk space, against every running member. Changes nothing. */
+/* Ports in both directions, platform, programs, memory and disk space, against every running member. It changes
+ * nothing, except that it installs a missing PgBouncer. */
 int join_check(struct joiner *joiner);
 
 /* ---- follow.c ---- */

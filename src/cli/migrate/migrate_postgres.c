@@ -17,12 +17,13 @@ enum { OLDEST_VERSION = 120000 };
 
 PGconn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port)
 {
+    bool pooled = config->pgbouncer.manage_access && port == config->pgbouncer.port; /* it refuses two of these */
     char port_text[PORT_LEN];
     const char *const pairs[][2] = {
         {"host", host},
         {"port", port_text},
         {"dbname", config->postgresql.database},
-        {"replication", role == &config->postgresql.replication ? "true" : NULL},
+        {"replication", role == &config->postgresql.replication && !pooled ? "true" : NULL},
         {"user", role->username},
         {"password", role->password},
         {"sslmode", role->sslmode},
@@ -37,7 +38,7 @@ PGconn *connect_as(const struct config *config, const struct config_role *role, 
         {"krbsrvname", config->postgresql.krbsrvname},
         {"application_name", "pgquorum check"},
         {"connect_timeout", "5"},
-        {"options", "-c statement_timeout=5000 -c search_path=pg_catalog"},
+        {"options", pooled ? NULL : "-c statement_timeout=5000 -c search_path=pg_catalog"},
     };
     enum { PAIRS = sizeof(pairs) / sizeof(pairs[0]) };
     const char *keys[PAIRS + 1] = {NULL}, *values[PAIRS + 1] = {NULL};

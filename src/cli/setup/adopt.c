@@ -389,7 +389,7 @@ int adopt(struct setup *s)
     int rv = prepare(&a);
 
     if (rv == 0)
-        rv = init_check_callers(s);
+        rv = init_check_last(s);
     if (rv == 0)
         rv = setup_lock(s);
     if (rv == 0 && (rv = take_over(&a)) != 0 && access(s->file, F_OK) != 0)

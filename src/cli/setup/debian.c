@@ -54,7 +54,6 @@ bool debian_find(const struct setup *s, int port, struct debian_cluster *ret)
 
 int debian_set_start(struct setup *s, const struct debian_cluster *cluster, const char *mode)
 {
-    static const char *const reload[] = {"systemctl", "daemon-reload", NULL};
     char path[PATH_MAX], text[CLI_TEXT_LEN];
     int error;
 
@@ -65,7 +64,7 @@ int debian_set_start(struct setup *s, const struct debian_cluster *cluster, cons
     if (error != 0)
         return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
     s->changed = true;
-    return systemd_runs() && geteuid() == 0 ? program_require(s, &(struct setup_command){.argv = reload}) : 0;
+    return systemd_runs() && geteuid() == 0 ? systemctl(s, "daemon-reload", NULL, NULL) : 0;
 }
 
 int debian_control(struct setup *s, const struct debian_cluster *cluster, const char *action)

@@ -147,6 +147,8 @@ json_t *defaults_description(struct setup *s, const char *replicator)
     json_object_set_new(section_at(config, "raft"), "auto_reseed", json_true());
     if (vip != NULL)
         json_object_set_new(section_at(config, "vip"), "address", json_string(vip));
+    if (cli_flag(s->cli, "pgbouncer"))
+        json_object_set_new(section_at(config, "pgbouncer"), "manage_access", json_true());
     return description;
 }
 
@@ -221,7 +223,7 @@ static json_t *new_rules(const struct setup *s)
     return rules;
 }
 
-json_t *defaults_new_cluster(struct setup *s)
+json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
 {
     json_t *description = defaults_description(s, "replicator"), *parameters;
 
@@ -240,5 +242,6 @@ json_t *defaults_new_cluster(struct setup *s)
     parameters = section_at(description, "config.bootstrap.dcs.postgresql.parameters");
     json_object_set_new(parameters, "password_encryption", json_string(INIT_METHOD));
     defaults_bound_slots(s, parameters);
+    memory_size(s, memory_mb, parameters);
     return description;
 }

@@ -243,13 +243,6 @@ bool existing_pins(const struct setup *s, const char *name)
 
 /* ---- stop and start ---- */
 
-static int systemctl(struct setup *s, const char *action, const struct existing *e)
-{
-    const char *const argv[] = {"systemctl", action, e->unit, NULL};
-
-    return program_require(s, &(struct setup_command){.argv = argv, .patient = true});
-}
-
 static int control(struct setup *s, const struct existing *e, bool start)
 {
     char program[PATH_MAX], log[PATH_MAX];
@@ -261,7 +254,7 @@ static int control(struct setup *s, const struct existing *e, bool start)
     if (e->debian.major != 0)
         return debian_control(s, &e->debian, start ? "start" : "stop");
     if (e->unit[0] != '\0')
-        return systemctl(s, start ? "start" : "stop", e);
+        return systemctl(s, start ? "start" : "stop", e->unit, NULL);
     return program_require(s, &(struct setup_command){.argv = argv, .as_account = true, .patient = true});
 }
 
@@ -285,7 +278,7 @@ int existing_disable(struct setup *s, const struct existing *e)
     if (e->debian.major != 0)
         return debian_set_start(s, &e->debian, "disabled");
     if (e->unit[0] != '\0')
-        return systemctl(s, "disable", e);
+        return systemctl(s, "disable", e->unit, NULL);
     setup_warn(s, "only pgquorum may start this server from now on; disable any service or script that starts it");
     return 0;
 }
@@ -297,7 +290,7 @@ void existing_restore(struct setup *s, const struct existing *e)
     if (e->debian.major != 0 && debian_find(s, 0, &now) && strcmp(now.start, e->debian.start) != 0)
         (void)debian_set_start(s, &e->debian, e->debian.start);
     if (e->unit[0] != '\0')
-        (void)systemctl(s, "enable", e);
+        (void)systemctl(s, "enable", e->unit, NULL);
     if (e->pid != 0 && postmaster_of(s, s->data_dir) == 0 && control(s, e, true) == 0) {
         existing_forget(s);
         setup_say(s, "PostgreSQL was not adopted, and runs again as before.");

@@ -7,7 +7,7 @@
 #include "cli/migrate/migrate.h"
 #include "pgquorum/join_protocol.h"
 #include "pgquorum/pgparse.h"
-#include "pgquorum/vip_address.h"
+#include "pgquorum/vip.h"
 
 #include <arpa/inet.h>
 #include <libpq-fe.h>
@@ -21,10 +21,10 @@ enum { TOLERANT_MEMBERS = 3 };
 int init_choose_address(struct setup *s)
 {
     const char *text = cli_text(s->cli, "vip");
-    char shown[VIP_TEXT_LEN];
+    char shown[VIP_TEXT_LEN], owner[VIP_TEXT_LEN];
     struct vip_address vip;
     uint8_t own[sizeof(vip.bytes)] = {0};
-    int rv = setup_choose_address(s, NULL);
+    int error, rv = setup_choose_address(s, NULL);
 
     if (rv != 0 || text == NULL || vip_address_parse(text, &vip) != NULL)
         return rv;
@@ -33,7 +33,20 @@ int init_choose_address(struct setup *s)
     if (inet_pton((int)vip.family, s->address, own) != 1 || !vip_address_matches(&vip, own, vip.prefix))
         setup_warn(s, "%s is outside this host's subnet %s; admit its clients with --allow, and see `pgquorum doctor`",
                    text, s->subnet);
+    if ((error = vip_probe(&vip, owner)) != 0)
+        setup_warn(s, "cannot check whether another machine has %s: %s", shown, strerror(error));
+    if (owner[0] != '\0')
+        return setup_fail(s, SETUP_FAILED, "--vip: another machine (%s) has %s, so nothing was changed; choose an "
+                                           "unused address",
+                          owner, shown);
     return 0;
+}
+
+int init_check_last(struct setup *s)
+{
+    int rv = init_check_callers(s);
+
+    return rv == 0 && cli_flag(s->cli, "pgbouncer") ? pgbouncer_check(s) : rv;
 }
 
 int init_check_host(struct setup *s, unsigned major)
@@ -45,19 +58,20 @@ int init_check_host(struct setup *s, unsigned major)
         (rv = setup_check_certificates(s, FILES_POSTGRES | FILES_AUTHORITY | FILES_API)) != 0 ||
         (rv = setup_check_host(s)) != 0)
         return rv;
-    return init_check_callers(s);
+    return init_check_last(s);
 }
 
 static int create(struct setup *s)
 {
     json_t *description;
-    int rv = init_check_host(s, 0);
+    uint64_t memory_mb = 0;
+    int rv;
 
-    if (rv != 0)
+    if ((rv = memory_available(s, &memory_mb)) != 0 || (rv = init_check_host(s, 0)) != 0)
         return rv;
     setup_say(s, "Creating the cluster %s on %s (%s), with PostgreSQL %u in %s.", defaults_scope(s), s->name,
               s->address, s->major, s->data_dir);
-    description = defaults_new_cluster(s);
+    description = defaults_new_cluster(s, memory_mb);
     rv = description != NULL ? setup_write(s, description) : SETUP_FAILED;
     json_decref(description);
     return rv;
@@ -77,6 +91,9 @@ static int check_repeated(struct setup *s, const char *adopted)
     if (cli_flag(s->cli, "from-backup") && json_object_get(config->bootstrap, "initdb") != NULL)
         return setup_fail(s, SETUP_FAILED, "this host is already set up with a new database, so nothing was restored; "
                                            "see `pgquorum restore` and `pgquorum reset`");
+    if (cli_flag(s->cli, "pgbouncer") && !config->pgbouncer.manage_access)
+        return setup_fail(s, SETUP_FAILED, "this host is already set up without --pgbouncer; run `pgquorum pgbouncer "
+                                           "setup` on each database host");
     if (cli_flag(s->cli, "from-backup"))
         setup_say(s, "This host is set up already, so nothing is restored now.");
     for (size_t i = 0; i < sizeof(stored) / sizeof(stored[0]); i++) {
@@ -142,16 +159,12 @@ static void show_connection(struct setup *s)
 {
     const struct config *config = s->cli->config;
     const struct config_postgresql *pg = &config->postgresql;
-    const char *vip = config->vip.address, *ca = pg->replication.sslrootcert;
-    const char *host = vip != NULL ? vip : s->address;
-    bool v6 = strchr(host, ':') != NULL, own_roles = json_object_get(config->bootstrap, "initdb") != NULL;
-    json_t *uri = json_sprintf("postgresql://%s%.*s%s:%d/postgres%s", v6 ? "[" : "", (int)strcspn(host, "/"), host,
-                               v6 ? "]" : "", s->port, ca != NULL ? "?sslmode=require" : "");
+    const char *ca = pg->replication.sslrootcert, *database = cli_text(s->cli, "database");
+    bool own_roles = json_object_get(config->bootstrap, "initdb") != NULL;
     bool peer = own_roles && strcmp(s->user, "postgres") == 0;
     char api[URL_LEN] = "";
 
     (void)cluster_own_base(s->cli, api);
-    json_object_set(s->result, "uri", uri);
     json_object_set_new(s->result, "ca_file", ca != NULL ? json_string(ca) : json_null());
     json_object_set_new(s->result, "dashboard", json_sprintf("%s/dashboard", api));
     json_object_set_new(s->result, "api_ca_file", json_pack("s?", config->restapi.cafile));
@@ -160,9 +173,9 @@ static void show_connection(struct setup *s)
         setup_say(s, "    here        sudo -u %s psql", s->user);
     else if (peer)
         setup_say(s, "    here        sudo -u %s psql -p %d", s->user, s->port);
-    setup_say(s, "    clients     %s", json_string_value(uri));
-    if (vip == NULL)
-        setup_say(s, "                Once the others have joined, `pgquorum dsn -f uri` lists all hosts.");
+    application_show(s, database);
+    if (json_object_get(s->result, "password_file") != NULL)
+        setup_say(s, "    password    of %s: in %s", database, member_text(s->result, "password_file"));
     if (json_object_get(config->bootstrap, "superuser") != NULL)
         setup_say(s, "    password    of postgres: under `bootstrap` in %s; change it as you like", s->file);
     else if (own_roles)
@@ -170,7 +183,6 @@ static void show_connection(struct setup *s)
     setup_say(s, "    dashboard   %s/dashboard", api);
     if (config->restapi.cafile != NULL)
         setup_say(s, "                Its certificate authority is %s.", config->restapi.cafile);
-    json_decref(uri);
 }
 
 static void show_join_command(struct setup *s, unsigned missing)
@@ -198,7 +210,9 @@ static int finish(struct setup *s, json_t *secret)
 
     if (rv == 0 && cli_flag(s->cli, "original-gone"))
         rv = from_backup_take_over(s, secret);
-    if (rv != 0)
+    if (rv == 0 && cli_flag(s->cli, "database"))
+        rv = application_create(s, cli_text(s->cli, "database"));
+    if (rv != 0 || (rv = pgbouncer_start(s)) != 0)
         return rv;
     json_object_set_new(s->result, "members", json_integer((json_int_t)members));
     setup_say(s, "The cluster %s accepts writes.", s->cli->config->scope);
@@ -233,7 +247,7 @@ static int run(struct setup *s, json_t *secret)
     int rv;
 
     if ((rv = defaults_check_flags(s)) != 0 || (rv = check_backup_flags(s)) != 0 ||
-        (rv = setup_path_flag(s, "adopt", adopted)) != 0)
+        (rv = application_check_name(s)) != 0 || (rv = setup_path_flag(s, "adopt", adopted)) != 0)
         return rv;
     if (adopted[0] != '\0' && (cli_flag(s->cli, "data-dir") || cli_flag(s->cli, "locale")))
         return setup_fail(s, SETUP_USAGE, "--data-dir and --locale are for a new database, not for --adopt");

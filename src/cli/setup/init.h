@@ -24,7 +24,7 @@ json_t *defaults_own_rules(const char *type, const char *replicator);
 void defaults_add_allowed(const struct setup *s, const char *type, json_t *rules);
 void defaults_bound_slots(struct setup *s, json_t *parameters);
 /* Everything for a cluster that initdb creates. NULL on failure. */
-json_t *defaults_new_cluster(struct setup *s);
+json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb);
 /* A random password; NULL on failure. */
 json_t *new_secret(void);
 /* The section at a dotted path, created if it is missing. */
@@ -65,8 +65,10 @@ void existing_forget(const struct setup *s);
 
 /* ---- init.c ---- */
 
-/* setup_choose_address, and whether --vip fits that address. */
+/* setup_choose_address, and whether --vip fits that address and is unused. */
 int init_choose_address(struct setup *s);
+/* The checks that take time or install a package, for after all others. */
+int init_check_last(struct setup *s);
 /* All checks for a new data directory of this major version (0: the newest). They change nothing. */
 int init_check_host(struct setup *s, unsigned major);
 

@@ -12,7 +12,10 @@
 
 #define SERVER_KEY "postgresql.key"
 
-enum { DEFAULT_PORT = 5432 };
+#define PGBOUNCER_COMMENT "This host's PgBouncer. The agent keeps its databases, logins and certificate current."
+
+enum { DEFAULT_PORT = 5432,
+       PGBOUNCER_PORT = 6432 };
 
 /* ---- setup.c ---- */
 
@@ -50,6 +53,9 @@ struct setup_command {
 bool setup_run(const struct setup *s, const struct setup_command *program, struct buf *output);
 /* The same; a failure is recorded with the program's output. */
 int program_require(struct setup *s, const struct setup_command *program);
+bool program_succeeds(const struct setup *s, const char *const *argv, bool as_account);
+/* program_require for systemctl; the arguments may be NULL. */
+int systemctl(struct setup *s, const char *action, const char *first, const char *second);
 /* test(1), such as "-w", as the agent's user. */
 bool account_can(const struct setup *s, const char *test, const char *path);
 bool systemd_runs(void);
@@ -102,8 +108,39 @@ int setup_check_ports(struct setup *s, bool own_server);
 /* The Raft directory that a node of this cluster gets must be unused. */
 int setup_check_raft_dir(struct setup *s, const char *scope, char ret[SETUP_PATH_LEN]);
 
+/* ---- memory.c ---- */
+
+/* --memory, or what the kernel and this process's control groups leave. */
+int memory_available(struct setup *s, uint64_t *ret_mb);
+void memory_size(struct setup *s, uint64_t mb, json_t *parameters);
+/* `shared_buffers` is the cluster's value, NULL none. */
+int memory_check(struct setup *s, const json_t *shared_buffers);
+
+/* ---- application.c ---- */
+
+int application_check_name(struct setup *s);
+/* Creates whichever of the database and its owner is missing. */
+int application_create(struct setup *s, const char *name);
+/* Prints the connection strings. Without a name, `init` takes `postgres`, and the others look for one. */
+void application_show(struct setup *s, const char *name);
+
+/* ---- pgbouncer.c ---- */
+
+/* Installs the package if it is missing, and refuses an edited pgbouncer.ini or a port that is in use. */
+int pgbouncer_check(struct setup *s);
+/* Adds this host's paths and port to the `pgbouncer` section of a new configuration. */
+void pgbouncer_describe(const struct setup *s, json_t *section);
+/* Once the cluster runs: writes pgbouncer.ini, starts PgBouncer and tries a login. Does nothing unless the
+ * configuration has pgbouncer.manage_access. */
+int pgbouncer_start(struct setup *s);
+/* For `reset`: nothing would repoint it any more. */
+int pgbouncer_stop(struct setup *s);
+
 /* ---- write.c ---- */
 
+const char *setup_socket_dir(const struct setup *s);
+/* Stores the text of a configuration file at `path`, and checks that the agent could run with it. */
+int setup_write_draft(struct setup *s, struct buf *text, const char *path, mode_t mode);
 /* Excludes another init, join or reset until setup_close. It creates the directory of the configuration file. */
 int setup_lock_directory(struct setup *s);
 /* The same for a new configuration file. */

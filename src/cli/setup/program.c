@@ -65,12 +65,23 @@ int program_require(struct setup *s, const struct setup_command *program)
     return rv;
 }
 
-bool account_can(const struct setup *s, const char *test, const char *path)
+bool program_succeeds(const struct setup *s, const char *const *argv, bool as_account)
 {
-    const char *const argv[] = {"test", test, path, NULL};
     struct buf output;
-    bool can = setup_run(s, &(struct setup_command){.argv = argv, .as_account = true}, &output);
+    bool succeeds = setup_run(s, &(struct setup_command){.argv = argv, .as_account = as_account}, &output);
 
     buf_close(&output);
-    return can;
+    return succeeds;
+}
+
+bool account_can(const struct setup *s, const char *test, const char *path)
+{
+    return program_succeeds(s, (const char *[]){"test", test, path, NULL}, true);
+}
+
+int systemctl(struct setup *s, const char *action, const char *first, const char *second)
+{
+    const char *const argv[] = {"systemctl", action, first, second, NULL};
+
+    return program_require(s, &(struct setup_command){.argv = argv, .patient = true});
 }

@@ -36,16 +36,6 @@ static void own_program(char ret[PATH_MAX])
         snprintf(ret, PATH_MAX, "pgquorum");
 }
 
-static bool systemctl_says(const struct setup *s, const char *action)
-{
-    const char *const argv[] = {"systemctl", action, UNIT, NULL};
-    struct buf output;
-    bool yes = setup_run(s, &(struct setup_command){.argv = argv}, &output);
-
-    buf_close(&output);
-    return yes;
-}
-
 /* NULL if the unit can run this node. */
 static const char *why_not_systemd(const struct setup *s)
 {
@@ -55,7 +45,9 @@ static const char *why_not_systemd(const struct setup *s)
         return UNIT " runs only " CLI_NODE_FILE ", as the user postgres";
     if (geteuid() != 0)
         return "Only root can start " UNIT;
-    return systemctl_says(s, "cat") ? NULL : UNIT " is not installed";
+    if (!program_succeeds(s, (const char *[]){"systemctl", "cat", UNIT, NULL}, false))
+        return UNIT " is not installed";
+    return NULL;
 }
 
 static void append_word(struct buf *out, const char *word)
@@ -133,13 +125,12 @@ static void print_command(struct setup *s, const char *why)
 /* The drop-in of an earlier setup of this host as a witness must go. */
 static int configure_unit(struct setup *s)
 {
-    static const char *const reload[] = {"systemctl", "daemon-reload", NULL};
     const struct setup root = {.uid = 0, .gid = 0};
     char program[PATH_MAX], text[2 * PATH_MAX];
     int rv, error;
 
     if (!s->witness)
-        return file_remove(s, DROP_IN) ? program_require(s, &(struct setup_command){.argv = reload}) : 0;
+        return file_remove(s, DROP_IN) ? systemctl(s, "daemon-reload", NULL, NULL) : 0;
     rv = directory_make(s, DROP_IN_DIR, false);
     if (rv != 0)
         return rv;
@@ -149,12 +140,11 @@ static int configure_unit(struct setup *s)
     error = file_store(&root, DROP_IN, text, 0644);
     if (error != 0)
         return setup_fail(s, SETUP_FAILED, "cannot write " DROP_IN ": %s", strerror(error));
-    return program_require(s, &(struct setup_command){.argv = reload});
+    return systemctl(s, "daemon-reload", NULL, NULL);
 }
 
 int setup_start(struct setup *s)
 {
-    static const char *const enable[] = {"systemctl", "enable", "--now", UNIT, NULL};
     const char *why = cli_flag(s->cli, "no-start") ? "--no-start was given" : why_not_systemd(s);
     json_t *answer = setup_get(s, "/raft");
     int rv;
@@ -171,7 +161,7 @@ int setup_start(struct setup *s)
     rv = configure_unit(s);
     if (rv != 0)
         return rv;
-    rv = program_require(s, &(struct setup_command){.argv = enable});
+    rv = systemctl(s, "enable", "--now", UNIT);
     if (rv != 0) {
         setup_say(s, "`journalctl -u pgquorum` shows why. Correct it and repeat this command.");
         return rv;
@@ -183,25 +173,22 @@ int setup_start(struct setup *s)
 
 int setup_stop(struct setup *s)
 {
-    static const char *const disable[] = {"systemctl", "disable", "--now", UNIT, NULL};
     int rv;
 
     if (why_not_systemd(s) != NULL)
         return 0;
     s->changed = true;
-    rv = program_require(s, &(struct setup_command){.argv = disable, .patient = true});
+    rv = systemctl(s, "disable", "--now", UNIT);
     if (rv == 0)
         setup_say(s, "Stopped " UNIT ", which no longer starts at boot.");
-    return rv;
+    return rv == 0 ? pgbouncer_stop(s) : rv;
 }
 
 int setup_restore_unit(struct setup *s)
 {
-    static const char *const reload[] = {"systemctl", "daemon-reload", NULL};
-
     if (why_not_systemd(s) != NULL || file_commit(s, DROP_IN, DROP_IN ".reset") != 0)
         return 0;
-    return program_require(s, &(struct setup_command){.argv = reload});
+    return systemctl(s, "daemon-reload", NULL, NULL);
 }
 
 static int poll_until_done(struct setup *s, setup_check check, void *ctx)

@@ -88,6 +88,7 @@ static int read_flags(struct setup *s)
     if ((rv = number_flag(s, "port", PORT_MAX, &s->port)) != 0 ||
         (rv = number_flag(s, "raft-port", PORT_MAX, &s->raft_port)) != 0 ||
         (rv = number_flag(s, "api-port", PORT_MAX, &s->api_port)) != 0 ||
+        (rv = number_flag(s, "pgbouncer-port", PORT_MAX, &s->pgbouncer_port)) != 0 ||
         (rv = number_flag(s, "timeout", TIMEOUT_MAX_S, &timeout_s)) != 0 ||
         (rv = setup_path_flag(s, "bin-dir", s->bin_dir)) != 0 ||
         (rv = setup_path_flag(s, "data-dir", s->data_dir)) != 0 ||
@@ -209,6 +210,9 @@ static int resume(struct setup *s, uid_t owner)
     if ((rv = resume_text(s, "bin-dir", programs_of_node(config, bin_dir), s->bin_dir, sizeof(s->bin_dir))) != 0 ||
         (rv = resume_text(s, "data-dir", config->postgresql.data_dir, s->data_dir, sizeof(s->data_dir))) != 0)
         return rv;
+    snprintf(host, sizeof(host), "localhost:%d", config->pgbouncer.port);
+    if ((rv = resume_port(s, "pgbouncer-port", config->pgbouncer.configured ? host : NULL, &s->pgbouncer_port)) != 0)
+        return rv;
     return resume_port(s, "port", config->postgresql.listen, &s->port);
 }
 
@@ -253,7 +257,7 @@ static int inspect_file(struct setup *s)
     bool resets = strcmp(s->command, "reset") == 0;
 
     s->founder = error == 0 && signed_by(buf_cstr(&text), "init");
-    if (s->founder || (error == 0 && signed_by(buf_cstr(&text), "join")))
+    if (s->founder || (error == 0 && (signed_by(buf_cstr(&text), "join") || strcmp(s->command, "pgbouncer") == 0)))
         rv = resume(s, owner);
     else if (error == 0 && resets)
         rv = setup_fail(s, SETUP_FAILED,
@@ -280,6 +284,7 @@ int setup_open(struct setup *s, struct cli *cli, const char *command)
                         .result = json_pack("{s:[]}", "warnings"),
                         .lock_fd = -1,
                         .port = DEFAULT_PORT,
+                        .pgbouncer_port = PGBOUNCER_PORT,
                         .raft_port = DEFAULT_RAFT_PORT,
                         .api_port = CLI_PORT};
     if ((rv = read_flags(s)) != 0 || (rv = find_account(s)) != 0)

@@ -40,7 +40,7 @@ struct debian_cluster {
 
 struct setup {
     struct cli *cli;
-    const char *command; /* "init", "join" or "reset" */
+    const char *command; /* "init", "join", "reset" or "pgbouncer" */
     bool json, interactive;
     bool witness;   /* set it before setup_find_postgres; from the file if resumed */
     bool resumed;   /* `init` or `join` wrote the file earlier; cli->config and the values below come from it */
@@ -58,7 +58,7 @@ struct setup {
     gid_t gid;
     char name[NAME_LEN];
     char address[SETUP_HOST_LEN], subnet[SETUP_HOST_LEN + 4]; /* numeric, without brackets; subnet as 10.0.0.0/24 */
-    int port, raft_port, api_port;
+    int port, raft_port, api_port, pgbouncer_port;
     unsigned major;
     char bin_dir[SETUP_PATH_LEN], data_dir[SETUP_PATH_LEN];
     char raft_dir[SETUP_PATH_LEN]; /* "": the default */
@@ -111,7 +111,7 @@ int setup_write(struct setup *s, const json_t *description);
 
 /* Enables and starts pgquorum.service. Without systemd, or with --no-start, prints the command to run instead. */
 int setup_start(struct setup *s);
-/* Stops and disables pgquorum.service, if it is what runs this node. */
+/* Stops and disables pgquorum.service, if it is what runs this node, and the PgBouncer that it manages. */
 int setup_stop(struct setup *s);
 /* Undoes what setup_start has changed in the unit of a witness. */
 int setup_restore_unit(struct setup *s);

@@ -31,6 +31,7 @@ static const struct {
     {"restapi", "Health checks, metrics and the dashboard. Changes need the password."},
     {"postgresql", "This host's server. Settings for all members: pgquorum edit-config"},
     {"vip", "The address that follows the primary."},
+    {"pgbouncer", PGBOUNCER_COMMENT},
     {"bootstrap", "Read once, when the cluster is created. Later edits have no effect."},
 };
 
@@ -168,6 +169,11 @@ static void adapt_postgresql(const struct setup *s, json_t *section)
         json_object_set_new(parameters, "data_directory", json_string(s->data_dir));
 }
 
+const char *setup_socket_dir(const struct setup *s)
+{
+    return account_can(s, "-w", SOCKET_DIR) ? SOCKET_DIR : "/tmp";
+}
+
 static void add_host(const struct setup *s, json_t *document)
 {
     char raft[ADDR_LEN], api[ADDR_LEN], postgres[ADDR_LEN];
@@ -182,8 +188,9 @@ static void add_host(const struct setup *s, json_t *document)
         return;
     merge(document, json_pack("{s:{s:o, s:s, s:s, s:s, s:{s:s}}}", "postgresql", "listen",
                               json_sprintf("*:%d", s->port), "connect_address", postgres, "data_dir", s->data_dir,
-                              "bin_dir", s->bin_dir, "parameters", "unix_socket_directories",
-                              account_can(s, "-w", SOCKET_DIR) ? SOCKET_DIR : "/tmp"));
+                              "bin_dir", s->bin_dir, "parameters", "unix_socket_directories", setup_socket_dir(s)));
+    if (json_is_true(json_object_get(json_object_get(document, "pgbouncer"), "manage_access")))
+        pgbouncer_describe(s, json_object_get(document, "pgbouncer"));
     adapt_postgresql(s, json_object_get(document, "postgresql"));
 }
 
@@ -318,19 +325,14 @@ static int write_tls(struct setup *s, const json_t *description, json_t *documen
 
 /* ---- the file ---- */
 
-static int write_draft(struct setup *s, const json_t *document, const char *path)
+int setup_write_draft(struct setup *s, struct buf *text, const char *path, mode_t mode)
 {
     static char *const no_variables[] = {NULL};
     struct config_report report;
     struct config *config = NULL;
     struct account_scope scope;
-    struct buf text;
-    int rv, error;
+    int rv, error = text->failed ? EFBIG : file_store(s, path, buf_cstr(text), mode);
 
-    buf_init(&text, 4 << 20);
-    render(s, document, &text);
-    error = text.failed ? EFBIG : file_store(s, path, buf_cstr(&text), 0600);
-    buf_close(&text);
     if (error != 0)
         return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
     if (!account_can(s, "-r", path))
@@ -343,6 +345,18 @@ static int write_draft(struct setup *s, const json_t *document, const char *path
     account_leave(&scope);
     config_free(config);
     config_report_close(&report);
+    return rv;
+}
+
+static int write_draft(struct setup *s, const json_t *document, const char *path)
+{
+    struct buf text;
+    int rv;
+
+    buf_init(&text, 4 << 20);
+    render(s, document, &text);
+    rv = setup_write_draft(s, &text, path, 0600);
+    buf_close(&text);
     return rv;
 }
 

@@ -1,11 +1,12 @@
+#include "cli/client/connection.h"
 #include "cli/client/foreign.h"
-#include "cli/internal.h"
+#include "pgquorum/dynconf.h"
+#include "pgquorum/text.h"
 
-#include <ctype.h>
-#include <string.h>
+/* dsn: how to connect. As Patroni, host and port of one member; or what a driver needs to find the right server itself,
+ * also after a failover. */
 
-/* dsn: how to connect. As Patroni, host and port of one member; or a string that names all members, with which
- * libpq and JDBC find the right one themselves, also after a failover. */
+enum { ANSWER_TIMEOUT_MAX_S = 86400 };
 
 static const json_t *member_find(const struct cli *cli, const struct cluster *c, const char *role)
 {
@@ -23,89 +24,118 @@ static const json_t *member_find(const struct cli *cli, const struct cluster *c,
     return NULL;
 }
 
-static void percent_write(struct buf *out, const char *text)
+/* The index of the option's value among three; -1 if it is none of them. */
+static int choice(const char *value, const char *const names[3])
 {
-    for (; *text != '\0'; text++)
-        buf_printf(out, isalnum((unsigned char)*text) || strchr("-._~", *text) != NULL ? "%c" : "%%%02X",
-                   (unsigned char)*text);
+    int i = 2;
+
+    while (i >= 0 && !same_text(value, names[i]))
+        i--;
+    return i;
 }
 
-static void hosts_write(const struct cli *cli, struct buf *out, const struct cluster *c, const json_t *only)
+static int read_options(const struct cli *cli, const char *format, struct connection *ret)
 {
-    const json_t *member;
-    const char *gap = "";
-    size_t i;
+    const char *via = cli_text(cli, "via"), *timeout = cli_text(cli, "answer-timeout");
+    int driver = choice(format, (const char *[]){"uri", "jdbc", "node"});
+    int route = via != NULL ? choice(via, (const char *[]){"members", "vip", "pgbouncer"}) : VIA_MEMBERS;
+    int64_t seconds = 0;
 
-    json_array_foreach(cluster_members(c), i, member)
-    {
-        const char *host = member_text(member, "host");
-
-        if (host[0] == '\0' || (only != NULL && member != only) || foreign_at_member(cli, member))
-            continue;
-        buf_printf(out, strchr(host, ':') != NULL ? "%s[%s]:%d" : "%s%s:%d", gap, host,
-                   (int)json_integer_value(json_object_get(member, "port")));
-        gap = ",";
-    }
+    if (driver < 0)
+        return cli_usage_error(cli, "Invalid value for '--format' / '-f': '%s' is not one of 'host', 'uri', 'jdbc', "
+                                    "'node'.",
+                               format);
+    if (route < 0)
+        return cli_usage_error(cli, "--via: expected members, vip or pgbouncer, not '%s'", via);
+    if (timeout != NULL && (driver == FOR_LIBPQ || !value_parse_int_text(timeout, "s", &seconds) || seconds < 1 ||
+                            seconds > ANSWER_TIMEOUT_MAX_S))
+        return cli_usage_error(cli, "--answer-timeout: expected 1 to %d seconds, with -f jdbc or -f node",
+                               ANSWER_TIMEOUT_MAX_S);
+    *ret = (struct connection){.driver = (enum connection_driver)driver,
+                               .route = (enum connection_route)route,
+                               .dbname = cli_text(cli, "dbname"),
+                               .username = cli_text(cli, "username"),
+                               .answer_timeout_s = (unsigned)seconds};
+    return 0;
 }
 
-/* With all members named the client asks each what it is: for the primary, or for any, standbys first. */
-static void url_write(const struct cli *cli, const struct cluster *c, const json_t *only, bool writes, bool jdbc,
-                      struct buf *out)
+/* Only for a person: scripts may read both streams. */
+static void say_cost(const struct cli *cli, const struct connection *how)
 {
-    const char *dbname = cli_text(cli, "dbname"), *username = cli_text(cli, "username");
+    const char *cost = "After the loss of a host this driver can wait for 15 minutes or more. A virtual IP prevents "
+                       "that, and so does --answer-timeout, which limits every statement.";
 
-    buf_printf(out, jdbc ? "jdbc:postgresql://" : "postgresql://");
-    if (username != NULL && !jdbc) {
-        percent_write(out, username);
-        buf_printf(out, "@");
+    if (how->driver == FOR_LIBPQ)
+        cost = "tcp_user_timeout also ends a COPY whose server reads nothing for that long; raise it for bulk loads.";
+    else if (how->answer_timeout_s != 0)
+        cost = "A statement fails if its answer takes longer than that timeout, but may still commit.";
+    else if (how->driver == FOR_NODE && how->route == VIA_VIP)
+        return;
+    else if (how->route == VIA_VIP)
+        cost = "To notice a lost host in the middle of a long statement, pgJDBC needs --answer-timeout, or low values "
+               "of net.ipv4.tcp_keepalive_time and tcp_keepalive_intvl on its host.";
+    if (cli->terminal)
+        fprintf(cli->io.err, "Note: %s\n", cost);
+}
+
+static int print_connection(const struct cli *cli, const struct cluster *c, struct connection *how)
+{
+    static const char *const missing[] = {
+        [VIA_MEMBERS] = "Can not find a suitable member",
+        [VIA_VIP] = "the cluster has no virtual IP",
+        [VIA_PGBOUNCER] = "no PgBouncer was found; run `pgquorum pgbouncer setup` on each database host",
+    };
+    struct buf text;
+    int rv = 0;
+
+    /* These two drivers notice a lost host only when another one answers at its address. */
+    if (!cli_flag(cli, "via") && how->driver != FOR_LIBPQ && how->only == NULL && !how->prefer_standby &&
+        cluster_vip(c)[0] != '\0')
+        how->route = VIA_VIP;
+    if ((how->route != VIA_MEMBERS && how->prefer_standby) || (how->route == VIA_VIP && how->only != NULL))
+        return cli_usage_error(cli, "--via %s always leads to the leader", cli_text(cli, "via"));
+    if (how->driver == FOR_NODE && how->route != VIA_VIP && how->only == NULL)
+        return cli_error(cli, "node-postgres takes only one host. Give the cluster a virtual IP, or choose a host with "
+                              "--member; with --via pgbouncer that leads to the primary");
+    buf_init(&text, 1 << 16);
+    if (!connection_write(cli, c, how, &text))
+        rv = cli_error(cli, "%s", missing[how->route]);
+    else if (text.failed)
+        rv = cli_error(cli, "--dbname and --username: expected names in UTF-8");
+    if (rv == 0) {
+        cli_say(cli, "%s", buf_cstr(&text));
+        say_cost(cli, how);
     }
-    hosts_write(cli, out, c, only);
-    buf_printf(out, "/");
-    percent_write(out, dbname != NULL ? dbname : "postgres");
-    buf_printf(out, jdbc ? "?connectTimeout=2" : "?connect_timeout=2");
-    if (only == NULL && jdbc)
-        buf_printf(out, "&targetServerType=%s", writes ? "primary" : "preferSecondary");
-    else if (only == NULL)
-        buf_printf(out, "&target_session_attrs=%s", writes ? "read-write" : "prefer-standby");
-    if (username != NULL && jdbc) {
-        buf_printf(out, "&user=");
-        percent_write(out, username);
-    }
+    buf_close(&text);
+    return rv;
 }
 
 int dsn_verb(struct cli *cli)
 {
     const char *format = cli_text(cli, "format"), *role;
-    bool one = format == NULL || strcmp(format, "host") == 0, jdbc = format != NULL && strcmp(format, "jdbc") == 0;
+    bool one = format == NULL || strcmp(format, "host") == 0;
+    struct connection how = {0};
     const json_t *member;
     struct cluster c;
-    struct buf text;
     int rv;
 
     if (cli_text(cli, "member") != NULL && cli_text(cli, "role") != NULL)
         return cli_error(cli, "--role and --member are mutually exclusive options");
-    if (!one && !jdbc && strcmp(format, "uri") != 0)
-        return cli_usage_error(cli, "Invalid value for '--format' / '-f': '%s' is not one of 'host', 'uri', 'jdbc'.",
-                               format);
-    rv = role_get(cli, "leader", &role);
-    if (rv == 0)
-        rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
-    if (rv != 0)
+    if (one && (cli_flag(cli, "via") || cli_flag(cli, "answer-timeout")))
+        return cli_usage_error(cli, "--via and --answer-timeout need -f uri, jdbc or node");
+    if ((!one && (rv = read_options(cli, format, &how)) != 0) || (rv = role_get(cli, "leader", &role)) != 0 ||
+        (rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c)) != 0)
         return rv;
     cluster_say_quorum(cli, &c);
     member = member_find(cli, &c, role);
-    if (member == NULL && (one || cli_text(cli, "member") != NULL || json_array_size(cluster_members(&c)) == 0)) {
+    how.only = cli_text(cli, "member") != NULL ? member : NULL;
+    how.prefer_standby = strcmp(role, "replica") == 0 || strcmp(role, "standby") == 0;
+    if (member == NULL && (one || cli_text(cli, "member") != NULL))
         rv = cli_error(cli, "Can not find a suitable member");
-    } else if (one) {
-        cli_say(cli, "host=%s port=%d", member_text(member, "host"),
-                (int)json_integer_value(json_object_get(member, "port")));
-    } else {
-        buf_init(&text, 1 << 16);
-        url_write(cli, &c, cli_text(cli, "member") != NULL ? member : NULL,
-                  strcmp(role, "replica") != 0 && strcmp(role, "standby") != 0, jdbc, &text);
-        cli_say(cli, "%s", buf_cstr(&text));
-        buf_close(&text);
-    }
+    else if (one)
+        cli_say(cli, "host=%s port=%d", member_text(member, "host"), (int)member_count(member, "port"));
+    else
+        rv = print_connection(cli, &c, &how);
     cluster_close(&c);
     return rv;
 }

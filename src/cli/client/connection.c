@@ -1,0 +1,166 @@
+#include "connection.h"
+
+#include "foreign.h"
+#include "pgquorum/text.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+
+enum { CONNECT_S = 2, /* libpq's minimum */
+       SILENCE_MIN_S = 2 };
+
+const char *cluster_vip(const struct cluster *c)
+{
+    const char *address = "";
+
+    for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
+        const json_t *member = json_array_get(cluster_members(c), i), *vip = json_object_get(member, "vip");
+
+        if (vip != NULL && (address[0] == '\0' || member_is_leader(member)))
+            address = member_text(vip, "address");
+    }
+    return address;
+}
+
+/* The members require it of each other. A witness, or a host outside the cluster, sees that only in the rules. */
+static bool uses_tls(const struct cli *cli, const struct cluster *c)
+{
+    const char *mode = cli->config->postgresql.replication.sslmode;
+    const json_t *rules = json_object_get(json_object_get(json_object_get(c->state, "config"), "postgresql"), "pg_hba");
+    bool tls = mode != NULL && (same_text(mode, "require") || starts_with(mode, "verify"));
+
+    for (size_t i = 0; i < json_array_size(rules); i++) {
+        const char *rule = json_string_value(json_array_get(rules, i));
+
+        tls = tls || (rule != NULL && starts_with(rule, "hostssl replication "));
+    }
+    return tls;
+}
+
+/* 0 if the member has no PgBouncer of its own. */
+static int pooler_port(const json_t *member)
+{
+    const json_t *poolers = json_object_get(member, "pgbouncer");
+
+    for (size_t i = 0; i < json_array_size(poolers); i++) {
+        const char *colon = strrchr(member_text(json_array_get(poolers, i), "address"), ':');
+
+        if (colon != NULL && !json_is_true(json_object_get(json_array_get(poolers, i), "remote")))
+            return (int)strtol(colon + 1, NULL, 10);
+    }
+    return 0;
+}
+
+/* [{"host", "port"}] */
+static json_t *list_servers(const struct cli *cli, const struct cluster *c, const struct connection *how)
+{
+    const char *vip = cluster_vip(c);
+    json_t *servers = json_array(), *member;
+    size_t i;
+
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        const char *host = how->route == VIA_VIP ? vip : member_text(member, "host");
+        int port = how->route == VIA_PGBOUNCER ? pooler_port(member) : (int)member_count(member, "port");
+
+        if (host[0] == '\0' || member_text(member, "host")[0] == '\0' || port == 0 ||
+            (how->only != NULL && member != how->only) || foreign_at_member(cli, member))
+            continue;
+        if (how->route == VIA_VIP && member_is_leader(member))
+            json_array_clear(servers);
+        if (how->route != VIA_VIP || json_array_size(servers) == 0)
+            json_array_append_new(servers, json_pack("{s:s%, s:i}", "host", host, strcspn(host, "/"), "port", port));
+    }
+    return servers;
+}
+
+static void write_escaped(struct buf *out, const char *before, const char *text, const char *after)
+{
+    if (text == NULL)
+        return;
+    buf_printf(out, "%s", before);
+    for (; *text != '\0'; text++)
+        buf_printf(out, isalnum((unsigned char)*text) || strchr("-._~", *text) != NULL ? "%c" : "%%%02X",
+                   (unsigned char)*text);
+    buf_printf(out, "%s", after);
+}
+
+static void write_servers(struct buf *out, const json_t *servers)
+{
+    for (size_t i = 0; i < json_array_size(servers); i++) {
+        const json_t *server = json_array_get(servers, i);
+        const char *host = member_text(server, "host");
+
+        buf_printf(out, strchr(host, ':') != NULL ? "%s[%s]:%d" : "%s%s:%d", i > 0 ? "," : "", host,
+                   (int)member_count(server, "port"));
+    }
+}
+
+/* tcp_user_timeout covers data on its way, and the keepalives a client that waits. A connection is given up a second
+ * before the cluster gives up its primary. */
+static void write_libpq(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
+                        const char *dbname)
+{
+    int64_t silence_s = cluster_setting(c, "ttl", 0) - 1;
+
+    buf_printf(out, "postgresql://");
+    write_escaped(out, "", how->username, "@");
+    write_servers(out, servers);
+    write_escaped(out, "/", dbname, "?");
+    buf_printf(out, "connect_timeout=%d&tcp_user_timeout=%d000&keepalives_idle=1&keepalives_interval=1", CONNECT_S,
+               (int)(silence_s > SILENCE_MIN_S ? silence_s : SILENCE_MIN_S));
+    if (how->route == VIA_MEMBERS && how->only == NULL)
+        buf_printf(out, "&target_session_attrs=%s", how->prefer_standby ? "prefer-standby" : "read-write");
+}
+
+/* Its keepalives use the kernel's intervals. PgBouncer before 1.21 loses statements that are prepared by name. */
+static void write_jdbc(struct buf *out, const struct connection *how, const json_t *servers, const char *dbname)
+{
+    buf_printf(out, "jdbc:postgresql://");
+    write_servers(out, servers);
+    write_escaped(out, "/", dbname, "?");
+    buf_printf(out, "connectTimeout=%d&tcpKeepAlive=true", CONNECT_S);
+    if (how->answer_timeout_s != 0)
+        buf_printf(out, "&socketTimeout=%u", how->answer_timeout_s);
+    if (how->route == VIA_MEMBERS && how->only == NULL)
+        buf_printf(out, "&targetServerType=%s", how->prefer_standby ? "preferSecondary" : "primary");
+    if (how->route == VIA_PGBOUNCER)
+        buf_printf(out, "&prepareThreshold=0");
+    write_escaped(out, "&user=", how->username, "");
+}
+
+/* It reads none of the timeouts from a URI, and takes sslmode=require for verify-full. */
+static void write_node(struct buf *out, const struct connection *how, json_t *server, const char *dbname, bool tls)
+{
+    json_t *settings = json_pack("{s:s, s:s*, s:i, s:b, s:i}", "database", dbname, "user", how->username,
+                                 "connectionTimeoutMillis", 1000 * CONNECT_S, "keepAlive", true,
+                                 "keepAliveInitialDelayMillis", 1000);
+    char *text;
+
+    out->failed |= json_object_update_new(server, settings) != 0;
+    if (how->answer_timeout_s != 0)
+        json_add(server, "query_timeout", json_integer(1000 * (json_int_t)how->answer_timeout_s));
+    if (tls)
+        json_add(server, "ssl", json_pack("{s:b}", "rejectUnauthorized", false));
+    text = json_dumps(server, 0);
+    buf_printf(out, "%s", text != NULL ? text : "");
+    free(text);
+}
+
+bool connection_write(const struct cli *cli, const struct cluster *c, const struct connection *how, struct buf *out)
+{
+    const char *dbname = how->dbname != NULL ? how->dbname : "postgres";
+    json_t *servers = list_servers(cli, c, how);
+    bool any = json_array_size(servers) > 0;
+
+    if (any && how->driver == FOR_NODE)
+        write_node(out, how, json_array_get(servers, 0), dbname, uses_tls(cli, c));
+    else if (any && how->driver == FOR_JDBC)
+        write_jdbc(out, how, servers, dbname);
+    else if (any)
+        write_libpq(out, c, how, servers, dbname);
+    if (any && how->driver != FOR_NODE && uses_tls(cli, c))
+        buf_printf(out, "&sslmode=require");
+    json_decref(servers);
+    return any;
+}

@@ -1,0 +1,98 @@
+/* PostgreSQL's memory settings for a new cluster, and whether a joining host has room for them. */
+
+#include "private.h"
+
+#include "os/fs.h"
+#include "os/procfs.h"
+#include "pgquorum/dynconf.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { STEP_MB = 128 }; /* PostgreSQL's default shared_buffers */
+
+static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
+{
+    return value < least ? least : (value > most ? most : value);
+}
+
+/* Lowers `mb` to the limits of the control group at `label` in /proc/self/cgroup, and of those above it. */
+static uint64_t within_group(uint64_t mb, const char *label, const char *root, const char *file)
+{
+    char groups[4096], group[PATH_MAX / 2], path[PATH_MAX], limit[32], *slash;
+    const char *at = file_head("/proc/self/cgroup", groups, sizeof(groups)) ? strstr(groups, label) : NULL;
+
+    if (at == NULL)
+        return mb;
+    snprintf(group, sizeof(group), "%.*s/", (int)strcspn(at + strlen(label), "\n"), at + strlen(label));
+    while ((slash = strrchr(group, '/')) != NULL) {
+        *slash = '\0';
+        snprintf(path, sizeof(path), "%s%s/%s", root, group, file);
+        if (file_head(path, limit, sizeof(limit)) && strtoull(limit, NULL, 10) != 0) /* or "max" */
+            mb = clamp(strtoull(limit, NULL, 10) >> 20, 0, mb);
+    }
+    return mb;
+}
+
+int memory_available(struct setup *s, uint64_t *ret_mb)
+{
+    const char *given = cli_text(s->cli, "memory");
+    char text[4096];
+    int64_t mb;
+
+    if (given != NULL) {
+        if (!value_parse_int_text(given, "MB", &mb) || mb < STEP_MB)
+            return setup_fail(s, SETUP_USAGE, "--memory: expected a size of at least %dMB, such as 8GB, not '%s'",
+                              STEP_MB, given);
+        *ret_mb = (uint64_t)mb;
+        return 0;
+    }
+    if (!file_head("/proc/meminfo", text, sizeof(text)) || number_after(text, "MemAvailable:", 10) == 0)
+        return setup_fail(s, SETUP_FAILED, "/proc/meminfo does not show the available memory; give it with --memory");
+    *ret_mb = within_group(number_after(text, "MemAvailable:", 10) >> 10, "0::", "/sys/fs/cgroup", "memory.max");
+    *ret_mb = within_group(*ret_mb, ":memory:", "/sys/fs/cgroup/memory", "memory.limit_in_bytes");
+    return 0;
+}
+
+void memory_size(struct setup *s, uint64_t mb, json_t *parameters)
+{
+    /* Beyond 16 GB shared_buffers wants huge pages. Each of three autovacuum workers may use maintenance_work_mem, and
+     * each of 100 sessions several times work_mem. */
+    const struct {
+        const char *name;
+        uint64_t mb;
+    } sizes[] = {
+        {"shared_buffers", clamp(mb / 4 / STEP_MB * STEP_MB, clamp(mb / 4, 16, STEP_MB), 16384)},
+        {"effective_cache_size", clamp(mb * 3 / 4 / STEP_MB * STEP_MB, STEP_MB, 1 << 22)},
+        {"maintenance_work_mem", clamp(mb / 16 / 16 * 16, 16, 1024)},
+        {"work_mem", clamp(mb / 1200, 4, 64)},
+    };
+    json_t *chosen = json_object();
+
+    setup_say(s, "Sized for %llu MB of memory; change that with --memory, or later with `pgquorum edit-config`:",
+              (unsigned long long)mb);
+    for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
+        json_object_set_new(chosen, sizes[i].name, json_sprintf("%uMB", (unsigned)sizes[i].mb));
+        setup_say(s, "    %s = %s", sizes[i].name, member_text(chosen, sizes[i].name));
+    }
+    json_object_update(parameters, chosen);
+    json_object_set_new(s->result, "memory", chosen);
+}
+
+int memory_check(struct setup *s, const json_t *shared_buffers)
+{
+    uint64_t mb = 0, needed_mb;
+    int64_t pages;
+    int rv = memory_available(s, &mb);
+
+    if (rv != 0 || shared_buffers == NULL || !value_parse_int(shared_buffers, "8kB", &pages))
+        return rv;
+    needed_mb = (uint64_t)pages / 128;
+    if (needed_mb <= mb / 2)
+        return 0;
+    return setup_fail(s, SETUP_FAILED,
+                      "the cluster's shared_buffers of %llu MB need twice that much memory, but this host has %llu MB "
+                      "available. On a member run `pgquorum edit-config -p shared_buffers=%lluMB`, or use --memory if "
+                      "more is available",
+                      (unsigned long long)needed_mb, (unsigned long long)mb, (unsigned long long)mb / 4);
+}

@@ -1,0 +1,262 @@
+/* A PgBouncer on this host, whose routes, logins and TLS the agent manages. The node of the default file uses Debian's
+ * service and /etc/pgbouncer; any other keeps PgBouncer's files beside its own. */
+
+#include "account.h"
+#include "init.h"
+
+#include "cli/config/validate.h"
+#include "cli/migrate/migrate.h"
+#include "pgquorum/pgparse.h"
+#include "pgquorum/text.h"
+
+#include <errno.h>
+#include <libpq-fe.h>
+#include <unistd.h>
+
+#define UNIT "pgbouncer.service"
+#define DROP_IN_DIR "/etc/systemd/system/" UNIT ".d"
+#define DEBIAN_INI "/etc/pgbouncer/pgbouncer.ini"
+#define STATE_DIR "/var/lib/pgquorum"
+
+/* conf/pgbouncer-managed.ini */
+extern const unsigned char pgbouncer_ini[];
+extern const unsigned long pgbouncer_ini_len;
+
+enum { LOGIN_TRIES = 10 };
+
+static bool is_debians(const struct setup *s)
+{
+    return same_text(s->file, CLI_NODE_FILE) && same_text(s->user, "postgres") && geteuid() == 0;
+}
+
+static const char *ini_path(const struct setup *s, char ret[PATH_MAX])
+{
+    snprintf(ret, PATH_MAX, "%s/pgbouncer.ini", is_debians(s) ? "/etc/pgbouncer" : s->directory);
+    return ret;
+}
+
+/* ---- checks ---- */
+
+/* dpkg knows the checksum of the file that the package has shipped. */
+static bool is_pristine(const struct setup *s, const char *path)
+{
+    const char *const query[] = {"dpkg-query", "-W", "-f=${Conffiles}", "pgbouncer", NULL};
+    struct buf known, actual = {0};
+    bool same = setup_run(s, &(struct setup_command){.argv = query}, &known) &&
+                setup_run(s, &(struct setup_command){.argv = (const char *[]){"md5sum", path, NULL}}, &actual);
+    char entry[PATH_MAX + 40];
+
+    snprintf(entry, sizeof(entry), " %s %.32s", path, buf_cstr(&actual));
+    same = same && strstr(buf_cstr(&known), entry) != NULL;
+    buf_close(&known);
+    buf_close(&actual);
+    return same;
+}
+
+/* *ret_ours: it includes the agent's settings, and stays as it is. Otherwise it may be replaced. */
+static int inspect_ini(struct setup *s, bool *ret_ours)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    bool absent = !file_load_as_account(s, ini_path(s, path), &text) && errno == ENOENT;
+
+    *ret_ours = strstr(buf_cstr(&text), "/" PGBOUNCER_SETTINGS_FILE) != NULL;
+    buf_close(&text);
+    if (absent || *ret_ours || is_pristine(s, path))
+        return 0;
+    return setup_fail(s, SETUP_UNDECIDED,
+                      "%s has been edited, so it was left as it is. Move it away and repeat the command, then add your "
+                      "settings to the new file",
+                      path);
+}
+
+static int install(struct setup *s)
+{
+    static const char *const apt[] = {"env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-q", "-y", "install",
+                                      "-oDPkg::Lock::Timeout=120", "--no-install-recommends", "pgbouncer", NULL};
+
+    if (program_succeeds(s, (const char *[]){"pgbouncer", "--version", NULL}, false))
+        return 0;
+    if (is_debians(s) && access("/usr/bin/apt-get", X_OK) == 0) {
+        setup_say(s, "Installing the package pgbouncer.");
+        s->changed = true;
+        if (program_require(s, &(struct setup_command){.argv = apt, .patient = true}) == 0)
+            return 0;
+    }
+    return setup_fail(s, SETUP_FAILED, "PgBouncer is missing; install the package pgbouncer and repeat the command");
+}
+
+static bool service_runs(const struct setup *s)
+{
+    return is_debians(s) && program_succeeds(s, (const char *[]){"systemctl", "is-active", UNIT, NULL}, false);
+}
+
+int pgbouncer_check(struct setup *s)
+{
+    int port = s->pgbouncer_port, rv;
+    char text[16];
+    bool ours;
+
+    if (port == s->port || port == s->api_port || port == s->raft_port)
+        return setup_fail(s, SETUP_USAGE, "--pgbouncer-port must differ from the other ports");
+    if ((rv = inspect_ini(s, &ours)) != 0 || (rv = install(s)) != 0)
+        return rv;
+    snprintf(text, sizeof(text), "%d", port);
+    /* The package starts its service on localhost. */
+    if (!ours && port_taken(port == PGBOUNCER_PORT && service_runs(s) ? s->address : "*", text))
+        return setup_fail(s, SETUP_FAILED,
+                          "port %d is in use; stop what listens there (`ss -ltnp` shows it), or use --pgbouncer-port",
+                          port);
+    return 0;
+}
+
+/* ---- files ---- */
+
+void pgbouncer_describe(const struct setup *s, json_t *section)
+{
+    json_object_update_new(section, json_pack("{s:o, s:b, s:s, s:i}", "include_file",
+                                              json_sprintf("%s/pgbouncer-databases.ini",
+                                                           is_debians(s) ? STATE_DIR : s->directory),
+                                              "manage_access", true, "host", setup_socket_dir(s), "port",
+                                              s->pgbouncer_port));
+}
+
+/* The sample, with the agent's settings in place of the paragraph about logins. */
+static void render_ini(const struct config_pgbouncer *config, struct buf *out)
+{
+    const char *at = (const char *)pgbouncer_ini, *end = at + pgbouncer_ini_len, *path = config->include_file;
+
+    for (const char *next; at < end; at = next) {
+        next = (const char *)memchr(at, '\n', (size_t)(end - at)) + 1;
+        if (starts_with(at, "%include "))
+            buf_printf(out, "%%include %s\n", path);
+        else if (starts_with(at, "listen_port "))
+            buf_printf(out, "listen_port = %d\n", config->port);
+        else if (starts_with(at, "unix_socket_dir "))
+            buf_printf(out, "unix_socket_dir = %s\n", config->host);
+        else if (!starts_with(at, "; Logins"))
+            buf_append(out, at, (size_t)(next - at));
+        if (!starts_with(at, "; Logins"))
+            continue;
+        buf_printf(out, "; Logins and TLS, kept current by the agent. Settings below this line override them.\n"
+                        "%%include %.*s/" PGBOUNCER_SETTINGS_FILE "\n",
+                   (int)(strrchr(path, '/') - path), path);
+        next = (const char *)memmem(at, (size_t)(end - at), "\n\n", 2) + 1;
+    }
+}
+
+static int write_ini(struct setup *s, const char *path)
+{
+    char original[PATH_MAX + sizeof(BACKUP_SUFFIX)];
+    struct buf text;
+    int error = 0;
+
+    snprintf(original, sizeof(original), "%s" BACKUP_SUFFIX, path);
+    if (access(path, F_OK) == 0 && access(original, F_OK) != 0)
+        error = file_commit(s, path, original);
+    buf_init(&text, 1 << 16);
+    render_ini(&s->cli->config->pgbouncer, &text);
+    if (error == 0)
+        error = file_store(s, path, buf_cstr(&text), 0640);
+    buf_close(&text);
+    if (error != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    s->changed = true;
+    setup_say(s, "Wrote %s, which is yours to edit.", path);
+    return 0;
+}
+
+/* Debian's unit neither restarts PgBouncer nor allows it enough files for max_client_conn. */
+static int start_service(struct setup *s)
+{
+    static const char path[] = DROP_IN_DIR "/pgquorum.conf";
+    const struct setup root = {.uid = 0, .gid = 0};
+    int rv = directory_make(s, DROP_IN_DIR, false), error = 0;
+
+    if (rv == 0 && access(path, F_OK) != 0)
+        error = file_store(&root, path, "[Unit]\nStartLimitIntervalSec=0\n\n[Service]\nRestart=on-failure\n"
+                                        "RestartSec=1\nLimitNOFILE=65536\n",
+                           0644);
+    if (error != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    s->changed = true;
+    if (rv != 0 || (rv = systemctl(s, "daemon-reload", NULL, NULL)) != 0 ||
+        (rv = systemctl(s, "enable", UNIT, NULL)) != 0 || (rv = systemctl(s, "restart", UNIT, NULL)) != 0)
+        return rv;
+    setup_say(s, "Started " UNIT ", which also starts at boot.");
+    return 0;
+}
+
+/* ---- starting ---- */
+
+static int check_files(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
+{
+    const char *path = s->cli->config->pgbouncer.include_file;
+    struct buf text;
+    bool written = file_load(s, path, &text) && strstr(buf_cstr(&text), "auth_user=") != NULL;
+
+    (void)ctx;
+    buf_close(&text);
+    if (!written)
+        snprintf(progress, CLI_TEXT_LEN, "waiting for the agent to write %.400s", path);
+    return written ? 0 : SETUP_WAITING;
+}
+
+/* The replication role stands in for an application: PgBouncer has to look up its password too. */
+static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
+{
+    const struct config *config = s->cli->config;
+    const struct config_role *role = &config->postgresql.replication;
+    json_t *node = setup_get(s, "/patroni");
+    const json_t *pooler = json_array_get(json_object_get(json_object_get(node, "pgquorum"), "pgbouncer"), 0);
+    bool active = same_text(member_text(pooler, "state"), "active") && json_object_get(pooler, "error") == NULL;
+    PGconn *conn = active ? connect_as(config, role, s->address, config->pgbouncer.port) : NULL;
+    const char *error = active ? login_error(PQerrorMessage(conn)) : member_text(pooler, "error");
+    unsigned *failures = ctx;
+    bool done = PQstatus(conn) == CONNECTION_OK;
+
+    if (!active)
+        snprintf(progress, CLI_TEXT_LEN, "waiting for the agent to reach PgBouncer");
+    if (active && !done && ++*failures == LOGIN_TRIES)
+        setup_warn(s, "%s could not log in through PgBouncer: %.*s. An application's role needs rules in "
+                      "postgresql.pg_hba for its own address and for {members}",
+                   role->username, (int)strcspn(error, "\n"), error);
+    PQfinish(conn);
+    json_decref(node);
+    return done || *failures == LOGIN_TRIES ? 0 : SETUP_WAITING;
+}
+
+int pgbouncer_start(struct setup *s)
+{
+    char path[PATH_MAX], port[16];
+    bool ours, listens;
+    int rv;
+
+    if (!s->cli->config->pgbouncer.manage_access)
+        return 0;
+    if ((rv = inspect_ini(s, &ours)) != 0 || (rv = install(s)) != 0 || (rv = setup_wait(s, check_files, NULL)) != 0 ||
+        (!ours && (rv = write_ini(s, ini_path(s, path))) != 0))
+        return rv;
+    snprintf(port, sizeof(port), "%d", s->cli->config->pgbouncer.port);
+    listens = ours && port_taken(s->address, port); /* a restart would disconnect its clients */
+    if (!listens && (!is_debians(s) || !systemd_runs() || cli_flag(s->cli, "no-start"))) {
+        json_object_set_new(s->result, "pgbouncer_ini", json_string(ini_path(s, path)));
+        setup_say(s, "PgBouncer was not started. Run it as %s, also at every boot, with the file %s.", s->user, path);
+        return 0;
+    }
+    if (!listens && (rv = start_service(s)) != 0)
+        return rv;
+    return setup_wait(s, check_login, &(unsigned){0});
+}
+
+int pgbouncer_stop(struct setup *s)
+{
+    int rv;
+
+    if (s->cli->config == NULL || !s->cli->config->pgbouncer.manage_access || !service_runs(s))
+        return 0;
+    rv = systemctl(s, "disable", "--now", UNIT);
+    if (rv == 0)
+        setup_say(s, "Stopped " UNIT ", which no longer starts at boot.");
+    return rv;
+}

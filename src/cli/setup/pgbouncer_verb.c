@@ -1,0 +1,93 @@
+/* pgquorum pgbouncer setup: what `init --pgbouncer` does, on a host of a running cluster. */
+
+#include "account.h"
+#include "init.h"
+
+#include "pgquorum/text.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+
+/* The file keeps its text, comments included, and gets one more section. */
+static int append_section(struct setup *s)
+{
+    json_t *document = json_object();
+    char draft[PATH_MAX];
+    struct buf text;
+    struct stat st;
+    int rv = 0, error;
+
+    snprintf(draft, sizeof(draft), "%s.new", s->file);
+    if (!file_load_as_account(s, s->file, &text) || lstat(s->file, &st) != 0 || !S_ISREG(st.st_mode) ||
+        st.st_uid != s->uid)
+        rv = setup_fail(s, SETUP_FAILED,
+                        "%s is not a regular file of the user %s, so add a section `pgbouncer` with `include_file` and "
+                        "`manage_access: true` yourself, and repeat the command",
+                        s->file, s->user);
+    pgbouncer_describe(s, section_at(document, "pgbouncer"));
+    buf_printf(&text, "\n# " PGBOUNCER_COMMENT "\n");
+    yaml_dump(document, &text);
+    if (rv == 0 && (rv = setup_write_draft(s, &text, draft, st.st_mode & 0666)) == 0) {
+        error = file_commit(s, draft, s->file);
+        rv = error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", s->file, strerror(error));
+    }
+    (void)file_remove(s, draft);
+    json_decref(document);
+    buf_close(&text);
+    if (rv != 0)
+        return rv;
+    s->changed = true;
+    setup_say(s, "Added the section `pgbouncer` to %s.", s->file);
+    return setup_load(s);
+}
+
+static int reload_agent(struct setup *s)
+{
+    struct account_scope scope;
+    struct http_call call = {0};
+    char base[URL_LEN];
+    bool taken = account_enter(s, &scope) && cluster_own_base(s->cli, base) &&
+                 cli_call(s->cli, base, "POST", "/reload", NULL, CLI_CALL_MS, &call) && call.status / 100 == 2;
+
+    account_leave(&scope);
+    http_call_close(&call);
+    return taken ? 0 : setup_fail(s, SETUP_FAILED, "the agent did not reload; see its log, and repeat the command");
+}
+
+static int run(struct setup *s)
+{
+    const struct config_pgbouncer *section;
+    json_t *node;
+    int rv = 0;
+
+    if (s->cli->args.texts_nr != 1 || !same_text(s->cli->args.texts[0], "setup"))
+        return setup_fail(s, SETUP_USAGE, "expected `pgquorum pgbouncer setup`");
+    if (!s->resumed || s->witness)
+        return setup_fail(s, SETUP_FAILED, "%s is not the file of a database host; run this command on one", s->file);
+    node = setup_get(s, "/patroni");
+    s->running = node != NULL;
+    json_decref(node);
+    if (!s->running)
+        return setup_fail(s, SETUP_FAILED, "PostgreSQL or its agent does not run on this host; see `pgquorum list`");
+    section = &s->cli->config->pgbouncer;
+    if (section->configured && !section->manage_access)
+        return setup_fail(s, SETUP_UNDECIDED,
+                          "%s has a section `pgbouncer`, which was left as it is. Remove it, or add `include_file` and "
+                          "`manage_access: true` to it, and repeat the command",
+                          s->file);
+    if (!section->configured && (rv = pgbouncer_check(s)) == 0 && (rv = setup_lock_directory(s)) == 0)
+        rv = append_section(s);
+    if (rv != 0 || (rv = reload_agent(s)) != 0 || (rv = pgbouncer_start(s)) != 0)
+        return rv;
+    setup_say(s, "\nRun this command on each database host; those that join later get PgBouncer too. Connect:");
+    application_show(s, NULL);
+    return 0;
+}
+
+int pgbouncer_verb(struct cli *cli)
+{
+    struct setup s;
+    int rv = setup_open(&s, cli, "pgbouncer");
+
+    return setup_close(&s, rv == 0 ? run(&s) : rv);
+}

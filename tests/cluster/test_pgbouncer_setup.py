@@ -1,0 +1,133 @@
+"""`init --pgbouncer`, `join` and `pgbouncer setup` without systemd. tests/packages has them with Debian's service."""
+
+import contextlib
+import json
+import os
+from pathlib import Path
+
+import psycopg2
+import pytest
+
+from clients import Writers
+from checkers import OK
+from drivers import PooledHost
+from findings import wait_settled
+from ports import free_ports
+from processes import wait_for
+
+
+class Host(PooledHost):
+    def __init__(self, cluster, name):
+        super().__init__(cluster, name)
+        self.pooler_port, = free_ports(1)
+
+    def setup(self, *arguments, **more):
+        return super().setup(*arguments, "--pgbouncer-port", self.pooler_port, **more)
+
+    def pooled(self, **more):
+        words = {"host": self.address, "port": self.pooler_port, "dbname": "app", "user": "app", "connect_timeout": 30,
+                 "password": self.cluster.password, "sslmode": "require", **more}
+        return " ".join(f"{key}={value}" for key, value in words.items())
+
+    def ask(self, sql="select inet_server_port()", **more):
+        with contextlib.closing(psycopg2.connect(self.pooled(**more))) as connection, connection:
+            cursor = connection.cursor()
+            cursor.execute(sql)
+            return cursor.fetchone()[0]
+
+
+def created(make_cluster, names, *options):
+    cluster = make_cluster(size=0)
+    first, *others = (Host(cluster, name) for name in names)
+    made = first.complete("init", "--address", "127.0.0.1", "--ignore-callers", "--database", "app", *options)
+    cluster.password = Path(made["password_file"]).read_text().strip()
+    cluster.joined = [host.join(made["token"]) for host in others]
+    return cluster
+
+
+def refused(host, words, **more):
+    with pytest.raises(psycopg2.OperationalError, match=words):
+        host.ask(**more)
+    return True
+
+
+def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):
+    cluster = created(make_cluster, ("n1", "n2", "n3"), "--pgbouncer")
+    for host in cluster.nodes:
+        host.start_pooler()
+    first = wait_settled(cluster)
+    first.ask("create table writes (id bigint primary key, client text); select 1")
+    old_authority = Path(first.directory, "postgresql-ca.crt")
+    assert {host.ask(sslmode="verify-full", sslrootcert=old_authority) for host in cluster.nodes} == {first.pg_port}
+
+    with Writers([host.pooled() for host in cluster.nodes], "writes", limit=60) as writers:
+        wait_for(lambda: len(writers.history) > 3, "commits")
+        cluster.cli("switchover", "--force")
+        new = wait_settled(cluster)
+        for _ in range(2):  # the second one changes what is in the files, but not their names
+            cluster.cli("rotate", "--force", "--now")
+            for host in cluster.nodes:
+                authority = Path(host.raft, "secrets", "postgresql-ca.crt")
+                assert host.ask(sslmode="verify-full", sslrootcert=authority) == new.pg_port
+    assert [str(op) for op in writers.history if op.outcome != OK] == []
+    assert refused(first, "certificate verify failed", sslmode="verify-ca", sslrootcert=old_authority)
+
+    # The string of the last join leads to the primary too, and names the application.
+    with contextlib.closing(psycopg2.connect(cluster.joined[-1]["uri"], password=cluster.password)) as direct:
+        assert (direct.info.port, direct.info.dbname, direct.info.user) == (new.pg_port, "app", "app")
+
+
+def test_one_command_on_a_running_host(make_cluster):
+    cluster = created(make_cluster, ("n1",))
+    host, = cluster.nodes
+    file, ini = Path(host.config_path), Path(host.directory, "pgbouncer.ini")
+
+    def set_up(code=0):
+        result = cluster.cli("pgbouncer", "setup", "--format=json", "--pgbouncer-port", host.pooler_port, check=False)
+        assert result.returncode == code, result
+        return json.loads(result.stdout)
+
+    file.write_text(file.read_text() + "# my comment")
+    os.chmod(file, 0o640)
+    before = file.read_text()
+    ini.write_text("; mine\n")
+    assert "has been edited" in set_up(3)["error"]
+    assert (ini.read_text(), file.read_text()) == ("; mine\n", before)
+    ini.unlink()
+    assert set_up()["pgbouncer_ini"] == str(ini)
+    assert file.read_text().startswith(before) and file.stat().st_mode & 0o777 == 0o640
+    ini.write_text(edited := ini.read_text() + "default_pool_size = 7\n")
+    host.start_pooler()
+    again = set_up()
+    assert (again["changed"], again["warnings"], ini.read_text()) == (False, [], edited)
+    assert f":{host.pooler_port}/app?" in again["pgbouncer_uri"]
+
+    # Roles, passwords and rules count at once.
+    assert host.ask() == host.pg_port
+    assert refused(host, "authentication failed", password="wrong")
+    host.sql("create role later login password 'later'")
+    host.sql("create role past login password 'past' valid until '2001-01-01'")
+    assert host.ask("select current_user", user="later", password="later") == "later"
+    assert refused(host, "no such user|authentication failed|not allowed", user="past", password="past")
+    cluster.cli("edit-config", "--force", "--apply", "-", input=json.dumps({"postgresql": {"pg_hba": [
+        "local all all scram-sha-256", "hostssl all all all scram-sha-256"]}}))
+
+    def needs_tls():
+        try:
+            return not host.ask(sslmode="disable")
+        except psycopg2.OperationalError:
+            return True
+
+    wait_for(needs_tls, "the new rules")
+    assert host.ask() == host.pg_port
+
+    # The owner of a database cannot make the lookup run code of its own.
+    host.ask("""create function same(name, name) returns bool language sql as 'select 1 / 0 = 0';
+                create operator = (function = same, leftarg = name, rightarg = name);
+                alter database app set search_path = public, pg_catalog; select 1""")
+    host.sql("select pg_terminate_backend(pid) from pg_stat_activity where datname = 'app'")
+    wait_for(lambda: host.ask(user="later", password="later"), "a login")
+
+    users = Path(host.directory, "pgbouncer-users.txt")
+    assert host.password() in users.read_text() and users.stat().st_mode & 0o077 == 0
+    assert host.password() not in Path(host.directory, "pgbouncer-databases.ini").read_text() + host.log()

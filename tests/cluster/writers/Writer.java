@@ -1,0 +1,45 @@
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.util.concurrent.CountDownLatch;
+
+/** The pgJDBC client of drivers.py. */
+public class Writer {
+    static final CountDownLatch wake = new CountDownLatch(1);
+
+    static void write(String url, String mode) throws InterruptedException {
+        String last = null;
+        for (;; Thread.sleep(10)) {
+            try (Connection connection = DriverManager.getConnection(url, null, System.getenv("PGPASSWORD"))) {
+                for (;; Thread.sleep(10)) {
+                    ResultSet row = connection.createStatement().executeQuery(System.getenv("INSERT"));
+                    row.next();
+                    boolean first = last == null;
+                    if (!row.getString(1).equals(last))
+                        System.out.println(mode + " " + (last = row.getString(1)));
+                    if (first && mode.equals("idle"))
+                        wake.await();
+                    if (first && mode.equals("waiting"))
+                        connection.createStatement().execute(System.getenv("WAIT"));
+                }
+            } catch (SQLException error) {
+                System.err.println(mode + ": " + error);
+            }
+        }
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        for (String mode : System.getenv("MODES").split(" ")) {
+            new Thread(() -> {
+                try {
+                    write(arguments[0], mode);
+                } catch (InterruptedException error) {
+                    throw new IllegalStateException(error);
+                }
+            }).start();
+        }
+        System.in.read();
+        wake.countDown();
+    }
+}

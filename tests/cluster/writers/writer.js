@@ -1,0 +1,23 @@
+// The node-postgres client of drivers.py.
+const { Pool } = require("pg");
+
+const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+const wake = new Promise((resolve) => process.stdin.once("data", resolve));
+
+async function write(mode) {
+  const pool = new Pool({ ...JSON.parse(process.argv[2]), password: process.env.PGPASSWORD });
+  const complain = (error) => console.error(`${mode}: ${error}`);
+  pool.on("error", complain);
+  for (let last = null; ; await sleep(10)) {
+    try {
+      const { epoch } = (await pool.query(process.env.INSERT)).rows[0], first = last === null;
+      if (epoch !== last) console.log(`${mode} ${last = epoch}`);
+      if (first && mode === "idle") await wake;
+      if (first && mode === "waiting") await pool.query(process.env.WAIT);
+    } catch (error) {
+      complain(error);
+    }
+  }
+}
+
+process.env.MODES.split(" ").forEach(write);

@@ -387,7 +387,8 @@ static void members_misfit(const struct dcs_members *m, const char *scope, const
     if (strcmp(scope, m->scope) != 0 || strcmp(namespace_, m->namespace_) != 0)
         snprintf(ret, REASON_LEN, "this is cluster '%s' of namespace '%s': correct scope, namespace or "
                                   "raft.partner_addrs of the new node", m->scope, m->namespace_);
-    else if (system_id != 0 && ours != 0 && system_id != ours)
+    else if (system_id != 0 && ours != 0 && system_id != ours &&
+             !transition_supersedes(&m->state->transition, system_id))
         snprintf(ret, REASON_LEN, "its data directory is of another PostgreSQL cluster (system identifier %" PRIu64
                                   ", here %" PRIu64 "): move it away, then it takes a base backup", system_id, ours);
 }

@@ -189,13 +189,45 @@ def test_a_member_that_was_down(make_cluster):
     expected = fill(cluster)
     primary, standby, keeper, down = cluster.nodes
     down.stop()
-    assert "n4 does not run" in upgrade(cluster, *to(17), "--yes").stdout
+    assert "n4 does not stream" in upgrade(cluster, *to(17), "--yes").stdout
     down.start()
     seen_everywhere(primary, "upgrade_missed", "risk", down)
     assert (down.running(), down.postmaster(), major_on_disk(down)) == (True, None, 15)
     upgrade(cluster, "finish", "--yes")
     assert_version(cluster, 17)
     assert contents(down) == expected
+
+
+def test_recover_goes_on_with_the_new_version(make_cluster):
+    """The member that was down has the higher timeline, and does not know of the upgrade."""
+    cluster = old_cluster(make_cluster, 15, size=5)
+    down, primary, survivor, *_ = cluster.nodes
+    switch_to(cluster, primary)
+    down.stop()
+    upgrade(cluster, *to(17), "--yes")
+    keeper, lost = keeper_of(cluster), [primary, cluster.nodes[3]]
+    primary.sql("create table t as select 1 n")
+    wait_for(lambda: survivor.value("select n from t"), "the row")
+    for node in (*lost, keeper):
+        node.kill_all()
+    names = [f"--lost={node.name}" for node in (*lost, keeper)]
+    wait_for(lambda: not survivor.rest("/cluster")[1]["quorum"], "the loss of the majority")
+    said = cluster.cli("recover", *names, node=down, check=False)
+    assert said.returncode == 1 and "n3 has newer data" in said.stderr, said
+
+    survivor.stop()
+    down.start()
+    wait_for(lambda: down.rest("/patroni")[1]["pgquorum"]["data"], "the agent")
+    cluster.cli("recover", *names, node=survivor)
+    survivor.start()
+    assert cluster.wait_primary().value("select n from t") == 1
+    down.stop()
+    for node in (down, keeper):
+        cluster.cli("raft", "reseed", "--force", node=node)
+        node.start()
+    wait_for(lambda: "keeps PostgreSQL 15" in keeper.log(), "the keeper to be admitted with its data")
+    upgrade(cluster, "finish", "--yes", node=survivor)
+    assert_version(cluster, 17, [survivor, down, keeper])
 
 
 def test_poolers_hold_their_clients_beyond_pause_timeout(make_cluster):

@@ -332,6 +332,31 @@ static void test_the_keeper_catches_up_after_a_long_absence_and_a_failover(void 
     sim_close(&sim);
 }
 
+/* Otherwise no restore could begin. */
+static void test_a_trial_without_a_keeper_ends_without_a_primary(void **state)
+{
+    struct sim_node *down;
+
+    (void)state;
+    start(1, FIVE, SYNC_QUORUM, NULL);
+    down = story.keeper;
+    story.keeper = NULL;
+    sim_power_off(down);
+    sim_run(&sim, 5000);
+    await(on_trial);
+    sim_clients_forgive(&sim);
+    for (struct sim_node *n = next_database(down); n != down; n = next_database(n))
+        sim_power_off(n);
+    for (struct sim_node *n = next_database(down); n != down; n = next_database(n)) {
+        assert_true(sim_pg_fault(&n->pg, SIM_PG_DISK_LOST, 0));
+        sim_power_on(n);
+    }
+    story.ending = "finish";
+    await(operate);
+    assert_int_equal(sim.restore.transition.phase, TRANSITION_NONE);
+    sim_close(&sim);
+}
+
 static void test_again_after_a_rollback_and_after_a_finish(void **state)
 {
     (void)state;
@@ -393,6 +418,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_it_fails_over_as_soon_as_it_accepts_writes),
         cmocka_unit_test(test_members_that_were_down_vote_and_never_lead),
         cmocka_unit_test(test_the_keeper_catches_up_after_a_long_absence_and_a_failover),
+        cmocka_unit_test(test_a_trial_without_a_keeper_ends_without_a_primary),
         cmocka_unit_test(test_again_after_a_rollback_and_after_a_finish),
         cmocka_unit_test(test_loss_at_any_step),
     };

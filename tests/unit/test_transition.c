@@ -400,7 +400,7 @@ static void test_the_commit_needs_the_epoch_and_both_partners(void **unused)
     assert_true(grant(COMMAND_GRANT_PRIMARY, "n1", 3, 9000));
     assert_false(upgrade(TRANSITION_COMMIT, "n2", "n3", 0));
     assert_true(change(TRANSITION_RETURN, "", 0));
-    assert_true(state.cluster.system_id == OLD && state.lock.timeline == 3 && t->barred_nr == 0 && !t->returned);
+    assert_true(state.cluster.system_id == OLD && state.lock.timeline == 3 && t->barred_nr == 0);
 }
 
 static void test_the_commit_is_one_command(void **unused)
@@ -455,6 +455,7 @@ static void test_the_holder_lends_only_when_its_wal_is_elsewhere(void **unused)
     scene.v.page.epoch = 4;
     scene.v.transition.upgrade.needs_standby = true;
     scene.pg = (struct pg_facts){.data = PG_DATA_USED, .system_id = 77, .last_wal = LAST_WAL_FAILING};
+    scene.pg.server_version = 150000;
     scene.pg.control = (struct pg_control){.valid = true, .state = PG_CONTROL_SHUTDOWN, .checkpoint_lsn = LSN};
     standby = scene_peer(&scene, "n2");
     standby->lsn = LSN + 1;
@@ -463,6 +464,26 @@ static void test_the_holder_lends_only_when_its_wal_is_elsewhere(void **unused)
     assert_true(decide(&scene).role == HA_LEND && (decide(&scene).also & HA_HOLD));
     standby->lsn = LSN;
     assert_int_equal(decide(&scene).code, REASON_upgrade_awaits_standby);
+    standby->lsn = LSN + 1;
+    scene.pg.server_version = 0; /* a new agent does not know whether the archive is complete */
+    assert_int_equal(decide(&scene).role, HA_KEEP);
+}
+
+static void test_an_election_awaits_the_standbys_that_a_conversion_has_stopped(void **unused)
+{
+    struct ha_peer *stopped;
+
+    (void)unused;
+    scene_init(&scene);
+    scene.v.lock = (struct ha_lock){.holder = "n3", .epoch = 4, .released = true, .leaderless_ms = NOW - 5000,
+                                    .free_since_ms = NOW - 5000};
+    stopped = scene_peer(&scene, "n2");
+    stopped->running = stopped->can_lead = false;
+    assert_true(decide(&scene).also & HA_TAKE_LOCK);
+    scene.v.transition = (struct state_transition){.upgrading = true, .returned = true, .upgrade.epoch = 4};
+    assert_false(decide(&scene).also & HA_TAKE_LOCK);
+    scene.v.lock.leaderless_ms = NOW - 60000;
+    assert_true(decide(&scene).also & HA_TAKE_LOCK);
 }
 
 int main(int argc, char **argv)
@@ -482,6 +503,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_the_commit_is_one_command, setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_rollback_continues_the_old_timelines, setup, teardown),
         cmocka_unit_test(test_the_holder_lends_only_when_its_wal_is_elsewhere),
+        cmocka_unit_test(test_an_election_awaits_the_standbys_that_a_conversion_has_stopped),
         cmocka_unit_test(test_discarded_data_waits_for_the_archive_and_is_compared),
         cmocka_unit_test(test_the_keeper_is_not_repaired),
         cmocka_unit_test(test_data_is_reclaimed_only_after_its_job),

@@ -244,6 +244,10 @@ static bool decide_safety(const struct ha_view *v, struct ha_plan *plan)
 
 static void decide_foreign_data(const struct ha_view *v, struct ha_plan *plan)
 {
+    if (v->raft.replays_past && !ha_view_writable(v)) { /* the rest of the log may have a major upgrade */
+        say(plan, REASON_waiting_for_member_list);
+        return;
+    }
     if (v->dynconf->pause) {
         if (v->lock.ours && !ha_view_writable(v))
             decide_release(v, plan, "", 0);

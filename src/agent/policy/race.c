@@ -12,6 +12,7 @@ enum {
     RACE_BEHIND_MS = 4000,    /* more, while somebody reachable has more WAL: losing it is worse. If that one has just
                                  started, it first calls the lost primary for three seconds */
     RACE_DETACH_MS = 10000,   /* for a standby that restarts in order to detach, where no vote enforces the wait */
+    RACE_RESTART_MS = 20000,  /* for a standby that has stopped for a major upgrade */
     SUCCESSOR_MS = 1000,      /* head start of a named successor */
 };
 
@@ -103,6 +104,17 @@ static bool race_awaits_position(const struct ha_view *v, const struct ha_peer *
     return !p->final && eligible_for(v, &at_free, LEAD_RIVAL);
 }
 
+/* S48. A conversion stops the very standbys that have the last WAL, and leaves the others running. */
+static bool race_awaits_restart(const struct ha_view *v, const struct ha_peer *p)
+{
+    const struct state_transition *t = &v->transition;
+
+    return t->upgrading && t->upgrade.epoch == v->lock.epoch && (t->phase == TRANSITION_CONVERTING || t->returned) &&
+           !v->sync.active && v->now_ms < v->lock.leaderless_ms + RACE_RESTART_MS && p->fresh && !p->witness &&
+           !p->restoring && !p->nofailover && strcmp(p->name, v->lock.holder) != 0 &&
+           (!p->running || !p->final || (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0);
+}
+
 /* Set the reason, and give the result of race_won(). */
 #define TAKE(...) (say(__VA_ARGS__), true)
 #define WAIT(...) (say(__VA_ARGS__), false)
@@ -159,6 +171,10 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
             v->now_ms < v->lock.leaderless_ms + RACE_DETACH_MS) {
             wake_at(plan, v->lock.leaderless_ms + RACE_DETACH_MS);
             return WAIT(plan, REASON_election_awaits_detach, p->name);
+        }
+        if (race_awaits_restart(v, p)) {
+            wake_at(plan, v->lock.leaderless_ms + RACE_RESTART_MS);
+            return WAIT(plan, REASON_election_awaits_position, p->name);
         }
         if (race_awaits_position(v, p) && v->now_ms < v->lock.free_since_ms + RACE_ANSWER_MS) {
             wake_at(plan, v->lock.free_since_ms + RACE_ANSWER_MS);

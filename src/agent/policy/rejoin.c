@@ -85,7 +85,7 @@ static void succeeded(struct rejoin *r, const struct ha_view *v, const struct ha
         found(r, PG_FOUND_SAME);
     } else if (e->operation == PG_ORDER_RECLAIM) { /* what was known is about other data */
         r->divergence = PG_FOUND_NOTHING;
-        r->start = REJOIN_PLAIN;
+        r->start = v->transition.upgrading ? REJOIN_CLONED : REJOIN_PLAIN; /* a pause may have begun meanwhile */
     } else if (e->operation == PG_ORDER_CLONE) {
         found(r, PG_FOUND_SAME);
         r->start = REJOIN_CLONED;

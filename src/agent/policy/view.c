@@ -47,7 +47,9 @@ uint64_t ha_view_stop_lsn(const struct ha_view *v)
     const struct pg_control *control = &v->pg->control;
     bool clean = control->state == PG_CONTROL_SHUTDOWN || control->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY;
 
-    return v->pg->run == PG_RUN_NONE && control->valid && clean ? control->checkpoint_lsn : 0;
+    /* The agent archives only the WAL of a server that it has seen running. */
+    return v->pg->run == PG_RUN_NONE && v->pg->server_version != 0 && control->valid && clean ? control->checkpoint_lsn
+                                                                                              : 0;
 }
 
 bool ha_view_outdated(const struct ha_view *v)

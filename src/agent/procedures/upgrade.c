@@ -2,8 +2,11 @@
 
 #include "upgrade.h"
 
+#include "pgquorum/sync.h"
+
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 enum {
     MAJOR_MAX = 99,
@@ -56,7 +59,7 @@ const char *upgrade_request_refusal(const struct state *s, const struct state_pr
         return committed ? "the upgrade is ending" : "the upgrade is not committed; it can be canceled";
     if (same(request, "rollback"))
         return s->transition.keeper[0] == '\0' ? "no member has kept the old version" : NULL;
-    return same(p->step, "trial") ? NULL : "the upgrade is still at work; see `pgquorum procedure attach`";
+    return same(p->step, "open") || same(p->step, "promote") ? "the primary is changing; try again when it runs" : NULL;
 }
 
 /* ---- what is known ---- */
@@ -85,10 +88,16 @@ static bool streams(const struct procedure_member *m)
     return m != NULL && runs(m) && m->status->role == ROLE_REPLICA && m->status->streaming;
 }
 
+static bool is_checked(const struct procedure_call *c, const struct procedure_member *m)
+{
+    return json_object_get(c->data, "checked") == NULL || procedure_flag(json_object_get(c->data, "checked"), m->name);
+}
+
 /* It could confirm the first commits of the new version, and take over. */
 static bool may_be_standby(const struct procedure_call *c, const struct procedure_member *m)
 {
-    return m->status != NULL && m->may_lead && !m->barred && !m->status->nosync && !same(m->name, keeper(c));
+    return m->status != NULL && m->may_lead && !m->barred && !m->status->nosync && !same(m->name, keeper(c)) &&
+           is_checked(c, m);
 }
 
 static bool keeps_up(const struct procedure_member *m)
@@ -167,6 +176,20 @@ static void clean(struct procedure_call *c)
 
 /* ---- while clients work ---- */
 
+/* The user's own synchronous_standby_names, as far as the dynamic configuration shows it. */
+static bool names_need_keeper(const struct procedure_call *c)
+{
+    const json_t *parameters = json_object_get(json_object_get(c->view->config, "postgresql"), "parameters");
+    struct sync_rule rule;
+
+    sync_rule_parse(member_text(parameters, "synchronous_standby_names"), &rule);
+    for (unsigned i = 0; i < rule.names_nr; i++) {
+        if (strcasecmp(rule.names[i], keeper(c)) == 0 && rule.names_nr == rule.n)
+            return true;
+    }
+    return !procedure_flag(c->arguments, "standby");
+}
+
 /* False: it has given up. */
 static bool may_go_on(struct procedure_call *c)
 {
@@ -183,8 +206,11 @@ static bool may_go_on(struct procedure_call *c)
         return refuse(c, "a restore has not ended");
     if (primary == NULL || (c->record->step[0] != '\0' && s->lock.epoch != member_count(c->data, "epoch")))
         return refuse(c, "there is no primary, or it has changed since the upgrade began");
-    if (keeper(c)[0] != '\0' && (!streams(kept) || !kept->may_lead || kept->barred))
+    if (keeper(c)[0] != '\0' && (!streams(kept) || !kept->may_lead || kept->barred || !is_checked(c, kept)))
         return refuse(c, "the keeper is no streaming standby that may become the primary");
+    if (keeper(c)[0] != '\0' && primary->status->own_sync_names && names_need_keeper(c))
+        return refuse(c, "with this synchronous_standby_names, commits would wait for the keeper; change it, or choose "
+                         "another keeper");
     if (procedure_flag(c->arguments, "standby"))
         return find_standby(c, streams) != NULL ||
                refuse(c, "besides the keeper, no standby streams that may be synchronous and become the primary");
@@ -258,12 +284,18 @@ static void check(struct procedure_call *c)
     }
     if (c->step->changed || c->lack != NULL || !say_results(c, results))
         return;
+    json_object_set_new(c->data, "checked", json_object());
     for (unsigned i = 0; i < v->members_nr; i++) {
-        if (results[i] == NULL)
-            procedure_say(c, "%-7s %s does not run: it stays behind, and takes a base backup after the upgrade is "
+        if (results[i] != NULL && (v->members[i].leader || streams(&v->members[i])))
+            json_add_true(json_object_get(c->data, "checked"), v->members[i].name, true);
+        else
+            procedure_say(c, "%-7s %s does not stream: it stays behind, and takes a base backup after the upgrade is "
                              "finished",
                           "risk", v->members[i].name);
     }
+    if (c->turn.status->own_sync_names && keeper(c)[0] != '\0')
+        procedure_say(c, "%-7s synchronous_standby_names must not need %s until the upgrade is finished", "risk",
+                      keeper(c));
     json_object_set_new(c->data, "from", json_integer(c->turn.status->server_version / 10000));
     procedure_go(c, "rehearse", c->turn.name);
 }
@@ -305,6 +337,8 @@ static void confirm(struct procedure_call *c)
     bool recent = c->view->wall_us < member_count(c->data, "checked_us") + CHECKED_S * UINT64_C(1000000);
 
     json_object_set_new(c->data, "confirmed", json_true());
+    if (!recent)
+        json_object_del(c->data, "checked");
     procedure_go(c, recent ? "checkpoint" : "check", c->turn.name);
 }
 
@@ -332,7 +366,7 @@ static void begin_conversion(struct procedure_call *c)
     json_t *receivers = json_array();
 
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
-        if (runs(m) && !m->leader)
+        if (keeps_up(m) && is_checked(c, m))
             json_array_append_new(receivers, json_string(m->name));
     }
     json_object_set_new(c->data, "receivers", receivers);

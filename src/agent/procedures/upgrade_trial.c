@@ -4,6 +4,10 @@
 
 #include "pgquorum/pgparse.h"
 
+enum { STANZA_ATTEMPTS = 5,
+       RETRY_MS = 10000,
+       FACTS_MS = 10000 }; /* for a member that has just started to show its data and slots */
+
 static bool same(const char *a, const char *b)
 {
     return strcmp(a, b) == 0;
@@ -84,7 +88,7 @@ static bool run_on_primary(struct procedure_call *c, const char *kind, const cha
         upgrade_say_line(c, line, NULL);
     }
     if (ret->error != NULL)
-        procedure_say(c, "%-7s %s has failed; the log of member %s says why", "risk", what, primary->name);
+        procedure_say(c, "%-7s %s has failed; the log of member %s says why, and what to do", "risk", what, primary->name);
     return ret->result != NULL || ret->error != NULL;
 }
 
@@ -100,9 +104,20 @@ static void back_up_or_rest(struct procedure_call *c)
 static void stanza(struct procedure_call *c)
 {
     struct job_report report;
+    json_int_t failures = (json_int_t)member_count(c->data, "stanza_failures");
 
+    if (failures > 0 && c->waited_ms < RETRY_MS) {
+        procedure_wait(c, NULL, "it pauses before the next attempt");
+        return;
+    }
     if (!run_on_primary(c, "upgrade_stanza", "pgBackRest's stanza-upgrade", &report))
         return;
+    failures = report.result != NULL ? 0 : (failures + 1) % STANZA_ATTEMPTS;
+    json_object_set_new(c->data, "stanza_failures", json_integer(failures));
+    if (failures > 0) {
+        procedure_go(c, "stanza", c->turn.name);
+        return;
+    }
     json_object_update_new(c->data, json_pack("{s:b, s:b, s:i}", "stanza_due", report.result == NULL, "backup_due",
                                               procedure_flag(report.result, "backup"), "attempts", 0));
     if (procedure_flag(c->data, "analyzed") || procedure_flag(c->data, "rolled_back"))
@@ -153,13 +168,19 @@ static bool can_catch_up(const struct procedure_call *c, const struct procedure_
 static void build(struct procedure_call *c)
 {
     const struct procedure_member *primary = procedure_primary(c->view);
+    bool kept = procedure_find(c->view, c->turn.name) != NULL;
+    bool usable = primary != NULL && c->turn.status != NULL && c->turn.status->lent && can_catch_up(c, primary);
     struct job_report report = {.error = ""};
 
-    if (primary == NULL) {
+    if (kept && !usable && c->waited_ms < FACTS_MS) {
+        procedure_wait(c, &c->turn, "it does not answer, or no primary has its WAL");
+        return;
+    }
+    if (kept && primary == NULL) {
         refuse(c, "there is no primary with the new version; wait for it, or run `pgquorum upgrade rollback`");
         return;
     }
-    if (c->turn.status != NULL && c->turn.status->lent && transition(c)->reserved == 0 && can_catch_up(c, primary))
+    if (usable && transition(c)->reserved == 0)
         report = procedure_job(c, &c->turn, "upgrade_build",
                                upgrade_job_arguments(c, json_pack("{s:O*, s:O*, s:O*}", "system_id",
                                                                   json_object_get(c->data, "old_system_id"), "stop_lsn",
@@ -167,13 +188,13 @@ static void build(struct procedure_call *c)
                                                                   json_object_get(c->data, "digest"))));
     if (report.result == NULL && report.error == NULL)
         return;
-    if (c->turn.name[0] != '\0')
+    if (kept)
         procedure_say(c, "Member %s %s", c->turn.name,
                       report.result != NULL ? "has built the new version from its own files, and catches up"
                                             : "cannot use its own files, and takes a base backup");
     c->step->transition.action = TRANSITION_FINISH;
-    if (procedure_flag(c->data, "stanza_due") || procedure_flag(c->data, "backup_due") ||
-        !procedure_flag(c->data, "analyzed"))
+    if (primary != NULL && (procedure_flag(c->data, "stanza_due") || procedure_flag(c->data, "backup_due") ||
+                            !procedure_flag(c->data, "analyzed")))
         procedure_go(c, "stanza", primary->name);
     else
         procedure_end(c, PROCEDURE_SUCCEEDED, "");

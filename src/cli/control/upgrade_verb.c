@@ -99,6 +99,9 @@ static int request(struct upgrade *u, const char *name)
         return 1;
     if (json_is_true(json_object_get(data(u), "refused")) || is(u->procedure, "state", "running"))
         return cli_error(u->cli, "the upgrade has not completed this step; see `pgquorum upgrade status`");
+    if (json_is_true(json_object_get(data(u), "stanza_due")))
+        return cli_error(u->cli, "the version has changed, but pgBackRest's stanza has not, so archiving fails; the "
+                                 "primary's log has the command to run");
     return 0;
 }
 
@@ -118,7 +121,7 @@ static int finish(struct upgrade *u)
     if (request(u, "finish") != 0)
         return 1;
     cli_say(u->cli, "The upgrade to PostgreSQL %u is finished. Keep the packages of %u until `pgquorum list` shows "
-                    "every member streaming.",
+                    "every member streaming. Backups of the Raft state from before the upgrade no longer fit.",
             new_major(u), old_major(u));
     return 0;
 }
@@ -132,7 +135,8 @@ static int rollback(struct upgrade *u)
     cli_say(u->cli,
             "Rolling back DISCARDS all that was committed on PostgreSQL %u, since %s, and empties unlogged tables.\n"
             "Subscriptions stay disabled, and consumers of replication slots must start over.\n"
-            "%s becomes the primary, and has no standby until another member has taken a base backup.",
+            "%s becomes the primary, and has the ONLY data that counts until another member has taken a base backup.\n"
+            "With synchronous_mode_strict, commits wait that long.",
             new_major(u), copy_time_text(member_count(data(u), "committed_us"), time), keeper(u));
     if (!confirmed(u, "Roll back?"))
         return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");

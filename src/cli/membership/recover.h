@@ -16,6 +16,8 @@ struct other { /* a member besides this node */
     bool blank;    /* and its Raft directory is new: it knows of no member, and its vote counts for nothing */
     bool lost;     /* by the operator's word */
     uint32_t floor; /* a restore has discarded the data on lower timelines */
+    uint64_t superseded_id, superseded_index; /* the version that a major upgrade has left, as of that log index */
+    uint64_t system_id;
     uint32_t timeline;
     uint64_t lsn;
     bool exact; /* its data ends there: it runs, or was stopped in order */
@@ -29,7 +31,7 @@ struct recover {
     struct replay *replay;    /* what is known of the cluster */
     struct cluster_ids ids;   /* of that cluster */
     struct recovery_self self;
-    uint64_t lsn;
+    uint64_t system_id, lsn;
     bool exact;
     struct other others[MEMBERS_MAX];
     unsigned others_nr, voters_nr;

@@ -61,6 +61,10 @@ static void take_position(struct other *other, const char *answer)
     other->timeline = (uint32_t)json_integer_value(json_object_get(from, "timeline"));
     other->lsn = (uint64_t)lsn;
     other->floor = (uint32_t)member_count(json_object_get(status, "pgquorum"), "timeline_floor");
+    other->system_id = strtoull(member_text(status, "database_system_identifier"), NULL, 10);
+    from = json_object_get(json_object_get(status, "pgquorum"), "superseded");
+    other->superseded_id = strtoull(member_text(from, "system_identifier"), NULL, 10);
+    other->superseded_index = member_count(from, "index");
     json_decref(status);
 }
 

@@ -65,8 +65,34 @@ static void say_facts(const struct recover *r)
 
 /* ---- reasons not to ---- */
 
+/* By the survivor that knows most. */
+static bool is_superseded(const struct recover *r, uint64_t system_id)
+{
+    const struct state_transition *t = &r->replay->state.transition;
+    uint64_t id = t->upgrade.other_system_id;
+    uint64_t index = t->switched > t->upgrade.committed ? t->switched : t->upgrade.committed;
+
+    for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
+        if (other->superseded_index > index) {
+            index = other->superseded_index;
+            id = other->superseded_id;
+        }
+    }
+    return system_id != 0 && system_id == id;
+}
+
+static bool may_roll_back(const struct recover *r)
+{
+    const struct state_transition *t = &r->replay->state.transition;
+
+    return transition_on_new_version(t) && strcmp(t->keeper, r->self.name) == 0;
+}
+
+/* Timelines and positions of two major versions cannot be compared. */
 static bool is_ahead(const struct recover *r, const struct other *other)
 {
+    if (is_superseded(r, other->system_id) != is_superseded(r, r->system_id))
+        return !is_superseded(r, other->system_id) && other->lsn != 0;
     /* After a crash this node may have more than it can tell: then the operator says whose data counts. */
     return other->timeline > r->self.timeline || (other->timeline == r->self.timeline && other->lsn > r->lsn);
 }
@@ -107,6 +133,9 @@ static int check_others(const struct recover *r)
                                   "it as lost",
                              other->name, other->name);
     }
+    if (is_superseded(r, r->system_id) && !may_roll_back(r)) /* S49 */
+        return cli_error(cli, "a major upgrade or its rollback has left this node's data behind. Recover on a node "
+                              "with the cluster's version of PostgreSQL");
     return 0;
 }
 
@@ -220,6 +249,7 @@ static int get_word(struct recover *r)
 static int look_at_self(struct recover *r)
 {
     const struct config *config = r->cli->config;
+    const struct state *state = &r->replay->state;
     struct controldata data;
 
     snprintf(r->self.name, sizeof(r->self.name), "%s", config->name);
@@ -230,8 +260,14 @@ static int look_at_self(struct recover *r)
     if (r->restoring && getentropy(&r->self.incarnation, sizeof(r->self.incarnation)) != 0)
         return cli_error(r->cli, "no random numbers");
     r->self.epochs_passed = r->restoring ? EPOCHS_PASSED : 0;
-    if (local_control(r->cli, &data))
-        control_position(&data.control, &r->self.timeline, &r->lsn, &r->exact);
+    if (!local_control(r->cli, &data))
+        return 0;
+    control_position(&data.control, &r->self.timeline, &r->lsn, &r->exact);
+    r->system_id = data.control.system_id;
+    if (r->restoring && state->cluster.system_id != 0 && r->system_id != state->cluster.system_id &&
+        !transition_supersedes(&state->transition, r->system_id))
+        return cli_error(r->cli, "the backup is of another system identifier than this node's data, as from before a "
+                                 "major upgrade; use a newer backup, or form a new cluster on this data");
     return 0;
 }
 
@@ -262,7 +298,10 @@ static int recover_confirmed(struct recover *r)
         return cli_error(cli, "%s. %s", errmsg,
                          r->restoring ? "Run 'raft reseed --force', then this again" : "Run this again");
     cli_say(cli, "Done: the cluster %s consists of %s.", cli->config->scope, r->self.name);
-    if (r->self.timeline != 0)
+    if (may_roll_back(r))
+        cli_say(cli, "Next: start pgquorum here. This node keeps the old version: '%s upgrade rollback' starts it.",
+                cli->program);
+    else if (r->self.timeline != 0)
         cli_say(cli, "Next: start pgquorum here. PostgreSQL accepts writes once the former primary's lease has expired.");
     else
         cli_say(cli, "Next: start pgquorum here, then a node that has the data: it becomes the primary.");

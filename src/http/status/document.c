@@ -178,6 +178,16 @@ void document_cluster_identity(struct http *h, json_t *object)
         json_add_text(object, "cluster_identity", identity);
 }
 
+/* For `recover`, which must not go on with the version that does not count. */
+static void document_upgrade(json_t *ours, const struct state_transition *t)
+{
+    if (t->upgrade.committed != 0)
+        json_add(ours, "superseded",
+                 json_pack("{s:o, s:I}", "system_identifier",
+                           json_sprintf("%llu", (unsigned long long)t->upgrade.other_system_id), "index",
+                           (json_int_t)(t->switched > t->upgrade.committed ? t->switched : t->upgrade.committed)));
+}
+
 static json_t *document_ours(struct http *h)
 {
     json_t *ours = json_object();
@@ -191,6 +201,7 @@ static json_t *document_ours(struct http *h)
     json_add(ours, "epoch", json_integer((json_int_t)agent_state(h->agent)->lock.epoch));
     if (agent_state(h->agent)->transition.floor != 0)
         json_add(ours, "timeline_floor", json_integer(agent_state(h->agent)->transition.floor));
+    document_upgrade(ours, &agent_state(h->agent)->transition);
     document_task(ours, self);
     local_status_document(h, ours);
     json_add(ours, "vip", vip_document(&self->vip));

@@ -13,6 +13,7 @@ static bool origin_valid(const struct timeline_origin *origin)
 bool state_origin_is_news(const struct state *s, const struct timeline_origin *origin)
 {
     return origin_valid(origin) && origin->id <= s->lock.timeline_top &&
+           !(s->transition.upgrading && origin->id < s->transition.floor) && /* it may be about the other version */
            timeline_origin_find(s->origins, s->origins_nr, origin->id) == NULL &&
            (s->origins_nr < TIMELINE_ORIGINS_MAX || origin->id > s->origins[0].id);
 }

@@ -420,7 +420,7 @@ unsigned state_transition_apply(struct state *s, uint64_t index, const struct st
         undo(s, index, next->changed_us);
         break;
     case TRANSITION_RETURN:
-        t->returned = !t->upgrading;
+        t->returned = true;
         break;
     case TRANSITION_FINISH:
         break;

@@ -27,10 +27,10 @@ static const char *database(const struct pg *pg)
 }
 
 /* Every connection of the agent gets its login and its pinned settings here. */
-static void session_params(const struct pg *pg, const struct config_role *role, enum session_kind kind,
+static void session_params(const struct pg *pg, unsigned major, const struct config_role *role, enum session_kind kind,
                            const char *overrides, struct sql_params *params)
 {
-    session_options(kind, pg->major, overrides, params->options);
+    session_options(kind, major, overrides, params->options);
     sql_param(params, "options", params->options);
     sql_param(params, "client_encoding", SESSION_ENCODING);
     sql_param(params, "target_session_attrs", "any"); /* whatever the environment says */
@@ -58,7 +58,7 @@ void settings_local_params(struct pg *pg, struct sql_params *params, const char 
         sql_param(params, "host", pg->local_host);
     sql_param(params, "port", pg->port_text);
     sql_param(params, "dbname", database(pg));
-    session_params(pg, &pg->config->postgresql.superuser, SESSION_SUPERUSER, options, params);
+    session_params(pg, pg->major, &pg->config->postgresql.superuser, SESSION_SUPERUSER, options, params);
     sql_param(params, "application_name", application_name);
 }
 
@@ -68,7 +68,7 @@ void settings_local_replication_params(struct pg *pg, struct sql_params *params)
         sql_param(params, "host", pg->replication_host);
     sql_param(params, "port", pg->port_text);
     sql_param(params, "replication", "true");
-    session_params(pg, &pg->config->postgresql.replication, SESSION_REPLICATION, NULL, params);
+    session_params(pg, pg->major, &pg->config->postgresql.replication, SESSION_REPLICATION, NULL, params);
     sql_param(params, "application_name", "pgquorum check");
 }
 
@@ -97,7 +97,9 @@ bool settings_server_params(struct pg *pg, const struct pg_upstream *up, const s
     sql_param(params, "dbname", database(pg));
     if (role == &pg->config->postgresql.replication)
         sql_param(params, "replication", "true");
-    session_params(pg, role, role == &pg->config->postgresql.replication ? SESSION_REPLICATION : SESSION_SQL,
+    /* After the rollback of a major upgrade, the upstream is older than the data here. */
+    session_params(pg, up->major != 0 ? up->major : pg->major, role,
+                   role == &pg->config->postgresql.replication ? SESSION_REPLICATION : SESSION_SQL,
                    "-c statement_timeout=5000 -c default_transaction_read_only=off", params);
     sql_param(params, "application_name", "pgquorum check");
     return true;

@@ -29,6 +29,11 @@ echo '/srv/shared/backup /mnt/backup none bind' >>/etc/fstab
 mount /mnt/backup
 printf '#!/bin/sh\\n' | install /dev/stdin /usr/local/bin/role-changed
 """
+# The members begin with Debian 12's version, which the tutorial upgrades.
+OLD_VERSION = """
+printf 'Package: postgresql\\nPin: version *\\nPin-Priority: -1\\n' >/etc/apt/preferences.d/old
+apt-get -y install --no-install-recommends postgresql-15
+"""
 
 
 def lend_curl(host):
@@ -54,6 +59,8 @@ class Reader:
             host.run(PREPARE)
             shutil.copy(deb, host.path(HOME))
             lend_curl(host)
+        for host in self.members:
+            host.run(OLD_VERSION)
 
     def host(self, name):
         if name not in ("primary", "standby"):
@@ -169,7 +176,7 @@ STEPS = {
 def reader(deb, next_deb):
     if os.geteuid() != 0:
         pytest.skip("hosts in namespaces need root")
-    with Site("trixie", prefix="node", subnet="10.0.0") as site:
+    with Site("upgrade", prefix="node", subnet="10.0.0") as site:
         yield Reader(site, deb, next_deb)
 
 

@@ -7,7 +7,7 @@
 #include "os/program.h"
 
 #define FORMER_BACKUPS \
-    ", apart from backups of another PostgreSQL version, which `pgquorum init --from-backup --to TIME` restores"
+    ", apart from backups before an upgrade or its rollback, which `pgquorum init --from-backup --to TIME` restores"
 
 struct options {      /* of a program, for argv_append() */
     struct buf words; /* each with its NUL */

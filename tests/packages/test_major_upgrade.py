@@ -35,10 +35,12 @@ def install_old(deb, hosts):
 def upgrade_and_purge(hosts):
     """Returns the primary, after a reboot of all."""
     everywhere(hosts, "sudo -E apt -y install --no-install-recommends postgresql-17")
+    hosts[0].run("test -e /etc/postgresql/17/main || sudo pg_createcluster 17 main")  # as older packages do
     assert "pg_dropcluster --stop 17 main" in hosts[0].text("sudo pgquorum upgrade --to 17 --check")
-    everywhere(hosts, "sudo pg_dropcluster --stop 17 main")
+    hosts[0].run("sudo pg_dropcluster --stop 17 main")
     said = at_a_terminal(hosts[0], f"sudo pgquorum upgrade --to 17 --keeper {hosts[-1].name} --max-pause 600")
-    assert "statistics are rebuilt" in said, said
+    print(said)
+    assert "statistics are rebuilt" in said
     at_a_terminal(hosts[0], "sudo pgquorum upgrade finish")
     wait_settled(hosts)
     everywhere(hosts, "sudo -E apt -y purge postgresql-15 postgresql-client-15; test ! -e /usr/lib/postgresql/15")
@@ -68,7 +70,7 @@ def test_with_backups(site, deb):
 
     primary = upgrade_and_purge(hosts)
     wait_for(lambda: " full " in first.text("sudo pgquorum backup list"), "the new version's first backup")
-    assert "Backups of another PostgreSQL version: 1." in first.text("sudo pgquorum backup list")
+    assert "Backups from before an upgrade or its rollback: 1." in first.text("sudo pgquorum backup list")
     assert "init --from-backup" in first.run(f"sudo pgquorum restore --to '{old_time}' --force", check=False).stdout
     acknowledged += write_some(hosts)
     rows, time = primary.sql(ROWS), primary.sql("select clock_timestamp()")

@@ -1,0 +1,93 @@
+"""Backups and programs after a major upgrade. It goes from 13 to 15, which every supported pgBackRest knows."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pgbackrest
+from backups import UNSCHEDULED, backup, backup_json, new_directory
+from findings import InitHost
+from major_upgrade import assert_version, major_running, old_cluster, to, upgrade
+from pgquorum_cluster import merge
+from postgres_versions import programs_of
+from processes import run, wait_for
+from test_from_backup import INIT, archive, rows
+from test_pgbackrest import tool
+
+
+def restored(make_cluster, repository, major, *options):
+    host = InitHost(make_cluster(size=0), "m1")
+    host.complete(*INIT, str(repository), "--bin-dir", programs_of(major), *options)
+    assert major_running(host) == major
+    found = rows(host)
+    host.stop()
+    return found
+
+
+def test_backups_across_an_upgrade_and_a_rollback(make_cluster):
+    cluster = old_cluster(make_cluster, 13, size=2)
+    repository = new_directory(cluster)
+    backup(cluster, "setup", "--repository", str(repository), *UNSCHEDULED)
+    primary = cluster.wait_healthy()
+    primary.sql("create table t as select 1 as n")
+    before = primary.value("select clock_timestamp()::text")
+    primary.sql("insert into t values (2)")
+
+    said = upgrade(cluster, *to(15), "--yes", "--keeper", cluster.standbys()[0].name).stdout
+    assert "backups continue with PostgreSQL 15" in said
+    listed = backup_json(cluster, "list")
+    assert (listed["count"], listed["former"]) == (1, 1)
+    primary.sql("insert into t values (3)")
+    archive(cluster)
+    assert restored(make_cluster, repository, 15) == [1, 2, 3]
+
+    assert "backups continue with PostgreSQL 13" in upgrade(cluster, "rollback", "--yes").stdout
+    assert_version(cluster, 13).sql("insert into t values (4)")
+    assert "Backups from before an upgrade or its rollback: 2." in backup(cluster, "list").stdout
+    backup(cluster, "verify")
+    refusal = cluster.cli("restore", "--to", before, "--force", check=False)
+    assert "init --from-backup" in refusal.stdout + refusal.stderr
+    archive(cluster)
+    assert restored(make_cluster, repository, 13) == [1, 2, 4]
+    assert restored(make_cluster, repository, 13, "--to", before) == [1]
+    assert restored(make_cluster, repository, 15, "--backup", listed["backups"][0]["label"]) == [1, 2, 3]
+
+
+def test_own_files_own_pgbackrest_and_no_old_programs(make_cluster):
+    """The new programs are beside the configured ones."""
+    cluster = make_cluster(size=2, ttl=20)
+    repository, versions = new_directory(cluster), new_directory(cluster, "versions")
+    for major in (13, 15):
+        (versions / str(major)).symlink_to(os.path.dirname(programs_of(major)))
+    for node in cluster.nodes:
+        node.environ = pgbackrest.variables(str(repository), node.directory, node.data, node.pg_port)
+        own = {"bin_dir": f"{versions}/13/bin", "parameters": {"password_encryption": "scram-sha-256"}}
+        node.extra = merge(pgbackrest.settings(), {"postgresql": own})
+        node.write_config()
+    primary = cluster.start().wait_healthy()
+    (standby,) = cluster.standbys()
+    tool(primary, "stanza-create")
+    primary.sql("create table t as select 1 as n")
+    tool(primary, "--type=full", "backup")
+    for node, value in ((primary, "7MB"), (standby, "9MB")):
+        node.sql(f"alter system set work_mem = '{value}'")
+        node.sql("alter system set operator_precedence_warning = on")
+
+    said = upgrade(cluster, "--to", "15", "--yes", "--no-keeper").stdout
+    assert "no parameter operator_precedence_warning" in said and "stanza has moved to PostgreSQL 15" in said
+    assert assert_version(cluster, 15) is primary
+    assert [node.value("show work_mem") for node in (primary, standby)] == ["7MB", "9MB"]
+    archive(cluster)
+
+    # The replica method first delivers the backup of 13. Without the record, only the version of the source counts.
+    assert standby.stop() == 0
+    shutil.rmtree(standby.data)
+    Path(standby.raft, "postgresql-15-programs").unlink()
+    standby.start()
+    wait_for(lambda: rows(standby) == [1], "a base backup")
+
+    (versions / "13").unlink()
+    for node in cluster.nodes:
+        assert node.stop() == 0
+        run([cluster.binary, "validate-config", node.config_path])
+    assert rows(assert_version(cluster.start(), 15)) == [1]

@@ -16,10 +16,12 @@ enum { LIST_MAX = 1 << 30,
        SIZES_AT = 32 }; /* of xlp_seg_size and xlp_xlog_blcksz in a segment */
 
 /* Lines are "15-1/00000002.history" and "15-1/0000000100000000/SEGMENT-CHECKSUM.zst". The number behind the version
- * counts the stanza's major upgrades. */
+ * counts the stanza's major upgrades. After a rollback a database has two numbers, and recovery sees the timelines of
+ * both. */
 static void read_list(struct archive *a, char *text)
 {
-    unsigned wanted = (unsigned)member_count(a->info, "id"), newest = 0, upgrade;
+    unsigned wanted = (unsigned)member_count(a->info, "id"), newest = 0, major, upgrade;
+    uint32_t later = 0;
     char *rest;
 
     for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
@@ -27,7 +29,12 @@ static void read_list(struct archive *a, char *text)
         size_t digits = name != NULL ? strspn(++name, "0123456789ABCDEF") : 0;
         uint32_t timeline = 0;
 
-        if (sscanf(line, "%*[0-9.]-%u", &upgrade) != 1 || upgrade < newest || (wanted != 0 && upgrade != wanted))
+        if (sscanf(line, "%u-%u", &major, &upgrade) != 2)
+            continue;
+        if (upgrade > wanted && major == member_count(a->info, "major") && digits >= 8 &&
+            sscanf(name, "%8X", &timeline) == 1 && timeline > later)
+            later = timeline;
+        if (upgrade < newest || (wanted != 0 && upgrade != wanted))
             continue;
         if (upgrade > newest) {
             json_object_clear(a->files);
@@ -43,6 +50,7 @@ static void read_list(struct archive *a, char *text)
         (void)sscanf(name, "%8X", &timeline);
         a->top_timeline = timeline > a->top_timeline ? timeline : a->top_timeline;
     }
+    a->top_timeline = later > a->top_timeline ? later : a->top_timeline;
 }
 
 static bool list(struct archive *a)

@@ -89,9 +89,19 @@ static json_t *release_receivers(struct receivers *all)
     return unsent;
 }
 
+/* The member's log shows where the pause went. */
+static void log_time(const char *what, uint64_t *since_ms)
+{
+    uint64_t now_ms = monotonic_ms();
+
+    fprintf(stderr, "%s took %llu ms\n", what, (unsigned long long)(now_ms - *since_ms));
+    *since_ms = now_ms;
+}
+
 json_t *job_upgrade_convert(struct backup_job *job)
 {
     static struct receivers receivers;
+    uint64_t since_ms = monotonic_ms();
     struct member_upgrade m = {0};
     struct pg_control control;
     struct buf old;
@@ -99,16 +109,21 @@ json_t *job_upgrade_convert(struct backup_job *job)
 
     if (member_begin(&m, job, true, false) != 0 || bundle_list_old(&m.io, m.paths.data, &old) != 0)
         return member_result(&m);
+    log_time("listing the old files", &since_ms);
     call_receivers(job, &receivers);
     job_progress(job, "running pg_upgrade");
     if (pg_upgrade_run(&m) != 0 || member_control(&m, upgrade_new_bin_dir(job), m.paths.other, &control) != 0)
         return member_result(&m);
+    log_time("pg_upgrade", &since_ms);
     job_progress(job, "sending the bundle");
     m.summary.system_id = control.system_id;
     await_receivers(&receivers);
-    if (bundle_write(&m.io, &m.paths, &old, to_receivers, &receivers, &m.summary) != 0 || member_carry(&m) != 0 ||
-        upgrade_complete(&m.io, &m.paths, control.system_id) != 0)
+    if (bundle_write(&m.io, &m.paths, &old, to_receivers, &receivers, &m.summary) != 0)
         return member_result(&m);
+    log_time("sending the bundle", &since_ms);
+    if (member_carry(&m) != 0 || upgrade_complete(&m.io, &m.paths, control.system_id) != 0)
+        return member_result(&m);
+    log_time("completing the new directory", &since_ms);
     result = member_result(&m);
     json_add(result, "checkpoint_lsn", json_integer((json_int_t)control.checkpoint_lsn));
     json_add(result, "unsent", release_receivers(&receivers));

@@ -20,10 +20,11 @@ enum { JOBS_MAX = 8,
        SLOT_CHECKSUM_AT = 4, /* in ReplicationSlotOnDisk; it covers all that follows */
        SLOT_DATABASE_AT = 80 };
 
-/* Background workers include those of subscriptions. The socket is in a private directory. */
+/* Background workers include those of subscriptions. The socket is in a private directory. A large cache would only
+ * slow the start. */
 #define BOTH_SERVERS                                                                                \
     "-c max_worker_processes=0 -c synchronous_standby_names= -c default_transaction_read_only=off " \
-    "-c ssl=off -c logging_collector=off -c log_destination=stderr -c lc_messages=C -c hba_file='%s' "
+    "-c ssl=off -c logging_collector=off -c log_destination=stderr -c shared_buffers=128MB -c hba_file='%s' "
 
 /* pg_upgrade refuses a logical slot with unread changes, and ignores a physical one. As that, the slot still keeps its
  * WAL and its catalog rows, so a cancel can put the original back. */

@@ -39,7 +39,8 @@ json_t *job_upgrade_stanza(struct backup_job *job)
         return NULL;
     if (!pgbackrest_run(b, (const char *[]){"stanza-upgrade", "--no-online", NULL}, NULL))
         return job_fail(job, "archiving fails until the agent's user runs `pgbackrest --config=%s --stanza=%s "
-                             "--no-online stanza-upgrade` here: %s", b->config, b->stanza, b->errmsg);
+                             "--no-online stanza-upgrade` here: %s",
+                        b->config, b->stanza, b->errmsg);
     report_line(&r, "ok", "backups continue with PostgreSQL %u", job->major);
     json_add_true(r.result, "backup", true);
     return r.result;
@@ -52,9 +53,12 @@ json_t *job_upgrade_analyze(struct backup_job *job)
                               "'ALTER EXTENSION %I UPDATE;', name), ' ' ORDER BY name)) FROM pg_available_extensions "
                               "WHERE installed_version <> default_version HAVING count(*) > 0";
     /* Neither vacuumdb nor autovacuum analyzes a partitioned table itself. */
-    static const char parents[] = "DO $$DECLARE t regclass; BEGIN FOR t IN SELECT oid FROM pg_class WHERE relkind = 'p' "
-                                  "AND NOT relispartition AND relpersistence <> 't' AND oid NOT IN (SELECT starelid FROM "
-                                  "pg_statistic) LOOP EXECUTE 'ANALYZE ' || t; COMMIT; END LOOP; END$$";
+    static const char parents[] =
+        "DO $$DECLARE t regclass; BEGIN FOR t IN SELECT oid FROM pg_class WHERE relkind = 'p' AND NOT relispartition "
+        "AND relpersistence <> 't' AND oid NOT IN (SELECT starelid FROM pg_statistic) "
+        "LOOP EXECUTE 'ANALYZE ' || t; COMMIT; END LOOP; END$$";
+    const char *argv[] = {"vacuumdb", "--all", "--analyze-in-stages", "--jobs=2",
+                          job->major >= 18 ? "--missing-stats-only" : NULL, NULL};
     json_t *updates;
     struct report r;
 
@@ -65,8 +69,7 @@ json_t *job_upgrade_analyze(struct backup_job *job)
     updates = report_values_everywhere(&r, sql);
     job_progress(job, "rebuilding the statistics");
     report_export_login(&r);
-    if (!report_run(&r, NULL, (const char *[]){"vacuumdb", "--all", "--analyze-in-stages", "--jobs=2",
-                                              job->major >= 18 ? "--missing-stats-only" : NULL, NULL}))
+    if (!report_run(&r, NULL, argv))
         report_line(&r, "risk", "statistics are missing; run `vacuumdb --all --analyze-in-stages`: %s",
                     report_complaint(buf_cstr(&r.output)));
     else if (report_values_everywhere(&r, parents) != NULL)

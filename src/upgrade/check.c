@@ -37,15 +37,14 @@ static bool has_version(struct report *r, const char *bin_dir, char version[NAME
 /* The agent finds them again through the record (pgquorum/programs.h). */
 static bool find_programs(struct report *r)
 {
-    static const char *const usual[][2] = {{"/usr/lib/postgresql/", "/bin"}, {"/usr/pgsql-", "/bin"},
-                                           {"/usr/lib/postgresql", "/bin"}};
+    static const char *const usual[] = {"/usr/lib/postgresql/", "/usr/pgsql-", "/usr/lib/postgresql"};
     static char place[BIN_DIR_LEN];
     const char *given = member_text(r->job->arguments, "bin_dir");
     char version[NAME_LEN], path[PG_PATH_LEN], text[2 * PG_PATH_LEN];
     bool found = has_version(r, r->programs.bin_dir, version);
 
     for (size_t i = 0; !found && given[0] == '\0' && i < sizeof(usual) / sizeof(usual[0]); i++) {
-        snprintf(place, sizeof(place), "%s%u%s", usual[i][0], r->to, usual[i][1]);
+        snprintf(place, sizeof(place), "%s%u/bin", usual[i], r->to);
         found = has_version(r, place, version);
     }
     if (!found)
@@ -101,7 +100,8 @@ static void check_collations(struct report *r)
     if (member_count(join_platform(old_dir), "icu") != member_count(join_platform(r->programs.bin_dir), "icu") &&
         json_object_size(databases = report_values_everywhere(r, sql)) > 0)
         report_line(r, "risk", "PostgreSQL %u uses another ICU, which may sort differently; afterwards REINDEX the "
-                               "indexes with ICU collations in %s", r->to, report_list(databases));
+                               "indexes with ICU collations in %s",
+                    r->to, report_list(databases));
 }
 
 /* ---- disks ---- */
@@ -134,7 +134,8 @@ static bool check_place(struct report *r)
         if (statx(AT_FDCWD, found.gl_pathv[i], AT_SYMLINK_NOFOLLOW, 0, &st) == 0 &&
             (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0)
             return report_refuse(r, "%s is a mount point, so the data directory cannot be replaced; move its contents "
-                                    "into a subdirectory of that volume", found.gl_pathv[i]);
+                                    "into a subdirectory of that volume",
+                                 found.gl_pathv[i]);
     }
     check_links(r, r->paths.data);
     (void)glob(path_join(pattern, r->paths.data, "pg_tblspc/*"), 0, NULL, &found);
@@ -144,7 +145,8 @@ static bool check_place(struct report *r)
         if (starts_with(path, r->paths.data) && path[strlen(r->paths.data)] == '/')
             report_line(r, "refused", "the tablespace %s is inside the data directory; move it out", path);
         else if (glob(pattern, 0, NULL, &(glob_t){0}) == 0)
-            report_line(r, "refused", "the tablespace %s already has files of PostgreSQL %u; move them away", path, r->to);
+            report_line(r, "refused", "the tablespace %s already has files of PostgreSQL %u; move them away", path,
+                        r->to);
         else
             check_links(r, path);
     }
@@ -165,7 +167,8 @@ static void check_room(struct report *r)
         needed += 4 * strtoull(json_object_iter_key(at), NULL, 10);
     if (statvfs(r->paths.work, &fs) != 0 || (uint64_t)fs.f_bavail * fs.f_frsize < needed)
         report_line(r, "refused", "there is too little room beside %s: %" PRIu64 " MB are free, and %" PRIu64 " MB are "
-                                  "needed", r->paths.data, (uint64_t)fs.f_bavail * fs.f_frsize >> 20, needed >> 20);
+                                  "needed",
+                    r->paths.data, (uint64_t)fs.f_bavail * fs.f_frsize >> 20, needed >> 20);
     else if (mkdir(path_join(first, r->paths.work, "a"), 0700) != 0 ||
              mkdir(path_join(second, r->paths.work, "b"), 0700) != 0 ||
              renameat2(AT_FDCWD, first, AT_FDCWD, second, RENAME_EXCHANGE) != 0)
@@ -185,12 +188,15 @@ static void check_debian(struct report *r)
 
         if (directory != NULL && same_file(directory, r->job->data_dir))
             report_line(r, "refused", "purging the old package would delete the upgraded data through %s; remove that "
-                                      "link, and do not name it in config_dir", directory);
+                                      "link, and do not name it in config_dir",
+                        directory);
         else if (directory != NULL && access(directory, W_OK) == 0)
-            report_line(r, "ok", "Debian's cluster in %s will be unregistered, so that a purge spares the data", directory);
+            report_line(r, "ok", "Debian's cluster in %s will be unregistered, so that a purge spares the data",
+                        directory);
         else if (directory != NULL)
             report_line(r, "refused", "purging the old package would delete the upgraded data, and the agent cannot "
-                                      "unregister Debian's cluster; let it write to %s", directory);
+                                      "unregister Debian's cluster; let it write to %s",
+                        directory);
     }
     if (debian != 0 && debian != r->to)
         report_line(r, "risk", "the files in %s move into %s; edit them there from now on", r->job->config_dir,
@@ -198,7 +204,8 @@ static void check_debian(struct report *r)
     snprintf(path, sizeof(path), "/etc/postgresql/%u/main/postgresql.conf", r->to);
     if (access(path, F_OK) == 0 && debian != r->to)
         report_line(r, "risk", "Debian's psql may connect to the cluster %u/main instead of this one; if that is the "
-                               "empty one of the package, run `pg_dropcluster --stop %u main`", r->to, r->to);
+                               "empty one of the package, run `pg_dropcluster --stop %u main`",
+                    r->to, r->to);
 }
 
 /* ---- the archive ---- */
@@ -210,7 +217,8 @@ static void check_archive(struct report *r)
     struct backup_job *job = r->job;
     bool renewed = json_is_true(json_object_get(job->arguments, "new_archive"));
     bool needed = backup_settings_parse(json_object_get(job->host, "settings"), &job->settings,
-                                        job->repository.errmsg) == 0 && job_has_repository(job);
+                                        job->repository.errmsg) == 0 &&
+                  job_has_repository(job);
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         const char *value = member_text(r->facts, names[i]);
@@ -219,9 +227,10 @@ static void check_archive(struct report *r)
             needed = true;
         else if (strstr(value, "%") != NULL || strstr(value, " ") != NULL || (i == 1 && value[0] != '\0'))
             report_line(r, renewed ? "risk" : "refused",
-                        "%s uses an archive that is not pgBackRest's, where the WAL of both versions would have the same "
-                        "names; %s", names[i],
-                        renewed ? "it needs a new place" : "clear it for the upgrade, and give it a new place afterwards");
+                        "%s uses an archive that is not pgBackRest's, where the WAL of both versions would have the "
+                        "same names; %s",
+                        names[i],
+                        renewed ? "the new version needs a new place" : "see docs/major-upgrade.md#backups");
     }
     if (needed && pgbackrest_version(&job->repository, r->to) == 0)
         report_line(r, "refused", "%s", job->repository.errmsg);

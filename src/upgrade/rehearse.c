@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#define LOGICAL_SLOTS "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NOT NULL AND NOT temporary"
+
 enum { CARRIES_SLOTS = 17, /* the first old version whose logical slots and subscriptions pg_upgrade keeps */
        FIXED_PAUSE_S = 4 };
 
@@ -18,14 +20,12 @@ static void check_replication(struct report *r)
 {
     bool carried = r->job->major >= CARRIES_SLOTS;
     json_t *subscriptions = report_values(r, "SELECT subname FROM pg_subscription"), *lost = json_array();
-    json_t *slots = report_values(r, carried ? "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NOT NULL AND "
-                                               "NOT temporary AND NOT active"
-                                             : "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NOT NULL AND "
-                                               "NOT temporary");
+    json_t *slots = report_values(r, carried ? LOGICAL_SLOTS " AND NOT active" : LOGICAL_SLOTS);
 
     if (!carried && json_object_size(subscriptions) > 0)
         report_line(r, "refused", "from PostgreSQL %u, subscriptions would lose their position; drop them, and create "
-                                  "them again afterwards: %s", r->job->major, report_list(subscriptions));
+                                  "them again afterwards: %s",
+                    r->job->major, report_list(subscriptions));
     for (void *at = json_object_iter(slots); at != NULL; at = json_object_iter_next(slots, at))
         json_array_append_new(lost, json_string(json_object_iter_key(at)));
     json_add(r->result, "slots_lost", lost);
@@ -70,7 +70,8 @@ static void check_archiver(struct report *r)
 
     if (json_object_size(stuck) > 0)
         report_line(r, "refused", "archiving fails at %s, and the archive takes no WAL of the old version after the "
-                                  "upgrade; see `pgquorum doctor`", report_list(stuck));
+                                  "upgrade; see `pgquorum doctor`",
+                    report_list(stuck));
 }
 
 /* ---- pg_upgrade --check ---- */
@@ -108,7 +109,8 @@ static bool run_check(struct report *r)
     ok = report_run(r, NULL, argv);
     if (!ok && strstr(buf_cstr(&r->output), "connection to server on socket") != NULL) {
         report_line(r, "risk", "pg_upgrade --check was not run, because %s cannot log in at the server's socket; if "
-                               "pg_upgrade objects later, the old version resumes", user);
+                               "pg_upgrade objects later, the old version resumes",
+                    user);
         ok = true;
     } else if (!ok) {
         refuse_with_details(r);
@@ -150,16 +152,15 @@ static bool rehearse_schema(struct report *r)
     json_t *names = report_values(r, "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2");
     const char *user = member_text(r->facts, "user"); /* the dump creates every role but the current one */
     char file[PG_PATH_LEN];
+    const char *dump[] = {"pg_dumpall", "--roles-only", "--binary-upgrade", "--no-role-passwords", "--no-sync",
+                          "--quote-all-identifiers", "--role", user, "-f", file, NULL};
+    const char *restore[] = {"psql", "-Xq", "--set=ON_ERROR_STOP=1", "-h", r->paths.work, "-p", SCRATCH_PORT, "-U",
+                             user, "-d", "template1", "-f", file, NULL};
     bool ok;
 
     report_export_login(r);
     path_join(file, r->paths.work, "schema");
-    ok = names != NULL &&
-         report_run(r, roles, (const char *[]){"pg_dumpall", "--roles-only", "--binary-upgrade", "--no-role-passwords",
-                                               "--quote-all-identifiers", "--no-sync", "--role", user, "-f", file, NULL}) &&
-         report_run(r, roles, (const char *[]){"psql", "-Xq", "--set=ON_ERROR_STOP=1", "-h", r->paths.work,
-                                               "-p", SCRATCH_PORT, "-U", user, "-d",
-                                               "template1", "-f", file, NULL});
+    ok = names != NULL && report_run(r, roles, dump) && report_run(r, roles, restore);
     for (void *at = json_object_iter(names); ok && at != NULL; at = json_object_iter_next(names, at))
         ok = rehearse_database(r, json_object_iter_key(at), file);
     return ok;

@@ -71,7 +71,8 @@ const char *report_list(json_t *values)
 
     text[0] = '\0';
     for (void *at = json_object_iter(values); at != NULL && len < LIST_LEN; at = json_object_iter_next(values, at)) {
-        len += (size_t)snprintf(text + len, sizeof(text) - len, "%s%.80s", len > 0 ? ", " : "", json_object_iter_key(at));
+        len += (size_t)snprintf(text + len, sizeof(text) - len, "%s%.80s", len > 0 ? ", " : "",
+                                json_object_iter_key(at));
         left--;
     }
     if (left > 0)

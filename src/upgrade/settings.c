@@ -33,8 +33,8 @@ struct carry {
 static bool is_configuration(const char *name, const struct stat *st)
 {
     static const char *const others[] = {"PG_VERSION", "postmaster.pid", "postmaster.opts", "backup_label*",
-                                         "backup_manifest", "tablespace_map*", "*.signal", "current_logfiles", "pg_wal*",
-                                         "pgsql_tmp*", "*.log", KEPT_COPY_FILE, "start.conf", "pg_ctl.conf",
+                                         "backup_manifest", "tablespace_map*", "*.signal", "current_logfiles",
+                                         "pg_wal*", "pgsql_tmp*", "*.log", KEPT_COPY_FILE, "start.conf", "pg_ctl.conf",
                                          "environment", "pgdata", "log"};
 
     for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
@@ -122,7 +122,8 @@ static bool leave_out(struct carry *c, const char *path, unsigned number)
         bool left = number != 0 ? n == number : sscanf(line, " %63[a-z_]", name) == 1 && conf_is_listed(places, name);
 
         if (number == 0 && !c->stays && fnmatch("include_if_exists*'../*", line + strspn(line, " \t"), 0) == 0)
-            report_line(c->report, "refused", "make the path of include_if_exists in %s absolute", strrchr(path, '/') + 1);
+            report_line(c->report, "refused", "make the path of include_if_exists in %s absolute",
+                        strrchr(path, '/') + 1);
         buf_printf(&out, "%s%s\n", left ? LEFT_OUT : "", line);
     }
     return text == NULL || copy_write(&c->report->programs, "", path, buf_cstr(&out)) ||
@@ -137,8 +138,8 @@ static bool ask_server(struct carry *c, const char *what, const char *extra)
     snprintf(conf, sizeof(conf), "--config-file=%s", c->conf);
     snprintf(data, sizeof(data), "--data_directory=%s", c->new_dir);
     return report_run(c->report, what,
-                      (const char *[]){"postgres", "-C", extra != NULL ? "shared_memory_size" : "port", "-D", c->new_dir,
-                                       conf, data, "--lc_messages=C", "--log_min_messages=warning",
+                      (const char *[]){"postgres", "-C", extra != NULL ? "shared_memory_size" : "port", "-D",
+                                       c->new_dir, conf, data, "--lc_messages=C", "--log_min_messages=warning",
                                        "--log_line_prefix=", extra, NULL});
 }
 
@@ -152,7 +153,8 @@ static bool handle_unknown(struct carry *c, const char *name, const char *path, 
 
     if (generated && c->judged && !conf_is_listed(translated, name))
         report_line(r, "refused", "PostgreSQL %u has no parameter %s; remove it with `pgquorum edit-config -p %s=`, or "
-                                  "from this member's file", r->to, name, name);
+                                  "from this member's file",
+                    r->to, name, name);
     else if (!generated && (copied == NULL || (c->stays && !system)))
         report_line(r, "refused", "PostgreSQL %u has no parameter %s; remove it from %s, line %u", r->to, name,
                     copied != NULL ? copied : path, line);

@@ -208,9 +208,10 @@ def test_debians_layout(make_member):
         echo "data_directory = '$0/data'\ninclude_dir 'conf.d'" >> postgresql.base.conf
         echo vacuum_defer_cleanup_age = 1 > conf.d/backup_settings.conf""", member.directory], cwd=member.directory)
     member.host = {"config_dir": str(main)}
-    member.start(f"config_file={main}/postgresql.conf", f"hba_file={main}/pg_hba.conf", f"ident_file={main}/pg_ident.conf")
+    member.start(f"config_file={main}/postgresql.conf", f"hba_file={main}/pg_hba.conf",
+                 f"ident_file={main}/pg_ident.conf")
     said = "\n".join(line["text"] for line in member.job("check")["lines"] if line["level"] != "refused")
-    for words in ("will be unregistered", f"{main} move into", "from conf.d/backup_settings.conf", "accepts the settings"):
+    for words in ("will be unregistered", f"{main} move into", "conf.d/backup_settings.conf", "accepts the settings"):
         assert words in said
 
     live = Path(member.directory, "shared/live.conf")

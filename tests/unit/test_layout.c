@@ -31,7 +31,7 @@ static void shell(const char *script)
 static int set_up(void **state)
 {
     (void)state;
-    strcpy(root, "/tmp/pgquorum-layout-XXXXXX");
+    snprintf(root, sizeof(root), "/tmp/pgquorum-layout-XXXXXX");
     return mkdtemp(root) == NULL || setenv("PG_CLUSTER_CONF_ROOT", at("etc"), 1) != 0;
 }
 
@@ -82,8 +82,8 @@ static struct layout find(void)
 {
     struct layout layout = {0};
 
-    strcpy(layout.data_dir, at("data"));
-    strcpy(layout.config_dir, at("etc/15/main"));
+    path_join(layout.data_dir, root, "data");
+    path_join(layout.config_dir, root, "etc/15/main");
     layout_find(&layout, 17);
     assert_string_equal(layout.errmsg, "");
     return layout;
@@ -94,7 +94,8 @@ static void test_upgraded_data_leaves_debians_cluster(void **state)
     (void)state;
     shell("mkdir -p data data2 etc/15/main etc/15/other etc/13/link etc/17/main; echo 17 >data/PG_VERSION;"
           "echo \"include 'postgresql.base.conf'\" >etc/15/main/postgresql.conf;"
-          "echo \"data_directory = '$PWD/data/'  # here\" | tee etc/17/main/postgresql.conf >etc/15/main/postgresql.base.conf;"
+          "echo \"data_directory = '$PWD/data/'  # here\" >etc/15/main/postgresql.base.conf;"
+          "cp etc/15/main/postgresql.base.conf etc/17/main/postgresql.conf;"
           "echo \"data_directory = '$PWD/data2'\" >etc/15/other/postgresql.conf;"
           "touch etc/13/link/postgresql.conf; ln -s $PWD/data etc/13/link/pgdata");
     assert_false(find().config_moved); /* upgraded by hand, with a configuration that the operator has chosen */

@@ -112,8 +112,9 @@ static void print_list(const struct cli *cli, const json_t *list)
                 member_text(gap, "segment"));
     }
     if (json_given(list, "former") != NULL)
-        cli_say(cli, "Backups from before an upgrade or its rollback: %u. Only `pgquorum init --from-backup --to TIME` restores "
-                     "them, onto new hosts.", (unsigned)member_count(list, "former"));
+        cli_say(cli, "Backups from before an upgrade or its rollback: %u. Only `pgquorum init --from-backup --to TIME` "
+                     "restores them, onto new hosts.",
+                (unsigned)member_count(list, "former"));
     if (json_given(list, "last_proof") != NULL)
         cli_say(cli, "Last proven at %s (took %.0f s).", member_text(list, "last_proof"),
                 json_number_value(json_object_get(proof, "seconds")));

@@ -99,7 +99,8 @@ static void unregister(struct layout *layout, unsigned major)
         snprintf(aside, sizeof(aside), "%s" UNREGISTERED, path);
         if (path[0] != '\0' && (rename(path, aside) != 0 || (errno = sync_parent(path)) != 0))
             errmsg_set(layout->errmsg, "cannot rename %s: %s; remove it before you purge that version's package, which "
-                                       "would delete the upgraded data", path, strerror(errno));
+                                       "would delete the upgraded data",
+                       path, strerror(errno));
     }
     globfree(&found);
 }
@@ -138,7 +139,8 @@ void layout_take(struct pg *pg, const struct layout *layout)
     if (layout->errmsg[0] != '\0')
         log_error(pg->cfg.log, "%s", layout->errmsg);
     if (strcmp(layout->bin_dir, pg_bin_dir(pg)) != 0)
-        log_info(pg->cfg.log, "using the PostgreSQL programs in %s", layout->bin_dir[0] != '\0' ? layout->bin_dir : "PATH");
+        log_info(pg->cfg.log, "using the PostgreSQL programs in %s",
+                 layout->bin_dir[0] != '\0' ? layout->bin_dir : "PATH");
     pg->layout = *layout;
     pg_new_config_dir(pg);
 }

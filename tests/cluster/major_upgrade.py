@@ -36,7 +36,10 @@ def member(cluster):
 
 def upgrade(cluster, *words, node=None, check=True, **more):
     """Runs `pgquorum upgrade ...`."""
-    return cluster.cli("upgrade", *words, node=node or member(cluster), check=check, limit=300, **more)
+    try:
+        return cluster.cli("upgrade", *words, node=node or member(cluster), check=check, limit=120, **more)
+    except subprocess.TimeoutExpired as error:
+        raise AssertionError(f"the command has not ended: {record(cluster)}") from error
 
 
 def refused(cluster, *words, **more):

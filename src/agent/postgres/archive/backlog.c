@@ -302,7 +302,7 @@ void backlog_check(struct pg *pg)
     const struct archive_status *status = &pg->facts.archive;
 
     if (!pg->closing && !uv_is_active((uv_handle_t *)&pg->backlog.timer) &&
-        (pg->archive.mode >= ARCHIVE_ON || status->kept_files > 0))
+        (pg->archive.mode >= ARCHIVE_ON || status->pending_files + status->kept_files > 0))
         uv_timer_start(&pg->backlog.timer, timer_cb, SCAN_MS, SCAN_MS);
 }
 

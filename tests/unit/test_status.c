@@ -66,6 +66,7 @@ static void fill(struct member_status *s)
     strcpy(s->unlinked, "node2, node3");
     s->procedure_version = 23;
     s->lent = true;
+    s->stop_lsn = 24;
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
     s->job = strdup("{\"kind\":\"backup\"}");

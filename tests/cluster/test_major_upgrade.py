@@ -261,6 +261,7 @@ def test_poolers_hold_their_clients_beyond_pause_timeout(make_cluster):
             assert command.wait() == 0, command.stdout.read()
             upgrade(cluster, "finish", "--yes")
             wait_routed(cluster, poolers)
+            assert {pooler.connect().server_version // 10000 for pooler in poolers.values()} == {17}
         finally:
             done.set()
         assert sum(client.result() for client in clients) == cluster.primary().value("select count(*) from t")

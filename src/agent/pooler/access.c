@@ -122,9 +122,11 @@ static void add_settings(struct buf *out, const struct config *config, const jso
     buf_printf(out, "server_tls_sslmode = %s\n", role->sslmode != NULL ? role->sslmode : "prefer");
     if (role->sslrootcert != NULL)
         buf_printf(out, "server_tls_ca_file = %s\n", role->sslrootcert);
-    if (cert != NULL && cert[0] == '/' && key != NULL && key[0] == '/') /* the rules decide who must use TLS */
-        buf_printf(out, "client_tls_sslmode = prefer\nclient_tls_cert_file = %s\nclient_tls_key_file = %s\n", cert,
-                   key);
+    if (cert == NULL || cert[0] != '/' || key == NULL || key[0] != '/')
+        return;
+    /* The rules decide who must use TLS. Without an authority PgBouncer wants the system's, which may be missing. */
+    buf_printf(out, "client_tls_sslmode = prefer\nclient_tls_cert_file = %s\nclient_tls_key_file = %s\n", cert, key);
+    buf_printf(out, "client_tls_ca_file = %s\n", role->sslrootcert != NULL ? role->sslrootcert : cert);
 }
 
 json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts)

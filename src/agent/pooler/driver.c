@@ -369,6 +369,17 @@ static void resumed(struct driver *d, int err, const PGresult *rows)
         fail(d, err);
 }
 
+/* RECONNECT has made PgBouncer forget the server's version, which it tells each new client, and which an upgrade
+ * changes. */
+static void resume(struct driver *d, int err, const PGresult *rows)
+{
+    (void)rows;
+    if (err == 0 || err == ERR_SQL)
+        send_command(d, "RESUME", resumed);
+    else
+        fail(d, err);
+}
+
 /* After RELOAD, PgBouncer closes outdated connections itself, except those that a client is using. A remote pooler is
  * searched before this node has the virtual IP, so each connection to that address is outdated. */
 static bool is_stale(const struct driver *d, const PGresult *rows, int row)
@@ -489,7 +500,7 @@ static void start_step(struct driver *d, enum pooler_step step)
         send_command(d, "PAUSE", paused);
         break;
     case STEP_RESUME:
-        send_command(d, "RESUME", resumed);
+        send_command(d, "RECONNECT", resume);
         break;
     case STEP_FIND_STALE:
         send_command(d, "SHOW SERVERS", got_servers);

@@ -54,13 +54,14 @@ class Reader:
         self.site, self.next_deb = site, next_deb
         self.hosts = {host.name: host for host in site.add(4)}
         self.members = site.hosts[:3]
-        self.placeholders = {}
+        self.placeholders, self.broken = {}, False
         for host in site.hosts:
             host.run(PREPARE)
             shutil.copy(deb, host.path(HOME))
             lend_curl(host)
         for host in self.members:
             host.run(OLD_VERSION)
+        self.hosts["node4"].run("apt-get -y install postgresql-common")  # postgres gets the members' user ID
 
     def host(self, name):
         if name not in ("primary", "standby"):
@@ -102,6 +103,8 @@ class Reader:
         return wait_streaming(self.members)
 
     def turn_the_page(self):
+        assert not self.broken, "an earlier page has left the cluster unhealthy"
+        self.broken = True
         spare = self.hosts["node4"]
         if spare.succeeds("test -e /etc/pgquorum/pgquorum.yml"):
             if spare.name in self.members[1].members():
@@ -112,6 +115,7 @@ class Reader:
             assert self.settle() is self.members[0]
         for host in self.site.hosts:
             host.run(f"rm -f {HOME}/.variables")
+        self.broken = False
 
     def lose(self, *names):
         for name in names:

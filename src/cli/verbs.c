@@ -100,7 +100,7 @@ static const struct cli_option dsn_options[] = {
     ROLE_OPTION,
     {'m', "member", "NAME", "Name of a member"},
     {'f', "format", "FORMAT", "host (one member), or uri, jdbc or node (for libpq, pgJDBC and node-postgres)"},
-    {0, "via", "ROUTE", "members, vip or pgbouncer; default members, but for jdbc and node a virtual IP"},
+    {0, "via", "ROUTE", "members, vip or pgbouncer; default members, but for node the virtual IP"},
     {0, "dbname", "NAME", "Database for uri, jdbc and node, default postgres"},
     {0, "username", "NAME", "User for uri, jdbc and node"},
     {0, "answer-timeout", "SECONDS", "jdbc, node: give up on any statement whose answer takes longer"},

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import psycopg2
 
+import isolation
 from findings import InitHost, wait_settled
 from pgbouncers import PROGRAM
 from processes import environment, popen_user, wait_for
@@ -27,6 +28,12 @@ NODE_MODULES = os.environ.get("PGQUORUM_TEST_NODE_MODULES")
 STATEMENTS = {"INSERT": "insert into writes default values returning current_setting('pgquorum.epoch')::int as epoch",
               "WAIT": "select pg_sleep(3600)"}
 SHORT_KEEPALIVES = ("net.ipv4.tcp_keepalive_time=1", "net.ipv4.tcp_keepalive_intvl=1")
+
+
+def own_socket_directory():
+    """Other tests use the same ports, and killed servers leave their lock files there."""
+    if os.geteuid() == 0 and not isolation.obstacle() and os.getppid() == 1 and os.path.isdir("/run/postgresql"):
+        command("mount", "-t", "tmpfs", "tmpfs", "/run/postgresql")
 
 
 class PooledHost(InitHost):
@@ -83,6 +90,7 @@ class CabledHost(PooledHost):
 @contextlib.contextmanager
 def application_cluster():
     """Three hosts with `init`'s defaults, a virtual IP, PgBouncer and the database `app`."""
+    own_socket_directory()
     with VipCluster(size=0) as cluster:
         first, *others = hosts = [CabledHost(cluster, number) for number in (1, 2, 3)]
         made = first.complete("init", "--ignore-callers", "--vip", cluster.vip, "--database", "app", "--pgbouncer")
@@ -175,7 +183,8 @@ def pull_cable(cluster, clients, idle_seconds=0.0):
     old.start()
     wait_for(lambda: old.status("/replica") == 200, f"{old} to return")
     old.start_pooler()
-    return {(client, mode): commits[-1][1] - cut for client in clients for mode, commits in client.commits.items()}
+    return {(client, mode): min(at for number, at in commits if number > epoch) - cut
+            for client in clients for mode, commits in client.commits.items()}
 
 
 def libpq_clients():
@@ -184,8 +193,8 @@ def libpq_clients():
 
 def jdbc_clients():
     """As printed, pgJDBC does not notice the loss while it waits for an answer."""
-    return [Client("jdbc", modes=("idle",)), Client("jdbc", sysctl=SHORT_KEEPALIVES),
-            Client("jdbc", "--via=members", "--answer-timeout=2"),
+    return [Client("jdbc", "--via=vip", modes=("idle",)), Client("jdbc", "--via=vip", sysctl=SHORT_KEEPALIVES),
+            Client("jdbc", "--answer-timeout=2"),
             Client("jdbc", "--via=pgbouncer", "--answer-timeout=2")]
 
 

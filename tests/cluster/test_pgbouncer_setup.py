@@ -10,7 +10,7 @@ import pytest
 
 from clients import Writers
 from checkers import OK
-from drivers import PooledHost
+from drivers import PooledHost, own_socket_directory
 from findings import wait_settled
 from ports import free_ports
 from processes import wait_for
@@ -37,6 +37,7 @@ class Host(PooledHost):
 
 
 def created(make_cluster, names, *options):
+    own_socket_directory()
     cluster = make_cluster(size=0)
     first, *others = (Host(cluster, name) for name in names)
     made = first.complete("init", "--address", "127.0.0.1", "--ignore-callers", "--database", "app", *options)
@@ -128,6 +129,16 @@ def test_one_command_on_a_running_host(make_cluster):
     host.sql("select pg_terminate_backend(pid) from pg_stat_activity where datname = 'app'")
     wait_for(lambda: host.ask(user="later", password="later"), "a login")
 
+    assert refused(host, "authentication failed|not allowed|does not exist", dbname="template1")
+    host.sql("create database from_template1")
+
     users = Path(host.directory, "pgbouncer-users.txt")
     assert host.password() in users.read_text() and users.stat().st_mode & 0o077 == 0
     assert host.password() not in Path(host.directory, "pgbouncer-databases.ini").read_text() + host.log()
+
+    # A file that the operator has replaced stays, and does not hold up the others.
+    users.write_text(mine := users.read_text().split("\n", 1)[1])
+    host.edit({"pgbouncer": {"databases": {"alias": "dbname=app"}}})
+    wait_for(lambda: "not written by" in host.rest("/patroni")[1]["pgquorum"]["pgbouncer"][0].get("error", ""), "it")
+    wait_for(lambda: host.ask(dbname="alias"), "the new route")
+    assert users.read_text() == mine

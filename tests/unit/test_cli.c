@@ -737,7 +737,7 @@ static void connection_routes(void **state)
                "postgresql://[fd00::9]:5432/postgres?connect_timeout=2&tcp_user_timeout=29000&keepalives_idle=1&"
                "keepalives_interval=1&sslmode=require\n",
                "");
-    assert_run(f, 0, "", "dsn -f jdbc",
+    assert_run(f, 0, "", "dsn -f jdbc --via vip",
                "jdbc:postgresql://[fd00::9]:5432/postgres?connectTimeout=2&tcpKeepAlive=true&sslmode=require\n", "");
     assert_run(f, 0, "", "dsn -f jdbc --via pgbouncer --answer-timeout 5",
                "jdbc:postgresql://10.0.0.12:6432/postgres?connectTimeout=2&tcpKeepAlive=true&socketTimeout=5&"
@@ -765,7 +765,7 @@ static void connection_strings(void **state)
                "");
     assert_run(f, 0, "", "dsn -f jdbc -m n2",
                "jdbc:postgresql://10.0.0.12:5432/postgres?connectTimeout=2&tcpKeepAlive=true\n", "");
-    assert_run(f, 1, "", "dsn -f uri --via vip", "", "Error: the cluster has no virtual IP\n");
+    assert_run(f, 1, "", "dsn -f uri --via vip", "", "Error: the cluster has no working virtual IP\n");
     assert_int_equal(run(f, "", "dsn -f uri --via pgbouncer"), 1);
     assert_int_equal(run(f, "", "dsn -f node"), 1);
     assert_int_equal(run(f, "", "dsn -f uri --answer-timeout 5"), 2);

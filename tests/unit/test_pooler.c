@@ -509,7 +509,7 @@ static void assert_rule(const char *rule, const char *expected)
     json_t *dynamic = json_pack("{s:[s]}", "pg_hba", rule), *hosts = json_pack("[s]", "10.0.0.1/32");
     json_t *files = access_files(&(struct config){.pgbouncer.include_file = include}, dynamic, hosts);
 
-    assert_string_equal(strstr(member_text(files, ACCESS_RULES), "md5\n") + strlen("md5\n"), expected);
+    assert_string_equal(strchr(member_text(files, ACCESS_RULES), '\n') + 1, expected);
     json_decref(json_pack("[o, o, o]", files, dynamic, hosts));
 }
 
@@ -527,7 +527,10 @@ static void admits_no_client_that_the_primary_refuses(void **state)
     assert_rule("host", "host all all 0.0.0.0/0 reject\nhost all all ::/0 reject\n");
     assert_rule("host app +guests 10.0.0.0/8 reject", "host app all 10.0.0.0/8 reject\n");
     assert_rule("host all u samenet reject", "host all u 0.0.0.0/0 reject\nhost all u ::/0 reject\n");
-    assert_rule("host all u samehost ldap ldapserver=x", "host all u 127.0.0.1/32 reject\nhost all u ::1/128 reject\n");
+    assert_rule("host all u samehost ldap ldapserver=x", "host all u 0.0.0.0/0 reject\nhost all u ::/0 reject\n");
+    assert_rule("host all replication_user 10.0.5.7/22 cert", "host all replication_user 10.0.4.0/22 reject\n");
+    assert_rule("host all u 10.0.5.7 255.255.0.0 reject", "host all u 10.0.0.0 255.255.0.0 reject\n");
+    assert_rule("include_dir more", "host all all 0.0.0.0/0 reject\nhost all all ::/0 reject\n");
     assert_rule("hostssl all u ::1/128 md5 clientcert=verify-ca", "hostssl all u ::1/128 reject\n");
 }
 

@@ -7,6 +7,7 @@
 
 #include <arpa/inet.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #define NOTICE " Written by pgquorum, which overwrites changes. See pgbouncer.manage_access.\n"
 
@@ -34,11 +35,37 @@ static bool is_address(const char *text)
     return inet_pton(AF_INET, host, &address) == 1 || inet_pton(AF_INET6, host, &address) == 1;
 }
 
+/* PostgreSQL ignores the bits of an address that its mask leaves out; PgBouncer matches nothing then. */
+static void write_network(const char *address, const char *mask_text, char ret[2 * FIELD_LEN])
+{
+    int family = strchr(address, ':') != NULL ? AF_INET6 : AF_INET;
+    const char *slash = address + strcspn(address, "/");
+    long bits = *slash != '\0' ? strtol(slash + 1, NULL, 10) : 0;
+    uint8_t base[sizeof(struct in6_addr)] = {0}, mask[sizeof(base)] = {0};
+    char host[FIELD_LEN];
+
+    snprintf(host, sizeof(host), "%.*s", (int)(slash - address), address);
+    (void)inet_pton(family, host, base);
+    (void)inet_pton(family, mask_text, mask);
+    for (long bit = 0; bit < bits && bit < 128; bit++)
+        mask[bit / 8] |= (uint8_t)(0x80 >> bit % 8);
+    for (size_t i = 0; i < sizeof(base); i++)
+        base[i] &= mask[i];
+    snprintf(ret, 2 * FIELD_LEN, "%.45s%s%s", inet_ntop(family, base, host, sizeof(host)), *slash != '\0' ? slash : " ",
+             mask_text);
+}
+
 /* False for names that PgBouncer reads differently: groups, files, regular expressions and some keywords. */
 static bool names_are_plain(const char *names)
 {
-    return names[0] != '\0' && strpbrk(names, "+@/") == NULL && strstr(names, "samerole") == NULL &&
-           strstr(names, "samegroup") == NULL && strstr(names, "replication") == NULL;
+    bool plain = names[0] != '\0' && strpbrk(names, "+@/") == NULL;
+    char word[FIELD_LEN + 2];
+
+    for (const char *at = names; *(at += strspn(at, ", \t")) != '\0'; at += strcspn(at, ", \t")) {
+        snprintf(word, sizeof(word), " %.*s ", (int)strcspn(at, ", \t"), at);
+        plain = plain && strstr(" samerole samegroup replication ", word) == NULL;
+    }
+    return plain;
 }
 
 /* A list continues after a comma and blanks. */
@@ -56,26 +83,27 @@ static void split_rule(const char *at, char fields[FIELDS][FIELD_LEN])
 }
 
 /* PgBouncer skips a rule that it cannot read, and it can pass on only passwords. So a rule with another method
- * rejects, and a rejection is widened until PgBouncer can read it. */
+ * rejects, and a rejection is widened until PgBouncer can read it. An included file may hold any rejection. */
 static void add_rule(struct buf *out, const char *rule)
 {
     static const char *const everywhere[] = {"0.0.0.0/0", "::/0"}, *const loopback[] = {"127.0.0.1/32", "::1/128"};
-    char f[FIELDS][FIELD_LEN], address[2 * FIELD_LEN], method[FIELD_LEN + 2];
+    char f[FIELDS][FIELD_LEN], address[2 * FIELD_LEN] = "", method[FIELD_LEN + 2];
     const char *const *addresses = NULL;
     bool masked, admits, plain_database, plain_user;
 
-    split_rule(rule, f);
+    split_rule(starts_with(rule + strspn(rule, " \t"), "include") ? "host all all all reject" : rule, f);
     if (!starts_with(f[TYPE], "host") || same_text(f[TYPE], "hostgssenc") || same_text(f[DATABASE], "replication"))
         return;
     masked = is_address(f[METHOD]);
-    snprintf(address, sizeof(address), "%s%s%s", f[ADDRESS], masked ? " " : "", masked ? f[METHOD] : "");
+    if (is_address(f[ADDRESS]))
+        write_network(f[ADDRESS], masked ? f[METHOD] : "", address);
     snprintf(method, sizeof(method), " %s ", f[masked ? NEXT : METHOD]);
     admits = strstr(" scram-sha-256 md5 password trust ", method) != NULL && strstr(rule, "clientcert=") == NULL;
     plain_database = names_are_plain(f[DATABASE]);
     plain_user = names_are_plain(f[USER]);
-    if (same_text(address, "samehost"))
+    if (admits && same_text(f[ADDRESS], "samehost"))
         addresses = loopback;
-    else if (same_text(address, "all") || (!admits && !is_address(f[ADDRESS])))
+    else if (same_text(f[ADDRESS], "all") || (!admits && !is_address(f[ADDRESS])))
         addresses = everywhere;
     if (admits && (!plain_database || !plain_user || (addresses == NULL && !is_address(f[ADDRESS]))))
         return;
@@ -91,7 +119,7 @@ static void add_rules(struct buf *out, const json_t *local, const json_t *dynami
     const json_t *own = pgconf_setting(local, dynamic, "pg_hba_primary");
     json_t *rules = member_rules_expand(own != NULL ? own : pgconf_setting(local, dynamic, "pg_hba"), hosts);
 
-    buf_printf(out, "#" NOTICE "local all all md5\n");
+    buf_printf(out, "#" NOTICE);
     for (size_t i = 0; i < json_array_size(rules); i++) {
         if (json_is_string(json_array_get(rules, i)))
             add_rule(out, json_string_value(json_array_get(rules, i)));

@@ -40,10 +40,10 @@ static void write_own(struct disk_job *job, const char *path, const char *presen
         write_atomically(&job->outcome, path, text != NULL ? text : INCLUDE_FILE_HEADER, mode | FILE_SECRET, false);
 }
 
-/* The include file comes last, so that its marker stands for the others too. */
+/* Trouble with another file must not keep the route from changing, so it becomes the job's text. */
 static void write_include(struct disk_job *job)
 {
-    char path[PATH_MAX], *present;
+    char path[PATH_MAX], *present, *trouble;
     const char *name;
     json_t *text;
 
@@ -54,11 +54,15 @@ static void write_include(struct disk_job *job)
         write_own(job, path, present, json_string_value(text), 0600);
         free(present);
     }
+    trouble = strdup(job->outcome.errmsg);
+    memset(&job->outcome, 0, sizeof(job->outcome));
     present = read_if_present(job, job->path);
     if (present != NULL && job->text != NULL)
         include_file_replace_wildcard(job->text, present);
     write_own(job, job->path, present, job->text, 0644);
     free(present);
+    free(job->text);
+    job->text = trouble;
 }
 
 static void run(struct work *work)

@@ -18,7 +18,8 @@ enum disk_action {
 
 struct disk_job;
 
-/* `errmsg` is "" on success. `text` is the content that was read, NULL none. Both are borrowed. */
+/* `errmsg` is "" on success. `text` is the content that was read, or for DISK_INCLUDE the error of a file
+ * beside it; NULL none. Both are borrowed. */
 typedef void (*disk_cb)(void *ctx, const char *errmsg, const char *text);
 
 /* Copies the texts. For DISK_INCLUDE, `beside` may have those of more files in the same directory, by name. NULL when

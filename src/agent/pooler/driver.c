@@ -60,7 +60,10 @@ static enum pooler_record parse_record(struct driver *d, const char *text)
 static void end_file_step(struct driver *d, const char *errmsg, const char *text)
 {
     d->job_until_ms = 0;
-    set_problem(d, d->machine.step == STEP_WRITE_INCLUDE ? PROBLEM_INCLUDE : PROBLEM_RECORD, errmsg);
+    if (d->machine.step == STEP_WRITE_INCLUDE)
+        set_problem(d, PROBLEM_INCLUDE, errmsg[0] == '\0' && text != NULL ? text : errmsg);
+    else
+        set_problem(d, PROBLEM_RECORD, errmsg);
     if (d->machine.step == STEP_READ_RECORD)
         d->result.record = parse_record(d, text);
     finish(d, errmsg[0] == '\0' ? OUTCOME_OK : OUTCOME_FAILED);

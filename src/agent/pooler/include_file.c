@@ -57,6 +57,13 @@ bool include_file_set(struct include_file *file, const struct config *config, js
         add_database(&text, &next, auth_user, "*", NULL);
     else if (json_object_get(databases, "*") == NULL)
         add_database(&text, &next, auth_user, INCLUDE_FILE_UNLISTED, "dbname=not_in_pgbouncer_databases");
+    /* PgBouncer looks up a password before it checks any rule. Those sessions must neither fill the server nor block
+     * CREATE DATABASE. */
+    if (auth_user != NULL) {
+        if (host_is_plain(auth_user) && strpbrk(auth_user, ":%") == NULL) /* other names would be a syntax error */
+            buf_printf(&text, "[users]\n%s = max_user_connections=2\n[databases]\n", auth_user);
+        add_database(&text, &next, NULL, "template1", "dbname=not_in_pgbouncer_databases");
+    }
     json_object_foreach(databases, name, options)
         add_database(&text, &next, auth_user, name, json_string_value(options));
     next.version = crc32c(crc32c(crc32c(0, text.bytes, text.len), rules, strlen(rules)), settings, strlen(settings));

@@ -16,6 +16,8 @@ const char *cluster_vip(const struct cluster *c)
     for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
         const json_t *member = json_array_get(cluster_members(c), i), *vip = json_object_get(member, "vip");
 
+        if (member_is_leader(member) && json_object_get(vip, "error") != NULL)
+            return ""; /* it may be another machine's */
         if (vip != NULL && (address[0] == '\0' || member_is_leader(member)))
             address = member_text(vip, "address");
     }

@@ -21,7 +21,7 @@ struct connection {
     unsigned answer_timeout_s;     /* pgJDBC and node-postgres; 0 none */
 };
 
-/* With its prefix length; "" if the cluster has none. */
+/* With its prefix length; "" if the cluster has none that works. */
 const char *cluster_vip(const struct cluster *c);
 /* A URI, or for node-postgres its configuration as JSON. False if no member offers that route. */
 bool connection_write(const struct cli *cli, const struct cluster *c, const struct connection *how, struct buf *out);

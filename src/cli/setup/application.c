@@ -160,6 +160,6 @@ void application_show(struct setup *s, const char *name)
         setup_say(s, "                This names today's members; each `pgquorum join` prints the new string.");
     how.route = VIA_PGBOUNCER;
     show_route(s, &c, &how, "pgbouncer_uri", "PgBouncer");
-    setup_say(s, "                For Java and Node.js: pgquorum dsn -f jdbc, or -f node");
+    setup_say(s, "                For Java and Node.js: see `pgquorum help dsn`");
     cluster_close(&c);
 }

@@ -227,6 +227,7 @@ static int describe(struct recovery *r)
         else
             setup_warn(r->s, "the backup has no dynamic configuration, so the cluster gets the defaults");
         config = section_at(r->description, "config.bootstrap.dcs");
+        memory_fit(r->s, section_at(config, "postgresql.parameters"));
         json_object_del(config, "pause");
         json_object_del(config, "standby_cluster");
         detach_from_archive(r, config);

@@ -79,17 +79,28 @@ void memory_size(struct setup *s, uint64_t mb, json_t *parameters)
     json_object_set_new(s->result, "memory", chosen);
 }
 
+static uint64_t buffers_mb(const json_t *value)
+{
+    int64_t pages;
+
+    return value != NULL && value_parse_int(value, "8kB", &pages) ? (uint64_t)pages / 128 : 0;
+}
+
+void memory_fit(struct setup *s, json_t *parameters)
+{
+    uint64_t mb = 0;
+
+    if (memory_available(s, &mb) == 0 && buffers_mb(json_object_get(parameters, "shared_buffers")) > mb / 2)
+        memory_size(s, mb, parameters);
+}
+
 int memory_check(struct setup *s, const json_t *shared_buffers)
 {
-    uint64_t mb = 0, needed_mb;
-    int64_t pages;
+    uint64_t mb = 0, needed_mb = buffers_mb(shared_buffers);
     int rv = memory_available(s, &mb);
 
-    if (rv != 0 || shared_buffers == NULL || !value_parse_int(shared_buffers, "8kB", &pages))
+    if (rv != 0 || needed_mb <= mb / 2)
         return rv;
-    needed_mb = (uint64_t)pages / 128;
-    if (needed_mb <= mb / 2)
-        return 0;
     return setup_fail(s, SETUP_FAILED,
                       "the cluster's shared_buffers of %llu MB need twice that much memory, but this host has %llu MB "
                       "available. On a member run `pgquorum edit-config -p shared_buffers=%lluMB`, or use --memory if "

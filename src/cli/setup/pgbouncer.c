@@ -86,9 +86,9 @@ static int install(struct setup *s)
     return setup_fail(s, SETUP_FAILED, "PgBouncer is missing; install the package pgbouncer and repeat the command");
 }
 
-static bool service_runs(const struct setup *s)
+static bool service_is(const struct setup *s, const char *question)
 {
-    return is_debians(s) && program_succeeds(s, (const char *[]){"systemctl", "is-active", UNIT, NULL}, false);
+    return is_debians(s) && program_succeeds(s, (const char *[]){"systemctl", question, UNIT, NULL}, false);
 }
 
 int pgbouncer_check(struct setup *s)
@@ -103,7 +103,7 @@ int pgbouncer_check(struct setup *s)
         return rv;
     snprintf(text, sizeof(text), "%d", port);
     /* The package starts its service on localhost. */
-    if (!ours && port_taken(port == PGBOUNCER_PORT && service_runs(s) ? s->address : "*", text))
+    if (!ours && port_taken(port == PGBOUNCER_PORT && service_is(s, "is-active") ? s->address : "*", text))
         return setup_fail(s, SETUP_FAILED,
                           "port %d is in use; stop what listens there (`ss -ltnp` shows it), or use --pgbouncer-port",
                           port);
@@ -219,8 +219,12 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
         snprintf(progress, CLI_TEXT_LEN, "waiting for the agent to reach PgBouncer");
     if (active && !done && ++*failures == LOGIN_TRIES)
         setup_warn(s, "%s could not log in through PgBouncer: %.*s. An application's role needs rules in "
-                      "postgresql.pg_hba for its own address and for {members}",
+                      "postgresql.pg_hba for its own address and for {members}; TLS needs absolute paths in "
+                      "ssl_cert_file and ssl_key_file",
                    role->username, (int)strcspn(error, "\n"), error);
+    if (done && !PQsslInUse(conn))
+        setup_warn(s, "the login through PgBouncer did not use TLS. It needs ssl_cert_file and ssl_key_file under "
+                      "postgresql.parameters, as absolute paths");
     PQfinish(conn);
     json_decref(node);
     return done || *failures == LOGIN_TRIES ? 0 : SETUP_WAITING;
@@ -253,7 +257,8 @@ int pgbouncer_stop(struct setup *s)
 {
     int rv;
 
-    if (s->cli->config == NULL || !s->cli->config->pgbouncer.manage_access || !service_runs(s))
+    if (s->cli->config == NULL || !s->cli->config->pgbouncer.manage_access ||
+        !(service_is(s, "is-active") || service_is(s, "is-enabled")))
         return 0;
     rv = systemctl(s, "disable", "--now", UNIT);
     if (rv == 0)

@@ -62,7 +62,7 @@ static int read_options(const struct cli *cli, const char *format, struct connec
 /* Only for a person: scripts may read both streams. */
 static void say_cost(const struct cli *cli, const struct connection *how)
 {
-    const char *cost = "After the loss of a host this driver can wait for 15 minutes or more. A virtual IP prevents "
+    const char *cost = "After the loss of a host this driver can wait for 15 minutes or more. --via vip prevents "
                        "that, and so does --answer-timeout, which limits every statement.";
 
     if (how->driver == FOR_LIBPQ)
@@ -82,14 +82,13 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
 {
     static const char *const missing[] = {
         [VIA_MEMBERS] = "Can not find a suitable member",
-        [VIA_VIP] = "the cluster has no virtual IP",
+        [VIA_VIP] = "the cluster has no working virtual IP",
         [VIA_PGBOUNCER] = "no PgBouncer was found; run `pgquorum pgbouncer setup` on each database host",
     };
     struct buf text;
     int rv = 0;
 
-    /* These two drivers notice a lost host only when another one answers at its address. */
-    if (!cli_flag(cli, "via") && how->driver != FOR_LIBPQ && how->only == NULL && !how->prefer_standby &&
+    if (!cli_flag(cli, "via") && how->driver == FOR_NODE && how->only == NULL && !how->prefer_standby &&
         cluster_vip(c)[0] != '\0')
         how->route = VIA_VIP;
     if ((how->route != VIA_MEMBERS && how->prefer_standby) || (how->route == VIA_VIP && how->only != NULL))

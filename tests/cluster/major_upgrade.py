@@ -16,6 +16,12 @@ CONTENTS = {
     "large object": "select md5(lo_get(4242))",
     "extension": "select count(*) from names where name = 'ALICE'",
 }
+# pg_upgrade asks for versions, and runs vacuumdb with --analyze and --freeze. Those calls pass.
+HELD = """#!/bin/sh
+case " $* " in *" -V "* | *" --version "* | *" --analyze "* | *" --freeze "*) exec {program} "$@" ;; esac
+while [ -e "$0.hold" ]; do touch "$0.reached"; sleep 0.05; done
+exec {program} "$@"
+"""
 
 
 def old_cluster(make_cluster, major, size=3, witness=False):
@@ -73,11 +79,10 @@ class HeldPrograms:
         cluster.make_directory(str(self.directory))
         for program in Path(programs_of(major)).iterdir():
             own = self.directory / program.name
-            if program.name not in ("initdb", "pg_restore", "vacuumdb"):
+            if program.name not in ("pg_restore", "vacuumdb"):
                 own.symlink_to(program)
                 continue
-            own.write_text(f'#!/bin/sh\nwhile [ -e "$0.hold" ] && [ "$1" != -V ] && [ "$1" != --version ]; do\n'
-                           f'touch "$0.reached"; sleep 0.05\ndone\nexec {program} "$@"\n')
+            own.write_text(HELD.format(program=program))
             own.chmod(0o755)
 
     def hold(self, name):
@@ -163,7 +168,7 @@ def fill(cluster):
 
 
 def contents(node):
-    return {name: node.sql(query) for name, query in CONTENTS.items()}
+    return wait_for(lambda: {name: node.sql(query) for name, query in CONTENTS.items()}, f"an answer of {node}")
 
 
 def assert_rows(nodes, writers):
@@ -184,7 +189,8 @@ def assert_version(cluster, major, nodes=None):
     nodes = nodes or databases(cluster)
     primary = cluster.wait_healthy(nodes, 180)
     for node in nodes:
-        assert (major_running(node), major_on_disk(node)) == (major, major), node
+        running = wait_for(lambda: major_running(node), f"an answer of {node}")  # it may restart for a logical slot
+        assert (running, major_on_disk(node)) == (major, major), node
         wait_for(lambda: not Path(node.data + ".upgrade").exists(), f"the other version's files to go on {node}")
         if os.path.exists(space_of(node)):
             wait_for(lambda: [name.split("_")[1] for name in os.listdir(space_of(node))] == [str(major)],

@@ -6,7 +6,7 @@
 
 enum { STANZA_ATTEMPTS = 5,
        RETRY_MS = 10000,
-       FACTS_MS = 10000 }; /* for a member that has just started to show its data and slots */
+       FACTS_MS = 10000 }; /* for a member that has just started to show its data and slots, or to stream */
 
 static bool same(const char *a, const char *b)
 {
@@ -56,13 +56,19 @@ static bool refuse(struct procedure_call *c, const char *why)
 
 /* ---- after the commit, and after a rollback ---- */
 
+/* Commits wait for the synchronous standby, so the pause lasts until it streams. The jobs would delay that. */
 static void await_primary(struct procedure_call *c)
 {
+    const struct procedure_member *standby = procedure_find(c->view, c->view->state->sync.standbys[0]);
     const struct procedure_member *primary = procedure_primary(c->view);
     uint64_t paused_ms = member_count(c->data, "paused_ms") + c->waited_ms;
 
     if (primary == NULL) {
         procedure_wait(c, c->turn.status != NULL ? &c->turn : NULL, "the primary does not accept writes yet");
+        return;
+    }
+    if (standby != NULL && standby->status != NULL && !standby->status->streaming && c->waited_ms < FACTS_MS) {
+        procedure_wait(c, standby, "it does not stream yet");
         return;
     }
     procedure_say(c, "Member %s is the primary, with PostgreSQL %u", primary->name, transition(c)->upgrade.major);

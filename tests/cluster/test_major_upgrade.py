@@ -185,26 +185,27 @@ def test_two_database_members(make_cluster, choice):
 
 
 def test_a_member_that_was_down(make_cluster):
-    cluster = old_cluster(make_cluster, 15, size=4)
+    """It has missed --bin-dir too, and finds the new programs beside the old ones."""
+    cluster = old_cluster(make_cluster, 17, size=4)
     expected = fill(cluster)
     primary, standby, keeper, down = cluster.nodes
     down.stop()
-    assert "n4 does not stream" in upgrade(cluster, *to(17), "--yes").stdout
+    assert "n4 does not stream" in upgrade(cluster, *to(18), "--yes").stdout
     down.start()
     seen_everywhere(primary, "upgrade_missed", "risk", down)
-    assert (down.running(), down.postmaster(), major_on_disk(down)) == (True, None, 15)
+    assert (down.running(), down.postmaster(), major_on_disk(down)) == (True, None, 17)
     upgrade(cluster, "finish", "--yes")
-    assert_version(cluster, 17)
+    assert_version(cluster, 18)
     assert contents(down) == expected
 
 
 def test_recover_goes_on_with_the_new_version(make_cluster):
     """The member that was down has the higher timeline, and does not know of the upgrade."""
-    cluster = old_cluster(make_cluster, 15, size=5)
+    cluster = old_cluster(make_cluster, 17, size=5)
     down, primary, survivor, *_ = cluster.nodes
     switch_to(cluster, primary)
     down.stop()
-    upgrade(cluster, *to(17), "--yes")
+    upgrade(cluster, *to(18), "--yes")
     keeper, lost = keeper_of(cluster), [primary, cluster.nodes[3]]
     primary.sql("create table t as select 1 n")
     wait_for(lambda: survivor.value("select n from t"), "the row")
@@ -225,9 +226,9 @@ def test_recover_goes_on_with_the_new_version(make_cluster):
     for node in (down, keeper):
         cluster.cli("raft", "reseed", "--force", node=node)
         node.start()
-    wait_for(lambda: "keeps PostgreSQL 15" in keeper.log(), "the keeper to be admitted with its data")
+    wait_for(lambda: "keeps PostgreSQL 17" in keeper.log(), "the keeper to be admitted with its data")
     upgrade(cluster, "finish", "--yes", node=survivor)
-    assert_version(cluster, 17, [survivor, down, keeper])
+    assert_version(cluster, 18, [survivor, down, keeper])
 
 
 def test_poolers_hold_their_clients_beyond_pause_timeout(make_cluster):

@@ -57,7 +57,7 @@ class InitHost(Host):
             file.write(f"touch {self.no_agent}\n")
         self.start()
         words += ("--name", self.name, "--address", self.address, "--bin-dir", bin_dir())
-        words += ("--data-dir", self.data, "--raft-data-dir", self.raft)
+        words += ("--data-dir", self.data, "--raft-data-dir", self.raft, "--memory=512MB")
         # join refuses the name of a lost member until the others have noticed the loss.
         wait_for(lambda: self.command(*words, "--no-start"), f"pgquorum {words[0]} on {self}")
         if words[0] == "init":

@@ -408,7 +408,9 @@ static json_t *list_gaps(struct search *s)
         if (gap < end) {
             (void)walk(s, bisect(s, s->start_lsn / size, gap > s->start_lsn / size ? gap - 1 : gap), to_target);
             from_s = s->commit_us / SECOND_US > stop_s ? s->commit_us / SECOND_US : stop_s;
-            json_array_insert_new(gaps, 0, json_pack("{s:s, s:I, s:O*}", "segment", name, "from", (json_int_t)from_s, "to", json_object_get(next, "stop")));
+            json_array_insert_new(gaps, 0,
+                                  json_pack("{s:s, s:I, s:O*}", "segment", name, "from", (json_int_t)from_s, "to",
+                                            json_object_get(next, "stop")));
         }
         if (gap >= (s->stop_lsn + size - 1) / size) /* else it is unusable, and ends no gap */
             next = backup;

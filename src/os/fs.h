@@ -34,9 +34,9 @@ void real_path(const char *path, char ret[PG_PATH_LEN]);
 char *path_join(char ret[PG_PATH_LEN], const char *directory, const char *name);
 bool has_file(const char *directory, const char *name);
 unsigned data_major(const char *data_dir); /* by PG_VERSION; 0 unknown */
-bool directory_synced(const char *path); /* false with errno */
-int sync_parent(const char *path);       /* 0 or an errno value */
-int directory_empty(const char *path);   /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
+bool directory_synced(const char *path);   /* false with errno */
+int sync_parent(const char *path);         /* 0 or an errno value */
+int directory_empty(const char *path);     /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
 /* Removes the contents. With `links`, also those of a linked pg_wal and of the tablespaces. */
 int directory_clear(struct job *job, const char *path, bool links);
 

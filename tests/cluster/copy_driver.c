@@ -22,8 +22,9 @@ static json_t *run(struct copy *c, const char *step, const json_t *in)
     if (strcmp(step, "plan") == 0)
         return copy_plan(c, &target);
     if (strcmp(step, "replay") == 0)
-        return copy_restore(c, plan) && copy_replay(c, plan) ? json_pack("{s:s, s:s}", "user", c->user, "caveat", c->caveat)
-                                                             : NULL;
+        return copy_restore(c, plan) && copy_replay(c, plan)
+                   ? json_pack("{s:s, s:s}", "user", c->user, "caveat", c->caveat)
+                   : NULL;
     if (strcmp(step, "promote") == 0)
         return copy_promote(c, plan, &promotion) != 0 ? json_object() : NULL;
     return copy_release(c, plan, &standby) ? json_pack("{s:b}", "standby", standby) : NULL;

@@ -18,10 +18,12 @@ add_subdirectory(tests)
 
 def test_cmocka_is_installed_after_the_first_build(tmp_path):
     """As by scripts/test after scripts/demo."""
-    targets = {"cluster": "copy_driver", "model": "model_lock", "sim": "sim_driver", "unit": "unit", "fuzz": "fuzz"}
-    for directory, target in targets.items():
+    targets = {"cluster": "copy_driver upgrade_driver", "model": "model_lock", "sim": "sim_driver", "unit": "unit",
+               "fuzz": "fuzz"}
+    for directory, names in targets.items():
         (tmp_path / "tests" / directory).mkdir(parents=True)
-        (tmp_path / "tests" / directory / "CMakeLists.txt").write_text(f"add_custom_target({target})\n")
+        lines = (f"add_custom_target({name})\n" for name in names.split())
+        (tmp_path / "tests" / directory / "CMakeLists.txt").write_text("".join(lines))
     for directory in ("scripts", "host/usr/lib"):
         (tmp_path / directory).mkdir(parents=True)
     for name in ("scripts/build", "tests/CMakeLists.txt"):

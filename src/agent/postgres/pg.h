@@ -160,7 +160,7 @@ struct pg {
     struct conf_check conf_check;
     struct in_effect in_effect;
     struct fallback fallback;
-    bool vanished; /* the data directory is empty, and a server has run on it in this life of the agent */
+    bool vanished;  /* the data directory is empty, and a server has run on it in this life of the agent */
     bool upgrading; /* with facts.lent: it is lent to a major upgrade (io/upgrade_files.h) */
     struct op_runner op;
     struct advance advance;

@@ -86,6 +86,7 @@ static bool run_on_primary(struct procedure_call *c, const char *kind, const cha
     const json_t *line;
     size_t i;
 
+    *ret = (struct job_report){0};
     if (primary == NULL)
         return procedure_wait(c, NULL, "it has no primary");
     *ret = procedure_job(c, primary, kind, NULL);
@@ -94,7 +95,8 @@ static bool run_on_primary(struct procedure_call *c, const char *kind, const cha
         upgrade_say_line(c, line, NULL);
     }
     if (ret->error != NULL)
-        procedure_say(c, "%-7s %s has failed; the log of member %s says why, and what to do", "risk", what, primary->name);
+        procedure_say(c, "%-7s %s has failed; the log of member %s says why, and what to do", "risk", what,
+                      primary->name);
     return ret->result != NULL || ret->error != NULL;
 }
 

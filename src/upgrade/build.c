@@ -4,6 +4,7 @@
 #include "channel.h"
 #include "member.h"
 #include "pgquorum/json.h"
+#include "tree.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -85,8 +86,10 @@ json_t *job_upgrade_receive(struct backup_job *job)
         return member_result(m);
     if (has_file(m->paths.work, BUNDLE)) /* the commit may be on its way */
         return job_fail(job, "this member has stored its bundle already");
-    if ((keeper ? open_bundle(&b, BUNDLE ".tmp", "we") : start_directory(m)) != 0)
+    if ((keeper ? open_bundle(&b, BUNDLE ".tmp", "we") : start_directory(m)) != 0 ||
+        (!keeper && upgrade_sync(&m->io, m->paths.data) != 0)) /* while pg_upgrade runs */
         return member_result(m);
+    tree_prefetch(job->data_dir);
     job_progress(job, "waiting for the bundle from %s", b.channel.peer);
     if (!channel_accept(&b.channel))
         return job_fail(job, "%s", b.channel.errmsg);

@@ -1,11 +1,12 @@
 /* The primary's job: pg_upgrade, and then the bundle for each receiver. Clients wait meanwhile, so the connections are
- * made while pg_upgrade runs, and the primary syncs while the standbys do. */
+ * made while pg_upgrade runs, and the primary syncs while it sends. */
 
 #include "channel.h"
 #include "os/clock.h"
 #include "pg_upgrade.h"
 #include "pgquorum/json.h"
 #include "prepare.h"
+#include "tree.h"
 
 #include <poll.h>
 #include <pthread.h>
@@ -89,6 +90,36 @@ static json_t *release_receivers(struct receivers *all)
     return unsent;
 }
 
+struct delivery {
+    struct member_upgrade m; /* a copy, with an error of its own */
+    struct buf old;
+    struct receivers receivers;
+};
+
+static void *deliver(void *ctx)
+{
+    struct delivery *d = ctx;
+
+    await_receivers(&d->receivers);
+    bundle_write(&d->m.io, &d->m.paths, &d->old, to_receivers, &d->receivers, &d->m.summary);
+    return NULL;
+}
+
+/* What the member carries over is no part of the bundle. */
+static int deliver_and_complete(struct member_upgrade *m, struct delivery *d)
+{
+    pthread_t thread;
+
+    d->m = *m;
+    if (pthread_create(&thread, NULL, deliver, d) != 0)
+        return member_fail(m, "cannot start a thread");
+    if (member_carry(m) != 0 || upgrade_sync(&m->io, m->paths.other) != 0)
+        return m->io.err;
+    pthread_join(thread, NULL);
+    *m = d->m;
+    return m->io.err != 0 ? m->io.err : upgrade_complete(&m->io, &m->paths, m->summary.system_id);
+}
+
 /* The member's log shows where the pause went. */
 static void log_time(const char *what, uint64_t *since_ms)
 {
@@ -100,32 +131,28 @@ static void log_time(const char *what, uint64_t *since_ms)
 
 json_t *job_upgrade_convert(struct backup_job *job)
 {
-    static struct receivers receivers;
+    static struct delivery d; /* threads may outlive this call */
     uint64_t since_ms = monotonic_ms();
     struct member_upgrade m = {0};
     struct pg_control control;
-    struct buf old;
     json_t *result;
 
-    if (member_begin(&m, job, true, false) != 0 || bundle_list_old(&m.io, m.paths.data, &old) != 0)
+    if (member_begin(&m, job, true, false) != 0 || bundle_list_old(&m.io, m.paths.data, &d.old) != 0)
         return member_result(&m);
     log_time("listing the old files", &since_ms);
-    call_receivers(job, &receivers);
+    call_receivers(job, &d.receivers);
+    tree_prefetch(job->data_dir);
     job_progress(job, "running pg_upgrade");
     if (pg_upgrade_run(&m) != 0 || member_control(&m, upgrade_new_bin_dir(job), m.paths.other, &control) != 0)
         return member_result(&m);
     log_time("pg_upgrade", &since_ms);
     job_progress(job, "sending the bundle");
     m.summary.system_id = control.system_id;
-    await_receivers(&receivers);
-    if (bundle_write(&m.io, &m.paths, &old, to_receivers, &receivers, &m.summary) != 0)
+    if (deliver_and_complete(&m, &d) != 0)
         return member_result(&m);
-    log_time("sending the bundle", &since_ms);
-    if (member_carry(&m) != 0 || upgrade_complete(&m.io, &m.paths, control.system_id) != 0)
-        return member_result(&m);
-    log_time("completing the new directory", &since_ms);
+    log_time("sending the bundle and syncing", &since_ms);
     result = member_result(&m);
     json_add(result, "checkpoint_lsn", json_integer((json_int_t)control.checkpoint_lsn));
-    json_add(result, "unsent", release_receivers(&receivers));
+    json_add(result, "unsent", release_receivers(&d.receivers));
     return result;
 }

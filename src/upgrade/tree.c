@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -128,6 +129,31 @@ bool tree_relation_length(const char *first_segment, uint64_t *ret)
             *ret = (uint64_t)(before + used);
         before += size;
     }
+}
+
+static int prefetch_entry(void *data_dir, const char *path, const struct stat *st)
+{
+    const char *name = basename(path);
+    char full[PG_PATH_LEN];
+
+    if (!starts_with(path, "base") && !starts_with(path, "pg_tblspc"))
+        return TREE_SKIP;
+    if (S_ISREG(st->st_mode) && name[strspn(name, "0123456789")] == '\0')
+        (void)tree_relation_length(path_join(full, data_dir, path), &(uint64_t){0});
+    return 0;
+}
+
+static void *prefetch(void *data_dir)
+{
+    (void)tree_walk(&(struct job){0}, data_dir, prefetch_entry, data_dir);
+    return NULL;
+}
+
+void tree_prefetch(const char *data_dir)
+{
+    pthread_t thread;
+
+    (void)pthread_create(&thread, NULL, prefetch, (void *)(uintptr_t)data_dir);
 }
 
 /* ---- what others keep in the data directory ---- */

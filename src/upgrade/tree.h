@@ -19,6 +19,9 @@ bool tree_is_postgres(const char *path);
 /* Where the last page with contents ends, over all segments of a relation's main fork. Pages behind it are not
  * WAL-logged, so a standby may have more or fewer of them. False with errno. */
 bool tree_relation_length(const char *first_segment, uint64_t *ret);
+/* Starts a thread that reads those pages, so that they are cached when pg_upgrade has ended. It ends with the process,
+ * and borrows the path until then. */
+void tree_prefetch(const char *data_dir);
 /* Links into `to` all that the agent and users keep in `from`, unless `to` has a file of that name. */
 int tree_carry(struct job *job, const char *from, const char *to);
 

@@ -144,7 +144,7 @@ def test_stale_and_short_standbys_are_excluded(site):
 def test_write_during_pg_upgrade_cancels(site):
     primary, standby = site.primary, site.standby("standby")
     site.pause(standby)
-    site.intercept("pg_dumpall", f"psql -h {primary.work} -p 50432 -U postgres -c 'INSERT INTO t VALUES (0)' >&2")
+    site.intercept("pg_dumpall", f"psql -h {primary.work} -p 50432 -U postgres -c 'INSERT INTO public.t VALUES (0)'")
     jobs = [primary.convert(standby), standby.receive()]
     assert "was written while pg_upgrade ran" in jobs[0].outcome()["error"]
     assert "connection with primary has failed" in jobs[1].outcome()["error"]

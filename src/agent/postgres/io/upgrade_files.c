@@ -261,14 +261,18 @@ static int sync_file_system(struct job *job, const char *path, const char *name,
     return job->err;
 }
 
+int upgrade_sync(struct job *job, const char *data_dir)
+{
+    if (sync_file_system(job, data_dir, NULL, NULL) != 0)
+        return job->err;
+    return each_in(job, data_dir, "pg_tblspc", "", sync_file_system, data_dir);
+}
+
 int upgrade_complete(struct job *job, const struct upgrade_paths *p, uint64_t system_id)
 {
     struct marker marker = {data_major(p->data), data_major(p->other), system_id};
 
-    if (sync_file_system(job, p->other, NULL, NULL) != 0 ||
-        each_in(job, p->other, "pg_tblspc", "", sync_file_system, p->other) != 0)
-        return job->err;
-    return marker_write(job, p, &marker);
+    return upgrade_sync(job, p->other) != 0 ? job->err : marker_write(job, p, &marker);
 }
 
 /* ---- the outcome ---- */

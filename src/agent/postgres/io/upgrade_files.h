@@ -29,6 +29,8 @@ bool upgrade_is_held(const char *data_dir);
 int upgrade_begin(struct job *job, const struct upgrade_paths *paths, unsigned to);
 /* A cancel will put back this state file of a logical slot, and what its decoding needs. */
 int upgrade_save_slot(struct job *job, const struct upgrade_paths *paths, const char *name, const char *state);
+/* Syncs the file systems of a data directory. An early call leaves less to the next one. */
+int upgrade_sync(struct job *job, const char *data_dir);
 /* Makes the new directory durable, and then eligible for the switch. */
 int upgrade_complete(struct job *job, const struct upgrade_paths *paths, uint64_t system_id);
 bool upgrade_is_complete(const struct upgrade_paths *paths);

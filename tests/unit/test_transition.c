@@ -475,7 +475,8 @@ static void test_an_election_awaits_the_standbys_that_a_conversion_has_stopped(v
 
     (void)unused;
     scene_init(&scene);
-    scene.v.lock = (struct ha_lock){.holder = "n3", .epoch = 4, .released = true, .leaderless_ms = NOW - 5000, .free_since_ms = NOW - 5000};
+    scene.v.lock = (struct ha_lock){
+        .holder = "n3", .epoch = 4, .released = true, .leaderless_ms = NOW - 5000, .free_since_ms = NOW - 5000};
     stopped = scene_peer(&scene, "n2");
     stopped->running = stopped->can_lead = false;
     assert_true(decide(&scene).also & HA_TAKE_LOCK);

@@ -12,9 +12,9 @@
  *
  * arguments: "to"; "keeper", a name or ""; "standby", whether one has to be upgraded with the primary; perhaps
  * "max_pause" in seconds, "bin_dir", "new_archive" and "check".
- * data: "from", "checked"; of the rehearsal "epoch", "checked_us", "max_pause" and its result; of the conversion "receivers",
- * "old_system_id", "stop_lsn", "digest", "checkpoint_lsn", "committed_us" and "paused_ms"; "confirmed", "canceled",
- * "analyzed", "stanza_due", "backup_due", "rolled_back"; "refused" if the last request has failed;
+ * data: "from", "checked"; of the rehearsal "epoch", "checked_us", "max_pause" and its result; of the conversion
+ * "receivers", "old_system_id", "stop_lsn", "digest", "checkpoint_lsn", "committed_us" and "paused_ms"; "confirmed",
+ * "canceled", "analyzed", "stanza_due", "backup_due", "rolled_back"; "refused" if the last request has failed;
  * what backup_take() keeps. */
 #ifndef PGQUORUM_PROCEDURES_UPGRADE_H
 #define PGQUORUM_PROCEDURES_UPGRADE_H

@@ -1,5 +1,6 @@
 """An agent or a host is lost in each phase of `pgquorum upgrade`. tests/sim/test_upgrade.c tries far more moments."""
 
+import shutil
 import time
 
 import pytest
@@ -136,3 +137,27 @@ def test_the_keeper_is_lost_during_the_rollback(cluster):
         wait_for(lambda: upgrade(cluster, "rollback", "--yes", check=False).returncode == 0, "the repeated rollback")
     assert assert_version(cluster, 15) is keeper
     assert_rows(cluster.nodes, writers)
+
+
+def test_the_keeper_is_lost_for_good_as_the_rollback_takes_effect(make_cluster):
+    """The manual's way out: a new Raft cluster on the data of the new version."""
+    cluster = old_cluster(make_cluster, 17)
+    upgrade(cluster, "--to=18", "--yes")
+    primary, standby, keeper = cluster.nodes
+    with cluster.writers(each=False) as writers:
+        writers.wait_writes()
+    command = upgrade_in_background(cluster, primary, "rollback", "--yes")
+    at_once(lambda: record(cluster).get("step") == "open", "the switch")
+    keeper.kill_all()
+    command.kill()
+    command.wait()
+    wait_for(lambda: primary.status("/primary") == 503, "the end of the new version")
+    for node in (primary, standby):
+        assert node.stop() == 0
+    for node, other in ((primary, standby), (standby, primary)):
+        shutil.rmtree(node.raft)
+        cluster.make_directory(node.raft)
+        node.edit({"raft": {"initial_primary": primary.name, "partner_addrs": [other.file()["raft"]["self_addr"]]}})
+        node.start()
+    assert assert_version(cluster, 18, [primary, standby]) is primary
+    assert_rows([primary, standby], writers)

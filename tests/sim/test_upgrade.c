@@ -167,7 +167,12 @@ static bool committed(struct sim *s)
 
 static bool on_trial(struct sim *s)
 {
-    return operate(s) || (procedure() != NULL && strcmp(procedure()->step, "trial") == 0);
+    const struct state_procedure *p;
+
+    if (operate(s))
+        return true;
+    p = procedure();
+    return p != NULL && strcmp(p->step, "trial") == 0;
 }
 
 /* Nothing is lost in any mode, the holder keeps its epoch, and no member takes a base backup. */

@@ -63,7 +63,9 @@ static void judge_upgrade(struct judgement *j, const struct judge_input *in)
                     retained_for(in, t->keeper) >> 20);
     EACH_MEMBER(in, m)
     {
-        if (judge_present(m) && strcmp(m->shown.status->reason_code, "upgrade_missed") == 0)
+        const struct member_status *s = m->shown.status;
+
+        if (s != NULL && judge_present(m) && strcmp(s->reason_code, "upgrade_missed") == 0)
             FINDING_ADD(j, upgrade_missed, m->shown.name, m->shown.name, t->upgrade.major);
     }
 }

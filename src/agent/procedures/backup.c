@@ -127,7 +127,7 @@ bool restore_unfinished(const struct procedure_view *v)
     const struct state_procedure *restore = procedure_newest(v->procedures, PROCEDURE_RESTORE, false);
 
     return (restore != NULL && (restore->state == PROCEDURE_RUNNING || restore->state == PROCEDURE_PARKED)) ||
-           (v->state != NULL && transition_on_new_version(&v->state->transition));
+           transition_on_new_version(&v->state->transition);
 }
 
 static bool await_backup(struct procedure_call *c, const char *type)

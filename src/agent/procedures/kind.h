@@ -6,6 +6,7 @@
 #include "pgquorum/json.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/procedure.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <string.h>
@@ -35,10 +36,17 @@ struct job_report {       /* borrowed for the call */
     const char *progress; /* "" none */
 };
 
+struct procedure_handler { /* a table of them ends with a NULL step */
+    const char *step;
+    void (*next)(struct procedure_call *c);
+};
+
 enum need { NEED_SERVER,
             NEED_WAL /* streaming, or from the archive */,
             NEED_STREAMING };
 
+/* Calls the handler of the record's step. False if there is none. */
+bool procedure_dispatch(struct procedure_call *c, const struct procedure_handler *handlers);
 /* `lack` is a literal. These three return false, for use in a condition. */
 bool procedure_wait(struct procedure_call *c, const struct procedure_member *awaited, const char *lack);
 bool procedure_go(struct procedure_call *c, const char *step, const char *member);
@@ -54,6 +62,8 @@ bool procedure_flag(const json_t *object, const char *key);
 /* NULL if there is none. The first finds witnesses too; the second only a primary whose data counts. */
 const struct procedure_member *procedure_find(const struct procedure_view *v, const char *name);
 const struct procedure_member *procedure_primary(const struct procedure_view *v);
+/* The leader was lost in maintenance mode, so nothing has fenced it. */
+bool procedure_leader_unfenced(const struct procedure_view *v);
 /* Has the member run a job (backup/jobs.def), and waits until that has ended. Takes the arguments. The job is canceled
  * when a call does not ask for it, and begins again when the record changes. */
 struct job_report procedure_job(struct procedure_call *c, const struct procedure_member *m, const char *kind,

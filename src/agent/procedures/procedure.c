@@ -97,6 +97,17 @@ bool procedure_yield(const struct state_procedure *p, struct state_procedure *re
 
 /* ---- for the kinds ---- */
 
+bool procedure_dispatch(struct procedure_call *c, const struct procedure_handler *handlers)
+{
+    for (const struct procedure_handler *h = handlers; h->step != NULL; h++) {
+        if (strcmp(c->record->step, h->step) == 0) {
+            h->next(c);
+            return true;
+        }
+    }
+    return false;
+}
+
 bool procedure_wait(struct procedure_call *c, const struct procedure_member *awaited, const char *lack)
 {
     c->awaited = awaited;
@@ -183,6 +194,13 @@ const struct procedure_member *procedure_primary(const struct procedure_view *v)
     if (lock->phase != LOCK_HELD || state_holder_deposed(v->state) || s == NULL)
         return NULL;
     return s->state == PG_RUNNING && s->role == ROLE_PRIMARY && s->epoch == lock->epoch ? m : NULL;
+}
+
+bool procedure_leader_unfenced(const struct procedure_view *v)
+{
+    const struct state_lock *lock = &v->state->lock;
+
+    return lock->phase == LOCK_HELD && lock->unenforced && !lock->abandoned && procedure_primary(v) == NULL;
 }
 
 void procedure_note_server(json_t *data, const struct member_status *status)

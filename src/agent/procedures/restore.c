@@ -18,11 +18,6 @@
 #define PLACE_BESIDE "beside"       /* a new directory */
 #define PLACE_OVERWRITE "overwrite" /* the data directory of any member, also of the only one */
 
-static bool same(const char *a, const char *b)
-{
-    return strcmp(a, b) == 0;
-}
-
 const char *restore_refusal(const struct state *s, json_t *arguments)
 {
     json_int_t time_us = 0, lsn = 0;
@@ -35,7 +30,7 @@ const char *restore_refusal(const struct state *s, json_t *arguments)
         (time_us > 0) + (lsn > 0) + (name != NULL) != (int)targets || targets > 1 ||
         (name != NULL && (name[0] == '\0' || strlen(name) >= NAME_LEN)) ||
         (backup != NULL && strlen(backup) >= NAME_LEN) ||
-        !(same(place, PLACE_STANDBY) || same(place, PLACE_BESIDE) || same(place, PLACE_OVERWRITE)))
+        !(same_text(place, PLACE_STANDBY) || same_text(place, PLACE_BESIDE) || same_text(place, PLACE_OVERWRITE)))
         return "expected {\"worker\": NAME, \"place\": \"standby\" or \"beside\" or \"overwrite\"}, at most one of "
                "\"time_us\", \"lsn\" and \"name\", and perhaps \"backup\": LABEL";
     m = state_find_member(s, worker);
@@ -49,29 +44,29 @@ const char *restore_refusal(const struct state *s, json_t *arguments)
 const char *restore_request_refusal(const struct state *s, const struct state_procedure *p, const char *request)
 {
     const struct state_transition *t = &s->transition;
-    bool trial = t->phase == TRANSITION_TRIAL, ready = same(p->step, "ready");
+    bool trial = t->phase == TRANSITION_TRIAL, ready = same_text(p->step, "ready");
 
-    if (same(request, PROCEDURE_CANCEL))
+    if (same_text(request, PROCEDURE_CANCEL))
         return t->switched > p->id ? "the restore has switched; use `pgquorum restore undo` or `... finish`" : NULL;
-    if (same(request, "switch") || same(request, "inspect")) {
-        if (same(request, "inspect") && ready && t->reserved != 0)
+    if (same_text(request, "switch") || same_text(request, "inspect")) {
+        if (same_text(request, "inspect") && ready && t->reserved != 0)
             return "a switch has begun to change the copy; repeat it, or cancel the restore";
         return ready ? NULL : "no copy is ready; see `pgquorum restore status`";
     }
-    if (!same(request, "undo") && !same(request, "finish"))
+    if (!same_text(request, "undo") && !same_text(request, "finish"))
         return "expected one of the requests inspect, switch, cancel, undo and finish";
     if (!trial)
         return t->switched > p->id ? "the restore is ending" : "the restore has not switched; it can be canceled";
-    if (same(request, "undo") && t->keeper[0] == '\0')
+    if (same_text(request, "undo") && t->keeper[0] == '\0')
         return "no member has kept the former data";
-    if (same(request, "undo") && t->heir[0] != '\0' && same(t->keeper, t->worker))
+    if (same_text(request, "undo") && t->heir[0] != '\0' && same_text(t->keeper, t->worker))
         return "the switch is not complete on the member that keeps the former data; see `pgquorum list`";
     return NULL;
 }
 
 bool procedure_releases(const struct state_procedure *p, const char *member)
 {
-    return same(p->kind, PROCEDURE_RESTORE) && same(p->step, "leave") && same(p->member, member);
+    return same_text(p->kind, PROCEDURE_RESTORE) && same_text(p->step, "leave") && same_text(p->member, member);
 }
 
 /* ---- what is known ---- */
@@ -88,7 +83,7 @@ static const char *worker(const struct procedure_call *c)
 
 static bool has_place(const struct procedure_call *c, const char *place)
 {
-    return same(member_text(c->arguments, "place"), place);
+    return same_text(member_text(c->arguments, "place"), place);
 }
 
 static bool has_begun(const struct procedure_call *c)
@@ -149,7 +144,7 @@ static void give_up(struct procedure_call *c, const char *member)
     bool active = has_begun(c) && transition(c)->phase != TRANSITION_NONE;
 
     json_object_set_new(c->data, "failed", json_true());
-    if (same(c->record->step, "clean")) {
+    if (same_text(c->record->step, "clean")) {
         mention_directory(c);
         end(c);
     } else if (active && json_object_get(c->data, "socket") != NULL) {
@@ -175,9 +170,7 @@ static bool unpaused(struct procedure_call *c)
 /* After the switch no other member is eligible, so no failover could make way for this one any more. */
 static bool may_inherit(struct procedure_call *c, const char *name)
 {
-    const struct state_lock *lock = &c->view->state->lock;
-
-    if (lock->phase == LOCK_HELD && lock->unenforced && !lock->abandoned && procedure_primary(c->view) == NULL)
+    if (procedure_leader_unfenced(c->view))
         return refuse(c, "the leader was lost in maintenance mode and may still accept writes; first run "
                          "`pgquorum failover --unfenced LEADER`, or `pgquorum recover` if no standby is left");
     return state_may_inherit(c->view->state, name) ||
@@ -279,7 +272,8 @@ static void plan(struct procedure_call *c)
 static bool has_other_standby(const struct procedure_call *c)
 {
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
-        if (!same(m->name, worker(c)) && !m->barred && m->status != NULL && m->status->streaming && !m->status->nosync)
+        if (!same_text(m->name, worker(c)) && !m->barred && m->status != NULL && m->status->streaming &&
+            !m->status->nosync)
             return true;
     }
     return false;
@@ -419,10 +413,7 @@ static void clean(struct procedure_call *c)
 
 void restore_next(struct procedure_call *c)
 {
-    static const struct {
-        const char *name;
-        void (*next)(struct procedure_call *c);
-    } steps[] = {
+    static const struct procedure_handler steps[] = {
         {"", start},
         {"archive", archive},
         {"plan", plan},
@@ -431,26 +422,22 @@ void restore_next(struct procedure_call *c)
         {"promote", promote},
         {"open", await_primary},
         {"clean", clean},
+        {NULL, NULL},
     };
     const char *request = c->record->request;
 
     c->give_up = give_up;
     c->step->record.request[0] = '\0'; /* it counts once, if the record changes */
     json_object_del(c->data, "failed");
-    if (request[0] == '\0' || same(c->record->step, "clean") ||
+    if (request[0] == '\0' || same_text(c->record->step, "clean") ||
         restore_request_refusal(c->view->state, c->record, request) != NULL) {
-        for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
-            if (same(c->record->step, steps[i].name)) {
-                steps[i].next(c);
-                return;
-            }
-        }
-        park(c, worker(c));
-    } else if (same(request, PROCEDURE_CANCEL)) {
+        if (!procedure_dispatch(c, steps))
+            park(c, worker(c));
+    } else if (same_text(request, PROCEDURE_CANCEL)) {
         cancel(c);
-    } else if (same(request, "inspect")) {
+    } else if (same_text(request, "inspect")) {
         procedure_go(c, "copy", worker(c));
-    } else if (same(request, "finish")) {
+    } else if (same_text(request, "finish")) {
         finish(c);
     } else if (unpaused(c)) {
         reserve(c);

@@ -19,11 +19,6 @@ enum {
     LOG_BYTES = PROCEDURE_JSON_MAX - 6000,
 };
 
-static bool same(const char *a, const char *b)
-{
-    return strcmp(a, b) == 0;
-}
-
 const char *upgrade_refusal(const struct state *s, json_t *arguments)
 {
     json_int_t to, max_pause = 1;
@@ -49,17 +44,19 @@ const char *upgrade_request_refusal(const struct state *s, const struct state_pr
 {
     bool committed = upgrade_committed(s, p);
 
-    if (same(request, PROCEDURE_CANCEL))
+    if (same_text(request, PROCEDURE_CANCEL))
         return committed ? "the upgrade is committed; use `pgquorum upgrade rollback` or `... finish`" : NULL;
-    if (same(request, "confirm"))
-        return same(p->step, "ready") ? NULL : "the upgrade does not wait for a confirmation";
-    if (!same(request, "finish") && !same(request, "rollback"))
+    if (same_text(request, "confirm"))
+        return same_text(p->step, "ready") ? NULL : "the upgrade does not wait for a confirmation";
+    if (!same_text(request, "finish") && !same_text(request, "rollback"))
         return "expected one of the requests confirm, cancel, finish and rollback";
     if (!committed || !transition_on_new_version(&s->transition))
         return committed ? "the upgrade is ending" : "the upgrade is not committed; it can be canceled";
-    if (same(request, "rollback"))
+    if (same_text(request, "rollback"))
         return s->transition.keeper[0] == '\0' ? "no member has kept the old version" : NULL;
-    return same(p->step, "open") || same(p->step, "promote") ? "the primary is changing; try again when it runs" : NULL;
+    if (same_text(p->step, "open") || same_text(p->step, "promote"))
+        return "the primary is changing; try again when it runs";
+    return NULL;
 }
 
 /* ---- what is known ---- */
@@ -96,7 +93,7 @@ static bool is_checked(const struct procedure_call *c, const struct procedure_me
 /* It could confirm the first commits of the new version, and take over. */
 static bool may_be_standby(const struct procedure_call *c, const struct procedure_member *m)
 {
-    return m->status != NULL && m->may_lead && !m->barred && !m->status->nosync && !same(m->name, keeper(c)) &&
+    return m->status != NULL && m->may_lead && !m->barred && !m->status->nosync && !same_text(m->name, keeper(c)) &&
            is_checked(c, m);
 }
 
@@ -137,11 +134,11 @@ void upgrade_say_line(struct procedure_call *c, const json_t *line, const char *
 /* `member` is where a job has failed, "" none. Its status supplies the cause, so it runs no other job. */
 static void give_up(struct procedure_call *c, const char *member)
 {
-    if (same(c->record->step, "clean")) {
+    if (same_text(c->record->step, "clean")) {
         procedure_end(c, procedure_flag(c->data, "canceled") ? PROCEDURE_CANCELED : PROCEDURE_FAILED, c->turn.name);
         return;
     }
-    if (same(c->record->step, "convert"))
+    if (same_text(c->record->step, "convert"))
         c->step->transition.action = TRANSITION_RETURN;
     procedure_go(c, "clean", member);
 }
@@ -167,7 +164,7 @@ static void clean(struct procedure_call *c)
         return;
     }
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
-        if (runs(m) && !same(m->name, c->turn.name))
+        if (runs(m) && !same_text(m->name, c->turn.name))
             (void)procedure_job(c, m, "upgrade_discard", NULL);
     }
     if (c->lack == NULL)
@@ -416,14 +413,14 @@ static json_t *conversion_arguments(const struct procedure_call *c, json_t *more
 static void note_receiver(struct procedure_call *c, const struct procedure_member *m, const json_t *converted,
                           struct receivers *all)
 {
-    bool keeps = same(m->name, keeper(c)), ready, hopeful;
+    bool keeps = same_text(m->name, keeper(c)), ready, hopeful;
     struct job_report report = {0};
 
     if (m->status->lent && c->turn.status->stop_lsn != 0)
         report = procedure_job(c, m, "upgrade_receive",
                                conversion_arguments(c, json_pack("{s:s, s:b}", "sender", c->turn.name, "keep", keeps)));
     ready = converted != NULL && report.result != NULL &&
-            same(member_text(report.result, "digest"), member_text(converted, "digest"));
+            same_text(member_text(report.result, "digest"), member_text(converted, "digest"));
     hopeful = ready || (report.error == NULL && (converted == NULL || report.result == NULL) &&
                         json_object_get(json_object_get(converted, "unsent"), m->name) == NULL);
     all->working = all->working || (hopeful && !ready);
@@ -520,10 +517,7 @@ static void time_out(struct procedure_call *c, const char *member)
 
 void upgrade_next(struct procedure_call *c)
 {
-    static const struct {
-        const char *name;
-        void (*next)(struct procedure_call *c);
-    } steps[] = {
+    static const struct procedure_handler steps[] = {
         {"", start},
         {"check", check},
         {"rehearse", rehearse},
@@ -531,6 +525,7 @@ void upgrade_next(struct procedure_call *c)
         {"checkpoint", checkpoint},
         {"convert", convert},
         {"clean", clean},
+        {NULL, NULL},
     };
     const char *request = c->record->request;
 
@@ -540,16 +535,13 @@ void upgrade_next(struct procedure_call *c)
         request = "";
     if (upgrade_committed(c->view->state, c->record)) {
         upgrade_trial_next(c, request);
-    } else if (same(request, "confirm")) {
+    } else if (same_text(request, "confirm")) {
         confirm(c);
-    } else if (same(request, PROCEDURE_CANCEL) && !same(c->record->step, "clean")) {
+    } else if (same_text(request, PROCEDURE_CANCEL) && !same_text(c->record->step, "clean")) {
         procedure_say(c, "Canceled on request");
         json_object_set_new(c->data, "canceled", json_true());
         give_up(c, "");
     } else {
-        for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
-            if (same(c->record->step, steps[i].name))
-                steps[i].next(c);
-        }
+        (void)procedure_dispatch(c, steps);
     }
 }

@@ -8,11 +8,6 @@ enum { STANZA_ATTEMPTS = 5,
        RETRY_MS = 10000,
        FACTS_MS = 10000 }; /* for a member that has just started to show its data and slots, or to stream */
 
-static bool same(const char *a, const char *b)
-{
-    return strcmp(a, b) == 0;
-}
-
 static const struct state_transition *transition(const struct procedure_call *c)
 {
     return &c->view->state->transition;
@@ -214,13 +209,12 @@ static void build(struct procedure_call *c)
 static bool may_roll_back(struct procedure_call *c)
 {
     const struct procedure_member *keeper = procedure_find(c->view, transition(c)->keeper);
-    const struct state_lock *lock = &c->view->state->lock;
 
     if (c->view->pause)
         return refuse(c, "maintenance mode is on; run `pgquorum resume` first");
     if (keeper == NULL || keeper->status == NULL)
         return refuse(c, "the member that keeps the old version does not answer");
-    if (lock->phase == LOCK_HELD && lock->unenforced && !lock->abandoned && procedure_primary(c->view) == NULL)
+    if (procedure_leader_unfenced(c->view))
         return refuse(c, "the leader was lost in maintenance mode and may still accept writes; first run "
                          "`pgquorum failover --unfenced LEADER`");
     return state_may_inherit(c->view->state, keeper->name) || refuse(c, "failsafe mode would deny the keeper the lock");
@@ -266,10 +260,7 @@ static void promote(struct procedure_call *c)
 
 void upgrade_trial_next(struct procedure_call *c, const char *request)
 {
-    static const struct {
-        const char *name;
-        void (*next)(struct procedure_call *c);
-    } steps[] = {
+    static const struct procedure_handler steps[] = {
         {"open", await_primary},
         {"stanza", stanza},
         {"analyze", analyze},
@@ -278,21 +269,15 @@ void upgrade_trial_next(struct procedure_call *c, const char *request)
         {"pause", back_up},
         {"build", build},
         {"promote", promote},
+        {NULL, NULL},
     };
 
     c->give_up = give_up;
     json_object_del(c->data, "refused");
-    if (same(request, "rollback")) {
+    if (same_text(request, "rollback"))
         reserve(c);
-    } else if (same(request, "finish")) {
+    else if (same_text(request, "finish"))
         procedure_go(c, "build", transition(c)->keeper);
-    } else {
-        for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
-            if (same(c->record->step, steps[i].name)) {
-                steps[i].next(c);
-                return;
-            }
-        }
+    else if (!procedure_dispatch(c, steps))
         rest(c, "");
-    }
 }

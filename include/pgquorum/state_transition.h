@@ -107,6 +107,12 @@ static inline bool transition_supersedes(const struct state_transition *t, uint6
     return system_id != 0 && system_id == t->upgrade.other_system_id;
 }
 
+/* The log index as of which that holds, for comparing what two nodes know. */
+static inline uint64_t transition_superseded_index(const struct state_transition *t)
+{
+    return t->switched > t->upgrade.committed ? t->switched : t->upgrade.committed;
+}
+
 /* From the commit until the operator finishes or rolls back. */
 static inline bool transition_on_new_version(const struct state_transition *t)
 {

@@ -89,13 +89,15 @@ json_t *job_restore_plan(struct backup_job *job)
         return job_fail(job, "%s, so a new directory cannot replace it; use --in-place", job->repository.errmsg);
     if (json_object_get(job->arguments, "instead") != NULL && (top = copy_top_timeline(&c)) == 0)
         return NULL;
-    if (top < target.timeline && !tentative) {
+    if (top < target.timeline) {
+        if (tentative)
+            return json_pack("{s:b}", "again", true);
         if (target.time_us == 0 && target.name == NULL) /* the archive may end with data that an undo has discarded */
             return job_fail(job, "nothing was archived since the last restore or undo, so give the target as a time");
         target.timeline = (uint32_t)member_count(job->arguments, "instead");
         target.complete = false;
     }
-    plan = top >= target.timeline || !tentative ? copy_plan(&c, &target) : NULL;
+    plan = copy_plan(&c, &target);
     if (plan == NULL && tentative && !c.lacks_room)
         return json_pack("{s:b}", "again", true);
     if (plan == NULL && c.beside && c.lacks_room)

@@ -115,6 +115,7 @@ bool member_is_leader(const json_t *member);
 bool member_tag(const json_t *member, const char *tag);
 /* May be promoted: neither nofailover nor a witness. */
 bool member_may_lead(const json_t *member);
+bool member_is_ready(const json_t *member); /* it may lead, and streams */
 /* "http://host:port" of the member's api_url; false when it has none. */
 bool member_base(const json_t *member, char ret[URL_LEN]);
 /* One request to one node; answer in *ret (http_call_close). True when there is an answer. */

@@ -149,7 +149,7 @@ static bool rehearse_database(struct report *r, const char *name, const char *fi
 static bool rehearse_schema(struct report *r)
 {
     static const char roles[] = "the roles and their settings do not restore on the new version";
-    json_t *names = report_values(r, "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2");
+    json_t *names = report_databases(r);
     const char *user = member_text(r->facts, "user"); /* the dump creates every role but the current one */
     char file[PG_PATH_LEN];
     const char *dump[] = {"pg_dumpall", "--roles-only", "--binary-upgrade", "--no-role-passwords", "--no-sync",

@@ -101,9 +101,14 @@ json_t *report_values(struct report *r, const char *sql)
     return add_values(r, r->conn, sql, values) ? values : NULL;
 }
 
+json_t *report_databases(struct report *r)
+{
+    return report_values(r, "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2");
+}
+
 json_t *report_values_everywhere(struct report *r, const char *sql)
 {
-    json_t *names = report_values(r, "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2");
+    json_t *names = report_databases(r);
     json_t *login = json_object_get(r->job->host, "login"), *own = json_string(PQdb(r->conn));
     json_t *values = names != NULL ? json_object() : NULL;
 

@@ -33,6 +33,7 @@ bool report_connect(struct report *r);
 /* The distinct values of the first column, as keys of a new object. */
 json_t *report_values(struct report *r, const char *sql);
 json_t *report_values_everywhere(struct report *r, const char *sql); /* in all databases */
+json_t *report_databases(struct report *r);                          /* those that take connections */
 /* The keys with commas, valid until the next call. */
 const char *report_list(json_t *values);
 /* The client programs connect to the member's own server from now on. */

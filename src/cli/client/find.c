@@ -656,6 +656,11 @@ bool member_may_lead(const json_t *member)
            strcmp(member_text(member, "role"), "witness") != 0;
 }
 
+bool member_is_ready(const json_t *member)
+{
+    return member_may_lead(member) && strcmp(member_text(member, "state"), "streaming") == 0;
+}
+
 bool member_base(const json_t *member, char ret[URL_LEN])
 {
     const char *url = member_text(member, "api_url"), *host = strstr(url, "://");

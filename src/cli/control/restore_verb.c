@@ -306,11 +306,6 @@ static int add_target(const struct cli *cli, json_t *arguments)
     return json_object_set_new(arguments, "time_us", json_integer((json_int_t)value));
 }
 
-static bool is_standby(const json_t *member)
-{
-    return member_may_lead(member) && is(member, "state", "streaming");
-}
-
 static bool may_restore(const json_t *member)
 {
     return member != NULL && (member_is_leader(member) || member_may_lead(member));
@@ -342,7 +337,7 @@ static const char *choose_worker(const struct restore *r, bool in_place)
     json_array_foreach(cluster_members(&r->cluster), i, member)
     {
         const char *own = r->cli->config->name;
-        int score = 4 * (is(member, "name", last_holder(r)) != in_place) + 2 * is_standby(member) +
+        int score = 4 * (is(member, "name", last_holder(r)) != in_place) + 2 * member_is_ready(member) +
                     (own != NULL && is(member, "name", own));
 
         if (may_restore(member) && !is(member, "state", "unreachable") && score > best_score) {
@@ -356,7 +351,8 @@ static const char *choose_worker(const struct restore *r, bool in_place)
 /* Says what it costs, and returns the procedure's "place". */
 static const char *explain_place(const struct restore *r, const char *name, bool in_place, bool has_primary)
 {
-    unsigned standbys = count(r, is_standby), left = standbys - is_standby(cluster_member(&r->cluster, name));
+    unsigned standbys = count(r, member_is_ready);
+    unsigned left = standbys - member_is_ready(cluster_member(&r->cluster, name));
 
     if (!in_place) {
         cli_say(r->cli, "%s restores into a new directory beside its data. Nothing is overwritten.", name);
@@ -381,7 +377,7 @@ static int prepare(struct restore *r, json_t *arguments)
 {
     const struct cli *cli = r->cli;
     bool has_primary = is(cluster_leader(&r->cluster), "state", "running");
-    bool spare = has_primary && count(r, is_standby) >= 2;
+    bool spare = has_primary && count(r, member_is_ready) >= 2;
     bool in_place = cli_flag(cli, "in-place") || (spare && !cli_flag(cli, "new-directory"));
     const char *name = cli_text(cli, "member") != NULL ? cli_text(cli, "member") : choose_worker(r, in_place);
     int rv;

@@ -148,11 +148,6 @@ static int rollback(struct upgrade *u)
 
 /* ---- the start ---- */
 
-static bool is_standby(const json_t *member)
-{
-    return member_may_lead(member) && is(member, "state", "streaming");
-}
-
 /* Counts the standbys that may lead, except this one, and that could confirm the new version's commits. */
 static unsigned other_standbys(const struct upgrade *u, const char *name)
 {
@@ -162,7 +157,7 @@ static unsigned other_standbys(const struct upgrade *u, const char *name)
 
     json_array_foreach(cluster_members(&u->cluster), i, member)
     {
-        n += is_standby(member) && !member_tag(member, "nosync") && !is(member, "name", name);
+        n += member_is_ready(member) && !member_tag(member, "nosync") && !is(member, "name", name);
     }
     return n;
 }
@@ -176,7 +171,7 @@ static const char *choose_keeper(const struct upgrade *u)
 
     json_array_foreach(cluster_members(&u->cluster), i, member)
     {
-        if (is_standby(member) && (best[0] == '\0' || other_standbys(u, member_text(member, "name")) > 0))
+        if (member_is_ready(member) && (best[0] == '\0' || other_standbys(u, member_text(member, "name")) > 0))
             best = member_text(member, "name");
     }
     return best;
@@ -190,7 +185,7 @@ static int add_partners(const struct upgrade *u, json_t *arguments)
                                                                           : choose_keeper(u);
     bool standby = other_standbys(u, name) > 0;
 
-    if (given != NULL && (cli_flag(cli, "no-keeper") || !is_standby(cluster_member(&u->cluster, given))))
+    if (given != NULL && (cli_flag(cli, "no-keeper") || !member_is_ready(cluster_member(&u->cluster, given))))
         return cli_error(cli, "--keeper must name a streaming standby that may lead, and excludes --no-keeper");
     if (given == NULL && name[0] != '\0' && !standby && !cli_flag(cli, "check"))
         return cli_error(cli,

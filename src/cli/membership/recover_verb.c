@@ -70,7 +70,7 @@ static bool is_superseded(const struct recover *r, uint64_t system_id)
 {
     const struct state_transition *t = &r->replay->state.transition;
     uint64_t id = t->upgrade.other_system_id;
-    uint64_t index = t->switched > t->upgrade.committed ? t->switched : t->upgrade.committed;
+    uint64_t index = transition_superseded_index(t);
 
     for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
         if (other->superseded_index > index) {

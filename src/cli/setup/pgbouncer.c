@@ -15,7 +15,6 @@
 
 #define UNIT "pgbouncer.service"
 #define DROP_IN_DIR "/etc/systemd/system/" UNIT ".d"
-#define DEBIAN_INI "/etc/pgbouncer/pgbouncer.ini"
 #define STATE_DIR "/var/lib/pgquorum"
 
 /* conf/pgbouncer-managed.ini */

@@ -185,7 +185,7 @@ static void document_upgrade(json_t *ours, const struct state_transition *t)
         json_add(ours, "superseded",
                  json_pack("{s:o, s:I}", "system_identifier",
                            json_sprintf("%llu", (unsigned long long)t->upgrade.other_system_id), "index",
-                           (json_int_t)(t->switched > t->upgrade.committed ? t->switched : t->upgrade.committed)));
+                           (json_int_t)transition_superseded_index(t)));
 }
 
 static json_t *document_ours(struct http *h)

@@ -1,6 +1,7 @@
 """`pgquorum init --from-backup`."""
 
 import glob
+import json
 import os
 import shutil
 import subprocess
@@ -129,6 +130,12 @@ def test_as_root_and_interrupted(make_cluster):
     assert {path.owner() for path in Path(host.data).rglob("*")} == {"postgres"}
     host.complete(*INIT, str(original.repository), changed=False)
     assert rows(host) == [1]
+
+    # Another attempt, as with a better target, needs the data directory again.
+    host.stop()
+    moved = json.loads(host.cluster.cli("reset", "--force", "--dissolve", "--format=json", node=host).stdout)["moved"]
+    assert "data directory" in [move["what"] for move in moved]
+    subprocess.run([*command, f"--backup={full}"], env=environment(), check=True)
 
 
 @pytest.mark.parametrize("kind", ["member", "s3"])

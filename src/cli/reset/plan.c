@@ -334,9 +334,17 @@ static void choose_stamp(const struct setup *s, json_t *plan)
     } while (exists(target));
 }
 
+static bool was_adopted(const struct setup *s)
+{
+    char path[PATH_MAX];
+
+    return s->founder && !s->witness && json_object_get(s->cli->config->bootstrap, "initdb") == NULL &&
+           !exists(path_in(s->raft_dir, FROM_BACKUP_FILE, path));
+}
+
 json_t *reset_plan(struct setup *s, const json_t *earlier)
 {
-    bool adopted = s->founder && !s->witness && json_object_get(s->cli->config->bootstrap, "initdb") == NULL;
+    bool adopted = was_adopted(s);
     struct planner p = {.s = s, .root = geteuid() == 0};
     struct account_scope scope;
     int rv;

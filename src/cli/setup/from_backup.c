@@ -286,6 +286,15 @@ static int make_home(struct recovery *r)
     return rv;
 }
 
+static void record_origin(struct setup *s)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof(path), "%s/" FROM_BACKUP_FILE, s->raft_dir);
+    if (file_store(s, path, "`pgquorum init --from-backup` has created the data directory.\n", 0600) != 0)
+        setup_warn(s, "cannot write %s, so `pgquorum reset` would leave the data directory in place", path);
+}
+
 static int restore(struct recovery *r)
 {
     struct setup *s = r->s;
@@ -307,6 +316,8 @@ static int restore(struct recovery *r)
         promoted = run_step(r, promote);
     rv = promoted != NULL ? setup_write(s, r->description) : SETUP_FAILED;
     json_decref(promoted);
+    if (rv == 0)
+        record_origin(s);
     if (rv == 0 || s->changed)
         return rv;
     json_decref(run_step(r, undo));

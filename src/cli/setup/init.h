@@ -75,6 +75,8 @@ int init_check_host(struct setup *s, unsigned major);
 /* ---- from_backup.c: `secret` is an object, which keeps what was read ---- */
 
 /* Takes the place of the steps from setup_find_postgres to setup_write. */
+#define FROM_BACKUP_FILE "from-backup" /* in the Raft directory; tells `reset` that the data was not adopted */
+
 int from_backup(struct setup *s, json_t *secret);
 /* For --original-gone, once the cluster runs: its backups continue in the original's stanza. */
 int from_backup_take_over(struct setup *s, json_t *secret);

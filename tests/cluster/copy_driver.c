@@ -1,4 +1,5 @@
-/* Calls the steps of src/backup/copy.h for test_copy.py: copy_driver STEP JSON. Prints the result or {"error"}. */
+/* Calls the steps of src/backup/copy.h for test_copy.py: copy_driver STEP JSON. Prints the result or {"error"},
+ * and its progress to the standard error. */
 
 #include "backup/copy.h"
 #include "pgquorum/json.h"
@@ -30,6 +31,12 @@ static json_t *run(struct copy *c, const char *step, const json_t *in)
     return copy_release(c, plan, &standby) ? json_pack("{s:b}", "standby", standby) : NULL;
 }
 
+static void show_progress(void *ctx, const char *line)
+{
+    (void)ctx;
+    fprintf(stderr, "%s\n", line);
+}
+
 int main(int argc, char **argv)
 {
     json_t *in = argc == 3 ? json_loads(argv[2], 0, NULL) : NULL, *result;
@@ -40,6 +47,7 @@ int main(int argc, char **argv)
                      .home = member_text(in, "home"),
                      .own_wal = json_string_value(json_object_get(in, "own_wal")),
                      .beside = json_is_true(json_object_get(in, "beside")),
+                     .progress = show_progress,
                      .user = "pgquorum"};
 
     if (in == NULL)

@@ -67,11 +67,14 @@ class Copy(Server):
     def __init__(self, site, name, beside=False):
         super().__init__(site, name)
         self.home, self.beside, self.planned = f"{self.directory}/home", beside, None
+        self.progress = []
 
     def step(self, step, /, **arguments):
         place = {"data_dir": self.data, "home": self.home, "bin_dir": bin_dir(), "config": str(self.site.config)}
         given = {**place, "beside": self.beside, "plan": self.planned, **arguments}
-        return json.loads(run([self.site.driver, step, json.dumps(given)], cwd="/").stdout)
+        result = run([self.site.driver, step, json.dumps(given)], cwd="/", limit=180)
+        self.progress = result.stderr.splitlines()
+        return json.loads(result.stdout)
 
     def do(self, step, /, **arguments):
         result = self.step(step, **arguments)
@@ -181,6 +184,17 @@ def test_a_target_inside_a_drop_is_named(site):
     with pytest.raises(psycopg2.errors.LockNotAvailable):
         copy.sql("TABLE dropped", host=copy.home, port=5432)
     copy.pause_at("The database other was being dropped .*", time_us=invalid)
+
+
+def test_a_silent_program_reports_progress_only_while_it_works(site):
+    """The agent cancels a job that reports nothing. This one writes in its first 30 s, and idles in the next 30."""
+    primary = site.begin()
+    target = primary.insert(1)
+    primary.archive()
+    copy = Copy(site, "copy").pause_at(time_us=target, complete=True)
+    work = "CREATE TABLE public.big AS SELECT generate_series(1, 300000); SELECT pg_sleep(62)"
+    copy.do("promote", timeline=2, sql=work)
+    assert copy.progress.count("running postgres") == 1
 
 
 def test_the_last_commits_of_a_replaced_timeline_are_found_or_missed_aloud(site):

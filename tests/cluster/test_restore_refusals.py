@@ -4,13 +4,13 @@ import os
 import re
 import shutil
 import subprocess
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 
 import isolation
-from backups import UNSCHEDULED, backup, backup_json, databases, new_directory, plain_cluster
+from backups import UNSCHEDULED, backed_up_cluster, backup, backup_json, databases, new_directory, plain_cluster
 from findings import InitHost, gone_everywhere, seen_everywhere, wait_settled
 from plain_postgres import PlainPostgres
 from ports import free_ports
@@ -177,6 +177,19 @@ def test_errors_change_nothing_and_subscriptions_stay_off(cluster, publisher):
     keeper.sql("alter subscription s enable")
     gone_everywhere(keeper, "subscription_disabled")
     wait_for(lambda: fed(keeper) == [1, 2, 3], "the third row, and each only once")
+
+
+def test_a_dump_does_not_wait_for_a_lock_of_the_copy(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=1)
+    (node,) = cluster.nodes
+    node.sql("create table dropped ()")
+    with closing(node.connect()) as session:
+        session.cursor().execute("begin; drop table dropped")
+        target = insert(cluster, 1)
+        session.cursor().execute("commit")
+    assert "were locked at the target" in restore(cluster, "--to", target, "--force").stdout
+    assert "LOCK TABLE public.dropped" in refused(cluster, "dump", "--table", "dropped", node=node)
+    assert "\n1\n\\.\n" in restore(cluster, "dump", "--table", "t", node=node).stdout
 
 
 def test_the_repositorys_member_and_a_lost_primary_are_named(make_cluster):

@@ -2,7 +2,6 @@
 
 #include "copy_private.h"
 
-#include "agent/postgres/wal/segment.h"
 #include "pgquorum/text.h"
 
 #include <errno.h>
@@ -121,7 +120,7 @@ static bool make_scratch(struct archive *a)
                   copy_fail(c, "cannot prepare %s", path));
 }
 
-int archived_fetch(struct archive *a, const char *name)
+static int fetch(struct archive *a, const char *name)
 {
     char path[PG_PATH_LEN], option[PG_PATH_LEN + 16];
     struct pgbackrest *b = a->copy->repository;
@@ -141,6 +140,24 @@ int archived_fetch(struct archive *a, const char *name)
     return fd;
 }
 
+int archived_fetch(struct archive *a, const char *name)
+{
+    unsigned next = a->fetched_nr % KEPT_SEGMENTS;
+    int fd;
+
+    for (unsigned i = 0; i < KEPT_SEGMENTS && i < a->fetched_nr; i++) {
+        if (strcmp(a->kept[i].name, name) == 0)
+            return fcntl(a->kept[i].fd, F_DUPFD_CLOEXEC, 0);
+    }
+    if ((fd = fetch(a, name)) < 0)
+        return -1;
+    if (a->fetched_nr++ >= KEPT_SEGMENTS)
+        close(a->kept[next].fd);
+    snprintf(a->kept[next].name, WAL_NAME_LEN, "%s", name);
+    a->kept[next].fd = fd;
+    return fcntl(fd, F_DUPFD_CLOEXEC, 0);
+}
+
 /* Nothing can be restored along a timeline that is older than all backups. */
 static bool read_histories(struct archive *a, uint32_t oldest)
 {
@@ -149,7 +166,7 @@ static bool read_histories(struct archive *a, uint32_t oldest)
 
     json_object_foreach(a->files, name, value)
     {
-        int fd = strchr(name, '.') != NULL && strtoul(name, NULL, 16) >= oldest ? archived_fetch(a, name) : -1;
+        int fd = strchr(name, '.') != NULL && strtoul(name, NULL, 16) >= oldest ? fetch(a, name) : -1;
         FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
         struct buf text;
 
@@ -211,6 +228,8 @@ void archived_close(struct archive *a)
 {
     struct job io = {0};
 
+    for (unsigned i = 0; i < KEPT_SEGMENTS && i < a->fetched_nr; i++)
+        close(a->kept[i].fd);
     (void)directory_clear(&io, a->scratch, false);
     json_decref(a->info);
     json_decref(a->files);

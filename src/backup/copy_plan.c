@@ -9,7 +9,6 @@
 #include "copy_private.h"
 
 #include "agent/postgres/wal/history_files.h"
-#include "agent/postgres/wal/segment.h"
 #include "agent/postgres/wal/wal_end.h"
 
 #include <inttypes.h>

@@ -2,6 +2,7 @@
 #ifndef PGQUORUM_BACKUP_COPY_PRIVATE_H
 #define PGQUORUM_BACKUP_COPY_PRIVATE_H
 
+#include "agent/postgres/wal/segment.h"
 #include "ancestry.h"
 #include "copy.h"
 #include "os/program.h"
@@ -36,6 +37,7 @@ bool copy_has_promoted(const struct copy *c, const struct controldata *data);
 
 /* ---- copy_archive.c ---- */
 
+enum { KEPT_SEGMENTS = 4 };
 struct archive {
     struct copy *copy;
     json_t *info;  /* pgbackrest_info() */
@@ -43,11 +45,16 @@ struct archive {
     uint32_t top_timeline, segment_size, block_size;
     char scratch[PG_PATH_LEN];
     bool failed; /* a file that is listed could not be fetched */
+    struct {
+        char name[WAL_NAME_LEN];
+        int fd;
+    } kept[KEPT_SEGMENTS]; /* those fetched last, since a search reads some again */
+    unsigned fetched_nr;
 };
 /* Fails unless there is a backup. Close it in any case. */
 bool archived_open(struct archive *a, struct copy *c);
 void archived_close(struct archive *a);
-/* A descriptor of the archived file; -1 if it is not listed, or after a failure. */
+/* A descriptor of the archived segment, for pread(); -1 if it is not listed, or after a failure. */
 int archived_fetch(struct archive *a, const char *name);
 
 /* ---- copy_server.c ---- */

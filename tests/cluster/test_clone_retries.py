@@ -11,7 +11,7 @@ from processes import freeze, run, thaw, wait_for
 from test_data_directory import own_binaries
 from test_member_slots import slots
 
-COPYING = "select pid from pg_stat_progress_basebackup where backup_streamed > 4e6 and tablespaces_streamed = 0"
+COPYING = "select pid from pg_stat_progress_basebackup where backup_streamed > %s and tablespaces_streamed = 0"
 
 
 def configure(node, **postgresql):
@@ -38,7 +38,7 @@ def test_break_inside_a_tablespace(make_cluster, fault):
     wait_for(lambda: node.log().count("creating the replica failed") >= 1, "the refusal")
     foreign.rmdir()
 
-    [(pid,)] = wait_for(lambda: primary.sql(COPYING), "the copy of the tablespace")
+    [(pid,)] = wait_for(lambda: primary.sql(COPYING, 4e6), "the copy of the tablespace")
     if fault == "power_cut":
         wait_for(lambda: os.listdir(target), "the first file")  # the server reports what it has sent
         node.kill_all()
@@ -72,7 +72,8 @@ def test_source_that_stops_sending(shared):
     node.rest("/reload", "POST")
     wait_for(lambda: "reloaded the configuration" in node.log(), "the reload")
     shared.cli("reinit", shared.scope, node.name, "--force")
-    [(pid,)] = wait_for(lambda: primary.sql(COPYING), "the copy")
+    # The agent expects data from the first progress report on, which the server sends after a second.
+    [(pid,)] = wait_for(lambda: primary.sql(COPYING, 9e6), "two seconds of the copy")
     frozen = freeze(lambda: [pid])
     wait_for(lambda: "has sent no data for 60 seconds" in node.log(), "the end of the transfer", 120)
     thaw(frozen)

@@ -12,6 +12,7 @@ import pytest
 import isolation
 import processes
 from findings import gone_everywhere, seen_everywhere
+from plain_postgres import bin_dir
 from processes import alive, wait_for
 
 TIMEOUT = 3
@@ -152,7 +153,9 @@ def test_long_shutdown_checkpoint_is_progress(make_cluster):
         processes.freeze(lambda: checkpointer)
     processes.thaw(checkpointer)
     assert node.wait_exit() == 0
-    assert "database system is shut down" in server_log(node) and "killing" not in node.log()
+    # The logging collector may end with the node's namespace before it has written the server's last line.
+    control = processes.run([f"{bin_dir()}/pg_controldata", node.data]).stdout
+    assert re.search(r"cluster state: +shut down$", control, re.MULTILINE) and "killing" not in node.log()
 
 
 def test_shared_freeze_is_no_hang(make_cluster):

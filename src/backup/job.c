@@ -28,9 +28,10 @@ enum { GRACE_MS = 1500,
 static const struct kind {
     const char *name;
     json_t *(*run)(struct backup_job *job);
+    bool needs_repository;
 } kinds[] = {
-#define JOB(kind, function) {kind, function},
-#include "jobs.def"
+#define JOB(kind, function, repository, secrets) {kind, function, repository},
+#include "pgquorum/jobs.def"
 #undef JOB
 };
 
@@ -243,8 +244,7 @@ int job_main(const char *name)
     read_input(&job);
     job_progress(&job, "starting");
     /* A procedure's job has arguments. It waits for one that an earlier agent has left. */
-    if ((job.arguments == NULL || lock(&job, "job.lock") >= 0) &&
-        (starts_with(name, "upgrade_") || job_configure(&job)))
+    if ((job.arguments == NULL || lock(&job, "job.lock") >= 0) && (!kind->needs_repository || job_configure(&job)))
         result = kind->run(&job);
     print(result != NULL ? "result" : "error", result != NULL ? result : mended(job.repository.errmsg));
     _exit(result == NULL); /* no job frees what it holds */

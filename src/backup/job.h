@@ -21,12 +21,12 @@ struct backup_job {
 };
 
 /* Each returns its result, an object of at most 12 kB, or job_fail(). */
-#define JOB(kind, function) json_t *function(struct backup_job *job);
-#include "jobs.def"
+#define JOB(kind, function, repository, secrets) json_t *function(struct backup_job *job);
+#include "pgquorum/jobs.def"
 #undef JOB
 
 int job_main(const char *kind);
-/* Sets `settings` and `repository`. It has been done already, except for the jobs of an upgrade. */
+/* Sets `settings` and `repository`. It has been done already, if jobs.def says so. */
 bool job_configure(struct backup_job *job);
 json_t *job_fail(struct backup_job *job, const char *format, ...) __attribute__((format(printf, 2, 3))); /* NULL */
 /* A line for people. A job that says nothing for an hour is canceled; it may repeat itself. */

@@ -47,6 +47,7 @@ add_library(base STATIC
   address.c
   api_socket.c
   capabilities.c
+  file_head.c
   hand_over.c
   secrets.c
   tls.c

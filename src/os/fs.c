@@ -63,17 +63,6 @@ err:
     return NULL;
 }
 
-bool file_head(const char *path, char *ret, size_t len)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    ssize_t n = fd >= 0 ? read(fd, ret, len - 1) : -1;
-
-    if (fd >= 0)
-        close(fd);
-    ret[n > 0 ? n : 0] = '\0';
-    return n >= 0;
-}
-
 bool stream_read(FILE *file, size_t max, struct buf *ret)
 {
     char bytes[4096];
@@ -230,12 +219,36 @@ bool has_file(const char *directory, const char *name)
     return access(path_join(path, directory, name), F_OK) == 0;
 }
 
-unsigned data_major(const char *data_dir)
+/* rename(2) does not cross it. A bind mount has the device of its parent, and a Btrfs subvolume is no mount. */
+bool is_mount_point(const char *path)
 {
-    char path[PG_PATH_LEN], text[16];
+    struct statx own, parent;
+    char above[PG_PATH_LEN];
 
-    (void)file_head(path_join(path, data_dir, "PG_VERSION"), text, sizeof(text));
-    return (unsigned)strtoul(text, NULL, 10);
+    if (statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &own) != 0)
+        return false;
+    if ((own.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0)
+        return true;
+    return S_ISDIR(own.stx_mode) && statx(AT_FDCWD, path_join(above, path, ".."), 0, STATX_TYPE, &parent) == 0 &&
+           (own.stx_dev_major != parent.stx_dev_major || own.stx_dev_minor != parent.stx_dev_minor);
+}
+
+bool can_exchange(const char *prefix)
+{
+    char paths[2][PG_PATH_LEN + 16];
+    bool ok = true;
+    int error;
+
+    for (int i = 0; i < 2; i++) {
+        snprintf(paths[i], sizeof(paths[i]), "%.*s.trial%d", PG_PATH_LEN, prefix, i);
+        ok = ok && (mkdir(paths[i], 0700) == 0 || errno == EEXIST);
+    }
+    ok = ok && renameat2(AT_FDCWD, paths[0], AT_FDCWD, paths[1], RENAME_EXCHANGE) == 0;
+    error = errno;
+    (void)rmdir(paths[0]);
+    (void)rmdir(paths[1]);
+    errno = error;
+    return ok;
 }
 
 int directory_empty(const char *path)

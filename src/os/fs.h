@@ -3,6 +3,7 @@
 
 #include "job.h"
 #include "pgquorum/buf.h"
+#include "pgquorum/file_head.h"
 
 #include <stdio.h>
 
@@ -16,7 +17,6 @@ enum { FILE_SECRET = 1 << 16 };
 
 int file_failed(struct job *job, const char *what, const char *path); /* by errno */
 char *file_read(const char *path, size_t *ret_len);                   /* the whole file, to be freed; NULL with errno */
-bool file_head(const char *path, char *ret, size_t len);              /* as a string; false: unreadable */
 bool stream_read(FILE *file, size_t max, struct buf *ret);            /* to its end; close *ret in any case */
 mode_t final_mode(const char *path, int mode);
 int write_all(int fd, const void *bytes, size_t len); /* 0, or -1 with errno */
@@ -33,7 +33,9 @@ void real_path(const char *path, char ret[PG_PATH_LEN]);
 /* Returns `ret`, which is "" if the path is too long. */
 char *path_join(char ret[PG_PATH_LEN], const char *directory, const char *name);
 bool has_file(const char *directory, const char *name);
-unsigned data_major(const char *data_dir); /* by PG_VERSION; 0 unknown */
+bool is_mount_point(const char *path);
+/* Tries one rename that exchanges two new directories, whose paths begin with `prefix`. False with errno. */
+bool can_exchange(const char *prefix);
 bool directory_synced(const char *path);   /* false with errno */
 int sync_parent(const char *path);         /* 0 or an errno value */
 int directory_empty(const char *path);     /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */

@@ -36,6 +36,20 @@ struct jobs {
 
 /* ---- what a job is told ---- */
 
+enum secrets { NO_SECRETS,
+               ROLE_SECRETS,   /* a promotion sets the passwords of the agent's roles */
+               RAFT_SECRETS }; /* an upgrade's bundle goes through the Raft port */
+
+static enum secrets secrets_of(const char *name)
+{
+#define JOB(kind, function, repository, secrets) \
+    if (strcmp(name, kind) == 0)                 \
+        return secrets;
+#include "pgquorum/jobs.def"
+#undef JOB
+    return NO_SECRETS;
+}
+
 static json_t *login_json(struct pg *pg)
 {
     struct sql_params params = {.n = 0};
@@ -61,7 +75,6 @@ static json_t *roles_json(const struct config *c)
     return all;
 }
 
-/* For the jobs that send and receive an upgrade's bundle. */
 static void add_for_bundle(json_t *host, const struct pg *pg, const struct config_raft *raft)
 {
     char conf[PG_PATH_LEN];
@@ -74,14 +87,14 @@ static void add_for_bundle(json_t *host, const struct pg *pg, const struct confi
                        "keyfile_password", raft->keyfile_password, "cafile", raft->cafile));
 }
 
-static json_t *host_json(const struct jobs *j, json_t *arguments)
+static json_t *host_json(const struct jobs *j, const struct job_request *request)
 {
     const struct config *c = agent_config(j->cfg.agent);
     const struct state *s = agent_state(j->cfg.agent);
     json_t *host = json_pack("{s:s, s:s, s:s, s:O*, s:O*, s:[]}", "name", c->name, "scope", c->scope, "state_dir",
                              c->raft.data_dir, "settings",
-                             json_object_get(agent_dynconf(j->cfg.agent)->document, "backup"), "arguments", arguments,
-                             "members");
+                             json_object_get(agent_dynconf(j->cfg.agent)->document, "backup"), "arguments",
+                             request->arguments, "members");
     struct pg *pg = j->cfg.pg;
 
     for (const struct state_member *m = s->members; m < s->members + s->members_nr; m++)
@@ -95,9 +108,9 @@ static json_t *host_json(const struct jobs *j, json_t *arguments)
                                                c->postgresql.settings));
     json_add_text(host, "configured_bin_dir", c->postgresql.bin_dir);
     json_add_true(host, "standby_cluster", agent_dynconf(j->cfg.agent)->standby_cluster != NULL);
-    if (arguments != NULL && json_object_get(arguments, "replaces") != NULL) /* only a promotion needs them */
+    if (secrets_of(request->kind) == ROLE_SECRETS)
         json_object_set_new(host, "roles", roles_json(c));
-    if (pg != NULL && (json_object_get(arguments, "receivers") != NULL || json_object_get(arguments, "sender") != NULL))
+    if (pg != NULL && secrets_of(request->kind) == RAFT_SECRETS)
         add_for_bundle(host, pg, &c->raft);
     return host;
 }
@@ -233,14 +246,14 @@ static void run_job(struct jobs *j)
     if (!same && r->child != NULL)
         cancel(r);
     else if (!same && wanted->version != 0)
-        start(r, wanted, host_json(j, wanted->arguments));
+        start(r, wanted, host_json(j, wanted));
     end_if_silent(r, JOB_SILENCE_MS, "the job has made no progress for an hour");
 }
 
 /* Keeps a job running, or repeats it after a pause, with the current input. */
 static void repeat(struct run *r, const struct job_request *request, uint64_t pause_ms)
 {
-    json_t *input = host_json(r->jobs, NULL);
+    json_t *input = host_json(r->jobs, request);
 
     if (!json_equal(input, r->input) || member_count(r->report, "version") != request->version)
         cancel(r);

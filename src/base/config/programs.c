@@ -1,35 +1,17 @@
 #include "pgquorum/programs.h"
 
+#include "pgquorum/file_head.h"
+
 #include <ctype.h>
 #include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 enum { FIRST_MAJOR = 10,
        LAST_MAJOR = 99 };
-
-/* Empty if it cannot be read. */
-static void read_text(const char *path, char *ret, size_t len)
-{
-    FILE *file = fopen(path, "re");
-
-    ret[file != NULL ? fread(ret, 1, len - 1, file) : 0] = '\0';
-    if (file != NULL)
-        fclose(file);
-}
-
-static unsigned version_of(const char *data_dir)
-{
-    char path[PATH_MAX], text[16];
-
-    snprintf(path, sizeof(path), "%s/PG_VERSION", data_dir);
-    read_text(path, text, sizeof(text));
-    return (unsigned)strtoul(text, NULL, 10);
-}
 
 /* The agent's user writes the record, and must not choose what root runs. */
 static bool only_root_can_change(const char *directory)
@@ -50,7 +32,7 @@ static bool recorded(const char *configured, const char *state_dir, unsigned maj
     char path[PATH_MAX], text[2 * BIN_DIR_LEN], *rest = text;
 
     snprintf(path, sizeof(path), PROGRAMS_RECORD, state_dir, major);
-    read_text(path, text, sizeof(text));
+    (void)file_head(path, text, sizeof(text));
     if (strcmp(strsep(&rest, "\n"), configured) != 0 || rest == NULL || rest[0] != '/')
         return false;
     snprintf(ret, BIN_DIR_LEN, "%.*s", (int)strcspn(rest, "\n"), rest);
@@ -99,7 +81,7 @@ const char *programs_find(const char *configured, const char *state_dir, unsigne
 const char *programs_of_node(const struct config *config, char ret[BIN_DIR_LEN])
 {
     const struct config_postgresql *postgresql = &config->postgresql;
-    unsigned major = postgresql->data_dir != NULL ? version_of(postgresql->data_dir) : 0;
+    unsigned major = postgresql->data_dir != NULL ? data_major(postgresql->data_dir) : 0;
 
     return programs_find(postgresql->bin_dir, config->raft.data_dir, major, ret)[0] != '\0' ? ret : NULL;
 }

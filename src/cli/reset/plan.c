@@ -66,20 +66,6 @@ static bool is_within(const char *path, const char *directory)
     return starts_with(path, directory) && (path[strlen(directory)] == '/' || path[strlen(directory)] == '\0');
 }
 
-/* rename(2) does not cross it. A bind mount has the device of its parent, and a Btrfs subvolume is no mount. */
-static bool is_mount_point(const char *path)
-{
-    struct statx own, parent;
-    char above[PATH_MAX];
-
-    if (statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &own) != 0)
-        return false;
-    if ((own.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0)
-        return true;
-    return S_ISDIR(own.stx_mode) && statx(AT_FDCWD, path_in(path, "..", above), 0, STATX_TYPE, &parent) == 0 &&
-           (own.stx_dev_major != parent.stx_dev_major || own.stx_dev_minor != parent.stx_dev_minor);
-}
-
 /* ---- directories ---- */
 
 static int inspect_entries(struct planner *p, const json_t *directory, bool *ret_any)

@@ -9,6 +9,7 @@
 #include "pgquorum/kept_files.h"
 #include "pgquorum/rotation.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -48,22 +49,12 @@ static bool is_self_contained(struct copy *c, const char *directory)
            copy_fail(c, "%s is a link, has a linked pg_wal or has tablespaces", directory);
 }
 
-/* Tries what the switch will do (agent/postgres/ops/lend.c), with two empty directories. */
-static bool can_exchange(struct copy *c, const char *data_dir)
+/* Tries what the switch will do (agent/postgres/ops/lend.c). */
+static bool can_replace(struct copy *c, const char *data_dir)
 {
-    char other[PG_PATH_LEN + 8];
-    struct statx data = {0};
-    bool ok;
-
-    snprintf(other, sizeof(other), "%s.trial", c->data_dir);
-    ok = (mkdir(c->data_dir, 0700) == 0 || errno == EEXIST) && (mkdir(other, 0700) == 0 || errno == EEXIST) &&
-         renameat2(AT_FDCWD, c->data_dir, AT_FDCWD, other, RENAME_EXCHANGE) == 0 &&
-         (mkdir(data_dir, 0700) == 0 || errno == EEXIST) && statx(AT_FDCWD, data_dir, 0, 0, &data) == 0;
-    if (!ok)
-        copy_fail(c, "cannot create and exchange directories beside %s: %s", data_dir, strerror(errno));
-    (void)rmdir(c->data_dir);
-    (void)rmdir(other);
-    return ok && ((data.stx_attributes & STATX_ATTR_MOUNT_ROOT) == 0 || copy_fail(c, "%s is a mount point", data_dir));
+    if (!can_exchange(c->data_dir) || (mkdir(data_dir, 0700) != 0 && errno != EEXIST))
+        return copy_fail(c, "cannot create and exchange directories beside %s: %s", data_dir, strerror(errno));
+    return !is_mount_point(data_dir) || copy_fail(c, "%s is a mount point", data_dir);
 }
 
 /* ---- plan, copy, release ---- */
@@ -85,7 +76,7 @@ json_t *job_restore_plan(struct backup_job *job)
     json_t *plan;
 
     open_copy(job, &c);
-    if (c.beside && !(is_self_contained(&c, job->data_dir) && can_exchange(&c, job->data_dir)))
+    if (c.beside && !(is_self_contained(&c, job->data_dir) && can_replace(&c, job->data_dir)))
         return job_fail(job, "%s, so a new directory cannot replace it; use --in-place", job->repository.errmsg);
     if (json_object_get(job->arguments, "instead") != NULL && (top = copy_top_timeline(&c)) == 0)
         return NULL;
@@ -105,19 +96,32 @@ json_t *job_restore_plan(struct backup_job *job)
     return plan;
 }
 
+static bool carry_file(struct copy *c, const char *from, const char *to, const char *name)
+{
+    char path[PG_PATH_LEN], *text = file_read(path_join(path, from, name), &(size_t){0});
+    bool ok = text == NULL || copy_write(c, to, name, text);
+
+    free(text);
+    return ok;
+}
+
+/* conf.d is there once a major upgrade has moved Debian's files. Without it, their include_dir prevents a start. */
 static bool carry_settings(struct copy *c, const char *from, const char *to)
 {
     static const char *const names[] = {"postgresql.auto.conf", "postgresql.base.conf", "pg_hba.conf", "pg_ident.conf",
                                         "server.crt", "server.key"};
     char path[PG_PATH_LEN];
+    DIR *more = opendir(path_join(path, from, "conf.d"));
     bool ok = true;
 
-    for (size_t i = 0; ok && i < sizeof(names) / sizeof(names[0]); i++) {
-        char *text = file_read(path_join(path, from, names[i]), &(size_t){0});
-
-        ok = text == NULL || copy_write(c, to, names[i], text);
-        free(text);
-    }
+    for (size_t i = 0; ok && i < sizeof(names) / sizeof(names[0]); i++)
+        ok = carry_file(c, from, to, names[i]);
+    if (more == NULL)
+        return ok;
+    (void)mkdir(path_join(path, to, "conf.d"), 0700);
+    for (const struct dirent *entry; ok && (entry = readdir(more)) != NULL;)
+        ok = entry->d_name[0] == '.' || carry_file(c, from, to, path_join(path, "conf.d", entry->d_name));
+    closedir(more);
     return ok;
 }
 

@@ -6,11 +6,9 @@
 #include "pgquorum/join_protocol.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <libgen.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -123,7 +121,6 @@ static bool check_place(struct report *r)
 {
     char pattern[PG_PATH_LEN], path[PG_PATH_LEN];
     glob_t found = {0};
-    struct statx st;
 
     if (strlen(r->paths.work) > WORK_LEN_MAX || strpbrk(r->paths.work, "\"'$\\`,*?[") != NULL)
         return report_refuse(r, "pg_upgrade cannot work in %s: the path has a special character, or more than %d bytes",
@@ -131,8 +128,7 @@ static bool check_place(struct report *r)
     (void)glob(r->paths.data, 0, NULL, &found);
     (void)glob(path_join(pattern, r->paths.data, "*"), GLOB_APPEND, NULL, &found);
     for (size_t i = 0; i < found.gl_pathc; i++) {
-        if (statx(AT_FDCWD, found.gl_pathv[i], AT_SYMLINK_NOFOLLOW, 0, &st) == 0 &&
-            (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0)
+        if (is_mount_point(found.gl_pathv[i]))
             return report_refuse(r, "%s is a mount point, so the data directory cannot be replaced; move its contents "
                                     "into a subdirectory of that volume",
                                  found.gl_pathv[i]);
@@ -160,7 +156,6 @@ static void check_room(struct report *r)
                                                 "FROM pg_class WHERE oid < 16384 AND relkind = 'r' AND "
                                                 "relname NOT IN ('pg_largeobject', 'pg_statistic')");
     uint64_t needed = ((uint64_t)RESERVE_MB << 20) + 4 * strtoull(member_text(r->facts, "wal_segment_size"), NULL, 10);
-    char first[PG_PATH_LEN], second[PG_PATH_LEN];
     struct statvfs fs = {0};
 
     for (void *at = json_object_iter(sizes); at != NULL; at = json_object_iter_next(sizes, at))
@@ -169,9 +164,7 @@ static void check_room(struct report *r)
         report_line(r, "refused", "there is too little room beside %s: %" PRIu64 " MB are free, and %" PRIu64 " MB are "
                                   "needed",
                     r->paths.data, (uint64_t)fs.f_bavail * fs.f_frsize >> 20, needed >> 20);
-    else if (mkdir(path_join(first, r->paths.work, "a"), 0700) != 0 ||
-             mkdir(path_join(second, r->paths.work, "b"), 0700) != 0 ||
-             renameat2(AT_FDCWD, first, AT_FDCWD, second, RENAME_EXCHANGE) != 0)
+    else if (!can_exchange(r->paths.other))
         report_line(r, "refused", "cannot exchange directories beside %s: %s", r->paths.data, strerror(errno));
 }
 
@@ -199,8 +192,9 @@ static void check_debian(struct report *r)
                         directory);
     }
     if (debian != 0 && debian != r->to)
-        report_line(r, "risk", "the files in %s move into %s; edit them there from now on", r->job->config_dir,
-                    r->job->data_dir);
+        report_line(r, "risk", "the files in %s move into %s; edit them there from now on. A rewind or base backup "
+                               "replaces them with another member's",
+                    r->job->config_dir, r->job->data_dir);
     snprintf(path, sizeof(path), "/etc/postgresql/%u/main/postgresql.conf", r->to);
     if (access(path, F_OK) == 0 && debian != r->to)
         report_line(r, "risk", "Debian's psql may connect to the cluster %u/main instead of this one; if that is the "

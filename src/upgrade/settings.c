@@ -8,6 +8,7 @@
 #include "agent/postgres/io/layout.h"
 #include "agent/postgres/io/server_program.h"
 #include "pgquorum/kept_files.h"
+#include "tree.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -19,6 +20,8 @@
 
 #define LEFT_OUT "# Left out by pgquorum upgrade: "
 
+enum { DEFAULT_ORIGINS = 10 };
+
 struct carry {
     struct report *report;
     const char *new_dir;
@@ -29,19 +32,17 @@ struct carry {
 
 /* ---- copying ---- */
 
-/* At the top of the data directory, or of Debian's. */
+/* At the top of the data directory, or of Debian's. Of the former, tree_carry() links the others. */
 static bool is_configuration(const char *name, const struct stat *st)
 {
-    static const char *const others[] = {"PG_VERSION", "postmaster.pid", "postmaster.opts", "backup_label*",
-                                         "backup_manifest", "tablespace_map*", "*.signal", "current_logfiles",
-                                         "pg_wal*", "pgsql_tmp*", "*.log", KEPT_COPY_FILE, "start.conf", "pg_ctl.conf",
-                                         "environment", "pgdata", "log"};
+    static const char *const others[] = {"*.signal", "pgsql_tmp*", "*.log", "log", KEPT_COPY_FILE,
+                                         "start.conf", "pg_ctl.conf", "environment", "pgdata"};
 
     for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
         if (fnmatch(others[i], name, 0) == 0)
             return false;
     }
-    return st->st_size < FILE_LEN_MAX || fnmatch("*.conf", name, 0) == 0;
+    return tree_is_carried(name) && (st->st_size < FILE_LEN_MAX || fnmatch("*.conf", name, 0) == 0);
 }
 
 static bool has_configuration(const char *directory)
@@ -57,6 +58,7 @@ static bool has_configuration(const char *directory)
 /* A link that leads out of its directory is made absolute if the copy is to work in another place. */
 static bool copy_entry(const char *from, const char *to, const struct stat *st, bool moves)
 {
+    mode_t mask = st->st_uid == geteuid() ? 0750 : 0700; /* the group may read a key only if root owns it */
     char target[PG_PATH_LEN] = "", *bytes;
     size_t len;
     bool ok;
@@ -72,10 +74,23 @@ static bool copy_entry(const char *from, const char *to, const struct stat *st, 
     if (!S_ISREG(st->st_mode))
         return true;
     bytes = file_read(from, &len);
-    fd = bytes != NULL ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st->st_mode & 0750) : -1;
+    fd = bytes != NULL ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st->st_mode & mask) : -1;
     ok = fd >= 0 && write_all(fd, bytes, len) == 0;
     free(bytes);
     return ok && close(fd) == 0;
+}
+
+/* pg_basebackup leaves out links, so a file or conf.d that moves into the data directory is copied as what it names. */
+static void follow_link(struct carry *c, const char *path, bool top, struct stat *st)
+{
+    struct stat named;
+
+    if (stat(path, &named) != 0 || access(path, R_OK) != 0)
+        return;
+    if (S_ISREG(named.st_mode) || (top && fnmatch("*.d", path, 0) == 0))
+        *st = named;
+    else
+        report_line(c->report, "risk", "base backups will lack the link %s; include its files by their paths", path);
 }
 
 /* Of the data directory's own subdirectories, only those for configuration count. */
@@ -83,7 +98,7 @@ static bool copy_directory(struct carry *c, const char *source, const char *targ
 {
     const struct backup_job *job = c->report->job;
     bool is_data = source == job->data_dir, top = is_data || source == job->config_dir;
-    bool moves = c->judged || !starts_with(source, job->data_dir);
+    bool outside = !starts_with(source, job->data_dir), moves = c->judged || outside;
     char from[PG_PATH_LEN], to[PG_PATH_LEN];
     DIR *list = opendir(source);
     bool ok = list != NULL || report_refuse(c->report, "cannot read %s: %s", source, strerror(errno));
@@ -94,6 +109,8 @@ static bool copy_directory(struct carry *c, const char *source, const char *targ
 
         if (name[0] == '.' || lstat(path_join(from, source, name), &st) != 0)
             continue;
+        if (S_ISLNK(st.st_mode) && outside && !c->stays && (!top || is_configuration(name, &st)))
+            follow_link(c, from, top, &st);
         path_join(to, target, name);
         if (S_ISDIR(st.st_mode) && (!is_data || fnmatch("*.d", name, 0) == 0 || has_configuration(from))) {
             (void)mkdir(to, st.st_mode & 0750);
@@ -183,6 +200,20 @@ static bool leave_out_unknown(struct carry *c)
     return ok;
 }
 
+/* Up to 17, max_replication_slots limits the replication origins. With more than the limit, 18 does not start. */
+static bool allow_origins(struct carry *c)
+{
+    const char *limit = member_text(c->report->job->arguments, "origins");
+    char path[PG_PATH_LEN];
+    const char *text = file_read(path_join(path, c->new_dir, "postgresql.auto.conf"), &(size_t){0});
+    char *more;
+
+    return strtol(limit, NULL, 10) <= DEFAULT_ORIGINS ||
+           (asprintf(&more, "%s\nmax_active_replication_origins = %s\n", text != NULL ? text : "", limit) > 0 &&
+            copy_write(&c->report->programs, "", path, more)) ||
+           report_refuse(c->report, "cannot write %s", path);
+}
+
 /* Debian's directory is that of one version. Its files move into the data directory (io/layout.h). */
 static bool carry(struct carry *c)
 {
@@ -195,7 +226,7 @@ static bool carry(struct carry *c)
     base = base[0] != '\0' ? base : "postgresql";
     c->stays = apart && (debian == 0 || debian == c->report->to);
     snprintf(c->conf, sizeof(c->conf), "%.900s/%.80s.conf", c->new_dir, base);
-    ok = copy_directory(c, job->data_dir, c->new_dir) &&
+    ok = copy_directory(c, job->data_dir, c->new_dir) && allow_origins(c) &&
          (copy_write(&c->report->programs, c->new_dir, KEPT_UPGRADED_FILE, "") ||
           report_refuse(c->report, "%s", job->repository.errmsg));
     if (!ok || (c->stays && !c->judged)) { /* only postgresql.auto.conf is left to do */

@@ -40,6 +40,11 @@ bool tree_is_postgres(const char *path)
     return begins_with_one_of(path, made_anew) && strstr(path, "/.") == NULL && strstr(path, "//") == NULL;
 }
 
+bool tree_is_carried(const char *path)
+{
+    return !begins_with_one_of(path, made_anew) && !begins_with_one_of(path, left_behind);
+}
+
 /* ---- walking ---- */
 
 struct walk {
@@ -163,7 +168,7 @@ struct carry {
     const char *from, *to;
 };
 
-/* The kernel allows no hard link to another user's file, such as a key that belongs to root. */
+/* The kernel allows no hard link to another user's file, such as a key that belongs to root. Its copy is private. */
 static bool duplicate(const char *from, const char *to, const struct stat *st)
 {
     char target[PG_PATH_LEN] = "";
@@ -172,7 +177,8 @@ static bool duplicate(const char *from, const char *to, const struct stat *st)
         return mkdir(to, (st->st_mode & ACCESSPERMS) | S_IRWXU) == 0;
     if (S_ISLNK(st->st_mode))
         return readlink(from, target, sizeof(target) - 1) > 0 && symlink(target, to) == 0;
-    return !S_ISREG(st->st_mode) || link(from, to) == 0 || (errno == EPERM && file_copy(from, to, O_EXCL));
+    return !S_ISREG(st->st_mode) || link(from, to) == 0 ||
+           (errno == EPERM && file_copy(from, to, O_EXCL) && chmod(to, st->st_mode & S_IRWXU) == 0);
 }
 
 static int carry_entry(void *ctx, const char *path, const struct stat *st)
@@ -180,7 +186,7 @@ static int carry_entry(void *ctx, const char *path, const struct stat *st)
     const struct carry *c = ctx;
     char from[PG_PATH_LEN], to[PG_PATH_LEN];
 
-    if (begins_with_one_of(path, made_anew) || begins_with_one_of(path, left_behind))
+    if (!tree_is_carried(path))
         return TREE_SKIP;
     if (duplicate(path_join(from, c->from, path), path_join(to, c->to, path), st) || errno == EEXIST ||
         (errno == ENOENT && !has_file(c->from, path)))

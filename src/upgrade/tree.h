@@ -16,6 +16,8 @@ int tree_walk(struct job *job, const char *data_dir, tree_visitor *visit, void *
 bool tree_is_tablespace(const char *path); /* pg_tblspc/OID */
 /* It lies in the part that initdb and pg_upgrade make anew, and cannot lead out of it. */
 bool tree_is_postgres(const char *path);
+/* It is the agent's or a user's, and passes to the new directory. */
+bool tree_is_carried(const char *path);
 /* Where the last page with contents ends, over all segments of a relation's main fork. Pages behind it are not
  * WAL-logged, so a standby may have more or fewer of them. False with errno. */
 bool tree_relation_length(const char *first_segment, uint64_t *ret);

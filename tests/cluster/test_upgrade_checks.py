@@ -211,7 +211,8 @@ def test_debians_layout(make_member):
     member.start(f"config_file={main}/postgresql.conf", f"hba_file={main}/pg_hba.conf",
                  f"ident_file={main}/pg_ident.conf")
     said = "\n".join(line["text"] for line in member.job("check")["lines"] if line["level"] != "refused")
-    for words in ("will be unregistered", f"{main} move into", "conf.d/backup_settings.conf", "accepts the settings"):
+    for words in ("will be unregistered", f"{main} move into", "conf.d/backup_settings.conf", "accepts the settings",
+                  f"will lack the link {main}/linked"):
         assert words in said
 
     live = Path(member.directory, "shared/live.conf")
@@ -222,6 +223,45 @@ def test_debians_layout(make_member):
     main.chmod(0o755)
     assert "cannot unregister" in said and f"remove it from {live}" in said
     assert live.read_text() == "vacuum_defer_cleanup_age = 2\n"
+
+
+def test_layouts_that_would_break(make_member):
+    member = make_member(15, 17)
+    member.stop()
+    main = Path(member.directory, "etc/15/main")
+    run(["sh", "-ec", """mkdir -p etc/15/main; cp data/*.conf etc/15/main
+        echo "include_if_exists '../common.conf'" >> etc/15/main/postgresql.base.conf"""], cwd=member.directory)
+    member.host = {"config_dir": str(main)}
+    member.start()
+    assert "make the path of include_if_exists" in member.lines("check", "refused")
+    shutil.rmtree(main)
+    main.symlink_to(member.data)
+    assert "remove that link" in member.lines("check", "refused")
+    main.unlink()
+
+    member.stop()
+    run(["mv", member.data, member.data + "$"])
+    member.data, member.host = member.data + "$", {}
+    member.start()
+    assert "the path has a special character" in member.lines("check", "refused")
+
+
+def test_pg_upgrades_check_never_starts_a_primary_that_has_stopped(make_member):
+    """It would run without the leader lock."""
+    member = make_member(15, 17)
+    programs = Path(member.directory, "bin")
+    programs.mkdir()
+    for program in Path(programs_of(17)).iterdir():
+        if program.name != "pg_upgrade":
+            (programs / program.name).symlink_to(program)
+    (programs / "pg_upgrade").write_text(f"""#!/bin/sh
+{programs_of(15)}/pg_ctl stop -D {member.data} && cp {member.data}/global/pg_control {member.directory}/stopped
+exec {programs_of(17)}/pg_upgrade "$@"
+""")
+    (programs / "pg_upgrade").chmod(0o755)
+    assert "refused" in member.job("rehearse", bin_dir=str(programs))
+    assert Path(member.data, "global/pg_control").read_bytes() == Path(member.directory, "stopped").read_bytes()
+    member.start()
 
 
 def test_statistics_and_extensions_afterwards(make_member):

@@ -167,6 +167,8 @@ struct pg_facts {
     char dynamic_errmsg[REASON_LEN]; /* why there is none although there is a file, "" there is no file */
     bool half_rewound; /* PG_DATA_HALF by an interrupted rewind: it was a whole one before */
     bool lent;         /* PG_DATA_HALF by PG_ORDER_LEND: a job may write there */
+    /* Debian's cluster of a former version names the data, and could not be unregistered (S55). */
+    bool purge_deletes_data;
     struct reinit_record reinits;
     uint64_t system_id; /* of the data directory, 0 unknown */
     struct pg_control control; /* read when stopped, after stops and before starts */
@@ -337,6 +339,7 @@ struct pg_order {
     bool again;       /* START_*: it has failed before, and was told */
     bool from_leader; /* CLONE: by pg_basebackup, whatever methods are configured */
     uint64_t system_id; /* CLONE: that the copy must have, 0 any. LEND, RECLAIM: the cluster's */
+    char bin_dir[URL_LEN]; /* CLONE: where a major upgrade has found the programs of the source's version; "" unknown */
     bool upgrade;       /* LEND: to the conversion of a major upgrade */
     struct reinit_record reinits; /* CLONE, unless count is 0: stored before the data is changed */
     uint64_t epoch;   /* PROMOTE, START_PRIMARY */

@@ -94,8 +94,11 @@ struct schedule_clock {
     uint32_t timeline;
     uint64_t since_ms;
 };
-/* While none runs: whether a backup or a proof is due. Then *ret is its first record, to be closed. */
+/* While none runs: whether a backup or a proof is due, or a parked upgrade has work. Then *ret is its next record, to
+ * be closed. */
 bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret);
+/* The version has changed, and pgBackRest's stanza-upgrade has not succeeded yet. */
+bool upgrade_stanza_due(const struct state_procedures *all);
 /* The first record of a turn to restart, for the member with this status. Close it. */
 struct state_procedure single_restart_record(const struct member_status *status);
 

@@ -9,11 +9,14 @@
  *
  * A major upgrade (docs/major-upgrade.md) is the other kind:
  *
- *   NONE ──convert──► CONVERTING ──commit──► TRIAL, and on as above
+ *   NONE ──convert──► CONVERTING ──commit──► TRIAL ──finish──► NONE
+ *                         │                  ▲   └──reserve, undo──► UNDONE ──a member catches up, or finish──► NONE
+ *                         │                  └─────────redo────────────┘
  *                         └──return, or the procedure ends──► NONE
  *
  * The worker is the lock holder, and converts its stopped primary within one epoch. The commit gives the cluster a new
- * system identifier, whose timelines begin at 1. The keeper is a standby that stays on the old version. */
+ * system identifier, whose timelines begin at 1. The keeper is a standby that stays on the old version. After an
+ * undo it has the only copy of that, so another member becomes the keeper of the new version (S57). */
 #ifndef PGQUORUM_STATE_TRANSITION_H
 #define PGQUORUM_STATE_TRANSITION_H
 
@@ -27,6 +30,7 @@ enum transition_phase {
     TRANSITION_PREPARING = 1,
     TRANSITION_TRIAL = 2,
     TRANSITION_CONVERTING = 3,
+    TRANSITION_UNDONE = 4,
 };
 enum transition_action {
     TRANSITION_KEEP = 0,
@@ -40,6 +44,7 @@ enum transition_action {
     TRANSITION_RETURN = 8, /* ends the preparation, and the worker's data is usable as a standby's; ends a conversion */
     TRANSITION_CONVERT = 9,
     TRANSITION_COMMIT = 10,
+    TRANSITION_REDO = 11,
 };
 
 struct transition_change {
@@ -47,11 +52,14 @@ struct transition_change {
     char worker[NAME_LEN]; /* BEGIN */
     uint32_t timeline;     /* RESERVE: the new ID. SWITCH: the one from which the new data branches off */
     uint64_t lsn;          /* SWITCH, UNDO: the end of what the preparation has written on the reserved timeline */
-    /* CONVERT names whom the commit needs, "" none. COMMIT names those that are ready; the standby may be another. */
+    /* CONVERT names whom the commit needs, "" none. COMMIT names those that are ready; the standby may be another.
+     * The UNDO of an upgrade names the next keeper. */
     char keeper[NAME_LEN], standby[NAME_LEN];
-    uint64_t epoch;     /* CONVERT */
-    uint64_t system_id; /* COMMIT, and so are the next two */
-    uint32_t from, to;  /* major versions */
+    uint64_t epoch;          /* CONVERT, REDO */
+    uint64_t config_version; /* CONVERT */
+    uint64_t system_id;      /* COMMIT, and so are the others */
+    uint32_t from, to;       /* major versions */
+    char bin_dir[URL_LEN];   /* of the new version, on the primary */
 };
 
 struct state_upgrade {
@@ -59,6 +67,8 @@ struct state_upgrade {
     bool needs_standby; /* ... and what it has promised besides the keeper */
     uint64_t committed; /* log index of the newest commit, 0 none */
     uint32_t major;     /* the cluster's version; 0 before the first commit */
+    /* As given to that commit, for members that have missed the check. */
+    char bin_dir[URL_LEN];
     /* The version that does not count: the old one after a commit, the new one after an undo. */
     uint64_t other_system_id;
     uint32_t other_major, other_timeline_top;
@@ -79,7 +89,7 @@ struct state_transition {
     uint32_t parent;       /* as given to the switch */
     uint32_t floor;        /* data on a lower timeline is discarded, for good; ... */
     uint64_t floor_lsn;    /* ... on this one, it may not lead before this LSN */
-    uint64_t switched;     /* log index of the last switch or undo, 0 none */
+    uint64_t switched;     /* log index of the last switch, undo or redo, 0 none */
     unsigned barred_nr;
     char barred[MEMBERS_MAX][NAME_LEN]; /* workers, keepers and those on another version, until COMMAND_CAUGHT_UP */
     struct state_upgrade upgrade;

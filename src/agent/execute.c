@@ -136,6 +136,8 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.kind = PG_ORDER_CLONE;
         order.may_replace = plan->may_replace;
         order.from_leader = v->asked.from_leader;
+        if (v->transition.upgrade.major > v->transition.upgrade.other_major) /* not rolled back */
+            memcpy(order.bin_dir, v->transition.upgrade.bin_dir, URL_LEN);
         order.system_id = v->cluster.system_id;
         if (plan->automatic) {
             order.reinits = auto_reinit_counted(v);

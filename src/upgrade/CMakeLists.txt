@@ -6,9 +6,7 @@ target_sources(backup PRIVATE
   bundle_write.c
   channel.c
   check.c
-  checkpoint.c
   convert.c
-  discard.c
   member.c
   pg_upgrade.c
   rehearse.c

@@ -7,7 +7,7 @@
 #define PUSH "archive-push"
 
 /* The operator's own archive_command names the stanza and the configuration, so it is run with another subcommand. */
-static void upgrade_own_stanza(struct report *r, const char *command)
+static json_t *upgrade_own_stanza(struct report *r, const char *command)
 {
     const char *push = strstr(command, PUSH), *file = push != NULL ? strstr(push, "%p") : NULL;
     bool plain = file != NULL && strpbrk(command, ";&|`") == NULL;
@@ -16,31 +16,33 @@ static void upgrade_own_stanza(struct report *r, const char *command)
                            : NULL;
 
     r->programs.bin_dir = "/bin";
-    if (plain && report_run(r, NULL, (const char *[]){"sh", "-c", json_string_value(script), NULL}))
+    if (!plain)
+        report_line(r, "risk", "archiving fails until you run pgBackRest's stanza-upgrade; then take a full backup");
+    else if (report_run(r, NULL, (const char *[]){"sh", "-c", json_string_value(script), NULL}))
         report_line(r, "risk", "pgBackRest's stanza has moved to PostgreSQL %u; take a full backup now", r->job->major);
     else
-        report_line(r, "risk", "archiving fails until you run pgBackRest's stanza-upgrade; then take a full backup. %s",
-                    report_complaint(buf_cstr(&r->output)));
+        return job_fail(r->job, "stanza-upgrade has failed: %s", report_complaint(buf_cstr(&r->output)));
+    return r->result;
 }
 
 /* It also serves a rollback: the stanza takes whichever database is in the data directory. */
 json_t *job_upgrade_stanza(struct backup_job *job)
 {
     struct pgbackrest *b = &job->repository;
+    const char *command;
     struct report r;
 
     report_init(&r, job);
     if (backup_settings_parse(json_object_get(job->host, "settings"), &job->settings, b->errmsg) != 0) {
-        if (report_connect(&r) && strstr(member_text(r.facts, "archive_command"), "pgbackrest") != NULL)
-            upgrade_own_stanza(&r, member_text(r.facts, "archive_command"));
-        return r.result;
+        if (!report_connect(&r))
+            return job_fail(job, "%s", member_text(r.result, "refused"));
+        command = member_text(r.facts, "archive_command");
+        return strstr(command, "pgbackrest") != NULL ? upgrade_own_stanza(&r, command) : r.result;
     }
     if (!job_configure(job))
         return NULL;
     if (!pgbackrest_run(b, (const char *[]){"stanza-upgrade", "--no-online", NULL}, NULL))
-        return job_fail(job, "archiving fails until the agent's user runs `pgbackrest --config=%s --stanza=%s "
-                             "--no-online stanza-upgrade` here: %s",
-                        b->config, b->stanza, b->errmsg);
+        return job_fail(job, "stanza-upgrade has failed: %s", b->errmsg);
     report_line(&r, "ok", "backups continue with PostgreSQL %u", job->major);
     json_add_true(r.result, "backup", true);
     return r.result;

@@ -1,4 +1,4 @@
-/* The job "upgrade_rehearse": tries on the running primary all of pg_upgrade's work that needs no stop. */
+/* The jobs before the stop. "upgrade_rehearse" tries pg_upgrade's work on the running primary. */
 
 #include "report.h"
 
@@ -12,6 +12,7 @@
 #define LOGICAL_SLOTS "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NOT NULL AND NOT temporary"
 
 enum { CARRIES_SLOTS = 17, /* the first old version whose logical slots and subscriptions pg_upgrade keeps */
+       POOLER_WAIT_S = 60, /* in conf/pgbouncer-managed.ini */
        FIXED_PAUSE_S = 4 };
 
 /* ---- what does not carry over ---- */
@@ -175,6 +176,9 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
     if (!report_connect(&r))
         return r.result;
     json_add_text(r.result, "user", member_text(r.facts, "user"));
+    json_add_text(r.result, "programs", r.programs.bin_dir);
+    if (job->major < 18 && r.to >= 18) /* see settings.c */
+        json_add_text(r.result, "origins", member_text(r.facts, "max_replication_slots"));
     check_replication(&r);
     check_losses(&r);
     check_archiver(&r);
@@ -185,6 +189,8 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
             json_add(r.result, "pause_s", json_integer((json_int_t)pause_s));
             report_line(&r, "ok", "the schema restores on PostgreSQL %u; writes will pause for about %u s", r.to,
                         (unsigned)pause_s);
+            if (2 * pause_s >= POOLER_WAIT_S)
+                report_line(&r, "risk", "PgBouncer fails clients that wait longer than its query_wait_timeout");
         }
         (void)scratch_stop(&r);
     }
@@ -192,4 +198,24 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
         !scratch_create(&r, true))
         (void)scratch_remove(&r);
     return r.result;
+}
+
+/* On a standby it is a restartpoint. Slots and subscriptions may have changed while the operator was asked. */
+json_t *job_upgrade_checkpoint(struct backup_job *job)
+{
+    struct report r;
+
+    report_init(&r, job);
+    job_progress(job, "writing a checkpoint");
+    if (!report_connect(&r) || report_values(&r, "CHECKPOINT") == NULL)
+        return job_fail(job, "%s", member_text(r.result, "refused"));
+    check_replication(&r);
+    return r.result;
+}
+
+json_t *job_upgrade_discard(struct backup_job *job)
+{
+    struct job io = {0};
+
+    return upgrade_discard(&io, job->data_dir) == 0 ? json_object() : job_fail(job, "%s", io.errmsg);
 }

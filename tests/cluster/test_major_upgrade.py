@@ -2,6 +2,7 @@
 
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from threading import Event
 
 import pytest
@@ -9,9 +10,11 @@ import pytest
 from backups import databases
 from findings import gone_everywhere, seen_everywhere, wait_settled
 from major_upgrade import (HeldPrograms, amcheck, assert_rows, assert_version, contents, fill, keeper_of,
-                           longest_pause, major_on_disk, major_running, old_cluster, record, refused, to, upgrade)
+                           longest_pause, major_on_disk, major_running, old_cluster, record, refused, to, upgrade,
+                           upgrade_in_background)
 from pgbouncers import PgBouncer, running, wait_routed
 from pgquorum_cluster import PASSWORD
+from postgres_versions import programs_of
 from processes import wait_for
 from slot_consumer import Consumer
 
@@ -116,6 +119,48 @@ def test_check_and_a_declined_question_change_nothing(make_cluster):
     assert [node.postmaster() for node in cluster.nodes] == postmasters
 
 
+def test_refusals_of_the_procedure(make_cluster):
+    cluster = old_cluster(make_cluster, 15)
+    primary, standby, keeper = cluster.nodes
+
+    def change(*words):
+        cluster.cli("edit-config", "--force", *words)
+
+    for words in (["--to=x"], ["--to=17", "--max-pause=0"], ["--to=17", "--bin-dir=bin"], ["finish", "--to=17"]):
+        assert upgrade(cluster, *words, check=False).returncode == 2
+    assert "max_pause" in refused(cluster, *to(17), "--max-pause=100000")
+    change("--set", "synchronous_mode=off", "--pg", "synchronous_standby_names=n3")
+    wait_for(lambda: primary.value("show synchronous_standby_names") == "n3", "the setting")
+    wait_for(lambda: "commits would wait for the keeper" in refused(cluster, *to(17), input="n\n"), "the refusal")
+    change("--set", "synchronous_mode=quorum", "--set", "synchronous_mode_strict=true", "--pg",
+           "synchronous_standby_names=")
+    wait_settled(cluster)
+
+    # What the operator has confirmed is no longer true.
+    command = upgrade_in_background(cluster, primary, *to(17))
+    wait_for(lambda: record(cluster).get("step") == "ready", "the question", 120)
+    assert "not committed" in refused(cluster, "finish", "--yes")
+    primary.sql("create subscription late connection 'host=/nonexistent' publication p with (connect = false)")
+    assert "have changed since the check" in command.communicate("y\n")[0]
+    primary.sql("alter subscription late set (slot_name = none)")
+    primary.sql("drop subscription late")
+
+    standby.stop()
+    assert "with synchronous_mode_strict, commits would wait" in refused(cluster, *to(17), "--keeper=n3", "--yes")
+    standby.start()
+    wait_settled(cluster)
+    upgrade(cluster, *to(17), "--yes")
+    assert primary.value("show synchronous_standby_names") == "ANY 1 (n2)"
+    assert "another upgrade has not ended" in refused(cluster, *to(18), "--yes", "--no-keeper")
+    assert "the upgrade is committed" in refused(cluster, "cancel")
+    cluster.cli("pause")
+    assert "maintenance mode" in refused(cluster, "rollback", "--yes")
+    cluster.cli("resume")
+    keeper.kill_all()
+    assert "does not answer" in refused(cluster, "rollback", "--yes")
+    assert major_running(cluster.wait_primary()) == 17
+
+
 def test_rollback_after_a_failover(make_cluster):
     cluster = old_cluster(make_cluster, 15)
     expected, system_id = fill(cluster), cluster.primary().system_id()
@@ -138,9 +183,9 @@ def test_rollback_after_a_failover(make_cluster):
     assert [contents(node) for node in cluster.nodes] == [expected] * 3
 
     wait_settled(cluster)
+    wait_for(lambda: record(cluster)["state"] == "canceled", "the end of the rollback")
     upgrade(cluster, *to(17), "--no-keeper", "--yes")
-    if record(cluster)["state"] == "parked":
-        upgrade(cluster, "finish", "--yes")
+    wait_for(lambda: record(cluster)["state"] == "succeeded", "the third member to catch up")
     assert_version(cluster, 17)
     assert_rows(cluster.nodes, writers)
 
@@ -156,6 +201,19 @@ def test_rollback_leaves_subscriptions_off(make_cluster):
     assert primary.value("select subenabled from pg_subscription")
     upgrade(cluster, "rollback", "--yes")
     assert not assert_version(cluster, 17).value("select subenabled from pg_subscription")
+
+
+def test_more_replication_origins_than_18_allows_by_default(make_cluster):
+    cluster = old_cluster(make_cluster, 17, size=1)
+    cluster.cli("edit-config", "--force", "--pg", "max_replication_slots=20")
+    primary = cluster.primary()
+    wait_for(lambda: primary.rest("/patroni")[1]["pending_restart"], "the setting")
+    cluster.cli("restart", "--force")
+    for number in range(11):
+        primary.sql(f"create subscription s{number} connection 'host=/nonexistent' publication p with (connect = off)")
+    primary.sql("select pg_replication_origin_advance(roname, '0/10') from pg_replication_origin")
+    upgrade(cluster, *to(18), "--yes")
+    assert assert_version(cluster, 18).value("select count(*) from pg_replication_origin_status") == 11
 
 
 def test_a_single_member(make_cluster):
@@ -185,27 +243,32 @@ def test_two_database_members(make_cluster, choice):
 
 
 def test_a_member_that_was_down(make_cluster):
-    """It has missed --bin-dir too, and finds the new programs beside the old ones."""
-    cluster = old_cluster(make_cluster, 17, size=4)
+    """It has missed --bin-dir too. As long as it finds no programs, it keeps its data."""
+    cluster = old_cluster(make_cluster, 15, size=4)
     expected = fill(cluster)
     primary, standby, keeper, down = cluster.nodes
     down.stop()
-    assert "n4 does not stream" in upgrade(cluster, *to(18), "--yes").stdout
+    assert "n4 does not stream" in upgrade(cluster, *to(17), "--yes").stdout
     down.start()
     seen_everywhere(primary, "upgrade_missed", "risk", down)
-    assert (down.running(), down.postmaster(), major_on_disk(down)) == (True, None, 17)
+    assert (down.running(), down.postmaster(), major_on_disk(down)) == (True, None, 15)
+    programs = Path(down.raft, "postgresql-17-programs")
+    programs.write_text(f"{programs_of(15)}\n/nonexistent\n")
     upgrade(cluster, "finish", "--yes")
-    assert_version(cluster, 18)
+    wait_for(lambda: "which this host lacks" in down.log(), "a refused base backup")
+    assert major_on_disk(down) == 15
+    programs.unlink()
+    assert_version(cluster, 17)
     assert contents(down) == expected
 
 
 def test_recover_goes_on_with_the_new_version(make_cluster):
     """The member that was down has the higher timeline, and does not know of the upgrade."""
-    cluster = old_cluster(make_cluster, 17, size=5)
+    cluster = old_cluster(make_cluster, 15, size=5)
     down, primary, survivor, *_ = cluster.nodes
     switch_to(cluster, primary)
     down.stop()
-    upgrade(cluster, *to(18), "--yes")
+    upgrade(cluster, *to(17), "--yes")
     keeper, lost = keeper_of(cluster), [primary, cluster.nodes[3]]
     primary.sql("create table t as select 1 n")
     wait_for(lambda: survivor.value("select n from t"), "the row")
@@ -226,9 +289,9 @@ def test_recover_goes_on_with_the_new_version(make_cluster):
     for node in (down, keeper):
         cluster.cli("raft", "reseed", "--force", node=node)
         node.start()
-    wait_for(lambda: "keeps PostgreSQL 17" in keeper.log(), "the keeper to be admitted with its data")
+    wait_for(lambda: "keeps PostgreSQL 15" in keeper.log(), "the keeper to be admitted with its data")
     upgrade(cluster, "finish", "--yes", node=survivor)
-    assert_version(cluster, 18, [survivor, down, keeper])
+    assert_version(cluster, 17, [survivor, down, keeper])
 
 
 def test_poolers_hold_their_clients_beyond_pause_timeout(make_cluster):

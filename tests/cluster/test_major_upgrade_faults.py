@@ -1,13 +1,14 @@
 """An agent or a host is lost in each phase of `pgquorum upgrade`. tests/sim/test_upgrade.c tries far more moments."""
 
-import shutil
+import os
+import signal
 import time
 
 import pytest
 
-from findings import wait_settled
-from major_upgrade import (HeldPrograms, assert_rows, assert_version, keeper_of, major_running, old_cluster, record,
-                           to, upgrade, upgrade_in_background)
+from findings import seen_everywhere, wait_settled
+from major_upgrade import (HeldPrograms, assert_rows, assert_version, contents, fill, keeper_of, major_on_disk,
+                           major_running, old_cluster, record, refused, to, upgrade, upgrade_in_background)
 from processes import PATIENCE, wait_for
 
 
@@ -139,25 +140,56 @@ def test_the_keeper_is_lost_during_the_rollback(cluster):
     assert_rows(cluster.nodes, writers)
 
 
-def test_the_keeper_is_lost_for_good_as_the_rollback_takes_effect(make_cluster):
-    """The manual's way out: a new Raft cluster on the data of the new version."""
-    cluster = old_cluster(make_cluster, 17)
-    upgrade(cluster, "--to=18", "--yes")
+def test_the_keeper_is_lost_for_good_as_the_rollback_takes_effect(cluster):
+    """The primary's stop is held up, so the keeper has not had the lock."""
     primary, standby, keeper = cluster.nodes
+    upgrade(cluster, *to(17), "--yes")
     with cluster.writers(each=False) as writers:
         writers.wait_writes()
-    command = upgrade_in_background(cluster, primary, "rollback", "--yes")
-    at_once(lambda: record(cluster).get("step") == "open", "the switch")
+        checkpointer = primary.value("select pid from pg_stat_activity where backend_type = 'checkpointer'")
+        os.kill(checkpointer, signal.SIGSTOP)
+        command = upgrade_in_background(cluster, primary, "rollback", "--yes")
+        wait_for(lambda: record(cluster).get("step") == "open", "the switch")
+        keeper.kill_all()
+        os.kill(checkpointer, signal.SIGCONT)
+        wait_ended(cluster, command, "parked")
+        assert command.returncode == 1 and "stays on PostgreSQL 17" in command.stdout.read()
+        writers.wait_writes()
+        assert assert_version(cluster, 17, [primary, standby]) is primary
+        assert_rows([primary, standby], writers)
+        keeper.start()
+        upgrade(cluster, "finish", "--yes")
+        assert_version(cluster, 17)
+        cluster.verify(writers)
+
+
+def test_the_keeper_is_lost_while_it_has_the_only_copy(cluster):
+    """With a tablespace, a base backup deletes a member's data first."""
+    primary, standby, keeper = cluster.nodes
+    expected = fill(cluster)
+    upgrade(cluster, *to(17), "--yes")
+    with cluster.writers(each=False) as writers:
+        writers.wait_writes()
+    limits = [node.edit({"postgresql": {"basebackup": [*node.file()["postgresql"]["basebackup"], {"max-rate": "32k"}]}})
+              for node in (primary, standby)]
+    assert "ONE COPY" in upgrade(cluster, "rollback", "--yes").stdout
+    keeper.sql("create table since_the_rollback ()")
+    wait_for(lambda: not os.path.exists(f"{standby.data}/global/pg_control"), "the standby's base backup")
+    seen_everywhere(keeper, "rollback_unfinished", "risk", primary)
+    assert major_on_disk(primary) == 17
+    assert "only while there is no leader" in refused(cluster, "cancel", "--yes")
+
     keeper.kill_all()
-    command.kill()
-    command.wait()
-    wait_for(lambda: primary.status("/primary") == 503, "the end of the new version")
-    for node in (primary, standby):
-        assert node.stop() == 0
-    for node, other in ((primary, standby), (standby, primary)):
-        shutil.rmtree(node.raft)
-        cluster.make_directory(node.raft)
-        node.edit({"raft": {"initial_primary": primary.name, "partner_addrs": [other.file()["raft"]["self_addr"]]}})
-        node.start()
-    assert assert_version(cluster, 18, [primary, standby]) is primary
+    for lift in limits:
+        lift()
+    assert "DISCARDS all that was committed since" in refused(cluster, "cancel", input="n\n")
+    wait_for(lambda: upgrade(cluster, "cancel", "--yes", check=False).returncode == 0, "the end of the keeper's lease")
+    assert assert_version(cluster, 17, [primary, standby]) is primary
     assert_rows([primary, standby], writers)
+    assert [contents(node) for node in (standby, primary)] == [expected] * 2
+
+    keeper.start()  # it still has what the cancel has discarded
+    wait_for(lambda: upgrade(cluster, "rollback", "--yes", check=False).returncode == 0, "a second rollback")
+    assert assert_version(cluster, 15) is keeper
+    assert keeper.value("select to_regclass('since_the_rollback')") is not None
+    wait_for(lambda: record(cluster)["state"] == "canceled", "the end of the procedure")

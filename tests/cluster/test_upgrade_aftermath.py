@@ -6,13 +6,15 @@ from pathlib import Path
 
 import pgbackrest
 from backups import UNSCHEDULED, backup, backup_json, new_directory
-from findings import InitHost
-from major_upgrade import assert_version, major_running, old_cluster, to, upgrade
+from findings import InitHost, gone_everywhere, seen_everywhere
+from major_upgrade import assert_version, major_on_disk, major_running, old_cluster, record, refused, to, upgrade
 from pgquorum_cluster import merge
 from postgres_versions import programs_of
 from processes import run, wait_for
 from test_from_backup import INIT, archive, rows
+from test_join_token import token
 from test_pgbackrest import tool
+from test_reset import reset, stop, targets
 
 
 def restored(make_cluster, repository, major, *options):
@@ -42,6 +44,8 @@ def test_backups_across_an_upgrade_and_a_rollback(make_cluster):
     assert restored(make_cluster, repository, 15) == [1, 2, 3]
 
     assert "backups continue with PostgreSQL 13" in upgrade(cluster, "rollback", "--yes").stdout
+    assert major_on_disk(primary) == 15  # there is no third member
+    upgrade(cluster, "finish", "--yes")
     assert_version(cluster, 13).sql("insert into t values (4)")
     assert "Backups from before an upgrade or its rollback: 2." in backup(cluster, "list").stdout
     backup(cluster, "verify")
@@ -51,6 +55,43 @@ def test_backups_across_an_upgrade_and_a_rollback(make_cluster):
     assert restored(make_cluster, repository, 13) == [1, 2, 4]
     assert restored(make_cluster, repository, 13, "--to", before) == [1]
     assert restored(make_cluster, repository, 15, "--backup", listed["backups"][0]["label"]) == [1, 2, 3]
+
+
+def test_the_stanza_moves_once_the_repository_allows_it(make_cluster):
+    cluster = old_cluster(make_cluster, 13, size=1)
+    repository, primary = new_directory(cluster), cluster.primary()
+    backup(cluster, "setup", "--repository", str(repository), *UNSCHEDULED)
+    (stanza,) = (repository / "archive").iterdir()
+    stanza.chmod(0o550)
+    assert "archiving fails" in refused(cluster, *to(15), "--yes")
+    seen_everywhere(primary, "stanza_outdated", "wrong")
+    wait_for(lambda: primary.log().count("stanza-upgrade has failed") > 5, "the sixth attempt", 120)
+    stanza.chmod(0o750)
+    wait_for(lambda: record(cluster)["state"] == "succeeded", "the end of the upgrade", 120)
+    gone_everywhere(primary, "stanza_outdated")
+    listed = backup_json(cluster, "list")
+    assert (listed["count"], listed["former"]) == (1, 1)
+    archive(cluster)
+
+
+def test_a_keeper_and_an_upgraded_member_are_reset_and_join_again(make_cluster):
+    cluster = old_cluster(make_cluster, 15)
+    primary, *others = cluster.nodes
+    primary.sql("create table t as select 1 as n")
+    upgrade(cluster, *to(17), "--yes")
+    for host, major in zip(reversed(others), (15, 17)):
+        cluster.cli("leave", "--force", node=host)
+        stop(host)
+        assert (targets(reset(host, "--force"))["data directory"] / "PG_VERSION").read_text() == f"{major}\n"
+        assert os.listdir(host.data) == [] and not Path(host.data + ".upgrade").exists()
+        if major == 15:
+            upgrade(cluster, "finish", "--yes")
+        text = token(primary, "create")["token"]
+        assert "PostgreSQL 17" in host.setup("join", text)["error"]
+        host.__class__ = InitHost
+        host.join(text, "--bin-dir", programs_of(17))
+        wait_for(lambda: rows(host) == [1], f"the base backup of {host}")
+    assert_version(cluster, 17)
 
 
 def test_own_files_own_pgbackrest_and_no_old_programs(make_cluster):

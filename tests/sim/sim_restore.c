@@ -256,9 +256,9 @@ void sim_restore_applied(struct sim *s, const struct state *state)
 
     if (t->switched != r->transition.switched) {
         sim_note(s, NULL, "SWITCH to %s, floor %u, keeper '%s'", t->heir, t->floor, t->keeper);
-        r->undone = t->phase != TRANSITION_TRIAL;
+        r->undone = t->upgrading || t->phase != TRANSITION_TRIAL;
         r->has_former = r->has_former && r->undone;
-        r->due = true;
+        r->due = !(t->upgrading && r->due); /* the other version has not opened in between */
         r->floor = t->floor;
         r->epoch = state->lock.epoch;
     }
@@ -300,8 +300,12 @@ void sim_restore_opened(struct sim_node *n)
         return;
     r->due = false;
     if (r->undone && r->has_former) { /* the usual checks now apply to these */
+        struct sim_pos acked = c->acked, acked_sync = c->acked_sync;
+
         c->acked = r->former;
         c->acked_sync = r->former_sync;
+        r->former = acked;
+        r->former_sync = acked_sync;
         c->read = (struct sim_pos){0};
     }
     if (r->undone)

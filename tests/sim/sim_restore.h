@@ -35,7 +35,8 @@ struct sim_restore {
     uint64_t epoch; /* the last one before the switch or undo */
     bool undone;    /* it was an undo */
     bool due;       /* and no primary has opened since */
-    /* What was acknowledged, and synchronously, when the restored data first opened. An undo brings it back. */
+    /* What was acknowledged, and synchronously, when the restored data first opened. An undo brings it back. For an
+     * upgrade: what was acknowledged on the other version. */
     bool has_former;
     struct sim_pos former, former_sync;
 };

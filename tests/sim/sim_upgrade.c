@@ -44,12 +44,15 @@ static void begin_conversion(struct sim_node *n)
 void sim_upgrade_begin(struct sim_node *n, const json_t *arguments)
 {
     struct sim_job *job = &n->job;
+    bool lent;
 
     job->stop_lsn = member_count(arguments, "stop_lsn");
     job->keep = json_is_true(json_object_get(arguments, "keep"));
     job->delivered = (struct sim_pos){0};
     job->doomed = false;
-    if ((job->stop_lsn != 0 || is(job, "upgrade_promote")) && (!n->pg.data.unresolved || sim_pg_lives(&n->pg)))
+    /* After a canceled rollback, the keeper is lent as for a restore's undo. */
+    lent = n->pg.data.unresolved || (is(job, "upgrade_promote") && n->pg.data.lent);
+    if ((job->stop_lsn != 0 || is(job, "upgrade_promote")) && (!lent || sim_pg_lives(&n->pg)))
         sim_fail(n->sim, "S48: the job %s uses the data directory of %s, which is not lent", job->kind, n->name);
     if (is(job, "upgrade_convert"))
         begin_conversion(n);
@@ -158,6 +161,7 @@ static void check_commit(struct sim *s, const struct state *state)
         (t->upgrade.needs_standby && standbys == 0) ||
         (t->keeper[0] != '\0' && !has_new_version(s, t->keeper, state->cluster.system_id)))
         sim_fail(s, "S49: the upgrade is committed without its primary, standby or keeper");
+    s->restore.due = false;
     s->restore.has_former = true; /* a rollback brings these back, as an undo does */
     s->restore.former = s->clients.acked;
     s->restore.former_sync = s->clients.acked_sync;
@@ -173,8 +177,26 @@ void sim_upgrade_applied(struct sim *s, const struct state *state)
         sim_fail(s, "S49: %s is granted the lock with data of the other version", state->lock.holder);
 }
 
+/* Besides the primary, a member has the old version, or another one the new version. */
+static bool may_replace_new_version(const struct sim_node *n, uint64_t old_system_id)
+{
+    unsigned copies = 0, others = 0;
+
+    for (const struct sim_node *m = n->sim->nodes; m < n->sim->nodes + n->sim->nodes_nr; m++) {
+        bool used = m->pg.data.kind == PG_DATA_USED;
+
+        copies += used && m->pg.data.system_id == old_system_id;
+        others += m != n && used && m->pg.data.system_id == n->pg.data.system_id;
+    }
+    return copies > 1 || others > 0;
+}
+
 void sim_upgrade_order(struct sim_node *n, const struct state_transition *t, const struct pg_order *order)
 {
+    if (order->kind == PG_ORDER_CLONE && t->phase == TRANSITION_UNDONE && n->pg.data.kind == PG_DATA_USED &&
+        transition_supersedes(t, n->pg.data.system_id) &&
+        !may_replace_new_version(n, dcs_state(n->dcs)->cluster.system_id))
+        sim_fail(n->sim, "S57: %s replaces the last data of the new version, and the old one has one copy", n->name);
     if (order->kind == PG_ORDER_CLONE && transition_on_new_version(t) && n->pg.data.kind == PG_DATA_USED &&
         transition_supersedes(t, n->pg.data.system_id))
         sim_fail(n->sim, "S50: %s replaces data of the old version before the upgrade is finished", n->name);

@@ -5,8 +5,8 @@
 
 #include <jansson.h>
 
-/* A major upgrade: its jobs, and the invariants S48 to S50. The new version is a branch of the WAL with a system
- * identifier of its own, which leaves the old one at the primary's shutdown checkpoint. */
+/* A major upgrade: its jobs, and the invariants S48 to S50 and S57. The new version is a branch of the WAL with a
+ * system identifier of its own, which leaves the old one at the primary's shutdown checkpoint. */
 
 struct sim;
 struct state;

@@ -1,5 +1,5 @@
-/* Major upgrades in whole clusters, with losses at any step. The simulator checks S48 to S50 and every other property
- * at each event. UPGRADE_SEEDS=N runs more stories, and UPGRADE_SEED=N with SIM_TRACE=1 shows one. */
+/* Major upgrades in whole clusters, with losses at any step. The simulator checks S48 to S50, S57 and every other
+ * property at each event. UPGRADE_SEEDS=N runs more stories, and UPGRADE_SEED=N with SIM_TRACE=1 shows one. */
 
 #include "pgquorum/procedure.h"
 #include "sim_check.h"
@@ -97,6 +97,14 @@ static void start(uint64_t seed, enum shape shape, enum sync_mode mode, const ch
     begin_story(shape, ending);
 }
 
+/* With two members, a rollback has to be finished. */
+static const char *last_request(const struct sim *s)
+{
+    bool undone = s->restore.transition.phase == TRANSITION_UNDONE && story.shape == TWO_WITH_KEEPER;
+
+    return story.keeper == NULL || undone ? "finish" : story.ending;
+}
+
 /* As the command does. True once the upgrade has ended. */
 static bool operate(struct sim *s)
 {
@@ -116,7 +124,7 @@ static bool operate(struct sim *s)
     else if (p->state == PROCEDURE_PARKED && strcmp(p->step, "ready") == 0)
         sim_procedure_steer(through, PROCEDURE_UPGRADE, "confirm");
     else if (p->state == PROCEDURE_PARKED && story.ending != NULL && sim_random(s, 40) == 0) /* clients write */
-        sim_procedure_steer(through, PROCEDURE_UPGRADE, story.keeper != NULL ? story.ending : "finish");
+        sim_procedure_steer(through, PROCEDURE_UPGRADE, last_request(s));
     else
         return p->state > PROCEDURE_PARKED;
     return false;
@@ -375,6 +383,201 @@ static void test_again_after_a_rollback_and_after_a_finish(void **state)
     sim_close(&sim);
 }
 
+static bool awaits_confirmation(struct sim *s)
+{
+    const struct state_procedure *p = procedure();
+
+    return (p != NULL && strcmp(p->step, "ready") == 0) || operate(s);
+}
+
+static bool rehearsing(struct sim *s)
+{
+    return operate(s) || strcmp(story.primary->job.kind, "upgrade_rehearse") == 0;
+}
+
+static void test_the_checks_outlast_a_short_absence(void **state)
+{
+    (void)state;
+    start(1, THREE, SYNC_QUORUM, "finish");
+    await(rehearsing);
+    sim_kill_agent(story.keeper);
+    story.keeper->start_ms = sim.world.now_ms + 2000;
+    assert_int_equal(finish(), PROCEDURE_SUCCEEDED);
+}
+
+/* It may lack an extension, and would be the only member that can take over. */
+static void test_a_member_that_missed_the_check_is_not_converted(void **state)
+{
+    struct sim_node *late;
+
+    (void)state;
+    start(1, FIVE, SYNC_QUORUM, NULL);
+    late = next_database(story.keeper);
+    sim_power_off(late);
+    sim_run(&sim, 5000);
+    await(awaits_confirmation);
+    sim_power_on(late);
+    await(sim_healthy);
+    await(on_trial);
+    assert_int_equal(late->pg.data.system_id, story.old_system_id);
+    story.ending = "finish";
+    assert_int_equal(finish(), PROCEDURE_SUCCEEDED);
+}
+
+/* A short absence costs it no base backup. A long one does, and the operator is told. */
+static void test_a_further_standby_is_awaited_or_named(void **state)
+{
+    (void)state;
+    for (unsigned returns = 0; returns < 2; returns++) {
+        struct sim_node *late;
+
+        start(1, FIVE, SYNC_QUORUM, NULL);
+        late = next_database(story.keeper);
+        await(awaits_confirmation);
+        sim_power_off(late);
+        sim_run(&sim, 5000);
+        if (returns) {
+            assert_true(sim_pg_fault(&late->pg, SIM_PG_SLOW_START, 10000));
+            sim_power_on(late);
+            sim_run(&sim, 3000);
+        }
+        await(on_trial);
+        assert_int_equal(strstr(procedure()->log, "stays behind") == NULL, returns);
+        assert_int_equal(late->pg.data.system_id != story.old_system_id, returns);
+        sim_close(&sim);
+    }
+}
+
+static bool undone(struct sim *s)
+{
+    return operate(s) || s->restore.transition.phase == TRANSITION_UNDONE;
+}
+
+static bool acknowledges_on_old_version(struct sim *s)
+{
+    return s->wals.branches[s->clients.acked.branch].system_id == story.old_system_id && !s->restore.due &&
+           s->clients.acked_epoch > s->restore.epoch;
+}
+
+static bool a_base_backup_runs(struct sim *s)
+{
+    bool runs = false;
+
+    for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++)
+        runs = runs || (n->pg.facts.order == PG_ORDER_CLONE && n->pg.data.kind == PG_DATA_HALF);
+    return operate(s) || runs;
+}
+
+/* The commits of the new version are back, and the keeper can still return for a second rollback. */
+static void conclude_on_new_version(const char *ending)
+{
+    sim_run(&sim, 30000);
+    assert_true(sim_writable(&sim));
+    assert_int_not_equal(sim_primary(&sim)->pg.data.system_id, story.old_system_id);
+    assert_int_equal(sim.clients.losses, 0);
+    sim_power_on(story.keeper);
+    story.ending = ending;
+    assert_int_equal(finish(), strcmp(ending, "finish") == 0 ? PROCEDURE_SUCCEEDED : PROCEDURE_CANCELED);
+}
+
+/* S57 */
+static void test_a_keeper_lost_before_it_leads_fails_the_rollback(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 6; i++) {
+        start(i + 1, i < 4 ? THREE : TWO_WITH_KEEPER, i % 3, "rollback");
+        await(undone);
+        story.ending = NULL;
+        sim_power_off(story.keeper);
+        conclude_on_new_version(i % 2 == 0 ? "finish" : "rollback");
+    }
+}
+
+/* S57. It has acknowledged commits, so only the operator may discard them. */
+static void test_a_rollback_is_canceled_after_the_loss_of_its_only_copy(void **state)
+{
+    static const enum shape shapes[] = {THREE, FIVE, TWO_WITH_KEEPER};
+
+    (void)state;
+    for (unsigned i = 0; i < 6; i++) {
+        start(i + 1, shapes[i / 2], i % 3, "rollback");
+        await(undone);
+        story.ending = NULL;
+        await(shapes[i / 2] == TWO_WITH_KEEPER ? acknowledges_on_old_version : a_base_backup_runs);
+        assert_false(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, PROCEDURE_CANCEL));
+        sim_power_off(story.keeper);
+        sim_run(&sim, 120000);
+        assert_false(sim_writable(&sim));
+        assert_true(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, PROCEDURE_CANCEL));
+        conclude_on_new_version(i % 2 == 0 ? "finish" : "rollback");
+    }
+}
+
+static void test_in_strict_mode_a_rollback_acknowledges_only_with_two_copies(void **state)
+{
+    unsigned copies = 0;
+
+    (void)state;
+    start(1, THREE, SYNC_QUORUM, "rollback");
+    assert_true(sim_configure(story.primary, "{\"synchronous_mode_strict\": true}"));
+    await(undone);
+    await(acknowledges_on_old_version);
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + sim.nodes_nr; n++)
+        copies += n->pg.data.kind == PG_DATA_USED && sim_wal_has(&sim.wals, sim_pg_pos(&n->pg), sim.clients.acked);
+    assert_true(copies >= 2);
+    assert_int_equal(finish(), PROCEDURE_CANCELED);
+}
+
+static bool fails_every_stanza(struct sim *s)
+{
+    s->restore.failing = "upgrade_stanza";
+    return operate(s);
+}
+
+static void test_the_stanza_is_tried_until_it_moves(void **state)
+{
+    static const char *const endings[] = {"finish", "rollback", NULL};
+
+    (void)state;
+    for (unsigned i = 0; i < 3; i++) {
+        start(i + 1, endings[i] != NULL ? THREE : SINGLE, SYNC_OFF, endings[i]);
+        assert_false(sim_until(&sim, 200000, fails_every_stanza));
+        assert_true(endings[i] == NULL || sim.restore.transition.phase == TRANSITION_NONE);
+        assert_true(upgrade_stanza_due(&dcs_state(sim_informed(&sim)->dcs)->procedures));
+        story.ending = NULL;
+        sim.restore.failing = NULL;
+        assert_int_equal(conclude(), i == 1 ? PROCEDURE_CANCELED : PROCEDURE_SUCCEEDED);
+        assert_false(upgrade_stanza_due(&dcs_state(sim_informed(&sim)->dcs)->procedures));
+        sim_close(&sim);
+    }
+}
+
+static bool stopping(struct sim *s)
+{
+    return operate(s) || story.primary->pg.facts.order == PG_ORDER_STOP;
+}
+
+static bool not_converting(struct sim *s)
+{
+    return s->restore.transition.phase == TRANSITION_NONE;
+}
+
+static void test_the_primary_resumes_although_a_pause_follows_the_cancel(void **state)
+{
+    (void)state;
+    start(1, THREE, SYNC_QUORUM, NULL);
+    assert_true(sim_pg_fault(&story.primary->pg, SIM_PG_SLOW_STOP, 3000));
+    await(stopping);
+    assert_true(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, PROCEDURE_CANCEL));
+    await(not_converting);
+    sim_run(&sim, 200);
+    assert_true(sim_configure(story.primary, "{\"pause\": true}"));
+    assert_false(sim_writable(&sim));
+    sim_run(&sim, 30000);
+    assert_true(sim_writable(&sim));
+    assert_int_equal(finish(), PROCEDURE_CANCELED);
+}
+
 static uint64_t version;
 
 static bool stepped(struct sim *s)
@@ -425,6 +628,14 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_the_keeper_catches_up_after_a_long_absence_and_a_failover),
         cmocka_unit_test(test_a_trial_without_a_keeper_ends_without_a_primary),
         cmocka_unit_test(test_again_after_a_rollback_and_after_a_finish),
+        cmocka_unit_test(test_the_checks_outlast_a_short_absence),
+        cmocka_unit_test(test_a_member_that_missed_the_check_is_not_converted),
+        cmocka_unit_test(test_a_further_standby_is_awaited_or_named),
+        cmocka_unit_test(test_a_keeper_lost_before_it_leads_fails_the_rollback),
+        cmocka_unit_test(test_a_rollback_is_canceled_after_the_loss_of_its_only_copy),
+        cmocka_unit_test(test_in_strict_mode_a_rollback_acknowledges_only_with_two_copies),
+        cmocka_unit_test(test_the_stanza_is_tried_until_it_moves),
+        cmocka_unit_test(test_the_primary_resumes_although_a_pause_follows_the_cancel),
         cmocka_unit_test(test_loss_at_any_step),
     };
 

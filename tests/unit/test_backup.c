@@ -261,6 +261,14 @@ static void test_nothing_expires_during_a_restore(void **unused)
     assert_true(json_is_true(json_object_get(step.job.arguments, "expire")));
 }
 
+static void test_nothing_expires_during_an_upgrade(void **unused)
+{
+    (void)unused;
+    state.transition = (struct state_transition){.phase = TRANSITION_UNDONE, .upgrading = true};
+    begin_backup();
+    assert_true(json_is_false(json_object_get(step.job.arguments, "expire")));
+}
+
 /* ---- the schedule ---- */
 
 /* The primary has looked at the repository. Times are in hours since that Sunday began. */
@@ -335,6 +343,27 @@ static void test_schedule_after_failures(void **unused)
     s[0].timeline = 2;
     expect_due(30, 0, "");
     expect_due(30, 10, "incr");
+}
+
+/* With two members the keeper is the only other one, so the primary proves. */
+static void test_backups_are_proven_during_an_upgrade(void **unused)
+{
+    struct state_procedure record = {0};
+
+    (void)unused;
+    state.transition = (struct state_transition){.phase = TRANSITION_TRIAL, .upgrading = true};
+    view.members_nr = 2;
+    view.members[1].set_aside = true;
+    s[1].state = PG_STOPPED;
+    view.wall_us = (SUNDAY_S + 4 * HOUR_S) * UINT64_C(1000000);
+    seen(3, 3);
+    assert_true(procedure_due(&view, &schedule, &record));
+    assert_string_equal(record.kind, PROCEDURE_BACKUP_VERIFY);
+    state_procedure_close(&record);
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_RUNNING, "{}");
+    report(0, "flush", "\"result\": {}");
+    view.self = "n0";
+    assert_string_equal(after(0), "prove");
 }
 
 static void take_over_a_year_of_backups(const char *arguments)
@@ -433,6 +462,8 @@ int main(int argc, char **argv)
         TEST(test_a_failover_is_no_fault_of_the_standby),
         TEST(test_a_lost_runner_is_waited_out),
         TEST(test_nothing_expires_during_a_restore),
+        TEST(test_nothing_expires_during_an_upgrade),
+        TEST(test_backups_are_proven_during_an_upgrade),
         TEST(test_schedule),
         TEST(test_schedule_after_failures),
         TEST(test_a_stanza_that_is_taken_over_keeps_its_backups),

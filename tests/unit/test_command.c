@@ -189,7 +189,8 @@ static void sample(enum command_type type, struct command *c)
         c->procedure.expected_version = 15;
         c->procedure.record = (struct state_procedure){
             9, PROCEDURE_PARKED, "kind", "root@n1", "step", "n2", "cancel", 4, json, json, json};
-        c->procedure.transition = (struct transition_change){TRANSITION_COMMIT, "n3", 7, 8, "n1", "n2", 9, 10, 15, 17};
+        c->procedure.transition =
+            (struct transition_change){TRANSITION_REDO, "n3", 7, 8, "n1", "n2", 9, 11, 10, 15, 17, "/bin"};
         break;
     case COMMAND_CAUGHT_UP:
         c->caught_up.expected_version = 16;

@@ -445,6 +445,57 @@ static void test_a_rollback_continues_the_old_timelines(void **unused)
     assert_true(grant(COMMAND_GRANT_PRIMARY, "n2", 4, LSN));
 }
 
+/* n2 has the old version again, and n1 keeps the new one. */
+static void roll_back(void)
+{
+    convert();
+    assert_true(upgrade(TRANSITION_COMMIT, "n2", "n3", 0));
+    assert_false(upgrade(TRANSITION_REDO, "", "", 1));
+    release();
+    assert_true(grant(COMMAND_GRANT, "n1", 1, 9000));
+    assert_true(change(TRANSITION_RESERVE, "", 4));
+    assert_true(upgrade(TRANSITION_UNDO, "n1", "", 0));
+    assert_true(t->phase == TRANSITION_UNDONE && strcmp(t->keeper, "n1") == 0);
+}
+
+static void test_a_rollback_is_canceled_only_without_a_leader(void **unused)
+{
+    (void)unused;
+    roll_back();
+    assert_false(upgrade(TRANSITION_REDO, "", "", 2));
+    release();
+    assert_true(grant(COMMAND_GRANT_PRIMARY, "n2", 4, LSN));
+    assert_false(upgrade(TRANSITION_REDO, "", "", 3));
+    release();
+    assert_false(upgrade(TRANSITION_REDO, "", "", 2));
+    assert_true(upgrade(TRANSITION_REDO, "", "", 3));
+    assert_true(state.cluster.system_id == NEW && transition_supersedes(t, OLD) && transition_sets_aside(t, "n2"));
+    assert_false(grant(COMMAND_GRANT_PRIMARY, "n2", 4, LSN));
+    assert_false(grant(COMMAND_GRANT, "n3", 1, 9000));
+    assert_true(grant(COMMAND_GRANT, "n1", 1, 9000));
+    assert_int_equal(state.lock.timeline_top, 3);
+}
+
+static void test_a_second_copy_ends_a_rollback(void **unused)
+{
+    (void)unused;
+    roll_back();
+    release();
+    assert_true(grant(COMMAND_GRANT_PRIMARY, "n2", 4, LSN));
+    assert_false(change(TRANSITION_BEGIN_BESIDE, "n3", 0));
+    assert_true(caught_up("n3", t->version));
+    assert_int_equal(t->phase, TRANSITION_NONE);
+    release();
+    assert_false(upgrade(TRANSITION_REDO, "", "", 3));
+}
+
+static void test_no_conversion_after_a_change_of_the_configuration(void **unused)
+{
+    (void)unused;
+    assert_true(apply((struct command){.type = COMMAND_CONFIG, .config.json = "{\"pause\": true}"}));
+    assert_false(upgrade(TRANSITION_CONVERT, "n2", "n3", 1));
+}
+
 static void test_the_holder_lends_only_when_its_wal_is_elsewhere(void **unused)
 {
     struct ha_peer *standby;
@@ -502,6 +553,9 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_the_commit_needs_the_epoch_and_both_partners, setup, teardown),
         cmocka_unit_test_setup_teardown(test_the_commit_is_one_command, setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_rollback_continues_the_old_timelines, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_rollback_is_canceled_only_without_a_leader, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_second_copy_ends_a_rollback, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_no_conversion_after_a_change_of_the_configuration, setup, teardown),
         cmocka_unit_test(test_the_holder_lends_only_when_its_wal_is_elsewhere),
         cmocka_unit_test(test_an_election_awaits_the_standbys_that_a_conversion_has_stopped),
         cmocka_unit_test(test_discarded_data_waits_for_the_archive_and_is_compared),

@@ -162,6 +162,8 @@ void judge_own_postgres(struct judgement *j, const struct judge_input *in)
 
     if (v->rejoin.wal_gone_lsn != 0)
         FINDING_ADD(j, wal_gone, v->name, v->name, v->name)->grace_ms = GRACE_MOMENT_MS;
+    if (v->pg->purge_deletes_data)
+        FINDING_ADD(j, purge_deletes_data, v->name, v->name);
     if (v->lock.ours || v->pg->receiver_streaming)
         judge_timeline_facts(j, v->name, &v->pg->timelines, v->lock.ours);
 }

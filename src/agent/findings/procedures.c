@@ -56,11 +56,17 @@ static void judge_upgrade(struct judgement *j, const struct judge_input *in)
 {
     const struct state_transition *t = &in->state->transition;
 
+    if (upgrade_stanza_due(&in->state->procedures))
+        FINDING_ADD(j, stanza_outdated, "", t->upgrade.major)->grace_ms = 3 * GRACE_MOMENT_MS;
+    if (t->phase == TRANSITION_UNDONE)
+        FINDING_ADD(j, rollback_unfinished, t->keeper, t->upgrade.major, t->keeper, t->upgrade.other_major);
     if (!transition_on_new_version(t))
         return;
     if (t->keeper[0] != 0)
         FINDING_ADD(j, upgrade_unfinished, t->keeper, t->upgrade.major, t->keeper, t->upgrade.other_major,
                     retained_for(in, t->keeper) >> 20);
+    else if (t->barred_nr > 0)
+        FINDING_ADD(j, upgrade_waiting, t->barred[0], t->upgrade.major, t->barred[0])->grace_ms = GRACE_OPERATION_MS;
     EACH_MEMBER(in, m)
     {
         const struct member_status *s = m->shown.status;

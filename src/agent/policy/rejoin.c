@@ -61,7 +61,7 @@ static void observe(struct rejoin *r, const struct ha_view *v)
         r->phase = REJOIN_UNVERIFIED;
     else if (r->phase == REJOIN_UNKNOWN && v->raft.ready && pg_role_known(pg))
         r->phase = v->local.led_here && !streams(v, pg, origin) ? REJOIN_UNVERIFIED : REJOIN_STANDBY;
-    if (r->start == REJOIN_CLONED && pg->run == PG_RUN_UP)
+    if (r->start == REJOIN_CLONED && pg->run == PG_RUN_UP && pg->order != PG_ORDER_STOP)
         r->start = REJOIN_PLAIN;
     assert(invariant(r, v));
 }
@@ -108,6 +108,8 @@ void rejoin_advance(struct rejoin *r, const struct ha_view *v, const struct ha_e
 {
     if (e->kind == EVENT_VIEW)
         observe(r, v);
+    else if (event_is(e, EVENT_BEGUN, PG_ORDER_STOP) && v->lock.converting) /* a cancel ends this stop, also in pause */
+        r->start = REJOIN_CLONED;
     else if (e->kind == EVENT_KILLED || (event_is(e, EVENT_BEGUN, PG_ORDER_STOP) && e->writable))
         r->start = REJOIN_DEMOTED;
     else if (event_is(e, EVENT_BEGUN, PG_ORDER_CHECK_DIVERGENCE))

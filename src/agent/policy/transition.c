@@ -132,11 +132,13 @@ static bool has_other_version(const struct ha_view *v)
            !(v->asked.reinit && v->lock.phase == LOCK_HELD && !v->lock.deposed);
 }
 
-/* S50 */
+/* S50, S57. A base backup deletes tablespaces first, and the rest too if it lacks room. */
 static void leave_other_version(const struct ha_view *v, struct ha_plan *plan)
 {
     if (transition_on_new_version(&v->transition))
         say(plan, REASON_upgrade_missed, v->transition.upgrade.major);
+    else if (v->transition.phase == TRANSITION_UNDONE && strcmp(v->transition.keeper, v->name) == 0)
+        say(plan, REASON_upgrade_keeps_new, v->transition.upgrade.other_major);
     else if (v->lock.phase != LOCK_HELD || v->lock.deposed || v->raft.replays_past || v->dynconf->pause)
         say(plan, REASON_waiting_for_leader);
     else

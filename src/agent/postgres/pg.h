@@ -72,6 +72,7 @@ enum pg_event {
  * ops/op.c                   order order_started_ms progress_percent progress_bytes progress_total
  * ops/look.c                 data data_errmsg replaceable half_rewound dynamic_json dynamic_errmsg reinits
  *                            standby_signal recovery_signal lent
+ * io/layout.c                purge_deletes_data
  * status/monitor.c           recovery timeline flush_lsn received_lsn replayed_lsn replayed_us replay_paused
  *                            receiver_streaming receiver_host receiver_port latest_end_lsn archive_recovery detached
  *                            senders senders_nr slots slots_nr awaited_slots slot_wal_limit wal_logical tls

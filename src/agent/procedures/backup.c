@@ -121,13 +121,17 @@ static bool served(struct procedure_call *c, const char *name, json_t *hosts)
     return true;
 }
 
-/* S41. It may need any backup again, and so may the rollback of an upgrade, so none expires. */
-bool restore_unfinished(const struct procedure_view *v)
+bool restore_is_open(const struct procedure_view *v)
 {
     const struct state_procedure *restore = procedure_newest(v->procedures, PROCEDURE_RESTORE, false);
 
-    return (restore != NULL && (restore->state == PROCEDURE_RUNNING || restore->state == PROCEDURE_PARKED)) ||
-           transition_on_new_version(&v->state->transition);
+    return restore != NULL && (restore->state == PROCEDURE_RUNNING || restore->state == PROCEDURE_PARKED);
+}
+
+/* S41. A restore may need any backup again, and so may the rollback of an upgrade. */
+static bool may_expire(const struct procedure_view *v)
+{
+    return !restore_is_open(v) && v->state->transition.phase == TRANSITION_NONE;
 }
 
 static bool await_backup(struct procedure_call *c, const char *type)
@@ -141,7 +145,7 @@ static bool await_backup(struct procedure_call *c, const char *type)
     if (reachable)
         report = procedure_job(c, &c->turn, "backup",
                                json_pack("{s:s, s:b, s:b, s:O}", "type", type, "standby", standby[0] != '\0', "expire",
-                                         !restore_unfinished(c->view), "hosts", hosts));
+                                         may_expire(c->view), "hosts", hosts));
     json_decref(hosts);
     if (c->step->changed || !goes_on(c, &c->turn, &report))
         return false;

@@ -77,7 +77,7 @@ static bool proof_due(const struct procedure_view *v, const struct backup_settin
     const struct state_procedure *proof = procedure_newest(v->procedures, PROCEDURE_BACKUP_VERIFY, true);
     uint64_t proven_s = proof != NULL ? proof->changed_us / 1000000 : 0;
 
-    return member_count(report, "count") > 0 && !restore_unfinished(v) &&
+    return member_count(report, "count") > 0 && !restore_is_open(v) &&
            interval_begun(s, s->verify_every_s, proven_s, v->wall_us / 1000000) &&
            !resting(v, PROCEDURE_BACKUP_VERIFY, PROOF_RETRY_S, s->verify_every_s);
 }
@@ -89,6 +89,8 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
     json_t *report, *arguments = NULL;
     const char *type = NULL;
 
+    if (primary != NULL && upgrade_due(v, ret))
+        return true;
     if (primary == NULL || v->request_due || !backup_configured(v->config, &settings))
         return false;
     if (clock->timeline != primary->status->timeline)

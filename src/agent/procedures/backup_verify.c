@@ -12,9 +12,15 @@ const char *backup_verify_refusal(const struct state *s, json_t *arguments)
     return why;
 }
 
+/* The keeper of an upgrade or a restore runs no PostgreSQL. */
+static bool has_standbys(const struct procedure_view *v)
+{
+    return v->members_nr > 2 || (v->members_nr == 2 && !v->members[0].set_aside && !v->members[1].set_aside);
+}
+
 static bool can_prove(const struct procedure_view *v, const struct procedure_member *m)
 {
-    return m->status != NULL && m->status->state == PG_RUNNING && (!m->leader || v->members_nr == 1);
+    return m->status != NULL && m->status->state == PG_RUNNING && (!m->leader || !has_standbys(v));
 }
 
 static void choose_member(struct procedure_call *c)
@@ -40,7 +46,7 @@ static void prove(struct procedure_call *c)
     const struct procedure_member *leader = procedure_primary(c->view), *m = &c->turn;
     struct job_report r;
 
-    if (m->status == NULL || (m->leader && c->view->members_nr > 1)) {
+    if (m->status == NULL || (m->leader && has_standbys(c->view))) {
         procedure_say(c, "Member %s %s", m->name, m->leader ? "has become the primary" : "does not answer");
         choose_member(c);
         return;

@@ -64,7 +64,7 @@ const struct procedure_member *procedure_find(const struct procedure_view *v, co
 const struct procedure_member *procedure_primary(const struct procedure_view *v);
 /* The leader was lost in maintenance mode, so nothing has fenced it. */
 bool procedure_leader_unfenced(const struct procedure_view *v);
-/* Has the member run a job (backup/jobs.def), and waits until that has ended. Takes the arguments. The job is canceled
+/* Has the member run a job (jobs.def), and waits until that has ended. Takes the arguments. The job is canceled
  * when a call does not ask for it, and begins again when the record changes. */
 struct job_report procedure_job(struct procedure_call *c, const struct procedure_member *m, const char *kind,
                                 json_t *arguments);
@@ -80,7 +80,7 @@ void backup_next(struct procedure_call *c);
 const char *backup_refusal(const struct state *s, json_t *arguments);
 /* The steps of a backup, as the last part of any kind. `type` is "full" or "incr". */
 void backup_take(struct procedure_call *c, const char *type);
-bool restore_unfinished(const struct procedure_view *v);
+bool restore_is_open(const struct procedure_view *v);
 void backup_verify_next(struct procedure_call *c);
 const char *backup_verify_refusal(const struct state *s, json_t *arguments);
 void restore_next(struct procedure_call *c);
@@ -89,6 +89,8 @@ const char *restore_request_refusal(const struct state *s, const struct state_pr
 void upgrade_next(struct procedure_call *c);
 const char *upgrade_refusal(const struct state *s, json_t *arguments);
 const char *upgrade_request_refusal(const struct state *s, const struct state_procedure *p, const char *request);
+/* As procedure_due(). */
+bool upgrade_due(const struct procedure_view *v, struct state_procedure *ret);
 void rotate_next(struct procedure_call *c);
 const char *rotate_refusal(const struct state *s, json_t *arguments);
 

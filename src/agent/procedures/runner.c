@@ -163,7 +163,8 @@ static void start_if_due(struct agent *a)
     struct procedure_view view;
     char why_not[REASON_LEN];
 
-    if (a->view.now_ms < a->jobs.schedule_ms || json_object_get(a->dynconf.document, "backup") == NULL)
+    if (a->view.now_ms < a->jobs.schedule_ms ||
+        (json_object_get(a->dynconf.document, "backup") == NULL && a->view.transition.upgrade.committed == 0))
         return;
     a->jobs.schedule_ms = a->view.now_ms + SCHEDULE_MS;
     gather(a, members, &view);

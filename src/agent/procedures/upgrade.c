@@ -16,6 +16,7 @@ enum {
     CHECKED_S = 600,      /* a later confirmation repeats the checks */
     LAG_BYTES = 16 << 20, /* of a standby before the stop; it replays them during the pause */
     PENDING_FILES = 2,    /* likewise for the archive */
+    LAG_WAIT_MS = 30000,  /* for a standby that the commit does not need */
     LOG_BYTES = PROCEDURE_JSON_MAX - 6000,
 };
 
@@ -44,6 +45,10 @@ const char *upgrade_request_refusal(const struct state *s, const struct state_pr
 {
     bool committed = upgrade_committed(s, p);
 
+    if (upgrade_in_phase(s, p, TRANSITION_UNDONE) && same_text(request, PROCEDURE_CANCEL))
+        return s->lock.phase != LOCK_FREE ? "a rollback can be canceled only while there is no leader" : NULL;
+    if (upgrade_in_phase(s, p, TRANSITION_UNDONE))
+        return same_text(request, "finish") ? NULL : "the upgrade is rolled back; that can be canceled or finished";
     if (same_text(request, PROCEDURE_CANCEL))
         return committed ? "the upgrade is committed; use `pgquorum upgrade rollback` or `... finish`" : NULL;
     if (same_text(request, "confirm"))
@@ -63,8 +68,9 @@ const char *upgrade_request_refusal(const struct state *s, const struct state_pr
 
 json_t *upgrade_job_arguments(const struct procedure_call *c, json_t *more)
 {
-    json_t *all = json_pack("{s:I, s:O, s:O*}", "id", (json_int_t)c->record->id, "to",
-                            json_object_get(c->arguments, "to"), "bin_dir", json_object_get(c->arguments, "bin_dir"));
+    json_t *all = json_pack("{s:I, s:O, s:O*, s:O*}", "id", (json_int_t)c->record->id, "to",
+                            json_object_get(c->arguments, "to"), "bin_dir", json_object_get(c->arguments, "bin_dir"),
+                            "origins", json_object_get(c->data, "origins"));
 
     json_object_update_new(all, more);
     return all;
@@ -129,6 +135,12 @@ void upgrade_say_line(struct procedure_call *c, const json_t *line, const char *
                       member != NULL ? ": " : "", member_text(line, "text"));
 }
 
+static void say_stays_behind(struct procedure_call *c, const struct procedure_member *m, const char *why)
+{
+    procedure_say(c, "%-7s %s %s: it stays behind, and takes a base backup after the upgrade is finished", "risk",
+                  m->name, why);
+}
+
 /* ---- the way back ---- */
 
 /* `member` is where a job has failed, "" none. Its status supplies the cause, so it runs no other job. */
@@ -187,7 +199,14 @@ static bool names_need_keeper(const struct procedure_call *c)
     return !procedure_flag(c->arguments, "standby");
 }
 
-/* False: it has given up. */
+/* Once begun, the upgrade outlasts a standby's reconnection. */
+static bool lacks(struct procedure_call *c, const char *why)
+{
+    c->failing = true;
+    return c->record->step[0] != '\0' ? procedure_wait(c, NULL, why) : refuse(c, why);
+}
+
+/* False: it waits, or has given up. */
 static bool may_go_on(struct procedure_call *c)
 {
     const struct procedure_member *primary = procedure_primary(c->view), *kept = procedure_find(c->view, keeper(c));
@@ -204,13 +223,13 @@ static bool may_go_on(struct procedure_call *c)
     if (primary == NULL || (c->record->step[0] != '\0' && s->lock.epoch != member_count(c->data, "epoch")))
         return refuse(c, "there is no primary, or it has changed since the upgrade began");
     if (keeper(c)[0] != '\0' && (!streams(kept) || !kept->may_lead || kept->barred || !is_checked(c, kept)))
-        return refuse(c, "the keeper is no streaming standby that may become the primary");
+        return lacks(c, "the keeper is no streaming standby that may become the primary");
     if (keeper(c)[0] != '\0' && primary->status->own_sync_names && names_need_keeper(c))
         return refuse(c, "with this synchronous_standby_names, commits would wait for the keeper; change it, or choose "
                          "another keeper");
     if (procedure_flag(c->arguments, "standby"))
         return find_standby(c, streams) != NULL ||
-               refuse(c, "besides the keeper, no standby streams that may be synchronous and become the primary");
+               lacks(c, "besides the keeper, no standby streams that may be synchronous and become the primary");
     return !strict || !s->sync.active || procedure_flag(c->arguments, "check") ||
            refuse(c, "with synchronous_mode_strict, commits would wait for a standby until `pgquorum upgrade finish`");
 }
@@ -286,10 +305,11 @@ static void check(struct procedure_call *c)
         if (results[i] != NULL && (v->members[i].leader || streams(&v->members[i])))
             json_add_true(json_object_get(c->data, "checked"), v->members[i].name, true);
         else
-            procedure_say(c, "%-7s %s does not stream: it stays behind, and takes a base backup after the upgrade is "
-                             "finished",
-                          "risk", v->members[i].name);
+            say_stays_behind(c, &v->members[i], "does not stream");
     }
+    if (procedure_flag(c->arguments, "new_archive") &&
+        v->state->transition.upgrade.other_major == member_count(c->arguments, "to"))
+        procedure_say(c, "%-7s the new archive has WAL of an upgrade that was rolled back; empty it first", "risk");
     if (c->turn.status->own_sync_names && keeper(c)[0] != '\0')
         procedure_say(c, "%-7s synchronous_standby_names must not need %s until the upgrade is finished", "risk",
                       keeper(c));
@@ -317,7 +337,7 @@ static void rehearse(struct procedure_call *c)
     results[0] = report.result;
     if (report.result == NULL || !say_results(c, results))
         return;
-    json_object_update(c->data, report.result);
+    json_object_update_missing(c->data, report.result); /* what the operator has confirmed stays */
     json_object_del(c->data, "lines");
     json_object_set_new(c->data, "checked_us", json_integer((json_int_t)c->view->wall_us));
     json_object_set_new(c->data, "max_pause", json_integer((json_int_t)max_pause_s(c)));
@@ -349,6 +369,8 @@ static bool is_calm(struct procedure_call *c)
 
         if (archive != NULL && (archive->kept_files > 0 || archive->pending_files > PENDING_FILES))
             return procedure_wait(c, m, "it has WAL that is not archived yet");
+        if (!m->leader && m->status != NULL && is_checked(c, m) && !keeps_up(m) && c->waited_ms < LAG_WAIT_MS)
+            return procedure_wait(c, m, "it is too far behind the primary");
     }
     if (kept != NULL && !keeps_up(kept))
         return procedure_wait(c, kept, "it is too far behind the primary");
@@ -369,7 +391,9 @@ static void begin_conversion(struct procedure_call *c)
     json_object_set_new(c->data, "receivers", receivers);
     json_object_set_new(c->data, "old_system_id",
                         json_sprintf("%llu", (unsigned long long)c->view->state->cluster.system_id));
-    *change = (struct transition_change){.action = TRANSITION_CONVERT, .epoch = c->view->state->lock.epoch};
+    *change = (struct transition_change){.action = TRANSITION_CONVERT,
+                                         .epoch = c->view->state->lock.epoch,
+                                         .config_version = c->view->state->config.version};
     snprintf(change->keeper, NAME_LEN, "%s", keeper(c));
     if (procedure_flag(c->arguments, "standby"))
         snprintf(change->standby, NAME_LEN, "%s", find_standby(c, streams)->name);
@@ -380,10 +404,15 @@ static void begin_conversion(struct procedure_call *c)
 /* It shortens the stops. A standby's restartpoint needs the primary's checkpoint. An error costs only time. */
 static void checkpoint(struct procedure_call *c)
 {
+    const json_t *result, *lost;
+
     if (!may_go_on(c))
         return;
-    (void)procedure_job(c, &c->turn, "upgrade_checkpoint", NULL);
-    if (c->lack != NULL)
+    result = procedure_job(c, &c->turn, "upgrade_checkpoint", NULL).result;
+    lost = json_object_get(result, "slots_lost");
+    if (lost != NULL && (json_given(result, "refused") != NULL || !json_equal(lost, json_given(c->data, "slots_lost"))))
+        refuse(c, "logical slots, their consumers or subscriptions have changed since the check; run it again");
+    if (c->lack != NULL || c->step->changed)
         return;
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
         if (streams(m))
@@ -399,7 +428,8 @@ struct receivers {
     const struct procedure_member *standby; /* one that is ready */
     const struct procedure_member *failed;  /* a promised one whose job has */
     bool keeper_ready, keeper_hopeful, standby_hopeful;
-    bool working; /* one will soon be ready, too */
+    bool working;            /* one will soon be ready, too */
+    bool ready[MEMBERS_MAX]; /* by place in the view */
 };
 
 static json_t *conversion_arguments(const struct procedure_call *c, json_t *more)
@@ -423,6 +453,7 @@ static void note_receiver(struct procedure_call *c, const struct procedure_membe
             same_text(member_text(report.result, "digest"), member_text(converted, "digest"));
     hopeful = ready || (report.error == NULL && (converted == NULL || report.result == NULL) &&
                         json_object_get(json_object_get(converted, "unsent"), m->name) == NULL);
+    all->ready[m - c->view->members] = ready;
     all->working = all->working || (hopeful && !ready);
     if (report.error != NULL && (keeps || (all->failed == NULL && may_be_standby(c, m))))
         all->failed = m;
@@ -450,16 +481,24 @@ static bool conversion_goes_on(struct procedure_call *c)
     return true;
 }
 
-static void commit(struct procedure_call *c, const json_t *converted, const struct procedure_member *standby)
+static void commit(struct procedure_call *c, const json_t *converted, const struct receivers *all)
 {
     struct transition_change *change = &c->step->transition;
+    const struct procedure_member *standby = all->standby;
 
+    for (unsigned i = 0; i < c->view->members_nr; i++) {
+        const struct procedure_member *m = &c->view->members[i];
+
+        if (!m->leader && is_checked(c, m) && !all->ready[i])
+            say_stays_behind(c, m, "lagged, or could not convert its files (see its log)");
+    }
     *change = (struct transition_change){.action = TRANSITION_COMMIT,
                                          .system_id = strtoull(member_text(converted, "system_id"), NULL, 10),
                                          .from = (uint32_t)member_count(c->data, "from"),
                                          .to = (uint32_t)member_count(c->arguments, "to")};
     snprintf(change->keeper, NAME_LEN, "%s", keeper(c));
     snprintf(change->standby, NAME_LEN, "%s", standby != NULL ? standby->name : "");
+    snprintf(change->bin_dir, URL_LEN, "%s", member_text(c->data, "programs"));
     json_object_update_new(c->data, json_pack("{s:I, s:O*, s:O*, s:I, s:I, s:b}", "stop_lsn",
                                               (json_int_t)c->turn.status->stop_lsn, "digest",
                                               json_object_get(converted, "digest"), "checkpoint_lsn",
@@ -501,7 +540,7 @@ static void convert(struct procedure_call *c)
             refuse(c, "the keeper or the last standby does not answer, or has not received the new version's files");
     } else if (report.result != NULL && (!needs_keeper || all.keeper_ready) &&
                (!needs_standby || all.standby != NULL) && (!all.working || overdue)) {
-        commit(c, report.result, all.standby);
+        commit(c, report.result, &all);
     } else if (overdue) {
         procedure_say(c, "Failed: the pause has reached --max-pause, %llu s", (unsigned long long)max_pause_s(c));
         give_up(c, "");

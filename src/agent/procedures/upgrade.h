@@ -5,10 +5,12 @@
  *           └─────────┴──────────┴────────────────┴─────────────┴─► clean: it has failed, or was canceled
  *
  *   open ─► stanza ─► analyze ─► backup ─► TRIAL ─finish─► build                         upgrade_trial.c
- *    ▲                                       └─rollback─► promote ─┐
+ *    ▲                                       ├─rollback─► promote ─┐
+ *    │                                       └─cancel (a rollback)─┤
  *    └─────────────────────────────────────────────────────────────┘
  *
- * READY and TRIAL are parked. A step that fails after the commit parks the procedure again.
+ * READY and TRIAL are parked. A step that fails after the commit parks the procedure again. It ends only when the
+ * transition has, and the stanza has moved; upgrade_due() resumes it for that.
  *
  * arguments: "to"; "keeper", a name or ""; "standby", whether one has to be upgraded with the primary; perhaps
  * "max_pause" in seconds, "bin_dir", "new_archive" and "check".
@@ -24,6 +26,12 @@
 static inline bool upgrade_committed(const struct state *s, const struct state_procedure *p)
 {
     return s->transition.upgrade.committed > p->id;
+}
+
+/* A restore may have begun since a rollback or finish. */
+static inline bool upgrade_in_phase(const struct state *s, const struct state_procedure *p, enum transition_phase phase)
+{
+    return s->transition.procedure == p->id && s->transition.phase == phase;
 }
 
 /* The arguments that all jobs get, with `more`, which is taken. */

@@ -4,8 +4,9 @@
 
 #include "pgquorum/pgparse.h"
 
-enum { STANZA_ATTEMPTS = 5,
-       RETRY_MS = 10000,
+#include <stdio.h>
+
+enum { RETRY_US = 10000000,
        FACTS_MS = 10000 }; /* for a member that has just started to show its data and slots, or to stream */
 
 static const struct state_transition *transition(const struct procedure_call *c)
@@ -13,20 +14,25 @@ static const struct state_transition *transition(const struct procedure_call *c)
     return &c->view->state->transition;
 }
 
-/* A restore may have begun since a rollback or finish. */
 static bool on_trial(const struct procedure_call *c)
 {
-    return transition_on_new_version(transition(c)) && transition(c)->procedure == c->record->id;
+    return upgrade_in_phase(c->view->state, c->record, TRANSITION_TRIAL);
 }
 
-/* Nothing is left to do for now. Without old data anywhere, there is nothing to decide. */
+/* Without data of the other version anywhere, there is nothing to decide. */
+static bool keeps_other_version(const struct state *s, const struct state_procedure *p)
+{
+    const struct state_transition *t = &s->transition;
+
+    return t->procedure == p->id && t->phase != TRANSITION_NONE && (t->keeper[0] != '\0' || t->barred_nr > 0);
+}
+
+/* Nothing is left to do for now. */
 static void rest(struct procedure_call *c, const char *member)
 {
-    const struct state_transition *t = transition(c);
-    bool settled = t->keeper[0] == '\0' && t->barred_nr == 0 && !procedure_flag(c->data, "refused") &&
-                   !procedure_flag(c->data, "stanza_due");
+    bool finished = c->step->transition.action == TRANSITION_FINISH;
 
-    if (on_trial(c) && !settled) {
+    if ((!finished && keeps_other_version(c->view->state, c->record)) || procedure_flag(c->data, "stanza_due")) {
         c->step->record.state = PROCEDURE_PARKED;
         procedure_go(c, "trial", member);
         return;
@@ -49,6 +55,40 @@ static bool refuse(struct procedure_call *c, const char *why)
     return false;
 }
 
+/* ---- canceling a rollback ---- */
+
+/* Why the keeper of the new version could not become the primary, or NULL. */
+static const char *redo_obstacle(const struct procedure_call *c)
+{
+    const struct procedure_member *m = procedure_find(c->view, transition(c)->keeper);
+
+    if (c->view->pause)
+        return "maintenance mode is on; run `pgquorum resume` first";
+    if (m == NULL || m->status == NULL || !m->status->data_known || m->status->data_empty ||
+        !transition_supersedes(transition(c), m->status->system_id))
+        return "the member that keeps the new version does not answer, or does not have that data; see `pgquorum list`";
+    return state_may_inherit(c->view->state, m->name) ? NULL : "failsafe mode would deny the keeper the lock";
+}
+
+static void redo(struct procedure_call *c)
+{
+    const struct state_transition *t = transition(c);
+
+    procedure_say(c, "Returning to PostgreSQL %u on member %s", t->upgrade.other_major, t->keeper);
+    c->step->transition = (struct transition_change){.action = TRANSITION_REDO, .epoch = c->view->state->lock.epoch};
+    json_object_update_new(c->data, json_pack("{s:b, s:b}", "rolled_back", false, "stanza_due", true));
+    procedure_go(c, "open", t->keeper);
+}
+
+/* S57. The old version has never had the lock, and the last holder has all commits of the new one. */
+static bool redo_loses_nothing(const struct procedure_call *c)
+{
+    const struct state_lock *lock = &c->view->state->lock;
+
+    return transition(c)->phase == TRANSITION_UNDONE && transition(c)->heir[0] != '\0' && lock->phase == LOCK_FREE &&
+           same_text(lock->holder, transition(c)->keeper) && redo_obstacle(c) == NULL;
+}
+
 /* ---- after the commit, and after a rollback ---- */
 
 /* Commits wait for the synchronous standby, so the pause lasts until it streams. The jobs would delay that. */
@@ -58,7 +98,13 @@ static void await_primary(struct procedure_call *c)
     const struct procedure_member *primary = procedure_primary(c->view);
     uint64_t paused_ms = member_count(c->data, "paused_ms") + c->waited_ms;
 
+    if (c->turn.status == NULL && c->waited_ms >= FACTS_MS && redo_loses_nothing(c)) {
+        procedure_say(c, "Failed: member %s was lost before it became the primary", c->turn.name);
+        redo(c);
+        return;
+    }
     if (primary == NULL) {
+        c->failing = c->turn.status == NULL && transition(c)->phase == TRANSITION_UNDONE; /* none can take over */
         procedure_wait(c, c->turn.status != NULL ? &c->turn : NULL, "the primary does not accept writes yet");
         return;
     }
@@ -67,7 +113,7 @@ static void await_primary(struct procedure_call *c)
         return;
     }
     procedure_say(c, "Member %s is the primary, with PostgreSQL %u", primary->name, transition(c)->upgrade.major);
-    if (on_trial(c)) {
+    if (transition(c)->switched < c->record->id) {
         json_object_set_new(c->data, "paused_ms", json_integer((json_int_t)paused_ms));
         procedure_say(c, "Writes paused for about %.1f s", (double)paused_ms / 1000);
     }
@@ -103,24 +149,13 @@ static void back_up_or_rest(struct procedure_call *c)
         rest(c, "");
 }
 
-/* Archiving fails until this has succeeded, so `finish` repeats it. */
+/* Archiving fails until this has succeeded. */
 static void stanza(struct procedure_call *c)
 {
     struct job_report report;
-    json_int_t failures = (json_int_t)member_count(c->data, "stanza_failures");
 
-    if (failures > 0 && c->waited_ms < RETRY_MS) {
-        procedure_wait(c, NULL, "it pauses before the next attempt");
-        return;
-    }
     if (!run_on_primary(c, "upgrade_stanza", "pgBackRest's stanza-upgrade", &report))
         return;
-    failures = report.result != NULL ? 0 : (failures + 1) % STANZA_ATTEMPTS;
-    json_object_set_new(c->data, "stanza_failures", json_integer(failures));
-    if (failures > 0) {
-        procedure_go(c, "stanza", c->turn.name);
-        return;
-    }
     json_object_update_new(c->data, json_pack("{s:b, s:b, s:i}", "stanza_due", report.result == NULL, "backup_due",
                                               procedure_flag(report.result, "backup"), "attempts", 0));
     if (procedure_flag(c->data, "analyzed") || procedure_flag(c->data, "rolled_back"))
@@ -200,7 +235,7 @@ static void build(struct procedure_call *c)
                             !procedure_flag(c->data, "analyzed")))
         procedure_go(c, "stanza", primary->name);
     else
-        procedure_end(c, PROCEDURE_SUCCEEDED, "");
+        rest(c, "");
 }
 
 /* ---- rollback ---- */
@@ -232,6 +267,21 @@ static void reserve(struct procedure_call *c)
     procedure_go(c, "promote", transition(c)->keeper);
 }
 
+/* The primary has all commits of the new version. Any other member has those from before the upgrade. */
+static const char *next_keeper(const struct procedure_call *c)
+{
+    const char *name = transition(c)->worker;
+
+    for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
+        if (m->status == NULL || m->barred || !m->may_lead || m->status->data_empty)
+            continue;
+        if (same_text(m->name, c->view->state->lock.holder))
+            return m->name;
+        name = m->name;
+    }
+    return name;
+}
+
 /* All that can fail happens here, while the new version still serves. */
 static void promote(struct procedure_call *c)
 {
@@ -253,6 +303,7 @@ static void promote(struct procedure_call *c)
                       t->reserved);
         c->step->transition = (struct transition_change){.action = TRANSITION_UNDO,
                                                          .lsn = member_count(report.result, "lsn")};
+        snprintf(c->step->transition.keeper, NAME_LEN, "%s", next_keeper(c));
         json_object_update_new(c->data, json_pack("{s:b, s:b}", "rolled_back", true, "stanza_due", true));
         procedure_go(c, "open", c->turn.name);
     }
@@ -274,10 +325,48 @@ void upgrade_trial_next(struct procedure_call *c, const char *request)
 
     c->give_up = give_up;
     json_object_del(c->data, "refused");
-    if (same_text(request, "rollback"))
+    if (same_text(request, "rollback")) {
         reserve(c);
-    else if (same_text(request, "finish"))
-        procedure_go(c, "build", transition(c)->keeper);
-    else if (!procedure_dispatch(c, steps))
+    } else if (same_text(request, PROCEDURE_CANCEL)) {
+        if (redo_obstacle(c) == NULL || refuse(c, redo_obstacle(c)))
+            redo(c);
+    } else if (same_text(request, "finish") && !on_trial(c)) {
+        c->step->transition.action = TRANSITION_FINISH;
         rest(c, "");
+    } else if (same_text(request, "finish")) {
+        procedure_go(c, "build", transition(c)->keeper);
+    } else if (!procedure_dispatch(c, steps)) {
+        rest(c, "");
+    }
+}
+
+/* ---- while it is parked ---- */
+
+bool upgrade_stanza_due(const struct state_procedures *all)
+{
+    const struct state_procedure *p = procedure_newest(all, PROCEDURE_UPGRADE, false);
+    json_t *data = p != NULL ? json_from_text(p->data) : NULL;
+    bool due = procedure_flag(data, "stanza_due");
+
+    json_decref(data);
+    return due;
+}
+
+bool upgrade_due(const struct procedure_view *v, struct state_procedure *ret)
+{
+    const struct state_procedure *p = procedure_newest(v->procedures, PROCEDURE_UPGRADE, false);
+    bool stanza_due = upgrade_stanza_due(v->procedures);
+
+    if (p == NULL || p->state != PROCEDURE_PARKED || !upgrade_committed(v->state, p) ||
+        (stanza_due ? v->wall_us < p->changed_us + RETRY_US : keeps_other_version(v->state, p)))
+        return false;
+    *ret = *p;
+    ret->state = PROCEDURE_RUNNING;
+    ret->arguments = strdup(p->arguments);
+    ret->data = strdup(p->data);
+    ret->log = NULL;
+    snprintf(ret->step, sizeof(ret->step), "%s", stanza_due ? "stanza" : "trial");
+    if (ret->arguments == NULL || ret->data == NULL)
+        state_procedure_close(ret);
+    return ret->data != NULL;
 }

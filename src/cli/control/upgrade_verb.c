@@ -44,11 +44,19 @@ static bool is_open(const struct upgrade *u)
     return is(u->procedure, "state", "running") || is(u->procedure, "state", "parked");
 }
 
+static const json_t *transition(const struct upgrade *u)
+{
+    return json_object_get(u->cluster.state, "transition");
+}
+
 static bool on_trial(const struct upgrade *u)
 {
-    const json_t *transition = json_object_get(u->cluster.state, "transition");
+    return is(transition(u), "kind", PROCEDURE_UPGRADE) && is(transition(u), "phase", "trial");
+}
 
-    return is(transition, "kind", PROCEDURE_UPGRADE) && is(transition, "phase", "trial");
+static bool rolling_back(const struct upgrade *u)
+{
+    return is(transition(u), "phase", "rolling_back");
 }
 
 static int refresh(struct upgrade *u)
@@ -76,12 +84,19 @@ static int status(struct upgrade *u)
     else if (is(u->procedure, "state", "running"))
         cli_say(u->cli, "An upgrade to PostgreSQL %u is in progress; follow it: pgquorum procedure attach",
                 new_major(u));
-    else if (!is_open(u))
-        cli_say(u->cli, "No upgrade is in progress.");
-    else if (!on_trial(u))
+    else if (is_open(u) && is(u->procedure, "step", "ready"))
         cli_say(u->cli, "An upgrade to PostgreSQL %u was checked but not confirmed; start it again, or: pgquorum "
                         "upgrade cancel",
                 new_major(u));
+    else if (rolling_back(u))
+        cli_say(u->cli,
+                "%s keeps PostgreSQL %u until a third member has taken a base backup, or until: pgquorum upgrade finish"
+                "\nIf the primary is lost for good before that: pgquorum upgrade cancel",
+                member_text(transition(u), "keeper"), new_major(u));
+    else if (!on_trial(u))
+        cli_say(u->cli, json_is_true(json_object_get(data(u), "stanza_due"))
+                            ? "The upgrade ends when pgBackRest's stanza has moved; see `pgquorum doctor`."
+                            : "No upgrade is in progress.");
     else if (keeper(u)[0] != '\0')
         cli_say(u->cli,
                 "The cluster runs PostgreSQL %u; %s keeps %u, and is no standby meanwhile.\n"
@@ -97,29 +112,41 @@ static int request(struct upgrade *u, const char *name)
 {
     if (procedure_steer(u->cli, &u->cluster, u->procedure, name) != 0 || refresh(u) != 0)
         return 1;
-    if (json_is_true(json_object_get(data(u), "refused")) || is(u->procedure, "state", "running"))
+    if (json_is_true(json_object_get(data(u), "refused")) ||
+        (is(u->procedure, "state", "running") && !is(u->procedure, "step", "trial")))
         return cli_error(u->cli, "the upgrade has not completed this step; see `pgquorum upgrade status`");
     if (json_is_true(json_object_get(data(u), "stanza_due")))
         return cli_error(u->cli, "the version has changed, but pgBackRest's stanza has not, so archiving fails; the "
-                                 "primary's log has the command to run");
+                                 "primary's log says why, and pgquorum tries again until it works");
     return 0;
 }
 
 static int cancel(struct upgrade *u)
 {
-    return request(u, PROCEDURE_CANCEL);
+    if (!rolling_back(u))
+        return request(u, PROCEDURE_CANCEL);
+    cli_say(u->cli, "Canceling the rollback DISCARDS all that was committed since then. %s becomes the primary, with "
+                    "PostgreSQL %u.",
+            member_text(transition(u), "keeper"), new_major(u));
+    if (!confirmed(u, "Cancel the rollback?"))
+        return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
+    return request(u, PROCEDURE_CANCEL) != 0 ? 1 : status(u);
 }
 
 static int finish(struct upgrade *u)
 {
-    if (!on_trial(u))
+    bool back = rolling_back(u);
+
+    if (!on_trial(u) && !back)
         return cli_error(u->cli, "the upgrade is not committed; see `pgquorum upgrade status`");
-    cli_say(u->cli, "Finishing DISCARDS the data of PostgreSQL %u. The upgrade can then no longer be rolled back.",
-            old_major(u));
+    cli_say(u->cli, "Finishing DISCARDS the data of PostgreSQL %u. The %s.", back ? new_major(u) : old_major(u),
+            back ? "rollback can then no longer be canceled" : "upgrade can then no longer be rolled back");
     if (!confirmed(u, "Finish?"))
         return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
     if (request(u, "finish") != 0)
         return 1;
+    if (back)
+        return status(u);
     cli_say(u->cli, "The upgrade to PostgreSQL %u is finished. Keep the packages of %u until `pgquorum list` shows "
                     "every member streaming. Backups of the Raft state from before the upgrade no longer fit.",
             new_major(u), old_major(u));
@@ -135,15 +162,17 @@ static int rollback(struct upgrade *u)
     cli_say(u->cli,
             "Rolling back DISCARDS all that was committed on PostgreSQL %u, since %s, and empties unlogged tables.\n"
             "Subscriptions stay disabled, and consumers of replication slots must start over.\n"
-            "%s becomes the primary, and has the ONLY data that counts until another member has taken a base backup.\n"
-            "With synchronous_mode_strict, commits wait that long.",
+            "%s becomes the primary. Until another member has taken a base backup, new commits have only ONE COPY,\n"
+            "also in synchronous mode; with synchronous_mode_strict they wait that long.",
             new_major(u), copy_time_text(member_count(data(u), "committed_us"), time), keeper(u));
     if (!confirmed(u, "Roll back?"))
         return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
     if (request(u, "rollback") != 0)
         return 1;
-    cli_say(u->cli, "The cluster runs PostgreSQL %u again. The other members follow by themselves.", old_major(u));
-    return 0;
+    if (on_trial(u))
+        return cli_error(u->cli, "the rollback has failed, and the cluster stays on PostgreSQL %u", new_major(u));
+    cli_say(u->cli, "The cluster runs PostgreSQL %u again.", old_major(u));
+    return rolling_back(u) ? status(u) : 0;
 }
 
 /* ---- the start ---- */
@@ -228,7 +257,7 @@ static void explain_cover(const struct upgrade *u)
         cli_say(u->cli, "%s keeps PostgreSQL %u until you finish, so the upgrade can be rolled back.", keeper(u),
                 old_major(u));
     else
-        cli_say(u->cli, "Once the new version has started there is NO WAY BACK, except from a backup.");
+        cli_say(u->cli, "Once the conversion is complete there is NO WAY BACK, except from a backup.");
     if (!json_is_true(json_object_get(json_object_get(u->procedure, "arguments"), "standby")))
         cli_say(u->cli, "The new version runs WITHOUT A STANDBY%s: there is no failover.",
                 keeper(u)[0] != '\0' ? " until then" : "");
@@ -256,7 +285,7 @@ static int start(struct upgrade *u)
     json_t *arguments = json_object();
     int rv = read_options(u, arguments);
 
-    if (rv == 0 && is(u->procedure, "state", "parked") && !on_trial(u))
+    if (rv == 0 && is(u->procedure, "state", "parked") && is(u->procedure, "step", "ready"))
         rv = cancel(u);
     if (rv == 0 && is_open(u))
         rv = cli_error(u->cli, "another upgrade has not ended; see `pgquorum upgrade status`");

@@ -85,7 +85,7 @@ static bool may_roll_back(const struct recover *r)
 {
     const struct state_transition *t = &r->replay->state.transition;
 
-    return transition_on_new_version(t) && strcmp(t->keeper, r->self.name) == 0;
+    return (transition_on_new_version(t) || t->phase == TRANSITION_UNDONE) && strcmp(t->keeper, r->self.name) == 0;
 }
 
 /* Timelines and positions of two major versions cannot be compared. */
@@ -299,8 +299,8 @@ static int recover_confirmed(struct recover *r)
                          r->restoring ? "Run 'raft reseed --force', then this again" : "Run this again");
     cli_say(cli, "Done: the cluster %s consists of %s.", cli->config->scope, r->self.name);
     if (may_roll_back(r))
-        cli_say(cli, "Next: start pgquorum here. This node keeps the old version: '%s upgrade rollback' starts it.",
-                cli->program);
+        cli_say(cli, "Next: start pgquorum here. This node keeps the other version: '%s upgrade %s' starts it.",
+                cli->program, r->replay->state.transition.phase == TRANSITION_UNDONE ? "cancel" : "rollback");
     else if (r->self.timeline != 0)
         cli_say(cli, "Next: start pgquorum here. PostgreSQL accepts writes once the former primary's lease has expired.");
     else

@@ -317,7 +317,7 @@ static json_t *replace_json(const struct state *s)
 
 static json_t *transition_json(const struct state *s)
 {
-    static const char *const phases[] = {"none", "preparing", "trial", "converting"};
+    static const char *const phases[] = {"none", "preparing", "trial", "converting", "rolling_back"};
     const struct state_transition *t = &s->transition;
     json_t *object, *barred;
 

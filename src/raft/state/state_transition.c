@@ -49,6 +49,12 @@ bool state_transition_valid(const struct state *s)
            (t->phase == TRANSITION_NONE || (t->procedure != 0 && t->worker[0] != '\0'));
 }
 
+static void end(struct state_transition *t)
+{
+    t->phase = TRANSITION_NONE;
+    t->keeper[0] = '\0';
+}
+
 /* ---- the bar ---- */
 
 static void remove_name(char names[][NAME_LEN], unsigned *n, const char *name)
@@ -86,6 +92,8 @@ void state_rule_caught_up(struct state *s, uint64_t index, struct command *c, st
         state_reject(ret, "a restore or upgrade uses %s, or has changed meanwhile", c->caught_up.name);
         return;
     }
+    if (t->phase == TRANSITION_UNDONE && transition_bars(t, c->caught_up.name)) /* the old version has a second copy */
+        end(t);
     remove_name(t->barred, &t->barred_nr, c->caught_up.name);
     t->version = index;
     ret->changed = STATE_PROCEDURES;
@@ -132,6 +140,8 @@ static const char *convert_refusal(const struct state *s, const struct transitio
     if (s->lock.phase != LOCK_HELD || s->lock.epoch != change->epoch || state_holder_deposed(s) ||
         state_promotion_pending(s) || s->lock.unenforced || state_find_member(s, s->lock.holder) == NULL)
         return "the primary has changed";
+    if (change->config_version != s->config.version) /* it may have begun a pause */
+        return "the configuration has changed";
     return partners_refusal(s, change);
 }
 
@@ -181,12 +191,21 @@ static const char *switch_refusal(const struct state *s, enum transition_phase f
     return state_reservation_stands(s) ? NULL : "a promotion has taken a newer timeline";
 }
 
+/* S57. A grant since the decision may have led to commits that the operator was not asked about. */
+static const char *redo_refusal(const struct state *s, const struct transition_change *change)
+{
+    if (s->transition.phase != TRANSITION_UNDONE || !state_may_inherit(s, s->transition.keeper))
+        return "no member that may lead keeps the new version";
+    return s->lock.phase != LOCK_FREE || s->lock.epoch != change->epoch ? "the lock was granted meanwhile" : NULL;
+}
+
 const char *state_transition_refusal(const struct state *s, const struct state_procedure *next,
                                      const struct transition_change *change)
 {
     const struct state_transition *t = &s->transition;
     bool owner = t->phase != TRANSITION_NONE && next->id == t->procedure;
     bool ends = next->state != PROCEDURE_RUNNING && next->state != PROCEDURE_PARKED;
+    bool switched = t->phase == TRANSITION_TRIAL || t->phase == TRANSITION_UNDONE;
 
     if (change->action >= TRANSITION_RESERVE && change->action != TRANSITION_CONVERT && !owner)
         return "the procedure has not begun a restore or upgrade";
@@ -212,13 +231,15 @@ const char *state_transition_refusal(const struct state *s, const struct state_p
     case TRANSITION_UNDO:
         return switch_refusal(s, TRANSITION_TRIAL);
     case TRANSITION_FINISH:
-        return t->phase != TRANSITION_TRIAL ? "the restore has not switched" : NULL;
+        return !switched ? "the restore has not switched" : NULL;
     case TRANSITION_RETURN:
-        return t->phase == TRANSITION_TRIAL || t->reserved != 0 ? "the worker's data is no standby's" : NULL;
+        return switched || t->reserved != 0 ? "the worker's data is no standby's" : NULL;
     case TRANSITION_CONVERT:
         return next->id == 0 || ends ? "only a procedure in progress begins an upgrade" : convert_refusal(s, change);
     case TRANSITION_COMMIT:
         return ends ? "a commit does not end its procedure" : commit_refusal(s, change);
+    case TRANSITION_REDO:
+        return ends ? "a redo does not end its procedure" : redo_refusal(s, change);
     }
     return "unknown action";
 }
@@ -278,7 +299,22 @@ static void void_slots(struct state *s, uint64_t index, uint64_t wall_us)
     }
 }
 
-/* From here on only the heir's data counts. Whatever speaks of more WAL is about the discarded data. */
+/* From here on only this member's data counts. Whatever speaks of more WAL is about the discarded data. */
+static void count_only(struct state *s, uint64_t index, const char *name, uint64_t wall_us)
+{
+    struct state_transition *t = &s->transition;
+
+    remove_name(t->barred, &t->barred_nr, name);
+    s->sync = (struct state_sync){.version = index, .active = s->sync.active};
+    if (s->sync.active)
+        memcpy(s->sync.primary, name, NAME_LEN);
+    s->sync_before_epoch = 0;
+    s->status = (struct state_status){0};
+    void_slots(s, index, wall_us);
+    if (s->request.id != 0)
+        state_end_request(s, "%s", replaced_text(t));
+}
+
 static void raise_floor(struct state *s, uint64_t index, const char *heir, uint64_t wall_us)
 {
     struct state_transition *t = &s->transition;
@@ -288,17 +324,9 @@ static void raise_floor(struct state *s, uint64_t index, const char *heir, uint6
     t->switched = index;
     memcpy(t->heir, heir, NAME_LEN);
     t->heir_beside = t->beside && strcmp(heir, t->worker) == 0 ? t->procedure : 0;
-    remove_name(t->barred, &t->barred_nr, heir);
-    s->sync = (struct state_sync){.version = index, .active = s->sync.active};
-    if (s->sync.active)
-        memcpy(s->sync.primary, heir, NAME_LEN);
-    s->sync_before_epoch = 0;
-    s->status = (struct state_status){0};
     while (s->history_nr > 0 && s->history[s->history_nr - 1].timeline >= t->parent)
         s->history_nr--;
-    void_slots(s, index, wall_us);
-    if (s->request.id != 0)
-        state_end_request(s, "%s", replaced_text(t));
+    count_only(s, index, heir, wall_us);
 }
 
 /* The last holder has every acknowledged commit, unless its data was overwritten or never counted. */
@@ -361,6 +389,7 @@ static void commit(struct state *s, uint64_t index, const struct transition_chan
     t->phase = TRANSITION_TRIAL;
     t->upgrade.committed = index;
     t->upgrade.major = change->from;
+    memcpy(t->upgrade.bin_dir, change->bin_dir, URL_LEN);
     change_version(s, change->system_id, change->to, t->worker, change->standby);
     s->members[state_member_place(s, t->worker)].led_timeline = 1;
     s->sync = (struct state_sync){.version = index, .active = s->sync.active};
@@ -371,7 +400,7 @@ static void commit(struct state *s, uint64_t index, const struct transition_chan
     s->sync.standbys_nr = change->standby[0] != '\0';
 }
 
-static void undo(struct state *s, uint64_t index, uint64_t wall_us)
+static void undo(struct state *s, uint64_t index, const char *next_keeper, uint64_t wall_us)
 {
     struct state_transition *t = &s->transition;
 
@@ -380,12 +409,24 @@ static void undo(struct state *s, uint64_t index, uint64_t wall_us)
         s->lock.timeline_top = t->reserved;
     }
     raise_floor(s, index, t->keeper, wall_us);
+    t->phase = t->upgrading && next_keeper[0] != '\0' ? TRANSITION_UNDONE : TRANSITION_NONE;
+    memcpy(t->keeper, next_keeper, NAME_LEN);
 }
 
-static void end(struct state_transition *t)
+/* The keeper is elected as in a failover, because others may have more WAL on its timeline. The two exchange roles. */
+static void redo(struct state *s, uint64_t index, uint64_t wall_us)
 {
-    t->phase = TRANSITION_NONE;
-    t->keeper[0] = '\0';
+    struct state_transition *t = &s->transition;
+    uint32_t top = t->upgrade.other_timeline_top;
+
+    t->phase = TRANSITION_TRIAL;
+    t->switched = index;
+    memcpy(t->worker, t->keeper, NAME_LEN);
+    memcpy(t->keeper, t->heir[0] != '\0' ? t->heir : s->lock.holder, NAME_LEN); /* all others were barred */
+    t->heir[0] = '\0';
+    change_version(s, t->upgrade.other_system_id, t->upgrade.other_major, t->worker, "");
+    s->lock.timeline_top = top;
+    count_only(s, index, t->worker, wall_us);
 }
 
 unsigned state_transition_apply(struct state *s, uint64_t index, const struct state_procedure *next,
@@ -417,7 +458,7 @@ unsigned state_transition_apply(struct state *s, uint64_t index, const struct st
         switch_over(s, index, change->timeline, next->changed_us);
         break;
     case TRANSITION_UNDO:
-        undo(s, index, next->changed_us);
+        undo(s, index, change->keeper, next->changed_us);
         break;
     case TRANSITION_RETURN:
         t->returned = true;
@@ -430,8 +471,11 @@ unsigned state_transition_apply(struct state *s, uint64_t index, const struct st
     case TRANSITION_COMMIT:
         commit(s, index, change);
         break;
+    case TRANSITION_REDO:
+        redo(s, index, next->changed_us);
+        break;
     }
-    if (ends || (change->action >= TRANSITION_UNDO && change->action <= TRANSITION_RETURN))
+    if (ends || change->action == TRANSITION_FINISH || change->action == TRANSITION_RETURN)
         end(t);
     if (t->switched == index)
         t->floor_lsn = change->lsn;

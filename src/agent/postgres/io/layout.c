@@ -136,7 +136,8 @@ void layout_init(struct layout *layout, const struct pg *pg)
 
 void layout_take(struct pg *pg, const struct layout *layout)
 {
-    if (layout->errmsg[0] != '\0')
+    pg->facts.purge_deletes_data = layout->errmsg[0] != '\0';
+    if (pg->facts.purge_deletes_data)
         log_error(pg->cfg.log, "%s", layout->errmsg);
     if (strcmp(layout->bin_dir, pg_bin_dir(pg)) != 0)
         log_info(pg->cfg.log, "using the PostgreSQL programs in %s",

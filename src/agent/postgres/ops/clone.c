@@ -525,6 +525,20 @@ static void programs_tried(struct pg *pg, int err)
     seq_layout(pg, pg->major, programs_checked);
 }
 
+/* A member that was down has missed the check of a major upgrade, which writes this record. */
+static void record_programs(struct pg *pg, op_next next)
+{
+    const struct pg_order *order = &pg->op.order;
+    char path[PG_PATH_LEN + 32], text[BIN_DIR_LEN + URL_LEN + 2];
+    struct files *files = files_new();
+
+    snprintf(path, sizeof(path), PROGRAMS_RECORD, pg->layout.state_dir, order->upstream.major);
+    snprintf(text, sizeof(text), "%s\n%s\n", pg->layout.configured, order->bin_dir);
+    if (order->bin_dir[0] != '\0' && order->upstream.major > pg->binary_major)
+        files_add(files, FILE_ENSURE, path, NULL, text, 0600, true);
+    op_files(pg, files, next);
+}
+
 /* The steps up to clone_prepare() still need the programs of the old data. */
 static void check_programs(struct pg *pg, op_next next)
 {
@@ -552,8 +566,8 @@ void order_clone(struct pg *pg)
 {
     static const op_step steps[] = {
         seq_version, /* the binaries may have been upgraded since the last inspection */
-        check_programs, check_tablespaces, check_login, stop_server, seq_backlog_replace, count_reinit, find_wal_link,
-        clone_prepare, choose_programs, NULL};
+        record_programs, check_programs, check_tablespaces, check_login, stop_server, seq_backlog_replace, count_reinit,
+        find_wal_link, clone_prepare, choose_programs, NULL};
 
     if (has_old_data(pg) && !pg->op.order.may_replace) {
         op_fail(pg, ERR_EXISTS, "the data directory holds data that may not be replaced");

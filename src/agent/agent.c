@@ -10,15 +10,26 @@
 enum {
     HURRY_MS = 20,          /* positions are asked for so often while a decision needs them, ... */
     HURRY_LONGEST_MS = 1000, /* ... and in the end so often, when that goes on and nothing happens */
+    HURRY_PEER_MS = 4,
 };
+
+/* Every member hears every answer. In a large cluster only those on whom the change depends keep the full rate. */
+static uint64_t hurry_shortest_ms(const struct ha_view *v)
+{
+    uint64_t shared_ms = (uint64_t)HURRY_PEER_MS * v->peers_nr;
+    bool awaited = v->lock.ours || strcmp(v->request.candidate, v->name) == 0;
+
+    return awaited || shared_ms < HURRY_MS ? HURRY_MS : shared_ms;
+}
 
 /* What is waited for comes within milliseconds of some news, or perhaps in hours: a standby that is cut off is not to be
  * asked fifty times a second for so long. The pause grows with the wait, which it thus lengthens by a half at most. */
 static void agent_hurry(struct agent *a, uint64_t now_ms)
 {
     uint64_t pause_ms = a->refresh_ms > a->news_ms ? (a->refresh_ms - a->news_ms) / 2 : 0;
+    uint64_t shortest_ms = hurry_shortest_ms(&a->view);
 
-    pause_ms = pause_ms < HURRY_MS ? HURRY_MS : pause_ms > HURRY_LONGEST_MS ? HURRY_LONGEST_MS : pause_ms;
+    pause_ms = pause_ms < shortest_ms ? shortest_ms : pause_ms > HURRY_LONGEST_MS ? HURRY_LONGEST_MS : pause_ms;
     if (now_ms >= a->refresh_ms + pause_ms) {
         a->refresh_ms = now_ms;
         a->cfg.postgres.refresh(a->cfg.postgres.ctx);

@@ -221,13 +221,20 @@ void agent_publish(struct agent *a, bool hurry)
 {
     const struct member_status before = a->status; /* what it points to is gone then, and is not compared */
     bool moved = agent_make_status(a), now = member_status_differs(&before, &a->status);
+    uint64_t spacing_ms = a->view.peers_nr > 2 ? UINT64_C(2) * (a->view.peers_nr - 2) : 0;
 
     if (now)
         a->news_ms = a->view.now_ms;
     /* Positions after a crash of the primary must be newer than it, and it may have noticed its crash after the
-     * standbys did: each answer counts, also one that says the same as before. */
-    now = now || (hurry && a->shown.answer_ms != pg_position_ms(a->view.pg));
-    a->shown.answer_ms = pg_position_ms(a->view.pg);
+     * standbys did: each answer counts, also one that says the same as before. Each costs a message to every member, so
+     * a larger cluster spaces them out; the next poll makes up for one that is left out. */
+    if (!now && hurry && a->shown.answer_ms != pg_position_ms(a->view.pg) &&
+        a->view.now_ms >= a->shown.repeat_ms + spacing_ms) {
+        now = true;
+        a->shown.repeat_ms = a->view.now_ms;
+    }
+    if (now || !hurry)
+        a->shown.answer_ms = pg_position_ms(a->view.pg);
     dcs_publish(a->cfg.dcs, &a->status, now || moved);
     if (now)
         a->cfg.notify(a->cfg.ctx);

@@ -14,6 +14,7 @@
 
 enum {
     STATUS_EVERY_MS = 1000,
+    PEERS_PER_MS = 3, /* dcs_run_arrived() */
     MEMBER_RETRY_MS = 1000,
     LEADER_COMMAND_RETRY_MS = 500,
     NO_SPACE_EVERY_MS = 5000,
@@ -507,6 +508,19 @@ static void dcs_run_status(struct dcs *d, uint64_t now_ms)
     d->status_now = false;
 }
 
+/* Each decision reads all members, so one for each status would be quadratic work. After a report the next one waits for
+ * a time that grows with the members, and is 0 for three. Only the lock holder's changes never wait. */
+static void dcs_run_arrived(struct dcs *d, uint64_t now_ms)
+{
+    const struct peer_info *list;
+
+    if (d->arrived == 0 || now_ms < d->arrived_ms)
+        return;
+    d->changed |= d->arrived;
+    d->arrived = 0;
+    d->arrived_ms = now_ms + peers_list(d->peers, &list) / PEERS_PER_MS;
+}
+
 static void dcs_member_done(void *ctx, int err, uint64_t index, const char *reason)
 {
     struct dcs *d = ctx;
@@ -668,6 +682,7 @@ void dcs_run(struct dcs *d)
     dcs_run_forward(d, now_ms);
     forward_run(&d->forward, now_ms);
     dcs_run_status(d, now_ms);
+    dcs_run_arrived(d, now_ms);
     changed = d->changed;
     d->changed = 0;
     if (changed != 0)
@@ -693,6 +708,8 @@ uint64_t dcs_due_ms(const struct dcs *d, bool awake)
     due = earlier(due, forward_due_ms(&d->forward, d->engine != NULL));
     if (!d->identity_writing)
         due = earlier(due, members_due_ms(&d->members));
+    if (d->arrived != 0)
+        due = earlier(due, d->arrived_ms);
     if (d->has_own)
         due = earlier(due, d->status_now ? 0 : awake ? status_ms - PEERS_EARLY_MS : status_ms + PEERS_LATE_MS);
     if (d->engine == NULL)

@@ -69,6 +69,7 @@ static void dcs_take_status(struct dcs *d, uint64_t from, const void *bytes, siz
 {
     struct dcs_known *known = dcs_know(d, from);
     struct member_status next;
+    bool holder;
 
     if (known == NULL)
         return;
@@ -77,10 +78,11 @@ static void dcs_take_status(struct dcs *d, uint64_t from, const void *bytes, siz
         member_status_close(&next);
         return;
     }
+    holder = known->status.epoch != 0 || next.epoch != 0;
     if (!known->has_status || member_status_differs(&known->status, &next))
-        d->changed |= DCS_PEERS;
+        *(holder ? &d->changed : &d->arrived) |= DCS_PEERS;
     else if (d->every_status)
-        d->changed |= DCS_POSITIONS;
+        d->arrived |= DCS_POSITIONS;
     member_status_close(&known->status);
     known->status = next; /* its texts with it */
     known->has_status = true;

@@ -66,6 +66,8 @@ struct dcs {
     uint64_t status_sent_ms;
     bool status_now;
     bool every_status;
+    unsigned arrived;    /* DCS_PEERS and DCS_POSITIONS for statuses that are not reported yet, ... */
+    uint64_t arrived_ms; /* ... and the earliest time for that */
 
     bool has_member, member_proposed;
     bool member_differs; /* from what is stored; made anew when either of them changes */

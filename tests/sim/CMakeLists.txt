@@ -55,6 +55,8 @@ sim_test(test_sim_pg test_sim_pg.c)
 foreach(topic membership failsafe ttl histories formats format_switch procedure reinit restore upgrade stop hang yield)
   sim_test(test_sim_${topic} test_${topic}.c)
 endforeach()
+sim_test(test_sim_many_members test_many_members.c)
+target_link_options(test_sim_many_members PRIVATE -Wl,--wrap=agent_run,--wrap=peers_send)
 target_link_options(test_sim_formats PRIVATE -Wl,--wrap=state_apply)
 explorations(test_sim test_sim_procedure test_sim_restore test_sim_upgrade test_sim_membership test_sim_failsafe
   test_sim_histories test_sim_formats)

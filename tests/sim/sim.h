@@ -130,7 +130,7 @@ struct sim {
     struct fake_world world;
     struct sim_setup setup;
     uint64_t streams[SIM_STREAM_NR];
-    struct sim_node nodes[SIM_NODES];
+    struct sim_node *nodes; /* room for SIM_NODES_MAX */
     unsigned nodes_nr;
     struct sim_wals wals; /* all branches of all nodes */
     struct sim_clients clients;

@@ -47,7 +47,7 @@ struct sim_check {
     struct list ended;   /* ids of orders that are over */
     struct list before;  /* by config version: the one before it */
     size_t ended_nr;
-    struct node_seen nodes[SIM_NODES];
+    struct node_seen nodes[SIM_NODES_MAX];
     uint64_t index; /* greatest applied anywhere */
     struct engine_configuration membership; /* newest applied anywhere */
     uint64_t membership_term;               /* greatest with a Raft leader by then */
@@ -73,7 +73,7 @@ struct sim_check {
     bool paused;
     uint64_t paused_ms, granted_ms; /* since when */
     uint64_t freed_ms;
-    uint64_t troubled_ms[SIM_NODES][SIM_NODES]; /* until when a fault lasts between two nodes, or on one */
+    uint64_t troubled_ms[SIM_NODES_MAX][SIM_NODES_MAX]; /* until when a fault lasts between two nodes, or on one */
     uint64_t recovered_ms, generation; /* the newest recovery, 0 never */
 };
 
@@ -615,7 +615,7 @@ static void check_applied(struct sim_node *n, const struct state *state)
 
 static uint64_t leader_life(const struct sim_node *n)
 {
-    return n->lives * SIM_NODES + n->index;
+    return n->lives * SIM_NODES_MAX + n->index;
 }
 
 /* S15: a term has one leader, and in one life only: after a restart it must win another term. */
@@ -630,8 +630,8 @@ static void check_raft(struct sim_node *n)
     leader = list_at(&c->leaders, engine_term(e));
     if (*leader != 0 && *leader != leader_life(n))
         sim_fail(n->sim, "S15: Raft term %" PRIu64 " is led by %s in its life %" PRIu64 " and was led by %s in its "
-                 "life %" PRIu64, engine_term(e), n->name, n->lives, n->sim->nodes[*leader % SIM_NODES].name,
-                 *leader / SIM_NODES);
+                 "life %" PRIu64, engine_term(e), n->name, n->lives, n->sim->nodes[*leader % SIM_NODES_MAX].name,
+                 *leader / SIM_NODES_MAX);
     /* S16: who votes for a later term has the removal, or takes no part in a majority. */
     if (*leader == 0 && engine_term(e) > c->membership_term && removed(c, dcs_identity(n->dcs)->id))
         sim_fail(n->sim, "S16: %s leads Raft in term %" PRIu64 " and was removed before", n->name, engine_term(e));

@@ -37,7 +37,7 @@ struct sim_agenda {
     struct entry *entries;
     size_t entries_nr, entries_room;
     uint64_t due_ms;
-    unsigned cuts[SIM_NODES][SIM_NODES]; /* faults overlap: the last one to end opens the way */
+    unsigned cuts[SIM_NODES_MAX][SIM_NODES_MAX]; /* faults overlap: the last one to end opens the way */
 };
 
 static const struct {

@@ -46,7 +46,8 @@
  *  - A checkpoint removes WAL that neither wal_keep_size nor a slot keeps. ("Replication Slots")
  *  - PANIC when WAL cannot be written for lack of space. ("Disk Full Failure") */
 
-enum { SIM_PG_NODES = 8, SIM_PG_SAMPLES = 256, SIM_PG_RECORD = 100, SIM_PG_BLOCK = 8192, SIM_PG_SEGMENT = 16 << 20 };
+enum { SIM_PG_NODES = 30 };
+enum { SIM_PG_SAMPLES = 256, SIM_PG_RECORD = 100, SIM_PG_BLOCK = 8192, SIM_PG_SEGMENT = 16 << 20 };
 
 struct sim_node;
 

@@ -10,7 +10,7 @@
  * "[FIRST] n (a, b)", "ANY n (a, b)", "a, b" (FIRST 1), "*", names case-insensitive, quotes
  * doubled. */
 
-enum { SIM_SYNC_NAMES = 16 };
+enum { SIM_SYNC_NAMES = 32 };
 
 struct sim_sync {
     bool any;      /* quorum; else by priority */

@@ -8,7 +8,8 @@
 
 /* What one run is made of, before anything happens: drawn from the seed, or read from a scenario. */
 
-enum { SIM_NODES = 7 };
+enum { SIM_NODES = 7,        /* in a plan of faults */
+       SIM_NODES_MAX = 30 }; /* in a test that calls sim_open() itself */
 
 /* Families of faults, each on or off per run with a weight of its own. */
 enum sim_family {

@@ -81,9 +81,11 @@ void sim_init(struct sim *s, uint64_t seed, unsigned nodes_nr, unsigned ttl_s)
 void sim_open(struct sim *s, const struct sim_setup *setup)
 {
     assert(setup->nodes >= 1);
-    assert(setup->nodes <= SIM_NODES);
+    assert(setup->nodes <= SIM_NODES_MAX);
     memset(s, 0, sizeof(*s));
     s->setup = *setup;
+    s->nodes = calloc(SIM_NODES_MAX, sizeof(*s->nodes));
+    assert(s->nodes != NULL);
     fake_world_init(&s->world, mixed(setup->seed));
     for (unsigned i = 0; i < SIM_STREAM_NR; i++)
         s->streams[i] = mixed(setup->seed * SIM_STREAM_NR + i);
@@ -117,6 +119,7 @@ void sim_close(struct sim *s)
     sim_agenda_free(s->agenda);
     sim_check_free(s->check);
     sim_wal_close(&s->wals);
+    free(s->nodes);
 }
 
 struct sim_node *sim_primary(struct sim *s)

@@ -8,7 +8,7 @@
  * travel in order per connection and direction, after a latency, or wait while the way is blocked
  * (as in a TCP connection that retransmits). Nothing happens but in fake_step(). */
 
-enum { FAKE_NODES = 8, FAKE_RETRANSMIT_MS = 200 };
+enum { FAKE_NODES = 30, FAKE_RETRANSMIT_MS = 200 };
 
 struct fake_world;
 

@@ -474,10 +474,30 @@ static bool has_consumer(const struct agent *a, const char *slot)
     return json_object_get(a->dynconf.slots, slot) != NULL && !permanent(a, slot);
 }
 
+static int compare_recorded(const void *name, const void *slot)
+{
+    return strcmp(name, ((const struct state_slot *)slot)->name);
+}
+
+/* The member's copy of each recorded slot, or NULL. Every decision does this for every member. */
+static void find_copies(const struct state *s, const struct member_status *st, const struct slot_status **ret)
+{
+    for (unsigned i = 0; i < s->slots_nr; i++)
+        ret[i] = NULL;
+    for (unsigned i = 0; i < st->slots_nr && s->slots_nr > 0; i++) {
+        const struct state_slot *recorded =
+            bsearch(st->slots[i].name, s->slots, s->slots_nr, sizeof(*s->slots), compare_recorded);
+
+        if (recorded != NULL)
+            ret[recorded - s->slots] = &st->slots[i];
+    }
+}
+
 /* A slot without a generation in the replicated state was never served: nothing is lost. */
 bool agent_slots_missing(const struct agent *a, const struct member_status *st)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
+    const struct slot_status *copies[SLOTS_MAX];
     char self[NAME_LEN], last[NAME_LEN];
 
     if (!a->dynconf.use_slots || a->dynconf.slots == NULL)
@@ -486,10 +506,9 @@ bool agent_slots_missing(const struct agent *a, const struct member_status *st)
     slot_name(s->lock.holder, last);
     if (slots_behind(&s->status, self, last))
         return true;
+    find_copies(s, st, copies);
     for (unsigned i = 0; i < s->slots_nr; i++) {
-        const struct slot_status *slot = member_status_slot(st, s->slots[i].name);
-
-        if (has_consumer(a, s->slots[i].name) && !slot_serves(slot, s->slots[i].generation))
+        if (!slot_serves(copies[i], s->slots[i].generation) && has_consumer(a, s->slots[i].name))
             return true;
     }
     return false;
@@ -498,14 +517,12 @@ bool agent_slots_missing(const struct agent *a, const struct member_status *st)
 unsigned agent_slots_unready(const struct agent *a, const struct member_status *st)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
+    const struct slot_status *copies[SLOTS_MAX];
     unsigned n = 0;
 
-    for (unsigned i = 0; a->dynconf.use_slots && i < s->slots_nr; i++) {
-        const struct slot_status *slot = member_status_slot(st, s->slots[i].name);
-
-        if (has_consumer(a, s->slots[i].name))
-            n += slot == NULL || slot->condition != SLOT_READY;
-    }
+    find_copies(s, st, copies);
+    for (unsigned i = 0; a->dynconf.use_slots && i < s->slots_nr; i++)
+        n += (copies[i] == NULL || copies[i]->condition != SLOT_READY) && has_consumer(a, s->slots[i].name);
     return n;
 }
 

@@ -41,6 +41,8 @@ bool migrate_write(struct migration *m, const char *passfile);
 
 /* A connection with one of the agent's roles; the caller checks its status. */
 struct pg_conn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port);
+/* Likewise, through the PgBouncer of the configuration. */
+struct pg_conn *connect_to_pooler(const struct config *config, const struct config_role *role, const char *host);
 /* The password file that the local standby's WAL receiver uses; "" if there is none or it is unknown. */
 void migrate_passfile(const struct config *config, char ret[CLI_TEXT_LEN]);
 /* The agent's logins, and what it would change in the local server. */

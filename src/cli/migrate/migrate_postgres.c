@@ -15,9 +15,10 @@ enum { OLDEST_VERSION = 120000 };
 
 /* ---- connections ---- */
 
-PGconn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port)
+/* PgBouncer refuses `replication` and `options`. */
+static PGconn *log_in(const struct config *config, const struct config_role *role, const char *host, int port,
+                      bool pooled)
 {
-    bool pooled = config->pgbouncer.manage_access && port == config->pgbouncer.port; /* it refuses two of these */
     char port_text[PORT_LEN];
     const char *const pairs[][2] = {
         {"host", host},
@@ -49,6 +50,16 @@ PGconn *connect_as(const struct config *config, const struct config_role *role, 
         values[i] = pairs[i][1];
     }
     return PQconnectdbParams(keys, values, 0);
+}
+
+PGconn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port)
+{
+    return log_in(config, role, host, port, false);
+}
+
+PGconn *connect_to_pooler(const struct config *config, const struct config_role *role, const char *host)
+{
+    return log_in(config, role, host, config->pgbouncer.port, true);
 }
 
 /* By the same route as the agent. */

@@ -209,7 +209,7 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
     json_t *node = setup_get(s, "/patroni");
     const json_t *pooler = json_array_get(json_object_get(json_object_get(node, "pgquorum"), "pgbouncer"), 0);
     bool active = same_text(member_text(pooler, "state"), "active") && json_object_get(pooler, "error") == NULL;
-    PGconn *conn = active ? connect_as(config, role, s->address, config->pgbouncer.port) : NULL;
+    PGconn *conn = active ? connect_to_pooler(config, role, s->address) : NULL;
     const char *error = active ? login_error(PQerrorMessage(conn)) : member_text(pooler, "error");
     unsigned *failures = ctx;
     bool done = PQstatus(conn) == CONNECTION_OK;

@@ -167,7 +167,10 @@ static void conclude(const struct cli *cli, const json_t *arguments)
     }
     if (member_text(arguments, "authority")[0] != '\0' && json_given(arguments, "trust_only") == NULL)
         cli_say(cli, "Clients should now trust only %s/" SECRETS_DIR "/" CLUSTER_CA_CERT ".", state_dir);
-    cli_say(cli, "Never rotated: other roles, PgBouncer's password, the secrets of backups, your own certificates.");
+    if (cli->config->pgbouncer.manage_access)
+        cli_say(cli, "The agents give PgBouncer the password and the certificate in use.");
+    cli_say(cli, "Never rotated: other roles, %sthe secrets of backups, your own certificates.",
+            cli->config->pgbouncer.password != NULL ? "pgbouncer.password, " : "");
     cli_say(cli, "`pgquorum validate-config --print` shows the passwords in use; the file keeps the former ones.");
 }
 

@@ -3,6 +3,7 @@
 
 #include "reset.h"
 
+#include "agent/pooler/access.h"
 #include "agent/postgres/io/layout.h"
 #include "agent/postgres/io/upgrade_files.h"
 #include "cli/setup/account.h"
@@ -219,14 +220,41 @@ static void add_aside(struct planner *p, const char *path)
                                                     json_sprintf("%s." MARK "%s", path, p->stamp)));
 }
 
+static void add_matching(struct planner *p, const char *directory, const char *prefix, const char *word)
+{
+    DIR *listing = opendir(directory);
+    const struct dirent *entry;
+    char path[PATH_MAX];
+
+    while (listing != NULL && (entry = readdir(listing)) != NULL) {
+        if (starts_with(entry->d_name, prefix) && strstr(entry->d_name, word) != NULL &&
+            strstr(entry->d_name, "." MARK) == NULL)
+            add_aside(p, path_in(directory, entry->d_name, path));
+    }
+    if (listing != NULL)
+        closedir(listing);
+}
+
+/* They hold the superuser's password, and would let PgBouncer serve the cluster with outdated rules and routes. */
+static void add_pooler_files(struct planner *p, const char *include_file)
+{
+    static const char *const names[] = {ACCESS_USERS, ACCESS_RULES, PGBOUNCER_SETTINGS_FILE};
+    int directory = (int)(strrchr(include_file, '/') - include_file);
+    char path[PATH_MAX];
+
+    add_aside(p, include_file);
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        snprintf(path, sizeof(path), "%.*s/%s", directory, include_file, names[i]);
+        add_aside(p, path);
+    }
+}
+
 /* Such as DATA_DIR.pgquorum-old, which the next base backup would delete. */
 static void add_neighbours(struct planner *p)
 {
     const char *slash = strrchr(p->s->data_dir, '/');
-    char parent[SETUP_PATH_LEN], prefix[PATH_MAX], path[PATH_MAX];
+    char parent[SETUP_PATH_LEN], prefix[PATH_MAX];
     struct upgrade_paths upgrade;
-    const struct dirent *entry;
-    DIR *listing;
 
     if (slash == NULL)
         return;
@@ -234,13 +262,7 @@ static void add_neighbours(struct planner *p)
     add_aside(p, upgrade.work);
     snprintf(parent, sizeof(parent), "%.*s", (int)(slash - p->s->data_dir), p->s->data_dir);
     snprintf(prefix, sizeof(prefix), "%s.pgquorum-", slash + 1);
-    listing = opendir(parent);
-    while (listing != NULL && (entry = readdir(listing)) != NULL) {
-        if (starts_with(entry->d_name, prefix) && strstr(entry->d_name, "." MARK) == NULL)
-            add_aside(p, path_in(parent, entry->d_name, path));
-    }
-    if (listing != NULL)
-        closedir(listing);
+    add_matching(p, parent, prefix, "");
 }
 
 static void add_original(struct planner *p, const char *original, const char *generated)
@@ -285,6 +307,8 @@ static int add_paths(struct planner *p, bool adopted)
     struct setup *s = p->s;
     int rv = add_directory(p, "Raft directory", s->raft_dir, "");
 
+    if (s->cli->config->pgbouncer.manage_access)
+        add_pooler_files(p, s->cli->config->pgbouncer.include_file);
     if (rv == 0 && adopted)
         add_originals(p);
     if (rv == 0 && !s->witness && !adopted) {
@@ -292,6 +316,7 @@ static int add_paths(struct planner *p, bool adopted)
             (rv = add_link(p, "WAL directory", "pg_wal", "")) != 0 || (rv = add_tablespaces(p)) != 0)
             return rv;
         add_neighbours(p);
+        add_matching(p, s->directory, "database-", ".password"); /* the next `init --database` would reuse it */
     }
     return rv == 0 ? settle_paths(p) : rv;
 }

@@ -25,6 +25,7 @@ struct poolers *poolers_new(const struct poolers_config *cfg);
 void poolers_reconfigure(struct poolers *p, const struct config *config);
 /* The lock, or the status of this or another member, has changed. */
 void poolers_touch(struct poolers *p);
+void poolers_members_changed(struct poolers *p);
 uint64_t poolers_due_ms(const struct poolers *p);
 void poolers_run(struct poolers *p);
 /* Polled before a planned stop of the primary, with `first` on the first call. True within drain_timeout. */

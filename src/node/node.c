@@ -287,6 +287,8 @@ static void node_dcs_changed(void *ctx, unsigned what)
 
     if (n->pg != NULL && !n->closing && (what & STATE_MEMBERS) != 0)
         pg_members_changed(n->pg, dcs_state(n->dcs));
+    if (n->poolers != NULL && (what & STATE_MEMBERS) != 0)
+        poolers_members_changed(n->poolers);
     if (what != DCS_POSITIONS)
         n->secrets.due_ms = 0;
     if (n->agent != NULL)

@@ -1,7 +1,8 @@
 """Applications with libpq, pgJDBC and node-postgres, configured as `pgquorum dsn` prints, and a pulled cable.
 
 Each client in writers/ runs one connection per mode, and prints "MODE EPOCH" at its first commit on each primary.
-`busy` inserts every 10 ms, `idle` waits for a line on standard input, and `waiting` is in a long statement.
+`busy` inserts every 100 ms, `idle` waits for a line on standard input, and `waiting` is in a long statement. Each
+pauses as long after an error: all share this machine with the cluster, and faster logins would delay its failover.
 """
 
 import contextlib
@@ -123,8 +124,10 @@ class Client:
         if self.driver == "libpq":
             return [sys.executable, WRITERS / "writer.py", printed(cluster, "-f", "uri", *self.options)]
         if self.driver == "jdbc":
-            return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", JDBC,
-                    WRITERS / "Writer.java", printed(cluster, "-f", "jdbc", *self.options)]
+            if not Path(cluster.directory, "Writer.class").exists():
+                command("javac", "-J-XX:TieredStopAtLevel=1", "-d", cluster.directory, WRITERS / "Writer.java")
+            return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp",
+                    f"{JDBC}:{cluster.directory}", "Writer", printed(cluster, "-f", "jdbc", *self.options)]
         return ["node", WRITERS / "writer.js", printed(cluster, "-f", "node", *self.options)]
 
     @contextlib.contextmanager
@@ -158,10 +161,9 @@ class Client:
         return True
 
 
-def pull_cable(cluster, clients, idle_seconds=0.0):
-    """Cuts off the primary's host, waits until all clients write again, and brings the host back.
+def write_through(cluster, clients, old, cut_off, idle_seconds=0.0):
+    """Calls cut_off() while the clients use the primary `old`, and waits until all write again.
     Returns the seconds from the cut to that commit, by client and mode."""
-    old = wait_settled(cluster)
     epoch = old.epoch()
     with contextlib.ExitStack() as stack:
         for number, client in enumerate(clients, 101):
@@ -171,20 +173,28 @@ def pull_cable(cluster, clients, idle_seconds=0.0):
         sleepers = sum("waiting" in client.modes and "--answer-timeout" not in repr(client) for client in clients)
         wait_for(lambda: old.value("select count(*) from pg_stat_activity where wait_event = 'PgSleep' and "
                                    "query_start < now() - interval '0.3 s'") >= sleepers, "acknowledged statements")
-        command("ip", "link", "set", old.machine.port, "nomaster")
+        cut_off()
         cut = time.monotonic()
         time.sleep(idle_seconds)
         for client in clients:
             print(file=client.process.stdin, flush=True)
         wait_for(lambda: all(client.has_committed(epoch + 1) for client in clients), "the clients to write again")
+    return {(client, mode): min(at for number, at in commits if number > epoch) - cut
+            for client in clients for mode, commits in client.commits.items()}
+
+
+def pull_cable(cluster, clients, idle_seconds=0.0):
+    """As write_through(), for the loss of the primary's host, which is then brought back."""
+    old = wait_settled(cluster)
+    seconds = write_through(cluster, clients, old, lambda: command("ip", "link", "set", old.machine.port, "nomaster"),
+                            idle_seconds)
     old.kill_all()
     wait_for(lambda: not old.machine.has(cluster.vip), "the address to expire")
     command("ip", "link", "set", old.machine.port, "master", "lab")
     old.start()
     wait_for(lambda: old.status("/replica") == 200, f"{old} to return")
     old.start_pooler()
-    return {(client, mode): min(at for number, at in commits if number > epoch) - cut
-            for client in clients for mode, commits in client.commits.items()}
+    return seconds
 
 
 def libpq_clients():

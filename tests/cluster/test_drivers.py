@@ -9,8 +9,12 @@ import psycopg2
 import pytest
 
 import isolation
-from drivers import (JDBC, NODE_MODULES, application_cluster, jdbc_clients, libpq_clients, node_clients, printed,
-                     pull_cable)
+from drivers import (JDBC, NODE_MODULES, Client, application_cluster, jdbc_clients, libpq_clients, node_clients,
+                     printed, pull_cable, write_through)
+from findings import wait_settled
+from processes import wait_for
+
+HAS_JDBC = os.path.exists(JDBC) and shutil.which("javac")
 
 
 @pytest.fixture
@@ -26,7 +30,7 @@ def test_libpq_writes_again_after_a_pulled_cable(cluster):
     pull_cable(cluster, libpq_clients())
 
 
-@pytest.mark.skipif(not os.path.exists(JDBC) or not shutil.which("javac"), reason="needs pgJDBC and a JDK")
+@pytest.mark.skipif(not HAS_JDBC, reason="needs pgJDBC and a JDK")
 def test_pgjdbc_writes_again_after_a_pulled_cable(cluster):
     pull_cable(cluster, jdbc_clients())
 
@@ -34,6 +38,36 @@ def test_pgjdbc_writes_again_after_a_pulled_cable(cluster):
 @pytest.mark.skipif(NODE_MODULES is None, reason="PGQUORUM_TEST_NODE_MODULES is not set")
 def test_node_postgres_writes_again_after_a_pulled_cable(cluster):
     pull_cable(cluster, node_clients())
+
+
+def test_clients_leave_the_pooler_of_a_member_that_is_cut_off(cluster):
+    """It is the first in their strings, and they still reach it: at first as a former primary, then as a standby."""
+    first = wait_settled(cluster)
+    clients = [Client("libpq", "--via=pgbouncer")] + [Client("jdbc", "--via=pgbouncer")] * bool(HAS_JDBC)
+    everyone, own = (printed(cluster, "-f", "uri", "--via=pgbouncer", *more) for more in ((), ("--member", first.name)))
+    assert everyone.startswith(f"postgresql://app@{first.address}:")
+
+    def writes(uri, seconds=0):
+        with contextlib.closing(psycopg2.connect(uri, password=cluster.password)) as connection, connection:
+            connection.cursor().execute("insert into writes select now() from pg_sleep(%s)", (seconds,))
+            return connection.info.host
+
+    def heal():
+        cluster.network.heal(first)
+        wait_settled(cluster)
+        wait_for(first.pooler_is_well, "the pooler to resume")
+        wait_for(lambda: writes(own), "a login")  # PgBouncer remembers one that failed before the pause
+        assert writes(own, seconds=4) == first.address  # its timeouts are as before
+
+    write_through(cluster, clients, first, lambda: cluster.isolate(first))
+    wait_for(lambda: first.value("select pg_is_in_recovery()"), "a read-only server")
+    assert writes(everyone) != first.address
+    heal()
+
+    cluster.isolate(first)
+    wait_for(lambda: first.rest("/patroni")[1]["pgquorum"]["pgbouncer"][0]["state"] == "paused", "the pause")
+    assert writes(everyone) != first.address
+    heal()
 
 
 def test_a_copy_that_waits_for_a_lock_is_ended(cluster):

@@ -14,6 +14,9 @@ from drivers import PooledHost, own_socket_directory
 from findings import wait_settled
 from ports import free_ports
 from processes import wait_for
+from test_join_token import token
+from test_releases import install, use
+from test_reset import reset
 
 
 class Host(PooledHost):
@@ -22,7 +25,8 @@ class Host(PooledHost):
         self.pooler_port, = free_ports(1)
 
     def setup(self, *arguments, **more):
-        return super().setup(*arguments, "--pgbouncer-port", self.pooler_port, **more)
+        port = ["--pgbouncer-port", self.pooler_port] if self.binary == self.cluster.binary else []
+        return super().setup(*arguments, *port, **more)
 
     def pooled(self, **more):
         words = {"host": self.address, "port": self.pooler_port, "dbname": "app", "user": "app", "connect_timeout": 30,
@@ -66,7 +70,7 @@ def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):
         cluster.cli("switchover", "--force")
         new = wait_settled(cluster)
         for _ in range(2):  # the second one changes what is in the files, but not their names
-            cluster.cli("rotate", "--force", "--now")
+            assert "The agents give PgBouncer the password" in cluster.cli("rotate", "--force", "--now").stdout
             for host in cluster.nodes:
                 authority = Path(host.raft, "secrets", "postgresql-ca.crt")
                 assert host.ask(sslmode="verify-full", sslrootcert=authority) == new.pg_port
@@ -76,6 +80,66 @@ def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):
     # The string of the last join leads to the primary too, and names the application.
     with contextlib.closing(psycopg2.connect(cluster.joined[-1]["uri"], password=cluster.password)) as direct:
         assert (direct.info.port, direct.info.dbname, direct.info.user) == (new.pg_port, "app", "app")
+
+
+def test_rules_follow_a_new_member(make_cluster):
+    cluster = created(make_cluster, ("n1",), "--pgbouncer")
+    first, second = *cluster.nodes, Host(cluster, "n2")
+    second.address = "127.0.0.2"
+    second.join(token(first, "create")["token"], "--address", second.address)
+    wait_for(lambda: "127.0.0.2/32" in Path(first.directory, "pgbouncer-hba.conf").read_text(), "its rule")
+
+
+def test_reset_moves_the_passwords_aside(make_cluster):
+    cluster = created(make_cluster, ("n1",), "--pgbouncer")
+    host, = cluster.nodes
+    secrets = host.password(), cluster.password
+    host.stop()
+    moved = {move["to"] for move in reset(host, "--force", "--dissolve")["moved"]}
+    left = [path for path in Path(host.directory).iterdir() if path.is_file() and str(path) not in moved]
+    assert [path for path in left if any(secret in path.read_text() for secret in secrets)] == []
+    assert [path.name for path in left if path.name.startswith("pgbouncer")] == ["pgbouncer.ini"]
+
+    cluster.nodes.clear()
+    made = host.complete("init", "--address", "127.0.0.1", "--ignore-callers", "--database", "app", "--pgbouncer")
+    cluster.password = Path(made["password_file"]).read_text().strip()
+    host.start_pooler()
+    assert cluster.password not in secrets and host.ask() == host.pg_port
+
+
+def test_a_member_of_the_last_release_beside_a_managed_pooler(make_cluster):
+    """During an upgrade. It has no pooler, and those of the others follow it."""
+    cluster = make_cluster(size=0)
+    own_socket_directory()
+    first, second, old = (Host(cluster, name) for name in ("n1", "n2", "n3"))
+    first.binary = second.binary = old.binary = install(cluster, "0.2.0")
+    text = first.complete("init", "--address", "127.0.0.1")["token"]
+    for host in (second, old):
+        host.join(text)
+    cluster.wait_healthy()
+    for host in (first, second):
+        use(host, cluster.binary)
+        cluster.cli("pgbouncer", "setup", "--pgbouncer-port", host.pooler_port, node=host)
+        host.start_pooler()
+    cluster.password = "secret"
+    first.sql("create role app login password 'secret'")
+    first.sql("create database app owner app")
+    uri = cluster.cli("dsn", "-f", "uri", "--via=pgbouncer").stdout
+    assert f"//127.0.0.1:{first.pooler_port},127.0.0.1:{second.pooler_port}/" in uri
+    for leader in (old, second):
+        cluster.wait_quorum()
+        cluster.cli("switchover", "--force", "--candidate", leader.name)
+        for host in (first, second):
+            wait_for(lambda: host.ask() == leader.pg_port and host.pooler_is_well(), f"the pooler of {host}")
+
+
+def test_the_last_release_joins_a_cluster_with_a_managed_pooler(make_cluster):
+    cluster = created(make_cluster, ("n1",), "--pgbouncer")
+    first, old = *cluster.nodes, Host(cluster, "n2")
+    old.binary = install(cluster, "0.2.0")
+    old.join(token(first, "create")["token"])
+    assert cluster.wait_healthy() is first
+    print(old.file().get("pgbouncer"), old.complaints(), cluster.cli("dsn", "-f", "uri", "--via=pgbouncer").stdout)
 
 
 def test_one_command_on_a_running_host(make_cluster):

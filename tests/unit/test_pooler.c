@@ -507,7 +507,7 @@ static void assert_rule(const char *rule, const char *expected)
 {
     char include[] = "/d/databases.ini";
     json_t *dynamic = json_pack("{s:[s]}", "pg_hba", rule), *hosts = json_pack("[s]", "10.0.0.1/32");
-    json_t *files = access_files(&(struct config){.pgbouncer.include_file = include}, dynamic, hosts);
+    json_t *files = access_files(&(struct config){.pgbouncer.include_file = include}, dynamic, hosts, false);
 
     assert_string_equal(strchr(member_text(files, ACCESS_RULES), '\n') + 1, expected);
     json_decref(json_pack("[o, o, o]", files, dynamic, hosts));

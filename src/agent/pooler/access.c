@@ -157,7 +157,7 @@ static void add_settings(struct buf *out, const struct config *config, const jso
     buf_printf(out, "client_tls_ca_file = %s\n", role->sslrootcert != NULL ? role->sslrootcert : cert);
 }
 
-json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts)
+json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off)
 {
     struct buf settings, users, rules;
     json_t *files = NULL;
@@ -166,6 +166,9 @@ json_t *access_files(const struct config *config, const json_t *dynamic, const j
     buf_init(&users, TEXT_MAX);
     buf_init(&rules, TEXT_MAX);
     add_settings(&settings, config, dynamic);
+    /* libpq tries the next host after its connect_timeout of 2 s, but not after an error. pgJDBC needs the error. */
+    if (cut_off)
+        buf_printf(&settings, "query_timeout = 2.5\nclient_idle_timeout = 1\n");
     buf_printf(&users, ";" NOTICE);
     add_quoted(&users, config->postgresql.superuser.username, ' ');
     add_quoted(&users, config->postgresql.superuser.password, '\n');

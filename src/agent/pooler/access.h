@@ -12,7 +12,8 @@
 #define ACCESS_RULES "pgbouncer-hba.conf"
 
 /* Texts by file name, for the directory of the include file. `dynamic` is the cluster's `postgresql` section, and
- * `hosts` the result of member_rules_hosts(). A new reference; NULL when out of memory. */
-json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts);
+ * `hosts` the result of member_rules_hosts(). With `cut_off`, PgBouncer disconnects its clients. A new reference; NULL
+ * when out of memory. */
+json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off);
 
 #endif

@@ -16,6 +16,8 @@ enum {
     MOVING_EVERY_MS = 100,                         /* members fall silent without an event */
     IDLE_EVERY_MS = 5000,
     EXIT_RESUME_MS = 3 * CONSOLE_TIMEOUT_MS, /* an exiting agent tries for so long to resume */
+    ALONE_MS = 2000,                         /* longer than an election, and than a redial after a stall */
+    CUT_OFF_REQUEST = 1,                     /* the IDs of moves are times */
 };
 
 struct poolers {
@@ -27,6 +29,10 @@ struct poolers {
     char primary[NAME_LEN]; /* the member that the include file names */
     uint64_t epoch;         /* of the lock, as last seen */
     uint64_t takeover;      /* as in pooler_input */
+    json_t *dynamic;        /* the cluster's `postgresql` section from which the wanted files were built */
+    bool outdated;          /* something else that they depend on has changed */
+    bool cut_off;           /* see note_cut_off() */
+    uint64_t alone_ms;      /* since when this process has seen neither a majority nor a primary; 0: it does */
     uint64_t wake_ms;
     uint64_t exit_ms; /* an exiting agent gives up then; 0 while it cannot begin to resume */
     bool stopping;
@@ -55,13 +61,21 @@ static const struct member_status *live_status(const struct poolers *p, const st
     return peer != NULL ? peer->status : NULL;
 }
 
-static json_t *wanted_access(const struct poolers *p)
+/* False if the host is no name or address. */
+static bool want_files(struct poolers *p, const char *host, int port)
 {
-    json_t *hosts = member_rules_hosts(agent_state(p->agent));
-    json_t *access = access_files(p->context.config, agent_dynconf(p->agent)->postgresql, hosts);
+    struct driver_context *c = &p->context;
+    bool managed = c->config->pgbouncer.manage_access, set;
+    json_t *hosts = managed ? member_rules_hosts(agent_state(p->agent)) : NULL, *access;
 
+    json_decref(p->dynamic);
+    p->dynamic = json_incref(agent_dynconf(p->agent)->postgresql);
+    access = managed ? access_files(c->config, p->dynamic, hosts, p->cut_off) : NULL;
+    set = include_file_set(&c->wanted, c->config, access, c->loaded_us, host, port);
+    p->outdated = !set || (managed && access == NULL);
     json_decref(hosts);
-    return access;
+    json_decref(access);
+    return set;
 }
 
 static void point_at(struct poolers *p, const struct reports *reports, const struct agent_member *primary)
@@ -69,11 +83,9 @@ static void point_at(struct poolers *p, const struct reports *reports, const str
     struct driver_context *c = &p->context;
     const struct member_status *former = live_status(p, reports, p->primary);
     bool moved = c->wanted.port != primary->port || strcmp(c->wanted.host, primary->host) != 0;
-    json_t *access = c->config->pgbouncer.manage_access ? wanted_access(p) : NULL;
-    bool set = include_file_set(&c->wanted, c->config, access, c->loaded_us, primary->host, primary->port);
+    bool changed = moved || p->outdated || p->dynamic != agent_dynconf(p->agent)->postgresql;
 
-    json_decref(access);
-    if (!set) {
+    if (changed && !want_files(p, primary->host, primary->port)) {
         if (log_changed(&p->bad_host, poolers_now(p), 0, primary->host))
             log_warning(c->log, "PgBouncer cannot be pointed at %s: \"%s\" is not a host name or an IP address",
                         primary->name, primary->host);
@@ -122,6 +134,32 @@ static void note_takeover(struct poolers *p)
         agent_facts(p->agent)->run == PG_RUN_UP && p->primary[0] != '\0' && strcmp(p->primary, lock->holder) != 0 &&
         agent_dynconf(p->agent)->standby_cluster == NULL)
         p->takeover = lock->epoch;
+}
+
+/* Without a majority and without word from a primary for longer than its lease, the route leads to a read-only server or
+ * nowhere. libpq cannot tell: PgBouncer repeats the in_hot_standby of its first login. So a managed pooler is paused
+ * and disconnects its clients, which then try the other hosts. */
+static void note_cut_off(struct poolers *p, const struct reports *reports, uint64_t now_ms)
+{
+    const struct state_lock *lock = &agent_state(p->agent)->lock;
+    const struct dynconf *dynconf = agent_dynconf(p->agent);
+    bool served = lock->phase == LOCK_HELD && serves(live_status(p, reports, lock->holder), lock);
+    bool may = !served && p->context.config->pgbouncer.manage_access && !dynconf->pause && !p->stopping &&
+               dynconf->standby_cluster == NULL && move_request_for(&p->move, false) == 0;
+    bool alone = !agent_quorum(p->agent) && !served, cut_off;
+
+    if (!alone || p->alone_ms == 0)
+        p->alone_ms = alone ? now_ms : 0;
+    cut_off = may && (p->cut_off ||
+                      (alone && now_ms >= p->alone_ms + ALONE_MS && agent_age_ms(p->agent) > dynconf->ttl_ms));
+    if (cut_off == p->cut_off)
+        return;
+    p->cut_off = cut_off;
+    if (cut_off)
+        log_warning(p->context.log, "pausing PgBouncer, so that clients try other hosts: this node reaches neither a "
+                                    "primary nor a majority of the voters");
+    if (p->context.wanted.text != NULL) /* else query_wait_timeout disconnects them */
+        (void)want_files(p, p->context.wanted.host, p->context.wanted.port);
 }
 
 static bool has_successor(const struct reports *reports)
@@ -180,11 +218,13 @@ static void advance_move(struct poolers *p, const struct reports *reports, uint6
 
 static void run_driver(struct poolers *p, struct driver *d, const struct reports *reports, uint64_t now_ms)
 {
+    bool cut_off = p->cut_off && !d->machine.remote;
+    uint64_t request = cut_off ? CUT_OFF_REQUEST : move_request_for(&p->move, d->machine.remote);
     struct pooler_input in = {
         .now_ms = now_ms,
         .drain_timeout_ms = (uint32_t)p->context.config->pgbouncer.drain_timeout_ms,
-        .request = d->retired ? 0 : move_request_for(&p->move, d->machine.remote),
-        .moving = p->move.phase != MOVE_NONE,
+        .request = d->retired ? 0 : request,
+        .moving = p->move.phase != MOVE_NONE || cut_off,
         .route_version = p->context.wanted.version,
         .takeover = p->takeover,
         .claim = d->machine.remote ? reports_claim(reports, d->address, d->claimant) : CLAIM_NONE,
@@ -231,7 +271,8 @@ static void run(struct poolers *p, uint64_t stop_asked)
     reports_read(&reports, agent_dcs(p->agent), now_ms);
     note_takeover(p);
     advance_move(p, &reports, stop_asked);
-    p->wake_ms = now_ms + (p->move.phase != MOVE_NONE ? MOVING_EVERY_MS : IDLE_EVERY_MS);
+    note_cut_off(p, &reports, now_ms);
+    p->wake_ms = now_ms + (p->move.phase != MOVE_NONE || !agent_quorum(p->agent) ? MOVING_EVERY_MS : IDLE_EVERY_MS);
     for (unsigned i = 0; i < p->drivers_nr; i++) {
         run_driver(p, p->drivers[i], &reports, now_ms);
         if (driver_due_ms(p->drivers[i], now_ms) < p->wake_ms)
@@ -257,6 +298,12 @@ uint64_t poolers_due_ms(const struct poolers *p)
 void poolers_touch(struct poolers *p)
 {
     p->context.dirty = true;
+}
+
+void poolers_members_changed(struct poolers *p)
+{
+    p->outdated = true;
+    poolers_touch(p);
 }
 
 bool poolers_may_stop(struct poolers *p, bool first)
@@ -323,6 +370,7 @@ void poolers_reconfigure(struct poolers *p, const struct config *config)
     int port;
 
     p->context.config = config;
+    p->outdated = true;
     p->context.loaded_us = p->context.clock->wall_us(p->context.clock->ctx);
     for (unsigned i = 0; i < p->drivers_nr; i++)
         p->drivers[i]->retired = true;
@@ -362,7 +410,9 @@ void poolers_close(struct poolers *p)
 
 void poolers_free(struct poolers *p)
 {
-    if (p != NULL)
-        include_file_close(&p->context.wanted);
+    if (p == NULL)
+        return;
+    include_file_close(&p->context.wanted);
+    json_decref(p->dynamic);
     free(p);
 }

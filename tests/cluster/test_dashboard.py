@@ -10,6 +10,7 @@ import psycopg2
 import pytest
 
 import isolation
+from findings import InitHost
 from pgbouncers import one_per_node, running, wait_routed
 from pgquorum_cluster import PASSWORD
 from processes import wait_for
@@ -210,6 +211,16 @@ def test_degraded_leaderless_and_stale(shared, page):
     watched.kill_all()
     watched.start()
     page.level("ok", "risk")
+
+
+def test_the_uri_is_that_of_dsn(make_cluster, page):
+    host = InitHost(make_cluster(size=0), "n1")
+    host.complete("init", "--address", "127.0.0.1", "--ignore-callers")
+    host.cluster.cli("edit-config", "--force", "-s", "ttl=10")
+    uri = host.cluster.cli("dsn", "-f", "uri").stdout.strip()
+    assert "sslmode=require" in uri and "tcp_user_timeout=9000" in uri
+    page.open(host)
+    page.shows("#uri", uri)
 
 
 def test_cascade(make_cluster, page):

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 enum { CONNECT_S = 2, /* libpq's minimum */
+       JDBC_CONNECT_S = 1, /* only for TCP's handshake, and pgJDBC may try a lost host twice */
        SILENCE_MIN_S = 2 };
 
 const char *cluster_vip(const struct cluster *c)
@@ -111,7 +112,7 @@ static void write_libpq(struct buf *out, const struct cluster *c, const struct c
     write_escaped(out, "/", dbname, "?");
     buf_printf(out, "connect_timeout=%d&tcp_user_timeout=%d000&keepalives_idle=1&keepalives_interval=1", CONNECT_S,
                (int)(silence_s > SILENCE_MIN_S ? silence_s : SILENCE_MIN_S));
-    if (how->route == VIA_MEMBERS && how->only == NULL)
+    if (how->route == VIA_MEMBERS && how->only == NULL) /* PgBouncer would answer from its cache, right or wrong */
         buf_printf(out, "&target_session_attrs=%s", how->prefer_standby ? "prefer-standby" : "read-write");
 }
 
@@ -121,7 +122,7 @@ static void write_jdbc(struct buf *out, const struct connection *how, const json
     buf_printf(out, "jdbc:postgresql://");
     write_servers(out, servers);
     write_escaped(out, "/", dbname, "?");
-    buf_printf(out, "connectTimeout=%d&tcpKeepAlive=true", CONNECT_S);
+    buf_printf(out, "connectTimeout=%d&tcpKeepAlive=true", JDBC_CONNECT_S);
     if (how->answer_timeout_s != 0)
         buf_printf(out, "&socketTimeout=%u", how->answer_timeout_s);
     if (how->route == VIA_MEMBERS && how->only == NULL)

@@ -10,9 +10,9 @@ public class Writer {
 
     static void write(String url, String mode) throws InterruptedException {
         String last = null;
-        for (;; Thread.sleep(10)) {
+        for (;; Thread.sleep(100)) {
             try (Connection connection = DriverManager.getConnection(url, null, System.getenv("PGPASSWORD"))) {
-                for (;; Thread.sleep(10)) {
+                for (;; Thread.sleep(100)) {
                     ResultSet row = connection.createStatement().executeQuery(System.getenv("INSERT"));
                     row.next();
                     boolean first = last == null;

@@ -8,7 +8,7 @@ async function write(mode) {
   const pool = new Pool({ ...JSON.parse(process.argv[2]), password: process.env.PGPASSWORD });
   const complain = (error) => console.error(`${mode}: ${error}`);
   pool.on("error", complain);
-  for (let last = null; ; await sleep(10)) {
+  for (let last = null; ; await sleep(100)) {
     try {
       const { epoch } = (await pool.query(process.env.INSERT)).rows[0], first = last === null;
       if (epoch !== last) console.log(`${mode} ${last = epoch}`);

@@ -28,10 +28,10 @@ def write(mode):
                         wake.wait()
                     if first and mode == "waiting":
                         cursor.execute(os.environ["WAIT"])
-                    time.sleep(0.01)
+                    time.sleep(0.1)
         except psycopg2.Error as error:
             print(f"{mode}: {error}", file=sys.stderr)
-            time.sleep(0.01)
+            time.sleep(0.1)
 
 
 for name in os.environ["MODES"].split():

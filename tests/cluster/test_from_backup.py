@@ -109,6 +109,17 @@ def test_a_second_cluster_beside_the_original(make_cluster):
         publisher.close()
 
 
+def test_memory_settings_that_do_not_fit_this_host(make_cluster):
+    original = backed_up_cluster(make_cluster, size=1)
+    original.cli("edit-config", "--force", "-p", "shared_buffers=16GB", "-p", "work_mem=64MB")
+    wait_for(lambda: "16GB" in Path(original.nodes[0].data, "patroni.dynamic.json").read_text(), "the copy")
+    backup(original, "now")
+    host = InitHost(make_cluster(size=0), "m1")
+    assert "shared_buffers = 128MB" in host.setup(*INIT, original.repository)["stderr"]  # of --memory=512MB
+    host.complete(*INIT, original.repository, changed=False)
+    assert (host.value("SHOW shared_buffers"), host.value("SHOW work_mem")) == ("128MB", "4MB")
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_as_root_and_interrupted(make_cluster):
     original = backed_up_cluster(make_cluster, size=1)

@@ -52,6 +52,7 @@ target_sources(core PRIVATE
   procedures/rotate.c
   procedures/single_restart.c
   pooler/access.c
+  pooler/cut_off.c
   pooler/include_file.c
   pooler/move.c
   pooler/pooler.c

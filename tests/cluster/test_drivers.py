@@ -4,6 +4,8 @@ import contextlib
 import io
 import os
 import shutil
+import time
+from pathlib import Path
 
 import psycopg2
 import pytest
@@ -52,6 +54,9 @@ def test_clients_leave_the_pooler_of_a_member_that_is_cut_off(cluster):
             connection.cursor().execute("insert into writes select now() from pg_sleep(%s)", (seconds,))
             return connection.info.host
 
+    def pooler():
+        return first.rest("/patroni")[1]["pgquorum"]["pgbouncer"][0]
+
     def heal():
         cluster.network.heal(first)
         wait_settled(cluster)
@@ -65,9 +70,26 @@ def test_clients_leave_the_pooler_of_a_member_that_is_cut_off(cluster):
     heal()
 
     cluster.isolate(first)
-    wait_for(lambda: first.rest("/patroni")[1]["pgquorum"]["pgbouncer"][0]["state"] == "paused", "the pause")
+    wait_for(lambda: pooler()["state"] == "paused", "the pause")
     assert writes(everyone) != first.address
+
+    # A pooler that cannot drop its short timeouts would end every session, so it stays paused.
+    ini = Path(first.directory, "pgbouncer.ini")
+    text = ini.read_text()
+    ini.write_text("[pgbouncer]\nno_such_setting\n" + text)
+    cluster.network.heal(first)
+    wait_for(lambda: "RELOAD" in pooler()["error"], "the failed reload")
+    assert writes(everyone) != first.address and pooler()["state"] == "paused"
+    ini.write_text(text)
     heal()
+
+    # An agent that starts cut off cannot write the timeouts. With a pause alone, queries would hang.
+    first.kill_agent()
+    cluster.isolate(first)
+    first.start()
+    wait_for(first.pooler_is_well, "the agent")
+    time.sleep(5)  # more than ttl
+    assert first.pooler_is_well() and "pausing PgBouncer" not in first.log()
 
 
 def test_a_copy_that_waits_for_a_lock_is_ended(cluster):

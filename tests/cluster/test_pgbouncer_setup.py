@@ -139,7 +139,9 @@ def test_the_last_release_joins_a_cluster_with_a_managed_pooler(make_cluster):
     old.binary = install(cluster, "0.2.0")
     old.join(token(first, "create")["token"])
     assert cluster.wait_healthy() is first
-    print(old.file().get("pgbouncer"), old.complaints(), cluster.cli("dsn", "-f", "uri", "--via=pgbouncer").stdout)
+    cluster.wait_quorum(standbys=1)
+    cluster.cli("switchover", "--force", "--candidate", old.name)
+    wait_for(lambda: first.ask() == old.pg_port and first.pooler_is_well(), "the pooler to follow")
 
 
 def test_one_command_on_a_running_host(make_cluster):

@@ -20,7 +20,7 @@
 enum { MINUTE = 60000, VOTERS = 7, WINDOW_MS = 1000 };
 
 struct work_done {
-    uint64_t decisions, messages, bytes;
+    uint64_t decisions, messages, bytes, entries;
 };
 
 static struct sim world;
@@ -69,12 +69,15 @@ static bool lock_is_free(struct sim *s)
     return dcs_state(sim_candidate(s)->dcs)->lock.phase != LOCK_HELD;
 }
 
-/* Of the busiest node in the second after the change has begun. */
-static struct work_done measure(unsigned members, bool planned, uint64_t *ret_entries)
+static void settle(void)
 {
-    struct work_done most = {0};
+    expect(all_synchronous, "not all became synchronous standbys");
+    sim_run(&world, 1000);
+}
+
+static void open_cluster(unsigned members)
+{
     struct sim_setup setup;
-    struct sim_node *old, *other;
 
     sim_setup_default(&setup);
     setup.nodes = members;
@@ -82,11 +85,18 @@ static struct work_done measure(unsigned members, bool planned, uint64_t *ret_en
     setup.sync_mode = SYNC_QUORUM;
     setup.jitter_ms = 20; /* statuses that arrive in the same millisecond cost one decision anyway */
     sim_open(&world, &setup);
-    expect(all_synchronous, "not all became synchronous standbys");
-    sim_run(&world, 2000);
     world.trace = getenv("SIM_TRACE") != NULL;
+}
+
+/* Of the busiest node in the second after the change has begun. */
+static struct work_done measure(bool planned)
+{
+    struct work_done most = {0};
+    struct sim_node *old, *other;
+
+    settle();
     old = sim_primary(&world);
-    other = &world.nodes[(old->index + 1) % members];
+    other = &world.nodes[(old->index + 1) % world.nodes_nr];
     if (planned) {
         assert_true(sim_switchover(&world, ""));
     } else {
@@ -94,47 +104,65 @@ static struct work_done measure(unsigned members, bool planned, uint64_t *ret_en
         expect(lock_is_free, "the lock was not revoked");
     }
     memset(done, 0, sizeof(done));
-    *ret_entries = dcs_state(other->dcs)->index;
+    most.entries = dcs_state(other->dcs)->index;
     sim_run(&world, WINDOW_MS);
-    *ret_entries = dcs_state(other->dcs)->index - *ret_entries;
-    for (const struct work_done *one = done; one < done + members; one++) {
+    most.entries = dcs_state(other->dcs)->index - most.entries;
+    for (const struct work_done *one = done; one < done + world.nodes_nr; one++) {
         most.decisions = one->decisions > most.decisions ? one->decisions : most.decisions;
         most.messages = one->messages > most.messages ? one->messages : most.messages;
         most.bytes = one->bytes > most.bytes ? one->bytes : most.bytes;
     }
     print_message("%u members: %" PRIu64 " decisions, %" PRIu64 " messages, %" PRIu64 " bytes, %" PRIu64 " entries\n",
-                  members, most.decisions, most.messages, most.bytes, *ret_entries);
+                  world.nodes_nr, most.decisions, most.messages, most.bytes, most.entries);
     assert_string_equal(world.failure, "");
     assert_true(sim_primary(&world) != NULL && sim_primary(&world) != old);
-    sim_close(&world);
     return most;
 }
 
-static void expect_linear(bool planned)
+/* The standbys notice a crash before the primary's agent, so only their next, unchanged answers count. The agent waits
+ * 150 ms for those, and would then choose its successor without the late ones. */
+static void expect_answers_after_a_crash(void)
 {
-    uint64_t few_entries, many_entries;
-    struct work_done few = measure(10, planned, &few_entries), many = measure(30, planned, &many_entries);
+    struct sim_node *old;
+    unsigned waited_ms = 0;
 
-    assert_in_range(many.decisions, 1, few.decisions);
-    assert_in_range(many.messages, 1, few.messages * 29 / 9);
-    assert_in_range(many_entries, 1, 3 * few_entries);
+    settle();
+    old = sim_primary(&world);
+    sim_freeze_agent(old, 100);
+    sim_kill_postgres(old);
+    for (unsigned ms = 0; ms < WINDOW_MS / 2; ms++) {
+        sim_run(&world, 1);
+        waited_ms += strcmp(agent_self(old->agent)->reason_code, "crash_awaits_positions") == 0;
+    }
+    print_message("%u members: waited %u ms for their positions\n", world.nodes_nr, waited_ms);
+    assert_in_range(waited_ms, 1, 145);
 }
 
-static void test_switchover(void **state)
+/* One cluster of each size goes through all changes, since forming it is the slow part. */
+static void test_work_is_linear(void **state)
 {
-    (void)state;
-    expect_linear(true);
-}
+    struct work_done few[2], many[2];
 
-static void test_failover(void **state)
-{
     (void)state;
-    expect_linear(false);
+    for (unsigned members = 10; members <= 30; members += 20) {
+        struct work_done *work = members == 10 ? few : many;
+
+        open_cluster(members);
+        work[0] = measure(true);
+        expect_answers_after_a_crash();
+        work[1] = measure(false);
+        sim_close(&world);
+    }
+    for (unsigned i = 0; i < 2; i++) {
+        assert_in_range(many[i].decisions, 1, few[i].decisions);
+        assert_in_range(many[i].messages, 1, few[i].messages * 29 / 9);
+        assert_in_range(many[i].entries, 1, 3 * few[i].entries);
+    }
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_switchover), cmocka_unit_test(test_failover)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_work_is_linear)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

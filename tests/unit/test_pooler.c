@@ -1,6 +1,7 @@
-/* Every transition of the machines in pooler.h and move.h, and random runs against a model of PgBouncer. */
+/* Every transition of the machines in pooler.h, move.h and cut_off.h, and random runs against a model of PgBouncer. */
 
 #include "agent/pooler/access.h"
+#include "agent/pooler/cut_off.h"
 #include "agent/pooler/include_file.h"
 #include "agent/pooler/move.h"
 #include "agent/pooler/pooler.h"
@@ -501,6 +502,56 @@ static void a_request_is_followed_once(void **state)
     MOVE(m, MOVE_DRAINING, .now_ms = 32, .stop_asked = 9);
 }
 
+/* ---- a member that is cut off ---- */
+
+#define CUT(c, expected, ...)                                        \
+    do {                                                             \
+        cut_off_advance(&(c), &(struct cut_off_input){__VA_ARGS__}); \
+        assert_int_equal((c).phase, expected);                       \
+    } while (0)
+#define ALONE .managed = true, .lease_over = true
+
+static void a_stalled_agent_closes_no_pooler(void **state)
+{
+    struct cut_off c = {0};
+
+    (void)state;
+    CUT(c, CUT_OFF_NONE, .now_ms = 1, .managed = true, .quorum = true, .served = true);
+    CUT(c, CUT_OFF_NONE, ALONE, .now_ms = 10000);
+    CUT(c, CUT_OFF_NONE, ALONE, .now_ms = 11999);
+    CUT(c, CUT_OFF_NONE, ALONE, .now_ms = 12000, .served = true);
+    CUT(c, CUT_OFF_NONE, ALONE, .now_ms = 12001);
+    CUT(c, CUT_OFF_NONE, ALONE, .now_ms = 15000, .quorum = true);
+    CUT(c, CUT_OFF_NONE, ALONE, .now_ms = 16000);
+    CUT(c, CUT_OFF_CLOSED, ALONE, .now_ms = 18000);
+}
+
+static void a_route_that_may_work_stays_open(void **state)
+{
+    struct cut_off c = {.alone_ms = 1};
+
+    (void)state;
+    CUT(c, CUT_OFF_NONE, .now_ms = 9000, .managed = true);
+    CUT(c, CUT_OFF_NONE, .now_ms = 9000, .lease_over = true);
+    CUT(c, CUT_OFF_NONE, ALONE, .now_ms = 9000, .exempt = true);
+    CUT(c, CUT_OFF_NONE, ALONE, .now_ms = 9000, .stopping = true);
+    CUT(c, CUT_OFF_CLOSED, ALONE, .now_ms = 9000);
+    CUT(c, CUT_OFF_NONE, ALONE, .now_ms = 9000, .stopping = true);
+}
+
+static void a_closed_pooler_reopens_without_its_timeouts(void **state)
+{
+    struct cut_off c = {.phase = CUT_OFF_CLOSED}, reopening;
+
+    (void)state;
+    CUT(c, CUT_OFF_CLOSED, .managed = true, .quorum = true, .loaded = true);
+    CUT(c, CUT_OFF_REOPENING, .managed = true, .served = true, .loaded = true); /* the files with the timeouts */
+    CUT(c, CUT_OFF_REOPENING, .managed = true, .served = true);
+    reopening = c;
+    CUT(c, CUT_OFF_NONE, .managed = true, .served = true, .loaded = true);
+    CUT(reopening, CUT_OFF_NONE, .managed = true, .served = true, .stopping = true);
+}
+
 /* ---- files ---- */
 
 static void assert_rule(const char *rule, const char *expected)
@@ -572,6 +623,9 @@ int main(void)
         cmocka_unit_test(the_primary_stops_when_drained_or_late),
         cmocka_unit_test(pause_timeout_counts_from_the_end_of_a_conversion),
         cmocka_unit_test(a_request_is_followed_once),
+        cmocka_unit_test(a_stalled_agent_closes_no_pooler),
+        cmocka_unit_test(a_route_that_may_work_stays_open),
+        cmocka_unit_test(a_closed_pooler_reopens_without_its_timeouts),
         cmocka_unit_test(admits_no_client_that_the_primary_refuses),
         cmocka_unit_test(replaces_only_a_wildcard_that_it_wrote),
     };

@@ -3,6 +3,7 @@
 #include "pgquorum/poolers.h"
 
 #include "access.h"
+#include "cut_off.h"
 #include "move.h"
 #include "pgquorum/member_rules.h"
 #include "report.h"
@@ -16,7 +17,6 @@ enum {
     MOVING_EVERY_MS = 100,                         /* members fall silent without an event */
     IDLE_EVERY_MS = 5000,
     EXIT_RESUME_MS = 3 * CONSOLE_TIMEOUT_MS, /* an exiting agent tries for so long to resume */
-    ALONE_MS = 2000,                         /* longer than an election, and than a redial after a stall */
     CUT_OFF_REQUEST = 1,                     /* the IDs of moves are times */
 };
 
@@ -26,13 +26,12 @@ struct poolers {
     struct driver *drivers[DRIVERS_MAX];
     unsigned drivers_nr;
     struct move move;
+    struct cut_off cut_off;
     char primary[NAME_LEN]; /* the member that the include file names */
     uint64_t epoch;         /* of the lock, as last seen */
     uint64_t takeover;      /* as in pooler_input */
     json_t *dynamic;        /* the cluster's `postgresql` section from which the wanted files were built */
     bool outdated;          /* something else that they depend on has changed */
-    bool cut_off;           /* see note_cut_off() */
-    uint64_t alone_ms;      /* since when this process has seen neither a majority nor a primary; 0: it does */
     uint64_t wake_ms;
     uint64_t exit_ms; /* an exiting agent gives up then; 0 while it cannot begin to resume */
     bool stopping;
@@ -70,7 +69,7 @@ static bool want_files(struct poolers *p, const char *host, int port)
 
     json_decref(p->dynamic);
     p->dynamic = json_incref(agent_dynconf(p->agent)->postgresql);
-    access = managed ? access_files(c->config, p->dynamic, hosts, p->cut_off) : NULL;
+    access = managed ? access_files(c->config, p->dynamic, hosts, p->cut_off.phase == CUT_OFF_CLOSED) : NULL;
     set = include_file_set(&c->wanted, c->config, access, c->loaded_us, host, port);
     p->outdated = !set || (managed && access == NULL);
     json_decref(hosts);
@@ -136,30 +135,41 @@ static void note_takeover(struct poolers *p)
         p->takeover = lock->epoch;
 }
 
-/* Without a majority and without word from a primary for longer than its lease, the route leads to a read-only server or
- * nowhere. libpq cannot tell: PgBouncer repeats the in_hot_standby of its first login. So a managed pooler is paused
- * and disconnects its clients, which then try the other hosts. */
+static bool files_loaded(const struct poolers *p)
+{
+    for (unsigned i = 0; i < p->drivers_nr; i++) {
+        const struct pooler *m = &p->drivers[i]->machine;
+
+        if (!m->remote && !p->drivers[i]->retired)
+            return m->route == ROUTE_LOADED && m->route_version == p->context.wanted.version;
+    }
+    return true;
+}
+
+/* An agent that has seen no primary since its start may have an outdated configuration, so it changes nothing. */
 static void note_cut_off(struct poolers *p, const struct reports *reports, uint64_t now_ms)
 {
     const struct state_lock *lock = &agent_state(p->agent)->lock;
     const struct dynconf *dynconf = agent_dynconf(p->agent);
-    bool served = lock->phase == LOCK_HELD && serves(live_status(p, reports, lock->holder), lock);
-    bool may = !served && p->context.config->pgbouncer.manage_access && !dynconf->pause && !p->stopping &&
-               dynconf->standby_cluster == NULL && move_request_for(&p->move, false) == 0;
-    bool alone = !agent_quorum(p->agent) && !served, cut_off;
+    const struct cut_off_input in = {
+        .now_ms = now_ms,
+        .quorum = agent_quorum(p->agent),
+        .served = lock->phase == LOCK_HELD && serves(live_status(p, reports, lock->holder), lock),
+        .lease_over = agent_age_ms(p->agent) > dynconf->ttl_ms,
+        .managed = p->context.config->pgbouncer.manage_access && p->context.wanted.text != NULL,
+        .exempt = dynconf->pause || dynconf->standby_cluster != NULL || move_request_for(&p->move, false) != 0,
+        .stopping = p->stopping,
+        .loaded = files_loaded(p),
+    };
+    bool was_closed = p->cut_off.phase == CUT_OFF_CLOSED;
 
-    if (!alone || p->alone_ms == 0)
-        p->alone_ms = alone ? now_ms : 0;
-    cut_off = may && (p->cut_off ||
-                      (alone && now_ms >= p->alone_ms + ALONE_MS && agent_age_ms(p->agent) > dynconf->ttl_ms));
-    if (cut_off == p->cut_off)
+    cut_off_advance(&p->cut_off, &in);
+    if (was_closed == (p->cut_off.phase == CUT_OFF_CLOSED))
         return;
-    p->cut_off = cut_off;
-    if (cut_off)
+    if (!was_closed)
         log_warning(p->context.log, "pausing PgBouncer, so that clients try other hosts: this node reaches neither a "
                                     "primary nor a majority of the voters");
-    if (p->context.wanted.text != NULL) /* else query_wait_timeout disconnects them */
-        (void)want_files(p, p->context.wanted.host, p->context.wanted.port);
+    (void)want_files(p, p->context.wanted.host, p->context.wanted.port);
 }
 
 static bool has_successor(const struct reports *reports)
@@ -218,12 +228,12 @@ static void advance_move(struct poolers *p, const struct reports *reports, uint6
 
 static void run_driver(struct poolers *p, struct driver *d, const struct reports *reports, uint64_t now_ms)
 {
-    bool cut_off = p->cut_off && !d->machine.remote;
-    uint64_t request = cut_off ? CUT_OFF_REQUEST : move_request_for(&p->move, d->machine.remote);
+    bool cut_off = p->cut_off.phase != CUT_OFF_NONE && !d->machine.remote && !d->retired;
+    uint64_t request = d->retired ? 0 : move_request_for(&p->move, d->machine.remote);
     struct pooler_input in = {
         .now_ms = now_ms,
         .drain_timeout_ms = (uint32_t)p->context.config->pgbouncer.drain_timeout_ms,
-        .request = d->retired ? 0 : request,
+        .request = request == 0 && cut_off ? CUT_OFF_REQUEST : request,
         .moving = p->move.phase != MOVE_NONE || cut_off,
         .route_version = p->context.wanted.version,
         .takeover = p->takeover,

@@ -508,8 +508,8 @@ static void dcs_run_status(struct dcs *d, uint64_t now_ms)
     d->status_now = false;
 }
 
-/* Each decision reads all members, so one for each status would be quadratic work. After a report the next one waits for
- * a time that grows with the members, and is 0 for three. Only the lock holder's changes never wait. */
+/* Each decision reads all members, so one for each status would be quadratic work. After a report the next one waits
+ * for a time that grows with the members, and is 0 for three. Only the lock holder's changes never wait. */
 static void dcs_run_arrived(struct dcs *d, uint64_t now_ms)
 {
     const struct peer_info *list;

@@ -76,7 +76,7 @@ def test_clients_leave_the_pooler_of_a_member_that_is_cut_off(cluster):
     # A pooler that cannot drop its short timeouts would end every session, so it stays paused.
     ini = Path(first.directory, "pgbouncer.ini")
     text = ini.read_text()
-    ini.write_text("[pgbouncer]\nno_such_setting\n" + text)
+    ini.write_text("a syntax error\n" + text)
     cluster.network.heal(first)
     wait_for(lambda: "RELOAD" in pooler()["error"], "the failed reload")
     assert writes(everyone) != first.address and pooler()["state"] == "paused"

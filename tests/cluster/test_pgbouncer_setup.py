@@ -139,6 +139,7 @@ def test_the_last_release_joins_a_cluster_with_a_managed_pooler(make_cluster):
     old.binary = install(cluster, "0.2.0")
     old.join(token(first, "create")["token"])
     assert cluster.wait_healthy() is first
+    first.start_pooler()
     cluster.wait_quorum(standbys=1)
     cluster.cli("switchover", "--force", "--candidate", old.name)
     wait_for(lambda: first.ask() == old.pg_port and first.pooler_is_well(), "the pooler to follow")

@@ -38,6 +38,8 @@ class ChangeConfiguration(Order):
 
     def begin(self):
         value = self.random.choice([{"loop_wait": self.random.randint(1, 3)}, {"ttl": self.random.randint(2, TTL_MAX)}])
+        if "ttl" in value and self.lab.ttl < 1:  # the run stays below a second
+            value["ttl"] = self.lab.ttl if value["ttl"] < TTL_MAX else 0.75
         return self.ask_anyone("/config", "PATCH", value)[1]
 
 

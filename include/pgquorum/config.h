@@ -199,7 +199,12 @@ void yaml_dump(const json_t *value, struct buf *out);
 /* Can a node be called that? At most NAME_LEN - 1 bytes, no slashes, no control characters. */
 bool config_name_valid(const char *name);
 
+enum { WATCHDOG_TTL_MIN_MS = 2000 };
+bool config_watchdog_required(const struct config_watchdog *watchdog);
 /* Is the watchdog required, although a device's timeout of whole seconds does not fit into this ttl? */
 bool config_watchdog_forbids_ttl(const struct config_watchdog *watchdog, uint32_t ttl_ms);
+/* Why this node refuses the fraction in that ttl; NULL if it does not, or there is none. */
+struct dynconf;
+const char *config_fractional_ttl_problem(const struct config *config, const struct dynconf *dynconf);
 
 #endif

@@ -10,8 +10,12 @@
 
 enum sync_mode { SYNC_OFF, SYNC_ON, SYNC_QUORUM };
 
+enum { FRACTIONAL_TTL_MIN_MS = 500, FRACTIONAL_TTL_MAX_MS = 3600000, FRACTIONAL_TTL_FORMAT = 3 };
+
 struct dynconf {
     uint32_t ttl_ms, loop_wait_ms, retry_timeout_ms; /* 3000, 1000, 1000; retry <= ttl */
+    uint32_t fractional_ttl_ms; /* 0: none. Only the lease uses it; ttl_ms is then the next whole second */
+    const char *ttl_problem;    /* why ttl is rounded, as before 0.3.0, although it has a fraction; else NULL */
     uint64_t maximum_lag_on_failover;                /* bytes, 1048576 */
     int64_t maximum_lag_on_syncnode;                 /* bytes, -1 off */
     unsigned max_timelines_history;                  /* 0 = all */
@@ -52,6 +56,13 @@ int dynconf_parse(const char *text, size_t len, struct dynconf *ret, struct buf 
                   char *errmsg);
 void dynconf_close(struct dynconf *d);
 
+/* The length of the lease in a cluster of this command format (S59). The format only rises, so under one version of the
+ * configuration the lease never grows, as rule T2 requires. */
+static inline uint32_t dynconf_lease_ms(const struct dynconf *d, uint32_t format)
+{
+    return d->fractional_ttl_ms != 0 && format >= FRACTIONAL_TTL_FORMAT ? d->fractional_ttl_ms : d->ttl_ms;
+}
+
 /* A setting that is off unless the configuration names it, so that an upgrade changes no cluster's behaviour. A bootstrap
  * stores it in the first configuration, where members of earlier releases keep and ignore it. */
 struct dynconf_default {
@@ -83,6 +94,7 @@ bool dynconf_merge(json_t *target, const json_t *patch);
  * integer). False when it is no such value (configuration.md section 12). */
 bool value_parse_int(const json_t *value, const char *base_unit, int64_t *ret);
 bool value_parse_int_text(const char *text, const char *base_unit, int64_t *ret);
+bool value_parse_ms(const json_t *value, int64_t *ret); /* seconds unless it has a unit: 0.5, "500ms" */
 bool value_parse_bool(const json_t *value, bool *ret);
 
 #endif

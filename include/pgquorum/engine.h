@@ -94,6 +94,8 @@ int engine_propose(struct engine *e, const void *bytes, size_t len, engine_cb cb
 int engine_change(struct engine *e, const struct engine_configuration *next, engine_cb cb, void *ctx,
                   char *errmsg);
 int engine_transfer(struct engine *e, uint64_t id);
+/* Replace the library's timers, which are those of engine_config at first. engine_due_ms() may change. */
+void engine_set_timers(struct engine *e, uint32_t election_timeout_ms, uint32_t heartbeat_ms);
 
 enum engine_state engine_state(const struct engine *e);
 uint64_t engine_leader_id(const struct engine *e); /* 0 unknown */

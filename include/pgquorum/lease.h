@@ -204,6 +204,23 @@ void lease_taker_answer(struct lease_taker *t, uint64_t id, uint64_t epoch, uint
 void lease_taker_proposed(struct lease_taker *t);
 uint64_t lease_taker_due_ms(const struct lease_taker *t);
 
+/* ---- placement: a holder that leads Raft passes that on, so that its loss needs no election (L18) ---- */
+struct placement_facts {
+    uint64_t epoch; /* in which this node holds a running lease and leads Raft; 0: it does not */
+    uint32_t ttl_ms, election_timeout_ms;
+    unsigned voters_nr;
+    unsigned connected_nr; /* of the other voters */
+    bool has_successor;    /* one of them could lead as well as this node */
+};
+struct lease_placement {
+    uint64_t epoch;    /* of the attempts */
+    uint64_t since_ms; /* a transfer has been of use since then; 0: it is not */
+    uint64_t tried_ms;
+    unsigned tries;
+};
+/* True: transfer Raft leadership now. Call at least once for each renewal. */
+bool lease_placement_run(struct lease_placement *p, const struct placement_facts *f, uint64_t now_ms);
+
 /* ---- wire ---- */
 void lease_renew_encode(const struct lease_renew *m, struct buf *out);
 int lease_renew_decode(struct reader *r, struct lease_renew *ret);

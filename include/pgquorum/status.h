@@ -210,6 +210,7 @@ struct member_status {
     char *repository; /* what it last saw of the backups (backup/repository.c), with "version" and perhaps "error" */
     bool lent;                        /* as in struct pg_facts; at any time */
     uint64_t stop_lsn; /* in a major upgrade's conversion: the checkpoint at which it has stopped cleanly; else 0 */
+    bool watchdog_required;
 };
 
 void member_status_init(struct member_status *s);

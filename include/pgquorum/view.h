@@ -82,6 +82,7 @@ struct ha_lock { /* as applied */
     bool ours; /* held or sealed under our name and incarnation */
     char holder[NAME_LEN];
     uint64_t epoch;
+    uint32_t ttl_ms;
     uint64_t grant_lsn;  /* the holder's position when it got the lock */
     uint64_t holder_lsn; /* its greatest position known to anybody who answered */
     uint32_t reserved_timeline; /* for a promotion in this epoch; 0 none, it takes the lock anew */
@@ -135,6 +136,7 @@ struct ha_config {
     char replicatefrom[NAME_LEN]; /* "" the leader */
     bool has_backup;              /* a replica method works without a leader */
     bool use_pg_rewind, replace_on_diverged, replace_on_rewind_failure;
+    const char *ttl_problem; /* config_fractional_ttl_problem() */
 };
 
 struct ha_local { /* what bears on this node's fitness to lead */

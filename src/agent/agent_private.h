@@ -74,5 +74,6 @@ bool agent_holds(const struct agent *a); /* held, ours, and the guard's page agr
  * record keeps the greatest of the epoch. A raised one counts from the first renewal that asked for it: a fifth of it
  * may be more than what is left of the old lease. */
 uint32_t agent_ttl_ms(const struct agent *a);
+uint32_t agent_configured_ttl_ms(const struct agent *a); /* dynconf_lease_ms() in this cluster */
 
 #endif

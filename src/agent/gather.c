@@ -90,6 +90,8 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->silent_ms = from->status_ms + sync_silence_ms(a->dynconf.ttl_ms);
     p->sync_usable = st->state == PG_RUNNING && st->role == ROLE_REPLICA && !st->nosync && v->now_ms < p->silent_ms &&
                      (v->now_ms >= a->sync.let_go_ms || strcmp(p->name, a->sync.let_go) != 0);
+    if (st->watchdog_required && a->dynconf.ttl_ms < WATCHDOG_TTL_MIN_MS)
+        p->sync_usable = false; /* it could neither lead nor vote, and would block the others' election */
     p->sync_priority = st->sync_priority;
     p->streaming = st->streaming;
     p->restores = st->in_archive_recovery;
@@ -161,6 +163,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     memcpy(v->lock.holder, lock->holder, sizeof(v->lock.holder));
     v->lock.ours = lock->phase != LOCK_FREE && strcmp(lock->holder, v->name) == 0 &&
                    lock->incarnation == dcs_identity(a->cfg.dcs)->incarnation;
+    v->lock.ttl_ms = lock->ttl_ms;
     v->lock.grant_lsn = lock->grant_lsn;
     v->lock.unenforced = lock->unenforced;
     v->lock.deposed = state_holder_deposed(s);
@@ -338,6 +341,7 @@ void agent_gather(const struct agent *a, struct ha_view *v)
                        (a->slots.memory.suspect || v->pg->copies_timeline < v->pg->timeline);
     v->config.may_bootstrap = c->bootstrap != NULL;
     v->config.initdb_barred = !c->raft.auto_bootstrap && v->raft.founders_nr != 1 && !config_bootstrap_restores(c);
+    v->config.ttl_problem = config_fractional_ttl_problem(c, &a->dynconf);
     v->config.initial_primary = config_is_initial_primary(c);
     v->config.initial_primary_other = c->raft.initial_primary != NULL && !v->config.initial_primary;
     v->config.nostream = c->tags.nostream;
@@ -351,7 +355,8 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     v->local.guard_dead = !a->cfg.guard.alive(a->cfg.guard.ctx);
     v->local.job_runs = (v->pg->lent || v->transition.heir[0] != 0) && gather_job_runs(a);
     v->local.watchdog_failed =
-        v->local.guard_dead || (a->cfg.watchdog.feed != NULL && !a->cfg.watchdog.usable(a->cfg.watchdog.ctx));
+        v->local.guard_dead || (!c->witness && config_watchdog_forbids_ttl(&c->watchdog, a->dynconf.ttl_ms)) ||
+        (a->cfg.watchdog.feed != NULL && !a->cfg.watchdog.usable(a->cfg.watchdog.ctx));
     v->config.witness = c->witness;
     v->asked.stop = a->requests.stopping;
     v->asked.stop_ms = a->requests.stop_asked_ms;

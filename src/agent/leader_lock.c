@@ -48,7 +48,7 @@ void agent_take_lock(struct agent *a, const struct ha_view *v, const struct ha_p
     snprintf(c.grant.name, sizeof(c.grant.name), "%s", v->name);
     c.grant.incarnation = dcs_identity(a->cfg.dcs)->incarnation;
     c.grant.epoch = v->lock.epoch + 1;
-    c.grant.ttl_ms = a->dynconf.ttl_ms;
+    c.grant.ttl_ms = agent_configured_ttl_ms(a);
     c.grant.timeline = plan->timeline;
     c.grant.lsn = plan->lsn;
     c.grant.override = plan->override;

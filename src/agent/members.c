@@ -175,10 +175,15 @@ uint64_t agent_lease_left_ms(const struct agent *a)
     return until_ms > now_ms ? until_ms - now_ms : 0;
 }
 
+uint32_t agent_configured_ttl_ms(const struct agent *a)
+{
+    return dynconf_lease_ms(&a->dynconf, dcs_state(a->cfg.dcs)->cluster.format);
+}
+
 uint32_t agent_ttl_ms(const struct agent *a)
 {
     uint32_t recorded_ms = dcs_state(a->cfg.dcs)->lock.ttl_ms, running_ms = dcs_lease_ttl(a->cfg.dcs);
-    uint32_t ttl_ms = a->dynconf.ttl_ms;
+    uint32_t ttl_ms = agent_configured_ttl_ms(a);
     struct guard_facts page;
 
     if (running_ms == 0) {

@@ -208,6 +208,7 @@ static const struct field fields[] = {
     URGENT(rotation, FIELD_OBJECT),
     URGENT(lent, FIELD_BOOL),
     URGENT(stop_lsn, FIELD_U64),
+    URGENT(watchdog_required, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

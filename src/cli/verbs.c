@@ -34,6 +34,7 @@ static const struct cli_option init_options[] = {
     {0, "vip", "ADDRESS/PREFIX", "A virtual IP that follows the primary"},
     {0, "allow", "NETWORK", "Also admit clients from there, such as 10.1.0.0/16. May be repeated"},
     {0, "locale", "LOCALE", "The locale of a new database; default C.UTF-8"},
+    {0, "ttl", "SECONDS", "Replace a lost host after about this time, from 0.5; default 3"},
     {0, "ignore-callers", NULL, "Do not check whether an existing cluster expects a member at this address"},
     SETUP_OPTIONS,
     OPTIONS_END,

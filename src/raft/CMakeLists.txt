@@ -22,6 +22,7 @@ target_sources(core PRIVATE
   lease/lease_voter.c
   lease/lease_holder.c
   lease/lease_taker.c
+  lease/lease_placement.c
   lease/lease_wire.c)
 add_library(raftdcs STATIC
   storage/storage.c
@@ -52,5 +53,6 @@ add_library(raftdcs STATIC
   dcs_frames.c
   dcs_format.c
   dcs_strangers.c
+  dcs_placement.c
   dcs_lease.c)
 target_link_libraries(raftdcs PUBLIC base dep_raft)

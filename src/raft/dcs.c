@@ -671,6 +671,7 @@ void dcs_run(struct dcs *d)
     dcs_run_no_space(d, now_ms);
     dcs_run_holder(d, now_ms);
     dcs_run_taker(d, now_ms);
+    dcs_run_placement(d, now_ms);
     dcs_run_member(d, now_ms);
     dcs_run_moved(d, now_ms);
     if (!d->identity_writing)

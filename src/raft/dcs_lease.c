@@ -123,12 +123,14 @@ int dcs_propose_as_leader(struct dcs *d, const struct command *c, engine_cb cb)
 }
 
 /* Until when a new Raft leader does not take the lock away; 0: no such moment. At most half a ttl: an
- * election that follows a dead host is over by then, so that no failover waits for it. */
+ * election that follows a dead host is over by then, so that no failover waits for it. Below a second,
+ * the election itself takes most of the lease. */
 static uint64_t dcs_taker_patience_ms(const struct dcs *d)
 {
-    uint32_t patience_ms = d->state.lock.ttl_ms / 2;
+    uint32_t ttl_ms = d->state.lock.ttl_ms;
+    uint32_t patience_ms = ttl_ms < 1000 ? lease_renew_every_ms(ttl_ms) + PEERS_LATE_MS : ttl_ms / 2;
 
-    if (d->leading_since_ms == 0)
+    if (d->leading_since_ms == 0 || ttl_ms == 0)
         return 0;
     return d->leading_since_ms + (patience_ms > TAKER_PATIENCE_MS ? TAKER_PATIENCE_MS : patience_ms);
 }

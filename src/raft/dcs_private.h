@@ -53,6 +53,7 @@ struct dcs {
     struct lease_voter voter_lease;
     struct lease_holder holder_lease;
     struct lease_taker taker;
+    struct lease_placement placement;
     struct dcs_members members;
     bool counted;
 
@@ -147,6 +148,10 @@ void dcs_run_strangers(struct dcs *d);
 
 /* engine_propose for a valid encoded command. ERR_BUSY while its format may not enter the log. */
 int dcs_append(struct dcs *d, const uint8_t *bytes, size_t len, engine_cb cb);
+
+/* ---- dcs_placement.c ---- */
+
+void dcs_run_placement(struct dcs *d, uint64_t now_ms);
 
 /* ---- dcs_lease.c ---- */
 

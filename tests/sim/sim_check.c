@@ -533,6 +533,20 @@ static void note_lock(struct sim *s, const struct state_lock *lock)
     s->stats.situations[lock->released ? SIM_FAILOVER_BY_RELEASE : SIM_FAILOVER_BY_SEAL]++;
 }
 
+/* S58 and S59, before the new lock record is noted. Clocks differ by 1 %. */
+static void check_fractional_ttl(struct sim *s, const struct state *state)
+{
+    const struct sim_check *c = s->check;
+    bool taken = state->lock.granted_index == state->index && c->lock.epoch != 0 && !c->lock.released;
+
+    if (state->lock.ttl_ms % 1000 != 0 && state->cluster.format < FRACTIONAL_TTL_FORMAT)
+        sim_fail(s, "S59: the lease has a fraction of a second, and older releases may still join");
+    if (taken && !(c->sync.active && state_sync_has(state, state->lock.holder)) &&
+        s->world.now_ms + 10 + c->lock.ttl_ms < c->freed_ms + 1000)
+        sim_fail(s, "S58: %s is not synchronous, and got the lock %" PRIu64 " ms after a lease of %" PRIu32 " ms",
+                 state->lock.holder, s->world.now_ms - c->freed_ms, c->lock.ttl_ms);
+}
+
 /* Somebody applied what nobody had applied before. */
 static void check_newest(struct sim_node *n, const struct state *state)
 {
@@ -558,6 +572,7 @@ static void check_newest(struct sim_node *n, const struct state *state)
         sync_admission(state, state->lock.holder) > state->sync.version)
         sim_fail(s, "S13: %s was elected as synchronous after it had lost its Raft directory", state->lock.holder);
     c->failover_requested = state->request.id != 0 && state->request.kind == REQUEST_FAILOVER;
+    check_fractional_ttl(s, state);
     note_lock(s, &state->lock);
     sim_restore_applied(s, state);
     c->lock = state->lock;

@@ -414,7 +414,7 @@ static bool freeze(struct sim *s, const struct sim_item *item, struct sim_node *
 {
     if (!n->up || sim_frozen(n))
         return false;
-    s->stats.situations[SIM_FROZEN_PAST_LEASE] += n->pg.open && item->ms > s->setup.ttl_s * UINT64_C(1000);
+    s->stats.situations[SIM_FROZEN_PAST_LEASE] += n->pg.open && item->ms > s->setup.ttl_ms;
     sim_freeze(n, item->ms);
     return true;
 }
@@ -648,7 +648,9 @@ static bool ordered(struct sim *s, const struct sim_item *item, struct sim_node 
     case SIM_FAULT_PAUSE:
         undo_later(s, item, UNDO_PAUSE, n->index, 0);
         return sim_configure(n, "{\"pause\": true}");
-    case SIM_FAULT_TTL:
+    case SIM_FAULT_TTL: /* a cluster that began with a fraction mostly returns to it */
+        if (s->setup.ttl_ms % 1000 != 0 && item->number <= 3)
+            return set(n, "ttl", json_real(s->setup.ttl_ms / 1000.0));
         return set(n, "ttl", json_integer((json_int_t)item->number));
     case SIM_FAULT_LOOP_WAIT:
         return set(n, "loop_wait", json_integer((json_int_t)item->number));

@@ -26,6 +26,7 @@ static const char usage[] =
     "  --first A     with --minutes or --hours: the first seed\n"
     "  --jobs N      processes (default: one per core)\n"
     "  --small       only seeds with up to three nodes, and ttl and heartbeat no shorter than by default\n"
+    "  --fractional  only seeds with ttl 0.5\n"
     "  --first-failure  explore no further than to the first seed that fails\n"
     "  --complete    fail when a listed situation was never reached, or in less than 1,000 cluster-hours and 700,000 faults\n"
     "  --shrink      with --seed or --scenario: print the smallest scenario that fails alike\n"
@@ -37,7 +38,7 @@ struct options {
     double minutes, hours;
     const char *scenario;
     unsigned jobs;
-    bool one, range, quiet, trace, complete, shrink, plan, digest, first_failure, small;
+    bool one, range, quiet, trace, complete, shrink, plan, digest, first_failure, small, fractional;
 };
 
 struct failed {
@@ -128,7 +129,15 @@ static bool is_small(uint64_t seed)
 
     sim_setup_default(&usual);
     sim_setup_draw(&setup, seed);
-    return setup.nodes <= usual.nodes && setup.ttl_s >= usual.ttl_s && setup.heartbeat_ms >= usual.heartbeat_ms;
+    return setup.nodes <= usual.nodes && setup.ttl_ms >= usual.ttl_ms && setup.heartbeat_ms >= usual.heartbeat_ms;
+}
+
+static bool is_fractional(uint64_t seed)
+{
+    struct sim_setup setup;
+
+    sim_setup_draw(&setup, seed);
+    return setup.ttl_ms % 1000 != 0;
 }
 
 static void work(struct shared *shared, unsigned worker, const struct options *o, double until)
@@ -143,7 +152,7 @@ static void work(struct shared *shared, unsigned worker, const struct options *o
             (o->hours > 0 && (double)atomic_load(&shared->world_ms) >= o->hours * 3600000) ||
             atomic_load(&shared->failures_nr) >= FAILURES_MAX)
             return;
-        if (o->small && !is_small(seed))
+        if ((o->small && !is_small(seed)) || (o->fractional && !is_fractional(seed)))
             continue;
         atomic_store(&shared->workers[worker].seed, seed);
         explore_seed(shared, worker, o, seed);
@@ -364,7 +373,8 @@ static bool parse_flag(const char *arg, struct options *o)
         bool *flag;
     } flags[] = {{"--quiet", &o->quiet},   {"--trace", &o->trace}, {"--complete", &o->complete},
                  {"--shrink", &o->shrink}, {"--plan", &o->plan},   {"--digest", &o->digest},
-                 {"--first-failure", &o->first_failure}, {"--small", &o->small}};
+                 {"--first-failure", &o->first_failure}, {"--small", &o->small},
+                 {"--fractional", &o->fractional}};
 
     for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
         if (strcmp(arg, flags[i].name) == 0) {

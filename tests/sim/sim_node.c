@@ -683,7 +683,9 @@ static void make_config(struct sim_node *n)
     c->tags.nofailover = c->witness || (setup->nofailover >> n->index & 1) != 0;
     c->tags.failover_priority = 1;
     c->tags.sync_priority = 1;
-    c->bootstrap = json_pack("{s:{s:i, s:i, s:i, s:b, s:s, s:b, s:b}}", "dcs", "ttl", (int)setup->ttl_s,
+    c->bootstrap = json_pack("{s:{s:o, s:i, s:i, s:b, s:s, s:b, s:b}}", "dcs", "ttl",
+                             setup->ttl_ms % 1000 == 0 ? json_integer(setup->ttl_ms / 1000)
+                                                       : json_real(setup->ttl_ms / 1000.0),
                              "loop_wait", (int)setup->loop_wait_s, "retry_timeout",
                              (int)setup->retry_timeout_s, "crash_handover", (int)setup->crash_handover,
                              "synchronous_mode", sim_sync_mode_name(setup->sync_mode), "synchronous_mode_strict",

@@ -97,7 +97,7 @@ static unsigned draw_target(struct draw *d)
 /* Log-uniform from a tenth of a lease to seven: short ones pass unnoticed, long ones cost the lease. */
 static uint64_t draw_length(struct draw *d)
 {
-    uint64_t ms = d->setup->ttl_s * 100;
+    uint64_t ms = d->setup->ttl_ms / 10;
 
     for (unsigned n = (unsigned)below(d, 7); n > 0; n--)
         ms = ms * 9 / 5;
@@ -162,7 +162,7 @@ static struct sim_item draw_item(struct draw *d, uint64_t at_ms)
     if (item.fault == SIM_FAULT_DISK_STALL || item.fault == SIM_FAULT_DISK_STALL_ALL)
         item.ms = 100 + below(d, 10000);
     if (sim_fault_family(item.fault) == SIM_FAMILY_STALL && below(d, 16) == 0)
-        item.ms = d->setup->ttl_s * (5000 + below(d, 5001));
+        item.ms = d->setup->ttl_ms * (5000 + below(d, 5001)) / 1000;
     return item;
 }
 
@@ -182,7 +182,7 @@ static uint64_t draw_chain(struct draw *d, struct sim_plan *plan, uint64_t at_ms
             item.delay_ms = below(d, 3) == 0 ? 0 : below(d, 300);
         }
         sim_plan_add(plan, &item);
-        at_ms += below(d, d->setup->ttl_s * 400);
+        at_ms += below(d, d->setup->ttl_ms * 2 / 5);
     }
     return at_ms;
 }
@@ -191,7 +191,7 @@ static uint64_t draw_chain(struct draw *d, struct sim_plan *plan, uint64_t at_ms
 
 static uint64_t percent_of_ttl(struct draw *d, unsigned from, unsigned to)
 {
-    return d->setup->ttl_s * 10 * (from + below(d, to - from + 1));
+    return d->setup->ttl_ms / 100 * (from + below(d, to - from + 1));
 }
 
 static void tell(struct sim_plan *plan, uint64_t at_ms, enum sim_fault fault, unsigned target, unsigned second,
@@ -398,7 +398,7 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
     fill_pool(&d);
     end_ms = plan->setup.safety_s * UINT64_C(1000);
     rests = below(&d, 2) == 0; /* half of the plans give it time to heal in between */
-    rest_ms = 5 * plan->setup.ttl_s * UINT64_C(1000) + 5000;
+    rest_ms = UINT64_C(5) * plan->setup.ttl_ms + 5000;
     for (;;) {
         struct sim_item item;
 

@@ -24,7 +24,7 @@ void sim_setup_default(struct sim_setup *setup)
     *setup = (struct sim_setup){
         .seed = 1,
         .nodes = 3,
-        .ttl_s = 3,
+        .ttl_ms = 3000,
         .loop_wait_s = 1,
         .retry_timeout_s = 1,
         .election_ms = 500,
@@ -134,7 +134,7 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     sim_setup_default(setup);
     setup->seed = seed;
     setup->nodes = PICK(&state, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7);
-    setup->ttl_s = PICK(&state, 1, 2, 3, 3, 3, 4, 5, 7, 10);
+    setup->ttl_ms = 1000 * PICK(&state, 1, 2, 3, 3, 3, 4, 5, 7, 10);
     setup->loop_wait_s = PICK(&state, 1, 1, 1, 2, 5);
     setup->retry_timeout_s = PICK(&state, 1, 1, 2);
     setup->election_ms = PICK(&state, 300, 500, 500, 500, 1000);
@@ -159,6 +159,8 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     if (setup->nodes > 1)
         setup->sync_mode = (enum sync_mode)PICK(&state, SYNC_OFF, SYNC_OFF, SYNC_OFF, SYNC_ON, SYNC_QUORUM);
     setup->sync_strict = setup->sync_mode != SYNC_OFF && draw(&state, 3) == 0;
+    if (setup->sync_mode != SYNC_OFF && setup->ttl_ms <= 2000 && seed % 3 != 0)
+        setup->ttl_ms = 500;
     setup->slots = draw(&state, 4) == 0;
     setup->whole_log = draw(&state, 4) == 0 ? 1u << draw(&state, setup->nodes) : 0;
     setup->weights[SIM_FAMILY_MEMBERS] = PICK(&state, 0, 0, 3, 10);
@@ -170,7 +172,7 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
 
 /* ---- as text ---- */
 
-enum form { FORM_NUMBER, FORM_SEED, FORM_BOOL, FORM_SYNC, FORM_END };
+enum form { FORM_NUMBER, FORM_SECONDS, FORM_SEED, FORM_BOOL, FORM_SYNC, FORM_END };
 
 static const struct {
     const char *key;
@@ -179,7 +181,7 @@ static const struct {
 } fields[] = {
     {"seed", FORM_SEED, offsetof(struct sim_setup, seed)},
     {"nodes", FORM_NUMBER, offsetof(struct sim_setup, nodes)},
-    {"ttl_s", FORM_NUMBER, offsetof(struct sim_setup, ttl_s)},
+    {"ttl_s", FORM_SECONDS, offsetof(struct sim_setup, ttl_ms)},
     {"loop_wait_s", FORM_NUMBER, offsetof(struct sim_setup, loop_wait_s)},
     {"retry_timeout_s", FORM_NUMBER, offsetof(struct sim_setup, retry_timeout_s)},
     {"election_ms", FORM_NUMBER, offsetof(struct sim_setup, election_ms)},
@@ -228,6 +230,9 @@ void sim_setup_print(const struct sim_setup *setup, FILE *out)
         case FORM_NUMBER:
             fprintf(out, "%u\n", *(const unsigned *)at);
             break;
+        case FORM_SECONDS:
+            fprintf(out, "%g\n", *(const unsigned *)at / 1000.0);
+            break;
         case FORM_SEED:
             fprintf(out, "%" PRIu64 "\n", *(const uint64_t *)at);
             break;
@@ -269,6 +274,9 @@ static bool read_field(struct sim_setup *setup, unsigned field, const char *valu
     case FORM_NUMBER:
         *(unsigned *)at = (unsigned)number;
         return whole && number <= UINT32_MAX;
+    case FORM_SECONDS:
+        *(unsigned *)at = number <= 3600 ? (unsigned)(strtod(value, &end) * 1000 + 0.5) : 0;
+        return *end == 0 && *(unsigned *)at != 0;
     case FORM_SEED:
         *(uint64_t *)at = number;
         return whole;

@@ -41,7 +41,7 @@ enum sim_end {
 struct sim_setup {
     uint64_t seed;
     unsigned nodes;
-    unsigned ttl_s, loop_wait_s, retry_timeout_s;
+    unsigned ttl_ms, loop_wait_s, retry_timeout_s;
     unsigned election_ms, heartbeat_ms;
     unsigned latency_ms, jitter_ms, loss_permille; /* of every link, each way */
     unsigned disk_ms;                              /* longest time of a write that is not stalled */

@@ -74,7 +74,7 @@ void sim_init(struct sim *s, uint64_t seed, unsigned nodes_nr, unsigned ttl_s)
     sim_setup_default(&setup);
     setup.seed = seed;
     setup.nodes = nodes_nr;
-    setup.ttl_s = ttl_s;
+    setup.ttl_ms = ttl_s * 1000;
     sim_open(s, &setup);
 }
 

@@ -234,11 +234,152 @@ static void test_lost_standby_is_replaced_within_ttl(void **state)
     }
 }
 
+static struct sim_node *raft_leader(struct sim *s)
+{
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        if (s->nodes[i].agent_up && engine_state(dcs_engine(s->nodes[i].dcs)) == ENGINE_LEADER)
+            return &s->nodes[i];
+    }
+    return NULL;
+}
+
+static bool primary_leads_raft(struct sim *s)
+{
+    return raft_leader(s) != NULL && raft_leader(s) == sim_primary(s);
+}
+
+/* With the timers of production. */
+static void open_quorum(struct sim *s, uint64_t seed, unsigned ttl_ms, unsigned witnesses)
+{
+    struct sim_setup setup;
+
+    sim_setup_default(&setup);
+    setup.seed = seed;
+    setup.ttl_ms = ttl_ms;
+    setup.heartbeat_ms = 200;
+    setup.sync_mode = SYNC_QUORUM;
+    setup.witnesses = witnesses;
+    sim_open(s, &setup);
+    s->trace = getenv("SIM_TRACE") != NULL;
+    expect_complete(s, 0);
+    sim_run(s, 10000);
+    assert_int_equal(dcs_state(sim_primary(s)->dcs)->lock.ttl_ms, ttl_ms);
+}
+
+static void give_primary_raft_leadership(struct sim *s)
+{
+    struct sim_node *leader = raft_leader(s);
+
+    if (leader != sim_primary(s)) {
+        struct engine *engine = (struct engine *)(uintptr_t)dcs_engine(leader->dcs);
+
+        assert_int_equal(engine_transfer(engine, dcs_identity(sim_primary(s)->dcs)->id), 0);
+        sim_touch(leader);
+    }
+    assert_true(sim_until(s, 1000, primary_leads_raft));
+}
+
+/* L18: once, only where an election would delay a failover, and without harm to the primary. */
+static void test_raft_leadership_leaves_the_primary(void **state)
+{
+    static const unsigned ttls_ms[] = {500, 1000, 3000};
+    static struct sim s;
+
+    (void)state;
+    for (unsigned i = 0; i < 6; i++) {
+        struct sim_node *primary;
+        uint64_t life, term;
+
+        open_quorum(&s, i + 1, ttls_ms[i / 2], i % 2 == 0 ? 0 : 4);
+        primary = sim_primary(&s);
+        life = primary->pg.life;
+        give_primary_raft_leadership(&s);
+        term = engine_term(dcs_engine(primary->dcs));
+        sim_run(&s, MINUTE);
+        assert_string_equal(s.failure, "");
+        assert_int_equal(primary_leads_raft(&s), ttls_ms[i / 2] == 3000);
+        assert_int_equal(engine_term(dcs_engine(primary->dcs)), term + (ttls_ms[i / 2] != 3000));
+        assert_true(sim_primary(&s) == primary && primary->pg.life == life);
+        sim_close(&s);
+    }
+}
+
+static uint64_t watched_epoch;
+
+static bool lock_is_granted(struct sim *s)
+{
+    return raft_leader(s) != NULL && dcs_state(raft_leader(s)->dcs)->lock.epoch > watched_epoch;
+}
+
+/* In virtual time, from the loss of the host to the next grant, whichever node leads Raft. */
+static void test_half_a_second(void **state)
+{
+    static struct sim s;
+    uint64_t total_ms[2] = {0};
+
+    (void)state;
+    for (unsigned seed = 1; seed <= 2 * SEEDS; seed++) {
+        uint64_t lost_ms;
+
+        open_quorum(&s, seed, 500, 0);
+        assert_false(primary_leads_raft(&s));
+        if (seed % 2 == 1)
+            give_primary_raft_leadership(&s);
+        sim_run(&s, 300 + seed * 7);
+        watched_epoch = dcs_state(sim_primary(&s)->dcs)->lock.epoch;
+        lost_ms = s.world.now_ms;
+        sim_power_off(sim_primary(&s));
+        assert_true(sim_until(&s, 5000, lock_is_granted));
+        total_ms[seed % 2] += s.world.now_ms - lost_ms;
+        assert_true(sim_until(&s, 5000, sim_writable));
+        assert_string_equal(s.failure, "");
+        sim_close(&s);
+    }
+    assert_in_range(total_ms[0] / SEEDS, 400, 550);
+    assert_in_range(total_ms[1] / SEEDS, 400, 620);
+}
+
+/* Its file got past the refusals: the agent was restarted with it, or has joined. */
+static void test_required_watchdog_blocks_no_failover(void **state)
+{
+    static struct sim s;
+    struct sim_node *primary, *requiring;
+
+    (void)state;
+    open_quorum(&s, 1, 500, 0);
+    primary = sim_primary(&s);
+    requiring = &s.nodes[(primary->index + 1) % 3];
+    requiring->config.watchdog.mode = 2;
+    sim_run(&s, 10000);
+    sim_power_off(primary);
+    assert_true(sim_until(&s, 5000, sim_writable));
+    assert_ptr_not_equal(sim_primary(&s), requiring);
+    sim_close(&s);
+}
+
+/* S59: a configuration that no API has checked, such as that of a backup. */
+static void test_fraction_ends_with_the_synchronous_mode(void **state)
+{
+    static struct sim s;
+
+    (void)state;
+    open_quorum(&s, 1, 500, 0);
+    assert_true(sim_configure(sim_primary(&s), "{\"synchronous_mode\": false}"));
+    sim_run(&s, 2000);
+    assert_string_equal(s.failure, "");
+    assert_int_equal(dcs_state(sim_primary(&s)->dcs)->lock.ttl_ms, 1000);
+    sim_close(&s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_primary_goes_on), cmocka_unit_test(test_storage_timeout),
                                        cmocka_unit_test(test_lowered_ttl_takes_effect),
                                        cmocka_unit_test(test_lost_standby_is_replaced_within_ttl),
+                                       cmocka_unit_test(test_raft_leadership_leaves_the_primary),
+                                       cmocka_unit_test(test_half_a_second),
+                                       cmocka_unit_test(test_required_watchdog_blocks_no_failover),
+                                       cmocka_unit_test(test_fraction_ends_with_the_synchronous_mode),
                                        cmocka_unit_test(test_member_slots_ttl),
                                        cmocka_unit_test(test_copies_after_member_slots_ttl)};
 

@@ -18,7 +18,7 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_CAUGHT_UP };
+enum { COMMAND_LAST = COMMAND_FORMAT_3 };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
@@ -32,6 +32,7 @@ static void sample(enum command_type type, struct command *c)
     c->sequence = 42;
     switch (type) {
     case COMMAND_NOOP:
+    case COMMAND_FORMAT_3:
         break;
     case COMMAND_CLUSTER:
         memcpy(c->cluster.cluster_id, "0123456789abcdef", 16);

@@ -242,6 +242,34 @@ static void test_ordered(void **unused)
     assert_false(decide(&s).override);
 }
 
+/* S58 */
+static void test_late_fencing(void **unused)
+{
+    struct scene s;
+
+    (void)unused;
+    scene_free(&s, 0);
+    s.v.lock.ttl_ms = 500;
+    s.v.lock.leaderless_ms = NOW - 499;
+    assert_true(takes(&s));
+    s.v.sync.active = false;
+    assert_false(takes(&s));
+    s.v.sync.active = true;
+    s.v.request = (struct state_request){.id = 7, .kind = REQUEST_FAILOVER, .candidate = "n1", .author = "x"};
+    s.v.cluster.request_due = true;
+    assert_false(takes(&s));
+    assert_int_equal(decide(&s).code, REASON_election_awaits_fencing);
+    assert_int_equal(decide(&s).wake_ms, NOW + 1);
+    s.v.lock.released = true;
+    assert_true(takes(&s));
+    s.v.lock.released = false;
+    s.v.lock.ttl_ms = 1000;
+    assert_true(takes(&s));
+    s.v.lock.ttl_ms = 500;
+    s.v.lock.leaderless_ms--;
+    assert_true(takes(&s));
+}
+
 static void test_opens_only_when_ready(void **unused)
 {
     struct scene s;
@@ -320,6 +348,7 @@ int main(void)
         cmocka_unit_test(test_votes_that_do_not_count),
         cmocka_unit_test(test_no_votes_needed),
         cmocka_unit_test(test_ordered),
+        cmocka_unit_test(test_late_fencing),
         cmocka_unit_test(test_opens_only_when_ready),
         cmocka_unit_test(test_failover_needs_enough),
         cmocka_unit_test(test_standby_asks_to_be_released),

@@ -517,6 +517,46 @@ static void test_merge_copies(void **state)
     json_decref(second);
 }
 
+/* S59 */
+static void test_fractional_ttl(void **unused)
+{
+    static const struct {
+        const char *ttl, *rest;
+        uint32_t older_format_ms, lease_ms;
+        const char *problem;
+    } cases[] = {
+        {"0.5", "\"quorum\"", 1000, 500, NULL},
+        {"\"750ms\"", "true", 1000, 750, NULL},
+        {"\"1.4\"", "true", 2000, 1400, NULL},
+        {"2.0", "false", 2000, 2000, NULL},
+        {"0.5", "false", 1000, 1000, "needs synchronous_mode"},
+        {"2.5", "false", 2000, 2000, "needs synchronous_mode"},
+        {"0.5", "true, \"standby_cluster\": {\"host\": \"h\"}", 1000, 1000, "standby cluster"},
+        {"0.499", "true", 1000, 1000, "0.5 to 3600"},
+        {"3600.4", "true", 3600000, 3600000, "0.5 to 3600"},
+    };
+
+    (void)unused;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        char text[200], errmsg[ERRMSG_LEN];
+        struct buf warnings;
+        struct dynconf d;
+
+        snprintf(text, sizeof(text), "{\"ttl\": %s, \"synchronous_mode\": %s}", cases[i].ttl, cases[i].rest);
+        buf_init(&warnings, 1000);
+        assert_int_equal(dynconf_parse(text, strlen(text), &d, &warnings, errmsg), 0);
+        assert_int_equal(dynconf_lease_ms(&d, 2), cases[i].older_format_ms);
+        assert_int_equal(dynconf_lease_ms(&d, 3), cases[i].lease_ms);
+        assert_int_equal(d.ttl_problem != NULL, cases[i].problem != NULL);
+        if (cases[i].problem == NULL)
+            assert_int_equal(warnings.len, 0);
+        else
+            assert_non_null(strstr(buf_cstr(&warnings), cases[i].problem));
+        buf_close(&warnings);
+        dynconf_close(&d);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_defaults),
@@ -535,6 +575,7 @@ int main(void)
                                        cmocka_unit_test(test_postgresql),
                                        cmocka_unit_test(test_truncations),
                                        cmocka_unit_test(test_merge),
+                                       cmocka_unit_test(test_fractional_ttl),
                                        cmocka_unit_test(test_merge_copies)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);

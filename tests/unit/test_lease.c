@@ -903,6 +903,35 @@ static void test_wire(void **unused)
     buf_close(&b);
 }
 
+static unsigned transfers_in_a_minute(struct lease_placement *p, struct placement_facts f, uint64_t from_ms)
+{
+    unsigned n = 0;
+
+    for (uint64_t ms = 0; ms < 60000; ms += 100)
+        n += lease_placement_run(p, &f, from_ms + ms);
+    return n;
+}
+
+/* L18, with a leadership that always returns at once. */
+static void test_placement(void **unused)
+{
+    static const struct placement_facts useless[] = {
+        {0, 500, 500, 3, 2, true}, {4, 2000, 500, 3, 2, true}, {4, 500, 500, 2, 1, true},
+        {4, 500, 500, 3, 1, true}, {4, 500, 500, 3, 2, false},
+    };
+    struct placement_facts f = {4, 500, 500, 3, 2, true};
+    struct lease_placement p = {0};
+
+    (void)unused;
+    for (size_t i = 0; i < sizeof(useless) / sizeof(useless[0]); i++)
+        assert_int_equal(transfers_in_a_minute(&(struct lease_placement){0}, useless[i], 1000), 0);
+    assert_int_equal(transfers_in_a_minute(&p, f, 1000), 5); /* after 1, 3, 7, 15 and 31 s */
+    assert_int_equal(transfers_in_a_minute(&p, f, 61000), 1);
+    f.epoch++;
+    assert_false(lease_placement_run(&p, &f, 200000));
+    assert_true(lease_placement_run(&p, &f, 201000));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -931,6 +960,7 @@ int main(void)
         cmocka_unit_test(test_taker_pause),
         cmocka_unit_test(test_taker_since),
         cmocka_unit_test(test_wire),
+        cmocka_unit_test(test_placement),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

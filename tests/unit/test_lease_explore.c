@@ -926,7 +926,7 @@ static void failsafe_join(struct world *w)
 
 static void world_start(struct world *w, uint64_t seed, enum mutant mutant, bool failsafe)
 {
-    static const uint32_t ttls[] = {200, 400, 800, 1600};
+    static const uint32_t ttls[] = {200, 500, 800, 1600};
     static const uint64_t delays[] = {0, 1, 4, 15, 60};
 
     memset(w, 0, sizeof *w);

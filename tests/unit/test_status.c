@@ -67,6 +67,7 @@ static void fill(struct member_status *s)
     s->procedure_version = 23;
     s->lent = true;
     s->stop_lsn = 24;
+    s->watchdog_required = true;
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
     s->job = strdup("{\"kind\":\"backup\"}");

@@ -49,7 +49,7 @@ void agent_hold(struct agent *a, const struct ha_view *v)
     assert(page.epoch == v->lock.epoch);
     assert(!page.released);
     agent_note(a, (struct ha_event){.kind = EVENT_HOLDING});
-    dcs_lease_hold(a->cfg.dcs, v->lock.epoch, a->dynconf.ttl_ms, page.armed ? page.until_ms : 0);
+    dcs_lease_hold(a->cfg.dcs, v->lock.epoch, agent_configured_ttl_ms(a), page.armed ? page.until_ms : 0);
 }
 
 /* The deadline is not enforced any more only when our own word for it was accepted, and no word of ours to

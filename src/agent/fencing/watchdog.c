@@ -52,15 +52,21 @@ static int real_set_timeout(int fd, int *seconds)
     return ioctl(fd, WDIOC_SETTIMEOUT, seconds);
 }
 
+/* The nearest second: a margin is at least one, so the timeout still ends within the lease. */
+static int ttl_s(uint32_t ttl_ms)
+{
+    return (int)((ttl_ms + 500) / 1000);
+}
+
 /* It leaves no timeout, or no moment at which feeding would keep the reset within the lease. */
 static bool margin_unusable(const struct config_watchdog *config, uint32_t ttl_ms)
 {
-    return config->safety_margin == 0 || config->safety_margin >= (int)(ttl_ms / 1000);
+    return config->safety_margin == 0 || config->safety_margin >= ttl_s(ttl_ms);
 }
 
 int watchdog_timeout_s(const struct config_watchdog *config, uint32_t ttl_ms)
 {
-    int ttl = (int)(ttl_ms / 1000), margin = config->safety_margin;
+    int ttl = ttl_s(ttl_ms), margin = config->safety_margin;
 
     if (margin == -1)
         return ttl / 2;
@@ -137,8 +143,8 @@ static bool configure(struct watchdog *w, int wanted_s, uint32_t ttl_ms)
     w->timeout_s = seconds;
     w->parked = false;
     if (margin_unusable(w->config, ttl_ms))
-        log_warning(w->log, "watchdog.safety_margin %d does not fit ttl %u; using the default margin",
-                    w->config->safety_margin, ttl_ms / 1000);
+        log_warning(w->log, "watchdog.safety_margin %d does not fit ttl %g; using the default margin",
+                    w->config->safety_margin, ttl_ms / 1000.0);
     trace_event(w->trace, "wd.arm", "\"seconds\":%d", seconds);
     log_info(w->log, "watchdog %s: resets this machine when it is not fed for %d s", w->config->device, seconds);
     return true;

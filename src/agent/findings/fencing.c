@@ -15,6 +15,9 @@ void judge_own_fencing(struct judgement *j, const struct judge_input *in)
         judgement_pass(j, v->name, "%s: the watchdog is armed, with a timeout of %d s", v->name, w->timeout_s);
     else if (judge_informed(in) && w->minimum_ttl_s > (int)(v->dynconf->ttl_ms / 1000))
         FINDING_ADD(j, watchdog_needs_ttl, v->name, v->name, w->minimum_ttl_s, w->minimum_ttl_s);
+    else if (judge_informed(in) && v->local.watchdog_failed && !v->local.guard_dead &&
+             v->dynconf->ttl_ms < WATCHDOG_TTL_MIN_MS)
+        FINDING_ADD(j, watchdog_needs_ttl, v->name, v->name, WATCHDOG_TTL_MIN_MS / 1000, WATCHDOG_TTL_MIN_MS / 1000);
     else if (strcmp(w->state, "failed") == 0)
         FINDING_ADD(j, watchdog_failed, v->name, v->name, w->error);
     else if (v->lock.ours)

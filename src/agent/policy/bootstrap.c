@@ -58,6 +58,10 @@ static void formation_empty(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_cannot_bootstrap, v->config.nofailover ? DETAIL_nofailover : DETAIL_no_bootstrap_section);
         return;
     }
+    if (v->config.ttl_problem != NULL && v->cluster.config_version == 0) {
+        say(plan, REASON_bootstrap_ttl_refused, v->config.ttl_problem);
+        return;
+    }
     if (v->config.initdb_barred) {
         say(plan, REASON_initdb_barred);
         return;

@@ -13,6 +13,7 @@ enum {
     RELEASED_WAIT_MS = 2000,  /* after our own release: let the successor come up before we start */
     NO_LEADER_MS = 10000,     /* then an empty node may be restored without one */
     STOP_RELEASE_MS = 3000,   /* orderly stop without a quorum: give up on the release */
+    SAFE_TTL_MS = 1000,       /* the shortest lease that is allowed without a synchronous mode */
 };
 
 /* ---- the lock is free ---- */
@@ -265,6 +266,21 @@ static void decide_foreign_data(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_system_id_mismatch, v->name, v->cluster.system_id, v->pg->system_id);
 }
 
+/* S58. A lease below a second leaves fencing too little margin. That costs no commit as long as the successor comes from
+ * the synchronous set. Any other successor of a holder that has not released the lock waits out the whole second. */
+static void await_late_fencing(const struct ha_view *v, struct ha_plan *plan)
+{
+    bool synchronous = v->sync.active && !plan->override && v->transition.heir[0] == 0;
+    uint64_t until_ms = v->lock.leaderless_ms + SAFE_TTL_MS - v->lock.ttl_ms;
+
+    if (!(plan->also & HA_TAKE_LOCK) || v->lock.ttl_ms == 0 || v->lock.ttl_ms >= SAFE_TTL_MS || v->lock.released ||
+        synchronous || v->now_ms >= until_ms)
+        return;
+    plan->also &= ~(unsigned)HA_TAKE_LOCK;
+    wake_at(plan, until_ms);
+    say(plan, REASON_election_awaits_fencing, v->lock.holder);
+}
+
 void ha_decide(const struct ha_view *v, struct ha_plan *plan)
 {
     bool held_elsewhere;
@@ -319,6 +335,7 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         decide_without_lock(v, plan);
     }
     decide_hang(v, plan);
+    await_late_fencing(v, plan);
 
     /* Whatever is added above. */
     assert(plan->role != HA_PROMOTE || (v->lease.valid && v->lock.ours));

@@ -1,6 +1,7 @@
 /* Loads the local configuration. All problems are reported at once, not only the first. */
 #include "loading.h"
 #include "pgquorum/config_opener.h"
+#include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
 
 #include <assert.h>
@@ -98,7 +99,19 @@ void config_free(struct config *config)
     free(config);
 }
 
+bool config_watchdog_required(const struct config_watchdog *watchdog)
+{
+    return watchdog->mode == 2;
+}
+
 bool config_watchdog_forbids_ttl(const struct config_watchdog *watchdog, uint32_t ttl_ms)
 {
-    return watchdog->mode == 2 && ttl_ms < 2000;
+    return config_watchdog_required(watchdog) && ttl_ms < WATCHDOG_TTL_MIN_MS;
+}
+
+const char *config_fractional_ttl_problem(const struct config *config, const struct dynconf *dynconf)
+{
+    if (dynconf->fractional_ttl_ms != 0 && config_watchdog_required(&config->watchdog))
+        return "a fractional value is not allowed with watchdog.mode required";
+    return dynconf->ttl_problem;
 }

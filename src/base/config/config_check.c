@@ -295,7 +295,7 @@ static void check_dcs(struct loading *l)
         dcs_warnings(l, buf_cstr(&warnings));
         if (config_watchdog_forbids_ttl(&l->config->watchdog, dynconf.ttl_ms))
             config_problem(l, "watchdog.mode",
-                           "a watchdog cannot be required with ttl 1; expected ttl 2 or more in "
+                           "a watchdog cannot be required with a ttl below 2; expected 2 or more in "
                            "bootstrap.dcs, or mode automatic");
         dynconf_close(&dynconf);
     }

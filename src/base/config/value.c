@@ -192,7 +192,8 @@ static bool scale(const struct decimal *number, int64_t numerator, int64_t denom
     return true;
 }
 
-bool value_parse_int_text(const char *text, const char *base_unit, int64_t *ret)
+/* The result counts `parts` for each base unit. */
+static bool parse_text(const char *text, const char *base_unit, int64_t parts, int64_t *ret)
 {
     const struct unit *unit, *base;
     const char *end;
@@ -207,30 +208,43 @@ bool value_parse_int_text(const char *text, const char *base_unit, int64_t *ret)
     while (end > text && is_space(end[-1]))
         end--;
     if (end == text)
-        return scale(&number, 1, 1, ret);
+        return scale(&number, parts, 1, ret);
     if (base_unit == NULL || !split_base_unit(base_unit, &multiple, &base))
         return false;
     unit = find_unit(text, (size_t)(end - text));
     if (unit == NULL || unit->kind != base->kind)
         return false;
-    return scale(&number, unit->factor, multiple * base->factor, ret);
+    return scale(&number, unit->factor * parts, multiple * base->factor, ret);
+}
+
+bool value_parse_int_text(const char *text, const char *base_unit, int64_t *ret)
+{
+    return parse_text(text, base_unit, 1, ret);
+}
+
+static bool parse_value(const json_t *value, const char *base_unit, int64_t parts, int64_t *ret)
+{
+    char text[64];
+
+    if (json_is_integer(value))
+        return !__builtin_mul_overflow(json_integer_value(value), parts, ret);
+    if (json_is_real(value)) {
+        snprintf(text, sizeof(text), "%.15g", json_real_value(value));
+        return parse_text(text, base_unit, parts, ret);
+    }
+    if (json_is_string(value) && json_string_length(value) == strlen(json_string_value(value)))
+        return parse_text(json_string_value(value), base_unit, parts, ret);
+    return false;
 }
 
 bool value_parse_int(const json_t *value, const char *base_unit, int64_t *ret)
 {
-    char text[64];
+    return parse_value(value, base_unit, 1, ret);
+}
 
-    if (json_is_integer(value)) {
-        *ret = json_integer_value(value);
-        return true;
-    }
-    if (json_is_real(value)) {
-        snprintf(text, sizeof(text), "%.15g", json_real_value(value));
-        return value_parse_int_text(text, base_unit, ret);
-    }
-    if (json_is_string(value) && json_string_length(value) == strlen(json_string_value(value)))
-        return value_parse_int_text(json_string_value(value), base_unit, ret);
-    return false;
+bool value_parse_ms(const json_t *value, int64_t *ret)
+{
+    return parse_value(value, "s", 1000, ret);
 }
 
 bool value_parse_bool(const json_t *value, bool *ret)

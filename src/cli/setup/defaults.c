@@ -3,6 +3,7 @@
 #include "init.h"
 
 #include "pgquorum/authority.h"
+#include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
 #include "pgquorum/utf8.h"
 
@@ -70,6 +71,32 @@ const char *defaults_scope(const struct setup *s)
     return cli_text(s->cli, "scope") != NULL ? cli_text(s->cli, "scope") : "main";
 }
 
+/* NULL without --ttl, or if its value is out of range. */
+static json_t *chosen_ttl(const struct setup *s)
+{
+    json_t *text = json_string(cli_text(s->cli, "ttl"));
+    int64_t ms = 0;
+    bool valid = value_parse_ms(text, &ms) && ms >= FRACTIONAL_TTL_MIN_MS && ms <= FRACTIONAL_TTL_MAX_MS;
+
+    json_decref(text);
+    if (!valid)
+        return NULL;
+    return ms % 1000 == 0 ? json_integer(ms / 1000) : json_real((double)ms / 1000);
+}
+
+static int check_ttl(struct setup *s)
+{
+    json_t *ttl = chosen_ttl(s);
+    bool valid = ttl != NULL;
+
+    json_decref(ttl);
+    if (!valid)
+        return setup_fail(s, SETUP_USAGE, "--ttl: expected 0.5 to 3600 seconds");
+    if (cli_flag(s->cli, "adopt") || cli_flag(s->cli, "from-backup"))
+        return setup_fail(s, SETUP_USAGE, "--ttl is for a new database; set it afterwards with `pgquorum edit-config`");
+    return 0;
+}
+
 int defaults_check_flags(struct setup *s)
 {
     const char *scope = defaults_scope(s), *vip = cli_text(s->cli, "vip"), *network;
@@ -85,7 +112,7 @@ int defaults_check_flags(struct setup *s)
         if (!is_network(network))
             return setup_fail(s, SETUP_USAGE, "--allow: expected a network such as 10.1.0.0/16, not '%s'", network);
     }
-    return 0;
+    return cli_flag(s->cli, "ttl") ? check_ttl(s) : 0;
 }
 
 static const char *chosen_locale(const struct setup *s)
@@ -145,6 +172,8 @@ json_t *defaults_description(struct setup *s, const char *replicator)
     json_object_set_new(section_at(config, "bootstrap.dcs.postgresql"), "use_pg_rewind", json_true());
     json_object_set_new(section_at(config, "bootstrap.dcs"), "auto_reinit_per_day", json_integer(4));
     json_object_set_new(section_at(config, "raft"), "auto_reseed", json_true());
+    if (cli_flag(s->cli, "ttl"))
+        json_object_set_new(section_at(config, "bootstrap.dcs"), "ttl", chosen_ttl(s));
     if (vip != NULL)
         json_object_set_new(section_at(config, "vip"), "address", json_string(vip));
     if (cli_flag(s->cli, "pgbouncer"))

@@ -1,4 +1,5 @@
 #include "cli/internal.h"
+#include "pgquorum/dynconf.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -411,6 +412,21 @@ void refusals_print(const struct cluster *c, FILE *out)
                 member_text(caller, "address"), member_text(caller, "refused"));
 }
 
+/* As the nodes take it once all are upgraded. */
+static uint32_t configured_ttl_ms(const struct cluster *c)
+{
+    char *text = json_dumps(json_object_get(c->state, "config"), JSON_COMPACT), errmsg[ERRMSG_LEN];
+    uint32_t ttl_ms = UINT32_MAX;
+    struct dynconf parsed;
+
+    if (text != NULL && dynconf_parse(text, strlen(text), &parsed, NULL, errmsg) == 0) {
+        ttl_ms = dynconf_lease_ms(&parsed, FRACTIONAL_TTL_FORMAT);
+        dynconf_close(&parsed);
+    }
+    free(text);
+    return ttl_ms;
+}
+
 static void footer_print(const struct cluster *c, FILE *out)
 {
     const json_t *scheduled = json_object_get(c->document, "scheduled_switchover");
@@ -419,7 +435,7 @@ static void footer_print(const struct cluster *c, FILE *out)
     const json_t *restore = json_object_get(c->document, "restore");
     const json_t *lock = json_object_get(c->state, "lock");
     json_int_t lock_ttl_ms = json_integer_value(json_object_get(lock, "ttl_ms"));
-    int64_t ttl = cluster_setting(c, "ttl", 3) < 1 ? 1 : cluster_setting(c, "ttl", 3); /* as the nodes take it */
+    uint32_t ttl_ms = configured_ttl_ms(c);
 
     const json_t *member;
     size_t i;
@@ -456,9 +472,9 @@ static void footer_print(const struct cluster *c, FILE *out)
         if (member_text(scheduled, "to")[0] != '\0')
             fprintf(out, "%24s: %s\n", "to", member_text(scheduled, "to"));
     }
-    if (cluster_leader(c) != NULL && lock_ttl_ms > ttl * 1000)
-        fprintf(out, " ttl %d, %d until the longer leases have expired and all members are upgraded\n", (int)ttl,
-                (int)(lock_ttl_ms / 1000));
+    if (cluster_leader(c) != NULL && lock_ttl_ms > ttl_ms)
+        fprintf(out, " ttl %.7g, %.7g until the longer leases have expired and all members are upgraded\n",
+                ttl_ms / 1000.0, (double)lock_ttl_ms / 1000);
     if (json_is_true(json_object_get(lock, "abandoned")))
         fprintf(out, " PostgreSQL of %s may still accept writes: its agent was stopped in maintenance mode\n",
                 member_text(lock, "holder"));

@@ -23,6 +23,7 @@ enum { POLL_MS = 50,
 /* What the agent's REST API shows. All empty if it does not answer. */
 struct report {
     bool answered, holds_lock, sees_leader, failsafe;
+    bool short_lease; /* below a second, and enforced */
     int64_t epoch;
     char version[NAME_LEN], server_started[NAME_LEN], task[CLI_TEXT_LEN];
 };
@@ -49,6 +50,9 @@ static struct report ask_through(const struct restart *r, const char *socket_dir
         status = json_loads(buf_cstr(&call.answer), 0, NULL);
     ours = json_object_get(status, "pgquorum");
     if (ours != NULL) {
+        json_int_t ttl_ms = json_integer_value(json_object_get(ours, "fractional_ttl_ms"));
+
+        report.short_lease = ttl_ms != 0 && ttl_ms < 1000 && !json_is_true(json_object_get(status, "pause"));
         report.answered = true;
         report.holds_lock = call.status == 200;
         report.sees_leader = !json_is_true(json_object_get(status, "cluster_unlocked"));
@@ -160,6 +164,9 @@ static int restart(struct restart *r)
     if (r->before.failsafe && !cli_flag(cli, "force"))
         return cli_error(cli, "the agent was not restarted, because failsafe mode is active and the primary would "
                               "stop: try again when a majority of the voters is back, or add --force");
+    if (r->before.holds_lock && r->before.short_lease && !cli_flag(cli, "force"))
+        return cli_error(cli, "the agent was not restarted, because a ttl below a second leaves too little time and "
+                              "the primary would stop: pause the cluster or switch over first, or add --force");
     if (local_agent_pid(cli) != r->agent.pid)
         return cli_error(cli, "the agent has ended meanwhile");
     if (kill(r->agent.pid, SIGKILL) != 0)

@@ -101,6 +101,40 @@ static bool config_allowed(struct config_op *c, const char *stored)
     return false;
 }
 
+static const char *member_requiring_watchdog(const struct http *h)
+{
+    struct agent_member members[MEMBERS_MAX];
+    unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
+
+    for (unsigned i = 0; i < n; i++) {
+        if (members[i].status != NULL && members[i].status->watchdog_required)
+            return members[i].status->name;
+    }
+    return NULL;
+}
+
+/* A ttl that is stored already does not block other changes. */
+static bool ttl_refused(const struct http *h, const struct dynconf *next, char errmsg[ERRMSG_LEN])
+{
+    const struct dynconf *now = agent_dynconf(h->agent);
+    bool same = json_equal(json_object_get(now->document, "ttl"), json_object_get(next->document, "ttl"));
+    bool new_fraction = next->fractional_ttl_ms != 0 && next->fractional_ttl_ms != now->fractional_ttl_ms;
+    const char *requiring = new_fraction ? member_requiring_watchdog(h) : NULL;
+    char why_not[REASON_LEN];
+
+    if (next->ttl_problem != NULL && (!same || now->ttl_problem == NULL))
+        errmsg_set(errmsg, "ttl: %s%s", next->ttl_problem, same ? "; set ttl to whole seconds first" : "");
+    else if (requiring != NULL)
+        errmsg_set(errmsg, "ttl: a fractional value is not allowed while %s has watchdog.mode required", requiring);
+    else if (new_fraction && !dcs_supports(agent_dcs(h->agent), COMMAND_FORMAT_3, why_not))
+        errmsg_set(errmsg, "ttl: a fractional value needs pgquorum 0.3.0 on every member: %s", why_not);
+    else if (next->ttl_ms != now->ttl_ms && config_watchdog_forbids_ttl(&h->config->watchdog, next->ttl_ms))
+        errmsg_set(errmsg, "ttl must be 2 or more: with watchdog.mode required, no member could be the primary");
+    else
+        return false;
+    return true;
+}
+
 int config_refusal(const struct http *h, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
 {
     struct dynconf parsed = {0};
@@ -130,11 +164,8 @@ int config_refusal(const struct http *h, const json_t *before, const json_t *nex
             errmsg_set(errmsg, "%s", err_text(rv));
         return rv == ERR_INVALID ? 400 : 500;
     }
-    if (parsed.ttl_ms != agent_dynconf(h->agent)->ttl_ms &&
-        config_watchdog_forbids_ttl(&h->config->watchdog, parsed.ttl_ms)) {
-        errmsg_set(errmsg, "ttl must be 2 or more: with watchdog.mode required, no member could be the primary");
+    if (ttl_refused(h, &parsed, errmsg))
         status = 400;
-    }
     dynconf_close(&parsed);
     return status;
 }

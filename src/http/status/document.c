@@ -199,6 +199,8 @@ static json_t *document_ours(struct http *h)
     json_add_text(ours, "reason_code", reason_name(agent_reason_code(h->agent)));
     json_add_text(ours, "failure", agent_facts(h->agent)->failure);
     json_add(ours, "epoch", json_integer((json_int_t)agent_state(h->agent)->lock.epoch));
+    if (agent_state(h->agent)->lock.ttl_ms % 1000 != 0)
+        json_add(ours, "fractional_ttl_ms", json_integer(agent_state(h->agent)->lock.ttl_ms));
     if (agent_state(h->agent)->transition.floor != 0)
         json_add(ours, "timeline_floor", json_integer(agent_state(h->agent)->transition.floor));
     document_upgrade(ours, &agent_state(h->agent)->transition);

@@ -236,6 +236,16 @@ int engine_transfer(struct engine *e, uint64_t id)
     return 0;
 }
 
+void engine_set_timers(struct engine *e, uint32_t election_timeout_ms, uint32_t heartbeat_ms)
+{
+    assert(election_timeout_ms > 0 && heartbeat_ms > 0);
+    if (e->phase != ENGINE_RUNNING)
+        return;
+    if (e->raft.election_timeout != election_timeout_ms) /* each call draws a new random timeout */
+        raft_set_election_timeout(&e->raft, election_timeout_ms);
+    raft_set_heartbeat_timeout(&e->raft, heartbeat_ms);
+}
+
 /* ---- membership ---- */
 
 static int submit_change(struct engine *e, const struct engine_configuration *next, engine_cb cb,

@@ -118,8 +118,10 @@ void lease_taker_answer(struct lease_taker *t, uint64_t id, uint64_t epoch, uint
     if (round < t->first_round || round > t->ask_round ||
         (t->phase == TAKER_ASK && t->ask_round - round > ROUNDS_LATE))
         return;
-    if ((t->phase == TAKER_ASK || t->phase == TAKER_EXPIRE) && epoch == t->epoch)
+    if ((t->phase == TAKER_ASK || t->phase == TAKER_EXPIRE) && epoch == t->epoch) {
         answer_set(t, id, t->phase == TAKER_EXPIRE && expired, running_ms);
+        t->due_ms = 0; /* it may complete a majority */
+    }
 }
 
 void lease_taker_proposed(struct lease_taker *t)

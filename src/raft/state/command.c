@@ -128,6 +128,7 @@ static const struct {
                                                TEXT(procedure.transition.bin_dir),
                                                U32(procedure.transition.from), U32(procedure.transition.to), END}},
     [COMMAND_CAUGHT_UP] = {"caught_up", FIELDS{U64(caught_up.expected_version), TEXT(caught_up.name), END}},
+    [COMMAND_FORMAT_3] = {"format_3", FIELDS{END}},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 

@@ -1,0 +1,85 @@
+#include "dcs_private.h"
+
+#include "raft/engine/engine_configuration.h"
+
+#include <string.h>
+
+/* With a short lease, a Raft election must not delay the failover (docs/internals/lease.md, "Where the Raft leader
+ * runs"). The holder passes Raft leadership on, and until it has, the followers notice its loss sooner. */
+
+/* A voter that reaches fewer members than this node would cut them off from the log. */
+static bool could_lead(const struct dcs *d, const struct dcs_peer *peer)
+{
+    return peer->status != NULL && !peer->status->raft_full && strcmp(peer->status->unlinked, d->own.unlinked) == 0 &&
+           engine_match_index(d->engine, peer->info->id) == engine_last_index(d->engine);
+}
+
+/* Counts the voters, and returns the one that was heard last among those that could lead. */
+static const struct peer_info *gather_voters(const struct dcs *d, struct placement_facts *f)
+{
+    const struct engine_configuration *c = engine_latest_configuration(d->engine);
+    const struct peer_info *best = NULL;
+    struct dcs_peer peers[MEMBERS_MAX];
+    unsigned n = dcs_peers(d, peers, MEMBERS_MAX);
+    uint64_t voters[VOTERS_MAX];
+
+    f->voters_nr = dcs_voters(c, voters);
+    for (unsigned i = 0; i < n; i++) {
+        const struct engine_server *server = engine_configuration_find(c, peers[i].info->id);
+
+        if (server == NULL || server->role != ENGINE_VOTER || !peers[i].info->connected)
+            continue;
+        f->connected_nr++;
+        if (could_lead(d, &peers[i]) && (best == NULL || peers[i].info->heard_ms > best->heard_ms))
+            best = peers[i].info;
+    }
+    f->has_successor = best != NULL;
+    return best;
+}
+
+static void pass_leadership_on(struct dcs *d, uint64_t now_ms)
+{
+    struct placement_facts f = {.ttl_ms = d->state.lock.ttl_ms, .election_timeout_ms = d->election_timeout_ms};
+    const struct peer_info *successor = NULL;
+
+    if (engine_state(d->engine) == ENGINE_LEADER && lease_running(&d->holder_lease, now_ms) && d->has_own) {
+        f.epoch = d->holder_lease.epoch;
+        successor = gather_voters(d, &f);
+    }
+    if (!lease_placement_run(&d->placement, &f, now_ms) || successor == NULL)
+        return;
+    log_info(d->log, "transferring Raft leadership to %s, so that the loss of this host needs no election",
+             successor->name);
+    (void)engine_transfer(d->engine, successor->id);
+}
+
+static uint32_t shorter(uint32_t a, uint32_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Only below a second: every member then knows this rule, so the heartbeats are as frequent as the followers expect. A
+ * candidate has no leader and so gets the configured timeout, which a slow disk may need. */
+static void set_timers(struct dcs *d)
+{
+    const struct state_lock *lock = &d->state.lock;
+    uint32_t election_timeout_ms = d->election_timeout_ms, heartbeat_ms = d->heartbeat_ms;
+
+    if (lock->ttl_ms != 0 && lock->ttl_ms < 1000) {
+        const struct state_member *holder = state_find_member(&d->state, lock->holder);
+
+        heartbeat_ms = shorter(heartbeat_ms, lease_renew_every_ms(lock->ttl_ms));
+        if (lock->phase == LOCK_HELD && holder != NULL && holder->node_id == engine_leader_id(d->engine) &&
+            engine_state(d->engine) != ENGINE_LEADER)
+            election_timeout_ms = shorter(election_timeout_ms, lock->ttl_ms / 2);
+    }
+    engine_set_timers(d->engine, election_timeout_ms, heartbeat_ms);
+}
+
+void dcs_run_placement(struct dcs *d, uint64_t now_ms)
+{
+    if (d->engine == NULL)
+        return;
+    pass_leadership_on(d, now_ms);
+    set_timers(d);
+}

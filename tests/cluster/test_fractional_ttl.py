@@ -1,0 +1,138 @@
+"""A ttl with a fraction. Most tests use a long one, which a busy machine does not disturb."""
+
+import signal
+
+from findings import InitHost, in_api, wait_settled
+from processes import wait_for
+from test_lowered_ttl import state, wait_ttl
+from test_releases import install
+from test_restart_agent import refusal, restart_agent
+from test_watchdog import Fifo
+
+QUORUM = {"synchronous_mode": "quorum"}
+
+
+def refused(node, method, change, words):
+    before = node.rest("/config?consistent=true")[1]
+    status, answer = node.rest("/config", method, change)
+    assert status == 400 and words in answer, answer
+    assert node.rest("/config?consistent=true")[1] == before
+
+
+def test_needs_a_synchronous_mode(make_cluster):
+    cluster = make_cluster(size=1, ttl=5).start()
+    node = cluster.wait_healthy()
+    refused(node, "PATCH", {"ttl": 0.5}, "needs synchronous_mode")
+    refused(node, "PATCH", {"ttl": 0.4, **QUORUM}, "0.5 to 3600")
+    assert state(node)["cluster"]["format"] == 1
+    cluster.patch({"ttl": 5.5, **QUORUM})
+    wait_ttl([node], 5.5)
+    assert state(node)["cluster"]["format"] == 3
+    refused(node, "PATCH", {"synchronous_mode": False}, "whole seconds first")
+    refused(node, "PATCH", {"synchronous_mode": None}, "whole seconds first")
+    refused(node, "PUT", {"ttl": 5.5}, "needs synchronous_mode")
+    for change in (("synchronous_mode=off",), ("synchronous_mode=off", "--dry-run"), ("standby_cluster.port=1",)):
+        result = cluster.cli("edit-config", "--force", "-s", *change, check=False)
+        assert result.returncode == 1 and "whole seconds first" in result.stdout + result.stderr, result
+    cluster.cli("edit-config", "--force", "-s", "synchronous_mode=off", "-s", "ttl=6")
+    wait_ttl([node], 6)
+
+
+def test_bootstrap_is_refused(make_cluster):
+    cluster = make_cluster(size=1, ttl=0.5).start()
+    node = cluster.nodes[0]
+    result = cluster.cli("validate-config", check=False)
+    assert "needs synchronous_mode" in result.stdout + result.stderr
+    wait_for(lambda: "not bootstrapping: bootstrap.dcs.ttl" in node.log(), "the refusal")
+    assert state(node)["lock"]["epoch"] == 0
+
+
+def test_restart_agent_needs_a_pause(make_cluster):
+    cluster = make_cluster(size=1, ttl=0.9, dcs=QUORUM).start()
+    wait_ttl([node := cluster.wait_healthy()], 0.9)
+    assert "ttl below a second" in refusal(cluster, node, "--supervised")
+    cluster.cli("pause", "--wait")
+    wait_for(lambda: state(node)["lock"].get("unenforced"), "the pause")
+    assert "PostgreSQL kept running" in restart_agent(cluster, node).stdout
+
+
+def test_required_watchdog(make_cluster):
+    cluster = make_cluster(size=2, ttl=5, dcs=QUORUM).start()
+    leader = cluster.wait_healthy()
+    standby, = cluster.standbys()
+    device = Fifo(standby)
+
+    def reload(mode, words):
+        standby.extra = {"watchdog": {"mode": mode, "driver": "testing", "device": device.path}}
+        standby.write_config()
+        seen = standby.log().count(words)
+        standby.process.send_signal(signal.SIGHUP)
+        wait_for(lambda: standby.log().count(words) > seen, words)
+
+    def verdict():
+        return leader.rest("/check-config", "POST", {"ttl": 5.5, **QUORUM})[0]
+
+    reload("required", "reloaded the configuration")
+    wait_for(lambda: verdict() == 400, "the leader to know")
+    refused(leader, "PATCH", {"ttl": 5.5}, f"{standby} has watchdog.mode required")
+    reload("off", "reloaded the configuration")
+    wait_for(lambda: verdict() == 200, "the leader to know")
+    cluster.patch({"ttl": 5.5})
+    reload("required", "needs a ttl of whole seconds")
+
+    cluster.patch({"ttl": 0.9})
+    standby.stop()
+    standby.start()  # as a host that joins with such a file
+    wait_for(lambda: ("watchdog_needs_ttl", "risk", standby.name) in in_api(standby), "the finding")
+    assert standby.rest("/patroni")[1]["watchdog_failed"]
+
+
+def test_older_release(make_cluster):
+    """0.2.0 rounds a stored fraction. It holds a new one back, and is refused once one is in use."""
+    cluster = make_cluster(ttl=4.6)
+    old, new = install(cluster, "0.2.0"), cluster.binary
+    *databases, witness = cluster.nodes
+
+    def run(nodes, binary):
+        for node in nodes:
+            node.kill_agent()
+            node.binary = binary
+            node.start()
+
+    for node in cluster.nodes:
+        node.binary = old
+    witness.verb = "witness"
+    cluster.start().wait_healthy(databases)
+    run(databases, new)
+    leader = cluster.wait_healthy(databases)
+    cluster.patch({"maximum_lag_on_failover": 4711})
+    wait_ttl(cluster.nodes, 5)
+    refused(leader, "PATCH", {"ttl": 5.5, **QUORUM}, "0.3.0 on every member")
+    cluster.patch({"ttl": 5})
+    run([witness], new)
+    wait_for(lambda: leader.rest("/config", "PATCH", {"ttl": 5.5, **QUORUM})[0] == 200, "the change")
+    wait_ttl(cluster.nodes, 5.5)
+    run([witness], old)
+    wait_for(lambda: "the versions of pgquorum do not fit together" in witness.log(), "the refusal")
+    wait_ttl(databases, 5.5)
+
+
+def test_failover_at_half_a_second(make_cluster):
+    cluster = make_cluster(size=0)
+    first, *others = (InitHost(cluster, name) for name in ("n1", "n2", "n3"))
+    for options in (("--ttl", "0.4"), ("--ttl", "soon"), ("--ttl", "1", "--adopt", first.data)):
+        result = first.setup("init", "--address", "127.0.0.1", *options)
+        assert result["code"] == 2 and "--ttl" in result["error"]
+    token = first.complete("init", "--address", "127.0.0.1", "--ignore-callers", "--ttl", "500ms")["token"]
+    for host in others:
+        host.join(token)
+    wait_ttl(cluster.nodes, 0.5)
+    wait_for(lambda: wait_settled(cluster).rest("/raft")[1]["state"] == "follower", "another Raft leader")
+    with cluster.writers() as writers:
+        writers.wait_writes(20)
+        leader = wait_settled(cluster)
+        epoch = leader.epoch()
+        leader.freeze_agent()  # only its guard can stop PostgreSQL
+        writers.wait_writes(20, above_epoch=epoch)
+        leader.kill_all()
+    cluster.verify(writers)

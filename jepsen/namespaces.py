@@ -161,7 +161,7 @@ table bridge lab {
         self.ports = 0
         self.port_of = {}  # by address
         self.cuts = {}  # who cut them: set of (from, to)
-        self.cable = None  # the process of a long one
+        self.cables = {}  # by address: the process of a long one
         command("ip", "link", "add", "lab", "type", "bridge", "forward_delay", "0")
         command("ip", "address", "add", f"{prefix}254/24", "dev", "lab")
         command("ip", "link", "set", "lab", "up")
@@ -206,13 +206,14 @@ table bridge lab {
             command("tc", "qdisc", "replace", "dev", port, "root", "tbf", "rate", rate, "burst", "16k", "latency", "400ms")
 
     def lengthen(self, address, seconds):
-        """What this host sends and receives takes `seconds` more, give or take a half. One host at a time."""
-        words = [CABLE, "far0", "far1", str(seconds)]
-        self.cable = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        self.cable.stdout.readline()
-        command("ip", "link", "add", "far", "type", "bridge", "forward_delay", "0")
-        command("ip", "link", "set", "far", "up")
-        for device, bridge in (("far0", "far"), ("far1", "lab"), (self.port_of[address], "far")):
+        """What this host sends and receives takes `seconds` more, give or take a half."""
+        far = "far" + address.rsplit(".", 1)[1]
+        words = [CABLE, f"{far}a", f"{far}b", str(seconds)]
+        self.cables[address] = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.cables[address].stdout.readline()
+        command("ip", "link", "add", far, "type", "bridge", "forward_delay", "0")
+        command("ip", "link", "set", far, "up")
+        for device, bridge in ((f"{far}a", far), (f"{far}b", "lab"), (self.port_of[address], far)):
             command("ip", "link", "set", device, "master", bridge, "up")
 
     def shorten(self, address):
@@ -220,8 +221,8 @@ table bridge lab {
             command("ip", "link", "set", self.port_of[address], "master", "lab")
         except RuntimeError:
             pass  # the host is down, and its port with it
-        self.cable.communicate()
-        command("ip", "link", "del", "far")
+        self.cables.pop(address).communicate()
+        command("ip", "link", "del", "far" + address.rsplit(".", 1)[1])
 
 
 FS_SHUTDOWN = 0x8004587D  # _IOR('X', 125, __u32)

@@ -9,7 +9,9 @@ import tempfile
 HERE = os.path.dirname(os.path.realpath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
 # pylint: disable=wrong-import-position
+from findings import wait_settled  # noqa: E402
 from pgquorum_cluster import Cluster  # noqa: E402
+from test_lowered_ttl import wait_ttl  # noqa: E402
 
 
 def usual_cluster(**options):
@@ -19,6 +21,21 @@ def usual_cluster(**options):
         node.extra = {"log": {"level": "INFO", "trace": None}}
         node.write_config()
     return cluster
+
+
+def init_hosts(hosts, *options):
+    """Makes a cluster with `init`'s defaults: quorum commit, TLS and SCRAM. Returns the result of `init`."""
+    made = hosts[0].complete("init", "--ignore-callers", *options)
+    for host in hosts[1:]:
+        host.join(made["token"])
+    wait_settled(hosts[0].cluster)
+    return made
+
+
+def set_ttl(cluster, seconds):
+    """Returns when the lease has that length."""
+    cluster.cli("edit-config", "--force", "-s", f"ttl={seconds}")
+    wait_ttl(cluster.nodes, float(seconds))
 
 
 @contextlib.contextmanager

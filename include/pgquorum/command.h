@@ -58,7 +58,7 @@ enum command_type { /* on disk: never renumber or reuse */
     /* format 3 */
     COMMAND_PROCEDURE = 35, /* starts a procedure (ID 0) or replaces its record */
     COMMAND_CAUGHT_UP = 36, /* a member that a transition has barred is a standby like any other again */
-    COMMAND_FORMAT_3 = 37,  /* only raises the cluster's format, so that older releases are refused */
+    COMMAND_CONFIG_FRACTIONAL = 37, /* CONFIG that sets a fractional ttl; from then on, fractions are not rounded */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */
@@ -99,7 +99,7 @@ struct command {
             char author[NAME_LEN];
             uint64_t wall_us;
             char *json; /* owned by the command (command_close) */
-        } config;
+        } config; /* CONFIG, CONFIG_FRACTIONAL */
         struct {
             char name[NAME_LEN];
             uint64_t incarnation;

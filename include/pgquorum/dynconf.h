@@ -10,11 +10,11 @@
 
 enum sync_mode { SYNC_OFF, SYNC_ON, SYNC_QUORUM };
 
-enum { FRACTIONAL_TTL_MIN_MS = 500, FRACTIONAL_TTL_MAX_MS = 3600000, FRACTIONAL_TTL_FORMAT = 3 };
+enum { FRACTIONAL_TTL_MIN_MS = 500, FRACTIONAL_TTL_MAX_MS = 3600000 };
 
 struct dynconf {
     uint32_t ttl_ms, loop_wait_ms, retry_timeout_ms; /* 3000, 1000, 1000; retry <= ttl */
-    uint32_t fractional_ttl_ms; /* 0: none. Only the lease uses it; ttl_ms is then the next whole second */
+    uint32_t fractional_ttl_ms; /* 0: none. Only the lease uses it; ttl_ms is the nearest whole second */
     const char *ttl_problem;    /* why ttl is rounded, as before 0.3.0, although it has a fraction; else NULL */
     uint64_t maximum_lag_on_failover;                /* bytes, 1048576 */
     int64_t maximum_lag_on_syncnode;                 /* bytes, -1 off */
@@ -56,11 +56,14 @@ int dynconf_parse(const char *text, size_t len, struct dynconf *ret, struct buf 
                   char *errmsg);
 void dynconf_close(struct dynconf *d);
 
-/* The length of the lease in a cluster of this command format (S59). The format only rises, so under one version of the
- * configuration the lease never grows, as rule T2 requires. */
-static inline uint32_t dynconf_lease_ms(const struct dynconf *d, uint32_t format)
+/* A document's ttl in milliseconds; 0 unless it is positive and has a fraction. */
+int64_t dynconf_given_fraction_ms(const json_t *document);
+
+/* The length of the lease (S59). `fractions` is the state's fractional_ttl, which changes only with the configuration's
+ * version, as rule T2 requires. */
+static inline uint32_t dynconf_lease_ms(const struct dynconf *d, bool fractions)
 {
-    return d->fractional_ttl_ms != 0 && format >= FRACTIONAL_TTL_FORMAT ? d->fractional_ttl_ms : d->ttl_ms;
+    return d->fractional_ttl_ms != 0 && fractions ? d->fractional_ttl_ms : d->ttl_ms;
 }
 
 /* A setting that is off unless the configuration names it, so that an upgrade changes no cluster's behaviour. A bootstrap

@@ -50,14 +50,22 @@ static char *document_text(json_t *document)
 void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap)
 {
     struct command c = {.type = COMMAND_CONFIG};
+    bool from_data = !bootstrap && a->settings.founding_found;
+    char why_not[REASON_LEN];
     json_t *document;
 
     if (v->cluster.config_provisional) {
         agent_store_restored_config(a, v);
         return;
     }
-    document =
-        !bootstrap && a->settings.founding_found ? json_deep_copy(a->dynconf.document) : agent_bootstrap_config(a);
+    if (!from_data && a->dynconf.fractional_ttl_ms != 0)
+        c.type = COMMAND_CONFIG_FRACTIONAL;
+    if (!dcs_supports(a->cfg.dcs, c.type, why_not)) {
+        if (log_changed(&a->pending[PROPOSAL_CONFIG].said, v->now_ms, 0, why_not))
+            log_info(a->cfg.log, "the fractional ttl of bootstrap.dcs waits for every member: %s", why_not);
+        return;
+    }
+    document = from_data ? json_deep_copy(a->dynconf.document) : agent_bootstrap_config(a);
     if (!bootstrap || !agent_awaits_restored_config(a)) /* else they would override the backup's values */
         dynconf_add_new_defaults(document);
     c.config.json = document_text(document);
@@ -73,6 +81,7 @@ void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap
 /* Put a configuration into use. False, with words, when it is none. */
 static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
 {
+    const struct state *s = dcs_state(a->cfg.dcs);
     struct dynconf next;
     struct buf warnings;
     bool usable;
@@ -83,6 +92,9 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
     if (usable) {
         dynconf_close(&a->dynconf);
         a->dynconf = next;
+        if (next.fractional_ttl_ms != 0 && s->config.version != 0 && !s->fractional_ttl)
+            buf_printf(&warnings, "ttl: %" PRIu32 " is used, because the fraction comes from an earlier release or "
+                       "cluster; to use it, set whole seconds and then the fraction again\n", next.ttl_ms / 1000);
         for (size_t i = 0; i < warnings.len; i++) {
             if (warnings.bytes[i] == '\n')
                 warnings.bytes[i] = i + 1 == warnings.len ? ' ' : ';';
@@ -93,8 +105,7 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
             log_info(a->cfg.log, "ttl is %u s: a lost primary host is replaced after about that time",
                      a->dynconf.ttl_ms / 1000);
         agent_use_settings(a);
-        trace_event(a->cfg.trace, "cfg.apply", "\"version\":%" PRIu64,
-                    dcs_state(a->cfg.dcs)->config.version);
+        trace_event(a->cfg.trace, "cfg.apply", "\"version\":%" PRIu64, s->config.version);
     }
     buf_close(&warnings);
     return usable;

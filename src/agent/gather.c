@@ -51,6 +51,12 @@ static void gather_tags(const struct state_member *record, struct ha_peer *p)
     json_decref(tags);
 }
 
+/* A member that requires a watchdog can still start, or join, at such a ttl. */
+static bool fraction_defeats_watchdog(const struct agent *a)
+{
+    return agent_configured_ttl_ms(a) % 1000 != 0 && a->dynconf.ttl_ms < WATCHDOG_TTL_MIN_MS;
+}
+
 static void gather_peer(const struct agent *a, const struct ha_view *v, const struct dcs_peer *from,
                         struct ha_peer *p)
 {
@@ -90,7 +96,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->silent_ms = from->status_ms + sync_silence_ms(a->dynconf.ttl_ms);
     p->sync_usable = st->state == PG_RUNNING && st->role == ROLE_REPLICA && !st->nosync && v->now_ms < p->silent_ms &&
                      (v->now_ms >= a->sync.let_go_ms || strcmp(p->name, a->sync.let_go) != 0);
-    if (st->watchdog_required && a->dynconf.ttl_ms < WATCHDOG_TTL_MIN_MS)
+    if (st->watchdog_required && fraction_defeats_watchdog(a))
         p->sync_usable = false; /* it could neither lead nor vote, and would block the others' election */
     p->sync_priority = st->sync_priority;
     p->streaming = st->streaming;
@@ -355,7 +361,7 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     v->local.guard_dead = !a->cfg.guard.alive(a->cfg.guard.ctx);
     v->local.job_runs = (v->pg->lent || v->transition.heir[0] != 0) && gather_job_runs(a);
     v->local.watchdog_failed =
-        v->local.guard_dead || (!c->witness && config_watchdog_forbids_ttl(&c->watchdog, a->dynconf.ttl_ms)) ||
+        v->local.guard_dead || (!c->witness && config_watchdog_required(&c->watchdog) && fraction_defeats_watchdog(a)) ||
         (a->cfg.watchdog.feed != NULL && !a->cfg.watchdog.usable(a->cfg.watchdog.ctx));
     v->config.witness = c->witness;
     v->asked.stop = a->requests.stopping;

@@ -177,7 +177,7 @@ uint64_t agent_lease_left_ms(const struct agent *a)
 
 uint32_t agent_configured_ttl_ms(const struct agent *a)
 {
-    return dynconf_lease_ms(&a->dynconf, dcs_state(a->cfg.dcs)->cluster.format);
+    return dynconf_lease_ms(&a->dynconf, dcs_state(a->cfg.dcs)->fractional_ttl);
 }
 
 uint32_t agent_ttl_ms(const struct agent *a)

@@ -48,11 +48,6 @@ void agent_run_ttl(struct agent *a, const struct ha_view *v)
     struct command c = {.type = COMMAND_TTL, .ttl = {.epoch = v->lock.epoch, .ttl_ms = agent_configured_ttl_ms(a)}};
     char why_not[REASON_LEN];
 
-    if (a->dynconf.fractional_ttl_ms != 0 && s->cluster.format < FRACTIONAL_TTL_FORMAT &&
-        dcs_supports(a->cfg.dcs, COMMAND_FORMAT_3, why_not)) {
-        agent_propose(a, PROPOSAL_TTL, &(struct command){.type = COMMAND_FORMAT_3});
-        return;
-    }
     if (!v->lease.valid || c.ttl.ttl_ms == s->lock.ttl_ms)
         return;
     if (c.ttl.ttl_ms < s->lock.ttl_ms) {

@@ -535,7 +535,8 @@ static bool node_reload_allowed(struct node *n)
              strcmp(n->config->raft.data_dir, n->reloaded->raft.data_dir) != 0)
         log_error(n->log, "the configuration was not reloaded: raft.data_dir holds secrets; stop pgquorum to move it");
     else if (config_watchdog_required(&n->reloaded->watchdog) && !config_watchdog_required(&n->config->watchdog) &&
-             !n->config->witness && agent_dynconf(n->agent)->fractional_ttl_ms != 0)
+             !n->config->witness && agent_state(n->agent)->fractional_ttl &&
+             agent_dynconf(n->agent)->fractional_ttl_ms != 0)
         log_error(n->log, "the configuration was not reloaded: watchdog.mode required needs a ttl of whole seconds; "
                           "first run `pgquorum edit-config -s ttl=3`");
     else if (n->reloaded_tls_errmsg[0] != 0)

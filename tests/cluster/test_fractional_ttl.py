@@ -41,7 +41,7 @@ def test_needs_a_synchronous_mode(make_cluster):
 def test_bootstrap_is_refused(make_cluster):
     cluster = make_cluster(size=1, ttl=0.5).start()
     node = cluster.nodes[0]
-    result = cluster.cli("validate-config", check=False)
+    result = cluster.cli("validate-config")  # only a warning: in a cluster that exists, the section is not used
     assert "needs synchronous_mode" in result.stdout + result.stderr
     wait_for(lambda: "not bootstrapping: bootstrap.dcs.ttl" in node.log(), "the refusal")
     assert state(node)["lock"]["epoch"] == 0
@@ -88,8 +88,8 @@ def test_required_watchdog(make_cluster):
 
 
 def test_older_release(make_cluster):
-    """0.2.0 rounds a stored fraction. It holds a new one back, and is refused once one is in use."""
-    cluster = make_cluster(ttl=4.6)
+    """A fraction that 0.2.0 stored stays rounded. That release holds a new one back, and is refused once one is in use."""
+    cluster = make_cluster(ttl=4.6, dcs=QUORUM)
     old, new = install(cluster, "0.2.0"), cluster.binary
     *databases, witness = cluster.nodes
 
@@ -105,12 +105,20 @@ def test_older_release(make_cluster):
     cluster.start().wait_healthy(databases)
     run(databases, new)
     leader = cluster.wait_healthy(databases)
-    cluster.patch({"maximum_lag_on_failover": 4711})
-    wait_ttl(cluster.nodes, 5)
-    refused(leader, "PATCH", {"ttl": 5.5, **QUORUM}, "0.3.0 on every member")
-    cluster.patch({"ttl": 5})
+    for mode in (False, "quorum"):
+        cluster.patch({"synchronous_mode": mode})
+    refused(leader, "PATCH", {"ttl": 5.5}, "0.3.0 on every member")
+
     run([witness], new)
-    wait_for(lambda: leader.rest("/config", "PATCH", {"ttl": 5.5, **QUORUM})[0] == 200, "the change")
+    wait_for(lambda: leader.rest("/check-config", "POST", {"ttl": 5.5, **QUORUM})[0] == 200, "the upgrade to be known")
+    cluster.patch({"maximum_lag_on_failover": 4711})
+    cluster.cli("switchover", "--force", "--candidate", next(node for node in databases if node is not leader).name)
+    leader = cluster.wait_healthy(databases)
+    assert state(leader)["cluster"]["format"] < 3 and state(leader)["lock"]["ttl_ms"] == 5000
+    assert "5 is used, because the fraction comes from an earlier release" in leader.log()
+    assert "until the longer leases" not in cluster.cli("list").stdout
+
+    cluster.patch({"ttl": 5.5})
     wait_ttl(cluster.nodes, 5.5)
     run([witness], old)
     wait_for(lambda: "the versions of pgquorum do not fit together" in witness.log(), "the refusal")

@@ -539,8 +539,8 @@ static void check_fractional_ttl(struct sim *s, const struct state *state)
     const struct sim_check *c = s->check;
     bool taken = state->lock.granted_index == state->index && c->lock.epoch != 0 && !c->lock.released;
 
-    if (state->lock.ttl_ms % 1000 != 0 && state->cluster.format < FRACTIONAL_TTL_FORMAT)
-        sim_fail(s, "S59: the lease has a fraction of a second, and older releases may still join");
+    if (state->lock.ttl_ms % 1000 != 0 && (!state->fractional_ttl || state->cluster.format < 3))
+        sim_fail(s, "S59: the lease has a fraction that nobody has set, or older releases may still join");
     if (taken && !(c->sync.active && state_sync_has(state, state->lock.holder)) &&
         s->world.now_ms + 10 + c->lock.ttl_ms < c->freed_ms + 1000)
         sim_fail(s, "S58: %s is not synchronous, and got the lock %" PRIu64 " ms after a lease of %" PRIu32 " ms",

@@ -371,6 +371,21 @@ static void test_fraction_ends_with_the_synchronous_mode(void **state)
     sim_close(&s);
 }
 
+/* S59: earlier releases stored a fraction with a plain CONFIG, and rounded it. */
+static void test_stored_fraction_stays_rounded(void **state)
+{
+    static struct sim s;
+
+    (void)state;
+    open_quorum(&s, 1, 1000, 0);
+    assert_true(sim_configure(sim_primary(&s), "{\"ttl\": 0.5}"));
+    sim_run(&s, 10000);
+    assert_string_equal(s.failure, "");
+    assert_int_equal(dcs_state(sim_primary(&s)->dcs)->lock.ttl_ms, 1000);
+    assert_int_equal(dcs_state(sim_primary(&s)->dcs)->cluster.format, 1);
+    sim_close(&s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_primary_goes_on), cmocka_unit_test(test_storage_timeout),
@@ -380,6 +395,7 @@ int main(void)
                                        cmocka_unit_test(test_half_a_second),
                                        cmocka_unit_test(test_required_watchdog_blocks_no_failover),
                                        cmocka_unit_test(test_fraction_ends_with_the_synchronous_mode),
+                                       cmocka_unit_test(test_stored_fraction_stays_rounded),
                                        cmocka_unit_test(test_member_slots_ttl),
                                        cmocka_unit_test(test_copies_after_member_slots_ttl)};
 

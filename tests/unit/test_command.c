@@ -18,7 +18,7 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_FORMAT_3 };
+enum { COMMAND_LAST = COMMAND_CONFIG_FRACTIONAL };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
@@ -32,7 +32,6 @@ static void sample(enum command_type type, struct command *c)
     c->sequence = 42;
     switch (type) {
     case COMMAND_NOOP:
-    case COMMAND_FORMAT_3:
         break;
     case COMMAND_CLUSTER:
         memcpy(c->cluster.cluster_id, "0123456789abcdef", 16);
@@ -42,6 +41,7 @@ static void sample(enum command_type type, struct command *c)
         c->system_id.system_id = UINT64_MAX;
         break;
     case COMMAND_CONFIG:
+    case COMMAND_CONFIG_FRACTIONAL:
         c->config.expected_version = 12;
         strcpy(c->config.author, "admin");
         c->config.wall_us = 1700000000000000u;

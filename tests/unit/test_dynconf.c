@@ -522,12 +522,12 @@ static void test_fractional_ttl(void **unused)
 {
     static const struct {
         const char *ttl, *rest;
-        uint32_t older_format_ms, lease_ms;
+        uint32_t rounded_ms, lease_ms;
         const char *problem;
     } cases[] = {
         {"0.5", "\"quorum\"", 1000, 500, NULL},
         {"\"750ms\"", "true", 1000, 750, NULL},
-        {"\"1.4\"", "true", 2000, 1400, NULL},
+        {"\"1.4\"", "true", 1000, 1400, NULL},
         {"2.0", "false", 2000, 2000, NULL},
         {"0.5", "false", 1000, 1000, "needs synchronous_mode"},
         {"2.5", "false", 2000, 2000, "needs synchronous_mode"},
@@ -545,8 +545,8 @@ static void test_fractional_ttl(void **unused)
         snprintf(text, sizeof(text), "{\"ttl\": %s, \"synchronous_mode\": %s}", cases[i].ttl, cases[i].rest);
         buf_init(&warnings, 1000);
         assert_int_equal(dynconf_parse(text, strlen(text), &d, &warnings, errmsg), 0);
-        assert_int_equal(dynconf_lease_ms(&d, 2), cases[i].older_format_ms);
-        assert_int_equal(dynconf_lease_ms(&d, 3), cases[i].lease_ms);
+        assert_int_equal(dynconf_lease_ms(&d, false), cases[i].rounded_ms);
+        assert_int_equal(dynconf_lease_ms(&d, true), cases[i].lease_ms);
         assert_int_equal(d.ttl_problem != NULL, cases[i].problem != NULL);
         if (cases[i].problem == NULL)
             assert_int_equal(warnings.len, 0);

@@ -190,12 +190,11 @@ void dynconf_add_new_defaults(json_t *document)
     }
 }
 
-/* In milliseconds; 0 unless it is positive and has a fraction. */
-static int64_t given_fractional_ttl(const struct dynconf *d)
+int64_t dynconf_given_fraction_ms(const json_t *document)
 {
     int64_t ms;
 
-    return value_parse_ms(json_given(d->document, "ttl"), &ms) && ms > 0 && ms % 1000 != 0 ? ms : 0;
+    return value_parse_ms(json_given(document, "ttl"), &ms) && ms > 0 && ms % 1000 != 0 ? ms : 0;
 }
 
 static int field_parse(struct dynconf *d, const struct field *field, struct buf *warnings,
@@ -228,7 +227,7 @@ static int field_parse(struct dynconf *d, const struct field *field, struct buf 
         number > field->max)
         return field_expected(field, key, errmsg);
     if (number < field->min) {
-        if (field->at != AT(ttl_ms) || given_fractional_ttl(d) == 0) /* else settle_ttl() decides */
+        if (field->at != AT(ttl_ms) || dynconf_given_fraction_ms(d->document) == 0) /* else settle_ttl() decides */
             warn_value(warnings, key, number, field->min, "below the minimum");
         number = field->min;
     }
@@ -573,7 +572,7 @@ static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errms
 /* S59. Earlier releases stored any fraction and rounded it, so one that is not allowed leaves the document usable. */
 static void settle_ttl(struct dynconf *d, struct buf *warnings)
 {
-    int64_t ms = given_fractional_ttl(d);
+    int64_t ms = dynconf_given_fraction_ms(d->document);
 
     if (ms == 0)
         return;
@@ -583,12 +582,10 @@ static void settle_ttl(struct dynconf *d, struct buf *warnings)
         d->ttl_problem = "a standby cluster needs whole seconds, because it has no synchronous mode";
     else if (d->sync_mode == SYNC_OFF)
         d->ttl_problem = "a fractional value needs synchronous_mode on or quorum";
-    if (d->ttl_problem == NULL) {
+    if (d->ttl_problem == NULL)
         d->fractional_ttl_ms = (uint32_t)ms;
-        d->ttl_ms = (d->fractional_ttl_ms / 1000 + 1) * 1000;
-    } else if (warnings != NULL) {
+    else if (warnings != NULL)
         buf_printf(warnings, "ttl: %s; %" PRIu32 " is used\n", d->ttl_problem, d->ttl_ms / 1000);
-    }
 }
 
 /* What two keys say together. */

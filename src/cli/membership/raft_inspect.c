@@ -44,6 +44,7 @@ static void command_words(const struct command *c, char *ret, size_t len)
 {
     switch (c->type) {
     case COMMAND_CONFIG:
+    case COMMAND_CONFIG_FRACTIONAL:
         snprintf(ret, len, "by %s, %zu bytes", c->config.author, c->config.json != NULL ? strlen(c->config.json) : 0);
         break;
     case COMMAND_GRANT:

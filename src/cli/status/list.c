@@ -412,15 +412,16 @@ void refusals_print(const struct cluster *c, FILE *out)
                 member_text(caller, "address"), member_text(caller, "refused"));
 }
 
-/* As the nodes take it once all are upgraded. */
+/* As the nodes take it. */
 static uint32_t configured_ttl_ms(const struct cluster *c)
 {
     char *text = json_dumps(json_object_get(c->state, "config"), JSON_COMPACT), errmsg[ERRMSG_LEN];
+    bool fractions = json_is_true(json_object_get(json_object_get(c->state, "cluster"), "fractional_ttl"));
     uint32_t ttl_ms = UINT32_MAX;
     struct dynconf parsed;
 
     if (text != NULL && dynconf_parse(text, strlen(text), &parsed, NULL, errmsg) == 0) {
-        ttl_ms = dynconf_lease_ms(&parsed, FRACTIONAL_TTL_FORMAT);
+        ttl_ms = dynconf_lease_ms(&parsed, fractions);
         dynconf_close(&parsed);
     }
     free(text);

@@ -113,20 +113,28 @@ static const char *member_requiring_watchdog(const struct http *h)
     return NULL;
 }
 
-/* A ttl that is stored already does not block other changes. */
-static bool ttl_refused(const struct http *h, const struct dynconf *next, char errmsg[ERRMSG_LEN])
+static bool sets_fraction(const json_t *before, const json_t *next)
+{
+    int64_t ms = dynconf_given_fraction_ms(next);
+
+    return ms != 0 && ms != dynconf_given_fraction_ms(before);
+}
+
+/* A stored fraction that is being rounded does not block other changes. */
+static bool ttl_refused(const struct http *h, const json_t *before, const struct dynconf *next, char errmsg[ERRMSG_LEN])
 {
     const struct dynconf *now = agent_dynconf(h->agent);
-    bool same = json_equal(json_object_get(now->document, "ttl"), json_object_get(next->document, "ttl"));
-    bool new_fraction = next->fractional_ttl_ms != 0 && next->fractional_ttl_ms != now->fractional_ttl_ms;
-    const char *requiring = new_fraction ? member_requiring_watchdog(h) : NULL;
+    bool fractions = agent_state(h->agent)->fractional_ttl, in_use = fractions && now->fractional_ttl_ms != 0;
+    bool new_fraction = sets_fraction(before, next->document);
+    bool begins = new_fraction || (fractions && !in_use && next->fractional_ttl_ms != 0);
+    const char *requiring = begins ? member_requiring_watchdog(h) : NULL;
     char why_not[REASON_LEN];
 
-    if (next->ttl_problem != NULL && (!same || now->ttl_problem == NULL))
-        errmsg_set(errmsg, "ttl: %s%s", next->ttl_problem, same ? "; set ttl to whole seconds first" : "");
+    if (next->ttl_problem != NULL && (new_fraction || in_use))
+        errmsg_set(errmsg, "ttl: %s%s", next->ttl_problem, new_fraction ? "" : "; set ttl to whole seconds first");
     else if (requiring != NULL)
         errmsg_set(errmsg, "ttl: a fractional value is not allowed while %s has watchdog.mode required", requiring);
-    else if (new_fraction && !dcs_supports(agent_dcs(h->agent), COMMAND_FORMAT_3, why_not))
+    else if (new_fraction && !dcs_supports(agent_dcs(h->agent), COMMAND_CONFIG_FRACTIONAL, why_not))
         errmsg_set(errmsg, "ttl: a fractional value needs pgquorum 0.3.0 on every member: %s", why_not);
     else if (next->ttl_ms != now->ttl_ms && config_watchdog_forbids_ttl(&h->config->watchdog, next->ttl_ms))
         errmsg_set(errmsg, "ttl must be 2 or more: with watchdog.mode required, no member could be the primary");
@@ -164,7 +172,7 @@ int config_refusal(const struct http *h, const json_t *before, const json_t *nex
             errmsg_set(errmsg, "%s", err_text(rv));
         return rv == ERR_INVALID ? 400 : 500;
     }
-    if (ttl_refused(h, &parsed, errmsg))
+    if (ttl_refused(h, before, &parsed, errmsg))
         status = 400;
     dynconf_close(&parsed);
     return status;
@@ -189,10 +197,12 @@ static bool config_check(struct config_op *c, const char *stored)
 static void config_propose(struct config_op *c, char *text)
 {
     struct http *h = c->op.http;
-    struct command command = {.type = COMMAND_CONFIG};
+    json_t *before = json_from_text(agent_state(h->agent)->config.json);
+    struct command command = {.type = sets_fraction(before, c->next) ? COMMAND_CONFIG_FRACTIONAL : COMMAND_CONFIG};
     uint64_t now_ms = http_now(h);
     int rv;
 
+    json_decref(before);
     command.config.expected_version = c->expected;
     memcpy(command.config.author, c->author, sizeof c->author);
     command.config.wall_us = h->clock->wall_us(h->clock->ctx);

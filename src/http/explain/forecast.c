@@ -63,7 +63,7 @@ static void gather_voters(struct agent *agent, struct forecast *f)
 struct forecast *forecast_new(struct agent *agent)
 {
     const struct state *s = agent_state(agent);
-    uint32_t ttl_ms = dynconf_lease_ms(agent_dynconf(agent), s->cluster.format);
+    uint32_t ttl_ms = dynconf_lease_ms(agent_dynconf(agent), s->fractional_ttl);
     struct forecast *f = calloc(1, sizeof(*f));
 
     if (f == NULL)

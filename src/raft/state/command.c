@@ -38,6 +38,8 @@ static const struct field name_fields[] = {
 };
 
 static const struct field mark_fields[] = {U64(mark.epoch), TEXT(mark.name), END};
+static const struct field config_fields[] = {U64(config.expected_version), TEXT(config.author), U64(config.wall_us),
+                                             OWNED(config.json, CONFIG_LEN_MAX), END};
 static const struct field grant_fields[] = {TEXT(grant.name),   U64(grant.incarnation), U64(grant.epoch),
                                             U32(grant.ttl_ms),  U32(grant.timeline),    U64(grant.lsn),
                                             BOOL(grant.override), U64(grant.request_id),  END};
@@ -53,9 +55,7 @@ static const struct {
     [COMMAND_CLUSTER] = {"cluster",
                          FIELDS{BYTES(cluster.cluster_id), U64(cluster.generation), END}},
     [COMMAND_SYSTEM_ID] = {"system_id", FIELDS{U64(system_id.system_id), END}},
-    [COMMAND_CONFIG] = {"config",
-                        FIELDS{U64(config.expected_version), TEXT(config.author),
-                               U64(config.wall_us), OWNED(config.json, CONFIG_LEN_MAX), END}},
+    [COMMAND_CONFIG] = {"config", config_fields},
     [COMMAND_GRANT] = {"grant", grant_fields},
     [COMMAND_SEAL] = {"seal", FIELDS{U64(seal.epoch), BOOL(seal.unfenced), END}},
     [COMMAND_FREE] = {"free", FIELDS{U64(free.epoch), END}},
@@ -128,7 +128,7 @@ static const struct {
                                                TEXT(procedure.transition.bin_dir),
                                                U32(procedure.transition.from), U32(procedure.transition.to), END}},
     [COMMAND_CAUGHT_UP] = {"caught_up", FIELDS{U64(caught_up.expected_version), TEXT(caught_up.name), END}},
-    [COMMAND_FORMAT_3] = {"format_3", FIELDS{END}},
+    [COMMAND_CONFIG_FRACTIONAL] = {"config_fractional", config_fields},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 

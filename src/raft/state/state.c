@@ -85,7 +85,7 @@ static const struct {
     [COMMAND_TOKEN_USE] = {state_rule_token_use, ORDER_NONE},
     [COMMAND_PROCEDURE] = {state_rule_procedure, ORDER_NONE},
     [COMMAND_CAUGHT_UP] = {state_rule_caught_up, ORDER_NONE},
-    [COMMAND_FORMAT_3] = {state_rule_noop, ORDER_NONE},
+    [COMMAND_CONFIG_FRACTIONAL] = {state_rule_config, ORDER_NONE},
 };
 
 static struct state_proposer *proposer_find(const struct state *s, uint64_t proposer)

@@ -236,6 +236,8 @@ static json_t *cluster_json(const struct state *s)
     put_number(object, "generation", s->cluster.generation);
     put_number(object, "format", s->cluster.format);
     put_number(object, "config_version", s->config.version);
+    if (s->fractional_ttl)
+        json_object_set_new(object, "fractional_ttl", json_true());
     put_number(object, "index", s->index);
     return object;
 }

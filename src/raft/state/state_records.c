@@ -230,6 +230,8 @@ void state_rule_config(struct state *s, uint64_t index, struct command *c, struc
         .version = index, .json = c->config.json, .wall_us = c->config.wall_us};
     memcpy(s->config.author, c->config.author, sizeof s->config.author);
     c->config.json = NULL;
+    if (c->type == COMMAND_CONFIG_FRACTIONAL)
+        s->fractional_ttl = true;
     ret->changed = STATE_CONFIG;
 }
 

@@ -255,6 +255,7 @@ static const struct field procedure_fields[] = {PROCEDURE_FIELDS(struct state_pr
 
 /* Since version 12: state that only commands of format 3 change. */
 const struct field state_fields_12[] = {
+    BOOL(state, fractional_ttl),
     U64(state, procedures.version),
     FIELD_LIST_OF(FIELD_ARRAY, struct state, procedures.list, procedures.nr, PROCEDURES_MAX, procedure_fields),
     U64(state, transition.version),

@@ -88,7 +88,7 @@ def test_required_watchdog(make_cluster):
 
 
 def test_older_release(make_cluster):
-    """A fraction that 0.2.0 stored stays rounded. That release holds a new one back, and is refused once one is in use."""
+    """A fraction that 0.2.0 stored stays rounded. 0.2.0 holds a new one back, and is refused once one is in use."""
     cluster = make_cluster(ttl=4.6, dcs=QUORUM)
     old, new = install(cluster, "0.2.0"), cluster.binary
     *databases, witness = cluster.nodes

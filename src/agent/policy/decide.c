@@ -266,7 +266,7 @@ static void decide_foreign_data(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_system_id_mismatch, v->name, v->cluster.system_id, v->pg->system_id);
 }
 
-/* S58. A lease below a second leaves fencing too little margin. That costs no commit as long as the successor comes from
+/* S58. A lease below a second leaves fencing too little margin. That costs no commit if the successor comes from
  * the synchronous set. Any other successor of a holder that has not released the lock waits out the whole second. */
 static void await_late_fencing(const struct ha_view *v, struct ha_plan *plan)
 {

@@ -2,8 +2,8 @@
 
 #include <assert.h>
 
-/* When the holder of the lock hands Raft leadership to another voter. Renewals do not pass through the Raft leader, so a
- * transfer cannot cost the lease; it only holds up proposals for a moment. */
+/* When the holder of the lock hands Raft leadership to another voter. Renewals do not pass through the Raft leader, so
+ * a transfer cannot cost the lease; it only holds up proposals for a moment. */
 
 enum {
     SETTLE_MS = 1000, /* a promotion has made its proposals by then */
@@ -20,7 +20,7 @@ static bool transfer_helps(const struct placement_facts *f)
     return f->epoch != 0 && election_delays && majority_survives;
 }
 
-/* Leadership may come back for a reason, such as a slow disk or a bad link elsewhere, so each attempt doubles the wait. */
+/* Leadership may come back for a reason, such as a bad link elsewhere, so each attempt doubles the wait. */
 bool lease_placement_run(struct lease_placement *p, const struct placement_facts *f, uint64_t now_ms)
 {
     if (!transfer_helps(f)) {

@@ -6,7 +6,7 @@
 #include <ctype.h>
 #include <stdlib.h>
 
-enum { CONNECT_S = 2, /* libpq's minimum */
+enum { CONNECT_S = 2,      /* libpq's minimum */
        JDBC_CONNECT_S = 1, /* only for TCP's handshake, and pgJDBC may try a lost host twice */
        SILENCE_MIN_S = 2 };
 

@@ -36,9 +36,9 @@ bool has_file(const char *directory, const char *name);
 bool is_mount_point(const char *path);
 /* Tries one rename that exchanges two new directories, whose paths begin with `prefix`. False with errno. */
 bool can_exchange(const char *prefix);
-bool directory_synced(const char *path);   /* false with errno */
-int sync_parent(const char *path);         /* 0 or an errno value */
-int directory_empty(const char *path);     /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
+bool directory_synced(const char *path); /* false with errno */
+int sync_parent(const char *path);       /* 0 or an errno value */
+int directory_empty(const char *path);   /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
 /* Removes the contents. With `links`, also those of a linked pg_wal and of the tablespaces. */
 int directory_clear(struct job *job, const char *path, bool links);
 

@@ -184,7 +184,7 @@ def test_rollback_after_a_failover(make_cluster):
 
     wait_settled(cluster)
     wait_for(lambda: record(cluster)["state"] == "canceled", "the end of the rollback")
-    upgrade(cluster, *to(17), "--no-keeper", "--yes")
+    assert "was rolled back; empty it" in upgrade(cluster, *to(17), "--no-keeper", "--new-archive", "--yes").stdout
     wait_for(lambda: record(cluster)["state"] == "succeeded", "the third member to catch up")
     assert_version(cluster, 17)
     assert_rows(cluster.nodes, writers)

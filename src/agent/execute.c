@@ -240,7 +240,7 @@ void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_p
         c.system_id.system_id = v->pg->system_id;
         agent_propose(a, PROPOSAL_SYSTEM_ID, &c);
     }
-    if (transition_bars(&v->transition, v->name) && ha_view_caught_up(v))
+    if ((transition_bars(&v->transition, v->name) || v->transition.phase == TRANSITION_UNDONE) && ha_view_caught_up(v))
         agent_say_caught_up(a, v);
     if (plan->also & HA_CLEAR_REQUEST)
         agent_clear_request(a, plan);

@@ -178,11 +178,15 @@ def test_the_keeper_is_lost_while_it_has_the_only_copy(cluster):
     seen_everywhere(keeper, "rollback_unfinished", "risk", primary)
     assert major_on_disk(primary) == 17
     assert "only while there is no leader" in refused(cluster, "cancel", "--yes")
+    reinit = cluster.cli("reinit", primary.name, "--force", check=False)
+    assert "needs the data directory" in reinit.stdout + reinit.stderr
 
     keeper.kill_all()
     for lift in limits:
         lift()
-    assert "DISCARDS all that was committed since" in refused(cluster, "cancel", input="n\n")
+    said = refused(cluster, "cancel", input="n\n")
+    assert "DISCARDS all that was committed since" in said and "A subscription" in said
+    assert "is rolled back" in cluster.cli("procedure", "cancel", node=primary, check=False).stderr
     wait_for(lambda: upgrade(cluster, "cancel", "--yes", check=False).returncode == 0, "the end of the keeper's lease")
     assert assert_version(cluster, 17, [primary, standby]) is primary
     assert_rows([primary, standby], writers)

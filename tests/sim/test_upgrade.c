@@ -504,13 +504,29 @@ static void test_a_rollback_is_canceled_after_the_loss_of_its_only_copy(void **s
         await(undone);
         story.ending = NULL;
         await(shapes[i / 2] == TWO_WITH_KEEPER ? acknowledges_on_old_version : a_base_backup_runs);
-        assert_false(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, PROCEDURE_CANCEL));
+        assert_false(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, "redo"));
+        assert_int_equal(agent_reinitialize(story.primary->agent, true, false, (char[ERRMSG_LEN]){0}), ERR_INVALID);
         sim_power_off(story.keeper);
+        sim_run(&sim, 8000);
+        (void)sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, "finish"); /* its lease may still run */
         sim_run(&sim, 120000);
         assert_false(sim_writable(&sim));
-        assert_true(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, PROCEDURE_CANCEL));
+        assert_false(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, "finish"));
+        assert_false(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, PROCEDURE_CANCEL));
+        assert_true(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, "redo"));
         conclude_on_new_version(i % 2 == 0 ? "finish" : "rollback");
     }
+}
+
+static void test_a_new_member_ends_a_rollback(void **state)
+{
+    (void)state;
+    start(1, TWO_WITH_KEEPER, SYNC_OFF, "rollback");
+    await(undone);
+    story.ending = NULL;
+    await(acknowledges_on_old_version);
+    assert_non_null(sim_add_node(&sim, false));
+    assert_int_equal(finish(), PROCEDURE_CANCELED);
 }
 
 static void test_in_strict_mode_a_rollback_acknowledges_only_with_two_copies(void **state)
@@ -633,6 +649,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_further_standby_is_awaited_or_named),
         cmocka_unit_test(test_a_keeper_lost_before_it_leads_fails_the_rollback),
         cmocka_unit_test(test_a_rollback_is_canceled_after_the_loss_of_its_only_copy),
+        cmocka_unit_test(test_a_new_member_ends_a_rollback),
         cmocka_unit_test(test_in_strict_mode_a_rollback_acknowledges_only_with_two_copies),
         cmocka_unit_test(test_the_stanza_is_tried_until_it_moves),
         cmocka_unit_test(test_the_primary_resumes_although_a_pause_follows_the_cancel),

@@ -344,7 +344,7 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
     assert(!(plan->also & HA_RELEASE) || !(plan->also & HA_HOLD));
     assert(!transition_sets_aside(&v->transition, v->name) || plan->role == HA_KEEP || plan->role == HA_FENCE ||
            plan->role == HA_STOP || plan->role == HA_STOP_IMMEDIATE || plan->role == HA_LEND || plan->role == HA_EXIT ||
-           v->asked.stop); /* S46 */
+           (plan->role == HA_RECLAIM && v->transition.phase == TRANSITION_UNDONE) || v->asked.stop); /* S46 */
     assert(!v->lock.converting || (plan->role != HA_START_PRIMARY && plan->role != HA_PROMOTE)); /* S48 */
     assert(plan->code != REASON_none);
 }

@@ -58,7 +58,11 @@ static void set_aside(const struct ha_view *v, struct ha_plan *plan)
     if ((worker || v->transition.reserved != 0) && !v->pg->lent && !v->raft.replays_past &&
         !ha_recent(v, v->last.other_failed_ms))
         plan->role = HA_LEND;
-    if (v->transition.upgrading)
+    if (v->transition.phase == TRANSITION_UNDONE && v->pg->lent) /* still by the conversion */
+        reclaim(v, plan, 0);
+    else if (v->transition.phase == TRANSITION_UNDONE)
+        say(plan, REASON_upgrade_keeps_new, v->transition.upgrade.other_major);
+    else if (v->transition.upgrading)
         say(plan, REASON_upgrade_keeper, v->transition.upgrade.other_major);
     else
         say_plain(plan, worker ? REASON_restore_worker : REASON_restore_keeper);
@@ -132,13 +136,11 @@ static bool has_other_version(const struct ha_view *v)
            !(v->asked.reinit && v->lock.phase == LOCK_HELD && !v->lock.deposed);
 }
 
-/* S50, S57. A base backup deletes tablespaces first, and the rest too if it lacks room. */
+/* S50 */
 static void leave_other_version(const struct ha_view *v, struct ha_plan *plan)
 {
     if (transition_on_new_version(&v->transition))
         say(plan, REASON_upgrade_missed, v->transition.upgrade.major);
-    else if (v->transition.phase == TRANSITION_UNDONE && strcmp(v->transition.keeper, v->name) == 0)
-        say(plan, REASON_upgrade_keeps_new, v->transition.upgrade.other_major);
     else if (v->lock.phase != LOCK_HELD || v->lock.deposed || v->raft.replays_past || v->dynconf->pause)
         say(plan, REASON_waiting_for_leader);
     else

@@ -41,14 +41,22 @@ const char *upgrade_refusal(const struct state *s, json_t *arguments)
     return s->cluster.system_id == 0 ? "the cluster is not initialized" : NULL;
 }
 
+/* S57. A plain cancel is sent without a question, so it must discard nothing. */
+static const char *refusal_after_rollback(const struct state *s, const struct state_procedure *p, const char *request)
+{
+    if (same_text(request, "redo"))
+        return s->lock.phase != LOCK_FREE ? "a rollback can be canceled only while there is no leader" : NULL;
+    if (!same_text(request, "finish"))
+        return "the upgrade is rolled back; see `pgquorum upgrade status`";
+    return s->lock.phase != LOCK_HELD || state_holder_deposed(s) || same_text(p->step, "open") ? NO_OLD_PRIMARY : NULL;
+}
+
 const char *upgrade_request_refusal(const struct state *s, const struct state_procedure *p, const char *request)
 {
     bool committed = upgrade_committed(s, p);
 
-    if (upgrade_in_phase(s, p, TRANSITION_UNDONE) && same_text(request, PROCEDURE_CANCEL))
-        return s->lock.phase != LOCK_FREE ? "a rollback can be canceled only while there is no leader" : NULL;
     if (upgrade_in_phase(s, p, TRANSITION_UNDONE))
-        return same_text(request, "finish") ? NULL : "the upgrade is rolled back; that can be canceled or finished";
+        return refusal_after_rollback(s, p, request);
     if (same_text(request, PROCEDURE_CANCEL))
         return committed ? "the upgrade is committed; use `pgquorum upgrade rollback` or `... finish`" : NULL;
     if (same_text(request, "confirm"))

@@ -6,7 +6,7 @@
  *
  *   open ─► stanza ─► analyze ─► backup ─► TRIAL ─finish─► build                         upgrade_trial.c
  *    ▲                                       ├─rollback─► promote ─┐
- *    │                                       └─cancel (a rollback)─┤
+ *    │                                       └─redo────────────────┤
  *    └─────────────────────────────────────────────────────────────┘
  *
  * READY and TRIAL are parked. A step that fails after the commit parks the procedure again. It ends only when the
@@ -22,6 +22,8 @@
 #define PGQUORUM_PROCEDURES_UPGRADE_H
 
 #include "kind.h"
+
+#define NO_OLD_PRIMARY "there is no primary with the old version; wait for it, or run `pgquorum upgrade cancel`"
 
 static inline bool upgrade_committed(const struct state *s, const struct state_procedure *p)
 {

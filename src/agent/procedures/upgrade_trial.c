@@ -309,6 +309,17 @@ static void promote(struct procedure_call *c)
     }
 }
 
+/* Without a primary, the new version's data may be all that is left. */
+static void finish_rollback(struct procedure_call *c)
+{
+    if (procedure_primary(c->view) == NULL) {
+        refuse(c, NO_OLD_PRIMARY);
+        return;
+    }
+    c->step->transition.action = TRANSITION_FINISH;
+    rest(c, "");
+}
+
 void upgrade_trial_next(struct procedure_call *c, const char *request)
 {
     static const struct procedure_handler steps[] = {
@@ -327,12 +338,11 @@ void upgrade_trial_next(struct procedure_call *c, const char *request)
     json_object_del(c->data, "refused");
     if (same_text(request, "rollback")) {
         reserve(c);
-    } else if (same_text(request, PROCEDURE_CANCEL)) {
+    } else if (same_text(request, "redo")) {
         if (redo_obstacle(c) == NULL || refuse(c, redo_obstacle(c)))
             redo(c);
     } else if (same_text(request, "finish") && !on_trial(c)) {
-        c->step->transition.action = TRANSITION_FINISH;
-        rest(c, "");
+        finish_rollback(c);
     } else if (same_text(request, "finish")) {
         procedure_go(c, "build", transition(c)->keeper);
     } else if (!procedure_dispatch(c, steps)) {

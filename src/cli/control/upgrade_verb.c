@@ -126,11 +126,12 @@ static int cancel(struct upgrade *u)
     if (!rolling_back(u))
         return request(u, PROCEDURE_CANCEL);
     cli_say(u->cli, "Canceling the rollback DISCARDS all that was committed since then. %s becomes the primary, with "
-                    "PostgreSQL %u.",
+                    "PostgreSQL %u.\nA subscription that you have enabled since then resumes WITHOUT the rows that it "
+                    "has received meanwhile; copy its tables again.",
             member_text(transition(u), "keeper"), new_major(u));
     if (!confirmed(u, "Cancel the rollback?"))
         return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
-    return request(u, PROCEDURE_CANCEL) != 0 ? 1 : status(u);
+    return request(u, "redo") != 0 ? 1 : status(u);
 }
 
 static int finish(struct upgrade *u)

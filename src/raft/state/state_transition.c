@@ -20,6 +20,8 @@ bool transition_sets_aside(const struct state_transition *t, const char *name)
 {
     if (t->phase == TRANSITION_PREPARING)
         return !t->beside && strcmp(t->worker, name) == 0;
+    if (t->phase == TRANSITION_UNDONE)
+        return strcmp(t->keeper, name) == 0;
     return t->phase == TRANSITION_TRIAL && strcmp(t->keeper, name) == 0 && strcmp(t->worker, name) != 0;
 }
 
@@ -92,7 +94,7 @@ void state_rule_caught_up(struct state *s, uint64_t index, struct command *c, st
         state_reject(ret, "a restore or upgrade uses %s, or has changed meanwhile", c->caught_up.name);
         return;
     }
-    if (t->phase == TRANSITION_UNDONE && transition_bars(t, c->caught_up.name)) /* the old version has a second copy */
+    if (t->phase == TRANSITION_UNDONE) /* the old version has a second copy */
         end(t);
     remove_name(t->barred, &t->barred_nr, c->caught_up.name);
     t->version = index;

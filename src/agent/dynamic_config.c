@@ -93,8 +93,10 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
         dynconf_close(&a->dynconf);
         a->dynconf = next;
         if (next.fractional_ttl_ms != 0 && s->config.version != 0 && !s->fractional_ttl)
-            buf_printf(&warnings, "ttl: %" PRIu32 " is used, because the fraction comes from an earlier release or "
-                       "cluster; to use it, set whole seconds and then the fraction again\n", next.ttl_ms / 1000);
+            buf_printf(&warnings,
+                       "ttl: %" PRIu32 " is used, because the fraction comes from an earlier release or cluster; "
+                       "to use it, set whole seconds and then the fraction again\n",
+                       next.ttl_ms / 1000);
         for (size_t i = 0; i < warnings.len; i++) {
             if (warnings.bytes[i] == '\n')
                 warnings.bytes[i] = i + 1 == warnings.len ? ' ' : ';';

@@ -60,7 +60,7 @@ def test_every_page_is_listed():
 
 def test_the_manual_stays_short():
     pages = set(ROOT.glob("docs/*.md")) - POINTERS
-    assert len(pages) <= 27 and sum(len(page.read_text().split()) for page in pages) <= 32000
+    assert len(pages) <= 28 and sum(len(page.read_text().split()) for page in pages) <= 32000
 
 
 def test_examples_that_are_not_run_are_the_exception():

@@ -42,6 +42,8 @@ def output(*command, **options):
 def image(release):
     if release == "upgrade":
         return output(ROOT / "scripts/dev/debian-upgrade-root")
+    if release in ("ansible", "base"):
+        return output(ROOT / "scripts/dev/debian-deploy-root", release)
     return output(ROOT / "scripts/dev/debian-root", release)
 
 

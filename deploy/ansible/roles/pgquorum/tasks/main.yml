@@ -1,0 +1,70 @@
+- name: Check the variables
+  ansible.builtin.assert:
+    that:
+      - pgquorum_package | length > 0
+      - inventory_hostname in groups[pgquorum_group] | default([])
+    fail_msg: Set pgquorum_package, and put all hosts of the cluster into the group {{ pgquorum_group }}.
+    quiet: true
+
+# The marker file exists from before `init` until it has succeeded, so that the next run completes an interrupted one.
+- name: Find out whether this host is a member
+  ansible.builtin.command:
+    argv: "{{ ['sh', '-c', script, 'sh'] + pgquorum_host_options | map('string') | list }}"
+  vars:
+    script: |
+      if [ -e /etc/pgquorum/pgquorum.yml ]; then
+        if [ -e /etc/pgquorum/init-unfinished ]; then echo unfinished; else echo member; fi
+        exit
+      fi
+      for directory in /var/lib/postgresql/*/pgquorum "$@"; do
+        if [ -e "${directory#--data-dir=}/PG_VERSION" ]; then echo data; exit; fi
+      done
+      echo {{ 'witness' if pgquorum_witness | bool else 'new' }}
+  register: pgquorum_state
+  changed_when: false
+  check_mode: false
+
+# A host that is unreachable, has failed or is outside --limit has no answer, and may hold the only copy of the data.
+- name: Collect the answers
+  ansible.builtin.set_fact:
+    pgquorum_members: "{{ answers | selectattr(1, 'eq', 'member') | map('first') | list }}"
+    pgquorum_founder: >-
+      {{ ((answers | selectattr(1, 'eq', 'unfinished') | list) + (answers | selectattr(1, 'eq', 'new') | list))[:1]
+         | map('first') | list }}
+    pgquorum_silent: >-
+      {{ answers | rejectattr(1, 'in', ['member', 'unfinished', 'new', 'witness']) | map('first') | list }}
+  vars:
+    answers: >-
+      {{ groups[pgquorum_group] | zip(groups[pgquorum_group] | map('extract', hostvars, ['pgquorum_state', 'stdout'])
+                                      | map('default', '')) | list }}
+
+- name: Refuse to create a cluster unless every host has answered
+  ansible.builtin.fail:
+    msg: >-
+      No host that answered is a member, but {{ pgquorum_silent | join(', ') }} did not answer, or still has the
+      data directory of one. Nothing was changed. Run the play on all hosts of the group {{ pgquorum_group }} at once;
+      for such data, see recovery.md in the manual.
+  when: pgquorum_members | length == 0 and pgquorum_silent | length > 0
+
+- name: Install
+  ansible.builtin.import_tasks: install.yml
+
+- name: Set up the cluster
+  when: not ansible_check_mode
+  block:
+    - name: Create or join
+      ansible.builtin.import_tasks: member.yml
+
+    - name: Virtual IP
+      ansible.builtin.import_tasks: vip.yml
+      when: pgquorum_vip | length > 0 and not pgquorum_witness | bool
+
+    - name: Set up PgBouncer
+      ansible.builtin.command: pgquorum pgbouncer setup --format json
+      register: pgquorum_pooler
+      changed_when: pgquorum_pooler.rc == 0 and (pgquorum_pooler.stdout | from_json).changed
+      when: pgquorum_pgbouncer | bool and not pgquorum_witness | bool
+
+    - name: Backups
+      ansible.builtin.import_tasks: backup.yml
+      when: pgquorum_backup | length > 0 and inventory_hostname == pgquorum_source

@@ -1,0 +1,34 @@
+"""`deb` is this tree's package. The hosts, the bucket and wait_for() come from the other layers."""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "packages"))
+from hosts import ROOT, output  # noqa: E402
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "needs(*programs): skipped unless these are on the PATH")
+
+
+def pytest_runtest_setup(item):
+    if os.geteuid() != 0:
+        pytest.skip("hosts and containers in namespaces need root")
+    for mark in item.iter_markers("needs"):
+        if missing := [program for program in mark.args if shutil.which(program) is None]:
+            pytest.skip(f"not installed: {', '.join(missing)}")
+
+
+@pytest.fixture(scope="session")
+def deb(tmp_path_factory):
+    if "PGQUORUM_PACKAGES" in os.environ:
+        directory = Path(os.environ["PGQUORUM_PACKAGES"]).resolve()
+    else:
+        directory = tmp_path_factory.mktemp("packages")
+        output(ROOT / "scripts/package", "--output", directory, "deb")
+    (path,) = directory.glob("*_amd64.deb")
+    return path

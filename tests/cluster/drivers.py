@@ -3,6 +3,7 @@
 Each client in writers/ runs one connection per mode, and prints "MODE EPOCH" at its first commit on each primary.
 `busy` inserts every 100 ms, `idle` waits for a line on standard input, and `waiting` is in a long statement. Each
 pauses as long after an error: all share this machine with the cluster, and faster logins would delay its failover.
+pgJDBC also has `stream`, which reads the logical slot `cdc` and prints at its first change from each primary.
 """
 
 import contextlib
@@ -125,7 +126,8 @@ class Client:
             return [sys.executable, WRITERS / "writer.py", printed(cluster, "-f", "uri", *self.options)]
         if self.driver == "jdbc":
             if not Path(cluster.directory, "Writer.class").exists():
-                command("javac", "-J-XX:TieredStopAtLevel=1", "-d", cluster.directory, WRITERS / "Writer.java")
+                command("javac", "-J-XX:TieredStopAtLevel=1", "-cp", JDBC, "-d", cluster.directory,
+                        WRITERS / "Writer.java")
             return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp",
                     f"{JDBC}:{cluster.directory}", "Writer", printed(cluster, "-f", "jdbc", *self.options)]
         return ["node", WRITERS / "writer.js", printed(cluster, "-f", "node", *self.options)]

@@ -37,6 +37,17 @@ def test_pgjdbc_writes_again_after_a_pulled_cable(cluster):
     pull_cable(cluster, jdbc_clients())
 
 
+@pytest.mark.skipif(not HAS_JDBC, reason="needs pgJDBC and a JDK")
+def test_logical_stream_follows_the_virtual_ip(cluster):
+    cluster.cli("edit-config", "--force", "-p", "wal_level=logical")
+    wait_for(lambda: all(host.rest("/patroni")[1].get("pending_restart") for host in cluster.nodes), "the setting")
+    cluster.cli("restart", "--rolling", "--pending", "--force")
+    wait_settled(cluster).sql("alter role app replication")
+    cluster.cli("edit-config", "--force", "-s", "slots.cdc={type: logical, database: app, plugin: test_decoding}")
+    cluster.cli("slots", "wait")
+    pull_cable(cluster, [Client("jdbc", "--via=vip", modes=("stream",)), Client("libpq", modes=("busy",))])
+
+
 @pytest.mark.skipif(NODE_MODULES is None, reason="PGQUORUM_TEST_NODE_MODULES is not set")
 def test_node_postgres_writes_again_after_a_pulled_cable(cluster):
     pull_cable(cluster, node_clients())

@@ -738,9 +738,9 @@ static void connection_routes(void **state)
                "keepalives_interval=1&sslmode=require\n",
                "");
     assert_run(f, 0, "", "dsn -f jdbc --via vip",
-               "jdbc:postgresql://[fd00::9]:5432/postgres?connectTimeout=1&tcpKeepAlive=true&sslmode=require\n", "");
+               "jdbc:postgresql://[fd00::9]:5432/postgres?connectTimeout=2&tcpKeepAlive=true&sslmode=require\n", "");
     assert_run(f, 0, "", "dsn -f jdbc --via pgbouncer --answer-timeout 5",
-               "jdbc:postgresql://10.0.0.12:6432/postgres?connectTimeout=1&tcpKeepAlive=true&socketTimeout=5&"
+               "jdbc:postgresql://10.0.0.12:6432/postgres?connectTimeout=2&tcpKeepAlive=true&socketTimeout=5&"
                "prepareThreshold=0&sslmode=require\n",
                "");
     assert_run(f, 0, "", "dsn -f node --username=a\"b",
@@ -764,7 +764,7 @@ static void connection_strings(void **state)
                "postgresql://10.0.0.11:5432,10.0.0.12:5432/postgres?" NOTICES "&target_session_attrs=prefer-standby\n",
                "");
     assert_run(f, 0, "", "dsn -f jdbc -m n2",
-               "jdbc:postgresql://10.0.0.12:5432/postgres?connectTimeout=1&tcpKeepAlive=true\n", "");
+               "jdbc:postgresql://10.0.0.12:5432/postgres?connectTimeout=2&tcpKeepAlive=true\n", "");
     assert_run(f, 1, "", "dsn -f uri --via vip", "", "Error: the cluster has no working virtual IP\n");
     assert_int_equal(run(f, "", "dsn -f uri --via pgbouncer"), 1);
     assert_int_equal(run(f, "", "dsn -f node"), 1);

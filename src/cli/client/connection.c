@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 enum { CONNECT_S = 2,      /* libpq's minimum */
-       JDBC_CONNECT_S = 1, /* only for TCP's handshake, and pgJDBC may try a lost host twice */
+       JDBC_CONNECT_S = 1, /* in a list of hosts, of which pgJDBC may try a lost one twice */
        SILENCE_MIN_S = 2 };
 
 const char *cluster_vip(const struct cluster *c)
@@ -122,7 +122,7 @@ static void write_jdbc(struct buf *out, const struct connection *how, const json
     buf_printf(out, "jdbc:postgresql://");
     write_servers(out, servers);
     write_escaped(out, "/", dbname, "?");
-    buf_printf(out, "connectTimeout=%d&tcpKeepAlive=true", JDBC_CONNECT_S);
+    buf_printf(out, "connectTimeout=%d&tcpKeepAlive=true", json_array_size(servers) > 1 ? JDBC_CONNECT_S : CONNECT_S);
     if (how->answer_timeout_s != 0)
         buf_printf(out, "&socketTimeout=%u", how->answer_timeout_s);
     if (how->route == VIA_MEMBERS && how->only == NULL)

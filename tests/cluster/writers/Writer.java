@@ -3,6 +3,8 @@ import java.sql.DriverManager;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.concurrent.CountDownLatch;
+import org.postgresql.PGConnection;
+import org.postgresql.replication.PGReplicationStream;
 
 /** The pgJDBC client of drivers.py. */
 public class Writer {
@@ -29,11 +31,36 @@ public class Writer {
         }
     }
 
+    static void stream(String url) throws InterruptedException {
+        url += "&replication=database&assumeMinServerVersion=12&preferQueryMode=simple";
+        for (;; Thread.sleep(100)) {
+            try (Connection connection = DriverManager.getConnection(url, null, System.getenv("PGPASSWORD"))) {
+                ResultSet row = connection.createStatement().executeQuery("show pgquorum.epoch");
+                row.next();
+                PGReplicationStream changes = connection.unwrap(PGConnection.class).getReplicationAPI()
+                    .replicationStream().logical().withSlotName("cdc").start();
+                // As Debezium does. The blocking read() sends no status update while the server is silent.
+                while (changes.readPending() == null)
+                    Thread.sleep(10);
+                System.out.println("stream " + row.getString(1));
+                while (!changes.isClosed()) {
+                    if (changes.readPending() == null)
+                        Thread.sleep(10);
+                }
+            } catch (SQLException error) {
+                System.err.println("stream: " + error);
+            }
+        }
+    }
+
     public static void main(String[] arguments) throws Exception {
         for (String mode : System.getenv("MODES").split(" ")) {
             new Thread(() -> {
                 try {
-                    write(arguments[0], mode);
+                    if (mode.equals("stream"))
+                        stream(arguments[0]);
+                    else
+                        write(arguments[0], mode);
                 } catch (InterruptedException error) {
                     throw new IllegalStateException(error);
                 }

@@ -58,6 +58,8 @@ void dynconf_close(struct dynconf *d);
 
 /* A document's ttl in milliseconds; 0 unless it is positive and has a fraction. */
 int64_t dynconf_given_fraction_ms(const json_t *document);
+/* Its ttl has a fraction that cannot be used, and is above a second. Every release accepts that, and rounds it. */
+bool dynconf_rounds_ttl(const struct dynconf *d);
 
 /* The length of the lease (S59). `fractions` is the state's fractional_ttl, which changes only with the configuration's
  * version, as rule T2 requires. */

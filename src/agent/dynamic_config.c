@@ -94,7 +94,7 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
         a->dynconf = next;
         if (next.fractional_ttl_ms != 0 && s->config.version != 0 && !s->fractional_ttl)
             buf_printf(&warnings,
-                       "ttl: %" PRIu32 " is used, because the fraction comes from an earlier release or cluster; "
+                       "ttl: %" PRIu32 " is used, because the fraction comes from an earlier release, cluster or mode; "
                        "to use it, set whole seconds and then the fraction again\n",
                        next.ttl_ms / 1000);
         for (size_t i = 0; i < warnings.len; i++) {

@@ -20,10 +20,12 @@ def refused(node, method, change, words):
 
 
 def test_needs_a_synchronous_mode(make_cluster):
-    cluster = make_cluster(size=1, ttl=5).start()
-    node = cluster.wait_healthy()
+    cluster = make_cluster(size=1, ttl=5.2).start()
+    wait_ttl([node := cluster.wait_healthy()], 5)
     refused(node, "PATCH", {"ttl": 0.5}, "needs synchronous_mode")
     refused(node, "PATCH", {"ttl": 0.4, **QUORUM}, "0.5 to 3600")
+    cluster.patch({"ttl": 6.6})  # as in 0.2.0
+    wait_ttl([node], 7)
     assert state(node)["cluster"]["format"] == 1
     cluster.patch({"ttl": 5.5, **QUORUM})
     wait_ttl([node], 5.5)

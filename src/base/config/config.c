@@ -113,5 +113,5 @@ const char *config_fractional_ttl_problem(const struct config *config, const str
 {
     if (dynconf->fractional_ttl_ms != 0 && config_watchdog_required(&config->watchdog))
         return "a fractional value is not allowed with watchdog.mode required";
-    return dynconf->ttl_problem;
+    return dynconf_rounds_ttl(dynconf) ? NULL : dynconf->ttl_problem;
 }

@@ -197,6 +197,11 @@ int64_t dynconf_given_fraction_ms(const json_t *document)
     return value_parse_ms(json_given(document, "ttl"), &ms) && ms > 0 && ms % 1000 != 0 ? ms : 0;
 }
 
+bool dynconf_rounds_ttl(const struct dynconf *d)
+{
+    return d->ttl_problem != NULL && dynconf_given_fraction_ms(d->document) > 1000;
+}
+
 static int field_parse(struct dynconf *d, const struct field *field, struct buf *warnings,
                        char *errmsg)
 {

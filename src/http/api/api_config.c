@@ -113,11 +113,11 @@ static const char *member_requiring_watchdog(const struct http *h)
     return NULL;
 }
 
-static bool sets_fraction(const json_t *before, const json_t *next)
+static bool sets_fraction(const json_t *before, const struct dynconf *next)
 {
-    int64_t ms = dynconf_given_fraction_ms(next);
+    int64_t ms = dynconf_given_fraction_ms(next->document);
 
-    return ms != 0 && ms != dynconf_given_fraction_ms(before);
+    return ms != 0 && ms != dynconf_given_fraction_ms(before) && !dynconf_rounds_ttl(next);
 }
 
 /* A stored fraction that is being rounded does not block other changes. */
@@ -125,7 +125,7 @@ static bool ttl_refused(const struct http *h, const json_t *before, const struct
 {
     const struct dynconf *now = agent_dynconf(h->agent);
     bool fractions = agent_state(h->agent)->fractional_ttl, in_use = fractions && now->fractional_ttl_ms != 0;
-    bool new_fraction = sets_fraction(before, next->document);
+    bool new_fraction = sets_fraction(before, next);
     bool begins = new_fraction || (fractions && !in_use && next->fractional_ttl_ms != 0);
     const char *requiring = begins ? member_requiring_watchdog(h) : NULL;
     char why_not[REASON_LEN];
@@ -198,10 +198,17 @@ static void config_propose(struct config_op *c, char *text)
 {
     struct http *h = c->op.http;
     json_t *before = json_from_text(agent_state(h->agent)->config.json);
-    struct command command = {.type = sets_fraction(before, c->next) ? COMMAND_CONFIG_FRACTIONAL : COMMAND_CONFIG};
+    struct command command = {.type = COMMAND_CONFIG};
     uint64_t now_ms = http_now(h);
+    char errmsg[ERRMSG_LEN];
+    struct dynconf next;
     int rv;
 
+    if (dynconf_parse(text, strlen(text), &next, NULL, errmsg) == 0) {
+        if (sets_fraction(before, &next))
+            command.type = COMMAND_CONFIG_FRACTIONAL;
+        dynconf_close(&next);
+    }
     json_decref(before);
     command.config.expected_version = c->expected;
     memcpy(command.config.author, c->author, sizeof c->author);

@@ -27,6 +27,7 @@ enum {
      * all of it is most of what an idle node saves. */
     PEERS_EARLY_MS = 20,
     PEERS_LATE_MS = 30,
+    PEER_IP_LEN = 46,
 };
 
 enum frame_kind { /* on the wire: never renumber */
@@ -77,6 +78,7 @@ struct peer_info { /* one known peer */
     char address[ADDR_LEN];
     char name[NAME_LEN];   /* "" until a hello was seen */
     char says_at[ADDR_LEN]; /* its own address by its last hello; "" once that was recorded (peers_recorded) */
+    char ip[PEER_IP_LEN];  /* if it goes by a name: where it was at its last connection; "" unknown */
     uint64_t incarnation;  /* of the last accepted hello, 0 none */
     uint32_t format_max;   /* newest command format that it knows, by that hello; 0 stands for 1 */
     bool connected;        /* hello finished both ways */

@@ -88,6 +88,8 @@ struct port_net {
     /* "host:port" of the other end, for logs; valid while the connection is. */
     const char *(*remote)(void *ctx, struct net_conn *conn);
     void (*close)(void *ctx, struct net_conn *conn);
+    /* "host:port" of this end, in ADDR_LEN bytes; "" unknown. NULL in a port without IP addresses. */
+    void (*local)(void *ctx, struct net_conn *conn, char *ret);
 };
 
 #endif

@@ -2,6 +2,7 @@
 
 #include "pgquorum/err.h"
 
+#include <arpa/inet.h>
 #include <netinet/in.h>
 #include <string.h>
 
@@ -48,4 +49,20 @@ void address_unmap(struct sockaddr_storage *sa)
     v4.sin_port = v6.sin6_port;
     memcpy(&v4.sin_addr, v6.sin6_addr.s6_addr + 12, sizeof v4.sin_addr);
     memcpy(sa, &v4, sizeof v4);
+}
+
+bool is_ip(const char *text)
+{
+    struct in6_addr address;
+
+    return inet_pton(AF_INET, text, &address) == 1 || inet_pton(AF_INET6, text, &address) == 1;
+}
+
+bool is_host_name(const char *text)
+{
+    enum { HOST_LEN_MAX = 200 };
+    size_t len = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.");
+
+    return text[len] == '\0' && len <= HOST_LEN_MAX && text[0] != '.' && text[0] != '-' &&
+           text[strspn(text, "0123456789.")] != '\0';
 }

@@ -917,6 +917,18 @@ static const char *net_remote(void *ctx, struct net_conn *c)
     return c->remote;
 }
 
+static void net_local(void *ctx, struct net_conn *c, char *ret)
+{
+    struct sockaddr_storage local;
+
+    (void)ctx;
+    ret[0] = 0;
+    if (uv_tcp_getsockname(&c->tcp, (struct sockaddr *)&local, &(int){sizeof local}) != 0)
+        return;
+    address_unmap(&local);
+    address_text((struct sockaddr *)&local, ret);
+}
+
 static void net_close(void *ctx, struct net_conn *c)
 {
     (void)ctx;
@@ -1106,7 +1118,8 @@ int net_uv_new(uv_loop_t *loop, const struct net_uv_config *cfg, struct net_uv *
                                   .send = net_send,
                                   .queued = net_queued,
                                   .remote = net_remote,
-                                  .close = net_close};
+                                  .close = net_close,
+                                  .local = net_local};
     return 0;
 }
 

@@ -1,10 +1,10 @@
 #include "pgquorum/tls.h"
 
+#include "pgquorum/address.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/matched_texts.h"
 
-#include <arpa/inet.h>
 #include <assert.h>
 #include <limits.h>
 #include <openssl/bio.h>
@@ -562,10 +562,7 @@ int tls_client_new(const struct tls_files *files, bool insecure, struct tls_cont
 
 static int expect_server(SSL *ssl, const char *server_name)
 {
-    unsigned char address[sizeof(struct in6_addr)];
-
-    if (inet_pton(AF_INET, server_name, address) == 1 ||
-        inet_pton(AF_INET6, server_name, address) == 1)
+    if (is_ip(server_name))
         return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), server_name);
     return SSL_set_tlsext_host_name(ssl, server_name) == 1 && SSL_set1_host(ssl, server_name) == 1;
 }

@@ -8,11 +8,11 @@
  * anew. */
 
 #include "sqlrun.h"
+#include "pgquorum/address.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/utf8.h"
 
-#include <arpa/inet.h>
 #include <assert.h>
 #include <netdb.h>
 #include <stdlib.h>
@@ -418,10 +418,7 @@ static void resolved_cb(uv_getaddrinfo_t *req, int status, struct addrinfo *foun
 
 static bool host_needs_resolving(const char *host)
 {
-    struct in6_addr address;
-
-    return host[0] != '\0' && host[0] != '/' && inet_pton(AF_INET, host, &address) != 1 &&
-           inet_pton(AF_INET6, host, &address) != 1;
+    return host[0] != '\0' && host[0] != '/' && !is_ip(host);
 }
 
 /* Connecting starts from the deadline's timer or the resolver, so that no callback comes from

@@ -42,6 +42,7 @@ add_library(raftdcs STATIC
   transport/hello.c
   transport/frame.c
   transport/peer.c
+  transport/peer_addresses.c
   transport/peer_link.c
   transport/peer_send.c
   transport/peer_seeds.c

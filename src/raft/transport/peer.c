@@ -199,6 +199,8 @@ static uint64_t dial_due_ms(const struct peers *p, const struct peer *peer)
 
     if (peer->call_back && peer->current != NULL)
         return peer->dialled_ms + (peer_dials(p, peer) > 0 ? HELLO_MS : REDIAL_MS);
+    if (peer->passed_untried && peer->current == NULL && peer->listed)
+        return 0;
     if (!we_dial(p, peer))
         return stranger_due_ms(p, peer);
     if (peer->current != NULL) {
@@ -216,6 +218,8 @@ static void dial(struct peers *p, struct peer *peer)
 {
     struct link *l, *oldest = NULL;
     struct peer_info *info = peers_info(p, peer);
+    char passed[ADDR_LEN];
+    bool elsewhere = peer_dials_passed(p, peer, passed);
     int rv;
 
     for (l = p->links; l != NULL; l = l->next) {
@@ -236,8 +240,8 @@ static void dial(struct peers *p, struct peer *peer)
     l = link_new(p, peer, false);
     if (l == NULL)
         return;
-    l->called_id = peer->listed ? info->id : 0;
-    rv = p->net->connect(p->net->ctx, info->address, 0, &l->user, &l->conn);
+    l->called_id = peer->listed && !elsewhere ? info->id : 0; /* S40: secrets go only to the recorded address */
+    rv = p->net->connect(p->net->ctx, elsewhere ? passed : info->address, 0, &l->user, &l->conn);
     if (rv != 0) {
         l->conn = NULL;
         link_end(l, false, err_text(rv));

@@ -376,6 +376,7 @@ static void link_up(struct link *l)
     peer->up_ms = now;
     peer->sent_ms = now;
     peer->renew_unsent = replaced && peer->renew != NULL && now - peer->renew_ms <= RENEW_KEEP_MS;
+    link_forget_other_ip(l);
     memcpy(info->name, l->hello.name, sizeof info->name);
     memcpy(info->says_at, l->hello.address, sizeof info->says_at);
     memcpy(info->cluster_id, l->hello.cluster_id, sizeof info->cluster_id);
@@ -393,8 +394,10 @@ static void link_up(struct link *l)
              !replaced ? "connected" : silent ? "connection replaced after silence" : "connection renewed");
     peer->call_back = false;
     peers_changed(p);
-    if (l->state == LINK_UP)
-        peer_pump(peer);
+    if (l->state != LINK_UP)
+        return;
+    peer_pump(peer);
+    peer_pass_addresses(p, peer);
 }
 
 bool link_is_seed(const struct link *l)
@@ -527,7 +530,9 @@ static bool frame_cb(void *ctx, enum frame_kind kind, const void *bytes, size_t 
         drop_others(l, true);
     if (kind == FRAME_PING)
         l->deaf = len > 0 && *(const uint8_t *)bytes != 0;
-    else if (p->hooks.frame != NULL)
+    if (kind == FRAME_PING && len > 1)
+        link_take_addresses(l, (const uint8_t *)bytes + 1, len - 1);
+    if (kind != FRAME_PING && p->hooks.frame != NULL)
         p->hooks.frame(p->hooks.ctx, peers_info(p, l->peer)->id, kind, bytes, len);
     return l->state == LINK_UP;
 }

@@ -7,7 +7,8 @@
 #include "pgquorum/rate.h"
 
 /* The peer channel's inside: peer.c (the list, time, dialling), peer_link.c (one connection: hello,
- * verdict, frames, replacement), peer_send.c (queues, pings), peer_seeds.c (members that have moved).
+ * verdict, frames, replacement), peer_send.c (queues, pings), peer_seeds.c and peer_addresses.c (members that have
+ * moved).
  *
  * Hooks may call any function of peer.h but peers_free. So a link or a peer that ends is only
  * marked, and is freed when the outermost call returns (peers_leave). */
@@ -54,6 +55,7 @@ struct link {
     uint64_t called_id; /* of the peer whose address in the set was dialled; 0: inbound, or a seed */
     bool deaf;         /* the other end says that it does not hear us */
     bool told_deaf;    /* we said so */
+    bool ip_known;     /* it has confirmed peer_info.ip */
     uint64_t ping_ms;  /* last ping */
     uint64_t since_ms; /* opened (DIALING: dialled; REFUSING: refused) */
     uint64_t heard_ms;
@@ -84,6 +86,9 @@ struct peer {
     uint64_t renew_ms;
     bool renew_unsent;
     bool more; /* bulk goes on in the next turn */
+    char passed[PEER_IP_LEN]; /* where another member reaches it, "" none */
+    uint64_t passed_ms;
+    bool passed_untried, dialled_passed;
 };
 
 struct peers {
@@ -147,6 +152,13 @@ void link_run(struct link *l, uint64_t now_ms);
 
 /* Dialled at a seed, and nobody has answered who is missed. */
 bool link_is_seed(const struct link *l);
+
+/* peer_addresses.c */
+void peer_pass_addresses(struct peers *p, struct peer *to);
+void link_forget_other_ip(struct link *l); /* for a new connection */
+void link_take_addresses(struct link *l, const uint8_t *bytes, size_t len);
+/* Call it once for each dial. True if that goes to the passed address, which is then in `ret`. */
+bool peer_dials_passed(struct peers *p, struct peer *peer, char ret[ADDR_LEN]);
 
 /* peer_seeds.c */
 uint64_t peers_seeds_due_ms(const struct peers *p);

@@ -1,6 +1,7 @@
 #include "pgquorum/member_rules.h"
 
-#include <arpa/inet.h>
+#include "pgquorum/address.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -10,7 +11,6 @@
 static json_t *host_of(const char *url)
 {
     const char *at = strstr(url, "://");
-    struct in6_addr address;
     char host[ADDR_LEN];
 
     if (at == NULL)
@@ -20,10 +20,8 @@ static json_t *host_of(const char *url)
         snprintf(host, sizeof(host), "%.*s", (int)strcspn(at + 1, "]"), at + 1);
     else
         snprintf(host, sizeof(host), "%.*s", (int)strcspn(at, ":/"), at);
-    if (inet_pton(AF_INET, host, &address) == 1)
-        return json_sprintf("%s/32", host);
-    if (inet_pton(AF_INET6, host, &address) == 1)
-        return json_sprintf("%s/128", host);
+    if (is_ip(host))
+        return json_sprintf("%s/%d", host, strchr(host, ':') != NULL ? 128 : 32);
     /* Quotes keep a name such as `all` from being a keyword; a leading dot would match a whole domain. */
     if (host[0] == '\0' || host[0] == '.' || host[strspn(host, NAME_BYTES)] != '\0' ||
         host[strspn(host, "0123456789.")] == '\0')

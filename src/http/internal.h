@@ -354,6 +354,7 @@ bool remedy_commits_wait(const struct forecast *f);
 /* ---- may_stop.c ---- */
 /* Whether writes would go on, or resume automatically, if any one member stopped now. The text says why not. */
 bool may_stop(const struct forecast *f, char ret[EXPLAIN_LEN]);
+bool has_settled(struct http *h, bool leader, char ret[EXPLAIN_LEN]);
 
 /* ---- shell_settings.c ---- */
 /* Dotted path of the first setting that can run programs, or load them into PostgreSQL, and differs between two
@@ -488,6 +489,7 @@ struct http {
     struct relay_served *relay_served;     /* list */
     struct tls_context *tls;   /* NULL: plain HTTP */
     bool setting_up, setup_again;
+    bool settled;      /* has_settled() was true */
     uv_timer_t timer;  /* the next deadline */
     uint64_t timer_ms; /* when it fires, UINT64_MAX not armed */
     uv_idle_t turn;    /* runs when something waits for the next turn of the loop */

@@ -339,13 +339,16 @@ void api_liveness(struct http_request *r)
 void api_readiness(struct http_request *r)
 {
     struct health_facts facts;
+    char unsettled[EXPLAIN_LEN] = "out of memory";
     const char *why_not;
 
     health_facts(r->http, &facts);
-    if (!query_flag(r->query, "strict")) {
+    if (!query_flag(r->query, "strict") && !query_flag(r->query, "settled")) {
         reply_status(r, health_readiness(&facts, r->query));
         return;
     }
     why_not = health_unready(&facts, r->query);
+    if (why_not == NULL && query_flag(r->query, "settled") && !has_settled(r->http, facts.leader, unsettled))
+        why_not = unsettled;
     reply_verdict(r, why_not == NULL, why_not != NULL ? why_not : "it is ready");
 }

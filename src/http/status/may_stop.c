@@ -145,6 +145,17 @@ bool may_stop(const struct forecast *f, char ret[EXPLAIN_LEN])
     return true;
 }
 
+/* A readiness probe both paces a rolling update and routes clients. So a member waits for may_stop() only once, and
+ * stays ready when another one stops. A leader does not wait, nor does a cluster that can never spare a voter. */
+bool has_settled(struct http *h, bool leader, char ret[EXPLAIN_LEN])
+{
+    struct forecast *f = h->settled || leader ? NULL : forecast_new(h->agent);
+
+    h->settled = h->settled || leader || (f != NULL && (f->voters <= f->voters_needed || may_stop(f, ret)));
+    free(f);
+    return h->settled;
+}
+
 void api_may_stop(struct http_request *r)
 {
     struct forecast *f = forecast_new(r->http->agent);

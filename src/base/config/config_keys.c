@@ -232,6 +232,7 @@ static const struct config_key keys[] = {
     {"bootstrap.superuser.username", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.superuser.password", KEY_TEXT, KEY_SECRET, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.pg_hba", KEY_LINES, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.post_initdb", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.post_bootstrap", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.post_init", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.users", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL}, /* removed; config.c says so */

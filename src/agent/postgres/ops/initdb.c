@@ -86,6 +86,24 @@ static void bootstrapped(struct pg *pg, int err)
     op_files(pg, files, settings_written);
 }
 
+static void log_post_initdb(struct pg *pg, bool is_error, const char *line)
+{
+    (void)is_error;
+    log_info(pg->cfg.log, "post_initdb: %s", line);
+}
+
+/* The marker is still there, so a failure or a crash discards all that the command has done. */
+static void run_post_initdb(struct pg *pg, int err)
+{
+    const char *command = json_string_value(json_object_get(pg->config->bootstrap, "post_initdb"));
+    char program[PG_PATH_LEN];
+    const char *args[] = {program, pg->data_dir, NULL};
+
+    pg_bin(pg, "postgres", program);
+    if (err != 0 || !op_command(pg, command, args, NULL, 0, log_post_initdb, bootstrapped))
+        bootstrapped(pg, err);
+}
+
 /* The "username" or "password" of the superuser that initdb creates, or NULL. */
 static const char *first_superuser(const struct pg *pg, const char *key)
 {
@@ -107,7 +125,7 @@ static void create_own_role(struct pg *pg, int err)
     struct buf input;
 
     if (err != 0 || own->username == NULL || !json_is_object(json_object_get(pg->config->bootstrap, "superuser"))) {
-        bootstrapped(pg, err);
+        run_post_initdb(pg, err);
         return;
     }
     buf_init(&input, PIPE_BUF);
@@ -117,7 +135,7 @@ static void create_own_role(struct pg *pg, int err)
     if (input.failed)
         bootstrapped(pg, ERR_INVALID);
     else
-        op_child(pg, &(struct child_options){.argv = argv, .input = buf_cstr(&input)}, bootstrapped);
+        op_child(pg, &(struct child_options){.argv = argv, .input = buf_cstr(&input)}, run_post_initdb);
     buf_close(&input);
 }
 

@@ -68,7 +68,7 @@ void method_run(struct pg *pg, struct method *m, const char *command, op_next ne
     argv_append(args, 0, &m->text, m->n);
     if (m->text.failed)
         op_fail(pg, ERR_TOOBIG, "\"%.200s\": too many or too long arguments", command);
-    else if (!op_command(pg, command, args, settings_service(pg), 0, next))
+    else if (!op_command(pg, command, args, settings_service(pg), 0, NULL, next))
         op_fail(pg, ERR_INVALID, "a method to create the data directory has no command");
     buf_close(&m->text);
 }

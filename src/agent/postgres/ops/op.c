@@ -354,8 +354,7 @@ void op_child(struct pg *pg, const struct child_options *options, op_next next)
     op_child_lines(pg, options, NULL, next);
 }
 
-void op_child_lines(struct pg *pg, const struct child_options *options,
-                    void (*line)(struct pg *pg, bool is_error, const char *line), op_next next)
+void op_child_lines(struct pg *pg, const struct child_options *options, op_line line, op_next next)
 {
     struct op_runner *op = &pg->op;
     struct child_options own = *options;
@@ -471,7 +470,7 @@ void op_check_until(struct pg *pg)
 }
 
 bool op_command(struct pg *pg, const char *command, const char *const *args,
-                const char *const *extra, uint64_t timeout_ms, op_next next)
+                const char *const *extra, uint64_t timeout_ms, op_line line, op_next next)
 {
     const char *argv[PG_ARGV_MAX];
     struct child_options options = {.argv = argv, .extra = extra, .passfile = pg->pgpass, .timeout_ms = timeout_ms,
@@ -493,7 +492,7 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
     for (; args != NULL && *args != NULL && i < PG_ARGV_MAX - 1; args++)
         argv[i++] = *args;
     argv[i] = NULL;
-    op_child(pg, &options, next);
+    op_child_lines(pg, &options, line, next);
     buf_close(&words);
     return true;
 }

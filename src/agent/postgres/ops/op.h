@@ -110,8 +110,8 @@ void op_job(struct pg *pg, struct job *job, op_next next);
 void op_files(struct pg *pg, struct files *files, op_next next);
 void op_child(struct pg *pg, const struct child_options *options, op_next next);
 /* Passes each line of the output to `line` instead of collecting it. */
-void op_child_lines(struct pg *pg, const struct child_options *options,
-                    void (*line)(struct pg *pg, bool is_error, const char *line), op_next next);
+typedef void (*op_line)(struct pg *pg, bool is_error, const char *line);
+void op_child_lines(struct pg *pg, const struct child_options *options, op_line line, op_next next);
 void op_sql_open(struct pg *pg, const struct sql_params *params, op_next next);
 void op_sql_open_within(struct pg *pg, const struct sql_params *params, uint64_t timeout_ms, op_next next);
 void op_sql_query(struct pg *pg, const char *text, uint64_t timeout_ms, op_next next);
@@ -122,6 +122,6 @@ void op_check_until(struct pg *pg); /* from the kick, when facts changed */
 /* Run the command of a setting (pre_promote, before_stop, ...), words split, without further
  * arguments unless given. After timeout_ms (0: never) it is ended: ERR_TIMEOUT. False when none is configured. */
 bool op_command(struct pg *pg, const char *command, const char *const *args,
-                const char *const *extra, uint64_t timeout_ms, op_next next);
+                const char *const *extra, uint64_t timeout_ms, op_line line, op_next next);
 
 #endif

@@ -137,7 +137,7 @@ static void bootstrap_command(struct pg *pg, op_next next)
     if (libpq_environment_pin("options", NULL) != NULL) /* a service would override PGOPTIONS */
         conninfo_append(&conninfo, "options", BOOTSTRAP_OPTIONS);
     args[0] = buf_cstr(&conninfo);
-    if (!op_command(pg, command, args, extra, 0, command_ended))
+    if (!op_command(pg, command, args, extra, 0, NULL, command_ended))
         next(pg, 0);
     buf_close(&conninfo);
 }

@@ -72,7 +72,7 @@ static void write_settings(struct pg *pg, op_next next)
 static void pre_promote(struct pg *pg, op_next next)
 {
     op_limit(pg, 0); /* it may wait for somebody's word */
-    if (!op_command(pg, pg_setting_text(pg, "pre_promote"), NULL, NULL, PRE_PROMOTE_MS, next))
+    if (!op_command(pg, pg_setting_text(pg, "pre_promote"), NULL, NULL, PRE_PROMOTE_MS, NULL, next))
         next(pg, 0);
 }
 

@@ -105,7 +105,7 @@ static void before_stop(struct pg *pg, int err)
     pg->op.result.errmsg[0] = '\0';
     op_limit(pg, 0);
     if (pg->op.abort_err != 0 || pg->process.pid == 0 ||
-        !op_command(pg, pg_setting_text(pg, "before_stop"), NULL, NULL, pg_ctl_timeout_ms(pg), stop_archiver))
+        !op_command(pg, pg_setting_text(pg, "before_stop"), NULL, NULL, pg_ctl_timeout_ms(pg), NULL, stop_archiver))
         op_wait(pg, 0, stop_archiver);
 }
 

@@ -41,6 +41,9 @@ struct agent_config {
     struct port_guard guard;
     struct port_watchdog watchdog;
     struct port_vip vip; /* ctx NULL: there is none, as in the simulator */
+    bool contained;       /* as in ha_config */
+    bool starts_postgres; /* even in pause: it is the first agent of its container */
+    bool uses_ips;        /* every member's PostgreSQL listens on all its addresses, so peer_info.ip reaches it */
     struct log *log;
     struct trace *trace;
     /* Something that API clients wait for changed (lock, config, members, reason, request). */

@@ -6,8 +6,10 @@
 
 #define AUTHORITY_ORGANISATION "pgquorum authority" /* in its subject */
 
-/* {"ca_cert", "ca_key"}; NULL on failure. */
-json_t *certificate_authority(const char *scope);
+enum { AUTHORITY_SEED_LEN = 32 };
+/* {"ca_cert", "ca_key"}; NULL on failure. The key is random if `seed` is NULL. All authorities of one scope and seed
+ * verify each other's certificates. */
+json_t *certificate_authority(const char *scope, const unsigned char *seed);
 /* {"cert", "key"} of a server with these host names and addresses (NULL-terminated). Self-signed if `authority` is
  * NULL. NULL on failure. */
 json_t *certificate_issue(const json_t *authority, const char *const *names);

@@ -37,6 +37,7 @@ struct dcs_config {
     const char *scope, *name, *namespace_, *self_addr;
     const char *const *partner_addrs;
     unsigned partner_addrs_nr;
+    const char *declared; /* a container's member list, or NULL: it admits no other new name; borrowed, may change */
     bool voter;   /* this node wants a vote in the Raft group */
     bool witness; /* a voter without PostgreSQL */
     bool auto_bootstrap, initial_primary, restores; /* as in struct founding */

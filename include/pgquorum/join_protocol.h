@@ -47,7 +47,7 @@ enum {
     JOIN_REQUEST_MAX = 512,
     JOIN_ANSWER_MAX = 1 << 20,
     JOIN_TABLESPACES_MAX = 256, /* in an answer */
-    JOIN_HOST_LEN = 46,
+    JOIN_HOST_LEN = 240,
 };
 
 enum join_step {                 /* on the wire */
@@ -68,7 +68,7 @@ struct join_request {
     uint8_t proof[TOKEN_HASH_LEN];
     uint8_t attempt[TOKEN_HASH_LEN]; /* random; the same when an interrupted join is repeated */
     char name[NAME_LEN], replaces[NAME_LEN];
-    char host[JOIN_HOST_LEN];   /* numeric */
+    char host[JOIN_HOST_LEN];   /* numeric, or a name, which members before 0.3.0 refuse */
     uint16_t ports[JOIN_PORTS]; /* a witness has 0 for PostgreSQL */
 };
 

@@ -129,6 +129,7 @@ struct ha_sync {
 
 struct ha_config {
     bool witness; /* no PostgreSQL here, only a vote */
+    bool contained; /* PostgreSQL cannot outlive the agent, and nobody else would start it */
     bool initdb_barred; /* raft.auto_bootstrap is off, and this is not the cluster that `init` has just created */
     bool nofailover, may_bootstrap, initial_primary, initial_primary_other;
     int priority;
@@ -154,6 +155,7 @@ struct ha_local { /* what bears on this node's fitness to lead */
 
 struct ha_asked { /* requests to this node */
     bool restart, reinit;
+    bool start;                   /* in pause too: its container has started, and PostgreSQL has not run since */
     bool from_leader;             /* reinitialize from nobody else */
     bool stop;                    /* the process is to end ... */
     uint64_t stop_ms, stopped_ms; /* ... since then, and since when it no longer waits for PostgreSQL */

@@ -54,6 +54,8 @@ void agent_run(struct agent *a)
     agent_load_dynconf(a);
     agent_gather(a, &a->view);
     agent_observe(a, &a->view);
+    if (a->view.pg->run != PG_RUN_NONE || a->view.last.start_failed_ms != 0)
+        a->requests.start_asked = a->view.asked.start = false;
     if (a->view.lock.ours)
         agent_end_reinitialize(a); /* it was about a standby */
     if (transition_sets_aside(&a->view.transition, a->view.name)) {
@@ -157,6 +159,7 @@ int agent_new(const struct agent_config *cfg, struct agent **ret)
     a->cfg = *cfg;
     a->config = cfg->config;
     a->dirty = true;
+    a->requests.start_asked = cfg->starts_postgres;
     a->joined_at_start = dcs_identity(cfg->dcs)->joined;
     /* Times that an earlier agent left must be taken back once PostgreSQL is known not to be open: the
      * guard would kill whatever is started here later. */

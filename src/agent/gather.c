@@ -4,6 +4,7 @@
 #include "pgquorum/json.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/text.h"
 
 #include <stddef.h>
 #include <stdio.h>
@@ -33,6 +34,18 @@ static void gather_address(const char *conn_url, struct pg_upstream *ret)
     address[len] = 0;
     if (config_split_address(address, 5432, ret->host, sizeof(ret->host), &ret->port) != 0)
         ret->host[0] = 0;
+}
+
+/* In containers an address changes with every restart, and DNS may still have the former one. */
+static void gather_ip(const struct agent *a, const struct peer_info *info, struct pg_upstream *address)
+{
+    const struct config_postgresql *own = &a->config->postgresql;
+    size_t len = strlen(address->host);
+
+    if (a->cfg.uses_ips && info->ip[0] != 0 && strncasecmp(info->address, address->host, len) == 0 &&
+        info->address[len] == ':' && !same_text(own->replication.sslmode, "verify-full") &&
+        !same_text(own->rewind.sslmode, "verify-full"))
+        snprintf(address->host, sizeof(address->host), "%s", info->ip);
 }
 
 /* Tags that the decisions of others depend on. */
@@ -70,6 +83,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
              record != NULL ? record->name : st != NULL ? st->name : from->info->name);
     if (record != NULL) {
         gather_address(record->conn_url, &p->address);
+        gather_ip(a, from->info, &p->address);
         gather_tags(record, p);
     }
     p->in_sync = sync_trusts_node(s, p->name, p->id);
@@ -279,6 +293,7 @@ static void gather_postgres(const struct agent *a, struct ha_view *v)
     v->asked.reinit = a->requests.reinit_asked && !v->lock.ours;
     v->asked.from_leader = v->asked.reinit && a->requests.reinit_from_leader;
     v->asked.restart = a->requests.restart_asked;
+    v->asked.start = a->requests.start_asked && !pg->recovery_signal;
 }
 
 /* Who is not reached, and what is known of the reason. */
@@ -364,6 +379,7 @@ void agent_gather(const struct agent *a, struct ha_view *v)
         v->local.guard_dead || (a->cfg.watchdog.feed != NULL && !a->cfg.watchdog.usable(a->cfg.watchdog.ctx)) ||
         (!c->witness && config_watchdog_required(&c->watchdog) && fraction_defeats_watchdog(a));
     v->config.witness = c->witness;
+    v->config.contained = a->cfg.contained;
     v->asked.stop = a->requests.stopping;
     v->asked.stop_ms = a->requests.stop_asked_ms;
 }

@@ -1,4 +1,5 @@
 #include "cli/config/config_owner.h"
+#include "cli/container/container.h"
 #include "internal.h"
 
 #include <assert.h>
@@ -52,6 +53,8 @@ const char *cli_node_file(const struct cli *cli)
 
     if (given != NULL && given[0] != '\0')
         return given;
+    if (container_file(cli) != NULL)
+        return container_file(cli);
     if (cli_environ(cli, "PATRONI_CONFIGURATION") != NULL || cli_environ(cli, "PGQUORUM_CONFIGURATION") != NULL)
         return NULL;
     for (size_t i = 0; i < sizeof(usual) / sizeof(usual[0]); i++) {
@@ -68,6 +71,8 @@ static int config_path(const struct cli *cli, char *ret_path, size_t len)
 
     if (given == NULL)
         given = cli_environ(cli, "PATRONICTL_CONFIG_FILE");
+    if (given == NULL)
+        given = container_file(cli);
     if (given != NULL && given[0] != '\0') {
         snprintf(ret_path, len, "%s", given);
         if (access(given, R_OK) == 0)

@@ -257,6 +257,7 @@ void removal_warn(const struct cli *cli, const struct cluster *c, const char *na
 int recover_verb(struct cli *cli);
 int raft_verb(struct cli *cli);
 int init_verb(struct cli *cli);
+int container_verb(struct cli *cli);
 int join_verb(struct cli *cli);
 int reset_verb(struct cli *cli);
 int token_verb(struct cli *cli);

@@ -39,6 +39,11 @@ static const struct cli_option init_options[] = {
     SETUP_OPTIONS,
     OPTIONS_END,
 };
+static const struct cli_option container_options[] = {
+    {0, "timeout", "SECONDS", "scale: give up after so long; default 300"},
+    FORCE_OPTION,
+    OPTIONS_END,
+};
 static const struct cli_option topology_options[] = {WATCH_OPTIONS, GROUP_OPTION, OPTIONS_END};
 static const struct cli_option switchover_options[] = {
     {0, "leader", "NAME", "Name of the current leader"},
@@ -298,6 +303,8 @@ static const struct cli_verb verbs[] = {
     {"witness", "Run a voter without PostgreSQL", "CONFIG_FILE", "witness /etc/pgquorum/pgquorum.yml", NULL, NULL},
     {"init", "Start a cluster on this host, with a new or an existing database", "[OPTIONS]",
      "init --adopt /var/lib/postgresql/15/main", init_verb, init_options},
+    {"container", "Run a member from environment variables; with scale, make the cluster agree with their member list",
+     "[OPTIONS] [scale]", "container scale --force", container_verb, container_options},
     {"list", "List the members of a cluster", "[OPTIONS] [CLUSTER_NAMES]...", "list -W", list_verb, list_options},
     {"topology", "Print the members of a cluster as a tree", "[OPTIONS] [CLUSTER_NAMES]...", "topology",
      topology_verb, topology_options},
@@ -306,7 +313,7 @@ static const struct cli_verb verbs[] = {
     {"doctor", "Report problems and risks, with advice", "[OPTIONS] [CLUSTER_NAME]", "doctor", doctor_verb,
      report_options},
     {"health", "Ask this host's agent one question, for scripts and probes: exit 0 for yes, 1 for no",
-     "[OPTIONS] [ready|alive|primary|may-stop]", "health may-stop", health_verb, health_options},
+     "[OPTIONS] [ready|settled|alive|primary|may-stop]", "health may-stop", health_verb, health_options},
     {"switchover", "Hand over to a replica", "[OPTIONS] [CLUSTER_NAME]",
      "switchover --candidate node2 --scheduled 2030-01-01T03:00", switchover_verb, switchover_options},
     {"failover", "Fail over to a given replica", "[OPTIONS] [CLUSTER_NAME]", "failover --candidate node2",

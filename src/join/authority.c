@@ -1,8 +1,8 @@
 #include "pgquorum/authority.h"
 
+#include "pgquorum/address.h"
 #include "pgquorum/buf.h"
 
-#include <arpa/inet.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
@@ -26,14 +26,14 @@ static void identity_close(struct identity *id)
     EVP_PKEY_free(id->key);
 }
 
-/* A new key and its certificate, not yet signed. */
+/* A certificate, not yet signed, for the key in `id` or a new one. */
 static bool identity_new(struct identity *id, const char *organisation, const char *common_name)
 {
     BIGNUM *serial = BN_new();
     X509_NAME *subject;
     bool ok;
 
-    id->key = EVP_EC_gen("P-256");
+    id->key = id->key != NULL ? id->key : EVP_EC_gen("P-256");
     id->cert = X509_new();
     subject = id->cert != NULL ? X509_get_subject_name(id->cert) : NULL;
     ok = id->key != NULL && subject != NULL && serial != NULL && X509_set_version(id->cert, X509_VERSION_3) &&
@@ -110,12 +110,23 @@ static bool authority_import(struct identity *id, const json_t *authority)
     return id->cert != NULL && id->key != NULL && X509_check_private_key(id->cert, id->key);
 }
 
-json_t *certificate_authority(const char *scope)
+static EVP_PKEY *key_of(const unsigned char seed[AUTHORITY_SEED_LEN])
 {
-    struct identity ca = {0};
+    /* RFC 5915 in DER: version 1, the private key, and the name of P-256. OpenSSL computes the public key. */
+    enum { KEY_AT = 7 };
+    unsigned char der[] = {0x30, 0x31, 0x02, 0x01, 0x01, 0x04, 0x20, [KEY_AT + AUTHORITY_SEED_LEN] = 0xa0, 0x0a,
+                           0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07};
+
+    memcpy(der + KEY_AT, seed, AUTHORITY_SEED_LEN);
+    return d2i_PrivateKey(EVP_PKEY_EC, NULL, &(const unsigned char *){der}, sizeof(der));
+}
+
+json_t *certificate_authority(const char *scope, const unsigned char *seed)
+{
+    struct identity ca = {.key = seed != NULL ? key_of(seed) : EVP_EC_gen("P-256")};
     json_t *pair = NULL;
 
-    if (identity_new(&ca, AUTHORITY_ORGANISATION, scope) &&
+    if (ca.key != NULL && identity_new(&ca, AUTHORITY_ORGANISATION, scope) &&
         extend(ca.cert, ca.cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
         extend(ca.cert, ca.cert, NID_key_usage, "critical,keyCertSign,cRLSign") && sign(&ca, &ca))
         pair = identity_export(&ca, "ca_cert", "ca_key");
@@ -127,9 +138,8 @@ json_t *certificate_authority(const char *scope)
 static void append_name(struct buf *out, const char *name)
 {
     static const char dns_bytes[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-.";
-    struct in6_addr address;
 
-    if (inet_pton(AF_INET, name, &address) == 1 || inet_pton(AF_INET6, name, &address) == 1)
+    if (is_ip(name))
         buf_printf(out, "%sIP:%s", out->len > 0 ? "," : "", name);
     if (name[0] != '\0' && name[strspn(name, dns_bytes)] == '\0')
         buf_printf(out, "%sDNS:%s", out->len > 0 ? "," : "", name);

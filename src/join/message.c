@@ -1,9 +1,9 @@
 /* A message is a u32 length and that many bytes: fixed fields in a request, a JSON object in an answer. */
+#include "pgquorum/address.h"
 #include "pgquorum/config.h"
 #include "pgquorum/err.h"
 #include "pgquorum/join_protocol.h"
 
-#include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -70,12 +70,10 @@ static void read_hash(struct reader *reader, uint8_t ret[TOKEN_HASH_LEN])
 
 static bool request_valid(const struct join_request *request)
 {
-    struct in6_addr address;
-
     return request->step >= JOIN_ASK && request->step <= JOIN_CLAIM && request->name[0] != 0 &&
            config_name_valid(request->name) && (request->replaces[0] == 0 || config_name_valid(request->replaces)) &&
-           (inet_pton(AF_INET, request->host, &address) == 1 || inet_pton(AF_INET6, request->host, &address) == 1) &&
-           request->ports[JOIN_PORT_RAFT] != 0 && request->ports[JOIN_PORT_API] != 0;
+           (is_ip(request->host) || is_host_name(request->host)) && request->ports[JOIN_PORT_RAFT] != 0 &&
+           request->ports[JOIN_PORT_API] != 0;
 }
 
 int join_request_decode(const void *bytes, size_t len, struct join_request *ret)

@@ -5,6 +5,7 @@
  *
  * The joining host closes the connection; SESSION_MS ends it otherwise.
  * Invariant: the offer leaves only after the proof has matched and the use of the token is committed. */
+#include "pgquorum/address.h"
 #include "pgquorum/backup.h"
 #include "pgquorum/join_server.h"
 
@@ -177,14 +178,18 @@ static void begin_check(struct session *session)
 {
     struct join_server *server = session->server;
     const struct join_request *request = &session->request;
+    const struct port_net *net = server->cfg.net_port;
+    char caller[ADDR_LEN] = ""; /* in place of its name, which may resolve late here */
 
+    (void)address_split(net->remote(net->ctx, session->conn), caller, &(unsigned){0});
     session->phase = SESSION_CHECKING;
     if (needs_survey(session))
         survey_start(&server->survey, server->cfg.work, agent_config(server->cfg.agent));
     for (int i = 0; i < JOIN_PORTS && request->step == JOIN_PROBE; i++) {
         session->probes[i] = (struct port_probe){.done = finish_check, .ctx = session};
         if (request->ports[i] != 0)
-            port_probe_start(&session->probes[i], server->cfg.loop, request->host, request->ports[i]);
+            port_probe_start(&session->probes[i], server->cfg.loop, is_ip(request->host) ? request->host : caller,
+                             request->ports[i]);
     }
     finish_check(session);
 }

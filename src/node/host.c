@@ -135,8 +135,13 @@ static uint32_t worst_throttled(void)
 
 static void *measure(void *unused)
 {
+    const char *members = getenv("PGQUORUM_MEMBERS"), *members_file = getenv("PGQUORUM_MEMBERS_FILE");
     struct host_facts *facts = &host.facts;
 
+    if (members != NULL && members[0] != '\0')
+        snprintf(facts->members, sizeof(facts->members), "%s", members);
+    else if (members_file != NULL)
+        (void)file_head(members_file, facts->members, sizeof(facts->members));
     facts->throttled_percent = (facts->throttled_percent + worst_throttled()) / 2; /* one burst weighs little */
     facts->volumes[VOLUME_DATA] = volume_of(host.data_dir, ".");
     facts->volumes[VOLUME_WAL] = volume_of(host.data_dir, "pg_wal");

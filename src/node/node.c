@@ -4,6 +4,7 @@
 #include "change_log.h"
 #include "credentials.h"
 #include "host.h"
+#include "os/init.h"
 #include "os/systemd.h"
 #include "pgquorum/agent.h"
 #include "pgquorum/dcs.h"
@@ -75,6 +76,7 @@ struct node {
     char reloaded_tls_errmsg[ERRMSG_LEN];
     struct config_report report;
 
+    struct host_facts host;
     struct local_status local;
     struct credentials_check credentials;
     struct certificates certificates;
@@ -162,9 +164,21 @@ static void node_run_host(struct node *n, uint64_t now_ms)
 
     if (host == NULL)
         return;
+    n->host = *host;
     agent_publish_host(n->agent, host->volumes, host->throttled_percent);
     if (n->pg != NULL)
         pg_check_logins(n->pg, members, agent_members(n->agent, members, MEMBERS_MAX));
+}
+
+/* `pgquorum container` then waits until the operator lists this member again. */
+static void node_stop_if_removed(struct node *n)
+{
+    if (!dcs_removed(n->dcs) || n->exit_code != 0 || init_parent() < INIT_SUPERVISE)
+        return;
+    log_warning(n->log, "this member was removed, so it stops. To add it again, list it in PGQUORUM_MEMBERS and run "
+                        "`pgquorum container scale`");
+    n->exit_code = EXIT_REMOVED;
+    agent_stop(n->agent);
 }
 
 /* Nothing here is urgent, and heartbeats turn the loop several times a second. */
@@ -173,6 +187,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
     const struct pg_tls *server = n->pg != NULL ? &agent_facts(n->agent)->tls : NULL;
 
     node_extend_stop(n, now_ms);
+    node_stop_if_removed(n);
     node_run_host(n, now_ms);
     secret_store_run(&n->secrets, now_ms);
     rotation_keeper_run(&n->rotation, now_ms);
@@ -692,6 +707,7 @@ static int node_open(struct node *n, char *errmsg)
         .self_addr = c->raft.self_addr,
         .partner_addrs = (const char *const *)c->raft.partner_addrs.items,
         .partner_addrs_nr = (unsigned)c->raft.partner_addrs.n,
+        .declared = init_parent() >= INIT_SUPERVISE ? n->host.members : NULL,
         .voter = c->raft.voter,
         .witness = c->witness,
         .auto_bootstrap = c->raft.auto_bootstrap,
@@ -724,6 +740,9 @@ static int node_open(struct node *n, char *errmsg)
                   .disarm = node_guard_disarm,
                   .unenforce = node_guard_unenforce,
                   .alive = node_guard_alive},
+        .contained = init_parent() != INIT_NONE,
+        .starts_postgres = init_parent() == INIT_RUN || init_parent() == INIT_SUPERVISE,
+        .uses_ips = init_parent() >= INIT_SUPERVISE,
         .log = n->log,
         .notify = node_notify,
         .exit = node_exit,

@@ -425,6 +425,9 @@ void members_take_join(struct dcs_members *m, uint64_t from, struct reader *r)
     members_misfit(m, scope, namespace_, system_id, reason);
     if (reason[0] == 0)
         members_elsewhere(m, guest, reason);
+    if (reason[0] == 0 && !formation_admits(m->declared, guest->name) && !state_find_member(m->state, guest->name))
+        snprintf(reason, sizeof(reason), "the members' PGQUORUM_MEMBERS does not list %s; give them the new list",
+                 guest->name);
     if (rotation_running(m->state) != NULL) /* S40 */
         snprintf(reason, sizeof(reason), "the cluster is rotating its secrets");
     if (reason[0] != 0) {

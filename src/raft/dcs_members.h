@@ -31,6 +31,7 @@ struct dcs_members {
     struct storage *storage;
     const struct formation *formation;
     const struct lease_voter *voter_lease;
+    const char *declared; /* as in dcs_config */
     char scope[NAME_LEN], namespace_[NAME_LEN];
     enum member_role role; /* what this node wants to be */
     bool data_known;       /* somebody has looked at the data directory ... */

@@ -124,6 +124,7 @@ static void dcs_init_members(struct dcs *d, const struct dcs_config *cfg)
         .turn = storage_loaded(d->storage)->turn,
         .formation = &d->formation,
         .voter_lease = &d->voter_lease,
+        .declared = cfg->declared,
         .role = cfg->witness ? MEMBER_WITNESS : cfg->voter ? MEMBER_VOTER : MEMBER_NONVOTER,
     };
     snprintf(d->members.scope, sizeof(d->members.scope), "%s", cfg->scope);

@@ -32,8 +32,8 @@ def check_crashes(cluster):
 def make_cluster():
     made = []
 
-    def make(**options):
-        cluster = Cluster(**options)
+    def make(kind=Cluster, **options):
+        cluster = kind(**options)
         made.append(cluster)
         return cluster
 

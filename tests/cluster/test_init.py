@@ -102,7 +102,8 @@ def test_refusals_change_nothing(host):
     (used / "notes").write_text("mine")
     for arguments, code, words in (
         (("--address", "10.7.0.2"), 1, "not an address of this host"),
-        (("--address", "db1"), 2, "--address"),
+        (("--address", "db 1"), 2, "--address"),
+        (("--address", "localhost"), 1, "loopback does not count"),
         (("--port", "70000"), 2, "--port"),
         (("--port", "7008"), 2, "must differ"),
         (("--name", "a/b"), 2, "--name"),

@@ -1348,6 +1348,31 @@ static void test_pause_outlives_the_agent(void **state)
     assert_int_equal(decide(&s).role, HA_FENCE);
 }
 
+/* S60 */
+static void test_pause_in_a_container(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_paused(&s);
+    s.v.config.contained = s.v.asked.stop = true;
+    assert_int_equal(decide(&s).role, HA_STOP);
+    s.v.raft.ready = s.v.raft.caught_up = s.v.raft.quorum = s.v.lock.ours = s.dynconf.pause = false;
+    assert_int_equal(decide(&s).role, HA_STOP);
+
+    scene_free(&s);
+    s.dynconf.pause = true;
+    s.pg.run = PG_RUN_NONE;
+    assert_int_equal(decide(&s).role, HA_KEEP);
+    s.v.asked.start = true;
+    assert_int_equal(decide(&s).role, HA_START_STANDBY);
+    s.pg.recovery = s.pg.standby_signal = false; /* a former primary reopens only if nobody has led since */
+    snprintf(s.v.lock.holder, sizeof(s.v.lock.holder), "n2");
+    assert_int_equal(decide(&s).also & HA_TAKE_LOCK, 0);
+    memcpy(s.v.lock.holder, s.v.name, sizeof(s.v.lock.holder));
+    assert_int_equal(decide(&s).also & HA_TAKE_LOCK, HA_TAKE_LOCK);
+}
+
 /* An operator has made another node the cluster: neither lease nor pause counts here any more. */
 static void test_superseded(void **state)
 {
@@ -1768,6 +1793,7 @@ int main(void)
         cmocka_unit_test(test_hanging_storage),
         cmocka_unit_test(test_stopping),
         cmocka_unit_test(test_pause_begins),
+        cmocka_unit_test(test_pause_in_a_container),
         cmocka_unit_test(test_pause_outlives_the_agent),
         cmocka_unit_test(test_superseded),
         cmocka_unit_test(test_resume_takes_charge),

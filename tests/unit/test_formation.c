@@ -188,6 +188,18 @@ static void test_only_a_new_database_counts_as_initdb(void **state)
     assert_false(formation_ran_initdb(&automatic, &s));
 }
 
+/* S61 */
+static void test_a_container_admits_those_on_its_list(void **state)
+{
+    const char *list = "db-1.members.svc, db-10=10.0.0.1,db-3\n";
+
+    (void)state;
+    assert_true(formation_admits(list, "db-1") && formation_admits(list, "db-10") && formation_admits(list, "db-3"));
+    assert_false(formation_admits(list, "db-2") || formation_admits(list, "db") || formation_admits(list, "members"));
+    assert_false(formation_admits("", "db-1"));
+    assert_true(formation_admits(NULL, "db-2"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -197,6 +209,7 @@ int main(void)
         cmocka_unit_test(test_single_node_forms_at_once),
         cmocka_unit_test(test_each_bootstrap_has_its_own_id),
         cmocka_unit_test(test_who_may_form_a_cluster),
+        cmocka_unit_test(test_a_container_admits_those_on_its_list),
         cmocka_unit_test(test_only_a_new_database_counts_as_initdb),
     };
 

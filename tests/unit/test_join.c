@@ -108,7 +108,7 @@ static void test_a_witness_gets_no_database_password(void **unused)
 static void test_a_witness_gets_a_certificate_but_not_the_authority(void **unused)
 {
     struct join_request request = {.name = "w", .host = "10.0.0.3"};
-    json_t *authority = certificate_authority("main");
+    json_t *authority = certificate_authority("main", NULL);
     json_t *offers = json_pack("{s:{s:O}, s:{s:{s:O}}}", "database", "api", authority, "witness", "api", "ca_cert",
                                json_object_get(authority, "ca_cert"));
     json_t *offer = join_offer_to(offers, true, &request);
@@ -142,6 +142,10 @@ static void test_request(void **unused)
     assert_int_equal(join_request_decode("\x01\0\0\0\x02", 5, &parsed), ERR_NEWER);
     buf_clear(&bytes);
     snprintf(request.host, sizeof(request.host), "db.example");
+    join_request_encode(&request, &bytes);
+    assert_int_equal(join_request_decode(bytes.bytes, bytes.len, &parsed), 0);
+    buf_clear(&bytes);
+    snprintf(request.host, sizeof(request.host), "db.example,other");
     join_request_encode(&request, &bytes);
     assert_int_equal(join_request_decode(bytes.bytes, bytes.len, &parsed), ERR_MALFORMED);
     buf_close(&bytes);

@@ -40,10 +40,10 @@ static void free_empty(const struct ha_view *v, struct ha_plan *plan)
  * led since. */
 static bool reopens(const struct ha_view *v)
 {
-    return v->dynconf->pause && v->asked.restart && v->dynconf->standby_cluster == NULL && !v->pg->standby_signal &&
-           !v->pg->recovery_signal && v->rejoin.start != REJOIN_DEMOTED && strcmp(v->lock.holder, v->name) == 0 &&
-           v->lock.successor[0] == 0 && !v->cluster.request_due && v->raft.has_space &&
-           (!v->sync.active || v->sync.member) && !ha_view_outdated(v);
+    return v->dynconf->pause && (v->asked.restart || v->asked.start) && v->dynconf->standby_cluster == NULL &&
+           !v->pg->standby_signal && !v->pg->recovery_signal && v->rejoin.start != REJOIN_DEMOTED &&
+           strcmp(v->lock.holder, v->name) == 0 && v->lock.successor[0] == 0 && !v->cluster.request_due &&
+           v->raft.has_space && (!v->sync.active || v->sync.member) && !ha_view_outdated(v);
 }
 
 static void free_stopped(const struct ha_view *v, struct ha_plan *plan)
@@ -346,5 +346,6 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
            plan->role == HA_STOP || plan->role == HA_STOP_IMMEDIATE || plan->role == HA_LEND || plan->role == HA_EXIT ||
            (plan->role == HA_RECLAIM && v->transition.phase == TRANSITION_UNDONE) || v->asked.stop); /* S46 */
     assert(!v->lock.converting || (plan->role != HA_START_PRIMARY && plan->role != HA_PROMOTE)); /* S48 */
+    assert(!v->config.contained || plan->role != HA_EXIT || v->pg->run == PG_RUN_NONE);        /* S60 */
     assert(plan->code != REASON_none);
 }

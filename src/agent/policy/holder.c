@@ -130,8 +130,8 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
             decide_start_primary(v, plan, REASON_switchover_failed);
         return;
     }
-    if (v->dynconf->pause && (v->asked.restart || v->rejoin.start == REJOIN_CLONED) && v->raft.quorum &&
-        !pg->standby_signal) {
+    if (v->dynconf->pause && (v->asked.restart || v->asked.start || v->rejoin.start == REJOIN_CLONED) &&
+        v->raft.quorum && !pg->standby_signal) {
         decide_start_primary(v, plan, REASON_restarting);
         return;
     }

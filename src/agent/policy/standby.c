@@ -83,7 +83,7 @@ void decide_standby_running(const struct ha_view *v, struct ha_plan *plan)
 /* In pause what is down stays down, unless somebody asked for it: by a switchover, a restart, a new copy. */
 bool standby_stays_down(const struct ha_view *v)
 {
-    return v->dynconf->pause && !switchover_begun(&v->switchover) && !v->asked.restart &&
+    return v->dynconf->pause && !switchover_begun(&v->switchover) && !v->asked.restart && !v->asked.start &&
            v->rejoin.start != REJOIN_CLONED;
 }
 

@@ -105,7 +105,8 @@ bool ha_view_holds(const struct ha_view *v)
 
 bool ha_view_leaves_postgres(const struct ha_view *v)
 {
-    return (v->dynconf->pause && v->cluster.initialized) || (!v->raft.ready && v->page.unenforced != 0);
+    return !v->config.contained &&
+           ((v->dynconf->pause && v->cluster.initialized) || (!v->raft.ready && v->page.unenforced != 0));
 }
 
 bool ha_view_writable(const struct ha_view *v)

@@ -19,6 +19,7 @@
 #include <sys/stat.h>
 
 #define SIGNATURE "# Written by `pgquorum " /* the start of SETUP_SIGNATURE */
+#define CONTAINER_SIGNATURE SIGNATURE "container" /* its secrets follow from a variable */
 
 enum { FILE_PATH_LEN = 4096 };
 
@@ -123,8 +124,9 @@ static int merge_text(const char *name, const char *text, size_t len, struct con
                      "invalid config file %s: expected a map of keys such as `scope: main`", name);
         rv = ERR_INVALID;
     } else {
-        source->generated = json_object_size(source->document) == 0 && len > strlen(SIGNATURE) &&
-                            memcmp(text, SIGNATURE, strlen(SIGNATURE)) == 0;
+        source->generated = json_object_size(source->document) == 0 && len > strlen(CONTAINER_SIGNATURE) &&
+                            memcmp(text, SIGNATURE, strlen(SIGNATURE)) == 0 &&
+                            memcmp(text, CONTAINER_SIGNATURE, strlen(CONTAINER_SIGNATURE)) != 0;
         dynconf_merge(source->document, document);
         warn_duplicates(name, duplicates, report);
         rv = note_places(name, positions, source->places);

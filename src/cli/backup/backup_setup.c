@@ -142,7 +142,7 @@ int backup_setup_run(const struct cli *cli, const struct cluster *c, json_t *sec
     if (rv == 0 && json_given(secret, "cipher") != NULL)
         rv = hand_over(cli, &s, section, "cipher_secret", json_pack("{s:s}", "cipher", member_text(secret, "cipher")));
     if (rv == 0 && json_given(section, "authority") == NULL)
-        rv = hand_over(cli, &s, section, "authority", certificate_authority("backups"));
+        rv = hand_over(cli, &s, section, "authority", certificate_authority("backups", NULL));
     return rv != 0 ? rv
                    : backup_follow(cli, c, PROCEDURE_BACKUP_SETUP,
                                    json_pack("{s:O, s:b, s:b, s:b}", "settings", section, "replace",

@@ -34,6 +34,7 @@ void validate_host(struct findings *f, const struct config *config);
 
 /* ---- weak_secrets.c ---- */
 
+bool is_sample(const char *secret);
 /* Calls `report` for each secret that is a published sample or very short. The text names the key, not its value. */
 void weak_secrets(const struct config *config, void (*report)(void *ctx, const char *text), void *ctx);
 

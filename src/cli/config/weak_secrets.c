@@ -8,7 +8,7 @@ enum { PASSWORD_MIN = 8,
        RAFT_PASSWORD_MIN = 16 };
 
 /* From the samples and manuals of pgquorum and Patroni, and the usual first choices. */
-static bool is_sample(const char *secret)
+bool is_sample(const char *secret)
 {
     static const char *const prefixes[] = {"change-me", "changeme", "change_me", "#FIXME", "a-long-random-"};
     static const char *const words[] = {"zalando", "patroni", "rep-pass", "rewind_password",

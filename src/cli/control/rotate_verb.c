@@ -1,5 +1,6 @@
 /* The rotate subcommand makes the new secrets, hands them to this host's agent and starts the procedure. */
 
+#include "cli/container/container.h"
 #include "cli/internal.h"
 #include "cli/setup/init.h"
 #include "pgquorum/authority.h"
@@ -52,6 +53,9 @@ static int check_ownership(const struct cli *cli, const bool parts[ROTATION_PART
 {
     const char *why = NULL;
 
+    if (container_file(cli) != NULL)
+        return cli_error(cli, "nothing was changed: the secrets follow from PGQUORUM_SECRET, with which a new or "
+                              "emptied volume joins. To replace it, see docs/security.md#in-containers");
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         const char *own = parts[part] ? document_text(cli->config->foreign, rotation_parts[part]) : NULL;
 
@@ -89,7 +93,7 @@ static int hand_over(const struct cli *cli, enum rotation_part part, json_t *arg
 
     /* Some clients cannot tell two authorities of one name apart. */
     snprintf(subject, sizeof(subject), "%.40s %lld", cli->config->scope, (long long)time(NULL));
-    secret = part == PART_AUTHORITY ? certificate_authority(subject) : json_object();
+    secret = part == PART_AUTHORITY ? certificate_authority(subject, NULL) : json_object();
     text = (part == PART_AUTHORITY || add_password(secret, "password", "verifier")) &&
                    (part != PART_DATABASE || add_password(secret, "replication_password", "replication_verifier"))
                ? json_dumps(secret, JSON_COMPACT)

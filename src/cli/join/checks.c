@@ -276,7 +276,7 @@ int join_check(struct joiner *joiner)
         checks.platform = join_platform(joiner->setup.bin_dir);
     /* A server that setup_write will stop may have a port; it then answers in our place. */
     for (int i = 0; i < JOIN_PORTS; i++)
-        checks.listeners[i] = tcp_listen(joiner->request.host, joiner->request.ports[i]);
+        checks.listeners[i] = tcp_listen(joiner->setup.ip, joiner->request.ports[i]);
     for (size_t i = 0; i < json_array_size(members) && rv == 0; i++) {
         if (json_is_true(json_object_get(json_array_get(members, i), "running")))
             rv = check_with_member(&checks, json_array_get(members, i));

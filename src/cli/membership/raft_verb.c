@@ -1,5 +1,6 @@
 #include "local.h"
 
+#include "cli/container/container.h"
 #include "cli/setup/account.h"
 #include "os/fs.h"
 #include "pgquorum/nearest.h"
@@ -205,9 +206,9 @@ static int move_aside(const struct cli *cli, const struct port_fs *fs)
 static int reseed(struct cli *cli)
 {
     struct port_fs fs;
-    int rv = local_raft_open(cli, false, &fs), fd;
+    int rv = cli_flag(cli, "automatic") ? 0 : container_hold(cli), fd;
 
-    if (rv != 0)
+    if (rv != 0 || (rv = local_raft_open(cli, false, &fs)) != 0)
         return rv;
     fd = lock_directory(cli, &fs);
     rv = fd < 0 ? 1 : reseed_allowed(cli, &fs);

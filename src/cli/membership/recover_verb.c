@@ -1,5 +1,6 @@
 #include "recover.h"
 
+#include "cli/container/container.h"
 #include "pgquorum/peer.h"
 #include "pgquorum/uv_ports.h"
 
@@ -313,6 +314,15 @@ static int recover_confirmed(struct recover *r)
     return 0;
 }
 
+/* One member of a StatefulSet cannot be stopped, and one with an empty volume has neither a vote nor data. */
+static void disregard_emptied(struct recover *r)
+{
+    for (struct other *other = r->others; other < r->others + r->others_nr; other++) {
+        if (other->blank && other->lsn == 0 && other->system_id == 0 && other->doubt[0] == '\0')
+            other->answers = other->blank = false;
+    }
+}
+
 static int recover_opened(struct recover *r)
 {
     int rv = check_self(r);
@@ -324,6 +334,8 @@ static int recover_opened(struct recover *r)
     others_list(r);
     others_find(r);
     others_ask(r);
+    if (container_file(r->cli) != NULL)
+        disregard_emptied(r);
     say_facts(r);
     rv = check_others(r);
     if (rv == 0)
@@ -341,8 +353,7 @@ static int recover_run(struct cli *cli, struct replay *backup, const struct iden
 
     if (r == NULL)
         return cli_error(cli, "out of memory");
-    rv = local_raft_open(cli, backup != NULL, &fs);
-    if (rv != 0)
+    if ((rv = container_hold(cli)) != 0 || (rv = local_raft_open(cli, backup != NULL, &fs)) != 0)
         goto err_after_alloc;
     r->cli = cli;
     err = recovery_open(&fs, cli->config->raft.data_dir, &r->recovery, errmsg);

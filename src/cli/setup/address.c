@@ -1,9 +1,12 @@
 #include "private.h"
 
+#include "pgquorum/address.h"
+
 #include <arpa/inet.h>
 #include <errno.h>
 #include <ifaddrs.h>
 #include <net/if.h>
+#include <netdb.h>
 #include <string.h>
 
 enum { CANDIDATES_MAX = 16,
@@ -54,7 +57,8 @@ static void take_address(struct setup *s, struct ip ip, const struct ifaddrs *en
     char network[INET6_ADDRSTRLEN];
     int prefix = 0;
 
-    inet_ntop(ip.family, ip.bytes, s->address, sizeof(s->address));
+    inet_ntop(ip.family, ip.bytes, s->ip, sizeof(s->ip));
+    snprintf(s->address, sizeof(s->address), "%s", s->ip);
     for (size_t i = 0; i < ip.len; i++) {
         ip.bytes[i] &= mask.bytes[i];
         prefix += __builtin_popcount(mask.bytes[i]);
@@ -63,13 +67,47 @@ static void take_address(struct setup *s, struct ip ip, const struct ifaddrs *en
     snprintf(s->subnet, sizeof(s->subnet), "%s/%d", network, prefix);
 }
 
+/* Debian maps a host's own name to 127.0.1.1, which the other hosts cannot use. */
+static int use_name(struct setup *s, const struct ifaddrs *list, const char *name)
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = NULL;
+    char reverse[NI_MAXHOST] = "";
+    int error = getaddrinfo(name, NULL, &hints, &found);
+
+    s->ip[0] = '\0';
+    for (const struct addrinfo *at = found; error == 0 && at != NULL && s->ip[0] == '\0'; at = at->ai_next) {
+        struct ip ip = ip_of(at->ai_addr);
+
+        for (const struct ifaddrs *entry = list; entry != NULL; entry = entry->ifa_next) {
+            if (has_address(entry, &ip) && (entry->ifa_flags & IFF_LOOPBACK) == 0 && !link_local(&ip))
+                take_address(s, ip, entry);
+        }
+        (void)getnameinfo(at->ai_addr, at->ai_addrlen, reverse, sizeof(reverse), NULL, 0, NI_NAMEREQD);
+    }
+    if (error == 0)
+        freeaddrinfo(found);
+    if (s->ip[0] == '\0')
+        return setup_fail(s, SETUP_FAILED, "--address: %s does not resolve to a network address of this host (%s); "
+                                           "compare `getent ahosts %s` with `ip address`",
+                          name, error != 0 ? gai_strerror(error) : "loopback does not count", name);
+    if (strcasecmp(reverse, name) != 0)
+        setup_warn(s, "%s does not resolve back to %s, so only rules of pg_hba for its network can admit this member",
+                   s->ip, name);
+    snprintf(s->address, sizeof(s->address), "%s", name);
+    return 0;
+}
+
 static int use_given(struct setup *s, const struct ifaddrs *list, const char *text)
 {
     struct ip ip = {.family = strchr(text, ':') != NULL ? AF_INET6 : AF_INET};
 
+    if (is_host_name(text))
+        return use_name(s, list, text);
     ip.len = ip.family == AF_INET ? sizeof(struct in_addr) : sizeof(struct in6_addr);
     if (inet_pton(ip.family, text, ip.bytes) != 1 || (ip.family == AF_INET6 && link_local(&ip)))
-        return setup_fail(s, SETUP_USAGE, "--address: expected an IPv4 or a routable IPv6 address, not '%s'", text);
+        return setup_fail(s, SETUP_USAGE, "--address: expected a host name, or an IPv4 or a routable IPv6 address, "
+                                          "not '%s'",
+                          text);
     for (const struct ifaddrs *entry = list; entry != NULL; entry = entry->ifa_next) {
         if (has_address(entry, &ip)) {
             take_address(s, ip, entry);

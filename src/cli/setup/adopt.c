@@ -194,12 +194,12 @@ static json_t *listen_address(const struct adoption *a)
     const char *old = setting(a, "listen_addresses", "localhost");
     size_t len = 1;
 
-    for (; *old != '\0' && len < sizeof(hosts) - 2 * SETUP_HOST_LEN; old++) {
+    for (; *old != '\0' && len < sizeof(hosts) - 2 * sizeof(s->ip); old++) {
         if (*old != ' ' && *old != '"')
             hosts[len++] = *old;
     }
     if (*old != '\0' || strpbrk(hosts, "*:") != NULL || strstr(hosts, ",0.0.0.0") != NULL ||
-        strchr(s->address, ':') != NULL || cli_text(s->cli, "vip") != NULL)
+        strchr(s->ip, ':') != NULL || strcmp(s->address, s->ip) != 0 || cli_text(s->cli, "vip") != NULL)
         return json_sprintf("*:%d", s->port);
     if (len > 1)
         hosts[len++] = ',';

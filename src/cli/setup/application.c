@@ -11,9 +11,15 @@
 #include <errno.h>
 #include <libpq-fe.h>
 
+bool role_reserved(const char *name)
+{
+    return starts_with(name, "pg_") || starts_with(name, AGENT_SUPERUSER) || same_text(name, "replicator") ||
+           same_text(name, "pgbouncer") || same_text(name, "public");
+}
+
 int application_check_name(struct setup *s)
 {
-    static const char *const taken[] = {"postgres", "template0", "template1", "replicator", "pgbouncer", "public"};
+    static const char *const taken[] = {"postgres", "template0", "template1"};
     const char *name = cli_text(s->cli, "database");
     bool reserved;
 
@@ -22,7 +28,7 @@ int application_check_name(struct setup *s)
     if (name[0] == '\0' || !utf8_valid(name) || !config_name_valid(name))
         return setup_fail(s, SETUP_USAGE, "--database: expected 1 to %d bytes without slashes and control characters",
                           NAME_LEN - 1);
-    reserved = starts_with(name, "pg_") || starts_with(name, AGENT_SUPERUSER);
+    reserved = role_reserved(name);
     for (size_t i = 0; i < sizeof(taken) / sizeof(taken[0]); i++)
         reserved = reserved || same_text(name, taken[i]);
     return reserved ? setup_fail(s, SETUP_USAGE, "--database: the name %s is reserved; choose another", name) : 0;

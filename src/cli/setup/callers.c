@@ -85,7 +85,7 @@ int init_check_callers(struct setup *s)
     if (cli_flag(s->cli, "ignore-callers"))
         return 0;
     setup_endpoint(s, s->raft_port, address);
-    listener = tcp_listen(s->address, (unsigned)s->raft_port);
+    listener = tcp_listen(s->ip, (unsigned)s->raft_port);
     if (listener < 0)
         return setup_fail(s, SETUP_FAILED, "cannot listen on %s: %s", address, strerror(errno));
     setup_say(s, "Checking for %d s that no existing cluster calls %s.", LISTEN_MS / 1000, address);

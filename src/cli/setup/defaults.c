@@ -68,7 +68,7 @@ static bool is_network(const char *text)
 
 const char *defaults_scope(const struct setup *s)
 {
-    return cli_text(s->cli, "scope") != NULL ? cli_text(s->cli, "scope") : "main";
+    return cli_text(s->cli, "scope") != NULL ? cli_text(s->cli, "scope") : DEFAULT_SCOPE;
 }
 
 /* NULL without --ttl, or if its value is out of range. */
@@ -157,10 +157,11 @@ json_t *defaults_description(struct setup *s, const char *replicator)
 {
     const char *vip = cli_text(s->cli, "vip");
     json_t *config = json_pack("{s:s, s:{s:o}, s:{s:o}, s:{s:b, s:{s:o, s:o}}}", "scope", defaults_scope(s), "raft",
-                               "password", new_secret(), "restapi", "authentication", new_login("admin"), "postgresql",
-                               "use_unix_socket", true, "authentication", "superuser", new_login(AGENT_SUPERUSER),
-                               "replication", new_login(replicator));
-    json_t *description = json_pack("{s:o, s:o}", "config", config, "api", certificate_authority(defaults_scope(s)));
+                               "password", new_secret(), "restapi", "authentication", new_login(API_USER),
+                               "postgresql", "use_unix_socket", true, "authentication", "superuser",
+                               new_login(AGENT_SUPERUSER), "replication", new_login(replicator));
+    json_t *description =
+        json_pack("{s:o, s:o}", "config", config, "api", certificate_authority(defaults_scope(s), NULL));
 
     if (description == NULL) {
         (void)setup_fail(s, SETUP_FAILED, "cannot generate passwords and a certificate authority");
@@ -248,6 +249,8 @@ static json_t *new_rules(const struct setup *s)
                               "hostssl all all " MEMBERS_WORD " " INIT_METHOD,
                               json_sprintf("hostssl all all %s " INIT_METHOD, s->subnet));
 
+    if (strcmp(s->address, s->ip) != 0) /* a rule for a member's name needs reverse DNS, which may be late */
+        json_array_append_new(rules, json_sprintf("hostssl replication replicator %s " INIT_METHOD, s->subnet));
     defaults_add_allowed(s, "hostssl", rules);
     return rules;
 }

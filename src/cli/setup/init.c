@@ -28,9 +28,9 @@ int init_choose_address(struct setup *s)
 
     if (rv != 0 || text == NULL || vip_address_parse(text, &vip) != NULL)
         return rv;
-    if (strcmp(vip_address_text(&vip, shown), s->address) == 0)
+    if (strcmp(vip_address_text(&vip, shown), s->ip) == 0)
         return setup_fail(s, SETUP_USAGE, "--vip: %s is this host's own address; choose an unused one", shown);
-    if (inet_pton((int)vip.family, s->address, own) != 1 || !vip_address_matches(&vip, own, vip.prefix))
+    if (inet_pton((int)vip.family, s->ip, own) != 1 || !vip_address_matches(&vip, own, vip.prefix))
         setup_warn(s, "%s is outside this host's subnet %s; admit its clients with --allow, and see `pgquorum doctor`",
                    text, s->subnet);
     if ((error = vip_probe(&vip, owner)) != 0)

@@ -7,6 +7,8 @@
 /* pgquorum init. The descriptions are those of pgquorum/cluster_description.h. */
 
 #define INIT_METHOD "scram-sha-256"
+#define DEFAULT_SCOPE "main"
+#define API_USER "admin"
 
 /* ---- defaults.c ---- */
 

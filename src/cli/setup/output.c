@@ -25,6 +25,8 @@ void setup_say(const struct setup *s, const char *fmt, ...)
     FILE *out = s->json ? s->cli->io.err : s->cli->io.out;
     va_list args;
 
+    if (s->quiet)
+        return;
     va_start(args, fmt);
     vfprintf(out, fmt, args);
     va_end(args);

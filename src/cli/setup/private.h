@@ -15,6 +15,7 @@
 #define PGBOUNCER_COMMENT "This host's PgBouncer. The agent keeps its databases, logins and certificate current."
 
 enum { DEFAULT_PORT = 5432,
+       DEFAULT_RAFT_PORT = 7008,
        PGBOUNCER_PORT = 6432 };
 
 /* ---- setup.c ---- */
@@ -120,6 +121,8 @@ int memory_check(struct setup *s, const json_t *shared_buffers);
 
 /* ---- application.c ---- */
 
+/* PostgreSQL, pgquorum or PgBouncer uses this name. */
+bool role_reserved(const char *name);
 int application_check_name(struct setup *s);
 /* Creates whichever of the database and its owner is missing. */
 int application_create(struct setup *s, const char *name);

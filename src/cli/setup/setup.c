@@ -12,8 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { DEFAULT_RAFT_PORT = 7008,
-       DEFAULT_TIMEOUT_S = 120,
+enum { DEFAULT_TIMEOUT_S = 120,
        TIMEOUT_MAX_S = 7 * 86400,
        PORT_MAX = 65535,
 };

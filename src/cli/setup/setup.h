@@ -27,7 +27,7 @@ enum setup_exit {
 };
 
 enum { SETUP_PATH_LEN = 400,
-       SETUP_HOST_LEN = 64 };
+       SETUP_HOST_LEN = 240 };
 
 /* A cluster of Debian's postgresql-common, in /etc/postgresql/MAJOR/NAME. */
 struct debian_cluster {
@@ -40,8 +40,8 @@ struct debian_cluster {
 
 struct setup {
     struct cli *cli;
-    const char *command; /* "init", "join", "reset" or "pgbouncer" */
-    bool json, interactive;
+    const char *command; /* "init", "join", "reset", "pgbouncer" or "container" */
+    bool json, interactive, quiet;
     bool witness;   /* set it before setup_find_postgres; from the file if resumed */
     bool resumed;   /* `init` or `join` wrote the file earlier; cli->config and the values below come from it */
     bool founder;   /* if resumed: it was `init` */
@@ -57,13 +57,15 @@ struct setup {
     uid_t uid;
     gid_t gid;
     char name[NAME_LEN];
-    char address[SETUP_HOST_LEN], subnet[SETUP_HOST_LEN + 4]; /* numeric, without brackets; subnet as 10.0.0.0/24 */
+    char address[SETUP_HOST_LEN];            /* a host name, or numeric without brackets */
+    char ip[NAME_LEN], subnet[NAME_LEN + 4]; /* of that address; subnet as 10.0.0.0/24 */
     int port, raft_port, api_port, pgbouncer_port;
     unsigned major;
     char bin_dir[SETUP_PATH_LEN], data_dir[SETUP_PATH_LEN];
     char raft_dir[SETUP_PATH_LEN]; /* "": the default */
     struct debian_cluster to_stop; /* the user has agreed that setup_write stops it */
     json_t *own;                   /* a document that setup_write lays over the generated one, or NULL; owned */
+    json_t *more_names;            /* an array of further names for its certificates, or NULL */
 };
 
 /* Reads SETUP_OPTIONS and -c. Fails if the file exists and neither `init` nor `join` wrote it, or if a flag contradicts
@@ -106,6 +108,9 @@ int setup_check_host(struct setup *s);
 /* Stops s->to_stop, then creates the directories, the certificate and the configuration file from a description of the
  * cluster (pgquorum/cluster_description.h) and this host's values. Afterwards cli->config is that file. */
 int setup_write(struct setup *s, const json_t *description);
+
+/* Only the certificates and the file, in place of earlier ones. */
+int setup_rewrite(struct setup *s, const json_t *description);
 
 /* ---- service.c ---- */
 

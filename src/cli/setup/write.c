@@ -21,6 +21,9 @@
 
 #define SOCKET_DIR "/var/run/postgresql"
 
+enum { OWN_NAMES = 6, /* in a certificate */
+       NAMES_MAX = 64 };
+
 static const struct {
     const char *name, *comment;
 } sections[] = {
@@ -63,9 +66,14 @@ static int check_neighbours(struct setup *s, const char *name)
     return rv;
 }
 
+static bool is_container(const struct setup *s)
+{
+    return strcmp(s->command, "container") == 0;
+}
+
 static bool is_generated(const char *text)
 {
-    return signed_by(text, "init") || signed_by(text, "join");
+    return signed_by(text, "init") || signed_by(text, "join") || signed_by(text, "container");
 }
 
 bool file_is_operators(const struct setup *s, const char *path)
@@ -104,7 +112,7 @@ int setup_check_certificates(struct setup *s, unsigned files)
                               "that name for a file of its own; rename yours and repeat the command",
                               path, s->command);
     }
-    return (files & FILES_AUTHORITY) != 0 ? check_neighbours(s, "/" CLUSTER_CA_CERT) : 0;
+    return (files & FILES_AUTHORITY) != 0 && !is_container(s) ? check_neighbours(s, "/" CLUSTER_CA_CERT) : 0;
 }
 
 static int fail_locked(struct setup *s)
@@ -184,6 +192,9 @@ static void add_host(const struct setup *s, json_t *document)
     merge(document, json_pack("{s:s, s:{s:s, s:s*, s:b}, s:{s:s, s:s}}", "name", s->name, "raft", "self_addr", raft,
                               "data_dir", s->raft_dir[0] != '\0' ? s->raft_dir : NULL, "auto_bootstrap", false,
                               "restapi", "listen", api, "connect_address", api));
+    if (strcmp(s->address, s->ip) != 0) /* a name may resolve late, and a published address is not the container's */
+        merge(document, json_pack("{s:{s:o}, s:{s:o, s:n}}", "raft", "bind_addr", json_sprintf("*:%d", s->raft_port),
+                                  "restapi", "listen", json_sprintf("*:%d", s->api_port), "listen_loopback"));
     if (s->witness)
         return;
     merge(document, json_pack("{s:{s:o, s:s, s:s, s:s, s:{s:s}}}", "postgresql", "listen",
@@ -212,7 +223,9 @@ static void render(const struct setup *s, const json_t *document, struct buf *ou
     json_t *rest = json_deep_copy(document);
 
     buf_printf(out, SETUP_SIGNATURE, s->command);
-    buf_printf(out, "# It holds the cluster's secrets. After an edit: systemctl reload pgquorum\n");
+    buf_printf(out, "# It holds the cluster's secrets. %s\n",
+               is_container(s) ? "Each start replaces it, so change PGQUORUM_SETTINGS instead."
+                               : "After an edit: systemctl reload pgquorum");
     for (size_t i = 0; i < sizeof(sections) / sizeof(sections[0]); i++)
         append_section(out, rest, sections[i].name, sections[i].comment);
     if (json_object_size(rest) > 0) {
@@ -247,10 +260,12 @@ static int write_certificate(struct setup *s, json_t *authority, const json_t *d
 {
     const char *vip_prefix = member_text(json_object_get(document, "vip"), "address");
     char host[HOST_NAME_MAX + 1] = "", vip[SETUP_HOST_LEN];
-    const char *const names[] = {s->address, vip, host, "localhost", "127.0.0.1", "::1", NULL};
+    const char *names[NAMES_MAX + 1] = {s->address, vip, host, "localhost", "127.0.0.1", "::1"};
     json_t *pair;
     int rv;
 
+    for (size_t i = 0; i < NAMES_MAX - OWN_NAMES; i++)
+        names[OWN_NAMES + i] = json_string_value(json_array_get(s->more_names, i));
     (void)gethostname(host, sizeof(host) - 1);
     snprintf(vip, sizeof(vip), "%.*s", (int)strcspn(vip_prefix, "/"), vip_prefix);
     pair = json_object_get(authority, "cert") != NULL ? json_incref(authority) : certificate_issue(authority, names);
@@ -431,6 +446,32 @@ static void warn_of_loopback(struct setup *s, const json_t *document)
                    s->address);
 }
 
+static json_t *new_document(const struct setup *s, const json_t *description)
+{
+    json_t *document = json_deep_copy(json_object_get(description, "config"));
+
+    add_host(s, document);
+    if (s->own != NULL)
+        (void)dynconf_merge(document, s->own);
+    return document;
+}
+
+int setup_rewrite(struct setup *s, const json_t *description)
+{
+    json_t *document = new_document(s, description);
+    int error, rv = write_tls(s, description, document);
+    struct buf text;
+
+    (void)dynconf_merge(document, s->own); /* it may name other certificates */
+    buf_init(&text, 4 << 20);
+    render(s, document, &text);
+    if (rv == 0 && (error = text.failed ? EFBIG : file_store(s, s->file, buf_cstr(&text), 0600)) != 0)
+        rv = setup_fail(s, SETUP_FAILED, "cannot write %s: %s", s->file, strerror(error));
+    buf_close(&text);
+    json_decref(document);
+    return rv;
+}
+
 int setup_write(struct setup *s, const json_t *description)
 {
     char draft[PATH_MAX];
@@ -442,10 +483,7 @@ int setup_write(struct setup *s, const json_t *description)
     rv = setup_lock(s);
     if (rv != 0)
         return rv;
-    document = json_deep_copy(json_object_get(description, "config"));
-    add_host(s, document);
-    if (s->own != NULL)
-        (void)dynconf_merge(document, s->own);
+    document = new_document(s, description);
     warn_of_loopback(s, document);
     snprintf(draft, sizeof(draft), "%s.new", s->file);
     rv = write_all(s, description, document, draft);

@@ -1,6 +1,6 @@
 /* health: one question to this host's agent, answered by the exit code and one line. */
 
-#include "cli/internal.h"
+#include "cli/container/container.h"
 #include "pgquorum/api_socket.h"
 #include "pgquorum/dynconf.h"
 
@@ -15,6 +15,7 @@ static const struct check {
     const char *yes, *no; /* for answers that have no text */
 } checks[] = {
     {"ready", "/readiness?strict=true", "it is ready", "it neither leads nor streams within the lag limit"},
+    {"settled", "/readiness?settled=true", "it is ready, and has settled since its start", "it is not ready"},
     {"alive", "/liveness", "the agent runs", "the agent has made no decision for longer than ttl"},
     {"primary", "/primary", "it is the primary", NULL},
     {"may-stop", "/may-stop", "any one member may stop", "the running agent is too old to tell"},
@@ -71,7 +72,7 @@ int health_verb(struct cli *cli)
     while (cli->args.texts_nr > 0 && check < end && strcmp(check->name, cli->args.texts[0]) != 0)
         check++;
     if (check == end || cli->args.texts_nr > 1)
-        return cli_usage_error(cli, "name one check: alive, ready, primary or may-stop");
+        return cli_usage_error(cli, "name one check: alive, ready, settled, primary or may-stop");
     if (cli->nodes != NULL)
         return cli_usage_error(cli, "health asks only this host's agent; for another node, use GET %s", check->path);
     if (timeout != NULL && (!value_parse_int_text(timeout, "s", &seconds) || seconds < 1 || seconds > TIMEOUT_MAX_S))
@@ -81,6 +82,10 @@ int health_verb(struct cli *cli)
     rv = cli_open(cli);
     if (rv != 0)
         return rv;
+    if (strcmp(check->name, "alive") == 0 && container_held(cli, false)) {
+        cli_say(cli, "yes: a command has stopped the agent until it ends");
+        return 0;
+    }
     ask(cli, check->path, (unsigned)seconds * 1000, &call);
     rv = call.err == 0 && call.status == 200 ? 0 : 1;
     if (rv == 0)

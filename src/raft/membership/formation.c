@@ -1,5 +1,6 @@
 #include "formation.h"
 
+#include "pgquorum/address.h"
 #include "pgquorum/cluster_identity.h"
 #include "pgquorum/matched_texts.h"
 
@@ -148,6 +149,16 @@ bool formation_ready(const struct formation *f, const struct founding *founding,
         formation_cluster_id(f, unique, id);
     waiting[0] = 0;
     return true;
+}
+
+/* With empty volumes, containers bootstrap among those that they list. So no cluster may outgrow all lists (S61). */
+bool formation_admits(const char *list, const char *name)
+{
+    for (; list != NULL && *(list += strspn(list, MEMBER_SEPARATORS)); list += strcspn(list, MEMBER_SEPARATORS)) {
+        if (strncmp(list, name, strlen(name)) == 0 && strchr(".=" MEMBER_SEPARATORS, list[strlen(name)]) != NULL)
+            return true;
+    }
+    return list == NULL;
 }
 
 /* bootstrap.method is usually removed from the file after a restore. But the upper half of a system identifier is the

@@ -39,5 +39,7 @@ bool formation_ready(const struct formation *f, const struct founding *founding,
 /* Whether the cluster's database was created empty by its bootstrap. False if that is no longer known. */
 bool formation_ran_initdb(const struct founding *founding, const struct state *state);
 void formation_configuration(const struct formation *f, struct engine_configuration *ret);
+/* May a new member have this name? `list` is dcs_config.declared. */
+bool formation_admits(const char *list, const char *name);
 
 #endif

@@ -1,0 +1,89 @@
+/* pgquorum container: writes the configuration, then runs the agent and restarts it whenever it ends. */
+
+#include "container.h"
+
+#include "cli/membership/local.h"
+#include "os/init.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { AFTER_STOP_MS = 100, /* a killed agent's successor must renew the lease in time */
+       AFTER_ERROR_MS = 3000 };
+
+/* Returns only on failure. `code` is the exit code of the agent before. */
+static int start_agent(struct cli *cli, const char *file, int code)
+{
+    char program[PATH_MAX] = "";
+
+    signal(SIGINT, SIG_DFL);
+    if (code != 0)
+        cli_sleep_ms(code > 128 ? AFTER_STOP_MS : AFTER_ERROR_MS);
+    (void)container_held(cli, true);
+    if (code == EXIT_REMOVED && !container_may_return(cli))
+        return EXIT_REMOVED;
+    fflush(NULL);
+    if (readlink("/proc/self/exe", program, sizeof(program) - 1) > 0)
+        execl(program, program, "run", file, NULL);
+    return cli_error(cli, "cannot start the agent: %s", strerror(errno));
+}
+
+/* If the stop came between two agents. The runtime's SIGKILL is the deadline. */
+static void stop_postgres(const struct setup *s)
+{
+    pid_t postmaster = postmaster_of(s, s->data_dir);
+
+    if (postmaster != 0 && kill(postmaster, SIGINT) == 0)
+        (void)waitpid(postmaster, NULL, 0);
+}
+
+/* Together with the variables that override it. The agent would fail again and again in a running container. */
+static int check_file(const struct cli *cli, const char *file)
+{
+    struct config_report report;
+    struct config *config = NULL;
+    int rv = config_load(file, cli->io.environ_vars, CONFIG_RUN, &config, &report);
+
+    if (rv != 0)
+        rv = cli_error(cli, "the variables make an invalid configuration:\n%s", buf_cstr(&report.errors));
+    config_free(config);
+    config_report_close(&report);
+    return rv;
+}
+
+static int run(struct container *c)
+{
+    struct cli *cli = c->setup.cli;
+    int rv, code = 0;
+
+    if (geteuid() == 0)
+        return cli_error(cli, "PostgreSQL must not run as root; give the container any other user ID");
+    if (getpid() != 1 && container_file(cli) != NULL && cli_open(cli) == 0 && local_agent_pid(cli) != 0)
+        return cli_error(cli, "an agent already runs on the volume %s", container_volume(cli));
+    cli_close(cli);
+    init_defer_signals();
+    if ((rv = container_configure(c)) != 0 || (rv = check_file(cli, c->setup.file)) != 0)
+        return rv;
+    if (init_supervise(INIT_SUPERVISE, &code))
+        return start_agent(cli, c->setup.file, code);
+    stop_postgres(&c->setup);
+    return code == 128 + SIGTERM || code == EXIT_REMOVED ? 0 : code;
+}
+
+int container_verb(struct cli *cli)
+{
+    bool scale = cli->args.texts_nr == 1 && strcmp(cli->args.texts[0], "scale") == 0;
+    struct container c;
+    int rv;
+
+    if (!scale && cli->args.texts_nr + cli->args.options_nr > 0)
+        return cli_usage_error(cli, "Expected no arguments, or `scale` and its options.");
+    rv = container_open(&c, cli);
+    if (rv == 0)
+        rv = scale ? container_scale(&c) : run(&c);
+    container_close(&c);
+    return rv;
+}

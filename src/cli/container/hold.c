@@ -1,0 +1,73 @@
+/* A container ends with its process 1, so nobody can stop the agent, run a command and start it again. Instead the
+ * command locks the directory of the configuration file and stops the agent; the next agent waits for that lock. */
+
+#include "container.h"
+
+#include "cli/client/request.h"
+#include "cli/membership/local.h"
+
+#include <fcntl.h>
+#include <libgen.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+enum { HOLD_S = 600,
+       POLL_MS = 50 };
+
+static int open_directory(const struct cli *cli)
+{
+    return container_file(cli) != NULL ? open(dirname(strdupa(container_file(cli))), O_RDONLY | O_CLOEXEC) : -1;
+}
+
+bool container_held(const struct cli *cli, bool wait)
+{
+    int fd = open_directory(cli);
+    bool held = fd >= 0 && flock(fd, wait ? LOCK_SH : LOCK_SH | LOCK_NB) != 0;
+
+    if (fd >= 0)
+        close(fd);
+    return held;
+}
+
+/* Why the running agent must not be stopped; NULL if it may. */
+static const char *obstacle(const struct cli *cli)
+{
+    char errmsg[ERRMSG_LEN];
+    json_t *cluster = request_local(cli, "GET", "/cluster", NULL, errmsg);
+    json_t *primary = request_local(cli, "GET", "/primary", NULL, errmsg);
+    const char *why = cluster == NULL ? "this member's agent does not answer; try again, or restart it" : NULL;
+
+    if (json_is_true(json_object_get(cluster, "quorum")))
+        why = "this member is part of a majority, so it needs no repair";
+    else if (primary != NULL)
+        why = "this member accepts writes, as a primary does in pause; restart its container first, which ends that";
+    json_decref(cluster);
+    json_decref(primary);
+    return why;
+}
+
+int container_hold(const struct cli *cli)
+{
+    const char *why;
+    pid_t agent;
+
+    if (container_file(cli) == NULL)
+        return 0;
+    if (local_agent_pid(cli) != 0 && (why = obstacle(cli)) != NULL)
+        return cli_error(cli, "nothing was changed: %s", why);
+    if (container_held(cli, false) || flock(open_directory(cli), LOCK_EX) != 0) /* the descriptor stays open */
+        return cli_error(cli, "nothing was changed: another command is working on this member");
+    alarm(HOLD_S); /* its terminal may be gone */
+    agent = local_agent_pid(cli);
+    if (agent <= 0)
+        return 0;
+    cli_say(cli, "Stopping this container's agent. It starts again when this command ends, in %d minutes at most.",
+            HOLD_S / 60);
+    fflush(cli->io.out);
+    (void)kill(agent, SIGTERM);
+    while (local_agent_pid(cli) != 0)
+        cli_sleep_ms(POLL_MS);
+    return 0;
+}

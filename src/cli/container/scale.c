@@ -1,0 +1,250 @@
+/* pgquorum container scale: the operator declares the members. An agent never acts on its own copy of the list, which
+ * is the same after a crash as after a deliberate start (S61). */
+
+#include "container.h"
+
+#include "cli/client/request.h"
+#include "cli/membership/local.h"
+#include "os/clock.h"
+#include "pgquorum/dynconf.h"
+#include "pgquorum/text.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+enum { TIMEOUT_S = 300,
+       REQUEST_MS = 40000,
+       POLL_MS = 500,
+       FD_PATH_LEN = 32,
+       UNFINISHED = -1 };
+
+struct scaling {
+    struct cli *cli;
+    const json_t *listed;
+    bool confirmed;
+    size_t switchovers;
+    char waiting[CLI_TEXT_LEN]; /* what keeps it from finishing */
+};
+
+/* A file that lasts as long as this process, since a hook's container may have no writable directory. */
+static const char *memory_file(const char *text, char ret[FD_PATH_LEN])
+{
+    int fd = memfd_create("pgquorum", MFD_CLOEXEC);
+
+    snprintf(ret, FD_PATH_LEN, "/proc/self/fd/%d", fd >= 0 && dprintf(fd, "%s", text) > 0 ? fd : -1);
+    return ret;
+}
+
+/* Without a volume: the credentials follow from the secret, and the listed hosts lead to the cluster. */
+static int open_client(struct container *c, char file[FD_PATH_LEN], struct buf *nodes)
+{
+    json_t *authority = container_authority(c), *document, *host;
+    char ca_file[FD_PATH_LEN], address[ADDR_LEN], *text;
+    struct cli *cli = c->setup.cli;
+    const char *name;
+
+    document = json_pack("{s:s, s:{s:s, s:{s:s, s:o}}}", "scope", c->scope, "restapi", "cafile",
+                         memory_file(member_text(authority, "ca_cert"), ca_file), "authentication", "username",
+                         API_USER, "password", container_password(c, "api"));
+    text = json_dumps(document, JSON_INDENT(1));
+    cli->config_file = memory_file(text != NULL ? text : "", file);
+    json_object_foreach(c->members, name, host)
+    {
+        join_address(json_string_value(host), CLI_PORT, address);
+        buf_printf(nodes, "https://%s,", address);
+    }
+    cli->nodes = cli->nodes != NULL ? cli->nodes : buf_cstr(nodes);
+    free(text);
+    json_decref(document);
+    json_decref(authority);
+    return cli_open(cli);
+}
+
+static bool is_listed(const struct scaling *s, const json_t *member)
+{
+    return json_object_get(s->listed, member_text(member, "name")) != NULL;
+}
+
+/* Takes the body. The next round shows the effect, and repeats the request if there was none. */
+static int request(struct scaling *s, const struct cluster *c, const char *method, const char *path, json_t *body)
+{
+    char *text = json_dumps(body, 0);
+    struct http_call call = {0};
+    bool answered = cluster_call(s->cli, c, cluster_leader(c), method, path, text, REQUEST_MS, &call);
+    bool refused = request_refused(&call);
+
+    if (answered && call.status == 200 && strcmp(method, "PATCH") == 0)
+        snprintf(s->waiting, sizeof(s->waiting), "Recorded which removed members may return.");
+    else
+        snprintf(s->waiting, sizeof(s->waiting), "%s", answered ? buf_cstr(&call.answer) : call.errmsg);
+    http_call_close(&call);
+    json_decref(body);
+    free(text);
+    return refused ? cli_error(s->cli, "the cluster refuses the request: %s", s->waiting) : UNFINISHED;
+}
+
+/* IDs are never reused, so a declaration does not outlast the next removal. NULL if there are none. */
+static json_t *returning_ids(const struct scaling *s, const struct cluster *c)
+{
+    const json_t *record;
+    json_t *ids = NULL;
+    size_t i;
+
+    json_array_foreach(json_object_get(c->state, "removed"), i, record)
+    {
+        if (!is_listed(s, record) || cluster_member(c, member_text(record, "name")) != NULL)
+            continue;
+        ids = ids != NULL ? ids : json_array();
+        json_array_append(ids, json_object_get(record, "node_id"));
+    }
+    return ids;
+}
+
+static int remove_next(struct scaling *s, const struct cluster *c, const json_t *leaving)
+{
+    const json_t *leader = cluster_leader(c), *member, *successors[MEMBERS_MAX];
+    size_t i, staying = 0, running = 0, successors_nr = 0;
+    char path[sizeof("/members/") + NAME_LEN], names[CLI_TEXT_LEN];
+
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        staying += is_listed(s, member);
+        running += is_listed(s, member) && (same_text(member_text(member, "state"), "streaming") || member == leader);
+        if (is_listed(s, member) && member_is_ready(member) && successors_nr < MEMBERS_MAX)
+            successors[successors_nr++] = member;
+    }
+    members_names(leaving, names, sizeof(names));
+    if (staying == 0)
+        return cli_error(s->cli, "nothing was changed: PGQUORUM_MEMBERS lists none of the members (%s)", names);
+    if (!s->confirmed)
+        (void)prompt_confirm(s->cli, &s->confirmed, "Remove %s from the cluster?", names);
+    if (!s->confirmed)
+        return cli_error(s->cli, "no member was removed");
+    snprintf(s->waiting, sizeof(s->waiting), "Waiting for a leader, and for most of the members that stay to stream.");
+    if (leader == NULL || 2 * running <= staying || (!is_listed(s, leader) && successors_nr == 0))
+        return UNFINISHED;
+    if (!is_listed(s, leader))
+        return request(s, c, "POST", "/switchover",
+                       json_pack("{s:s, s:s}", "leader", member_text(leader, "name"), "candidate",
+                                 member_text(successors[s->switchovers++ % successors_nr], "name")));
+    snprintf(path, sizeof(path), "/members/%s", member_text(json_array_get(leaving, 0), "name"));
+    return request(s, c, "DELETE", path, NULL);
+}
+
+static int await_votes(struct scaling *s, const struct cluster *c)
+{
+    const json_t *voter;
+    size_t i;
+
+    json_array_foreach(json_object_get(c->document, "voters"), i, voter)
+    {
+        if (json_object_get(s->listed, json_string_value(voter)) != NULL)
+            continue;
+        snprintf(s->waiting, sizeof(s->waiting), "The vote of %s still counts. %s", json_string_value(voter),
+                 member_text(c->document, "membership"));
+        return UNFINISHED;
+    }
+    return 0;
+}
+
+static int step(struct scaling *s, const struct cluster *c)
+{
+    json_t *stored = json_given(json_object_get(c->state, "config"), RETURNING_KEY), *ids = returning_ids(s, c);
+    json_t *leaving = json_array(), *member;
+    size_t i;
+    int rv;
+
+    json_array_foreach(cluster_members(c), i, member)
+    {
+        if (!is_listed(s, member))
+            json_array_append(leaving, member);
+    }
+    if (ids != stored && !json_equal(ids, stored))
+        rv = request(s, c, "PATCH", "/config", json_pack("{s:O?}", RETURNING_KEY, ids));
+    else
+        rv = json_array_size(leaving) > 0 ? remove_next(s, c, leaving) : await_votes(s, c);
+    json_decref(leaving);
+    json_decref(ids);
+    return rv;
+}
+
+static int scale(struct scaling *s, uint64_t deadline_ms)
+{
+    char shown[CLI_TEXT_LEN] = "";
+    struct cluster c;
+    int rv = UNFINISHED;
+
+    for (; monotonic_ms() < deadline_ms; cli_sleep_ms(POLL_MS)) {
+        snprintf(s->waiting, sizeof(s->waiting), "Waiting for a majority of the voters.");
+        if (cluster_find(s->cli, NULL, &c) == 0) {
+            rv = c.quorum && json_object_get(c.state, "config") != NULL ? step(s, &c) : UNFINISHED;
+            cluster_close(&c);
+        }
+        if (rv == 0)
+            cli_say(s->cli, "Every member is listed. The containers of all others may stop.");
+        if (rv != UNFINISHED)
+            return rv;
+        if (strcmp(shown, s->waiting) != 0)
+            cli_say(s->cli, "%s", s->waiting);
+        fflush(s->cli->io.out);
+        memcpy(shown, s->waiting, sizeof(shown));
+    }
+    return cli_error(s->cli, "the scaling has not finished, so keep all containers running and repeat the command");
+}
+
+int container_scale(struct container *c)
+{
+    struct scaling s = {.cli = c->setup.cli, .listed = c->members, .confirmed = cli_flag(c->setup.cli, "force")};
+    const char *timeout = cli_text(s.cli, "timeout");
+    int64_t seconds = TIMEOUT_S;
+    char file[FD_PATH_LEN];
+    struct buf nodes;
+    int rv;
+
+    if (timeout != NULL && (!value_parse_int_text(timeout, "s", &seconds) || seconds < 1 || seconds > INT_MAX))
+        return cli_usage_error(s.cli, "--timeout: expected a number of seconds");
+    buf_init(&nodes, MEMBERS_MAX * URL_LEN);
+    rv = open_client(c, file, &nodes);
+    if (rv == 0)
+        rv = scale(&s, monotonic_ms() + (uint64_t)seconds * 1000);
+    s.cli->config_file = s.cli->nodes = NULL;
+    buf_close(&nodes);
+    return rv;
+}
+
+static bool is_declared(struct cli *cli, uint64_t node_id)
+{
+    json_t *id = json_id(node_id), *entry;
+    bool declared = false;
+    struct cluster c;
+    size_t i;
+
+    if (cluster_find(cli, NULL, &c) == 0) {
+        json_array_foreach(json_object_get(json_object_get(c.state, "config"), RETURNING_KEY), i, entry)
+            declared = declared || (c.quorum && json_equal(entry, id));
+        cluster_close(&c);
+    }
+    json_decref(id);
+    return declared;
+}
+
+bool container_may_return(struct cli *cli)
+{
+    char *reseed[] = {(char[]){"pgquorum"}, (char[]){"raft"}, (char[]){"reseed"}, (char[]){"--force"}, NULL};
+    struct identity identity;
+    struct replay replay;
+    bool joined;
+
+    if (cli_open(cli) != 0)
+        return false;
+    joined = local_replay(cli, &identity, &replay);
+    replay_close(&replay);
+    if (!joined)
+        return true;
+    if (!is_declared(cli, identity.id))
+        return false;
+    cli_say(cli, "This member was listed again, so it rejoins the cluster.");
+    return cli_run(&cli->io, 4, reseed) == 0;
+}

@@ -1,0 +1,176 @@
+/* The variables of a container, and the secrets that every member derives from PGQUORUM_SECRET. */
+
+#include "container.h"
+
+#include "cli/config/validate.h"
+#include "os/fs.h"
+#include "pgquorum/authority.h"
+
+#include <errno.h>
+#include <openssl/hmac.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+/* Any client can test guesses against a server's certificate, offline. */
+enum { SECRET_MIN = 32,
+       SECRET_DISTINCT_MIN = 9,
+       STRETCH_ROUNDS = 600000 };
+
+static const char *const names[] = {"PGQUORUM_MEMBERS", "PGQUORUM_SECRET", "PGQUORUM_SETTINGS", "PGQUORUM_TLS_NAMES",
+                                    "PGQUORUM_INITDB_DIR", "POSTGRES_PASSWORD", "POSTGRES_USER", "POSTGRES_DB",
+                                    "POSTGRES_INITDB_ARGS", "PG_MAJOR"};
+
+/* NULL if it is unset or empty. */
+static const char *given(const struct cli *cli, const char *prefix, const char *tail)
+{
+    char name[NAME_LEN];
+    const char *value;
+
+    snprintf(name, sizeof(name), "%s%s", prefix, tail);
+    value = cli_environ(cli, name);
+    return value != NULL && value[0] != '\0' ? value : NULL;
+}
+
+const char *container_setting(const struct cli *cli, const char *tail, const char *fallback)
+{
+    const char *ours = given(cli, "PGQUORUM_", tail), *patronis = given(cli, "PATRONI_", tail);
+
+    return ours != NULL ? ours : (patronis != NULL ? patronis : fallback);
+}
+
+const char *container_volume(const struct cli *cli)
+{
+    return given(cli, "PGQUORUM_", "VOLUME") != NULL ? given(cli, "PGQUORUM_", "VOLUME") : CONTAINER_VOLUME;
+}
+
+const char *container_file(const struct cli *cli)
+{
+    static char path[PATH_MAX];
+    bool listed = given(cli, "PGQUORUM_", "MEMBERS") != NULL || given(cli, "PGQUORUM_", "MEMBERS_FILE") != NULL;
+
+    snprintf(path, sizeof(path), "%s/" CONTAINER_FILE, container_volume(cli));
+    return listed && access(path, F_OK) == 0 ? path : NULL;
+}
+
+const char *container_variable(const struct container *c, const char *name, const char *fallback)
+{
+    return json_object_get(c->variables, name) != NULL ? member_text(c->variables, name) : fallback;
+}
+
+static int read_variable(struct container *c, const char *name)
+{
+    const char *text = given(c->setup.cli, name, ""), *path = text == NULL ? given(c->setup.cli, name, "_FILE") : NULL;
+    char *stored = path != NULL ? file_read(path, &(size_t){0}) : NULL;
+    size_t len;
+    int rv = 0;
+
+    if (path != NULL && stored == NULL)
+        return setup_fail(&c->setup, SETUP_FAILED, "%s_FILE: cannot read %s: %s", name, path, strerror(errno));
+    text = stored != NULL ? stored : text;
+    len = text != NULL ? strlen(text) : 0;
+    while (len > 0 && (text[len - 1] == '\n' || text[len - 1] == '\r'))
+        len--;
+    if (len > 0 && json_object_set_new(c->variables, name, json_stringn(text, len)) != 0)
+        rv = setup_fail(&c->setup, SETUP_USAGE, "%s: expected UTF-8", name);
+    free(stored);
+    return rv;
+}
+
+json_t *container_words(const struct container *c, const char *name, const char *separators)
+{
+    json_t *words = json_array();
+
+    for (const char *at = container_variable(c, name, ""); *(at += strspn(at, separators)) != '\0';
+         at += strcspn(at, separators))
+        json_array_append_new(words, json_stringn(at, strcspn(at, separators)));
+    return words;
+}
+
+/* HOST or NAME=HOST. */
+static int add_member(struct container *c, const char *entry)
+{
+    const char *equals = strchr(entry, '='), *host = equals != NULL ? equals + 1 : entry;
+    size_t len = equals != NULL ? (size_t)(equals - entry) : strcspn(entry, ".");
+    char name[NAME_LEN + 1];
+
+    snprintf(name, sizeof(name), "%.*s", (int)len, entry);
+    if (name[0] == '\0' || !config_name_valid(name) || !(is_host_name(host) || (equals != NULL && is_ip(host))))
+        return setup_fail(&c->setup, SETUP_USAGE,
+                          "PGQUORUM_MEMBERS: expected HOSTNAME, NAME=HOSTNAME or NAME=ADDRESS without a port, not '%s'",
+                          entry);
+    if (json_object_get(c->members, name) != NULL)
+        return setup_fail(&c->setup, SETUP_USAGE, "PGQUORUM_MEMBERS names %s twice", name);
+    json_object_set_new(c->members, name, json_string(host));
+    return 0;
+}
+
+/* This and derive() are a closed format: members of all releases must arrive at the same values. */
+static int stretch_secret(struct container *c)
+{
+    const char *secret = container_variable(c, "PGQUORUM_SECRET", "");
+    char salt[2 * NAME_LEN];
+    unsigned distinct = 0;
+
+    for (const char *at = secret; *at != '\0'; at++)
+        distinct += strchr(secret, *at) == at;
+    if (strlen(secret) < SECRET_MIN || distinct < SECRET_DISTINCT_MIN || is_sample(secret))
+        return setup_fail(&c->setup, SETUP_USAGE, "set PGQUORUM_SECRET or PGQUORUM_SECRET_FILE to at least %d random "
+                                                  "characters, the same for all members: openssl rand -hex 24",
+                          SECRET_MIN);
+    snprintf(salt, sizeof(salt), "pgquorum container %s", c->scope);
+    if (PKCS5_PBKDF2_HMAC(secret, -1, (const uint8_t *)salt, (int)strlen(salt), STRETCH_ROUNDS, EVP_sha256(),
+                          sizeof(c->key), c->key) != 1)
+        return setup_fail(&c->setup, SETUP_FAILED, "cannot derive the secrets");
+    return 0;
+}
+
+int container_open(struct container *c, struct cli *cli)
+{
+    json_t *entries;
+    int rv = 0;
+
+    *c = (struct container){.setup = {.cli = cli, .command = "container", .quiet = true, .result = json_object()},
+                            .scope = container_setting(cli, "SCOPE", DEFAULT_SCOPE),
+                            .variables = json_object(),
+                            .members = json_object()};
+    for (size_t i = 0; rv == 0 && i < sizeof(names) / sizeof(names[0]); i++)
+        rv = read_variable(c, names[i]);
+    entries = container_words(c, "PGQUORUM_MEMBERS", MEMBER_SEPARATORS);
+    for (size_t i = 0; rv == 0 && i < json_array_size(entries); i++)
+        rv = add_member(c, json_string_value(json_array_get(entries, i)));
+    json_decref(entries);
+    if (rv == 0 && (json_object_size(c->members) == 0 || json_object_size(c->members) > PROMOTED_VOTERS_MAX))
+        rv = setup_fail(&c->setup, SETUP_USAGE, "set PGQUORUM_MEMBERS to the host names of all members (1 to %d), "
+                                                "such as pg1,pg2,pg3",
+                        PROMOTED_VOTERS_MAX);
+    return rv == 0 ? stretch_secret(c) : rv;
+}
+
+void container_close(struct container *c)
+{
+    json_decref(json_pack("[o?, o?, o?, o?, o?]", c->variables, c->members, c->setup.result, c->setup.own,
+                          c->setup.more_names));
+}
+
+static bool derive(const struct container *c, const char *purpose, uint8_t ret[AUTHORITY_SEED_LEN])
+{
+    return HMAC(EVP_sha256(), c->key, sizeof(c->key), (const uint8_t *)purpose, strlen(purpose), ret, NULL) != NULL;
+}
+
+json_t *container_password(const struct container *c, const char *purpose)
+{
+    uint8_t bytes[AUTHORITY_SEED_LEN];
+    char text[2 * sizeof(bytes) + 1];
+
+    if (!derive(c, purpose, bytes) || OPENSSL_buf2hexstr_ex(text, sizeof(text), NULL, bytes, sizeof(bytes), '\0') != 1)
+        return NULL;
+    return json_string(text);
+}
+
+json_t *container_authority(const struct container *c)
+{
+    uint8_t seed[AUTHORITY_SEED_LEN];
+
+    return derive(c, "authority", seed) ? certificate_authority(c->scope, seed) : NULL;
+}

@@ -1,0 +1,316 @@
+"""`pgquorum container`: a cluster from variables alone."""
+
+import gzip
+import hashlib
+import hmac
+import json
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+import psycopg2
+import pytest
+import yaml
+
+from containers import (
+    NSS_WRAPPER, PROGRAM, SECRET, SHARED, UID, Containers, cluster_state, host_of, needs_namespaces, settled_three,
+    wait_logged,
+)
+from pgquorum_cluster import PASSWORD
+from plain_postgres import bin_dir, major
+from postgres_versions import programs_of
+from processes import wait_for
+
+pytestmark = needs_namespaces
+
+
+def agent_of(node):
+    """The process that has locked the Raft directory."""
+    lock = os.stat(f"{node.raft}/lock").st_ino
+    holders = [line.split() for line in Path("/proc/locks").read_text().splitlines()]
+    return next(int(words[4]) for words in holders if words[5].endswith(f":{lock}"))
+
+
+def check_derivation(node, secret):
+    """A closed format: with other values, a member of a later release could not join."""
+    key = hashlib.pbkdf2_hmac("sha256", secret.encode(), b"pgquorum container main", 600_000)
+
+    def derived(purpose):
+        return hmac.digest(key, purpose.encode(), "sha256").hex().upper()
+
+    def openssl(*words, given=b""):
+        return subprocess.run(["openssl", *words], input=given, capture_output=True, check=True).stdout
+
+    config = yaml.safe_load((node.volume / "config/pgquorum.yml").read_text())
+    sections = {"raft": config["raft"], "api": config["restapi"]["authentication"]}
+    for purpose, section in {**sections, **config["postgresql"]["authentication"]}.items():
+        assert section["password"] == derived(purpose)
+    assert (node.volume / "config/secret-fingerprint").read_text() == derived("fingerprint")
+    private = bytes.fromhex(f"30310201010420{derived('authority')}a00a06082a8648ce3d030107")  # RFC 5915, P-256
+    public = openssl("x509", "-pubkey", "-noout", "-in", node.volume / "config/postgresql-ca.crt")
+    assert public == openssl("ec", "-inform", "DER", "-pubout", given=private)
+
+
+def test_variables_are_enough(make_cluster):
+    """The members start before their names resolve."""
+    cluster = make_cluster(
+        kind=Containers,
+        POSTGRES_DB="my shop",
+        POSTGRES_INITDB_ARGS="--locale=C",
+        POSTGRES_PASSWORD=None,
+        POSTGRES_PASSWORD_FILE=f"{SHARED}/password",
+        PGQUORUM_TLS_NAMES="primary.test",
+        PGQUORUM_SETTINGS="""
+            bootstrap: {dcs: {postgresql: {parameters: {shared_preload_libraries: auto_explain, shop.sign: other}}}}
+            postgresql: {parameters: {shop.sign: "it's $OPEN"}}
+        """,
+    )
+    Path(cluster.directory, "password").write_text(PASSWORD + "\n")
+    step = "insert into steps values (default, '{}')".format
+    for name, text in {
+        "1.sql": f"create table steps (id serial, what text); {step('sql')}",
+        "3.sh": f'WORD=sourced; docker_process_sql -c "{step("$WORD")}"',
+        "4.sh": f'echo ran >>{SHARED}/runs; psql -U "$POSTGRES_USER" "$POSTGRES_DB" -c "{step("$POSTGRES_PASSWORD")}"',
+        "5.sql": "show auto_explain.log_format; insert into steps values (default, current_setting('shop.sign'))",
+        "README": "no script",
+    }.items():
+        (cluster.scripts / name).write_text(text)
+    (cluster.scripts / "2.sql.gz").write_bytes(gzip.compress(step("gz").encode()))
+    (cluster.scripts / "4.sh").chmod(0o755)
+    runs = Path(cluster.directory, "runs")
+    runs.touch()
+    runs.chmod(0o666)
+    cluster.publish([])
+    cluster.start()
+    for node in cluster.nodes:
+        wait_for(lambda: node.status("/liveness") == 200, f"the agent of {node}")
+        assert node.healthy("alive") and not node.healthy()
+    cluster.publish()
+    leader = cluster.wait_settled()
+    standby = cluster.standbys()[0]
+
+    steps = standby.execute("psql", "-AtU", "postgres", "my shop", "-c", "select what from steps order by id").stdout
+    assert steps.splitlines() == ["sql", "gz", "sourced", PASSWORD, "it's $OPEN"]
+    assert runs.read_text() == "ran\n"
+    assert leader.value("select datcollate from pg_database where datname = 'my shop'") == "C"
+    senders = leader.sql("select sync_state, ssl from pg_stat_replication join pg_stat_ssl using (pid)")
+    assert senders == [("quorum", True)] * 2
+    assert leader.value("show data_checksums") == "on"
+    authority = standby.volume / "config/postgresql-ca.crt"
+    for name in (host_of(leader.name), "primary.test"):
+        leader.connect(host=name, hostaddr=leader.address, sslmode="verify-full", sslrootcert=authority).close()
+    for wrong, words in (({"sslmode": "disable"}, "no pg_hba.conf"), ({"password": "x"}, "authentication failed")):
+        with pytest.raises(psycopg2.OperationalError, match=words):
+            leader.connect(**wrong)
+    assert leader.rest("/config", "PATCH", {"ttl": 9})[0] in (401, 403)
+    check_derivation(standby, SECRET)
+
+    assert all(node.healthy() for node in cluster.nodes)
+    assert len(json.loads(standby.cli("list", "-f", "json").stdout)) == 3
+    standby.cli("doctor")
+    assert "PGQUORUM_SECRET" in standby.cli("rotate", "--force", check=False).stderr
+    assert "already runs" in standby.cli("container", check=False).stderr
+    assert "needs no repair" in leader.cli("recover", check=False).stderr
+    standby.cli("switchover", "--force", "--candidate", standby.name)
+    assert cluster.wait_healthy() is standby
+
+
+@pytest.mark.skipif(not NSS_WRAPPER, reason="libnss-wrapper is not installed")
+def test_bad_variables_and_a_user_without_a_name(make_cluster):
+    cluster = make_cluster(kind=Containers, size=1, POSTGRES_USER="owner")
+    (node,) = cluster.nodes
+
+    def refused(words, **variables):
+        node.environ = variables
+        node.start()
+        assert node.wait_exit() in (1, 2) and words in node.log(), node.log()
+
+    refused("does not list this member", PGQUORUM_NAME="other")
+    refused("names n1 twice", PGQUORUM_MEMBERS="n1.a,n1.b")
+    refused("without a port", PGQUORUM_MEMBERS="n1:7008")
+    refused("at least 32", PGQUORUM_SECRET="too short for this")
+    refused("at least 32", PGQUORUM_SECRET="abc123" * 6)
+    refused("at least 32", PGQUORUM_SECRET="change-me-to-a-long-and-random-text")
+    refused("cannot read", PGQUORUM_SECRET_FILE="/missing")
+    refused("set POSTGRES_PASSWORD", POSTGRES_PASSWORD="")
+    refused("reserved", POSTGRES_USER="replicator")
+    refused("POSTGRES_INITDB_ARGS", POSTGRES_INITDB_ARGS="-E LATIN1")
+    refused("PGQUORUM_SETTINGS", PGQUORUM_SETTINGS="[")
+    refused("raft.voter", PGQUORUM_RAFT_VOTER="perhaps")
+
+    node.environ = {"PGQUORUM_SECRET": "corrected before there is a database"}
+    node.start()
+    wait_for(node.healthy, "the primary")
+    assert node.execute("id", "-un", check=False).stdout.strip() == str(UID)
+    assert node.execute("psql", "-AtU", "owner", "-c", "select current_database()").stdout == "owner\n"
+    for role in ("pgquorum", "replicator"):
+        node.execute("psql", "-U", "owner", "-c", f"alter role {role} password 'a new one for {role}'")
+    assert node.stop() == 0
+
+    refused("put the former value back")
+    Path(node.data).chmod(0o2770)  # as fsGroup leaves it
+    node.environ = {
+        "POSTGRES_PASSWORD": None,
+        "PGQUORUM_SUPERUSER_PASSWORD": "a new one for pgquorum",
+        "PGQUORUM_REPLICATION_PASSWORD": "a new one for replicator",
+    }
+    node.start()
+    wait_for(node.healthy, "the primary, with another secret")
+    node.connect(user="owner").close()
+
+
+@pytest.mark.parametrize("fault", ["false", "exit 0", "power"])
+def test_unfinished_scripts_are_discarded(make_cluster, fault):
+    cluster = make_cluster(kind=Containers, size=1)
+    (node,) = cluster.nodes
+    (cluster.scripts / "1.sql").write_text("create table once (id int); insert into once values (1)")
+    (cluster.scripts / "2.sh").write_text("echo reached; " + ("sleep 1000" if fault == "power" else fault) + "; true")
+    (cluster.scripts / "3.sql").write_text("insert into once values (3)")
+    node.start()
+    wait_logged(node, "reached" if fault == "power" else "the new database is discarded")
+    with pytest.raises(psycopg2.OperationalError):
+        node.connect()
+    assert not node.healthy()
+    if fault == "power":
+        node.kill_all()
+    (cluster.scripts / "2.sh").unlink()
+    if fault == "power":
+        node.start()
+    assert cluster.wait_primary().sql("select id from once order by id") == [(1,), (3,)]
+
+
+def test_emptied_first_member_starts_first(make_cluster):
+    three = settled_three(make_cluster)
+    first, *others = three.nodes
+    system_id = first.system_id()
+    for node in three.nodes:
+        assert node.stop() == 0
+    first.empty()
+    first.start()
+    wait_logged(first, "waiting to connect to all initial members")
+    for node in others:
+        node.start()
+    three.wait_settled()
+    assert first.system_id() == system_id and first.value("select id from kept") == 1
+
+
+def test_pause_and_a_killed_agent(make_cluster):
+    three = settled_three(make_cluster)
+    leader, standby = three.wait_primary(), three.standbys()[0]
+    started = standby.value("select pg_postmaster_start_time()")
+    agent = agent_of(standby)
+    os.kill(agent, signal.SIGKILL)
+    wait_logged(standby, "adopted the running PostgreSQL")
+    three.wait_settled()
+    assert standby.value("select pg_postmaster_start_time()") == started
+
+    leader.cli("pause", "--wait")
+    for node, state in ((standby, "shut down in recovery"), (leader, "shut down")):
+        assert node.stop() == 0
+        assert cluster_state(node) == state
+        node.start()
+        assert three.wait_healthy() is leader
+    for node in three.nodes:
+        node.kill_all()
+    assert three.start().wait_healthy() is leader
+    leader.sql("insert into kept values (2)")
+
+    standby.execute(f"{bin_dir()}/pg_ctl", "stop", "-D", "/var/lib/pgquorum/data")  # the operator's own stop holds
+    wait_for(lambda: standby.rest("/patroni")[1]["pgquorum"]["reason_code"] == "paused_not_running", "it to stay down")
+    os.kill(agent_of(standby), signal.SIGKILL)
+    wait_for(lambda: standby.log().count("REST API on") == 2, "another agent")
+    wait_for(lambda: standby.rest("/patroni")[1]["pgquorum"]["reason_code"] == "paused_not_running", "it to stay down")
+
+    first = leader.first()  # the stop arrives between two agents
+    agent = agent_of(leader)
+    with open(leader.volume / "config/pgquorum.yml", "a", encoding="utf-8") as file:
+        file.write("[broken")
+    os.kill(agent, signal.SIGKILL)
+    wait_for(lambda: "pgquorum.yml:" in leader.log(), "the next agent to fail")
+    os.kill(first, signal.SIGTERM)
+    leader.wait_exit()
+    assert cluster_state(leader) == "shut down"
+
+
+def test_recover_leaves_a_paused_primary_running(make_cluster):
+    three = settled_three(make_cluster)
+    leader = three.wait_primary()
+    leader.cli("pause", "--wait")
+    started = leader.value("select pg_postmaster_start_time()")
+    for node in three.standbys():
+        node.kill_all()
+    wait_for(lambda: not leader.rest("/cluster")[1]["quorum"], "no majority")
+    assert "accepts writes" in leader.cli("recover", check=False).stderr
+    assert leader.value("select pg_postmaster_start_time()") == started
+
+
+def test_recover_beside_emptied_volumes(make_cluster):
+    three = settled_three(make_cluster)
+    survivor, emptied, stale = three.nodes
+    for node in (emptied, stale):
+        node.kill_all()
+    emptied.empty()
+    emptied.start()
+    wait_for(lambda: emptied.status("/liveness") == 200 and not survivor.rest("/cluster")[1]["quorum"], "no majority")
+
+    agent = agent_of(survivor)
+    os.kill(agent, signal.SIGSTOP)
+    assert "does not answer" in survivor.cli("raft", "reseed", check=False).stderr
+    os.kill(agent, signal.SIGCONT)
+
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen(survivor.command(PROGRAM, "recover"), env=survivor.variables(), **pipes) as asking:
+        assert any("continues alone" in line for line in asking.stdout)
+        assert survivor.status("/liveness") is None and survivor.healthy("alive")
+        asking.communicate("no\n")
+    wait_for(lambda: survivor.status("/liveness"), "the agent to start again")
+
+    survivor.cli("recover", "--lost", emptied.name, "--lost", stale.name)
+    assert three.wait_healthy([survivor, emptied]) is survivor
+    stale.start()
+    wait_for(lambda: stale.status("/liveness"), "the agent")
+    stale.cli("raft", "reseed")
+    assert three.wait_settled() is survivor
+    assert [node.value("select id from kept") for node in three.nodes] == [1, 1, 1]
+
+
+def test_backup_and_restore(make_cluster):
+    cluster = make_cluster(kind=Containers)
+    repository = Path(cluster.directory, "repository")
+    repository.mkdir()
+    os.chown(repository, UID, 0)
+    cluster.start().wait_settled()
+    node = cluster.nodes[0]
+    node.cli("backup", "setup", "--force", "--repository", f"{SHARED}/repository", "--verify-every=0")
+    leader = cluster.wait_settled()
+    leader.sql("create table kept as select 1 as id")
+    leader.sql("select pg_create_restore_point('before')")
+    leader.sql("drop table kept")
+    node.cli("restore", "--to-point", "before", "--switch", "--force")
+    assert cluster.wait_primary().value("select id from kept") == 1
+    node.cli("restore", "finish", "--force")
+    cluster.wait_settled()
+
+
+def test_major_upgrade(make_cluster):
+    """PG_MAJOR goes on naming the former version."""
+    if major() >= 17:
+        pytest.skip("it upgrades to PostgreSQL 17")
+    versions = f"{major()}={bin_dir()} 17={programs_of(17)}"
+    cluster = make_cluster(kind=Containers, VERSIONS=versions, PG_MAJOR=str(major()), PGQUORUM_POSTGRESQL_BIN_DIR=None)
+    cluster.start().wait_settled().sql("create table kept as select 1 as id")
+    cluster.nodes[0].cli("upgrade", "--to", "17", "--force")
+    cluster.nodes[0].cli("upgrade", "finish", "--force")
+    cluster.wait_settled()
+
+    replaced, emptied = cluster.standbys()
+    replaced.environ = {"VERSIONS": f"17={programs_of(17)}"}  # an image without the former version
+    for standby in (replaced, emptied):
+        assert standby.stop() == 0
+        if standby is emptied:
+            standby.empty()
+        standby.start()
+        cluster.wait_settled()
+    version = "select current_setting('server_version_num')::int / 10000 from kept"
+    assert [node.value(version) for node in cluster.nodes] == [17] * 3

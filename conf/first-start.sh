@@ -60,11 +60,17 @@ END
 
 trap 'pg_ctl stop --silent --mode immediate' EXIT
 pg_ctl start --silent --timeout 3600 --options "$options"
+# This script can outlive its agent, and the next agent may have started another server.
+server=$(head -n 1 "$PGDATA/postmaster.pid")
+stop() {
+    [ "$(head -n 1 "$PGDATA/postmaster.pid")" = "$server" ] && pg_ctl stop --silent --timeout 3600 --mode "$1"
+}
+trap 'stop immediate' EXIT
 run_scripts &
 wait $! && status=0 || status=$?
 if [ "$status" != $ALL_DONE ]; then
     echo "error: a first-start script in $scripts failed or called exit, so the new database is discarded" >&2
     exit 1
 fi
-pg_ctl stop --silent --timeout 3600 --mode fast
+stop fast
 trap - EXIT

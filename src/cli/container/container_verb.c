@@ -25,6 +25,7 @@ static int start_agent(struct cli *cli, const char *file, int code)
     (void)container_held(cli, true);
     if (code == EXIT_REMOVED && !container_may_return(cli))
         return EXIT_REMOVED;
+    alarm(0); /* a return has held the agent, and the deadline of that would survive exec */
     fflush(NULL);
     if (readlink("/proc/self/exe", program, sizeof(program) - 1) > 0)
         execl(program, program, "run", file, NULL);

@@ -1602,7 +1602,7 @@ static void test_switchover_replaced(void **state)
     rig_begin(&rig, &second, "POST", "/switchover", "{\"leader\": \"n0\", \"candidate\": \"n2\"}");
     settle(&rig);
     http_notify(rig.http);
-    finish(&rig, &first, 503, NULL); /* "Switchover failed: replaced by order ..." */
+    finish(&rig, &first, 503, NULL); /* "Switchover failed: replaced by request ..." */
     promote(&rig, 2);
     http_notify(rig.http);
     finish(&rig, &second, 200, "Successfully switched over to \"n2\"");

@@ -1244,9 +1244,9 @@ static void slots_table(void **state)
     assert_non_null(strstr(f->out, "cdc was recreated at 2030-01-01, 0/20: it was gone."));
     assert_non_null(strstr(f->out, "Safe to fail over now: no\n"));
     assert_int_equal(run(f, "", "slots check cdc --lsn 0/20 --generation 9"), 0);
-    assert_string_equal(f->out, "cdc goes on at 0/20, generation 9: nothing is missing\n");
+    assert_string_equal(f->out, "cdc resumes at 0/20, generation 9: nothing is missing\n");
     assert_int_equal(run(f, "", "slots check cdc --lsn 0/1F"), 1);
-    assert_non_null(strstr(f->err, "cdc goes on at 0/20, which is later than your 0/1F: changes between them are not delivered"));
+    assert_non_null(strstr(f->err, "cdc resumes at 0/20, which is later than your 0/1F: changes between them are not delivered"));
     assert_int_equal(run(f, "", "slots check cdc --lsn 1/0"), 0);
     assert_int_equal(run(f, "", "slots check cdc --lsn 1/1"), 1);
     assert_non_null(strstr(f->err, "the primary's WAL ends at 1/0, before your 1/1: a failover has undone changes"));

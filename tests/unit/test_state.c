@@ -1175,19 +1175,19 @@ static void test_requests(void **unused)
     ACCEPT(&s, STATE_REQUEST, request(8, REQUEST_FAILOVER)); /* the newer one wins */
     assert_int_equal(s.request.id, 8);
     assert_int_equal(s.request.last_id, 7);
-    assert_string_equal(s.request.last_reason, "replaced by order 8");
+    assert_string_equal(s.request.last_reason, "replaced by request 8");
     REJECT(&s, "has ended", request(7, REQUEST_SWITCHOVER));
-    REJECT(&s, "order 7 is not pending", request_clear(7));
+    REJECT(&s, "request 7 is not pending", request_clear(7));
     ACCEPT(&s, STATE_REQUEST, request_clear(8));
     assert_int_equal(s.request.id, 0);
     assert_string_equal(s.request.last_reason, "cancelled by admin");
-    REJECT(&s, "order 7 comes too late: order 8 was given after it", request(7, REQUEST_SWITCHOVER)); /* S23 */
+    REJECT(&s, "request 7 comes too late: request 8 is newer", request(7, REQUEST_SWITCHOVER)); /* S23 */
     assert_true(state_next_request_id(&s, 0) > 8);
     ACCEPT(&s, STATE_REQUEST, request(9, REQUEST_SWITCHOVER));
     assert_true(state_next_request_id(&s, UINT64_MAX) > state_next_request_id(&s, 0));
     c = grant("n2", 1);
     c.grant.request_id = 8;
-    rejected(&s, &c, "order 8 is not pending");
+    rejected(&s, &c, "request 8 is not pending");
     c.grant.request_id = 9;
     accepted(&s, &c, STATE_LOCK | STATE_REQUEST);
     assert_int_equal(s.request.id, 0);
@@ -1195,7 +1195,7 @@ static void test_requests(void **unused)
     assert_string_equal(s.request.last_reason, "done: n2 has the lock in epoch 1");
     ACCEPT(&s, STATE_LOCK, release("n2", 1));
     c.grant.epoch = 2;
-    rejected(&s, &c, "order 9 is not pending"); /* none runs twice */
+    rejected(&s, &c, "request 9 is not pending"); /* none runs twice */
     state_close(&s);
 }
 

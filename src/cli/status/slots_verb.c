@@ -206,7 +206,7 @@ static int check(const struct cli *cli, const struct cluster *c, const json_t *a
         return cli_error(cli, "%s: the primary's WAL ends at %s, before your %s: a failover has undone changes that its "
                               "consumer has read. Start over with a snapshot", name, member_text(slot, "wal_end"), lsn_option);
     if (lsn_option != NULL && served > wanted)
-        return cli_error(cli, "%s goes on at %s, which is later than your %s: changes between them are not delivered. Start over "
+        return cli_error(cli, "%s resumes at %s, which is later than your %s: changes between them are not delivered. Start over "
                               "with a snapshot", name, position, lsn_option);
     remove_lossless_forks(cli, c, json_object_get(answer, "forks"));
     fork = fork_passed(cli, c, answer);
@@ -217,14 +217,14 @@ static int check(const struct cli *cli, const struct cluster *c, const json_t *a
                          name, lsn_option, member_text(fork, "lsn"));
     fork = fork_unchecked(cli, answer, slot);
     if (fork != NULL)
-        cli_say(cli, "%s goes on at %s, generation %" JSON_INTEGER_FORMAT ". This check cannot tell whether the consumer had "
+        cli_say(cli, "%s resumes at %s, generation %" JSON_INTEGER_FORMAT ". This check cannot tell whether the consumer had "
                      "read past the failover at %s: that needs --lsn with its position from before it resumed",
                 name, position, now, member_text(fork, "lsn"));
     else if (json_object_get(answer, "forks") == NULL)
-        cli_say(cli, "%s goes on at %s, generation %" JSON_INTEGER_FORMAT ". This check cannot tell whether the consumer had "
+        cli_say(cli, "%s resumes at %s, generation %" JSON_INTEGER_FORMAT ". This check cannot tell whether the consumer had "
                      "read past a failover: that needs an agent of version 0.3.0 or later", name, position, now);
     else
-        cli_say(cli, "%s goes on at %s, generation %" JSON_INTEGER_FORMAT ": nothing is missing", name, position, now);
+        cli_say(cli, "%s resumes at %s, generation %" JSON_INTEGER_FORMAT ": nothing is missing", name, position, now);
     return 0;
 }
 

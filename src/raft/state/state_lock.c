@@ -108,13 +108,13 @@ static bool grant_allowed(const struct state *s, const struct command *c, struct
                      c->grant.name, s->transition.floor);
     else if (s->failsafe.ids_nr > 0 &&
              (member == NULL || member->incarnation != c->grant.incarnation || !state_failsafe_allows(s, member->node_id)))
-        state_reject(ret, "%s is not in the failsafe record of %s, who may go on by it: start a node that is",
+        state_reject(ret, "%s is not in the failsafe record of %s, which may still be primary: start a node that is",
                      c->grant.name, lock->holder);
     else if (s->sync.active && !c->grant.override && !state_sync_has(s, c->grant.name))
         state_reject(ret, "%s is not in the synchronous set of %s and may lack acknowledged writes",
                      c->grant.name, s->sync.primary);
     else if (c->grant.request_id != 0 && c->grant.request_id != s->request.id)
-        state_reject(ret, "order %" PRIu64 " is not pending any more", c->grant.request_id);
+        state_reject(ret, "request %" PRIu64 " is not pending any more", c->grant.request_id);
     else
         return ttl_fits(c->grant.ttl_ms, ret);
     return false;
@@ -187,7 +187,7 @@ void state_rule_free(struct state *s, uint64_t index, struct command *c, struct 
 {
     (void)index;
     if (s->lock.phase != LOCK_SEALED || s->lock.epoch != c->free.epoch) {
-        state_reject(ret, "not sealed in epoch %" PRIu64 ": %s", c->free.epoch,
+        state_reject(ret, "the lock of epoch %" PRIu64 " is not being revoked: %s", c->free.epoch,
                      state_lock_words(&s->lock).text);
         return;
     }

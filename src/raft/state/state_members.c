@@ -402,7 +402,7 @@ static bool replace_allowed(const struct state *s, const struct command *c, stru
     bool end = old_name[0] == 0 && new_name[0] == 0;
 
     if (c->replace.expected_version != now->version)
-        state_reject(ret, "orders of replacement were changed meanwhile; look at the members and ask again");
+        state_reject(ret, "the pending replacement has changed meanwhile; look at the members and ask again");
     else if (end && now->old_name[0] == 0)
         state_reject(ret, "no member is being replaced");
     else if (!end && now->old_name[0] != 0)

@@ -265,20 +265,20 @@ void state_rule_request(struct state *s, uint64_t index, struct command *c,
 {
     (void)index;
     if (c->request.id == 0 || c->request.kind == REQUEST_NONE) {
-        state_reject(ret, "an order needs an id and a kind");
+        state_reject(ret, "a request needs an id and a kind");
         return;
     }
     if (c->request.id == s->request.last_id) {
-        state_reject(ret, "order %" PRIu64 " has ended: %s", c->request.id, s->request.last_reason);
+        state_reject(ret, "request %" PRIu64 " has ended: %s", c->request.id, s->request.last_reason);
         return;
     }
     if (c->request.id < newest_request(s)) {
-        state_reject(ret, "order %" PRIu64 " comes too late: order %" PRIu64 " was given after it", c->request.id,
+        state_reject(ret, "request %" PRIu64 " comes too late: request %" PRIu64 " is newer", c->request.id,
                      newest_request(s));
         return;
     }
     if (s->request.id != 0 && s->request.id != c->request.id)
-        state_end_request(s, "replaced by order %" PRIu64, c->request.id);
+        state_end_request(s, "replaced by request %" PRIu64, c->request.id);
     s->request.id = c->request.id;
     s->request.kind = c->request.kind;
     s->request.scheduled_at_us = c->request.scheduled_at_us;
@@ -294,7 +294,7 @@ void state_rule_request_clear(struct state *s, uint64_t index, struct command *c
 {
     (void)index;
     if (c->request_clear.id == 0 || s->request.id != c->request_clear.id) {
-        state_reject(ret, "order %" PRIu64 " is not pending", c->request_clear.id);
+        state_reject(ret, "request %" PRIu64 " is not pending", c->request_clear.id);
         return;
     }
     state_end_request(s, "%s", c->request_clear.reason);

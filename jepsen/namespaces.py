@@ -162,7 +162,8 @@ table bridge lab {
         self.port_of = {}  # by address
         self.cuts = {}  # who cut them: set of (from, to)
         self.cables = {}  # by address: the process of a long one
-        command("ip", "link", "add", "lab", "type", "bridge", "forward_delay", "0")
+        # Without its own, a bridge has the lowest address of its ports, and the hosts' ARP entries break when that leaves.
+        command("ip", "link", "add", "lab", "address", "02:00:00:00:00:fe", "type", "bridge", "forward_delay", "0")
         command("ip", "address", "add", f"{prefix}254/24", "dev", "lab")
         command("ip", "link", "set", "lab", "up")
         command("nft", "-f", "-", input=self.RULES)

@@ -1,9 +1,12 @@
 #include "pgquorum/cli.h"
 
 #include "cli/membership/recover.h"
+#include "cli/setup/private.h"
 #include "http_stub.h"
+#include "os/tcp.h"
 
 #include <fcntl.h>
+#include <netinet/in.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -1778,6 +1781,27 @@ static void diffs_are_unified(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+/* While `join` checks its ports, each member connects and nothing accepts. */
+static void every_member_reaches_a_joining_host(void **state)
+{
+    struct sockaddr_in bound;
+    char address[ADDR_LEN], errmsg[ERRMSG_LEN];
+    int listener = -1;
+
+    (void)state;
+    for (unsigned port = 32000; listener < 0 && port < 32700; port++)
+        listener = tcp_listen("127.0.0.1", port);
+    assert_int_equal(getsockname(listener, (struct sockaddr *)&bound, &(socklen_t){sizeof(bound)}), 0);
+    snprintf(address, sizeof(address), "127.0.0.1:%u", ntohs(bound.sin_port));
+    for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+        int fd = tcp_connect(address, errmsg);
+
+        assert_true(fd >= 0);
+        close(fd);
+    }
+    close(listener);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1849,6 +1873,7 @@ int main(void)
         TEST(config_has_versions),
         cmocka_unit_test(times_are_understood),
         cmocka_unit_test(diffs_are_unified),
+        cmocka_unit_test(every_member_reaches_a_joining_host),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -21,7 +21,7 @@ int tcp_listen(const char *host, unsigned port)
         return -1;
     fd = socket(local->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0 ||
-                    bind(fd, local->ai_addr, local->ai_addrlen) != 0 || listen(fd, 8) != 0)) {
+                    bind(fd, local->ai_addr, local->ai_addrlen) != 0 || listen(fd, SOMAXCONN) != 0)) {
         close(fd);
         fd = -1;
     }

@@ -240,7 +240,7 @@ bool can_exchange(const char *prefix)
     int error;
 
     for (int i = 0; i < 2; i++) {
-        snprintf(paths[i], sizeof(paths[i]), "%.*s.trial%d", PG_PATH_LEN, prefix, i);
+        snprintf(paths[i], sizeof(paths[i]), "%.*s.trial%c", PG_PATH_LEN, prefix, '0' + i);
         ok = ok && (mkdir(paths[i], 0700) == 0 || errno == EEXIST);
     }
     ok = ok && renameat2(AT_FDCWD, paths[0], AT_FDCWD, paths[1], RENAME_EXCHANGE) == 0;

@@ -16,7 +16,6 @@ from pathlib import Path
 
 import psycopg2
 
-import isolation
 from findings import InitHost, wait_settled
 from pgbouncers import PROGRAM
 from processes import environment, popen_user, wait_for
@@ -30,12 +29,6 @@ NODE_MODULES = os.environ.get("PGQUORUM_TEST_NODE_MODULES")
 STATEMENTS = {"INSERT": "insert into writes default values returning current_setting('pgquorum.epoch')::int as epoch",
               "WAIT": "select pg_sleep(3600)"}
 SHORT_KEEPALIVES = ("net.ipv4.tcp_keepalive_time=1", "net.ipv4.tcp_keepalive_intvl=1")
-
-
-def own_socket_directory():
-    """Other tests use the same ports, and killed servers leave their lock files there."""
-    if os.geteuid() == 0 and not isolation.obstacle() and os.getppid() == 1 and os.path.isdir("/run/postgresql"):
-        command("mount", "-t", "tmpfs", "tmpfs", "/run/postgresql")
 
 
 class PooledHost(InitHost):
@@ -92,7 +85,6 @@ class CabledHost(PooledHost):
 @contextlib.contextmanager
 def application_cluster():
     """Three hosts with `init`'s defaults, a virtual IP, PgBouncer and the database `app`."""
-    own_socket_directory()
     with VipCluster(size=0) as cluster:
         first, *others = hosts = [CabledHost(cluster, number) for number in (1, 2, 3)]
         made = first.complete("init", "--ignore-callers", "--vip", cluster.vip, "--database", "app", "--pgbouncer")

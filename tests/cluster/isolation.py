@@ -55,6 +55,9 @@ def _prepare():
     if os.geteuid() == 0:  # `ip netns add` keeps its names here
         os.makedirs("/run/netns", exist_ok=True)
         _mount("tmpfs", "/run/netns", MS_NOSUID | MS_NODEV)
+    # Other tests use the same ports, and killed servers leave their lock files here.
+    if os.geteuid() == 0 and os.path.isdir("/run/postgresql"):
+        _mount("tmpfs", "/run/postgresql", MS_NOSUID | MS_NODEV)
     with socket.socket() as sock:
         fcntl.ioctl(sock, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
 

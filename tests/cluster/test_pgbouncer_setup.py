@@ -10,7 +10,7 @@ import pytest
 
 from clients import Writers
 from checkers import OK
-from drivers import PooledHost, own_socket_directory
+from drivers import PooledHost
 from findings import wait_settled
 from ports import free_ports
 from processes import wait_for
@@ -41,7 +41,6 @@ class Host(PooledHost):
 
 
 def created(make_cluster, names, *options):
-    own_socket_directory()
     cluster = make_cluster(size=0)
     first, *others = (Host(cluster, name) for name in names)
     made = first.complete("init", "--address", "127.0.0.1", "--ignore-callers", "--database", "app", *options)
@@ -110,7 +109,6 @@ def test_reset_moves_the_passwords_aside(make_cluster):
 def test_a_member_of_the_last_release_beside_a_managed_pooler(make_cluster):
     """During an upgrade. It has no pooler, and those of the others follow it."""
     cluster = make_cluster(size=0)
-    own_socket_directory()
     first, second, old = (Host(cluster, name) for name in ("n1", "n2", "n3"))
     first.binary = second.binary = old.binary = install(cluster, "0.2.0")
     text = first.complete("init", "--address", "127.0.0.1")["token"]

@@ -434,6 +434,8 @@ static void start(struct history *h, uint64_t seed)
     sim_setup_draw(&setup, seed); /* times, snapshots, the disks' speed */
     setup.nodes = 3 + (unsigned)seed % 3;
     setup.sync_mode = (enum sync_mode)(seed / 3 % 3);
+    if (setup.sync_mode == SYNC_OFF && setup.ttl_ms < 1000) /* it was drawn for a synchronous mode */
+        setup.ttl_ms = 1000;
     setup.nofailover = setup.witnesses = setup.nonvoters = 0;
     setup.slots = setup.failsafe = false;
     setup.end = SIM_END_HEAL;

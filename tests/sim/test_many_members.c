@@ -19,6 +19,7 @@
 
 enum { MINUTE = 60000,
        VOTERS = 7,
+       SEEDS = 6, /* the messages of one change vary by a fifth */
        WINDOW_MS = 1000 };
 
 struct work_done {
@@ -77,11 +78,12 @@ static void settle(void)
     sim_run(&world, 1000);
 }
 
-static void open_cluster(unsigned members)
+static void open_cluster(unsigned members, uint64_t seed)
 {
     struct sim_setup setup;
 
     sim_setup_default(&setup);
+    setup.seed = seed;
     setup.nodes = members;
     setup.nonvoters = (1u << members) - (1u << VOTERS);
     setup.sync_mode = SYNC_QUORUM;
@@ -90,8 +92,8 @@ static void open_cluster(unsigned members)
     world.trace = getenv("SIM_TRACE") != NULL;
 }
 
-/* Of the busiest node in the second after the change has begun. */
-static struct work_done measure(bool planned)
+/* Adds the work of the busiest node in the second after the change has begun. */
+static void measure(bool planned, struct work_done *sum)
 {
     struct work_done most = {0};
     struct sim_node *old, *other;
@@ -118,7 +120,9 @@ static struct work_done measure(bool planned)
                   world.nodes_nr, most.decisions, most.messages, most.bytes, most.entries);
     assert_string_equal(world.failure, "");
     assert_true(sim_primary(&world) != NULL && sim_primary(&world) != old);
-    return most;
+    sum->decisions += most.decisions;
+    sum->messages += most.messages;
+    sum->entries += most.entries;
 }
 
 /* The standbys notice a crash before the primary's agent, so only their next, unchanged answers count. The agent waits
@@ -143,17 +147,19 @@ static void expect_answers_after_a_crash(void)
 /* One cluster of each size goes through all changes, since forming it is the slow part. */
 static void test_work_is_linear(void **state)
 {
-    struct work_done few[2], many[2];
+    struct work_done few[2] = {0}, many[2] = {0};
 
     (void)state;
     for (unsigned members = 10; members <= 30; members += 20) {
         struct work_done *work = members == 10 ? few : many;
 
-        open_cluster(members);
-        work[0] = measure(true);
-        expect_answers_after_a_crash();
-        work[1] = measure(false);
-        sim_close(&world);
+        for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+            open_cluster(members, seed);
+            measure(true, &work[0]);
+            expect_answers_after_a_crash();
+            measure(false, &work[1]);
+            sim_close(&world);
+        }
     }
     for (unsigned i = 0; i < 2; i++) {
         assert_in_range(many[i].decisions, 1, few[i].decisions);

@@ -231,7 +231,7 @@ static void test_majority_wiped(void **state)
 /* After a power cut the first host of a grown cluster returns empty, long before the others. */
 static void empty_founder(struct sim *s, uint64_t seed, bool older_file)
 {
-    struct sim_node *founder = &s->nodes[0];
+    struct sim_node *founder;
     struct sim_setup setup;
 
     sim_setup_default(&setup);
@@ -240,6 +240,7 @@ static void empty_founder(struct sim *s, uint64_t seed, bool older_file)
     setup.sync_mode = SYNC_ON;
     setup.grown = true;
     sim_open(s, &setup);
+    founder = &s->nodes[0];
     s->trace = getenv("SIM_TRACE") != NULL;
     expect(s, 30000, sim_complete, "the grown cluster");
     sim_run(s, 8000);

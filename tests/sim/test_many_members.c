@@ -29,23 +29,24 @@ struct work_done {
 static struct sim world;
 static struct work_done done[SIM_NODES_MAX];
 
-void __real_agent_run(struct agent *a);
-void __wrap_agent_run(struct agent *a);
-int __real_peers_send(struct peers *p, uint64_t to, enum frame_kind kind, enum frame_class cls, const void *bytes,
-                      size_t len);
-int __wrap_peers_send(struct peers *p, uint64_t to, enum frame_kind kind, enum frame_class cls, const void *bytes,
-                      size_t len);
+/* The labels are those of the linker's --wrap. */
+typedef int send_function(struct peers *p, uint64_t to, enum frame_kind kind, enum frame_class cls, const void *bytes,
+                          size_t len);
+void real_run(struct agent *a) __asm__("__real_agent_run");
+void counted_run(struct agent *a) __asm__("__wrap_agent_run");
+send_function real_send __asm__("__real_peers_send");
+send_function counted_send __asm__("__wrap_peers_send");
 
-void __wrap_agent_run(struct agent *a)
+void counted_run(struct agent *a)
 {
     for (unsigned i = 0; i < world.nodes_nr; i++)
         done[i].decisions += world.nodes[i].agent == a;
-    __real_agent_run(a);
+    real_run(a);
 }
 
 /* Counted at the receiver. */
-int __wrap_peers_send(struct peers *p, uint64_t to, enum frame_kind kind, enum frame_class cls, const void *bytes,
-                      size_t len)
+int counted_send(struct peers *p, uint64_t to, enum frame_kind kind, enum frame_class cls, const void *bytes,
+                 size_t len)
 {
     for (unsigned i = 0; i < world.nodes_nr; i++) {
         if (world.nodes[i].dcs != NULL && dcs_identity(world.nodes[i].dcs)->id == to) {
@@ -53,7 +54,7 @@ int __wrap_peers_send(struct peers *p, uint64_t to, enum frame_kind kind, enum f
             done[i].bytes += len;
         }
     }
-    return __real_peers_send(p, to, kind, cls, bytes, len);
+    return real_send(p, to, kind, cls, bytes, len);
 }
 
 static void expect(bool (*condition)(struct sim *s), const char *what)

@@ -1356,6 +1356,7 @@ static void test_pause_in_a_container(void **state)
     (void)state;
     scene_paused(&s);
     s.v.config.contained = s.v.asked.stop = true;
+    assert_false(ha_view_leaves_postgres(&s.v));
     assert_int_equal(decide(&s).role, HA_STOP);
     s.v.raft.ready = s.v.raft.caught_up = s.v.raft.quorum = s.v.lock.ours = s.dynconf.pause = false;
     assert_int_equal(decide(&s).role, HA_STOP);

@@ -218,6 +218,8 @@ struct lease_placement {
     uint64_t tried_ms;
     unsigned tries;
 };
+/* A Raft election would outlast a lease of this length. */
+bool lease_election_delays(uint32_t ttl_ms, uint32_t election_timeout_ms);
 /* True: transfer Raft leadership now. Call at least once for each renewal. */
 bool lease_placement_run(struct lease_placement *p, const struct placement_facts *f, uint64_t now_ms);
 

@@ -42,7 +42,8 @@ static void pass_leadership_on(struct dcs *d, uint64_t now_ms)
     struct placement_facts f = {.ttl_ms = d->state.lock.ttl_ms, .election_timeout_ms = d->election_timeout_ms};
     const struct peer_info *successor = NULL;
 
-    if (engine_state(d->engine) == ENGINE_LEADER && lease_running(&d->holder_lease, now_ms) && d->has_own) {
+    if (lease_election_delays(f.ttl_ms, f.election_timeout_ms) && engine_state(d->engine) == ENGINE_LEADER &&
+        lease_running(&d->holder_lease, now_ms) && d->has_own) {
         f.epoch = d->holder_lease.epoch;
         successor = gather_voters(d, &f);
     }

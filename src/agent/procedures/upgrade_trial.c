@@ -80,6 +80,16 @@ static void redo(struct procedure_call *c)
     procedure_go(c, "open", t->keeper);
 }
 
+static void cancel_rollback(struct procedure_call *c)
+{
+    const char *obstacle = redo_obstacle(c);
+
+    if (obstacle != NULL)
+        refuse(c, obstacle);
+    else
+        redo(c);
+}
+
 /* S57. The old version has never had the lock, and the last holder has all commits of the new one. */
 static bool redo_loses_nothing(const struct procedure_call *c)
 {
@@ -339,8 +349,7 @@ void upgrade_trial_next(struct procedure_call *c, const char *request)
     if (same_text(request, "rollback")) {
         reserve(c);
     } else if (same_text(request, "redo")) {
-        if (redo_obstacle(c) == NULL || refuse(c, redo_obstacle(c)))
-            redo(c);
+        cancel_rollback(c);
     } else if (same_text(request, "finish") && !on_trial(c)) {
         finish_rollback(c);
     } else if (same_text(request, "finish")) {
@@ -365,10 +374,12 @@ bool upgrade_stanza_due(const struct state_procedures *all)
 bool upgrade_due(const struct procedure_view *v, struct state_procedure *ret)
 {
     const struct state_procedure *p = procedure_newest(v->procedures, PROCEDURE_UPGRADE, false);
-    bool stanza_due = upgrade_stanza_due(v->procedures);
+    bool stanza_due;
 
-    if (p == NULL || p->state != PROCEDURE_PARKED || !upgrade_committed(v->state, p) ||
-        (stanza_due ? v->wall_us < p->changed_us + RETRY_US : keeps_other_version(v->state, p)))
+    if (p == NULL || p->state != PROCEDURE_PARKED || !upgrade_committed(v->state, p))
+        return false;
+    stanza_due = upgrade_stanza_due(v->procedures);
+    if (stanza_due ? v->wall_us < p->changed_us + RETRY_US : keeps_other_version(v->state, p))
         return false;
     *ret = *p;
     ret->state = PROCEDURE_RUNNING;

@@ -12,12 +12,16 @@ enum {
 };
 
 /* An election takes up to two timeouts, and its winner waits half a ttl. A longer lease outlasts both. */
+bool lease_election_delays(uint32_t ttl_ms, uint32_t election_timeout_ms)
+{
+    return 2 * (uint64_t)election_timeout_ms + ttl_ms / 2 > ttl_ms;
+}
+
 static bool transfer_helps(const struct placement_facts *f)
 {
-    bool election_delays = 2 * (uint64_t)f->election_timeout_ms + f->ttl_ms / 2 > f->ttl_ms;
     bool majority_survives = f->connected_nr > f->voters_nr / 2;
 
-    return f->epoch != 0 && election_delays && majority_survives;
+    return f->epoch != 0 && lease_election_delays(f->ttl_ms, f->election_timeout_ms) && majority_survives;
 }
 
 /* Leadership may come back for a reason, such as a bad link elsewhere, so each attempt doubles the wait. */

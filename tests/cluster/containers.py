@@ -211,10 +211,5 @@ def settled_three(make_cluster):
     return cluster
 
 
-def cluster_state(node):
-    output = subprocess.run([f"{bin_dir()}/pg_controldata", node.data], capture_output=True, text=True, check=True)
-    return output.stdout.split("Database cluster state:")[1].splitlines()[0].strip()
-
-
 def wait_logged(node, words):
     wait_for(lambda: words in node.log(), f"{words!r} in the log of {node}")

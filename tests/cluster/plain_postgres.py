@@ -24,6 +24,11 @@ def bin_dir():
     return os.path.dirname(newest)
 
 
+def cluster_state(node):
+    output = subprocess.run([f"{bin_dir()}/pg_controldata", node.data], capture_output=True, text=True, check=True)
+    return output.stdout.split("Database cluster state:")[1].splitlines()[0].strip()
+
+
 def major():
     """Of the server in bin_dir()."""
     said = subprocess.run([f"{bin_dir()}/postgres", "--version"], capture_output=True, text=True, check=True).stdout

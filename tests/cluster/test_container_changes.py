@@ -4,10 +4,8 @@ import json
 import os
 from pathlib import Path
 
-from containers import (
-    PROGRAM, Container, Containers, cluster_state, host_of, needs_namespaces, settled_three, wait_logged,
-)
-from plain_postgres import bin_dir
+from containers import PROGRAM, Container, Containers, host_of, needs_namespaces, settled_three, wait_logged
+from plain_postgres import bin_dir, cluster_state
 from processes import wait_for
 
 pytestmark = needs_namespaces

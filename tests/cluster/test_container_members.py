@@ -14,11 +14,10 @@ import pytest
 import yaml
 
 from containers import (
-    NSS_WRAPPER, PROGRAM, SECRET, SHARED, UID, Containers, cluster_state, host_of, needs_namespaces, settled_three,
-    wait_logged,
+    NSS_WRAPPER, PROGRAM, SECRET, SHARED, UID, Containers, host_of, needs_namespaces, settled_three, wait_logged,
 )
 from pgquorum_cluster import PASSWORD
-from plain_postgres import bin_dir, major
+from plain_postgres import bin_dir, cluster_state, major
 from postgres_versions import programs_of
 from processes import wait_for
 

@@ -12,7 +12,7 @@ import pytest
 import isolation
 import processes
 from findings import gone_everywhere, seen_everywhere
-from plain_postgres import bin_dir
+from plain_postgres import cluster_state
 from processes import alive, wait_for
 
 TIMEOUT = 3
@@ -154,8 +154,7 @@ def test_long_shutdown_checkpoint_is_progress(make_cluster):
     processes.thaw(checkpointer)
     assert node.wait_exit() == 0
     # The logging collector may end with the node's namespace before it has written the server's last line.
-    control = processes.run([f"{bin_dir()}/pg_controldata", node.data]).stdout
-    assert re.search(r"cluster state: +shut down$", control, re.MULTILINE) and "killing" not in node.log()
+    assert cluster_state(node) == "shut down" and "killing" not in node.log()
 
 
 def test_shared_freeze_is_no_hang(make_cluster):

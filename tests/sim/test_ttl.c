@@ -234,18 +234,9 @@ static void test_lost_standby_is_replaced_within_ttl(void **state)
     }
 }
 
-static struct sim_node *raft_leader(struct sim *s)
-{
-    for (unsigned i = 0; i < s->nodes_nr; i++) {
-        if (s->nodes[i].agent_up && engine_state(dcs_engine(s->nodes[i].dcs)) == ENGINE_LEADER)
-            return &s->nodes[i];
-    }
-    return NULL;
-}
-
 static bool primary_leads_raft(struct sim *s)
 {
-    return raft_leader(s) != NULL && raft_leader(s) == sim_primary(s);
+    return sim_raft_leader(s) != NULL && sim_raft_leader(s) == sim_primary(s);
 }
 
 /* With the timers of production. */
@@ -268,7 +259,7 @@ static void open_quorum(struct sim *s, uint64_t seed, unsigned ttl_ms, unsigned 
 
 static void give_primary_raft_leadership(struct sim *s)
 {
-    struct sim_node *leader = raft_leader(s);
+    struct sim_node *leader = sim_raft_leader(s);
 
     if (leader != sim_primary(s)) {
         struct engine *engine = (struct engine *)(uintptr_t)dcs_engine(leader->dcs);
@@ -308,7 +299,7 @@ static uint64_t watched_epoch;
 
 static bool lock_is_granted(struct sim *s)
 {
-    return raft_leader(s) != NULL && dcs_state(raft_leader(s)->dcs)->lock.epoch > watched_epoch;
+    return sim_raft_leader(s) != NULL && dcs_state(sim_raft_leader(s)->dcs)->lock.epoch > watched_epoch;
 }
 
 /* In virtual time, from the loss of the host to the next grant, whichever node leads Raft. */

@@ -12,6 +12,8 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -99,29 +101,47 @@ json_t *job_restore_plan(struct backup_job *job)
 static bool carry_file(struct copy *c, const char *from, const char *to, const char *name)
 {
     char path[PG_PATH_LEN], *text = file_read(path_join(path, from, name), &(size_t){0});
-    bool ok = text == NULL || copy_write(c, to, name, text);
+    bool ok;
 
+    if (text != NULL)
+        (void)mkdir(dirname(path_join(path, to, name)), 0700);
+    ok = text == NULL || copy_write(c, to, name, text);
     free(text);
     return ok;
 }
 
-/* conf.d is there once a major upgrade has moved Debian's files. Without it, their include_dir prevents a start. */
+/* With the files that the settings may include, since the backup can lack those. postgresql.conf is generated. */
+static bool is_setting(const char *name)
+{
+    static const char *const patterns[] = {"*.conf", "*/*.conf", "*.d/*", "server.crt", "server.key"};
+
+    for (size_t i = 0; i < sizeof(patterns) / sizeof(patterns[0]); i++) {
+        if (fnmatch(patterns[i], name, FNM_PATHNAME) == 0)
+            return strcmp(name, "postgresql.conf") != 0;
+    }
+    return false;
+}
+
+/* The directory and its subdirectories, but not theirs. */
 static bool carry_settings(struct copy *c, const char *from, const char *to)
 {
-    static const char *const names[] = {"postgresql.auto.conf", "postgresql.base.conf", "pg_hba.conf", "pg_ident.conf",
-                                        "server.crt", "server.key"};
     char path[PG_PATH_LEN];
-    DIR *more = opendir(path_join(path, from, "conf.d"));
+    DIR *top = opendir(from);
     bool ok = true;
 
-    for (size_t i = 0; ok && i < sizeof(names) / sizeof(names[0]); i++)
-        ok = carry_file(c, from, to, names[i]);
-    if (more == NULL)
-        return ok;
-    (void)mkdir(path_join(path, to, "conf.d"), 0700);
-    for (const struct dirent *entry; ok && (entry = readdir(more)) != NULL;)
-        ok = entry->d_name[0] == '.' || carry_file(c, from, to, path_join(path, "conf.d", entry->d_name));
-    closedir(more);
+    for (const struct dirent *entry; ok && top != NULL && (entry = readdir(top)) != NULL;) {
+        DIR *below = entry->d_name[0] != '.' ? opendir(path_join(path, from, entry->d_name)) : NULL;
+
+        if (below == NULL) {
+            ok = !is_setting(entry->d_name) || carry_file(c, from, to, entry->d_name);
+            continue;
+        }
+        for (const struct dirent *file; ok && (file = readdir(below)) != NULL;)
+            ok = !is_setting(path_join(path, entry->d_name, file->d_name)) || carry_file(c, from, to, path);
+        closedir(below);
+    }
+    if (top != NULL)
+        closedir(top);
     return ok;
 }
 

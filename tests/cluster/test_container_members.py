@@ -136,6 +136,7 @@ def test_bad_variables_and_a_user_without_a_name(make_cluster):
     refused("reserved", POSTGRES_USER="replicator")
     refused("POSTGRES_INITDB_ARGS", POSTGRES_INITDB_ARGS="-E LATIN1")
     refused("PGQUORUM_SETTINGS", PGQUORUM_SETTINGS="[")
+    refused("PG_MAJOR: expected", PG_MAJOR="v15")
     refused("raft.voter", PGQUORUM_RAFT_VOTER="perhaps")
 
     node.environ = {"PGQUORUM_SECRET": "corrected before there is a database"}

@@ -33,9 +33,8 @@ static int store(struct setup *s, const char *name, json_t *text, char ret[PG_PA
 static int describe_host(struct container *c)
 {
     struct setup *s = &c->setup;
-    const char *volume = container_volume(s->cli), *name;
+    const char *volume = container_volume(s->cli), *major = container_variable(c, "PG_MAJOR", "0"), *name;
     char host[HOST_NAME_MAX + 1] = "", data_dir[SETUP_PATH_LEN];
-    unsigned major;
 
     (void)gethostname(host, sizeof(host) - 1);
     host[strcspn(host, ".")] = '\0';
@@ -60,8 +59,9 @@ static int describe_host(struct container *c)
     snprintf(data_dir, sizeof(data_dir), "%s/data", volume);
     snprintf(s->data_dir, sizeof(s->data_dir), "%s", container_setting(s->cli, "POSTGRESQL_DATA_DIR", data_dir));
     snprintf(s->bin_dir, sizeof(s->bin_dir), "%s", container_setting(s->cli, "POSTGRESQL_BIN_DIR", ""));
-    major = data_major(s->data_dir) == 0 ? (unsigned)strtoul(container_variable(c, "PG_MAJOR", "0"), NULL, 10) : 0;
-    if (setup_find_postgres(s, major) != 0)
+    if (strlen(major) > 2 || major[strspn(major, "0123456789")] != '\0')
+        return setup_fail(s, SETUP_USAGE, "PG_MAJOR: expected a major version such as 17, not '%s'", major);
+    if (setup_find_postgres(s, data_major(s->data_dir) == 0 ? (unsigned)strtoul(major, NULL, 10) : 0) != 0)
         return setup_fail(s, SETUP_FAILED, "use another image, or correct PG_MAJOR");
     return 0;
 }

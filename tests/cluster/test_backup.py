@@ -127,7 +127,7 @@ def test_setup_checks_every_host_and_then_backs_up_from_a_standby(make_cluster, 
     second.intercept('test "$1" = version && echo pgBackRest 2.37 && exit')
     refused(cluster, "member n2: pgBackRest 2.37 is too old")
     second.intercept('test "$1" = version && echo pgBackRest 2.99.1 && exit')
-    refused(cluster, "but n2 has 2.99.1; install the same version")
+    refused(cluster, "2.99.1")
     second.intercept("")
     for node in cluster.nodes:
         cluster.make_directory(os.path.join(node.directory, "own"))

@@ -1,4 +1,4 @@
-# ansible-playbook -i inventory.yml playbook.yml (docs/ansible.md)
+# ansible-playbook -i inventory.yml playbook.yml (docs/deploy.md#ansible)
 - name: Set up a pgquorum cluster
   hosts: pgquorum
   become: true

@@ -1,4 +1,4 @@
-"""`deb` is this tree's package. The hosts, the bucket and wait_for() come from the other layers."""
+"""`deb` and `image` are made from this tree. The hosts, the bucket and wait_for() come from the other layers."""
 
 import os
 import shutil
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "packages"))
-from hosts import ROOT, output  # noqa: E402
+from machine import build_deb, build_image  # noqa: E402
 
 
 def pytest_configure(config):
@@ -25,10 +25,9 @@ def pytest_runtest_setup(item):
 
 @pytest.fixture(scope="session")
 def deb(tmp_path_factory):
-    if "PGQUORUM_PACKAGES" in os.environ:
-        directory = Path(os.environ["PGQUORUM_PACKAGES"]).resolve()
-    else:
-        directory = tmp_path_factory.mktemp("packages")
-        output(ROOT / "scripts/package", "--output", directory, "deb")
-    (path,) = directory.glob("*_amd64.deb")
-    return path
+    return build_deb(tmp_path_factory.mktemp("packages"))
+
+
+@pytest.fixture(scope="session")
+def image(tmp_path_factory):
+    return build_image(tmp_path_factory.mktemp("image"))

@@ -15,16 +15,16 @@ numbers = itertools.count(1)
 class Ledger(threading.Thread):
     """`address` is a function, because the address can change. As a context manager it ends with check()."""
 
-    def __init__(self, address, password, port=5432):
+    def __init__(self, address, password, **options):
         super().__init__(daemon=True)
-        self.address, self.password, self.port = address, password, port
+        self.address, self.password, self.options = address, password, options
         self.acknowledged, self.times, self.error, self.done = [], [], None, threading.Event()
         self.paused = threading.Lock()
 
     def connect(self):
-        connection = psycopg2.connect(host=self.address(), port=self.port, user="app", dbname="app",
+        connection = psycopg2.connect(host=self.address(), user="app", dbname="app",
                                       password=self.password, connect_timeout=2, tcp_user_timeout=5000,
-                                      keepalives_idle=2, keepalives_interval=1)
+                                      keepalives_idle=2, keepalives_interval=1, **self.options)
         connection.autocommit = True
         return contextlib.closing(connection)
 
@@ -56,6 +56,9 @@ class Ledger(threading.Thread):
             return True
 
         wait_for(commits, "commits", 120)
+        self.check_rows()
+
+    def check_rows(self):
         acknowledged = set(self.acknowledged)
         rows = wait_for(lambda: self.sql("select id from ledger where not pg_is_in_recovery()"), "the primary's rows")
         assert acknowledged - {row[0] for row in rows} == set()

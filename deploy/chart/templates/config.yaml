@@ -1,0 +1,34 @@
+# Running pods see a change of these files, so scaling restarts no member.
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "pgquorum.metadata" (list . "") | nindent 2 }}
+data:
+  members: {{ include "pgquorum.members" . | quote }}
+  backup-options: |
+    {{- range $name, $value := .Values.backup.options }}
+    {{- if not (kindIs "bool" $value) }}
+    --{{ $name }}={{ $value }}
+    {{- else if $value }}
+    --{{ $name }}
+    {{- end }}
+    {{- end }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "pgquorum.metadata" (list . "-scripts") | nindent 2 }}
+data: {{ toJson .Values.initScripts }}
+{{- if not .Values.existingSecret }}
+{{- $before := (lookup "v1" "Secret" .Release.Namespace .Release.Name).data | default dict }}
+{{- if and .Release.IsUpgrade (not $before.cluster) (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name) }}
+{{- fail (printf "the Secret %s is missing, and the members would refuse a new one; put it back, or set existingSecret" .Release.Name) }}
+{{- end }}
+---
+# The volumes are of no use without it, so `helm uninstall` leaves both.
+apiVersion: v1
+kind: Secret
+metadata: {{- include "pgquorum.metadata" (list . "") | nindent 2 }}
+  annotations: {helm.sh/resource-policy: keep}
+data:
+  cluster: {{ $before.cluster | default (randAlphaNum 48 | b64enc) }}
+  password: {{ $before.password | default (randAlphaNum 32 | b64enc) }}
+{{- end }}

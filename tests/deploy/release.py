@@ -1,0 +1,90 @@
+"""deploy/chart, installed as `db` on one node."""
+
+import base64
+import contextlib
+import json
+
+from hosts import wait_for
+from kubernetes import Kubernetes
+from ledger import Ledger
+
+
+class Release:
+    def __init__(self, node):
+        self.node = node
+        # Five members must fit on a small machine.
+        self.values = {"antiAffinity": "preferred", "resources": {"requests": {"cpu": "100m", "memory": "256Mi"}}}
+
+    def install(self, **values):
+        self.values.update(values)
+        self.node.helm("install", self.values)
+
+    def upgrade(self, *words, check=True, **values):
+        self.values.update(values)
+        return self.node.helm("upgrade", self.values, *words, check=check)
+
+    def secrets(self):
+        return {key: base64.b64decode(text).decode() for key, text in self.node.get("secret", "db")["data"].items()}
+
+    def ledger(self, service="db-primary"):
+        address = self.node.get("service", service)["spec"]["clusterIP"]
+        return Ledger(lambda: address, self.secrets()["password"])
+
+    def pods(self, selector="app.kubernetes.io/instance=db"):
+        return {pod["metadata"]["name"]: pod for pod in self.node.get("pods", "--selector", selector)["items"]}
+
+    def labeled(self, role):
+        return sorted(self.pods(f"pgquorum/role={role}"))
+
+    def cli(self, *words, pod="db-0", **options):
+        return self.node.kubectl("exec", pod, "--", "pgquorum", *words, **options)
+
+    def voters(self):
+        return json.loads(self.node.kubectl("get", "--raw", "/api/v1/namespaces/default/pods/db-0:8008/proxy/cluster",
+                                            check=False).stdout)["voters"]
+
+    def wait_settled(self):
+        """Every pod is ready, up to date, a voter and behind its Service. Returns the primary."""
+        names = [f"db-{number}" for number in range(self.values.get("replicas", 3))]
+
+        def primary():
+            stateful = self.node.get("statefulset", "db")
+            status = stateful["status"]
+            if status["observedGeneration"] != stateful["metadata"]["generation"] or any(
+                    status[key] != len(names) for key in ("replicas", "availableReplicas", "updatedReplicas")):
+                raise ValueError(status)
+            (name,) = self.labeled("primary")
+            if not self.voters() == sorted([name, *self.labeled("standby")]) == names:
+                raise ValueError(self.voters(), self.labeled("standby"))
+            return all(self.cli("health", check, pod=name, check=False).returncode == 0
+                       for check in ("primary", "may-stop")) and name
+
+        return wait_for(primary, "a settled release", 400)
+
+    @contextlib.contextmanager
+    def frozen(self, pod):
+        containers = [status["containerID"].split("//")[1] for status in self.pods()[pod]["status"]["containerStatuses"]]
+        runc = ("runc", "--root=/run/containerd/runc/k8s.io")
+        for container in containers:
+            self.node.run(*runc, "pause", container)
+        yield
+        for container in containers:
+            self.node.run(*runc, "resume", container)
+
+    def report(self):
+        print(self.node.kubectl("get", "pods", "--label-columns=pgquorum/role", check=False).stdout)
+        print(self.node.kubectl("events", "--types=Warning", check=False).stdout[-4000:])
+        for pod in self.node.get("pods")["items"]:
+            name = pod["metadata"]["name"]
+            print(f"---- {name}\n{self.node.kubectl('logs', name, '--all-containers', '--tail=90', check=False).stdout}")
+
+
+@contextlib.contextmanager
+def release(image):
+    with Kubernetes(image) as node:
+        made = Release(node)
+        try:
+            yield made
+        except BaseException:
+            made.report()
+            raise

@@ -1,0 +1,140 @@
+"""deploy/chart on one real Kubernetes node."""
+
+import json
+
+import pytest
+
+from hosts import wait_for
+from kubernetes import PROGRAMS
+from machine import ADDRESS
+from pgquorum_cluster import Cluster
+from release import release
+from s3 import KEY, SECRET, Bucket
+
+pytestmark = pytest.mark.needs(*PROGRAMS)
+
+
+def uids(r):
+    return {name: pod["metadata"]["uid"] for name, pod in r.pods().items()}
+
+
+def test_faults_and_updates(image):
+    with release(image) as r:
+        node = r.node
+        r.install(initScripts={"1.sql": "create table first as select '$(HOME)' as word"})
+        with r.ledger() as ledger:
+            primary, secrets = r.wait_settled(), r.secrets()
+            assert ledger.sql("select * from first") == [("$(HOME)",)]
+            assert r.ledger("db-standbys").sql("select pg_is_in_recovery()") == [(True,)]
+            assert "pgquorum_" in node.kubectl("get", "--raw", "/api/v1/namespaces/default/pods/db-0:8008/proxy/metrics")
+            node.kubectl("exec", "db-0", "--", "psql", "host=db-primary.default.svc user=app sslmode=verify-full "
+                         f"sslrootcert=/var/lib/pgquorum/config/postgresql-ca.crt password={secrets['password']}", "-c", "")
+            node.kubectl("exec", "db-0", "--", "sh", "-c", "! test -e /var/run/secrets")
+
+            node.kubectl("delete", "pod", primary)
+            ledger.check()
+            assert r.wait_settled() != primary
+
+            before = uids(r)
+            r.upgrade(settings={"postgresql": {"parameters": {"app.word": "$(PG_MAJOR)"}}})
+            r.wait_settled()
+            ledger.check()
+            assert not set(before.values()) & set(uids(r).values()) and r.secrets() == secrets
+            assert ledger.sql("show app.word") == [("$(PG_MAJOR)",)]
+
+            # As after the loss of its node, the pod stays and keeps its label, but nothing in it runs.
+            lost = r.wait_settled()
+            with r.frozen(lost):
+                wait_for(lambda: r.labeled("primary") not in ([], [lost]) and r.labeled("none") == [lost], "the labels")
+                ledger.check()
+            r.wait_settled()
+
+            emptied = r.labeled("primary")[0]
+            node.kubectl("delete", f"pvc/data-{emptied}", f"pod/{emptied}")
+            ledger.check()
+            r.wait_settled()
+
+            # One member stays down while the others restart.
+            node.kubectl("patch", "pod", "db-2", "--patch",
+                         json.dumps({"spec": {"containers": [{"name": "postgres", "image": "localhost/missing"}]}}))
+            wait_for(lambda: r.labeled("none") == ["db-2"], "db-2 to stop")
+            node.kubectl("delete", "pod", "db-0", "db-1")
+            ledger.check()
+            assert wait_for(lambda: r.ledger("db-standbys").sql("select pg_is_in_recovery()"), "reads") == [(True,)]
+            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": r.labeled("primary")[0]}}
+            refused = node.kubectl("create", "--raw", f"/api/v1/namespaces/default/pods/{r.labeled('primary')[0]}/eviction",
+                                   "--filename=-", input=json.dumps(eviction), check=False)
+            assert "disruption budget" in refused.stderr
+            node.kubectl("delete", "pod", "db-2")
+            r.wait_settled()
+
+        node.run("helm", "uninstall", "db", "--wait")
+        wait_for(lambda: not r.pods(), "the pods to end", 180)
+        r.install()
+        r.wait_settled()
+        ledger.address = r.ledger().address
+        ledger.check_rows()
+
+
+def test_scaling(image):
+    with release(image) as r:
+        r.install()
+        with r.ledger() as ledger:
+            r.wait_settled()
+            first = uids(r)
+            r.upgrade(replicas=5)
+            r.wait_settled()
+            r.cli("switchover", "--force", "--candidate", "db-4")
+            assert r.wait_settled() == "db-4"
+            r.upgrade(replicas=3)
+            assert r.voters() == ["db-0", "db-1", "db-2"]
+            r.wait_settled()
+            with r.frozen(r.labeled("standby")[0]):
+                ledger.check()
+            r.wait_settled()
+
+            # A removed member's volume stays out, until the chart lists it again.
+            r.node.kubectl("scale", "statefulset", "db", "--replicas=4")
+            wait_for(lambda: "this member was removed" in r.node.kubectl("logs", "db-3", check=False).stdout, "db-3", 180)
+            r.node.kubectl("scale", "statefulset", "db", "--replicas=3")
+            r.node.run("helm", "rollback", "db", "2")
+            r.values["replicas"] = 5
+            r.wait_settled()
+            assert first.items() < uids(r).items()
+
+
+def test_backup_and_restore(image):
+    with release(image) as r:
+        bucket = Bucket(r.node.enter_context(Cluster(size=0)), ADDRESS)
+        r.node.callback(bucket.stop)
+        r.node.create("Secret", "keys", stringData={"s3-key": KEY, "s3-secret": SECRET, "passphrase": "it's $ecret"})
+        r.node.create("ConfigMap", "s3", data={"ca.crt": bucket.ca_file.read_text()})
+        options = {"repository": "s3://backups/db", "s3-endpoint": bucket.endpoint, "s3-ca-file": "/etc/s3/ca.crt"}
+        r.install(backup={"options": options, "existingSecret": "keys"},
+                  extraVolumes=[{"name": "s3", "configMap": {"name": "s3"}}],
+                  extraVolumeMounts=[{"name": "s3", "mountPath": "/etc/s3"}])
+
+        def stored():
+            return json.loads(r.cli("state", "config", check=False).stdout)["backup"]
+
+        def applied():
+            return r.node.kubectl("exec", "db-0", "--", "cat", "/var/lib/pgquorum/backup-applied", check=False).stdout
+
+        with r.ledger() as ledger:
+            first = wait_for(applied, "the first backup", 400)
+            assert len(json.loads(r.cli("backup", "list", "-f", "json"))["backups"]) > 0 and stored()["cipher_secret"]
+            r.wait_settled()
+            before = uids(r)
+            options["keep"] = "20d"
+            r.upgrade()
+            wait_for(lambda: applied() != first, "the new option", 400)
+            assert stored()["keep"] == "20d" and uids(r) == before
+            said = r.node.kubectl("logs", "db-0", "--all-containers")
+            assert not [secret for secret in (SECRET, "it's $ecret", *r.secrets().values()) if secret in said]
+        ledger.sql("select pg_create_restore_point('before')")
+        ledger.sql("drop table ledger")
+        r.cli("restore", "--to-point", "before", "--switch", "--force")
+        ledger.check_rows()
+        r.cli("restore", "finish", "--force")
+        r.wait_settled()
+        ledger.check_rows()

@@ -1,0 +1,178 @@
+"""The image and deploy/compose, with Podman."""
+
+import contextlib
+import json
+
+import pytest
+
+from hosts import ROOT, SUBNET, wait_for
+from ledger import Ledger
+from machine import IMAGE, Machine
+
+pytestmark = pytest.mark.needs("podman", "podman-compose", "dnsmasq", "catatonit")
+NAMES = ("pg1", "pg2", "pg3")
+SECRET = "0123456789abcdef0123456789abcdef"
+
+
+class Project:
+    def __init__(self, machine):
+        self.machine = machine
+
+    def podman(self, *words, **options):
+        return self.machine.run("podman", *words, **options)
+
+    def compose(self, *words):
+        return self.machine.run("podman-compose", "-f", ROOT / "deploy/compose/compose.yml", *words)
+
+    def container(self, name):
+        return f"compose_{name}_1"
+
+    def execute(self, name, *words, **options):
+        return self.podman("exec", self.container(name), *words, **options)
+
+    def inspect(self, name):
+        return json.loads(self.podman("inspect", self.container(name)))[0]
+
+    def address(self, name):
+        (network,) = self.inspect(name)["NetworkSettings"]["Networks"].values()
+        return network["IPAddress"]
+
+    def answer(self, name, *words):
+        """For wait_for()."""
+        result = self.execute(name, *words, check=False)
+        if result.returncode != 0:
+            raise ValueError(result.stdout + result.stderr)
+        return result.stdout
+
+    def wait_settled(self):
+        """Returns the primary's name."""
+        for name in NAMES:
+            wait_for(lambda: self.answer(name, "pgquorum", "health", "may-stop"), f"{name} to settle", 180)
+        rows = json.loads(self.execute("pg1", "pgquorum", "list", "-f", "json"))
+        return next(row["Member"] for row in rows if row["Role"] == "Leader")
+
+    def ledger(self, port=5432):
+        file = "/var/lib/pgquorum-secrets/password"
+        wait_for(lambda: self.answer("pg1", "ls", file), "the password")
+        return Ledger(lambda: "127.0.0.1", self.compose("exec", "pg1", "cat", file), port=port)
+
+
+@contextlib.contextmanager
+def project(image, **variables):
+    with Machine() as machine:
+        machine.configure_podman()
+        machine.variables.update(variables)
+        machine.run("podman", "load", "--input", image)
+        made = Project(machine)
+        try:
+            yield made
+        except BaseException:
+            for name in (*NAMES, "db"):
+                result = made.podman("logs", "--tail=80", made.container(name), check=False)
+                print(f"---- {name}\n{result.stdout}{result.stderr}")
+            raise
+
+
+def test_faults(image):
+    with project(image) as p:
+        p.compose("up", "-d")
+        with p.ledger() as ledger:
+            primary = p.wait_settled()
+            assert ledger.sql("select ssl from pg_stat_ssl where pid = pg_backend_pid()") == [(True,)]
+            assert ledger.sql("show shared_buffers") == [("256MB",)]
+            assert wait_for(lambda: p.ledger(5433).sql("select pg_is_in_recovery()"), "a standby") == [(True,)]
+            for name in (*NAMES, "db"):
+                p.podman("healthcheck", "run", p.container(name))
+                assert p.execute(name, "grep", "-v", "-e", "^search", "-e", "^nameserver 10[.]", "/etc/resolv.conf",
+                                 check=False).stdout == ""
+
+            p.podman("kill", p.container(primary))
+            ledger.check()
+            p.podman("start", p.container(primary))
+            assert p.wait_settled() != primary
+
+            # The restart policy brings this one back.
+            p.machine.run("kill", "-KILL", p.inspect(p.wait_settled())["State"]["Pid"])
+            ledger.check()
+            p.wait_settled()
+
+            before = {p.address(name) for name in NAMES}
+            p.podman("stop", *map(p.container, NAMES))
+            assert [p.inspect(name)["State"]["ExitCode"] for name in NAMES] == [0, 0, 0]
+            p.podman("start", *map(p.container, reversed(NAMES)))
+            assert not before & {p.address(name) for name in NAMES}
+            ledger.check()
+
+            emptied = p.wait_settled()
+            p.podman("rm", "--force", "--time=0", p.container(emptied))
+            p.podman("volume", "rm", f"compose_{emptied}")
+            p.compose("up", "-d")
+            ledger.check()
+            p.wait_settled()
+
+            p.compose("down")
+            p.compose("up", "-d")
+            ledger.check()
+            p.wait_settled()
+
+
+def test_backup_upgrade_and_restore(image):
+    with project(image, PG_MAJOR="15") as p:
+        p.compose("up", "-d")
+        version = "select current_setting('server_version_num')::int / 10000"
+        with p.ledger() as ledger:
+            assert ledger.sql(version) == [(15,)]
+            p.wait_settled()
+            p.execute("pg1", "pgquorum", "backup", "setup", "--repository", "member:pg3/var/lib/pgquorum/backups")
+            p.wait_settled()
+            p.execute("pg1", "pgquorum", "upgrade", "--to", "17", "--force")
+            ledger.check()
+            p.execute("pg1", "pgquorum", "upgrade", "finish", "--force")
+            p.compose("down")
+            p.compose("up", "-d")
+            ledger.check()
+            assert ledger.sql(version) == [(17,)]
+            p.wait_settled()
+            p.execute("pg1", "pgquorum", "backup", "now")
+        ledger.sql("select pg_create_restore_point('before')")
+        ledger.sql("drop table ledger")
+        p.execute("pg1", "pgquorum", "restore", "--to-point", "before", "--switch", "--force")
+        p.execute("pg1", "pgquorum", "restore", "finish", "--force")
+        p.wait_settled()
+        ledger.check_rows()
+
+
+def test_three_hosts(image):
+    """Each is a network namespace, with a project of its own."""
+    hosts = {name: f"{SUBNET}.{number}" for number, name in enumerate(NAMES, 1)}
+    with project(image) as p:
+        p.container = lambda name: f"{name}_pg_1"
+        for name, address in hosts.items():
+            p.machine.write(f"{name}/.env", f"PGQUORUM_NAME={name}\nPOSTGRES_PASSWORD=secret\nPGQUORUM_SECRET={SECRET}\n"
+                            f"PGQUORUM_MEMBERS={','.join(map('='.join, hosts.items()))}\n")
+            p.machine.run("sh", "-ec", f"""
+                ip netns add {name}
+                ip link add {name} up master bridge0 type veth peer eth0 netns {name}
+                ip -n {name} address add {address}/24 dev eth0
+                for link in lo eth0; do ip -n {name} link set $link up; done
+                cd {name}; cp {ROOT}/deploy/compose/host.yml .
+                nsenter --net=/run/netns/{name} podman-compose -f host.yml up -d""")
+        with Ledger(lambda: ",".join(hosts.values()), "secret", target_session_attrs="read-write") as ledger:
+            lost = p.wait_settled()
+            p.machine.run("ip", "link", "set", lost, "down")
+            ledger.check()
+            p.machine.run("ip", "link", "set", lost, "up")
+            assert p.wait_settled() != lost
+
+
+def test_any_user_id(image):
+    """With the image's own command and health check, and nothing writable but what the manual names."""
+    with project(image) as p:
+        p.podman("run", "-d", "--name", p.container("pg1"), "--hostname=pg1", "--user=54321:54321", "--passwd=false",
+                 "--read-only", "--read-only-tmpfs=false", "--tmpfs=/tmp:mode=1777", "--tmpfs=/run/postgresql:mode=1777",
+                 "--cap-drop=ALL", "--memory=512m", "-e", "PGQUORUM_MEMBERS=pg1", "-e", "POSTGRES_USER=app",
+                 "-e", "POSTGRES_PASSWORD=secret", "-e", f"PGQUORUM_SECRET={SECRET}", IMAGE)
+        address = p.address("pg1")
+        with Ledger(lambda: address, "secret"):
+            p.podman("healthcheck", "run", p.container("pg1"))
+            assert p.execute("pg1", "psql", "-U", "app", "-Atc", "select current_database()") == "app"

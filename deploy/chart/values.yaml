@@ -4,6 +4,7 @@ imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
 # 1 to 7. Change it only with `helm upgrade`, which removes members from the cluster before their pods stop.
+# With fewer than 3 there is no failover, and an update or an eviction stops the database.
 replicas: 3
 
 # These count only at the first start. The user is a superuser; `major` defaults to the image's newest version.
@@ -19,6 +20,8 @@ existingSecret: ""
 # Merged over every member's configuration file, such as {postgresql: {parameters: {work_mem: 16MB}}}.
 # A change replaces the pods one by one.
 settings: {}
+# Further variables of the members (docs/reference/configuration.md#containers)
+extraEnv: []
 
 # A StatefulSet cannot change these later.
 storage:

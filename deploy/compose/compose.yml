@@ -3,7 +3,7 @@
 x-member: &member
   image: ${PGQUORUM_IMAGE:-localhost/pgquorum}
   command: [pgquorum-with-secrets, pgquorum, container]
-  restart: unless-stopped
+  restart: always
   stop_grace_period: 120s
   read_only: true
   tmpfs: ["/tmp:mode=1777", "/run/postgresql:mode=1777"]
@@ -39,7 +39,7 @@ services:
   db:
     image: ${PGQUORUM_IMAGE:-localhost/pgquorum}
     command: [haproxy, -W, -f, /etc/haproxy/haproxy.cfg]
-    restart: unless-stopped
+    restart: always
     read_only: true
     cap_drop: [ALL]
     security_opt: [no-new-privileges]

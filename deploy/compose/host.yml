@@ -3,7 +3,7 @@ services:
   pg:
     image: ${PGQUORUM_IMAGE:-localhost/pgquorum}
     network_mode: host
-    restart: unless-stopped
+    restart: always
     stop_grace_period: 120s
     read_only: true
     tmpfs: ["/tmp:mode=1777", "/run/postgresql:mode=1777"]

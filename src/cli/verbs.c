@@ -41,6 +41,7 @@ static const struct cli_option init_options[] = {
 };
 static const struct cli_option container_options[] = {
     {0, "timeout", "SECONDS", "scale: give up after so long; default 300"},
+    {0, "before-update", NULL, "scale: also wait until any one member may stop, if there are three voters"},
     FORCE_OPTION,
     OPTIONS_END,
 };

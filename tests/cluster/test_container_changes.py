@@ -46,7 +46,11 @@ def test_scale_from_three_to_five_and_back(make_cluster):
         standby = next(node for node in kept if node is not cluster.wait_settled(kept))
         assert standby.stop() == 0
         writers.wait_writes()
+        cluster.scale(kept_names, "--force")
+        early = cluster.scale(kept_names, "--force", "--before-update", "--timeout=5", check=False)
+        assert early.returncode == 1 and "Waiting until any one member may stop" in early.stdout
         standby.start()
+        cluster.scale(kept_names, "--force", "--before-update")
         assert voters(cluster.wait_settled(kept)) == kept_names and not added[0].healthy()
 
         same_data = added[0].watch_data()

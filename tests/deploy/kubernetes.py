@@ -70,19 +70,20 @@ class Kubernetes(Machine):
 
     def start_control_plane(self):
         self.write(f"{HOME}/tokens", "administrator,admin,1,system:masters\n")
-        self.run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=kubernetes/O=system:masters", "-addext",
-                 f"subjectAltName=IP:{ADDRESS},IP:10.96.0.1", "-keyout", KEY, "-out", CERT)
+        self.run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=kubernetes/O=system:masters",
+                 "-addext", f"subjectAltName=IP:{ADDRESS},IP:10.96.0.1", "-keyout", KEY, "-out", CERT)
+        server = {"server": f"https://{ADDRESS}:6443", "certificate-authority": CERT}
         self.write(CONFIG, json.dumps({
             "apiVersion": "v1", "kind": "Config", "current-context": "c",
-            "clusters": [{"name": "c", "cluster": {"server": f"https://{ADDRESS}:6443", "certificate-authority": CERT}}],
+            "clusters": [{"name": "c", "cluster": server}],
             "users": [{"name": "c", "user": {"token": "administrator"}}],
             "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}]}))
         self.start("etcd", "--data-dir=/run/etcd", "--listen-client-urls=http://127.0.0.1:2379",
                    "--advertise-client-urls=http://127.0.0.1:2379", "--listen-peer-urls=http://127.0.0.1:2380")
         self.start_api_server()
         common = (f"--kubeconfig={CONFIG}", "--leader-elect=false", "--secure-port=0")
-        self.start("kube-controller-manager", *common, f"--root-ca-file={CERT}", f"--flex-volume-plugin-dir={HOME}/flex",
-                   f"--service-account-private-key-file={KEY}")
+        self.start("kube-controller-manager", *common, f"--root-ca-file={CERT}",
+                   f"--flex-volume-plugin-dir={HOME}/flex", f"--service-account-private-key-file={KEY}")
         self.start("kube-scheduler", *common)
 
     def start_api_server(self):

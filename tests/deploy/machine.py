@@ -15,11 +15,10 @@ IMAGE = "localhost/pgquorum:latest"
 
 def own_cgroups():
     """The directory of this process in each hierarchy."""
-    mounts = [line.split() for line in output("findmnt", "-ln", "-t", "cgroup,cgroup2", "-o", "TARGET,FSTYPE,FS-OPTIONS")
-              .splitlines()]
+    mounts = output("findmnt", "-ln", "-t", "cgroup,cgroup2", "-o", "TARGET,FSTYPE,FS-OPTIONS").splitlines()
     for line in Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
-        for target, kind, options in mounts:
+        for target, kind, options in map(str.split, mounts):
             if controllers.split(",")[0] in options.split(",") if controllers else kind == "cgroup2":
                 yield Path(target + path)
 

@@ -8,6 +8,8 @@ from hosts import wait_for
 from kubernetes import Kubernetes
 from ledger import Ledger
 
+PODS = "/api/v1/namespaces/default/pods"
+
 
 class Release:
     def __init__(self, node):
@@ -39,9 +41,15 @@ class Release:
     def cli(self, *words, pod="db-0", **options):
         return self.node.kubectl("exec", pod, "--", "pgquorum", *words, **options)
 
+    def rest(self, path):
+        return self.node.kubectl("get", "--raw", f"{PODS}/db-0:8008/proxy{path}", check=False).stdout
+
+    def evict(self, pod):
+        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+        return self.node.kubectl("create", "--raw", f"{PODS}/{pod}/eviction", "-f", "-", input=eviction, check=False)
+
     def voters(self):
-        return json.loads(self.node.kubectl("get", "--raw", "/api/v1/namespaces/default/pods/db-0:8008/proxy/cluster",
-                                            check=False).stdout)["voters"]
+        return json.loads(self.rest("/cluster"))["voters"]
 
     def wait_settled(self):
         """Every pod is ready, up to date, a voter and behind its Service. Returns the primary."""
@@ -63,7 +71,7 @@ class Release:
 
     @contextlib.contextmanager
     def frozen(self, pod):
-        containers = [status["containerID"].split("//")[1] for status in self.pods()[pod]["status"]["containerStatuses"]]
+        containers = [each["containerID"].split("//")[1] for each in self.pods()[pod]["status"]["containerStatuses"]]
         runc = ("runc", "--root=/run/containerd/runc/k8s.io")
         for container in containers:
             self.node.run(*runc, "pause", container)
@@ -76,7 +84,8 @@ class Release:
         print(self.node.kubectl("events", "--types=Warning", check=False).stdout[-4000:])
         for pod in self.node.get("pods")["items"]:
             name = pod["metadata"]["name"]
-            print(f"---- {name}\n{self.node.kubectl('logs', name, '--all-containers', '--tail=90', check=False).stdout}")
+            print(f"---- {name}")
+            print(self.node.kubectl("logs", name, "--all-containers", "--tail=90", check=False).stdout)
 
 
 @contextlib.contextmanager

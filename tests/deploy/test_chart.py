@@ -26,9 +26,10 @@ def test_faults_and_updates(image):
             primary, secrets = r.wait_settled(), r.secrets()
             assert ledger.sql("select * from first") == [("$(HOME)",)]
             assert r.ledger("db-standbys").sql("select pg_is_in_recovery()") == [(True,)]
-            assert "pgquorum_" in node.kubectl("get", "--raw", "/api/v1/namespaces/default/pods/db-0:8008/proxy/metrics")
-            node.kubectl("exec", "db-0", "--", "psql", "host=db-primary.default.svc user=app sslmode=verify-full "
-                         f"sslrootcert=/var/lib/pgquorum/config/postgresql-ca.crt password={secrets['password']}", "-c", "")
+            assert "pgquorum_" in r.rest("/metrics")
+            node.kubectl("exec", "db-0", "--", "psql", "-c", "select", "host=db-primary.default.svc user=app "
+                         f"password={secrets['password']} sslmode=verify-full "
+                         "sslrootcert=/var/lib/pgquorum/config/postgresql-ca.crt")
             node.kubectl("exec", "db-0", "--", "sh", "-c", "! test -e /var/run/secrets")
 
             node.kubectl("delete", "pod", primary)
@@ -58,18 +59,21 @@ def test_faults_and_updates(image):
             node.kubectl("patch", "pod", "db-2", "--patch",
                          json.dumps({"spec": {"containers": [{"name": "postgres", "image": "localhost/missing"}]}}))
             wait_for(lambda: r.labeled("none") == ["db-2"], "db-2 to stop")
+            before = uids(r)
+            assert r.upgrade("--timeout=20s", "--set=podAnnotations.a=b", check=False).returncode != 0
+            assert "Waiting until any one member may stop" in node.kubectl("logs", "job/db-pre-upgrade")
+            node.kubectl("delete", "job", "db-pre-upgrade")
+            assert uids(r) == before
             node.kubectl("delete", "pod", "db-0", "db-1")
             ledger.check()
             assert wait_for(lambda: r.ledger("db-standbys").sql("select pg_is_in_recovery()"), "reads") == [(True,)]
-            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": r.labeled("primary")[0]}}
-            refused = node.kubectl("create", "--raw", f"/api/v1/namespaces/default/pods/{r.labeled('primary')[0]}/eviction",
-                                   "--filename=-", input=json.dumps(eviction), check=False)
-            assert "disruption budget" in refused.stderr
+            assert "disruption budget" in r.evict(r.labeled("primary")[0]).stderr
             node.kubectl("delete", "pod", "db-2")
             r.wait_settled()
 
         node.run("helm", "uninstall", "db", "--wait")
         wait_for(lambda: not r.pods(), "the pods to end", 180)
+        assert "install with replicas=3" in node.helm("install", {**r.values, "replicas": 1}, check=False).stderr
         r.install()
         r.wait_settled()
         ledger.address = r.ledger().address
@@ -95,7 +99,7 @@ def test_scaling(image):
 
             # A removed member's volume stays out, until the chart lists it again.
             r.node.kubectl("scale", "statefulset", "db", "--replicas=4")
-            wait_for(lambda: "this member was removed" in r.node.kubectl("logs", "db-3", check=False).stdout, "db-3", 180)
+            wait_for(lambda: "does not list" in r.node.kubectl("logs", "db-3", check=False).stdout, "a refusal", 180)
             r.node.kubectl("scale", "statefulset", "db", "--replicas=3")
             r.node.run("helm", "rollback", "db", "2")
             r.values["replicas"] = 5
@@ -110,7 +114,7 @@ def test_backup_and_restore(image):
         r.node.create("Secret", "keys", stringData={"s3-key": KEY, "s3-secret": SECRET, "passphrase": "it's $ecret"})
         r.node.create("ConfigMap", "s3", data={"ca.crt": bucket.ca_file.read_text()})
         options = {"repository": "s3://backups/db", "s3-endpoint": bucket.endpoint, "s3-ca-file": "/etc/s3/ca.crt"}
-        r.install(backup={"options": options, "existingSecret": "keys"},
+        r.install(replicas=1, backup={"options": options, "existingSecret": "keys"},
                   extraVolumes=[{"name": "s3", "configMap": {"name": "s3"}}],
                   extraVolumeMounts=[{"name": "s3", "mountPath": "/etc/s3"}])
 
@@ -123,6 +127,7 @@ def test_backup_and_restore(image):
         with r.ledger() as ledger:
             first = wait_for(applied, "the first backup", 400)
             assert len(json.loads(r.cli("backup", "list", "-f", "json"))["backups"]) > 0 and stored()["cipher_secret"]
+            r.upgrade(replicas=3)
             r.wait_settled()
             before = uids(r)
             options["keep"] = "20d"

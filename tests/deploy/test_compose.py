@@ -148,8 +148,8 @@ def test_three_hosts(image):
     with project(image) as p:
         p.container = lambda name: f"{name}_pg_1"
         for name, address in hosts.items():
-            p.machine.write(f"{name}/.env", f"PGQUORUM_NAME={name}\nPOSTGRES_PASSWORD=secret\nPGQUORUM_SECRET={SECRET}\n"
-                            f"PGQUORUM_MEMBERS={','.join(map('='.join, hosts.items()))}\n")
+            p.machine.write(f"{name}/.env", f"PGQUORUM_NAME={name}\nPGQUORUM_SECRET={SECRET}\n"
+                            f"POSTGRES_PASSWORD=secret\nPGQUORUM_MEMBERS={','.join(map('='.join, hosts.items()))}\n")
             p.machine.run("sh", "-ec", f"""
                 ip netns add {name}
                 ip link add {name} up master bridge0 type veth peer eth0 netns {name}
@@ -169,9 +169,9 @@ def test_any_user_id(image):
     """With the image's own command and health check, and nothing writable but what the manual names."""
     with project(image) as p:
         p.podman("run", "-d", "--name", p.container("pg1"), "--hostname=pg1", "--user=54321:54321", "--passwd=false",
-                 "--read-only", "--read-only-tmpfs=false", "--tmpfs=/tmp:mode=1777", "--tmpfs=/run/postgresql:mode=1777",
-                 "--cap-drop=ALL", "--memory=512m", "-e", "PGQUORUM_MEMBERS=pg1", "-e", "POSTGRES_USER=app",
-                 "-e", "POSTGRES_PASSWORD=secret", "-e", f"PGQUORUM_SECRET={SECRET}", IMAGE)
+                 "--read-only", "--read-only-tmpfs=false", "--tmpfs=/tmp:mode=1777", "--cap-drop=ALL",
+                 "--tmpfs=/run/postgresql:mode=1777", "--memory=512m", "--env=PGQUORUM_MEMBERS=pg1",
+                 "--env=POSTGRES_USER=app", "--env=POSTGRES_PASSWORD=secret", f"--env=PGQUORUM_SECRET={SECRET}", IMAGE)
         address = p.address("pg1")
         with Ledger(lambda: address, "secret"):
             p.podman("healthcheck", "run", p.container("pg1"))

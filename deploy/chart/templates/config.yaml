@@ -1,7 +1,18 @@
+{{- /* An installation has no hook. With a shorter list, an emptied volume could bootstrap a second cluster. */}}
+{{- $kept := ((lookup "v1" "ConfigMap" .Release.Namespace .Release.Name).data).members | default "" }}
+{{- $count := len (compact (splitList "\n" $kept)) }}
+{{- if and .Release.IsInstall (ne $count (int .Values.replicas)) }}
+{{- range until $count }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $.Release.Name .) }}
+{{- fail (printf "the volumes of a former release belong to %d members; install with replicas=%d, and scale with `helm upgrade`" $count $count) }}
+{{- end }}
+{{- end }}
+{{- end }}
 # Running pods see a change of these files, so scaling restarts no member.
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "pgquorum.metadata" (list . "") | nindent 2 }}
+  annotations: {helm.sh/resource-policy: keep}
 data:
   members: {{ include "pgquorum.members" . | quote }}
   backup-options: |

@@ -52,6 +52,7 @@ spec:
             - {name: POSTGRES_USER, value: {{ .Values.user | replace "$" "$$" | quote }}}
             - {name: POSTGRES_DB, value: {{ .Values.database | replace "$" "$$" | quote }}}
             - {name: PG_MAJOR, value: {{ .Values.major | quote }}}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: postgresql, containerPort: 5432}
             - {name: raft, containerPort: 7008}

@@ -149,6 +149,24 @@ static int await_votes(struct scaling *s, const struct cluster *c)
     return 0;
 }
 
+/* A StatefulSet replaces its first pod even if another one is down. Fewer than three voters can never spare one. */
+static int await_may_stop(struct scaling *s, const struct cluster *c)
+{
+    struct http_call call = {0};
+    const char *why = call.errmsg;
+    bool may;
+
+    if (json_array_size(json_object_get(c->document, "voters")) < 3)
+        return 0;
+    if (cli_call(s->cli, c->base, "GET", "/may-stop", NULL, CLI_CALL_MS, &call))
+        why = buf_cstr(&call.answer);
+    may = call.status == 200;
+    snprintf(s->waiting, sizeof(s->waiting), "Waiting until any one member may stop: %.*s.",
+             (int)strcspn(why, "\n"), why);
+    http_call_close(&call);
+    return may ? 0 : UNFINISHED;
+}
+
 static int step(struct scaling *s, const struct cluster *c)
 {
     json_t *stored = json_given(json_object_get(c->state, "config"), RETURNING_KEY), *ids = returning_ids(s, c);
@@ -165,6 +183,8 @@ static int step(struct scaling *s, const struct cluster *c)
         rv = request(s, c, "PATCH", "/config", json_pack("{s:O?}", RETURNING_KEY, ids));
     else
         rv = json_array_size(leaving) > 0 ? remove_next(s, c, leaving) : await_votes(s, c);
+    if (rv == 0 && cli_flag(s->cli, "before-update"))
+        rv = await_may_stop(s, c);
     json_decref(leaving);
     json_decref(ids);
     return rv;
@@ -191,7 +211,7 @@ static int scale(struct scaling *s, uint64_t deadline_ms)
         fflush(s->cli->io.out);
         memcpy(shown, s->waiting, sizeof(shown));
     }
-    return cli_error(s->cli, "the scaling has not finished, so keep all containers running and repeat the command");
+    return cli_error(s->cli, "the command has not finished, so keep all containers running and repeat it");
 }
 
 int container_scale(struct container *c)

@@ -8,7 +8,10 @@ from pathlib import Path
 
 import pytest
 
+import isolation
+from plain_postgres import bin_dir
 from processes import alive, popen_user, wait_for
+from test_data_directory import own_binaries
 from test_rejoin import wait_listed
 
 
@@ -38,6 +41,31 @@ def test_leftovers_are_repaired_before_the_first_attempt(make_cluster):
             node.start()
             cluster.wait_healthy()
             assert "PostgreSQL did not start" not in node.log()
+
+
+@pytest.mark.skipif(isolation.obstacle() is not None, reason="it chooses a PID in a namespace of its own")
+def test_pid_of_the_lock_files_is_reused_during_the_start(make_cluster):
+    """As in a restarted container, whose PIDs begin at 1 again."""
+    cluster, node = single(make_cluster)
+    node.kill_all()
+    gate, waiting, pid = Path(node.directory, "gate"), Path(node.directory, "waiting"), 30000
+    os.mkfifo(gate)
+    own_binaries(node, postgres=f"""case "$*" in *" -C "* | -C* | *-V | *--version) ;; *--port=*)
+        [ -e {waiting} ] || {{ : >{waiting}; read -r _ <{gate}; }}; esac; exec {bin_dir()}/postgres "$@"\n""")
+    for lock in (Path(node.data, "postmaster.pid"), Path(socket_path(node) + ".lock")):
+        lock.write_text(f"{pid}\n" + lock.read_text().partition("\n")[2])
+    node.start()
+    wait_for(waiting.exists, "the start")
+
+    def take_pid():
+        Path("/proc/sys/kernel/ns_last_pid").write_text(str(pid - 1))
+        process = subprocess.Popen(["cat"], stdin=subprocess.PIPE, cwd="/", **popen_user())
+        return process if process.pid == pid else process.communicate()[0]
+
+    with wait_for(take_pid, "a process with that PID"):
+        gate.write_text("go\n")
+        cluster.wait_healthy()
+    assert "PostgreSQL did not start" not in node.log()
 
 
 def test_lock_of_a_socket_in_use_stays(make_cluster):

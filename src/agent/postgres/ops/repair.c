@@ -8,6 +8,8 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +19,7 @@
 #include <unistd.h>
 
 enum { LOCK_LEN = 2 * PG_PATH_LEN,
+       NO_PID = 9999999, /* above PID_MAX_LIMIT, and no shorter than any PID */
        LOCK_WRITE_US = 100 * 1000 };
 
 static const char *const scratch_directories[] = {"pg_dynshmem", "pg_notify", "pg_serial",
@@ -86,6 +89,27 @@ static bool lock_is_stale(const struct repair *repair, const char *path)
     return access(cwd, F_OK) == 0 && same_file(directory, repair->data_dir) && !server_may_run(repair);
 }
 
+/* A dead PID can be given to a new process before PostgreSQL checks it. That is likely in a restarted container, whose
+ * PIDs begin at 1 again. A PID above the kernel's limit stays dead, and the check of the segment remains. One
+ * descriptor is used throughout, because a server that starts meanwhile makes a new file. */
+static void retire_dead_pid(const struct repair *repair, const char *path)
+{
+    char text[LOCK_LEN] = "", directory[PG_PATH_LEN], *rest;
+    int fd = open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+    long pid;
+
+    if (fd < 0)
+        return;
+    (void)!pread(fd, text, sizeof(text) - 1, 0);
+    pid = strtol(text + (text[0] == '-'), &rest, 10);
+    if (pid > 0 && pid < NO_PID && *rest == '\n' && kill((pid_t)pid, 0) != 0 && errno == ESRCH) {
+        snprintf(directory, sizeof(directory), "%.*s", (int)strcspn(rest + 1, "\n"), rest + 1);
+        if (same_file(directory, repair->data_dir) && !server_may_run(repair))
+            dprintf(fd, "%s%d%s", text[0] == '-' ? "-" : "", NO_PID, rest);
+    }
+    close(fd);
+}
+
 static void remove_stale_lock(struct repair *repair, const char *path)
 {
     if (!lock_is_stale(repair, path))
@@ -120,6 +144,7 @@ static void repair_socket_lock(struct repair *repair, const char *entry)
     len = snprintf(address.sun_path, sizeof(address.sun_path), "%s%s%.*s/.s.PGSQL.%d",
                    dir[0] == '/' ? "" : repair->data_dir, dir[0] == '/' ? "" : "/", len, dir, repair->port);
     snprintf(lock, sizeof(lock), "%s.lock", address.sun_path);
+    retire_dead_pid(repair, lock);
     if (len < (int)sizeof(address.sun_path) && lock_is_stale(repair, lock) && !socket_may_be_in_use(&address))
         remove_stale_lock(repair, lock);
 }
@@ -152,6 +177,7 @@ static void repair_run(struct job *job)
 
     repair_directories(repair);
     snprintf(path, sizeof(path), "%s/postmaster.pid", repair->data_dir);
+    retire_dead_pid(repair, path);
     remove_stale_lock(repair, path);
     for (const char *dir = strtok_r(repair->socket_dirs, ",\n", &rest); dir != NULL;
          dir = strtok_r(NULL, ",\n", &rest))

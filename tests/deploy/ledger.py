@@ -79,4 +79,4 @@ class Ledger(threading.Thread):
                 self.check()
         finally:
             self.done.set()
-            self.join()
+            self.join(30)  # it may wait for a server that hangs

@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import json
+import socket
 
 from hosts import wait_for
 from kubernetes import Kubernetes
@@ -70,14 +71,18 @@ class Release:
         return wait_for(primary, "a settled release", 400)
 
     @contextlib.contextmanager
-    def frozen(self, pod):
+    def lost(self, pod):
+        """As with its node: the pod stays and keeps its label, but nothing in it runs or answers."""
         containers = [each["containerID"].split("//")[1] for each in self.pods()[pod]["status"]["containerStatuses"]]
+        index = int(self.node.kubectl("exec", pod, "--", "cat", "/sys/class/net/eth0/iflink"))
         runc = ("runc", "--root=/run/containerd/runc/k8s.io")
-        for container in containers:
-            self.node.run(*runc, "pause", container)
-        yield
-        for container in containers:
-            self.node.run(*runc, "resume", container)
+        with contextlib.ExitStack() as stack:
+            for container in containers:
+                self.node.run(*runc, "pause", container)
+                stack.callback(self.node.run, *runc, "resume", container)  # a paused process outlasts SIGKILL
+            self.node.run("ip", "link", "set", socket.if_indextoname(index), "down")
+            stack.callback(self.node.run, "ip", "link", "set", socket.if_indextoname(index), "up")
+            yield
 
     def report(self):
         print(self.node.kubectl("get", "pods", "--label-columns=pgquorum/role", check=False).stdout)

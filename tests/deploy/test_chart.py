@@ -43,9 +43,8 @@ def test_faults_and_updates(image):
             assert not set(before.values()) & set(uids(r).values()) and r.secrets() == secrets
             assert ledger.sql("show app.word") == [("$(PG_MAJOR)",)]
 
-            # As after the loss of its node, the pod stays and keeps its label, but nothing in it runs.
             lost = r.wait_settled()
-            with r.frozen(lost):
+            with r.lost(lost):
                 wait_for(lambda: r.labeled("primary") not in ([], [lost]) and r.labeled("none") == [lost], "the labels")
                 ledger.check()
             r.wait_settled()
@@ -93,7 +92,7 @@ def test_scaling(image):
             r.upgrade(replicas=3)
             assert r.voters() == ["db-0", "db-1", "db-2"]
             r.wait_settled()
-            with r.frozen(r.labeled("standby")[0]):
+            with r.lost(r.labeled("standby")[0]):
                 ledger.check()
             r.wait_settled()
 

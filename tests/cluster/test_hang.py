@@ -40,6 +40,7 @@ def test_hung_primary_is_replaced(make_cluster, mode, socket):
         node.extra = {"postgresql": {"use_unix_socket": socket}}
         node.write_config()
     old = cluster.start().wait_healthy()
+    wait_for(lambda: old.status("/may-stop") == 200, "an eligible standby")
     with cluster.writers() as writers:
         writers.wait_writes(20)
         epoch = writers.epoch()

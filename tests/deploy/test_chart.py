@@ -100,7 +100,7 @@ def test_scaling(image):
             r.node.kubectl("scale", "statefulset", "db", "--replicas=4")
             wait_for(lambda: "does not list" in r.node.kubectl("logs", "db-3", check=False).stdout, "a refusal", 180)
             r.node.kubectl("scale", "statefulset", "db", "--replicas=3")
-            r.node.run("helm", "rollback", "db", "2")
+            r.node.run("helm", "rollback", "db", "2", "--force-conflicts")
             r.values["replicas"] = 5
             r.wait_settled()
             assert first.items() < uids(r).items()

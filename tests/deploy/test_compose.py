@@ -53,8 +53,9 @@ class Project:
 
     def ledger(self, port=5432):
         file = "/var/lib/pgquorum-secrets/password"
-        wait_for(lambda: self.answer("pg1", "ls", file), "the password")
-        return Ledger(lambda: "127.0.0.1", self.compose("exec", "pg1", "cat", file), port=port)
+        password = wait_for(lambda: self.answer("pg1", "cat", file), "the password").strip()
+        assert password in self.compose("exec", "pg1", "cat", file)
+        return Ledger(lambda: "127.0.0.1", password, port=port)
 
 
 @contextlib.contextmanager

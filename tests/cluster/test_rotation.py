@@ -120,7 +120,7 @@ def test_ca_rotation(make_cluster):
         restart_agent(cluster, standby)
         verify_undisturbed(cluster, writers, leader, epoch, begun)
     assert days_left(leader) == {"raft.certfile": 400, "raft.cafile": 400}
-    assert "expires on" not in doctor(cluster)
+    wait_for(lambda: "expires on" not in doctor(cluster), "every member to report its new certificates")
 
 
 def test_reload_names_what_it_cannot_apply(make_cluster):

@@ -178,6 +178,30 @@ def test_promotion_by_hand_in_pause(make_cluster):
     assert standby.value("select pg_walfile_name(pg_current_wal_lsn())").startswith("00000003")
 
 
+def test_crashed_standby_with_wal_beyond_the_fork(make_cluster):
+    """With the history file in place at its start, PostgreSQL replays past the fork without noticing. It then streams
+    the new timeline, and confirms WAL that it can never replay."""
+    cluster, primary = start(make_cluster, size=5, dcs={"maximum_lag_on_failover": 1 << 30})
+    ahead, *others = cluster.standbys()
+    primary.sql("insert into t values ('shared')")
+    cluster.wait_caught_up()
+    for node in others:
+        node.kill_all()
+    primary.sql("insert into t values ('abandoned')")
+    wait_for(lambda: ahead.value("select count(*) from t") == 3, "the row")
+    for node in (ahead, primary):
+        node.kill_all()
+    for node in others:
+        node.start()
+    cluster.wait_healthy(others)
+    wait_for(lambda: text(cluster.archive, 2), "the history file")
+    ahead.start()
+    check(cluster, {"before", "shared"}, 2, [*others, ahead])
+    log = Path(ahead.directory, "pglog/postgresql.log").read_text()
+    before_rewind = log[log.index("interrupted while in recovery"):log.rindex("starting backup recovery")]
+    assert "redo starts" in before_rewind and "on timeline 2" not in before_rewind
+
+
 def test_standby_without_streaming_follows_the_cluster(make_cluster):
     cluster, primary = start(make_cluster)
     candidate, reader = cluster.standbys()

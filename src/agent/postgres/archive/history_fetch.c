@@ -13,6 +13,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#define NO_CLEANUP "000000000000000000000000" /* as %r */
+
 enum { BACKGROUND_MS = 60000,
        SEARCH_EVERY_LOOPS = 30, /* object storage charges per request */
        INSTALL_RETRY_MS = 200,
@@ -27,9 +29,10 @@ static void temporary_name(uint32_t id, bool background, char ret[TEMPORARY_LEN]
     snprintf(ret, TEMPORARY_LEN, "pg_wal/pgquorum.%s-%08" PRIX32, background ? "watched" : "fetched", id);
 }
 
-/* Initializes `out` with the shell command for a history file. False, and nothing to close, if there is none to run.
- * The configuration comes first, since a server may not run or not answer. */
-static bool command_for(const struct pg *pg, uint32_t id, bool background, struct buf *out)
+/* Initializes `out` with the shell command for a history file, which with `segment` succeeds only if the archive has
+ * that too. False, and nothing to close, if there is none to run. The configuration comes first, since a server may not
+ * run or not answer. */
+static bool command_for(const struct pg *pg, uint32_t id, const char *segment, bool background, struct buf *out)
 {
     struct pgconf_in in = {.local = pg->config->postgresql.settings,
                            .dynamic = pg->dynamic,
@@ -44,8 +47,14 @@ static bool command_for(const struct pg *pg, uint32_t id, bool background, struc
     buf_init(out, COMMAND_LEN);
     history_name(id, name);
     temporary_name(id, background, path);
-    if (restore_command_needs_filter(pg, command) && pg->startup.suspended_until_ms == 0) /* the %r allows no cleanup */
-        archive_command_expand(restore_filter_strip(command), path, name, "000000000000000000000000", out);
+    if (restore_command_needs_filter(pg, command) && pg->startup.suspended_until_ms == 0) {
+        if (segment != NULL) {
+            buf_printf(out, "(\n");
+            archive_command_expand(restore_filter_strip(command), path, segment, NO_CLEANUP, out);
+            buf_printf(out, "\n) && rm %s || exit 1\n", path);
+        }
+        archive_command_expand(restore_filter_strip(command), path, name, NO_CLEANUP, out);
+    }
     json_decref(recovery);
     if (out->len > 0 && buf_cstr(out) != NULL && !out->failed)
         return true;
@@ -56,7 +65,7 @@ static bool command_for(const struct pg *pg, uint32_t id, bool background, struc
 static bool has_command(const struct pg *pg)
 {
     struct buf command;
-    bool has = command_for(pg, 0, false, &command);
+    bool has = command_for(pg, 0, NULL, false, &command);
 
     if (has)
         buf_close(&command);
@@ -157,7 +166,8 @@ static void note_taken(struct pg *pg, uint32_t id)
 /* ---- in an operation ---- */
 
 struct fetch {
-    uint32_t install; /* the ID to install; 0 in a search */
+    uint32_t install;           /* the ID to install; 0 in a search */
+    char segment[WAL_NAME_LEN]; /* the first of that timeline, if the server has not reached it yet */
     struct timeline_search search;
     bool timed_out;
 };
@@ -169,6 +179,7 @@ static uint32_t op_id(const struct pg *pg)
 }
 
 static void op_answered(struct pg *pg, int err);
+static void op_install(struct pg *pg, uint32_t id);
 
 static void op_command_ended(struct pg *pg, int err)
 {
@@ -192,7 +203,7 @@ static bool op_fetch(struct pg *pg)
     struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = pg->stall_timeout_ms};
     struct buf command;
 
-    if (!command_for(pg, op_id(pg), false, &command))
+    if (!command_for(pg, op_id(pg), self(pg)->segment[0] != '\0' ? self(pg)->segment : NULL, false, &command))
         return false;
     argv[2] = buf_cstr(&command);
     op_child(pg, &options, op_command_ended);
@@ -233,7 +244,10 @@ static void op_answered(struct pg *pg, int err)
                     f->id);
     if (f->install) {
         log_installed(pg, f);
-        op_return(pg, 0);
+        if (!f->present && !self(pg)->timed_out && self(pg)->segment[0] != '\0')
+            op_install(pg, control_timeline(&pg->facts.control));
+        else
+            op_return(pg, 0);
         return;
     }
     timeline_search_answer(&self(pg)->search, f->found);
@@ -261,15 +275,20 @@ static void op_looked(struct pg *pg, int err)
         op_return(pg, err);
 }
 
-void seq_fetch_history(struct pg *pg, op_next after)
+/* A server that starts with the file of a later timeline reads the earlier timeline's segment at the fork, unless it
+ * finds the later one's. It then passes the fork unnoticed, streams, and confirms WAL that it can never replay. A
+ * server that gets the file while it runs compares the fork with its position. */
+static void op_install(struct pg *pg, uint32_t id)
 {
-    uint32_t id = pg->history_files.wants.timeline;
+    uint32_t own = control_timeline(&pg->facts.control), size = pg->facts.control.wal_segment_size;
     struct fetch_job *f;
 
-    op_enter(pg, &sequence, after);
-    if (id < control_timeline(&pg->facts.control)) /* a restored backup has an empty pg_wal */
-        id = control_timeline(&pg->facts.control);
-    if (id < 2 || pg->op.order.local_wal || !has_command(pg)) {
+    self(pg)->segment[0] = '\0';
+    if (id > own && size != 0)
+        wal_name(id, pg->history_files.wants.fork_lsn / size, size, self(pg)->segment);
+    else
+        id = own; /* a restored backup has an empty pg_wal */
+    if (id < 2) {
         op_return(pg, 0);
         return;
     }
@@ -277,6 +296,15 @@ void seq_fetch_history(struct pg *pg, op_next after)
     history_files_prepare(pg); /* it records which timelines this server had on its own */
     f = fetch_job_new(pg, present_run, id, false);
     op_job(pg, f != NULL ? &f->job : NULL, op_looked);
+}
+
+void seq_fetch_history(struct pg *pg, op_next after)
+{
+    op_enter(pg, &sequence, after);
+    if (pg->op.order.local_wal || !has_command(pg))
+        op_return(pg, 0);
+    else
+        op_install(pg, pg->history_files.wants.timeline);
 }
 
 /* ---- in the background ---- */
@@ -359,7 +387,7 @@ static void fetch_next(struct pg *pg)
     char errmsg[ERRMSG_LEN];
     struct buf command;
 
-    if (!goes_on(pg) || !command_for(pg, background_id(h), true, &command))
+    if (!goes_on(pg) || !command_for(pg, background_id(h), NULL, true, &command))
         return;
     argv[2] = buf_cstr(&command);
     h->busy = child_start(pg->loop, &pg->open_handles, &options, command_ended, pg, &h->child, errmsg) == 0;
@@ -409,7 +437,8 @@ void history_fetch_check(struct pg *pg)
         h->install_ms = now_ms + INSTALL_RETRY_MS; /* a standby that streams has the file by then */
         h->search_ms = now_ms + pg->loop_wait_ms;
     }
-    if (facts->standby_signal && h->timeline > 1 && facts->timeline < h->timeline && now_ms >= h->install_ms) {
+    if (facts->run == PG_RUN_UP && facts->standby_signal && h->timeline > 1 && facts->timeline < h->timeline &&
+        now_ms >= h->install_ms) { /* a server that starts may not have chosen its timeline yet; see op_install() */
         install_begin(pg);
     } else if (cluster->settled && facts->timeline == h->timeline && now_ms >= h->search_ms) {
         h->search_ms = now_ms + SEARCH_EVERY_LOOPS * pg->loop_wait_ms;

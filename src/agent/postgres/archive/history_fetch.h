@@ -15,8 +15,8 @@ struct history_fetch {
     uint64_t search_ms, install_ms, install_delay_ms;
 };
 
-/* Before a standby starts: fetches the history file of the cluster's timeline, if pg_wal lacks it. A failure is only
- * logged, since the standby can also stream the file. */
+/* Before a standby starts: fetches the history file of the cluster's timeline, if pg_wal lacks it and the archive has
+ * that timeline's first segment. A failure is only logged, since the standby can also stream the file. */
 void seq_fetch_history(struct pg *pg, op_next after);
 /* Before a promotion: raises pg->op.order.timeline above the IDs that the archive has. */
 void seq_find_free_timeline(struct pg *pg, op_next after);

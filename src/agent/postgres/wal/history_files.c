@@ -390,6 +390,7 @@ void history_files_want(struct pg *pg, const struct timeline_wants *wants)
     struct history_files *h = &pg->history_files;
 
     h->wants.timeline = wants->timeline;
+    h->wants.fork_lsn = wants->fork_lsn;
     h->wants.settled = wants->settled;
     if (h->wants.skip_after == wants->skip_after && h->wants.skip_before == wants->skip_before &&
         h->wants.origins_nr == wants->origins_nr &&

@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from examples import examples
 from hosts import ROOT, SUBNET, wait_for
 from ledger import Ledger
 from machine import IMAGE, Machine
@@ -144,20 +145,20 @@ def test_backup_upgrade_and_restore(image):
 
 
 def test_three_hosts(image):
-    """Each is a network namespace, with a project of its own."""
+    """Each is a network namespace. They share one Podman, so the container and the volume get the member's name."""
     hosts = {name: f"{SUBNET}.{number}" for number, name in enumerate(NAMES, 1)}
+    (command,) = [each.commands for each in examples("deploy.md") if "--network host" in each.commands]
     with project(image) as p:
-        p.container = lambda name: f"{name}_pg_1"
+        p.container = lambda name: name
         for name, address in hosts.items():
-            p.machine.write(f"{name}/.env", f"PGQUORUM_NAME={name}\nPGQUORUM_SECRET={SECRET}\n"
+            p.machine.write("./member.env", f"PGQUORUM_NAME={name}\nPGQUORUM_SECRET={SECRET}\nPOSTGRES_USER=app\n"
                             f"POSTGRES_PASSWORD=secret\nPGQUORUM_MEMBERS={','.join(map('='.join, hosts.items()))}\n")
             p.machine.run("sh", "-ec", f"""
                 ip netns add {name}
                 ip link add {name} up master bridge0 type veth peer eth0 netns {name}
                 ip -n {name} address add {address}/24 dev eth0
                 for link in lo eth0; do ip -n {name} link set $link up; done
-                cd {name}; cp {ROOT}/deploy/compose/host.yml .
-                nsenter --net=/run/netns/{name} podman-compose -f host.yml up -d""")
+                nsenter --net=/run/netns/{name} {command.replace(" pgquorum", f" {name}")}""")
         with Ledger(lambda: ",".join(hosts.values()), "secret", target_session_attrs="read-write") as ledger:
             lost = p.wait_settled()
             p.machine.run("ip", "link", "set", lost, "down")

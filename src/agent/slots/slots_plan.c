@@ -581,7 +581,7 @@ static bool covered(struct planner *p, const struct pg_slot *slot)
 static bool proven(struct planner *p, const struct pg_slot *slot, const struct slot_status *theirs,
                    struct slot_proof *proof)
 {
-    if (outdated(p, p->v->primary))
+    if (outdated(p, p->v->primary) || p->v->primary->query_error[0] != '\0') /* its slots may have changed since */
         return proof->proven;
     if (proof->xmin == 0 || theirs->confirmed_lsn < proof->xmin_lsn) /* a crash there sets it back */
         proof->xmin_lsn = theirs->confirmed_lsn;

@@ -27,7 +27,9 @@ static void observe(struct guard_state *g, const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
 
-    if (pg_is_open(pg) || (pg->data != PG_DATA_UNKNOWN && pg->order != PG_ORDER_LOOK && pg->run == PG_RUN_NONE))
+    if (pg_is_open(pg)) /* S21. If this agent did not promote it, the signal file is still remembered at its stop. */
+        g->maybe_promoting = pg->standby_signal;
+    else if (pg->data != PG_DATA_UNKNOWN && pg->order != PG_ORDER_LOOK && pg->run == PG_RUN_NONE)
         g->maybe_promoting = false;
     if (pg_role_known(pg) && pg->recovery && pg->standby_signal)
         g->standby_pid = pg->pid;

@@ -10,8 +10,9 @@
 enum {
     WRITING_MS = 4000, /* long enough to exceed the lowered lag limit at any write rate */
     SETTLING_MS = 8000,
-    PROOF_MS = 60000, /* longer than the consumer of a logical slot pauses */
-    RIVAL_MS = 5000,  /* a candidate waits this long at most for a member that has more WAL */
+    HEARING_MS = 1000, /* for a status that changes just then, as when a copy of a slot begins to lag */
+    PROOF_MS = 60000,  /* longer than the consumer of a logical slot pauses */
+    RIVAL_MS = 5000,   /* a candidate waits this long at most for a member that has more WAL */
 };
 
 enum impairment { RECEIVES_NOTHING,
@@ -121,6 +122,17 @@ static const struct sim_node *predicted_by(struct sim_node *n)
     return found ? sim_node_named(n->sim, next.name) : NULL;
 }
 
+static bool forecasts_agree(struct sim *s)
+{
+    struct sim_node *primary = sim_primary(s);
+
+    for (struct sim_node *n = s->nodes; primary != NULL && n < s->nodes + s->nodes_nr; n++) {
+        if (n->agent_up && predicted_by(n) != predicted_by(primary))
+            return false;
+    }
+    return true;
+}
+
 static const char *name_of(const struct sim_node *n)
 {
     return n != NULL ? n->name : "nobody";
@@ -134,6 +146,7 @@ void sim_forecast_check(struct sim *s, uint64_t recovery_ms)
 
     prepare(s, primary);
     (void)sim_until(s, PROOF_MS, slots_proven); /* a copy that stays unproven is settled too */
+    (void)sim_until(s, HEARING_MS, forecasts_agree);
     if (!sim_until(s, SETTLING_MS, idle) || sim_primary(s) != primary)
         return;
     predicted = predicted_by(primary);

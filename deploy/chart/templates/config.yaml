@@ -4,7 +4,7 @@
 {{- if and .Release.IsInstall (ne $count (int .Values.replicas)) }}
 {{- range until $count }}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $.Release.Name .) }}
-{{- fail (printf "the volumes of a former release belong to %d members; install with replicas=%d, and scale with `helm upgrade`" $count $count) }}
+{{- fail (printf "the volumes of a former release belong to %d members; install with replicas=%d, and scale with `helm upgrade`, or delete their claims if they hold no data" $count $count) }}
 {{- end }}
 {{- end }}
 {{- end }}

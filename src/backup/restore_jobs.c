@@ -136,6 +136,8 @@ static bool carry_settings(struct copy *c, const char *from, const char *to)
             ok = !is_setting(entry->d_name) || carry_file(c, from, to, entry->d_name);
             continue;
         }
+        if (fnmatch("*.d", entry->d_name, 0) == 0) /* include_dir needs it even if it is empty, as Debian's is */
+            (void)mkdir(path_join(path, to, entry->d_name), 0700);
         for (const struct dirent *file; ok && (file = readdir(below)) != NULL;)
             ok = !is_setting(path_join(path, entry->d_name, file->d_name)) || carry_file(c, from, to, path);
         closedir(below);

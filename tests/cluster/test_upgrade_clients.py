@@ -57,9 +57,9 @@ def test_no_transaction_fails_in_the_switch_of_a_restore():
         backup(cluster, "setup", "--repository", str(new_directory(cluster)), *UNSCHEDULED)
         former = wait_settled(cluster)
         for node in cluster.nodes:  # as after the upgrade of an adopted cluster; the backup lacks them
-            run(["sh", "-ec", """mkdir conf.d site.d tuning; echo lock_timeout = 77s >tuning/own.conf
+            run(["sh", "-ec", """mkdir conf.d site.d empty.d tuning; echo lock_timeout = 77s >tuning/own.conf
                 echo "include '../tuning/own.conf'" >site.d/more; echo "include 'site.d/more'" >site.conf
-                echo "include '../site.conf'" >conf.d/own.conf
+                echo "include '../site.conf'" >conf.d/own.conf; echo "include_dir 'empty.d'" >>site.conf
                 echo "include_dir 'conf.d'" >>postgresql.base.conf"""], cwd=node.data)
         with writers_of(cluster) as writers:
             write_more(writers)

@@ -73,6 +73,7 @@ def refused(cluster, words, *options, **more):
     result = set_up(cluster, *options, check=False, **more)
     assert result.returncode != 0 and words in result.stdout + result.stderr, result
     assert cluster.nodes[0].rest("/config")[1] == before
+    return result.stdout + result.stderr
 
 
 def healthy(cluster):
@@ -127,7 +128,8 @@ def test_setup_checks_every_host_and_then_backs_up_from_a_standby(make_cluster, 
     second.intercept('test "$1" = version && echo pgBackRest 2.37 && exit')
     refused(cluster, "member n2: pgBackRest 2.37 is too old")
     second.intercept('test "$1" = version && echo pgBackRest 2.99.1 && exit')
-    refused(cluster, "2.99.1")
+    said = refused(cluster, "; install the same version")
+    assert "but n2 has 2.99.1; install the same version" in said or "member n2 has pgBackRest 2.99.1, but n" in said
     second.intercept("")
     for node in cluster.nodes:
         cluster.make_directory(os.path.join(node.directory, "own"))

@@ -41,8 +41,7 @@ class PrimaryChange(FailoverDrill):
             primary = self.lab.wait_healthy(limit=0)
         except Timeout:
             return False
-        roles = {member["role"] for member in self.lab.members(primary).values()}
-        return not self.lab.dcs.get("synchronous_mode") or bool(roles & {"sync_standby", "quorum_standby"})
+        return self.lab.tolerates_loss(primary)
 
     def strike(self) -> None:
         raise NotImplementedError

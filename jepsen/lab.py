@@ -212,9 +212,16 @@ class Lab(Cluster):
     def running(self):
         return [node for node in self.nodes if node.running()]
 
-    def tolerates_loss(self, _primary):
-        """Whether a fault may destroy a host's Raft directory, given that all standbys run."""
-        return True
+    def tolerates_loss(self, primary):
+        """Whether a fault may destroy a host or its Raft directory, given that all standbys run. In a synchronous
+        mode nobody succeeds a new primary until it has recorded a synchronous standby."""
+        if not self.dcs.get("synchronous_mode"):
+            return True
+        try:
+            members = primary.rest("/cluster")[1].get("members", [])
+        except (OSError, ValueError):
+            return False
+        return any(member["role"] in ("sync_standby", "quorum_standby") for member in members)
 
     def waits(self):
         """Nodes that asked for a hand again and again, though a later fault may have freed them."""

@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from disks import Disk
+from findings import init_cluster
 from processes import environment, popen_user, run_user, wait_for
 
 
@@ -168,3 +169,26 @@ def test_read_only_raft_disk(failing_disk):
     disk.repair()
     victim.start()
     cluster.wait_healthy()
+
+
+def test_reseeded_primary_without_a_synchronous_standby_waits_for_the_operator(make_cluster):
+    """Its data could be an old copy, and no other member is known to have every commit."""
+    cluster = init_cluster(make_cluster)
+    primary, standbys = cluster.wait_primary(), cluster.standbys()
+    undo = [standby.edit({"tags": {"nosync": True}}) for standby in standbys]
+    wait_for(lambda: primary.value("show synchronous_standby_names") == "", "no synchronous standby")
+    wait_for(lambda: {m["role"] for m in primary.rest("/cluster")[1]["members"]} == {"leader", "replica"}, "the record")
+    primary.sql("create table kept as select 1 as id")
+    primary.kill_all()
+    for restore in undo:
+        restore()
+    flip(os.path.join(primary.raft, "log"))
+    cluster.cli("raft", "reseed", "-d", f"127.0.0.1:{standbys[0].rest_port}", node=primary)
+    primary.start()
+    for node in cluster.nodes:
+        wait_for(lambda: "it is not a synchronous standby" in node.rest("/patroni")[1]["pgquorum"]["reason"], "a refusal")
+    explained = cluster.cli("explain", node=standbys[0], check=False).stdout
+    assert "no member may take over" in explained and "pgquorum failover --candidate" in explained, explained
+    cluster.cli("failover", "--candidate", primary.name, "--force", node=standbys[0])
+    assert cluster.wait_healthy() is primary
+    assert primary.value("select id from kept") == 1

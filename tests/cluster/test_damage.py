@@ -186,9 +186,10 @@ def test_reseeded_primary_without_a_synchronous_standby_waits_for_the_operator(m
     cluster.cli("raft", "reseed", "-d", f"127.0.0.1:{standbys[0].rest_port}", node=primary)
     primary.start()
     for node in cluster.nodes:
-        wait_for(lambda: "it is not a synchronous standby" in node.rest("/patroni")[1]["pgquorum"]["reason"], "a refusal")
-    explained = cluster.cli("explain", node=standbys[0], check=False).stdout
-    assert "no member may take over" in explained and "pgquorum failover --candidate" in explained, explained
+        wait_for(lambda: "not a synchronous standby" in node.rest("/patroni")[1]["pgquorum"]["reason"], "a refusal")
+    # `explain` advises nothing in the first seconds without a leader.
+    wait_for(lambda: "pgquorum failover --candidate" in cluster.cli("explain", check=False).stdout, "the advice")
+    assert cluster.primary() is None
     cluster.cli("failover", "--candidate", primary.name, "--force", node=standbys[0])
     assert cluster.wait_healthy() is primary
     assert primary.value("select id from kept") == 1

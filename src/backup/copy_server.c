@@ -125,6 +125,9 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
     struct options o;
 
     server_options(c, plan, limits, &o);
+    /* pgBackRest has synced each file already. Beside a live server, syncfs() would wait for that one's writes. */
+    if (!c->beside && data_major(c->data_dir) >= 14)
+        ADD_OPTION(&o, "--recovery_init_sync_method=syncfs");
     argv_append(argv, 4, &o.words, o.n);
     *ret = (struct replay){.log = fopen(path, "re"), .pid = -1};
     if (log >= 0 && ret->log != NULL && (ret->pid = fork()) == 0) {

@@ -21,7 +21,7 @@ static void agent_proposed(void *ctx, int err, uint64_t index, const char *reaso
         [PROPOSAL_FAILSAFE] = "failsafe record",
         [PROPOSAL_PROCEDURE] = "step of a procedure",
         [PROPOSAL_SWITCHOVER] = "switchover of a procedure",
-        [PROPOSAL_CAUGHT_UP] = "end of the bar after a restore",
+        [PROPOSAL_CAUGHT_UP] = "readmission of a member after a restore",
     };
     struct agent_pending *p = ctx;
     struct agent *a = p->agent;

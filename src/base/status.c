@@ -56,7 +56,7 @@ static const struct {
     [SLOT_READY] = {"ready", "ready"},
     [SLOT_ABSENT] = {"absent", "not there yet"},
     [SLOT_TURN] = {"waits_for_restart", "waits for a restart of PostgreSQL on this member"},
-    [SLOT_WAL_MISSING] = {"wal_missing", "WAL that it needs is not on this member; ready when the consumer has moved on"},
+    [SLOT_WAL_MISSING] = {"wal_missing", "WAL that it needs is not on this member; ready when the consumer has advanced"},
     [SLOT_UNPROVEN] = {"unproven", "catalog rows that it needs may have been vacuumed; ready when it has advanced "
                                    "past them"},
     [SLOT_AHEAD] = {"ahead", "ahead of what the consumer has confirmed; ready when the consumer has passed it"},

@@ -694,7 +694,7 @@ static int tls_fail(struct tls *tls)
     } else if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) {
         errmsg_set(tls->errmsg, "the other end shows no certificate");
     } else if (alert) {
-        errmsg_set(tls->errmsg, "the other end refuses us: %s", text);
+        errmsg_set(tls->errmsg, "the other end refuses the connection: %s", text);
     } else {
         errmsg_set(tls->errmsg, "TLS handshake failed: %s", text);
         rv = ERR_MALFORMED;

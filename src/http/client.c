@@ -780,7 +780,7 @@ void http_client_run(const struct http_client *c, struct http_call *calls, size_
                 continue;
             told[i] = true;
             if (enough != NULL && enough(ctx, &calls[i])) {
-                exchanges_end(exchanges, n, ERR_CANCELED, "not needed any more");
+                exchanges_end(exchanges, n, ERR_CANCELED, "no longer needed");
                 goto out;
             }
         }

@@ -285,7 +285,7 @@ static void dcs_report_superseded(struct dcs *d)
     assert(d->identity.superseded != 0 && !d->identity_writing);
     snprintf(d->waiting, sizeof(d->waiting), "%s",
              d->superseded == SUPERSEDED_YIELDED ? dcs_yielded_text : dcs_superseded_text);
-    log_critical(d->log, "this node stops taking part: %s", d->waiting);
+    log_critical(d->log, "this node stops participating in Raft: %s", d->waiting);
     d->hooks.changed(d->hooks.ctx, DCS_QUORUM | DCS_LEASE | DCS_PEERS);
 }
 

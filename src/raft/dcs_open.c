@@ -92,7 +92,7 @@ int dcs_readdress(struct dcs *d, const char *self_addr, const char *const *partn
         return rv;
     if (d->engine == NULL && (f.self_id != d->formation.self_id ||
                               memcmp(f.list_digest, d->formation.list_digest, sizeof(f.list_digest)) != 0)) {
-        errmsg_set(errmsg, "this node is not a member yet, and known by the addresses of its file alone: restart pgquorum");
+        errmsg_set(errmsg, "this node is not a member yet: restart pgquorum to apply the new addresses");
         return ERR_INVALID;
     }
     if (d->engine == NULL)

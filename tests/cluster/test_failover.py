@@ -358,7 +358,7 @@ def test_orphaned_backend_is_gone_before_the_lock_is(make_cluster):
     wait_for(lambda: not processes.alive(postmaster), "the postmaster's end")
     assert old.postgres_pids(), "the busy backend outlives its postmaster"
     old.start()
-    wait_for(lambda: "killed what was left of a PostgreSQL" in old.log(), "the sweep")
+    wait_for(lambda: "killed the remaining PostgreSQL processes" in old.log(), "the sweep")
     busy.join()
     cluster.wait_healthy()
 

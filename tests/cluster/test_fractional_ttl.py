@@ -123,7 +123,7 @@ def test_older_release(make_cluster):
     cluster.patch({"ttl": 5.5})
     wait_ttl(cluster.nodes, 5.5)
     run([witness], old)
-    wait_for(lambda: "the versions of pgquorum do not fit together" in witness.log(), "the refusal")
+    wait_for(lambda: "upgrade the node with the older one" in witness.log(), "the refusal")
     wait_ttl(databases, 5.5)
 
 

@@ -100,7 +100,7 @@ def test_removed_node_stays_out(cluster):
     node = cluster.standbys()[0]
     before = raft_id(cluster, node)
     refused = cluster.cli("remove", leader.name, "--force", node=leader, check=False)
-    assert refused.returncode == 1 and "hand it over first" in refused.stdout
+    assert refused.returncode == 1 and "switch over first" in refused.stdout
     refused = cluster.cli("remove", cluster.scope, "--force", node=leader, check=False)
     assert refused.returncode == 1 and "to dissolve it" in refused.stderr
     assert cluster.cli("remove", node.name, "--force", node=leader).returncode == 0
@@ -294,7 +294,7 @@ def test_copies_of_a_disk(cluster):
     node.write_config()
     done = cluster.cli("-d", f"127.0.0.1:{leader.rest_port}", "raft", "reseed", node=node)
     assert "Moved to" in done.stdout
-    assert "partner_addrs names no member any more" in done.stdout and leader.peer_address in done.stdout
+    assert "partner_addrs no longer names any member" in done.stdout and leader.peer_address in done.stdout
     node.extra = {}
     node.write_config()
     node.start()

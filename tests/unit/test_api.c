@@ -589,7 +589,7 @@ static const struct row rows[] = {
     {"DELETE", "/members", NULL, NULL, NULL, 404, NULL, "there is no member"},
     {"DELETE", "/members/n9", NULL, NULL, NULL, 404, "there is no member n9", NULL},
     {"DELETE", "/members/n9", NULL, NULL, just_started, 503, NULL, "does not know the members yet"},
-    {"DELETE", "/members/n0", NULL, NULL, NULL, 409, NULL, "hand it over first"},
+    {"DELETE", "/members/n0", NULL, NULL, NULL, 409, NULL, "switch over first"},
     {"DELETE", "/members/n1", NULL, NULL, NULL, 200, NULL, "n1 is removed"},
     {"DELETE", "/members/n1", NULL, NULL, no_proposals, 503, NULL, "was not removed"},
     {"DELETE", "/members/n1", NULL, NULL, outcome_unknown, 503, NULL, "outcome unknown"},
@@ -599,7 +599,7 @@ static const struct row rows[] = {
     {"POST", "/replace", NULL, "{\"old\":\"n1\"}", NULL, 400, NULL, "name both members"},
     {"POST", "/replace", NULL, "{\"old\":\"n1\",\"new\":\"n/4\"}", NULL, 400, NULL, "name both members"},
     {"POST", "/replace", NULL, "{\"old\":\"n9\",\"new\":\"n4\"}", NULL, 409, NULL, "there is no member n9"},
-    {"POST", "/replace", NULL, "{\"old\":\"n1\",\"new\":\"n4\"}", no_proposals, 503, NULL, "no member is replaced"},
+    {"POST", "/replace", NULL, "{\"old\":\"n1\",\"new\":\"n4\"}", no_proposals, 503, NULL, "no member is being replaced"},
     {"DELETE", "/replace", NULL, NULL, NULL, 409, NULL, "no member is being replaced"},
     /* procedures */
     {"GET", "/procedures", NULL, NULL, rolling, 200, NULL, "member n2: it does not stream"},

@@ -452,7 +452,7 @@ static void reading_without_quorum(void **state)
           STATE);
     on(f, "GET", "/config", 200, "{\"ttl\": 3}", NULL);
     on(f, "GET", "/history", 200, "[]", NULL);
-    snprintf(expected, sizeof(expected), "no quorum: what http://127.0.0.1:%d knew last\n", f->port);
+    snprintf(expected, sizeof(expected), "no quorum: this is the last state known to http://127.0.0.1:%d\n", f->port);
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
         assert_int_equal(run(f, "", lines[i]), 0);
         assert_string_equal(f->err, expected);
@@ -1038,7 +1038,7 @@ static void config_is_confirmed(void **state)
     on(f, "GET", "/config?consistent=true", 503, "", NULL);
     on(f, "GET", "/config", 200, "{\"ttl\": 3}", NULL);
     assert_run(f, 0, "", "show-config", "ttl: 5\n\n", "");
-    snprintf(expected, sizeof(expected), "no majority confirms it in time: what http://127.0.0.1:%d knows\n", f->port);
+    snprintf(expected, sizeof(expected), "no majority has answered in time; this is the local state of http://127.0.0.1:%d\n", f->port);
     assert_run(f, 0, "", "show-config", "ttl: 3\n\n", expected);
 }
 

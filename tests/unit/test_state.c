@@ -309,7 +309,7 @@ static void test_grant(void **unused)
     assert_int_equal(s.lock.grant_lsn, 1000);
     REJECT(&s, "n1 holds the lock in epoch 1", grant("n2", 2));
     ACCEPT(&s, STATE_LOCK, seal(1));
-    REJECT(&s, "being taken away from n1", grant("n2", 2));
+    REJECT(&s, "being revoked from n1", grant("n2", 2));
     ACCEPT(&s, STATE_LOCK, free_(1));
     assert_string_equal(s.lock.holder, "n1");
     assert_false(s.lock.released);
@@ -521,7 +521,7 @@ static void test_pause(void **unused)
     lock_at(&s, LOCK_HELD, 1);
     ACCEPT(&s, STATE_LOCK, mark(COMMAND_UNENFORCED, "n1", 1));
     ACCEPT(&s, 0, mark(COMMAND_UNENFORCED, "n1", 1));
-    REJECT(&s, "unenforced (pause)", seal(1));
+    REJECT(&s, "not fenced (maintenance mode)", seal(1));
     ACCEPT(&s, STATE_LOCK, mark(COMMAND_ENFORCED, "n1", 1));
     assert_false(s.lock.unenforced);
     ACCEPT(&s, STATE_LOCK, seal(1));
@@ -550,7 +550,7 @@ static void test_pause(void **unused)
     ACCEPT(&s, STATE_LOCK, mark(COMMAND_UNENFORCED, "n1", 1));
     ACCEPT(&s, STATE_LOCK, mark(COMMAND_ABANDONED, "n1", 1));
     ACCEPT(&s, STATE_LOCK, mark(COMMAND_UNENFORCED, "n1", 1));
-    REJECT(&s, "unenforced (pause)", seal(1));
+    REJECT(&s, "not fenced (maintenance mode)", seal(1));
     ACCEPT(&s, STATE_LOCK, release("n1", 1)); /* no PostgreSQL is writable: no mark stays */
     assert_false(s.lock.unenforced);
     assert_false(s.lock.abandoned);
@@ -840,7 +840,7 @@ static void test_cluster(void **unused)
     REJECT(&s, "generation 1 already", cluster("0123456789abcdef", 1));
     REJECT(&s, "another cluster", cluster("0123456789abcdeF", 2));
     ACCEPT(&s, STATE_CLUSTER, cluster("0123456789abcdef", 2)); /* after a recovery */
-    REJECT(&s, "no system identifier", (struct command){.type = COMMAND_SYSTEM_ID});
+    REJECT(&s, "not a valid system identifier", (struct command){.type = COMMAND_SYSTEM_ID});
     ACCEPT(&s, STATE_CLUSTER,
            (struct command){.type = COMMAND_SYSTEM_ID, .system_id = {.system_id = 7000}});
     ACCEPT(&s, 0, (struct command){.type = COMMAND_SYSTEM_ID, .system_id = {.system_id = 7000}});
@@ -859,7 +859,7 @@ static void test_config(void **unused)
     (void)unused;
     state_init(&s);
     REJECT(&s, "its version is 0, 5 was expected", config(5, "{}"));
-    REJECT(&s, "no configuration", config(0, NULL));
+    REJECT(&s, "the configuration is empty", config(0, NULL));
     for (int i = 0; i < CONFIG_VERSIONS + 5; i++) {
         snprintf(json, sizeof json, "{\"ttl\":%d}", i);
         ACCEPT(&s, STATE_CONFIG, config(version, json));
@@ -896,7 +896,7 @@ static void test_members(void **unused)
     ACCEPT(&s, STATE_LOCK, grant("n1", 1));
     REJECT(&s, "n1 holds the lock", member_remove("n1"));
     ACCEPT(&s, STATE_LOCK, seal(1));
-    REJECT(&s, "being taken away", member_remove("n1"));
+    REJECT(&s, "being revoked", member_remove("n1"));
     ACCEPT(&s, STATE_LOCK, free_(1));
     ACCEPT(&s, STATE_MEMBERS, member_remove("n1"));
     assert_int_equal(s.members_nr, 2);
@@ -986,7 +986,7 @@ static void test_replace_at_its_address(void **unused)
     ACCEPT(&s, STATE_MEMBERS, replace(&s, "n1", "n4"));
     REJECT(&s, "belongs to n1", admit("n5", 5, "10.0.0.1:7008"));
     ACCEPT(&s, STATE_LOCK, grant("n1", 1));
-    REJECT(&s, "hand it over first", admit("n4", 5, "10.0.0.1:7008"));
+    REJECT(&s, "switch over first", admit("n4", 5, "10.0.0.1:7008"));
     assert_null(state_find_member(&s, "n4"));
     ACCEPT(&s, STATE_LOCK, release("n1", 1));
     ACCEPT(&s, STATE_MEMBERS, admit("n4", 5, "10.0.0.1:7008"));
@@ -1031,23 +1031,23 @@ static void test_replace(void **unused)
     ACCEPT(&s, STATE_MEMBERS, replace(&s, "n1", "n4"));
     version = s.index;
     assert_int_equal(s.replace.version, version);
-    rejected(&s, &late, "changed meanwhile");
+    rejected(&s, &late, "replacement has changed");
     REJECT(&s, "n1 is being replaced by n4", replace(&s, "n2", "n5"));
     REJECT(&s, "n4 is not a member yet", replaced(version));
     ACCEPT(&s, STATE_MEMBERS, admit("n4", 5, "d:1"));
     ACCEPT(&s, STATE_MEMBERS, replace(&s, "", ""));
-    REJECT(&s, "taken back", replaced(version));
+    REJECT(&s, "was canceled", replaced(version));
     ACCEPT(&s, STATE_MEMBERS, replace(&s, "n1", "n4"));
-    REJECT(&s, "taken back", replaced(version)); /* that was another order */
+    REJECT(&s, "was canceled", replaced(version)); /* that was another order */
     version = s.replace.version;
     ACCEPT(&s, STATE_LOCK, grant("n1", 1));
-    REJECT(&s, "hand it over first", replaced(version));
+    REJECT(&s, "switch over first", replaced(version));
     ACCEPT(&s, STATE_LOCK, release("n1", 1));
     ACCEPT(&s, STATE_MEMBERS, replaced(version));
     assert_null(state_find_member(&s, "n1"));
     assert_non_null(state_find_removed(&s, 1, 0));
     assert_string_equal(s.replace.old_name, "");
-    REJECT(&s, "taken back", replaced(version));
+    REJECT(&s, "was canceled", replaced(version));
 
     ACCEPT(&s, STATE_MEMBERS, replace(&s, "n2", "n4")); /* whoever is removed by hand ends it, too */
     ACCEPT(&s, STATE_MEMBERS, member_remove("n4"));
@@ -1083,7 +1083,7 @@ static void test_admission(void **unused)
 
     ACCEPT(&s, STATE_LOCK, grant("n4", 1));
     REJECT(&s, "n4 holds the lock", admit("n4", 6, "d:1")); /* the old one may still be writable */
-    REJECT(&s, "hand it over", role("n4", id, MEMBER_WITNESS));
+    REJECT(&s, "switch over", role("n4", id, MEMBER_WITNESS));
     ACCEPT(&s, STATE_LOCK, seal(1));
     ACCEPT(&s, STATE_LOCK, free_(1));
     REJECT(&s, "n4 is a member at d:1", admit("n4", 6, "e:1")); /* another machine of that name */
@@ -1243,7 +1243,7 @@ static void test_repetition_of_nobody(void **unused)
     (void)unused;
     lock_at(&s, LOCK_HELD, 1);
     ACCEPT(&s, STATE_LOCK, from(seal(1), 0, 1));
-    REJECT(&s, "taken away", from(seal(1), 0, 1));
+    REJECT(&s, "being revoked", from(seal(1), 0, 1));
     assert_int_equal(s.proposers_nr, 0);
     state_close(&s);
 }
@@ -1284,7 +1284,7 @@ static void test_overtaken(void **unused)
     accepted(&s, &unenforced, STATE_LOCK);
     result = apply(&s, &enforced); /* of an earlier resume: would open the way for a seal */
     assert_int_equal(result.err, ERR_REJECTED);
-    assert_non_null(strstr(result.reason, "overtaken"));
+    assert_non_null(strstr(result.reason, "superseded"));
     assert_true(s.lock.unenforced);
     accepted(&s, &shrink, STATE_SYNC);
     result = apply(&s, &grow);

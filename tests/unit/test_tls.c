@@ -360,7 +360,7 @@ static void mutual_certificates(void **state)
     assert_int_equal(p.client_rv, ERR_AUTH);
     assert_non_null(strstr(tls_errmsg(p.client), "certificate"));
     assert_int_equal(p.server_rv, ERR_AUTH);
-    assert_non_null(strstr(tls_errmsg(p.server), "refuses us"));
+    assert_non_null(strstr(tls_errmsg(p.server), "refuses the connection"));
     pair_free(&p);
 
     pair_new(&p, trusting, good, NULL); /* the server refuses the client */

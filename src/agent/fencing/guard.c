@@ -395,7 +395,7 @@ static int guard_replace(struct guard *g, int fd, const struct guard_msg *hello,
     if (rv == 0)
         rv = guard_dismiss(g, fd, deadline_ms);
     if (rv != 0) {
-        errmsg_set(errmsg, "guard: cannot replace the one with pid %d: %s", (int)hello->pid,
+        errmsg_set(errmsg, "guard: cannot replace the guard with pid %d: %s", (int)hello->pid,
                    err_text(rv));
         return rv;
     }

@@ -841,7 +841,7 @@ static void unwanted(struct planner *p, const struct pg_slot *slot)
     /* A standby cluster's leader gives no generation: its slots would be taken for somebody's after a promotion. */
     if (p->v->holder &&
         (slot->generation != 0 || (!slot->logical && json_object_get(p->v->elsewhere, slot->name) != NULL)))
-        drop(p, slot, "it was this cluster's, and is not needed any more");
+        drop(p, slot, "it was this cluster's, and is no longer needed");
     else if (!p->v->holder) /* clause 8: nobody would move it, it would keep WAL for ever */
         drop(p, slot, "it is not declared, and this member is a standby");
     else

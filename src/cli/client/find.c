@@ -587,7 +587,7 @@ void cluster_close(struct cluster *c)
 void cluster_say_quorum(const struct cli *cli, const struct cluster *c)
 {
     if (!c->quorum)
-        fprintf(cli->io.err, "no quorum: what %s knew last\n", c->base);
+        fprintf(cli->io.err, "no quorum: this is the last state known to %s\n", c->base);
 }
 
 int cluster_need_quorum(const struct cli *cli, const struct cluster *c)
@@ -710,7 +710,7 @@ bool cluster_read(const struct cli *cli, const struct cluster *c, const char *pa
     if (c->quorum && cli_call(cli, c->base, "GET", consistent, NULL, CLI_PATIENT_MS, ret) && ret->status != 503)
         return true;
     if (c->quorum && c->base[0] != '\0') {
-        fprintf(cli->io.err, "no majority confirms it in time: what %s knows\n", c->base);
+        fprintf(cli->io.err, "no majority has answered in time; this is the local state of %s\n", c->base);
         http_call_close(ret);
     }
     return cli_call(cli, c->base, "GET", path, NULL, CLI_CALL_MS, ret);

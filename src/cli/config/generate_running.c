@@ -168,7 +168,7 @@ static PGconn *running_connect(const struct cli *cli)
     }
     setting_get(conn, "is_superuser", superuser, sizeof(superuser));
     if (strcmp(superuser, "on") != 0) {
-        (void)cli_error(cli, "%s is no superuser: not all settings can be read", PQuser(conn));
+        (void)cli_error(cli, "%s is not a superuser: not all settings can be read", PQuser(conn));
         PQfinish(conn);
         return NULL;
     }

@@ -128,7 +128,7 @@ static int standby_run(struct cli *cli, bool demote)
     int rv;
 
     if (!ports_valid(cli_text(cli, "port")))
-        return cli_usage_error(cli, "Invalid value for '--port': '%s' is no port, 1 to 65535.", cli_text(cli, "port"));
+        return cli_usage_error(cli, "Invalid value for '--port': '%s' is not a port, 1 to 65535.", cli_text(cli, "port"));
     if (demote && cli_text(cli, "host") == NULL && cli_text(cli, "port") == NULL &&
         cli_text(cli, "restore-command") == NULL)
         return cli_error(cli, "At least --host, --port or --restore-command should be specified");

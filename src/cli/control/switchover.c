@@ -205,7 +205,7 @@ static int order_send(const struct cli *cli, const struct cluster *c, const stru
         rv = cli_error(cli, "%s result unknown, details: %s; check the member list before repeating",
                        title_case(o), call.errmsg);
     } else if (call.err != 0) {
-        rv = cli_error(cli, "%s was not requested: no node takes the request: %s", title_case(o),
+        rv = cli_error(cli, "%s was not requested: no node accepts the request: %s", title_case(o),
                        call.errmsg);
     } else if (call.status == 200 || call.status == 202) {
         cli_timestamp(cli, 5, stamp, sizeof(stamp));

@@ -149,7 +149,7 @@ static int finish(struct upgrade *u)
     if (back)
         return status(u);
     cli_say(u->cli, "The upgrade to PostgreSQL %u is finished. Keep the packages of %u until `pgquorum list` shows "
-                    "every member streaming. Backups of the Raft state from before the upgrade no longer fit.",
+                    "every member streaming. Backups of the Raft state from before the upgrade are obsolete.",
             new_major(u), old_major(u));
     return 0;
 }

@@ -32,7 +32,7 @@ int local_raft_open(struct cli *cli, bool make, struct port_fs *ret)
     struct stat st;
 
     if (directory == NULL || config->name == NULL || config->scope == NULL || config->raft.self_addr == NULL)
-        return cli_error(cli, "this is for a node of the cluster: name its configuration file (scope, name, raft) "
+        return cli_error(cli, "this command runs on a node of the cluster: name its configuration file (scope, name, raft) "
                               "with -c");
     if (!local_enter(cli, &scope))
         return cli_error(cli, "cannot switch to the user that runs pgquorum: %s", strerror(errno));

@@ -68,7 +68,7 @@ static void say_moved_members(const struct cli *cli, const char *base)
     if (raft == NULL)
         cli_say(cli, "Before the start: check that raft.partner_addrs names a member; %s does not answer /raft.", base);
     else if (!found && at > 0)
-        cli_say(cli, "Before the start: raft.partner_addrs names no member any more. They are at %s.", addresses);
+        cli_say(cli, "Before the start: raft.partner_addrs no longer names any member. The members are at %s.", addresses);
     json_decref(raft);
 }
 

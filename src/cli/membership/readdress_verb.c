@@ -67,7 +67,7 @@ static int say_addresses(const struct cli *cli, const struct storage_look *look,
     if (!look->identity.joined || c->n == 0)
         return cli_error(cli, "%s holds no cluster state: pgquorum joins the cluster at raft.partner_addrs",
                          cli->config->raft.data_dir);
-    cli_say(cli, "pgquorum does not run here. Its Raft directory knows the members at these addresses:");
+    cli_say(cli, "pgquorum does not run here. Its Raft directory records these addresses of the members:");
     for (unsigned i = 0; i < c->n; i++) {
         const struct state_member *m = state_find_member_id(&replay->state, c->servers[i].id);
         const char *known = c->servers[i].address;

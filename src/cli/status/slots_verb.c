@@ -92,11 +92,11 @@ static int check_usage(const struct cli *cli, bool checks, bool waits)
     if (checks && cli->args.texts_nr < 2)
         return cli_usage_error(cli, "Missing argument 'SLOT'.");
     if (lsn != NULL && !lsn_parse(lsn, &at))
-        return cli_usage_error(cli, "Invalid value for '--lsn': '%s' is no position like 16/B374D848.", lsn);
+        return cli_usage_error(cli, "Invalid value for '--lsn': '%s' is not a position like 16/B374D848.", lsn);
     if (generation != NULL && !is_number(generation))
-        return cli_usage_error(cli, "Invalid value for '--generation': '%s' is no number.", generation);
+        return cli_usage_error(cli, "Invalid value for '--generation': '%s' is not a number.", generation);
     if (timeout != NULL && !is_number(timeout))
-        return cli_usage_error(cli, "Invalid value for '--timeout': '%s' is no number of seconds.", timeout);
+        return cli_usage_error(cli, "Invalid value for '--timeout': '%s' is not a number of seconds.", timeout);
     return 0;
 }
 

@@ -99,7 +99,7 @@ void api_delete_member(struct http_request *r)
     struct remove_op *m;
 
     if (member == NULL && !dcs_caught_up(agent_dcs(agent))) { /* it has just started */
-        reply_textf(r, 503, "this node does not know the members yet: ask again, or another one");
+        reply_textf(r, 503, "this node does not know the members yet: repeat the request, or send it to another node");
         return;
     }
     if (member == NULL) {

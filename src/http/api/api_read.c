@@ -58,7 +58,7 @@ static void answer_read(struct http_request *r, void (*answer)(struct http_reque
         return;
     }
     if (barriers_full(h)) {
-        reply_text(r, 503, "too many consistent reads are waiting: ask again, or without ?consistent");
+        reply_text(r, 503, "too many consistent reads are waiting: repeat the request, or omit ?consistent");
         return;
     }
     b = pending_new(r, sizeof *b, barrier_step);

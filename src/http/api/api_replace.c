@@ -47,7 +47,7 @@ static void replace_propose(struct http_request *r, const char *old_name, const 
     memcpy(c.replace.old_name, p->old_name, sizeof c.replace.old_name);
     memcpy(c.replace.new_name, p->new_name, sizeof c.replace.new_name);
     c.replace.expected_version = agent_state(r->http->agent)->replace.version;
-    op_propose(&p->op, &c, "no member is replaced", replace_cb);
+    op_propose(&p->op, &c, "no member is being replaced", replace_cb);
 }
 
 static const char *name_of(const json_t *body, const char *key)

@@ -166,7 +166,7 @@ static bool drop(const struct membership_view *v, const struct engine_server *se
     assert(at != NULL);
     snprintf(what, sizeof what, "removing %s", name);
     if (is_holder(v->state, server->id)) {
-        say(plan, "%s waits: it holds the lock; hand it over first", what);
+        say(plan, "%s waits: it holds the lock; switch over first", what);
         return false;
     }
     plan->next.n--;
@@ -280,7 +280,7 @@ static bool demote(const struct membership_view *v, const struct state_member *m
     assert(at != NULL);
     snprintf(what, sizeof what, "removing the vote of %s", m->name);
     if (is_holder(v->state, m->node_id)) {
-        say(plan, "%s waits: it holds the lock; hand it over first", what);
+        say(plan, "%s waits: it holds the lock; switch over first", what);
         return false;
     }
     at->role = ENGINE_STANDBY;

@@ -140,9 +140,9 @@ static bool in_order(const struct state_proposer *p, const struct command *c,
 
     if (c->sequence <= p->forgotten && p->forgotten != 0)
         state_reject(ret,
-                     "too late: how this proposal first ended is forgotten; read before repeating");
+                     "too late: the outcome of this proposal is no longer known; check the state before repeating it");
     else if (order != ORDER_NONE && c->sequence < p->newest[order])
-        state_reject(ret, "overtaken by a newer %s of the same node", command_type_name(c->type));
+        state_reject(ret, "superseded by a newer %s of the same node", command_type_name(c->type));
     else
         return true;
     return false;

@@ -39,7 +39,7 @@ struct state_words state_lock_words(const struct state_lock *lock)
                  lock->epoch);
     else if (lock->phase == LOCK_SEALED)
         snprintf(words.text, sizeof words.text,
-                 "the lock is being taken away from %s, epoch %" PRIu64, lock->holder, lock->epoch);
+                 "the lock is being revoked from %s, epoch %" PRIu64, lock->holder, lock->epoch);
     else if (lock->epoch == 0)
         snprintf(words.text, sizeof words.text, "the lock was never granted");
     else
@@ -167,8 +167,8 @@ void state_rule_seal(struct state *s, uint64_t index, struct command *c, struct 
         return;
     if (s->lock.unenforced && !s->lock.abandoned && !c->seal.unfenced) {
         state_reject(ret,
-                     "%s runs unenforced (pause): its PostgreSQL may be writable; only a failover "
-                     "that names it as unfenced takes the lock away",
+                     "%s is not fenced (maintenance mode): its PostgreSQL may be writable; only a failover "
+                     "that names it as unfenced revokes the lock",
                      s->lock.holder);
         return;
     }

@@ -256,7 +256,7 @@ void state_rule_role(struct state *s, uint64_t index, struct command *c, struct 
         return;
     }
     if (c->role.role == MEMBER_WITNESS && is_holder(s, c->role.name)) {
-        state_reject(ret, "%s; hand it over before it becomes a witness",
+        state_reject(ret, "%s; switch over before it becomes a witness",
                      state_lock_words(&s->lock).text);
         return;
     }
@@ -297,7 +297,7 @@ static bool admit_allowed(const struct state *s, const struct command *c, struct
         state_reject(ret, "an admission needs a name, an address and an incarnation");
     else if (state_find_removed(s, 0, c->admit.incarnation) != NULL)
         state_reject(ret,
-                     "%s was removed from the cluster; to take it in again, stop it, empty its "
+                     "%s was removed from the cluster; to add it again, stop it, empty its "
                      "raft.data_dir and start it",
                      c->admit.name);
     else if (there != NULL && there != known && admit_in_place_of(s, c) == NULL)
@@ -331,7 +331,7 @@ static void member_remove(struct state *s, uint64_t index, const char *name, str
         return;
     }
     if (is_holder(s, name)) {
-        state_reject(ret, "%s; hand it over first", state_lock_words(&s->lock).text);
+        state_reject(ret, "%s; switch over first", state_lock_words(&s->lock).text);
         return;
     }
     /* It could confirm writes that no other node has, and never be promoted. */
@@ -402,7 +402,7 @@ static bool replace_allowed(const struct state *s, const struct command *c, stru
     bool end = old_name[0] == 0 && new_name[0] == 0;
 
     if (c->replace.expected_version != now->version)
-        state_reject(ret, "the pending replacement has changed meanwhile; look at the members and ask again");
+        state_reject(ret, "the pending replacement has changed; check `pgquorum list` and repeat the request");
     else if (end && now->old_name[0] == 0)
         state_reject(ret, "no member is being replaced");
     else if (!end && now->old_name[0] != 0)
@@ -436,7 +436,7 @@ void state_rule_replaced(struct state *s, uint64_t index, struct command *c, str
 
     memcpy(name, s->replace.old_name, sizeof name);
     if (name[0] == 0 || c->replaced.version != s->replace.version)
-        state_reject(ret, "this replacement was taken back");
+        state_reject(ret, "this replacement was canceled");
     else if (state_find_member(s, s->replace.new_name) == NULL)
         state_reject(ret, "%s is not a member yet", s->replace.new_name);
     else

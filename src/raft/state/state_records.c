@@ -187,7 +187,7 @@ void state_rule_system_id(struct state *s, uint64_t index, struct command *c,
 {
     (void)index;
     if (c->system_id.system_id == 0) {
-        state_reject(ret, "0 is no system identifier");
+        state_reject(ret, "0 is not a valid system identifier");
     } else if (s->cluster.system_id == 0) {
         s->cluster.system_id = c->system_id.system_id;
         ret->changed = STATE_CLUSTER;
@@ -222,7 +222,7 @@ void state_rule_config(struct state *s, uint64_t index, struct command *c, struc
         return;
     }
     if (c->config.json == NULL) {
-        state_reject(ret, "an empty text is no configuration");
+        state_reject(ret, "the configuration is empty");
         return;
     }
     config_keep_old(s);

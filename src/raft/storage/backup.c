@@ -98,7 +98,7 @@ int backup_decode(const void *bytes, size_t len, struct identity *ret_identity, 
     reader_init(&r, bytes, len < 4 ? 0 : len - 4);
     reader_init(&crc, (const uint8_t *)bytes + r.left, len - r.left);
     if (reader_u32(&r) != BACKUP_MAGIC) {
-        errmsg_set(errmsg, "this is no file of 'pgquorum raft backup'");
+        errmsg_set(errmsg, "this file was not written by 'pgquorum raft backup'");
         return ERR_CORRUPT;
     }
     if (reader_u32(&crc) == crc32c(0, bytes, len - 4))

@@ -150,7 +150,7 @@ const char *hello_verdict_text(enum hello_verdict v)
     case HELLO_OK:
         return "accepted";
     case HELLO_REFUSED_VERSION:
-        return "the versions of pgquorum do not fit together: upgrade the node with the older one";
+        return "the versions of pgquorum are incompatible: upgrade the node with the older one";
     case HELLO_REFUSED_CLUSTER:
         return "the nodes belong to different clusters";
     case HELLO_REFUSED_GENERATION:
@@ -179,8 +179,8 @@ const char *hello_verdict_text(enum hello_verdict v)
         return "another copy of its Raft directory was started while it was off, and the cluster uses that copy: keep "
                "one of them off; to rejoin this node, stop it, run 'pgquorum raft reseed', start it";
     case HELLO_REFUSED_APART:
-        return "the cluster was recovered on both nodes, apart: these are two clusters now. Decide whose data stays; on "
-               "the other one stop pgquorum, run 'pgquorum raft reseed', start it: its writes since are given up";
+        return "the cluster was recovered separately on both nodes: these are two clusters now. Decide whose data stays; on "
+               "the other one stop pgquorum, run 'pgquorum raft reseed', start it: its later writes are lost";
     }
     return "refused for a reason that this version does not know";
 }

@@ -460,7 +460,7 @@ static void link_got_hello(struct link *l)
     l->fixed_len = 0;
     if (hello_decode(l->fixed, &l->hello) != 0) {
         log_stranger(l, "its handshake is not that of a pgquorum node");
-        link_end(l, false, "what answers there is not pgquorum");
+        link_end(l, false, "the service at that address is not pgquorum");
         return;
     }
     l->heard_hello = true;
@@ -512,7 +512,7 @@ static size_t link_collect(struct link *l, const uint8_t *bytes, size_t len)
     l->fixed_len += take;
     if (!l->heard_hello && !hello_plausible(l->fixed, l->fixed_len)) {
         log_stranger(l, "its handshake is not that of a pgquorum node");
-        link_end(l, false, "what answers there is not pgquorum");
+        link_end(l, false, "the service at that address is not pgquorum");
     } else if (l->fixed_len == want && !l->heard_hello) {
         link_got_hello(l);
     } else if (l->fixed_len == want) {

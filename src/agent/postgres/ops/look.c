@@ -111,7 +111,7 @@ static void look_at_directory(struct look *look)
     } else if (look->data == PG_DATA_HALF) {
     } else if (look->major == 0 || !exists(look->real_dir, "global/pg_control")) {
         look->data = PG_DATA_UNREADABLE;
-        snprintf(look->words, sizeof(look->words), "%.150s is no PostgreSQL data directory",
+        snprintf(look->words, sizeof(look->words), "%.150s is not a PostgreSQL data directory",
                  look->data_dir);
     } else {
         look->data = PG_DATA_USED;
@@ -282,7 +282,7 @@ static void looked(struct pg *pg, int err)
     struct pg_facts *facts = &pg->facts;
 
     if (look != NULL && look->swept)
-        log_warning(pg->cfg.log, "killed what was left of a PostgreSQL whose postmaster is dead");
+        log_warning(pg->cfg.log, "killed the remaining PostgreSQL processes after the postmaster's exit");
     if (op_return_if_error(pg, err))
         return;
     pg->vanished = look->data == PG_DATA_EMPTY &&

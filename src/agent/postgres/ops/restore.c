@@ -35,7 +35,7 @@ static json_t *recovery_settings(struct pg *pg, const json_t *section)
         if (strcasecmp(key, "standby_mode") == 0)
             continue; /* the recovery ends where the WAL does, or at its target */
         if (!pgconf_is_recovery(key) || !pgconf_scalar(value, text, sizeof(text)))
-            log_warning(pg->cfg.log, "bootstrap: recovery_conf.%s is no recovery setting: ignored", key);
+            log_warning(pg->cfg.log, "bootstrap: recovery_conf.%s is not a recovery setting: ignored", key);
         else
             (void)json_object_set_new(out, key, json_string(text));
     }

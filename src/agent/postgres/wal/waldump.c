@@ -174,7 +174,7 @@ enum pg_finding waldump_scan_end(const struct waldump_scan *scan, bool all_read,
         return PG_FOUND_NOTHING;
     }
     if (!scan->met) {
-        errmsg_set(errmsg, "no record borders on the position asked for");
+        errmsg_set(errmsg, "no WAL record begins or ends at that position");
         return PG_FOUND_NOTHING;
     }
     return PG_FOUND_LOSSLESS;

@@ -135,7 +135,7 @@ void agent_load_dynconf(struct agent *a)
     if (agent_use_dynconf(a, text, errmsg))
         a->settings.usable_version = a->settings.version;
     else
-        log_error(a->cfg.log, "the dynamic configuration is not usable, so the previous one remains in effect: %s", errmsg);
+        log_error(a->cfg.log, "the dynamic configuration is not usable; the previous one remains: %s", errmsg);
     free(text);
 }
 

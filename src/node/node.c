@@ -543,7 +543,7 @@ static bool node_reload_allowed(struct node *n)
     char errmsg[ERRMSG_LEN] = "", keys[REASON_LEN];
 
     if (n->reloaded == NULL)
-        log_error(n->log, "the configuration was not reloaded, so the previous one remains in effect:\n%s", buf_cstr(&n->report.errors));
+        log_error(n->log, "the configuration was not reloaded; the previous one remains:\n%s", buf_cstr(&n->report.errors));
     else if (config_reload_refused(n->config, n->reloaded, keys))
         log_error(n->log, "the configuration was not reloaded: a change of %s needs a restart of pgquorum", keys);
     else if (json_object_size(n->config->managed) > 0 &&

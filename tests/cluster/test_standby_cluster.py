@@ -2,6 +2,7 @@
 
 import os
 from contextlib import closing
+from urllib.parse import quote
 
 import pytest
 
@@ -95,6 +96,8 @@ def test_standby_cluster(remote):
     assert leader.rest("/patroni")[1]["role"] == "standby_leader"
     assert cluster.members()[leader.name]["role"] == "standby_leader"
     assert "Standby Leader" in cluster.cli("list").stdout
+    uri = cluster.cli("dsn", "-f", "uri", "--username", "postgres").stdout.strip()
+    assert run(["psql", "-XAtc", "select pg_is_in_recovery()", f"{uri}&password={quote(PASSWORD)}"]).stdout == "t\n"
     with plain.connect() as connection, connection.cursor() as cursor:
         cursor.execute("select active from pg_replication_slots where slot_name = 'pm_1'")
         assert cursor.fetchone() == (True,)

@@ -778,6 +778,17 @@ static void connection_strings(void **state)
     assert_int_equal(run(f, "", "dsn -f odbc"), 2);
 }
 
+/* All its servers are in recovery, so a driver that asks for a primary would reject them all. */
+static void connection_strings_of_a_standby_cluster(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER_OF(N2, ""), "{\"config\": {\"standby_cluster\": {\"host\": \"10.1.0.1\"}}}");
+    assert_run(f, 0, "", "dsn -f uri", "postgresql://10.0.0.12:5432/postgres?" NOTICES "\n", "");
+    assert_run(f, 0, "", "dsn -f jdbc",
+               "jdbc:postgresql://10.0.0.12:5432/postgres?connectTimeout=2&tcpKeepAlive=true\n", "");
+}
+
 static void query_needs_one_statement(void **state)
 {
     struct fixture *f = *state;
@@ -1866,6 +1877,7 @@ int main(void)
         TEST(explained),
         TEST(examined),
         TEST(connection_strings),
+        TEST(connection_strings_of_a_standby_cluster),
         TEST(connection_routes),
         TEST(query_needs_one_statement),
         TEST(clusters_follow_clusters),

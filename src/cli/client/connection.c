@@ -99,6 +99,14 @@ static void write_servers(struct buf *out, const json_t *servers)
     }
 }
 
+/* Whether the driver is to choose among the servers by their role. PgBouncer would answer from its cache, right or
+ * wrong, and a standby cluster has no primary. */
+static bool chooses_by_role(const struct cluster *c, const struct connection *how)
+{
+    return how->route == VIA_MEMBERS && how->only == NULL &&
+           (how->prefer_standby || json_given(json_object_get(c->state, "config"), "standby_cluster") == NULL);
+}
+
 /* tcp_user_timeout covers data on its way, and the keepalives a client that waits. A connection is given up a second
  * before the cluster gives up its primary. */
 static void write_libpq(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
@@ -112,12 +120,13 @@ static void write_libpq(struct buf *out, const struct cluster *c, const struct c
     write_escaped(out, "/", dbname, "?");
     buf_printf(out, "connect_timeout=%d&tcp_user_timeout=%d000&keepalives_idle=1&keepalives_interval=1", CONNECT_S,
                (int)(silence_s > SILENCE_MIN_S ? silence_s : SILENCE_MIN_S));
-    if (how->route == VIA_MEMBERS && how->only == NULL) /* PgBouncer would answer from its cache, right or wrong */
+    if (chooses_by_role(c, how))
         buf_printf(out, "&target_session_attrs=%s", how->prefer_standby ? "prefer-standby" : "read-write");
 }
 
 /* Its keepalives use the kernel's intervals. PgBouncer before 1.21 loses statements that are prepared by name. */
-static void write_jdbc(struct buf *out, const struct connection *how, const json_t *servers, const char *dbname)
+static void write_jdbc(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
+                       const char *dbname)
 {
     buf_printf(out, "jdbc:postgresql://");
     write_servers(out, servers);
@@ -125,7 +134,7 @@ static void write_jdbc(struct buf *out, const struct connection *how, const json
     buf_printf(out, "connectTimeout=%d&tcpKeepAlive=true", json_array_size(servers) > 1 ? JDBC_CONNECT_S : CONNECT_S);
     if (how->answer_timeout_s != 0)
         buf_printf(out, "&socketTimeout=%u", how->answer_timeout_s);
-    if (how->route == VIA_MEMBERS && how->only == NULL)
+    if (chooses_by_role(c, how))
         buf_printf(out, "&targetServerType=%s", how->prefer_standby ? "preferSecondary" : "primary");
     if (how->route == VIA_PGBOUNCER)
         buf_printf(out, "&prepareThreshold=0");
@@ -159,7 +168,7 @@ bool connection_write(const struct cli *cli, const struct cluster *c, const stru
     if (any && how->driver == FOR_NODE)
         write_node(out, how, json_array_get(servers, 0), dbname, uses_tls(cli, c));
     else if (any && how->driver == FOR_JDBC)
-        write_jdbc(out, how, servers, dbname);
+        write_jdbc(out, c, how, servers, dbname);
     else if (any)
         write_libpq(out, c, how, servers, dbname);
     if (any && how->driver != FOR_NODE && uses_tls(cli, c))

@@ -57,7 +57,9 @@ class InitHost(Host):
             file.write(f"touch {self.no_agent}\n")
         self.start()
         words += ("--name", self.name, "--address", self.address, "--bin-dir", bin_dir())
-        words += ("--data-dir", self.data, "--raft-data-dir", self.raft, "--memory=512MB")
+        words += ("--data-dir", self.data, "--raft-data-dir", self.raft)
+        if not self.cluster.released:
+            words += ("--memory=512MB",)
         # join refuses the name of a lost member until the others have noticed the loss.
         wait_for(lambda: self.command(*words, "--no-start"), f"pgquorum {words[0]} on {self}")
         if words[0] == "init":
@@ -81,6 +83,8 @@ class InitHost(Host):
                 os.unlink(self.inside(self.no_agent))
 
     def connection(self, timeout):
+        if self.cluster.released:
+            return super().connection(timeout)
         return http.client.HTTPSConnection(self.address, self.rest_port, timeout=timeout, context=self.cluster.https)
 
     def rest(self, path, method="GET", body=None, timeout=5.0, headers=None):
@@ -97,6 +101,8 @@ class InitHost(Host):
 class InitLab(Lab):
     def __init__(self, **options):
         super().__init__(**options)
+        # The controls run 0.2.0, whose `init` has no --memory and serves the API without TLS.
+        self.released = " 0.2.0" in processes.run([self.binary, "--version"]).stdout
         self.founder = self.nodes[0]
         self.operator = Operator(self.nodes)
         self.api_login = ""

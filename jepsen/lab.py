@@ -227,6 +227,8 @@ class Lab(Cluster):
         """Nodes that asked for a hand again and again, though a later fault may have freed them."""
         found = []
         for host in self.hosts:
+            if not os.path.exists(host.log_path):  # the set-up has failed before this host
+                continue
             asked = Counter(re.findall("the data directory cannot be used: .*", host.whole_log()))
             found += [f"{host}, {number} times: {words}" for words, number in asked.items() if number >= 12]
         return found

@@ -222,7 +222,8 @@ def test_backups_expire_by_age_and_restore_without_pgquorum(make_cluster):
     copy.chmod(0o700)
     variables = environment(PGBACKREST_REPO1_CIPHER_TYPE="aes-256-cbc", PGBACKREST_REPO1_CIPHER_PASS=passphrase)
     options = [f"--repo1-path={cluster.repository}", "--stanza=main"]
-    places = ["--config=/dev/null", f"--lock-path={own}", f"--log-path={own}", f"--pg1-path={copy}"]
+    places = ["--config=/dev/null", f"--lock-path={own}", f"--log-path={own}", f"--spool-path={own}",
+              f"--pg1-path={copy}"]
     run([PROGRAM, *options, *places, "--archive-mode=off", "restore"], env=variables)
     control = [Path(bin_dir(), "pg_ctl"), "-D", copy, "-l", own / "log", "-w"]
     started = run([*control, "-o", f"-k {own} -p 5432 -c listen_addresses=", "start"], env=variables, check=False)

@@ -101,6 +101,7 @@ class Site:
         self.driver, self.config = shutil.copy(DRIVER, self.root), self.root / "pgbackrest.conf"
         self.config.write_text(
             f"[global]\nrepo1-path={self.root}/repository\nlock-path={self.root}/lock\nlog-level-file=off\n"
+            f"spool-path={self.root}/spool\nlog-level-stderr=warn\n"
             "start-fast=y\ncompress-type=zst\nrepo1-retention-full=9\nrepo1-bundle=y\n"
         )
         self.primary = Server(self, "primary")

@@ -5,17 +5,17 @@
 #include "cli/internal.h"
 
 /* The options that say how to open a repository. */
-#define REPOSITORY_OPTIONS                                                                                         \
-    {0, "stanza", "NAME", "The cluster's name in the repository; default its scope"},                              \
-        {0, "s3-endpoint", "HOST[:PORT]", "The server of an s3:// repository"},                                    \
-        {0, "s3-region", "REGION", "Its region; default us-east-1"},                                               \
-        {0, "s3-uri-style", "STYLE", "path (default) or host"},                                                    \
-        {0, "s3-ca-file", "FILE", "The certificate authority of that server, on every host"},                      \
-        {0, "s3-key-file", "FILE", "Has the access key ID; else PGQUORUM_S3_KEY has, or you are asked"},           \
-        {0, "s3-secret-file", "FILE", "Has the secret access key; else PGQUORUM_S3_SECRET has, or you are asked"}, \
-    {                                                                                                              \
-        0, "passphrase-file", "FILE", "Has the repository's passphrase; or set PGQUORUM_BACKUP_PASSPHRASE"         \
-    }
+/* clang-format off */
+#define REPOSITORY_OPTIONS \
+    {0, "stanza", "NAME", "The cluster's name in the repository; default its scope"}, \
+    {0, "s3-endpoint", "HOST[:PORT]", "The server of an s3:// repository"}, \
+    {0, "s3-region", "REGION", "Its region; default us-east-1"}, \
+    {0, "s3-uri-style", "STYLE", "path (default) or host"}, \
+    {0, "s3-ca-file", "FILE", "The certificate authority of that server, on every host"}, \
+    {0, "s3-key-file", "FILE", "Has the access key ID; else PGQUORUM_S3_KEY has, or you are asked"}, \
+    {0, "s3-secret-file", "FILE", "Has the secret access key; else PGQUORUM_S3_SECRET has, or you are asked"}, \
+    {0, "passphrase-file", "FILE", "Has the repository's passphrase; or set PGQUORUM_BACKUP_PASSPHRASE"}
+/* clang-format on */
 
 /* Sets the keys of the section `backup` that options name. */
 void repository_options(const struct cli *cli, json_t *section);

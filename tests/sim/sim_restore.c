@@ -24,7 +24,8 @@ static void answered(void *ctx, int err, uint64_t index, const char *reason)
 
 bool sim_procedure_propose(struct sim_node *n, const struct state_procedure *record)
 {
-    struct command c = {.type = COMMAND_PROCEDURE, .procedure = {dcs_state(n->dcs)->procedures.version, *record}};
+    struct command c = {.type = COMMAND_PROCEDURE,
+                        .procedure = {.expected_version = dcs_state(n->dcs)->procedures.version, .record = *record}};
 
     sim_touch(n);
     return dcs_propose(n->dcs, &c, PROPOSAL_MS, answered, n) == 0;

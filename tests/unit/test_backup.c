@@ -70,7 +70,8 @@ static int teardown(void **unused)
 /* Every member applies it at once, and its job ends. */
 static void apply(const struct state_procedure *record)
 {
-    struct command c = {.type = COMMAND_PROCEDURE, .procedure = {state.procedures.version, *record}};
+    struct command c = {.type = COMMAND_PROCEDURE,
+                        .procedure = {.expected_version = state.procedures.version, .record = *record}};
     struct state_result result;
     struct buf bytes;
 

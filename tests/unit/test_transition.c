@@ -61,7 +61,8 @@ static bool grant(enum command_type type, const char *name, uint32_t timeline, u
 
 static void release(void)
 {
-    struct command c = {.type = COMMAND_RELEASE, .release = {state.lock.epoch, state.lock.incarnation}};
+    struct command c = {.type = COMMAND_RELEASE,
+                        .release = {.epoch = state.lock.epoch, .incarnation = state.lock.incarnation}};
 
     assert_true(apply(c));
 }
@@ -114,9 +115,9 @@ static int setup(void **unused)
     }
     assert_true(grant(COMMAND_GRANT, "n1", 2, 100));
     assert_true(apply((struct command){.type = COMMAND_TIMELINE, .timeline = {1, 3}}));
-    assert_true(apply((struct command){.type = COMMAND_HISTORY, .history = {1, 2, 100}}));
-    assert_true(apply((struct command){.type = COMMAND_STATUS, .status = {1, 9000}}));
-    assert_true(apply((struct command){.type = COMMAND_SLOT, .slot = {1, "cdc", 4, 200}}));
+    assert_true(apply((struct command){.type = COMMAND_HISTORY, .history = {.epoch = 1, .timeline = 2, .lsn = 100}}));
+    assert_true(apply((struct command){.type = COMMAND_STATUS, .status = {.epoch = 1, .lsn = 9000}}));
+    assert_true(apply((struct command){.type = COMMAND_SLOT, .slot = {1, "cdc", 4, .lsn = 200}}));
     assert_true(sync_with("n2"));
     id = 0;
     assert_true(change(TRANSITION_KEEP, "", 0));
@@ -190,10 +191,10 @@ static void test_the_switch_is_one_command(void **unused)
     assert_int_equal(state.history_nr, 0);
     assert_true(state.slots[0].generation > 4 && state.slots[0].previous == 4 && state.slots[0].gaps == 1);
     assert_false(sync_with("n2")); /* the former primary still holds the lock */
-    assert_false(apply((struct command){.type = COMMAND_STATUS, .status = {1, 9000}}));
+    assert_false(apply((struct command){.type = COMMAND_STATUS, .status = {.epoch = 1, .lsn = 9000}}));
     release();
     assert_true(grant(COMMAND_GRANT_PRIMARY, "n3", 4, LSN));
-    assert_true(apply((struct command){.type = COMMAND_SLOT, .slot = {2, "cdc", 1000, LSN}}));
+    assert_true(apply((struct command){.type = COMMAND_SLOT, .slot = {2, "cdc", 1000, .lsn = LSN}}));
     assert_true(state.slots[0].lsn == LSN && state.slots[0].previous == 4 && state.slots[0].gaps == 1);
 }
 
@@ -414,7 +415,7 @@ static void test_the_commit_is_one_command(void **unused)
     assert_true(state_sync_has(&state, "n1") && state_sync_has(&state, "n3") && !state_sync_has(&state, "n2"));
     /* Late commands about the old version. */
     assert_false(apply((struct command){.type = COMMAND_TIMELINE, .timeline = {1, 3}}));
-    assert_false(apply((struct command){.type = COMMAND_HISTORY, .history = {1, 2, 100}}));
+    assert_false(apply((struct command){.type = COMMAND_HISTORY, .history = {.epoch = 1, .timeline = 2, .lsn = 100}}));
     assert_false(step(PROCEDURE_FAILED, TRANSITION_KEEP, "", 0));
     assert_false(change(TRANSITION_RETURN, "", 0));
     release();

@@ -75,7 +75,8 @@ static void gather(const struct agent *a, struct agent_member members[MEMBERS_MA
 /* `transition` may be NULL. */
 static void propose(struct agent *a, const struct state_procedure *record, const struct transition_change *transition)
 {
-    struct command c = {.type = COMMAND_PROCEDURE, .procedure = {agent_state(a)->procedures.version, *record}};
+    struct command c = {.type = COMMAND_PROCEDURE,
+                        .procedure = {.expected_version = agent_state(a)->procedures.version, .record = *record}};
 
     c.procedure.record.changed_us = a->view.wall_us;
     if (transition != NULL)

@@ -107,7 +107,7 @@ void managed_set(json_t *managed, const json_t *written, const char *key, json_t
             return;
         }
     }
-    assert(!"every managed key is in a group");
+    assert(false && "every managed key is in a group");
 }
 
 /* ---- loading ---- */

@@ -115,7 +115,7 @@ static const char status_query_activity[] =
 static const char *text_or_null(const struct pg *pg, enum status_column column)
 {
     assert(pg->monitor.answer != NULL);
-    return PQgetisnull(pg->monitor.answer, 0, column) ? NULL : PQgetvalue(pg->monitor.answer, 0, column);
+    return PQgetisnull(pg->monitor.answer, 0, (int)column) ? NULL : PQgetvalue(pg->monitor.answer, 0, (int)column);
 }
 
 const char *monitor_text(const struct pg *pg, enum status_column column)

@@ -126,8 +126,10 @@ static int run_trial(const struct program *p, struct buf *output)
     close(ends[0]);
     if (pid < 0)
         return -1;
-    if (!ended)
+    if (!ended) {
+        kill(pid, SIGKILL); /* under qemu-user, posix_spawn() can return before the process has its own group */
         kill(-pid, SIGKILL);
+    }
     status = wait_for(pid, 0);
     errno = ETIMEDOUT;
     return ended ? status : -1;

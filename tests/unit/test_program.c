@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <setjmp.h>
 #include <signal.h>
+#include <spawn.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -70,12 +71,19 @@ static void test_damaged_or_missing_program(void **state)
     char path[] = "empty-program-XXXXXX", *absolute;
     struct program program = {.argv = (const char *const[]){"/nonexistent", NULL}, .ctx = "/"};
     int fd = mkstemp(path);
+    pid_t pid;
 
     (void)state;
     assert_int_equal(fchmod(fd, 0700), 0);
     close(fd);
-    assert_int_equal(run_expecting(program, ""), -1);
-    assert_int_equal(errno, ENOENT);
+    if (posix_spawn(&pid, program.argv[0], NULL, NULL, (char *const *)program.argv, environ) == 0) {
+        /* qemu-user has no real vfork(), so only the exit status can report the failure. */
+        assert_int_equal(waitpid(pid, NULL, 0), pid);
+        assert_int_equal(run_expecting(program, ""), W_EXITCODE(127, 0));
+    } else {
+        assert_int_equal(run_expecting(program, ""), -1);
+        assert_int_equal(errno, ENOENT);
+    }
     program.path = absolute = realpath(path, NULL);
     program.prepare = enter;
     assert_int_equal(run_expecting(program, ""), -1);

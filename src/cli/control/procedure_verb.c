@@ -10,6 +10,7 @@
 
 enum { PROGRESS_MS = 10000,
        SILENCE_MS = 60000,
+       POLL_MIN_MS = 20,
        ATTEMPTS = 50 };
 enum end { SUCCEEDED,
            STOPPED /* failed or canceled */,
@@ -56,16 +57,26 @@ static json_t *procedure_get(const struct cli *cli, const char *base, uint64_t i
     return found;
 }
 
+/* A fiftieth of the time so far, within limits, so that the end of a short procedure is seen soon. */
+static unsigned poll_ms(uint64_t begun_ms)
+{
+    uint64_t share_ms = (monotonic_ms() - begun_ms) / 50;
+
+    if (share_ms > PROCEDURE_POLL_MS)
+        return PROCEDURE_POLL_MS;
+    return share_ms < POLL_MIN_MS ? POLL_MIN_MS : (unsigned)share_ms;
+}
+
 /* Any node may be lost meanwhile, so another member is asked when one fails to answer. */
 static enum end follow(const struct cli *cli, const struct cluster *c, uint64_t id, json_t **ret_last)
 {
     const json_t *members = cluster_members(c);
-    uint64_t answered_ms = monotonic_ms();
+    uint64_t begun_ms = monotonic_ms(), answered_ms = begun_ms;
     struct progress shown = {0};
     char base[URL_LEN];
 
     memcpy(base, c->base, sizeof(base));
-    for (size_t next = 0; monotonic_ms() < answered_ms + SILENCE_MS; cli_sleep_ms(PROCEDURE_POLL_MS)) {
+    for (size_t next = 0; monotonic_ms() < answered_ms + SILENCE_MS; cli_sleep_ms(poll_ms(begun_ms))) {
         json_t *p = procedure_get(cli, base, id);
         bool running = has_state(p, "running"), succeeded = has_state(p, "succeeded") || has_state(p, "parked");
 

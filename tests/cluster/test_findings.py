@@ -5,6 +5,8 @@ import os
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import processes
 from findings import InitHost, gone_everywhere, in_api, in_doctor, init_cluster, seen_everywhere, wait_settled
@@ -13,6 +15,17 @@ from processes import environment, popen_user, run, wait_for
 from test_certificates import Authority
 from test_dashboard import page  # noqa: F401
 from test_join_token import token
+
+HELD_SYNC = """
+#include <stdlib.h>
+#include <unistd.h>
+int fdatasync(int fd)
+{
+    while (getenv("HELD_SYNC") != NULL && access(getenv("HELD_SYNC"), F_OK) == 0)
+        usleep(10000);
+    return fsync(fd);
+}
+"""
 
 
 @contextlib.contextmanager
@@ -237,6 +250,23 @@ def test_a_restart_and_a_new_member_show_nothing_wrong(make_cluster):
         cluster.cli("restart", leader.name, "--force")
         InitHost(cluster, "n4").join(token(cluster.wait_healthy(), "create")["token"])
         cluster.wait_healthy()
+
+
+def test_a_switchover_shows_nothing_wrong_before_its_request_arrives(make_cluster):
+    cluster = init_cluster(make_cluster)
+    leader, (candidate, late) = wait_settled(cluster), cluster.standbys()
+    held = Path(cluster.directory, "held")
+    late.stop()  # so it is not the Raft leader
+    late.environ = {**processes.preload(cluster.directory, "held_sync", HELD_SYNC), "HELD_SYNC": str(held)}
+    late.start()
+    wait_settled(cluster)
+    held.touch()
+    with ThreadPoolExecutor() as pool:
+        switchover = pool.submit(cluster.cli, "switchover", "--force", "--candidate", candidate.name, node=leader)
+        levels = wait_for(lambda: [level for code, level, _ in in_api(late) if code == "no_primary"], "the finding")
+        held.unlink()
+        switchover.result()
+    assert levels == ["risk"]
 
 
 def test_healthy_cluster_under_load_shows_nothing_wrong(make_cluster):

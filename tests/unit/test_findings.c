@@ -157,6 +157,24 @@ static void switchover_is_not_wrong_until_it_is_stuck(void **state)
     expect(t, "no_primary", "", FINDING_WRONG, "the summary");
 }
 
+static void switchover_is_not_wrong_before_its_request_arrives(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->f.members[0].shown.self = t->in.leader_ready = false;
+    set_state(t, 0, PG_STOPPING);
+    expect_nothing_wrong(t);
+    set_state(t, 0, PG_STOPPED);
+    lasts(t, 2);
+    expect_nothing_wrong(t);
+    set_state(t, 0, PG_STARTING);
+    t->s[0].seen_epoch = t->f.view.lock.epoch + 1;
+    lasts(t, 2);
+    expect_nothing_wrong(t);
+    lasts(t, 2);
+    expect(t, "no_primary", "", FINDING_WRONG, "the summary");
+}
+
 static void crash_is_wrong_at_once(void **state)
 {
     struct judge_scene *t = *state;
@@ -323,6 +341,7 @@ int main(void)
         JUDGE_TEST(grace_begins_anew),
         JUDGE_TEST(standby_that_only_restores_is_wrong_in_the_end),
         JUDGE_TEST(switchover_is_not_wrong_until_it_is_stuck),
+        JUDGE_TEST(switchover_is_not_wrong_before_its_request_arrives),
         JUDGE_TEST(crash_is_wrong_at_once),
         JUDGE_TEST(restart_of_the_only_successor),
         JUDGE_TEST(long_clone_is_not_wrong),

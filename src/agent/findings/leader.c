@@ -26,6 +26,22 @@ bool judge_leader_changing(const struct judge_input *in)
     return false;
 }
 
+/* A status does not wait for the Raft log, so it can show a switchover whose request this node has yet to apply. */
+static uint32_t leader_grace_ms(const struct judge_input *in)
+{
+    if (judge_leader_changing(in))
+        return GRACE_OPERATION_MS;
+    EACH_MEMBER(in, m)
+    {
+        const struct member_status *s = m->shown.status;
+
+        if (m->shown.leader && !m->shown.self && judge_present(m) &&
+            (s->state == PG_STOPPING || s->state == PG_STOPPED || s->seen_epoch > in->forecast->view.lock.epoch))
+            return GRACE_MOMENT_MS;
+    }
+    return 0;
+}
+
 static void judge_last_change(struct judgement *j, const struct judge_input *in)
 {
     const json_t *change = json_array_get(in->local->changes, json_array_size(in->local->changes) - 1);
@@ -41,7 +57,7 @@ void judge_leader(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
     const char *remedies = in->remedies != NULL ? in->remedies : "";
-    uint32_t grace_ms = judge_leader_changing(in) ? GRACE_OPERATION_MS : 0;
+    uint32_t grace_ms = leader_grace_ms(in);
     char date[32];
 
     if (in->commits_wait)

@@ -64,6 +64,8 @@ static void failed(struct slots_lane *lane, const char *words)
     struct pg *pg = lane->pg;
     const char *name = lane->steps[lane->at].name;
     struct slots_failure *failure = failure_of(pg, name);
+    /* object_in_use: a consumer has connected since the slots were read, and now advances the slot itself. */
+    bool overtaken = lane->steps[lane->at].action == SLOT_ADVANCE && strstr(words, "(55006)") != NULL;
     char text[ERRMSG_LEN];
 
     snprintf(text, sizeof(text), "replication slot %s: %.280s%s", name, words,
@@ -75,7 +77,7 @@ static void failed(struct slots_lane *lane, const char *words)
         memcpy(failure->name, name, sizeof(failure->name));
     }
     failure->retry_ms = pg_now_ms(pg) + RETRY_MS;
-    if (log_changed(&failure->said, pg_now_ms(pg), 60000, text))
+    if (!overtaken && log_changed(&failure->said, pg_now_ms(pg), 60000, text))
         log_warning(pg->cfg.log, "%s", text);
     sql_free(lane->sql); /* it may be what has failed */
     lane->sql = NULL;

@@ -220,10 +220,11 @@ def test_backups_expire_by_age_and_restore_without_pgquorum(make_cluster):
 
     copy, own = new_directory(cluster, "copy"), new_directory(cluster, "own")
     copy.chmod(0o700)
-    variables = environment(PGBACKREST_REPO1_CIPHER_TYPE="aes-256-cbc", PGBACKREST_REPO1_CIPHER_PASS=passphrase)
+    # As an option, the spool path would go into restore_command, where archive-get refuses it.
+    variables = environment(PGBACKREST_REPO1_CIPHER_TYPE="aes-256-cbc", PGBACKREST_REPO1_CIPHER_PASS=passphrase,
+                            PGBACKREST_SPOOL_PATH=str(own))
     options = [f"--repo1-path={cluster.repository}", "--stanza=main"]
-    places = ["--config=/dev/null", f"--lock-path={own}", f"--log-path={own}", f"--spool-path={own}",
-              f"--pg1-path={copy}"]
+    places = ["--config=/dev/null", f"--lock-path={own}", f"--log-path={own}", f"--pg1-path={copy}"]
     run([PROGRAM, *options, *places, "--archive-mode=off", "restore"], env=variables)
     control = [Path(bin_dir(), "pg_ctl"), "-D", copy, "-l", own / "log", "-w"]
     started = run([*control, "-o", f"-k {own} -p 5432 -c listen_addresses=", "start"], env=variables, check=False)

@@ -190,7 +190,7 @@ def test_a_standbys_streaming_error_is_quoted(make_cluster, log):
 
     primary.sql("alter role replicator password %s", "replication " + PASSWORD)
     wait_gone(cluster, "streaming_fails")
-    assert "streaming_error" not in measured(cluster, standby)
+    wait_for(lambda: "streaming_error" not in measured(cluster, standby), "a status without the error")
 
 
 @needs_mounts

@@ -221,6 +221,34 @@ static void test_falls_back_to_the_primary_and_then_fails(void **unused)
     assert_null(strstr(newest()->log, "a secret"));
 }
 
+static void begin_with_standbys_on_the_archive(void)
+{
+    s[1].streaming = s[2].streaming = false;
+    s[1].in_archive_recovery = s[2].in_archive_recovery = true;
+    add(PROCEDURE_BACKUP, PROCEDURE_RUNNING, "{\"type\": \"full\"}");
+    after(0);
+    assert_string_equal(newest()->step, "");
+}
+
+/* As after the switchover of `backup setup`. */
+static void test_a_standby_that_has_just_started_is_awaited(void **unused)
+{
+    (void)unused;
+    begin_with_standbys_on_the_archive();
+    s[1].streaming = true;
+    s[1].in_archive_recovery = false;
+    after(1000);
+    expect_said("from the standby n1");
+}
+
+static void test_a_standby_that_never_streams_is_given_up(void **unused)
+{
+    (void)unused;
+    begin_with_standbys_on_the_archive();
+    after(10000);
+    expect_said("from the primary n0, because no standby can be used");
+}
+
 static void test_a_failover_is_no_fault_of_the_standby(void **unused)
 {
     (void)unused;
@@ -460,6 +488,8 @@ int main(int argc, char **argv)
         TEST(test_a_path_stays_one_word),
         TEST(test_a_long_backup_has_no_deadline),
         TEST(test_falls_back_to_the_primary_and_then_fails),
+        TEST(test_a_standby_that_has_just_started_is_awaited),
+        TEST(test_a_standby_that_never_streams_is_given_up),
         TEST(test_a_failover_is_no_fault_of_the_standby),
         TEST(test_a_lost_runner_is_waited_out),
         TEST(test_nothing_expires_during_a_restore),

@@ -18,7 +18,8 @@
 #include <inttypes.h>
 
 enum { ATTEMPTS = 5,
-       PAUSE_MS = 3000 }; /* for a failover to show */
+       PAUSE_MS = 3000,     /* for a failover to show */
+       STREAM_MS = 10000 }; /* for a standby that has just started: it reads the archive before it streams */
 
 const char *backup_refusal(const struct state *s, json_t *arguments)
 {
@@ -54,6 +55,17 @@ static const struct procedure_member *choose_standby(const struct procedure_call
     return best;
 }
 
+static bool standby_awaited(struct procedure_call *c)
+{
+    for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
+        if (m->status != NULL && m->status->in_archive_recovery && !m->barred && c->waited_ms < STREAM_MS) {
+            procedure_wait(c, m, "it does not stream");
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool same_primary(const struct procedure_call *c, const struct procedure_member *primary)
 {
     return primary != NULL && strcmp(primary->name, member_text(c->data, "primary")) == 0 &&
@@ -81,8 +93,11 @@ static void choose(struct procedure_call *c, const struct backup_settings *setti
         procedure_end(c, PROCEDURE_FAILED, "");
         return;
     }
-    if (settings->authority[0] != '\0' && !own_fault)
+    if (settings->authority[0] != '\0' && !own_fault) {
         standby = choose_standby(c, holder);
+        if (standby == NULL && standby_awaited(c))
+            return;
+    }
     runner = holder != NULL ? holder : standby != NULL ? standby
                                                        : primary;
     procedure_say(c, "Taking %s backup from %s %s%s", strcmp(type, "full") == 0 ? "a full" : "an incremental",

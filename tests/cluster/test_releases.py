@@ -162,8 +162,9 @@ def test_older_release_holds_format_2_back_and_is_refused_later(make_cluster):
     newcomer.binary = old
     newcomer.start()
     run_witness(old)
-    for node in (newcomer, witness):
-        wait_for(lambda: "upgrade the node with the older one" in node.log(), f"{node} to be refused")
+    for node in (newcomer, witness):  # 0.1.0 has its own text for the refusal
+        wait_for(lambda: "the versions of pgquorum do not fit together" in node.log(), f"{node} to be refused")
+    wait_for(lambda: "upgrade the node with the older one" in leader.log(), "the leader to name the remedy")
     assert "n4" not in cluster.members(leader)
     cluster.drop_node(newcomer)
 

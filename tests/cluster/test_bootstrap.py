@@ -33,7 +33,9 @@ def test_three_empty_nodes_become_a_cluster(make_cluster):
         assert not node.complaints(), "nothing disturbed this start"
         for other in cluster.nodes:
             # On a busy machine a node may be silent for so long that it is dialled anew: that is a loss.
-            silent = f"peer {node.name} ({node.peer_address}): connection replaced after silence" in other.log()
+            # If only the dialled node was silent, it logs a renewal.
+            silent = any(f"peer {node.name} ({node.peer_address}): connection {how}" in other.log()
+                         for how in ("replaced after silence", "renewed"))
             lost = f"peer {other.name} ({other.peer_address}): connection lost: the other end" in node.log()
             assert silent or not lost, "founding the cluster is not a loss"
     slots = {row[0] for row in leader.sql("select slot_name from pg_replication_slots where active")}

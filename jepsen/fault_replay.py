@@ -22,6 +22,14 @@ def replay_stands_still(node):
     return False
 
 
+def received_wal(node):
+    """How far the standby has received WAL; None if it is down, promoted, or has not streamed yet."""
+    with suppress(psycopg2.Error, ValueError):
+        ((received, _),) = node.sql(POSITIONS)
+        return received
+    return None
+
+
 class Hold(Fault):
     """Holds replay on one standby, or on all of them a quarter of the time."""
 
@@ -38,7 +46,10 @@ class Hold(Fault):
             self.hold()
         except (OSError, ValueError, psycopg2.Error) as error:
             return f"{self.nodes}: {error}".strip()
+        before = [received_wal(node) for node in self.nodes]
         observed = any(replay_stands_still(node) for _ in range(5) for node in self.nodes)
+        if not observed and not any(old and (received_wal(node) or 0) > old for node, old in zip(self.nodes, before)):
+            return f"{self.nodes}: no WAL arrived"  # a drawn fault may strike during a failover
         self.lab.note(self.situation, observed)
         return f"{self.nodes}{'' if observed else ': no effect seen'}"
 

@@ -76,7 +76,7 @@ def test_two_rolling_restarts_take_turns(make_cluster):
             text = process.stdout.read()
             assert process.returncode == 0 and text.endswith("Rolling restart complete\n"), text
     assert [node for node, pid in postmasters(cluster).items() if pid != before[node]] == standbys
-    assert [row["state"] for row in procedures(first)] == ["succeeded"] * 2
+    wait_for(lambda: [row["state"] for row in procedures(first)] == ["succeeded"] * 2, f"{first} to learn both results")
 
 
 def test_scheduled_restarts_take_turns(make_cluster):

@@ -87,7 +87,7 @@ void agent_pg_done(struct agent *a, const struct pg_result *r)
     const char *text = r->errmsg[0] != 0 ? r->errmsg : err_text(r->err);
 
     if (r->err == 0) {
-        log_debug(a->cfg.log, "order %d done", (int)r->kind);
+        log_debug(a->cfg.log, "operation %d completed", (int)r->kind);
         agent_note(a, (struct ha_event){.kind = EVENT_SUCCEEDED, .operation = r->kind, .result = r});
         agent_done_ok(a, r);
     } else {

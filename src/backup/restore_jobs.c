@@ -174,7 +174,7 @@ json_t *job_restore_copy(struct backup_job *job)
 
     if (c.beside && has_file(c.data_dir, "global/pg_control") && !has_file(c.data_dir, "backup_label") &&
         !has_file(c.data_dir, KEPT_COPY_FILE)) /* S46 */
-        return job_fail(job, "%s has data that is no restored copy", c.data_dir);
+        return job_fail(job, "%s has data that is not a restored copy", c.data_dir);
     if ((restored || restore_files(job, &c, plan)) && copy_replay(&c, plan) &&
         (!c.beside || is_self_contained(&c, c.data_dir)))
         return json_pack("{s:s, s:s, s:s}", "socket", c.home, "user", c.user, "caveat", c.caveat);

@@ -140,7 +140,7 @@ static const struct cli_option backup_options[] = {
     {0, "incremental-every", "TIME", "setup: the interval of incremental backups; default 1d, 0 never"},
     {0, "verify-every", "TIME", "setup: the interval of proofs; default 7d, 0 never"},
     {0, "start-time", "HH:MM", "setup: when these intervals begin, in UTC; default 02:00"},
-    {0, "processes", "NUMBER", "setup: how many copy files at once; default 2"},
+    {0, "processes", "NUMBER", "setup: how many processes copy files; default 2"},
     {0, "encrypt", NULL, "setup: encrypt a new repository with a generated passphrase"},
     {0, "no-encrypt", NULL, "setup: do not encrypt a new repository, although the former one is"},
     {0, "replace-archive-command", NULL, "setup: end the archiving that is configured now"},

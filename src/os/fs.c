@@ -278,7 +278,7 @@ static int tree_remove(struct job *job, const char *path, bool links, unsigned d
     char target[PATH_MAX];
 
     if (lstat(path, &st) != 0)
-        return errno == ENOENT ? 0 : file_failed(job, "look at", path);
+        return errno == ENOENT ? 0 : file_failed(job, "inspect", path);
     if (follow && S_ISLNK(st.st_mode) && realpath(path, target) != NULL && stat(target, &st) == 0 &&
         S_ISDIR(st.st_mode)) {
         int rv = tree_clear(job, target, links, depth + 1);

@@ -10,7 +10,7 @@
  * its own initdb, it yields: it stops serving for good and keeps its data. */
 
 const char dcs_yielded_text[] =
-    "this node ran initdb alone, but an established cluster of its scope has called it, so it stopped serving; its "
+    "this node ran initdb alone, but an established cluster of its scope contacted it, so it stopped serving; its "
     "data is kept. To rejoin: stop pgquorum, move postgresql.data_dir and raft.data_dir aside, start it. To keep this "
     "database: 'pgquorum recover'";
 
@@ -50,7 +50,7 @@ static bool is_established(const struct dcs *d)
 static void yield(struct dcs *d)
 {
     assert(members_founder(&d->members) && d->identity.founders_nr == 1);
-    log_critical(d->log, "%s, a member of another cluster with this scope and secret, is calling this node", d->caller);
+    log_critical(d->log, "%s, a member of another cluster with this scope and secret, contacted this node", d->caller);
     cluster_id_make(d->formation.list_digest, dcs_random(d), d->identity.cluster_id);
     d->superseded = SUPERSEDED_YIELDED;
     peers_identity_changed(d->peers, d->identity.generation, false);

@@ -28,11 +28,11 @@ static void judge_restore(struct judgement *j, const struct state *s)
         return;
     if (t->phase == TRANSITION_PREPARING)
         FINDING_ADD(j, restore_unfinished, t->worker, t->worker,
-                    t->beside ? "has a restored copy" : "has a restored copy, and is no standby meanwhile",
+                    t->beside ? "has a restored copy" : "has a restored copy, and is not a standby meanwhile",
                     "switch, or pgquorum restore cancel");
     else
         FINDING_ADD(j, restore_unfinished, t->keeper, t->keeper[0] != 0 ? t->keeper : "no member",
-                    transition_sets_aside(t, t->keeper) ? "keeps the former data, and is no standby meanwhile"
+                    transition_sets_aside(t, t->keeper) ? "keeps the former data, and is not a standby meanwhile"
                                                         : "keeps the former data",
                     "finish, or pgquorum restore undo");
 }

@@ -231,7 +231,7 @@ static bool may_go_on(struct procedure_call *c)
     if (primary == NULL || (c->record->step[0] != '\0' && s->lock.epoch != member_count(c->data, "epoch")))
         return refuse(c, "there is no primary, or it has changed since the upgrade began");
     if (keeper(c)[0] != '\0' && (!streams(kept) || !kept->may_lead || kept->barred || !is_checked(c, kept)))
-        return lacks(c, "the keeper is no streaming standby that may become the primary");
+        return lacks(c, "the keeper is not a streaming standby that may become the primary");
     if (keeper(c)[0] != '\0' && primary->status->own_sync_names && names_need_keeper(c))
         return refuse(c, "with this synchronous_standby_names, commits would wait for the keeper; change it, or choose "
                          "another keeper");

@@ -615,7 +615,7 @@ static void tell(struct agent *a, const char *const *awaited, unsigned awaited_n
         return;
     if (strcmp(slots->told_awaited, names) != 0 && agent_holds(a))
         log_info(a->cfg.log, "consumers of replication slots wait for these standbys: %s",
-                 awaited_nr > 0 ? names : "nobody else");
+                 awaited_nr > 0 ? names : "none");
     slots->told_version = a->settings.version;
     memcpy(slots->told_awaited, names, len + 1);
     wants.nr = 0;

@@ -12,9 +12,9 @@
     {0, "s3-region", "REGION", "Its region; default us-east-1"}, \
     {0, "s3-uri-style", "STYLE", "path (default) or host"}, \
     {0, "s3-ca-file", "FILE", "The certificate authority of that server, on every host"}, \
-    {0, "s3-key-file", "FILE", "Has the access key ID; else PGQUORUM_S3_KEY has, or you are asked"}, \
-    {0, "s3-secret-file", "FILE", "Has the secret access key; else PGQUORUM_S3_SECRET has, or you are asked"}, \
-    {0, "passphrase-file", "FILE", "Has the repository's passphrase; or set PGQUORUM_BACKUP_PASSPHRASE"}
+    {0, "s3-key-file", "FILE", "Read the access key ID from FILE, instead of PGQUORUM_S3_KEY or a prompt"}, \
+    {0, "s3-secret-file", "FILE", "Read the secret key from FILE, instead of PGQUORUM_S3_SECRET or a prompt"}, \
+    {0, "passphrase-file", "FILE", "Read the passphrase from FILE, instead of PGQUORUM_BACKUP_PASSPHRASE"}
 /* clang-format on */
 
 /* Sets the keys of the section `backup` that options name. */

@@ -299,7 +299,7 @@ static int add_target(const struct cli *cli, json_t *arguments)
     if (lsn_parse(to, &value) && value != 0)
         return json_object_set_new(arguments, "lsn", json_integer((json_int_t)value));
     if (!when_us(cli, to, &value))
-        return cli_usage_error(cli, "--to: '%s' is no time like '2030-01-01 10:30+01', no LSN, and not latest.", to);
+        return cli_usage_error(cli, "--to: '%s' is not a time like '2030-01-01 10:30+01', an LSN or latest.", to);
     if (value > cli_wall_us(cli))
         return cli_error(cli, "%s is in the future; name its time zone, as in 10:30+01", copy_time_text(value, time));
     cli_say(cli, "The target is %s.", copy_time_text(value, time));
@@ -362,7 +362,7 @@ static const char *explain_place(const struct restore *r, const char *name, bool
         cli_say(r->cli, "%s stops PostgreSQL and OVERWRITES the cluster's newest data. There is NO WAY BACK.", name);
         return "overwrite";
     }
-    cli_say(r->cli, "%s overwrites its data with the copy, and is no standby until the restore ends.", name);
+    cli_say(r->cli, "%s overwrites its data with the copy, and is not a standby until the restore ends.", name);
     if (!has_primary)
         cli_say(r->cli, "There is no primary: commits that only %s has are lost, with NO WAY BACK.", name);
     else if (left == 0)
@@ -387,7 +387,7 @@ static int prepare(struct restore *r, json_t *arguments)
     if (json_object_get(json_object_get(r->cluster.state, "config"), "backup") == NULL)
         return cli_error(cli, "backups are not set up; see `pgquorum backup setup`");
     if (!may_restore(cluster_member(&r->cluster, name)))
-        return cli_error(cli, "'%s' is no member that may become the primary; name one with --member", name);
+        return cli_error(cli, "'%s' is not a member that may become the primary; name one with --member", name);
     if (in_place && has_primary && strcmp(name, last_holder(r)) == 0 && count(r, has_postgres) > 1)
         return cli_error(cli, "%s is the primary; name a standby, or add --new-directory", name);
     json_add_text(arguments, "worker", name);

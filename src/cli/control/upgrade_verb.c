@@ -99,7 +99,7 @@ static int status(struct upgrade *u)
                             : "No upgrade is in progress.");
     else if (keeper(u)[0] != '\0')
         cli_say(u->cli,
-                "The cluster runs PostgreSQL %u; %s keeps %u, and is no standby meanwhile.\n"
+                "The cluster runs PostgreSQL %u; %s keeps %u, and is not a standby meanwhile.\n"
                 "When you are sure: pgquorum upgrade finish. To go back: pgquorum upgrade rollback",
                 new_major(u), keeper(u), old_major(u));
     else
@@ -233,7 +233,7 @@ static int add_number(const struct cli *cli, const char *option, const char *key
     long value = text != NULL ? strtol(text, &end, 10) : 0;
 
     if (text != NULL && (*end != '\0' || value < 1))
-        return cli_usage_error(cli, "--%s: '%s' is no positive whole number.", option, text);
+        return cli_usage_error(cli, "--%s: '%s' is not a positive integer.", option, text);
     return text != NULL ? json_object_set_new(arguments, key, json_integer(value)) : 0;
 }
 

@@ -88,14 +88,14 @@ int init_check_callers(struct setup *s)
     listener = tcp_listen(s->ip, (unsigned)s->raft_port);
     if (listener < 0)
         return setup_fail(s, SETUP_FAILED, "cannot listen on %s: %s", address, strerror(errno));
-    setup_say(s, "Checking for %d s that no existing cluster calls %s.", LISTEN_MS / 1000, address);
+    setup_say(s, "Checking for %d s that no existing cluster contacts %s.", LISTEN_MS / 1000, address);
     called = wait_for_call(listener, caller);
     close(listener);
     if (!called)
         return 0;
     json_object_set_new(s->result, "caller", json_string(caller));
     return setup_fail(s, SETUP_UNDECIDED,
-                      "an existing cluster expects a member at %s: %s is calling it. `init` would create a second "
+                      "an existing cluster expects a member at %s: %s has contacted it. `init` would create a second "
                       "cluster, so nothing was changed. To bring this host back into that cluster, run:\n"
                       "  on a member:  sudo pgquorum token create\n"
                       "  here:         sudo pgquorum join TOKEN\n"

@@ -408,7 +408,7 @@ void refusals_print(const struct cluster *c, FILE *out)
     if (member_text(c->document, "waiting")[0] != '\0')
         fprintf(out, " %s takes no part in a cluster: %s\n", c->base, member_text(c->document, "waiting"));
     if (caller != NULL)
-        fprintf(out, " %s at %s calls the cluster, and is refused: %s\n", member_text(caller, "name"),
+        fprintf(out, " %s at %s contacts the cluster, and is refused: %s\n", member_text(caller, "name"),
                 member_text(caller, "address"), member_text(caller, "refused"));
 }
 

@@ -78,7 +78,7 @@ static bool formation_allowed(const struct formation *f, const struct founding *
         return true;
     if (alone && founding->answered[0] != 0) {
         snprintf(waiting, REASON_LEN,
-                 "not forming a cluster alone, because %.40s has called with the same secret: waiting to be admitted. "
+                 "not forming a cluster alone, because %.40s connected with the same secret: waiting to be admitted. "
                  "To form a new cluster together, name all other voters in raft.partner_addrs on every node and "
                  "restart pgquorum", founding->answered);
         return false;

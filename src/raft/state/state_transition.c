@@ -111,7 +111,7 @@ static const char *begin_refusal(const struct state *s, const struct transition_
     if (s->transition.phase != TRANSITION_NONE)
         return "another restore or upgrade has not ended";
     if (worker == NULL || worker->role == MEMBER_WITNESS)
-        return "the worker is no member with a PostgreSQL";
+        return "the worker is not a database member";
     if (change->action == TRANSITION_BEGIN && (leads || state_sync_has(s, change->worker)))
         return "the worker leads or is in the synchronous set";
     return NULL;
@@ -235,7 +235,7 @@ const char *state_transition_refusal(const struct state *s, const struct state_p
     case TRANSITION_FINISH:
         return !switched ? "the restore has not switched" : NULL;
     case TRANSITION_RETURN:
-        return switched || t->reserved != 0 ? "the worker's data is no standby's" : NULL;
+        return switched || t->reserved != 0 ? "the worker's data is not a standby's" : NULL;
     case TRANSITION_CONVERT:
         return next->id == 0 || ends ? "only a procedure in progress begins an upgrade" : convert_refusal(s, change);
     case TRANSITION_COMMIT:

@@ -161,7 +161,7 @@ static int do_rename(struct files *files, const struct file_action *a)
     struct stat st;
 
     if (lstat(a->path, &st) != 0)
-        return errno == ENOENT ? 0 : file_failed(&files->job, "look at", a->path);
+        return errno == ENOENT ? 0 : file_failed(&files->job, "inspect", a->path);
     if (directory_clear(&files->job, a->other, false) != 0)
         return files->job.err;
     (void)rmdir(a->other);

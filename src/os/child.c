@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -259,10 +260,7 @@ static void end(struct child *child)
     }
 }
 
-static void drained_cb(uv_timer_t *timer)
-{
-    end(timer->data);
-}
+static void drained_cb(uv_timer_t *timer);
 
 static void check_end(struct child *child)
 {
@@ -339,6 +337,35 @@ static void read_cb(uv_stream_t *stream, ssize_t n, const uv_buf_t *bytes)
     }
     if (pipe->is_error && pipe->text.len > ERRORS_KEPT)
         buf_consume(&pipe->text, pipe->text.len - ERRORS_KEPT);
+}
+
+void child_read_pending(uv_pipe_t *pipe, uv_alloc_cb alloc, uv_read_cb deliver)
+{
+    uv_handle_t *handle = (uv_handle_t *)pipe;
+    int fd, left;
+
+    if (uv_fileno(handle, &fd) != 0 || ioctl(fd, FIONREAD, &left) != 0)
+        return;
+    while (left > 0 && !uv_is_closing(handle)) {
+        uv_buf_t bytes;
+        ssize_t n;
+
+        alloc(handle, (size_t)left, &bytes);
+        if ((n = read(fd, bytes.base, bytes.len)) <= 0)
+            return;
+        left -= (int)n;
+        deliver((uv_stream_t *)pipe, n, &bytes);
+    }
+}
+
+static void drained_cb(uv_timer_t *timer)
+{
+    struct child *child = timer->data;
+
+    assert(child->exited && !child->inherit);
+    child_read_pending(&child->out.pipe, alloc_cb, read_cb);
+    child_read_pending(&child->errors.pipe, alloc_cb, read_cb);
+    end(child);
 }
 
 /* ---- start, cancel ---- */

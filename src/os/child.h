@@ -44,6 +44,9 @@ void child_kill(struct child *child);
 int child_pid(const struct child *child);
 /* No callback any more; the program goes on alone. */
 void child_detach(struct child *child);
+/* Delivers what is in the pipe now, without waiting. For a timer that gives the pipe up: after a stall, the loop runs
+ * its timers before it polls. */
+void child_read_pending(uv_pipe_t *pipe, uv_alloc_cb alloc, uv_read_cb deliver);
 /* Environment for a program: ours without our own and foreign secrets, plus extra. Free with
  * free(): one block. NULL when out of memory. */
 char **child_environ(const char *const *extra, bool c_locale, bool postmaster);

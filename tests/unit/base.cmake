@@ -1,5 +1,6 @@
 unit_test(test_buf core)
 unit_test(test_program os)
+unit_test(test_child os)
 unit_test(test_nearest core)
 unit_test(test_value core)
 unit_test(test_dynconf core)

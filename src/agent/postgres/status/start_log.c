@@ -12,6 +12,7 @@
 #include "agent/postgres/conf/conf_messages.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/log_tail.h"
+#include "os/child.h"
 #include "pgquorum/server_log.h"
 
 #include <fcntl.h>
@@ -35,6 +36,9 @@ struct start_log {
     struct buf text;
     char chunk[4096];
 };
+
+static void alloc_cb(uv_handle_t *handle, size_t suggested, uv_buf_t *ret);
+static void read_cb(uv_stream_t *stream, ssize_t len, const uv_buf_t *chunk);
 
 /* ---- after the postmaster has exited ---- */
 
@@ -73,6 +77,7 @@ static void drained_cb(uv_timer_t *timer)
     struct start_log *log = timer->data;
     struct job *job = log_job_new(log->pg, &log->position, false);
 
+    child_read_pending(&log->pipe, alloc_cb, read_cb);
     uv_read_stop((uv_stream_t *)&log->pipe);
     log->job = job;
     if (job != NULL)

@@ -39,7 +39,7 @@ mount -t tmpfs -o mode=755 none /var/lib
 mkdir /var/lib/pgquorum {SHARED}
 mount --bind "$shared/$name/volume" /var/lib/pgquorum
 mount --bind "$shared" {SHARED}
-for directory in /tmp /run /dev/shm; do mount -t tmpfs none $directory; done
+for directory in /run /dev/shm; do mount -t tmpfs none $directory; done
 mkdir -m 1777 /run/postgresql
 [ ! -d /etc/postgresql ] || mount -t tmpfs none /etc/postgresql
 for programs in $VERSIONS; do
@@ -47,6 +47,11 @@ for programs in $VERSIONS; do
     mount --bind "${{programs#*=}}/.." "/run/versions/${{programs%%=*}}"
 done
 [ -z "$VERSIONS" ] || mount --rbind /run/versions /usr/lib/postgresql
+mount -t tmpfs none /tmp
+for programs in $VERSIONS; do # builds from conda-forge need their own path, which may have been in /tmp
+    prefix=$(dirname "${{programs#*=}}")
+    [ -d "$prefix" ] || mount --bind --mkdir "/run/versions/${{programs%%=*}}" "$prefix"
+done
 mount -o remount,bind,ro /
 cd /
 exec "$@"

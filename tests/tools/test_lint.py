@@ -51,6 +51,13 @@ def test_new_file(project, path, text, expected):
     assert failed_checks(project) == expected
 
 
+def test_a_finding_does_not_depend_on_other_files(project):
+    (project / "first.c").write_text("void g(void);\nvoid f(void)\n{\n    g();\n}\n")
+    (project / "new.c").write_text("#include <stdarg.h>\n#include <stdio.h>\n"
+                                   "void f(int n, ...)\n{\n    va_list unended;\n    va_start(unended, n);\n}\n")
+    assert failed_checks(project) == ["clang-tidy"]
+
+
 def test_a_newer_tool_adds_no_check():
     assert (ROOT / ".clang-tidy").read_text().partition("-*,")[2].partition("WarningsAsErrors")[0].count("*") == 0
     selected = (ROOT / ".flake8").read_text().partition("select =")[2].replace(",", " ").split()

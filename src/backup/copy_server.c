@@ -9,6 +9,7 @@
 #include "pgquorum/pgconf.h"
 #include "pgquorum/utf8.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
@@ -43,6 +44,16 @@ static const char *const fixed_settings[] = {
     "logging_collector=off", "log_destination=stderr", "log_line_prefix=", "log_error_verbosity=default",
     "log_min_messages=warning", "lc_messages=C"};
 
+/* From version 15, recovery reads ahead, and would wait for segments that it never replays. It stops at a gap. */
+static void put_end_of_archive(const json_t *plan, uint64_t segment_size, struct buf *command)
+{
+    char name[WAL_NAME_LEN];
+
+    assert(segment_size != 0);
+    wal_name(0, (member_count(plan, "end_lsn") + segment_size - 1) / segment_size, segment_size, name);
+    buf_printf(command, "case %%f in *%s) exit 1;; esac; ", name + 8); /* of any timeline */
+}
+
 void server_options(const struct copy *c, const json_t *plan, const struct controldata *limits, struct options *ret)
 {
     char path[PG_PATH_LEN], lsn[LSN_LEN];
@@ -69,6 +80,7 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
     ADD_OPTION(ret, "--recovery_target_inclusive=on");
     ADD_OPTION(ret, "--recovery_target_timeline=%u", (unsigned)member_count(plan, "timeline"));
     buf_printf(&ret->words, "--restore_command=");
+    put_end_of_archive(plan, limits->control.wal_segment_size, &ret->words);
     backup_command(dirname(path_join(path, "", c->repository->config)), c->repository->stanza,
                    "--pg1-path=\"$(pwd -P)\" archive-get %f \"%p\"", &ret->words);
     ADD_OPTION(ret, "%s", "");
@@ -265,6 +277,7 @@ bool copy_replay(struct copy *c, const json_t *plan)
             return copy_fail(c, "the copy in %s has ended its recovery, and must be restored again", c->data_dir);
         if (!server_signal_recovery(c))
             return false;
+        limits.control = now.control;
         paused = start(c, plan, &limits, &r) && watch(c, plan, &r);
         if (r.log != NULL)
             fclose(r.log);

@@ -168,6 +168,20 @@ def test_targets_just_before_drop_table_and_drop_database(site):
     assert copy.sql("SELECT timeline_id FROM pg_control_checkpoint(), pg_roles WHERE rolname = 'added'") == [4]
 
 
+def test_replay_fetches_no_segment_after_the_target(site):
+    primary = site.begin()
+    target, last = primary.insert(1), primary.archive()
+    for number in 2, 3:
+        primary.insert(number)
+        primary.archive()
+
+    copy = Copy(site, "copy").pause_at(time_us=target)
+    assert copy.rows() == [1]
+    assert max(re.findall(r'restored log file "(\w{24})"', Path(copy.home, "postgresql.log").read_text())) == last
+    copy.do("promote", timeline=2, replaces=1)
+    assert copy.serve().sql("SELECT n FROM t") == [1]
+
+
 def test_a_target_inside_a_drop_is_named(site):
     primary = site.begin(before=["CREATE DATABASE other", "CREATE TABLE dropped ()"])
     session = primary.connect()

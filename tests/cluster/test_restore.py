@@ -200,12 +200,18 @@ def test_a_member_that_was_down_throughout_serves_no_discarded_rows(make_cluster
     keeper, (worker, absent) = cluster.primary(), cluster.standbys()
     absent.kill_all()
     prepare(cluster, target, "--in-place", "--member", worker.name, "--switch")
+    timeline = worker.value("select left(pg_walfile_name(pg_current_wal_lsn()), 8)")
     worker.kill_all()
+    # With the new timeline in the archive, the member could replay that instead, and rightly be healthy.
+    (archive,) = Path(cluster.repository).glob("archive/*/*-1")
+    hidden = [path.rename(Path(cluster.directory, path.name)) for path in list(archive.glob(f"{timeline}*"))]
     absent.start()
     wait_for(lambda: "discarded" in json.dumps(absent.rest("/explain")[1]), "the reason")
     for node in (absent, keeper):
         assert cluster.cli("failover", "--candidate", node.name, "--force", node=node, check=False).returncode != 0
         assert [node.status(path) for path in ("/replica", "/read-only", "/primary")] == [503] * 3
+    for path in hidden:
+        path.rename(archive / path.name)
     worker.start()
     wait_for(lambda: absent.status("/replica") == 200, "a healthy standby", 120)
     assert rows(absent) == [1, 2]

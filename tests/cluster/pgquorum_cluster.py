@@ -478,11 +478,28 @@ class Cluster:
 
         return wait_for(condition, "a healthy cluster", limit)
 
+    def wait_applied(self):
+        """Every running node has applied the Raft entries that any has. What one node shows, another may not yet."""
+        nodes = [node for node in self.nodes if node.running()]
+
+        def applied():
+            return [node.rest("/raft")[1]["applied_index"] for node in nodes]
+
+        index = max(wait_for(applied, "the applied indexes"))
+        wait_for(lambda: min(applied()) >= index, f"every node to apply entry {index}")
+
+    def wait_sync_standby(self):
+        """The synchronous standby, once every running node knows that it is."""
+        (standby,) = wait_for(lambda: [n for n in self.nodes if n.status("/sync") == 200], "a synchronous standby")
+        self.wait_applied()
+        return standby
+
     def wait_quorum(self, standbys=2):
         """That many standbys are in the synchronous set, and PostgreSQL counts the confirmations of each."""
         counted = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
         wait_for(lambda: [m["role"] for m in self.members().values()].count("quorum_standby") == standbys, "the quorum")
         wait_for(lambda: self.wait_primary().value(counted) == standbys, "PostgreSQL to use the quorum")
+        self.wait_applied()
 
     def node(self, name):
         return next(node for node in self.nodes if node.name == name)

@@ -97,7 +97,7 @@ def test_record_follows_a_value_set_while_the_agent_was_down(make_cluster):
     primary.start()
     cluster.wait_primary()
     standby.start()
-    wait_for(lambda: standby.status("/sync") == 200, "the synchronous standby")
+    assert cluster.wait_sync_standby() is standby
     dsn = primary.dsn(user="replicator", password=f"'replication {PASSWORD}'", application_name="outsider")
     with contextlib.closing(PhysicalReplicationConnection(dsn)) as receiver:
         stream = receiver.cursor()

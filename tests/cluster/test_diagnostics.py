@@ -121,6 +121,7 @@ def test_failover_to_a_lagging_quorum_standby_asks(make_cluster):
     primary = cluster.wait_healthy()
     late = cluster.standbys()[0]
     wait_for(lambda: all(node.status("/quorum") == 200 for node in cluster.standbys()), "two quorum standbys")
+    cluster.wait_applied()
     fall_behind(primary, late)
     result = cluster.cli("failover", "--candidate", late.name, input="n\n", check=False)
     assert f"Warning: {late} may lack acknowledged commits" in result.stdout

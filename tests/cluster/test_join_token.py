@@ -323,7 +323,7 @@ def test_blocked_ports(founder):
 def test_a_lost_host_is_replaced(make_cluster):
     cluster = make_cluster(dcs={"synchronous_mode": "quorum"}).start()
     lost = cluster.wait_healthy()
-    wait_for(lambda: [row["role"] for row in cluster.members().values()].count("quorum_standby") == 2, "a quorum")
+    cluster.wait_quorum()
     member = next(node for node in cluster.nodes if node is not lost)
     text = token(member, "create", "--uses=3")["token"]
     names = [node.name for node in cluster.nodes if node is not lost]

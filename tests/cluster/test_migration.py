@@ -193,7 +193,7 @@ def test_live_migration_failover_and_the_way_back(make_cluster):
             wait_archived(successor, archive)
 
             cluster.cli("slots", "wait", "cdc", "--timeout", "100")
-            wait_for(lambda: any(node.status("/sync") == 200 for node in cluster.nodes), "a synchronous standby")
+            cluster.wait_sync_standby()
             pids = [node.postmaster() for node in cluster.nodes]
             log = ServerLog(successor)
             with cluster.writers(each=False, limit=60) as writers:

@@ -53,7 +53,7 @@ def start_disconnected(make_cluster, **dcs):
     primary = cluster.wait_healthy()
     standbys = cluster.standbys()
     if dcs.get("synchronous_mode"):
-        wait_for(lambda: any(node.status("/sync") == 200 for node in standbys), "a synchronous standby")
+        cluster.wait_sync_standby()
     primary.sql("create table t (a int)")
     cluster.wait_caught_up()
     frozen = [pid for node in standbys for pid in node.backends("walreceiver")]

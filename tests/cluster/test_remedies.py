@@ -75,7 +75,7 @@ def test_lag_limit(shared):
 def test_synchronous_standby_is_gone_too(make_cluster):
     cluster = make_cluster(dcs={"synchronous_mode": "on"}).start()
     primary = cluster.wait_healthy()
-    (synchronous,) = wait_for(lambda: [node for node in cluster.nodes if node.status("/sync") == 200], "the set")
+    synchronous = cluster.wait_sync_standby()
     (other,) = set(cluster.nodes) - {primary, synchronous}
     wait_for(lambda: primary.status("/may-stop") == 200, "the set to settle")
     freeze(primary.pids)

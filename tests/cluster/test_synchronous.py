@@ -64,7 +64,9 @@ def wait_standbys(cluster, count, quorum=0):
             raise ValueError(f"leader {leader}, set {found}")
         return [cluster.node(name) for name in found[1]]
 
-    return wait_for(condition, f"{count} synchronous standbys, quorum {quorum}", 60)
+    standbys = wait_for(condition, f"{count} synchronous standbys, quorum {quorum}", 60)
+    cluster.wait_applied()
+    return standbys
 
 
 def test_mode_on(sync):

@@ -22,6 +22,7 @@ def test_events(make_cluster):
     cluster.start()
     former = cluster.wait_healthy()
     wait_for(lambda: "Sync Standby" in cluster.cli("list").stdout, "a synchronous standby")
+    cluster.wait_applied()
     cluster.cli("switchover", "--force")
     primary = cluster.wait_healthy()
     assert primary is not former

@@ -15,8 +15,8 @@ def start(make_cluster, **dcs):
     primary = cluster.wait_healthy()
     standbys = cluster.standbys()
     if dcs.get("synchronous_mode"):
-        first = wait_for(lambda: [node for node in standbys if node.status("/sync") == 200], "a synchronous standby")
-        standbys.sort(key=lambda node: node not in first)
+        first = cluster.wait_sync_standby()
+        standbys.sort(key=lambda node: node is not first)
     primary.sql("create table t as select 'first' as word")
     cluster.wait_caught_up()
     return cluster, primary, *standbys

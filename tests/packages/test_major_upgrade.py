@@ -48,7 +48,8 @@ def upgrade_and_purge(hosts):
     reboot(hosts)
     primary = wait_settled(hosts)
     wait_everywhere(hosts, VERSION, "17")
-    everywhere(hosts, "sudo pgquorum validate-config /etc/pgquorum/pgquorum.yml && sudo pgquorum restart-agent")
+    for host in hosts:  # in turn, so that the primary keeps its majority
+        host.run("sudo pgquorum validate-config /etc/pgquorum/pgquorum.yml && sudo pgquorum restart-agent")
     wait_for(lambda: primary.succeeds("sudo pgquorum doctor"), "nothing to be wrong")
     return wait_settled(hosts)
 

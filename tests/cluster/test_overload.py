@@ -67,11 +67,14 @@ def max_connections(stack, node):
 
     def takes_its_slot():
         own.execute("select pg_terminate_backend(pid) from pg_stat_activity where application_name ~ '^pgquorum'")
-        with contextlib.suppress(psycopg2.OperationalError):
+        own.execute("select count(*) from pg_stat_activity where application_name ~ '^pgquorum'")
+        if own.fetchone()[0]:
+            return False
+        try:
             while True:
                 stack.callback(node.connect().close)
-        own.execute("select count(*) = 0 from pg_stat_activity where application_name ~ '^pgquorum'")
-        return own.fetchone()[0]
+        except psycopg2.OperationalError as error:
+            return "too many clients" in str(error)  # a timeout leaves slots free
 
     own = stack.enter_context(contextlib.closing(node.connect())).cursor()
     frozen = node.freeze_agent()

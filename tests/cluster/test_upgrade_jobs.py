@@ -145,9 +145,9 @@ def test_write_during_pg_upgrade_cancels(site):
     primary, standby = site.primary, site.standby("standby")
     site.pause(standby)
     site.intercept("pg_dumpall", f"psql -h {primary.work} -p 50432 -U postgres -c 'INSERT INTO public.t VALUES (0)'")
-    jobs = [primary.convert(standby), standby.receive()]
-    assert "was written while pg_upgrade ran" in jobs[0].outcome()["error"]
-    assert "connection with primary has failed" in jobs[1].outcome()["error"]
+    receiver = standby.receive().wait_progress("waiting for the bundle")
+    assert "was written while pg_upgrade ran" in primary.convert(standby).outcome()["error"]
+    assert "connection with primary has failed" in receiver.outcome()["error"]
     primary.cancel().start()
     standby.cancel().start()
     wait_for(lambda: standby.sql("SELECT count(*) FROM t") == [1001], "the standby to stream")
@@ -271,8 +271,13 @@ def test_full_disk(site, who):
         size = (disk.f_blocks - disk.f_bfree) * disk.f_frsize + (64 << 10 if who == "primary" else 2 << 20)
         subprocess.run(["mount", "-o", f"remount,size={size}", full.root], check=True)
         jobs = {"standby": hosts["standby"].receive(), "keeper": hosts["keeper"].receive(keep=True)}
-        jobs["primary"] = site.primary.convert(hosts["standby"], hosts["keeper"])
-        outcomes = {name: job.outcome() for name, job in jobs.items()}
+        outcomes = {"primary": site.primary.convert(hosts["standby"], hosts["keeper"]).outcome()}
+        for name, job in jobs.items():
+            if who == "primary":  # it may have failed before it connected, so the agent cancels the receiver's job
+                kill(hosts[name].pids)
+                job.process.communicate()
+            else:
+                outcomes[name] = job.outcome()
         assert ("pg_upgrade has failed" if who == "primary" else "No space left") in outcomes[who]["error"]
         assert who == "primary" or list(outcomes["primary"]["result"]["unsent"]) == [who]
         for host in hosts.values():

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import select
 import shutil
 import subprocess
 from pathlib import Path
@@ -53,6 +54,11 @@ class Job:
         self.process.stdin.write(json.dumps(given))
         self.process.stdin.close()
         self.process.stdin = None
+
+    def wait_progress(self, text):
+        output = self.process.stdout.fileno()
+        wait_for(lambda: select.select([output], [], [], 0)[0] and text.encode() in os.read(output, 4096), text)
+        return self
 
     def outcome(self):
         return json.loads(self.process.communicate(timeout=120 * PATIENCE)[0].splitlines()[-1])

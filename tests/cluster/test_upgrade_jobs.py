@@ -56,8 +56,8 @@ def test_standby_and_keeper_build_from_their_own_files(make_site, old, new):
     site.pause(standby, keeper)
     own = {fork: (standby.data / f"{table}{fork}").stat().st_ino for fork in ("", "_fsm", "_vm")}
 
-    jobs = [primary.convert(standby, keeper), standby.receive(), keeper.receive(keep=True)]
-    made, *received = [job.result() for job in jobs]
+    jobs = [standby.receive(), keeper.receive(keep=True), primary.convert(standby, keeper)]
+    *received, made = [job.result() for job in jobs]
     assert made["unsent"] == {} and [result["digest"] for result in received] == [made["digest"]] * 2
     assert not list(primary.work.glob("*.sh"))
     assert (keeper.work / "bundle").stat().st_size < 40 << 20 and not (keeper.work / "data").exists()
@@ -94,7 +94,7 @@ def test_table_with_several_segments(site):
     )
     assert site.primary.sql("SELECT pg_relation_size('big')")[0] > 1 << 30
     site.pause(standby)
-    made, _ = [job.result() for job in (site.primary.convert(standby), standby.receive())]
+    _, made = [job.result() for job in (standby.receive(), site.primary.convert(standby))]
     assert standby.conclude(made["system_id"]).start().sql("SELECT count(DISTINCT n) FROM big") == [132000]
 
 
@@ -133,11 +133,11 @@ def test_stale_and_short_standbys_are_excluded(site):
     site.pause(short, good)
     os.truncate(short.data / table, (short.data / table).stat().st_size - 8192)
     os.truncate(good.data / table, (good.data / table).stat().st_size + 8192)  # an unused page is no damage
-    jobs = [primary.convert(stale, short, good), stale.receive(), short.receive(), good.receive()]
-    assert "the latest checkpoint is at" in jobs[1].outcome()["error"]
-    assert f"{table} has data up to byte" in jobs[2].outcome()["error"]
-    made = jobs[0].result()
-    assert "stale" in made["unsent"] and jobs[3].result()["digest"] == made["digest"]
+    jobs = [stale.receive(), short.receive(), good.receive(), primary.convert(stale, short, good)]
+    assert "the latest checkpoint is at" in jobs[0].outcome()["error"]
+    assert f"{table} has data up to byte" in jobs[1].outcome()["error"]
+    made = jobs[3].result()
+    assert "stale" in made["unsent"] and jobs[2].result()["digest"] == made["digest"]
     assert [host.conclude(made["system_id"]).major for host in (stale, short, good)] == [15, 15, 17]
 
 
@@ -145,7 +145,7 @@ def test_write_during_pg_upgrade_cancels(site):
     primary, standby = site.primary, site.standby("standby")
     site.pause(standby)
     site.intercept("pg_dumpall", f"psql -h {primary.work} -p 50432 -U postgres -c 'INSERT INTO public.t VALUES (0)'")
-    receiver = standby.receive().wait_progress("waiting for the bundle")
+    receiver = standby.receive()
     assert "was written while pg_upgrade ran" in primary.convert(standby).outcome()["error"]
     assert "connection with primary has failed" in receiver.outcome()["error"]
     primary.cancel().start()
@@ -238,8 +238,8 @@ def test_logical_slots(make_site):
 def test_damaged_bundle_and_wrong_secret(site):
     keeper, stranger = site.standby("keeper"), site.standby("stranger")
     site.pause(keeper, stranger)
-    jobs = [site.primary.convert(keeper, stranger), keeper.receive(keep=True), stranger.receive(password="other")]
-    made, _ = jobs[0].result(), jobs[1].result()
+    jobs = [keeper.receive(keep=True), stranger.receive(password="other"), site.primary.convert(keeper, stranger)]
+    made, _ = jobs[2].result(), jobs[0].result()
     assert list(made["unsent"]) == ["stranger"] and not (stranger.work / "data/global").exists()
     stranger.cancel()
 
@@ -272,12 +272,11 @@ def test_full_disk(site, who):
         subprocess.run(["mount", "-o", f"remount,size={size}", full.root], check=True)
         jobs = {"standby": hosts["standby"].receive(), "keeper": hosts["keeper"].receive(keep=True)}
         outcomes = {"primary": site.primary.convert(hosts["standby"], hosts["keeper"]).outcome()}
-        for name, job in jobs.items():
-            if who == "primary":  # it may have failed before it connected, so the agent cancels the receiver's job
-                kill(hosts[name].pids)
-                job.process.communicate()
-            else:
-                outcomes[name] = job.outcome()
+        if who == "primary":  # it may have failed before it connected, so the agents cancel the receivers' jobs
+            for job in jobs.values():
+                job.cancel()
+        else:
+            outcomes |= {name: job.outcome() for name, job in jobs.items()}
         assert ("pg_upgrade has failed" if who == "primary" else "No space left") in outcomes[who]["error"]
         assert who == "primary" or list(outcomes["primary"]["result"]["unsent"]) == [who]
         for host in hosts.values():

@@ -26,7 +26,7 @@ def write(path, text, append=False):
 
 class Job:
     def __init__(self, host, kind, arguments, password):
-        site = host.site
+        site, self.host, self.output = host.site, host, b""
         write(host.root / f"postgresql-{site.new}-programs", f"{site.bin[site.old]}\n{site.bin[site.new]}\n")
         given = {
             "name": host.name,
@@ -46,22 +46,37 @@ class Job:
             [site.driver, "job", kind, host.address, password],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            text=True,
             cwd=host.root,
             env=environment(),
             **popen_user(),
         )
-        self.process.stdin.write(json.dumps(given))
+        self.process.stdin.write(json.dumps(given).encode())
         self.process.stdin.close()
         self.process.stdin = None
 
     def wait_progress(self, text):
-        output = self.process.stdout.fileno()
-        wait_for(lambda: select.select([output], [], [], 0)[0] and text.encode() in os.read(output, 4096), text)
+        """Also returns if the job ends without reporting it."""
+        pipe = self.process.stdout.fileno()
+
+        def reported_or_ended():
+            if not select.select([pipe], [], [], 0)[0]:
+                return False
+            self.output += (chunk := os.read(pipe, 4096))
+            return not chunk or text.encode() in self.output
+
+        wait_for(reported_or_ended, text, limit=120)
         return self
 
+    def wait(self):
+        self.output += self.process.communicate(timeout=120 * PATIENCE)[0]
+
+    def cancel(self):
+        kill(self.host.pids)
+        self.wait()
+
     def outcome(self):
-        return json.loads(self.process.communicate(timeout=120 * PATIENCE)[0].splitlines()[-1])
+        self.wait()
+        return json.loads(self.output.splitlines()[-1])
 
     def result(self):
         outcome = self.outcome()
@@ -129,7 +144,8 @@ class Host:
         return self.job("convert", user="postgres", receivers=[host.name for host in receivers], **arguments)
 
     def receive(self, **arguments):
-        return self.job("receive", sender="primary", **arguments)
+        """Call it before `convert`: the primary leaves out a receiver that is late."""
+        return self.job("receive", sender="primary", **arguments).wait_progress("waiting for the bundle")
 
     def conclude(self, system_id):
         """What the agent does once the log has the outcome."""

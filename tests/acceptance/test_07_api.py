@@ -68,7 +68,9 @@ def test_7_5_pause_with_two_nodes(batman):
     (n0,) = batman.nodes
     n1 = batman.join("postgres-1")
     replicates(n0, n1, 20, "t7_5a")
-    batman.order("pause", "batman", node=n0)
+    # A new standby is started even in pause, until its agent has seen it run.
+    wait_for(lambda: batman.member(n1)["state"] == "running", "n1's agent to see it run")
+    batman.order("pause", "--wait", "batman", node=n0)
     run([f"{bin_dir()}/pg_ctl", "stop", "-D", n1.data, "-m", "immediate"])
     within(10, lambda: n1.status("/replica") == 503, "n1 is no replica")
     within(10, lambda: batman.member(n1)["state"] == "crashed", "n1 is down, says why, and stays so")

@@ -20,6 +20,7 @@ CONTENTS = {
 HELD = """#!/bin/sh
 case " $* " in *" -V "* | *" --version "* | *" --analyze "* | *" --freeze "*) exec {program} "$@" ;; esac
 while [ -e "$0.hold" ]; do touch "$0.reached"; sleep 0.05; done
+[ -e "$0.fail" ] && case "$*" in $(cat "$0.fail")) echo "error: made to fail" >&2; exit 1 ;; esac
 exec {program} "$@"
 """
 
@@ -71,7 +72,7 @@ def record(cluster, node=None):
 
 
 class HeldPrograms:
-    """The new version's programs in a directory of their own, where some can be held up before they start."""
+    """The new version's programs in a directory of their own, where some can be held up or made to fail."""
 
     def __init__(self, cluster, major):
         self.cluster, self.major = cluster, major
@@ -79,7 +80,7 @@ class HeldPrograms:
         cluster.make_directory(str(self.directory))
         for program in Path(programs_of(major)).iterdir():
             own = self.directory / program.name
-            if program.name not in ("pg_restore", "vacuumdb"):
+            if program.name not in ("pg_resetwal", "pg_restore", "vacuumdb"):
                 own.symlink_to(program)
                 continue
             own.write_text(HELD.format(program=program))
@@ -91,13 +92,20 @@ class HeldPrograms:
     def wait_held(self, name):
         wait_for((self.directory / f"{name}.reached").exists, f"the start of {name}", 120)
 
+    def fail(self, name, pattern):
+        """The program fails when its arguments match that shell pattern."""
+        (self.directory / f"{name}.fail").write_text(pattern)
+
     def release(self):
-        for path in [*self.directory.glob("*.hold"), *self.directory.glob("*.reached")]:
+        for path in [path for mark in ("hold", "reached", "fail") for path in self.directory.glob(f"*.{mark}")]:
             path.unlink()
 
     def start(self, *options, node=None):
         words = "--to", str(self.major), "--bin-dir", str(self.directory), *options
         return upgrade_in_background(self.cluster, node or member(self.cluster), *words)
+
+    def resume(self, name):
+        (self.directory / f"{name}.hold").unlink()
 
     def convert_until(self, name, *options, node=None):
         """Starts the command, and confirms it. Returns its process once that program is held up."""

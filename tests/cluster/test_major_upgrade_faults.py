@@ -83,6 +83,32 @@ def test_each_loss_in_the_conversion_returns_to_the_old_version(cluster):
         cluster.verify(writers)
 
 
+def test_a_failure_of_pg_upgrade_returns_to_the_old_version(cluster):
+    """It runs `pg_resetwal -o` after it has linked the files and renamed the old version's pg_control."""
+    expected, programs = fill(cluster), HeldPrograms(cluster, 17)
+    with cluster.writers(each=False) as writers:
+        for program, pattern in (("pg_restore", "*"), ("pg_resetwal", "-o*")):
+            primary = wait_settled(cluster)
+            writers.wait_writes()
+            command = programs.convert_until("pg_restore", "--max-pause", "600")
+            programs.fail(program, pattern)
+            programs.resume("pg_restore")
+            wait_ended(cluster, command, "failed")
+            output = command.stdout.read()
+            assert command.returncode == 1 and "made to fail" in output, output
+            programs.release()
+            writers.wait_writes()
+            assert assert_version(cluster, 15) is primary, program
+            assert_rows(cluster.nodes, writers)
+            assert [contents(node) for node in cluster.nodes] == [expected] * 3, program
+            assert primary.value("select count(*) from scratch") == 100, "an unlogged table"
+        wait_settled(cluster)
+        upgrade(cluster, *to(17), "--yes")
+        upgrade(cluster, "finish", "--yes")
+        assert contents(assert_version(cluster, 17)) == expected
+        cluster.verify(writers)
+
+
 @pytest.mark.parametrize("moment", ["commit", "first write"])
 def test_the_primary_is_lost_right_after_the_commit(cluster, moment):
     primary, standby, keeper = cluster.nodes

@@ -141,6 +141,18 @@ def test_stale_and_short_standbys_are_excluded(site):
     assert [host.conclude(made["system_id"]).major for host in (stale, short, good)] == [15, 15, 17]
 
 
+def test_late_receiver_is_left_out_and_keeps_its_data(site):
+    primary, prompt, late = site.primary, site.standby("prompt"), site.standby("late")
+    contents = primary.sql(CONTENTS)
+    site.pause(prompt, late)
+    receiver = prompt.receive()
+    made = primary.convert(late, prompt).result()
+    assert list(made["unsent"]) == ["late"] and receiver.result()["digest"] == made["digest"]
+    late.receive().cancel()
+    assert late.cancel().start().sql(CONTENTS) == contents
+    assert prompt.conclude(made["system_id"]).start().sql(CONTENTS) == contents
+
+
 def test_write_during_pg_upgrade_cancels(site):
     primary, standby = site.primary, site.standby("standby")
     site.pause(standby)

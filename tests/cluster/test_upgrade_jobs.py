@@ -148,7 +148,9 @@ def test_late_receiver_is_left_out_and_keeps_its_data(site):
     receiver = prompt.receive()
     made = primary.convert(late, prompt).result()
     assert list(made["unsent"]) == ["late"] and receiver.result()["digest"] == made["digest"]
-    late.receive().cancel()
+    waiting = late.receive()
+    assert b"waiting for the bundle" in waiting.output
+    waiting.cancel()
     assert late.cancel().start().sql(CONTENTS) == contents
     assert prompt.conclude(made["system_id"]).start().sql(CONTENTS) == contents
 

@@ -168,10 +168,9 @@ def test_host_that_stays_away(make_cluster):
     cluster = init_cluster(make_cluster)
     leader, (first, second) = cluster.primary(), cluster.standbys()
     before = postmasters(cluster)
-    with terminal(first, *ROLLING) as process:
-        with held_up(first):
-            assert any(line.startswith("Step 1") for line in process.stdout)
-            first.kill_all()
+    with held_up(first), terminal(first, *ROLLING) as process:
+        assert any(line.startswith("Step 1") for line in process.stdout)
+        first.kill_all()
         text = process.stdout.read()
         assert process.wait() == 1 and f"Failed: member {first.name} is not ready: it does not answer" in text, text
     assert (leader.postmaster(), second.postmaster()) == (before[leader], before[second])

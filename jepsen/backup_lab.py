@@ -4,11 +4,11 @@ import os
 import shutil
 from typing import Any
 
-import namespaces
 from backup_tools import REPOSITORY
-from lab import Host, Lab, as_user
-from pgquorum_cluster import merge
-from processes import environment
+from hosts import Host, Lab, as_user
+from lab.backends import namespaces
+from lab.cluster import merge
+from lab.processes import environment
 
 UP, SLOW, DOWN = "up", "slow", "down"
 SEGMENT_BYTES = 1 << 20

@@ -10,8 +10,8 @@ from typing import Any
 import restore
 from backup_lab import DOWN, SEGMENT_BYTES, SLOW
 from fault_backup import CHANGES
-from plain_postgres import PlainPostgres, bin_dir
-from processes import Timeout, environment, run, wait_for
+from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.processes import Timeout, environment, run, wait_for
 from workloads import Workload
 
 DRAIN_LIMIT = 60  # seconds in which no missing file reaches the archive

@@ -5,11 +5,11 @@ import os
 import re
 from typing import Any
 
-import namespaces
-import pgbackrest
-from pgquorum_cluster import ROOT
-from plain_postgres import bin_dir
-from processes import environment, run
+from lab.backends import namespaces
+from lab.cluster import ROOT
+from lab.features import pgbackrest
+from lab.plain_postgres import bin_dir
+from lab.processes import environment, run
 
 REPOSITORY = os.path.join(namespaces.STORE, "repository")
 

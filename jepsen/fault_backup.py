@@ -3,11 +3,11 @@
 import signal
 from contextlib import suppress
 
-import processes
 from backup_lab import DOWN, SLOW, UP
 from fault_drill import FAILOVER_LIMIT, FailoverDrill
 from fault_network import both_ways
-from processes import Timeout, wait_for
+from lab import processes
+from lab.processes import Timeout, wait_for
 
 OUTAGE_LIMIT = 15  # seconds for which the previous fault's archive outage can outlast it
 HEALTH_LIMIT = 120

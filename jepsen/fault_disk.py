@@ -2,8 +2,8 @@
 
 import os
 
-import namespaces
 from fault import Fault
+from lab.backends import namespaces
 
 
 class Disk(Fault):

@@ -4,7 +4,7 @@ import time
 from contextlib import suppress
 
 from fault_network import Partition, both_ways
-from processes import Timeout, wait_for
+from lab.processes import Timeout, wait_for
 
 SETTLE_LIMIT, FAILOVER_LIMIT = 30, 90  # seconds
 

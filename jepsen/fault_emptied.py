@@ -9,7 +9,7 @@ import time
 
 from fault import Fault
 from fault_network import both_ways
-from processes import freeze, wait_for
+from lab.processes import freeze, wait_for
 
 SILENCE = 2.0  # seconds; a silent standby stays in the synchronous set at least that long (docs/replication.md)
 WRITE = "set synchronous_commit = local; select pg_logical_emit_message(true, 'jepsen', '')::text"

@@ -6,10 +6,10 @@ import subprocess
 import threading
 import time
 
-import processes
-from checkers import Thaw
 from fault import Fault
 from fault_network import both_ways
+from lab import processes
+from lab.checkers import Thaw
 
 
 class Kill(Fault):

@@ -4,7 +4,7 @@ import random
 from concurrent.futures import ThreadPoolExecutor
 
 from fault import Fault
-from lab import TTL_MAX
+from hosts import TTL_MAX
 
 
 class Order(Fault):

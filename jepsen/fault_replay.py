@@ -6,8 +6,8 @@ from contextlib import suppress
 
 import psycopg2
 
-import processes
 from fault import Fault
+from lab import processes
 
 POSITIONS = "select pg_last_wal_receive_lsn() - '0/0', pg_last_wal_replay_lsn() - '0/0' where pg_is_in_recovery()"
 

@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import psycopg2
 
-import processes
 from fault import Fault
 from fault_replay import replay_stands_still
+from lab import processes
 
 FAILOVER = "failovers while the former primary ran unfenced"
 HELD_FAILOVER = "of those failovers with replay held"

@@ -12,13 +12,13 @@ import time
 from contextlib import closing
 from functools import partial
 
-import processes
 from fault import Fault
 from fault_emptied import SILENCE
 from fault_orders import Switchover
 from fault_replay import Paused
-from plain_postgres import bin_dir
-from processes import wait_for
+from lab import processes
+from lab.plain_postgres import bin_dir
+from lab.processes import wait_for
 
 ROLES = ("primary", "successor", "standby")
 SEGMENT = 16 << 20  # bytes

@@ -12,11 +12,11 @@ from contextlib import closing, suppress
 
 import yaml
 
-import processes
-from lab import Host, Lab
-from pgquorum_cluster import PASSWORD
-from plain_postgres import bin_dir
-from processes import wait_for
+from hosts import Host, Lab
+from lab import processes
+from lab.cluster import PASSWORD
+from lab.plain_postgres import bin_dir
+from lab.processes import wait_for
 from production_credentials import cheap_verifier
 from production_operator import Operator
 

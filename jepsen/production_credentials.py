@@ -5,8 +5,8 @@ import hashlib
 import hmac
 import os
 
-import processes
-from lab import CLOCK_LIBRARY
+from hosts import CLOCK_LIBRARY
+from lab import processes
 
 
 class Authority:

@@ -11,10 +11,10 @@ from typing import Any
 import yaml
 
 import production_settings
-from lab import Host, Lab
-from pgquorum_cluster import PASSWORD, ROOT, merge
-from plain_postgres import bin_dir, major
-from processes import wait_for
+from hosts import Host, Lab
+from lab.cluster import PASSWORD, ROOT, merge
+from lab.plain_postgres import bin_dir, major
+from lab.processes import wait_for
 from production_credentials import Authority, cheap_verifier
 from production_operator import Operator
 

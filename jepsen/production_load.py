@@ -9,9 +9,9 @@ from typing import Any, Callable
 
 import psycopg2
 
-import namespaces
 from history import Op
-from processes import Timeout, wait_for
+from lab.backends import namespaces
+from lab.processes import Timeout, wait_for
 from production_lab import POOL_ROLE
 from sessions import Session
 from workloads import Client, Workload

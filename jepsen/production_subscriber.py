@@ -5,8 +5,8 @@ from contextlib import closing, suppress
 from typing import Any
 
 import subscription
-from plain_postgres import PlainPostgres
-from processes import Timeout, wait_for
+from lab.plain_postgres import PlainPostgres
+from lab.processes import Timeout, wait_for
 from workloads import Workload, slot_gaps
 
 # The apply worker evaluates the defaults. There is no key, so that a row delivered twice shows.

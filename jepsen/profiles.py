@@ -8,10 +8,10 @@ import workloads
 from backup_lab import BackupLab
 from backup_restore import Restore
 from backup_tools import PgBackRest, PlainCommand
+from hosts import Lab
 from init_database import Database
 from init_lab import InitLab
 from init_plan import make_rounds
-from lab import Lab
 from nemesis import FAULTS, INIT_FAULTS, PRODUCTION_FAULTS
 from production_lab import ProductionLab
 from production_load import ARCHIVE, Archive, Connections, Readers

@@ -2,13 +2,13 @@
 
 from contextlib import closing
 
-import processes
 import vip
 from edn import Keyword
 from history import OK, Op
-from lab import Host, Lab
-from pgquorum_cluster import merge
-from processes import wait_for
+from hosts import Host, Lab
+from lab import processes
+from lab.cluster import merge
+from lab.processes import wait_for
 from workloads import Client, Workload
 
 ADDRESS = f"{Lab.prefix}100"

@@ -12,16 +12,16 @@ from dataclasses import replace
 import psycopg2
 
 import append
-import checkers
 import ids
 import loss
 import register
 import slot
 from edn import Keyword, Set
 from history import FAIL, OK, UNKNOWN, Op
-from processes import wait_for
+from lab import checkers
+from lab.features.slot_consumer import Consumer
+from lab.processes import wait_for
 from sessions import Session
-from slot_consumer import Consumer
 
 KEYS = 10000  # rows there from the beginning; a run of hours needs fewer
 APPEND, READ = Keyword("append"), Keyword("r")

@@ -1,15 +1,11 @@
 """Scenarios of one file follow each other: when one fails, those behind it in the file are not tried. At the end the times
 that were seen stand beside the limits of the reference."""
 
-import os
-import sys
 
 import pytest
 
-sys.path.insert(0, os.path.join(os.path.dirname(__file__), "..", "cluster"))
-
-import reference  # noqa: E402  (needs the path)
-from pgquorum_cluster import Cluster  # noqa: E402
+import reference
+from lab.cluster import Cluster
 
 FAILED = pytest.StashKey[str]()
 

@@ -10,9 +10,9 @@ import ssl
 import subprocess
 import time
 
-from pgquorum_cluster import PASSWORD, Cluster, Node, merge
-from plain_postgres import temporary_directory
-from processes import environment, popen_user, run_user, wait_for
+from lab.cluster import PASSWORD, Cluster, Node, merge
+from lab.plain_postgres import temporary_directory
+from lab.processes import environment, popen_user, run_user, wait_for
 
 times = []  # (scenario, what, seconds, limit)
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pgquorum_cluster import merge
-from processes import wait_for
+from lab.cluster import merge
+from lab.processes import wait_for
 from reference import Scoped, replicates, within
 
 

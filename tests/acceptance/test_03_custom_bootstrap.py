@@ -2,10 +2,10 @@
 
 import os
 
-from plain_postgres import bin_dir
-from processes import run, wait_for
+from lab.features.scripts import script
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
 from reference import Scoped, within
-from test_custom_bootstrap import script
 
 
 def passwords(node):

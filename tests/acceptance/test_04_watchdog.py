@@ -4,10 +4,10 @@ import time
 
 import pytest
 
-import processes
-from processes import wait_for
+from lab import processes
+from lab.features.watchdog import Fifo
+from lab.processes import wait_for
 from reference import Scoped, replicates, within
-from test_watchdog import Fifo
 
 
 @pytest.fixture(scope="module")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from processes import wait_for
+from lab.processes import wait_for
 from reference import Scoped, within
 
 

@@ -4,8 +4,8 @@ import datetime
 
 import pytest
 
-from plain_postgres import bin_dir
-from processes import run, wait_for
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
 from reference import Scoped, replicates, within
 
 

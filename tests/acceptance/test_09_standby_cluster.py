@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from plain_postgres import bin_dir
-from processes import run, wait_for
+from lab.features.scripts import script
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
 from reference import Scoped, replicates, within
-from test_custom_bootstrap import script
 
 LOGICAL = {"test_logical": {"type": "logical", "database": "postgres", "plugin": "test_decoding"}}
 

@@ -7,11 +7,11 @@ import sys
 import tempfile
 
 HERE = os.path.dirname(os.path.realpath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
+sys.path.insert(0, os.path.join(HERE, ".."))
 # pylint: disable=wrong-import-position
-from findings import wait_settled  # noqa: E402
-from pgquorum_cluster import Cluster  # noqa: E402
-from test_lowered_ttl import wait_ttl  # noqa: E402
+from lab.cluster import Cluster  # noqa: E402
+from lab.features.configuration import wait_ttl  # noqa: E402
+from lab.host import wait_settled  # noqa: E402
 
 
 def usual_cluster(**options):

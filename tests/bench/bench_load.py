@@ -4,8 +4,8 @@ import contextlib
 import subprocess
 import time
 
-from plain_postgres import bin_dir
-from processes import environment
+from lab.plain_postgres import bin_dir
+from lab.processes import environment
 
 SHARED_BUFFERS = "1GB"
 WARM_UP_S = 5

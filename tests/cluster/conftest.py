@@ -4,13 +4,15 @@ and `durable` are healthy three-node clusters."""
 import pytest
 
 import gate
-import isolation
-from pgquorum_cluster import Cluster
+from lab import isolation
+from lab.cluster import Cluster
 
 
 def pytest_configure(config):
     config.pluginmanager.register(isolation)
     config.pluginmanager.register(gate)
+    for fixtures in ("backends.debian", "features.dashboard", "features.releases"):
+        config.pluginmanager.import_plugin(f"lab.{fixtures}")
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -2,7 +2,7 @@
 and finding codes. stored/names.txt lists those that were released. To add the names of a new release, run this in
 its tree:
 
-    /usr/bin/python3 tests/cluster/released_names.py VERSION >>tests/cluster/stored/names.txt
+    PYTHONPATH=tests /usr/bin/python3 tests/cluster/released_names.py VERSION >>tests/cluster/stored/names.txt
 """
 
 import re
@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from pgquorum_cluster import BINARY, ROOT
+from lab.cluster import BINARY, ROOT
 
 LIST = Path(__file__).parent / "stored" / "names.txt"
 

@@ -1,7 +1,8 @@
 """The names in a procedure's record: its kind, steps, requests and JSON keys. A record outlives a package upgrade, so
 stored/procedures.txt lists those that were released. To add the names of a new release, run this in its tree:
 
-    /usr/bin/python3 tests/cluster/released_procedures.py VERSION >>tests/cluster/stored/procedures.txt
+    PYTHONPATH=tests /usr/bin/python3 tests/cluster/released_procedures.py VERSION \\
+        >>tests/cluster/stored/procedures.txt
 
 One word can be a step, a key and a job's argument, so each is recognized by the code around it. When that code changes
 its form, change PLACES, and not the list.
@@ -11,7 +12,7 @@ import re
 import sys
 from pathlib import Path
 
-from pgquorum_cluster import ROOT
+from lab.cluster import ROOT
 
 LIST = Path(__file__).parent / "stored" / "procedures.txt"
 KINDS = "src/agent/procedures"

@@ -2,7 +2,7 @@
 later log entries), a `raft backup` file, and the release's own answers to GET /state, since 0.2.0 to `token list`, and
 since 0.3.0 to GET /procedures. Never rewrite an archive. To add one for a new release:
 
-    PGQUORUM_BINARY=PROGRAM /usr/bin/python3 tests/cluster/stored_release.py COMMIT
+    PYTHONPATH=tests PGQUORUM_BINARY=PROGRAM /usr/bin/python3 tests/cluster/stored_release.py COMMIT
 """
 
 import json
@@ -10,11 +10,11 @@ import sys
 import tarfile
 from pathlib import Path
 
-import isolation
-from pgquorum_cluster import Cluster
-from processes import wait_for
-from test_join_token import Host, token
-from test_lowered_ttl import wait_ttl
+from lab import isolation
+from lab.cluster import Cluster
+from lab.features.configuration import wait_ttl
+from lab.host import Host, token
+from lab.processes import wait_for
 
 STORED = Path(__file__).parent / "stored"
 ANSWERS = ("state.json", "tokens.json", "procedures.json")

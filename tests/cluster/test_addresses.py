@@ -3,8 +3,8 @@
 import socket
 import threading
 
-from ports import free_ports
-from processes import wait_for
+from lab.ports import free_ports
+from lab.processes import wait_for
 
 
 def addresses(node):

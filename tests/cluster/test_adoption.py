@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from psycopg2.extras import PhysicalReplicationConnection
 
-from pgquorum_cluster import PASSWORD
-from plain_postgres import PlainPostgres
-from processes import wait_for
+from lab.cluster import PASSWORD
+from lab.plain_postgres import PlainPostgres
+from lab.processes import wait_for
 
 
 def running_pair(cluster, names):

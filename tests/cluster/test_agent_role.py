@@ -6,9 +6,9 @@ import signal
 import psycopg2
 import pytest
 
-from findings import InitHost, in_api, init_cluster, wait_settled
-from processes import wait_for
-from test_join_token import token
+from lab.features.findings import in_api
+from lab.host import InitHost, init_cluster, token, wait_settled
+from lab.processes import wait_for
 
 
 def test_failover_rewind_and_join_after_a_new_password_for_postgres(make_cluster):

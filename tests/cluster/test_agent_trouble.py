@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-import processes
-from findings import gone_everywhere, seen_everywhere
-from plain_postgres import bin_dir
-from processes import run, wait_for
+from lab import processes
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
 
 DCS = {"storage_timeout": 2, "primary_hang_timeout": 2, "synchronous_mode": "quorum"}
 WATCH_SECONDS = 7  # both timeouts, and the probes' intervals

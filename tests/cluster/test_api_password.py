@@ -13,11 +13,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-import isolation
-from findings import InitHost
-from processes import run, wait_for
-from test_join_token import token, voters
-from test_releases import install
+from lab import isolation
+from lab.features.releases import install
+from lab.host import InitHost, token, voters
+from lab.processes import run, wait_for
 
 ETH_P_ALL = 3
 COMMANDS = (["list"], ["doctor"], ["show-config"], ["history"], ["explain"], ["token", "list"], ["pause"], ["resume"],

@@ -4,21 +4,12 @@ import os
 
 import pytest
 
-from pgquorum_cluster import PASSWORD
-from plain_postgres import PlainPostgres, bin_dir
-from ports import free_ports
-from processes import run, wait_for
-from test_custom_bootstrap import script
-
-# Takes nothing in the place of another file; the same file again is right (PostgreSQL's manual, 26.3.1).
-TAKE = """archive=$1 path=$2 name=$3
-test ! -e $archive/closed || exit 1
-test ! -e $archive/$name || exec cmp -s $path $archive/$name
-cp $path $archive/$name.$$ && ln $archive/$name.$$ $archive/$name
-taken=$?
-rm -f $archive/$name.$$
-exit $taken
-"""
+from lab.cluster import PASSWORD
+from lab.features.archive import TAKE
+from lab.features.scripts import script
+from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.ports import free_ports
+from lab.processes import run, wait_for
 
 
 @pytest.fixture

@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from disks import Disk
-from processes import wait_for
-from test_archive_backlog import Archive, metric
+from lab.backends.disks import Disk
+from lab.features.archive import Archive, metric
+from lab.processes import wait_for
 
 
 def lose_primary(archive, abandoned=0):

@@ -5,11 +5,11 @@ import shutil
 
 import pytest
 
-from findings import seen_everywhere
-from plain_postgres import bin_dir
-from processes import freeze, wait_for
-from test_data_directory import own_binaries
-from test_member_slots import findings
+from lab.features.findings import seen_everywhere
+from lab.features.member_slots import findings
+from lab.features.scripts import own_binaries
+from lab.plain_postgres import bin_dir
+from lab.processes import freeze, wait_for
 
 SETTINGS = {"auto_reinit_per_day": 1, "postgresql": {"parameters": {"wal_keep_size": "16MB", "max_wal_size": "80MB"}}}
 

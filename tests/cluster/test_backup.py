@@ -8,14 +8,13 @@ from pathlib import Path
 
 import pytest
 
-import isolation
-import s3
-from backups import UNSCHEDULED, backup, backup_json, databases, new_directory, plain_cluster
-from findings import InitHost, gone_everywhere, seen_everywhere
-from plain_postgres import bin_dir
-from processes import environment, preload, run, wait_for
-from test_dashboard import page  # noqa: F401
-from test_join_token import CHECK_FAILED, token
+from lab import isolation
+from lab.features import s3
+from lab.features.backups import UNSCHEDULED, backup, backup_json, databases, new_directory, plain_cluster
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.host import CHECK_FAILED, InitHost, token
+from lab.plain_postgres import bin_dir
+from lab.processes import environment, preload, run, wait_for
 
 PROGRAM = shutil.which("pgbackrest")
 pytestmark = pytest.mark.skipif(PROGRAM is None, reason="needs Debian's pgbackrest")
@@ -114,7 +113,7 @@ def backup_processes():
     return found.stdout.split()
 
 
-def test_setup_checks_every_host_and_then_backs_up_from_a_standby(make_cluster, page):  # noqa: F811
+def test_setup_checks_every_host_and_then_backs_up_from_a_standby(make_cluster, page):
     cluster = cluster_of(make_cluster)
     first, second, _ = cluster.nodes
     seen_everywhere(first, "no_backups", "note")

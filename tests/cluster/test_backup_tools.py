@@ -3,10 +3,10 @@
 import os
 import stat
 
-from plain_postgres import bin_dir
-from processes import wait_for
-from test_custom_bootstrap import script
-from test_replicas import NO_VOTE, arrives
+from lab.features.replicas import NO_VOTE, arrives, link_wal, reinit
+from lab.features.scripts import script
+from lab.plain_postgres import bin_dir
+from lab.processes import wait_for
 
 ARGUMENTS = "for word; do case $word in --datadir=*) d=${word#*=};; --connstring=*) c=${word#*=};; esac; done\n"
 BASE_BACKUP = f'{bin_dir()}/pg_basebackup -d "$c" -c fast -D'
@@ -22,26 +22,10 @@ def use_method(node, text, *fallback):
     configure(node, create_replica_methods=["mine", *fallback], mine={"command": command})
 
 
-def reinit(cluster, node):
-    cluster.cli("reinit", cluster.scope, node.name, "--force", "--wait")
-    cluster.wait_healthy()
-
-
 def restart(node):
     node.stop()
     node.start()
     node.cluster.wait_healthy()
-
-
-def link_wal(cluster, node):
-    """Moves pg_wal out of the data directory, as an operator does. Returns its new path."""
-    link, disk = os.path.join(node.data, "pg_wal"), os.path.join(node.directory, "wal-disk")
-    node.stop()
-    os.rename(link, disk)
-    os.symlink(disk, link)
-    node.start()
-    cluster.wait_healthy()
-    return disk
 
 
 def primary_and_new_node(make_cluster):

@@ -3,7 +3,7 @@
 import os
 from concurrent.futures import ThreadPoolExecutor
 
-from processes import wait_for
+from lab.processes import wait_for
 
 
 def test_configuration_elsewhere(make_cluster):

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from processes import wait_for
+from lab.processes import wait_for
 
 ACTIONS = ("on_start", "on_stop", "on_restart", "on_reload", "on_role_change")
 

@@ -1,21 +1,8 @@
 """Who takes over, and who may not."""
 
-import processes
-from processes import wait_for
-
-
-def tag(node, **tags):
-    """Tags of a running node, known to all."""
-    node.extra = {"tags": tags}
-    node.write_config()
-    assert node.rest("/reload", "POST", {})[0] == 202
-    for other in node.cluster.nodes:
-        if other.running():
-            wait_for(lambda: node.cluster.members(other)[node.name].get("tags", {}) == tags, f"{other} to see {tags} of {node}")
-
-
-def says(node, words):
-    wait_for(lambda: words in node.rest("/patroni")[1]["pgquorum"]["reason"], f"{words!r} of {node}")
+from lab import processes
+from lab.features.replicas import says, tag
+from lab.processes import wait_for
 
 
 def test_priority(shared):

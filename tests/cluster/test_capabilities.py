@@ -5,16 +5,11 @@ from pathlib import Path
 
 import pytest
 
-import pgquorum_cluster
-from processes import wait_for
+from lab import cluster as pgquorum_cluster
+from lab.features.scripts import capabilities
+from lab.processes import wait_for
 
 NET_ADMIN = 1 << 12
-
-
-def capabilities(status):
-    """The inheritable, permitted, effective and ambient sets in the text of /proc/PID/status."""
-    fields = dict(line.split(":\t", 1) for line in status.splitlines() if line.startswith("Cap"))
-    return [int(fields[name], 16) for name in ("CapInh", "CapPrm", "CapEff", "CapAmb")]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can grant capabilities")

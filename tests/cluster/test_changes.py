@@ -2,7 +2,7 @@
 
 import json
 
-from processes import wait_for
+from lab.processes import wait_for
 
 
 def changes(cluster, count):

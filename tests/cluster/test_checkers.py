@@ -2,8 +2,8 @@
 
 import pytest
 
-import checkers
-from checkers import FAIL, OK, UNKNOWN, Op, Thaw
+from lab import checkers
+from lab.checkers import FAIL, OK, UNKNOWN, Op, Thaw
 
 
 def op(id_, begun, ended, epoch=1, server=1, outcome=OK, **more):

@@ -6,10 +6,10 @@ import shutil
 
 import pytest
 
-from plain_postgres import bin_dir
-from processes import freeze, run, thaw, wait_for
-from test_data_directory import own_binaries
-from test_member_slots import slots
+from lab.features.member_slots import slots
+from lab.features.scripts import own_binaries
+from lab.plain_postgres import bin_dir
+from lab.processes import freeze, run, thaw, wait_for
 
 COPYING = "select pid from pg_stat_progress_basebackup where backup_streamed > %s and tablespaces_streamed = 0"
 

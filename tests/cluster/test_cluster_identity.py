@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pgquorum_cluster import merge
-from plain_postgres import bin_dir
-from processes import run, wait_for
-from test_join_token import Host, token, voters
-from test_releases import install
+from lab.cluster import merge
+from lab.features.releases import install
+from lab.host import Host, token, voters
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
 
 
 class Member(Host):

@@ -12,11 +12,12 @@ import urllib.request
 
 import psycopg2
 import pytest
-import urllib3
 
-from pgquorum_cluster import PASSWORD, ROOT
-from ports import free_ports
-from processes import environment, popen_user, wait_for
+import urllib3
+from lab.cluster import PASSWORD, ROOT
+from lab.features.scripts import fill
+from lab.ports import free_ports
+from lab.processes import environment, popen_user, wait_for
 
 CONF = os.path.join(ROOT, "conf")
 RULE_TESTS = os.path.join(ROOT, "tests", "rules", "prometheus-rules.test.yml")
@@ -25,14 +26,6 @@ RULE_TESTS = os.path.join(ROOT, "tests", "rules", "prometheus-rules.test.yml")
 def sample(name):
     with open(os.path.join(CONF, name), encoding="utf-8") as file:
         return file.read()
-
-
-def fill(text, *places):
-    """Put the values of this machine in place of the sample's; each must stand in it."""
-    for old, new in places:
-        assert old in text, f"{old!r} is not in the sample"
-        text = text.replace(old, new)
-    return text
 
 
 @contextlib.contextmanager

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from pgbouncers import PgBouncer, configure, running
-from pgquorum_cluster import ROOT
-from processes import wait_for
+from lab.cluster import ROOT
+from lab.features.pgbouncers import PgBouncer, configure, running
+from lab.processes import wait_for
 
 LOGIN = {"Authorization": "Basic YWRtaW46YWRtaW4="}
 ROUTES = re.findall(r'HTTP_METHOD_GET, "([a-z-]+)"', Path(ROOT, "src/http/router.c").read_text())

@@ -5,51 +5,16 @@ import shutil
 from pathlib import Path
 
 import pytest
-import yaml
 
-from processes import run, wait_for
-from test_rejoin import wait_listed
+from lab.features.configuration import cli, edit, start_again, started, store
+from lab.features.replicas import wait_listed
+from lab.processes import run, wait_for
 
 NO_MASK = "host all app 192.0.2.7 scram-sha-256"
 
 
-def started(make_cluster, size=1, **parameters):
-    """Its pg_hba is in the dynamic configuration."""
-    cluster = make_cluster(size=size, ttl=20, dcs={"postgresql": {"parameters": parameters}})
-    cluster.dcs["postgresql"]["pg_hba"] = cluster.nodes[0].config()["postgresql"]["pg_hba"]
-    for node in cluster.nodes:
-        node.extra = {"postgresql": {"pg_hba": None},
-                      "restapi": {"authentication": {"username": "admin", "password": "admin"}}}
-        node.write_config()
-    return cluster, cluster.start().wait_healthy()
-
-
-def cli(cluster, *words):
-    answer = cluster.cli(*words, check=False)
-    return answer.returncode, answer.stdout + answer.stderr
-
-
-def edit(cluster, *options, **postgresql):
-    path = Path(cluster.directory, "change.yml")
-    path.write_text(yaml.safe_dump({"postgresql": postgresql}))
-    return cli(cluster, "edit-config", "--force", "--apply", str(path), *options)
-
-
-def store(cluster, **postgresql):
-    """Like PATCH /config, without the checks of edit-config."""
-    node = cluster.nodes[0]
-    headers = {"Authorization": "Basic YWRtaW46YWRtaW4="}
-    assert node.rest("/config", "PATCH", {"postgresql": postgresql}, headers=headers)[0] == 200
-
-
 def metric(node, name):
     return next(line for line in node.rest("/metrics")[1].splitlines() if line.startswith(name + "{")).split()[-1]
-
-
-def start_again(cluster, node):
-    node.stop()
-    node.start()
-    cluster.wait_healthy()
 
 
 def test_edit_config_reports_each_setting(make_cluster):

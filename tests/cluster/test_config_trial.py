@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from plain_postgres import major
-from processes import preload, run, wait_for
-from test_config_errors import edit, start_again, store
+from lab.features.configuration import edit, start_again, store
+from lab.plain_postgres import major
+from lab.processes import preload, run, wait_for
 
 CERTIFICATE = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-subj",
                "/CN=test", "-keyout", "server.key", "-out", "server.crt"]

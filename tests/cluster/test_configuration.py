@@ -4,8 +4,8 @@ import os
 
 import yaml
 
-import pgquorum_cluster
-from pgquorum_cluster import Cluster, merge
+from lab import cluster as pgquorum_cluster
+from lab.cluster import Cluster, merge
 
 
 def test_merge():

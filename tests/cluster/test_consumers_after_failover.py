@@ -3,9 +3,9 @@
 import os
 import subprocess
 
-from plain_postgres import bin_dir
-from processes import environment, freeze, popen_user, wait_for
-from test_slots import LOGICAL, told, wait_copied
+from lab.features.slots import LOGICAL, told, wait_copied
+from lab.plain_postgres import bin_dir
+from lab.processes import environment, freeze, popen_user, wait_for
 
 
 def lose_primary_with_unsent_wal(cluster, primary, write):

@@ -6,8 +6,8 @@ import subprocess
 
 import pytest
 
-import processes
-from processes import environment, run_user, wait_for
+from lab import processes
+from lab.processes import environment, run_user, wait_for
 
 
 def processes_of(pid):

@@ -4,9 +4,10 @@ import json
 import os
 from pathlib import Path
 
-from containers import PROGRAM, Container, Containers, host_of, needs_namespaces, settled_three, wait_logged
-from plain_postgres import bin_dir, cluster_state
-from processes import wait_for
+from lab.backends.containers import (PROGRAM, Container, Containers, host_of, needs_namespaces, settled_three,
+                                     wait_logged)
+from lab.plain_postgres import bin_dir, cluster_state
+from lab.processes import wait_for
 
 pytestmark = needs_namespaces
 

@@ -13,13 +13,12 @@ import psycopg2
 import pytest
 import yaml
 
-from containers import (
-    NSS_WRAPPER, PROGRAM, SECRET, SHARED, UID, Containers, host_of, needs_namespaces, settled_three, wait_logged,
-)
-from pgquorum_cluster import PASSWORD
-from plain_postgres import bin_dir, cluster_state, major
-from postgres_versions import programs_of
-from processes import wait_for
+from lab.backends.containers import (NSS_WRAPPER, PROGRAM, SECRET, SHARED, UID, Containers, host_of, needs_namespaces,
+                                     settled_three, wait_logged)
+from lab.cluster import PASSWORD
+from lab.plain_postgres import bin_dir, cluster_state, major
+from lab.postgres_versions import programs_of
+from lab.processes import wait_for
 
 pytestmark = needs_namespaces
 

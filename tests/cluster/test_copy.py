@@ -10,11 +10,11 @@ from pathlib import Path
 import psycopg2.errors
 import pytest
 
-import isolation
-from pgquorum_cluster import BINARY
-from plain_postgres import PlainPostgres, bin_dir, temporary_directory
-from ports import free_ports
-from processes import kill, run, wait_for, working_in
+from lab import isolation
+from lab.cluster import BINARY
+from lab.plain_postgres import PlainPostgres, bin_dir, temporary_directory
+from lab.ports import free_ports
+from lab.processes import kill, run, wait_for, working_in
 
 DRIVER = os.environ.get("PGQUORUM_COPY_DRIVER") or Path(BINARY).parents[1] / "tests" / "cluster" / "copy_driver"
 

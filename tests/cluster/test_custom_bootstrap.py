@@ -4,9 +4,10 @@ import os
 
 import pytest
 
-from plain_postgres import PlainPostgres, bin_dir
-from ports import free_ports
-from processes import run, wait_for
+from lab.features.scripts import script, sql
+from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.ports import free_ports
+from lab.processes import run, wait_for
 
 
 @pytest.fixture
@@ -22,21 +23,6 @@ def origin(make_cluster):
     sql(plain, "alter role postgres password 'of the origin'", "create role replicator replication login")
     yield cluster, plain
     plain.close()
-
-
-def sql(plain, *statements):
-    with plain.connect() as connection, connection.cursor() as cursor:
-        for statement in statements:
-            cursor.execute(statement)
-        connection.commit()
-
-
-def script(cluster, name, text):
-    path = os.path.join(cluster.directory, name)
-    with open(path, "w", encoding="utf-8") as file:
-        file.write("#!/bin/sh -e\n" + text)
-    os.chmod(path, 0o755)
-    return path
 
 
 def bootstrap_by(cluster, method, section):

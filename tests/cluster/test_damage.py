@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from disks import Disk
-from findings import init_cluster
-from processes import environment, popen_user, run_user, wait_for
+from lab.backends.disks import Disk
+from lab.host import init_cluster
+from lab.processes import environment, popen_user, run_user, wait_for
 
 
 def flip(path):

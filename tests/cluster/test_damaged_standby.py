@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from findings import init_cluster
-from plain_postgres import bin_dir
-from processes import run, wait_for
+from lab.host import init_cluster
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
 
 SEGMENT = 16 << 20
 

@@ -7,9 +7,10 @@ import threading
 import psycopg2
 import pytest
 
-from backups import backed_up_cluster
-from findings import init_cluster, seen_everywhere, wait_settled
-from processes import freeze, wait_for
+from lab.features.backups import backed_up_cluster
+from lab.features.findings import seen_everywhere
+from lab.host import init_cluster, wait_settled
+from lab.processes import freeze, wait_for
 
 ROWS = 200
 

@@ -4,24 +4,9 @@ import os
 import signal
 import subprocess
 
-from plain_postgres import bin_dir
-from processes import environment, freeze, kill, popen_user, run, thaw, wait_for
-
-
-def own_binaries(node, **programs):
-    """A directory for `bin_dir` with PostgreSQL's programs, some of them replaced by shell scripts."""
-    directory = os.path.join(node.directory, "bin")
-    node.cluster.make_directory(directory)
-    for name in os.listdir(bin_dir()):
-        path = os.path.join(directory, name)
-        if name in programs:
-            with open(path, "w", encoding="utf-8") as file:
-                file.write("#!/bin/sh\n" + programs[name])
-            os.chmod(path, 0o755)
-        else:
-            os.symlink(os.path.join(bin_dir(), name), path)
-    node.extra = {"postgresql": {"bin_dir": directory}}
-    node.write_config()
+from lab.features.scripts import own_binaries
+from lab.plain_postgres import bin_dir
+from lab.processes import environment, freeze, kill, popen_user, run, thaw, wait_for
 
 
 def test_crash_before_pg_control_is_read_is_no_damage(make_cluster):

@@ -5,22 +5,14 @@ import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
-import processes
-from findings import in_api
-from processes import wait_for
-from test_candidates import says, tag
+from lab import processes
+from lab.features.findings import in_api
+from lab.features.replicas import fall_behind, says, tag
+from lab.processes import wait_for
 
 
 def explained(node, member):
     return next(row for row in node.rest("/explain")[1]["members"] if row["name"] == member.name)
-
-
-def fall_behind(primary, standby):
-    """Freezes the standby's walsender, then writes 3 MB."""
-    (sender,) = primary.sql("select pid from pg_stat_replication where application_name = %s", standby.name)
-    processes.freeze(lambda: sender)
-    primary.sql("create table filler as select repeat('x', 1000) from generate_series(1, 3000)")
-    wait_for(lambda: primary.cluster.members(standby)[standby.name]["lag"] > 1048576, f"the lag of {standby}")
 
 
 def assert_no_successor(cluster, node, cause):

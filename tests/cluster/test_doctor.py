@@ -1,7 +1,7 @@
 """`doctor`, GET /findings and the metric agree, without a browser. test_findings.py has many more states."""
 
-from findings import gone_everywhere, in_api, in_doctor, seen_everywhere
-from processes import wait_for
+from lab.features.findings import gone_everywhere, in_api, in_doctor, seen_everywhere
+from lab.processes import wait_for
 
 
 def test_findings_reach_every_member_and_none_is_guessed(make_cluster):

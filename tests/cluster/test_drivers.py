@@ -10,11 +10,11 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-import isolation
-from drivers import (JDBC, NODE_MODULES, Client, application_cluster, jdbc_clients, libpq_clients, node_clients,
-                     printed, pull_cable, write_through)
-from findings import wait_settled
-from processes import wait_for
+from lab import isolation
+from lab.features.drivers import (JDBC, NODE_MODULES, Client, application_cluster, jdbc_clients, libpq_clients,
+                                  node_clients, printed, pull_cable, write_through)
+from lab.host import wait_settled
+from lab.processes import wait_for
 
 HAS_JDBC = os.path.exists(JDBC) and shutil.which("javac")
 

@@ -6,9 +6,9 @@ import time
 
 import pytest
 
-import checkers
-from blows import node_lost, postmaster_killed, switchover
-from processes import wait_for
+from lab import checkers
+from lab.features.blows import node_lost, postmaster_killed, switchover
+from lab.processes import wait_for
 
 ROUNDS = int(os.environ.get("PGQUORUM_ENDURANCE", "0"))
 SETTLED = ROUNDS // 2  # buffers and the heap's holes have about their sizes; they come and go by a megabyte

@@ -3,8 +3,9 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
-from findings import InitHost, gone_everywhere, init_cluster, seen_everywhere
-from processes import wait_for
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.host import InitHost, init_cluster
+from lab.processes import wait_for
 
 
 def begin_commit(pool, node, session, statement):

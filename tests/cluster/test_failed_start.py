@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-import isolation
-from plain_postgres import bin_dir
-from processes import alive, popen_user, wait_for
-from test_data_directory import own_binaries
-from test_rejoin import wait_listed
+from lab import isolation
+from lab.features.replicas import wait_listed
+from lab.features.scripts import own_binaries
+from lab.plain_postgres import bin_dir
+from lab.processes import alive, popen_user, wait_for
 
 
 def single(make_cluster, **parameters):

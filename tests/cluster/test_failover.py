@@ -8,10 +8,9 @@ import time
 import psycopg2
 import pytest
 
-import checkers
-import processes
-from plain_postgres import bin_dir, major
-from processes import wait_for
+from lab import checkers, processes
+from lab.plain_postgres import bin_dir, major
+from lab.processes import wait_for
 
 
 def test_postmaster_killed_standby_has_everything(shared):

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from processes import wait_for
+from lab.processes import wait_for
 
 
 @pytest.fixture

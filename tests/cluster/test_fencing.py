@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-import processes
-from plain_postgres import bin_dir
-from processes import alive, run_user, wait_for
+from lab import processes
+from lab.plain_postgres import bin_dir
+from lab.processes import alive, run_user, wait_for
 
 
 def install(node, name):

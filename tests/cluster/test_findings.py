@@ -8,13 +8,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import processes
-from findings import InitHost, gone_everywhere, in_api, in_doctor, init_cluster, seen_everywhere, wait_settled
-from pgbouncers import Pgbench
-from processes import environment, popen_user, run, wait_for
-from test_certificates import Authority
-from test_dashboard import page  # noqa: F401
-from test_join_token import token
+from lab import processes
+from lab.features.certificates import Authority
+from lab.features.findings import gone_everywhere, in_api, in_doctor, seen_everywhere
+from lab.features.pgbouncers import Pgbench
+from lab.host import InitHost, init_cluster, token, wait_settled
+from lab.processes import environment, popen_user, run, wait_for
 
 HELD_SYNC = """
 #include <stdlib.h>
@@ -35,7 +34,7 @@ def setting(cluster, key, value, before="null"):
     cluster.cli("edit-config", "--force", "--set", f"{key}={before}")
 
 
-def test_bad_settings(make_cluster, page):  # noqa: F811
+def test_bad_settings(make_cluster, page):
     cluster = init_cluster(make_cluster)
     leader = wait_settled(cluster)
     standby, observer = cluster.standbys()
@@ -93,7 +92,7 @@ def test_bad_settings(make_cluster, page):  # noqa: F811
     assert "work_mem" in public and "a-local-secret" not in public
 
 
-def test_failures(make_cluster, page):  # noqa: F811
+def test_failures(make_cluster, page):
     cluster = init_cluster(make_cluster)
     leader = wait_settled(cluster)
     first, second = cluster.standbys()
@@ -137,7 +136,7 @@ def told(node, words, *options):
                  f"{words!r} in {command} on {node}")
 
 
-def assert_refused(outsider, insider, code, words, page):  # noqa: F811
+def assert_refused(outsider, insider, code, words, page):
     """Both sides name the cause, and the refused host guesses nothing."""
     only_itself = ("-d", f"{outsider.address}:{outsider.rest_port}")
     seen_everywhere(outsider, "member_refused", "wrong", outsider, words, page)
@@ -152,7 +151,7 @@ def assert_refused(outsider, insider, code, words, page):  # noqa: F811
     assert "Asynchronous" not in str(wait_for(lambda: page.read("#facts dd"), "the facts on the page"))
 
 
-def test_refused_hosts(make_cluster, page):  # noqa: F811
+def test_refused_hosts(make_cluster, page):
     cluster = init_cluster(make_cluster)
     leader = wait_settled(cluster)
     first, second = cluster.standbys()
@@ -177,7 +176,7 @@ def test_refused_hosts(make_cluster, page):  # noqa: F811
     assert_refused(second, leader, "stranger_refused", "recovered without", page)
 
 
-def test_another_cluster_at_a_members_address(make_cluster, page):  # noqa: F811
+def test_another_cluster_at_a_members_address(make_cluster, page):
     cluster = init_cluster(make_cluster)
     leader = wait_settled(cluster)
     lost = cluster.standbys()[0]

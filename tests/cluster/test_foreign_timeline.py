@@ -6,12 +6,11 @@ from pathlib import Path
 
 import pytest
 
-import processes
-from plain_postgres import PlainPostgres, bin_dir
-from ports import free_ports
-from processes import run, wait_for
-from test_history_files import (base_backup, doctor, local, metric, name, offered, recovered_rows, text,
-                                wait_archived, with_archive, write)
+from lab import processes
+from lab.features.history_files import (base_backup, doctor, local, metric, name, offered, recovered_rows, text,
+                                        try_out, wait_archived, with_archive, write)
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
 
 QUORUM = {"synchronous_mode": "quorum", "maximum_lag_on_failover": 1 << 30}
 
@@ -27,33 +26,6 @@ def start(make_cluster, mode="on", before="", **options):
     write(primary, "before")
     cluster.wait_caught_up()
     return cluster, primary
-
-
-def try_out(cluster, create, timeline, restore_command, archive_command):
-    """`create` fills the copy's data directory."""
-    plain = PlainPostgres(f"{cluster.directory}/copy{timeline}", free_ports(1)[0])
-    cluster.make_directory(plain.directory)
-    create(plain.data)
-    run(["touch", f"{plain.data}/recovery.signal"])
-    Path(plain.directory, "hba").write_text("host all all 127.0.0.1/32 trust\n", encoding="ascii")
-    try:
-        plain.start(f"config_file={plain.data}/postgresql.base.conf", f"hba_file={plain.directory}/hba",
-                    "archive_mode=on", f"restore_command={restore_command}", f"archive_command={archive_command}")
-        with plain.connect() as connection, connection.cursor() as cursor:
-
-            def value(statement):
-                cursor.execute(statement)
-                result = cursor.fetchone()[0]
-                connection.commit()
-                return result
-
-            wait_for(lambda: not value("select pg_is_in_recovery()"), "the end of the copy's recovery")
-            value("create table if not exists of_the_copy (); select txid_current()")
-            segment = value("select pg_walfile_name(pg_switch_wal())")
-            assert int(segment[:8], 16) == timeline
-            wait_for(lambda: value("select last_archived_wal from pg_stat_archiver") == segment, "the copy's archiver")
-    finally:
-        plain.close()
 
 
 def archive_foreign(cluster, primary, *timelines):

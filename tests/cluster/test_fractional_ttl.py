@@ -2,12 +2,13 @@
 
 import signal
 
-from findings import InitHost, in_api, wait_settled
-from processes import wait_for
-from test_lowered_ttl import state, wait_ttl
-from test_releases import install
-from test_restart_agent import refusal, restart_agent
-from test_watchdog import Fifo
+from lab.features.configuration import state, wait_ttl
+from lab.features.findings import in_api
+from lab.features.procedures import refusal, restart_agent
+from lab.features.releases import install
+from lab.features.watchdog import Fifo
+from lab.host import InitHost, wait_settled
+from lab.processes import wait_for
 
 QUORUM = {"synchronous_mode": "quorum"}
 

@@ -4,10 +4,9 @@ import time
 
 import pytest
 
-import checkers
-import processes
-from checkers import Thaw
-from processes import wait_for
+from lab import checkers, processes
+from lab.checkers import Thaw
+from lab.processes import wait_for
 
 
 def test_agent_frozen(durable):

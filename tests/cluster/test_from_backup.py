@@ -11,25 +11,13 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-import s3
-from backups import UNSCHEDULED, backed_up_cluster, backup, backup_json, plain_cluster
-from findings import InitHost, gone_everywhere, in_api, seen_everywhere
-from plain_postgres import PlainPostgres, bin_dir
-from ports import free_ports
-from processes import environment, run, wait_for, working_in
-
-INIT = ("init", "--address", "127.0.0.1", "--ignore-callers", "--from-backup")
-
-
-def archive(cluster):
-    primary = cluster.primary()
-    name = primary.value("SELECT pg_walfile_name(pg_switch_wal())")
-    done = "SELECT last_archived_wal >= %s FROM pg_stat_archiver"
-    wait_for(lambda: primary.value(done, name), f"{name} in the archive")
-
-
-def rows(node):
-    return [row[0] for row in node.sql("SELECT n FROM t ORDER BY n")]
+from lab.features import s3
+from lab.features.backups import INIT, UNSCHEDULED, archive, backed_up_cluster, backup, backup_json, plain_cluster, rows
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.host import InitHost
+from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.ports import free_ports
+from lab.processes import environment, run, wait_for, working_in
 
 
 def refused(host, words, *arguments):

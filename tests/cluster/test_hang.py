@@ -1,19 +1,18 @@
 """A postmaster that hangs, and stops that make no progress. test_overload.py has what must not count as a hang."""
 
 import os
-import subprocess
 import re
+import subprocess
 import threading
 import time
 from pathlib import Path
 
 import pytest
 
-import isolation
-import processes
-from findings import gone_everywhere, seen_everywhere
-from plain_postgres import cluster_state
-from processes import alive, wait_for
+from lab import isolation, processes
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.plain_postgres import cluster_state
+from lab.processes import alive, wait_for
 
 TIMEOUT = 3
 DCS = {"primary_hang_timeout": TIMEOUT}

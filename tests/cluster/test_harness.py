@@ -9,12 +9,11 @@ import types
 import psycopg2
 import pytest
 
-import checkers
-import processes
-from clients import Writers, create_table
-from pgquorum_cluster import Node
-from plain_postgres import PlainPostgres, temporary_directory
-from ports import free_ports
+from lab import checkers, processes
+from lab.cluster import Node
+from lab.plain_postgres import PlainPostgres, temporary_directory
+from lab.ports import free_ports
+from lab.writer import Writers, create_table
 
 
 @pytest.fixture
@@ -103,8 +102,8 @@ def test_ports_are_free_and_different():
 def test_killed_servers_leave_no_shared_memory(directory):
     """Of the machine's 4096 segments, one would be lost with every server that is killed and deleted."""
     code = f"""
-from plain_postgres import PlainPostgres
-from processes import kill
+from lab.plain_postgres import PlainPostgres
+from lab.processes import kill
 server = PlainPostgres({directory!r} + "/pg", {free_ports(1)[0]})
 server.create()
 server.start()
@@ -116,7 +115,7 @@ kill(server.pids)
             return {line.split()[1] for line in file}
 
     before = segments()
-    subprocess.run(["/usr/bin/python3", "-c", code], cwd=os.path.dirname(__file__), check=True)
+    subprocess.run(["/usr/bin/python3", "-c", code], cwd=os.path.dirname(os.path.dirname(__file__)), check=True)
     assert segments() <= before
 
 

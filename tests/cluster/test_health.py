@@ -6,12 +6,11 @@ import subprocess
 
 import pytest
 
-import isolation
-import processes
-from debian_host import ADDRESS, FILE, host_fixture, sh  # noqa: F401
-from pgquorum_cluster import Node
-from processes import environment, run, wait_for
-from test_join_token import Host
+from lab import isolation, processes
+from lab.backends.debian import ADDRESS, FILE, sh
+from lab.cluster import Node
+from lab.host import Host
+from lab.processes import environment, run, wait_for
 
 
 def health(node, *words):

@@ -8,55 +8,16 @@ from pathlib import Path
 
 import pytest
 
-import processes
-from pgquorum_cluster import PASSWORD
-from plain_postgres import PlainPostgres, bin_dir, major
-from ports import free_ports
-from processes import run, wait_for
-from test_archive import TAKE
-from test_custom_bootstrap import script
-from test_releases import install
+from lab import processes
+from lab.cluster import PASSWORD
+from lab.features.history_files import (base_backup, doctor, local, metric, name, offered, recovered_rows,
+                                        replication_dsn, text, wait_archived, with_archive, write)
+from lab.features.releases import install
+from lab.features.scripts import script
+from lab.plain_postgres import bin_dir, major
+from lab.processes import run, wait_for
 
 PLACEHOLDER = "# reserved by pgquorum: this timeline belongs to another promotion or was never created\n"
-# Keeps every version of a history file that is offered to the archive.
-SPY = """case $1 in *.history) cp $1 {offered}/$(basename $1).$(md5sum < $1 | cut -c1-32);; esac
-exec {command}
-"""
-
-
-def name(timeline):
-    return f"{timeline:08X}.history"
-
-
-def text(directory, timeline):
-    path = Path(directory, name(timeline))
-    return path.read_text(encoding="ascii") if path.exists() else None
-
-
-def local(node, timeline):
-    return text(f"{node.data}/pg_wal", timeline)
-
-
-def offered(cluster, timeline):
-    return {path.read_text(encoding="ascii") for path in Path(cluster.offered).glob(name(timeline) + ".*")}
-
-
-def metric(node, metric_name):
-    return int(re.search(rf"^pgquorum_{metric_name}\{{.*\}} (\d+)$", node.rest("/metrics")[1], re.M)[1])
-
-
-def with_archive(cluster, mode, command=None, **postgresql):
-    """`command` gets the path in $1. The default refuses a file that differs from the archived one."""
-    cluster.archive, cluster.offered = f"{cluster.directory}/archive", f"{cluster.directory}/offered"
-    cluster.make_directory(cluster.archive)
-    cluster.make_directory(cluster.offered)
-    command = command or f"{script(cluster, 'take', TAKE)} {cluster.archive} $1 $(basename $1)"
-    spy = script(cluster, "spy", SPY.format(offered=cluster.offered, command=command))
-    for node in cluster.nodes:
-        parameters = {"archive_mode": mode, "archive_command": f"{spy} %p # pgbackrest checks for its name here"}
-        node.extra = {"postgresql": {"parameters": parameters, **postgresql}}
-        node.write_config()
-    return cluster
 
 
 def set_nofailover(cluster, node, on):
@@ -64,19 +25,6 @@ def set_nofailover(cluster, node, on):
     node.write_config()
     node.process.send_signal(signal.SIGHUP)
     wait_for(lambda: cluster.members(node)[node.name].get("tags", {}).get("nofailover", False) == on, "the tag")
-
-
-def write(node, value):
-    """Returns the segment that holds the row."""
-    node.sql("create table if not exists t (a text)")
-    node.sql("insert into t values (%s)", value)
-    return node.value("select pg_walfile_name(pg_switch_wal())")
-
-
-def wait_archived(node, segment):
-    done = Path(node.data, "pg_wal", "archive_status", segment + ".done")
-    last = "select last_archived_wal from pg_stat_archiver"
-    wait_for(lambda: done.exists() or node.value(last) == segment, f"{node} to archive {segment}")
 
 
 def skip_timeline_2(cluster, first, second, third):
@@ -103,39 +51,6 @@ def skip_timeline_2(cluster, first, second, third):
     assert third.timeline() == 3
     wait_archived(third, write(third, "three"))
     return genuine
-
-
-def recovered_rows(cluster, label, create, *settings):
-    """`create` fills the data directory."""
-    plain = PlainPostgres(f"{cluster.directory}/{label}", free_ports(1)[0])
-    cluster.make_directory(plain.directory)
-    create(plain.data)
-    run(["touch", f"{plain.data}/recovery.signal"])
-    Path(plain.directory, "hba").write_text("host all all 127.0.0.1/32 trust\n", encoding="ascii")
-    try:
-        plain.start(f"config_file={plain.data}/postgresql.base.conf", f"hba_file={plain.directory}/hba", *settings)
-        with plain.connect() as connection, connection.cursor() as cursor:
-
-            def promoted():
-                cursor.execute("select pg_is_in_recovery()")
-                return cursor.fetchone() == (False,)
-
-            wait_for(promoted, "the end of recovery")
-            cursor.execute("select a from t")
-            return {row[0] for row in cursor.fetchall()}
-    finally:
-        plain.close()
-
-
-def replication_dsn(node):
-    return node.dsn(user="replicator", password=f"'replication {PASSWORD}'")
-
-
-def base_backup(cluster, node):
-    """Returns a function that restores it."""
-    path = f"{cluster.directory}/backup"
-    run([f"{bin_dir()}/pg_basebackup", "-D", path, "-c", "fast", "-N", "-d", replication_dsn(node)])
-    return lambda data: run(["cp", "-a", path, data])
 
 
 def test_pgbackrest_keeps_the_file_of_a_lost_timeline(make_cluster):
@@ -201,10 +116,6 @@ def test_standbys_that_archive_and_pg_receivewal(make_cluster):
     cluster.cli("reinit", cluster.scope, first.name, "--force", "--wait", node=third)
     wait_for(lambda: local(first, 2) == genuine, "the genuine file after reinit")
     assert offered(cluster, 2) == {genuine}
-
-
-def doctor(cluster, node):
-    return cluster.cli("doctor", node=node, check=False).stdout
 
 
 def test_during_an_upgrade(make_cluster):

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import psycopg2
 
-from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
-from pgquorum_cluster import ROOT
-from processes import wait_for
+from lab.backends.debian import ADDRESS, FILE, files_below, sh
+from lab.cluster import ROOT
+from lab.processes import wait_for
 
 
 def test_new_cluster_beside_debians_main(host):

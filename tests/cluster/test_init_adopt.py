@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
-from plain_postgres import bin_dir
-from processes import PATIENCE, wait_for
+from lab.backends.debian import ADDRESS, FILE, files_below, sh
+from lab.plain_postgres import bin_dir
+from lab.processes import PATIENCE, wait_for
 
 AS_POSTGRES = ("runuser", "-u", "postgres", "--")
 LOGINS = "select rolname, rolpassword from pg_authid where rolname in ('postgres', 'app') order by 1"

@@ -9,8 +9,8 @@ import socket
 import pytest
 import yaml
 
-from pgquorum_cluster import PASSWORD
-from processes import environment, run, wait_for
+from lab.cluster import PASSWORD
+from lab.processes import environment, run, wait_for
 
 
 def test_get(shared):

@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 
-import isolation
-import processes
+from lab import isolation, processes
 
 pytestmark = pytest.mark.skipif(bool(isolation.obstacle()), reason=f"no namespaces: {isolation.obstacle()}")
 

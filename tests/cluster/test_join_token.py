@@ -16,59 +16,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-import isolation
-from pgquorum_cluster import PASSWORD, Node, merge
-from plain_postgres import bin_dir, major
-from ports import free_ports
-from processes import environment, preload, run, wait_for
-
-REFUSED, CHECK_FAILED = 5, 6
-
-
-class Host(Node):
-    """A host without a configuration file."""
-
-    def __init__(self, cluster, label, name=None, like=None):
-        super().__init__(cluster, label, *((like.pg_port, like.rest_port, like.peer_port) if like else free_ports(3)))
-        self.name = name or label
-
-    def setup(self, *arguments, before=(), **more):
-        """Runs init or join; returns the JSON output, with the exit code. Many hosts share this machine's memory."""
-        small = ["--memory=512MB"] if "--memory" in run([self.binary, "help", "init"], check=False).stdout else []
-        result = self.run_setup([*before, self.binary, "-c", self.config_path, arguments[0], "--format=json",
-                                 "--no-start", "--name", self.name, "--port", self.pg_port,
-                                 "--api-port", self.rest_port, "--raft-port", self.peer_port, "--bin-dir", bin_dir(),
-                                 "--data-dir", self.data, "--raft-data-dir", self.raft, *small, *arguments[1:]], **more)
-        return {**json.loads(result.stdout), "code": result.returncode, "stderr": result.stderr}
-
-    def run_setup(self, words, **more):
-        return run(words, check=False, limit=180, **more)
-
-    def complete(self, *arguments, changed=True):
-        """Runs the command, starts the agent as it says, and repeats it."""
-        first = self.setup(*arguments)
-        assert (first["code"], first["changed"]) == (0, changed), first
-        self.verb = first["start_command"].split()[-2]
-        self.cluster.nodes.append(self)
-        self.start()
-        wait_for(lambda: self.status("/raft") == 200, f"the agent of {self}")
-        second = self.setup(*arguments)
-        assert second["code"] == 0, second
-        return second
-
-    def join(self, token, *options):
-        return self.complete("join", token, *options)
-
-    def files(self):
-        return os.listdir(self.directory)
-
-
-def token(node, *arguments):
-    return json.loads(node.cluster.cli("token", *arguments, "--format=json", node=node).stdout)
-
-
-def voters(node):
-    return node.rest("/cluster")[1]["voters"]
+from lab import isolation
+from lab.cluster import PASSWORD, merge
+from lab.host import CHECK_FAILED, REFUSED, Host, token, voters
+from lab.plain_postgres import bin_dir, major
+from lab.processes import environment, preload, run, wait_for
 
 
 def token_bytes(text):

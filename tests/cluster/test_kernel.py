@@ -2,7 +2,7 @@
 
 import os
 
-from processes import wait_for
+from lab.processes import wait_for
 
 PIDFD_OPEN, CLOSE_RANGE = 434, 436  # the same on amd64 and arm64
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from kill_points import Walk
-from processes import wait_for
+from lab.processes import wait_for
 
 
 @pytest.mark.parametrize("databases", [False, True], ids=["witnesses", "databases"])

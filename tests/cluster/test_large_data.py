@@ -6,11 +6,11 @@ import time
 
 import pytest
 
-import processes
-from plain_postgres import PlainPostgres
-from pgquorum_cluster import PASSWORD
-from processes import wait_for
-from test_custom_bootstrap import sql
+from lab import processes
+from lab.cluster import PASSWORD
+from lab.features.scripts import sql
+from lab.plain_postgres import PlainPostgres
+from lab.processes import wait_for
 
 MB = int(os.environ.get("PGQUORUM_DATA_MB", "0"))
 pytestmark = pytest.mark.skipif(MB == 0, reason="takes long: set PGQUORUM_DATA_MB to the size of the database")

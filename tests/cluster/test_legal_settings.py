@@ -8,10 +8,10 @@ from pathlib import Path
 import psycopg2.extras
 import pytest
 
-import processes
-from pgquorum_cluster import PASSWORD
-from processes import wait_for
-from test_synchronous import names, wait_standbys
+from lab import processes
+from lab.cluster import PASSWORD
+from lab.features.synchronous import names, wait_standbys
+from lab.processes import wait_for
 
 SCRAM = {"auth-host": "scram-sha-256"}  # before 14 initdb stores an MD5 password otherwise
 SESSION_DEFAULTS = {

@@ -8,10 +8,10 @@ import subprocess
 
 import pytest
 
-import isolation
-from pgquorum_cluster import Cluster, Node
-from processes import environment, run_user, wait_for
-from test_certificates import Authority
+from lab import isolation
+from lab.cluster import Cluster, Node
+from lab.features.certificates import Authority
+from lab.processes import environment, run_user, wait_for
 
 ADDRESS = "10.0.0.1"
 

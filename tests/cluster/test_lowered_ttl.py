@@ -1,14 +1,7 @@
 """A lowered ttl takes effect without a switchover. test_releases.py has the mixed cluster."""
 
-from processes import wait_for
-
-
-def state(node):
-    return node.rest("/state")[1]
-
-
-def wait_ttl(nodes, seconds):
-    wait_for(lambda: all(state(node)["lock"]["ttl_ms"] == 1000 * seconds for node in nodes), f"ttl {seconds}")
+from lab.features.configuration import state, wait_ttl
+from lab.processes import wait_for
 
 
 def test_lowered_ttl_takes_effect(make_cluster):

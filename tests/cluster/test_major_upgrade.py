@@ -7,16 +7,17 @@ from threading import Event
 
 import pytest
 
-from backups import databases
-from findings import gone_everywhere, seen_everywhere, wait_settled
-from major_upgrade import (HeldPrograms, amcheck, assert_rows, assert_version, contents, fill, keeper_of,
-                           longest_pause, major_on_disk, major_running, old_cluster, record, refused, to, upgrade,
-                           upgrade_in_background)
-from pgbouncers import PgBouncer, running, wait_routed
-from pgquorum_cluster import PASSWORD
-from postgres_versions import programs_of
-from processes import wait_for
-from slot_consumer import Consumer
+from lab.cluster import PASSWORD
+from lab.features.backups import databases
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.major_upgrade import (HeldPrograms, amcheck, assert_rows, assert_version, contents, fill, keeper_of,
+                                        longest_pause, major_on_disk, major_running, old_cluster, record, refused, to,
+                                        upgrade, upgrade_in_background)
+from lab.features.pgbouncers import PgBouncer, running, wait_routed
+from lab.features.slot_consumer import Consumer
+from lab.host import wait_settled
+from lab.postgres_versions import programs_of
+from lab.processes import wait_for
 
 
 def switch_to(cluster, node, nodes=None):

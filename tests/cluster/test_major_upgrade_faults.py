@@ -6,10 +6,12 @@ import time
 
 import pytest
 
-from findings import seen_everywhere, wait_settled
-from major_upgrade import (HeldPrograms, assert_rows, assert_version, contents, fill, keeper_of, major_on_disk,
-                           major_running, old_cluster, record, refused, to, upgrade, upgrade_in_background)
-from processes import PATIENCE, wait_for
+from lab.features.findings import seen_everywhere
+from lab.features.major_upgrade import (HeldPrograms, assert_rows, assert_version, contents, fill, keeper_of,
+                                        major_on_disk, major_running, old_cluster, record, refused, to, upgrade,
+                                        upgrade_in_background)
+from lab.host import wait_settled
+from lab.processes import PATIENCE, wait_for
 
 
 @pytest.fixture

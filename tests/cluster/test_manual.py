@@ -5,10 +5,11 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import examples
-import pgquorum_cluster
 import pytest
 import yaml
+
+from lab import cluster as pgquorum_cluster
+from lab.features import examples
 
 ROOT = Path(pgquorum_cluster.ROOT)
 MANUAL = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])

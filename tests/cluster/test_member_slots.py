@@ -9,20 +9,13 @@ import time
 import pytest
 from psycopg2.extras import PhysicalReplicationConnection
 
-from blows import node_frozen
-from disks import Disk
-from pgquorum_cluster import PASSWORD
-from processes import thaw, wait_for
+from lab.backends.disks import Disk
+from lab.cluster import PASSWORD
+from lab.features.blows import node_frozen
+from lab.features.member_slots import findings, slots
+from lab.processes import thaw, wait_for
 
 FROZEN_ROUNDS = int(os.environ.get("PGQUORUM_FROZEN_ROUNDS", "2"))
-
-
-def slots(node):
-    return dict(node.sql("select slot_name, restart_lsn from pg_replication_slots where restart_lsn is not null"))
-
-
-def findings(node):
-    return [(finding["code"], finding["member"]) for finding in node.rest("/findings")[1]["findings"]]
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["direct", "replicatefrom"])

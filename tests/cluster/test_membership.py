@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from plain_postgres import PlainPostgres
-from processes import wait_for
+from lab.plain_postgres import PlainPostgres
+from lab.processes import wait_for
 
 
 def raft_id(cluster, node):

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import yaml
 
-import checkers
-from patroni_cluster import Patroni
-from pgquorum_cluster import ROOT, merge
-from processes import wait_for
-from slot_consumer import Consumer
-from test_lowered_ttl import wait_ttl
+from lab import checkers
+from lab.cluster import ROOT, merge
+from lab.features.configuration import wait_ttl
+from lab.features.patroni_cluster import Patroni
+from lab.features.slot_consumer import Consumer
+from lab.processes import wait_for
 
 # The cluster's first settings, which patroni.yml still has long after they were changed.
 FIRST = {

@@ -8,13 +8,13 @@ from contextlib import closing
 import pytest
 import yaml
 
-import plain_postgres
-from findings import seen_everywhere
-from pgquorum_cluster import ROOT
-from ports import free_ports
-from processes import wait_for
-from test_custom_bootstrap import sql
-from test_standby_cluster import CALLER, ROLES, leads
+from lab import plain_postgres
+from lab.cluster import ROOT
+from lab.features.findings import seen_everywhere
+from lab.features.replicas import CALLER, ROLES, leads
+from lab.features.scripts import sql
+from lab.ports import free_ports
+from lab.processes import wait_for
 
 OLD_BIN = os.environ.get("PGQUORUM_TEST_OLD_BIN")
 

@@ -9,10 +9,10 @@ import time
 import psycopg2
 import pytest
 
-import processes
-from plain_postgres import bin_dir
-from processes import wait_for
-from test_restart_agent import restart_agent
+from lab import processes
+from lab.features.procedures import restart_agent
+from lab.plain_postgres import bin_dir
+from lab.processes import wait_for
 
 COPY = "cp %p DIR/.%f && mv DIR/.%f DIR/%f"
 

@@ -12,9 +12,9 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-import processes
-from disks import Disk
-from processes import popen_user, run_user, wait_for
+from lab import processes
+from lab.backends.disks import Disk
+from lab.processes import popen_user, run_user, wait_for
 
 SECONDS = float(os.environ.get("PGQUORUM_OVERLOAD_SECONDS", "600"))
 

@@ -2,7 +2,7 @@
 
 import os
 
-from processes import wait_for
+from lab.processes import wait_for
 
 
 def test_own_settings(make_cluster):

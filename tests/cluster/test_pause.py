@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from plain_postgres import bin_dir
-from processes import run, wait_for
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
 
 
 @pytest.fixture

@@ -4,23 +4,8 @@ identifier also within one version, and Debian has no two."""
 import os
 import shutil
 
-from plain_postgres import bin_dir
-from processes import run, wait_for
-
-
-def upgrade(cluster, primary):
-    """The directory with the new database."""
-    new = os.path.join(primary.directory, "new")
-    cluster.cli("pause", "--wait")
-    for node in cluster.nodes:
-        assert node.stop() == 0
-    for node in sorted(cluster.nodes, key=lambda node: node is not primary):
-        run([f"{bin_dir()}/pg_ctl", "stop", "-D", node.data])
-    run([f"{bin_dir()}/initdb", "-D", new, "-U", "postgres", "--data-checksums", "--encoding=UTF8", "--locale=C.UTF-8"])
-    run([f"{bin_dir()}/pg_upgrade", "-b", bin_dir(), "-B", bin_dir(), "-d", primary.data, "-D", new, "-U", "postgres"],
-        cwd=primary.directory)
-    run(["cp", f"{primary.data}/patroni.dynamic.json", new])
-    return new
+from lab.features.major_upgrade import pg_upgrade_by_hand
+from lab.processes import wait_for
 
 
 def test_pg_upgrade(make_cluster):
@@ -29,7 +14,7 @@ def test_pg_upgrade(make_cluster):
     before = primary.system_id()
     primary.sql("create table precious as select 1 as a")
     cluster.patch({"maximum_lag_on_failover": 4711})
-    upgrade(cluster, primary)
+    pg_upgrade_by_hand(cluster, primary)
     for node in cluster.nodes:
         shutil.move(node.raft, node.raft + ".old")
         node.data = os.path.join(node.directory, "new")
@@ -50,7 +35,7 @@ def test_way_back(make_cluster):
     primary = cluster.wait_healthy()
     before = primary.system_id()
     primary.sql("create table precious as select 1 as a")
-    upgrade(cluster, primary)
+    pg_upgrade_by_hand(cluster, primary)
     cluster.start()
     wait_for(lambda: cluster.cli("resume", "--wait", check=False).returncode == 0, "the end of the pause")
     assert cluster.wait_healthy().system_id() == before

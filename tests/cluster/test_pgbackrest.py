@@ -5,13 +5,14 @@ import re
 
 import pytest
 
-import pgbackrest
-from pgquorum_cluster import merge
-from plain_postgres import major
-from processes import environment, run, wait_for
-from test_backup_tools import link_wal, reinit
-from test_companions import fill
-from test_foreign_timeline import try_out
+from lab.cluster import merge
+from lab.features import pgbackrest
+from lab.features.history_files import try_out
+from lab.features.pgbackrest import tool
+from lab.features.replicas import link_wal, reinit
+from lab.features.scripts import fill
+from lab.plain_postgres import major
+from lab.processes import environment, run, wait_for
 
 
 @pytest.fixture(autouse=True)
@@ -26,10 +27,6 @@ def configure(cluster, repository, more=None):
         node.environ = pgbackrest.variables(repository, node.directory, node.data, node.pg_port)
         node.extra = merge(pgbackrest.settings(), more or {})
         node.write_config()
-
-
-def tool(node, *arguments):
-    run([*pgbackrest.COMMAND, *arguments], env=environment(**node.environ))
 
 
 def restores(node):

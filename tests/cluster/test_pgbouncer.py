@@ -8,12 +8,12 @@ import threading
 import psycopg2
 import pytest
 
-import isolation
-from pgbouncers import (ADMIN_PASSWORD, ConsoleTap, Pgbench, PgBouncer, configure, one_per_node, records, reported,
-                        running, switch_over, wait_routed)
-from processes import thaw, wait_for
-from test_certificates import Authority
-from vip_cluster import VipCluster
+from lab import isolation
+from lab.backends.vip import VipCluster
+from lab.features.certificates import Authority
+from lab.features.pgbouncers import (ADMIN_PASSWORD, ConsoleTap, PgBouncer, Pgbench, configure, one_per_node, records,
+                                     reported, running, switch_over, wait_routed)
+from lab.processes import thaw, wait_for
 
 
 def open_transaction(pooler, dbname="postgres"):

@@ -8,15 +8,14 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from clients import Writers
-from checkers import OK
-from drivers import PooledHost
-from findings import wait_settled
-from ports import free_ports
-from processes import wait_for
-from test_join_token import token
-from test_releases import install, use
-from test_reset import reset
+from lab.checkers import OK
+from lab.features.drivers import PooledHost
+from lab.features.releases import install, use
+from lab.features.reset import reset
+from lab.host import token, wait_settled
+from lab.ports import free_ports
+from lab.processes import wait_for
+from lab.writer import Writers
 
 
 class Host(PooledHost):

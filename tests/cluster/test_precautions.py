@@ -9,12 +9,12 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-import isolation
-import processes
-from findings import init_cluster, seen_everywhere
-from pgbouncers import PROGRAM, configure, one_per_node, running, switch_over, wait_routed
-from pgquorum_cluster import PASSWORD, merge
-from processes import wait_for
+from lab import isolation, processes
+from lab.cluster import PASSWORD, merge
+from lab.features.findings import seen_everywhere
+from lab.features.pgbouncers import PROGRAM, configure, one_per_node, running, switch_over, wait_routed
+from lab.host import init_cluster
+from lab.processes import wait_for
 
 needs_mounts = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
 

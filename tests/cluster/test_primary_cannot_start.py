@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from findings import init_cluster, seen_everywhere, wait_settled
-from plain_postgres import bin_dir
-from processes import wait_for
+from lab.features.findings import seen_everywhere
+from lab.host import init_cluster, wait_settled
+from lab.plain_postgres import bin_dir
+from lab.processes import wait_for
 
 
 def wipe(data):

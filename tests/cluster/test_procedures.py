@@ -4,41 +4,17 @@ import contextlib
 import datetime
 import os
 import signal
-import subprocess
 import time
 
 import pytest
 
-from findings import init_cluster, seen_everywhere, wait_settled
-from processes import environment, popen_user, wait_for
-from test_dashboard import page  # noqa: F401
-from test_releases import install
-from test_rolling_restart import postmasters, raise_and_lower_limits
+from lab.features.findings import seen_everywhere
+from lab.features.procedures import ended, postmasters, procedures, raise_and_lower_limits, terminal
+from lab.features.releases import install
+from lab.host import init_cluster, wait_settled
+from lab.processes import wait_for
 
 ROLLING = ("restart", "--rolling", "--force")
-
-
-@contextlib.contextmanager
-def terminal(node, *arguments):
-    command = [node.cluster.binary, "-c", node.config_path, *arguments]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment(),
-                          **popen_user()) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-def procedures(node):
-    return node.rest("/procedures")[1]["procedures"]
-
-
-def ended(node, count=1):
-    def rows():
-        found = procedures(node)
-        return len(found) == count and found[-1]["state"] != "running" and found
-
-    return wait_for(rows, f"the end of procedure number {count}", 120)
 
 
 def schedule_restart(node, seconds):
@@ -112,7 +88,7 @@ def test_cancel_drops_a_scheduled_restart(make_cluster):
     assert [row["state"] for row in procedures(leader)] == ["canceled"] and leader.postmaster() == postmaster
 
 
-def test_leave_attach_and_cancel(make_cluster, page):  # noqa: F811
+def test_leave_attach_and_cancel(make_cluster, page):
     cluster = init_cluster(make_cluster)
     leader, (first, second) = cluster.primary(), cluster.standbys()
     before = postmasters(cluster)

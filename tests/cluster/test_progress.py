@@ -3,7 +3,7 @@
 import json
 import re
 
-from processes import wait_for
+from lab.processes import wait_for
 
 
 def test_progress_of_a_clone(make_cluster):

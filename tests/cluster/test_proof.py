@@ -6,10 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
-from backups import backed_up_cluster, backup, backup_json
-from findings import gone_everywhere, seen_everywhere
-from plain_postgres import bin_dir
-from processes import run, wait_for, working_in
+from lab.features.backups import backed_up_cluster, backup, backup_json
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for, working_in
 
 
 def copies(cluster):

@@ -3,7 +3,7 @@
 import re
 from contextlib import closing
 
-from processes import wait_for
+from lab.processes import wait_for
 
 ALARMING = re.compile(r"refus|reject|not accepted|not admitted|error|fatal|fail(ed|s|ure|ing)|cannot|could not", re.I)
 AGENT_LINE = re.compile(r"[\d-]+ [\d:,]+ (INFO|WARNING|ERROR|CRITICAL): (.*)")

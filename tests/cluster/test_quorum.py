@@ -6,9 +6,8 @@ import time
 
 import pytest
 
-import checkers
-import processes
-from processes import wait_for
+from lab import checkers, processes
+from lab.processes import wait_for
 
 
 def test_majority_lost_and_back(shared):

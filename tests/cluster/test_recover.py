@@ -6,8 +6,8 @@ import re
 import shutil
 import time
 
-import processes
-from processes import wait_for
+from lab import processes
+from lab.processes import wait_for
 
 SLOW_IDENTITY_WRITE = """
 #include <stdio.h>

@@ -4,8 +4,8 @@ import glob
 import os
 from pathlib import Path
 
-from plain_postgres import bin_dir
-from processes import freeze, run, thaw, wait_for
+from lab.plain_postgres import bin_dir
+from lab.processes import freeze, run, thaw, wait_for
 
 
 def replay_past_the_fork(old, new):

@@ -8,10 +8,10 @@ from collections import Counter
 
 import pytest
 
-import processes
-from plain_postgres import PlainPostgres
-from ports import free_ports
-from processes import run, wait_for
+from lab import processes
+from lab.plain_postgres import PlainPostgres
+from lab.ports import free_ports
+from lab.processes import run, wait_for
 
 
 @pytest.fixture

@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pgquorum_cluster import ROOT
-from plain_postgres import bin_dir
-from processes import freeze, thaw, wait_for
-from test_data_directory import own_binaries
+from lab.cluster import ROOT
+from lab.features.replicas import wait_listed
+from lab.features.scripts import own_binaries
+from lab.plain_postgres import bin_dir
+from lab.processes import freeze, thaw, wait_for
 
 LOCAL = "local all all trust"
 CLIENTS = "host all all 127.0.0.1/32 scram-sha-256"
@@ -48,10 +49,6 @@ def assert_rewound(cluster, node):
     healthy(cluster)
     assert node.value("select to_regclass('diverged') is null")
     assert "running pg_rewind" in node.log()
-
-
-def wait_listed(cluster, text):
-    wait_for(lambda: text in cluster.cli("list", check=False).stdout, f"{text!r} in the output of list")
 
 
 def key_file(node, mode):

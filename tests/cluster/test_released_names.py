@@ -5,7 +5,7 @@ from pathlib import Path
 
 import released_names
 import released_procedures
-from pgquorum_cluster import BINARY
+from lab.cluster import BINARY
 
 
 def test_released_names_are_present():

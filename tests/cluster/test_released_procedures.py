@@ -2,13 +2,12 @@
 
 import pytest
 
-import major_upgrade
 import released_procedures
-import test_restore
-from major_upgrade import assert_version, contents, fill, old_cluster, to, upgrade
-from processes import wait_for
-from test_releases import LAST, install
-from test_restore import assert_everywhere, insert, prepare, restore, with_an_accident
+from lab.features import major_upgrade
+from lab.features.major_upgrade import assert_version, contents, fill, old_cluster, to, upgrade
+from lab.features.releases import LAST, install
+from lab.features.restore import assert_everywhere, insert, prepare, record, restore, wait_record, with_an_accident
+from lab.processes import wait_for
 
 
 @pytest.fixture
@@ -46,8 +45,8 @@ def test_parked_restore(make_released, step):
     cluster, target = with_an_accident(make_released)
     keeper = cluster.primary()
     prepare(cluster, target, *(["--switch"] if step == "trial" else []))
-    test_restore.wait_record(cluster, "parked", step)
-    upgrade_package(cluster, test_restore.record)
+    wait_record(cluster, "parked", step)
+    upgrade_package(cluster, record)
     if step == "ready":
         restore(cluster, "switch", "--force")
     insert(cluster, 4)

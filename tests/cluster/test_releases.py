@@ -1,53 +1,16 @@
 """A release and this version in one cluster: what an upgrade goes through, and the way back."""
 
 import os
-import shutil
-import subprocess
 
 import pytest
 
-import checkers
-from pgquorum_cluster import ROOT, bin_dir
-from processes import run, wait_for
-from test_join_token import Host, token, voters
-from test_lowered_ttl import state, wait_ttl
-from test_member_slots import slots
-
-BUILDS = {"0.3.0": "released", "0.2.0": "0.2.0", "0.1.0": "oldest"}  # of scripts/build
-LAST = next(iter(BUILDS))
-
-
-def build(release):
-    """The program of a release, built from the history of this repository."""
-    built = subprocess.run([f"{ROOT}/scripts/build", BUILDS[release]], capture_output=True, text=True, check=False)
-    if built.returncode == 3:
-        pytest.skip(built.stderr.strip())
-    assert built.returncode == 0, built.stderr
-    return f"{ROOT}/build-{BUILDS[release]}/src/pgquorum"
-
-
-@pytest.fixture
-def neighbour():
-    """The program of the last release."""
-    return build(LAST)
-
-
-def install(cluster, release):
-    """A copy of a release's program that the nodes can run."""
-    program = shutil.copy(build(release), f"{cluster.directory}/pgquorum-{release}")
-    os.chmod(program, 0o755)
-    assert release in run([program, "--version"]).stdout
-    return program
-
-
-def use(node, binary):
-    """As a package does it: PostgreSQL and its guard stay, of whatever release they are."""
-    postmaster = node.postmaster()
-    node.kill_agent()
-    node.binary = binary
-    node.start()
-    node.cluster.wait_healthy()
-    assert node.postmaster() == postmaster, f"the PostgreSQL of {node} ran on"
+from lab import checkers
+from lab.cluster import bin_dir
+from lab.features.configuration import state, wait_ttl
+from lab.features.member_slots import slots
+from lab.features.releases import BUILDS, LAST, install, use
+from lab.host import Host, token, voters
+from lab.processes import run, wait_for
 
 
 @pytest.mark.parametrize("release", BUILDS)

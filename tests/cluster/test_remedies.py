@@ -2,9 +2,9 @@
 
 import re
 
-from processes import environment, freeze, run, wait_for
-from test_data_directory import own_binaries
-from test_diagnostics import fall_behind
+from lab.features.replicas import fall_behind
+from lab.features.scripts import own_binaries
+from lab.processes import environment, freeze, run, wait_for
 
 
 def printed(node, words):

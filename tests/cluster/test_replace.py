@@ -2,7 +2,7 @@
 
 import shutil
 
-from processes import wait_for
+from lab.processes import wait_for
 
 
 def voters(cluster):

@@ -4,27 +4,11 @@
 import os
 import shutil
 
-import processes
-from plain_postgres import bin_dir
-from processes import run_user, wait_for
-from test_custom_bootstrap import script
-
-NO_VOTE = {"raft": {"voter": False}}
-
-
-def follows(node, upstream):
-    """The WAL receiver of `node` streams from `upstream`."""
-    wait_for(
-        lambda: node.sql("select sender_port from pg_stat_wal_receiver where status = 'streaming'") == [(upstream.pg_port,)],
-        f"{node} to stream from {upstream}",
-    )
-
-
-def arrives(leader, node, word):
-    leader.sql("create table if not exists words (a text)")
-    leader.sql("insert into words values (%s)", word)
-    leader.sql("select pg_switch_wal()")
-    wait_for(lambda: node.sql("select 1 from words where a = %s", word), f"{word!r} on {node}")
+from lab import processes
+from lab.features.replicas import NO_VOTE, archiving, arrives, follows
+from lab.features.scripts import script
+from lab.plain_postgres import bin_dir
+from lab.processes import run_user, wait_for
 
 
 def copy_if_there(source, target):
@@ -33,17 +17,6 @@ def copy_if_there(source, target):
         shutil.copy2(source, target)
     except FileNotFoundError:
         pass
-
-
-def archiving(cluster):
-    """Parameters of a common archive."""
-    path = os.path.join(cluster.directory, "archive")
-    cluster.make_directory(path)
-    return {
-        "archive_mode": "on",
-        "archive_command": f"test -f {path}/%f || cp %p {path}/%f",
-        "restore_command": f"cp {path}/%f %p",
-    }
 
 
 def test_cascade(make_cluster):

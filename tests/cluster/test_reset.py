@@ -10,27 +10,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from debian_host import ADDRESS, FILE, files_below, host_fixture, sh  # noqa: F401
-from processes import wait_for
-from test_join_token import Host, token, voters
+from lab.backends.debian import ADDRESS, FILE, files_below, sh
+from lab.features.reset import reset, stop, targets
+from lab.host import Host, token, voters
+from lab.processes import wait_for
 
 UNDECIDED, REFUSED = 3, 5
 RAFT = Path("/var/lib/pgquorum/main-db1")
-
-
-def reset(host, *options, code=0):
-    result = host.cluster.cli("reset", "--format=json", *options, node=host, check=False)
-    assert result.returncode == code, result.stdout + result.stderr
-    return json.loads(result.stdout)
-
-
-def targets(result):
-    return {move["what"]: Path(move["to"]) for move in result["moved"]}
-
-
-def stop(host):
-    host.stop()
-    host.cluster.nodes.remove(host)
 
 
 @pytest.fixture(name="two")

@@ -2,29 +2,11 @@
 
 import os
 import re
-import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from processes import environment, wait_for
-
-
-def restart_agent(cluster, node, *options, before_start=lambda: None):
-    with ThreadPoolExecutor() as pool:
-        command = pool.submit(cluster.cli, "restart-agent", "--supervised", *options, node=node, check=False)
-        wait_for(lambda: command.done() or not node.running(), "the end of the agent or of the command")
-        if not node.running():
-            assert node.wait_exit() == -signal.SIGKILL
-            before_start()
-            node.start()
-        return command.result()
-
-
-def refusal(cluster, node, *options):
-    """Without systemctl on the PATH: the tests themselves may run in a service."""
-    answer = cluster.cli("restart-agent", *options, node=node, check=False, env=environment(PATH=node.directory))
-    assert answer.returncode == 1 and node.running()
-    return answer.stderr
+from lab.features.procedures import refusal, restart_agent
+from lab.processes import wait_for
 
 
 def test_checks_and_restart(make_cluster):

@@ -11,84 +11,16 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from backups import backed_up_cluster, backup, backup_json, databases
-from findings import gone_everywhere, seen_everywhere, wait_settled
-from pgbouncers import PgBouncer, running, wait_routed
-from pgquorum_cluster import PASSWORD
-from processes import wait_for
-from test_dashboard import page  # noqa: F401
+from lab.cluster import PASSWORD
+from lab.features.backups import backed_up_cluster, backup, backup_json, databases
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.pgbouncers import PgBouncer, running, wait_routed
+from lab.features.restore import (assert_everywhere, beside, insert, longest_pause, prepare, record, refused, restore,
+                                  rows, wait_record, with_an_accident)
+from lab.host import wait_settled
+from lab.processes import wait_for
 
 SLOT_HINT = "streams or takes a base backup"
-
-
-def restore(cluster, *words, node=None, check=True, **more):
-    node = node or next(node for node in cluster.nodes if node.running())
-    return cluster.cli("restore", *words, node=node, check=check, limit=300, **more)
-
-
-def refused(cluster, *words, **more):
-    result = restore(cluster, *words, check=False, **more)
-    assert result.returncode != 0, result.stdout
-    return result.stdout + result.stderr
-
-
-def record(cluster, node=None):
-    node = node or next(node for node in cluster.nodes if node.running())
-    return [row for row in node.rest("/procedures")[1]["procedures"] if row["kind"] == "restore"][-1]
-
-
-def wait_record(cluster, state, step=None):
-    def reached():
-        row = record(cluster)
-        assert row["state"] in (state, "running", "parked"), row
-        return row["state"] == state and step in (None, row.get("step"))
-
-    wait_for(reached, f"a restore that is {state} {step}", 120)
-
-
-def insert(cluster, *numbers):
-    """Returns a time after their commits."""
-    primary = cluster.wait_primary()
-    primary.sql("create table if not exists t (n int)")
-    for number in numbers:
-        primary.sql("insert into t values (%s)", number)
-    return primary.value("select clock_timestamp()::text")
-
-
-def rows(node):
-    return [n for (n,) in node.sql("select n from t order by n")]
-
-
-def assert_everywhere(cluster, numbers, but=None):
-    nodes = [node for node in databases(cluster) if node is not but]
-    primary = cluster.wait_healthy(nodes, 180)
-    assert rows(primary) == numbers
-    for node in nodes:
-        wait_for(lambda: rows(node) == numbers, f"{numbers} on {node}")
-    return primary
-
-
-def prepare(cluster, target, *options):
-    """Returns the worker."""
-    restore(cluster, "--to", target, "--force", *options)
-    return cluster.node(record(cluster)["arguments"]["worker"])
-
-
-def with_an_accident(make_cluster, **shape):
-    """Rows 1 and 2 are from before the target, row 3 is from after it."""
-    cluster = backed_up_cluster(make_cluster, **shape)
-    target = insert(cluster, 1, 2)
-    insert(cluster, 3)
-    return cluster, target
-
-
-def beside(node):
-    return list(Path(node.data).parent.glob(f"{Path(node.data).name}.restore-*"))
-
-
-def longest_pause(writers):
-    ends = sorted(op.ended for op in writers.ok())
-    return max(later - earlier for earlier, later in zip(ends, ends[1:]))
 
 
 def test_a_dropped_table_comes_back_after_two_failovers(make_cluster):
@@ -431,7 +363,7 @@ def test_recover_refuses_a_node_that_has_missed_the_switch(make_cluster):
     assert said.returncode == 1 and "w1 knows of a restore that has discarded this node's data" in said.stderr, said
 
 
-def test_the_dashboard_reminds_of_a_restore(make_cluster, page):  # noqa: F811
+def test_the_dashboard_reminds_of_a_restore(make_cluster, page):
     cluster, target = with_an_accident(make_cluster, size=1)
     page.open(prepare(cluster, target))
     page.shows("#restore", "A restore is ready on n1")

@@ -9,14 +9,15 @@ from pathlib import Path
 
 import pytest
 
-import isolation
-from backups import UNSCHEDULED, backed_up_cluster, backup, backup_json, databases, new_directory, plain_cluster
-from findings import InitHost, gone_everywhere, seen_everywhere, wait_settled
-from plain_postgres import PlainPostgres
-from ports import free_ports
-from processes import wait_for
-from test_from_backup import archive
-from test_restore import assert_everywhere, beside, insert, prepare, record, refused, restore, rows
+from lab import isolation
+from lab.features.backups import (UNSCHEDULED, archive, backed_up_cluster, backup, backup_json, databases,
+                                  new_directory, plain_cluster)
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.restore import assert_everywhere, beside, insert, prepare, record, refused, restore, rows
+from lab.host import InitHost, wait_settled
+from lab.plain_postgres import PlainPostgres
+from lab.ports import free_ports
+from lab.processes import wait_for
 
 
 class HostWithOwnDisk(InitHost):

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pgquorum_cluster import NEW_DEFAULTS, merge
-from plain_postgres import bin_dir
-from processes import environment, run, wait_for
-from test_custom_bootstrap import script
-from test_join_token import Host
-from test_pg_upgrade import upgrade
+from lab.cluster import NEW_DEFAULTS, merge
+from lab.features.major_upgrade import pg_upgrade_by_hand
+from lab.features.scripts import script
+from lab.host import Host
+from lab.plain_postgres import bin_dir
+from lab.processes import environment, run, wait_for
 
 CHANGE = {"synchronous_mode_strict": True,
           "postgresql": {"parameters": {"max_connections": 77, "max_slot_wal_keep_size": "3GB"}}}
@@ -118,7 +118,7 @@ def test_major_upgrade(make_cluster, with_copy):
     cluster, config = made_by_init(make_cluster, ("n1", "n2"))
     cluster.cli("switchover", "--force")
     leader = cluster.wait_healthy()
-    new = upgrade(cluster, leader)
+    new = pg_upgrade_by_hand(cluster, leader)
     if not with_copy:
         os.unlink(f"{new}/patroni.dynamic.json")
     for node in cluster.nodes:

@@ -2,9 +2,9 @@
 
 import shutil
 
-import processes
-from processes import wait_for
-from test_synchronous import wait_standbys
+from lab import processes
+from lab.features.synchronous import wait_standbys
+from lab.processes import wait_for
 
 
 def test_restored_standby_counts_only_after_catching_up(make_cluster):

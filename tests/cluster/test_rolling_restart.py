@@ -1,17 +1,8 @@
 """Restarts of several members go one at a time, and stop at the first failure."""
 
-import subprocess
-
-from processes import environment, popen_user, wait_for
-from test_config_errors import cli, edit, started
-
-
-def postmasters(cluster):
-    return {node: node.postmaster() for node in cluster.nodes}
-
-
-def everywhere(cluster, name):
-    return {node.value(f"show {name}") for node in cluster.nodes}
+from lab.features.configuration import cli, edit, started
+from lab.features.procedures import everywhere, postmasters, raise_and_lower_limits
+from lab.processes import wait_for
 
 
 def test_restart_stops_at_the_first_failure(make_cluster):
@@ -32,33 +23,6 @@ def test_restart_stops_at_the_first_failure(make_cluster):
     assert [line.split()[-1] for line in text.splitlines() if line.startswith("Success")] == [
         first.name, second.name, primary.name]
     assert everywhere(cluster, "shared_preload_libraries") == {"pg_stat_statements"}
-
-
-def raise_and_lower_limits(cluster, primary):
-    rolling = ["restart", cluster.scope, "--rolling", "--pending", "--force"]
-    cluster.cli("edit-config", "--force", "-s", "synchronous_mode=on", "-p", "max_connections=120")
-    first = cluster.standbys()[0]
-
-    command = [cluster.binary, "-c", primary.config_path, *rolling]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment(), **popen_user()) as interrupted:
-        assert any(line.startswith("Step 2") for line in interrupted.stdout)
-        interrupted.kill()
-    done = first.postmaster()
-    status, text = cli(cluster, *rolling)
-    assert status == 0 and "Rolling restart complete" in text, text
-    assert first.postmaster() == done
-    assert everywhere(cluster, "max_connections") == {"120"}
-    successor = cluster.wait_healthy()
-    assert successor is not primary
-    assert "None of these members needs a restart" in cli(cluster, *rolling)[1]
-
-    # One limit has to change on the primary first, the other on the standbys first.
-    edit(cluster, parameters={"max_connections": 80, "max_prepared_transactions": 5})
-    status, text = cli(cluster, *rolling)
-    assert status == 0, text
-    assert everywhere(cluster, "max_connections") == {"80"}
-    assert everywhere(cluster, "max_prepared_transactions") == {"5"}
-    assert cluster.wait_healthy() is successor
 
 
 def test_rolling_restart(make_cluster):

@@ -12,14 +12,14 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from checkers import OK
-from clients import Writers
-from findings import InitHost, in_api, init_cluster, wait_settled
-from plain_postgres import bin_dir
-from processes import run, wait_for
-from test_join_token import token
-from test_procedures import ended, procedures, terminal
-from test_releases import install
+from lab.checkers import OK
+from lab.features.findings import in_api
+from lab.features.procedures import ended, procedures, terminal
+from lab.features.releases import install
+from lab.host import InitHost, init_cluster, token, wait_settled
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
+from lab.writer import Writers
 
 ROTATE = ("rotate", "--force")
 

@@ -6,10 +6,10 @@ import signal
 import time
 from pathlib import Path
 
-import checkers
-from pgquorum_cluster import PASSWORD
-from processes import run, wait_for
-from test_certificates import Authority
+from lab import checkers
+from lab.cluster import PASSWORD
+from lab.features.certificates import Authority
+from lab.processes import run, wait_for
 
 ACCEPTED = "every connected member accepts the reloaded Raft credentials"
 DAY = 86400

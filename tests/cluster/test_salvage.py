@@ -7,11 +7,11 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-import processes
-from findings import InitHost, gone_everywhere, in_api, init_cluster, seen_everywhere, wait_settled
-from plain_postgres import bin_dir
-from processes import run, wait_for
-from test_join_token import token
+from lab import processes
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.host import InitHost, init_cluster, token, wait_settled
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
 
 TIMES = r"written from \d{4}-\d\d-\d\d [\d:]{8} to \d{4}-\d\d-\d\d [\d:]{8} UTC"
 

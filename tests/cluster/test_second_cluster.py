@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-import isolation
-from processes import wait_for
-from test_join_token import Host, token, voters
-from test_releases import install
+from lab import isolation
+from lab.features.releases import install
+from lab.host import Host, token, voters
+from lab.processes import wait_for
 
 UNDECIDED = 3
 IGNORED = "belongs to another cluster"

@@ -3,9 +3,8 @@
 import json
 from pathlib import Path
 
-from findings import InitHost
-from processes import run, wait_for
-from test_join_token import token
+from lab.host import InitHost, token
+from lab.processes import run, wait_for
 
 
 def hand_over(node, text, witness=""):

@@ -7,9 +7,9 @@ import subprocess
 
 import yaml
 
-from pgquorum_cluster import BINARY
-from ports import free_ports
-from processes import environment, wait_for
+from lab.cluster import BINARY
+from lab.ports import free_ports
+from lab.processes import environment, wait_for
 
 
 class Service:

@@ -2,27 +2,9 @@
 
 import pytest
 
-from plain_postgres import major
-from processes import thaw, wait_for
-from test_slots import LOGICAL, ready, told
-
-RESTART = "restarting PostgreSQL to copy the primary's logical replication slots"
-WAL_LEVEL = {"postgresql": LOGICAL["postgresql"]}
-
-
-def set_tags(node, **tags):
-    node.extra = {"tags": tags}
-    node.write_config()
-    node.rest("/reload", "POST")
-
-
-def confirmed(node):
-    return node.value("select confirmed_flush_lsn from pg_replication_slots where slot_name = 'cdc'")
-
-
-def inserted(node):
-    changes = node.sql("select data from pg_logical_slot_peek_changes('cdc', null, null)")
-    return [int(data.rsplit(":", 1)[1]) for (data,) in changes if "INSERT" in data]
+from lab.features.slots import LOGICAL, RESTART, WAL_LEVEL, confirmed, inserted, ready, set_tags, told
+from lab.plain_postgres import major
+from lab.processes import thaw, wait_for
 
 
 def fail_over(cluster, primary, successor, generation):

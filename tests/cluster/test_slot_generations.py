@@ -2,9 +2,9 @@
 
 import pytest
 
-from plain_postgres import major
-from processes import wait_for
-from slot_consumer import Consumer
+from lab.features.slot_consumer import Consumer
+from lab.plain_postgres import major
+from lab.processes import wait_for
 
 
 def start(make_cluster, size, *names):

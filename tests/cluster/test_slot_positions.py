@@ -5,10 +5,9 @@ import signal
 
 import pytest
 
-from plain_postgres import major
-from processes import freeze, send, thaw, wait_for
-from test_slot_copies import RESTART, WAL_LEVEL, confirmed, inserted, set_tags
-from test_slots import LOGICAL, ready, told, wait_copied
+from lab.features.slots import LOGICAL, RESTART, WAL_LEVEL, confirmed, inserted, ready, set_tags, told, wait_copied
+from lab.plain_postgres import major
+from lab.processes import freeze, send, thaw, wait_for
 
 synchronized = pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronizes slots from version 17")
 WORKER = "slotsync worker"

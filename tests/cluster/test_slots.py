@@ -7,10 +7,11 @@ import time
 
 import pytest
 
-from blows import node_frozen, node_lost, postmaster_killed, switchover
-from plain_postgres import major
-from processes import alive, thaw, wait_for
-from slot_consumer import Consumer
+from lab.features.blows import node_frozen, node_lost, postmaster_killed, switchover
+from lab.features.slot_consumer import Consumer
+from lab.features.slots import LOGICAL, ready, slots, told, wait_copied
+from lab.plain_postgres import major
+from lab.processes import alive, thaw, wait_for
 
 # How many failovers in a row the consumer has to get over: some for each run of all tests, more by hand.
 FAILOVERS = int(os.environ.get("PGQUORUM_SLOT_FAILOVERS", "4"))
@@ -18,15 +19,6 @@ FAILOVERS = int(os.environ.get("PGQUORUM_SLOT_FAILOVERS", "4"))
 SYNCHRONOUS = os.environ.get("PGQUORUM_SLOT_SYNCHRONOUS") == "1"
 
 FAILOVER_SLOTS = major() >= 17
-
-LOGICAL = {
-    "slots": {"cdc": {"type": "logical", "database": "postgres", "plugin": "test_decoding"}},
-    "postgresql": {"parameters": {"wal_level": "logical"}},
-}
-
-
-def slots(node, columns="slot_name"):
-    return {row[0]: row[1:] for row in node.sql(f"select slot_name, {columns} from pg_replication_slots")}
 
 
 def test_physical_slots_follow(shared):
@@ -72,32 +64,8 @@ def test_undeclared_slot_on_the_primary(shared):
 # ---- a consumer that trusts the slot ----
 
 
-def ready(cluster, slot="cdc"):
-    """The slot is usable on every node, with one generation: returned."""
-    generations = set()
-    for node in cluster.nodes:
-        member = told(node, slot)["members"][node.name]
-        if member["condition"] != "ready":
-            raise ValueError(f"{node}: {member}")
-        generations.add(member["generation"])
-    return len(generations) == 1 and generations.pop()
-
-
 def wait_ready(cluster, slot="cdc"):
     return wait_for(lambda: ready(cluster, slot), f"slot {slot} to be ready everywhere")
-
-
-def wait_copied(cluster):
-    """The same where nobody consumes: from PostgreSQL 17 on a confirmation spares the standbys a restart."""
-
-    def condition():
-        primary = cluster.wait_primary()
-        if primary.value("select current_setting('server_version_num')::int >= 170000"):
-            primary.sql("checkpoint")
-            primary.sql("select pg_replication_slot_advance('cdc', pg_current_wal_lsn())")
-        return ready(cluster)
-
-    return wait_for(condition, "slot cdc to be copied everywhere")
 
 
 def wait_known(cluster, position, slot="cdc"):
@@ -308,10 +276,6 @@ def test_consumers_wait_for_standbys(make_cluster):
     wait_for(lambda: recorded() == awaited() == {second.name}, f"{first} to be awaited no longer")
     first.start()
     wait_for(lambda: recorded() == awaited() == {first.name, second.name}, f"{first} to be awaited again")
-
-
-def told(node, slot="cdc"):
-    return node.rest("/slots")[1]["slots"][slot]
 
 
 def test_consumer_without_offsets(make_cluster):

@@ -5,9 +5,9 @@ import itertools
 import pathlib
 import signal
 
-from processes import wait_for
-from test_promotion_obstacles import overflow_subtransactions, start, take_all_connections
-from test_slots import LOGICAL, wait_copied
+from lab.features.sessions import overflow_subtransactions, start, take_all_connections
+from lab.features.slots import LOGICAL, wait_copied
+from lab.processes import wait_for
 
 
 def start_with_slot(make_cluster):

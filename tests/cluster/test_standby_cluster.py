@@ -6,23 +6,13 @@ from urllib.parse import quote
 
 import pytest
 
-from pgquorum_cluster import PASSWORD
-from plain_postgres import PlainPostgres, bin_dir
-from ports import free_ports
-from processes import kill, run, wait_for
-from test_custom_bootstrap import sql
-from test_replicas import archiving, arrives, follows
-from test_slots import LOGICAL, slots
-
-# Whom a cluster follows, and by what command, is not changed by anybody.
-CALLER = {"authentication": {"username": "admin", "password": PASSWORD}}
-
-# Whom the agents log in as, on a PostgreSQL that pgquorum has not made.
-ROLES = (
-    f"alter role postgres password '{PASSWORD}'",
-    f"create role replicator replication login password 'replication {PASSWORD}'",
-    f"create role rewind_user superuser login password 'rewind {PASSWORD}'",
-)
+from lab.cluster import PASSWORD
+from lab.features.replicas import CALLER, ROLES, archiving, arrives, follows, leads
+from lab.features.scripts import sql
+from lab.features.slots import LOGICAL, slots
+from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.ports import free_ports
+from lab.processes import kill, run, wait_for
 
 
 @pytest.fixture
@@ -50,16 +40,6 @@ def remote(make_cluster):
     plain.pg_port = port
     yield cluster, plain
     plain.close()
-
-
-def leads(cluster, other_than=None):
-    """The standby leader: exactly one, and it streams from elsewhere."""
-
-    def condition():
-        found = [node for node in cluster.nodes if node.status("/standby_leader") == 200]
-        return found[0] if len(found) == 1 and found[0] is not other_than else None
-
-    return wait_for(condition, f"a standby leader other than {other_than}")
 
 
 def declared(node, names):

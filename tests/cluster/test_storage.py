@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from processes import run_user, wait_for
+from lab.processes import run_user, wait_for
 
 
 def log_file(node):

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from disks import Disk
-from processes import run_user, wait_for
+from lab.backends.disks import Disk
+from lab.processes import run_user, wait_for
 
 
 @pytest.fixture

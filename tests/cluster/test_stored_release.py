@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from processes import wait_for
+from lab.host import token
+from lab.processes import wait_for
 from stored_release import STORED, StoredCluster, replicated_state
-from test_join_token import token
 
 
 @pytest.fixture(params=["03f9f78", "c9458f8", "3b46ea49"])

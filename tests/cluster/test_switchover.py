@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from processes import freeze, thaw, wait_for
+from lab.processes import freeze, thaw, wait_for
 
 
 @pytest.mark.parametrize("way", ["cli", "cli without candidate", "rest", "rest at a standby"])

@@ -8,9 +8,9 @@ import time
 import psycopg2
 import pytest
 
-import checkers
-import processes
-from processes import wait_for
+from lab import checkers, processes
+from lab.features.synchronous import names, record, wait_standbys
+from lab.processes import wait_for
 
 
 @pytest.fixture
@@ -34,39 +34,10 @@ def sync(shared):
         pass  # the next test gets a new cluster
 
 
-def record(cluster):
-    """(leader, [standbys], quorum) as replicated, None when there is none."""
-    node = next(n for n in cluster.nodes if n.running())
-    entry = node.rest("/state")[1].get("sync")
-    if not entry:
-        return None
-    names = entry["sync_standby"]
-    return entry["leader"], names.split(",") if names else [], entry["quorum"]
-
-
-def names(node):
-    return node.value("show synchronous_standby_names")
-
-
 def wait_any_1(leader, standbys):
     """Growing the set of a quorum ends with PostgreSQL's setting: the record is full a moment earlier."""
     expected = "ANY 1 (%s)" % ",".join(sorted(node.name for node in standbys))
     wait_for(lambda: names(leader) == expected, f"{expected} on {leader}")
-
-
-def wait_standbys(cluster, count, quorum=0):
-    """The set is full: `count` standbys of the present leader. Returns their nodes."""
-
-    def condition():
-        leader = cluster.wait_primary()
-        found = record(cluster)
-        if not found or found[0] != leader.name or len(found[1]) != count or found[2] != quorum:
-            raise ValueError(f"leader {leader}, set {found}")
-        return [cluster.node(name) for name in found[1]]
-
-    standbys = wait_for(condition, f"{count} synchronous standbys, quorum {quorum}", 60)
-    cluster.wait_applied()
-    return standbys
 
 
 def test_mode_on(sync):

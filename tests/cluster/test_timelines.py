@@ -8,10 +8,10 @@ import signal
 import psycopg2
 import pytest
 
-import processes
-from pgquorum_cluster import PASSWORD
-from plain_postgres import PlainPostgres, bin_dir
-from processes import wait_for
+from lab import processes
+from lab.cluster import PASSWORD
+from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.processes import wait_for
 
 
 def history(node, timeline):

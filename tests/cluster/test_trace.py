@@ -4,7 +4,7 @@ import json
 import os
 import shutil
 
-from processes import wait_for
+from lab.processes import wait_for
 
 
 def events(node):

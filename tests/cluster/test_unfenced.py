@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-import checkers
-import processes
-from plain_postgres import major
-from processes import wait_for
+from lab import checkers, processes
+from lab.plain_postgres import major
+from lab.processes import wait_for
 
 RECEIVERS = "select count(*) from (select * from pg_stat_replication where application_name <> 'pgquorum check') r"
 

@@ -4,17 +4,17 @@ import os
 import shutil
 from pathlib import Path
 
-import pgbackrest
-from backups import UNSCHEDULED, backup, backup_json, new_directory
-from findings import InitHost, gone_everywhere, seen_everywhere
-from major_upgrade import assert_version, major_on_disk, major_running, old_cluster, record, refused, to, upgrade
-from pgquorum_cluster import merge
-from postgres_versions import programs_of
-from processes import run, wait_for
-from test_from_backup import INIT, archive, rows
-from test_join_token import token
-from test_pgbackrest import tool
-from test_reset import reset, stop, targets
+from lab.cluster import merge
+from lab.features import pgbackrest
+from lab.features.backups import INIT, UNSCHEDULED, archive, backup, backup_json, new_directory, rows
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.major_upgrade import (assert_version, major_on_disk, major_running, old_cluster, record, refused, to,
+                                        upgrade)
+from lab.features.pgbackrest import tool
+from lab.features.reset import reset, stop, targets
+from lab.host import InitHost, token
+from lab.postgres_versions import programs_of
+from lab.processes import run, wait_for
 
 
 def restored(make_cluster, repository, major, *options):

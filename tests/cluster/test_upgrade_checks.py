@@ -7,13 +7,12 @@ from pathlib import Path
 
 import pytest
 
-import isolation
-import plain_postgres
-from pgquorum_cluster import BAD_WORDS, BINARY
-from plain_postgres import PlainPostgres, temporary_directory
-from ports import free_ports
-from postgres_versions import programs_of
-from processes import environment, run, wait_for
+from lab import isolation, plain_postgres
+from lab.cluster import BAD_WORDS, BINARY
+from lab.plain_postgres import PlainPostgres, temporary_directory
+from lab.ports import free_ports
+from lab.postgres_versions import programs_of
+from lab.processes import environment, run, wait_for
 
 
 class Member(PlainPostgres):

@@ -4,16 +4,16 @@ import os
 
 import pytest
 
-import isolation
-from backups import UNSCHEDULED, backup, new_directory
-from checkers import OK
-from clients import Writers
-from drivers import application_cluster
-from findings import wait_settled
-from major_upgrade import assert_version, to, upgrade
-from processes import run, wait_for
-from test_restore import restore
-from test_vip import served_by
+from lab import isolation
+from lab.backends.vip import served_by
+from lab.checkers import OK
+from lab.features.backups import UNSCHEDULED, backup, new_directory
+from lab.features.drivers import application_cluster
+from lab.features.major_upgrade import assert_version, to, upgrade
+from lab.features.restore import restore
+from lab.host import wait_settled
+from lab.processes import run, wait_for
+from lab.writer import Writers
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
 

@@ -5,11 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from findings import gone_everywhere, seen_everywhere, wait_settled
-from major_upgrade import assert_rows, assert_version, contents, fill, keeper_of, record, to, upgrade
-from postgres_versions import programs_of
-from processes import run, wait_for
-from test_certificates import Authority
+from lab.features.certificates import Authority
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.major_upgrade import assert_rows, assert_version, contents, fill, keeper_of, record, to, upgrade
+from lab.host import wait_settled
+from lab.postgres_versions import programs_of
+from lab.processes import run, wait_for
 
 
 @pytest.mark.parametrize("security", ["certificates", "none"])

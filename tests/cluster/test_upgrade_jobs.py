@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-import isolation
-from processes import children, kill, run, send, wait_for
-from upgrade_hosts import Host, Site, write
+from lab import isolation
+from lab.features.upgrade_hosts import Host, Site, write
+from lab.processes import children, kill, run, send, wait_for
 
 CONTENTS = """SELECT concat_ws(' ', (SELECT md5(string_agg(t::text, '' ORDER BY n)) FROM t),
     (SELECT md5(string_agg(lo_get(oid)::text, '' ORDER BY oid)) FROM pg_largeobject_metadata))"""

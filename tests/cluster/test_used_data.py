@@ -8,9 +8,9 @@ import stat
 import psycopg2
 import pytest
 
-from pgquorum_cluster import NEW_DEFAULTS, PASSWORD
-from plain_postgres import PlainPostgres, bin_dir
-from processes import environment, run, wait_for
+from lab.cluster import NEW_DEFAULTS, PASSWORD
+from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.processes import environment, run, wait_for
 
 
 def used_node(make_cluster, password=PASSWORD, **options):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from processes import environment, run
+from lab.processes import environment, run
 
 
 @pytest.fixture

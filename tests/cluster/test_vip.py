@@ -13,13 +13,12 @@ from pathlib import Path
 
 import pytest
 
-import isolation
-import processes
-from drivers import CabledHost
-from processes import wait_for
-from test_capabilities import capabilities
-from test_releases import build, neighbour  # noqa: F401
-from vip_cluster import IPV4, IPV6, Machine, VipCluster, command
+from lab import isolation, processes
+from lab.backends.vip import IPV4, IPV6, Machine, VipCluster, command, served_by
+from lab.features.drivers import CabledHost
+from lab.features.releases import build
+from lab.features.scripts import capabilities
+from lab.processes import wait_for
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
 
@@ -35,18 +34,6 @@ def make():
 
         yield make_one
         assert not [line for cluster in made for line in cluster.crashes()]
-
-
-def served_by(cluster, node):
-    """The address is on this node alone, and a client reaches its server there."""
-    wait_for(lambda: cluster.holders() == [node], f"the address on {node} alone")
-
-    def answers():
-        with contextlib.closing(node.connect(host=cluster.host)) as connection, connection.cursor() as cursor:
-            cursor.execute("show data_directory")
-            return cursor.fetchone()[0] == node.data
-
-    wait_for(answers, f"{node} to answer on the address")
 
 
 @contextlib.contextmanager
@@ -204,7 +191,7 @@ def test_lost_lease(make):
         wait_for(lambda: events()[-1] == "expired", "the kernel's notice")
 
 
-def test_survives_the_agent(make, neighbour):  # noqa: F811
+def test_survives_the_agent(make, neighbour):
     """A restart, an upgrade, a frozen guard and a pause. One node: nothing else could have the address."""
     cluster = make(size=1, ttl=8).start()
     node = cluster.wait_healthy()

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from findings import seen_everywhere
-from plain_postgres import major
-from processes import wait_for
+from lab.features.findings import seen_everywhere
+from lab.plain_postgres import major
+from lab.processes import wait_for
 
 pytestmark = pytest.mark.skipif(major() < 17, reason="summarize_wal exists from PostgreSQL 17")
 

@@ -4,9 +4,9 @@ import signal
 
 import pytest
 
-import processes
-from plain_postgres import bin_dir
-from processes import wait_for
+from lab import processes
+from lab.plain_postgres import bin_dir
+from lab.processes import wait_for
 
 
 def start(make_cluster, **dcs):

@@ -4,7 +4,7 @@ import json
 import shutil
 from pathlib import Path
 
-from hosts import ROOT, wait_for
+from lab.backends.systemd import ROOT, wait_for
 from machine import ADDRESS, Machine
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl",

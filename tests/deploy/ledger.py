@@ -7,7 +7,7 @@ import time
 
 import psycopg2
 
-from hosts import wait_for
+from lab.backends.systemd import wait_for
 
 numbers = itertools.count(1)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from hosts import ENVIRONMENT, PATIENCE, ROOT, SUBNET, Site, children, output, wait_for
+from lab.backends.systemd import ENVIRONMENT, PATIENCE, ROOT, SUBNET, Site, children, output, wait_for
 
 ADDRESS = f"{SUBNET}.254"
 IMAGE = "localhost/pgquorum:latest"

@@ -5,8 +5,8 @@ import contextlib
 import json
 import socket
 
-from hosts import wait_for
 from kubernetes import Kubernetes
+from lab.backends.systemd import wait_for
 from ledger import Ledger
 
 PODS = "/api/v1/namespaces/default/pods"

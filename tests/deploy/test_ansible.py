@@ -10,10 +10,10 @@ import time
 
 import pytest
 
-from hosts import PATIENCE, ROOT, SUBNET, Host, Site, boot, wait_for, wait_streaming
+from lab.backends.systemd import PATIENCE, ROOT, SUBNET, Host, Site, boot, wait_for, wait_streaming
+from lab.cluster import Cluster
+from lab.features.s3 import KEY, SECRET, Bucket
 from ledger import Ledger
-from pgquorum_cluster import Cluster
-from s3 import KEY, SECRET, Bucket
 
 pytestmark = pytest.mark.needs("ansible-playbook")
 VIP, OTHER_VIP = f"{SUBNET}.100", f"{SUBNET}.101"

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from hosts import wait_for
 from kubernetes import PROGRAMS
+from lab.backends.systemd import wait_for
+from lab.cluster import Cluster
+from lab.features.s3 import KEY, SECRET, Bucket
 from machine import ADDRESS
-from pgquorum_cluster import Cluster
 from release import release
-from s3 import KEY, SECRET, Bucket
 
 pytestmark = pytest.mark.needs(*PROGRAMS)
 

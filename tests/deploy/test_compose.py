@@ -5,8 +5,8 @@ import json
 
 import pytest
 
-from examples import examples
-from hosts import ROOT, SUBNET, wait_for
+from lab.backends.systemd import ROOT, SUBNET, wait_for
+from lab.features.examples import examples
 from ledger import Ledger
 from machine import IMAGE, Machine
 

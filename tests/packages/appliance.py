@@ -4,7 +4,11 @@ import re
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from hosts import ENVIRONMENT, PATIENCE
+from lab.backends.systemd import ENVIRONMENT, PATIENCE, wait_for, wait_streaming
+from writer import Writer
+
+ROWS = "select count(*), sum(id) from writes"
+DROPPED = "select to_regclass('writes') is null"
 
 
 def install(deb, databases, witnesses=()):
@@ -45,3 +49,25 @@ def join_command(said):
 
 def new_token(member, options=""):
     return member.text(f"sudo pgquorum token create {options} 2>/dev/null")
+
+
+def write_some(databases):
+    with Writer(databases) as writer:
+        return writer.acknowledged
+
+
+def wait_settled(databases, witnesses=()):
+    wait_streaming(databases, witnesses)
+    wait_for(lambda: "of the others could take over" in databases[0].run("pgquorum doctor", check=False).stdout,
+             "a standby that could take over")
+    return wait_streaming(databases, witnesses)
+
+
+def wait_everywhere(databases, query, expected):
+    for host in databases:
+        wait_for(lambda: host.succeeds("pg_isready") and host.sql(query) == expected, f"{expected} on {host}")
+
+
+def use_directory(site, hosts):
+    hosts[0].run("install -d -o postgres /srv/shared/backup")
+    return "/srv/shared/backup"

@@ -2,7 +2,7 @@
 
 import yaml
 
-from hosts import SUBNET
+from lab.backends.systemd import SUBNET
 
 DATA = "/var/lib/postgresql/data"
 

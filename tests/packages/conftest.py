@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from hosts import ROOT, Site, output
+from lab.backends.systemd import ROOT, Site, output
 
 
 @pytest.hookimpl(hookwrapper=True)

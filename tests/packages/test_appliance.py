@@ -2,8 +2,8 @@
 
 import pytest
 
-from appliance import at_a_terminal, install, join_command, new_token
-from hosts import SUBNET, boot, reboot, wait_for, wait_streaming
+from appliance import at_a_terminal, install, join_command, new_token, write_some
+from lab.backends.systemd import SUBNET, boot, reboot, wait_for, wait_streaming
 from writer import Writer, assert_kept, create_table
 
 VIP = f"{SUBNET}.100"  # of the cluster with a witness
@@ -22,11 +22,6 @@ def wait_tolerant(databases, witnesses):
     if witnesses:
         wait_for(lambda: [host for host in databases if VIP in host.text("ip address")] == [primary], "the virtual IP")
     return primary
-
-
-def write_some(databases):
-    with Writer(databases) as writer:
-        return writer.acknowledged
 
 
 @pytest.mark.parametrize("witnesses_nr", [0, 1], ids=["three-databases", "witness"])

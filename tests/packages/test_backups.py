@@ -2,32 +2,12 @@
 
 import pytest
 
-from appliance import at_a_terminal, install, join_command, new_token
-from hosts import SUBNET, boot, wait_for, wait_streaming
-from pgquorum_cluster import Cluster
-from s3 import KEY, SECRET, Bucket
-from test_appliance import write_some
+from appliance import (DROPPED, ROWS, at_a_terminal, install, join_command, new_token, use_directory, wait_everywhere,
+                       wait_settled, write_some)
+from lab.backends.systemd import SUBNET, boot, wait_streaming
+from lab.cluster import Cluster
+from lab.features.s3 import KEY, SECRET, Bucket
 from writer import assert_kept, create_table
-
-ROWS = "select count(*), sum(id) from writes"
-DROPPED = "select to_regclass('writes') is null"
-
-
-def wait_settled(databases, witnesses=()):
-    wait_streaming(databases, witnesses)
-    wait_for(lambda: "of the others could take over" in databases[0].run("pgquorum doctor", check=False).stdout,
-             "a standby that could take over")
-    return wait_streaming(databases, witnesses)
-
-
-def wait_everywhere(databases, query, expected):
-    for host in databases:
-        wait_for(lambda: host.succeeds("pg_isready") and host.sql(query) == expected, f"{expected} on {host}")
-
-
-def use_directory(site, hosts):
-    hosts[0].run("install -d -o postgres /srv/shared/backup")
-    return "/srv/shared/backup"
 
 
 def use_bucket(site, hosts):

@@ -12,8 +12,8 @@ import pytest
 import yaml
 
 from appliance import in_a_terminal
-from examples import PAGES, examples
-from hosts import Site, boot, output, wait_for, wait_streaming
+from lab.backends.systemd import Site, boot, output, wait_for, wait_streaming
+from lab.features.examples import PAGES, examples
 
 FIRST = ["tutorial.md", "install.md"]  # they install the packages
 LAST = ["security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member

@@ -2,7 +2,7 @@
 
 import subprocess
 
-from hosts import ROOT, output
+from lab.backends.systemd import ROOT, output
 
 
 def lintian_errors(deb):

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from by_hand import DATA, configure, install_postgresql
-from hosts import ROOT, output, wait_for, wait_streaming
+from lab.backends.systemd import ROOT, output, wait_for, wait_streaming
 from writer import Writer, create_table
 
 on_debian_13 = pytest.mark.parametrize("site", ["trixie"], indirect=True)

@@ -5,10 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from appliance import at_a_terminal, install, join_command, new_token
-from hosts import SUBNET, Site, reboot, wait_for, wait_streaming
-from test_appliance import write_some
-from test_backups import DROPPED, ROWS, use_directory, wait_everywhere, wait_settled
+from appliance import (DROPPED, ROWS, at_a_terminal, install, join_command, new_token, use_directory, wait_everywhere,
+                       wait_settled, write_some)
+from lab.backends.systemd import SUBNET, Site, reboot, wait_for, wait_streaming
 from writer import assert_kept, create_table
 
 VERSION = "select current_setting('server_version_num')::int / 10000"

@@ -7,7 +7,7 @@ import psycopg2
 import pytest
 
 from appliance import install, new_token
-from hosts import reboot, wait_for, wait_streaming
+from lab.backends.systemd import reboot, wait_for, wait_streaming
 
 INI = "/etc/pgbouncer/pgbouncer.ini"
 

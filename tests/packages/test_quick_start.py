@@ -4,7 +4,7 @@ import json
 import re
 
 from appliance import at_a_terminal, install, join_command
-from hosts import ROOT, boot, wait_for, wait_streaming
+from lab.backends.systemd import ROOT, boot, wait_for, wait_streaming
 
 
 def test_quick_start(site, deb):

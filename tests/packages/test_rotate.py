@@ -3,7 +3,7 @@
 import json
 
 from appliance import at_a_terminal, install, join_command, new_token
-from hosts import wait_for, wait_streaming
+from lab.backends.systemd import wait_for, wait_streaming
 from writer import Writer, assert_kept, create_table
 
 # The host's own copy of a password of the agent.

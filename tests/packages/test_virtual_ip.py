@@ -3,7 +3,7 @@
 import socket
 
 from appliance import at_a_terminal, install, join_command
-from hosts import SUBNET, wait_for, wait_streaming
+from lab.backends.systemd import SUBNET, wait_for, wait_streaming
 
 VIP = f"{SUBNET}.100"
 

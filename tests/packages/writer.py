@@ -4,7 +4,7 @@ import threading
 
 import psycopg2
 
-from hosts import wait_for
+from lab.backends.systemd import wait_for
 
 PASSWORD = "password of the test's client"
 

@@ -49,7 +49,7 @@ def test_control_needs_its_own_finding():
 )
 def test_death_without_a_fault(last_line, status, of_database, of_witness):
     log = f"{last_line}\n---- the agent ended with {status}; started again in a second\n"
-    code = f"import lab\nresult = [len(lab.deaths({log!r}, witness)) for witness in (False, True)]"
+    code = f"import hosts\nresult = [len(hosts.deaths({log!r}, witness)) for witness in (False, True)]"
     assert evaluate(code) == [of_database, of_witness]
 
 

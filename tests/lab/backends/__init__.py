@@ -1,0 +1,1 @@
+"""What a host runs in, other than a directory on loopback: namespaces, systemd and containers."""

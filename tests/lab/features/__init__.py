@@ -1,0 +1,1 @@
+"""What several tests of one feature share."""

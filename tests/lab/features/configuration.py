@@ -1,0 +1,50 @@
+"""Changes of the dynamic configuration, and the waits for their effect."""
+
+from pathlib import Path
+
+import yaml
+
+from lab.processes import wait_for
+
+
+def started(make_cluster, size=1, **parameters):
+    """Its pg_hba is in the dynamic configuration."""
+    cluster = make_cluster(size=size, ttl=20, dcs={"postgresql": {"parameters": parameters}})
+    cluster.dcs["postgresql"]["pg_hba"] = cluster.nodes[0].config()["postgresql"]["pg_hba"]
+    for node in cluster.nodes:
+        node.extra = {"postgresql": {"pg_hba": None},
+                      "restapi": {"authentication": {"username": "admin", "password": "admin"}}}
+        node.write_config()
+    return cluster, cluster.start().wait_healthy()
+
+
+def cli(cluster, *words):
+    answer = cluster.cli(*words, check=False)
+    return answer.returncode, answer.stdout + answer.stderr
+
+
+def edit(cluster, *options, **postgresql):
+    path = Path(cluster.directory, "change.yml")
+    path.write_text(yaml.safe_dump({"postgresql": postgresql}))
+    return cli(cluster, "edit-config", "--force", "--apply", str(path), *options)
+
+
+def store(cluster, **postgresql):
+    """Like PATCH /config, without the checks of edit-config."""
+    node = cluster.nodes[0]
+    headers = {"Authorization": "Basic YWRtaW46YWRtaW4="}
+    assert node.rest("/config", "PATCH", {"postgresql": postgresql}, headers=headers)[0] == 200
+
+
+def start_again(cluster, node):
+    node.stop()
+    node.start()
+    cluster.wait_healthy()
+
+
+def state(node):
+    return node.rest("/state")[1]
+
+
+def wait_ttl(nodes, seconds):
+    wait_for(lambda: all(state(node)["lock"]["ttl_ms"] == 1000 * seconds for node in nodes), f"ttl {seconds}")

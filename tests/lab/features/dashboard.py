@@ -1,0 +1,76 @@
+"""The dashboard in Chromium."""
+
+import base64
+import os
+import shutil
+
+import pytest
+
+from lab.processes import wait_for
+
+ADMIN = {"Authorization": "Basic " + base64.b64encode(b"admin:dashboard secret").decode()}
+
+
+class Page:
+    def __init__(self, driver, webdriver):
+        self.driver, self.actions, self.keys = driver, webdriver.ActionChains, webdriver.Keys
+
+    def open(self, node):
+        self.driver.get(f"http://{node.address}:{node.rest_port}/dashboard")
+
+    def read(self, selector, what="innerText"):
+        script = "return [...document.querySelectorAll(arguments[0])].map((e) => e[arguments[1]])"
+        return self.driver.execute_script(script, selector, what)
+
+    def shows(self, selector, text):
+        wait_for(lambda: any(text in found for found in self.read(selector)), f"{text!r} in {selector}")
+
+    def level(self, *expected):
+        wait_for(lambda: self.read("#verdict", "className")[0] in expected, f"a verdict of {expected}")
+
+    def button(self, label, member=None):
+        within = f"//tr[@data-key='{member.name}']" if member else "//header"
+        path = f"{within}//button[.='{label}']"
+        return wait_for(lambda: self.driver.find_elements("xpath", path), f"the button {label!r}")[0]
+
+    def press(self, label, member=None, confirm=True):
+        self.button(label, member).click()
+        (question,) = self.read("#question")
+        self.driver.find_element("css selector", "#confirm" if confirm else "dialog [autofocus]").click()
+        return question
+
+    def type(self, *keys):
+        self.actions(self.driver).send_keys(*keys).perform()
+
+    def focused(self):
+        return self.driver.switch_to.active_element
+
+    def wait_refresh(self):
+        before = self.read("header")
+        wait_for(lambda: self.read("header") != before, "a refresh")
+
+    def authorize(self):
+        """Stands in for the browser's password dialog, which a headless browser does not have."""
+        self.driver.execute_cdp_cmd("Network.enable", {})
+        self.driver.execute_cdp_cmd("Network.setExtraHTTPHeaders", {"headers": ADMIN})
+
+
+@pytest.fixture
+def page(tmp_path):
+    webdriver = pytest.importorskip("selenium.webdriver", reason="needs Debian's python3-selenium")
+    if not shutil.which("chromium") or not shutil.which("chromedriver"):
+        pytest.skip("needs Debian's chromium and chromium-driver")
+    options = webdriver.ChromeOptions()
+    options.binary_location = shutil.which("chromium")
+    options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
+    flags = "headless disable-gpu disable-quic no-first-run disable-background-networking disable-component-update"
+    for flag in [*flags.split(), "disable-sync", "no-proxy-server", f"user-data-dir={tmp_path}"]:
+        options.add_argument(f"--{flag}")
+    if os.geteuid() == 0:
+        options.add_argument("--no-sandbox")
+    driver = webdriver.Chrome(service=webdriver.chrome.service.Service(shutil.which("chromedriver")), options=options)
+    try:
+        yield Page(driver, webdriver)
+        assert [entry for entry in driver.get_log("browser") if entry["source"] != "network"] == []
+    finally:
+        driver.quit()

@@ -1,0 +1,46 @@
+"""The programs of earlier releases, and their replacement on a node."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from lab.cluster import ROOT
+from lab.processes import run
+
+BUILDS = {"0.3.0": "released", "0.2.0": "0.2.0", "0.1.0": "oldest"}  # of scripts/build
+LAST = next(iter(BUILDS))
+
+
+def build(release):
+    """The program of a release, built from the history of this repository."""
+    built = subprocess.run([f"{ROOT}/scripts/build", BUILDS[release]], capture_output=True, text=True, check=False)
+    if built.returncode == 3:
+        pytest.skip(built.stderr.strip())
+    assert built.returncode == 0, built.stderr
+    return f"{ROOT}/build-{BUILDS[release]}/src/pgquorum"
+
+
+@pytest.fixture
+def neighbour():
+    """The program of the last release."""
+    return build(LAST)
+
+
+def install(cluster, release):
+    """A copy of a release's program that the nodes can run."""
+    program = shutil.copy(build(release), f"{cluster.directory}/pgquorum-{release}")
+    os.chmod(program, 0o755)
+    assert release in run([program, "--version"]).stdout
+    return program
+
+
+def use(node, binary):
+    """As a package does it: PostgreSQL and its guard stay, of whatever release they are."""
+    postmaster = node.postmaster()
+    node.kill_agent()
+    node.binary = binary
+    node.start()
+    node.cluster.wait_healthy()
+    assert node.postmaster() == postmaster, f"the PostgreSQL of {node} ran on"

@@ -1,0 +1,48 @@
+"""An S3 server: MinIO, with one bucket and static keys."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from lab import isolation
+from lab.ports import free_ports
+from lab.processes import environment, popen_user, run, wait_for
+
+PROGRAM = os.environ.get("PGQUORUM_TEST_MINIO")
+KEY, SECRET = "test-access-key", "test/secret+key#1"
+QUIET = {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off"}
+
+
+class Bucket:
+    """Its server ends with the test's namespaces, without which it is not started."""
+
+    def __init__(self, cluster, address="127.0.0.1"):
+        if PROGRAM is None:
+            pytest.skip(os.environ.get("PGQUORUM_TEST_MINIO_ERROR", "PGQUORUM_TEST_MINIO is not set"))
+        if isolation.obstacle():
+            pytest.skip(f"MinIO runs only in a network of its own: {isolation.obstacle()}")
+        self.home = Path(cluster.directory, "minio")
+        self.data = self.home / "data" / "backups"
+        for path in (self.home, self.data.parent, self.data):
+            cluster.make_directory(str(path))
+        (self.port,) = free_ports(1)
+        self.endpoint, self.ca_file = f"{address}:{self.port}", self.home / "public.crt"
+        request = "openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=minio -addext".split()
+        names = f"subjectAltName=DNS:{address},IP:{address}"
+        run([*request, names, "-keyout", self.home / "private.key", "-out", self.ca_file])
+        self.options = ["--repository=s3://backups/db", f"--s3-endpoint={self.endpoint}"]
+        self.options.append(f"--s3-ca-file={self.ca_file}")
+        self.start()
+
+    def start(self):
+        command = [PROGRAM, "server", "--quiet", "--address", self.endpoint, "-S", self.home, self.data.parent]
+        variables = environment(HOME=str(self.home), MINIO_ROOT_USER=KEY, MINIO_ROOT_PASSWORD=SECRET, **QUIET)
+        self.process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, **popen_user())
+        probe = ["curl", "-sf", "--cacert", self.ca_file, f"https://{self.endpoint}/minio/health/cluster"]
+        wait_for(lambda: run(probe, check=False).returncode == 0, "MinIO")
+
+    def stop(self):
+        self.process.kill()
+        self.process.wait()

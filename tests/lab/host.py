@@ -1,0 +1,116 @@
+"""The host that `pgquorum init` or `join` sets up, without systemd: the lab starts its agent."""
+
+import json
+import os
+import signal
+from pathlib import Path
+
+import yaml
+
+from lab.cluster import Node, merge
+from lab.plain_postgres import bin_dir
+from lab.ports import free_ports
+from lab.processes import run, wait_for
+
+REFUSED, CHECK_FAILED = 5, 6
+
+
+class Host(Node):
+    """A host without a configuration file."""
+
+    def __init__(self, cluster, label, name=None, like=None):
+        super().__init__(cluster, label, *((like.pg_port, like.rest_port, like.peer_port) if like else free_ports(3)))
+        self.name = name or label
+
+    def setup(self, *arguments, before=(), **more):
+        """Runs init or join; returns the JSON output, with the exit code. Many hosts share this machine's memory."""
+        small = ["--memory=512MB"] if "--memory" in run([self.binary, "help", "init"], check=False).stdout else []
+        result = self.run_setup([*before, self.binary, "-c", self.config_path, arguments[0], "--format=json",
+                                 "--no-start", "--name", self.name, "--port", self.pg_port,
+                                 "--api-port", self.rest_port, "--raft-port", self.peer_port, "--bin-dir", bin_dir(),
+                                 "--data-dir", self.data, "--raft-data-dir", self.raft, *small, *arguments[1:]], **more)
+        return {**json.loads(result.stdout), "code": result.returncode, "stderr": result.stderr}
+
+    def run_setup(self, words, **more):
+        return run(words, check=False, limit=180, **more)
+
+    def complete(self, *arguments, changed=True):
+        """Runs the command, starts the agent as it says, and repeats it."""
+        first = self.setup(*arguments)
+        assert (first["code"], first["changed"]) == (0, changed), first
+        self.verb = first["start_command"].split()[-2]
+        self.cluster.nodes.append(self)
+        self.start()
+        wait_for(lambda: self.status("/raft") == 200, f"the agent of {self}")
+        second = self.setup(*arguments)
+        assert second["code"] == 0, second
+        return second
+
+    def join(self, token, *options):
+        return self.complete("join", token, *options)
+
+    def files(self):
+        return os.listdir(self.directory)
+
+
+def token(node, *arguments):
+    return json.loads(node.cluster.cli("token", *arguments, "--format=json", node=node).stdout)
+
+
+def voters(node):
+    return node.rest("/cluster")[1]["voters"]
+
+
+class InitHost(Host):
+    """A host whose file, with its generated passwords, was written by `init` or `join`."""
+
+    def file(self):
+        return yaml.safe_load(Path(self.config_path).read_text())
+
+    def settings(self):
+        """The file, with what `rotate` has replaced."""
+        if not Path(self.raft, "secrets", "managed.json").exists():
+            return self.file()
+        options = ["--witness"] if self.verb == "witness" else []
+        return yaml.safe_load(self.cluster.cli("validate-config", "--print", *options, node=self, check=False).stdout)
+
+    def superuser(self):
+        return self.settings()["postgresql"]["authentication"]["superuser"]
+
+    def password(self):
+        return self.superuser()["password"]
+
+    def dsn(self, **more):
+        return super().dsn(**{"user": self.superuser()["username"], "password": f"'{self.password()}'", **more})
+
+    def edit(self, change, reload=True):
+        """Merges `change` into the file. Returns a function that puts the former file back."""
+        path = Path(self.config_path)
+
+        def write(text):
+            path.write_text(text)
+            if reload and self.running():
+                self.process.send_signal(signal.SIGHUP)
+
+        before = path.read_text()
+        write(yaml.safe_dump(merge(self.file(), change)))
+        return lambda: write(before)
+
+
+def init_cluster(make_cluster):
+    """Three database hosts, once a standby could take over."""
+    cluster = make_cluster(size=0)
+    first, *others = (InitHost(cluster, name) for name in ("n1", "n2", "n3"))
+    token = first.complete("init", "--address", "127.0.0.1", "--ignore-callers")["token"]
+    for host in others:
+        host.join(token)
+    wait_settled(cluster)
+    return cluster
+
+
+def wait_settled(cluster):
+    """Returns the leader once all stream, and two standbys could take over."""
+    leader = cluster.wait_healthy()
+    wanted = {"2 of the others could take over", "3 of 3 voters answer, 2 are needed"}
+    wait_for(lambda: wanted <= {row["what"] for row in leader.rest("/findings")[1]["passed"]}, "a settled cluster")
+    return leader

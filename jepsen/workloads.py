@@ -21,6 +21,7 @@ from history import FAIL, OK, UNKNOWN, Op
 from lab import checkers
 from lab.features.slot_consumer import Consumer
 from lab.processes import wait_for
+from lab.writer import Ledger, rest_after
 from sessions import Session
 
 KEYS = 10000  # rows there from the beginning; a run of hours needs fewer
@@ -65,7 +66,7 @@ class Client(threading.Thread):
                 process = next(self.processes)
             # Not to be what keeps a server busy that has just started on a slow machine.
             refused = self.session is not None and self.session.refused
-            self.stopping.wait(max(self.interval, 0.25 if refused else 0.05 if op.outcome == FAIL else 0))
+            self.stopping.wait(max(self.interval, rest_after(op.outcome, refused)))
         if self.session is not None:
             self.session.close()
 
@@ -86,7 +87,7 @@ class Workload:
     def __init__(self, lab, synchronous, others):
         """`others` are the workloads of the run by name."""
         self.lab, self.synchronous, self.others = lab, synchronous, others
-        self.ops, self.errors = [], []
+        self.ops, self.errors = Ledger(), []
         self.final_reads = []  # that our own checkers get in another way
         self.clients = []
         self.numbers = itertools.count(1)
@@ -120,11 +121,9 @@ class Workload:
             session.found_primary()
         except psycopg2.Error as error:
             sqlstate, op.error = error.pgcode, f"{error.pgcode}: {error}".strip().replace("\n", " ")
-        op.outcome = checkers.classify(bool(committing) or sqlstate == "00000", sqlstate, session.notices())
+        op.outcome = session.conclude(bool(committing) or sqlstate == "00000", sqlstate, stays=session.pinned is not None)
         if op.outcome != OK:
             op.result = None
-            if session.pinned is None or op.outcome == UNKNOWN or session.connection is None or session.connection.closed:
-                session.close()
 
     def ready(self):
         """Whether faults may begin."""
@@ -146,7 +145,7 @@ class Workload:
         return {}
 
     def acknowledged(self):
-        return [op for op in self.ops if op.outcome == OK]
+        return self.ops.acknowledged()
 
     def epochs(self):
         """The history in parts within which everything is promised: whole, or with asynchronous replication, where a
@@ -208,9 +207,9 @@ class Writers(Workload):
     def problems(self):
         found = checkers.epoch_violations(self.ops, () if self.synchronous else self.lab.thaws)
         for name, present in self.present.items():
-            found += [f"{name}: {problem}" for problem in checkers.phantom_writes(self.ops, present)]
+            found += [f"{name}: {problem}" for problem in self.ops.invented(present)]
             if self.synchronous:
-                found += [f"{name}: {problem}" for problem in checkers.lost_writes(self.ops, present)]
+                found += [f"{name}: {problem}" for problem in self.ops.lost(present)]
             else:
                 found += [f"{name}: {problem}" for problem in self.windows(present)[1]]
         if len({frozenset(present) for present in self.present.values()}) > 1:

@@ -162,14 +162,18 @@ def test_writers_against_a_plain_server(directory):
 
         assert checkers.epoch_violations(writers.history) == []
         present = rows(server, "t")
-        assert checkers.lost_writes(writers.history, present) == []
-        assert checkers.phantom_writes(writers.history, present) == []
+        assert writers.history.lost(present) == []
+        assert writers.history.invented(present) == [] != writers.history.invented([*present, 0])
+        first = writers.history.first_above(7)
+        assert (first.epoch, writers.epoch(), writers.history.first_above(8)) == (8, 8, None)
+        last = max(op.ended for op in writers.ok() if op.epoch == 7)
+        assert writers.history.longest_pause() >= writers.history.longest_pause(last, first.ended) > 0
         assert all(op.ended is not None for op in writers.history)
 
         victim = writers.ok()[len(writers.ok()) // 2].id
         with server.connect() as connection, connection.cursor() as cursor:
             cursor.execute("delete from t where id = %s", (victim,))
-        assert len(checkers.lost_writes(writers.history, rows(server, "t"))) == 1
+        assert len(writers.history.lost(rows(server, "t"))) == 1
     finally:
         server.close()
 

@@ -11,7 +11,7 @@ from lab.cluster import PASSWORD
 from lab.features.backups import databases
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import (HeldPrograms, amcheck, assert_rows, assert_version, contents, fill, keeper_of,
-                                        longest_pause, major_on_disk, major_running, old_cluster, record, refused, to,
+                                        major_on_disk, major_running, old_cluster, record, refused, to,
                                         upgrade, upgrade_in_background)
 from lab.features.pgbouncers import PgBouncer, running, wait_routed
 from lab.features.slot_consumer import Consumer
@@ -76,7 +76,7 @@ def test_upgrade_under_a_writer(make_cluster, old, new):
                 consumer.wait_for([op.id for op in writers.ok()])
         finally:
             consumer.stop()
-        print(said, f"writes paused for {longest_pause(writers):.2f} s")
+        print(said, f"writes paused for {writers.history.longest_pause():.2f} s")
         keeper = keeper_of(cluster)
         standby, = (node for node in cluster.nodes if node not in (primary, keeper))
         assert_rows([primary, standby], writers)

@@ -15,7 +15,7 @@ from lab.cluster import PASSWORD
 from lab.features.backups import backed_up_cluster, backup, backup_json, databases
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.pgbouncers import PgBouncer, running, wait_routed
-from lab.features.restore import (assert_everywhere, beside, insert, longest_pause, prepare, record, refused, restore,
+from lab.features.restore import (assert_everywhere, beside, insert, prepare, record, refused, restore,
                                   rows, wait_record, with_an_accident)
 from lab.host import wait_settled
 from lab.processes import wait_for
@@ -56,7 +56,7 @@ def test_a_dropped_table_comes_back_after_two_failovers(make_cluster):
         writers.wait_writes()
         restore(cluster, "switch", input="y\n")
         writers.wait_writes()
-    print(f"writes paused for {longest_pause(writers):.2f} s")  # tests/bench/backup holds it to its limit
+    print(f"writes paused for {writers.history.longest_pause():.2f} s")  # tests/bench/backup holds it to its limit
 
     assert assert_everywhere(cluster, [1, 2, 3], but=keeper) is worker
     assert keeper.postmaster() is None and keeper.status("/replica") == 503

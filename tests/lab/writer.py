@@ -1,5 +1,6 @@
-"""Clients that write all the time and note what they were told."""
+"""Clients that write all the time, and the ledger of what they were told."""
 
+import contextlib
 import itertools
 import os
 import socket
@@ -7,11 +8,13 @@ import threading
 import time
 
 import psycopg2
-import psycopg2.extensions
 
-from lab.checkers import FAIL, OK, Op, classify
+from lab import checkers
+from lab.checkers import FAIL, OK, UNKNOWN, Op
 from lab.processes import wait_for
+from lab.sql import connect
 
+CREATE = "create table if not exists {table} (id bigint primary key, client text)"
 INSERT = (
     "insert into {table} (id, client) values (%s, %s) "
     "returning inet_server_port(), pg_is_in_recovery(), current_setting('pgquorum.epoch', true)"
@@ -20,148 +23,194 @@ INSERT = (
 
 def create_table(connection, table):
     with connection.cursor() as cursor:
-        cursor.execute(f"create table if not exists {table} (id bigint primary key, client text)")
+        cursor.execute(CREATE.format(table=table))
 
 
-class Client(threading.Thread):
-    """One session that inserts unique ids, each in a transaction of its own, `interval` seconds apart.
-    Reconnects for ever. An operation that takes longer than `limit` is given up by cutting the
-    connection: its outcome is unknown."""
+def rest_after(outcome, refused):
+    """Seconds until the next attempt. A refused login costs each server a process and a password check."""
+    return 0.25 if refused else 0.05 if outcome == FAIL else 0
 
-    def __init__(self, dsn, table, history, ids, interval=0.01, limit=4.0):
-        super().__init__(daemon=True)
-        self.dsn, self.table, self.history, self.ids = dsn, table, history, ids
-        self.interval, self.limit = interval, limit
-        self.connection = None
-        self.deadline = None  # of the operation under way
-        self.lock = threading.Lock()  # connection and deadline, against the watch thread
-        self.stopping = threading.Event()
-        self.paused = threading.Event()
-        self.idle = threading.Event()
 
-    def run(self):
-        watch = threading.Thread(target=self._watch, daemon=True)
-        watch.start()
-        while not self.stopping.is_set():
-            if self.paused.is_set():
-                self.idle.set()
-                self.stopping.wait(0.01)
-                continue
-            self.idle.clear()
-            self._write()
-            self.stopping.wait(self.interval)
-        self._disconnect()
-        self.idle.set()
-        watch.join()
+class Ledger(list):
+    """Operations in the order in which they began. `present` are the IDs that a server has."""
 
-    def _write(self):
-        op = Op(id=next(self.ids), begun=time.monotonic(), client=self.name)
-        self.history.append(op)
+    def __init__(self):
+        super().__init__()
+        self.firsts = {}  # the first acknowledged write of each epoch
+
+    def end(self, op, outcome):
+        op.ended = time.monotonic()
+        if outcome == OK and op.epoch is not None:
+            self.firsts.setdefault(op.epoch, op)
+        op.outcome = outcome
+
+    def acknowledged(self):
+        return checkers.acknowledged(self)
+
+    def lost(self, present, excuses=()):
+        return checkers.lost_writes(self, present, excuses)
+
+    def invented(self, present):
+        return checkers.phantom_writes(self, present)
+
+    def longest_pause(self, since=None, until=None):
+        """The most seconds between two acknowledgements. `since` and `until` limit the span, and count as one each."""
+        ends = sorted([*(op.ended for op in self.acknowledged()), *filter(None, (since, until))])
+        ends = [end for end in ends if (since or end) <= end <= (until or end)]
+        return max(later - earlier for earlier, later in itertools.pairwise(ends))
+
+    def first_above(self, epoch):
+        """The first write that a later primary acknowledged, or None."""
+        return next((op for number, op in list(self.firsts.items()) if number > epoch), None)
+
+
+class Session:
+    """One connection. `dsn` is a string, or a function that returns one. As a context it is one operation and gives a
+    cursor. A Watch cuts the connection after `limit` seconds of that, since libpq would wait for ever."""
+
+    def __init__(self, dsn, limit=4.0):
+        self.dsn, self.limit = dsn, limit
+        self.connection = self.deadline = None
+        self.refused = False  # at the last attempt to connect
+        self.lock = threading.Lock()  # connection and deadline, against the Watch
+
+    def connect(self):
+        return connect(self.dsn() if callable(self.dsn) else self.dsn)
+
+    def open(self):
         if self.connection is None:
-            try:
-                self.connection = psycopg2.connect(self.dsn)
-                self.connection.autocommit = True
-            except psycopg2.Error as error:
-                op.error = f"connect: {error}".strip().replace("\n", " ")
-                op.ended = time.monotonic()
-                op.outcome = FAIL
-                return
-        with self.lock:
-            self.deadline = time.monotonic() + self.limit
-        sqlstate = None
-        try:
-            with self.connection.cursor() as cursor:
-                cursor.execute(INSERT.format(table=self.table), (op.id, self.name))
-                port, op.in_recovery, epoch = cursor.fetchone()
-                op.ended = time.monotonic()
-                op.server, op.epoch = port, int(epoch) if epoch else None
-                sqlstate = "00000"
-        except psycopg2.Error as error:
-            op.ended = time.monotonic()
-            sqlstate = error.pgcode
-            op.error = f"{sqlstate}: {error}".strip().replace("\n", " ")
+            self.refused = True
+            self.connection = self.connect()
+            self.refused = False
+
+    def __enter__(self):
+        self.deadline = time.monotonic() + self.limit
+        return self.connection.cursor()
+
+    def __exit__(self, *_):
         with self.lock:
             self.deadline = None
-        notices, self.connection.notices[:] = list(self.connection.notices), []
-        op.outcome = classify(True, sqlstate, notices)
-        if op.outcome not in (OK, FAIL) or self.connection.closed:
-            self._disconnect()
 
-    def _disconnect(self):
+    def row(self, statement, values):
+        with self as cursor:
+            cursor.execute(statement, values)
+            return cursor.fetchone()
+
+    def conclude(self, sent, sqlstate, stays):
+        """The outcome of an operation. The connection survives a certain failure only if it `stays`."""
+        notices = []
+        if self.connection is not None:
+            notices, self.connection.notices[:] = list(self.connection.notices), []
+        outcome = checkers.classify(sent, sqlstate, notices)
+        if outcome == UNKNOWN or (outcome == FAIL and not stays) or self.connection is None or self.connection.closed:
+            self.close()
+        return outcome
+
+    def close(self):
         with self.lock:
             if self.connection is not None:
                 self.connection.close()
             self.connection = None
-            self.deadline = None
 
-    def _watch(self):
-        while not self.stopping.wait(0.05) or not self.idle.is_set():
-            with self.lock:
-                if self.deadline is None or time.monotonic() < self.deadline:
-                    continue
+    def cut_if_due(self, now):
+        with self.lock, contextlib.suppress(OSError, psycopg2.Error):
+            if self.deadline is not None and now > self.deadline and self.connection is not None:
                 self.deadline = None
-                try:
-                    with socket.socket(fileno=os.dup(self.connection.fileno())) as sock:
-                        sock.shutdown(socket.SHUT_RDWR)
-                except (OSError, psycopg2.Error, AttributeError):
-                    pass
+                with socket.socket(fileno=os.dup(self.connection.fileno())) as sock:
+                    sock.shutdown(socket.SHUT_RDWR)
+
+
+class Watch(threading.Thread):
+    def __init__(self, sessions=()):
+        super().__init__(daemon=True)
+        self.sessions, self.stopping = list(sessions), threading.Event()
+
+    def run(self):
+        while not self.stopping.wait(0.05):
+            for session in list(self.sessions):
+                session.cut_if_due(time.monotonic())
 
 
 class Writers:
-    """Clients that share one table, one history and one row of ids. Use as a context: stopped at its end."""
+    """One session for each of `dsns` inserts unique IDs, each in a transaction of its own, `interval` seconds apart.
+    They reconnect for ever; `eager` ones, for benchmarks, do not slow down after a failure. A session that a standby
+    refuses `stays` there, to write as soon as that server takes writes. As a context they run, and may run again."""
 
-    def __init__(self, dsns, table, **options):
-        self.table = table
-        self.history = []
-        ids = itertools.count(1)
-        self.clients = [Client(dsn, table, self.history, ids, **options) for dsn in dsns]
-        for number, client in enumerate(self.clients):
-            client.name = f"c{number}"
+    def __init__(self, dsns, table, interval=0.01, limit=4.0, eager=False, stays=True, session=Session):
+        self.table, self.interval, self.eager, self.stays = table, interval, eager, stays
+        self.sessions = [session(dsn, limit) for dsn in dsns]
+        self.history, self.ids = Ledger(), itertools.count(1)
+        self.paused, self.stopping = False, threading.Event()
+        self.busy = [threading.Lock() for _ in dsns]
+        self.watch, self.threads = Watch(), []
 
     def __enter__(self):
-        for client in self.clients:
-            client.start()
+        self.stopping.clear()
+        self.watch = Watch(self.sessions)
+        self.threads = [threading.Thread(target=self._run, args=pair, name=f"c{number}", daemon=True)
+                        for number, pair in enumerate(zip(self.sessions, self.busy))]
+        for thread in (self.watch, *self.threads):
+            thread.start()
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, kind, *_):
+        self.stopping.set()
+        for session in self.sessions if kind else ():  # a failed test does not wait for a server that hangs
+            session.cut_if_due(float("inf"))
         self.stop()
 
+    def _run(self, session, busy):
+        while not self.stopping.is_set():
+            with busy:
+                rest = 0.05 if self.paused else rest_after(self.write(session).outcome, session.refused)
+            self.stopping.wait(self.interval if self.eager else max(self.interval, rest))
+        session.close()
+
+    def write(self, session):
+        op = Op(id=next(self.ids), begun=time.monotonic(), client=threading.current_thread().name)
+        self.history.append(op)
+        try:
+            session.open()
+            op.server, op.in_recovery, epoch = session.row(INSERT.format(table=self.table), (op.id, op.client))
+            sqlstate, op.epoch = "00000", int(epoch) if epoch else None
+        except (psycopg2.Error, OSError) as error:
+            sqlstate = getattr(error, "pgcode", None)
+            op.error = f"{'connect' if session.refused else sqlstate}: {error}".strip().replace("\n", " ")
+        self.history.end(op, session.conclude(not session.refused, sqlstate, self.stays))
+        return op
+
     def stop(self):
-        for client in self.clients:
-            client.stopping.set()
-        for client in self.clients:
-            if client.ident is not None:
-                client.join()
+        self.stopping.set()
+        for thread in self.threads:
+            thread.join()
+        self.watch.stopping.set()
 
     def pause(self):
         """Returns when no operation is under way."""
-        for client in self.clients:
-            client.idle.clear()
-            client.paused.set()
-        for client in self.clients:
-            client.idle.wait()
+        self.paused = True
+        for busy in self.busy:
+            with busy:
+                pass
 
     def resume(self):
-        for client in self.clients:
-            client.paused.clear()
+        self.paused = False
 
     def ok(self):
-        return [op for op in list(self.history) if op.outcome == OK]
+        return self.history.acknowledged()
 
     def wait_writes(self, count=20, above_epoch=None, limit=120.0, what="acknowledged writes"):
-        """`count` writes begun from now on are acknowledged, under an epoch greater than above_epoch."""
-        since = time.monotonic()
+        """`count` writes begun from now on are acknowledged, under an epoch above `above_epoch`. Returns the last."""
+        since, start = time.monotonic(), len(self.history)
 
         def enough():
-            good = [
-                op
-                for op in reversed(self.ok())
-                if op.begun >= since and (above_epoch is None or (op.epoch or 0) > above_epoch)
-            ]
-            return len(good) >= count and good[0]
+            good = [op for op in checkers.acknowledged(self.history[start:])
+                    if op.begun >= since and (above_epoch is None or (op.epoch or 0) > above_epoch)]
+            if len(good) < count:
+                raise ValueError(len(good), *map(str, self.history[-2:]))
+            return good[-1]
 
         return wait_for(enough, what, limit)
 
     def epoch(self):
         """Greatest epoch acknowledged so far."""
-        return max((op.epoch for op in self.ok() if op.epoch is not None), default=None)
+        return max(list(self.history.firsts), default=None)

@@ -5,7 +5,6 @@ import os
 import subprocess
 from pathlib import Path
 
-from lab import checkers
 from lab.features.backups import databases, plain_cluster
 from lab.host import InitHost
 from lab.plain_postgres import bin_dir
@@ -184,8 +183,7 @@ def assert_rows(nodes, writers):
     """Each of the nodes gets every acknowledged row. The standbys are read first: a read on the primary can send page
     images, which would hide damage."""
     assert writers.ok(), "nothing was written, so nothing was tested"
-    history = list(writers.history)
-    acknowledged = {op.id for op in checkers.acknowledged(history)}
+    acknowledged = {op.id for op in writers.ok()}
     for node in sorted(nodes, key=lambda node: node.status("/primary") == 200):
         def missing():
             return acknowledged - set(node.value(f"select array_agg(id) from {writers.table}") or [])
@@ -212,11 +210,6 @@ def amcheck(node, major):
     run([os.path.join(programs_of(major), "pg_amcheck"), "--install-missing", "--heapallindexed", "--host",
          node.address, "--port", node.pg_port, "--username", node.superuser()["username"], "postgres"],
         env=environment(PGPASSWORD=password))
-
-
-def longest_pause(writers):
-    ends = sorted(op.ended for op in writers.ok())
-    return max(later - earlier for earlier, later in zip(ends, ends[1:]))
 
 
 def pg_upgrade_by_hand(cluster, primary):

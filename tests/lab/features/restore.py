@@ -69,8 +69,3 @@ def with_an_accident(make_cluster, **shape):
 
 def beside(node):
     return list(Path(node.data).parent.glob(f"{Path(node.data).name}.restore-*"))
-
-
-def longest_pause(writers):
-    ends = sorted(op.ended for op in writers.ok())
-    return max(later - earlier for earlier, later in zip(ends, ends[1:]))

@@ -1,4 +1,4 @@
-add_executable(pgquorum
+add_library(program OBJECT
   main.c
   node/certificates.c
   node/change_log.c
@@ -10,7 +10,9 @@ add_executable(pgquorum
   node/rotation_keeper.c
   node/run.c
   node/secret_store.c)
-target_link_libraries(pgquorum PRIVATE http joinserver cli)
+target_link_libraries(program PUBLIC http joinserver cli)
+add_executable(pgquorum)
+target_link_libraries(pgquorum PRIVATE program)
 install(TARGETS pgquorum RUNTIME DESTINATION bin)
 
 # Manual page and completion are written by the program itself, from its table of verbs.

@@ -4,8 +4,8 @@ and `durable` are healthy three-node clusters."""
 import pytest
 
 import gate
-from lab import isolation
-from lab.cluster import Cluster
+from lab import holds, isolation
+from lab.cluster import BINARY, Cluster
 
 
 def pytest_configure(config):
@@ -31,12 +31,14 @@ def check_crashes(cluster):
 
 
 @pytest.fixture
-def make_cluster():
+def make_cluster(request):
     made = []
 
-    def make(kind=Cluster, **options):
+    def make(kind=Cluster, shipped=False, lag=True, **options):
         cluster = kind(**options)
         made.append(cluster)
+        if holds.wanted(request.node) and not shipped:
+            holds.install(cluster, BINARY, lag)
         return cluster
 
     try:

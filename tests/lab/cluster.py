@@ -12,7 +12,7 @@ import weakref
 import psycopg2
 import yaml
 
-from lab import checkers, processes
+from lab import checkers, holds, processes
 from lab.plain_postgres import bin_dir, temporary_directory
 from lab.ports import free_ports
 from lab.processes import Timeout, alive, environment, popen_user, run, run_user, wait_for
@@ -134,10 +134,14 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 stdout=output or log,
                 stderr=output or log,
-                env=environment(HOME=self.directory, **{processes.MARK: self.mark}, **self.environ),
+                env=environment(HOME=self.directory, **{processes.MARK: self.mark}, **holds.variables(self), **self.environ),
                 start_new_session=True,
                 **({} if self.launcher else popen_user()),
             )
+
+    def held_at(self, point):
+        """A context in which this node waits at that point of src/holds/holds.def."""
+        return holds.held_at(point, [self])
 
     def wait_exit(self, limit=60.0):
         """Exit code of the agent."""
@@ -340,6 +344,7 @@ def merge(base, over):
 class Cluster:
     live = []  # for the logs of a failed test
     node_type = Node
+    test_build = lag = False  # see holds.install()
 
     def __init__(self, size=3, scope="demo", ttl=3, dcs=None, names=None):
         processes.own_shared_memory()
@@ -422,6 +427,10 @@ class Cluster:
                 shutil.rmtree(self.directory, ignore_errors=True)
                 if not os.path.exists(self.directory):
                     break
+
+    def held_at(self, point):
+        """As Node.held_at(), for when any node may be the one."""
+        return holds.held_at(point, self.nodes)
 
     # ---- state ----
     def primaries(self):

@@ -1,0 +1,93 @@
+"""The test build: hold points, and Raft followers that apply the log late. src/holds/ is the other side."""
+
+import contextlib
+import functools
+import os
+import shutil
+import subprocess
+import zlib
+from pathlib import Path
+
+from lab.processes import run, wait_for
+
+SEED = os.environ.get("PGQUORUM_TEST_SEED", "1")
+BEFORE_LAG = "fdb36950"  # the files that tests/cluster had at this commit were written without the test build
+
+
+def beside(program):
+    """The test build of this program; None if it has none, as a release."""
+    return f"{program}-holds" if os.path.exists(f"{program}-holds") else None
+
+
+@functools.cache
+def _older_files():
+    """Empty without the Git history."""
+    root = Path(__file__).resolve().parents[2]
+    command = ["git", "-c", f"safe.directory={root}", "ls-tree", "--name-only", BEFORE_LAG, "tests/cluster/"]
+    listed = subprocess.run(command, cwd=root, capture_output=True, text=True).stdout if shutil.which("git") else ""
+    return {Path(path).name for path in listed.split()}
+
+
+def wanted(item):
+    """Whether the clusters of this test get the test build."""
+    folder = item.path.parent.name
+    new = folder == "cluster" and _older_files() and item.path.name not in _older_files()
+    return bool(folder == "scenarios" or new or item.get_closest_marker("test_build"))
+
+
+def install(cluster, program, lag):
+    """Call it before any node starts."""
+    if beside(program):
+        os.unlink(cluster.binary)
+        shutil.copy(beside(program), cluster.binary)
+        os.chmod(cluster.binary, 0o755)
+        cluster.test_build, cluster.lag = True, lag and SEED != "off"
+
+
+def _directory(node):
+    return Path(f"{node.directory}.holds")
+
+
+def variables(node):
+    """For the environment of its agent."""
+    if not node.cluster.test_build:
+        return {}
+    seed = {"TEST_LAG_SEED": str(zlib.crc32(f"{SEED} {node.name}".encode()))} if node.cluster.lag else {}
+    return {"TEST_HOLDS": str(_directory(node)), **seed}
+
+
+class Point:
+    def __init__(self, name, nodes):
+        self.name, self.paths = name, {node: _directory(node) / name for node in nodes}
+
+    def arm(self):
+        for node, path in self.paths.items():
+            known = run([node.binary, "hold-points"], check=False)
+            assert known.returncode == 0, f"{node} does not run the test build: see tests/lab/README.md"
+            assert self.name in known.stdout.split(), f"{self.name} is not a point of src/holds/holds.def"
+            assert not path.exists(), f"{self.name} is armed already on {node}"
+            node.cluster.make_directory(path.parent)
+            node.cluster.make_directory(path.with_name("new"))
+            path.with_name("new").rename(path)
+
+    def reached(self, limit=120.0):
+        """Waits until a node is held here, and returns it. A held process repeats its report; a dead one does not."""
+        for path in self.paths.values():
+            (path / "reached").unlink(missing_ok=True)
+        return wait_for(lambda: next((node for node, path in self.paths.items() if (path / "reached").exists()), None),
+                        f"one of {list(self.paths)} to reach {self.name}", limit)
+
+    def release(self):
+        while self.paths:
+            _, path = self.paths.popitem()
+            shutil.rmtree(path.rename(path.with_name("old")))
+
+
+@contextlib.contextmanager
+def held_at(name, nodes):
+    point = Point(name, nodes)
+    point.arm()
+    try:
+        yield point
+    finally:
+        point.release()

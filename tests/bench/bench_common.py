@@ -11,7 +11,6 @@ sys.path.insert(0, os.path.join(HERE, ".."))
 # pylint: disable=wrong-import-position
 from lab.cluster import Cluster  # noqa: E402
 from lab.features.configuration import wait_ttl  # noqa: E402
-from lab.host import wait_settled  # noqa: E402
 
 
 def usual_cluster(**options):
@@ -28,7 +27,7 @@ def init_hosts(hosts, *options):
     made = hosts[0].complete("init", "--ignore-callers", *options)
     for host in hosts[1:]:
         host.join(made["token"])
-    wait_settled(hosts[0].cluster)
+    hosts[0].cluster.settle()
     return made
 
 

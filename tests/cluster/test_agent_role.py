@@ -7,7 +7,7 @@ import psycopg2
 import pytest
 
 from lab.features.findings import in_api
-from lab.host import InitHost, init_cluster, token, wait_settled
+from lab.host import Host, init_cluster, token
 from lab.processes import wait_for
 
 
@@ -24,10 +24,10 @@ def test_failover_rewind_and_join_after_a_new_password_for_postgres(make_cluster
     new = cluster.wait_primary(other_than=old)
     old.start()
     wait_for(lambda: old.status("/replica") == 200, "the former primary to follow")
-    assert wait_settled(cluster) is new
+    assert cluster.settle() is new
     assert "pg_rewind" in old.log() and "pg_basebackup" not in old.log()
 
-    fourth = InitHost(cluster, "n4")
+    fourth = Host(cluster, "n4")
     fourth.join(token(new, "create")["token"])
     for node in cluster.nodes:
         with node.connect(user="postgres", password="changed") as connection:

@@ -15,7 +15,7 @@ import yaml
 
 from lab import isolation
 from lab.features.releases import install
-from lab.host import InitHost, token, voters
+from lab.host import Host, token, voters
 from lab.processes import run, wait_for
 
 ETH_P_ALL = 3
@@ -69,7 +69,7 @@ def over_tls(host, ca_file, path, headers):
 
 def test_new_cluster(make_cluster):
     cluster = make_cluster(size=0)
-    first, second, witness = (InitHost(cluster, name) for name in ("n1", "n2", "w"))
+    first, second, witness = (Host(cluster, name) for name in ("n1", "n2", "w"))
     result = first.complete("init", "--address", "127.0.0.1", "--ignore-callers")
     ca_file, login = result["api_ca_file"], {"Authorization": b"Basic " + basic(first)}
     assert result["dashboard"] == f"https://127.0.0.1:{first.rest_port}/dashboard"
@@ -112,7 +112,7 @@ def test_new_cluster(make_cluster):
     second.edit({"restapi": {"listen": moved, "connect_address": moved}})
     wait_for(lambda: moved in cluster.members(first)["n2"]["api_url"], "the new address")
     wait_for(lambda: cluster.cli("version", "main", node=first).stdout.count(": pgquorum ") == 3, "n2 to be asked")
-    stranger = InitHost(cluster, "stranger").setup("init", "--address", "127.0.0.1", "--ignore-callers")
+    stranger = Host(cluster, "stranger").setup("init", "--address", "127.0.0.1", "--ignore-callers")
     other_ca = str(Path(stranger["config_file"]).with_name("postgresql-ca.crt"))
     code, text = elsewhere({"cacert": other_ca}, "list", node=f"https://{moved}")
     assert code == 1 and "certificate of" in text
@@ -121,7 +121,7 @@ def test_new_cluster(make_cluster):
 def test_cluster_of_0_2_0(make_cluster):
     """It stays with plain HTTP, also on the hosts that join it now."""
     cluster = make_cluster(size=0)
-    first, second, third = (InitHost(cluster, name) for name in ("n1", "n2", "n3"))
+    first, second, third = (Host(cluster, name) for name in ("n1", "n2", "n3"))
     first.binary = install(cluster, "0.2.0")
     second.join(first.complete("init", "--address", "127.0.0.1")["token"])
     third.join(token(second, "create")["token"])

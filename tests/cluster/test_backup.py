@@ -10,9 +10,9 @@ import pytest
 
 from lab import isolation
 from lab.features import s3
-from lab.features.backups import UNSCHEDULED, backup, backup_json, databases, new_directory, plain_cluster
+from lab.features.backups import UNSCHEDULED, backup, backup_json, databases, new_directory
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.host import CHECK_FAILED, InitHost, token
+from lab.host import CHECK_FAILED, Host, init_cluster, token
 from lab.plain_postgres import bin_dir
 from lab.processes import environment, preload, run, wait_for
 
@@ -31,7 +31,7 @@ time_t time(time_t *ret)
 """
 
 
-class Host(InitHost):
+class ScriptedHost(Host):
     """Its PATH has a script before pgBackRest, and its environment would mislead that program."""
 
     def __init__(self, cluster, name):
@@ -55,7 +55,7 @@ class Host(InitHost):
 
 def cluster_of(make_cluster, size=3, witness=False):
     """No command may read pgBackRest's usual file, so it is made unusable in the test's own mount namespace."""
-    cluster = plain_cluster(make_cluster, size, witness, Host)
+    cluster = init_cluster(make_cluster, size, witness, host_type=ScriptedHost)
     cluster.repository = new_directory(cluster)
     if not isolation.obstacle() and os.path.exists("/etc/pgbackrest.conf"):
         (broken := Path(cluster.directory, "broken.conf")).write_text("not a configuration\n")
@@ -375,7 +375,7 @@ def test_a_bucket_and_a_host_that_joins_later(make_cluster):
     assert not any(s3.SECRET in node.whole_log() + str(node.rest("/state")[1]) for node in cluster.nodes)
     healthy(cluster)
 
-    late, text = Host(cluster, "n3"), token(first, "create")["token"]
+    late, text = ScriptedHost(cluster, "n3"), token(first, "create")["token"]
     subprocess.run(["mount", "--bind", secret, PROGRAM], check=True)  # not executable; a bucket implies a namespace
     result = late.setup("join", text)
     subprocess.run(["umount", "--lazy", PROGRAM], check=True)

@@ -16,17 +16,10 @@ from lab.processes import run, wait_for
 
 
 class Member(Host):
-    def settings(self):
-        return yaml.safe_load(Path(self.config_path).read_text())
-
     def edit(self, change):
         """Keeps the first line, by which `init` knows its file."""
         path = Path(self.config_path)
         path.write_text(path.read_text().splitlines(True)[0] + yaml.safe_dump(merge(self.settings(), change)))
-
-    def dsn(self, **more):
-        role = self.settings()["postgresql"]["authentication"]["superuser"]
-        return super().dsn(**{"user": role["username"], "password": role["password"], **more})
 
     def empty(self, *directories):
         for directory in directories or (self.data, self.raft):

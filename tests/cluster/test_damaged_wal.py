@@ -9,7 +9,6 @@ import pytest
 
 from lab.features.backups import backed_up_cluster
 from lab.features.findings import seen_everywhere
-from lab.host import init_cluster, wait_settled
 from lab.processes import freeze, wait_for
 
 ROWS = 200
@@ -83,14 +82,9 @@ def power_cut(cluster):
 
 
 def assert_all_have_the_rows(cluster):
-    wait_settled(cluster)
+    cluster.settle()
     cluster.wait_caught_up()
     assert [node.value("select count(*) from t") for node in cluster.nodes] == [ROWS] * 3
-
-
-@pytest.fixture
-def cluster(make_cluster):
-    return init_cluster(make_cluster)
 
 
 @pytest.mark.parametrize("kind", DAMAGE)
@@ -214,7 +208,7 @@ def test_unchecked_recovery_in_pause(cluster, more_rows):
         assert standby.value("select count(*) from t") == ROWS
     for standby in standbys:
         cluster.cli("reinit", standby.name, "--force", node=primary)
-    wait_settled(cluster)
+    cluster.settle()
 
 
 @pytest.mark.parametrize("kind", ["bit", "zeroes"])
@@ -251,7 +245,7 @@ def test_dead_host_is_awaited_until_boot_timeout(cluster):
     configure(cluster, "-s", "boot_timeout=600")
     dead.start()
 
-    old = wait_settled(cluster)  # having caught up, the standbys need nobody's help
+    old = cluster.settle()  # having caught up, the standbys need nobody's help
     old.kill_all()
     cluster.wait_primary(other_than=old)
 

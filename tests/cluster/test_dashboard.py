@@ -12,7 +12,7 @@ from lab.backends.vip import IPV4, Machine, VipCluster
 from lab.cluster import PASSWORD
 from lab.features.dashboard import ADMIN
 from lab.features.pgbouncers import one_per_node, running, wait_routed
-from lab.host import InitHost
+from lab.host import Host
 from lab.processes import wait_for
 
 HOSTILE = "<img src=x onerror=\"document.title='injected'\">"
@@ -147,7 +147,7 @@ def test_degraded_leaderless_and_stale(shared, page):
 
 
 def test_the_uri_is_that_of_dsn(make_cluster, page):
-    host = InitHost(make_cluster(size=0), "n1")
+    host = Host(make_cluster(size=0), "n1")
     host.complete("init", "--address", "127.0.0.1", "--ignore-callers")
     host.cluster.cli("edit-config", "--force", "-s", "ttl=10")
     uri = host.cluster.cli("dsn", "-f", "uri").stdout.strip()

@@ -13,7 +13,6 @@ import pytest
 from lab import isolation
 from lab.features.drivers import (JDBC, NODE_MODULES, Client, application_cluster, jdbc_clients, libpq_clients,
                                   node_clients, printed, pull_cable, write_through)
-from lab.host import wait_settled
 from lab.processes import wait_for
 
 HAS_JDBC = os.path.exists(JDBC) and shutil.which("javac")
@@ -42,7 +41,7 @@ def test_logical_stream_follows_the_virtual_ip(cluster):
     cluster.cli("edit-config", "--force", "-p", "wal_level=logical")
     wait_for(lambda: all(host.rest("/patroni")[1].get("pending_restart") for host in cluster.nodes), "the setting")
     cluster.cli("restart", "--rolling", "--pending", "--force")
-    wait_settled(cluster).sql("alter role app replication")
+    cluster.settle().sql("alter role app replication")
     cluster.cli("edit-config", "--force", "-s", "slots.cdc={type: logical, database: app, plugin: test_decoding}")
     cluster.cli("slots", "wait")
     pull_cable(cluster, [Client("jdbc", "--via=vip", modes=("stream",)), Client("libpq", modes=("busy",))])
@@ -55,7 +54,7 @@ def test_node_postgres_writes_again_after_a_pulled_cable(cluster):
 
 def test_clients_leave_the_pooler_of_a_member_that_is_cut_off(cluster):
     """It is the first in their strings, and they still reach it: at first as a former primary, then as a standby."""
-    first = wait_settled(cluster)
+    first = cluster.settle()
     clients = [Client("libpq", "--via=pgbouncer")] + [Client("jdbc", "--via=pgbouncer")] * bool(HAS_JDBC)
     everyone, own = (printed(cluster, "-f", "uri", "--via=pgbouncer", *more) for more in ((), ("--member", first.name)))
     assert everyone.startswith(f"postgresql://app@{first.address}:")
@@ -70,7 +69,7 @@ def test_clients_leave_the_pooler_of_a_member_that_is_cut_off(cluster):
 
     def heal():
         cluster.network.heal(first)
-        wait_settled(cluster)
+        cluster.settle()
         wait_for(first.pooler_is_well, "the pooler to resume")
         wait_for(lambda: writes(own), "a login")  # PgBouncer remembers one that failed before the pause
         assert writes(own, seconds=4) == first.address  # its timeouts are as before

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.host import InitHost, init_cluster
+from lab.host import Host, init_cluster
 from lab.processes import wait_for
 
 
@@ -19,7 +19,7 @@ def begin_commit(pool, node, session, statement):
 
 def test_strict_mode_from_the_start(make_cluster):
     cluster = make_cluster(size=0)
-    first, second = (InitHost(cluster, name) for name in ("n1", "n2"))
+    first, second = (Host(cluster, name) for name in ("n1", "n2"))
     refused = first.setup("init", "--address", "127.0.0.1", "--strict", "--adopt", first.data)
     assert refused["code"] == 2 and "--strict is for a new database" in refused["error"]
     result = first.complete("init", "--address", "127.0.0.1", "--ignore-callers", "--strict", "--database", "app")

@@ -12,7 +12,7 @@ from lab import processes
 from lab.features.certificates import Authority
 from lab.features.findings import gone_everywhere, in_api, in_doctor, seen_everywhere
 from lab.features.pgbouncers import Pgbench
-from lab.host import InitHost, init_cluster, token, wait_settled
+from lab.host import Host, init_cluster, token
 from lab.processes import environment, popen_user, run, wait_for
 
 HELD_SYNC = """
@@ -36,7 +36,7 @@ def setting(cluster, key, value, before="null"):
 
 def test_bad_settings(make_cluster, page):
     cluster = init_cluster(make_cluster)
-    leader = wait_settled(cluster)
+    leader = cluster.settle()
     standby, observer = cluster.standbys()
 
     def seen(code, level, member=None, words=""):
@@ -94,21 +94,21 @@ def test_bad_settings(make_cluster, page):
 
 def test_failures(make_cluster, page):
     cluster = init_cluster(make_cluster)
-    leader = wait_settled(cluster)
+    leader = cluster.settle()
     first, second = cluster.standbys()
 
     leader.sql("alter role replicator nologin")
     leader.sql("select pg_terminate_backend(pid) from pg_stat_replication where application_name = %s", first.name)
     seen_everywhere(second, "not_streaming", "risk", first, page=page)
     leader.sql("alter role replicator login")
-    wait_settled(cluster)
+    cluster.settle()
 
     undos = [node.edit({"tags": {"nofailover": True}}) for node in (first, second)]
     seen_everywhere(leader, "no_successor", "wrong", page=page)
     seen_everywhere(leader, "not_eligible", "risk", first, "nofailover", page)
     for undo in undos:
         undo()
-    wait_settled(cluster)
+    cluster.settle()
 
     leader.kill_all()
     new = cluster.wait_primary(other_than=leader)
@@ -153,7 +153,7 @@ def assert_refused(outsider, insider, code, words, page):
 
 def test_refused_hosts(make_cluster, page):
     cluster = init_cluster(make_cluster)
-    leader = wait_settled(cluster)
+    leader = cluster.settle()
     first, second = cluster.standbys()
 
     first.stop()
@@ -161,7 +161,7 @@ def test_refused_hosts(make_cluster, page):
     first.start()
     assert_refused(first, leader, "member_refused", "raft.password", page)
     undo()
-    wait_settled(cluster)
+    cluster.settle()
 
     cluster.cli("remove", first.name, "--force", node=leader)
     assert_refused(first, leader, "stranger_refused", "was removed", page)
@@ -178,7 +178,7 @@ def test_refused_hosts(make_cluster, page):
 
 def test_another_cluster_at_a_members_address(make_cluster, page):
     cluster = init_cluster(make_cluster)
-    leader = wait_settled(cluster)
+    leader = cluster.settle()
     lost = cluster.standbys()[0]
     lost.kill_all()
     other = make_cluster(size=1, scope=lost.file()["scope"])
@@ -244,21 +244,21 @@ def watching(cluster):
 
 def test_a_restart_and_a_new_member_show_nothing_wrong(make_cluster):
     cluster = init_cluster(make_cluster)
-    leader = wait_settled(cluster)
+    leader = cluster.settle()
     with watching(cluster):
         cluster.cli("restart", leader.name, "--force")
-        InitHost(cluster, "n4").join(token(cluster.wait_healthy(), "create")["token"])
+        Host(cluster, "n4").join(token(cluster.wait_healthy(), "create")["token"])
         cluster.wait_healthy()
 
 
 def test_a_switchover_shows_nothing_wrong_before_its_request_arrives(make_cluster):
     cluster = init_cluster(make_cluster)
-    leader, (candidate, late) = wait_settled(cluster), cluster.standbys()
+    leader, (candidate, late) = cluster.settle(), cluster.standbys()
     held = Path(cluster.directory, "held")
     late.stop()  # so it is not the Raft leader
     late.environ = {**processes.preload(cluster.directory, "held_sync", HELD_SYNC), "HELD_SYNC": str(held)}
     late.start()
-    wait_settled(cluster)
+    cluster.settle()
     held.touch()
     with ThreadPoolExecutor() as pool:
         switchover = pool.submit(cluster.cli, "switchover", "--force", "--candidate", candidate.name, node=leader)
@@ -278,7 +278,7 @@ def test_healthy_cluster_under_load_shows_nothing_wrong(make_cluster):
         while time.monotonic() < end or rounds < len(operations):
             goal = transactions() + 2000
             wait_for(lambda goal=goal: transactions() > goal, "transactions of pgbench", 120)
-            wait_settled(cluster)
+            cluster.settle()
             cluster.cli(*operations[rounds % len(operations)])
-            wait_settled(cluster)
+            cluster.settle()
             rounds += 1

@@ -7,7 +7,7 @@ from lab.features.findings import in_api
 from lab.features.procedures import refusal, restart_agent
 from lab.features.releases import install
 from lab.features.watchdog import Fifo
-from lab.host import InitHost, wait_settled
+from lab.host import Host
 from lab.processes import wait_for
 
 QUORUM = {"synchronous_mode": "quorum"}
@@ -130,7 +130,7 @@ def test_older_release(make_cluster):
 
 def test_failover_at_half_a_second(make_cluster):
     cluster = make_cluster(size=0)
-    first, *others = (InitHost(cluster, name) for name in ("n1", "n2", "n3"))
+    first, *others = (Host(cluster, name) for name in ("n1", "n2", "n3"))
     for options in (("--ttl", "0.4"), ("--ttl", "soon"), ("--ttl", "1", "--adopt", first.data)):
         result = first.setup("init", "--address", "127.0.0.1", *options)
         assert result["code"] == 2 and "--ttl" in result["error"]
@@ -138,10 +138,10 @@ def test_failover_at_half_a_second(make_cluster):
     for host in others:
         host.join(token)
     wait_ttl(cluster.nodes, 0.5)
-    wait_for(lambda: wait_settled(cluster).rest("/raft")[1]["state"] == "follower", "another Raft leader")
+    wait_for(lambda: cluster.settle().rest("/raft")[1]["state"] == "follower", "another Raft leader")
     with cluster.writers() as writers:
         writers.wait_writes(20)
-        leader = wait_settled(cluster)
+        leader = cluster.settle()
         epoch = leader.epoch()
         leader.freeze_agent()  # only its guard can stop PostgreSQL
         writers.wait_writes(20, above_epoch=epoch)

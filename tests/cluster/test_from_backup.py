@@ -12,9 +12,9 @@ import psycopg2
 import pytest
 
 from lab.features import s3
-from lab.features.backups import INIT, UNSCHEDULED, archive, backed_up_cluster, backup, backup_json, plain_cluster, rows
+from lab.features.backups import INIT, UNSCHEDULED, archive, backed_up_cluster, backup, backup_json, rows
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
-from lab.host import InitHost
+from lab.host import Host, init_cluster
 from lab.plain_postgres import PlainPostgres, bin_dir
 from lab.ports import free_ports
 from lab.processes import environment, run, wait_for, working_in
@@ -56,7 +56,7 @@ def test_a_second_cluster_beside_the_original(make_cluster):
         files = sorted(original.repository.rglob("*"))
 
         cluster = make_cluster(size=0)
-        first, second = InitHost(cluster, "m1"), InitHost(cluster, "m2")
+        first, second = Host(cluster, "m1"), Host(cluster, "m2")
         repository = str(original.repository)
         refused(first, "before the restorable window", repository, "--to=2020-01-01")
         refused(first, "the archive ends before the target", repository, "--to=2100-01-01")
@@ -102,7 +102,7 @@ def test_memory_settings_that_do_not_fit_this_host(make_cluster):
     original.cli("edit-config", "--force", "-p", "shared_buffers=16GB", "-p", "work_mem=64MB")
     wait_for(lambda: "16GB" in Path(original.nodes[0].data, "patroni.dynamic.json").read_text(), "the copy")
     backup(original, "now")
-    host = InitHost(make_cluster(size=0), "m1")
+    host = Host(make_cluster(size=0), "m1")
     assert "shared_buffers = 128MB" in host.setup(*INIT, original.repository)["stderr"]  # of --memory=512MB
     host.complete(*INIT, original.repository, changed=False)
     assert (host.value("SHOW shared_buffers"), host.value("SHOW work_mem")) == ("128MB", "4MB")
@@ -113,7 +113,7 @@ def test_as_root_and_interrupted(make_cluster):
     original = backed_up_cluster(make_cluster, size=1)
     original.nodes[0].sql("CREATE TABLE t AS SELECT 1 AS n")
     full, newest = backup_json(original, "list")["backups"][0]["label"], backup_json(original, "now")["result"]["label"]
-    host = InitHost(make_cluster(size=0), "m1")
+    host = Host(make_cluster(size=0), "m1")
     ports = [f"--port={host.pg_port}", f"--api-port={host.rest_port}", f"--raft-port={host.peer_port}"]
     places = [f"--data-dir={host.data}", f"--raft-data-dir={host.raft}", f"--bin-dir={bin_dir()}", "--name=m1"]
     command = [host.binary, "-c", host.config_path, *INIT, original.repository, "--no-start", *ports, *places]
@@ -139,7 +139,7 @@ def test_as_root_and_interrupted(make_cluster):
 
 @pytest.mark.parametrize("kind", ["member", "s3"])
 def test_the_original_is_gone(make_cluster, kind):
-    original = plain_cluster(make_cluster, size=1)
+    original = init_cluster(make_cluster, size=1)
     (old,) = original.nodes
     directory = Path(original.directory)
     secrets = {"passphrase-file": "right", "wrong": "wrong", "s3-key-file": s3.KEY, "s3-secret-file": s3.SECRET}
@@ -159,7 +159,7 @@ def test_the_original_is_gone(make_cluster, kind):
     old.kill_all()
 
     cluster = make_cluster(size=0)
-    host = InitHost(cluster, "m1")
+    host = Host(cluster, "m1")
     source = repository.removeprefix("--repository=")
     if kind == "member":
         refused(host, "copy that member's repository", source)

@@ -15,7 +15,6 @@ from lab.features.major_upgrade import (HeldPrograms, amcheck, assert_rows, asse
                                         upgrade, upgrade_in_background)
 from lab.features.pgbouncers import PgBouncer, running, wait_routed
 from lab.features.slot_consumer import Consumer
-from lab.host import wait_settled
 from lab.postgres_versions import programs_of
 from lab.processes import wait_for
 
@@ -47,7 +46,7 @@ def declare_slot(cluster):
     cluster.cli("edit-config", "--force", "--set",
                 "slots.cdc={type: logical, database: postgres, plugin: test_decoding}")
     cluster.cli("slots", "wait", limit=300)
-    return slot(wait_settled(cluster))["generation"]
+    return slot(cluster.settle())["generation"]
 
 
 def base_backups(node):
@@ -59,7 +58,7 @@ def test_upgrade_under_a_writer(make_cluster, old, new):
     cluster = old_cluster(make_cluster, old)
     expected, generation = fill(cluster), declare_slot(cluster)
     switch_to(cluster, cluster.standbys()[0])  # the old version is past timeline 1
-    primary = wait_settled(cluster)
+    primary = cluster.settle()
     primary.sql("insert into scratch values (0)")
     primary.sql("alter system set work_mem = '7MB'")
     copies, epoch = [base_backups(node) for node in cluster.nodes], primary.epoch()
@@ -97,7 +96,7 @@ def test_upgrade_under_a_writer(make_cluster, old, new):
         assert_version(cluster, new)
         assert contents(keeper) == expected
         gone_everywhere(standby, "upgrade_unfinished")
-        wait_settled(cluster)
+        cluster.settle()
         switch_to(cluster, keeper)
         amcheck(keeper, new)
         writers.wait_writes()
@@ -135,7 +134,7 @@ def test_refusals_of_the_procedure(make_cluster):
     wait_for(lambda: "commits would wait for the keeper" in refused(cluster, *to(17), input="n\n"), "the refusal")
     change("--set", "synchronous_mode=quorum", "--set", "synchronous_mode_strict=true", "--pg",
            "synchronous_standby_names=")
-    wait_settled(cluster)
+    cluster.settle()
 
     # What the operator has confirmed is no longer true.
     command = upgrade_in_background(cluster, primary, *to(17))
@@ -149,7 +148,7 @@ def test_refusals_of_the_procedure(make_cluster):
     standby.stop()
     assert "with synchronous_mode_strict, commits would wait" in refused(cluster, *to(17), "--keeper=n3", "--yes")
     standby.start()
-    wait_settled(cluster)
+    cluster.settle()
     upgrade(cluster, *to(17), "--yes")
     assert primary.value("show synchronous_standby_names") == "ANY 1 (n2)"
     assert "another upgrade has not ended" in refused(cluster, *to(18), "--yes", "--no-keeper")
@@ -183,7 +182,7 @@ def test_rollback_after_a_failover(make_cluster):
     assert_rows(cluster.nodes, writers)
     assert [contents(node) for node in cluster.nodes] == [expected] * 3
 
-    wait_settled(cluster)
+    cluster.settle()
     wait_for(lambda: record(cluster)["state"] == "canceled", "the end of the rollback")
     assert "was rolled back; empty it" in upgrade(cluster, *to(17), "--no-keeper", "--new-archive", "--yes").stdout
     wait_for(lambda: record(cluster)["state"] == "succeeded", "the third member to catch up")

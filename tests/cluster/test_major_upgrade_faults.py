@@ -10,7 +10,6 @@ from lab.features.findings import seen_everywhere
 from lab.features.major_upgrade import (HeldPrograms, assert_rows, assert_version, contents, fill, keeper_of,
                                         major_on_disk, major_running, old_cluster, record, refused, to, upgrade,
                                         upgrade_in_background)
-from lab.host import wait_settled
 from lab.processes import PATIENCE, wait_for
 
 
@@ -47,7 +46,7 @@ def test_the_primary_is_lost_during_the_rehearsal(cluster):
         wait_ended(cluster, command, "failed")
         writers.wait_writes()
         assert_rows(cluster.nodes, writers)
-    assert major_running(wait_settled(cluster)) == 15
+    assert major_running(cluster.settle()) == 15
     upgrade(cluster, *to(17), "--yes")
 
 
@@ -56,7 +55,7 @@ def test_each_loss_in_the_conversion_returns_to_the_old_version(cluster):
     programs = HeldPrograms(cluster, 17)
     with cluster.writers(each=False) as writers:
         for loss in ("max-pause", "cancel", "agent", "keeper", "standby", "host"):
-            primary = wait_settled(cluster)
+            primary = cluster.settle()
             standby, keeper = cluster.standbys()
             victim = {"agent": primary, "host": primary, "keeper": keeper, "standby": standby}.get(loss)
             options = ["--keeper", keeper.name, "--max-pause", str(15 if loss == "max-pause" else 600)]
@@ -78,7 +77,7 @@ def test_each_loss_in_the_conversion_returns_to_the_old_version(cluster):
             leader = assert_version(cluster, 15)
             assert loss == "agent" or (leader is primary) == (loss != "host"), loss
             assert_rows(cluster.nodes, writers)
-        wait_settled(cluster)
+        cluster.settle()
         upgrade(cluster, *to(17), "--yes")
         upgrade(cluster, "finish", "--yes")
         assert_version(cluster, 17)
@@ -90,7 +89,7 @@ def test_a_failure_of_pg_upgrade_returns_to_the_old_version(cluster):
     expected, programs = fill(cluster), HeldPrograms(cluster, 17)
     with cluster.writers(each=False) as writers:
         for program, pattern in (("pg_restore", "*"), ("pg_resetwal", "-o*")):
-            primary = wait_settled(cluster)
+            primary = cluster.settle()
             writers.wait_writes()
             command = programs.convert_until("pg_restore", "--max-pause", "600")
             programs.fail(program, pattern)
@@ -104,7 +103,7 @@ def test_a_failure_of_pg_upgrade_returns_to_the_old_version(cluster):
             assert_rows(cluster.nodes, writers)
             assert [contents(node) for node in cluster.nodes] == [expected] * 3, program
             assert primary.value("select count(*) from scratch") == 100, "an unlogged table"
-        wait_settled(cluster)
+        cluster.settle()
         upgrade(cluster, *to(17), "--yes")
         upgrade(cluster, "finish", "--yes")
         assert contents(assert_version(cluster, 17)) == expected

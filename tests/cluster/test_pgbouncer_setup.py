@@ -12,7 +12,7 @@ from lab.checkers import OK
 from lab.features.drivers import PooledHost
 from lab.features.releases import install, use
 from lab.features.reset import reset
-from lab.host import token, wait_settled
+from lab.host import token
 from lab.ports import free_ports
 from lab.processes import wait_for
 from lab.writer import Writers
@@ -58,7 +58,7 @@ def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):
     cluster = created(make_cluster, ("n1", "n2", "n3"), "--pgbouncer")
     for host in cluster.nodes:
         host.start_pooler()
-    first = wait_settled(cluster)
+    first = cluster.settle()
     first.ask("create table writes (id bigint primary key, client text); select 1")
     old_authority = Path(first.directory, "postgresql-ca.crt")
     assert {host.ask(sslmode="verify-full", sslrootcert=old_authority) for host in cluster.nodes} == {first.pg_port}
@@ -66,7 +66,7 @@ def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):
     with Writers([host.pooled() for host in cluster.nodes], "writes", limit=60) as writers:
         wait_for(lambda: len(writers.history) > 3, "commits")
         cluster.cli("switchover", "--force")
-        new = wait_settled(cluster)
+        new = cluster.settle()
         for _ in range(2):  # the second one changes what is in the files, but not their names
             assert "The agents give PgBouncer the password" in cluster.cli("rotate", "--force", "--now").stdout
             for host in cluster.nodes:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from lab.features.findings import seen_everywhere
-from lab.host import init_cluster, wait_settled
+from lab.host import init_cluster
 from lab.plain_postgres import bin_dir
 from lab.processes import wait_for
 
@@ -71,5 +71,5 @@ def test_replaced(make_cluster, fault):
     if fault is wipe:
         seen_everywhere(new, "data_unusable", "wrong", old)
         cluster.cli("reinit", old.name, "--force", node=new)
-        wait_settled(cluster)
+        cluster.settle()
         wait_for(lambda: old.value("select count(*) from t") == 201, "the rows on the former primary")

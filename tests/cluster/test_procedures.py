@@ -11,7 +11,7 @@ import pytest
 from lab.features.findings import seen_everywhere
 from lab.features.procedures import ended, postmasters, procedures, raise_and_lower_limits, terminal
 from lab.features.releases import install
-from lab.host import init_cluster, wait_settled
+from lab.host import init_cluster
 from lab.processes import wait_for
 
 ROLLING = ("restart", "--rolling", "--force")
@@ -84,7 +84,7 @@ def test_cancel_drops_a_scheduled_restart(make_cluster):
         wait_for(lambda: procedures(leader), "the procedure")
         cluster.cli("procedure", "cancel")
         wait_for(lambda: "scheduled_restart" not in leader.rest("/patroni")[1], "the restart to be dropped")
-    wait_settled(cluster)
+    cluster.settle()
     assert [row["state"] for row in procedures(leader)] == ["canceled"] and leader.postmaster() == postmaster
 
 
@@ -104,7 +104,7 @@ def test_leave_attach_and_cancel(make_cluster, page):
         (row,) = procedures(second)
         assert second.rest(f"/procedures/{row['id']}", "DELETE")[0] == 403
         assert cluster.cli("procedure", "cancel").stdout.endswith("Canceled on request\n")
-    wait_settled(cluster)
+    cluster.settle()
     assert [node for node, pid in postmasters(cluster).items() if pid != before[node]] == [first]
 
     with terminal(leader, *ROLLING) as process:
@@ -122,7 +122,7 @@ def test_loss_at_every_step(make_cluster, lost):
     with cluster.writers() as writers:
         for line in ("Step 1", "Step 2", "Step 3", "Successfully switched"):
             for role in range(3):
-                leader = wait_settled(cluster)
+                leader = cluster.settle()
                 victim, before = [leader, *cluster.standbys()][role], postmasters(cluster)
                 writers.wait_writes()
                 with terminal(leader, *ROLLING) as process:

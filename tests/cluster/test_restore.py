@@ -17,7 +17,6 @@ from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.pgbouncers import PgBouncer, running, wait_routed
 from lab.features.restore import (assert_everywhere, beside, insert, prepare, record, refused, restore,
                                   rows, wait_record, with_an_accident)
-from lab.host import wait_settled
 from lab.processes import wait_for
 
 SLOT_HINT = "streams or takes a base backup"
@@ -32,7 +31,7 @@ def test_a_dropped_table_comes_back_after_two_failovers(make_cluster):
         former.kill_all()
         cluster.wait_primary(other_than=former)
         former.start()
-        wait_settled(cluster)
+        cluster.settle()
     cluster.cli("edit-config", "--force", "--set", "slots.consumer.type=physical")
     keeper = cluster.primary()
     generation = wait_for(lambda: keeper.rest("/slots")[1]["slots"]["consumer"]["generation"], "the slot")
@@ -70,7 +69,7 @@ def test_a_dropped_table_comes_back_after_two_failovers(make_cluster):
     restore(cluster, "finish", "--force")
     assert_everywhere(cluster, [1, 2, 3, 5])
     gone_everywhere(worker, "restore_unfinished")
-    wait_settled(cluster)
+    cluster.settle()
     cluster.cli("switchover", "--candidate", keeper.name, "--force")
     assert assert_everywhere(cluster, [1, 2, 3, 5]) is keeper
 
@@ -100,7 +99,7 @@ def test_a_bad_target_and_a_cancel_change_nothing(make_cluster):
     assert assert_everywhere(cluster, [1, 2, 3, 4]) is primary
     assert worker.value("show work_mem") == "7MB"
     assert "base backup" not in worker.log().split("handing the data directory", 1)[1].replace(SLOT_HINT, "")
-    wait_settled(cluster)
+    cluster.settle()
     cluster.cli("switchover", "--candidate", worker.name, "--force")
     assert assert_everywhere(cluster, [1, 2, 3, 4]) is worker
 
@@ -119,7 +118,7 @@ def test_undo_and_a_later_restore_of_either_history(make_cluster):
     assert assert_everywhere(cluster, [1, 2, 3, 4, 6]) is keeper
     assert keeper.timeline() == worker.timeline() == timeline + 2
 
-    wait_settled(cluster)
+    cluster.settle()
     said = refused(cluster, "--to", in_trial, "--force")  # nothing shows that the archive has all of that branch
     prepare(cluster, said.split("the last reachable time is ")[1].splitlines()[0], "--switch")
     restore(cluster, "finish", "--force")

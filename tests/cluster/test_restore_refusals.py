@@ -10,17 +10,16 @@ from pathlib import Path
 import pytest
 
 from lab import isolation
-from lab.features.backups import (UNSCHEDULED, archive, backed_up_cluster, backup, backup_json, databases,
-                                  new_directory, plain_cluster)
+from lab.features.backups import UNSCHEDULED, archive, backed_up_cluster, backup, backup_json, databases, new_directory
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.restore import assert_everywhere, beside, insert, prepare, record, refused, restore, rows
-from lab.host import InitHost, wait_settled
+from lab.host import Host, init_cluster
 from lab.plain_postgres import PlainPostgres
 from lab.ports import free_ports
 from lab.processes import wait_for
 
 
-class HostWithOwnDisk(InitHost):
+class HostWithOwnDisk(Host):
     def __init__(self, cluster, label):
         super().__init__(cluster, label)
         self.disk = new_directory(cluster, f"disk-{label}")
@@ -39,7 +38,7 @@ def cluster(make_cluster):
     """Three members, with an encrypted repository."""
     if isolation.obstacle() or os.geteuid() != 0:
         pytest.skip("a small file system needs root and a mount namespace")
-    made = plain_cluster(make_cluster, host_type=HostWithOwnDisk)
+    made = init_cluster(make_cluster, host_type=HostWithOwnDisk)
     made.repository = new_directory(made)
     said = backup(made, "setup", f"--repository={made.repository}", "--encrypt", *UNSCHEDULED).stderr
     made.passphrase = re.search(r"passphrase +(\w+)", said)[1]
@@ -150,7 +149,7 @@ def test_errors_change_nothing_and_subscriptions_stay_off(cluster, publisher):
     assert_harmless(cluster, "no backup with that label", "--to", target, "--backup=other")
     assert "--backup LABEL" in refused(cluster, "--to", target, "--force")  # in place, this costs a standby for a while
     assert assert_everywhere(cluster, [*numbers, 101, 102]) is keeper
-    wait_settled(cluster)
+    cluster.settle()
 
     # The original does not use its slot from here on, so only a copy could move it.
     keeper.sql("alter subscription s disable")
@@ -194,7 +193,7 @@ def test_a_dump_does_not_wait_for_a_lock_of_the_copy(make_cluster):
 
 
 def test_the_repositorys_member_and_a_lost_primary_are_named(make_cluster):
-    cluster = plain_cluster(make_cluster, size=2, witness=True)
+    cluster = init_cluster(make_cluster, size=2, witness=True)
     witness = cluster.node("w1")
     backup(cluster, "setup", f"--repository=member:w1{witness.directory}/backups", *UNSCHEDULED)
     lost = cluster.wait_healthy(databases(cluster))

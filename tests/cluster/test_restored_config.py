@@ -22,10 +22,6 @@ class Member(Host):
     def login(self, role):
         return yaml.safe_load(Path(self.config_path).read_text(encoding="utf-8"))["postgresql"]["authentication"][role]
 
-    def dsn(self, **more):
-        role = self.login("superuser")
-        return super().dsn(user=role["username"], password=role["password"], **more)
-
 
 def made_by_init(make_cluster, names):
     """Returns the cluster and its dynamic configuration. The first name runs `init`; the lowest one restores."""

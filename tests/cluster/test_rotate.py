@@ -16,7 +16,7 @@ from lab.checkers import OK
 from lab.features.findings import in_api
 from lab.features.procedures import ended, procedures, terminal
 from lab.features.releases import install
-from lab.host import InitHost, init_cluster, token, wait_settled
+from lab.host import Host, init_cluster, token
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
 from lab.writer import Writers
@@ -26,7 +26,7 @@ ROTATE = ("rotate", "--force")
 
 def with_witness(make_cluster):
     cluster = make_cluster(size=0)
-    first, second, witness = (InitHost(cluster, name) for name in ("n1", "n2", "w"))
+    first, second, witness = (Host(cluster, name) for name in ("n1", "n2", "w"))
     second.join(first.complete("init", "--address", "127.0.0.1", "--ignore-callers")["token"])
     witness.join(token(first, "create", "--witness")["token"])
     cluster.wait_healthy([first, second])
@@ -147,17 +147,17 @@ def test_a_removed_host_can_do_nothing_afterwards(make_cluster):
     finally:
         gone.kill_all()
 
-    late = InitHost(cluster, "n4")
+    late = Host(cluster, "n4")
     assert "revoked" in late.setup("join", earlier)["error"]
     late.join(token(standby, "create")["token"])
     assert secrets_of(late.file()) == secrets_of(new) and "accepted_password" not in str(late.file())
-    wait_settled(cluster)
+    cluster.settle()
     cluster.cli(*ROTATE, "--now", node=late)
     assert primary.sql("select distinct usename from pg_stat_replication") == [("replicator",)]
     login_refused(primary, new["postgresql"]["authentication"]["superuser"])
     assert verified_by(cluster.nodes, both) == {False}
     restart_all(cluster)
-    wait_settled(cluster)
+    cluster.settle()
 
 
 def test_with_a_witness(make_cluster):
@@ -193,7 +193,7 @@ def test_loss_of_the_terminal_an_agent_and_a_host(make_cluster):
         node.kill_agent()
         node.start()
     assert ended(other)[-1]["state"] == "succeeded"
-    primary = wait_settled(cluster)
+    primary = cluster.settle()
 
     # The primary's host is lost while the members switch, and misses that step.
     survivor = cluster.standbys()[0]
@@ -207,26 +207,26 @@ def test_loss_of_the_terminal_an_agent_and_a_host(make_cluster):
     valid = token(survivor, "create")["token"]
     with terminal(survivor, *ROTATE) as command:
         wait_for(lambda: procedures(survivor)[-1]["state"] == "running", "a rotation that waits for the lost host")
-        assert "rotating its secrets" in InitHost(cluster, "n4").setup("join", valid)["error"]
+        assert "rotating its secrets" in Host(cluster, "n4").setup("join", valid)["error"]
         assert command.wait() == 1
     assert secrets_of(survivor.settings()) == before
     primary.start()
-    wait_settled(cluster)
+    cluster.settle()
 
     with terminal(survivor, *ROTATE, "--now"):
         at_step(survivor, "use")
         cluster.cli("procedure", "cancel", node=survivor)
     restart_all(cluster)
-    wait_settled(cluster)
+    cluster.settle()
     assert "Catching up" in cluster.cli(*ROTATE, "--now", node=primary).stdout
     assert len({tuple(secrets_of(node.settings())) for node in cluster.nodes}) == 1
     restart_all(cluster)
-    wait_settled(cluster)
+    cluster.settle()
 
 
 def test_cluster_of_0_2_0_gets_roles_of_its_own(make_cluster):
     cluster = make_cluster(size=0)
-    first, second = hosts = [InitHost(cluster, name) for name in ("n1", "n2")]
+    first, second = hosts = [Host(cluster, name) for name in ("n1", "n2")]
     first.binary = second.binary = install(cluster, "0.2.0")
     second.join(first.complete("init", "--address", "127.0.0.1")["token"])
     postgres = first.superuser()
@@ -327,7 +327,7 @@ def test_certificates_are_reissued(make_cluster):
 
 def test_own_certificate_after_a_rotation(make_cluster):
     cluster = make_cluster(size=0)
-    node = InitHost(cluster, "n1")
+    node = Host(cluster, "n1")
     node.complete("init", "--address", "127.0.0.1", "--ignore-callers")
     cluster.cli(*ROTATE, "--now", "authority")
     files, own = node.file()["restapi"], Path(node.directory, "company.crt")
@@ -345,7 +345,7 @@ def test_own_certificate_after_a_rotation(make_cluster):
 
 def test_adopted_cluster_and_a_reseed_afterwards(make_cluster):
     cluster = make_cluster(size=0)
-    first, second, witness = (InitHost(cluster, name) for name in ("n1", "n2", "w"))
+    first, second, witness = (Host(cluster, name) for name in ("n1", "n2", "w"))
     run([f"{bin_dir()}/initdb", "--no-sync", "-U", "postgres", "-D", first.data])
     result = run([first.binary, "-c", first.config_path, "init", "--adopt", first.data, "--no-start", "--name", "n1",
                   "--address", "127.0.0.1", "--port", first.pg_port, "--api-port", first.rest_port, "--ignore-callers",

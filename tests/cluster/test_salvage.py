@@ -9,7 +9,7 @@ import pytest
 
 from lab import processes
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
-from lab.host import InitHost, init_cluster, token, wait_settled
+from lab.host import Host, init_cluster, token
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
 
@@ -33,7 +33,7 @@ def wait_confirming(primary):
 def lose_wal(make_cluster, leave):
     """The primary acknowledges 30 rows, and is elected again with 10 of them while the only standby is away."""
     cluster = make_cluster(size=0)
-    primary, standby, witness = (InitHost(cluster, name) for name in ("n1", "n2", "w"))
+    primary, standby, witness = (Host(cluster, name) for name in ("n1", "n2", "w"))
     standby.join(primary.complete("init", "--address", "127.0.0.1", "--ignore-callers")["token"])
     witness.join(token(primary, "create", "--witness")["token"])
     cluster.cli("edit-config", "--force", "--set", "boot_timeout=0")
@@ -138,7 +138,7 @@ def test_unacknowledged_commits_are_only_counted(make_cluster, how):
     old.kill_all()
     cluster.wait_primary(other_than=old)
     old.start()
-    new = wait_settled(cluster)
+    new = cluster.settle()
     assert re.search(TIMES, seen_everywhere(new, "commits_discarded", "note", old, f"{how} discarded 7 commits"))
     assert f"{how} discarded 7 commits" in old.log()
     assert not copies(old) and not any(level == "wrong" for _, level, _ in in_api(new))

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from lab.host import InitHost, token
+from lab.host import Host, token
 from lab.processes import run, wait_for
 
 
@@ -18,7 +18,7 @@ def holds(node, secret):
 
 def test_members_get_the_secrets_that_they_may_have(make_cluster):
     cluster = make_cluster(size=0)
-    first, second, witness = (InitHost(cluster, name) for name in ("n1", "n2", "w"))
+    first, second, witness = (Host(cluster, name) for name in ("n1", "n2", "w"))
     first.complete("init", "--address", "127.0.0.1", "--ignore-callers")
     witness.join(token(first, "create", "--witness")["token"])
     private, shared, unused = (json.loads(hand_over(first, f"opaque text {i}", who))["id"]

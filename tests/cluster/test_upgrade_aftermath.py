@@ -12,13 +12,13 @@ from lab.features.major_upgrade import (assert_version, major_on_disk, major_run
                                         upgrade)
 from lab.features.pgbackrest import tool
 from lab.features.reset import reset, stop, targets
-from lab.host import InitHost, token
+from lab.host import Host, token
 from lab.postgres_versions import programs_of
 from lab.processes import run, wait_for
 
 
 def restored(make_cluster, repository, major, *options):
-    host = InitHost(make_cluster(size=0), "m1")
+    host = Host(make_cluster(size=0), "m1")
     host.complete(*INIT, str(repository), "--bin-dir", programs_of(major), *options)
     assert major_running(host) == major
     found = rows(host)
@@ -88,7 +88,6 @@ def test_a_keeper_and_an_upgraded_member_are_reset_and_join_again(make_cluster):
             upgrade(cluster, "finish", "--yes")
         text = token(primary, "create")["token"]
         assert "PostgreSQL 17" in host.setup("join", text)["error"]
-        host.__class__ = InitHost
         host.join(text, "--bin-dir", programs_of(17))
         wait_for(lambda: rows(host) == [1], f"the base backup of {host}")
     assert_version(cluster, 17)

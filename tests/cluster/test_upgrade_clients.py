@@ -11,7 +11,6 @@ from lab.features.backups import UNSCHEDULED, backup, new_directory
 from lab.features.drivers import application_cluster
 from lab.features.major_upgrade import assert_version, to, upgrade
 from lab.features.restore import restore
-from lab.host import wait_settled
 from lab.processes import run, wait_for
 from lab.writer import Writers
 
@@ -55,7 +54,7 @@ def test_no_transaction_fails_in_an_upgrade():
 def test_no_transaction_fails_in_the_switch_of_a_restore():
     with application_cluster() as cluster:
         backup(cluster, "setup", "--repository", str(new_directory(cluster)), *UNSCHEDULED)
-        former = wait_settled(cluster)
+        former = cluster.settle()
         for node in cluster.nodes:  # as after the upgrade of an adopted cluster; the backup lacks them
             run(["sh", "-ec", """mkdir conf.d site.d empty.d tuning; echo lock_timeout = 77s >tuning/own.conf
                 echo "include '../tuning/own.conf'" >site.d/more; echo "include 'site.d/more'" >site.conf

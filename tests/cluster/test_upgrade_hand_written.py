@@ -8,7 +8,6 @@ import pytest
 from lab.features.certificates import Authority
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import assert_rows, assert_version, contents, fill, keeper_of, record, to, upgrade
-from lab.host import wait_settled
 from lab.postgres_versions import programs_of
 from lab.processes import run, wait_for
 
@@ -78,7 +77,7 @@ def test_debians_layout_with_a_rollback_and_a_member_that_was_down(make_cluster)
     upgrade(cluster, "rollback", "--yes")
     assert_all_run(15)
     wait_for(lambda: record(cluster)["state"] == "canceled", "the end of the rollback")
-    wait_settled(cluster)
+    cluster.settle()
 
     down.stop()
     etc[down].chmod(0o555)

@@ -28,6 +28,9 @@ NEW_DEFAULTS = {"primary_hang_timeout": 15, "boot_timeout": 30, "member_slots_pr
 # What a crash of ours or a sanitizer leaves in a log.
 BAD_WORDS = ("AddressSanitizer", "LeakSanitizer", "runtime error:", "Assertion `", "stack smashing")
 
+# Obstacles that the configuration asks for. In mode `on` only the synchronous standbys can take over.
+INTENDED = {None, "witness", "nofailover"}
+
 
 class Node:
     address = "127.0.0.1"
@@ -45,6 +48,7 @@ class Node:
         self.mark = f"{cluster.directory}/{name}"
         self.extra = {}  # merged over the configuration
         self.process = None
+        self.ended = None  # the process, if the test has ended it or seen it end
         self.verb = "run"  # or "witness"
         self.binary = cluster.binary
         self.environ = {}
@@ -146,6 +150,7 @@ class Node:
     def wait_exit(self, limit=60.0):
         """Exit code of the agent."""
         wait_for(lambda: self.process.poll() is not None, f"end of {self}", limit)
+        self.ended = self.process
         return self.process.returncode
 
     def stop(self):
@@ -226,7 +231,7 @@ class Node:
     def kill_agent(self):
         """The agent alone: guard and PostgreSQL stay."""
         self.process.kill()
-        self.process.wait()
+        self.wait_exit()
 
     def kill_postmaster(self):
         pid = self.postmaster()
@@ -246,6 +251,7 @@ class Node:
         processes.kill(self.pids)
         if self.process is not None:
             self.process.wait()
+        self.ended = self.process
 
     def freeze_all(self):
         return processes.freeze(self.pids)
@@ -328,6 +334,19 @@ class Node:
         return self.value("select system_identifier::text from pg_control_system()")
 
 
+def check_ready(explained, leader, nodes):
+    """Raises ValueError unless one node's answer to GET /explain shows `nodes` ready for the loss of `leader`."""
+    rows = {row["name"]: row for row in explained["members"]}
+    replication = explained["replication"]
+    obstacles = [rows[node.name].get("obstacle_code") for node in nodes if node is not leader]
+    intended = set(INTENDED)
+    if replication["synchronous_mode"] == "on" and None in obstacles:
+        intended.add("not_synchronous")
+    ready = explained["quorum"] and explained["leader"] == leader.name and explained["leader_ready"]
+    if not (ready and set(obstacles) <= intended and all("reason" in rows[node.name] for node in nodes)):
+        raise ValueError(explained)
+
+
 def merge(base, over):
     """Deep merge; None removes a key."""
     result = dict(base)
@@ -345,6 +364,7 @@ class Cluster:
     live = []  # for the logs of a failed test
     node_type = Node
     test_build = lag = False  # see holds.install()
+    bin_dir = None  # for hosts that `init` or `join` sets up, if not the usual one
 
     def __init__(self, size=3, scope="demo", ttl=3, dcs=None, names=None):
         processes.own_shared_memory()
@@ -486,9 +506,34 @@ class Cluster:
 
         return wait_for(condition, "a healthy cluster", limit)
 
-    def wait_applied(self):
+    def settle(self, nodes=None, limit=90.0):
+        """Returns the leader once the cluster is healthy, all nodes agree, and each standby could take over unless the
+        configuration rules that out. `nodes` are by default those that the test has started and not ended."""
+        nodes = list(nodes or (node for node in self.nodes if node.process is not node.ended))
+        databases = [node for node in nodes if node.verb != "witness"]
+
+        def condition():
+            leader = self.wait_healthy(databases, limit)
+            for node in nodes:
+                assert node.running(), f"the agent of {node} has ended"
+                check_ready(node.rest("/explain")[1], leader, nodes)
+            return leader
+
+        leader = wait_for(condition, "a cluster that could fail over", limit)
+        self.wait_applied(nodes)
+        return leader
+
+    def switchover(self, to=None):
+        """Runs the command between two settled states, and returns the new leader."""
+        old = self.settle()
+        self.cli("switchover", "--force", *(["--candidate", to.name] if to else []), node=old)
+        new = self.settle()
+        assert new is not old and to in (None, new), f"{new} leads after a switchover from {old} to {to}"
+        return new
+
+    def wait_applied(self, nodes=None):
         """Every running node has applied the Raft entries that any has. What one node shows, another may not yet."""
-        nodes = [node for node in self.nodes if node.running()]
+        nodes = nodes or [node for node in self.nodes if node.running()]
 
         def applied():
             return [node.rest("/raft")[1]["applied_index"] for node in nodes]
@@ -541,7 +586,8 @@ class Cluster:
         wait_for(accepted, f"PATCH /config {change}")
 
         def seen():
-            return all(merge(n.rest("/config")[1], change) == n.rest("/config")[1] for n in self.nodes if n.running())
+            shown = (n.rest("/config")[1] for n in self.nodes if n.running())
+            return all(merge(config, change) == config for config in shown)
 
         wait_for(seen, f"{change} on every node")
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import yaml
 
+from lab import plain_postgres
 from lab.cluster import Node, merge
-from lab.plain_postgres import bin_dir
 from lab.ports import free_ports
 from lab.processes import run, wait_for
 
@@ -16,7 +16,7 @@ REFUSED, CHECK_FAILED = 5, 6
 
 
 class Host(Node):
-    """A host without a configuration file."""
+    """It has no configuration file until `init` or `join` writes one, with generated passwords."""
 
     def __init__(self, cluster, label, name=None, like=None):
         super().__init__(cluster, label, *((like.pg_port, like.rest_port, like.peer_port) if like else free_ports(3)))
@@ -27,7 +27,8 @@ class Host(Node):
         small = ["--memory=512MB"] if "--memory" in run([self.binary, "help", "init"], check=False).stdout else []
         result = self.run_setup([*before, self.binary, "-c", self.config_path, arguments[0], "--format=json",
                                  "--no-start", "--name", self.name, "--port", self.pg_port,
-                                 "--api-port", self.rest_port, "--raft-port", self.peer_port, "--bin-dir", bin_dir(),
+                                 "--api-port", self.rest_port, "--raft-port", self.peer_port,
+                                 "--bin-dir", self.cluster.bin_dir or plain_postgres.bin_dir(),
                                  "--data-dir", self.data, "--raft-data-dir", self.raft, *small, *arguments[1:]], **more)
         return {**json.loads(result.stdout), "code": result.returncode, "stderr": result.stderr}
 
@@ -52,27 +53,16 @@ class Host(Node):
     def files(self):
         return os.listdir(self.directory)
 
-
-def token(node, *arguments):
-    return json.loads(node.cluster.cli("token", *arguments, "--format=json", node=node).stdout)
-
-
-def voters(node):
-    return node.rest("/cluster")[1]["voters"]
-
-
-class InitHost(Host):
-    """A host whose file, with its generated passwords, was written by `init` or `join`."""
-
     def file(self):
-        return yaml.safe_load(Path(self.config_path).read_text())
+        return yaml.load(Path(self.config_path).read_text(), yaml.CSafeLoader)
 
     def settings(self):
         """The file, with what `rotate` has replaced."""
         if not Path(self.raft, "secrets", "managed.json").exists():
             return self.file()
         options = ["--witness"] if self.verb == "witness" else []
-        return yaml.safe_load(self.cluster.cli("validate-config", "--print", *options, node=self, check=False).stdout)
+        printed = self.cluster.cli("validate-config", "--print", *options, node=self, check=False).stdout
+        return yaml.load(printed, yaml.CSafeLoader)
 
     def superuser(self):
         return self.settings()["postgresql"]["authentication"]["superuser"]
@@ -81,7 +71,8 @@ class InitHost(Host):
         return self.superuser()["password"]
 
     def dsn(self, **more):
-        return super().dsn(**{"user": self.superuser()["username"], "password": f"'{self.password()}'", **more})
+        role = self.superuser()
+        return super().dsn(**{"user": role["username"], "password": f"'{role['password']}'", **more})
 
     def edit(self, change, reload=True):
         """Merges `change` into the file. Returns a function that puts the former file back."""
@@ -97,20 +88,23 @@ class InitHost(Host):
         return lambda: write(before)
 
 
-def init_cluster(make_cluster):
-    """Three database hosts, once a standby could take over."""
+def token(node, *arguments):
+    return json.loads(node.cluster.cli("token", *arguments, "--format=json", node=node).stdout)
+
+
+def voters(node):
+    return node.rest("/cluster")[1]["voters"]
+
+
+def init_cluster(make_cluster, size=3, witness=False, options=(), host_type=Host, bin_dir=None):
+    """The settled database hosts n1, n2 ..., and perhaps the witness w1. `options` are those of `init`."""
     cluster = make_cluster(size=0)
-    first, *others = (InitHost(cluster, name) for name in ("n1", "n2", "n3"))
-    token = first.complete("init", "--address", "127.0.0.1", "--ignore-callers")["token"]
-    for host in others:
-        host.join(token)
-    wait_settled(cluster)
+    cluster.bin_dir = bin_dir
+    first, *others = (host_type(cluster, f"n{number + 1}") for number in range(size))
+    cluster.token = first.complete("init", "--address", "127.0.0.1", "--ignore-callers", *options)["token"]
+    for number, host in enumerate(others):  # the first token is for two hosts
+        host.join(cluster.token if number < 2 else token(first, "create")["token"])
+    if witness:
+        host_type(cluster, "w1").join(token(first, "create", "--witness")["token"])
+    cluster.settle()
     return cluster
-
-
-def wait_settled(cluster):
-    """Returns the leader once all stream, and two standbys could take over."""
-    leader = cluster.wait_healthy()
-    wanted = {"2 of the others could take over", "3 of 3 voters answer, 2 are needed"}
-    wait_for(lambda: wanted <= {row["what"] for row in leader.rest("/findings")[1]["passed"]}, "a settled cluster")
-    return leader

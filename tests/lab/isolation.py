@@ -25,6 +25,9 @@ CLONE_NEWNS, CLONE_NEWIPC, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 1 << 17, 
 MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REC, MS_PRIVATE = 2, 4, 8, 1 << 14, 1 << 18
 PR_SET_PDEATHSIG = 1
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
+# A test's directories are in memory, so that it does not wait for the syncs of the other tests. The stated size is
+# only what programs see as the disk's; four tests need about MEMORY_NEEDED.
+IN_MEMORY, MEMORY_OPTIONS, MEMORY_NEEDED = "/tmp/pgquorum-lab", b"size=100G,mode=1777", 6 << 30
 
 
 class IsolationError(Exception):
@@ -36,8 +39,8 @@ def _libc(name, *arguments):
         raise OSError(ctypes.get_errno(), f"{name}: {os.strerror(ctypes.get_errno())}")
 
 
-def _mount(kind, target, flags):
-    _libc("mount", kind.encode(), target.encode(), kind.encode(), ctypes.c_ulong(flags), None)
+def _mount(kind, target, flags, options=None):
+    _libc("mount", kind.encode(), target.encode(), kind.encode(), ctypes.c_ulong(flags), options)
 
 
 def _unshare():
@@ -52,6 +55,11 @@ def _prepare():
     _mount("none", "/", MS_REC | MS_PRIVATE)
     _mount("proc", "/proc", MS_NOSUID | MS_NODEV | MS_NOEXEC)
     _mount("tmpfs", "/dev/shm", MS_NOSUID | MS_NODEV)
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    if memory >= MEMORY_NEEDED and not os.environ.get("PGQUORUM_TEST_KEEP"):
+        os.makedirs(IN_MEMORY, exist_ok=True)
+        _mount("tmpfs", IN_MEMORY, 0, MEMORY_OPTIONS)
+        os.environ["PGQUORUM_TEST_DIRECTORY"] = IN_MEMORY
     if os.geteuid() == 0:  # `ip netns add` keeps its names here
         os.makedirs("/run/netns", exist_ok=True)
         _mount("tmpfs", "/run/netns", MS_NOSUID | MS_NODEV)

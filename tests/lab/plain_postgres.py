@@ -37,7 +37,7 @@ def major():
 
 def temporary_directory():
     """A directory of its own for run_user(), with a short path: a Unix socket's is limited."""
-    path = tempfile.mkdtemp(prefix="pgquorum-", dir="/tmp")
+    path = tempfile.mkdtemp(prefix="pgquorum-", dir=os.environ.get("PGQUORUM_TEST_DIRECTORY", "/tmp"))
     if run_user():
         shutil.chown(path, run_user())
     return path

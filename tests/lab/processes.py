@@ -11,7 +11,8 @@ import time
 
 MARK = "CLUSTER_TEST_NODE"  # environment variable that every process of a node inherits
 PATIENCE = float(os.environ.get("PGQUORUM_TEST_PATIENCE", "1"))  # e.g. 4 for sanitizer builds
-POLL = 0.03  # seconds between two checks of a condition
+POLL = 0.03  # the fewest seconds between two checks of a condition
+SLOWEST_POLL = 0.3  # a costly check, such as a login or a command, is repeated less often
 
 
 class Timeout(AssertionError):
@@ -25,7 +26,7 @@ def wait_for(condition, what, limit=60.0):
 
     deadline = time.monotonic() + limit * PATIENCE
     while True:
-        problem = ""
+        begun = time.monotonic()
         try:
             value = condition()
             if value:
@@ -35,7 +36,7 @@ def wait_for(condition, what, limit=60.0):
             problem = f"{type(error).__name__}: {error}"
         if time.monotonic() > deadline:
             raise Timeout(f"waited {limit * PATIENCE:.0f} s for: {what}; last: {problem}")
-        time.sleep(POLL)
+        time.sleep(max(POLL, min(SLOWEST_POLL, 8 * (time.monotonic() - begun))))
 
 
 def run_user():

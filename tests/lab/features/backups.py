@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from lab.host import InitHost, token, wait_settled
+from lab.host import init_cluster
 from lab.processes import wait_for
 
 INIT = ("init", "--address", "127.0.0.1", "--ignore-callers", "--from-backup")
@@ -21,22 +21,6 @@ def databases(cluster):
     return [node for node in cluster.nodes if node.verb != "witness"]
 
 
-def plain_cluster(make_cluster, size=3, witness=False, host_type=InitHost):
-    """`size` database hosts n1, n2 ..., and perhaps the witness w1, without backups."""
-    cluster = make_cluster(size=0)
-    first, *others = (host_type(cluster, f"n{number + 1}") for number in range(size))
-    cluster.token = first.complete("init", "--address", "127.0.0.1", "--ignore-callers")["token"]
-    for number, host in enumerate(others):  # the first token is for two hosts
-        host.join(cluster.token if number < 2 else token(first, "create")["token"])
-    if witness:
-        host_type(cluster, "w1").join(token(first, "create", "--witness")["token"])
-    if size == 3 and not witness:
-        wait_settled(cluster)
-    else:
-        cluster.wait_healthy(databases(cluster))
-    return cluster
-
-
 def backup(cluster, *words, node=None, check=True, **more):
     """Runs `pgquorum backup ...` on a member."""
     node = node or next(node for node in cluster.nodes if node.running())
@@ -49,10 +33,10 @@ def backup_json(cluster, *words, **more):
 
 def backed_up_cluster(make_cluster, *options, size=3, witness=False):
     """With one full backup in the directory `cluster.repository`. Nothing is scheduled unless `options` say so."""
-    cluster = plain_cluster(make_cluster, size, witness)
+    cluster = init_cluster(make_cluster, size, witness)
     cluster.repository = new_directory(cluster)
     backup(cluster, "setup", "--repository", str(cluster.repository), *UNSCHEDULED, *options)
-    cluster.wait_healthy(databases(cluster))
+    cluster.settle()
     return cluster
 
 

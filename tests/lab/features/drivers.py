@@ -18,7 +18,7 @@ import psycopg2
 
 from lab.backends.vip import CAPABILITIES, Machine, VipCluster, VipNode, command
 from lab.features.pgbouncers import PROGRAM
-from lab.host import InitHost, wait_settled
+from lab.host import Host
 from lab.processes import environment, popen_user, wait_for
 
 WRITERS = Path(__file__).with_name("writers")
@@ -31,7 +31,7 @@ STATEMENTS = {"INSERT": "insert into writes default values returning current_set
 SHORT_KEEPALIVES = ("net.ipv4.tcp_keepalive_time=1", "net.ipv4.tcp_keepalive_intvl=1")
 
 
-class PooledHost(InitHost):
+class PooledHost(Host):
     """Without systemd, so the test runs the PgBouncer that `init`, `join` or `pgbouncer setup` has configured."""
 
     enter, pooler = (), None
@@ -95,7 +95,7 @@ def application_cluster():
         cluster.password = Path(made["password_file"]).read_text().strip()
         with contextlib.closing(psycopg2.connect(made["uri"], password=cluster.password)) as connection, connection:
             connection.cursor().execute("create table writes (at timestamptz default now())")
-        wait_settled(cluster)
+        cluster.settle()
         yield cluster
 
 
@@ -179,7 +179,7 @@ def write_through(cluster, clients, old, cut_off, idle_seconds=0.0):
 
 def pull_cable(cluster, clients, idle_seconds=0.0):
     """As write_through(), for the loss of the primary's host, which is then brought back."""
-    old = wait_settled(cluster)
+    old = cluster.settle()
     seconds = write_through(cluster, clients, old, lambda: command("ip", "link", "set", old.machine.port, "nomaster"),
                             idle_seconds)
     old.kill_all()

@@ -5,8 +5,8 @@ import os
 import subprocess
 from pathlib import Path
 
-from lab.features.backups import databases, plain_cluster
-from lab.host import InitHost
+from lab.features.backups import databases
+from lab.host import Host, init_cluster
 from lab.plain_postgres import bin_dir
 from lab.postgres_versions import programs_of
 from lab.processes import environment, popen_user, run, wait_for
@@ -26,13 +26,8 @@ exec {program} "$@"
 
 
 def old_cluster(make_cluster, major, size=3, witness=False):
-    """See backups.plain_cluster(). `cluster.major` is the version."""
-
-    class OldHost(InitHost):
-        def setup(self, verb, *arguments, **more):
-            return super().setup(verb, *arguments, "--bin-dir", programs_of(major), **more)
-
-    cluster = plain_cluster(make_cluster, size, witness, OldHost)
+    """See init_cluster(). `cluster.major` is the version."""
+    cluster = init_cluster(make_cluster, size, witness, bin_dir=programs_of(major))
     cluster.major = major
     return cluster
 
@@ -150,7 +145,7 @@ def create_tablespace(cluster):
         os.rename(location, space_of(node))
         run(["ln", "-sfn", space_of(node), f"{node.data}/pg_tblspc/{oid}"])
         mapping = [{"tablespace-mapping": f"{space_of(other)}={space_of(node)}"} for other in nodes]
-        if isinstance(node, InitHost):
+        if isinstance(node, Host):
             node.edit({"postgresql": {"basebackup": mapping}})
     primary.sql("checkpoint")  # so that no start replays the creation again
     lsn = primary.value("select pg_current_wal_flush_lsn()")

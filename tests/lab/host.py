@@ -101,7 +101,8 @@ def init_cluster(make_cluster, size=3, witness=False, options=(), host_type=Host
     cluster = make_cluster(size=0)
     cluster.bin_dir = bin_dir
     first, *others = (host_type(cluster, f"n{number + 1}") for number in range(size))
-    cluster.token = first.complete("init", "--address", "127.0.0.1", "--ignore-callers", *options)["token"]
+    cluster.created = first.complete("init", "--address", first.address, "--ignore-callers", *options)
+    cluster.token = cluster.created["token"]
     for number, host in enumerate(others):  # the first token is for two hosts
         host.join(cluster.token if number < 2 else token(first, "create")["token"])
     if witness:

@@ -83,22 +83,22 @@ def preload(directory, name, source):
     return {"LD_PRELOAD": library, "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
 
 
-def run(command, check=True, limit=120.0, env=None, **kwargs):
-    """Run to the end as run_user(), output captured as text."""
+def run(command, check=True, limit=120.0, env=None, as_root=False, **kwargs):
+    """Run to the end as run_user(), or as the caller with `as_root`; output captured as text."""
     result = subprocess.run(
         [str(c) for c in command],
         stdin=kwargs.pop("stdin", subprocess.DEVNULL if "input" not in kwargs else None),
         stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
+        stderr=kwargs.pop("stderr", subprocess.PIPE),
         text=True,
         timeout=limit * PATIENCE,
         env=env or environment(),
         start_new_session=True,
-        **popen_user(),
+        **({} if as_root else popen_user()),
         **kwargs,
     )
     if check and result.returncode != 0:
-        raise AssertionError(f"{command} ended with {result.returncode}: {result.stdout}{result.stderr}")
+        raise AssertionError(f"{command} ended with {result.returncode}: {result.stdout}{result.stderr or ''}")
     return result
 
 

@@ -2,68 +2,15 @@
 
 import os
 import signal
-import threading
 
-import psycopg2
 import pytest
 
 from lab.features.backups import backed_up_cluster
+from lab.features.blows import power_cut
+from lab.features.configuration import configure
+from lab.features.damaged_wal import DAMAGE, ROWS, block_replay, commit_rows, damage
 from lab.features.findings import seen_everywhere
 from lab.processes import freeze, wait_for
-
-ROWS = 200
-
-
-def flip(file, offset):
-    byte = os.pread(file.fileno(), 1, offset)[0]
-    os.pwrite(file.fileno(), bytes([byte ^ 1]), offset)
-
-
-DAMAGE = {
-    "bit": lambda file, offset: flip(file, offset + 20),
-    "page_header": lambda file, offset: flip(file, offset // 8192 * 8192 + 8192),
-    "zeroes": lambda file, offset: os.pwrite(file.fileno(), bytes(1 << 16), offset),
-    "truncated": lambda file, offset: file.truncate(offset // 8192 * 8192 + 8192),
-}
-
-
-def damage(node, place, kind="bit"):
-    with open(os.path.join(node.data, "pg_wal", place[0]), "r+b") as file:
-        DAMAGE[kind](file, place[1])
-
-
-def configure(cluster, *words):
-    cluster.cli("edit-config", "--force", *words, node=next(node for node in cluster.nodes if node.running()))
-    cluster.wait_applied()
-
-
-def commit_rows(primary):
-    """Returns the file and offset of a WAL record that most of the commits follow."""
-    primary.sql("select pg_switch_wal()")  # so that they fit into one file
-    primary.sql("create table t (id int primary key)")
-    place, = primary.sql("select * from pg_walfile_name_offset(pg_current_wal_insert_lsn())")
-    connection = primary.connect()
-    connection.autocommit = True
-    for n in range(ROWS):
-        connection.cursor().execute("insert into t values (%s)", (n,))
-    connection.close()
-    return place
-
-
-def block_replay(cluster, primary, standbys):
-    """With a report on each of those standbys, which holds a lock that replay needs."""
-    def report(standby):
-        with pytest.raises(psycopg2.Error):
-            standby.sql("begin; select from report; select pg_sleep(600)")
-
-    configure(cluster, "-p", "max_standby_streaming_delay=-1")
-    primary.sql("create table report ()")
-    cluster.wait_caught_up()
-    for standby in standbys:
-        wait_for(lambda: standby.value("show max_standby_streaming_delay") == "-1", "the setting")
-        threading.Thread(target=report, args=(standby,), daemon=True).start()
-        wait_for(lambda: standby.sql("select pid from pg_stat_activity where wait_event = 'PgSleep'"), "a reader")
-    primary.sql("truncate report")
 
 
 def end_report(standby):
@@ -72,13 +19,6 @@ def end_report(standby):
 
 def reason(node):
     return node.rest("/patroni")[1]["pgquorum"]["reason"]
-
-
-def power_cut(cluster):
-    for node in cluster.nodes:
-        node.freeze_all()
-    for node in cluster.nodes:
-        node.kill_all()
 
 
 def assert_all_have_the_rows(cluster):
@@ -217,7 +157,7 @@ def test_primary_returns_with_less_wal(cluster, kind):
     configure(cluster, "-s", "boot_timeout=600")
     freeze(lambda: behind.backends("walreceiver"))
     place = commit_rows(old)
-    power_cut(cluster)
+    power_cut(cluster.nodes)
     damage(old, place, kind)
     old.start()
     behind.start()
@@ -232,7 +172,7 @@ def test_dead_host_is_awaited_until_boot_timeout(cluster):
     dead, *others = cluster.nodes
     configure(cluster, "-s", "boot_timeout=600")
     commit_rows(dead)
-    power_cut(cluster)
+    power_cut(cluster.nodes)
     for node in others:
         node.start()
     wait_for(lambda: any(f"it waits for {dead.name}" in reason(node) for node in others), "the election to wait")
@@ -258,7 +198,7 @@ def test_archive_does_not_spread_the_primarys_damage(make_cluster):
     damage(old, place)
     old.sql("select pg_switch_wal()")
     wait_for(lambda: old.value("select last_archived_wal from pg_stat_archiver") == place[0], "the archive")
-    power_cut(cluster)
+    power_cut(cluster.nodes)
     for node in cluster.nodes:
         node.start()
     assert cluster.wait_primary().value("select count(*) from t") == ROWS

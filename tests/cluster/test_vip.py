@@ -1,14 +1,11 @@
 """The virtual IP, on hosts with their own network namespaces."""
 
 import contextlib
-import json
 import os
 import re
 import resource
-import select
 import shutil
 import signal
-import threading
 from pathlib import Path
 
 import pytest
@@ -18,6 +15,7 @@ from lab.backends.vip import IPV4, IPV6, Machine, VipCluster, command, served_by
 from lab.features.drivers import CabledHost
 from lab.features.releases import build
 from lab.features.scripts import capabilities
+from lab.features.vip import always, cached_mac, closed_by_server, doctor, lifetime, metric, never_twice
 from lab.processes import wait_for
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
@@ -36,58 +34,9 @@ def make():
         assert not [line for cluster in made for line in cluster.crashes()]
 
 
-@contextlib.contextmanager
-def always(condition, what):
-    """The condition holds at every poll during the block."""
-    stopping, broken = threading.Event(), []
-
-    def poll():
-        while not broken and not stopping.wait(0.005):
-            if not condition():
-                broken.append(what)
-
-    thread = threading.Thread(target=poll)
-    thread.start()
-    try:
-        yield
-    finally:
-        stopping.set()
-        thread.join()
-    assert not broken
-
-
-def never_twice(cluster):
-    return always(lambda: len(set(cluster.holders()) & set(cluster.holders())) <= 1, "the address was on two hosts")
-
-
-def lifetime(cluster, node):
-    (link,) = json.loads(node.machine.ip("-j", "address", "show", "dev", "eth0"))
-    return next(entry["valid_life_time"] for entry in link["addr_info"] if entry["local"] == cluster.host)
-
-
 def wait_renewals(cluster, node, number):
     with node.machine.watch(cluster.vip) as events:
         wait_for(lambda: events().count("set") >= number, f"{number} renewals")
-
-
-def cached_mac(cluster):
-    """Where this namespace sends what is for the address."""
-    return json.loads(command("ip", "-j", "neighbour", "show", cluster.host))[0].get("lladdr")
-
-
-def closed_by_server(connection):
-    """Without sending anything: the server has closed it while it still had the address."""
-    poll = select.poll()
-    poll.register(connection, select.POLLRDHUP)
-    return bool(poll.poll(0))
-
-
-def metric(node, name):
-    return re.search(rf"^pgquorum_vip_{name}\S* (\d)$", node.rest("/metrics")[1], re.M)[1]
-
-
-def doctor(cluster):
-    return cluster.cli("doctor", check=False).stdout
 
 
 @pytest.mark.parametrize("vip", [IPV4, IPV6], ids=["ipv4", "ipv6"])

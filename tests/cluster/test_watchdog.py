@@ -1,36 +1,15 @@
 """The watchdog device (acceptance 4), and PostgreSQL that crashes again and again."""
 
-import os
-
-from lab.features import fuse_watchdog
-from lab.features.watchdog import Fifo
+from lab.features.watchdog import Fifo, watchdog_of
 from lab.processes import wait_for
 
 
-class Device(Fifo):
-    """Takes the real ioctl."""
-
-    driver = "default"
-
-    def __init__(self, node):  # pylint: disable=super-init-not-called
-        self.device = fuse_watchdog.FuseWatchdog(os.path.join(node.directory, "dev"))
-        self.path = self.device.path
-        self.known = 0
-
-    def unheard(self):
-        return self.device.text[self.known :]
-
-    def close(self):
-        self.device.close()
-
-
 def test_watchdog(make_cluster):
-    kind = Device if fuse_watchdog.available() else Fifo
     cluster = make_cluster(size=1, ttl=21)
     node = cluster.nodes[0]
-    device = kind(node)
+    device = watchdog_of(node)
     try:
-        node.extra = {"watchdog": {"mode": "required", "driver": kind.driver, "device": device.path, "safety_margin": 5}}
+        node.extra = {"watchdog": {"mode": "required", "driver": device.driver, "device": device.path, "safety_margin": 5}}
         node.write_config()
         cluster.start()
         cluster.wait_healthy()
@@ -50,7 +29,7 @@ def test_watchdog(make_cluster):
         node.start()
         wait_for(lambda: "watchdog" in node.rest("/patroni")[1]["pgquorum"]["reason"], "the reason")
         assert node.postmaster() is None or node.value("select pg_is_in_recovery()")
-        device = kind(node)
+        device = watchdog_of(node)
         cluster.wait_healthy()
         device.hears("1")
     finally:

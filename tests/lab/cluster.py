@@ -557,6 +557,9 @@ class Cluster:
     def node(self, name):
         return next(node for node in self.nodes if node.name == name)
 
+    def databases(self):
+        return [node for node in self.nodes if node.verb != "witness"]
+
     def standbys(self):
         leader = self.wait_primary()
         return [node for node in self.nodes if node is not leader]
@@ -607,9 +610,9 @@ class Cluster:
 
     # ---- clients ----
     def multi_dsn(self, **more):
-        hosts = ",".join(node.address for node in self.nodes)
-        ports = ",".join(str(node.pg_port) for node in self.nodes)
-        return self.nodes[0].dsn(host=hosts, port=ports, target_session_attrs="read-write", **more)
+        hosts = ",".join(node.address for node in self.databases())
+        ports = ",".join(str(node.pg_port) for node in self.databases())
+        return self.databases()[0].dsn(host=hosts, port=ports, target_session_attrs="read-write", **more)
 
     def new_table(self):
         self.tables += 1
@@ -626,7 +629,7 @@ class Cluster:
         quiet = {"options": "'-c log_min_messages=fatal'"}  # not each refusal by a standby
         dsns = [self.multi_dsn(**quiet)] * multi
         if each:
-            dsns += [node.dsn(**quiet) for node in self.nodes]
+            dsns += [node.dsn(**quiet) for node in self.databases()]
         return Writers(dsns, self.new_table(), **options)
 
     def verify(self, writers, thaws=(), lost_is_allowed=False):
@@ -636,7 +639,7 @@ class Cluster:
         history = writers.history
         assert writers.ok(), "nothing was written, so nothing was tested"
         problems = checkers.epoch_violations(history, thaws)
-        for node in self.nodes:
+        for node in self.databases():
             if node.running():
                 # The checks are about the data: a server that restarts just now is asked again.
                 rows = wait_for(lambda: node.sql(f"select array_agg(id) from {writers.table}"), f"the rows of {node}")

@@ -23,3 +23,11 @@ def node_frozen(cluster, primary):
         cluster.wait_primary(other_than=primary)
     finally:
         processes.thaw(frozen)
+
+
+def power_cut(nodes):
+    """None of them sees another die."""
+    for node in nodes:
+        node.freeze_all()
+    for node in nodes:
+        node.kill_all()

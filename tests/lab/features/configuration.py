@@ -48,3 +48,8 @@ def state(node):
 
 def wait_ttl(nodes, seconds):
     wait_for(lambda: all(state(node)["lock"]["ttl_ms"] == 1000 * seconds for node in nodes), f"ttl {seconds}")
+
+
+def configure(cluster, *words):
+    cluster.cli("edit-config", "--force", *words, node=next(node for node in cluster.nodes if node.running()))
+    cluster.wait_applied()

@@ -1,7 +1,8 @@
-"""A FIFO in place of a watchdog device."""
+"""A FIFO or a FUSE file in place of a watchdog device."""
 
 import os
 
+from lab.features import fuse_watchdog
 from lab.processes import wait_for
 
 
@@ -36,3 +37,24 @@ class Fifo:
 
     def close(self):
         os.unlink(self.path)
+
+
+class Device(Fifo):
+    """Takes the real ioctl."""
+
+    driver = "default"
+
+    def __init__(self, node):  # pylint: disable=super-init-not-called
+        self.device = fuse_watchdog.FuseWatchdog(os.path.join(node.directory, "dev"))
+        self.path = self.device.path
+        self.known = 0
+
+    def unheard(self):
+        return self.device.text[self.known :]
+
+    def close(self):
+        self.device.close()
+
+
+def watchdog_of(node):
+    return (Device if fuse_watchdog.available() else Fifo)(node)

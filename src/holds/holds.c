@@ -5,7 +5,9 @@
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/ops/start.h"
 #include "agent/postgres/ops/stop.h"
+#include "backup/copy.h"
 #include "backup/job.h"
+#include "pgquorum/procedure.h"
 #include "raft/engine/engine_private.h"
 
 #include <fcntl.h>
@@ -111,6 +113,16 @@ uint64_t wrap_engine_due_ms(const struct engine *e)
         block(kind ".after_job");                   \
         return result;                              \
     }
+#define COPY(stage, function)                                \
+    WRAP(function);                                          \
+    bool wrap_##function(struct copy *c, const json_t *plan) \
+    {                                                        \
+        block("copy.before_" stage);                         \
+        bool ok = real_##function(c, plan);                  \
+        block("copy.after_" stage);                          \
+        return ok;                                           \
+    }
+#define STEP(kind, step)
 #define APPLY(point, function)             \
     WRAP(function);                        \
     void wrap_##function(struct engine *e) \
@@ -121,14 +133,30 @@ uint64_t wrap_engine_due_ms(const struct engine *e)
 #include "holds.def"
 #undef OPERATION
 #undef JOB
+#undef COPY
+#undef STEP
 #undef APPLY
 
 #define OPERATION(point, function) point "\n"
 #define JOB(kind, ...) kind ".before_job\n" kind ".after_job\n"
+#define COPY(stage, function) "copy.before_" stage "\ncopy.after_" stage "\n"
+#define STEP(kind, step) kind ".after_" step "\n"
 #define APPLY OPERATION
 static const char points[] =
 #include "holds.def"
     ;
+
+WRAP(procedure_next);
+void wrap_procedure_next(const struct procedure_view *v, const struct state_procedure *p, struct procedure_clock *clock,
+                         struct procedure_step *ret)
+{
+    char point[3 * NAME_LEN];
+
+    real_procedure_next(v, p, clock, ret);
+    snprintf(point, sizeof(point), "%s.after_%s", p->kind, p->step);
+    if (ret->changed && ret->record.state == PROCEDURE_RUNNING && strcmp(ret->record.step, p->step) != 0 && held(point))
+        ret->changed = false;
+}
 
 int main(int argc, char **argv);
 WRAP(main);

@@ -178,28 +178,31 @@ def test_with_a_witness(make_cluster):
     assert [secret in held for secret in (*secrets_of(new), key)] == [True, True, False, False, False]
 
 
-def at_step(node, step):
-    wait_for(lambda: procedures(node) and procedures(node)[-1].get("step") == step, f"the step {step}")
-
-
+@pytest.mark.test_build
 def test_loss_of_the_terminal_an_agent_and_a_host(make_cluster):
     cluster = init_cluster(make_cluster)
     primary = cluster.wait_primary()
     standby, other = cluster.standbys()
-    with terminal(primary, *ROTATE, "--now"):
-        at_step(primary, "accept")
-    for node, step in ((standby, "use"), (primary, "drop")):
-        at_step(other, step)
-        node.kill_agent()
-        node.start()
+    with cluster.held_at("rotate.after_use") as use, cluster.held_at("rotate.after_drop") as drop:
+        with cluster.held_at("rotate.after_accept") as accept, terminal(primary, *ROTATE, "--now"):
+            accept.reached()
+        for node, point in ((standby, use), (primary, drop)):
+            point.reached()
+            node.kill_agent()
+            wait_for(lambda: other.rest("/raft")[1]["leader"] != node.name, "another Raft leader")
+            node.start()
+            point.release()
     assert ended(other)[-1]["state"] == "succeeded"
     primary = cluster.settle()
 
     # The primary's host is lost while the members switch, and misses that step.
     survivor = cluster.standbys()[0]
-    with terminal(survivor, *ROTATE, "--now") as command:
-        at_step(survivor, "use")
-        primary.kill_all()
+    with cluster.held_at("rotate.after_accept") as accept, terminal(survivor, *ROTATE, "--now") as command:
+        accept.reached()
+        with primary.held_at("raft.before_apply"):
+            accept.release()
+            wait_for(lambda: procedures(survivor)[-1]["step"] == "use", "the switch")
+            primary.kill_all()
         cluster.wait_primary(other_than=primary)
         assert command.wait() == 1
         assert f"member {primary.name} is not ready: it does not answer" in command.stdout.read()
@@ -213,8 +216,8 @@ def test_loss_of_the_terminal_an_agent_and_a_host(make_cluster):
     primary.start()
     cluster.settle()
 
-    with terminal(survivor, *ROTATE, "--now"):
-        at_step(survivor, "use")
+    with cluster.held_at("rotate.after_use") as use, terminal(survivor, *ROTATE, "--now"):
+        use.reached()
         cluster.cli("procedure", "cancel", node=survivor)
     restart_all(cluster)
     cluster.settle()

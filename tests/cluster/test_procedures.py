@@ -1,9 +1,6 @@
 """A rolling restart belongs to the cluster: it outlives the terminal, and members take turns."""
 
-import contextlib
 import datetime
-import os
-import signal
 import time
 
 import pytest
@@ -29,19 +26,7 @@ def watch_turns(nodes, busy):
         time.sleep(0.01)
 
 
-@contextlib.contextmanager
-def held_up(standby):
-    """Its shutdown waits for a backend that is stopped."""
-    with contextlib.closing(standby.connect()) as connection:
-        pid = connection.get_backend_pid()
-        os.kill(pid, signal.SIGSTOP)
-        try:
-            yield
-        finally:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGCONT)
-
-
+@pytest.mark.test_build
 def test_two_rolling_restarts_take_turns(make_cluster):
     cluster = init_cluster(make_cluster)
     first, second = standbys = cluster.standbys()
@@ -52,7 +37,8 @@ def test_two_rolling_restarts_take_turns(make_cluster):
             text = process.stdout.read()
             assert process.returncode == 0 and text.endswith("Rolling restart complete\n"), text
     assert [node for node, pid in postmasters(cluster).items() if pid != before[node]] == standbys
-    wait_for(lambda: [row["state"] for row in procedures(first)] == ["succeeded"] * 2, f"{first} to learn both results")
+    cluster.wait_applied()
+    assert [row["state"] for row in procedures(first)] == ["succeeded"] * 2
 
 
 def test_scheduled_restarts_take_turns(make_cluster):
@@ -73,13 +59,14 @@ def test_scheduled_restarts_take_turns(make_cluster):
     assert all(node.postmaster() != before[node] for node in standbys)
 
 
+@pytest.mark.test_build
 def test_cancel_drops_a_scheduled_restart(make_cluster):
     """Its turn waits for a standby that is restarting."""
     cluster = init_cluster(make_cluster)
     leader, (standby, _) = cluster.primary(), cluster.standbys()
     postmaster = leader.postmaster()
-    with held_up(standby), terminal(standby, "restart", "--force", standby.name):
-        wait_for(lambda: standby.rest("/patroni")[1]["state"] == "restarting", "the restart to begin")
+    with standby.held_at("restart.before_stop") as point, terminal(standby, "restart", "--force", standby.name):
+        point.reached()
         schedule_restart(leader, 5)
         wait_for(lambda: procedures(leader), "the procedure")
         cluster.cli("procedure", "cancel")
@@ -88,15 +75,15 @@ def test_cancel_drops_a_scheduled_restart(make_cluster):
     assert [row["state"] for row in procedures(leader)] == ["canceled"] and leader.postmaster() == postmaster
 
 
+@pytest.mark.test_build
 def test_leave_attach_and_cancel(make_cluster, page):
     cluster = init_cluster(make_cluster)
     leader, (first, second) = cluster.primary(), cluster.standbys()
     before = postmasters(cluster)
     assert "has run no procedure" in cluster.cli("procedure", "attach", check=False).stderr
-    with held_up(first):
-        with terminal(leader, *ROLLING) as process:
-            assert any(line.startswith("Step 1") for line in process.stdout)
-        wait_for(lambda: first.rest("/patroni")[1]["state"] == "restarting", "the restart to begin")
+    with first.held_at("restart.before_stop") as point:
+        with terminal(leader, *ROLLING):
+            point.reached()
         seen_everywhere(second, "procedure_waiting", "note", first, f"waits for member {first.name}", page)
         page.shows("#procedure", f"Step 1: restarting standby {first.name}")
         page.button("Cancel procedure")
@@ -140,11 +127,13 @@ def test_loss_at_every_step(make_cluster, lost):
         cluster.verify(writers)
 
 
+@pytest.mark.test_build
 def test_host_that_stays_away(make_cluster):
     cluster = init_cluster(make_cluster)
     leader, (first, second) = cluster.primary(), cluster.standbys()
     before = postmasters(cluster)
-    with held_up(first), terminal(first, *ROLLING) as process:
+    with first.held_at("restart.before_stop") as point, terminal(first, *ROLLING) as process:
+        point.reached()
         assert any(line.startswith("Step 1") for line in process.stdout)
         first.kill_all()
         text = process.stdout.read()

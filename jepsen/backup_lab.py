@@ -5,7 +5,7 @@ import shutil
 from typing import Any
 
 from backup_tools import REPOSITORY
-from hosts import Host, Lab, as_user
+from hosts import Host, Lab
 from lab.backends import namespaces
 from lab.cluster import merge
 from lab.processes import environment
@@ -41,11 +41,6 @@ class BackupHost(Host):
         self.extra = merge(merge(self.extra, lab.tool.settings()), {"postgresql": {"parameters": PARAMETERS}})
         self.environ = {"PATH": f"{PROGRAMS}:{environment()['PATH']}", **lab.tool.variables(self)}
 
-    def execute(self, *command: str) -> None:
-        """Runs a program on this host as the owner of the data. Raises RuntimeError if it fails."""
-        inside = ["nsenter", "--target", self.init, "--mount", "--net", "--pid"]
-        namespaces.command(*inside, *as_user(), *command, env=environment(**self.environ), cwd="/")
-
     def grow_backlog(self) -> int:
         """Returns the number of files that wait for the archiver. After a clean start, archive_timeout may have no
         effect until the first checkpoint."""
@@ -54,6 +49,8 @@ class BackupHost(Host):
 
 
 class BackupLab(Lab):
+    node_type = BackupHost
+
     def __init__(self, tool: Any, **options: Any) -> None:
         self.tool = tool
         self.changes: list[tuple[str, str]] = []  # the faults so far: their kind, and the state of the archive
@@ -64,9 +61,6 @@ class BackupLab(Lab):
             with open(os.path.join(PROGRAMS, name), "w", encoding="utf-8") as file:
                 file.write(text.format(program=shutil.which(name) or "false"))
             os.chmod(file.name, 0o755)
-
-    def make_nodes(self, names: list[str]) -> list[BackupHost]:
-        return [BackupHost(self, name, f"{self.prefix}{number}") for number, name in enumerate(names, 1)]
 
     def set_archive(self, state: str) -> None:
         os.chmod(REPOSITORY, 0 if state == DOWN else 0o750)

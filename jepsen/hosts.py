@@ -1,5 +1,7 @@
 """Hosts of their own: each with its own address, processes and disk, and an agent that is started again when it ends."""
 
+import base64
+import http.client
 import os
 import re
 import signal
@@ -20,13 +22,6 @@ WITNESS_MAY_EXIT = re.compile("No space left|Input/output error|Read-only file s
 DISKS = {"data": 2 << 30, "wal": 1 << 30, "raft": 64 << 20}  # bytes; memory is used only as far as they are filled
 
 
-def as_user(capabilities=""):
-    """A command's first words: it runs as who owns the data."""
-    user = processes.popen_user()
-    granted = [f"--inh-caps=-all{capabilities}", f"--ambient-caps=-all{capabilities}"]
-    return ["setpriv", f"--reuid={user['user']}", f"--regid={user['group']}", "--init-groups", *granted]
-
-
 def mounted(path):
     """os.path.ismount() looks for the parent in our own namespace, and finds none from within a chroot."""
     return os.stat(path).st_dev != os.stat(os.path.join(path, "..")).st_dev
@@ -34,7 +29,7 @@ def mounted(path):
 
 class Host(Node):
     clients = namespaces.Network.PREFIX + "0/24"
-    capabilities = ""  # of the agent, as ",+name,+name"
+    capabilities = ()  # of the agent
     script = os.path.join(os.path.dirname(os.path.realpath(__file__)), "host.sh")
     disk_names = tuple(DISKS)
 
@@ -91,7 +86,7 @@ class Host(Node):
 
     def start(self):
         self.wait_unmounted()
-        agent = [*as_user(self.capabilities), *self.faked_clock(), self.cluster.binary, self.verb, self.config_path]
+        agent = [*namespaces.as_owner(*self.capabilities), *self.faked_clock(), self.cluster.binary, self.verb, self.config_path]
         self.process = subprocess.Popen(
             namespaces.host_command(self.script, self.directory, *agent),
             stdin=subprocess.PIPE,
@@ -109,11 +104,25 @@ class Host(Node):
         self.process.stdin.write(b"\n")
         self.process.stdin.close()
 
+    def execute(self, *words, as_root=False, **more):
+        """Runs a program on the host itself, by default as the owner of the data."""
+        before = [*namespaces.inside(self.init, "mount", "net", "pid"), *([] if as_root else namespaces.as_owner())]
+        return processes.run([*before, *words], env=processes.environment(**self.environ), as_root=True, **more)
+
     def run(self, *arguments):
         """Whether the command line client succeeds on the host itself."""
-        inside = ["nsenter", "--target", str(self.init), "--mount", "--net", "--pid"]
-        command = [*inside, *as_user(), self.cluster.binary, "-c", self.config_path, *arguments]
-        return subprocess.run(command, env=processes.environment(), capture_output=True, timeout=60).returncode == 0
+        return self.execute(self.cluster.binary, "-c", self.config_path, *arguments, check=False, limit=60).returncode == 0
+
+    def connection(self, timeout):
+        if self.cluster.https is None:
+            return super().connection(timeout)
+        return http.client.HTTPSConnection(self.address, self.rest_port, timeout=timeout, context=self.cluster.https)
+
+    def rest(self, path, method="GET", body=None, timeout=5.0, headers=None):
+        if login := self.cluster.api_login:
+            encoded = base64.b64encode("{username}:{password}".format(**login).encode()).decode()
+            headers = {"Authorization": f"Basic {encoded}", **(headers or {})}
+        return super().rest(path, method, body, timeout, headers)
 
     def faked_clock(self):
         if not self.cluster.clocks:
@@ -230,6 +239,8 @@ class Lab(Cluster):
     """A cluster of hosts. Its directory is in the memory of the run's namespaces."""
 
     prefix = namespaces.Network.PREFIX
+    node_type = Host
+    https = api_login = None  # if the REST API needs them: an SSL context, and `restapi.authentication`
 
     def __init__(self, clocks=False, witness=False, **options):
         """With `clocks` each host's wall clock can be set. With `witness` the last host has no PostgreSQL, only a vote."""
@@ -247,7 +258,7 @@ class Lab(Cluster):
         return namespaces.STORE
 
     def make_nodes(self, names):
-        return [Host(self, name, f"{self.prefix}{number + 1}") for number, name in enumerate(names)]
+        return [self.node_type(self, name, f"{self.prefix}{number + 1}") for number, name in enumerate(names)]
 
     def running(self):
         return [node for node in self.nodes if node.running()]

@@ -1,21 +1,20 @@
 """The hosts of the production profile: conf/pgquorum.yml plus paths, TLS, archiving and the drawn settings."""
 
-import base64
-import http.client
 import os
 import re
 import ssl
-from contextlib import closing
 from typing import Any
 
 import yaml
 
 import production_settings
-from hosts import Host, Lab
+from hosts import CLOCK_LIBRARY, Host, Lab
 from lab.cluster import PASSWORD, ROOT, merge
+from lab.features.certificates import Authority
 from lab.plain_postgres import bin_dir, major
-from lab.processes import wait_for
-from production_credentials import Authority, cheap_verifier
+from lab.processes import environment, wait_for
+from lab.sql import query
+from production_credentials import cheap_verifier
 from production_operator import Operator
 
 SAMPLE = os.path.join(ROOT, "conf", "pgquorum.yml")
@@ -66,20 +65,13 @@ class ProductionHost(Host):
         }
         return merge(lab.sample, own)
 
-    def connection(self, timeout: float) -> http.client.HTTPSConnection:
-        return http.client.HTTPSConnection(self.address, self.rest_port, timeout=timeout, context=self.cluster.https)
-
-    def rest(self, path: str, method: str = "GET", body: Any = None, timeout: float = 5.0, headers: Any = None) -> Any:
-        login = "{username}:{password}".format(**self.cluster.sample["restapi"]["authentication"])
-        authorization = {"Authorization": "Basic " + base64.b64encode(login.encode()).decode()}
-        return super().rest(path, method, body, timeout, {**authorization, **(headers or {})})
-
     def dsn(self, **more: Any) -> Any:
         return super().dsn(**{"user": CLIENT_ROLE, "sslmode": "require", "gssencmode": "disable", **more})
 
 
 class ProductionLab(Lab):
     prefix = "10.0.0."  # the sample's network, so that its pg_hba rules apply unchanged
+    node_type = ProductionHost
 
     def __init__(self, seed: int, overrides: dict[str, str], ttl: int, dcs: dict[str, Any], **options: Any) -> None:
         """`overrides` replace drawn settings; an empty value removes one."""
@@ -90,12 +82,12 @@ class ProductionLab(Lab):
         super().__init__(ttl=ttl, dcs=merge(self.sample["bootstrap"]["dcs"], {**REPAIRS, **dcs, "ttl": ttl}), **options)
         self.operator = Operator(self.nodes)
 
-    def make_nodes(self, names: list[str]) -> list[ProductionHost]:
-        directory = os.path.join(self.directory, "tls")
-        self.make_directory(directory)
-        self.authority = Authority(directory)
+    def make_nodes(self, names: list[str]) -> Any:
+        # Backdated, because the clock fault sets a host back by up to a day.
+        self.authority = Authority(self, "tls", days=30, env=environment(LD_PRELOAD=CLOCK_LIBRARY, FAKETIME="-2d"))
         self.https = ssl.create_default_context(cafile=self.authority.certificate)
-        return [ProductionHost(self, name, f"{self.prefix}{number}") for number, name in enumerate(names, 1)]
+        self.api_login = self.sample["restapi"]["authentication"]
+        return super().make_nodes(names)
 
     def start(self) -> None:
         super().start()
@@ -113,8 +105,7 @@ class ProductionLab(Lab):
             statements.append(f"create role {role} login {rights} password '{cheap_verifier(PASSWORD)}'")
             statements += [f"alter role {role} set {name} = '{value}'" for name, value in pinned.items()]
         superuser = self.sample["postgresql"]["authentication"]["superuser"]
-        with closing(primary.connect(user=superuser["username"])) as connection:
-            connection.cursor().execute("; ".join([*statements, "commit"]))
+        query(primary.dsn(user=superuser["username"]), "; ".join([*statements, "commit"]))
         return True
 
     def waits(self) -> list[str]:

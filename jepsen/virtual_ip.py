@@ -1,29 +1,29 @@
 """The vip profile: hosts with a virtual IP, and a workload that watches where it is."""
 
-from contextlib import closing
-
 import vip
 from edn import Keyword
 from history import OK, Op
 from hosts import Host, Lab
 from lab import processes
+from lab.backends.namespaces import has_address
+from lab.backends.vip import CAPABILITIES
 from lab.cluster import merge
 from lab.processes import wait_for
+from lab.sql import query
 from workloads import Client, Workload
 
 ADDRESS = f"{Lab.prefix}100"
 
 
 class VipHost(Host):
-    capabilities = ",+net_admin,+net_raw"
+    capabilities = CAPABILITIES
 
     def common(self):
         return merge(super().common(), {"vip": {"address": f"{ADDRESS}/24"}, "postgresql": {"listen": "0.0.0.0:5432"}})
 
     def has_address(self):
         try:
-            with open(f"/proc/{self.init}/net/fib_trie", encoding="ascii") as file:
-                return self.running() and f"-- {ADDRESS}\n" in file.read()
+            return has_address(self.init, ADDRESS) and self.running()
         except OSError:
             return False
 
@@ -32,8 +32,7 @@ class VipHost(Host):
 
 
 class VipLab(Lab):
-    def make_nodes(self, names):
-        return [VipHost(self, name, f"{self.prefix}{number + 1}") for number, name in enumerate(names)]
+    node_type = VipHost
 
 
 class Holders(Workload):
@@ -58,12 +57,8 @@ class Holders(Workload):
         op.outcome = OK
 
     def finish(self):
-        def reaches_primary():
-            with closing(self.lab.nodes[0].connect(host=ADDRESS)) as connection, connection.cursor() as cursor:
-                cursor.execute("select pg_is_in_recovery()")
-                return not cursor.fetchone()[0]
-
-        wait_for(reaches_primary, "the primary to answer on the virtual IP")
+        dsn = self.lab.nodes[0].dsn(host=ADDRESS)
+        wait_for(lambda: query(dsn, "select 1 where not pg_is_in_recovery()"), "the primary on the virtual IP")
 
     def problems(self):
         return vip.violations(self.acknowledged(), self.lab.ttl)

@@ -22,15 +22,6 @@ def usual_cluster(**options):
     return cluster
 
 
-def init_hosts(hosts, *options):
-    """Makes a cluster with `init`'s defaults: quorum commit, TLS and SCRAM. Returns the result of `init`."""
-    made = hosts[0].complete("init", "--ignore-callers", *options)
-    for host in hosts[1:]:
-        host.join(made["token"])
-    hosts[0].cluster.settle()
-    return made
-
-
 def set_ttl(cluster, seconds):
     """Returns when the lease has that length."""
     cluster.cli("edit-config", "--force", "-s", f"ttl={seconds}")

@@ -14,6 +14,9 @@ import psycopg2
 import pytest
 
 import urllib3
+from lab import isolation
+from lab.backends.namespaces import Network
+from lab.backends.vip import Machine
 from lab.cluster import PASSWORD, ROOT
 from lab.features.scripts import fill
 from lab.ports import free_ports
@@ -120,45 +123,17 @@ def test_haproxy_and_pgbouncer(shared):
         before.start()
 
 
-def ip(*arguments):
-    result = subprocess.run(["ip", *arguments], capture_output=True, text=True, check=False)
-    if result.returncode != 0 and arguments[:2] == ("netns", "add"):
-        pytest.skip(f"no network namespace can be made here: {result.stderr.strip()}")
-    assert result.returncode == 0, f"ip {arguments}: {result.stderr}"
-    return result.stdout
-
-
-@contextlib.contextmanager
-def namespaces(names):
-    """Network namespaces on one bridge, which is in the first."""
-    made = []
-    try:
-        for number, name in enumerate(names):
-            ip("netns", "add", name)
-            made.append(name)
-            ip("-n", name, "link", "set", "lo", "up")
-            if number == 0:
-                ip("-n", name, "link", "add", "bridge", "type", "bridge")
-                ip("-n", name, "link", "set", "bridge", "up")
-            ip("-n", names[0], "link", "add", f"port{number}", "type", "veth", "peer", "name", "eth0", "netns", name)
-            ip("-n", names[0], "link", "set", f"port{number}", "master", "bridge", "up")
-            ip("-n", name, "address", "add", f"10.0.0.{number + 1}/24", "dev", "eth0")
-            ip("-n", name, "link", "set", "eth0", "up")
-        yield
-    finally:
-        for name in made:
-            ip("netns", "delete", name)
-
-
-@pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
+@pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
 def test_keepalived(shared):
     """The address follows the primary. Each keepalived has a namespace for its host; its check asks a node of the
     cluster, which is in ours."""
     around = Around(shared)
     before = shared.wait_healthy()
-    names = {node: f"pgq{os.getpid()}-{node}" for node in shared.nodes}
-    with namespaces(list(names.values())), contextlib.ExitStack() as stack:
-        for node, name in names.items():
+    network = Network("10.0.0.")
+    with contextlib.ExitStack() as stack:
+        machines = {node: stack.enter_context(contextlib.closing(Machine(network))) for node in shared.nodes}
+        for node, machine in machines.items():
+            name = node.name + "-keepalived"
             text = fill(
                 sample("keepalived.conf"),
                 ("/usr/bin/curl", f"/usr/bin/nsenter --net=/proc/{os.getpid()}/ns/net /usr/bin/curl"),
@@ -171,14 +146,14 @@ def test_keepalived(shared):
             pids = [f"--pid={around.path(name)}.pid", f"--vrrp_pid={around.path(name)}.vrrp", f"--checkers_pid={around.path(name)}.check"]
             stack.enter_context(
                 program(
-                    *("ip", "netns", "exec", name, "/usr/sbin/keepalived", "--dont-fork", "--log-console"),
+                    *(*machine.enter, "/usr/sbin/keepalived", "--dont-fork", "--log-console"),
                     *("--vrrp", f"--use-file={config}", *pids),
                     log=around.path(f"keepalived-{node}.log"),
                 )
             )
 
         def holders():
-            return [node for node, name in names.items() if "10.0.0.100/24" in ip("-n", name, "address")]
+            return [node for node, machine in machines.items() if machine.has("10.0.0.100")]
 
         wait_for(lambda: holders() == [before], f"the address at {before}")
         shared.cli("switchover", "--force")

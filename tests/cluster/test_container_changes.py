@@ -28,9 +28,9 @@ def test_scale_from_three_to_five_and_back(make_cluster):
     for node in added:
         node.start()
     wait_for(lambda: voters(kept[0]) == all_names, "five voters")
-    cluster.wait_settled()
+    cluster.settle()
     kept[0].cli("switchover", "--force", "--candidate", "n5")
-    cluster.wait_settled()
+    cluster.settle()
 
     assert cluster.scale(kept_names, check=False).returncode == 1  # nobody confirms it
     mistyped = kept[0].cli("container", "scale", "--force", check=False, PGQUORUM_MEMBERS=f"x={kept[0].address}")
@@ -44,7 +44,7 @@ def test_scale_from_three_to_five_and_back(make_cluster):
             assert node.stop() == 0
         added[0].start()
         wait_logged(added[0], "this member was removed")
-        standby = next(node for node in kept if node is not cluster.wait_settled(kept))
+        standby = next(node for node in kept if node is not cluster.settle(kept))
         assert standby.stop() == 0
         writers.wait_writes()
         cluster.scale(kept_names, "--force")
@@ -52,13 +52,13 @@ def test_scale_from_three_to_five_and_back(make_cluster):
         assert early.returncode == 1 and "Waiting until any one member may stop" in early.stdout
         standby.start()
         cluster.scale(kept_names, "--force", "--before-update")
-        assert voters(cluster.wait_settled(kept)) == kept_names and not added[0].healthy()
+        assert voters(cluster.settle(kept)) == kept_names and not added[0].healthy()
 
         same_data = added[0].watch_data()
         cluster.scale(all_names, "--force")
         added[1].start()
         wait_for(lambda: voters(kept[0]) == all_names, "five voters again")
-        cluster.wait_settled()
+        cluster.settle()
         assert same_data()
         cluster.verify(writers)
 

@@ -85,7 +85,7 @@ def test_variables_are_enough(make_cluster):
         wait_for(lambda: node.status("/liveness") == 200, f"the agent of {node}")
         assert node.healthy("alive") and not node.healthy()
     cluster.publish()
-    leader = cluster.wait_settled()
+    leader = cluster.settle()
     standby = cluster.standbys()[0]
 
     steps = standby.execute("psql", "-AtU", "postgres", "my shop", "-c", "select what from steps order by id").stdout
@@ -190,7 +190,7 @@ def test_emptied_first_member_starts_first(make_cluster):
     wait_logged(first, "waiting to connect to all initial members")
     for node in others:
         node.start()
-    three.wait_settled()
+    three.settle()
     assert first.system_id() == system_id and first.value("select id from kept") == 1
 
 
@@ -201,7 +201,7 @@ def test_pause_and_a_killed_agent(make_cluster):
     agent = agent_of(standby)
     os.kill(agent, signal.SIGKILL)
     wait_logged(standby, "adopted the running PostgreSQL")
-    three.wait_settled()
+    three.settle()
     assert standby.value("select pg_postmaster_start_time()") == started
 
     leader.cli("pause", "--wait")
@@ -270,7 +270,7 @@ def test_recover_beside_emptied_volumes(make_cluster):
     stale.start()
     wait_for(lambda: stale.status("/liveness"), "the agent")
     stale.cli("raft", "reseed")
-    assert three.wait_settled() is survivor
+    assert three.settle() is survivor
     assert [node.value("select id from kept") for node in three.nodes] == [1, 1, 1]
 
 
@@ -279,17 +279,17 @@ def test_backup_and_restore(make_cluster):
     repository = Path(cluster.directory, "repository")
     repository.mkdir()
     os.chown(repository, UID, 0)
-    cluster.start().wait_settled()
+    cluster.start().settle()
     node = cluster.nodes[0]
     node.cli("backup", "setup", "--force", "--repository", f"{SHARED}/repository", "--verify-every=0")
-    leader = cluster.wait_settled()
+    leader = cluster.settle()
     leader.sql("create table kept as select 1 as id")
     leader.sql("select pg_create_restore_point('before')")
     leader.sql("drop table kept")
     node.cli("restore", "--to-point", "before", "--switch", "--force")
     assert cluster.wait_primary().value("select id from kept") == 1
     node.cli("restore", "finish", "--force")
-    cluster.wait_settled()
+    cluster.settle()
 
 
 def test_major_upgrade(make_cluster):
@@ -298,10 +298,10 @@ def test_major_upgrade(make_cluster):
         pytest.skip("it upgrades to PostgreSQL 17")
     versions = f"{major()}={bin_dir()} 17={programs_of(17)}"
     cluster = make_cluster(kind=Containers, VERSIONS=versions, PG_MAJOR=str(major()), PGQUORUM_POSTGRESQL_BIN_DIR=None)
-    cluster.start().wait_settled().sql("create table kept as select 1 as id")
+    cluster.start().settle().sql("create table kept as select 1 as id")
     cluster.nodes[0].cli("upgrade", "--to", "17", "--force")
     cluster.nodes[0].cli("upgrade", "finish", "--force")
-    cluster.wait_settled()
+    cluster.settle()
 
     replaced, emptied = cluster.standbys()
     replaced.environ = {"VERSIONS": f"17={programs_of(17)}"}  # an image without the former version
@@ -310,6 +310,6 @@ def test_major_upgrade(make_cluster):
         if standby is emptied:
             standby.empty()
         standby.start()
-        cluster.wait_settled()
+        cluster.settle()
     version = "select current_setting('server_version_num')::int / 10000 from kept"
     assert [node.value(version) for node in cluster.nodes] == [17] * 3

@@ -11,8 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab import isolation, processes
-from lab.backends.vip import IPV4, IPV6, Machine, VipCluster, command, served_by
-from lab.features.drivers import CabledHost
+from lab.backends.vip import IPV4, IPV6, CabledHost, Machine, VipCluster, command, served_by
 from lab.features.releases import build
 from lab.features.scripts import capabilities
 from lab.features.vip import always, cached_mac, closed_by_server, doctor, lifetime, metric, never_twice
@@ -86,7 +85,7 @@ def test_a_new_address_that_a_neighbour_has(make, vip):
     cluster.start().wait_healthy()
     with contextlib.closing(Machine(cluster.network, 50)) as stranger:
         stranger.ip("address", "add", vip, "dev", "eth0", *(["nodad"] if vip == IPV6 else []))
-        with contextlib.closing((founder := CabledHost(cluster, 9)).machine):
+        with contextlib.closing((founder := CabledHost(cluster, "n9")).machine):
             result = founder.setup("init", "--vip", vip)
         assert (result["code"], result["changed"]) == (1, False) and stranger.mac in result["error"]
 
@@ -213,7 +212,7 @@ def test_paused_primary_without_the_lock(make):
 def test_failures_and_reload(make):
     cluster = make(size=2, ttl=5)
     incapable, capable = cluster.nodes
-    incapable.capabilities = "-all"
+    incapable.capabilities = ()
     cluster.start()
 
     def lead(node):

@@ -1,14 +1,12 @@
-"""`deb` and `image` are made from this tree. The hosts, the bucket and wait_for() come from the other layers."""
+"""`deb` and `image` are made from this tree."""
 
 import os
 import shutil
-import sys
-from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "packages"))
-from machine import build_deb, build_image  # noqa: E402
+from lab.backends.engine import build_image
+from lab.backends.systemd import build_deb
 
 
 def pytest_configure(config):

@@ -10,10 +10,11 @@ import time
 
 import pytest
 
-from lab.backends.systemd import PATIENCE, ROOT, SUBNET, Host, Site, boot, wait_for, wait_streaming
-from lab.cluster import Cluster
-from lab.features.s3 import KEY, SECRET, Bucket
-from ledger import Ledger
+from lab.backends.systemd import ROOT, SUBNET, Host, Site, boot, wait_streaming
+from lab.features.appliance import start_bucket
+from lab.features.application import Application
+from lab.features.s3 import KEY, SECRET
+from lab.processes import PATIENCE, wait_for
 
 pytestmark = pytest.mark.needs("ansible-playbook")
 VIP, OTHER_VIP = f"{SUBNET}.100", f"{SUBNET}.101"
@@ -34,7 +35,7 @@ class Controller:
     def start(self, arguments, log):
         shutil.rmtree(self.directory, ignore_errors=True)
         self.directory.mkdir()
-        for host in self.running():
+        for host in self.site.running():
             (self.directory / host.name).write_text(str(host.pid))
         hosts = {host.name: {"pgquorum_witness": host in self.witnesses} for host in self.site.hosts}
         inventory = self.directory / "inventory.json"
@@ -47,11 +48,8 @@ class Controller:
         return subprocess.Popen([*command, *arguments], env=environment, stdin=subprocess.DEVNULL, stdout=log,
                                 stderr=log)
 
-    def running(self):
-        return [host for host in self.site.hosts if host.unshare is not None]
-
     def command_lines(self):
-        for host in self.running():
+        for host in self.site.running():
             for path in host.path("/proc").glob("[0-9]*"):
                 with contextlib.suppress(OSError):
                     yield (path / "cmdline").read_text(errors="replace")
@@ -71,7 +69,7 @@ class Controller:
         report = "\n".join(re.findall(r"(?ms)^(?:fatal|ERROR|PLAY RECAP).*?(?:^\}|\Z)", said))
         assert (process.returncode == 0) if fails is None else (process.returncode > 0 and fails in report), report
         secrets = ["pgq1_", SECRET, PASSPHRASE[:17]]
-        for host in self.running():
+        for host in self.site.running():
             seen.add(host.text("journalctl --no-pager --all"))
             if host.path(FILE).exists():
                 secrets += re.findall(r"password: ['\"]?(\w{16,})", host.path(FILE).read_text())
@@ -101,8 +99,7 @@ def password(host):
 
 def test_life_of_a_cluster(controller):
     site, hosts = controller.site, controller.site.hosts
-    bucket = Bucket(site.enter_context(Cluster(size=0)), f"{SUBNET}.254")
-    site.callback(bucket.stop)
+    bucket = start_bucket(site)
     shutil.copy(bucket.ca_file, site.directory / "shared/s3.crt")
     backup = {"repository": "s3://backups/db", "s3_endpoint": bucket.endpoint, "s3_ca_file": "/srv/shared/s3.crt",
               "keep": "10d", "processes": 1}
@@ -121,7 +118,7 @@ def test_life_of_a_cluster(controller):
     wait_streaming(hosts)
     backups = json.loads(hosts[0].text("pgquorum backup list --format json"))
     assert backups["encrypted"] and backups["backups"]
-    with Ledger(lambda: VIP, password(hosts[0]), port=6432) as ledger:
+    with Application(lambda: VIP, password(hosts[0]), port=6432) as app:
         def state():
             return [host.text(f"cat {FILE}; pgquorum show-config --versions; pgquorum token list -f json | wc -l;"
                               "systemctl show -P MainPID pgquorum pgbouncer") for host in hosts]
@@ -132,14 +129,14 @@ def test_life_of_a_cluster(controller):
 
         # The host that ran `init` returns empty, at first while it is the only one that answers.
         first = controller.reinstall(hosts[0])
-        ledger.check()
+        app.check()
         assert controller.play("--limit", "host1", fails="did not answer") == 0
         backup["keep"] = "20d"
         assert controller.play() > 0
         wait_streaming(hosts)
         assert "keep: 20d" in first.text("pgquorum show-config")
         wait_for(lambda: first.succeeds("pgquorum switchover --force --candidate host1"), "a switchover")
-        ledger.check()
+        app.check()
         assert VIP in first.text("ip address")
         first.run("pgquorum backup now")
 
@@ -163,7 +160,7 @@ def test_a_witness_a_failed_init_and_later_changes(controller):
     controller.play(fails="vip.address")
     controller.variables["pgquorum_vip"] = f"{OTHER_VIP}/24"
     controller.play()
-    with Ledger(lambda: OTHER_VIP, password(databases[0])):
+    with Application(lambda: OTHER_VIP, password(databases[0])):
         assert controller.play("--check") == 0
 
         # Someone creates a second cluster on an emptied host.

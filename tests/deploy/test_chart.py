@@ -4,12 +4,11 @@ import json
 
 import pytest
 
-from kubernetes import PROGRAMS
-from lab.backends.systemd import wait_for
-from lab.cluster import Cluster
-from lab.features.s3 import KEY, SECRET, Bucket
-from machine import ADDRESS
-from release import release
+from lab.backends.kubernetes import PROGRAMS
+from lab.features.appliance import start_bucket
+from lab.features.chart import release
+from lab.features.s3 import KEY, SECRET
+from lab.processes import wait_for
 
 pytestmark = pytest.mark.needs(*PROGRAMS)
 
@@ -22,10 +21,10 @@ def test_faults_and_updates(image):
     with release(image) as r:
         node = r.node
         r.install(initScripts={"1.sql": "create table first as select '$(HOME)' as word"})
-        with r.ledger() as ledger:
+        with r.application() as app:
             primary, secrets = r.wait_settled(), r.secrets()
-            assert ledger.sql("select * from first") == [("$(HOME)",)]
-            assert r.ledger("db-standbys").sql("select pg_is_in_recovery()") == [(True,)]
+            assert app.sql("select * from first") == [("$(HOME)",)]
+            assert r.application("db-standbys").sql("select pg_is_in_recovery()") == [(True,)]
             assert "pgquorum_" in r.rest("/metrics")
             node.kubectl("exec", "db-0", "--", "psql", "-c", "select", "host=db-primary.default.svc user=app "
                          f"password={secrets['password']} sslmode=verify-full "
@@ -33,25 +32,25 @@ def test_faults_and_updates(image):
             node.kubectl("exec", "db-0", "--", "sh", "-c", "! test -e /var/run/secrets")
 
             node.kubectl("delete", "pod", primary)
-            ledger.check()
+            app.check()
             assert r.wait_settled() != primary
 
             before = uids(r)
             r.upgrade(settings={"postgresql": {"parameters": {"app.word": "$(PG_MAJOR)"}}})
             r.wait_settled()
-            ledger.check()
+            app.check()
             assert not set(before.values()) & set(uids(r).values()) and r.secrets() == secrets
-            assert ledger.sql("show app.word") == [("$(PG_MAJOR)",)]
+            assert app.sql("show app.word") == [("$(PG_MAJOR)",)]
 
             lost = r.wait_settled()
             with r.lost(lost):
                 wait_for(lambda: r.labeled("primary") not in ([], [lost]) and r.labeled("none") == [lost], "the labels")
-                ledger.check()
+                app.check()
             r.wait_settled()
 
             emptied = r.labeled("primary")[0]
             node.kubectl("delete", f"pvc/data-{emptied}", f"pod/{emptied}")
-            ledger.check()
+            app.check()
             r.wait_settled()
 
             # One member stays down while the others restart.
@@ -64,8 +63,9 @@ def test_faults_and_updates(image):
             node.kubectl("delete", "job", "db-pre-upgrade")
             assert uids(r) == before
             node.kubectl("delete", "pod", "db-0", "db-1")
-            ledger.check()
-            assert wait_for(lambda: r.ledger("db-standbys").sql("select pg_is_in_recovery()"), "reads") == [(True,)]
+            app.check()
+            standbys = r.application("db-standbys")
+            assert wait_for(lambda: standbys.sql("select pg_is_in_recovery()"), "reads") == [(True,)]
             assert "disruption budget" in r.evict(r.labeled("primary")[0]).stderr
             node.kubectl("delete", "pod", "db-2")
             r.wait_settled()
@@ -75,14 +75,14 @@ def test_faults_and_updates(image):
         assert "install with replicas=3" in node.helm("install", {**r.values, "replicas": 1}, check=False).stderr
         r.install()
         r.wait_settled()
-        ledger.address = r.ledger().address
-        ledger.check_rows()
+        app.address = r.application().address
+        app.check_rows()
 
 
 def test_scaling(image):
     with release(image) as r:
         r.install()
-        with r.ledger() as ledger:
+        with r.application() as app:
             r.wait_settled()
             first = uids(r)
             r.upgrade(replicas=5)
@@ -93,7 +93,7 @@ def test_scaling(image):
             assert r.voters() == ["db-0", "db-1", "db-2"]
             r.wait_settled()
             with r.lost(r.labeled("standby")[0]):
-                ledger.check()
+                app.check()
             r.wait_settled()
 
             # A removed member's volume stays out, until the chart lists it again.
@@ -108,8 +108,7 @@ def test_scaling(image):
 
 def test_backup_and_restore(image):
     with release(image) as r:
-        bucket = Bucket(r.node.enter_context(Cluster(size=0)), ADDRESS)
-        r.node.callback(bucket.stop)
+        bucket = start_bucket(r.node)
         r.node.create("Secret", "keys", stringData={"s3-key": KEY, "s3-secret": SECRET, "passphrase": "it's $ecret"})
         r.node.create("ConfigMap", "s3", data={"ca.crt": bucket.ca_file.read_text()})
         options = {"repository": "s3://backups/db", "s3-endpoint": bucket.endpoint, "s3-ca-file": "/etc/s3/ca.crt"}
@@ -123,7 +122,7 @@ def test_backup_and_restore(image):
         def applied():
             return r.node.kubectl("exec", "db-0", "--", "cat", "/var/lib/pgquorum/backup-applied", check=False).stdout
 
-        with r.ledger() as ledger:
+        with r.application() as app:
             first = wait_for(applied, "the first backup", 400)
             assert len(json.loads(r.cli("backup", "list", "-f", "json"))["backups"]) > 0 and stored()["cipher_secret"]
             r.upgrade(replicas=3)
@@ -135,10 +134,10 @@ def test_backup_and_restore(image):
             assert stored()["keep"] == "20d" and uids(r) == before
             said = r.node.kubectl("logs", "db-0", "--all-containers")
             assert not [secret for secret in (SECRET, "it's $ecret", *r.secrets().values()) if secret in said]
-        ledger.sql("select pg_create_restore_point('before')")
-        ledger.sql("drop table ledger")
+        app.sql("select pg_create_restore_point('before')")
+        app.sql("drop table writes")
         r.cli("restore", "--to-point", "before", "--switch", "--force")
-        ledger.check_rows()
+        app.check_rows()
         r.cli("restore", "finish", "--force")
         r.wait_settled()
-        ledger.check_rows()
+        app.check_rows()

@@ -5,10 +5,11 @@ import json
 
 import pytest
 
-from lab.backends.systemd import ROOT, SUBNET, wait_for
+from lab.backends.engine import IMAGE, Engine
+from lab.backends.systemd import ROOT, SUBNET
+from lab.features.application import Application
 from lab.features.examples import examples
-from ledger import Ledger
-from machine import IMAGE, Machine
+from lab.processes import wait_for
 
 pytestmark = pytest.mark.needs("podman", "podman-compose", "dnsmasq", "catatonit")
 NAMES = ("pg1", "pg2", "pg3")
@@ -52,16 +53,16 @@ class Project:
         rows = json.loads(self.execute("pg1", "pgquorum", "list", "-f", "json"))
         return next(row["Member"] for row in rows if row["Role"] == "Leader")
 
-    def ledger(self, port=5432):
+    def application(self, port=5432):
         file = "/var/lib/pgquorum-secrets/password"
         password = wait_for(lambda: self.answer("pg1", "cat", file), "the password").strip()
         assert password in self.compose("exec", "pg1", "cat", file)
-        return Ledger(lambda: "127.0.0.1", password, port=port)
+        return Application(lambda: "127.0.0.1", password, port=port)
 
 
 @contextlib.contextmanager
 def project(image, **variables):
-    with Machine() as machine:
+    with Engine() as machine:
         machine.configure_podman()
         machine.variables.update(variables)
         machine.run("podman", "load", "--input", image)
@@ -78,24 +79,24 @@ def project(image, **variables):
 def test_faults(image):
     with project(image) as p:
         p.compose("up", "-d")
-        with p.ledger() as ledger:
+        with p.application() as app:
             primary = p.wait_settled()
-            assert ledger.sql("select ssl from pg_stat_ssl where pid = pg_backend_pid()") == [(True,)]
-            assert ledger.sql("show shared_buffers") == [("256MB",)]
-            assert wait_for(lambda: p.ledger(5433).sql("select pg_is_in_recovery()"), "a standby") == [(True,)]
+            assert app.sql("select ssl from pg_stat_ssl where pid = pg_backend_pid()") == [(True,)]
+            assert app.sql("show shared_buffers") == [("256MB",)]
+            assert wait_for(lambda: p.application(5433).sql("select pg_is_in_recovery()"), "a standby") == [(True,)]
             for name in (*NAMES, "db"):
                 p.podman("healthcheck", "run", p.container(name))
                 assert p.execute(name, "grep", "-v", "-e", "^search", "-e", "^nameserver 10[.]", "/etc/resolv.conf",
                                  check=False).stdout == ""
 
             p.podman("kill", p.container(primary))
-            ledger.check()
+            app.check()
             p.podman("start", p.container(primary))
             assert p.wait_settled() != primary
 
             # The restart policy brings this one back.
             p.machine.run("kill", "-KILL", p.inspect(p.wait_settled())["State"]["Pid"])
-            ledger.check()
+            app.check()
             p.wait_settled()
 
             before = {p.address(name) for name in NAMES}
@@ -103,18 +104,18 @@ def test_faults(image):
             assert [p.inspect(name)["State"]["ExitCode"] for name in NAMES] == [0, 0, 0]
             p.podman("start", *map(p.container, reversed(NAMES)))
             assert not before & {p.address(name) for name in NAMES}
-            ledger.check()
+            app.check()
 
             emptied = p.wait_settled()
             p.podman("rm", "--force", "--time=0", p.container(emptied))
             p.podman("volume", "rm", f"compose_{emptied}")
             p.compose("up", "-d")
-            ledger.check()
+            app.check()
             p.wait_settled()
 
             p.compose("down")
             p.compose("up", "-d")
-            ledger.check()
+            app.check()
             p.wait_settled()
 
 
@@ -122,26 +123,26 @@ def test_backup_upgrade_and_restore(image):
     with project(image, PG_MAJOR="15") as p:
         p.compose("up", "-d")
         version = "select current_setting('server_version_num')::int / 10000"
-        with p.ledger() as ledger:
-            assert ledger.sql(version) == [(15,)]
+        with p.application() as app:
+            assert app.sql(version) == [(15,)]
             p.wait_settled()
             p.execute("pg1", "pgquorum", "backup", "setup", "--repository", "member:pg3/var/lib/pgquorum/backups")
             p.wait_settled()
             p.execute("pg1", "pgquorum", "upgrade", "--to", "17", "--force")
-            ledger.check()
+            app.check()
             p.execute("pg1", "pgquorum", "upgrade", "finish", "--force")
             p.compose("down")
             p.compose("up", "-d")
-            ledger.check()
-            assert ledger.sql(version) == [(17,)]
+            app.check()
+            assert app.sql(version) == [(17,)]
             p.wait_settled()
             p.execute("pg1", "pgquorum", "backup", "now")
-        ledger.sql("select pg_create_restore_point('before')")
-        ledger.sql("drop table ledger")
+        app.sql("select pg_create_restore_point('before')")
+        app.sql("drop table writes")
         p.execute("pg1", "pgquorum", "restore", "--to-point", "before", "--switch", "--force")
         p.execute("pg1", "pgquorum", "restore", "finish", "--force")
         p.wait_settled()
-        ledger.check_rows()
+        app.check_rows()
 
 
 def test_three_hosts(image):
@@ -155,14 +156,14 @@ def test_three_hosts(image):
                             f"POSTGRES_PASSWORD=secret\nPGQUORUM_MEMBERS={','.join(map('='.join, hosts.items()))}\n")
             p.machine.run("sh", "-ec", f"""
                 ip netns add {name}
-                ip link add {name} up master bridge0 type veth peer eth0 netns {name}
+                ip link add {name} up master lab type veth peer eth0 netns {name}
                 ip -n {name} address add {address}/24 dev eth0
                 for link in lo eth0; do ip -n {name} link set $link up; done
                 nsenter --net=/run/netns/{name} {command.replace(" pgquorum", f" {name}")}""")
-        with Ledger(lambda: ",".join(hosts.values()), "secret", target_session_attrs="read-write") as ledger:
+        with Application(lambda: ",".join(hosts.values()), "secret", target_session_attrs="read-write") as app:
             lost = p.wait_settled()
             p.machine.run("ip", "link", "set", lost, "down")
-            ledger.check()
+            app.check()
             p.machine.run("ip", "link", "set", lost, "up")
             assert p.wait_settled() != lost
 
@@ -175,6 +176,6 @@ def test_any_user_id(image):
                  "--tmpfs=/run/postgresql:mode=1777", "--memory=512m", "--env=PGQUORUM_MEMBERS=pg1",
                  "--env=POSTGRES_USER=app", "--env=POSTGRES_PASSWORD=secret", f"--env=PGQUORUM_SECRET={SECRET}", IMAGE)
         address = p.address("pg1")
-        with Ledger(lambda: address, "secret"):
+        with Application(lambda: address, "secret"):
             p.podman("healthcheck", "run", p.container("pg1"))
             assert p.execute("pg1", "psql", "-U", "app", "-Atc", "select current_database()") == "app"

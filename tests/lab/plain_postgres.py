@@ -8,9 +8,8 @@ import signal
 import subprocess
 import tempfile
 
-import psycopg2
-
 from lab.processes import environment, kill, own_shared_memory, popen_user, run, run_user, wait_for, working_in
+from lab.sql import connect
 
 
 def bin_dir():
@@ -56,9 +55,7 @@ class PlainPostgres:
         return " ".join(f"{key}={value}" for key, value in words.items())
 
     def connect(self, **more):
-        connection = psycopg2.connect(self.dsn(**more))
-        connection.autocommit = True
-        return connection
+        return connect(self.dsn(**more))
 
     def _prepare(self):
         os.makedirs(self.directory, exist_ok=True)

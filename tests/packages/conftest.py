@@ -1,12 +1,11 @@
 """`packages` is the directory with this tree's packages, and `site` a network of hosts for each Debian release."""
 
-import os
 import re
 from pathlib import Path
 
 import pytest
 
-from lab.backends.systemd import ROOT, Site, output
+from lab.backends.systemd import Site, build_packages, output
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -19,11 +18,7 @@ def pytest_runtest_makereport(item):
 
 @pytest.fixture(scope="session")
 def packages(tmp_path_factory):
-    if "PGQUORUM_PACKAGES" in os.environ:
-        return Path(os.environ["PGQUORUM_PACKAGES"]).resolve()
-    directory = tmp_path_factory.mktemp("packages")
-    output(ROOT / "scripts/package", "--output", directory)
-    return directory
+    return build_packages(tmp_path_factory.mktemp("packages"))
 
 
 @pytest.fixture(scope="session")
@@ -47,8 +42,6 @@ def next_deb(deb, tmp_path_factory):
 
 @pytest.fixture(params=["bookworm", "trixie"])
 def site(request):
-    if os.geteuid() != 0:
-        pytest.skip("hosts in namespaces need root")
     if request.param == "bookworm" and "VERSION_CODENAME=bookworm" not in Path("/etc/os-release").read_text():
         pytest.skip("packages for Debian 12 must be built on Debian 12")
     with Site(request.param) as opened:

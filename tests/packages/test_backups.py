@@ -2,18 +2,15 @@
 
 import pytest
 
-from appliance import (DROPPED, ROWS, at_a_terminal, install, join_command, new_token, use_directory, wait_everywhere,
-                       wait_settled, write_some)
-from lab.backends.systemd import SUBNET, boot, wait_streaming
-from lab.cluster import Cluster
-from lab.features.s3 import KEY, SECRET, Bucket
-from writer import assert_kept, create_table
+from lab.backends.systemd import boot, wait_streaming
+from lab.features.appliance import (DROPPED, ROWS, application, at_a_terminal, init_and_join, install, start_bucket,
+                                    use_directory, wait_everywhere, wait_settled)
+from lab.features.s3 import KEY, SECRET
 
 
 def use_bucket(site, hosts):
     if not hasattr(site, "bucket"):
-        site.bucket = Bucket(site.enter_context(Cluster(size=0)), f"{SUBNET}.254")
-        site.callback(site.bucket.stop)
+        site.bucket = start_bucket(site)
     for host in hosts:
         host.path("/etc/s3.crt").write_bytes(site.bucket.ca_file.read_bytes())
     for name, text in (("key", KEY), ("secret", SECRET), ("passphrase", "a passphrase for the test's backups")):
@@ -28,31 +25,28 @@ def test_dropped_table_comes_back(site, deb, kind):
     use = use_bucket if kind == "bucket" else use_directory
     install(deb, databases, witnesses)
     first = databases[0]
-    said = at_a_terminal(first, "sudo pgquorum init")
-    for host in databases[1:]:
-        at_a_terminal(host, join_command(said))
     for host in witnesses:
         host.run("sudo -E apt -y install --no-install-recommends pgbackrest")
-        host.run(f"sudo pgquorum join {new_token(first, '--witness')}")
-    create_table(wait_settled(databases, witnesses))
+    init_and_join(databases, witnesses)
+    app = application(wait_settled(databases, witnesses), databases)
     repository = f"member:{witnesses[0].name}" if witnesses else use(site, databases)
     at_a_terminal(first, f"sudo pgquorum backup setup --keep 14d --repository {repository}")
 
-    acknowledged = []
     for _ in range(2):
         primary = wait_settled(databases, witnesses)
-        acknowledged += write_some(databases)
-        primary.power_off()
-        acknowledged += write_some([host for host in databases if host is not primary])
+        with app:
+            primary.power_off()
         boot([primary])
     primary = wait_settled(databases, witnesses)
     settings = first.text("pgquorum show-config")
     rows, time = primary.sql(ROWS), primary.sql("select clock_timestamp()")
-    write_some(databases)
+    kept = len(app.history)
+    app.write_some()
+    del app.history[kept:]  # these must not come back
     primary.sql("drop table writes")
 
     first.run(f"sudo pgquorum restore --to '{time}' --force --switch")
-    assert_kept(databases, acknowledged)
+    app.check_rows()
     first.run("sudo pgquorum restore undo --force")
     wait_settled(databases, witnesses)
     wait_everywhere(databases, DROPPED, "t")
@@ -69,12 +63,11 @@ def test_dropped_table_comes_back(site, deb, kind):
         host.run("cp -a /var/lib/pgbackrest /srv/shared/backup")
     for host in site.hosts:
         host.power_off()
-    new = site.add(2)
+    databases[:] = new = site.add(2)
     install(deb, new)
     if witnesses:
         new[0].run("chown -R postgres: /srv/shared/backup")
-    said = at_a_terminal(new[0], f"sudo pgquorum init --from-backup {use(site, new)}")
-    at_a_terminal(new[1], join_command(said))
+    init_and_join(new, options=f"--from-backup {use(site, new)}")
     wait_streaming(new)
     wait_everywhere(new, ROWS, rows)
-    write_some(new)
+    app.write_some()

@@ -4,16 +4,16 @@ The tutorial makes the cluster, and the other pages share it. Each finds three s
 primary, and the spare host node4. To run one page, select the tutorial and install.md too.
 """
 
-import os
 import re
 import shutil
 
 import pytest
 import yaml
 
-from appliance import in_a_terminal
-from lab.backends.systemd import Site, boot, output, wait_for, wait_streaming
+from lab.backends.systemd import Site, boot, output, wait_streaming
+from lab.features.appliance import in_a_terminal
 from lab.features.examples import PAGES, examples
+from lab.processes import wait_for
 
 FIRST = ["tutorial.md", "install.md"]  # they install the packages
 LAST = ["security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
@@ -95,7 +95,7 @@ class Reader:
     def settle(self):
         """Returns the primary."""
         for host in self.members:
-            if host.unshare is None:
+            if not host.running():
                 boot([host])
             host.run("systemctl start pgquorum")
         wait_streaming(self.members)
@@ -178,8 +178,6 @@ STEPS = {
 
 @pytest.fixture(scope="module")
 def reader(deb, next_deb):
-    if os.geteuid() != 0:
-        pytest.skip("hosts in namespaces need root")
     with Site("upgrade", prefix="node", subnet="10.0.0") as site:
         yield Reader(site, deb, next_deb)
 

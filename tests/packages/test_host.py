@@ -7,8 +7,9 @@ import subprocess
 import pytest
 
 from by_hand import DATA, configure, install_postgresql
-from lab.backends.systemd import ROOT, output, wait_for, wait_streaming
-from writer import Writer, create_table
+from lab.backends.systemd import ROOT, output, wait_streaming
+from lab.features.appliance import application
+from lab.processes import wait_for
 
 on_debian_13 = pytest.mark.parametrize("site", ["trixie"], indirect=True)
 
@@ -16,7 +17,7 @@ on_debian_13 = pytest.mark.parametrize("site", ["trixie"], indirect=True)
 def start_alone(host, **parameters):
     configure(host, [host], **parameters)
     host.run("systemctl enable --now pgquorum")
-    create_table(wait_streaming([host]))
+    return application(wait_streaming([host]), [host])
 
 
 def wait_new_agent(host, old):
@@ -75,9 +76,9 @@ def test_deb_upgrade_and_purge(site, deb, next_deb):
     host.put(deb, next_deb)
     host.run("apt-get -q -y --no-install-recommends install ./pgquorum_*.deb")
     install_postgresql(host)  # it finds the user that pgquorum's package has created
-    start_alone(host)
+    app = start_alone(host)
     agent = host.unit("MainPID")
-    with Writer([host]):
+    with app.undisturbed():
         # An agent that could not come back is left alone, and the package is installed all the same.
         host.run("chown root /etc/pgquorum/pgquorum.yml")
         assert "would not start with this configuration" in host.text("apt-get -q -y install ./next.deb")
@@ -98,7 +99,7 @@ def test_deb_upgrade_and_purge(site, deb, next_deb):
     wait_for(lambda: not host.succeeds("pgrep -u postgres"), "the end of PostgreSQL and the guard")
     assert host.text("find /etc/systemd /usr -name 'pgquorum*'") == ""
     host.run("apt-get -q -y install ./pgquorum_*.deb; systemctl enable --now pgquorum")
-    assert int(wait_streaming([host]).sql("select count(*) from writes")) > 0
+    app.check_rows()
 
 
 @on_debian_13
@@ -107,8 +108,7 @@ def test_tarball(site, packages):
     install_postgresql(host)
     host.put(*packages.glob("*x86_64.tar.gz"))
     host.run("tar xf pgquorum-*.tar.gz; pgquorum-*/install")
-    start_alone(host)
-    with Writer([host]):
+    with start_alone(host).undisturbed():
         assert "PostgreSQL kept running" in host.text("pgquorum-*/install")
 
 
@@ -119,8 +119,7 @@ def test_rpm_scriptlets(site, packages):
     install_postgresql(host)
     host.put(*packages.glob("*.x86_64.rpm"))
     host.run("apt-get -q -y install rpm; rpm --install --nodeps pgquorum-*.rpm")
-    start_alone(host)
-    with Writer([host]):
+    with start_alone(host).undisturbed():
         assert "PostgreSQL kept running" in host.text("rpm --reinstall --nodeps pgquorum-*.rpm")
     host.run(f"rpm --erase pgquorum; test -f {DATA}/PG_VERSION -a -f /etc/pgquorum/pgquorum.yml")
     assert host.unit("ActiveState") == "inactive" and not host.succeeds("command -v pgquorum")
@@ -143,8 +142,7 @@ def test_from_a_source_installation_to_the_package(site, deb):
         host.run("install pgquorum /usr/local/bin/; cp pgquorum.service /etc/systemd/system/")
     for host in hosts:
         host.run("systemctl enable --now pgquorum")
-    create_table(wait_streaming(hosts))
-    with Writer(hosts):
+    with application(wait_streaming(hosts), hosts).undisturbed():
         for host in hosts:
             said = host.text(steps.replace("apt install", "apt -y install"))
             assert "an earlier installation overrides it" in said and "replaces 0.1.0" in said, said
@@ -166,6 +164,5 @@ def test_clone_builds_installs_and_runs_elsewhere(site, tmp_path):
     install_postgresql(host)
     output("tar", "-C", staged, "-cf", host.path("/root/staged.tar"), "usr/local")
     host.run("tar -C / --keep-directory-symlink -xf staged.tar; systemctl daemon-reload")
-    start_alone(host)
-    with Writer([host]):
+    with start_alone(host).undisturbed():
         assert "PostgreSQL kept running" in host.text("pgquorum restart-agent")

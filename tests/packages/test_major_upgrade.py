@@ -1,29 +1,14 @@
 """`pgquorum upgrade` from Debian 12's PostgreSQL 15 to Debian 13's 17, and the purge of 15 (docs/major-upgrade.md)."""
 
-import os
-from concurrent.futures import ThreadPoolExecutor
-
 import pytest
 
-from appliance import (DROPPED, ROWS, at_a_terminal, install, join_command, new_token, use_directory, wait_everywhere,
-                       wait_settled, write_some)
-from lab.backends.systemd import SUBNET, Site, reboot, wait_for, wait_streaming
-from writer import assert_kept, create_table
+from lab.backends.systemd import SUBNET, reboot, wait_streaming
+from lab.features.appliance import (DROPPED, ROWS, application, at_a_terminal, everywhere, init_and_join, install,
+                                    new_token, use_directory, wait_everywhere, wait_settled)
+from lab.processes import wait_for
 
+pytestmark = pytest.mark.parametrize("site", ["upgrade"], indirect=True)
 VERSION = "select current_setting('server_version_num')::int / 10000"
-
-
-@pytest.fixture
-def site():
-    if os.geteuid() != 0:
-        pytest.skip("hosts in namespaces need root")
-    with Site("upgrade") as opened:
-        yield opened
-
-
-def everywhere(hosts, command):
-    with ThreadPoolExecutor() as pool:
-        return list(pool.map(lambda host: host.text(command), hosts))
 
 
 def install_old(deb, hosts):
@@ -57,29 +42,27 @@ def test_with_backups(site, deb):
     hosts = site.add(3)
     first = hosts[0]
     install_old(deb, hosts)
-    said = at_a_terminal(first, "sudo pgquorum init")
-    for host in hosts[1:]:
-        at_a_terminal(host, join_command(said))
-    create_table(wait_settled(hosts))
+    init_and_join(hosts)
+    app = application(wait_settled(hosts), hosts)
     repository = use_directory(site, hosts)
     at_a_terminal(first, f"sudo pgquorum backup setup --repository {repository}")
-    acknowledged = write_some(hosts)
+    app.write_some()
     primary = wait_settled(hosts)
     old_rows, old_time = primary.sql(ROWS), primary.sql("select clock_timestamp()")
-    acknowledged += write_some(hosts)
+    app.write_some()
 
     primary = upgrade_and_purge(hosts)
     wait_for(lambda: " full " in first.text("sudo pgquorum backup list"), "the new version's first backup")
     assert "Backups from before an upgrade or its rollback: 1." in first.text("sudo pgquorum backup list")
     assert "init --from-backup" in first.run(f"sudo pgquorum restore --to '{old_time}' --force", check=False).stdout
-    acknowledged += write_some(hosts)
+    app.write_some()
     rows, time = primary.sql(ROWS), primary.sql("select clock_timestamp()")
     primary.sql("drop table writes")
     wait_everywhere(hosts, DROPPED, "t")
     first.run(f"sudo pgquorum restore --to '{time}' --force --switch && sudo pgquorum restore finish --force")
     wait_settled(hosts)
     wait_everywhere(hosts, ROWS, rows)
-    assert_kept(hosts, acknowledged)
+    app.check_rows()
 
     # One new host has only the old version. It cannot join, but it can restore an old backup.
     old, new = site.add(2)
@@ -99,20 +82,18 @@ def test_adopted_cluster(site, deb):
     hosts = site.add(3)
     first, etc = hosts[0], "/etc/postgresql/15/main"
     install_old(deb, hosts)
-    create_table(first)
+    app = application(first, hosts)
     first.sql("alter system set work_mem = '7MB'; alter system set vacuum_defer_cleanup_age = 1")
     first.run(f"echo 'host all app {SUBNET}.0/24 scram-sha-256' >>{etc}/pg_hba.conf")
-    said = at_a_terminal(first, "sudo pgquorum init --adopt /var/lib/postgresql/15/main")
-    for host in hosts[1:]:
-        at_a_terminal(host, join_command(said))
+    init_and_join(hosts, options="--adopt /var/lib/postgresql/15/main")
     assert wait_settled(hosts) is first
     first.run(f"echo 'lock_timeout = 77s' >{etc}/conf.d/own.conf")
     hosts[1].sql("alter system set work_mem = '9MB'")
-    acknowledged = write_some(hosts)
+    app.write_some()
 
     upgrade_and_purge(hosts)
     assert first.sql("show data_directory") == "/var/lib/postgresql/15/main"
     assert [host.sql("show work_mem") for host in hosts] == ["7MB", "9MB", "7MB"]
     assert first.sql("show lock_timeout") == "77s"
     wait_everywhere(hosts, "select count(*) from pg_hba_file_rules where user_name = '{app}'", "1")
-    assert_kept(hosts, acknowledged + write_some(hosts))
+    app.write_some()

@@ -1,13 +1,14 @@
 """docs/pgbouncer.md, with Debian's package and service."""
 
-import contextlib
 import json
 
 import psycopg2
 import pytest
 
-from appliance import install, new_token
-from lab.backends.systemd import reboot, wait_for, wait_streaming
+from lab.backends.systemd import reboot, wait_streaming
+from lab.features.appliance import install, new_token
+from lab.processes import wait_for
+from lab.sql import query
 
 INI = "/etc/pgbouncer/pgbouncer.ini"
 
@@ -19,10 +20,8 @@ def set_up(host, command):
 
 
 def served_by(uri, password, **more):
-    with contextlib.closing(psycopg2.connect(uri, password=password, connect_timeout=20, **more)) as connection:
-        cursor = connection.cursor()
-        cursor.execute("select host(inet_server_addr()) where not pg_is_in_recovery()")
-        return cursor.fetchone()[0]
+    statement = "select host(inet_server_addr()) where not pg_is_in_recovery()"
+    return query(uri, statement, password=password, connect_timeout=20, **more)[0][0]
 
 
 def test_init_and_join(site, deb):

@@ -3,8 +3,9 @@
 import json
 import re
 
-from appliance import at_a_terminal, install, join_command
-from lab.backends.systemd import ROOT, boot, wait_for, wait_streaming
+from lab.backends.systemd import ROOT, reboot, wait_streaming
+from lab.features.appliance import at_a_terminal, install, join_command
+from lab.processes import wait_for
 
 
 def test_quick_start(site, deb):
@@ -32,9 +33,7 @@ def test_adopted_cluster_starts_only_through_pgquorum_after_a_reboot(site, deb):
     host.sql("create table kept as select 42 as answer")
     result = json.loads(host.text("pgquorum init --adopt /var/lib/postgresql/*/main --stop-existing -f json 2>log"))
     assert result["running"] and result["warnings"] == []
-    host.run("systemctl reboot --no-block", check=False)
-    host.wait_off()
-    boot([host])
+    reboot([host])
     wait_streaming([host])
     wait_for(lambda: host.succeeds("pg_isready"), "PostgreSQL")
     assert host.sql("insert into kept values (1); select sum(answer) from kept") == "43"

@@ -2,9 +2,9 @@
 
 import json
 
-from appliance import at_a_terminal, install, join_command, new_token
-from lab.backends.systemd import wait_for, wait_streaming
-from writer import Writer, assert_kept, create_table
+from lab.backends.systemd import wait_streaming
+from lab.features.appliance import application, at_a_terminal, init_and_join, install, new_token
+from lab.processes import wait_for
 
 # The host's own copy of a password of the agent.
 PASSWORD = "$(sed -n '/^    {}:/,/username/s/.*password: *//p' /etc/pgquorum/pgquorum.yml | tr -d \\'\\\")"
@@ -13,12 +13,8 @@ PASSWORD = "$(sed -n '/^    {}:/,/username/s/.*password: *//p' /etc/pgquorum/pgq
 def test_rotation_locks_a_removed_host_out(site, deb):
     (first, second, gone), (witness,) = site.add(3), site.add(1)
     install(deb, [first, second, gone], [witness])
-    said = at_a_terminal(first, "sudo pgquorum init")
-    for host in (second, gone):
-        at_a_terminal(host, join_command(said))
-    witness.run(f"sudo pgquorum join {new_token(first, '--witness')}")
-    wait_streaming([first, second, gone], [witness])
-    create_table(first)
+    init_and_join([first, second, gone], [witness])
+    app = application(wait_streaming([first, second, gone], [witness]), [first, second])
     first.run(f"sudo pgquorum remove {gone.name} --force")
     earlier = new_token(first)
 
@@ -37,10 +33,9 @@ def test_rotation_locks_a_removed_host_out(site, deb):
     assert abilities() == {"superuser": True, "replication": True, "api": True}
     wait_for(lambda: "still knows secrets" in first.run("sudo pgquorum doctor", check=False).stdout, "the finding")
     before = epoch()
-    with Writer([first, second]) as writer:
+    with app.undisturbed():
         assert "rotate --finish" in at_a_terminal(second, "sudo pgquorum rotate")
         first.run("sudo pgquorum rotate --finish --force")
-    assert_kept([first], writer.acknowledged)
     assert epoch() == before
     assert abilities() == {"superuser": False, "replication": False, "api": False}
     assert first.sql("select string_agg(usename || ' ' || application_name, ',') from pg_stat_replication") == \

@@ -2,8 +2,9 @@
 
 import socket
 
-from appliance import at_a_terminal, install, join_command
-from lab.backends.systemd import SUBNET, wait_for, wait_streaming
+from lab.backends.systemd import SUBNET, wait_streaming
+from lab.features.appliance import init_and_join, install
+from lab.processes import wait_for
 
 VIP = f"{SUBNET}.100"
 
@@ -11,7 +12,7 @@ VIP = f"{SUBNET}.100"
 def test_virtual_ip(site, deb, next_deb):
     first, second = hosts = site.add(2)
     install(deb, hosts)
-    at_a_terminal(second, join_command(at_a_terminal(first, f"sudo pgquorum init --vip {VIP}/24")))
+    init_and_join(hosts, options=f"--vip {VIP}/24")
 
     def served_by(host):
         assert wait_streaming(hosts) is host

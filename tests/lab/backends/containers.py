@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 
 from lab import isolation, processes
-from lab.backends.vip import Machine, Network
+from lab.backends.namespaces import Network, inside
+from lab.backends.vip import Machine
 from lab.cluster import PASSWORD, Cluster, Node
 from lab.plain_postgres import bin_dir
-from lab.processes import environment, wait_for
+from lab.processes import environment, run, wait_for
 
 NSS_WRAPPER = bool(glob.glob("/usr/lib/*/libnss_wrapper.so") + glob.glob("/usr/lib64/libnss_wrapper.so"))
 UID = 54321 if NSS_WRAPPER else 65534
@@ -84,8 +85,7 @@ class Container(Node):
         """Gives it a new address. Its name follows at the next publish()."""
         if self.machine:
             self.machine.close()
-        self.cluster.machines += 1
-        self.machine = Machine(self.cluster.network, self.cluster.machines)
+        self.machine = Machine(self.cluster.network)
         self.address = self.machine.address
 
     def empty(self):
@@ -135,11 +135,11 @@ class Container(Node):
             self.process.wait()
 
     def command(self, *words):
-        return ["nsenter", "--all", "--target", str(self.first()), *as_user(self.uid), *words]
+        return [*inside(self.first(), "all"), *as_user(self.uid), *words]
 
     def execute(self, *words, check=True, **variables):
         """As `docker exec`."""
-        return run(self.command(*words), self.variables(**variables), check)
+        return run(self.command(*words), check, 300, self.variables(**variables), as_root=True)
 
     def cli(self, *words, **more):
         return self.execute(PROGRAM, *words, **more)
@@ -148,18 +148,9 @@ class Container(Node):
         return self.cli("health", check, check=False).returncode == 0
 
 
-def run(command, variables, check):
-    result = subprocess.run(
-        command, env=variables, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
-        timeout=300 * processes.PATIENCE,
-    )
-    assert not check or result.returncode == 0, f"{command}: {result.stdout}{result.stderr}"
-    return result
-
-
 class Containers(Cluster):
     def __init__(self, size=3, **variables):
-        self.network, self.machines = Network(Network.PREFIX), 0
+        self.network = Network()
         super().__init__(size=size, scope="main")
         self.scripts = Path(self.directory, "scripts")
         self.scripts.mkdir()
@@ -194,10 +185,11 @@ class Containers(Cluster):
         variables = environment(PGQUORUM_MEMBERS=",".join(map(host_of, names)), PGQUORUM_SECRET=SECRET)
         prepare = 'for file in hosts nsswitch.conf; do mount --bind "$0/$file" "/etc/$file"; done; exec "$@"'
         command = ["unshare", "--mount", "sh", "-ec", prepare, self.directory, *as_user(UID), self.binary]
-        return run([*command, "container", "scale", *options], variables, check)
+        return run([*command, "container", "scale", *options], check, 300, variables, as_root=True)
 
-    def wait_settled(self, nodes=None):
-        leader = self.wait_healthy(nodes)
+    def settle(self, nodes=None, limit=90.0):
+        """Also until a member that has just joined votes."""
+        leader = super().settle(nodes or self.nodes, limit)
         wait_for(lambda: leader.status("/may-stop") == 200, "a settled cluster")
         return leader
 
@@ -210,7 +202,7 @@ class Containers(Cluster):
 def settled_three(make_cluster):
     """Each member has the table `kept`, with the id 1."""
     cluster = make_cluster(kind=Containers).start()
-    cluster.wait_settled().sql("create table kept as select 1 as id")
+    cluster.settle().sql("create table kept as select 1 as id")
     cluster.wait_caught_up()
     return cluster
 

@@ -16,7 +16,7 @@ import yaml
 from lab import isolation
 from lab.cluster import BAD_WORDS, BINARY
 from lab.plain_postgres import temporary_directory
-from lab.processes import PATIENCE, environment, wait_for
+from lab.processes import PATIENCE, environment, run, wait_for
 
 ADDRESS = "10.7.0.1"
 FILE = Path("/etc/pgquorum/pgquorum.yml")
@@ -24,10 +24,7 @@ EMPTIED = ("/etc/postgresql", "/var/lib/postgresql", "/etc/pgquorum", "/var/lib/
 
 
 def sh(*command, check=True, **more):
-    result = subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=180 * PATIENCE,
-                            env=environment(PATH="/usr/sbin:/usr/bin:/sbin:/bin"), cwd="/",
-                            **({"stdin": subprocess.DEVNULL} if "input" not in more else {}), **more)
-    assert not check or result.returncode == 0, f"{command}: {result.stdout}{result.stderr}"
+    result = run(command, check, 180, environment(PATH="/usr/sbin:/usr/bin:/sbin:/bin"), as_root=True, cwd="/", **more)
     assert not any(word in result.stderr for word in BAD_WORDS), result.stderr
     return result
 

@@ -6,10 +6,14 @@ memory. So there is nothing left of a run that crashed, and two runs cannot meet
 
 import ctypes
 import fcntl
+import ipaddress
+import itertools
 import os
 import socket
 import subprocess
 import time
+
+from lab.processes import run_user
 
 INSIDE = "PGQUORUM_JEPSEN_INSIDE"
 CABLE = os.path.join(os.path.dirname(os.path.realpath(__file__)), "cable")
@@ -131,6 +135,25 @@ def host_command(script, *arguments):
     return words + ["sh", script, *arguments]
 
 
+def inside(pid, *kinds):
+    """A command's first words: it runs in those namespaces of that process."""
+    return ["nsenter", f"--target={pid}", *(f"--{kind}" for kind in kinds)]
+
+
+def as_owner(*capabilities):
+    """A command's first words: it runs as the owner of the data, with those capabilities."""
+    granted = ",+".join(["-all", *capabilities])
+    return ["setpriv", f"--reuid={run_user()}", f"--regid={run_user()}", "--init-groups", f"--inh-caps={granted}", f"--ambient-caps={granted}"]
+
+
+def has_address(pid, address):
+    """Whether the network namespace of that process has the address. From /proc, which is cheap enough to poll."""
+    ip = ipaddress.ip_interface(address).ip
+    table, entry = ("fib_trie", f"-- {ip}\n") if ip.version == 4 else ("if_inet6", ip.packed.hex())
+    with open(f"/proc/{pid}/net/{table}", encoding="ascii") as file:
+        return entry in file.read()
+
+
 def pid_namespace(pid):
     try:
         return os.readlink(f"/proc/{pid}/ns/pid")
@@ -157,8 +180,8 @@ table bridge lab {
 }
 """
 
-    def __init__(self, prefix):
-        self.ports = 0
+    def __init__(self, prefix=PREFIX):
+        self.prefix, self.numbers = prefix, itertools.count(1)  # for hosts that take any address
         self.port_of = {}  # by address
         self.cuts = {}  # who cut them: set of (from, to)
         self.cables = {}  # by address: the process of a long one
@@ -170,16 +193,12 @@ table bridge lab {
 
     def connect(self, pid, address):
         """Give the host of which `pid` is a process its link. The old one went with the old namespace."""
-        self.ports += 1
-        port = self.port_of[address] = f"port{self.ports}"
-        command("ip", "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", pid)
-        command("ip", "link", "set", port, "master", "lab", "up")
+        port = self.port_of[address] = f"port{pid}"
         # The same hardware address after each boot, as with a real card: nobody's table of neighbours grows stale.
         hardware = "02:00:00:00:00:%02x" % int(address.rsplit(".", 1)[1])
-        inside = ["nsenter", "--net", "-t", pid, "ip"]
-        command(*inside, "link", "set", "eth0", "address", hardware, "up")
-        command(*inside, "link", "set", "lo", "up")
-        command(*inside, "address", "add", f"{address}/24", "dev", "eth0")
+        command("ip", "link", "add", port, "master", "lab", "up", "type", "veth", "peer", "eth0", "address", hardware, "netns", pid)
+        command(*inside(pid, "net"), "ip", "-batch", "-", input=f"link set lo up\nlink set eth0 up\naddress add {address}/24 dev eth0\n")
+        return hardware
 
     def cut(self, owner, pairs):
         """Drop what goes from a to b, for each (a, b); replaces what `owner` had cut before, all at one instant."""

@@ -8,12 +8,14 @@ import os
 import shutil
 import subprocess
 import tempfile
-import time
 import uuid
 from pathlib import Path
 
-from lab import processes
-from lab.processes import PATIENCE, children
+import pytest
+
+from lab.backends import cgroups
+from lab.backends.namespaces import Network, inside
+from lab.processes import PATIENCE, children, run, wait_for
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
@@ -25,11 +27,6 @@ ENVIRONMENT = {
     "LANG": "C.UTF-8",
     "DEBIAN_FRONTEND": "noninteractive",
 }
-
-
-def wait_for(condition, what, limit=60.0):
-    """Polls less often than the cluster tests do, because most conditions here start several programs."""
-    return processes.wait_for(lambda: time.sleep(0.2) or condition(), what, limit)
 
 
 def output(*command, **options):
@@ -45,18 +42,25 @@ def image(release):
     return output(ROOT / "scripts/dev/debian-root", release)
 
 
-def own_cgroup():
-    mount = output("findmnt", "-n", "-o", "TARGET", "-t", "cgroup2").splitlines()[0]
-    (path,) = [line[3:] for line in Path("/proc/self/cgroup").read_text().splitlines() if line.startswith("0::")]
-    return Path(mount + path)
+def build_packages(directory, *formats):
+    """Returns the directory with this tree's packages."""
+    if "PGQUORUM_PACKAGES" in os.environ:
+        return Path(os.environ["PGQUORUM_PACKAGES"]).resolve()
+    output(ROOT / "scripts/package", "--output", directory, *formats)
+    return directory
+
+
+def build_deb(directory):
+    (path,) = build_packages(directory, "deb").glob("*_amd64.deb")
+    return path
 
 
 class Host:
     def __init__(self, site, number):
         self.name, self.address = f"{site.prefix}{number}", f"{site.subnet}.{number}"
-        self.image, self.directory = site.image, site.directory / self.name
-        self.cgroup = own_cgroup() / f"{site.directory.name}-{self.name}"
-        self.mac, self.unshare, self.pid = f"02:77:00:00:00:{number:02x}", None, None
+        self.site, self.directory = site, site.directory / self.name
+        self.cgroup = next(cgroups.own("cgroup2")) / f"{site.directory.name}-{self.name}"
+        self.unshare = self.pid = None
         for name in ("upper/etc", "work", "root"):
             (self.directory / name).mkdir(parents=True)
         etc = self.directory / "upper/etc"
@@ -71,16 +75,17 @@ class Host:
     def power_on(self):
         self.cgroup.mkdir()
         self.unshare = subprocess.Popen(
-            ["sh", "-c", 'echo $$ >"$0" && exec "$@"', self.cgroup / "cgroup.procs", "setpriv", "--pdeathsig=KILL",
+            [*cgroups.joining(self.cgroup), "setpriv", "--pdeathsig=KILL",
              "unshare", "--mount", "--pid", "--cgroup", "--ipc", "--uts", "--net", "--fork", "--kill-child",
-             HERE / "boot", self.image, self.directory],
+             HERE / "boot", self.site.image, self.directory],
             stdin=subprocess.PIPE, env=ENVIRONMENT, start_new_session=True)
         (self.pid,) = wait_for(lambda: children(self.unshare.pid), f"process 1 of {self}")
-        link = f"v{self.pid}"
-        output("ip", "link", "add", link, "type", "veth", "peer", "eth0", "address", self.mac, "netns", str(self.pid))
-        output("ip", "link", "set", link, "master", "bridge0", "up")
+        self.site.network.connect(self.pid, self.address)
         with self.unshare.stdin as pipe:
-            pipe.write(f"{self.address}/24\n".encode())
+            pipe.write(b"\n")
+
+    def running(self):
+        return self.unshare is not None
 
     def wait_booted(self):
         wait_for(lambda: Path(f"/proc/{self.pid}/comm").read_text() == "systemd\n", f"systemd on {self}")
@@ -88,29 +93,21 @@ class Host:
 
     def power_off(self):
         """Every process ends at once. Unlike in a real power cut, what they wrote survives without a sync."""
-        if self.unshare is not None:
+        if self.running():
             self.unshare.kill()
             self.wait_off()
 
     def wait_off(self):
         self.unshare.wait(360 * PATIENCE)
         self.unshare = None
-
-        def removed():
-            for directory, _, _ in os.walk(self.cgroup, topdown=False):
-                os.rmdir(directory)
-            return True
-
-        wait_for(removed, f"the processes of {self} to end")
+        cgroups.remove(self.cgroup)
 
     def shell(self, command):
-        return ["nsenter", f"--target={self.pid}", "--all", "--root", "sh", "-ec", f"cd /root; {command}"]
+        return [*inside(self.pid, "all", "root"), "sh", "-ec", f"cd /root; {command}"]
 
     def run(self, command, check=True):
         """Runs a shell command as root, in /root, without a terminal. Standard error is part of the output."""
-        result = subprocess.run(
-            self.shell(command), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-            env=ENVIRONMENT, start_new_session=True, timeout=300 * PATIENCE)
+        result = run(self.shell(command), False, 300, ENVIRONMENT, as_root=True, stderr=subprocess.STDOUT)
         assert not check or result.returncode == 0, f"{self}: {command}: exit {result.returncode}\n{result.stdout}"
         return result
 
@@ -146,6 +143,8 @@ class Site(contextlib.ExitStack):
 
     def __init__(self, release, prefix="host", subnet=SUBNET):
         super().__init__()
+        if os.geteuid() != 0:
+            pytest.skip("hosts in namespaces need root")
         self.image, self.hosts, self.prefix, self.subnet = image(release), [], prefix, subnet
 
     def __enter__(self):
@@ -155,8 +154,7 @@ class Site(contextlib.ExitStack):
         assert libc.unshare(CLONE_NEWNET) == 0, "cannot create a network namespace"
         self.callback(libc.setns, outside.fileno(), CLONE_NEWNET)
         output("ip", "link", "set", "lo", "up")
-        output("ip", "link", "add", "bridge0", "address", "02:77:00:00:00:fe", "up", "type", "bridge")
-        output("ip", "address", "add", f"{self.subnet}.254/24", "dev", "bridge0")
+        self.network = Network(f"{self.subnet}.")
         return self
 
     def add(self, count):
@@ -167,9 +165,11 @@ class Site(contextlib.ExitStack):
         boot(new)
         return new
 
+    def running(self):
+        return [host for host in self.hosts if host.running()]
+
     def journals(self):
-        running = [host for host in self.hosts if host.unshare is not None]
-        return {host.name: host.run("journalctl --no-pager -n 120 -u pgquorum", check=False).stdout for host in running}
+        return {host.name: host.run("journalctl -n 120 -u pgquorum", check=False).stdout for host in self.running()}
 
 
 def boot(hosts):

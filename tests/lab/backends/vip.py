@@ -1,48 +1,49 @@
-"""A cluster with a virtual IP: each node has a network namespace, on a bridge in the caller's. The caller must be in a
-network namespace of its own (isolation.py)."""
+"""Hosts that each have a network namespace, on a bridge in the caller's, and a cluster of them with a virtual IP. The
+caller must be in a network namespace of its own (isolation.py)."""
 
 import contextlib
 import ctypes
 import ipaddress
-import json
 import os
 import socket
 import struct
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
-from lab.backends.namespaces import Network, command
+from lab.backends.namespaces import Network, as_owner, command, has_address, inside
 from lab.cluster import Cluster, Node
-from lab.processes import wait_for
+from lab.host import Host
+from lab.processes import run, wait_for
+from lab.sql import query
 
 IPV4, IPV6 = "192.0.2.100/24", "2001:db8::100/64"
-CAPABILITIES = "+net_admin,+net_raw"
+CAPABILITIES = ("net_admin", "net_raw")
 RTM_NEWADDR, RTMGRP_IPV4_IFADDR = 20, 0x10
 
 
 class Machine:
     """A network namespace on the bridge."""
 
-    def __init__(self, network, number):
-        self.address = f"{Network.PREFIX}{number}"
+    def __init__(self, network, number=None):
+        number = number or next(network.numbers)
+        self.address = f"{network.prefix}{number}"
         self.keeper = subprocess.Popen(["unshare", "--net", "sleep", "infinity"])
         own = os.readlink("/proc/self/ns/net")
         wait_for(lambda: os.readlink(f"/proc/{self.keeper.pid}/ns/net") != own, "a new network namespace")
-        self.enter = ["nsenter", "--net", "--target", str(self.keeper.pid)]
-        network.connect(self.keeper.pid, self.address)
+        self.enter = inside(self.keeper.pid, "net")
+        self.mac = network.connect(self.keeper.pid, self.address)
         self.port = network.port_of[self.address]
-        self.mac = json.loads(self.ip("-j", "link", "show", "eth0"))[0]["address"]
         self.ip("address", "add", f"2001:db8::{number}/64", "dev", "eth0", "nodad")
 
     def ip(self, *words):
         return command(*self.enter, "ip", *words)
 
     def has(self, address):
-        """From /proc, which is cheap enough to poll."""
-        ip = ipaddress.ip_interface(address).ip
-        table, entry = ("fib_trie", f"-- {ip}\n") if ip.version == 4 else ("if_inet6", ip.packed.hex())
-        with open(f"/proc/{self.keeper.pid}/net/{table}", encoding="ascii") as file:
-            return entry in file.read()
+        return has_address(self.keeper.pid, address)
+
+    def pull_cable(self):
+        command("ip", "link", "set", self.port, "nomaster")
 
     def _netlink_socket(self):
         """Moves the calling thread into the namespace."""
@@ -74,21 +75,47 @@ class Machine:
         self.keeper.wait()
 
 
-class VipNode(Node):
-    clients = "all"
+class Cabled:
+    """Puts a Node or a Host on a Machine of the cluster's network."""
 
-    def __init__(self, cluster, name, number):
-        super().__init__(cluster, name, 5432, 8008, 7008)
-        self.machine = Machine(cluster.network, number)
+    clients, capabilities = "all", CAPABILITIES
+
+    def __init__(self, cluster, *arguments):
+        super().__init__(cluster, *arguments)
+        self.machine = Machine(cluster.network)
         self.address = self.machine.address
-        self.capabilities = CAPABILITIES
 
     @property
     def launcher(self):
-        user = ["--reuid=postgres", "--regid=postgres", "--init-groups"]
-        granted = [f"--inh-caps={self.capabilities}", f"--ambient-caps={self.capabilities}"]
-        return [*self.machine.enter, "setpriv", *user, *granted]
+        return [*self.machine.enter, *as_owner(*self.capabilities)]
 
+    def boot_again(self):
+        """After its cable was pulled."""
+        self.kill_all()
+        wait_for(lambda: not self.machine.has(self.cluster.vip), "the address to expire")  # a reboot would take it
+        command("ip", "link", "set", self.machine.port, "master", "lab")
+        self.start()
+
+
+class CabledHost(Cabled, Host):
+    def __init__(self, cluster, name):
+        super().__init__(cluster, name)
+        self.pg_port = 5440  # the virtual IP needs the same on all
+
+    def run_setup(self, words, **more):
+        return run([*self.launcher, *words], check=False, limit=180, as_root=True, cwd="/", **more)
+
+    def setup(self, *arguments, **more):
+        """The sockets of the servers, which have the same port, must not meet."""
+        result = super().setup(*arguments, "--address", self.address, **more)
+        path = Path(self.config_path)
+        if result["changed"] and path.exists() and "postgresql" in self.file():
+            sockets = self.file()["postgresql"]["parameters"]["unix_socket_directories"]
+            path.write_text(path.read_text().replace(f"directories: {sockets}", f"directories: {self.directory}"))
+        return result
+
+
+class VipNode(Cabled, Node):
     def common(self):
         return {"vip": {"address": self.cluster.vip}, "postgresql": {"listen": "*:5432"}}
 
@@ -100,12 +127,12 @@ class VipCluster(Cluster):
     def __init__(self, vip=IPV4, **options):
         assert [name for _, name in socket.if_nameindex()] == ["lo"], "not in a new network namespace"
         self.vip, self.host = vip, vip.split("/")[0]
-        self.network = Network(Network.PREFIX)
+        self.network = Network()
         command("ip", "address", "add", "2001:db8::254/64", "dev", "lab", "nodad")
         super().__init__(**options)
 
     def make_nodes(self, names):
-        return [VipNode(self, name, number + 1) for number, name in enumerate(names)]
+        return [VipNode(self, name, 5432, 8008, 7008) for name in names]
 
     def holders(self):
         return [node for node in self.nodes if node.machine.has(self.vip)]
@@ -124,10 +151,5 @@ class VipCluster(Cluster):
 def served_by(cluster, node):
     """The address is on this node alone, and a client reaches its server there."""
     wait_for(lambda: cluster.holders() == [node], f"the address on {node} alone")
-
-    def answers():
-        with contextlib.closing(node.connect(host=cluster.host)) as connection, connection.cursor() as cursor:
-            cursor.execute("show data_directory")
-            return cursor.fetchone()[0] == node.data
-
-    wait_for(answers, f"{node} to answer on the address")
+    wait_for(lambda: query(node.dsn(host=cluster.host), "show data_directory") == [(node.data,)],
+             f"{node} to answer on the address")

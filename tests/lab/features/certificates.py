@@ -6,30 +6,26 @@ from lab.processes import run
 
 
 class Authority:
-    """Signs certificates for nodes."""
+    """Signs certificates for nodes. `env` is that of openssl, for example with another clock."""
 
-    def __init__(self, cluster, name, days=2):
-        self.days = str(days)
-        self.cluster, self.directory = cluster, os.path.join(cluster.directory, name)
+    def __init__(self, cluster, name, days=2, env=None):
+        self.directory, self.days, self.env = os.path.join(cluster.directory, name), days, env
         cluster.make_directory(self.directory)
-        self.certificate, self.key = self.path("ca.crt"), self.path("ca.key")
-        run(["openssl", "req", "-x509", "-days", self.days, "-subj", f"/CN={name}", *self.new(self.key),
-             "-out", self.certificate])
-        cluster.give(self.certificate)
+        self.certificate, self.key = self._create("ca", name, "-addext", "keyUsage=critical,keyCertSign")
 
-    def path(self, name):
-        return os.path.join(self.directory, name)
+    def _create(self, file, name, *options):
+        certificate, key = (os.path.join(self.directory, file + suffix) for suffix in (".crt", ".key"))
+        run(["openssl", "req", "-x509", "-days", self.days, "-subj", f"/CN={name}", "-out", certificate, *options,
+             "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", key], env=self.env)
+        return certificate, key
 
-    @staticmethod
-    def new(key):
-        return ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", key]
+    def issue(self, name, address=None):
+        """A host's files, under the keys that the sections `raft` and `restapi` use."""
+        names = ["-addext", f"subjectAltName=DNS:{name},IP:{address}"] if address else []
+        certificate, key = self._create(name, name, "-CA", self.certificate, "-CAkey", self.key,
+                                        "-addext", "basicConstraints=CA:FALSE", *names)
+        return {"certfile": certificate, "keyfile": key, "cafile": self.certificate}
 
     def section(self, name):
         """`raft` of a node's configuration, with a certificate for this name."""
-        certificate, key, request = (self.path(name + end) for end in (".crt", ".key", ".csr"))
-        run(["openssl", "req", "-subj", f"/CN={name}", *self.new(key), "-out", request])
-        signer = ["-CA", self.certificate, "-CAkey", self.key, "-set_serial", "1", "-days", self.days]
-        run(["openssl", "x509", "-req", "-in", request, *signer, "-out", certificate])
-        for path in (certificate, key):
-            self.cluster.give(path)
-        return {"password": None, "certfile": certificate, "keyfile": key, "cafile": self.certificate}
+        return {"password": None, **self.issue(name)}

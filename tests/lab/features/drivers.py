@@ -14,12 +14,14 @@ import threading
 import time
 from pathlib import Path
 
-import psycopg2
-
-from lab.backends.vip import CAPABILITIES, Machine, VipCluster, VipNode, command
+from lab.backends.namespaces import command
+from lab.backends.vip import CabledHost, Machine, VipCluster
+from lab.checkers import OK, Op
 from lab.features.pgbouncers import PROGRAM
-from lab.host import Host
+from lab.host import Host, init_cluster
 from lab.processes import environment, popen_user, wait_for
+from lab.sql import query
+from lab.writer import Ledger
 
 WRITERS = Path(__file__).with_name("writers")
 MODES = ("busy", "idle", "waiting")
@@ -34,14 +36,13 @@ SHORT_KEEPALIVES = ("net.ipv4.tcp_keepalive_time=1", "net.ipv4.tcp_keepalive_int
 class PooledHost(Host):
     """Without systemd, so the test runs the PgBouncer that `init`, `join` or `pgbouncer setup` has configured."""
 
-    enter, pooler = (), None
+    pooler = None
 
     def start_pooler(self):
-        user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups"] if self.enter else []
         with open(Path(self.directory, "pgbouncer.log"), "ab") as log:
-            self.pooler = subprocess.Popen([*self.enter, *user, PROGRAM, Path(self.directory, "pgbouncer.ini")],
+            self.pooler = subprocess.Popen([*self.launcher, PROGRAM, Path(self.directory, "pgbouncer.ini")],
                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment(),
-                                           **({} if self.enter else popen_user()))
+                                           **({} if self.launcher else popen_user()))
         wait_for(self.pooler_is_well, f"the PgBouncer of {self}")
 
     def pooler_is_well(self):
@@ -57,45 +58,22 @@ class PooledHost(Host):
         super().kill_all()
 
 
-class CabledHost(PooledHost):
-    """In a network namespace of its own."""
-
-    launcher, capabilities = VipNode.launcher, CAPABILITIES
-
-    def __init__(self, cluster, number):
-        super().__init__(cluster, f"n{number}")
-        self.machine = Machine(cluster.network, number)
-        self.address, self.enter = self.machine.address, self.machine.enter
-        self.pg_port, self.pooler_port = 5440, 6430 + number  # the hosts share a socket directory
-
-    def run_setup(self, words, **more):
-        return subprocess.run([*self.launcher, *map(str, words)], stdin=subprocess.DEVNULL, capture_output=True,
-                              text=True, env=environment(), cwd="/", **more)
-
+class ApplicationHost(CabledHost, PooledHost):
     def setup(self, *arguments, **more):
-        """The sockets of the servers, which have the same port, must not meet."""
-        result = super().setup(*arguments, "--address", self.address, "--pgbouncer-port", self.pooler_port, **more)
-        path = Path(self.config_path)
-        if result["changed"] and path.exists():
-            sockets = self.file()["postgresql"]["parameters"]["unix_socket_directories"]
-            path.write_text(path.read_text().replace(f"directories: {sockets}", f"directories: {self.directory}"))
-        return result
+        self.pooler_port = 6430 + int(self.address.split(".")[-1])  # the hosts share a socket directory
+        return super().setup(*arguments, "--pgbouncer-port", self.pooler_port, **more)
 
 
 @contextlib.contextmanager
-def application_cluster():
+def application_cluster(pgbouncer=True, **more):
     """Three hosts with `init`'s defaults, a virtual IP, PgBouncer and the database `app`."""
-    with VipCluster(size=0) as cluster:
-        first, *others = hosts = [CabledHost(cluster, number) for number in (1, 2, 3)]
-        made = first.complete("init", "--ignore-callers", "--vip", cluster.vip, "--database", "app", "--pgbouncer")
-        for host in others:
-            host.join(made["token"])
-        for host in hosts:
+    with VipCluster(size=0, **more) as cluster:
+        options = ["--vip", cluster.vip, "--database", "app", *["--pgbouncer"] * pgbouncer]
+        init_cluster(lambda **_: cluster, options=options, host_type=ApplicationHost)
+        for host in cluster.nodes if pgbouncer else ():
             host.start_pooler()
-        cluster.password = Path(made["password_file"]).read_text().strip()
-        with contextlib.closing(psycopg2.connect(made["uri"], password=cluster.password)) as connection, connection:
-            connection.cursor().execute("create table writes (at timestamptz default now())")
-        cluster.settle()
+        cluster.password = Path(cluster.created["password_file"]).read_text().strip()
+        query(cluster.created["uri"], "create table writes (at timestamptz default now())", password=cluster.password)
         yield cluster
 
 
@@ -108,7 +86,7 @@ class Client:
 
     def __init__(self, driver, *options, modes=MODES, sysctl=()):
         self.driver, self.options, self.modes, self.sysctl = driver, options, modes, sysctl
-        self.commits = {}  # mode: [(epoch, time)]
+        self.ledgers = {}  # by mode; the programs report only the first commit of each epoch
 
     def __repr__(self):
         return " ".join((self.driver, *self.options, *self.sysctl))
@@ -130,7 +108,7 @@ class Client:
             command(*machine.enter, "sysctl", "-w", *self.sysctl)
         variables = environment(PGPASSWORD=cluster.password, MODES=" ".join(self.modes), **STATEMENTS,
                                 NODE_PATH=f"{NODE_MODULES}/{self.driver}/node_modules")
-        self.commits = {mode: [] for mode in self.modes}
+        self.ledgers = {mode: Ledger() for mode in self.modes}
         self.log = Path(cluster.directory, f"client-{machine.address}.log")
         with open(self.log, "w") as log, subprocess.Popen([*machine.enter, *self.command(cluster)], env=variables,
                                                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
@@ -146,12 +124,13 @@ class Client:
     def read(self):
         for line in self.process.stdout:
             mode, epoch = line.split()
-            self.commits[mode].append((int(epoch), time.monotonic()))
+            self.ledgers[mode].append(op := Op(id=0, begun=time.monotonic(), client=mode, epoch=int(epoch)))
+            self.ledgers[mode].end(op, OK)
 
     def has_committed(self, epoch):
         """In every mode, on that primary or a later one."""
-        if not all(commits and commits[-1][0] >= epoch for commits in self.commits.values()):
-            raise ValueError(self, self.commits, self.log.read_text()[-1000:])
+        if not all(ledger.first_above(epoch - 1) for ledger in self.ledgers.values()):
+            raise ValueError(self, self.ledgers, self.log.read_text()[-1000:])
         return True
 
 
@@ -173,19 +152,15 @@ def write_through(cluster, clients, old, cut_off, idle_seconds=0.0):
         for client in clients:
             print(file=client.process.stdin, flush=True)
         wait_for(lambda: all(client.has_committed(epoch + 1) for client in clients), "the clients to write again")
-    return {(client, mode): min(at for number, at in commits if number > epoch) - cut
-            for client in clients for mode, commits in client.commits.items()}
+    return {(client, mode): ledger.first_above(epoch).ended - cut
+            for client in clients for mode, ledger in client.ledgers.items()}
 
 
 def pull_cable(cluster, clients, idle_seconds=0.0):
     """As write_through(), for the loss of the primary's host, which is then brought back."""
     old = cluster.settle()
-    seconds = write_through(cluster, clients, old, lambda: command("ip", "link", "set", old.machine.port, "nomaster"),
-                            idle_seconds)
-    old.kill_all()
-    wait_for(lambda: not old.machine.has(cluster.vip), "the address to expire")
-    command("ip", "link", "set", old.machine.port, "master", "lab")
-    old.start()
+    seconds = write_through(cluster, clients, old, old.machine.pull_cable, idle_seconds)
+    old.boot_again()
     wait_for(lambda: old.status("/replica") == 200, f"{old} to return")
     old.start_pooler()
     return seconds

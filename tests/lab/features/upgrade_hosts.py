@@ -8,13 +8,12 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import psycopg2
-
 from lab.cluster import BINARY
 from lab.plain_postgres import temporary_directory
 from lab.ports import free_ports
 from lab.postgres_versions import programs_of
 from lab.processes import PATIENCE, environment, kill, own_shared_memory, popen_user, run, wait_for, working_in
+from lab.sql import query
 
 DRIVER = Path(BINARY).parents[1] / "tests" / "cluster" / "upgrade_driver"
 SETTINGS = "shared_buffers=16MB\nfsync=off\nwal_level=logical\nwal_keep_size=64MB\nlisten_addresses=''\n"
@@ -125,14 +124,7 @@ class Host:
 
     def sql(self, *statements):
         """Returns the first column of the last one."""
-        connection = psycopg2.connect(host=str(self.root), port=self.port, user="postgres")
-        connection.autocommit = True
-        with connection.cursor() as cursor:
-            for statement in statements:
-                cursor.execute(statement)
-            rows = [row[0] for row in cursor] if cursor.description else None
-        connection.close()
-        return rows
+        return [row[0] for row in query(f"host={self.root} port={self.port} user=postgres", *statements)]
 
     def control(self, label):
         return re.search(f"{label}: *(.*)", self.tool("pg_controldata", self.data).stdout)[1]

@@ -1,23 +1,29 @@
-"""The commands of docs/install.md."""
+"""The commands of docs/install.md, on hosts with systemd."""
 
 import re
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from lab.backends.systemd import ENVIRONMENT, PATIENCE, wait_for, wait_streaming
-from writer import Writer
+from lab.backends.systemd import ENVIRONMENT, SUBNET, wait_streaming
+from lab.cluster import PASSWORD, Cluster
+from lab.features.application import Application
+from lab.features.s3 import Bucket
+from lab.processes import PATIENCE, wait_for
 
 ROWS = "select count(*), sum(id) from writes"
 DROPPED = "select to_regclass('writes') is null"
 
 
-def install(deb, databases, witnesses=()):
-    def on(host):
-        host.put(deb)
-        host.run(f"sudo -E apt -y install {'--no-install-recommends' if host in witnesses else ''} ./pgquorum_*.deb")
-
+def everywhere(hosts, command):
     with ThreadPoolExecutor() as pool:
-        list(pool.map(on, [*databases, *witnesses]))
+        list(pool.map(lambda host: host.run(command), hosts))
+
+
+def install(deb, databases, witnesses=()):
+    for host in (*databases, *witnesses):
+        host.put(deb)
+    everywhere(databases, "sudo -E apt -y install ./pgquorum_*.deb")
+    everywhere(witnesses, "sudo -E apt -y install --no-install-recommends ./pgquorum_*.deb")
 
 
 def in_a_terminal(host, command, declined=None):
@@ -51,9 +57,20 @@ def new_token(member, options=""):
     return member.text(f"sudo pgquorum token create {options} 2>/dev/null")
 
 
-def write_some(databases):
-    with Writer(databases) as writer:
-        return writer.acknowledged
+def init_and_join(databases, witnesses=(), options=""):
+    """Types `init` with these options on the first host, and what it prints on the others."""
+    said = at_a_terminal(databases[0], f"sudo pgquorum init {options}")
+    for host in databases[1:]:
+        at_a_terminal(host, join_command(said))
+    for host in witnesses:
+        host.run(f"sudo pgquorum join {new_token(databases[0], '--witness')}")
+
+
+def application(primary, databases):
+    """Creates the role. The application uses those of `databases` that run; the list may change."""
+    primary.sql(f"create role app login password $${PASSWORD}$$; grant all on schema public to app")
+    return Application(lambda: ",".join(host.address for host in databases if host.running()), PASSWORD,
+                       dbname="postgres", target_session_attrs="read-write")
 
 
 def wait_settled(databases, witnesses=()):
@@ -71,3 +88,9 @@ def wait_everywhere(databases, query, expected):
 def use_directory(site, hosts):
     hosts[0].run("install -d -o postgres /srv/shared/backup")
     return "/srv/shared/backup"
+
+
+def start_bucket(site):
+    bucket = Bucket(site.enter_context(Cluster(size=0)), f"{SUBNET}.254")
+    site.callback(bucket.stop)
+    return bucket

@@ -5,9 +5,9 @@ import contextlib
 import json
 import socket
 
-from kubernetes import Kubernetes
-from lab.backends.systemd import wait_for
-from ledger import Ledger
+from lab.backends.kubernetes import Kubernetes
+from lab.features.application import Application
+from lab.processes import wait_for
 
 PODS = "/api/v1/namespaces/default/pods"
 
@@ -29,9 +29,9 @@ class Release:
     def secrets(self):
         return {key: base64.b64decode(text).decode() for key, text in self.node.get("secret", "db")["data"].items()}
 
-    def ledger(self, service="db-primary"):
+    def application(self, service="db-primary", **options):
         address = self.node.get("service", service)["spec"]["clusterIP"]
-        return Ledger(lambda: address, self.secrets()["password"])
+        return Application(lambda: address, self.secrets()["password"], **options)
 
     def pods(self, selector="app.kubernetes.io/instance=db"):
         return {pod["metadata"]["name"]: pod for pod in self.node.get("pods", "--selector", selector)["items"]}

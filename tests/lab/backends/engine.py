@@ -1,29 +1,21 @@
 """A machine for container engines: namespaces and cgroups of its own (`sandbox`), and a network that leads nowhere."""
 
 import os
-import shlex
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from lab.backends.systemd import ENVIRONMENT, PATIENCE, ROOT, SUBNET, Site, children, output, wait_for
+from lab.backends import cgroups
+from lab.backends.namespaces import inside
+from lab.backends.systemd import ENVIRONMENT, HERE, ROOT, SUBNET, Site, build_deb
+from lab.processes import children, run
 
 ADDRESS = f"{SUBNET}.254"
 IMAGE = "localhost/pgquorum:latest"
 
 
-def own_cgroups():
-    """The directory of this process in each hierarchy."""
-    mounts = output("findmnt", "-ln", "-t", "cgroup,cgroup2", "-o", "TARGET,FSTYPE,FS-OPTIONS").splitlines()
-    for line in Path("/proc/self/cgroup").read_text().splitlines():
-        _, controllers, path = line.split(":", 2)
-        for target, kind, options in map(str.split, mounts):
-            if controllers.split(",")[0] in options.split(",") if controllers else kind == "cgroup2":
-                yield Path(target + path)
-
-
-class Machine(Site):
+class Engine(Site):
     def __init__(self):
         super().__init__("base")
         self.variables = {**ENVIRONMENT, "PATH": f"{ENVIRONMENT['PATH']}:{os.environ['PATH']}"}
@@ -40,21 +32,20 @@ class Machine(Site):
     def boot(self):
         self.directory.chmod(0o755)
         self.variables.update(HOME=str(self.directory), TMPDIR=str(self.directory))
-        self.cgroups = [parent / self.directory.name for parent in own_cgroups()]
+        self.cgroups = [parent / self.directory.name for parent in cgroups.own()]
         for cgroup in self.cgroups:
             try:
                 cgroup.mkdir()
             except OSError as error:
                 pytest.skip(f"this machine refuses containers: {error}")
-            self.callback(wait_for, lambda top=cgroup: [os.rmdir(path) for path, _, _ in os.walk(top, topdown=False)],
-                          f"the processes of {cgroup} to end")
+            self.callback(cgroups.remove, cgroup)
             for name in ("cpuset.cpus", "cpuset.mems"):
                 if (cgroup / name).exists() and (cgroup.parent / name).exists():
                     (cgroup / name).write_text((cgroup.parent / name).read_text())
         command = ["setpriv", "--pdeathsig=KILL", "unshare", "--mount", "--pid", "--cgroup", "--ipc", "--uts", "--fork",
-                   "--mount-proc", "--kill-child", ROOT / "tests/deploy/sandbox", self.directory]
-        first = self.enter_context(subprocess.Popen([*self.join(self.cgroups), *command], env=self.variables, text=True,
-                                                    stdout=subprocess.PIPE, stderr=subprocess.STDOUT))
+                   "--mount-proc", "--kill-child", HERE / "sandbox", self.directory]
+        first = self.enter_context(subprocess.Popen([*cgroups.joining(*self.cgroups), *command], env=self.variables,
+                                                    text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT))
         self.callback(first.kill)
         if (said := first.stdout.readline()) != "ready\n":
             pytest.skip(f"this machine refuses containers: {said}")
@@ -62,22 +53,14 @@ class Machine(Site):
         self.start("dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
                    "--local=/#/", "--bind-interfaces", f"--listen-address={ADDRESS}")
 
-    @staticmethod
-    def join(cgroups):
-        return ["sh", "-ec", "".join(f"echo $$ >{path}/cgroup.procs; " for path in cgroups) + 'exec "$@"', "sh"]
-
     def inside(self, words):
-        cgroups = [path / "init" if (path / "cgroup.subtree_control").exists() else path for path in self.cgroups]
-        return [*self.join(cgroups), "nsenter", f"--target={self.pid}", "--all", f"--wdns={self.directory}", "setpriv",
+        leaves = [path / "init" if (path / "cgroup.subtree_control").exists() else path for path in self.cgroups]
+        return [*cgroups.joining(*leaves), *inside(self.pid, "all", f"wdns={self.directory}"), "setpriv",
                 "--bounding-set=-sys_module,-sys_time,-sys_rawio", *map(str, words)]
 
     def run(self, *words, check=True, limit=600, **options):
         """Returns the output, or with check=False the result."""
-        if "input" not in options:
-            options["stdin"] = subprocess.DEVNULL
-        result = subprocess.run(self.inside(words), env=self.variables, capture_output=True, text=True,
-                                timeout=limit * PATIENCE, **options)
-        assert not check or result.returncode == 0, f"{shlex.join(map(str, words))}\n{result.stdout}{result.stderr}"
+        result = run(self.inside(words), check, limit, self.variables, as_root=True, **options)
         return result.stdout.strip() if check else result
 
     def start(self, *words):
@@ -118,21 +101,12 @@ class Machine(Site):
             """)
 
 
-def build_deb(directory):
-    if "PGQUORUM_PACKAGES" in os.environ:
-        directory = Path(os.environ["PGQUORUM_PACKAGES"]).resolve()
-    else:
-        output(ROOT / "scripts/package", "--output", directory, "deb")
-    (path,) = directory.glob("*_amd64.deb")
-    return path
-
-
 def build_image(directory):
     """deploy/Containerfile as shipped, with PostgreSQL 15 and 17. Returns the image's archive."""
     if "PGQUORUM_IMAGE_ARCHIVE" in os.environ:
         return Path(os.environ["PGQUORUM_IMAGE_ARCHIVE"]).resolve()
     deb, archive = build_deb(directory), directory / "pgquorum.tar"
-    with Machine() as machine:
+    with Engine() as machine:
         machine.configure_podman()
         machine.run("cp", "-r", ROOT / "deploy", "context")
         machine.run("sh", "-ec", 'rm -f context/image/*.deb; cp "$0" context/image/', deb)

@@ -1,11 +1,12 @@
-"""One real Kubernetes node on a Machine. It enforces RBAC and the pod security standard `restricted`."""
+"""One real Kubernetes node on an Engine. It enforces RBAC and the pod security standard `restricted`."""
 
 import json
 import shutil
 from pathlib import Path
 
-from lab.backends.systemd import ROOT, wait_for
-from machine import ADDRESS, Machine
+from lab.backends.engine import ADDRESS, Engine
+from lab.backends.systemd import ROOT
+from lab.processes import wait_for
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl",
             "coredns", "helm", "containerd", "podman", "dnsmasq", "catatonit", "nft")
@@ -45,7 +46,7 @@ COREDNS = f""". {{
 """
 
 
-class Kubernetes(Machine):
+class Kubernetes(Engine):
     def __init__(self, image):
         super().__init__()
         self.archive = image

@@ -5,6 +5,8 @@ import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from lab import processes
 from lab.features.findings import in_api
 from lab.features.replicas import fall_behind, says, tag
@@ -25,21 +27,19 @@ def assert_no_successor(cluster, node, cause):
     assert sample.endswith(" 0")
 
 
+@pytest.mark.test_build
 def test_lock_holder_is_not_primary_until_promoted(make_cluster):
-    cluster = make_cluster()
-    gate = os.path.join(cluster.directory, "gate")
-    for node in cluster.nodes:
-        node.extra = {"postgresql": {"pre_promote": f"sh -c 'until test -e {gate}; do sleep 0.1; done'"}}
-        node.write_config()
-    cluster.start().wait_healthy()
+    cluster = make_cluster(ttl=20).start()
+    cluster.settle()
     new = cluster.standbys()[0]
-    with ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor() as pool, new.held_at("promote.before_promote") as point:
         switchover = pool.submit(cluster.cli, "switchover", "--candidate", new.name, "--force")
-        wait_for(lambda: new.status("/leader") == 200, f"{new} to hold the lock")
+        point.reached()
+        assert new.status("/leader") == 200
         assert new.status("/primary") == 503
         assert f"risk   {new} holds the lock, but" in cluster.cli("doctor", node=new, check=False).stdout
         assert not switchover.done()
-        os.mkdir(gate)
+        point.release()
         assert "Successfully switched over" in switchover.result().stdout
     new.sql("create table written ()")
     assert new.status("/primary") == 200
@@ -108,12 +108,11 @@ def test_failing_status_query_is_shown(make_cluster):
     wait_for(lambda: cluster.cli("doctor", check=False).returncode == 0, "doctor to find nothing wrong")
 
 
+@pytest.mark.test_build
 def test_failover_to_a_lagging_quorum_standby_asks(make_cluster):
     cluster = make_cluster(dcs={"synchronous_mode": "quorum"}).start()
-    primary = cluster.wait_healthy()
+    primary = cluster.settle()
     late = cluster.standbys()[0]
-    wait_for(lambda: all(node.status("/quorum") == 200 for node in cluster.standbys()), "two quorum standbys")
-    cluster.wait_applied()
     fall_behind(primary, late)
     result = cluster.cli("failover", "--candidate", late.name, input="n\n", check=False)
     assert f"Warning: {late} may lack acknowledged commits" in result.stdout

@@ -6,7 +6,8 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+
+import pytest
 
 from lab import processes
 from lab.features.certificates import Authority
@@ -14,17 +15,6 @@ from lab.features.findings import gone_everywhere, in_api, in_doctor, seen_every
 from lab.features.pgbouncers import Pgbench
 from lab.host import Host, init_cluster, token
 from lab.processes import environment, popen_user, run, wait_for
-
-HELD_SYNC = """
-#include <stdlib.h>
-#include <unistd.h>
-int fdatasync(int fd)
-{
-    while (getenv("HELD_SYNC") != NULL && access(getenv("HELD_SYNC"), F_OK) == 0)
-        usleep(10000);
-    return fsync(fd);
-}
-"""
 
 
 @contextlib.contextmanager
@@ -251,19 +241,15 @@ def test_a_restart_and_a_new_member_show_nothing_wrong(make_cluster):
         cluster.wait_healthy()
 
 
+@pytest.mark.test_build
 def test_a_switchover_shows_nothing_wrong_before_its_request_arrives(make_cluster):
     cluster = init_cluster(make_cluster)
-    leader, (candidate, late) = cluster.settle(), cluster.standbys()
-    held = Path(cluster.directory, "held")
-    late.stop()  # so it is not the Raft leader
-    late.environ = {**processes.preload(cluster.directory, "held_sync", HELD_SYNC), "HELD_SYNC": str(held)}
-    late.start()
-    cluster.settle()
-    held.touch()
-    with ThreadPoolExecutor() as pool:
+    leader = cluster.settle()
+    late, candidate = sorted(cluster.standbys(), key=lambda node: node.rest("/raft")[1]["state"] == "leader")
+    with ThreadPoolExecutor() as pool, late.held_at("raft.before_apply") as point:
         switchover = pool.submit(cluster.cli, "switchover", "--force", "--candidate", candidate.name, node=leader)
         levels = wait_for(lambda: [level for code, level, _ in in_api(late) if code == "no_primary"], "the finding")
-        held.unlink()
+        point.release()
         switchover.result()
     assert levels == ["risk"]
 

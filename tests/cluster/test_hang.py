@@ -32,14 +32,14 @@ def wait_reported(node, hung):
 
 
 @pytest.mark.parametrize("mode, socket", [("off", False), ("quorum", True)], ids=["off", "quorum"])
+@pytest.mark.test_build
 def test_hung_primary_is_replaced(make_cluster, mode, socket):
     """Open sessions commit until the kill. primary_start_timeout must not turn it into a lossy failover."""
     cluster = make_cluster(dcs={**DCS, "synchronous_mode": mode, "primary_start_timeout": 0})
     for node in cluster.nodes:
         node.extra = {"postgresql": {"use_unix_socket": socket}}
         node.write_config()
-    old = cluster.start().wait_healthy()
-    wait_for(lambda: old.status("/may-stop") == 200, "an eligible standby")
+    old = cluster.start().settle()
     with cluster.writers() as writers:
         writers.wait_writes(20)
         epoch = writers.epoch()

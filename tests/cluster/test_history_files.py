@@ -163,19 +163,18 @@ def test_ancestors_after_reinit_and_old_placeholders(make_cluster):
 
 
 @pytest.mark.parametrize("answer", ["host returns", "archive lacks it", "archive has it"])
+@pytest.mark.test_build
 def test_unknown_file_is_not_guessed(make_cluster, answer):
     """A node is lost during its promotion, and the archive overwrites without a check."""
     cluster = make_cluster()
-    hold = script(cluster, "hold", "while test -e $0.on; do touch $0.reached; sleep 0.1; done\n")
-    with_archive(cluster, "on", f"cp $1 {cluster.directory}/archive", pre_promote=hold).start()
-    first = cluster.wait_healthy()
+    with_archive(cluster, "on", f"cp $1 {cluster.directory}/archive").start()
+    first = cluster.settle()
     second, third = cluster.standbys()
     set_nofailover(cluster, third, True)
-    Path(hold + ".on").touch()
-    first.kill_all()
-    wait_for(lambda: os.path.exists(hold + ".reached"), "the promotion to begin")
-    second.kill_all()
-    os.unlink(hold + ".on")
+    with second.held_at("promote.before_promote") as point:
+        first.kill_all()
+        point.reached()
+        second.kill_all()
     archived = "1\t0/3000000\tno recovery target specified\n" if answer == "archive has it" else None
     if archived:
         run(["sh", "-c", f"cat > {cluster.archive}/{name(2)}"], input=archived)

@@ -1,9 +1,10 @@
 """`pgquorum restart-agent`, with the test as the supervisor. tests/packages runs it under systemd."""
 
-import os
 import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+import pytest
 
 from lab.features.procedures import refusal, restart_agent
 from lab.processes import wait_for
@@ -29,21 +30,15 @@ def test_checks_and_restart(make_cluster):
     assert (node.postmaster(), node.epoch()) == (server, epoch)
 
 
+@pytest.mark.test_build
 def test_waits_for_an_operation_and_reports_a_late_successor(make_cluster):
-    cluster = make_cluster(size=1)
-    (node,) = cluster.nodes
-    hold = Path(node.directory, "hold")
-    node.extra = {"postgresql": {"before_stop": f"sh -c 'while test -e {hold}; do sleep 0.05; done'"}}
-    node.write_config()
-    cluster.start().wait_primary()
-    hold.touch()
+    cluster = make_cluster(size=1).start()
+    node = cluster.wait_primary()
     with ThreadPoolExecutor() as pool:
-        restarted = pool.submit(cluster.cli, "restart", "--force")
-        try:
-            wait_for(lambda: node.rest("/patroni")[1]["pgquorum"].get("task") == "restart", "the restart to begin")
+        with node.held_at("restart.before_stop") as point:
+            restarted = pool.submit(cluster.cli, "restart", "--force")
+            point.reached()
             assert "busy (restart)" in refusal(cluster, node, "--supervised", "--timeout", "1")
-        finally:
-            os.unlink(hold)
         restarted.result()
 
     cluster.wait_primary()

@@ -143,24 +143,20 @@ def test_stop_that_takes_long(make_cluster):
     cluster.wait_primary(other_than=leader)
 
 
+@pytest.mark.test_build
 def test_stopping_raft_leader_hands_its_leadership_over(make_cluster):
     """Otherwise the next primary waits for an election timeout."""
-    cluster = make_cluster()
-    go = f"{cluster.directory}/go"
-    for node in cluster.nodes:
-        node.extra = {"postgresql": {"before_stop": f"sh -c 'until test -e {go}; do sleep 0.05; done'"}}
-        node.write_config()
-    cluster.start().wait_healthy()
+    cluster = make_cluster(ttl=20).start()
+    cluster.settle()
 
     def raft_leaders():
         return [node for node in cluster.nodes if node.rest("/raft")[1]["state"] == "leader"]
 
     stopping = wait_for(raft_leaders, "a Raft leader")[0]
-    stopping.process.terminate()
-    try:
+    with stopping.held_at("stop.before_stop") as point:
+        stopping.process.terminate()
+        point.reached()
         other = wait_for(lambda: [node for node in raft_leaders() if node is not stopping], "another Raft leader", limit=20)[0]
-    finally:
-        open(go, "w", encoding="ascii").close()
     assert stopping.wait_exit() == 0
     wait_for(lambda: f" {stopping.name}: pgquorum has stopped" in cluster.cli("list", node=other).stdout, "its last reason")
 

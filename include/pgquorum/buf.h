@@ -55,5 +55,7 @@ bool reader_done(const struct reader *r);
 
 /* CRC-32C (Castagnoli) of bytes, continuing from crc (0 at first). */
 uint32_t crc32c(uint32_t crc, const void *bytes, size_t len);
+/* The same, as on a processor without an instruction for it. */
+uint32_t crc32c_portable(uint32_t crc, const void *bytes, size_t len);
 
 #endif

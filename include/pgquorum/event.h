@@ -40,4 +40,9 @@ static inline bool event_started(const struct ha_event *e)
     return event_is(e, EVENT_SUCCEEDED, PG_ORDER_START_PRIMARY) || event_is(e, EVENT_SUCCEEDED, PG_ORDER_START_STANDBY);
 }
 
+static inline bool event_replaces_wal(const struct ha_event *e)
+{
+    return e->operation == PG_ORDER_REWIND || e->operation == PG_ORDER_CLONE || e->operation == PG_ORDER_RECLAIM;
+}
+
 #endif

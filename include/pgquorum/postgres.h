@@ -49,6 +49,13 @@ struct pg_control {
     uint32_t wal_segment_size;
 };
 
+/* The timeline that a crashed primary wrote on. After a promotion its checkpoint names the previous one for a while,
+ * but the end-of-recovery record, which precedes every write, has set the minimum recovery point. */
+static inline uint32_t control_timeline(const struct pg_control *control)
+{
+    return control->min_recovery_timeline > control->timeline ? control->min_recovery_timeline : control->timeline;
+}
+
 struct pg_sender { /* a row of pg_stat_replication */
     char application_name[NAME_LEN], usename[NAME_LEN], client_addr[NAME_LEN];
     char state[32], sync_state[32];

@@ -289,11 +289,6 @@ static bool gather_has_backup(const struct agent *a)
 }
 
 /* A running standby can report a timeline that it will never reach. */
-static uint32_t gather_files_timeline(const struct pg_control *control)
-{
-    return control->min_recovery_timeline > control->timeline ? control->min_recovery_timeline : control->timeline;
-}
-
 static void gather_postgres(const struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = a->cfg.postgres.facts(a->cfg.postgres.ctx);
@@ -305,7 +300,7 @@ static void gather_postgres(const struct agent *a, struct ha_view *v)
     v->local.led_fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), v->local.led_timeline);
     v->local.fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), pg->timeline);
     if (pg->data == PG_DATA_USED)
-        v->local.promise = promise_next(dcs_state(a->cfg.dcs), v->name, gather_files_timeline(&pg->control),
+        v->local.promise = promise_next(dcs_state(a->cfg.dcs), v->name, control_timeline(&pg->control),
                                         a->memory.salvage.checked_epoch);
     v->local.storage_stalled = !pg->storage_ok && pg->storage_ms != 0 &&
                          v->now_ms > pg->storage_ms + a->dynconf.storage_timeout_ms;

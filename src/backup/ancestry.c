@@ -1,5 +1,6 @@
 #include "ancestry.h"
 
+#include "agent/postgres/wal/segment.h"
 #include "pgquorum/text.h"
 
 #include <inttypes.h>
@@ -31,17 +32,6 @@ uint32_t ancestry_owner(const struct ancestry *a, uint64_t end_lsn)
     while (i > 0 && end_lsn <= a->lines[i - 1].lsn)
         i--;
     return i < a->n ? a->lines[i].timeline : a->timeline;
-}
-
-bool segment_parse(const char *name, uint32_t segment_size, uint32_t *ret_timeline, uint64_t *ret_number)
-{
-    uint32_t high, low;
-
-    if (strspn(name, "0123456789ABCDEF") != 24 ||
-        sscanf(name, "%8" SCNx32 "%8" SCNx32 "%8" SCNx32, ret_timeline, &high, &low) != 3)
-        return false;
-    *ret_number = ((uint64_t)high << 32) / segment_size + low;
-    return true;
 }
 
 void history_of_restore(const char *text, uint64_t end_lsn, uint32_t replaces, uint64_t now_us, struct buf *out)

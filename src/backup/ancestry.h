@@ -18,8 +18,6 @@ bool ancestry_parse(const char *text, uint32_t timeline, struct ancestry *ret);
 bool ancestry_read(const json_t *files, uint32_t timeline, struct ancestry *ret);
 /* The timeline that wrote the last byte before this position. */
 uint32_t ancestry_owner(const struct ancestry *a, uint64_t end_lsn);
-/* False if `name` is not that of a segment. */
-bool segment_parse(const char *name, uint32_t segment_size, uint32_t *ret_timeline, uint64_t *ret_number);
 
 /* A restore notes in its history entry which timeline it replaces, and when. Appends `text` with such an entry in place
  * of those from end_lsn on. PostgreSQL names the timeline that it recovered along as the parent, even if recovery ended

@@ -10,25 +10,12 @@
 
 #include "agent/postgres/wal/history_files.h"
 #include "agent/postgres/wal/wal_end.h"
+#include "agent/postgres/wal/wal_format.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/time.h>
-
-/* The same in PostgreSQL 12 to 18: rmgrlist.h, xact.h, pg_control.h, xlogrecord.h. */
-enum { RM_XLOG = 0,
-       RM_XACT = 1,
-       RM_TABLESPACE = 5 };
-enum { XACT_MASK = 0x70,
-       XACT_COMMIT = 0x00,
-       XACT_PREPARE = 0x10,
-       XACT_COMMIT_PREPARED = 0x30,
-       XACT_ABORT_PREPARED = 0x40,
-       XLOG_RESTORE_POINT = 0x70,
-       TABLESPACE_CREATE = 0x00 };
-enum { PREPARED_AT = 16 };
-#define POSTGRES_EPOCH_US UINT64_C(946684800000000)
 
 enum { SECOND_US = 1000000,
        DISORDER_US = SECOND_US, /* commit times are assumed to be in order apart from this */

@@ -219,7 +219,7 @@ __attribute__((target("sse4.2"))) static uint32_t crc32c_instruction(uint32_t cr
 #endif
 
 /* Half a byte at a time: the table fits into one line of the cache. */
-uint32_t crc32c(uint32_t crc, const void *bytes, size_t len)
+uint32_t crc32c_portable(uint32_t crc, const void *bytes, size_t len)
 {
     static const uint32_t table[16] = { /* polynomial 0x82f63b78 */
         0x00000000, 0x105ec76f, 0x20bd8ede, 0x30e349b1,
@@ -229,10 +229,6 @@ uint32_t crc32c(uint32_t crc, const void *bytes, size_t len)
     };
     const uint8_t *at = bytes;
 
-#ifdef __x86_64__ /* an election waits while a backlog of WAL is read */
-    if (__builtin_cpu_supports("sse4.2"))
-        return crc32c_instruction(crc, bytes, len);
-#endif
     crc = ~crc;
     for (size_t i = 0; i < len; i++) {
         crc ^= at[i];
@@ -240,4 +236,13 @@ uint32_t crc32c(uint32_t crc, const void *bytes, size_t len)
         crc = (crc >> 4) ^ table[crc & 15];
     }
     return ~crc;
+}
+
+uint32_t crc32c(uint32_t crc, const void *bytes, size_t len)
+{
+#ifdef __x86_64__ /* an election waits while a backlog of WAL is read */
+    if (__builtin_cpu_supports("sse4.2"))
+        return crc32c_instruction(crc, bytes, len);
+#endif
+    return crc32c_portable(crc, bytes, len);
 }

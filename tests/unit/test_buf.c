@@ -139,8 +139,11 @@ static void test_crc32c(void **state)
     } cases[] = {{"", 0}, {"123456789", 0xe3069283}, {"a", 0xc1d04330}};
 
     (void)state;
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         assert_int_equal(crc32c(0, cases[i].text, strlen(cases[i].text)), cases[i].crc);
+        assert_int_equal(crc32c_portable(0, cases[i].text, strlen(cases[i].text)), cases[i].crc);
+    }
+    assert_int_equal(crc32c_portable(crc32c_portable(0, "1234", 4), "56789", 5), 0xe3069283);
     assert_int_equal(crc32c(crc32c(0, "1234", 4), "56789", 5), 0xe3069283);
 }
 

@@ -24,7 +24,7 @@ static uint32_t holder_timeline(const struct ha_view *v)
 /* pg_facts.timeline is that of the newest WAL here, which replay may never reach. */
 static uint32_t replay_timeline(const struct fork_gate *g, const struct pg_control *control)
 {
-    return control->valid ? newer(g->timeline, newer(control->timeline, control->min_recovery_timeline)) : g->timeline;
+    return control->valid ? newer(g->timeline, control_timeline(control)) : g->timeline;
 }
 
 static bool streams(const struct ha_view *v)
@@ -91,8 +91,7 @@ static void compared(struct fork_gate *g, const struct ha_view *v, const struct 
 
 void fork_gate_advance(struct fork_gate *g, const struct ha_view *v, const struct ha_event *e)
 {
-    bool replaces = e->operation == PG_ORDER_REWIND || e->operation == PG_ORDER_CLONE ||
-                    e->operation == PG_ORDER_RECLAIM;
+    bool replaces = event_replaces_wal(e);
 
     if (e->kind == EVENT_VIEW) {
         observe(g, v);

@@ -115,16 +115,11 @@ static void observe(struct own_wal *w, const struct ha_view *v)
     w->replayed_lsn = pg->replayed_lsn;
 }
 
-static bool replaces_wal(enum pg_order_kind operation)
-{
-    return operation == PG_ORDER_REWIND || operation == PG_ORDER_CLONE || operation == PG_ORDER_RECLAIM;
-}
-
 void own_wal_advance(struct own_wal *w, const struct ha_view *v, const struct ha_event *e)
 {
     if (e->kind == EVENT_VIEW) {
         observe(w, v);
-    } else if (e->kind == EVENT_SUCCEEDED && replaces_wal(e->operation)) {
+    } else if (e->kind == EVENT_SUCCEEDED && event_replaces_wal(e)) {
         *w = (struct own_wal){.copied = true, .damaged_us = w->damaged_us};
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_CHECK_WAL)) {
         w->phase = w->phase == OWN_WAL_DAMAGED ? OWN_WAL_DAMAGED : OWN_WAL_UNREAD;

@@ -104,12 +104,10 @@ static bool is_archivable(const char *name)
 /* The position at which a segment begins; 0 for other files. */
 static uint64_t segment_start(const char *name, uint64_t segment_size)
 {
+    uint32_t timeline;
     uint64_t number;
 
-    if (strlen(name) != WAL_NAME_LEN - 1 || strchr(name, '.') != NULL)
-        return 0;
-    number = strtoull(name + 8, NULL, 16);
-    return (number >> 32 << 32) + (number & UINT32_MAX) * segment_size;
+    return wal_is_segment(name) && segment_parse(name, segment_size, &timeline, &number) ? number * segment_size : 0;
 }
 
 /* False for a segment that was recycled or truncated, and for one that was allocated but never written. */

@@ -184,8 +184,8 @@ static void repair_segments(struct repair *repair)
     while (list != NULL && (entry = readdir(list)) != NULL) {
         const char *name = entry->d_name;
 
-        if (strspn(name, "0123456789ABCDEF") != WAL_NAME_LEN - 1 || name[WAL_NAME_LEN - 1] != '\0' ||
-            stat(path_join(path, directory, name), &file) != 0 || file.st_size >= repair->segment_size)
+        if (!wal_is_segment(name) || stat(path_join(path, directory, name), &file) != 0 ||
+            file.st_size >= repair->segment_size)
             continue;
         snprintf(ready, sizeof(ready), "archive_status/%.24s.ready", name);
         if (file.st_nlink == 1 && !has_file(directory, ready) && truncate(path, repair->segment_size) == 0)

@@ -90,9 +90,7 @@ static void hold_run(struct job *job)
     if (dir == NULL)
         return;
     while (held->nr < HELD_MAX && (entry = readdir(dir)) != NULL) {
-        size_t digits = strspn(entry->d_name, "0123456789ABCDEF");
-
-        if (digits == WAL_NAME_LEN - 1 && entry->d_name[digits] == '\0')
+        if (wal_is_segment(entry->d_name))
             hold_segment(held, dirfd(dir), entry->d_name);
     }
     closedir(dir);

@@ -45,14 +45,13 @@ bool segment_is_longer(const char *own, const char *other)
     const char *name = basename(own);
     struct candidate c = {.own = own, .dir_len = (int)(name - own)};
     struct wal_source source = {.open = open_segment, .visit = begins_in_time, .ctx = &c};
-    uint32_t sizes[2], high, low;
+    uint32_t sizes[2];
 
-    if (sscanf(name, "%8" SCNx32 "%8" SCNx32 "%8" SCNx32, &c.timeline, &high, &low) != 3 ||
-        !file_read_at(own, SIZES_AT, sizes, sizeof(sizes)) || sizes[1] == 0 || sizes[0] < sizes[1])
+    if (!file_read_at(own, SIZES_AT, sizes, sizeof(sizes)) || sizes[1] == 0 || sizes[0] < sizes[1] ||
+        !segment_parse(name, sizes[0], &c.timeline, &c.number))
         return false;
     source.segment_size = c.segment_size = sizes[0];
     source.block_size = sizes[1];
-    c.number = ((uint64_t)high << 32) / c.segment_size + low;
     if (!wal_page_written(own, c.number * c.segment_size, c.segment_size)) /* made ahead, or recycled */
         return false;
     for (uint64_t back = 0; back <= 1 && back < c.number; back++) {

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 int wal_page_look(int fd, uint64_t page, uint64_t offset)
@@ -32,8 +33,18 @@ void wal_name(uint32_t timeline, uint64_t number, uint64_t segment_size, char re
              (uint32_t)(number % per_id));
 }
 
-uint32_t control_timeline(const struct pg_control *control)
+bool wal_is_segment(const char *name)
 {
-    return control->min_recovery_timeline > control->timeline ? control->min_recovery_timeline
-                                                              : control->timeline;
+    return strspn(name, "0123456789ABCDEF") == WAL_NAME_LEN - 1 && name[WAL_NAME_LEN - 1] == '\0';
+}
+
+bool segment_parse(const char *name, uint64_t segment_size, uint32_t *ret_timeline, uint64_t *ret_number)
+{
+    uint32_t high, low;
+
+    if (segment_size == 0 || strspn(name, "0123456789ABCDEF") != WAL_NAME_LEN - 1 ||
+        sscanf(name, "%8" SCNx32 "%8" SCNx32 "%8" SCNx32, ret_timeline, &high, &low) != 3)
+        return false;
+    *ret_number = ((uint64_t)high << 32) / segment_size + low;
+    return true;
 }

@@ -6,13 +6,14 @@
 enum { WAL_NAME_LEN = 25 };
 /* "000000010000000000000003": segment `number` of a timeline. */
 void wal_name(uint32_t timeline, uint64_t number, uint64_t segment_size, char ret[WAL_NAME_LEN]);
+/* Exactly such a name, without a suffix. */
+bool wal_is_segment(const char *name);
+/* The reverse of wal_name(). A suffix is ignored. False if `name` is not that of a segment. */
+bool segment_parse(const char *name, uint64_t segment_size, uint32_t *ret_timeline, uint64_t *ret_number);
 /* In the pool. A page of a segment has the address of its position once it was written: not in a file that was made
  * ahead, nor in one that is used again. 1 written, 0 not, -1 it cannot be read. */
 int wal_page_look(int fd, uint64_t page, uint64_t offset);
 /* The same of the segment `path`; what cannot be read counts as not written. */
 bool wal_page_written(const char *path, uint64_t page, uint64_t segment_size);
-/* The timeline that a crashed primary wrote on. After a promotion its checkpoint names the previous one for a while,
- * but the end-of-recovery record, which precedes every write, has set the minimum recovery point. */
-uint32_t control_timeline(const struct pg_control *control);
 
 #endif

@@ -8,6 +8,7 @@
 
 #include "agent/postgres/background.h"
 #include "agent/postgres/wal/segment.h"
+#include "agent/postgres/wal/wal_format.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -22,15 +23,11 @@
 enum {
     BLOCK_MIN = 1 << 10,
     BLOCK_MAX = 64 << 10,
-    SHORT_HEADER = 24,
-    LONG_HEADER = 40,
     PAGE_CONTINUES = 0x0001,  /* XLP_FIRST_IS_CONTRECORD */
     PAGE_LONG = 0x0002,       /* XLP_LONG_HEADER */
     PAGE_OVERWRITES = 0x0008, /* XLP_FIRST_IS_OVERWRITE_CONTRECORD */
     PAGE_FLAGS = 0x000F,
-    RMGR_XLOG = 0,
     RMGR_INFO_MASK = 0xF0,
-    INFO_SWITCH = 0x40,
     RECORD_LEN_MAX = 1 << 30,
     NEAR_BYTES = 1 << 20,   /* behind the last record, each page is tried so far; then ever fewer */
     UNWRITTEN_SEGMENTS = 2, /* in a row: the rest of pg_wal was made ahead or recycled */
@@ -248,7 +245,7 @@ static uint64_t read_record(struct wal_reader *r, uint64_t lsn, unsigned newest)
     r->link = r->record.link = record.previous;
     r->record.rmgr = record.rmgr;
     r->record.info = record.info & RMGR_INFO_MASK;
-    if (record.rmgr == RMGR_XLOG && (record.info & RMGR_INFO_MASK) == INFO_SWITCH)
+    if (record.rmgr == RM_XLOG && (record.info & RMGR_INFO_MASK) == XLOG_SWITCH)
         return round_up(lsn, r->segment_size);
     return round_up(lsn, 8);
 }
@@ -291,7 +288,7 @@ static uint32_t newest_segment_timeline(struct wal_reader *r)
         char digits[9] = "";
         uint32_t timeline;
 
-        if (strspn(entry->d_name, "0123456789ABCDEF") != WAL_NAME_LEN - 1 || entry->d_name[WAL_NAME_LEN - 1] != '\0')
+        if (!wal_is_segment(entry->d_name))
             continue;
         memcpy(digits, entry->d_name, 8);
         timeline = (uint32_t)strtoul(digits, NULL, 16);
@@ -442,13 +439,12 @@ static uint64_t next_file(struct wal_reader *r, uint64_t lsn)
 
     r->failed = r->failed || list == NULL;
     while (list != NULL && (entry = readdir(list)) != NULL) {
-        uint32_t timeline, high, low;
-        uint64_t start;
+        uint32_t timeline;
+        uint64_t number, start;
 
-        if (strlen(entry->d_name) != WAL_NAME_LEN - 1 ||
-            sscanf(entry->d_name, "%8" SCNx32 "%8" SCNx32 "%8" SCNx32, &timeline, &high, &low) != 3)
+        if (!wal_is_segment(entry->d_name) || !segment_parse(entry->d_name, r->segment_size, &timeline, &number))
             continue;
-        start = ((uint64_t)high << 32) + (uint64_t)low * r->segment_size;
+        start = number * r->segment_size;
         if (timeline <= r->target && start > lsn && (next == 0 || start < next))
             next = start;
     }

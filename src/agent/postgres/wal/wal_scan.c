@@ -2,26 +2,13 @@
 
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
+#include "agent/postgres/wal/wal_format.h"
 
 #include <stdio.h>
 #include <string.h>
 
 /* Per job, so that the operation's deadline and cancellation take effect. */
 enum { STEP_BYTES = 16 << 20 };
-
-/* The same in PostgreSQL 12 to 18: rmgrlist.h, pg_control.h, xact.h, xlog_internal.h. */
-enum {
-    RM_XLOG = 0,
-    XLOG_CHECKPOINT_SHUTDOWN = 0x00,
-    XLOG_SWITCH = 0x40,
-    RM_XACT = 1,
-    XACT_MASK = 0x70,
-    XACT_COMMIT = 0x00,
-    XACT_COMMIT_PREPARED = 0x30,
-    SHORT_HEADER = 24,
-    LONG_HEADER = 40,
-};
-static const uint64_t postgres_epoch_us = UINT64_C(946684800000000);
 
 /* ---- the summary ---- */
 
@@ -50,7 +37,7 @@ static void count_commit(struct commits *commits, const struct wal_record *recor
     if (record->rmgr != RM_XACT || (kind != XACT_COMMIT && kind != XACT_COMMIT_PREPARED))
         return;
     memcpy(&commits->last_us, wal_main_data(record), sizeof(commits->last_us));
-    commits->last_us += postgres_epoch_us;
+    commits->last_us += POSTGRES_EPOCH_US;
     if (commits->count++ == 0) {
         commits->first_us = commits->last_us;
         commits->first_lsn = record->end;

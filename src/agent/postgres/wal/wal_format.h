@@ -1,0 +1,31 @@
+/* Constants of the WAL, the same in PostgreSQL 12 to 18: rmgrlist.h, pg_control.h, xact.h, xlog_internal.h. */
+
+#ifndef PGQUORUM_WAL_FORMAT_H
+#define PGQUORUM_WAL_FORMAT_H
+
+#include <stdint.h>
+
+enum {
+    SHORT_HEADER = 24,
+    LONG_HEADER = 40,
+
+    RM_XLOG = 0,
+    XLOG_CHECKPOINT_SHUTDOWN = 0x00,
+    XLOG_SWITCH = 0x40,
+    XLOG_RESTORE_POINT = 0x70,
+
+    RM_XACT = 1,
+    XACT_MASK = 0x70,
+    XACT_COMMIT = 0x00,
+    XACT_PREPARE = 0x10,
+    XACT_COMMIT_PREPARED = 0x30,
+    XACT_ABORT_PREPARED = 0x40,
+    PREPARED_AT = 16, /* the offset of the time in the record of PREPARE TRANSACTION */
+
+    RM_TABLESPACE = 5,
+    TABLESPACE_CREATE = 0x00,
+};
+
+#define POSTGRES_EPOCH_US UINT64_C(946684800000000)
+
+#endif

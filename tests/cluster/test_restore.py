@@ -98,7 +98,7 @@ def test_a_bad_target_and_a_cancel_change_nothing(make_cluster):
     restore(cluster, "cancel")
     assert assert_everywhere(cluster, [1, 2, 3, 4]) is primary
     assert worker.value("show work_mem") == "7MB"
-    assert "base backup" not in worker.log().split("handing the data directory", 1)[1].replace(SLOT_HINT, "")
+    assert "base backup" not in worker.log().split("procedure restore: leave", 1)[1].replace(SLOT_HINT, "")
     cluster.settle()
     cluster.cli("switchover", "--candidate", worker.name, "--force")
     assert assert_everywhere(cluster, [1, 2, 3, 4]) is worker

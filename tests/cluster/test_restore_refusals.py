@@ -79,7 +79,7 @@ def assert_harmless(cluster, message, *words):
     insert(cluster, before[-1] + 1)
     assert assert_everywhere(cluster, [*before, before[-1] + 1]) is primary
     assert postmasters == [node.postmaster() for node in cluster.nodes]
-    assert not any(beside(node) or "handing the data directory" in node.log() for node in cluster.nodes)
+    assert not any(beside(node) or "procedure restore: leave" in node.log() for node in cluster.nodes)
 
 
 def check_too_little_room(cluster):

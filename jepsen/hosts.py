@@ -240,6 +240,7 @@ class Lab(Cluster):
 
     prefix = namespaces.Network.PREFIX
     node_type = Host
+    operator = None  # takes the documented manual steps
     https = api_login = None  # if the REST API needs them: an SSL context, and `restapi.authentication`
 
     def __init__(self, clocks=False, witness=False, **options):
@@ -297,7 +298,7 @@ class Lab(Cluster):
                 continue
             asked = Counter(re.findall("the data directory cannot be used: .*", host.whole_log()))
             found += [f"{host}, {number} times: {words}" for words, number in asked.items() if number >= 12]
-        return found
+        return found + (self.operator.problems if self.operator else [])
 
     def verdicts(self):
         """Checks of the lab's own at the end of a run: lists of problems, by name."""
@@ -315,6 +316,8 @@ class Lab(Cluster):
             host.start()
 
     def close(self):
+        if self.operator:
+            self.operator.stopping.set()
         for host in self.hosts:
             host.kill_all()
         Cluster.live.remove(self)

@@ -3,7 +3,7 @@
 import database
 from history import Op
 from sessions import Session
-from workloads import Client, Workload
+from workloads import Workload
 
 QUERY = "select system_identifier::text, to_regclass('jepsen_database') is not null from pg_control_system()"
 
@@ -23,8 +23,7 @@ class Database(Workload):
     def start(self, watch, seed):
         for node in self.lab.nodes:
             session = Session(watch, self.lab.nodes, pinned=node, login=self.lab.superuser)
-            self.clients.append(Client(self, session, f"{seed} database {node}", self.interval))
-            self.clients[-1].start()
+            self.start_client(session, f"{seed} database {node}")
 
     def make(self, _rng, _session):
         return Op(None, "identify")

@@ -138,9 +138,6 @@ class InitLab(Lab):
         """A situation that is noted but never observed fails the run."""
         self.observed[situation] += bool(observed)
 
-    def waits(self):
-        return [*super().waits(), *self.operator.problems]
-
     def verdicts(self):
         return {"profile": [f"not tested: 0 {situation}" for situation, count in self.observed.items() if not count]}
 
@@ -151,7 +148,3 @@ class InitLab(Lab):
             hits = f"{sum(map(bool, hidden))} of {len(hidden)} WAL faults hit {sum(hidden)} acknowledged commits"
             remarks.append(f"{hits}; {self.operator.reinits()}")
         return remarks
-
-    def close(self):
-        self.operator.stopping.set()
-        super().close()

@@ -108,9 +108,6 @@ class ProductionLab(Lab):
         query(primary.dsn(user=superuser["username"]), "; ".join([*statements, "commit"]))
         return True
 
-    def waits(self) -> list[str]:
-        return [*super().waits(), *self.operator.problems]
-
     def verdicts(self) -> dict[str, list[str]]:
         return {"profile": [f"{node}: {problem}" for node in self.nodes for problem in self.deviations(node)]}
 
@@ -131,7 +128,3 @@ class ProductionLab(Lab):
         settings = "; ".join(f"{name}={value}" for name, value in self.settings.items())
         steps = "; ".join(self.operator.steps) or "none"
         return [f"settings: {settings}", f"manual steps: {steps}", self.operator.reinits()]
-
-    def close(self) -> None:
-        self.operator.stopping.set()
-        super().close()

@@ -14,7 +14,7 @@ from lab.backends import namespaces
 from lab.processes import Timeout, wait_for
 from production_lab import POOL_ROLE
 from sessions import Session
-from workloads import Client, Workload
+from workloads import Workload
 
 ARCHIVE = os.path.join(namespaces.STORE, "archive")
 
@@ -42,7 +42,7 @@ class Readers(Workload):
     def start(self, watch: Any, seed: int) -> None:
         for node in self.lab.nodes:
             session = Session(watch, self.lab.nodes, pinned=node, limit=max(self.seconds) + 10)
-            self.clients.append(Client(self, session, f"{seed} report {node}", self.interval))
+            self.start_client(session, f"{seed} report {node}")
         super().start(watch, seed)
 
     def stop(self) -> None:
@@ -114,8 +114,7 @@ class Connections(Workload):
 
     def start(self, watch: Any, seed: int) -> None:
         for node in self.pools:
-            self.clients.append(Client(self, Session(watch, self.lab.nodes, pinned=node), seed, self.interval))
-            self.clients[-1].start()
+            self.start_client(Session(watch, self.lab.nodes, pinned=node), seed)
 
     def stop(self) -> None:
         super().stop()

@@ -10,7 +10,7 @@ from lab.backends.vip import CAPABILITIES
 from lab.cluster import merge
 from lab.processes import wait_for
 from lab.sql import query
-from workloads import Client, Workload
+from workloads import Workload
 
 ADDRESS = f"{Lab.prefix}100"
 
@@ -41,8 +41,7 @@ class Holders(Workload):
     name = "vip"
 
     def start(self, watch, seed):
-        self.clients.append(Client(self, None, seed, self.interval))
-        self.clients[0].start()
+        self.start_client(None, seed)
 
     def make(self, _rng, _session):
         return Op(None, "holders")

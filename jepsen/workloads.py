@@ -95,12 +95,13 @@ class Workload:
     def prepare(self):
         """Called when all tables exist and no client runs yet."""
 
+    def start_client(self, session, seed, slower=1):
+        self.clients.append(Client(self, session, seed, self.interval * slower))
+        self.clients[-1].start()
+
     def start(self, watch, seed):
         for number in range(self.sessions):
-            session = Session(watch, self.lab.nodes, limit=self.limit)
-            self.clients.append(Client(self, session, f"{seed} {self.name} {number}", self.interval))
-        for client in self.clients:
-            client.start()
+            self.start_client(Session(watch, self.lab.nodes, limit=self.limit), f"{seed} {self.name} {number}")
 
     def stop(self):
         for client in self.clients:
@@ -179,10 +180,7 @@ class Writers(Workload):
 
     def start(self, watch, seed):
         for number, node in enumerate(self.lab.nodes * self.each):
-            session = Session(watch, self.lab.nodes, pinned=node)
-            self.clients.append(Client(self, session, f"{seed} {number}", self.interval))
-        for client in self.clients:
-            client.start()
+            self.start_client(Session(watch, self.lab.nodes, pinned=node), f"{seed} {number}")
 
     def make(self, _random, _session):
         return Op(None, "add", next(self.numbers))
@@ -385,8 +383,7 @@ class Bank(Workload):
 
     def start(self, watch, seed):
         for number, node in enumerate(self.lab.nodes):
-            session = Session(watch, self.lab.nodes, pinned=node)
-            self.clients.append(Client(self, session, f"{seed} read {number}", self.interval * 5))
+            self.start_client(Session(watch, self.lab.nodes, pinned=node), f"{seed} read {number}", slower=5)
         super().start(watch, seed)
 
     def make(self, rng, session):
@@ -428,9 +425,7 @@ class Configuration(Workload):
 
     def start(self, watch, seed):
         for number in range(self.sessions):
-            self.clients.append(Client(self, None, f"{seed} config {number}", self.interval))
-        for client in self.clients:
-            client.start()
+            self.start_client(None, f"{seed} config {number}")
 
     def make(self, rng, _session):
         number = next(self.numbers)
@@ -534,9 +529,7 @@ class Claims(Workload):
 
     def start(self, watch, seed):
         for number, _ in enumerate(self.lab.nodes):
-            self.clients.append(Client(self, None, f"{seed} claims {number}", self.interval))
-        for client in self.clients:
-            client.start()
+            self.start_client(None, f"{seed} claims {number}")
 
     def make(self, rng, _session):
         return Op(None, "claim", server=rng.choice(self.lab.nodes).name)

@@ -11,12 +11,11 @@ import socket
 import subprocess
 import threading
 
-import psycopg2
-
 from lab.cluster import PASSWORD, ROOT, merge
 from lab.plain_postgres import bin_dir
 from lab.ports import free_ports
 from lab.processes import environment, popen_user, run, wait_for
+from lab.sql import connect, query
 
 PROGRAM = os.environ.get("PGQUORUM_TEST_PGBOUNCER", "/usr/sbin/pgbouncer")
 ADMIN_PASSWORD = "console " + PASSWORD
@@ -79,19 +78,17 @@ class PgBouncer:
         assert "already suspended/paused" in answer or "cannot pause admin db" in answer, answer
         return "already" in answer
 
+    def dsn(self, dbname="postgres"):
+        return f"host=127.0.0.1 port={self.port} user=postgres password='{PASSWORD}' dbname={dbname} connect_timeout=2"
+
     def connect(self, dbname="postgres"):
-        connection = psycopg2.connect(host="127.0.0.1", port=self.port, user="postgres", password=PASSWORD,
-                                      dbname=dbname, connect_timeout=2)
-        connection.autocommit = True
-        return connection
+        return connect(self.dsn(dbname))
 
     def wait_serves(self, node, dbname="postgres"):
         def serves():
             if self.paused():  # a query would wait
                 return False
-            with contextlib.closing(self.connect(dbname)) as connection, connection.cursor() as cursor:
-                cursor.execute("select inet_server_port(), pg_is_in_recovery()")
-                return cursor.fetchone() == (node.pg_port, False)
+            return query(self.dsn(dbname), "select inet_server_port(), pg_is_in_recovery()") == [(node.pg_port, False)]
 
         wait_for(serves, f"{self.directory.name} to lead to {node}")
 

@@ -138,36 +138,6 @@ def site():
     made.close()
 
 
-def test_targets_just_before_drop_table_and_drop_database(site):
-    primary = site.begin(before=["CREATE DATABASE other"])
-    before_table = primary.insert(1, 2)
-    primary.sql("DROP TABLE t", "CREATE TABLE t (n int)")
-    before_database = primary.insert(3)
-    primary.sql("DROP DATABASE other")
-    primary.archive()
-
-    copy = Copy(site, "copy").pause_at(time_us=before_table)
-    assert copy.rows() == [1, 2]
-    assert before_table - 5e6 < copy.planned["commit_us"] <= before_table
-    assert copy.inspect("SELECT current_setting('listen_addresses') || current_setting('archive_mode')") == ["off"]
-    assert "CREATE TABLE" in run([f"{bin_dir()}/pg_dump", "-h", copy.home, "-U", "postgres", "postgres"]).stdout
-
-    assert "restore_command" not in Path(copy.data, "postgresql.auto.conf").read_text()
-
-    witness = Path(copy.data, "not-restored-again")
-    witness.touch()
-    kill(copy.pids)
-    copy.do("replay")
-    assert copy.rows() == [1, 2] and witness.exists()
-
-    assert copy.pause_at(time_us=before_database).rows() == [3]
-    assert not witness.exists()
-    copy.do("promote", timeline=4, replaces=1, sql="CREATE ROLE added")
-    copy.serve()
-    assert copy.sql("SELECT 1", dbname="other") == [1]
-    assert copy.sql("SELECT timeline_id FROM pg_control_checkpoint(), pg_roles WHERE rolname = 'added'") == [4]
-
-
 def test_replay_fetches_no_segment_after_the_target(site):
     primary = site.begin()
     target, last = primary.insert(1), primary.archive()
@@ -178,6 +148,10 @@ def test_replay_fetches_no_segment_after_the_target(site):
     copy = Copy(site, "copy").pause_at(time_us=target)
     assert copy.rows() == [1]
     assert max(re.findall(r'restored log file "(\w{24})"', Path(copy.home, "postgresql.log").read_text())) == last
+    Path(copy.data, "not-restored-again").touch()
+    kill(copy.pids)
+    copy.do("replay")
+    assert copy.rows() == [1] and Path(copy.data, "not-restored-again").exists()
     copy.do("promote", timeline=2, replaces=1)
     assert copy.serve().sql("SELECT n FROM t") == [1]
 

@@ -9,29 +9,14 @@ import pytest
 
 from lab.cluster import PASSWORD
 from lab.features.backups import databases
-from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.major_upgrade import (HeldPrograms, amcheck, assert_rows, assert_version, contents, fill, keeper_of,
-                                        major_on_disk, major_running, old_cluster, record, refused, to,
-                                        upgrade, upgrade_in_background)
+from lab.features.findings import seen_everywhere
+from lab.features.major_upgrade import (HeldPrograms, amcheck, assert_version, contents, fill, keeper_of, major_on_disk,
+                                        major_running, old_cluster, record, refused, to, upgrade, upgrade_in_background)
 from lab.features.pgbouncers import PgBouncer, running, wait_routed
+from lab.features.procedures import base_backups
 from lab.features.slot_consumer import Consumer
 from lab.postgres_versions import programs_of
 from lab.processes import wait_for
-
-
-def switch_to(cluster, node, nodes=None):
-    wait_for(lambda: cluster.cli("switchover", "--candidate", node.name, "--force", check=False).returncode == 0 or
-             node.status("/primary") == 200, f"a switchover to {node}")
-    assert cluster.wait_healthy(nodes) is node
-
-
-def fail_over(cluster, nodes):
-    """Loses the primary's host, and brings it back. Returns the new primary."""
-    former = cluster.wait_primary()
-    former.kill_all()
-    cluster.wait_primary(other_than=former)
-    former.start()
-    return cluster.wait_healthy(nodes, 180)
 
 
 def slot(node):
@@ -49,74 +34,34 @@ def declare_slot(cluster):
     return slot(cluster.settle())["generation"]
 
 
-def base_backups(node):
-    return node.whole_log().count("trying to bootstrap from")
-
-
-@pytest.mark.parametrize("old, new", [(15, 17), (17, 18), (13, 18)])
-def test_upgrade_under_a_writer(make_cluster, old, new):
+@pytest.mark.parametrize("old, new", [(17, 18), (13, 18)])
+def test_a_logical_slot_and_other_versions(make_cluster, old, new):
     cluster = old_cluster(make_cluster, old)
     expected, generation = fill(cluster), declare_slot(cluster)
-    switch_to(cluster, cluster.standbys()[0])  # the old version is past timeline 1
-    primary = cluster.settle()
-    primary.sql("insert into scratch values (0)")
-    primary.sql("alter system set work_mem = '7MB'")
-    copies, epoch = [base_backups(node) for node in cluster.nodes], primary.epoch()
+    primary = cluster.switchover()  # the old version is past timeline 1
+    copies = base_backups(cluster)
 
     with cluster.writers(each=False, limit=120) as writers:
         consumer = Consumer(cluster.multi_dsn(), "cdc", writers.table)
         consumer.start()
         try:
             consumer.wait_for([writers.wait_writes().id])
-            said = upgrade(cluster, *to(new), "--yes").stdout
+            upgrade(cluster, *to(new), "--yes")
             writers.wait_writes()
             writers.pause()
             if old >= 17:
                 consumer.wait_for([op.id for op in writers.ok()])
         finally:
             consumer.stop()
-        print(said, f"writes paused for {writers.history.longest_pause():.2f} s")
         keeper = keeper_of(cluster)
-        standby, = (node for node in cluster.nodes if node not in (primary, keeper))
-        assert_rows([primary, standby], writers)
-        assert contents(standby) == expected
-        assert assert_version(cluster, new, [primary, standby]) is primary
-        assert (primary.epoch(), primary.timeline(), primary.value("show work_mem")) == (epoch, 1, "7MB")
-        assert primary.value("select count(*) from scratch") > 0
-        assert (slot(primary)["generation"] == generation) == (old >= 17)
-        assert (keeper.postmaster(), major_on_disk(keeper), keeper.status("/replica")) == (None, old, 503)
-        seen_everywhere(primary, "upgrade_unfinished", "risk", keeper, f"keeps version {old}")
-        assert cluster.cli("reinit", keeper.name, "--force", check=False).returncode != 0
-        assert cluster.cli("failover", "--candidate", keeper.name, "--force", check=False).returncode != 0
-
-        writers.resume()
-        switch_to(cluster, standby, [primary, standby])
-        amcheck(standby, new)
-        assert "from its own files" in upgrade(cluster, "finish", "--yes").stdout
+        assert assert_version(cluster, new, [node for node in cluster.nodes if node is not keeper]) is primary
+        assert (primary.timeline(), slot(primary)["generation"] == generation) == (1, old >= 17)
+        upgrade(cluster, "finish", "--yes")
         assert_version(cluster, new)
-        assert contents(keeper) == expected
-        gone_everywhere(standby, "upgrade_unfinished")
-        cluster.settle()
-        switch_to(cluster, keeper)
-        amcheck(keeper, new)
-        writers.wait_writes()
         cluster.verify(writers)
-    assert [base_backups(node) for node in cluster.nodes] == copies
-    assert [line[0] for line in keeper.rest("/history")[1]] == [1, 2]
-
-
-def test_check_and_a_declined_question_change_nothing(make_cluster):
-    cluster = old_cluster(make_cluster, 15)
-    postmasters = [node.postmaster() for node in cluster.nodes]
-    assert "n3 keeps PostgreSQL 15" in upgrade(cluster, *to(17), "--check").stdout
-    assert "not confirmed" in refused(cluster, *to(17), input="n\n")
-    assert "refused" in refused(cluster, "--to", "98", "--yes")
-    assert "no upgrade is in progress" in refused(cluster, "rollback", "--yes")
-    assert "--keeper must name" in refused(cluster, *to(17), "--keeper", cluster.primary().name)
-    cluster.cli("pause", "--wait")
-    assert "maintenance mode" in refused(cluster, *to(17), "--yes")
-    assert_version(cluster, 15)
-    assert [node.postmaster() for node in cluster.nodes] == postmasters
+    assert [contents(node) for node in cluster.nodes] == [expected] * 3 and base_backups(cluster) == copies
+    amcheck(cluster.switchover(keeper), new)
+    assert [line[0] for line in keeper.rest("/history")[1]] == [1]
 
 
 def test_refusals_of_the_procedure(make_cluster):
@@ -128,6 +73,12 @@ def test_refusals_of_the_procedure(make_cluster):
 
     for words in (["--to=x"], ["--to=17", "--max-pause=0"], ["--to=17", "--bin-dir=bin"], ["finish", "--to=17"]):
         assert upgrade(cluster, *words, check=False).returncode == 2
+    assert "refused" in refused(cluster, "--to", "98", "--yes")
+    assert "no upgrade is in progress" in refused(cluster, "rollback", "--yes")
+    assert "--keeper must name" in refused(cluster, *to(17), "--keeper", primary.name)
+    cluster.cli("pause", "--wait")
+    assert "maintenance mode" in refused(cluster, *to(17), "--yes")
+    cluster.cli("resume", "--wait")
     assert "max_pause" in refused(cluster, *to(17), "--max-pause=100000")
     change("--set", "synchronous_mode=off", "--pg", "synchronous_standby_names=n3")
     wait_for(lambda: primary.value("show synchronous_standby_names") == "n3", "the setting")
@@ -159,35 +110,6 @@ def test_refusals_of_the_procedure(make_cluster):
     keeper.kill_all()
     assert "does not answer" in refused(cluster, "rollback", "--yes")
     assert major_running(cluster.wait_primary()) == 17
-
-
-def test_rollback_after_a_failover(make_cluster):
-    cluster = old_cluster(make_cluster, 15)
-    expected, system_id = fill(cluster), cluster.primary().system_id()
-    with cluster.writers(each=False) as writers:
-        writers.wait_writes()
-    upgrade(cluster, *to(17), "--yes")
-    keeper = keeper_of(cluster)
-    cluster.primary().sql("create table discarded ()")
-    fail_over(cluster, [node for node in cluster.nodes if node is not keeper])
-    keeper.kill_all()
-    keeper.start()
-    wait_for(lambda: "keeps PostgreSQL 15" in keeper.log(), "the keeper's agent")
-
-    assert "DISCARDS all that was committed on PostgreSQL 17, since 2" in refused(cluster, "rollback", input="n\n")
-    assert major_running(cluster.primary()) == 17
-    upgrade(cluster, "rollback", input="y\n")
-    assert assert_version(cluster, 15) is keeper
-    assert keeper.system_id() == system_id and keeper.value("select to_regclass('discarded')") is None
-    assert_rows(cluster.nodes, writers)
-    assert [contents(node) for node in cluster.nodes] == [expected] * 3
-
-    cluster.settle()
-    wait_for(lambda: record(cluster)["state"] == "canceled", "the end of the rollback")
-    assert "was rolled back; empty it" in upgrade(cluster, *to(17), "--no-keeper", "--new-archive", "--yes").stdout
-    wait_for(lambda: record(cluster)["state"] == "succeeded", "the third member to catch up")
-    assert_version(cluster, 17)
-    assert_rows(cluster.nodes, writers)
 
 
 def test_rollback_leaves_subscriptions_off(make_cluster):
@@ -266,7 +188,7 @@ def test_recover_goes_on_with_the_new_version(make_cluster):
     """The member that was down has the higher timeline, and does not know of the upgrade."""
     cluster = old_cluster(make_cluster, 15, size=5)
     down, primary, survivor, *_ = cluster.nodes
-    switch_to(cluster, primary)
+    cluster.switchover(primary)
     down.stop()
     upgrade(cluster, *to(17), "--yes")
     keeper, lost = keeper_of(cluster), [primary, cluster.nodes[3]]

@@ -7,9 +7,10 @@ import time
 import pytest
 
 from lab.features.findings import seen_everywhere
-from lab.features.major_upgrade import (HeldPrograms, assert_rows, assert_version, contents, fill, keeper_of,
+from lab.features.major_upgrade import (HeldPrograms, assert_version, contents, fill, keeper_of,
                                         major_on_disk, major_running, old_cluster, record, refused, to, upgrade,
                                         upgrade_in_background)
+from lab.features.procedures import assert_rows
 from lab.processes import PATIENCE, wait_for
 
 

@@ -8,121 +8,14 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import psycopg2
 import pytest
 
 from lab.cluster import PASSWORD
-from lab.features.backups import backed_up_cluster, backup, backup_json, databases
-from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.backups import backed_up_cluster, backup, databases
 from lab.features.pgbouncers import PgBouncer, running, wait_routed
-from lab.features.restore import (assert_everywhere, beside, insert, prepare, record, refused, restore,
-                                  rows, wait_record, with_an_accident)
+from lab.features.restore import (assert_everywhere, insert, prepare, record, refused, restore, rows, wait_record,
+                                  with_an_accident)
 from lab.processes import wait_for
-
-SLOT_HINT = "streams or takes a base backup"
-
-
-def test_a_dropped_table_comes_back_after_two_failovers(make_cluster):
-    cluster = backed_up_cluster(make_cluster)
-    for number in (1, 2):
-        insert(cluster, number)
-        cluster.wait_caught_up()
-        former = cluster.primary()
-        former.kill_all()
-        cluster.wait_primary(other_than=former)
-        former.start()
-        cluster.settle()
-    cluster.cli("edit-config", "--force", "--set", "slots.consumer.type=physical")
-    keeper = cluster.primary()
-    generation = wait_for(lambda: keeper.rest("/slots")[1]["slots"]["consumer"]["generation"], "the slot")
-    cluster.new_table()
-    cluster.tables -= 1  # so the writers' table exists before and after the switch
-    target = insert(cluster, 3)
-    insert(cluster, 4)
-    keeper.sql("drop table t")
-
-    with cluster.writers(each=False) as writers:
-        said = restore(cluster, "--to", target, "--force").stdout
-        assert "1 instead of 2 standbys" in said
-        worker = cluster.node(record(cluster)["arguments"]["worker"])
-        assert restore(cluster, "psql", "--", "-Atc", "select sum(n) from t", node=worker).stdout == "6\n"
-        assert "\n1\n2\n3\n\\.\n" in restore(cluster, "dump", "--table", "t", node=worker).stdout
-        assert f"on the host of {worker.name}" in refused(cluster, "psql", node=keeper)
-        assert "DISCARDS all that was committed after" in refused(cluster, "switch", input="n\n")
-        assert cluster.primary() is keeper
-        writers.wait_writes()
-        writers.history.clear()
-        writers.wait_writes()
-        restore(cluster, "switch", input="y\n")
-        writers.wait_writes()
-    print(f"writes paused for {writers.history.longest_pause():.2f} s")  # tests/bench/backup holds it to its limit
-
-    assert assert_everywhere(cluster, [1, 2, 3], but=keeper) is worker
-    assert keeper.postmaster() is None and keeper.status("/replica") == 503
-    wait_for(lambda: worker.rest("/slots")[1]["slots"]["consumer"]["generation"] > generation, "a new generation")
-    seen_everywhere(worker, "restore_unfinished", "risk", keeper, "former data")
-    assert "restore finish" in cluster.cli("list").stdout
-    assert cluster.cli("reinit", keeper.name, "--force", check=False).returncode != 0
-    assert cluster.cli("failover", "--candidate", keeper.name, "--force", check=False).returncode != 0
-    insert(cluster, 5)
-
-    restore(cluster, "finish", "--force")
-    assert_everywhere(cluster, [1, 2, 3, 5])
-    gone_everywhere(worker, "restore_unfinished")
-    cluster.settle()
-    cluster.cli("switchover", "--candidate", keeper.name, "--force")
-    assert assert_everywhere(cluster, [1, 2, 3, 5]) is keeper
-
-
-def test_a_bad_target_and_a_cancel_change_nothing(make_cluster):
-    cluster, target = with_an_accident(make_cluster)
-    primary, postmasters = cluster.primary(), [node.postmaster() for node in cluster.nodes]
-    assert "Failed: the plan" in refused(cluster, "--to", "2001-01-01 10:00+00", "--force")
-    assert "Failed: the plan" in refused(cluster, "--to", "FF/0", "--force")
-    assert "no restore point 'nowhere'" in refused(cluster, "--to-point", "nowhere", "--force")
-    assert "in the future" in refused(cluster, "--to", "2100-01-01 10:00", "--force")
-    assert "is the primary" in refused(cluster, "--to", target, "--member", primary.name, "--force")
-    assert "not confirmed" in refused(cluster, "--to", target, input="n\n")
-    assert "no restore" in refused(cluster, "switch", "--force")
-    assert postmasters == [node.postmaster() for node in cluster.nodes]
-
-    for node in cluster.nodes:
-        node.sql("alter system set work_mem = '7MB'")
-    worker = prepare(cluster, target)
-    assert "another restore" in refused(cluster, "--to", target, "--force")
-    assert "has not switched" in refused(cluster, "undo", "--force")
-    assert worker.status("/replica") == 503
-    assert cluster.cli("reinit", worker.name, "--force", check=False).returncode != 0
-    backup(cluster, "now")
-    insert(cluster, 4)
-    restore(cluster, "cancel")
-    assert assert_everywhere(cluster, [1, 2, 3, 4]) is primary
-    assert worker.value("show work_mem") == "7MB"
-    assert "base backup" not in worker.log().split("procedure restore: leave", 1)[1].replace(SLOT_HINT, "")
-    cluster.settle()
-    cluster.cli("switchover", "--candidate", worker.name, "--force")
-    assert assert_everywhere(cluster, [1, 2, 3, 4]) is worker
-
-
-def test_undo_and_a_later_restore_of_either_history(make_cluster):
-    cluster, target = with_an_accident(make_cluster)
-    keeper = cluster.primary()
-    timeline = keeper.timeline()
-    worker = prepare(cluster, target)
-    insert(cluster, 4)
-    restore(cluster, "switch", "--force")
-    in_trial = insert(cluster, 5)
-    assert_everywhere(cluster, [1, 2, 5], but=keeper)
-    assert "DISCARDS all that was committed since" in restore(cluster, "undo", input="y\n").stdout
-    insert(cluster, 6)
-    assert assert_everywhere(cluster, [1, 2, 3, 4, 6]) is keeper
-    assert keeper.timeline() == worker.timeline() == timeline + 2
-
-    cluster.settle()
-    said = refused(cluster, "--to", in_trial, "--force")  # nothing shows that the archive has all of that branch
-    prepare(cluster, said.split("the last reachable time is ")[1].splitlines()[0], "--switch")
-    restore(cluster, "finish", "--force")
-    assert_everywhere(cluster, [1, 2, 5])
 
 
 def test_a_member_that_was_down_throughout_serves_no_discarded_rows(make_cluster):
@@ -255,28 +148,6 @@ def test_the_primary_and_the_keeper_are_lost(make_cluster):
     assert assert_everywhere(cluster, [1, 2, 3, 4]) is keeper
 
 
-@pytest.mark.parametrize("shape", [{"size": 1}, {"size": 2, "witness": True}], ids=["single", "witness"])
-def test_a_small_cluster_restores_into_a_new_directory(make_cluster, shape):
-    cluster, target = with_an_accident(make_cluster, **shape)
-    primary = cluster.primary()
-    assert prepare(cluster, target) is primary
-    assert restore(cluster, "psql", "--", "-Atc", "select sum(n) from t", node=primary).stdout == "3\n"
-    restore(cluster, "cancel")
-    assert not beside(primary)
-
-    prepare(cluster, target, "--switch")
-    insert(cluster, 4)
-    assert_everywhere(cluster, [1, 2, 4])
-    restore(cluster, "undo", "--force")
-    assert_everywhere(cluster, [1, 2, 3])
-    assert not beside(primary)
-
-    prepare(cluster, target, "--switch")
-    restore(cluster, "finish", "--force")
-    assert_everywhere(cluster, [1, 2])
-    assert not beside(primary)
-
-
 def test_the_only_host_with_the_restored_data_never_returns(make_cluster):
     cluster, target = with_an_accident(make_cluster, size=2, witness=True)
     lost = prepare(cluster, target)
@@ -318,35 +189,6 @@ def test_all_data_directories_are_lost(make_cluster):
     prepare(cluster, "latest", "--switch")
     restore(cluster, "finish", "--force")
     assert_everywhere(cluster, [1, 2, 3])
-
-
-def test_rotated_roles_are_current_and_a_backup_follows(make_cluster):
-    cluster = backed_up_cluster(make_cluster)
-    cluster.cli("edit-config", "--force", "--set", "backup.incremental_every=1d")
-    keeper = cluster.primary()
-
-    def rotate():
-        """Returns the superuser that it has retired."""
-        former = keeper.superuser()
-        cluster.cli("rotate", "--force", "--now", limit=300)
-        return former
-
-    def assert_locked(role):
-        with pytest.raises(psycopg2.OperationalError, match="password authentication failed"):
-            cluster.primary().connect(user=role["username"], password=role["password"])
-
-    insert(cluster, 1)
-    keeper.sql("select pg_create_restore_point('then')")
-    insert(cluster, 2)
-    retired = rotate()
-    restore(cluster, "--to-point", "then", "--force", "--switch")
-    timeline = assert_everywhere(cluster, [1], but=keeper).timeline()
-    assert_locked(retired)
-    wait_for(lambda: backup_json(cluster, "list")["backups"][-1]["timeline"] == timeline, "a new backup")
-    retired = rotate()
-    restore(cluster, "undo", "--force")
-    assert_everywhere(cluster, [1, 2])
-    assert_locked(retired)
 
 
 def test_recover_refuses_a_node_that_has_missed_the_switch(make_cluster):

@@ -1,181 +1,26 @@
 """`pgquorum rotate` and the reissue of certificates, on clusters that `init` and `join` have made."""
 
-import base64
-import contextlib
-import http.client
 import os
 import signal
-import socket
 import ssl
 from pathlib import Path
 
 import psycopg2
 import pytest
 
-from lab.checkers import OK
 from lab.features.findings import in_api
-from lab.features.procedures import ended, procedures, terminal
+from lab.features.procedures import application, ended, procedures, terminal, undisturbed
 from lab.features.releases import install
+from lab.features.rotation import login_refused, presented, restart_all, secrets_of
 from lab.host import Host, init_cluster, token
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
-from lab.writer import Writers
 
 ROTATE = ("rotate", "--force")
 
 
-def with_witness(make_cluster):
-    cluster = make_cluster(size=0)
-    first, second, witness = (Host(cluster, name) for name in ("n1", "n2", "w"))
-    second.join(first.complete("init", "--address", "127.0.0.1", "--ignore-callers")["token"])
-    witness.join(token(first, "create", "--witness")["token"])
-    cluster.wait_healthy([first, second])
-    return cluster
-
-
-@contextlib.contextmanager
-def undisturbed_writer(primary, **options):
-    """No statement fails, and the primary stays."""
-    primary.sql("drop table if exists writes; drop role if exists app; create role app login password 'app';"
-                "create table writes (id bigint primary key, client text); grant all on writes to app")
-    before = primary.epoch(), primary.postmaster()
-    with Writers([primary.dsn(user="app", password="app", **options)], "writes", limit=60) as writers:
-        wait_for(lambda: len(writers.history) > 1, "a first commit")
-        yield
-    assert [str(op) for op in writers.history if op.outcome != OK] == []
-    assert (primary.epoch(), primary.postmaster()) == before
-
-
-def api_connection(node, authority):
-    context = ssl.create_default_context(cafile=authority)
-    return http.client.HTTPSConnection(node.address, node.rest_port, context=context)
-
-
-def try_password(connection, password):
-    """The status of a change that has no effect: 404 with the right password."""
-    login = base64.b64encode(f"admin:{password}".encode()).decode()
-    connection.request("DELETE", "/procedures/0", headers={"Authorization": f"Basic {login}"})
-    response = connection.getresponse()
-    response.read()
-    return response.status
-
-
-def presented(node, port, authority, name="127.0.0.1"):
-    """The certificate of the API or of PostgreSQL; None unless the authority has issued it for the name."""
-    with socket.create_connection((node.address, port)) as plain:
-        if port == node.pg_port:
-            plain.sendall(b"\0\0\0\x08\x04\xd2\x16\x2f")  # SSLRequest
-            plain.recv(1)
-        try:
-            with ssl.create_default_context(cafile=authority).wrap_socket(plain, server_hostname=name) as secure:
-                return secure.getpeercert()
-        except ssl.SSLCertVerificationError:
-            return None
-
-
-def verified_by(nodes, authority):
-    ports = [(node, port) for node in nodes for port in (node.rest_port, node.pg_port)
-             if node.verb != "witness" or port == node.rest_port]
-    return {presented(node, port, authority) is not None for node, port in ports}
-
-
-def secrets_of(settings):
-    roles = settings.get("postgresql", {}).get("authentication", {})
-    return [settings["raft"]["password"], settings["restapi"]["authentication"]["password"],
-            *(role["password"] for role in roles.values())]
-
-
-def login_refused(node, role, **more):
-    with pytest.raises(psycopg2.OperationalError, match="password authentication failed"):
-        psycopg2.connect(node.dsn(user=role["username"], password=role["password"], **more))
-
-
 def findings(node):
     return {code for code, _, _ in in_api(node)}
-
-
-def restart_all(cluster):
-    for node in cluster.nodes:
-        node.kill_all()
-    for node in cluster.nodes:
-        node.start()
-
-
-def test_a_removed_host_can_do_nothing_afterwards(make_cluster):
-    cluster = init_cluster(make_cluster)
-    primary = cluster.wait_primary()
-    standby, gone = cluster.standbys()
-    old, files = gone.file(), [Path(node.config_path).read_text() for node in (primary, standby)]
-    old_authority, roles = old["restapi"]["cafile"], old["postgresql"]["authentication"]
-    earlier = token(primary, "create")["token"]
-    assert "pgquorum rotate" in cluster.cli("remove", gone.name, "--force", node=primary).stderr
-    cluster.nodes.remove(gone)
-    try:
-        wait_for(lambda: "secrets_not_rotated" in findings(primary), "the finding")
-        sessions = [node.connect() for node in (primary, standby)]
-        kept_alive = api_connection(primary, old_authority)
-        assert try_password(kept_alive, old["restapi"]["authentication"]["password"]) == 404
-        with undisturbed_writer(primary):
-            said = cluster.cli(*ROTATE, node=standby).stdout
-            assert try_password(kept_alive, old["restapi"]["authentication"]["password"]) == 401
-            assert "Rotated: raft\nRotated: api\nRotated: database\nNot rotated: the password of postgres" in said
-            bundle = primary.settings()["restapi"]["cafile"]
-            both = Path(cluster.directory, "both.crt")
-            both.write_text(Path(bundle).read_text())
-            assert "rotate --finish" in said and verified_by(cluster.nodes, old_authority) == {True}
-            assert "secrets_not_rotated" in findings(primary)
-            cluster.cli(*ROTATE, "--finish", node=primary)
-        assert verified_by(cluster.nodes, both) == verified_by(cluster.nodes, bundle) == {True}
-        assert verified_by(cluster.nodes, old_authority) == {False}
-        wait_for(lambda: "secrets_not_rotated" not in findings(standby), "the finding to end")
-
-        new = primary.settings()
-        assert secrets_of(new) == secrets_of(standby.settings()) and not set(secrets_of(new)) & set(secrets_of(old))
-        assert try_password(kept_alive, new["restapi"]["authentication"]["password"]) == 404
-        assert primary.sql("select usename, application_name from pg_stat_replication") == [
-            ("replicator_alt", standby.name)]
-        for node, session in zip(cluster.nodes, sessions):
-            login_refused(node, roles["superuser"])
-            login_refused(node, roles["replication"], replication="true")
-            with pytest.raises(psycopg2.Error):
-                session.cursor().execute("select 1")
-            stored = Path(node.raft, "log").read_bytes().decode("latin-1") + node.whole_log()
-            assert not [secret for secret in (*secrets_of(new), "PRIVATE KEY", "SCRAM-SHA") if secret in stored]
-        assert [Path(node.config_path).read_text() for node in (primary, standby)] == files
-        wait_for(lambda: "does not know the shared secret" in primary.log() + standby.log(),
-                 "the Raft port to refuse the removed host")
-    finally:
-        gone.kill_all()
-
-    late = Host(cluster, "n4")
-    assert "revoked" in late.setup("join", earlier)["error"]
-    late.join(token(standby, "create")["token"])
-    assert secrets_of(late.file()) == secrets_of(new) and "accepted_password" not in str(late.file())
-    cluster.settle()
-    cluster.cli(*ROTATE, "--now", node=late)
-    assert primary.sql("select distinct usename from pg_stat_replication") == [("replicator",)]
-    login_refused(primary, new["postgresql"]["authentication"]["superuser"])
-    assert verified_by(cluster.nodes, both) == {False}
-    restart_all(cluster)
-    cluster.settle()
-
-
-def test_with_a_witness(make_cluster):
-    cluster = with_witness(make_cluster)
-    first, second, witness = cluster.nodes
-    old = witness.file()
-    assert "on a database host" in cluster.cli(*ROTATE, node=witness, check=False).stderr
-    with undisturbed_writer(first):
-        cluster.cli(*ROTATE, "--now", node=second)
-    new = first.settings()
-    assert verified_by(cluster.nodes, new["restapi"]["cafile"]) == {True}
-    assert verified_by(cluster.nodes, old["restapi"]["cafile"]) == {False}
-    to_witness = api_connection(witness, new["restapi"]["cafile"])
-    assert [try_password(to_witness, settings["restapi"]["authentication"]["password"])
-            for settings in (old, new)] == [401, 404]
-    held = "".join(path.read_text() for path in Path(witness.raft, "secrets").iterdir())
-    key = Path(first.raft, "secrets", "postgresql-ca.key").read_text().splitlines()[1]
-    assert [secret in held for secret in (*secrets_of(new), key)] == [True, True, False, False, False]
 
 
 @pytest.mark.test_build
@@ -242,7 +87,7 @@ def test_cluster_of_0_2_0_gets_roles_of_its_own(make_cluster):
             assert "0.3.0" in cluster.cli(*ROTATE, node=second, check=False).stderr
     primary = cluster.wait_primary()
     session = primary.connect()
-    with undisturbed_writer(primary):
+    with application(cluster) as writers, undisturbed(primary, writers):
         assert "Not rotated: the password of postgres" in cluster.cli(*ROTATE, "--now").stdout
     session.cursor().execute("select 1")
     psycopg2.connect(primary.dsn(user="postgres", password=postgres["password"])).close()
@@ -261,7 +106,7 @@ def test_cluster_of_0_2_0_gets_roles_of_its_own(make_cluster):
 
 
 def test_files_of_another_tool(make_cluster):
-    cluster = with_witness(make_cluster)
+    cluster = init_cluster(make_cluster, size=2, witness=True)
     first, second, witness = cluster.nodes
     secret = Path(second.directory, "raft-secret")
     secret.write_text(second.file()["raft"]["password"])
@@ -303,7 +148,7 @@ def shorten(node, name, issuer):
 
 
 def test_certificates_are_reissued(make_cluster):
-    cluster = with_witness(make_cluster)
+    cluster = init_cluster(make_cluster, size=2, witness=True)
     first, second, witness = cluster.nodes
     authority = first.file()["restapi"]["cafile"]
     assert not any(Path(node.raft, "secrets").exists() for node in cluster.nodes)

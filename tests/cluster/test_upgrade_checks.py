@@ -263,17 +263,6 @@ exec {programs_of(17)}/pg_upgrade "$@"
     member.start()
 
 
-def test_statistics_and_extensions_afterwards(make_member):
-    member = make_member(17, 17, settings=["autovacuum=off"])
-    member.sql("create extension hstore version '1.4'", "create table p (n int) partition by range (n)",
-               "create table c partition of p default", "insert into p select generate_series(1, 99)")
-    said = [line["text"] for line in member.job("analyze")["lines"]]
-    assert said[0] == "the statistics are rebuilt" and said[1].endswith("postgres, run: ALTER EXTENSION hstore UPDATE;")
-    with member.connect().cursor() as cursor:
-        cursor.execute("select tablename from pg_stats where schemaname = 'public' order by 1")
-        assert cursor.fetchall() == [("c",), ("p",)]
-
-
 def test_bootstrap_superuser_without_a_login(make_member):
     member = make_member(15, 17)
     member.sql("create role agent superuser login", "alter role postgres nologin")

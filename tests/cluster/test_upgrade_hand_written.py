@@ -7,7 +7,8 @@ import pytest
 
 from lab.features.certificates import Authority
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.major_upgrade import assert_rows, assert_version, contents, fill, keeper_of, record, to, upgrade
+from lab.features.major_upgrade import assert_version, contents, fill, keeper_of, record, to, upgrade
+from lab.features.procedures import assert_rows
 from lab.postgres_versions import programs_of
 from lab.processes import run, wait_for
 

@@ -45,6 +45,17 @@ def archive(cluster):
     name = primary.value("SELECT pg_walfile_name(pg_switch_wal())")
     done = "SELECT last_archived_wal >= %s FROM pg_stat_archiver"
     wait_for(lambda: primary.value(done, name), f"{name} in the archive")
+    return name
+
+
+def proof_copies(cluster):
+    return [path for node in cluster.nodes if (path := Path(f"{node.data}.pgquorum-proof")).exists()]
+
+
+def failed_proof(cluster):
+    result = backup(cluster, "verify", check=False)
+    assert result.returncode == 1 and not proof_copies(cluster), result
+    return result.stdout + result.stderr
 
 
 def rows(node):

@@ -174,18 +174,6 @@ def contents(node):
     return wait_for(lambda: {name: node.sql(query) for name, query in CONTENTS.items()}, f"an answer of {node}")
 
 
-def assert_rows(nodes, writers):
-    """Each of the nodes gets every acknowledged row. The standbys are read first: a read on the primary can send page
-    images, which would hide damage."""
-    assert writers.ok(), "nothing was written, so nothing was tested"
-    acknowledged = {op.id for op in writers.ok()}
-    for node in sorted(nodes, key=lambda node: node.status("/primary") == 200):
-        def missing():
-            return acknowledged - set(node.value(f"select array_agg(id) from {writers.table}") or [])
-
-        wait_for(lambda: not missing(), f"every acknowledged row on {node}")
-
-
 def assert_version(cluster, major, nodes=None):
     """All these members run that version, and have left nothing of the other one. Returns the primary."""
     nodes = nodes or databases(cluster)

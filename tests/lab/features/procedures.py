@@ -1,12 +1,69 @@
-"""Procedures and restarts of an agent."""
+"""Procedures, the writer that their scenarios run under, and restarts of an agent."""
 
 import contextlib
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from lab.features.configuration import cli, edit
+from lab.checkers import unacknowledged
+from lab.features.configuration import cli, configure, edit
 from lab.processes import environment, popen_user, wait_for
+from lab.writer import Writers
+
+
+@contextlib.contextmanager
+def step(name):
+    """A part of a scenario. tests/mutants/run reads the note."""
+    try:
+        yield
+    except BaseException as error:
+        error.add_note(f"in the step: {name}")
+        raise
+
+
+def application(cluster):
+    """A writer with a role of its own, which no rotation changes. The lease becomes long enough for a busy machine."""
+    configure(cluster, "-s", "ttl=10")
+    table = cluster.new_table()
+    cluster.wait_primary().sql(f"create role app login password 'app'; grant all on {table} to app")
+    return Writers([cluster.multi_dsn(user="app", password="app")], table, interval=0.1, limit=120)
+
+
+def ids(node, writers, where="true"):
+    return set(node.value(f"select array_agg(id) from {writers.table} where {where}") or [])
+
+
+def assert_rows(nodes, writers, discarded=frozenset()):
+    """Each of the nodes gets every acknowledged row, except the `discarded` ones, which it must not have. The standbys
+    are read first: a read on the primary can send page images, which would hide damage."""
+    kept = {op.id for op in writers.ok()} - discarded
+    assert kept, "nothing was written, so nothing was tested"
+    for node in sorted(nodes, key=lambda node: node.status("/primary") == 200):
+        present = wait_for(lambda: kept <= (found := ids(node, writers)) and found, f"every acknowledged row on {node}")
+        assert not present & discarded, f"{node} has discarded rows"
+
+
+def fail_over(cluster, writers, nodes=None):
+    """Loses the primary's host, and brings it back. Returns the new primary."""
+    former = cluster.settle(nodes)
+    writers.wait_writes(3)
+    former.kill_all()
+    cluster.wait_primary(other_than=former)
+    writers.wait_writes(3)
+    former.start()
+    primary = cluster.settle(nodes)
+    assert_rows([node for node in nodes or cluster.nodes if node.verb == "run"], writers)
+    return primary
+
+
+@contextlib.contextmanager
+def undisturbed(primary, writers):
+    """No statement fails, and the primary stays."""
+    before, first = (primary.epoch(), primary.postmaster()), writers.wait_writes(1)
+    yield
+    last = writers.wait_writes(1)
+    assert not unacknowledged(writers.history, first.begun, last.begun)
+    assert (primary.epoch(), primary.postmaster()) == before
 
 
 @contextlib.contextmanager
@@ -52,6 +109,10 @@ def refusal(cluster, node, *options):
 
 def postmasters(cluster):
     return {node: node.postmaster() for node in cluster.nodes}
+
+
+def base_backups(cluster):
+    return [node.whole_log().count("trying to bootstrap from") for node in cluster.nodes]
 
 
 def everywhere(cluster, name):

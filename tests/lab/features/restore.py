@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from lab.features.backups import backed_up_cluster, databases
+from lab.features.backups import backed_up_cluster, databases, rows
 from lab.processes import wait_for
 
 
@@ -38,10 +38,6 @@ def insert(cluster, *numbers):
     for number in numbers:
         primary.sql("insert into t values (%s)", number)
     return primary.value("select clock_timestamp()::text")
-
-
-def rows(node):
-    return [n for (n,) in node.sql("select n from t order by n")]
 
 
 def assert_everywhere(cluster, numbers, but=None):

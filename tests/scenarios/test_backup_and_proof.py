@@ -1,0 +1,99 @@
+"""docs/backup.md: an owner sets up backups, and learns from the proof whether they can be restored."""
+
+import re
+import shutil
+from contextlib import closing
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+
+from lab.features.backups import archive, backup, backup_json, failed_proof, new_directory, proof_copies
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.procedures import application, assert_rows, fail_over, step
+from lab.processes import preload, wait_for
+
+LATER = """#include <time.h>
+time_t time(time_t *ret) { struct timespec t; clock_gettime(CLOCK_REALTIME, &t); t.tv_sec += 15 * 86400;
+                           return ret != 0 ? (*ret = t.tv_sec) : t.tv_sec; }"""
+
+
+def listed(cluster, key):
+    return [row[key] for row in backup_json(cluster, "list")["backups"]]
+
+
+def test_backup_and_proof(cluster):
+    repository = new_directory(cluster)
+    with application(cluster) as writers:
+        with step("setup takes a full backup from a standby"):
+            start = datetime.now(timezone.utc) + timedelta(hours=12)  # no interval of the schedule begins in the test
+            done = backup_json(cluster, "setup", "--repository", repository, "--encrypt", "--keep", "14d",
+                               "--start-time", f"{start:%H:%M}")
+            primary = cluster.settle()
+            assert [line for line in done["log"] if line.startswith("Taking a full backup from the standby")]
+            assert {node.value("show archive_mode") for node in cluster.nodes} == {"on"}
+            assert (repository / "backup/main/backup.info").read_bytes().startswith(b"Salted__")
+
+        with step("the schedule proves it"):
+            wait_for(lambda: "last_proof" in primary.rest("/backups")[1], "the first proof")
+            cluster.wait_applied()
+            assert re.search(r"\| full \|.*Restorable from.*Last proven at", backup(cluster, "list").stdout, re.S)
+            assert cluster.cli("doctor").returncode == 0
+
+        with step("the proof finds a page that was damaged before the backup"):
+            primary.sql("create table t with (autovacuum_enabled = off) as select generate_series(1, 1000) n")
+            for node in (primary, *cluster.standbys()):
+                cluster.wait_caught_up()
+                node.sql("checkpoint")
+                with open(Path(node.data, node.value("select pg_relation_filepath('t')")), "r+b") as file:
+                    file.seek(4000)
+                    file.write(b"damage")
+            backup(cluster, "now")
+            assert "checksum verification failed" in failed_proof(cluster)
+            seen_everywhere(primary, "backup_proof_failed", "wrong")
+            primary.sql("drop table t; create extension amcheck")
+            label = backup_json(cluster, "now", "--full")["result"]["label"]
+            assert listed(cluster, "type") == ["full", "incr", "full"]
+
+        with step("the proof replays across a failover, up to the newest commit"):
+            primary = fail_over(cluster, writers)
+            archive(cluster)
+            now = primary.value("select clock_timestamp()")
+            writers.wait_writes(1)
+            proof = backup_json(cluster, "verify")
+            assert [proof["result"][key] for key in ("backup", "checksums", "amcheck")] == [label, True, True]
+            assert datetime.fromisoformat(proof["result"]["commit"]) > now
+            assert proof["member"] != primary.name and not proof_copies(cluster)
+            assert not list((repository / "archive").rglob(f"{primary.timeline() + 1:08X}*"))
+            gone_everywhere(primary, "backup_proof_failed")
+
+        with step("the proof finds a missing segment and a damaged backup"):
+            name = archive(cluster)
+            writers.wait_writes(1)
+            (segment,) = repository.rglob(f"{name}-*")
+            aside = segment.rename(repository / "aside")
+            assert f"segment {name} is missing" in failed_proof(cluster)
+            aside.rename(segment)
+            bundle = max(repository.glob(f"backup/main/{label}/bundle/*"), key=lambda path: path.stat().st_size)
+            whole = bundle.read_bytes()
+            bundle.write_bytes(whole[:5000] + bytes(100) + whole[5100:])
+            assert "cannot restore the backup" in failed_proof(cluster)
+            bundle.write_bytes(whole)
+
+        with step("the proof does not wait for a locked table"), closing(primary.connect()) as session:
+            session.cursor().execute("create table locked (); commit; begin; lock locked")
+            writers.wait_writes(1)
+            assert not backup_json(cluster, "verify")["result"].get("amcheck")
+
+        with step("fifteen days later, a backup on the new timeline expires the first two"):
+            script = new_directory(cluster, "bin") / "pgbackrest"
+            library = preload(cluster.directory, "later", LATER)["LD_PRELOAD"]
+            script.write_text(f'#!/bin/sh\nLD_PRELOAD={library} exec {shutil.which("pgbackrest")} "$@"\n')
+            script.chmod(0o755)
+            for node in cluster.standbys():
+                node.kill_agent()
+                node.environ = {"PATH": f"{script.parent}:/usr/bin:/bin"}
+                node.start()
+            cluster.settle()
+            last = backup_json(cluster, "now")["result"]
+            assert (last["type"], last["timeline"]) == ("incr", primary.timeline())
+            assert listed(cluster, "label") == [label, last["label"]]
+            assert_rows(cluster.nodes, writers)

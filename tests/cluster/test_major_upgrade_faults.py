@@ -1,8 +1,6 @@
 """An agent or a host is lost in each phase of `pgquorum upgrade`. tests/sim/test_upgrade.c tries far more moments."""
 
 import os
-import signal
-import time
 
 import pytest
 
@@ -26,22 +24,14 @@ def wait_ended(cluster, command, state):
     assert record(cluster)["state"] == state, command.stdout.read()
 
 
-def at_once(condition, what):
-    """As wait_for(), for a phase that lasts a moment."""
-    deadline = time.monotonic() + 120 * PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, what
-
-
+@pytest.mark.test_build
 def test_the_primary_is_lost_during_the_rehearsal(cluster):
     primary, _, keeper = cluster.nodes
-    programs = HeldPrograms(cluster, 17)
-    programs.hold("pg_restore")
     with cluster.writers(each=False) as writers:
-        command = programs.start("--yes", node=keeper)
-        wait_for(lambda: record(cluster).get("step") == "rehearse", "the rehearsal", 120)
-        primary.kill_all()
-        programs.release()
+        with primary.held_at("upgrade_rehearse.after_job") as point:
+            command = upgrade_in_background(cluster, keeper, *to(17), "--yes")
+            point.reached()
+            primary.kill_all()
         cluster.wait_primary(other_than=primary)
         primary.start()
         wait_ended(cluster, command, "failed")
@@ -112,15 +102,16 @@ def test_a_failure_of_pg_upgrade_returns_to_the_old_version(cluster):
 
 
 @pytest.mark.parametrize("moment", ["commit", "first write"])
+@pytest.mark.test_build
 def test_the_primary_is_lost_right_after_the_commit(cluster, moment):
     primary, standby, keeper = cluster.nodes
     with cluster.writers(each=False) as writers:
-        command = upgrade_in_background(cluster, keeper, *to(17), "--yes")
-        at_once(lambda: "committed_us" in record(cluster, keeper).get("data", {}), "the commit")
-        if moment == "first write":
-            before = len(writers.ok())
-            at_once(lambda: len(writers.ok()) > before, "a write")
-        primary.kill_all()
+        with primary.held_at("start.before_start" if moment == "commit" else "upgrade_stanza.before_job") as point:
+            command = upgrade_in_background(cluster, keeper, *to(17), "--yes")
+            point.reached()
+            if moment == "first write":
+                writers.wait_writes()
+            primary.kill_all()
         assert cluster.wait_primary(other_than=primary) is standby
         writers.wait_writes()
         assert_rows([standby], writers)
@@ -131,36 +122,39 @@ def test_the_primary_is_lost_right_after_the_commit(cluster, moment):
         cluster.verify(writers)
 
 
+@pytest.mark.test_build
 def test_all_hosts_are_lost_in_the_trial_and_the_keeper_at_the_finish(cluster):
-    programs = HeldPrograms(cluster, 17)
     with cluster.writers(each=False) as writers:
-        command = programs.convert_until("vacuumdb")
-        for node in cluster.nodes:
-            node.kill_all()
-        programs.release()
+        with cluster.held_at("upgrade_analyze.before_job") as point:
+            command = upgrade_in_background(cluster, cluster.nodes[0], *to(17), "--yes")
+            point.reached()
+            for node in cluster.nodes:
+                node.kill_all()
         for node in cluster.nodes:
             node.start()
         wait_ended(cluster, command, "parked")
         writers.wait_writes()
         keeper = keeper_of(cluster)
-        command = upgrade_in_background(cluster, cluster.nodes[0], "finish", "--yes")
-        at_once(lambda: record(cluster).get("step") != "trial", "the build")
-        keeper.kill_all()
+        with keeper.held_at("upgrade_build.after_job") as point:
+            command = upgrade_in_background(cluster, cluster.nodes[0], "finish", "--yes")
+            point.reached()
+            keeper.kill_all()
         keeper.start()
         wait_ended(cluster, command, "succeeded")
         assert_version(cluster, 17)
         cluster.verify(writers)
 
 
+@pytest.mark.test_build
 def test_the_keeper_is_lost_during_the_rollback(cluster):
     with cluster.writers(each=False) as writers:
         writers.wait_writes()
     upgrade(cluster, *to(17), "--yes")
     keeper = keeper_of(cluster)
-    command = upgrade_in_background(cluster, cluster.nodes[0], "rollback", "--yes")
-    at_once(lambda: record(cluster).get("step") != "trial", "the promotion")
-    time.sleep(0.1)  # into the job
-    keeper.kill_all()
+    with keeper.held_at("upgrade_promote.after_job") as point:
+        command = upgrade_in_background(cluster, cluster.nodes[0], "rollback", "--yes")
+        point.reached()
+        keeper.kill_all()
     keeper.start()
     if command.wait(120 * PATIENCE) != 0:
         wait_for(lambda: upgrade(cluster, "rollback", "--yes", check=False).returncode == 0, "the repeated rollback")
@@ -168,18 +162,17 @@ def test_the_keeper_is_lost_during_the_rollback(cluster):
     assert_rows(cluster.nodes, writers)
 
 
+@pytest.mark.test_build
 def test_the_keeper_is_lost_for_good_as_the_rollback_takes_effect(cluster):
     """The primary's stop is held up, so the keeper has not had the lock."""
     primary, standby, keeper = cluster.nodes
     upgrade(cluster, *to(17), "--yes")
     with cluster.writers(each=False) as writers:
         writers.wait_writes()
-        checkpointer = primary.value("select pid from pg_stat_activity where backend_type = 'checkpointer'")
-        os.kill(checkpointer, signal.SIGSTOP)
-        command = upgrade_in_background(cluster, primary, "rollback", "--yes")
-        wait_for(lambda: record(cluster).get("step") == "open", "the switch")
-        keeper.kill_all()
-        os.kill(checkpointer, signal.SIGCONT)
+        with primary.held_at("stop.before_stop") as point:
+            command = upgrade_in_background(cluster, primary, "rollback", "--yes")
+            point.reached()
+            keeper.kill_all()
         wait_ended(cluster, command, "parked")
         assert command.returncode == 1 and "stays on PostgreSQL 17" in command.stdout.read()
         writers.wait_writes()

@@ -1,36 +1,32 @@
 """`pgquorum backup verify`."""
 
-import os
-import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+import pytest
 
 from lab.features.backups import backed_up_cluster, backup, backup_json, proof_copies
 from lab.processes import wait_for, working_in
 
 
+@pytest.mark.test_build
 def test_the_only_member_proves_and_cleans_up_after_a_cancel_and_a_crash(make_cluster):
     cluster = backed_up_cluster(make_cluster, size=1)
     (node,) = cluster.nodes
     data = Path(f"{node.data}.pgquorum-proof/data")
 
-    def hold_the_copy():
-        """Stops its server, so that the proof cannot end."""
-        pid = int(wait_for(lambda: (data / "postmaster.pid").read_text().split()[0], "the copy"))
-        os.kill(pid, signal.SIGSTOP)
-
     def cleaned():
         wait_for(lambda: not proof_copies(cluster) and not working_in(str(data)), "the removal of the copy")
 
-    with ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor() as pool, node.held_at("copy.after_replay") as point:
         command = pool.submit(backup, cluster, "verify", check=False)
-        hold_the_copy()
+        point.reached()
         cluster.cli("procedure", "cancel", node=node)
         assert command.result().returncode == 1
         cleaned()
 
         pool.submit(backup, cluster, "verify", check=False)
-        hold_the_copy()
+        point.reached()
         node.kill_agent()
         node.start()
     wait_for(lambda: "Last proven at" in backup(cluster, "list", check=False).stdout, "the repeated proof", limit=120)

@@ -1,7 +1,6 @@
 """`pgquorum restore` with real PostgreSQL and pgBackRest, on clusters made by `init` and `join`."""
 
 import json
-import os
 import shutil
 import threading
 import time
@@ -76,35 +75,26 @@ def test_poolers_hold_their_clients(make_cluster):
         print(f"writes paused for {max(client.result() for client in clients):.2f} s")
 
 
-def at_step(cluster, step, *words):
-    """Starts a request, and returns once the restore is at `step`."""
-    before = record(cluster) if "--to" not in words else None
-    pool = ThreadPoolExecutor(1)
-    command = pool.submit(restore, cluster, *words, "--force", check=False)
-    pool.shutdown(wait=False)
-    while not command.done():
-        try:
-            if record(cluster) != before and record(cluster).get("step") == step:
-                return command
-        except IndexError:
-            time.sleep(0.01)
-    raise AssertionError(f"the step {step} was not seen: {command.result()}")
+def lose_at(node, point, lose, *words):
+    """Runs a request, and calls lose() once `node` is at that point."""
+    with ThreadPoolExecutor() as pool, node.held_at(point) as held:
+        command = pool.submit(restore, node.cluster, *words, "--force", check=False)
+        held.reached()
+        lose()
+    command.result()
 
 
 @pytest.mark.parametrize("loss", ["kill_agent", "kill_all"])
+@pytest.mark.test_build
 def test_the_worker_is_lost_in_each_phase(make_cluster, loss):
     cluster, target = with_an_accident(make_cluster)
     keeper, worker = cluster.primary(), cluster.standbys()[-1]
 
-    def lose(command=None):
+    def lose():
         getattr(worker, loss)()
         worker.start()
-        if command is not None:
-            command.result()
 
-    command = at_step(cluster, "copy", "--to", target, "--member", worker.name)
-    wait_for(lambda: os.path.exists(f"{worker.data}/pgquorum.copy"), "the job")
-    lose(command)
+    lose_at(worker, "copy.before_replay", lose, "--to", target, "--member", worker.name)
     wait_record(cluster, "parked", "ready")
     lose()
     wait_for(lambda: worker.status("/raft") == 200 and record(cluster, worker), "the agent")
@@ -112,7 +102,7 @@ def test_the_worker_is_lost_in_each_phase(make_cluster, loss):
     wait_for(lambda: restore(cluster, *query, node=worker, check=False).stdout.endswith("3\n"), "the copy's server")
     assert cluster.primary() is keeper
 
-    lose(at_step(cluster, "promote", "switch"))
+    lose_at(worker, "restore_promote.after_job", lose, "switch")
     wait_record(cluster, "parked")
     if record(cluster)["step"] == "ready":
         restore(cluster, "switch", "--force")
@@ -124,6 +114,7 @@ def test_the_worker_is_lost_in_each_phase(make_cluster, loss):
     assert_everywhere(cluster, [1, 2, 4])
 
 
+@pytest.mark.test_build
 def test_the_primary_and_the_keeper_are_lost(make_cluster):
     cluster, target = with_an_accident(make_cluster)
     first, worker = cluster.primary(), prepare(cluster, target)
@@ -135,9 +126,7 @@ def test_the_primary_and_the_keeper_are_lost(make_cluster):
     insert(cluster, 4)
     assert_everywhere(cluster, [1, 2, 3, 4], but=worker)
 
-    command = at_step(cluster, "open", "switch")
-    keeper.kill_all()
-    command.result()
+    lose_at(worker, "start.before_start", keeper.kill_all, "switch")
     wait_record(cluster, "parked", "trial")
     assert_everywhere(cluster, [1, 2], but=keeper)
     keeper.start()
@@ -148,14 +137,13 @@ def test_the_primary_and_the_keeper_are_lost(make_cluster):
     assert assert_everywhere(cluster, [1, 2, 3, 4]) is keeper
 
 
+@pytest.mark.test_build
 def test_the_only_host_with_the_restored_data_never_returns(make_cluster):
     cluster, target = with_an_accident(make_cluster, size=2, witness=True)
     lost = prepare(cluster, target)
     (survivor,) = (node for node in databases(cluster) if node is not lost)
     cluster.nodes.sort(key=lambda node: node is lost)  # commands go to the others
-    command = at_step(cluster, "open", "switch")
-    lost.kill_all()
-    command.result()
+    lose_at(lost, "reclaim.before_reclaim", lost.kill_all, "switch")  # it has not had the lock
     wait_record(cluster, "parked", "trial")
     assert "not complete" in refused(cluster, "undo", "--force")
     assert "ONLY data" in cluster.cli("remove", lost.name, input="n\n", check=False).stdout

@@ -67,11 +67,17 @@ static int confirm(const struct restore *r, const char *question)
 
 /* ---- status and requests ---- */
 
+/* A lost member whose PostgreSQL had stopped is still listed as "stopped", so its agent is asked. */
 static bool answers(const struct restore *r, const char *name)
 {
     const json_t *member = cluster_member(&r->cluster, name);
+    char base[URL_LEN];
 
-    return member != NULL && !is(member, "state", "unreachable");
+    if (!is(member, "state", "stopped") || !member_base(member, base))
+        return member != NULL && !is(member, "state", "unreachable");
+    json_auto_t *raft = cli_get_json(r->cli, base, "/raft");
+
+    return raft != NULL;
 }
 
 /* If the keeper is lost, the directory that the worker has exchanged is the last copy of the former data. */
@@ -337,7 +343,8 @@ static const char *choose_worker(const struct restore *r, bool in_place)
     json_array_foreach(cluster_members(&r->cluster), i, member)
     {
         const char *own = r->cli->config->name;
-        int score = 4 * (is(member, "name", last_holder(r)) != in_place) + 2 * member_is_ready(member) +
+        int score = 8 * answers(r, member_text(member, "name")) +
+                    4 * (is(member, "name", last_holder(r)) != in_place) + 2 * member_is_ready(member) +
                     (own != NULL && is(member, "name", own));
 
         if (may_restore(member) && !is(member, "state", "unreachable") && score > best_score) {

@@ -1,0 +1,94 @@
+"""Processes crash, hang and stop while their hosts stay up. No step waits for the end of a lease."""
+
+import os
+import signal
+
+from lab import processes
+from lab.features.configuration import configure
+from lab.features.procedures import postmasters
+from lab.processes import wait_for
+from lab.story import SOME, quiesce, taken_over, under_load, unnoticed, with_long_lease
+
+
+def test_crashes(cluster):
+    under_load(
+        with_long_lease(cluster),
+        postgresql_crashes_and_a_standby_has_everything,
+        postgresql_crashes_under_load,
+        the_guard_is_killed,
+        the_postmaster_hangs,
+        a_standby_is_stopped,
+        the_primary_is_stopped,
+        the_owner_fails_over,
+        killed_agents_adopt_their_servers,
+    )
+
+
+def postgresql_crashes_and_a_standby_has_everything(cluster, leader, writers):
+    """The lock is handed over, and no crash recovery is awaited."""
+    quiesce(cluster, writers)
+    leader.kill_postmaster()
+    taken_over(leader, writers, "crash")
+
+
+def postgresql_crashes_under_load(cluster, leader, writers):
+    """Handed over or restarted in place, whichever loses nothing."""
+    killed = leader.kill_postmaster()
+    wait_for(lambda: leader.postmaster() not in (None, killed), f"PostgreSQL to start again on {leader}")
+
+
+def the_guard_is_killed(cluster, leader, writers):
+    """Nothing would fence the primary if its agent died too. The agent hands over and exits, to be started again."""
+    os.kill(leader.guard(), signal.SIGKILL)
+    taken_over(leader, writers, "stop")
+    assert leader.wait_exit() == 1
+    leader.start()
+    wait_for(leader.guard, "a new guard")
+
+
+def the_postmaster_hangs(cluster, leader, writers):
+    """Open sessions commit until the agent kills it."""
+    configure(cluster, "-s", "primary_hang_timeout=3")
+    (pid,) = processes.freeze(lambda: [leader.postmaster()])
+    wait_for(lambda: not processes.alive(pid), "the agent to kill the postmaster")
+    assert cluster.wait_primary(other_than=leader) and "for primary_hang_timeout" in leader.log()
+    configure(cluster, "-s", "primary_hang_timeout=15")
+
+
+def a_standby_is_stopped(cluster, leader, writers):
+    standby = cluster.standbys()[0]
+    with unnoticed(leader, writers):
+        assert standby.stop() == 0
+        wait_for(lambda: not standby.pids(), "guard and PostgreSQL to end")
+        wait_for(lambda: cluster.members(leader)[standby.name]["state"] == "stopped", "the state stopped")
+        writers.wait_writes(SOME)
+        standby.start()
+
+
+def the_primary_is_stopped(cluster, leader, writers):
+    assert leader.stop() == 0
+    new = taken_over(leader, writers, "stop")
+    wait_for(lambda: not leader.pids(), "guard and PostgreSQL to end")
+    wait_for(lambda: cluster.members(new)[leader.name]["state"] == "stopped", "the state stopped")
+    leader.start()
+
+
+def the_owner_fails_over(cluster, leader, writers):
+    candidate = cluster.standbys()[-1]
+    cluster.cli("failover", "--candidate", candidate.name, "--force")
+    assert taken_over(leader, writers, "manual_failover") is candidate
+
+
+def killed_agents_adopt_their_servers(cluster, leader, writers):
+    """First the primary's agent, then all at once. They keep their records of the changes above."""
+    before = postmasters(cluster), leader.guard()
+    history = cluster.cli("history", "--phases").stdout
+    assert leader.guard(), "a guard runs beside the agent"
+    for victims in ([leader], cluster.nodes):
+        with unnoticed(leader, writers):
+            for node in victims:
+                node.kill_agent()
+            for node in victims:
+                node.start()
+    assert (postmasters(cluster), leader.guard()) == before
+    assert cluster.cli("history", "--phases").stdout == history

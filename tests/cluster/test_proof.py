@@ -8,8 +8,9 @@ import pytest
 from lab.features.backups import backed_up_cluster, backup, backup_json, proof_copies
 from lab.processes import wait_for, working_in
 
+pytestmark = pytest.mark.test_build
 
-@pytest.mark.test_build
+
 def test_the_only_member_proves_and_cleans_up_after_a_cancel_and_a_crash(make_cluster):
     cluster = backed_up_cluster(make_cluster, size=1)
     (node,) = cluster.nodes
@@ -36,11 +37,11 @@ def test_the_only_member_proves_and_cleans_up_after_a_cancel_and_a_crash(make_cl
 def test_the_proof_moves_on_from_a_standby_that_is_lost(make_cluster):
     cluster = backed_up_cluster(make_cluster)
     primary = cluster.primary()
-    with ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor() as pool, cluster.held_at("copy.before_replay") as point:
         command = pool.submit(backup_json, cluster, "verify", node=primary)
-        (root,) = wait_for(lambda: proof_copies(cluster), "the copy")
-        (lost,) = (node for node in cluster.nodes if str(root).startswith(f"{node.data}."))
+        lost = point.reached()
         lost.kill_all()
+        point.release()
         record = command.result()
     assert record["state"] == "succeeded" and record["member"] not in (lost.name, primary.name)
     assert f"Member {lost.name} does not answer" in record["log"]

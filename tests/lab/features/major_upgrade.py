@@ -16,9 +16,9 @@ CONTENTS = {
     "large object": "select md5(lo_get(4242))",
     "extension": "select count(*) from names where name = 'ALICE'",
 }
-# pg_upgrade asks for versions, and runs vacuumdb with --analyze and --freeze. Those calls pass.
+# pg_upgrade asks for versions. Those calls pass.
 HELD = """#!/bin/sh
-case " $* " in *" -V "* | *" --version "* | *" --analyze "* | *" --freeze "*) exec {program} "$@" ;; esac
+case " $* " in *" -V "* | *" --version "*) exec {program} "$@" ;; esac
 while [ -e "$0.hold" ]; do touch "$0.reached"; sleep 0.05; done
 [ -e "$0.fail" ] && case "$*" in $(cat "$0.fail")) echo "error: made to fail" >&2; exit 1 ;; esac
 exec {program} "$@"
@@ -67,7 +67,7 @@ def record(cluster, node=None):
 
 
 class HeldPrograms:
-    """The new version's programs in a directory of their own, where some can be held up or made to fail."""
+    """The new version's programs, where some wait or fail. For moments inside pg_upgrade, which has no hold points."""
 
     def __init__(self, cluster, major):
         self.cluster, self.major = cluster, major
@@ -75,17 +75,11 @@ class HeldPrograms:
         cluster.make_directory(str(self.directory))
         for program in Path(programs_of(major)).iterdir():
             own = self.directory / program.name
-            if program.name not in ("pg_resetwal", "pg_restore", "vacuumdb"):
+            if program.name not in ("pg_resetwal", "pg_restore"):
                 own.symlink_to(program)
                 continue
             own.write_text(HELD.format(program=program))
             own.chmod(0o755)
-
-    def hold(self, name):
-        (self.directory / f"{name}.hold").touch()
-
-    def wait_held(self, name):
-        wait_for((self.directory / f"{name}.reached").exists, f"the start of {name}", 120)
 
     def fail(self, name, pattern):
         """The program fails when its arguments match that shell pattern."""
@@ -95,22 +89,19 @@ class HeldPrograms:
         for path in [path for mark in ("hold", "reached", "fail") for path in self.directory.glob(f"*.{mark}")]:
             path.unlink()
 
-    def start(self, *options, node=None):
-        words = "--to", str(self.major), "--bin-dir", str(self.directory), *options
-        return upgrade_in_background(self.cluster, node or member(self.cluster), *words)
-
     def resume(self, name):
         (self.directory / f"{name}.hold").unlink()
 
     def convert_until(self, name, *options, node=None):
         """Starts the command, and confirms it. Returns its process once that program is held up."""
-        command = self.start(*options, node=node)
+        words = "--to", str(self.major), "--bin-dir", str(self.directory), *options
+        command = upgrade_in_background(self.cluster, node or member(self.cluster), *words)
         wait_for(lambda: command.poll() is not None or record(self.cluster).get("step") == "ready", "the checks", 120)
         assert command.poll() is None, command.stdout.read()
-        self.hold(name)
+        (self.directory / f"{name}.hold").touch()
         command.stdin.write("y\n")
         command.stdin.close()
-        self.wait_held(name)
+        wait_for((self.directory / f"{name}.reached").exists, f"the start of {name}", 120)
         return command
 
 

@@ -2,11 +2,12 @@ if(NOT BUILD_TESTING)
   return()
 endif()
 
-# Unit tests that visit very many states. The gate runs them without sanitizers, which make them several times slower.
+# Unit tests that visit very many states. The gate runs them without sanitizers, which make them several times slower,
+# and at the lowest priority, so the limit is that of scripts/test.
 add_custom_target(explorations)
 function(explorations)
   add_dependencies(explorations ${ARGN})
-  set_tests_properties(${ARGN} PROPERTIES LABELS exploration)
+  set_tests_properties(${ARGN} PROPERTIES LABELS exploration TIMEOUT 7200)
 endfunction()
 
 add_subdirectory(cluster)

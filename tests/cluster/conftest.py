@@ -1,6 +1,2 @@
-import gate
-
-
 def pytest_configure(config):
     config.pluginmanager.import_plugin("lab.fixtures")
-    config.pluginmanager.register(gate)

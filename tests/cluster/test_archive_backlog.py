@@ -8,7 +8,6 @@ import pytest
 
 from lab.backends.disks import Disk
 from lab.features.archive import Archive, digest, metric
-from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
 
 
@@ -147,9 +146,8 @@ def test_stopping_agent_archives_the_last_segment(make_cluster):
     assert digest(os.path.join(archive.path, last)) == digest(os.path.join(archive.first.data, "pg_wal", last))
 
 
+@pytest.mark.postgresql("archive_library")
 def test_backlog_of_an_archive_library_is_kept_and_reported(make_cluster):
-    if int(re.search(r"\) (\d+)", run([f"{bin_dir()}/postgres", "--version"]).stdout).group(1)) < 15:
-        pytest.skip("archive_library needs PostgreSQL 15")
     library = {"archive_command": "", "archive_library": "basic_archive", "basic_archive.archive_directory": "DIR"}
     archive = Archive(make_cluster, **library)
     old = archive.first

@@ -5,6 +5,8 @@ import pytest
 from lab import checkers
 from lab.checkers import FAIL, OK, UNKNOWN, Op, Thaw
 
+pytestmark = pytest.mark.gate
+
 
 def op(id_, begun, ended, epoch=1, server=1, outcome=OK, **more):
     return Op(id=id_, begun=begun, ended=ended, epoch=epoch, server=server, outcome=outcome, in_recovery=False, **more)

@@ -250,9 +250,13 @@ def test_prometheus(shared):
         wait_for(lambda: query(down), "the alert for all hosts")
 
 
+@pytest.mark.parametrize("name", [pytest.param("prometheus-rules", marks=pytest.mark.gate), "slow-alerts"])
+def test_rules(name):
+    path = os.path.join(os.path.dirname(RULE_TESTS), f"{name}.test.yml")
+    subprocess.run(["promtool", "test", "rules", path], check=True, env=environment())
+
+
 def test_rules_and_dashboard(shared):
-    slow = os.path.join(os.path.dirname(RULE_TESTS), "slow-alerts.test.yml")
-    subprocess.run(["promtool", "test", "rules", RULE_TESTS, slow], check=True, env=environment())
     present = set(re.findall(r"^# TYPE (\w+) ", shared.wait_primary().rest("/metrics")[1], re.M))
     assert json.loads(sample("grafana-dashboard.json"))["panels"]
     used = set()
@@ -287,6 +291,7 @@ def test_rule_tests_feed_real_series(calm):
         assert name in absent or label_names(labels) - {"job", "instance"} <= label_names(exported[name]), name
 
 
+@pytest.mark.gate
 def test_rules_name_real_findings():
     with open(os.path.join(ROOT, "include", "pgquorum", "findings.def"), encoding="utf-8") as file:
         codes = set(re.findall(r"^FINDING\((\w+),", file.read(), re.M))

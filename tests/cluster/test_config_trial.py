@@ -135,7 +135,7 @@ def test_failover_and_start_do_not_wait_for_a_trial(make_cluster):
     wait_for(lambda: refused(standby) == {"session_preload_libraries"}, "the verdict")
 
 
-@pytest.mark.skipif(major() < 18, reason="OAuth exists from PostgreSQL 18")
+@pytest.mark.postgresql("oauth")
 def test_oauth_entry_and_its_validator(make_cluster):
     cluster, node = started(make_cluster)
     hba = node.rest("/config")[1]["postgresql"]["pg_hba"]

@@ -2,10 +2,13 @@
 
 import os
 
+import pytest
 import yaml
 
 from lab import cluster as pgquorum_cluster
 from lab.cluster import Cluster, merge
+
+pytestmark = pytest.mark.gate
 
 
 def test_merge():

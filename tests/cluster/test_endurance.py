@@ -1,5 +1,5 @@
 """Many switchovers and failovers in a row under write load: nothing is lost beyond what the mode permits, every node comes
-back each time, and nothing piles up. By hand: PGQUORUM_ENDURANCE=100 pytest -s tests/cluster/test_endurance.py"""
+back each time, and nothing piles up. More rounds: PGQUORUM_ENDURANCE=100 pytest -s tests/cluster/test_endurance.py"""
 
 import os
 import time
@@ -10,9 +10,8 @@ from lab import checkers
 from lab.features.blows import node_lost, postmaster_killed, switchover
 from lab.processes import wait_for
 
-ROUNDS = int(os.environ.get("PGQUORUM_ENDURANCE", "0"))
+ROUNDS = int(os.environ.get("PGQUORUM_ENDURANCE", "20"))
 SETTLED = ROUNDS // 2  # buffers and the heap's holes have about their sizes; they come and go by a megabyte
-pytestmark = pytest.mark.skipif(ROUNDS == 0, reason="takes long: set PGQUORUM_ENDURANCE to the number of rounds")
 
 
 def agent_uses(node):

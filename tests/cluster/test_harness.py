@@ -15,6 +15,8 @@ from lab.plain_postgres import PlainPostgres, temporary_directory
 from lab.ports import free_ports
 from lab.writer import Writers, create_table
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 def directory():

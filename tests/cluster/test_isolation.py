@@ -12,7 +12,10 @@ import pytest
 
 from lab import isolation, processes
 
-pytestmark = pytest.mark.skipif(bool(isolation.obstacle()), reason=f"no namespaces: {isolation.obstacle()}")
+pytestmark = [
+    pytest.mark.gate,
+    pytest.mark.skipif(bool(isolation.obstacle()), reason=f"no namespaces: {isolation.obstacle()}"),
+]
 
 
 def namespaces():

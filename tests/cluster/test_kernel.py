@@ -2,6 +2,8 @@
 
 import os
 
+import pytest
+
 from lab.processes import wait_for
 
 PIDFD_OPEN, CLOSE_RANGE = 434, 436  # the same on amd64 and arm64
@@ -25,6 +27,7 @@ def remove_system_call(node, number):
     node.binary = path
 
 
+@pytest.mark.gate
 def test_refuses_to_start_without_pidfd(make_cluster):
     node = make_cluster(size=1).nodes[0]
     remove_system_call(node, PIDFD_OPEN)

@@ -1,10 +1,8 @@
 """The life of a data directory that plain PostgreSQL has made: adopted, copied, switched over, diverged and rewound, diverged
-and copied anew. By hand: PGQUORUM_DATA_MB=1024 pytest -s tests/cluster/test_large_data.py"""
+and copied anew. More data: PGQUORUM_DATA_MB=1024 pytest -s tests/cluster/test_large_data.py"""
 
 import os
 import time
-
-import pytest
 
 from lab import processes
 from lab.cluster import PASSWORD
@@ -12,8 +10,7 @@ from lab.features.scripts import sql
 from lab.plain_postgres import PlainPostgres
 from lab.processes import wait_for
 
-MB = int(os.environ.get("PGQUORUM_DATA_MB", "0"))
-pytestmark = pytest.mark.skipif(MB == 0, reason="takes long: set PGQUORUM_DATA_MB to the size of the database")
+MB = int(os.environ.get("PGQUORUM_DATA_MB", "100"))
 LIMIT = 600
 
 

@@ -11,6 +11,7 @@ import yaml
 from lab import cluster as pgquorum_cluster
 from lab.features import examples
 
+pytestmark = pytest.mark.gate
 ROOT = Path(pgquorum_cluster.ROOT)
 MANUAL = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
 # Kept only because releases print their names.

@@ -1,11 +1,9 @@
-"""PostgreSQL 12 and 13 take up some settings of a standby at its start only. No Debian that we build for has them:
-PGQUORUM_TEST_OLD_BIN names the directory with the programs of version 12; scripts/test gets them where it can."""
+"""PostgreSQL 12 and 13 take up some settings of a standby at its start only."""
 
 import os
 import signal
 from contextlib import closing
 
-import pytest
 import yaml
 
 from lab import plain_postgres
@@ -14,18 +12,14 @@ from lab.features.findings import seen_everywhere
 from lab.features.replicas import CALLER, ROLES, leads
 from lab.features.scripts import sql
 from lab.ports import free_ports
+from lab.postgres_versions import programs_of
 from lab.processes import wait_for
-
-OLD_BIN = os.environ.get("PGQUORUM_TEST_OLD_BIN")
-
-
-pytestmark = pytest.mark.skipif(OLD_BIN is None, reason=os.environ.get("PGQUORUM_TEST_OLD_ERROR", "PGQUORUM_TEST_OLD_BIN is not set"))
 
 
 def configure(cluster, **more):
     for node in cluster.nodes:
         hba = ["local all all trust", "host all all all md5", "host replication all all md5"]  # its passwords are
-        node.extra = {"postgresql": {"bin_dir": OLD_BIN, "pg_hba": hba}, **more}
+        node.extra = {"postgresql": {"bin_dir": programs_of(12), "pg_hba": hba}, **more}
         node.write_config()
 
 
@@ -64,7 +58,7 @@ def test_standbys_restart_when_they_must(make_cluster):
 
 
 def test_standby_cluster_follows_another_host(make_cluster, monkeypatch):
-    monkeypatch.setattr(plain_postgres, "bin_dir", lambda: OLD_BIN)
+    monkeypatch.setattr(plain_postgres, "bin_dir", lambda: programs_of(12))
     (port,) = free_ports(1)
     cluster = make_cluster(size=1, scope="second", dcs={"standby_cluster": {"host": "127.0.0.1", "port": port}})
     with closing(plain_postgres.PlainPostgres(os.path.join(cluster.directory, "remote"), port)) as remote:
@@ -85,7 +79,7 @@ def test_initdb_options_of_the_sample_allow_scram_logins(make_cluster):
         options = yaml.safe_load(file)["bootstrap"]["initdb"]
     cluster = make_cluster(size=2)
     for node in cluster.nodes:
-        node.extra = {"bootstrap": {"initdb": options}, "postgresql": {"bin_dir": OLD_BIN}}
+        node.extra = {"bootstrap": {"initdb": options}, "postgresql": {"bin_dir": programs_of(12)}}
         node.write_config()
     assert cluster.start().wait_healthy().value("show password_encryption") == "scram-sha-256"
 

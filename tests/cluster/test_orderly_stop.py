@@ -11,7 +11,6 @@ import pytest
 
 from lab import processes
 from lab.features.procedures import restart_agent
-from lab.plain_postgres import bin_dir
 from lab.processes import wait_for
 
 COPY = "cp %p DIR/.%f && mv DIR/.%f DIR/%f"
@@ -122,9 +121,8 @@ def test_broken_archive_does_not_hold_the_lock(make_cluster, fault):
     assert primary.wait_exit() == 0
 
 
+@pytest.mark.postgresql("archive_library")
 def test_slow_archive_library(make_cluster):
-    if int(re.search(r"\) (\d+)", processes.run([f"{bin_dir()}/postgres", "--version"]).stdout).group(1)) < 15:
-        pytest.skip("archive_library needs PostgreSQL 15")
     library = {"archive_library": "basic_archive", "basic_archive.archive_directory": "DIR"}
     cluster, primary, _ = start_with_archive(make_cluster, "", **library)
     (archiver,) = primary.backends("archiver")

@@ -202,6 +202,7 @@ def test_raft_directory_in_use(shared, guest):
     ],
     ids=["broken", "a list", "empty", "another store"],
 )
+@pytest.mark.gate
 def test_broken_configuration(make_cluster, text, words):
     cluster = make_cluster(size=1)
     node = cluster.nodes[0]
@@ -232,6 +233,7 @@ def test_missing_configuration_file(make_cluster):
     assert result.returncode == 1 and "nothing.yml" in result.stdout + result.stderr
 
 
+@pytest.mark.gate
 def test_root_is_refused(make_cluster):
     if processes.run_user() is None:
         pytest.skip("only root can try to run as root")

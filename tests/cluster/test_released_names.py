@@ -3,9 +3,13 @@
 import shutil
 from pathlib import Path
 
+import pytest
+
 import released_names
 import released_procedures
 from lab.cluster import BINARY
+
+pytestmark = pytest.mark.gate
 
 
 def test_released_names_are_present():

@@ -185,6 +185,7 @@ def test_repeated_after_a_kill_at_each_step(host):
     assert write_files(host) == data
 
 
+@pytest.mark.gate
 def test_root_moves_nothing_that_postgres_could_not(host):
     data = write_files(host)
     roots = host.directory / "roots"

@@ -5,11 +5,14 @@ import signal
 import socket
 import subprocess
 
+import pytest
 import yaml
 
 from lab.cluster import BINARY
 from lab.ports import free_ports
 from lab.processes import environment, wait_for
+
+pytestmark = pytest.mark.gate
 
 
 class Service:

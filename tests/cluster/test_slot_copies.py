@@ -73,7 +73,7 @@ def test_slot_without_a_consumer(make_cluster, adopted):
     assert inserted(successor) == expected and 2 in expected
 
 
-@pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronises slots from version 17")
+@pytest.mark.postgresql("failover_slots")
 def test_copy_changes_hands_with_the_upstream(make_cluster):
     cluster = make_cluster(dcs=LOGICAL).start()
     primary = cluster.wait_healthy()
@@ -93,7 +93,7 @@ def logical_slots(node):
     return node.sql("select slot_name from pg_replication_slots where slot_type = 'logical'")
 
 
-@pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronises slots from version 17")
+@pytest.mark.postgresql("failover_slots")
 @pytest.mark.parametrize("cascading", [False, True], ids=["direct", "cascading"])
 def test_unneeded_synchronised_copy_retains_no_wal(make_cluster, cascading):
     """SQL can neither drop nor advance a synchronised copy on a standby."""
@@ -129,7 +129,7 @@ def test_undeclared_slot_is_dropped_after_a_switchover(make_cluster):
         wait_for(lambda node=node: not logical_slots(node), f"the slot on {node} to be dropped", 15)
 
 
-@pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronises slots from version 17")
+@pytest.mark.postgresql("failover_slots")
 def test_copies_advance_with_synchronisation_turned_off(make_cluster):
     parameters = {"wal_level": "logical", "sync_replication_slots": "off"}
     cluster = make_cluster(dcs={**LOGICAL, "postgresql": {"parameters": parameters}}).start()

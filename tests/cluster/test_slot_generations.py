@@ -3,7 +3,6 @@
 import pytest
 
 from lab.features.slot_consumer import Consumer
-from lab.plain_postgres import major
 from lab.processes import wait_for
 
 
@@ -23,7 +22,7 @@ def test_each_recreated_slot_is_logged(make_cluster):
     wait_for(lambda: all(f"slot {name} was recreated" in primary.log() for name in ("one", "two")), "both warnings", 30)
 
 
-@pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronises slots from version 17")
+@pytest.mark.postgresql("failover_slots")
 def test_synchronised_copy_of_an_older_generation_is_not_served(make_cluster):
     cluster, primary = start(make_cluster, 2, "cdc")
     (standby,) = cluster.standbys()

@@ -9,7 +9,7 @@ from lab.features.slots import LOGICAL, RESTART, WAL_LEVEL, confirmed, inserted,
 from lab.plain_postgres import major
 from lab.processes import freeze, send, thaw, wait_for
 
-synchronized = pytest.mark.skipif(major() < 17, reason="PostgreSQL synchronizes slots from version 17")
+synchronized = pytest.mark.postgresql("failover_slots")
 WORKER = "slotsync worker"
 
 

@@ -10,15 +10,12 @@ import pytest
 from lab.features.blows import node_frozen, node_lost, postmaster_killed, switchover
 from lab.features.slot_consumer import Consumer
 from lab.features.slots import LOGICAL, ready, slots, told, wait_copied
-from lab.plain_postgres import major
 from lab.processes import alive, thaw, wait_for
 
 # How many failovers in a row the consumer has to get over: some for each run of all tests, more by hand.
 FAILOVERS = int(os.environ.get("PGQUORUM_SLOT_FAILOVERS", "4"))
 # With synchronous replication, by hand as well.
 SYNCHRONOUS = os.environ.get("PGQUORUM_SLOT_SYNCHRONOUS") == "1"
-
-FAILOVER_SLOTS = major() >= 17
 
 
 def test_physical_slots_follow(shared):
@@ -118,7 +115,7 @@ def test_lost_slot_is_told(make_cluster):
     assert "cdc" in slots(primary)
 
 
-@pytest.mark.skipif(FAILOVER_SLOTS, reason="PostgreSQL 17 and newer copy the slots themselves")
+@pytest.mark.postgresql("no_failover_slots")
 def test_made_anew_with_older_rows(make_cluster):
     """Clause 4: a slot that is recreated can need older rows than the one before it, when a standby still keeps them. The
     primary's slot for the other standby does not go back to them by itself: its copy is ready all the same."""
@@ -254,7 +251,7 @@ def test_crash_in_place(make_cluster):
     assert told(primary)["generation"] == generation
 
 
-@pytest.mark.skipif(not FAILOVER_SLOTS, reason="needs PostgreSQL 17 or newer")
+@pytest.mark.postgresql("failover_slots")
 def test_consumers_wait_for_standbys(make_cluster):
     """Clause 5, PostgreSQL 17 and newer: consumers get only what every member has that may take over. One that is gone
     is waited for no longer after a while, and again when it has caught up; until then it is not ready."""

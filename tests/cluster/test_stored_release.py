@@ -12,6 +12,8 @@ from lab.host import token
 from lab.processes import wait_for
 from stored_release import STORED, StoredCluster, replicated_state
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture(params=["03f9f78", "c9458f8", "3b46ea49"])
 def cluster(request):

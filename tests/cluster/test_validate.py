@@ -4,6 +4,8 @@ import pytest
 
 from lab.processes import environment, run
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 def validate(make_cluster):

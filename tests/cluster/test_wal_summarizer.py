@@ -8,10 +8,9 @@ from pathlib import Path
 import pytest
 
 from lab.features.findings import seen_everywhere
-from lab.plain_postgres import major
 from lab.processes import wait_for
 
-pytestmark = pytest.mark.skipif(major() < 17, reason="summarize_wal exists from PostgreSQL 17")
+pytestmark = pytest.mark.postgresql("summarize_wal")
 
 
 def test_promotion_wakes_the_summarizer(make_cluster):

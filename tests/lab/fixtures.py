@@ -7,7 +7,9 @@ from lab import holds
 from lab.cluster import BINARY, Cluster
 from lab.host import init_cluster
 
-pytest_plugins = ["lab.isolation", "lab.backends.debian", "lab.features.dashboard", "lab.features.releases"]
+pytest_plugins = [
+    "lab.isolation", "lab.backends.debian", "lab.features.dashboard", "lab.features.releases", "lab.postgres_versions"
+]
 
 
 @pytest.hookimpl(hookwrapper=True)

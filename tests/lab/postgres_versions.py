@@ -1,8 +1,20 @@
-"""PostgreSQL's programs by major version, for tests of upgrades."""
+"""PostgreSQL's programs by major version, and the pytest plugin for `@pytest.mark.postgresql(FEATURE)`."""
 
 import os
 
 import pytest
+
+from lab import plain_postgres
+
+# The versions that have a feature. A test runs on the usual version if that is among them, and otherwise on the first.
+FEATURES = {
+    "archive_library": (15, 16, 17, 18),
+    "failover_slots": (17, 18),
+    "no_failover_slots": (15, 12, 13, 14, 16),
+    "oauth": (18,),
+    "summarize_wal": (17, 18),
+    "upgrade_to_17": (15, 12, 13, 14, 16),
+}
 
 
 def programs_of(major):
@@ -11,4 +23,14 @@ def programs_of(major):
     for place in places:
         if os.path.exists(f"{place}/postgres"):
             return place
-    pytest.skip(f"PostgreSQL {major} is not in {' or '.join(places)}")
+    pytest.skip(f"PostgreSQL {major} is not in {' or '.join(places)}; scripts/test installs it with micromamba")
+
+
+@pytest.fixture(autouse=True)
+def postgresql_with_the_feature(request):
+    with pytest.MonkeyPatch.context() as patch:
+        if marker := request.node.get_closest_marker("postgresql"):
+            versions = FEATURES[marker.args[0]]
+            if plain_postgres.major() not in versions:
+                patch.setenv("PGQUORUM_TEST_BIN_DIR", programs_of(versions[0]))
+        yield

@@ -1,5 +1,5 @@
 # Exhaustive models; tests/model/README.md says what they show. Not part of the unit tests: `ctest -L model` runs
-# the short ones, `ctest -L model-long` the others.
+# the short ones, `model-long` and `model-large` the others.
 # main() is in the archive as well, so that a mutant is one patched file and the rest from here.
 add_library(lockmodel STATIC lock_model.c lock_recovery.c state_set.c model_lock.c)
 target_include_directories(lockmodel PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
@@ -10,16 +10,15 @@ target_link_libraries(model_lock PRIVATE lockmodel)
 function(lock_model label)
   foreach(scope ${ARGN})
     add_test(NAME model_lock_${scope} COMMAND model_lock ${scope})
-    set_tests_properties(model_lock_${scope} PROPERTIES LABELS ${label} TIMEOUT 600)
+    set_tests_properties(model_lock_${scope} PROPERTIES LABELS ${label} TIMEOUT 7200)
   endforeach()
 endfunction()
 lock_model(model pair voters outside ttl lower move lives shrink)
 lock_model(model-long clocks leave join)
-# A minute or more: by hand, ctest -L model-hand.
-lock_model(model-hand endless grow lower-three)
+lock_model(model-large endless grow lower-three)
 
 # Every rule that is dropped must be missed.
 add_test(NAME model_lock_mutants
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/mutants --cc ${CMAKE_C_COMPILER} --source ${CMAKE_SOURCE_DIR}
           --library $<TARGET_FILE:lockmodel> --library $<TARGET_FILE:core>)
-set_tests_properties(model_lock_mutants PROPERTIES LABELS model TIMEOUT 600)
+set_tests_properties(model_lock_mutants PROPERTIES LABELS model-long TIMEOUT 600)

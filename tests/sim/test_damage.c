@@ -1,5 +1,6 @@
 /* One member's disk damages or shortens its WAL (S62 to S65). The simulator's invariants check the losses. */
 
+#include "effort.h"
 #include "sim_check.h"
 #include "sim_members.h"
 #include "sim_stuck.h"
@@ -65,7 +66,7 @@ static void finish(void)
 static void each_layout(void (*story)(struct sim_node *primary))
 {
     for (size_t i = 0; i < sizeof(layouts) / sizeof(layouts[0]); i++) {
-        for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
             story(start(&layouts[i], seed));
             finish();
         }
@@ -193,7 +194,7 @@ static void test_damaged_standby_fetches_its_wal_again(void **state)
 static void test_undamaged_standby_takes_over(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 2 * SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(2 * SEEDS); seed++) {
         struct sim_node *primary = start(seed % 2 == 0 ? &layouts[0] : &asynchronous, seed);
         struct sim_node *standby = &sim.nodes[(primary->index + 1) % sim.nodes_nr];
         struct sim_pos received;
@@ -453,7 +454,7 @@ static bool somebody_promotes(struct sim *s)
 static void test_voter_keeps_what_the_promotion_dropped(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_node *primary = start(&layouts[0], seed), *winner = sim.nodes;
         uint64_t lsn = primary->pg.data.flush_lsn;
         struct sim_pos acknowledged;

@@ -1,3 +1,4 @@
+#include "effort.h"
 #include "sim.h"
 #include "sim_fault.h"
 #include "sim_members.h"
@@ -59,7 +60,7 @@ static void test_without_voters(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         const struct sim_node *primary;
         uint64_t promotions;
 
@@ -108,7 +109,7 @@ static void test_faults(void **state)
     uint64_t without = 0;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_item items[FAULTS];
         struct sim s;
 
@@ -131,7 +132,7 @@ static void test_faults(void **state)
         expect(&s, 3 * MINUTE, sim_complete, "all there");
         sim_close(&s);
     }
-    assert_true(without > SEEDS); /* a primary without the voters was seen */
+    assert_true(without > effort(SEEDS)); /* a primary without the voters was seen */
 }
 
 int main(void)

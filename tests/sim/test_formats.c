@@ -1,3 +1,4 @@
+#include "effort.h"
 #include "sim_check.h"
 #include "sim_fault.h"
 #include "sim_members.h"
@@ -84,7 +85,7 @@ static void test_outdated_nodes_stop_and_catch_up(void **state)
     unsigned primaries = 0, majorities = 0;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         unsigned outdated = 0;
         uint64_t index;
 
@@ -125,7 +126,7 @@ static void test_outdated_nodes_stop_and_catch_up(void **state)
         sim_close(s);
     }
     assert_true(primaries > 0);
-    assert_in_range(majorities, 1, SEEDS - 1);
+    assert_in_range(majorities, 1, effort(SEEDS) - 1);
 }
 
 int main(void)

@@ -1,3 +1,4 @@
+#include "effort.h"
 #include "sim_check.h"
 #include "sim_fault.h"
 #include "sim_members.h"
@@ -505,7 +506,7 @@ static void test_histories(void **state)
     struct counts counts = {0};
 
     (void)state;
-    for (uint64_t seed = 1; seed <= HISTORIES && one == NULL; seed++)
+    for (uint64_t seed = 1; seed <= effort(HISTORIES) && one == NULL; seed++)
         run(seed, &counts);
     if (one == NULL) {
         run(45, &counts);  /* a lost majority that hears of the survivor's membership when it is back: two primaries once */

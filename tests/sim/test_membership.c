@@ -1,3 +1,4 @@
+#include "effort.h"
 #include "sim.h"
 #include "sim_check.h"
 #include "sim_members.h"
@@ -57,7 +58,7 @@ static void test_join(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         uint64_t promotions;
 
         start(&s, seed, 3);
@@ -83,7 +84,7 @@ static void test_wiped(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_node *n;
         uint64_t old;
 
@@ -116,7 +117,7 @@ static void test_admitted_starts_empty(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_node *n;
         uint64_t id;
 
@@ -213,7 +214,7 @@ static void test_majority_wiped(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         start(&s, seed, 3);
         for (unsigned i = 0; i < 2; i++)
             sim_new_disk(&s.nodes[i], true);
@@ -262,7 +263,7 @@ static void test_emptied_founder_is_admitted(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         empty_founder(&s, seed, false);
         expect(&s, MINUTE, sim_complete, "the founder is a voter again");
         sim_clients_audit(&s);
@@ -278,7 +279,7 @@ static void test_second_history_stays_apart(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         empty_founder(&s, seed, true);
         expect(&s, MINUTE, sim_writable, "the first cluster has a primary");
         sim_run(&s, 10000);
@@ -323,7 +324,7 @@ static void test_removed(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_node *n;
         uint64_t old;
 
@@ -420,7 +421,7 @@ static void test_copied_disk(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct fake_fs *image;
         struct sim_node *n;
 
@@ -453,7 +454,7 @@ static void test_replace(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 4 * SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(4 * SEEDS); seed++) {
         struct sim_node *n;
         uint64_t old;
 
@@ -587,7 +588,7 @@ static void test_one_moves(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         start(&s, seed, 3);
         for (unsigned i = 0; i < 3; i++) { /* each in turn, so the primary and the Raft leader, too */
             struct sim_node *n = &s.nodes[(seed + i) % 3];
@@ -611,7 +612,7 @@ static void test_all_move(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 2 * SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(2 * SEEDS); seed++) {
         start(&s, seed, 3);
         for (unsigned i = 0; i < 3; i++)
             sim_power_off(&s.nodes[i]);
@@ -638,7 +639,7 @@ static void test_wiped_when_all_have_moved(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_node *wiped;
 
         start(&s, seed, 3);
@@ -670,7 +671,7 @@ static void test_holder_without_vote(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_node *n;
 
         start(&s, seed, 3);
@@ -703,7 +704,7 @@ static void test_lost_majority_returns(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 2 * SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(2 * SEEDS); seed++) {
         struct sim_node *survivor;
 
         start(&s, seed, seed % 4 < 2 ? 3 : 5);
@@ -755,7 +756,7 @@ static void test_witness(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_node *n;
 
         start_with_witness(&s, seed);
@@ -797,7 +798,7 @@ static void test_lost_right_after_the_rejoin(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_node *former;
 
         start_with_witness(&s, seed);
@@ -821,7 +822,7 @@ static void test_witness_joins(void **state)
     struct sim s;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= effort(SEEDS); seed++) {
         struct sim_node *n;
 
         start(&s, seed, 2);

@@ -1,5 +1,6 @@
 /* Rolling restarts and turns in whole clusters. The simulator checks S38 and every other property at each step. */
 
+#include "effort.h"
 #include "pgquorum/procedure.h"
 #include "sim_check.h"
 #include "sim_members.h"
@@ -282,7 +283,7 @@ static void test_among_random_faults(void **state)
     static struct sim_outcome outcome;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= (seeds != NULL ? strtoull(seeds, NULL, 10) : 4); seed++) {
+    for (uint64_t seed = 1; seed <= (seeds != NULL ? strtoull(seeds, NULL, 10) : effort(4)); seed++) {
         struct sim_plan plan;
         size_t drawn;
 

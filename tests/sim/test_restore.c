@@ -1,6 +1,7 @@
 /* Restores in whole clusters, with losses at any step. The simulator checks S44 to S46 and every other property at each
  * event. RESTORE_SEEDS=N runs more stories, and RESTORE_SEED=N with SIM_TRACE=1 shows one. */
 
+#include "effort.h"
 #include "pgquorum/procedure.h"
 #include "sim_check.h"
 #include "sim_members.h"
@@ -303,7 +304,7 @@ static void test_loss_at_any_step(void **state)
     const char *seeds = getenv("RESTORE_SEEDS"), *one = getenv("RESTORE_SEED");
     uint64_t first = one != NULL ? strtoull(one, NULL, 10) : 1;
     uint64_t last = one != NULL ? first : seeds != NULL ? strtoull(seeds, NULL, 10)
-                                                        : STORIES;
+                                                        : effort(STORIES);
 
     (void)state;
     for (uint64_t seed = first; seed <= last; seed++) {

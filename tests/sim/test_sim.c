@@ -1,3 +1,4 @@
+#include "effort.h"
 #include "sim.h"
 #include "sim_run.h"
 
@@ -62,7 +63,7 @@ static void test_bootstrap(void **state)
     uint64_t written;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= effort(20); seed++) {
         start(&s, seed);
         assert_int_equal(s.branches_nr, 1); /* S18: one initdb */
         sim_run(&s, 15000); /* what changes slowly, such as slots, is written every 10 s */
@@ -81,7 +82,7 @@ static void test_postmaster_killed(void **state)
     uint64_t at;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= effort(20); seed++) {
         start(&s, seed);
         sim_run(&s, 5000);
         at = s.world.now_ms;
@@ -102,7 +103,7 @@ static void test_node_lost(void **state)
     uint64_t at;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= effort(20); seed++) {
         start(&s, seed);
         sim_run(&s, 5000);
         at = s.world.now_ms;
@@ -123,7 +124,7 @@ static void test_limit_raised(void **state)
     struct sim_node *old, *less, *more;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= effort(20); seed++) {
         start(&s, seed);
         old = sim_primary(&s);
         less = &s.nodes[(old->index + 1 + seed % 2) % 3];
@@ -153,7 +154,7 @@ static void test_switchover_beside_a_lost_standby(void **state)
     struct sim_node *primary;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 10; seed++) {
+    for (uint64_t seed = 1; seed <= effort(10); seed++) {
         start(&s, seed);
         sim_run(&s, 5000);
         primary = sim_primary(&s);
@@ -171,7 +172,7 @@ static void test_switchover_beside_a_lost_standby(void **state)
 static void test_switchovers(void **state)
 {
     /* Cycles of renewals and switchovers in one process: leaks would show under ASan. */
-    uint64_t cycles = number("SIM_SWITCHOVERS", 1000);
+    uint64_t cycles = number("SIM_SWITCHOVERS", effort(1000));
     struct sim s;
 
     (void)state;
@@ -196,7 +197,7 @@ static void test_agent_restart(void **state)
     struct sim_node *primary;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= effort(20); seed++) {
         start(&s, seed);
         sim_run(&s, 5000);
         primary = sim_primary(&s);
@@ -222,7 +223,7 @@ static void test_agent_lost(void **state)
     struct sim_node *primary;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= effort(20); seed++) {
         start(&s, seed);
         sim_run(&s, 5000);
         primary = sim_primary(&s);
@@ -240,7 +241,7 @@ static void test_majority_lost_and_back(void **state)
     struct sim_node *primary;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= effort(20); seed++) {
         start(&s, seed);
         sim_run(&s, 5000);
         primary = sim_primary(&s);
@@ -284,7 +285,7 @@ static void test_cut_off_standby_rests(void **state)
 
 static void test_seeds(void **state)
 {
-    uint64_t first = number("SIM_FIRST", 1), n = number("SIM_SEEDS", 20);
+    uint64_t first = number("SIM_FIRST", 1), n = number("SIM_SEEDS", effort(20));
     struct sim_outcome *outcome = test_calloc(1, sizeof(*outcome));
     struct sim_plan plan;
 

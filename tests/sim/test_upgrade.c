@@ -1,6 +1,7 @@
 /* Major upgrades in whole clusters, with losses at any step. The simulator checks S48 to S50, S57 and every other
  * property at each event. UPGRADE_SEEDS=N runs more stories, and UPGRADE_SEED=N with SIM_TRACE=1 shows one. */
 
+#include "effort.h"
 #include "pgquorum/procedure.h"
 #include "sim_check.h"
 #include "sim_members.h"
@@ -608,7 +609,7 @@ static void test_loss_at_any_step(void **state)
     const char *seeds = getenv("UPGRADE_SEEDS"), *one = getenv("UPGRADE_SEED");
     uint64_t first = one != NULL ? strtoull(one, NULL, 10) : 1;
     uint64_t last = one != NULL ? first : seeds != NULL ? strtoull(seeds, NULL, 10)
-                                                        : STORIES;
+                                                        : effort(STORIES);
 
     (void)state;
     for (uint64_t seed = first; seed <= last; seed++) {

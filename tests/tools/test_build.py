@@ -11,6 +11,7 @@ set(CMAKE_FIND_ROOT_PATH ${CMAKE_SOURCE_DIR}/host)
 set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
 add_custom_target(pgquorum)
 add_custom_target(manual)
+add_custom_target(pgquorum-holds)
 include(CTest)
 add_subdirectory(tests)
 """

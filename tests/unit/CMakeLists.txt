@@ -4,7 +4,8 @@ function(unit_test name)
   target_link_libraries(${name} PRIVATE ${ARGN} ${cmocka_LIBRARY})
   target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR}/tests/unit)
   add_test(NAME ${name} COMMAND ${name})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 300)
+  # No test needs the public CAs, and reading them for each TLS context is most of what test_cli would do.
+  set_tests_properties(${name} PROPERTIES TIMEOUT 300 ENVIRONMENT SSL_CERT_FILE=/dev/null)
 endfunction()
 
 add_library(fail_calloc STATIC fail_calloc.c)

@@ -1,3 +1,4 @@
+#include "effort.h"
 #include "pgquorum/err.h"
 #include "pgquorum/lease.h"
 
@@ -1006,7 +1007,7 @@ static uint64_t environment_number(const char *name, uint64_t otherwise)
 static void rules_hold(bool failsafe)
 {
     uint64_t first = environment_number("PGQUORUM_EXPLORE_FIRST", 0);
-    uint64_t seeds = environment_number("PGQUORUM_EXPLORE_SEEDS", SEEDS);
+    uint64_t seeds = environment_number("PGQUORUM_EXPLORE_SEEDS", effort(SEEDS));
     uint64_t grants = 0, frees = 0, releases = 0, counted = 0, restarts = 0, reboots = 0, prolonged = 0;
     struct world *w = malloc(sizeof *w);
 
@@ -1028,7 +1029,7 @@ static void rules_hold(bool failsafe)
                   " releases, %" PRIu64 " renewals (%" PRIu64 " without the voters), %" PRIu64 " restarts, %" PRIu64
                   " reboots\n",
                   seeds, grants, frees, releases, counted, prolonged, restarts, reboots);
-    if (seeds >= SEEDS) { /* something happens in there */
+    if (seeds >= effort(SEEDS)) { /* something happens in there */
         assert_true(frees > seeds / 2);
         assert_true(releases > seeds / 4);
         assert_true(grants > seeds);
@@ -1078,5 +1079,7 @@ int main(void)
         cmocka_unit_test(test_mutants_are_caught),
     };
 
+    if (effort_is_short())
+        cmocka_set_skip_filter("test_mutants_are_caught"); /* thousands of seeds, which test only the test */
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

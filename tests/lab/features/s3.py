@@ -20,7 +20,7 @@ class Bucket:
 
     def __init__(self, cluster, address="127.0.0.1"):
         if PROGRAM is None:
-            pytest.skip(os.environ.get("PGQUORUM_TEST_MINIO_ERROR", "PGQUORUM_TEST_MINIO is not set"))
+            pytest.skip("PGQUORUM_TEST_MINIO is not set; scripts/test installs MinIO with micromamba")
         if isolation.obstacle():
             pytest.skip(f"MinIO runs only in a network of its own: {isolation.obstacle()}")
         self.home = Path(cluster.directory, "minio")

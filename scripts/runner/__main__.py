@@ -1,0 +1,194 @@
+"""Installs, builds and tests. Without arguments it runs the CI gate. docs/internals/testing.md describes the layers.
+
+--full and --release do not repeat a layer that has passed with the same inputs. PYTEST_ARGS is passed on to pytest.
+The last line is "N passed, N failed", with ", N skipped" if there are any. A layer that finds no test fails.
+"""
+
+import argparse
+import os
+import platform
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from . import memory, process
+from .layer import ROOT, Command, Counts, Lane, Layer, Level
+from .results import Result, count_junit, count_last_line, never_run, quote
+from .table import LAYERS
+from .tools import TOOLS, Tools
+
+RESULTS = ROOT / "build/test-results"
+LIMIT_MINUTES = {Level.GATE: 25, Level.FULL: 60, Level.RELEASE: 60}  # these only end a layer that is stuck
+FAILED_LOG_LINES = 3000
+PYTEST_FOUND_NOTHING = "exited with 5"
+
+
+def needs_of(layers: list[Layer]) -> list[str]:
+    return list(dict.fromkeys(word for layer in layers for word in layer.needs.split()))
+
+
+def build_of(kind: str) -> Layer:
+    """Status 3 means that the clone lacks a release's commit. The tests that need it report that as a skip."""
+    command = Command(f"scripts/build {kind} || [[ $? -eq 3 ]]", Counts.STATUS)
+    return Layer(f"build-{kind}", Level.GATE, Lane.FRONT, "", "", command)
+
+
+class Run:
+    def __init__(self, layers: list[Layer], scratch: str, recalls: bool, remembers: bool) -> None:
+        self.layers, self.scratch = layers, scratch
+        self.partial = any(os.environ.get(name) for name in ("PYTEST_ARGS", "PYTEST_ADDOPTS"))
+        self.recalls = recalls and not self.partial
+        self.tools = Tools([word for word in needs_of(layers) if word in TOOLS])
+        self.keys = {layer: memory.key(layer, self.tools) for layer in layers if remembers and not self.partial}
+        self.results: list[Result] = []
+        self.front_is_done = threading.Event()
+
+    def report(self, name: str, result: Result, words: str) -> None:
+        self.results.append(result)
+        print("".join(f"{line}\n" for line in result.problems) + f"---- {name}: {result}, {words}\n", end="")
+
+    def obstacle(self, layer: Layer) -> str | None:
+        if "root" in layer.needs.split() and os.geteuid() != 0:
+            return "it needs root"
+        lacking = [name for name in self.tools.missing if f"$TOOL_{name.upper()}" in layer.command.text]
+        return f"it needs {lacking[0]}" if lacking else None
+
+    def execute(self, layer: Layer) -> tuple[Result, float]:
+        log, junit = RESULTS / f"{layer.name}.log", RESULTS / f"{layer.name}.xml"
+        log.write_text("")
+        junit.unlink(missing_ok=True)
+        variables = {"UBSAN_OPTIONS": "print_stacktrace=1", **os.environ, **self.tools.environment(layer.needs.split())}
+        variables |= {"JUNIT": str(junit), "PYTEST_DEBUG_TEMPROOT": self.scratch}
+        variables["CORES"] = str(min(len(os.sched_getaffinity(0)), 8))
+        limit = 60 * LIMIT_MINUTES[layer.level] * float(os.environ.get("PGQUORUM_TEST_PATIENCE", 1))
+        back, counts = layer.lane is Lane.BACK, layer.command.counts
+        result, cpu = Result(), 0.0
+        for text in layer.command.text.splitlines() if counts is Counts.STATUS else [layer.command.text]:
+            command = ["nice", "-n", "19" if back else "0", "bash", "-o", "pipefail", "-c", text]
+            start = log.stat().st_size
+            failure, used = process.run(command, variables, log, limit, lambda: not back or self.front_is_done.is_set())
+            output, cpu = log.read_bytes()[start:].decode(errors="replace"), cpu + used
+            if self.partial and layer.command.tests and failure == PYTEST_FOUND_NOTHING:
+                return result, cpu
+            if counts is Counts.JUNIT:
+                count_junit(layer.name, junit, result)
+            elif counts is Counts.LAST_LINE:
+                count_last_line(layer.name, output, result)
+            elif not failure:
+                result.passed += 1
+            if failure and (counts is Counts.STATUS or not result.failed):
+                result.fail(f"{layer.name}: {text if counts is Counts.STATUS else 'it'} {failure}", *quote(output))
+        if not (result.passed or result.failed or result.skipped):
+            result.fail(f"{layer.name}: it ran no test")
+        if result.failed:  # CI keeps only this output
+            print("\n".join(log.read_text(errors="replace").splitlines()[-FAILED_LOG_LINES:]))
+        return result, cpu
+
+    def run_layer(self, layer: Layer) -> Result:
+        print(f"==== {layer.name}: {RESULTS.relative_to(ROOT)}/{layer.name}.log\n", end="")
+        started, reason = time.monotonic(), self.obstacle(layer)
+        result, cpu = (Result().skip(layer.name, reason), 0.0) if reason else self.execute(layer)
+        words = f"{time.monotonic() - started:.0f} s" + (f", {cpu:.0f} s of CPU" if layer.lane is Lane.BACK else "")
+        self.report(layer.name, result, words)
+        if layer in self.keys and not process.interrupted.is_set():
+            if result.failed or self.keys[layer] == memory.key(layer, self.tools):  # no input was edited meanwhile
+                memory.remember(self.keys[layer], result)
+        return result
+
+    def run_lane(self, layers: list[Layer], lane: Lane) -> None:
+        for layer in layers:
+            if layer.lane is lane and not process.interrupted.is_set():
+                self.run_layer(layer)
+
+    def run(self) -> None:
+        pending = []
+        for layer in self.layers:
+            if self.recalls and (result := memory.recall(self.keys[layer])):
+                self.report(layer.name, result, "remembered")
+            else:
+                pending.append(layer)
+        for word in needs_of([layer for layer in pending if not self.obstacle(layer)]):
+            if not (word in TOOLS or word.startswith("--") or word == "root") and self.run_layer(build_of(word)).failed:
+                return
+        with ThreadPoolExecutor() as pool:
+            back = pool.submit(self.run_lane, pending, Lane.BACK)
+            try:
+                self.run_lane(pending, Lane.FRONT)
+            finally:
+                self.front_is_done.set()
+            back.result()
+        self.run_lane(pending, Lane.ALONE)
+        if self.partial and not any(result.passed_tests or result.skipped or result.failed for result in self.results):
+            self.results.append(Result().fail("PYTEST_ARGS selects no test"))
+
+    def audit_skips(self) -> None:
+        """No test may be skipped in every configuration. Only root on Debian 12, with every tool, can run them all."""
+        names, result = never_run(self.results), Result()
+        debian = platform.freedesktop_os_release().get("VERSION_CODENAME")
+        if not names:
+            result.passed = 1
+        elif os.geteuid() == 0 and debian == "bookworm" and not self.tools.missing:
+            result.fail("these tests were skipped, and no layer ran them:", *names)
+        else:
+            result.skip("skip-audit", "it needs root, Debian 12 and every tool")
+        self.report("skip-audit", result, f"{len(names)} tests ran in no layer")
+
+
+def choose(parser: argparse.ArgumentParser, level: Level, names: list[str]) -> list[Layer]:
+    chosen = [] if names else [layer for layer in LAYERS if layer.level <= level]
+    for name in names:
+        exact = [layer for layer in LAYERS if layer.name == name]
+        chosen += exact or [layer for layer in LAYERS if layer.name.startswith(f"{name}-")]
+        if not any(f"{layer.name}-".startswith(f"{name}-") for layer in LAYERS):
+            parser.error(f"there is no layer {name}; --help lists them")
+    return [layer for layer in LAYERS if layer in chosen]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser("scripts/test", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.epilog = "\n".join(
+        f"{level.name.lower()}: {' '.join(layer.name for layer in LAYERS if layer.level is level)}" for level in Level
+    )
+    parser.set_defaults(level=Level.GATE)
+    parser.add_argument("--full", dest="level", action="store_const", const=Level.FULL, help="two hours")
+    parser.add_argument("--release", dest="level", action="store_const", const=Level.RELEASE, help="everything")
+    parser.add_argument("names", metavar="LAYER", nargs="*", help="only these; `cluster` stands for all `cluster-*`")
+    arguments = parser.parse_intermixed_args()
+    layers, started = choose(parser, arguments.level, arguments.names), time.monotonic()
+    os.chdir(ROOT)
+    options = [word for word in needs_of(layers) if word.startswith("--")]
+    if subprocess.run(["scripts/install-dependencies", "--tests", *options]).returncode != 0:
+        print("0 passed, 1 failed")
+        return 1
+    os.umask(0o022)  # PostgreSQL runs as another user
+    RESULTS.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix="pgquorum-test-", ignore_cleanup_errors=True) as scratch:
+        os.chmod(scratch, 0o755)
+        recalls = arguments.level is not Level.GATE
+        run = Run(layers, scratch, recalls, remembers=recalls or bool(arguments.names))
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if signal.getsignal(number) is not signal.SIG_IGN or number is signal.SIGINT:
+                signal.signal(number, lambda *_: process.interrupted.set())
+        run.run()
+    if process.interrupted.is_set():
+        run.results.append(Result().fail("the run was interrupted"))
+    elif recalls and not (arguments.names or run.partial or any(result.failed for result in run.results)):
+        run.audit_skips()
+    minutes, seconds = divmod(int(time.monotonic() - started), 60)
+    print(f"==== summary after {minutes} min {seconds} s")
+    total = Result(problems=[f"  missing: {name}: {reason}" for name, reason in run.tools.missing.items()])
+    for result in run.results:
+        total.passed += result.passed
+        total.failed += result.failed
+        total.skipped += result.skipped
+        total.problems += result.problems
+    print(*total.problems, total, sep="\n")
+    return 1 if total.failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

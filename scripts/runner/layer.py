@@ -1,0 +1,93 @@
+"""What a layer is, and which files belong to it."""
+
+import enum
+import fnmatch
+import os
+import re
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+UNMATCHED: list[str] = []  # the patterns for which pytest_files() has found nothing; a test looks at them
+
+
+class Level(enum.IntEnum):
+    """Each level includes those before it."""
+
+    GATE = 0
+    FULL = 1
+    RELEASE = 2
+
+
+class Lane(enum.Enum):
+    FRONT = "depends on real time, and often waits"
+    BACK = "only computes: runs beside the front lane, at the lowest priority"
+    ALONE = "needs the whole machine: runs last"
+
+
+class Counts(enum.Enum):
+    JUNIT = "the command writes $JUNIT"
+    LAST_LINE = "its output ends with 'N passed, N failed, ...'"
+    STATUS = "each line of the command is one test"
+
+
+@dataclass(frozen=True)
+class Command:
+    text: str  # for bash, in the project's root
+    counts: Counts
+    tests: tuple[str, ...] = ()  # the pytest files that it runs
+
+
+@dataclass(frozen=True)
+class Layer:
+    name: str
+    level: Level
+    lane: Lane
+    needs: str  # kinds of scripts/build, options of scripts/install-dependencies, tools of tools.py, and "root"
+    inputs: str  # patterns; a directory, written with its slash, stands for all in it but the pytest files
+    command: Command
+
+    def input_files(self) -> list[str]:
+        patterns = self.inputs.split()
+        directories = tuple(pattern for pattern in patterns if pattern.endswith("/"))
+        return [
+            path
+            for path in project_files()
+            if path in self.command.tests
+            or any(fnmatch.fnmatchcase(path, pattern) for pattern in patterns)
+            or (path.startswith(directories) and not re.search(r"/test_[^/]*\.py$", path))
+        ]
+
+
+def git(*arguments: str) -> str | None:
+    """None in a source archive."""
+    if not (ROOT / ".git").exists():
+        return None
+    try:
+        command = ["git", "-c", f"safe.directory={ROOT}", "-C", str(ROOT), *arguments]
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        return None
+
+
+def project_files() -> list[str]:
+    if (listed := git("ls-files", "-z", "--cached", "--others", "--exclude-standard")) is not None:
+        return sorted({path for path in listed.split("\0") if (ROOT / path).is_file()})
+    found = []
+    for directory, below, names in os.walk(ROOT):
+        unwanted = r"build.*|\.git" if directory == str(ROOT) else "__pycache__"
+        below[:] = [name for name in below if not re.fullmatch(unwanted, name)]
+        found += [os.path.relpath(os.path.join(directory, name), ROOT) for name in names]
+    return sorted(found)
+
+
+def pytest_files(directory: str, patterns: str = "*", without: tuple[str, ...] = ()) -> tuple[str, ...]:
+    """The files test_PATTERN.py in tests/DIRECTORY."""
+    found: set[str] = set()
+    for pattern in patterns.split():
+        paths = {str(path.relative_to(ROOT)) for path in ROOT.glob(f"tests/{directory}/test_{pattern}.py")}
+        if not paths:
+            UNMATCHED.append(f"tests/{directory}/test_{pattern}.py")
+        found |= paths
+    return tuple(sorted(found - set(without)))

@@ -1,0 +1,153 @@
+"""The layers of scripts/test. Within a lane they run in this order. docs/internals/testing.md describes them."""
+
+from .layer import ROOT, Command, Counts, Lane, Layer, Level, pytest_files
+
+GATE, FULL, RELEASE = Level.GATE, Level.FULL, Level.RELEASE
+FRONT, BACK, ALONE = Lane.FRONT, Lane.BACK, Lane.ALONE
+
+
+def ctest(directory: str, selection: str, variables: str = "") -> Command:
+    options = '-j $CORES --output-on-failure --test-output-size-passed 1000000 --output-junit "$JUNIT"'
+    return Command(f"{variables} ctest --test-dir {directory} {options} {selection}", Counts.JUNIT)
+
+
+def pytest(tests: tuple[str, ...], options: str = "", variables: str = "") -> Command:
+    text = f'{variables} /usr/bin/python3 -m pytest -q --junitxml="$JUNIT" {options} {" ".join(tests)} $PYTEST_ARGS'
+    return Command(text if tests else "false", Counts.JUNIT, tests)
+
+
+def counted(text: str) -> Command:
+    return Command(text, Counts.LAST_LINE)
+
+
+def each(*lines: str) -> Command:
+    return Command("\n".join(lines), Counts.STATUS)
+
+
+def benchmarks(*lines: str) -> Command:
+    return each(*(f"tests/bench/{line}" for line in lines))
+
+
+# Inputs
+PROGRAM = "CMakeLists.txt cmake/ conf/ include/ src/ scripts/build"
+C_TESTS = f"{PROGRAM} tests/CMakeLists.txt tests/unit/ tests/sim/ tests/fuzz/ tests/model/"
+UNIT = f"{C_TESTS} scripts/compatibility tests/compatibility.md"
+LAB = f"{PROGRAM} pytest.ini tests/conftest.py tests/lab/"
+SCENARIOS = f"{LAB} tests/scenarios/ docs/backup.md"
+CLUSTER = f"{LAB} tests/cluster/ tests/rules/ docs/backup.md docs/migration.md"
+JEPSEN = f"{LAB} jepsen/ tests/check/ docs/backup.md"
+PACKAGES = f"{LAB} packaging/ scripts/package scripts/install-dependencies scripts/dev/ tests/packages/"
+DEPLOY = f"{PACKAGES} deploy/ tests/deploy/"
+BENCH = f"{DEPLOY} tests/bench/"
+MANUAL = "docs/ *.md"
+
+# Needs
+VERSIONS = "pg12 pg13 pg15 pg17 pg18"
+NODES = f"models released 0.2.0 oldest minio node-postgres --browser --drivers {VERSIONS}"
+HOSTS = "program --packages minio"
+
+# The files of tests/cluster by feature. Each is in the first group that names it, and the last group has the rest.
+LONG = pytest_files("cluster", "endurance large_data")
+OVERLOAD = pytest_files("cluster", "overload")
+FEATURES: dict[str, tuple[str, ...]] = {}
+for feature, patterns in {
+    "procedures": "*backup* restore* proof copy pgbackrest *upgrade* release* rotat* procedures",
+    "failover": "fail* switchover fencing freeze hang yield unfenced quorum synchronous pause promotion_obstacles "
+    "orderly_stop *_ttl watchdog storage*",
+    "replication": "*slot* consumers_* archive* *timeline* history_files damage* rejoin replicas auto_reinit salvage "
+    "recovery_past_fork standby_cluster legal_settings clone_retries data_directory used_data",
+    "members": "init* join* *bootstrap member* replace recover *cluster* reset container* migration refusals",
+    "operation": "*",
+}.items():
+    FEATURES[feature] = pytest_files("cluster", patterns, without=sum(FEATURES.values(), LONG + OVERLOAD))
+
+STANDALONE = tuple(path for path in pytest_files("cluster") if "pytest.mark.gate" in (ROOT / path).read_text())
+HARNESS = pytest_files("check") + pytest_files("tools")
+CORE = pytest_files("cluster", "bootstrap failover interfaces refusals storage switchover")
+ON_EVERY_VERSION = pytest_files("scenarios", "crashes members")
+BY_VERSION = pytest_files("cluster", "slot_copies slot_positions")  # with branches for PostgreSQL 17 and newer
+PACKAGE_FILES = pytest_files("packages", "files host quick_start")
+PACKAGE_DATA = pytest_files("packages", "backups major_upgrade")
+EXAMPLES = pytest_files("packages", "examples")
+
+WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
+SHORT = "PGQUORUM_TEST_SHORT=1"
+ON_12, ON_18 = (f"PGQUORUM_TEST_BIN_DIR=$TOOL_PG{major}/bin" for major in (12, 18))
+FRESH_SEEDS = "first=${SIM_FIRST_FRESH:-$((100000 + SRANDOM % 1000000000))}; echo SIM_FIRST_FRESH=$first"
+FUZZ_COUNTS = """awk '$2 { print "FAILED: build-fuzz/" $1 ".log"; f++ }
+    END { print NR - f " passed, " f + 0 " failed, " }'"""
+
+LAYERS = [
+    Layer("unit", GATE, FRONT, "sanitize", UNIT, ctest("build-sanitize", "-LE '^(model|exploration)'", SHORT)),
+    Layer("scenarios", GATE, FRONT, "models released pg18", SCENARIOS, pytest(pytest_files("scenarios"), WORKERS)),
+    Layer("jepsen", GATE, FRONT, "root models", JEPSEN, counted("jepsen/suite smoke")),
+    Layer("standalone", GATE, FRONT, "models", "*", pytest(STANDALONE, "-n $CORES -m gate")),
+    Layer("harness", GATE, FRONT, "models", "*", pytest(HARNESS, "-n $CORES")),
+    Layer("lint", GATE, BACK, "models", "*", counted("LINT_DEPTH=shallow scripts/lint")),
+    Layer("explorations", GATE, BACK, "models", C_TESTS, ctest("build", "-L '^(exploration|model)$'", SHORT)),
+    Layer("simulation", GATE, BACK, "models", C_TESTS, counted("build/tests/sim/sim --seeds 1-100")),
+    Layer("mutants", GATE, BACK, "models", f"{C_TESTS} tests/mutants/",
+          counted("tests/mutants/run --build build --without-postgresql")),
+
+    *(Layer(f"cluster-{feature}", FULL, FRONT, NODES, CLUSTER,
+            pytest(tests, f"{WORKERS} -m 'not gate'", "PGQUORUM_HEALTHY_SECONDS=60"))
+      for feature, tests in FEATURES.items()),
+    Layer("postgresql-12", FULL, FRONT, "models pg12", SCENARIOS, pytest(ON_EVERY_VERSION, WORKERS, ON_12)),
+    Layer("postgresql-18", FULL, FRONT, "models pg18", f"{SCENARIOS} {CLUSTER}",
+          pytest(ON_EVERY_VERSION + BY_VERSION, WORKERS, ON_18)),
+    Layer("acceptance", FULL, FRONT, "models", f"{LAB} tests/acceptance/",
+          pytest(pytest_files("acceptance"), "-n $CORES --dist loadfile")),
+    Layer("acceptance-18", FULL, FRONT, "models pg18", f"{LAB} tests/acceptance/",
+          pytest(pytest_files("acceptance", "05_*"), "", ON_18)),
+    Layer("unit-long", FULL, FRONT, "gcc", UNIT, ctest("build", "-LE '^model(-large)?$'")),
+    Layer("mutants-postgresql", FULL, FRONT, "models", f"{CLUSTER} tests/cluster/test_copy.py tests/mutants/",
+          counted("tests/mutants/run --build build --with-postgresql")),
+    Layer("clang", FULL, BACK, "", C_TESTS + " tests/cluster/*.c", each("scripts/build clang")),
+    Layer("lint-deep", FULL, BACK, "models", "*.c *.h *.def .clang-tidy .lint-exempt scripts/lint",
+          counted("LINT_DEPTH=medium scripts/lint")),
+    Layer("simulation-more", FULL, BACK, "models", C_TESTS, counted("build/tests/sim/sim --seeds 101-1000")),
+    Layer("fuzz", FULL, ALONE, "fuzz", C_TESTS, counted(f"tests/fuzz/run 10 2 | {FUZZ_COUNTS}")),
+
+    Layer("jepsen-long", RELEASE, FRONT, "root models released 0.2.0", JEPSEN, counted("jepsen/suite ci")),
+    Layer("sanitize", RELEASE, FRONT, "models sanitize", CLUSTER,
+          pytest(CORE, "-n $((CORES + 1))", "PGQUORUM_BINARY=$PWD/build-sanitize/src/pgquorum "
+                 "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-4}")),
+    Layer("endurance", RELEASE, FRONT, "models", CLUSTER, pytest(LONG, "-n $CORES")),
+    Layer("healthy", RELEASE, FRONT, "models --browser", CLUSTER,
+          pytest(pytest_files("cluster", "findings"), "-k healthy")),
+    Layer("lint-deepest", RELEASE, BACK, "models", "*.c *.h *.def .clang-tidy .lint-exempt scripts/lint",
+          counted("scripts/lint")),
+    Layer("model-large", RELEASE, BACK, "models", C_TESTS, ctest("build", "-L '^model-large$'")),
+    Layer("simulation-long", RELEASE, BACK, "", f"{C_TESTS} scripts/sim",
+          counted("SIM_LONG=yes scripts/sim --seeds 1-7000 --complete")),
+    Layer("simulation-fresh", RELEASE, BACK, "", f"{C_TESTS} scripts/sim",
+          counted(f"{FRESH_SEEDS}; SIM_LONG=yes scripts/sim --seeds $first-$((first + 299))")),
+    Layer("unit-sanitize", RELEASE, ALONE, "sanitize", UNIT, ctest("build-sanitize", "-LE '^model'")),
+    Layer("simulation-assert", RELEASE, ALONE, "assert", C_TESTS,
+          ctest("build-assert", "-R '^test_(sim|sim_membership|sim_histories|engine|engine_workarounds)$'",
+                "SIM_SWITCHOVERS=${SIM_SWITCHOVERS:-100} SIM_SEEDS=${SIM_SEEDS:-30}")),
+    # qemu-user lacks PR_SET_CHILD_SUBREAPER, which test_guard needs. The others take too long under emulation.
+    Layer("arm64", RELEASE, ALONE, "arm64-tests --packages", UNIT,
+          ctest("build-arm64", "-LE '^model' -E '^(sim_|test_sim|test_(guard|cli|net_uv|lease_explore)$)'")),
+    Layer("overload-host", RELEASE, ALONE, "models", CLUSTER, pytest(OVERLOAD, "-k 'cpu_hog or disk'")),
+    Layer("overload-clients", RELEASE, ALONE, "models", CLUSTER, pytest(OVERLOAD, "-k 'not (cpu_hog or disk)'")),
+    Layer("packages-files", RELEASE, ALONE, f"{HOSTS} oldest arm64", "*", pytest(PACKAGE_FILES)),
+    Layer("packages-data", RELEASE, ALONE, HOSTS, PACKAGES, pytest(PACKAGE_DATA)),
+    Layer("packages-examples", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}", pytest(EXAMPLES)),
+    Layer("packages-operation", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}",
+          pytest(pytest_files("packages", without=PACKAGE_FILES + PACKAGE_DATA + EXAMPLES))),
+    *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
+            f"{HOSTS} --deploy kubernetes", DEPLOY, pytest((path,))) for path in pytest_files("deploy")),
+    Layer("bench-failover", RELEASE, ALONE, "models", BENCH, benchmarks(
+        "failover --only all --repeat 2 --idle-minutes 1 --json build/test-results/bench.json",
+        "archive --repeat 5", "pgbouncer --calm-seconds 10")),
+    Layer("bench-backup", RELEASE, ALONE, "models", BENCH, benchmarks("backup")),
+    Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
+    Layer("bench-network", RELEASE, ALONE, "root models node-postgres --drivers", BENCH, benchmarks(
+        "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2")),
+    Layer("bench-hosts", RELEASE, ALONE, f"root models {HOSTS} --deploy kubernetes", BENCH, benchmarks(
+        "setup --repeat 1", "members --repeat 1", "chart --repeat 2")),
+    # It tests the last commit, not the working tree.
+    Layer("fresh-host", RELEASE, ALONE, "root --packages", "*", each(
+        "scripts/dev/chroot-test trixie --user --remove sh -c 'scripts/demo && scripts/demo --stop && scripts/test'")),
+]

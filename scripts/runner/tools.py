@@ -1,0 +1,98 @@
+"""Programs that Debian does not have. They are installed once, into a cache outside the clone."""
+
+import fcntl
+import os
+import shutil
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from .layer import ROOT
+
+INSTALL_SECONDS = 900
+
+
+@dataclass(frozen=True)
+class Tool:
+    packages: str  # of conda-forge; without any, scripts/dev/NAME fills the directory
+    variable: str  # tells the tests where it is; if the user has set it, nothing is installed
+    value: str
+
+
+TOOLS = {
+    **{f"pg{major}": Tool(f"postgresql={major}", "PGQUORUM_TEST_VERSIONS", "{cache}") for major in range(12, 19)},
+    "minio": Tool("minio-server", "PGQUORUM_TEST_MINIO", "{cache}/minio/bin/minio"),
+    "node-postgres": Tool("", "PGQUORUM_TEST_NODE_MODULES", "{cache}/node-postgres"),
+    "kubernetes": Tool(
+        "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm coredns etcd",
+        "PATH",
+        "{path}:{cache}/kubernetes/bin",
+    ),
+}
+
+
+def cache() -> Path:
+    """Root's is not in its home directory, because its tests run PostgreSQL as another user."""
+    base = "/var/cache" if os.geteuid() == 0 else os.environ.get("XDG_CACHE_HOME", f"{Path.home()}/.cache")
+    path = Path(os.environ.get("PGQUORUM_TEST_CACHE", Path(base, "pgquorum-test")))
+    path.mkdir(parents=True, exist_ok=True)
+    return path
+
+
+def find(name: str) -> str | None:
+    """The tool's directory or program, if the system or the user supplies it."""
+    given = os.environ.get(TOOLS[name].variable)
+    if name == "kubernetes":
+        return shutil.which("kube-apiserver")
+    if name.startswith("pg"):
+        places = [f"/usr/lib/postgresql/{name[2:]}", *([f"{given}/{name}"] if given else [])]
+        return next((place for place in places if os.path.exists(f"{place}/bin/postgres")), None)
+    return given
+
+
+def install(name: str) -> str | None:
+    """Returns why it could not."""
+    directory, packages = cache() / name, TOOLS[name].packages.split()
+    command = ["micromamba", "create", "-y", "-q", "-p", str(directory), "-c", "conda-forge", *packages]
+    if not packages:
+        command = [f"{ROOT}/scripts/dev/{name}", str(directory)]
+    with open(cache() / "lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if (directory / ".complete").exists():
+            return None
+        if not shutil.which(command[0]):
+            return f"it comes from conda-forge, and {command[0]} is not on the PATH"
+        print(f"installing {name} in {directory}")
+        shutil.rmtree(directory, ignore_errors=True)
+        variables = {**os.environ, "MAMBA_ROOT_PREFIX": f"{cache()}/mamba"}
+        command = ["timeout", "--foreground", str(INSTALL_SECONDS), *command]
+        done = subprocess.run(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        if done.returncode != 0:
+            return f"its installation exited with {done.returncode}: {''.join(done.stdout.strip().splitlines()[-1:])}"
+        (directory / ".complete").touch()
+    return None
+
+
+class Tools:
+    """Where each of the named tools is, why the others are missing, and the variables that tell the tests."""
+
+    def __init__(self, names: list[str]) -> None:
+        self.places: dict[str, str] = {}
+        self.missing: dict[str, str] = {}
+        self.variables: dict[str, dict[str, str]] = {}
+        for name in names:
+            tool = TOOLS[name]
+            if place := find(name):
+                self.places[name] = place
+            elif tool.variable != "PATH" and tool.variable in os.environ:
+                self.missing[name] = f"it is not in {tool.variable}"
+            elif reason := install(name):
+                self.missing[name] = reason
+            else:
+                self.places[name] = str(cache() / name)
+                self.variables[name] = {tool.variable: tool.value.format(cache=cache(), path=os.environ["PATH"])}
+
+    def environment(self, needs: list[str]) -> dict[str, str]:
+        """A command finds a tool that it needs in $TOOL_NAME as well."""
+        places = {f"TOOL_{name.upper().replace('-', '_')}": self.places[name] for name in needs if name in self.places}
+        return places | {key: value for name in needs for key, value in self.variables.get(name, {}).items()}

@@ -1,0 +1,166 @@
+"""scripts/test in a small project, whose layers note in `ran` that they have run."""
+
+import os
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from lab.processes import wait_for
+
+ROOT = Path(__file__).resolve().parents[2]
+TABLE = """from .layer import *
+def layer(name, level, needs="", lane=Lane.FRONT):
+    text = f"echo {name} >>ran; bash tests/test_{name}.py $PYTEST_ARGS"
+    return Layer(name, level, lane, needs, "src/ tests/", Command(text, Counts.JUNIT, (f"tests/test_{name}.py",)))
+LAYERS = [layer("a", Level.GATE, "program"), layer("b", Level.FULL, "minio", Lane.BACK), layer("c", Level.RELEASE)]
+"""
+
+
+def junit(**outcomes):
+    cases = "".join(f"<testcase name='{name}'>{outcome}</testcase>" for name, outcome in outcomes.items())
+    return f'echo "<testsuite>{cases}</testsuite>" >"$JUNIT"\n'
+
+
+class Project:
+    def __init__(self, root):
+        self.root = root
+        shutil.copytree(ROOT / "scripts/runner", root / "scripts/runner", ignore=shutil.ignore_patterns("__pycache__"))
+        shutil.copy(ROOT / "scripts/test", root / "scripts")
+        self.write("scripts/runner/table.py", TABLE)
+        for path in ("scripts/build", "scripts/install-dependencies"):
+            self.write(path, "#!/bin/sh\n")
+        self.write("bin/micromamba", '#!/bin/sh\necho micromamba >>ran; mkdir "$5"')
+        for name in "abc":
+            self.write(f"tests/test_{name}.py", junit(**{name: ""}))
+        for name in "bash dirname dpkg-query mkdir nice tail timeout touch".split():
+            (root / "bin" / name).symlink_to(shutil.which(name))
+        self.variables = {"PATH": f"{root}/bin", "PGQUORUM_TEST_CACHE": f"{root}/build/cache"}
+
+    def write(self, path, text):
+        (self.root / path).parent.mkdir(exist_ok=True)
+        (self.root / path).write_text(text)
+        (self.root / path).chmod(0o755)
+
+    def run(self, *arguments, fails=False, **variables):
+        """Returns what has run."""
+        self.write("ran", "")
+        done = subprocess.run([self.root / "scripts/test", *arguments], env=self.variables | variables,
+                              capture_output=True, text=True)
+        self.output, self.total = done.stdout, done.stdout.rstrip().rpartition("\n")[2]
+        assert (done.returncode, done.stderr) == (fails, ""), done.stdout
+        return " ".join(sorted((self.root / "ran").read_text().split()))
+
+
+@pytest.fixture
+def project(tmp_path):
+    return Project(tmp_path)
+
+
+def test_only_what_has_changed_is_repeated(project):
+    assert project.run() == "a"
+    assert project.run("--full") == "a b micromamba"
+    assert project.run("--release") == "c"
+    assert "---- b: 1 passed, 0 failed, remembered" in project.output
+    assert project.total == "4 passed, 0 failed"  # with the audit
+    assert project.run() == "a"
+    project.write("tests/test_b.py", junit(b="", other=""))
+    assert project.run("--release") == "b"
+    project.write("src/new.c", "")
+    assert project.run("c") == project.run("c") == "c"
+    assert project.run("--release") == "a b"
+    assert project.run("--full", "a", SIM_SEEDS="1") == "a"
+
+
+def test_partial_runs_and_failures_are_not_remembered(project):
+    assert project.run("--full", "a", PYTEST_ARGS="-x") == project.run("--full", "a") == "a"
+    assert project.run("--full", "a", PYTEST_ARGS="-x") == "a"
+    project.write("tests/test_a.py", junit(a="") + "test -z $BROKEN")
+    assert project.run("a") == project.run("a", BROKEN="yes", fails=True) == project.run("--full", "a") == "a"
+
+
+def test_a_layer_whose_input_changes_meanwhile_is_not_remembered(project):
+    project.write("src/file", "old")
+    project.write("tests/test_a.py", junit(a="") + "echo new >src/file")
+    project.run("a")
+    project.write("src/file", "old")
+    assert project.run("--full", "a") == "a"
+
+
+@pytest.mark.parametrize("text", [junit(a="<failure/>"), junit(a="<error/>"), junit(a="") + "exit 1", junit(), ""])
+def test_failure(project, text):
+    project.write("tests/test_a.py", text)
+    project.run(fails=True)
+    assert project.total.endswith(" 1 failed")
+
+
+def test_a_failed_build_ends_the_run(project):
+    project.write("scripts/build", "#!/bin/sh\necho 'error: no such type'; exit 1")
+    assert project.run(fails=True) == ""
+    assert "no such type" in project.output.partition("==== summary")[2]
+
+
+def test_a_layer_with_skips_is_repeated_once_more_is_installed(project):
+    project.write("tests/test_b.py", junit(b="", bucket="<skipped/>"))
+    (project.root / "bin/micromamba").rename(project.root / "micromamba")
+    assert project.run("--full") == "a b"
+    assert "missing: minio: it comes from conda-forge" in project.output
+    assert project.run("--full") == ""
+    assert project.total == "2 passed, 0 failed, 2 skipped"  # the audit cannot judge
+    project.write("bin/chromium", "")
+    assert project.run("--full") == "b"
+    (project.root / "micromamba").rename(project.root / "bin/micromamba")
+    assert project.run("--full", "b") == "b micromamba"
+
+
+def test_a_test_must_run_in_some_layer(project):
+    judges = os.geteuid() == 0 and "=bookworm" in Path("/etc/os-release").read_text()
+    project.write("tests/test_b.py", junit(b="", rare="<skipped/>"))
+    for _ in ("run", "remembered"):
+        project.run("--full", fails=judges)
+        assert "1 tests ran in no layer" in project.output
+    project.write("tests/test_c.py", junit(rare=""))
+    project.run("--release")
+    assert "skip-audit: 1 passed" in project.output
+
+
+def test_an_interrupt_ends_the_layers(project):
+    stuck = "trap 'touch torn-down; exit' INT; bash -c 'touch begun; exec tail -f /dev/null'"
+    project.write("tests/test_a.py", junit(a="") + stuck)
+    with subprocess.Popen([project.root / "scripts/test", "--release", "a", "c"], env=project.variables) as process:
+        wait_for((project.root / "begun").exists, "the layer")
+        process.send_signal(signal.SIGTERM)
+    assert process.returncode == 1 and (project.root / "torn-down").exists()
+    assert (project.root / "ran").read_text() == "a\n"
+    assert not list(project.root.glob("build/cache/passed/*"))
+
+
+@pytest.fixture
+def runner(monkeypatch):
+    """This project's own."""
+    monkeypatch.syspath_prepend(ROOT / "scripts")
+    return __import__("runner.table")
+
+
+def test_the_table_leaves_no_test_file_out(runner):
+    assert runner.layer.UNMATCHED == []
+    files = runner.layer.project_files()
+    listed = {path for layer in runner.table.LAYERS for path in layer.command.tests}
+    assert listed == {path for path in files if Path(path).match("test_*.py")}
+    inputs = {pattern for layer in runner.table.LAYERS for pattern in layer.inputs.split() if "*" not in pattern}
+    assert [pattern for pattern in inputs if not (ROOT / pattern).exists()] == []
+
+
+def test_the_manual_names_every_layer(runner):
+    text = (ROOT / "docs/internals/testing.md").read_text()
+    names = [(layer.name, layer.name.partition("-")[0] + "-*") for layer in runner.table.LAYERS]
+    assert [name for name, group in names if f"`{name}`" not in text and f"`{group}`" not in text] == []
+
+
+def test_nothing_imports_from_a_test_file(runner):
+    paths = [path for path in runner.layer.project_files() if path.startswith(("tests/", "jepsen/", "scripts/"))]
+    pattern = r"^\s*(from|import) +([a-z_.]*\.)?test_|^\s*from \S+ import (.*, )?test_"
+    found = subprocess.run(["grep", "-InE", pattern, *paths], cwd=ROOT, capture_output=True, text=True)
+    assert (found.returncode, found.stdout) == (1, "")

@@ -19,37 +19,6 @@ def test_configuration_elsewhere(make_cluster):
     cluster.wait_healthy()
 
 
-def test_three_empty_nodes_become_a_cluster(make_cluster):
-    cluster = make_cluster().start()
-    leader = cluster.wait_healthy()
-
-    assert len({node.system_id() for node in cluster.nodes}) == 1, "one initdb, the others cloned"
-    assert leader.epoch() == 1
-    assert leader.value("select pg_is_in_recovery()") is False
-    for node in cluster.standbys():
-        assert node.value("select pg_is_in_recovery()") is True
-        assert node.value("select status from pg_stat_wal_receiver") == "streaming"
-    for node in cluster.nodes:
-        assert not node.complaints(), "nothing disturbed this start"
-        for other in cluster.nodes:
-            # On a busy machine a node may be silent for so long that it is dialled anew: that is a loss.
-            # If only the dialled node was silent, it logs a renewal.
-            silent = any(f"peer {node.name} ({node.peer_address}): connection {how}" in other.log()
-                         for how in ("replaced after silence", "renewed"))
-            lost = f"peer {other.name} ({other.peer_address}): connection lost: the other end" in node.log()
-            assert silent or not lost, "founding the cluster is not a loss"
-    slots = {row[0] for row in leader.sql("select slot_name from pg_replication_slots where active")}
-    assert slots == {node.name for node in cluster.standbys()}
-
-    table = cluster.cli("list").stdout
-    assert table.count("streaming") == 2 and table.count("Leader") == 1 and cluster.scope in table
-
-    leader.sql("create table t (a int)")
-    leader.sql("insert into t select generate_series(1, 1000)")
-    for node in cluster.standbys():
-        wait_for(lambda: node.value("select count(*) from t") == 1000, f"the rows on {node}")
-
-
 def test_nodes_that_start_one_after_the_other(make_cluster):
     """Nobody forms a cluster alone or with a majority only: all listed nodes must be there, empty."""
     cluster = make_cluster()
@@ -115,13 +84,3 @@ def test_one_node(make_cluster):
         leader.kill_postmaster()
         writers.wait_writes(20, what="writes after the local restart")
     cluster.verify(writers)
-
-
-def test_replication_of_a_burst(shared):
-    leader = shared.wait_primary()
-    leader.sql("create table if not exists burst (a int, b text)")
-    leader.sql("truncate burst")
-    leader.sql("insert into burst select i, repeat('x', 100) from generate_series(1, 50000) i")
-    shared.wait_caught_up()
-    for node in shared.nodes:
-        assert node.value("select count(*) from burst") == 50000

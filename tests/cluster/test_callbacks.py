@@ -41,44 +41,6 @@ def heard(node, *expected):
     os.truncate(node.told, 0)
 
 
-def test_callbacks(told):
-    old = told.wait_healthy()
-    new = told.standbys()[0]
-    heard(old, "on_start primary demo")
-    heard(new, "on_start replica demo")
-
-    told.cli("switchover", "--candidate", new.name, "--force")
-    assert told.wait_healthy() is new
-    heard(old, "before_stop", "on_stop primary demo", "on_role_change replica demo")
-    heard(new, "pre_promote", "on_role_change primary demo")
-
-    told.patch({"postgresql": {"parameters": {"work_mem": "5MB"}}})
-    for node, role in ((new, "primary"), (old, "replica")):
-        wait_for(lambda: f"on_reload {role} demo" in open(node.told, encoding="utf-8").read(), f"on_reload of {node}")
-        os.truncate(node.told, 0)
-
-    told.cli("restart", told.scope, old.name, "--force")
-    heard(old, "before_stop", "on_restart replica demo")
-    told.wait_healthy()
-
-    told.cli("reinit", told.scope, old.name, "--force", "--wait")
-    heard(old, "before_stop", "on_stop replica demo", "on_start replica demo")
-    told.wait_healthy()
-
-    # A restarted agent finds the server running.
-    old.kill_agent()
-    old.start()
-    told.wait_healthy()
-    heard(old, "on_start replica demo")
-
-    # A candidate that refuses gives the lock back, and the old primary goes on.
-    open(os.path.join(old.directory, "refuse"), "w", encoding="utf-8").close()
-    told.cli("switchover", "--candidate", old.name, "--force", check=False)
-    wait_for(lambda: "pre_promote" in words(old), "the refusal")
-    assert told.wait_healthy() is new
-    assert words(old) == ["pre_promote"] and old.value("select pg_is_in_recovery()")
-
-
 def test_programs_that_take_long(make_cluster):
     """before_stop is ended after pg_ctl_timeout, and the server is stopped; pre_promote may take longer than that."""
     cluster = make_cluster(size=2, ttl=10, dcs={"postgresql": {"pg_ctl_timeout": 10}})

@@ -17,48 +17,6 @@ def metric(node, name):
     return next(line for line in node.rest("/metrics")[1].splitlines() if line.startswith(name + "{")).split()[-1]
 
 
-def test_edit_config_reports_each_setting(make_cluster):
-    cluster, node = started(make_cluster)
-    before = node.rest("/config")[1]
-    change = ["-s", "synchronus_mode=on", "-s", "work_mem=16MB", "-p", "wrok_mem=1MB", "-p", "temp_buffers=9MB",
-              "-p", "max_connections=120", "-p", "shared_buffers=32MB", "-s", "loop_wait=2"]
-    findings = [
-        "unknown: synchronus_mode: it has no effect; did you mean -s synchronous_mode?",
-        "unknown: work_mem: it has no effect; did you mean -p work_mem?",
-        "unknown: postgresql.parameters.wrok_mem: it has no effect; did you mean -p work_mem?",
-        "applied: postgresql.parameters.temp_buffers",
-        "applied: loop_wait",
-        "needs a restart: postgresql.parameters.max_connections on n1",
-        "no effect: postgresql.parameters.shared_buffers on n1: overridden by the local file",
-    ]
-    wait_for(lambda: node.rest("/config-status")[1].get("loaded"), "the first report")
-    status, text = cli(cluster, "edit-config", "--dry-run", *change)
-    assert status == 0 and [line for line in findings if line not in text] == [], text
-
-    status, text = cli(cluster, "edit-config", "--force", "-p", "work_mem=16M", "-p", "max_wal_senders=x", *change)
-    assert status == 1 and "refused: postgresql.parameters.work_mem on n1: invalid value" in text, text
-    assert "Valid units" in text and "max_wal_senders on n1: expected an integer" in text
-    assert cli(cluster, "edit-config", "--dry-run", "-s", "ttl=soon")[0] == 1
-    hba = before["postgresql"]["pg_hba"]
-    for key, lines, finding in (
-        ("pg_hba", hba + [NO_MASK], "entry 6: invalid IP mask"),
-        ("pg_hba_replica", ["host all all all scram"], 'entry 1: invalid authentication method "scram"'),
-        ("pg_ident", ["map root postgres", "map root"], "entry 2: missing entry"),
-    ):
-        status, text = edit(cluster, **{key: lines})
-        assert status == 1 and f"refused: postgresql.{key} on n1: {finding}" in text, text
-    assert node.rest("/config")[1] == before
-
-    status, text = cli(cluster, "edit-config", "--force", *change)
-    assert status == 0 and [line for line in findings if line not in text] == [] and "would" not in text, text
-    assert node.value("show temp_buffers") == "9MB"
-    assert node.rest("/config")[1]["synchronus_mode"] is True
-    node.sql("alter system set temp_buffers = '10MB'")
-    assert "overridden by ALTER SYSTEM" in edit(cluster, parameters={"temp_buffers": "11MB"})[1]
-    # PostgreSQL warns of this line while TLS is off, but loads it.
-    assert "applied: postgresql.pg_hba" in edit(cluster, pg_hba=hba + ["hostssl all app all reject"])[1]
-
-
 def test_refused_values_keep_the_previous_ones(make_cluster):
     good = {"timezone": "CET-1", "synchronous_commit": "remote_apply", "archive_mode": "on",
             "archive_command": "true", "wal_level": "logical", "max_connections": "120", "max_wal_senders": "12",

@@ -3,43 +3,12 @@
 import os
 import signal
 import threading
-import time
 
 import psycopg2
-import pytest
 
 from lab import checkers, processes
 from lab.plain_postgres import bin_dir, major
 from lab.processes import wait_for
-
-
-def test_postmaster_killed_standby_has_everything(shared):
-    """Nobody writes, the standbys have all: the lock is handed over rather than the crash recovered from,
-    and nothing is lost although replication is asynchronous."""
-    leader = shared.wait_primary()
-    epoch = leader.epoch()
-    with shared.writers() as writers:
-        writers.wait_writes(50)
-        writers.pause()
-        shared.wait_caught_up()
-        leader.kill_postmaster()
-        successor = shared.wait_primary(other_than=leader)
-        writers.resume()
-        writers.wait_writes(20, above_epoch=epoch)
-        assert shared.wait_healthy() is successor
-    shared.verify(writers)
-
-
-def test_postmaster_killed_under_load(shared):
-    """Handed over or restarted in place, whichever loses nothing."""
-    for _ in range(3):
-        leader = shared.wait_primary()
-        with shared.writers(multi=2) as writers:
-            writers.wait_writes(50)
-            leader.kill_postmaster()
-            writers.wait_writes(50, what="writes after the crash")
-            shared.wait_healthy()
-        shared.verify(writers)
 
 
 def test_postmaster_killed_standbys_lag(make_cluster):
@@ -62,24 +31,6 @@ def test_postmaster_killed_standbys_lag(make_cluster):
             processes.thaw(frozen)
         cluster.wait_healthy()
     cluster.verify(writers)
-
-
-def test_primary_node_lost(durable):
-    leader = durable.wait_primary()
-    epoch = leader.epoch()
-    with durable.writers() as writers:
-        writers.wait_writes(50)
-        leader.kill_all()
-        killed = time.monotonic()
-        writers.wait_writes(50, above_epoch=epoch)
-        assert durable.wait_primary(other_than=leader) is not leader
-        leader.start()
-        durable.wait_healthy()
-        writers.wait_writes(20)
-    durable.verify(writers)
-    assert not checkers.acknowledged_after(
-        [op for op in writers.history if op.epoch == epoch], leader.pg_port, killed
-    ), "a dead node acknowledged"
 
 
 def test_primary_node_lost_twice_in_a_row(durable):
@@ -109,62 +60,6 @@ def test_lost_primary_with_a_long_record_rejoins(shared):
     shared.wait_healthy()
 
 
-def test_standby_lost(calm):
-    """The primary and its clients notice nothing."""
-    leader = calm.wait_primary()
-    epoch = leader.epoch()
-    with calm.writers(each=False) as writers:
-        writers.wait_writes(20)
-        begun = time.monotonic()
-        victim = calm.standbys()[0]
-        victim.kill_all()
-        writers.wait_writes(200)
-        victim.start()
-        calm.wait_healthy()
-        ended = time.monotonic()
-    calm.verify(writers)
-    assert not checkers.unacknowledged(writers.history, begun, ended)
-    assert leader.epoch() == epoch
-
-
-def test_agent_killed_and_restarted_under_load(calm):
-    """The new agent adopts PostgreSQL and guard within the lease: no client sees an error."""
-    leader = calm.wait_primary()
-    epoch, pid, guard = leader.epoch(), leader.postmaster(), leader.guard()
-    assert guard, "a guard runs beside the agent"
-    with calm.writers(multi=2, each=False) as writers:
-        writers.wait_writes(20)
-        begun = time.monotonic()
-        leader.kill_agent()
-        leader.start()
-        wait_for(lambda: leader.status("/primary") == 200, "the new agent to hold the lease")
-        writers.wait_writes(100)
-        ended = time.monotonic()
-        calm.wait_healthy()
-    calm.verify(writers)
-    assert not checkers.unacknowledged(writers.history, begun, ended)
-    assert leader.epoch() == epoch and leader.postmaster() == pid and leader.guard() == guard
-
-
-def test_all_agents_killed_and_restarted(calm):
-    """How a new version is installed on all nodes at once (docs/upgrades.md): each new agent adopts what runs."""
-    leader = calm.wait_primary()
-    epoch, pids = leader.epoch(), [node.postmaster() for node in calm.nodes]
-    with calm.writers(each=False) as writers:
-        writers.wait_writes(20)
-        begun = time.monotonic()
-        for node in calm.nodes:
-            node.kill_agent()
-        for node in calm.nodes:
-            node.start()
-        assert calm.wait_healthy() is leader
-        writers.wait_writes(100)
-        ended = time.monotonic()
-    calm.verify(writers)
-    assert not checkers.unacknowledged(writers.history, begun, ended)
-    assert leader.epoch() == epoch and [node.postmaster() for node in calm.nodes] == pids
-
-
 def test_another_ttl_costs_no_write(make_cluster):
     """What is left of a lease of 3 seconds is less than the margins of one of 30."""
     cluster = make_cluster().start()
@@ -192,39 +87,6 @@ def test_parameters_of_an_adopted_server(calm):
         calm.set_parameter("synchronous_standby_names", None)
 
 
-def test_agent_killed_on_a_standby_and_restarted(calm):
-    leader = calm.wait_primary()
-    victim = calm.standbys()[0]
-    pid = victim.postmaster()
-    with calm.writers(each=False) as writers:
-        writers.wait_writes(20)
-        victim.kill_agent()
-        writers.wait_writes(50)
-        victim.start()
-        assert calm.wait_healthy() is leader
-    calm.verify(writers)
-    assert victim.postmaster() == pid
-
-
-def test_agent_killed_and_not_restarted(durable):
-    """The guard ends PostgreSQL before the lease ends; another node takes over."""
-    leader = durable.wait_primary()
-    epoch = leader.epoch()
-    with durable.writers() as writers:
-        writers.wait_writes(50)
-        leader.kill_agent()
-        # The last lease was counted from a request sent before this moment.
-        lease_over = time.monotonic() + durable.ttl
-        writers.wait_writes(50, above_epoch=epoch)
-        wait_for(lambda: not leader.postgres_pids(), "the end of the unattended PostgreSQL")
-        assert durable.wait_primary() is not leader
-        leader.start()
-        durable.wait_healthy()
-    durable.verify(writers)
-    old = [op for op in writers.history if op.epoch == epoch]
-    assert not checkers.acknowledged_after(old, leader.pg_port, lease_over)
-
-
 def test_agent_and_guard_killed(durable):
     """Without agent and guard nothing ends PostgreSQL at the deadline: the documented limit is two
     failures at once. Nothing acknowledged may be lost under synchronous commit all the same."""
@@ -244,38 +106,6 @@ def test_agent_and_guard_killed(durable):
     present = [row[0] for row in durable.wait_primary().sql(f"select id from {writers.table}")]
     problems = checkers.lost_writes(writers.history, present)
     assert not problems, "\n".join(problems[:10])
-
-
-def test_orderly_stop_of_the_primary(shared):
-    """Hands over without loss and without waiting for the lease; exit code 0, nothing left behind."""
-    leader = shared.wait_primary()
-    epoch = leader.epoch()
-    with shared.writers() as writers:
-        writers.wait_writes(50)
-        assert leader.stop() == 0
-        writers.wait_writes(50, above_epoch=epoch)
-        wait_for(lambda: not leader.pids(), "guard and PostgreSQL to end")
-        other = shared.wait_primary()
-        wait_for(lambda: shared.members(other)[leader.name]["state"] == "stopped", "state stopped")
-        leader.start()
-        shared.wait_healthy()
-    shared.verify(writers)
-
-
-def test_orderly_stop_of_a_standby(calm):
-    leader = calm.wait_primary()
-    victim = calm.standbys()[0]
-    with calm.writers(each=False) as writers:
-        writers.wait_writes(20)
-        begun = time.monotonic()
-        assert victim.stop() == 0
-        assert not victim.pids()
-        wait_for(lambda: calm.members(leader)[victim.name]["state"] == "stopped", "state stopped")
-        victim.start()
-        assert calm.wait_healthy() is leader
-        ended = time.monotonic()
-    calm.verify(writers)
-    assert not checkers.unacknowledged(writers.history, begun, ended)
 
 
 def test_postmaster_killed_right_after_a_switchover(make_cluster):
@@ -323,23 +153,6 @@ def test_restart_that_takes_too_long(make_cluster):
     cluster.wait_primary(other_than=leader)
     os.remove(slow)
     cluster.wait_healthy()
-
-
-def test_guard_killed(make_cluster):
-    """Nobody would fence the primary if its agent died too: it hands over, and ends to be started anew."""
-    cluster = make_cluster()
-    cluster.start()
-    leader = cluster.wait_healthy()
-    with cluster.writers() as writers:
-        writers.wait_writes(20)
-        os.kill(leader.guard(), signal.SIGKILL)
-        cluster.wait_primary(other_than=leader)
-        assert leader.wait_exit() == 1
-        writers.wait_writes(20)
-        leader.start()
-        cluster.wait_healthy()
-        assert leader.guard() is not None
-    cluster.verify(writers)
 
 
 def test_orphaned_backend_is_gone_before_the_lock_is(make_cluster):

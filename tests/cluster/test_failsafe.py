@@ -31,33 +31,6 @@ def lose(witnesses):
         witness.kill_all()
 
 
-def without_voters(cluster, leader):
-    """Several leases have passed since they were heard."""
-    wait_for(lambda: leader.rest("/cluster")[1]["age_ms"] > 3 * 1000 * cluster.ttl, "three leases without the voters")
-
-
-def test_primary_goes_on_without_the_voters(databases):
-    cluster, witnesses = databases
-    leader = cluster.primary()
-    epoch = leader.epoch()
-    with cluster.writers() as writers:
-        lose(witnesses)
-        without_voters(cluster, leader)
-        writers.wait_writes(20)
-        for node in cluster.nodes:
-            assert node.rest("/patroni")[1]["failsafe_mode_is_active"]
-            answer = cluster.cli("restart-agent", "--supervised", "--timeout", "1", node=node, check=False)
-            assert answer.returncode == 1 and "failsafe mode is active" in answer.stderr and node.running()
-        assert cluster.primary() is leader
-        for witness in witnesses:
-            witness.start()
-        wait_for(lambda: leader.rest("/cluster")[1]["quorum"], "the voters are back")
-        wait_for(lambda: "failsafe_mode_is_active" not in leader.rest("/patroni")[1], "failsafe mode is over")
-        writers.wait_writes(20)
-    cluster.verify(writers)
-    assert cluster.wait_healthy() is leader and leader.epoch() == epoch, "nothing changed hands"
-
-
 def test_one_that_does_not_promise_stops_the_primary(databases):
     """It could be with the voters, and be the next primary."""
     cluster, witnesses = databases

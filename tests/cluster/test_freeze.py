@@ -2,31 +2,9 @@
 
 import time
 
-import pytest
-
 from lab import checkers, processes
 from lab.checkers import Thaw
 from lab.processes import wait_for
-
-
-def test_agent_frozen(durable):
-    """The guard ends PostgreSQL for it. Thawed, the agent finds out and follows."""
-    leader = durable.wait_primary()
-    epoch = leader.epoch()
-    with durable.writers() as writers:
-        writers.wait_writes(50)
-        pids = leader.freeze_agent()
-        lease_over = time.monotonic() + durable.ttl
-        try:
-            writers.wait_writes(50, above_epoch=epoch)
-            wait_for(lambda: not leader.postgres_pids(), "the end of the unattended PostgreSQL")
-        finally:
-            processes.thaw(pids)
-        durable.wait_healthy()
-        writers.wait_writes(20)
-    durable.verify(writers)
-    old = [op for op in writers.history if op.epoch == epoch]
-    assert not checkers.acknowledged_after(old, leader.pg_port, lease_over)
 
 
 def test_agent_frozen_shortly(calm):
@@ -63,19 +41,14 @@ def test_postgres_frozen(durable):
     durable.verify(writers)
 
 
-@pytest.mark.parametrize("synchronous", [True, False], ids=["synchronous", "asynchronous"])
-def test_node_frozen(shared, request, synchronous):
-    """Beyond the lease. With a synchronous standby nothing queued can be acknowledged after the thaw;
-    without one the milliseconds before the guard runs are a documented window."""
-    if synchronous:
-        request.getfixturevalue("durable")
+def test_node_frozen(shared):
+    """Beyond the lease. Without a synchronous standby, the milliseconds before the guard runs are a documented window."""
     leader = shared.wait_primary()
     epoch = leader.epoch()
     with shared.writers() as writers:
         writers.wait_writes(50)
-        if not synchronous:
-            writers.pause()
-            shared.wait_caught_up()
+        writers.pause()
+        shared.wait_caught_up()
         frozen = time.monotonic()
         pids = leader.freeze_all()
         writers.resume()
@@ -87,8 +60,7 @@ def test_node_frozen(shared, request, synchronous):
         shared.wait_healthy()
         writers.wait_writes(20)
         assert shared.wait_primary() is not leader
-    thaws = [] if synchronous else [Thaw(leader.pg_port, frozen, thawed)]
-    shared.verify(writers, thaws)
+    shared.verify(writers, [Thaw(leader.pg_port, frozen, thawed)])
 
 
 def test_standby_frozen(calm):

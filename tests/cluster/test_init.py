@@ -15,49 +15,6 @@ from lab.cluster import ROOT
 from lab.processes import wait_for
 
 
-def test_new_cluster_beside_debians_main(host):
-    data, etc = host.create_main()
-    host.psql("create table kept as select 42 as answer")
-    before = files_below("/etc/postgresql")
-    refused = host.command("init", code=3)
-    for words in (f"{host.major}/main is running on port 5432", "--stop-existing", f"--adopt {data}", "--port"):
-        assert words in refused["error"]
-    assert not refused["changed"] and not FILE.exists() and files_below("/etc/postgresql") == before
-
-    result = host.init("--stop-existing")
-    assert (result["address"], result["members"]) == (ADDRESS, 1)
-    assert (etc / "start.conf").read_text().split()[-1] == "manual"
-    host.psql("create table written ()")
-    settings = ("data_checksums", "ssl", "password_encryption", "wal_log_hints", "data_directory")
-    assert [host.psql(f"show {name}") for name in settings] == [
-        "on", "on", "scram-sha-256", "on", f"/var/lib/postgresql/{host.major}/pgquorum"]
-    assert host.psql("show max_slot_wal_keep_size").endswith("GB")
-    shown = sh(host.binary, "show-config").stdout
-    assert "synchronous_mode: quorum" in shown and "use_pg_rewind: true" in shown
-
-    secrets = re.findall(r"password: '?(\w+)", FILE.read_text())
-    assert len(set(secrets)) == 5 and all(len(secret) >= 32 for secret in secrets)
-    assert not any(secret in json.dumps(result) + shown + host.logs() for secret in secrets)
-    for path in (FILE, *FILE.parent.glob("*.key")):
-        assert (path.stat().st_uid, path.stat().st_mode & 0o777) == (pwd.getpwnam("postgres").pw_uid, 0o600)
-    checked = sh("runuser", "-u", "postgres", "--", host.binary, "validate-config")
-    assert "0 errors, 0 warnings" in checked.stdout, checked.stderr
-
-    assert host.psql("select rolname from pg_roles where rolsuper order by oid").split() == ["postgres", "pgquorum"]
-    assert f"of postgres: under `bootstrap` in {FILE}" in sh(host.binary, "init").stdout
-    superuser = host.config()["bootstrap"]["superuser"]
-    login = {"user": "postgres", "password": superuser["password"]}
-    assert host.login(**login, sslmode="verify-full", sslrootcert=result["ca_file"]) is None
-    assert "no pg_hba.conf entry" in host.login(**login, sslmode="disable")
-    for address, admitted in (("10.7.0.9", True), ("10.9.0.1", False)):  # a local client's source is its destination
-        sh("ip", "address", "add", f"{address}/32", "dev", "lo")
-        assert (host.login(**login, host=address) is None) == admitted
-
-    sh("pg_conftool", host.major, "main", "set", "port", 5440)
-    sh("pg_ctlcluster", host.major, "main", "start")
-    assert host.psql("select answer from kept", "-p", 5440) == "42"
-
-
 def test_an_applications_database_and_the_memory(host):
     name = 'my "shop"; é'
     small = Path(host.directory, "meminfo")

@@ -4,84 +4,14 @@ from pathlib import Path
 
 from lab.backends.debian import ADDRESS, FILE, files_below, sh
 from lab.plain_postgres import bin_dir
-from lab.processes import PATIENCE, wait_for
+from lab.processes import PATIENCE
 
 AS_POSTGRES = ("runuser", "-u", "postgres", "--")
-LOGINS = "select rolname, rolpassword from pg_authid where rolname in ('postgres', 'app') order by 1"
-SETTINGS = ("work_mem", "max_connections", "max_locks_per_transaction", "app.secret", "log_line_prefix")
 
 
 def append(path, text):
     with open(path, "a") as file:
         file.write(text)
-
-
-def customise_main(host):
-    data, etc = host.create_main()
-    host.psql("create table kept as select 42 as answer; alter role postgres password 'old superuser';"
-              "create role app login password 'old app'; create role barred login password 'old app'")
-    host.psql("alter system set max_locks_per_transaction = 99")
-    (etc / "conf.d/own.conf").write_text("work_mem = 7MB\nmax_connections = 57\napp.secret = 'it''s hidden'\n")
-    (etc / "admitted").write_text("app # and nobody else\n")
-    append(etc / "pg_hba.conf", "host all @admitted 10.0.0.0/8 \\\n  scram-sha-256\n")
-    append(etc / "pg_ident.conf", "staff root app\n")
-    sh("pg_ctlcluster", host.major, "main", "restart")
-    return data, etc
-
-
-def test_debians_main(host):
-    data, etc = customise_main(host)
-    logins, settings = host.psql(LOGINS), [host.psql(f"show {name}") for name in SETTINGS]
-    originals = files_below(etc)
-    assert "needs one restart" in host.command("init", "--adopt", data, code=3)["error"]
-    assert files_below(etc) == originals and not FILE.exists()
-
-    result = host.init("--adopt", data, "--stop-existing")
-    assert result["warnings"] == []
-    assert host.psql("insert into kept values (1); select sum(answer) from kept") == "43"
-    assert (host.psql(LOGINS), [host.psql(f"show {name}") for name in SETTINGS]) == (logins, settings)
-    assert host.login(user="app", password="old app", sslmode="disable") is None
-    assert host.login(user="app", password="old app", sslmode="verify-full", sslrootcert=result["ca_file"]) is None
-    assert "no pg_hba.conf entry" in host.login(user="barred", password="old app")
-    assert host.login(user="postgres", password="old superuser", host="127.0.0.1") is None
-    assert "staff root app" in (etc / "pg_ident.conf").read_text()
-    assert (etc / "postgresql.base.conf").read_bytes() == originals[etc / "postgresql.conf"]
-    assert (etc / "pg_hba.conf.before-pgquorum").read_bytes() == originals[etc / "pg_hba.conf"]
-    assert (etc / "start.conf").read_text().split()[-1] == "disabled"
-    shown = sh(host.binary, "show-config").stdout
-    assert "work_mem: 7MB" in shown and "synchronous_mode: quorum" in shown and "hidden" not in shown
-    assert "*" not in sh(host.binary, "list").stdout  # no restart is pending
-
-
-def test_a_member_in_another_subnet_gets_the_settings_and_takes_over(host):
-    data, etc = customise_main(host)
-    settings = [host.psql(f"show {name}") for name in SETTINGS]
-    remote = host.add_remote("10.8.0.2")
-    result = host.init("--adopt", data, "--stop-existing", "--name", "first")
-    join = ("-c", "/etc/second/pgquorum.yml", "join", result["token"], "--name", "second", "--port", 5433)
-    host.start(host.command(*join, before=remote)["start_command"], "10.8.0.2:8008", remote)
-    host.command(*join, before=remote)
-    wait_for(lambda: host.psql("select client_addr, sync_state, ssl from pg_stat_replication join pg_stat_ssl "
-                               "using (pid)") == "10.8.0.2|quorum|t", "a quorum standby over TLS")
-    assert [host.psql(f"show {name}", "-p", 5433) for name in SETTINGS] == settings
-
-    def switch_to(name, port):
-        wait_for(lambda: "Quorum Standby" in sh(host.binary, "list").stdout, "a quorum standby")
-        sh(host.binary, "switchover", "--force", "--candidate", name)
-        wait_for(lambda: host.psql("select state from pg_stat_replication", "-p", port) == "streaming", "streaming")
-
-    switch_to("second", 5433)
-    second = {"host": "10.8.0.2", "port": 5433, "password": "old app"}
-    assert host.login(**second, user="app", sslmode="verify-full", sslrootcert=result["ca_file"]) is None
-    assert "no pg_hba.conf entry" in host.login(**second, user="barred")
-    switch_to("first", 5432)
-    assert host.psql("select answer from kept") == "42"
-
-    host.agents[1].terminate()
-    host.agents[1].wait()
-    assert "10.8.0.2/32" in (etc / "pg_hba.conf").read_text()
-    sh(host.binary, "remove", "second", "--force")
-    wait_for(lambda: "10.8.0.2" not in (etc / "pg_hba.conf").read_text(), "the removed member's rules to go")
 
 
 def test_a_failure_restarts_the_server_as_it_was(host):

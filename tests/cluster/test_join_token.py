@@ -59,28 +59,6 @@ def expect_refusal(host, code, words, *arguments, **more):
     assert (cluster_side(), host.files()) == before
 
 
-def test_init_then_two_hosts_with_one_token(make_cluster):
-    cluster = make_cluster(size=0)
-    first, second, third = (Host(cluster, name) for name in ("n1", "n2", "n3"))
-    text = first.complete("init", "--address", "127.0.0.1")["token"]
-
-    own = Path(second.config_path).with_name("postgresql.key")
-    own.write_text("mine")
-    expect_refusal(second, 1, "pgquorum did not write it", text)
-    own.unlink()
-    expect_refusal(second, CHECK_FAILED, "shared_buffers of 128 MB need twice", text, "--memory=200MB")
-
-    result = second.join(text)
-    assert (result["voter"], result["failures_tolerated"]) == (False, 0)
-    assert "No failure is tolerated yet" in result["stderr"]
-    assert voters(first) == ["n1"]
-
-    result = third.join(text)
-    assert (result["voter"], result["voters"], result["failures_tolerated"]) == (True, 3, 1)
-    again = third.setup("join", text)
-    assert (again["code"], again["changed"]) == (0, False)
-
-
 def test_two_hosts_join_at_once_and_show_their_progress(founder):
     cluster = founder.cluster
     cluster.cli("edit-config", "--force", "--set", "postgresql.basebackup.max-rate=5M")

@@ -29,24 +29,6 @@ def cluster(make_cluster):
     return cluster
 
 
-def test_fourth_node_joins_under_load(cluster):
-    leader = cluster.wait_primary()
-    epoch = leader.epoch()
-    with cluster.writers() as writers:
-        writers.wait_writes(20)
-        fourth = cluster.add_node("n4")
-        fourth.start()
-        cluster.wait_healthy()
-        writers.wait_writes(20, what="writes after the join")
-    assert leader.epoch() == epoch, "joining disturbs nobody"
-    cluster.verify(writers)
-    wait_for(lambda: f"giving {fourth.name} a vote" in "".join(n.log() for n in cluster.nodes), "its vote")
-
-    # It is a voter: with two of four gone for good nothing works, with it and two others all does.
-    cluster.standbys()[0].kill_all()
-    cluster.wait_healthy([node for node in cluster.nodes if node.running()])
-
-
 @pytest.mark.parametrize("data", [False, True], ids=["raft", "raft and data"])
 @pytest.mark.parametrize("whose", ["standby", "primary"])
 def test_wiped_node_comes_back_by_itself(cluster, whose, data):
@@ -77,22 +59,6 @@ def test_a_joining_node_finds_its_slot(make_cluster):
         cluster.wait_healthy()
     with open(os.path.join(leader.directory, "pglog", "postgresql.log"), encoding="utf-8") as log:
         assert not [line for line in log if " ERROR: " in line]
-
-
-def test_node_without_a_vote(cluster):
-    fourth = cluster.add_node("n4", raft={"voter": False})
-    fourth.start()
-    cluster.wait_healthy()
-    role = lambda: cluster.wait_primary().rest("/state")[1]["members/n4"]["raft_role"]
-    wait_for(lambda: role() == "nonvoter", "its role in the records")
-    assert cluster.cli("switchover", "--force", "--candidate", "n4").returncode == 0
-    cluster.wait_healthy()
-    assert cluster.wait_primary() is fourth
-    with cluster.writers(each=False) as writers:
-        writers.wait_writes(20)
-        cluster.nodes[0].kill_all()  # two of three voters are left
-        writers.wait_writes(20, what="writes with two voters")
-    assert cluster.wait_primary() is fourth
 
 
 def test_removed_node_stays_out(cluster):
@@ -148,44 +114,6 @@ def test_change_that_would_leave_no_majority_waits(cluster):
         wait_for(lambda: leader.rest("/cluster")[1]["voters"] == sorted([leader.name, dead.name]), "the change")
         writers.wait_writes(20, what="writes after the change")
     assert cluster.wait_primary() is leader
-
-
-def test_leave(cluster):
-    node = cluster.standbys()[0]
-    assert cluster.cli("leave", "--force", node=node).returncode == 0
-    assert node.stop() == 0
-    assert node.name not in cluster.members(cluster.wait_primary())
-
-
-def test_two_databases_and_a_witness(make_cluster):
-    cluster = make_cluster()
-    witness = cluster.nodes[1]
-    witness.verb = "witness"
-    databases = [node for node in cluster.nodes if node is not witness]
-    cluster.start()
-
-    def whole():
-        members = cluster.members(databases[0])
-        return sorted((m["role"], m["state"]) for m in members.values()) == [
-            ("leader", "running"), ("replica", "streaming"), ("witness", "running")]
-
-    wait_for(whole, "two databases and a witness")
-    assert witness.postmaster() is None and not shutil.os.path.exists(witness.data)
-    assert witness.status("/liveness") == 200 and witness.status("/replica") == 503
-    assert "Witness" in cluster.cli("list", node=databases[0]).stdout
-    slots = {row[0] for row in cluster.wait_primary().sql("select slot_name from pg_replication_slots")}
-    assert witness.name not in slots
-
-    cluster.wait_primary().sql("create table t (victim text)")
-    for victim in (witness, *databases):
-        others = [node for node in databases if node is not victim]
-        victim.kill_all()
-        wait_for(lambda: any(node.status("/primary") == 200 for node in others), f"a primary without {victim}")
-        cluster.wait_primary().sql("insert into t values (%s)", victim.name)
-        victim.start()
-        wait_for(whole, f"{victim} to be back", 90)
-        cluster.wait_caught_up()  # without synchronous_mode the next one may lose what it has not
-    assert cluster.wait_primary().value("select count(*) from t") == 3
 
 
 def test_a_witness_knows_how_far_the_primary_was(make_cluster):

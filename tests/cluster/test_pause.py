@@ -56,21 +56,6 @@ def by_hand(node, options=""):
         assert result.returncode == 0, file.read()
 
 
-def test_crash_of_the_primary_is_left_alone(paused):
-    """behaviour.md 12: a dead PostgreSQL is not started, nobody is promoted; after resume all is mended."""
-    cluster, leader = paused
-    with cluster.writers() as writers:
-        writers.wait_writes(20)
-        leader.kill_postmaster()
-        for node in others(cluster, leader):
-            wait_for(lambda: lock(node)["phase"] == "free", "the lock of a dead primary is given back")
-            wait_for(lambda: "automatic failover is off" in node.log(), "the reason in the log")
-        assert cluster.primary() is None and leader.postmaster() is None
-        resume(cluster)
-        writers.wait_writes(20)
-    cluster.verify(writers, lost_is_allowed=True)  # asynchronous, and its last WAL was on the dead one only
-
-
 @pytest.mark.parametrize("recovery", [False, True])
 def test_started_by_hand(paused, recovery):
     """behaviour.md 12: a primary takes a free lock in pause, also one that an operator has started, perhaps to recover it from
@@ -203,17 +188,6 @@ def test_explain_names_the_remedy_for_a_holder_lost_in_pause(paused):
     assert cluster.wait_primary() is one
 
 
-def test_switchover_in_pause_needs_a_candidate(paused):
-    cluster, leader = paused
-    other = cluster.standbys()[0]
-    status, text = leader.rest("/switchover", "POST", {"leader": leader.name})
-    assert status == 400 and "specific candidate" in str(text)
-    unneeded = leader.rest("/failover", "POST", {"candidate": other.name, "unfenced": other.name})
-    assert unneeded[0] == 412 and "must name the holder" in str(unneeded[1])
-    cluster.cli("switchover", "--leader", leader.name, "--candidate", other.name, "--force")
-    assert cluster.wait_primary(other_than=leader) is other
-
-
 def test_scheduled_switchover_that_fell_into_a_pause(shared):
     leader = shared.wait_healthy()
     due = time.time() + 5
@@ -224,15 +198,6 @@ def test_scheduled_switchover_that_fell_into_a_pause(shared):
     shared.cli("resume", "--wait")
     wait_for(lambda: "its scheduled time has passed" in leader.log(), "the order to be dropped")
     assert shared.wait_healthy() is leader
-
-
-def test_a_new_copy_is_started(paused):
-    """Who asks for a copy wants it to run, in pause as well."""
-    cluster, leader = paused
-    other = cluster.standbys()[0]
-    cluster.cli("reinit", cluster.scope, other.name, "--force", "--wait")
-    wait_for(lambda: other.status("/replica") == 200, "the copy runs")
-    assert cluster.primary() is leader
 
 
 def test_unfenced_is_refused_where_it_is_not_needed(shared):

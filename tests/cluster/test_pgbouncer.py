@@ -56,53 +56,6 @@ def tapped(poolers):
         yield taps
 
 
-def test_switchovers_fail_no_transaction(make_cluster):
-    cluster = make_cluster(ttl=20)
-    poolers = one_per_node(cluster)
-    with running(poolers.values()):
-        wait_routed(cluster.start(), poolers)
-        with Pgbench(cluster, [pooler.port for pooler in poolers.values()], "-c", 2, "-R", 60) as pgbench:
-            for _ in range(2):
-                pgbench.wait_progress()
-                switch_over(cluster)
-            pgbench.wait_progress()
-            pgbench.finish()
-        wait_routed(cluster, poolers)
-        for node, pooler in poolers.items():
-            assert reported(node) == [{"address": f"{pooler.directory}:{pooler.port}", "remote": False,
-                                       "state": "active"}]
-            assert not [line for line in node.complaints() if "PgBouncer" in line]
-            assert pooler.log().count("RESUME command issued") == 2 and "KILL" not in pooler.log()
-
-
-def test_restarts_and_an_orderly_stop_fail_no_transaction(make_cluster):
-    cluster = make_cluster(ttl=20)
-    poolers = one_per_node(cluster, databases={"postgres": "pool_size=5"})
-    with running(poolers.values()):
-        wait_routed(cluster.start(), poolers)
-        with Pgbench(cluster, [pooler.port for pooler in poolers.values()], "-c", 2, "-R", 60) as pgbench:
-            pgbench.wait_progress()
-            cluster.cli("restart", "--rolling", "--force")
-            pgbench.wait_progress()
-            primary = cluster.wait_healthy()
-            assert primary.rest("/restart", "POST", {}, timeout=60)[0] == 200
-            pgbench.wait_progress()
-            assert cluster.wait_healthy() is primary
-            cluster.wait_caught_up()
-            assert primary.stop() == 0
-            successor = cluster.wait_primary()
-            poolers[primary].wait_serves(successor)
-            assert not records(primary)
-            pgbench.wait_progress()
-            pgbench.finish()
-
-        # Without a successor there is nothing to wait for.
-        for node in sorted(set(cluster.nodes) - {primary}, key=lambda node: node is successor):
-            before = poolers[node].log().count("PAUSE command issued")
-            assert node.stop() == 0
-            assert poolers[node].log().count("PAUSE command issued") == before
-
-
 @pytest.mark.parametrize("role", ["primary", "standby"])
 def test_an_agent_killed_at_any_step_leaves_no_pause(make_cluster, role):
     cluster = make_cluster(ttl=20)

@@ -2,44 +2,11 @@
 
 import itertools
 import shutil
-import time
 
 import pytest
 
-from lab import checkers, processes
+from lab import processes
 from lab.processes import wait_for
-
-
-def test_majority_lost_and_back(shared):
-    """A primary alone stops taking writes before its lease ends, can be read, and takes writes again by itself."""
-    leader = shared.wait_primary()
-    with shared.writers() as writers:
-        writers.wait_writes(50)
-        others = shared.standbys()
-        for node in others:
-            node.kill_all()
-        # No promise can have been counted that was asked for later than now.
-        lease_over = time.monotonic() + shared.ttl
-        wait_for(lambda: leader.status("/primary") != 200, "the primary to step down")
-        wait_for(lambda: time.monotonic() > lease_over and writers.history[-1].begun > lease_over, "the lease's end")
-        count = len(writers.history)
-        wait_for(lambda: len(writers.history) > count + 20, "clients that try in vain")
-        wait_for(lambda: leader.rest("/cluster")[0] == 200, "the API to answer without a majority")
-        assert not shared.primaries()
-        assert not checkers.acknowledged_after(list(writers.history), leader.pg_port, lease_over)
-        wait_for(lambda: leader.value("select pg_is_in_recovery()"), "a server that can be read")
-        wait_for(lambda: leader.rest("/cluster")[1]["quorum"] is False, "the API to say so")
-        listed = shared.cli("list", node=leader)
-        assert "no quorum" in listed.stdout + listed.stderr
-        for verb in ("switchover", "failover"):
-            refused = shared.cli(verb, "--candidate", others[0].name, "--force", node=leader, check=False)
-            assert refused.returncode == 1 and "no quorum" in refused.stderr, refused
-
-        for node in others:
-            node.start()
-        shared.wait_healthy()
-        writers.wait_writes(20, what="writes after the majority is back")
-    shared.verify(writers)
 
 
 def test_one_of_two_lost_back_in_time(shared):
@@ -99,30 +66,6 @@ def test_cold_start_without_one(durable, dead):
         gone.start()
         durable.wait_healthy()
     durable.verify(writers)
-
-
-def test_rejoin_by_rewind(shared):
-    """The old primary has writes that no other has; it is rewound, not cloned."""
-    leader = shared.wait_primary()
-    epoch = leader.epoch()
-    with shared.writers() as writers:
-        writers.wait_writes(50)
-        writers.pause()
-        shared.wait_caught_up()
-        # The walsenders stand still: what comes now reaches nobody.
-        processes.freeze(lambda: leader.backends("walsender"))
-        leader.sql("create table diverged as select generate_series(1, 1000) as a")
-        same_data = leader.watch_data()
-        leader.kill_all()
-        shared.wait_primary(other_than=leader)
-        writers.resume()
-        writers.wait_writes(50, above_epoch=epoch)
-        leader.start()
-        shared.wait_healthy()
-    shared.verify(writers)
-    assert leader.value("select to_regclass('diverged') is null"), "the diverged table is gone"
-    assert same_data(), "rewound, not cloned"
-    assert "pg_rewind" in leader.log()
 
 
 def test_raft_directories_made_anew(make_cluster):

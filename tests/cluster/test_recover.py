@@ -22,52 +22,27 @@ int renameat(int from_directory, const char *from, int to_directory, const char 
 """
 
 
-def lose_majority(cluster, writers=None):
+def lose_majority(cluster):
     """Two of three nodes lose power; the last one is stopped in order. Returns (survivor, lost)."""
     survivor = cluster.standbys()[0]
     lost = [node for node in cluster.nodes if node is not survivor]
-    if writers:
-        cluster.wait_caught_up()
-        writers.stop()
-        cluster.wait_caught_up()
     for node in lost:
         node.kill_all()
     wait_for(lambda: "waiting for a majority" in survivor.log() or survivor.status("/primary") == 503, "its isolation")
     return survivor, lost
 
 
-def test_survivor_goes_on_and_the_lost_are_refused(make_cluster):
+def test_refusal_of_the_lost_outlasts_a_crash(make_cluster):
     cluster = make_cluster().start()
     cluster.wait_healthy()
-    with cluster.writers(each=False) as writers:
-        writers.wait_writes(50)
-        survivor, lost = lose_majority(cluster, writers)
-    epoch = survivor.rest("/state")[1]["lock"]["epoch"]
-    names = " ".join(sorted(node.name for node in lost))
-
-    running = cluster.cli("recover", node=survivor, check=False)
-    assert running.returncode == 1 and "stop it first" in running.stderr
+    survivor, lost = lose_majority(cluster)
     assert survivor.stop() == 0
-    refused = cluster.cli("recover", "--lost", lost[0].name, node=survivor, check=False)
-    assert refused.returncode == 1 and f"missing as well: {lost[1].name}" in refused.stderr, refused.stderr
-    refused = cluster.cli("recover", node=survivor, check=False, input="yes\n")
-    assert refused.returncode == 1 and "nothing was changed" in refused.stderr
-    assert all(f"{node.name}: MISSING" in refused.stdout for node in lost), refused.stdout
-    phrase = refused.stdout.split("To go on, type: ")[1].split(" [")[0]
-    assert sorted(phrase.split()) == sorted([*names.split(), "lost"])
-    done = cluster.cli("recover", node=survivor, input=phrase + "\n")
-    assert "raft reseed" in done.stdout
-
+    cluster.cli("recover", *lost_options(lost), node=survivor)
     survivor.start()
-    cluster.nodes = [survivor]
     assert cluster.wait_primary() is survivor
-    assert survivor.epoch() > epoch
-    cluster.verify(writers)
-    assert set(cluster.members(survivor)) == {survivor.name}
 
     # The lost majority comes back together: it is refused, and does not open beside the survivor.
     # Their disks are slow, and what they report must still hold after a crash.
-    cluster.nodes = [survivor, *lost]
     slow_disk = processes.preload(cluster.directory, "slow_identity", SLOW_IDENTITY_WRITE)
     for node in lost:
         node.environ = slow_disk
@@ -92,20 +67,6 @@ def test_survivor_goes_on_and_the_lost_are_refused(make_cluster):
     assert not cluster.primaries()
     survivor.start()
     assert cluster.wait_primary() is survivor
-
-    # One command each, and they are members again: the primary's former WAL is rewound or copied.
-    with cluster.writers(each=False) as writers:
-        writers.wait_writes(20)
-        running = cluster.cli("raft", "reseed", node=lost[0], check=False)
-        assert running.returncode == 1 and "stop it first" in running.stderr
-        for node in lost:
-            assert node.stop() == 0
-            assert "Moved to" in cluster.cli("raft", "reseed", node=node).stdout
-            node.start()
-        cluster.wait_healthy()
-        writers.wait_writes(20)
-    cluster.verify(writers)
-    wait_for(lambda: len(survivor.rest("/cluster")[1]["voters"]) == 3, "their votes")
 
 
 def test_majority_with_emptied_raft_directories(make_cluster):

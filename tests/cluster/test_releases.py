@@ -13,7 +13,7 @@ from lab.host import Host, token, voters
 from lab.processes import run, wait_for
 
 
-@pytest.mark.parametrize("release", BUILDS)
+@pytest.mark.parametrize("release", [release for release in BUILDS if release != LAST])  # a scenario has the last
 def test_upgrade_node_by_node(make_cluster, release):
     cluster = make_cluster(dcs={"slots": {"stored": 0}})
     old, new = install(cluster, release), cluster.binary

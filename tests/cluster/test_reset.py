@@ -27,27 +27,6 @@ def two_fixture(make_cluster):
     return first, second
 
 
-def test_a_member_is_reset_only_after_it_has_left(two):
-    first, second = two
-    assert "is the leader" in reset(first, "--force", "--dissolve", "--ignore-cluster", code=REFUSED)["error"]
-    assert "pgquorum leave" in reset(second, "--force", code=REFUSED)["error"]
-    second.cluster.cli("leave", "--force", node=second)
-    assert "--force" in reset(second, code=UNDECIDED)["error"]
-    assert "the agent is running" in reset(second, "--force", code=1)["error"]
-    stop(second)
-
-    before = {name: Path(second.directory, name).read_bytes() for name in ("data/global/pg_control", "raft/log")}
-    moved = targets(reset(second, "--force"))
-    assert (moved["data directory"] / "global/pg_control").read_bytes() == before["data/global/pg_control"]
-    assert (moved["Raft directory"] / "log").read_bytes() == before["raft/log"]
-    assert {"pgquorum.yml", "postgresql-ca.key"} <= set(os.listdir(moved["configuration"]))
-    assert os.listdir(second.data) == os.listdir(second.raft) == []
-    assert not reset(second, "--force")["changed"]
-
-    assert not second.join(token(first, "create")["token"])["voter"]
-    assert voters(first) == ["n1"]
-
-
 def test_a_removed_host_joins_again_without_a_vote(two):
     first, second = two
     first.cluster.cli("remove", "n2", "--force", node=first)
@@ -100,15 +79,10 @@ def test_a_witness_and_the_first_host(two):
     first, second = two
     witness = Host(first.cluster, "w")
     witness.join(token(first, "create", "--witness")["token"])
-    reset(witness, "--force", code=REFUSED)
     first.cluster.cli("switchover", "--force", "--candidate", "n2", node=first)
     first.cluster.cli("leave", "--force", node=first)
     stop(first)
     assert first.join(token(second, "create")["token"], "--address", "127.0.0.1")["voter"]
-
-    first.cluster.cli("leave", "--force", node=witness)
-    stop(witness)
-    assert set(targets(reset(witness, "--force"))) == {"configuration", "Raft directory"}
 
 
 def test_a_member_that_was_lost_in_a_recovery(two):

@@ -18,33 +18,6 @@ FAILOVERS = int(os.environ.get("PGQUORUM_SLOT_FAILOVERS", "4"))
 SYNCHRONOUS = os.environ.get("PGQUORUM_SLOT_SYNCHRONOUS") == "1"
 
 
-def test_physical_slots_follow(shared):
-    """A permanent physical slot is on every member, follows its consumer, and outlives a switchover; what nobody
-    has declared is dropped on standbys unless `ignore_slots` names it."""
-    shared.patch({"slots": {"archive": {"type": "physical"}}, "ignore_slots": [{"name": "mine"}]})
-    primary = shared.wait_healthy()
-    standbys = [node for node in shared.nodes if node is not primary]
-    for node in shared.nodes:
-        wait_for(lambda: "archive" in slots(node), f"the slot on {node}")
-    for name in ("mine", "stray"):
-        standbys[0].sql("select pg_create_physical_replication_slot(%s)", name)
-    wait_for(lambda: "stray" not in slots(standbys[0]), "the undeclared slot to be dropped")
-    assert "mine" in slots(standbys[0])
-
-    primary.sql("select pg_switch_wal()")
-    primary.sql("select pg_replication_slot_advance('archive', pg_current_wal_lsn())")
-    position = slots(primary, "restart_lsn::text")["archive"]
-    for node in standbys:
-        wait_for(lambda: slots(node, "restart_lsn::text")["archive"] == position, f"{position} on {node}")
-    shared.cli("switchover", "--force", "--candidate", standbys[0].name)
-    shared.wait_healthy()
-    assert slots(standbys[0], "restart_lsn::text")["archive"] == position
-    shared.patch({"slots": None, "ignore_slots": None})
-    for node in shared.nodes:
-        wait_for(lambda: "archive" not in slots(node), f"the slot to be dropped on {node}")
-    standbys[0].sql("select pg_drop_replication_slot('mine')")
-
-
 def test_undeclared_slot_on_the_primary(shared):
     """It may be somebody's, or left from a member that Patroni had: it stays, and the agent says how to drop it."""
     primary = shared.wait_healthy()
@@ -340,30 +313,6 @@ def test_all_slots_in_use(shared):
         primary.sql("select pg_drop_replication_slot(%s)", name)
     shared.patch({"slots": None}, primary)
     wait_for(lambda: "instead" not in slots(primary), "its end")
-
-
-def test_creation_is_waited_for(make_cluster):
-    """Clause 9: while a declared slot would not outlive a failover, `slots wait` ends with an error. When it says that the
-    slot would, it does."""
-    cluster = make_cluster(dcs={"postgresql": {"parameters": {"wal_level": "logical"}}})
-    cluster.start()
-    cluster.wait_healthy()
-    slot = dict(LOGICAL["slots"]["cdc"])
-    cluster.patch({"slots": {"cdc": {**slot, "plugin": "no_such_plugin"}}})
-    refused = cluster.cli("slots", "wait", "cdc", "--timeout", "1", check=False)
-    assert refused.returncode == 1 and "cdc on n" in refused.stderr, refused.stderr
-    cluster.patch({"slots": {"cdc": slot}})
-    with cluster.writers(each=False) as writers:
-        consumer = Consumer(cluster.multi_dsn(), "cdc", writers.table)
-        consumer.start()
-        try:
-            waited = cluster.cli("slots", "wait", "cdc", "--timeout", "100")
-            assert "cdc would survive a failover now" in waited.stdout
-            generation = told(cluster.wait_primary())["generation"]
-            cluster.cli("switchover", "--force")
-            assert wait_ready(cluster) == generation
-        finally:
-            consumer.stop()
 
 
 def test_slips_in_declarations(make_cluster):

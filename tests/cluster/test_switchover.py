@@ -8,31 +8,6 @@ import pytest
 from lab.processes import freeze, thaw, wait_for
 
 
-@pytest.mark.parametrize("way", ["cli", "cli without candidate", "rest", "rest at a standby"])
-def test_switchover(shared, way):
-    leader = shared.wait_primary()
-    target, other = shared.standbys()
-    epoch, timeline = leader.epoch(), leader.timeline()
-    with shared.writers() as writers:
-        writers.wait_writes(50)
-        if way.startswith("cli"):
-            candidate = [] if "without" in way else ["--candidate", target.name]
-            answer = shared.cli("switchover", "--leader", leader.name, *candidate, "--force").stdout
-            words = answer
-        else:
-            node = target if "standby" in way else leader
-            body = {"leader": leader.name, "candidate": target.name}
-            status, words = node.rest("/switchover", "POST", body, timeout=60)
-            assert status == 200, words
-        if "without" not in way:
-            assert f'Successfully switched over to "{target.name}"' in words
-        writers.wait_writes(50, above_epoch=epoch)
-        successor = shared.wait_healthy()
-        assert successor is target or ("without" in way and successor is other)
-        assert successor.timeline() == timeline + 1
-    shared.verify(writers)
-
-
 def test_a_standby_that_does_not_answer_does_not_hold_it_up(shared):
     """PostgreSQL itself would wait for it for wal_sender_timeout: here for ever."""
     leader = shared.wait_primary()
@@ -54,20 +29,6 @@ def test_a_standby_that_does_not_answer_does_not_hold_it_up(shared):
             thaw(frozen)
             shared.patch({"postgresql": {"parameters": {"wal_sender_timeout": None}}})
         assert shared.wait_healthy() is target
-    shared.verify(writers)
-
-
-def test_switchover_there_and_back(shared):
-    first = shared.wait_primary()
-    second = shared.standbys()[0]
-    with shared.writers() as writers:
-        for source, target in [(first, second), (second, first)] * 2:
-            status, words = source.rest(
-                "/switchover", "POST", {"leader": source.name, "candidate": target.name}, timeout=60
-            )
-            assert status == 200, words
-            writers.wait_writes(10)
-            assert shared.wait_healthy() is target
     shared.verify(writers)
 
 
@@ -100,35 +61,6 @@ def test_after_a_promotion_only_changes_ask_for_a_restart(shared):
     finally:
         shared.patch({"postgresql": {"parameters": {"max_worker_processes": None}}})
     wait_for(lambda: not pending(), "no member to ask for a restart", limit=20)
-
-
-def test_failover_by_hand(shared):
-    leader = shared.wait_primary()
-    target = shared.standbys()[0]
-    with shared.writers() as writers:
-        writers.wait_writes(20)
-        shared.cli("failover", "--candidate", target.name, "--force")
-        wait_for(lambda: shared.wait_primary() is target, f"{target} to lead")
-        writers.wait_writes(20)
-        shared.wait_healthy()
-    shared.verify(writers)
-
-
-def test_impossible_switchovers_are_refused_and_change_nothing(shared):
-    leader = shared.wait_primary()
-    standby = shared.standbys()[0]
-    epoch = leader.epoch()
-    cases = [
-        ({"candidate": standby.name}, 400, "Switchover could be performed only from a specific leader"),
-        ({"leader": standby.name, "candidate": leader.name}, 412, "leader name does not match"),
-        ({"leader": leader.name, "candidate": "nobody"}, 412, "candidate does not exists"),
-        ({"leader": leader.name, "candidate": leader.name}, 400, "Switchover target and source are the same"),
-    ]
-    for body, code, words in cases:
-        assert leader.rest("/switchover", "POST", body, timeout=60) == (code, words)
-    status, words = leader.rest("/failover", "POST", {"leader": leader.name})
-    assert (status, words) == (400, "Failover could be performed only to a specific candidate")
-    assert leader.epoch() == epoch and shared.wait_healthy() is leader
 
 
 def test_stop_that_takes_long(make_cluster):

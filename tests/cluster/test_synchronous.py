@@ -3,12 +3,11 @@
 import os
 import re
 import threading
-import time
 
 import psycopg2
 import pytest
 
-from lab import checkers, processes
+from lab import processes
 from lab.features.synchronous import names, record, wait_standbys
 from lab.processes import wait_for
 
@@ -40,37 +39,6 @@ def wait_any_1(leader, standbys):
     wait_for(lambda: names(leader) == expected, f"{expected} on {leader}")
 
 
-def test_mode_on(sync):
-    cluster = sync("on")
-    (standby,) = wait_standbys(cluster, 1)
-    leader = cluster.wait_primary()
-    (other,) = [n for n in cluster.nodes if n not in (leader, standby)]
-    assert names(leader) == standby.name
-    assert names(standby) == names(other) == ""
-    roles = {name: member["role"] for name, member in cluster.members(other).items()}
-    assert roles == {leader.name: "leader", standby.name: "sync_standby", other.name: "replica"}
-    assert "Sync Standby" in cluster.cli("list").stdout
-    assert standby.rest("/patroni")[1]["sync_standby"] is True
-    assert "sync_standby" not in other.rest("/patroni")[1]
-    for path, good, bad in (
-        ("/sync", standby, other),
-        ("/synchronous", standby, other),
-        ("/read-only-sync", standby, other),
-        ("/async", other, standby),
-        ("/asynchronous", other, standby),
-    ):
-        assert (good.status(path), bad.status(path)) == (200, 503), path
-    assert leader.status("/read-only-sync") == 200 and leader.status("/sync") == 503
-    assert 'patroni_sync_standby{scope="demo",name="%s"} 1' % standby.name in standby.rest("/metrics")[1]
-
-    sync("on", node_count=2)
-    wait_standbys(cluster, 2)
-    assert names(leader) == "2 (%s)" % ",".join(sorted((standby.name, other.name)))
-    assert other.status("/sync") == 200
-    sync("off")
-    wait_for(lambda: record(cluster) is None and names(leader) == "", "asynchronous replication")
-
-
 def test_alter_system_cannot_switch_it_off(sync):
     cluster = sync(True)
     leader = cluster.wait_primary()
@@ -80,21 +48,6 @@ def test_alter_system_cannot_switch_it_off(sync):
     wait_for(lambda: "as synchronous mode needs it" in leader.log(), "the agent to notice")
     wait_for(lambda: record(cluster)[1] and names(leader) == record(cluster)[1][0], "commits to wait again")
     assert leader.value("SELECT sync_state FROM pg_stat_replication WHERE application_name = %s", names(leader)) == "sync"
-
-
-def test_mode_quorum(sync):
-    cluster = sync("quorum")
-    standbys = wait_standbys(cluster, 2, quorum=1)
-    leader = cluster.wait_primary()
-    wait_any_1(leader, standbys)
-    for node in standbys:
-        assert node.status("/quorum") == node.status("/read-only-quorum") == 200
-        assert node.status("/sync") == node.status("/async") == 503
-        assert node.rest("/patroni")[1]["quorum_standby"] is True
-        assert cluster.members(leader)[node.name]["role"] == "quorum_standby"
-    assert "Quorum Standby" in cluster.cli("list").stdout
-    sync("quorum", node_count=2)
-    wait_standbys(cluster, 2, quorum=0)
 
 
 def test_returning_quorum_standby_leaves_a_successor(sync):
@@ -111,25 +64,6 @@ def test_returning_quorum_standby_leaves_a_successor(sync):
     # A set of one standby that needs the vote of another has no successor.
     requested = re.findall(r"Quorum 1 of (\S+) requested", leader.log()[before:])
     assert requested and all("," in members for members in requested), requested
-
-
-@pytest.mark.parametrize("mode, strict", [("on", False), ("on", True), ("quorum", False), ("quorum", True)])
-def test_primary_node_lost(sync, mode, strict):
-    cluster = sync(mode, mode_strict=strict)
-    with cluster.writers() as writers:
-        for _ in range(2):
-            wait_standbys(cluster, 2 if mode == "quorum" else 1, 1 if mode == "quorum" else 0)
-            writers.wait_writes(50)
-            leader = cluster.wait_primary()
-            epoch = leader.epoch()
-            former = record(cluster)[1]
-            leader.kill_all()
-            successor = cluster.wait_primary(other_than=leader)
-            assert successor.name in former
-            writers.wait_writes(50, above_epoch=epoch)
-            leader.start()
-            cluster.wait_healthy()
-    cluster.verify(writers)
 
 
 def test_only_the_synchronous_standby_takes_over(sync):
@@ -177,189 +111,6 @@ def test_synchronous_standby_lost(sync, mode):
         writers.wait_writes(30)
         wait_standbys(cluster, 2 if mode == "quorum" else 1, 1 if mode == "quorum" else 0)
     cluster.verify(writers)
-
-
-def test_synchronous_standbys_stopped_in_order(sync):
-    """Each asks to be released first, so that no commit waits for it; the last one, too."""
-    cluster = sync("on")
-    (first,) = wait_standbys(cluster, 1)
-    leader = cluster.wait_primary()
-    (second,) = [n for n in cluster.nodes if n not in (leader, first)]
-    with cluster.writers(each=False) as writers:
-        writers.wait_writes(30)
-        assert first.stop() == 0
-        assert record(cluster)[1] == [second.name] or wait_standbys(cluster, 1) == [second]
-        assert f"waiting for {leader} to remove this standby from" in first.log()
-        writers.wait_writes(30)
-        first.start()
-        cluster.wait_healthy()
-        assert record(cluster)[1] == [second.name], "the synchronous standby is not swapped without need"
-    cluster.verify(writers)
-    bad = [op for op in writers.history if op.outcome != checkers.OK]
-    assert not bad, bad[:5]
-
-
-def test_strict_blocks_without_a_standby(sync):
-    cluster = sync("on", mode_strict=True)
-    wait_standbys(cluster, 1)
-    leader = cluster.wait_primary()
-    others = cluster.standbys()
-    leader.sql("create table if not exists strict_test (id int)")
-    frozen = []
-    for node in others:
-        frozen += processes.freeze(lambda: node.backends("walreceiver"))
-    connection = leader.connect()
-    answered = threading.Event()
-
-    def write():
-        with connection.cursor() as cursor:
-            cursor.execute("insert into strict_test values (1)")
-        answered.set()
-
-    writer = threading.Thread(target=write, daemon=True)
-    try:
-        writer.start()
-        wait_for(
-            lambda: leader.value("select count(*) from pg_stat_activity where wait_event = 'SyncRep'") == 1,
-            "the commit to wait",
-        )
-        assert leader.value("select count(*) from strict_test") == 0, "seen before it is acknowledged"
-        assert not answered.is_set()
-    finally:
-        processes.thaw(frozen)
-    wait_for(answered.is_set, "the commit to be acknowledged")
-    writer.join()
-    connection.close()
-
-
-def test_strict_keeps_waiting_for_stopped_standbys(sync):
-    cluster = sync("on", mode_strict=True)
-    (standby,) = wait_standbys(cluster, 1)
-    leader = cluster.wait_primary()
-    (other,) = [n for n in cluster.nodes if n not in (leader, standby)]
-    leader.sql("create table if not exists strict_test (id int)")
-    # Without both there is no majority, so they stay and are tagged instead.
-    for node in (other, standby):
-        node.extra = {"tags": {"nosync": True}}
-        node.write_config()
-        assert node.rest("/reload", "POST")[0] == 202
-    try:
-        wait_for(
-            lambda: "No active replication connections from Patroni members and synchronous_mode_strict is requested"
-            in leader.log(),
-            "the warning",
-        )
-        assert record(cluster)[1] == [names(leader)] == [standby.name]
-        assert leader.sql("insert into strict_test values (2) returning id") == [(2,)], "it is still connected"
-    finally:
-        for node in (standby, other):
-            node.extra = {}
-            node.write_config()
-            assert node.rest("/reload", "POST")[0] == 202
-
-
-def test_nosync_and_priority(sync):
-    cluster = sync("on")
-    (standby,) = wait_standbys(cluster, 1)
-    leader = cluster.wait_primary()
-    (other,) = [n for n in cluster.nodes if n not in (leader, standby)]
-    try:
-        other.extra = {"tags": {"sync_priority": 2}}
-        other.write_config()
-        assert other.rest("/reload", "POST")[0] == 202
-        wait_for(lambda: record(cluster)[1] == [other.name], "the preferred one")
-        standby.extra = other.extra = {"tags": {"nosync": True}}
-        for node in (standby, other):
-            node.write_config()
-            assert node.rest("/reload", "POST")[0] == 202
-        wait_for(lambda: record(cluster)[1] == [] and names(leader) == "", "nobody")
-        other.extra = {"tags": {"nosync": False, "sync_priority": 0}}  # acceptance 8.4: the boolean wins
-        other.write_config()
-        assert other.rest("/reload", "POST")[0] == 202
-        wait_for(lambda: record(cluster)[1] == [other.name], "the one that is told to be synchronous")
-    finally:
-        for node in (standby, other):
-            node.extra = {}
-            node.write_config()
-            assert node.rest("/reload", "POST")[0] == 202
-    wait_standbys(cluster, 1)
-
-
-def test_mode_changes_under_load(sync):
-    cluster = sync("off")
-    with cluster.writers(each=False) as writers:
-        for mode, more, count, quorum in (
-            ("on", {}, 1, 0),
-            ("quorum", {}, 2, 1),
-            ("on", {"mode_strict": True}, 1, 0),
-            ("on", {"node_count": 2}, 2, 0),
-            ("quorum", {"node_count": 1}, 2, 1),
-            ("off", {"mode_strict": False}, None, 0),
-            ("quorum", {}, 2, 1),
-            ("on", {}, 1, 0),
-        ):
-            sync(mode, **more)
-            if count is None:
-                wait_for(lambda: record(cluster) is None, "no synchronous set")
-            else:
-                wait_standbys(cluster, count, quorum)
-            writers.wait_writes(20)
-        leader = cluster.wait_primary()
-        leader.kill_all()
-        cluster.wait_primary(other_than=leader)
-        leader.start()
-        cluster.wait_healthy()
-        writers.wait_writes(20)
-    cluster.verify(writers)
-
-
-@pytest.mark.parametrize("mode", ["on", "quorum"])
-def test_switchover_and_failover(sync, mode):
-    cluster = sync(mode)
-    count, quorum = (2, 1) if mode == "quorum" else (1, 0)
-    with cluster.writers() as writers:
-        target = wait_standbys(cluster, count, quorum)[0]
-        leader = cluster.wait_primary()
-        writers.wait_writes(20)
-        cluster.cli("switchover", "--leader", leader.name, "--candidate", target.name, "--force")
-        assert cluster.wait_healthy() is target
-        writers.wait_writes(20)
-        # An operator may ask for one that is not synchronous.
-        standbys = wait_standbys(cluster, count, quorum)
-        others = [n for n in cluster.standbys() if n not in standbys] or standbys
-        cluster.cli("failover", "--candidate", others[0].name, "--force")
-        assert cluster.wait_healthy() is others[0]
-        wait_standbys(cluster, count, quorum)
-        writers.wait_writes(20)
-        cluster.wait_primary().stop()  # in order: a synchronous standby takes over
-        writers.wait_writes(20, above_epoch=writers.epoch())
-        for node in cluster.nodes:
-            if not node.running():
-                node.start()
-        cluster.wait_healthy()
-    cluster.verify(writers)
-
-
-def test_agent_killed_and_restarted(make_cluster):
-    """The new agent adopts the primary and what it waits for."""
-    cluster = make_cluster(ttl=20, dcs={"synchronous_mode": "quorum"})
-    cluster.start()
-    leader = cluster.wait_healthy()
-    standbys = wait_standbys(cluster, 2, 1)
-    wait_any_1(leader, standbys)
-    with cluster.writers(each=False) as writers:
-        writers.wait_writes(20)
-        begun = time.monotonic()
-        leader.kill_agent()
-        leader.start()
-        assert cluster.wait_healthy() is leader
-        wait_any_1(leader, standbys)
-        cluster.patch({"synchronous_mode": "on"})
-        wait_standbys(cluster, 1)
-        writers.wait_writes(20)
-        ended = time.monotonic()
-    cluster.verify(writers)
-    assert not checkers.unacknowledged(writers.history, begun, ended)
 
 
 def test_strict_primary_crashes_with_unacknowledged_writes(sync):

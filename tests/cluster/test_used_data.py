@@ -106,27 +106,6 @@ def test_useless_dynamic_json(make_cluster, text, words):
     holds(node, NEW_DEFAULTS | cluster.dcs)
 
 
-def test_dynamic_json_is_written(make_cluster):
-    """On every node, on change, and never read again once there is a cluster."""
-    cluster = make_cluster().start()
-    leader = cluster.wait_healthy()
-    for node in cluster.nodes:
-        holds(node, NEW_DEFAULTS | cluster.dcs)
-    cluster.patch({"maximum_lag_on_failover": 4711})
-    wanted = leader.rest("/config")[1]
-    assert wanted["maximum_lag_on_failover"] == 4711
-    for node in cluster.nodes:
-        holds(node, wanted)
-
-    victim = cluster.standbys()[0]
-    assert victim.stop() == 0
-    leave(victim, '{"ttl": 99}')
-    victim.start()
-    cluster.wait_healthy()
-    holds(victim, wanted)
-    assert victim.rest("/config")[1] == wanted
-
-
 def test_dynamic_json_that_cannot_be_written(make_cluster):
     """One warning, the cluster goes on, and it is made up for."""
     cluster, node = used_node(make_cluster)
@@ -161,21 +140,3 @@ def test_wrong_superuser_password(make_cluster):
     cluster.wait_healthy()
     assert len([line for line in node.complaints() if key in line]) == 1
     assert key not in node.rest("/patroni")[1]["pgquorum"]["reason"] and key not in cluster.cli("list").stdout
-
-
-def test_running_servers_are_taken_over(make_cluster):
-    """A primary and its standby that were not started by pgquorum, as Patroni leaves them: neither is restarted."""
-    cluster = make_cluster(size=2)
-    first, second = [PlainPostgres(node.directory, node.pg_port) for node in cluster.nodes]
-    first.create()
-    first.start()
-    with first.connect().cursor() as cursor:
-        cursor.execute("alter role postgres password %s", (PASSWORD,))
-        cursor.execute("create role replicator login replication password %s", ("replication " + PASSWORD,))
-    second.clone(first)
-    second.start()
-    pids = [node.postmaster() for node in cluster.nodes]
-    cluster.start()
-    assert cluster.wait_healthy() is cluster.nodes[0]
-    assert [node.postmaster() for node in cluster.nodes] == pids
-    cluster.set_parameter("work_mem", "5MB")

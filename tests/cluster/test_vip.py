@@ -13,8 +13,7 @@ import pytest
 from lab import isolation, processes
 from lab.backends.vip import IPV4, IPV6, CabledHost, Machine, VipCluster, command, served_by
 from lab.features.releases import build
-from lab.features.scripts import capabilities
-from lab.features.vip import always, cached_mac, closed_by_server, doctor, lifetime, metric, never_twice
+from lab.features.vip import always, closed_by_server, doctor, metric, never_twice
 from lab.processes import wait_for
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
@@ -36,43 +35,6 @@ def make():
 def wait_renewals(cluster, node, number):
     with node.machine.watch(cluster.vip) as events:
         wait_for(lambda: events().count("set") >= number, f"{number} renewals")
-
-
-@pytest.mark.parametrize("vip", [IPV4, IPV6], ids=["ipv4", "ipv6"])
-def test_follows_the_primary(make, vip):
-    cluster = make(vip=vip, size=2, ttl=10).start()
-    first = cluster.wait_healthy()
-    (second,) = cluster.standbys()
-    served_by(cluster, first)
-    assert lifetime(cluster, first) <= cluster.ttl
-    route = first.machine.ip("route", "get", cluster.host.replace("100", "101"))
-    assert " src " in route and f"src {cluster.host} " not in route
-    for pid in first.postgres_pids():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            assert capabilities(Path(f"/proc/{pid}/status").read_text()) == [0] * 4
-
-    idle = first.connect(host=cluster.host)
-    with never_twice(cluster):
-        cluster.cli("switchover", "--force")
-        # No traffic goes to the address meanwhile, so only an announcement can change the cache.
-        wait_for(lambda: cached_mac(cluster) == second.machine.mac, "the announcement")
-        served_by(cluster, second)
-    assert closed_by_server(idle)
-
-    cluster.wait_healthy()
-    shown = {"address": vip, "interface": "eth0"}
-    expected = {first.name: {**shown, "held": False}, second.name: {**shown, "held": True}}
-    wait_for(lambda: {name: row["vip"] for name, row in cluster.members(first).items()} == expected, "/cluster")
-    assert (metric(first, "held"), metric(second, "held")) == ("0", "1")
-    assert f"ok     the virtual IP {vip} is on {second} (eth0)" in doctor(cluster)
-
-    stranger = Machine(cluster.network, 50)
-    try:
-        stranger.ip("address", "add", vip, "dev", "eth0", *(["nodad"] if vip == IPV6 else []))
-        wait_for(lambda: f"another machine ({stranger.mac}) answers" in doctor(cluster), "the conflict")
-        assert metric(second, "conflict") == "1" and cluster.holders() == [second]
-    finally:
-        stranger.close()
 
 
 @pytest.mark.parametrize("vip", [IPV4, IPV6])
@@ -116,16 +78,6 @@ def test_lost_lease(make):
         old = cluster.wait_healthy()
         served_by(cluster, old)
 
-        idle = old.connect(host=cluster.host)
-        cluster.isolate(old)
-        new = takes_over(old)
-        assert closed_by_server(idle)
-        # As on the other side of the partition, where the announcements were not heard.
-        command("ip", "neighbour", "replace", cluster.host, "lladdr", old.machine.mac, "dev", "lab", "nud", "stale")
-        cluster.network.heal(old)
-        wait_for(lambda: cached_mac(cluster) == new.machine.mac, "another announcement")
-
-        old = cluster.wait_healthy()
         with old.machine.watch(cluster.vip) as events:
             old.kill_agent()
             takes_over(old)

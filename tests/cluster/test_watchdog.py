@@ -4,7 +4,7 @@ from lab.features.watchdog import Fifo, watchdog_of
 from lab.processes import wait_for
 
 
-def test_watchdog(make_cluster):
+def test_required_watchdog(make_cluster):
     cluster = make_cluster(size=1, ttl=21)
     node = cluster.nodes[0]
     device = watchdog_of(node)
@@ -14,13 +14,6 @@ def test_watchdog(make_cluster):
         cluster.start()
         cluster.wait_healthy()
         device.hears("Ctimeout=16\n1")
-        wait_for(lambda: "the watchdog is armed, with a timeout of 16 s" in cluster.cli("doctor", check=False).stdout, "doctor")
-        cluster.patch({"ttl": 20})
-        device.hears("Ctimeout=15\n1")
-        cluster.cli("pause")
-        device.hears("V")
-        cluster.cli("resume")
-        device.hears("1")
         assert node.stop() == 0
         device.hears("V")
 

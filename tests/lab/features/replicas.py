@@ -4,6 +4,7 @@ import os
 
 from lab import processes
 from lab.cluster import PASSWORD
+from lab.host import Host
 from lab.processes import wait_for
 
 NO_VOTE = {"raft": {"voter": False}}
@@ -35,9 +36,13 @@ def link_wal(cluster, node):
 
 def tag(node, **tags):
     """Tags of a running node, known to all."""
-    node.extra = {"tags": tags}
-    node.write_config()
-    assert node.rest("/reload", "POST", {})[0] == 202
+    if isinstance(node, Host):
+        node.edit({"tags": None}, reload=False)
+        node.edit({"tags": tags or None})
+    else:
+        node.extra = {"tags": tags}
+        node.write_config()
+        assert node.rest("/reload", "POST", {})[0] == 202
     for other in node.cluster.nodes:
         if other.running():
             wait_for(lambda: node.cluster.members(other)[node.name].get("tags", {}) == tags,

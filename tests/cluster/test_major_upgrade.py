@@ -1,9 +1,7 @@
 """`pgquorum upgrade` with real PostgreSQL, on clusters made by `init` and `join`."""
 
 import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from threading import Event
 
 import pytest
 
@@ -17,6 +15,7 @@ from lab.features.procedures import base_backups
 from lab.features.slot_consumer import Consumer
 from lab.postgres_versions import programs_of
 from lab.processes import wait_for
+from lab.writer import Session, Writers
 
 
 def slot(node):
@@ -216,30 +215,26 @@ def test_recover_goes_on_with_the_new_version(make_cluster):
     assert_version(cluster, 17, [survivor, down, keeper])
 
 
+class Transactions(Session):
+    def row(self, statement, values):
+        row = super().row(f"begin; {statement}", values)
+        with self as cursor:
+            cursor.execute("commit")
+        return row
+
+
 def test_poolers_hold_their_clients_beyond_pause_timeout(make_cluster):
     cluster = old_cluster(make_cluster, 15)
     cluster.primary().sql("alter role postgres password %s", PASSWORD)
     programs = HeldPrograms(cluster, 17)
-    cluster.primary().sql("create table t (n int)")
     poolers = {node: PgBouncer(cluster, node.name) for node in cluster.nodes}
-    done = Event()
-
-    def write(pooler):
-        count = 0
-        with pooler.connect().cursor() as cursor:
-            while not done.is_set():
-                cursor.execute("begin; insert into t values (1)")
-                cursor.execute("commit")
-                count += 1
-                time.sleep(0.02)
-        return count
-
-    with running(poolers.values()), ThreadPoolExecutor(3) as pool:
+    writers = Writers([pooler.dsn() for pooler in poolers.values()], cluster.new_table(), 0.02, limit=300,
+                      session=Transactions)
+    with running(poolers.values()):
         for node, pooler in poolers.items():
             node.edit({"pgbouncer": {**pooler.section(), "drain_timeout": "2s", "pause_timeout": "6s"}})
         wait_routed(cluster, poolers)
-        clients = [pool.submit(write, pooler) for pooler in poolers.values()]
-        try:
+        with writers.undisturbed():
             command = programs.convert_until("pg_restore")
             time.sleep(7)  # past pause_timeout
             assert all(pooler.paused() for pooler in poolers.values())
@@ -248,7 +243,5 @@ def test_poolers_hold_their_clients_beyond_pause_timeout(make_cluster):
             upgrade(cluster, "finish", "--yes")
             wait_routed(cluster, poolers)
             assert {pooler.connect().server_version // 10000 for pooler in poolers.values()} == {17}
-        finally:
-            done.set()
-        assert sum(client.result() for client in clients) == cluster.primary().value("select count(*) from t")
+        assert len(writers.history) == cluster.primary().value(f"select count(*) from {writers.table}")
     assert not any("pause_timeout has passed" in node.log() for node in cluster.nodes)

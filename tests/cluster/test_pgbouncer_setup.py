@@ -8,13 +8,13 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from lab.checkers import OK
 from lab.features.drivers import PooledHost
 from lab.features.releases import install, use
 from lab.features.reset import reset
 from lab.host import token
 from lab.ports import free_ports
 from lab.processes import wait_for
+from lab.sql import query
 from lab.writer import Writers
 
 
@@ -33,10 +33,7 @@ class Host(PooledHost):
         return " ".join(f"{key}={value}" for key, value in words.items())
 
     def ask(self, sql="select inet_server_port()", **more):
-        with contextlib.closing(psycopg2.connect(self.pooled(**more))) as connection, connection:
-            cursor = connection.cursor()
-            cursor.execute(sql)
-            return cursor.fetchone()[0]
+        return query(self.pooled(**more), sql)[0][0]
 
 
 def created(make_cluster, names, *options):
@@ -63,8 +60,7 @@ def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):
     old_authority = Path(first.directory, "postgresql-ca.crt")
     assert {host.ask(sslmode="verify-full", sslrootcert=old_authority) for host in cluster.nodes} == {first.pg_port}
 
-    with Writers([host.pooled() for host in cluster.nodes], "writes", limit=60) as writers:
-        wait_for(lambda: len(writers.history) > 3, "commits")
+    with Writers([host.pooled() for host in cluster.nodes], "writes", limit=60).undisturbed():
         cluster.cli("switchover", "--force")
         new = cluster.settle()
         for _ in range(2):  # the second one changes what is in the files, but not their names
@@ -72,7 +68,6 @@ def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):
             for host in cluster.nodes:
                 authority = Path(host.raft, "secrets", "postgresql-ca.crt")
                 assert host.ask(sslmode="verify-full", sslrootcert=authority) == new.pg_port
-    assert [str(op) for op in writers.history if op.outcome != OK] == []
     assert refused(first, "certificate verify failed", sslmode="verify-ca", sslrootcert=old_authority)
 
     # The string of the last join leads to the primary too, and names the application.

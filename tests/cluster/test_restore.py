@@ -2,8 +2,6 @@
 
 import json
 import shutil
-import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -15,6 +13,7 @@ from lab.features.pgbouncers import PgBouncer, running, wait_routed
 from lab.features.restore import (assert_everywhere, insert, prepare, record, refused, restore, rows, wait_record,
                                   with_an_accident)
 from lab.processes import wait_for
+from lab.writer import Writers
 
 
 def test_a_member_that_was_down_throughout_serves_no_discarded_rows(make_cluster):
@@ -46,33 +45,17 @@ def test_a_member_that_was_down_throughout_serves_no_discarded_rows(make_cluster
 def test_poolers_hold_their_clients(make_cluster):
     cluster = backed_up_cluster(make_cluster)
     cluster.primary().sql("alter role postgres password %s", PASSWORD)
-    target = insert(cluster, 1)
+    table, target = cluster.new_table(), insert(cluster, 1)
     poolers = {node: PgBouncer(cluster, node.name) for node in cluster.nodes}
-    done = threading.Event()
-
-    def write(pooler):
-        """Returns the longest wait. Any error ends it."""
-        longest = 0.0
-        with pooler.connect().cursor() as cursor:
-            while not done.wait(0.02):
-                begun = time.monotonic()
-                cursor.execute("insert into t values (2)")
-                longest = max(longest, time.monotonic() - begun)
-        return longest
-
-    with running(poolers.values()), ThreadPoolExecutor(3) as pool:
+    with running(poolers.values()):
         for node, pooler in poolers.items():
             node.edit({"pgbouncer": pooler.section()})
         wait_routed(cluster, poolers)
-        clients = [pool.submit(write, pooler) for pooler in poolers.values()]
-        try:
+        with Writers([pooler.dsn() for pooler in poolers.values()], table, 0.02, limit=300).undisturbed():
             worker = prepare(cluster, target, "--switch")
             wait_for(lambda: worker.value("select count(*) from pg_stat_replication") == 1, "a standby")
             restore(cluster, "undo", "--force")
             wait_routed(cluster, poolers)
-        finally:
-            done.set()
-        print(f"writes paused for {max(client.result() for client in clients):.2f} s")
 
 
 def lose_at(node, point, lose, *words):

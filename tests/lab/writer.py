@@ -211,6 +211,16 @@ class Writers:
 
         return wait_for(enough, what, limit)
 
+    @contextlib.contextmanager
+    def undisturbed(self):
+        """Runs them with writes before and after the block, and requires that none fails."""
+        with self:
+            since = time.monotonic()
+            self.wait_writes()
+            yield self
+            self.wait_writes()
+        assert [str(op) for op in self.history if op.ended > since and op.outcome != OK] == []
+
     def epoch(self):
         """Greatest epoch acknowledged so far."""
         return max(list(self.history.firsts), default=None)

@@ -1,6 +1,5 @@
 """The writer as an application: it knows only an address and the password of the role `app`."""
 
-import contextlib
 import sys
 
 from psycopg2.extensions import make_dsn
@@ -60,11 +59,3 @@ class Application(Writers):
     def write_some(self):
         with self:
             pass
-
-    @contextlib.contextmanager
-    def undisturbed(self):
-        """Runs across the block on one connection, without an error."""
-        with self:
-            start = len(self.history)
-            yield
-        assert [str(op) for op in self.history[start - 1:] if op.outcome != checkers.OK] == []

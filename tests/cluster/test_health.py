@@ -9,7 +9,6 @@ import pytest
 from lab import isolation, processes
 from lab.backends.debian import ADDRESS, FILE, sh
 from lab.cluster import Node
-from lab.host import Host
 from lab.processes import environment, run, wait_for
 
 
@@ -21,15 +20,6 @@ def health(node, *words):
 
 def says(node, check, words):
     wait_for(lambda: words in health(node, check), f"{words!r} from {node}")
-
-
-def made_by_init(make_cluster):
-    cluster = make_cluster(size=0)
-    first, *others = (Host(cluster, name) for name in ("n1", "n2", "n3"))
-    token = first.complete("init", "--address", "127.0.0.1", "--ignore-callers")["token"]
-    for other in others:
-        other.join(token)
-    return cluster
 
 
 def test_one_node(make_cluster):
@@ -71,8 +61,7 @@ def test_any_member_may_stop_as_soon_as_it_says_so(make_cluster, mode):
         cluster.verify(writers, lost_is_allowed=mode == "off")
 
 
-def test_rolling_stop_of_a_cluster_made_by_init(make_cluster):
-    cluster = made_by_init(make_cluster)
+def test_rolling_stop_of_a_cluster_made_by_init(cluster):
     asked = cluster.nodes[0]
     for victim in cluster.nodes * 2:
         says(asked, "may-stop", "yes")

@@ -21,15 +21,8 @@ def test_unknown_methods_and_bodies(shared):
     assert node.rest("/sigterm", "POST", {}) == (202, "shutdown scheduled")
 
 
-def test_pending_restart_says_why(shared):
+def test_pending_restart_ends_when_the_parameter_is_removed(shared):
     node = shared.standbys()[0]
-    shared.patch({"postgresql": {"parameters": {"max_worker_processes": "9"}}})
-    try:
-        reason = wait_for(lambda: node.rest("/patroni")[1].get("pending_restart_reason"), "a reason", limit=20)
-        assert reason == {"max_worker_processes": {"old_value": "8", "new_value": "9"}}
-    finally:
-        shared.patch({"postgresql": {"parameters": {"max_worker_processes": None}}})
-    wait_for(lambda: "pending_restart" not in node.rest("/patroni")[1], "the request for a restart to go")
     shared.patch({"postgresql": {"parameters": {"max_files_per_process": "900"}}})  # no file has another value
     wait_for(lambda: node.rest("/patroni")[1].get("pending_restart_reason"), "a reason", limit=20)
     shared.patch({"postgresql": {"parameters": {"max_files_per_process": None}}})

@@ -14,23 +14,13 @@ from lab.processes import wait_for
 
 @pytest.fixture
 def sync(shared):
-    """Change the mode of the shared cluster; asynchronous again at the end."""
+    """Change the mode of the shared cluster."""
 
     def mode(value, **more):
         shared.patch({"synchronous_mode": value, **{f"synchronous_{k}": v for k, v in more.items()}})
         return shared
 
-    yield mode
-    try:
-        off = {"synchronous_mode": None, "synchronous_mode_strict": None, "synchronous_node_count": None}
-        shared.patch(off)
-        for node in shared.nodes:
-            if not node.running():
-                node.start()
-        shared.wait_healthy(limit=60)
-        wait_for(lambda: not record(shared), "no synchronous set", 20)
-    except AssertionError:
-        pass  # the next test gets a new cluster
+    return mode
 
 
 def wait_any_1(leader, standbys):

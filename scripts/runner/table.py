@@ -64,7 +64,7 @@ for feature, patterns in {
 STANDALONE = tuple(path for path in pytest_files("cluster") if "pytest.mark.gate" in (ROOT / path).read_text())
 HARNESS = pytest_files("check") + pytest_files("tools")
 CORE = pytest_files("cluster", "bootstrap failover interfaces refusals storage switchover")
-ON_EVERY_VERSION = pytest_files("scenarios", "crashes members")
+ON_EVERY_VERSION = pytest_files("scenarios", "crashes lost_hosts replication")
 BY_VERSION = pytest_files("cluster", "slot_copies slot_positions")  # with branches for PostgreSQL 17 and newer
 PACKAGE_FILES = pytest_files("packages", "files host quick_start")
 PACKAGE_DATA = pytest_files("packages", "backups major_upgrade")

@@ -1,4 +1,3 @@
-#include "effort.h"
 #include "raft/engine/engine_configuration.h"
 #include "engine_rig.h"
 
@@ -632,7 +631,7 @@ static uint64_t rounds(void)
 {
     const char *text = getenv("ENGINE_SEEDS");
 
-    return text == NULL ? effort(60) : strtoull(text, NULL, 10);
+    return text == NULL ? 60 : strtoull(text, NULL, 10);
 }
 
 enum { MEMBERSHIP_SEEDS = 100000 };

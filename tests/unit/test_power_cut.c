@@ -1,4 +1,3 @@
-#include "effort.h"
 #include "engine_rig.h"
 
 #include <setjmp.h>
@@ -197,7 +196,7 @@ static void live(struct watch *w, uint64_t seed, unsigned cuts, const char *unsy
 static void test_power_cuts(void **state)
 {
     const char *wanted = getenv("POWER_CUTS");
-    unsigned cuts = wanted != NULL ? (unsigned)strtoul(wanted, NULL, 10) : effort(CUTS);
+    unsigned cuts = wanted != NULL ? (unsigned)strtoul(wanted, NULL, 10) : CUTS;
     struct watch w = {0};
 
     (void)state;

@@ -1,17 +1,15 @@
 """The test build: hold points, and Raft followers that apply the log late. src/holds/ is the other side."""
 
 import contextlib
-import functools
 import os
 import shutil
-import subprocess
 import zlib
 from pathlib import Path
 
 from lab.processes import run, wait_for
 
 SEED = os.environ.get("PGQUORUM_TEST_SEED", "1")
-BEFORE_LAG = "fdb36950"  # the files that tests/cluster had at this commit were written without the test build
+WITHOUT_LAG = Path(__file__).with_name("without_lag.txt").read_text().partition("\n")[2].split()
 
 
 def beside(program):
@@ -19,20 +17,10 @@ def beside(program):
     return f"{program}-holds" if os.path.exists(f"{program}-holds") else None
 
 
-@functools.cache
-def _older_files():
-    """Empty without the Git history."""
-    root = Path(__file__).resolve().parents[2]
-    command = ["git", "-c", f"safe.directory={root}", "ls-tree", "--name-only", BEFORE_LAG, "tests/cluster/"]
-    listed = subprocess.run(command, cwd=root, capture_output=True, text=True).stdout if shutil.which("git") else ""
-    return {Path(path).name for path in listed.split()}
-
-
 def wanted(item):
     """Whether the clusters of this test get the test build."""
-    folder = item.path.parent.name
-    new = folder == "cluster" and _older_files() and item.path.name not in _older_files()
-    return bool(folder == "scenarios" or new or item.get_closest_marker("test_build"))
+    listed = item.path.parent.name == "cluster" and item.path.stem.removeprefix("test_") in WITHOUT_LAG
+    return not listed or item.get_closest_marker("test_build") is not None
 
 
 def install(cluster, program, lag):

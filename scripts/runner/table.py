@@ -113,6 +113,8 @@ LAYERS = [
           pytest(CORE, "-n $((CORES + 1))", "PGQUORUM_BINARY=$PWD/build-sanitize/src/pgquorum "
                  "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-4}")),
     Layer("endurance", RELEASE, FRONT, "models", CLUSTER, pytest(LONG, "-n $CORES")),
+    Layer("mutants-procedures", RELEASE, FRONT, "models pg18", f"{SCENARIOS} tests/mutants/",
+          counted("tests/mutants/run --build build --list tests/mutants/procedures")),
     Layer("healthy", RELEASE, FRONT, "models --browser", CLUSTER,
           pytest(pytest_files("cluster", "findings"), "-k healthy")),
     Layer("lint-deepest", RELEASE, BACK, "models", "*.c *.h *.def .clang-tidy .lint-exempt scripts/lint",

@@ -9,12 +9,13 @@ import psycopg2
 import pytest
 
 from lab.features.findings import in_api
-from lab.features.procedures import application, ended, procedures, terminal, undisturbed
+from lab.features.procedures import application, ended, procedures, terminal
 from lab.features.releases import install
 from lab.features.rotation import login_refused, presented, restart_all, secrets_of
 from lab.host import Host, init_cluster, token
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
+from lab.story import unnoticed
 
 ROTATE = ("rotate", "--force")
 
@@ -87,7 +88,7 @@ def test_cluster_of_0_2_0_gets_roles_of_its_own(make_cluster):
             assert "0.3.0" in cluster.cli(*ROTATE, node=second, check=False).stderr
     primary = cluster.wait_primary()
     session = primary.connect()
-    with application(cluster) as writers, undisturbed(primary, writers):
+    with application(cluster) as writers, unnoticed(primary, writers):
         assert "Not rotated: the password of postgres" in cluster.cli(*ROTATE, "--now").stdout
     session.cursor().execute("select 1")
     psycopg2.connect(primary.dsn(user="postgres", password=postgres["password"])).close()

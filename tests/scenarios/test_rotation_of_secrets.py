@@ -9,10 +9,11 @@ import psycopg2
 import pytest
 
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.procedures import application, assert_rows, fail_over, step, undisturbed
+from lab.features.procedures import application, assert_rows, fail_over, step
 from lab.features.rotation import login_refused, presented, restart_all, secrets_of
 from lab.host import Host, token
 from lab.processes import wait_for
+from lab.story import unnoticed
 
 
 def api(node, settings):
@@ -51,7 +52,7 @@ def test_rotation(cluster, request):
             sessions, kept_alive = [node.connect() for node in (primary, standby)], api(primary, old)
             assert accepts(kept_alive, old)
 
-        with step("rotate replaces the secrets, and offers a new authority"), undisturbed(primary, writers):
+        with step("rotate replaces the secrets, and offers a new authority"), unnoticed(primary, writers):
             assert "on a database host" in cluster.cli("rotate", "--force", node=witness, check=False).stderr
             said = cluster.cli("rotate", input="y\n", node=standby).stdout
             assert "Rotated: raft\nRotated: api\nRotated: database\nNot rotated: the password of postgres" in said
@@ -59,7 +60,7 @@ def test_rotation(cluster, request):
             assert "rotate --finish" in said and verified(cluster, old_authority) == {True}
             seen_everywhere(primary, "secrets_not_rotated", "risk")
 
-        with step("rotate --finish withdraws the old authority"), undisturbed(primary, writers):
+        with step("rotate --finish withdraws the old authority"), unnoticed(primary, writers):
             cluster.cli("rotate", "--finish", "--force", node=primary)
             new = primary.settings()
             assert verified(cluster, both) == verified(cluster, new["restapi"]["cafile"]) == {True}
@@ -98,7 +99,7 @@ def test_rotation(cluster, request):
             late.join(token(standby, "create")["token"])
             assert secrets_of(late.file()) == secrets_of(new) and "accepted_password" not in str(late.file())
             standby.connect(user="postgres", password=postgres["password"]).close()
-            with undisturbed(cluster.settle(), writers):
+            with unnoticed(cluster.settle(), writers):
                 cluster.cli("rotate", "--now", "--postgres", "--force", node=late)
             assert standby.sql("select distinct usename from pg_stat_replication") == [("replicator",)]
             for role in (new["postgresql"]["authentication"]["superuser"], postgres):

@@ -5,7 +5,6 @@ import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from lab.checkers import unacknowledged
 from lab.features.configuration import cli, configure, edit
 from lab.processes import environment, popen_user, wait_for
 from lab.writer import Writers
@@ -54,16 +53,6 @@ def fail_over(cluster, writers, nodes=None):
     primary = cluster.settle(nodes)
     assert_rows([node for node in nodes or cluster.nodes if node.verb == "run"], writers)
     return primary
-
-
-@contextlib.contextmanager
-def undisturbed(primary, writers):
-    """No statement fails, and the primary stays."""
-    before, first = (primary.epoch(), primary.postmaster()), writers.wait_writes(1)
-    yield
-    last = writers.wait_writes(1)
-    assert not unacknowledged(writers.history, first.begun, last.begun)
-    assert (primary.epoch(), primary.postmaster()) == before
 
 
 @contextlib.contextmanager

@@ -25,7 +25,13 @@ def application(cluster):
     configure(cluster, "-s", "ttl=10")
     table = cluster.new_table()
     cluster.wait_primary().sql(f"create role app login password 'app'; grant all on {table} to app")
-    return Writers([cluster.multi_dsn(user="app", password="app")], table, interval=0.1, limit=120)
+
+    def dsn():
+        """A host that joins later may become the primary."""
+        hosts = ",".join(f"{node.address}:{node.pg_port}" for node in cluster.nodes if node.verb == "run")
+        return f"postgresql://app:app@{hosts}/postgres?target_session_attrs=read-write&connect_timeout=10"
+
+    return Writers([dsn], table, interval=0.1, limit=120)
 
 
 def ids(node, writers, where="true"):

@@ -33,7 +33,8 @@ def needs_of(layers: list[Layer]) -> list[str]:
 
 def build_of(kind: str) -> Layer:
     """Status 3 means that the clone lacks a release's commit. The tests that need it report that as a skip."""
-    command = Command(f"scripts/build {kind} || [[ $? -eq 3 ]]", Counts.STATUS)
+    excuse = " || [[ $? -eq 3 ]]" if kind in ("released", "0.2.0", "oldest") else ""
+    command = Command(f"scripts/build {kind}{excuse}", Counts.STATUS)
     return Layer(f"build-{kind}", Level.GATE, Lane.FRONT, "", "", command)
 
 
@@ -97,6 +98,8 @@ class Run:
         if layer in self.keys and not process.interrupted.is_set():
             if result.failed or self.keys[layer] == memory.key(layer, self.tools):  # no input was edited meanwhile
                 memory.remember(self.keys[layer], result)
+        elif result.failed and not (self.partial or process.interrupted.is_set()):  # the gate cancels an earlier pass
+            memory.remember(memory.key(layer, self.tools), result)
         return result
 
     def run_lane(self, layers: list[Layer], lane: Lane) -> None:

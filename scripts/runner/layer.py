@@ -45,7 +45,7 @@ class Layer:
     level: Level
     lane: Lane
     needs: str  # kinds of scripts/build, options of scripts/install-dependencies, tools of tools.py, and "root"
-    inputs: str  # patterns; a directory, written with its slash, stands for all in it but the pytest files
+    inputs: str  # patterns, or "HEAD"; a directory, written with its slash, stands for all in it but the pytest files
     command: Command
 
     def input_files(self) -> list[str]:

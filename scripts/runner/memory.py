@@ -34,6 +34,8 @@ def key(layer: Layer, tools: Tools) -> str:
         path: [hashlib.sha256((ROOT / path).read_bytes()).hexdigest(), os.access(ROOT / path, os.X_OK)]
         for path in layer.input_files()
     }
+    if layer.inputs == "HEAD":
+        files = {"HEAD": [git("rev-parse", "HEAD^{tree}") or os.urandom(16).hex()]}
     settings = {name: value for name, value in os.environ.items() if re.fullmatch(SETTINGS, name)}
     places = {name: tools.places.get(name) for name in layer.needs.split()}
     system = [packages("base-files", "gcc-[0-9]*", "postgresql-[0-9]*", "libraft-dev"), os.geteuid() == 0]

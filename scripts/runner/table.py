@@ -35,9 +35,9 @@ UNIT = f"{C_TESTS} scripts/compatibility tests/compatibility.md"
 LAB = f"{PROGRAM} pytest.ini tests/conftest.py tests/lab/"
 SCENARIOS = f"{LAB} tests/scenarios/ docs/backup.md"
 CLUSTER = f"{LAB} tests/cluster/ tests/rules/ docs/backup.md docs/migration.md"
-JEPSEN = f"{LAB} jepsen/ tests/check/ docs/backup.md"
+JEPSEN = f"{LAB} jepsen/ tests/check/ tests/mutants/run docs/backup.md"
 PACKAGES = f"{LAB} packaging/ scripts/package scripts/install-dependencies scripts/dev/ tests/packages/"
-DEPLOY = f"{PACKAGES} deploy/ tests/deploy/"
+DEPLOY = f"{PACKAGES} deploy/ docs/deploy.md tests/deploy/"
 BENCH = f"{DEPLOY} tests/bench/"
 MANUAL = "docs/ *.md"
 
@@ -78,7 +78,8 @@ FUZZ_COUNTS = """awk '$2 { print "FAILED: build-fuzz/" $1 ".log"; f++ }
     END { print NR - f " passed, " f + 0 " failed, " }'"""
 
 LAYERS = [
-    Layer("unit", GATE, FRONT, "sanitize", UNIT, ctest("build-sanitize", "-LE '^(model|exploration)'", SHORT)),
+    Layer("unit", GATE, FRONT, "sanitize", f"{UNIT} tests/*/test_*.py",  # compatibility.md names those
+          ctest("build-sanitize", "-LE '^(model|exploration)'", SHORT)),
     Layer("scenarios", GATE, FRONT, "models released pg18", SCENARIOS, pytest(pytest_files("scenarios"), WORKERS)),
     Layer("jepsen", GATE, FRONT, "root models", JEPSEN, counted("jepsen/suite smoke")),
     Layer("standalone", GATE, FRONT, "models", "*", pytest(STANDALONE, "-n $CORES -m gate")),
@@ -113,7 +114,7 @@ LAYERS = [
           pytest(CORE, "-n $((CORES + 1))", "PGQUORUM_BINARY=$PWD/build-sanitize/src/pgquorum "
                  "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-4}")),
     Layer("endurance", RELEASE, FRONT, "models", CLUSTER, pytest(LONG, "-n $CORES")),
-    Layer("mutants-procedures", RELEASE, FRONT, "models pg18", f"{SCENARIOS} tests/mutants/",
+    Layer("mutants-procedures", RELEASE, FRONT, "models pg18", f"{SCENARIOS} tests/scenarios/* tests/mutants/",
           counted("tests/mutants/run --build build --list tests/mutants/procedures")),
     Layer("healthy", RELEASE, FRONT, "models --browser", CLUSTER,
           pytest(pytest_files("cluster", "findings"), "-k healthy")),
@@ -150,6 +151,6 @@ LAYERS = [
     Layer("bench-hosts", RELEASE, ALONE, f"root models {HOSTS} --deploy kubernetes", BENCH, benchmarks(
         "setup --repeat 1", "members --repeat 1", "chart --repeat 2")),
     # It tests the last commit, not the working tree.
-    Layer("fresh-host", RELEASE, ALONE, "root --packages", "*", each(
+    Layer("fresh-host", RELEASE, ALONE, "root --packages", "HEAD", each(
         "scripts/dev/chroot-test trixie --user --remove sh -c 'scripts/demo && scripts/demo --stop && scripts/test'")),
 ]

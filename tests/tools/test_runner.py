@@ -79,6 +79,7 @@ def test_partial_runs_and_failures_are_not_remembered(project):
     assert project.run("--full", "a", PYTEST_ARGS="-x") == "a"
     project.write("tests/test_a.py", junit(a="") + "test -z $BROKEN")
     assert project.run("a") == project.run("a", BROKEN="yes", fails=True) == project.run("--full", "a") == "a"
+    assert project.run(BROKEN="yes", fails=True) == project.run("--full", "a") == "a"
 
 
 def test_a_layer_whose_input_changes_meanwhile_is_not_remembered(project):
@@ -97,7 +98,7 @@ def test_failure(project, text):
 
 
 def test_a_failed_build_ends_the_run(project):
-    project.write("scripts/build", "#!/bin/sh\necho 'error: no such type'; exit 1")
+    project.write("scripts/build", "#!/bin/sh\necho 'error: no such type'; exit 3")
     assert project.run(fails=True) == ""
     assert "no such type" in project.output.partition("==== summary")[2]
 
@@ -150,7 +151,7 @@ def test_the_table_leaves_no_test_file_out(runner):
     listed = {path for layer in runner.table.LAYERS for path in layer.command.tests}
     assert listed == {path for path in files if Path(path).match("test_*.py")}
     inputs = {pattern for layer in runner.table.LAYERS for pattern in layer.inputs.split() if "*" not in pattern}
-    assert [pattern for pattern in inputs if not (ROOT / pattern).exists()] == []
+    assert [pattern for pattern in inputs - {"HEAD"} if not (ROOT / pattern).exists()] == []
 
 
 def test_the_manual_names_every_layer(runner):

@@ -10,7 +10,7 @@ import pytest
 
 from lab import isolation
 from lab.features import s3
-from lab.features.backups import UNSCHEDULED, backup, backup_json, databases, new_directory
+from lab.features.backups import UNSCHEDULED, backup, backup_json, new_directory
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.host import CHECK_FAILED, Host, init_cluster, token
 from lab.plain_postgres import bin_dir
@@ -65,7 +65,7 @@ def refused(cluster, words, *options, **more):
 
 
 def healthy(cluster):
-    return cluster.wait_healthy([node for node in databases(cluster) if node.running()])
+    return cluster.wait_healthy([node for node in cluster.databases() if node.running()])
 
 
 def listed(cluster):
@@ -92,7 +92,7 @@ def check_often(cluster):
 def hold_backups(cluster):
     """A backup then waits for its WAL, until the returned file is removed."""
     (hold := Path(cluster.directory, "hold")).touch()
-    for node in databases(cluster):
+    for node in cluster.databases():
         node.intercept(f'case "$*" in *archive-push*) while test -e {hold}; do sleep 0.1; done; esac')
     return hold
 
@@ -274,7 +274,7 @@ def test_a_witness_holds_the_repository(make_cluster):
     check_often(cluster)
     witness.kill_all()
     segment = switch_wal(primary)
-    for node in databases(cluster):
+    for node in cluster.databases():
         seen_everywhere(node, "repository_unusable", "wrong", node)
     assert Path(primary.data, "pg_wal/archive_status", f"{segment}.ready").exists()
     cluster.cli("switchover", "--force")

@@ -6,14 +6,11 @@ from pathlib import Path
 
 from lab.backends.containers import (PROGRAM, Container, Containers, host_of, needs_namespaces, settled_three,
                                      wait_logged)
+from lab.host import voters
 from lab.plain_postgres import bin_dir, cluster_state
 from lab.processes import wait_for
 
 pytestmark = needs_namespaces
-
-
-def voters(node):
-    return node.rest("/cluster")[1]["voters"]
 
 
 def test_scale_from_three_to_five_and_back(make_cluster):

@@ -27,7 +27,7 @@ def assert_all_have_the_rows(cluster):
     assert [node.value("select count(*) from t") for node in cluster.nodes] == [ROWS] * 3
 
 
-@pytest.mark.parametrize("kind", DAMAGE)
+@pytest.mark.parametrize("kind", [kind for kind in DAMAGE if kind != "bit"])  # a scenario flips a bit
 def test_next_primary_cannot_read_its_wal(cluster, kind):
     old, preferred, other = cluster.nodes
     preferred.edit({"tags": {"failover_priority": 2}})
@@ -73,8 +73,8 @@ def test_operator_accepts_the_loss(cluster):
 
 def test_damaged_standby_is_restarted_cleanly(cluster):
     old, damaged, _ = cluster.nodes
-    configure(cluster, "-s", "boot_timeout=600")
     lose_primary_beside_the_damaged_copy(cluster)
+    configure(cluster, "-s", "boot_timeout=600")  # not sooner: a candidate reads its WAL only after this wait
     damaged.stop()
     damaged.start()
     wait_for(lambda: f"it waits for {old.name}" in reason(damaged), "the election to wait")

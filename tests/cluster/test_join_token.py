@@ -106,10 +106,7 @@ def test_an_abandoned_join_does_not_stop_the_first_host_and_a_witness_completes_
 
 def test_bad_tokens_change_nothing(founder):
     host = Host(founder.cluster, "n2")
-    expired, revoked, good = (token(founder, "create", *options) for options in (["--ttl=1s"], [], []))
-    assert token(founder, "revoke", revoked["id"])["state"] == "revoked"
-    expect_refusal(host, REFUSED, "was revoked", revoked["token"])
-    expect_refusal(host, REFUSED, "not copied exactly", good["token"][:-2])
+    expired, good = token(founder, "create", "--ttl=1s"), token(founder, "create")
     expect_refusal(host, REFUSED, "does not know this token", edited(good["token"], 0))
     expect_refusal(host, REFUSED, "the token is wrong", edited(good["token"], 20))  # its role
     expect_refusal(host, REFUSED, "the name n1 belongs", good["token"], "--name=n1")

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from lab.cluster import PASSWORD
-from lab.features.backups import databases
 from lab.features.findings import seen_everywhere
 from lab.features.major_upgrade import (HeldPrograms, amcheck, assert_version, contents, fill, keeper_of, major_on_disk,
                                         major_running, old_cluster, record, refused, to, upgrade, upgrade_in_background)
@@ -151,7 +150,7 @@ def test_a_single_member(make_cluster):
 @pytest.mark.parametrize("choice", ["keeper", "standby"])
 def test_two_database_members(make_cluster, choice):
     cluster = old_cluster(make_cluster, 15, size=2, witness=True)
-    primary, other = databases(cluster)
+    primary, other = cluster.databases()
     assert "n2 is the only standby, so choose" in refused(cluster, *to(17), "--yes")
     primary.sql("create table t as select 1 n")
     said = upgrade(cluster, *to(17), "--yes", *(["--keeper", "n2"] if choice == "keeper" else ["--no-keeper"])).stdout

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from lab.cluster import PASSWORD
-from lab.features.backups import backed_up_cluster, backup, databases
+from lab.features.backups import backed_up_cluster, backup
 from lab.features.pgbouncers import PgBouncer, running, wait_routed
 from lab.features.restore import (assert_everywhere, insert, prepare, record, refused, restore, rows, wait_record,
                                   with_an_accident)
@@ -124,7 +124,7 @@ def test_the_primary_and_the_keeper_are_lost(make_cluster):
 def test_the_only_host_with_the_restored_data_never_returns(make_cluster):
     cluster, target = with_an_accident(make_cluster, size=2, witness=True)
     lost = prepare(cluster, target)
-    (survivor,) = (node for node in databases(cluster) if node is not lost)
+    (survivor,) = (node for node in cluster.databases() if node is not lost)
     cluster.nodes.sort(key=lambda node: node is lost)  # commands go to the others
     lose_at(lost, "reclaim.before_reclaim", lost.kill_all, "switch")  # it has not had the lock
     wait_record(cluster, "parked", "trial")
@@ -164,10 +164,10 @@ def test_all_data_directories_are_lost(make_cluster):
 
 def test_recover_refuses_a_node_that_has_missed_the_switch(make_cluster):
     cluster, target = with_an_accident(make_cluster, size=4, witness=True)
-    absent, worker, _ = (node for node in databases(cluster) if node is not cluster.primary())
+    absent, worker, _ = (node for node in cluster.databases() if node is not cluster.primary())
     assert absent.stop() == 0
     prepare(cluster, target, "--in-place", "--member", worker.name, "--switch")
-    lost = [node for node in databases(cluster) if node is not absent]
+    lost = [node for node in cluster.databases() if node is not absent]
     for node in lost:
         node.kill_all()
     wait_for(lambda: not cluster.node("w1").rest("/cluster")[1]["quorum"], "the loss of the majority")

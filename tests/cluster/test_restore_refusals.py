@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from lab import isolation
-from lab.features.backups import UNSCHEDULED, archive, backed_up_cluster, backup, backup_json, databases, new_directory
+from lab.features.backups import UNSCHEDULED, archive, backed_up_cluster, backup, backup_json, new_directory
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.restore import assert_everywhere, beside, insert, prepare, record, refused, restore, rows
 from lab.host import Host, init_cluster
@@ -196,8 +196,8 @@ def test_the_repositorys_member_and_a_lost_primary_are_named(make_cluster):
     cluster = init_cluster(make_cluster, size=2, witness=True)
     witness = cluster.node("w1")
     backup(cluster, "setup", f"--repository=member:w1{witness.directory}/backups", *UNSCHEDULED)
-    lost = cluster.wait_healthy(databases(cluster))
-    (worker,) = (node for node in databases(cluster) if node is not lost)
+    lost = cluster.wait_healthy(cluster.databases())
+    (worker,) = (node for node in cluster.databases() if node is not lost)
 
     def asked(*words):
         return cluster.cli(*words, node=witness, input="n\n", check=False).stdout

@@ -342,6 +342,9 @@ def check_ready(explained, leader, nodes):
     intended = set(INTENDED)
     if replication["synchronous_mode"] == "on" and None in obstacles:
         intended.add("not_synchronous")
+    voters = [node for node in nodes if node.extra.get("raft", {}).get("voter", True)]
+    if len(nodes) == len(rows) and len(voters) >= 3 and explained["voters"]["reachable"] <= explained["voters"]["needed"]:
+        raise ValueError(f"a new member has no vote yet: {explained}")
     ready = explained["quorum"] and explained["leader"] == leader.name and explained["leader_ready"]
     if not (ready and set(obstacles) <= intended and all("reason" in rows[node.name] for node in nodes)):
         raise ValueError(explained)

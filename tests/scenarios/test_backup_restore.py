@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from lab.features.backups import archive, backed_up_cluster, backup, backup_json, databases
+from lab.features.backups import archive, backed_up_cluster, backup, backup_json
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.procedures import application, assert_rows, base_backups, fail_over, ids, postmasters, step
@@ -29,7 +29,7 @@ def returned_to(cluster, writers, kept, but=None):
     writers.wait_writes(3)
     discarded = before(primary, writers) - kept
     assert discarded
-    assert_rows([node for node in databases(cluster) if node is not but], writers, discarded)
+    assert_rows([node for node in cluster.databases() if node is not but], writers, discarded)
     return primary
 
 

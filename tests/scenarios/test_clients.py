@@ -26,12 +26,13 @@ TTL = 5  # of the cluster with the virtual IP, whose lifetime is the lease
 
 
 def test_pgbouncer(make_cluster):
-    under_load(
-        with_long_lease(init_cluster(make_cluster, host_type=PooledHost)),
-        every_host_gets_a_pooler,
-        maintenance_fails_no_transaction,
-        the_poolers_follow_a_failover,
-    )
+    cluster = with_long_lease(init_cluster(make_cluster, host_type=PooledHost))
+    under_load(cluster, every_host_gets_a_pooler, maintenance_fails_no_transaction, the_poolers_follow_a_failover)
+
+    for node in (*cluster.standbys(), cluster.primary()):  # without a successor, clients have nothing to wait for
+        log = Path(node.directory, "pgbouncer.log")
+        before = log.read_text().count("PAUSE command issued")
+        assert node.stop() == 0 and log.read_text().count("PAUSE command issued") == before
 
 
 def pooled(node, password="secret"):

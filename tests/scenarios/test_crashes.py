@@ -3,38 +3,25 @@
 import os
 import signal
 
-from lab import processes
+from lab import processes, steps
 from lab.features.configuration import configure
 from lab.features.procedures import postmasters
 from lab.processes import wait_for
-from lab.story import SOME, quiesce, taken_over, under_load, unnoticed, with_long_lease
+from lab.story import SOME, taken_over, under_load, unnoticed, with_long_lease
 
 
 def test_crashes(cluster):
     under_load(
         with_long_lease(cluster),
-        postgresql_crashes_and_a_standby_has_everything,
-        postgresql_crashes_under_load,
+        steps.postgresql_crashes_and_a_standby_has_everything,
+        steps.postgresql_crashes_under_load,
         the_guard_is_killed,
         the_postmaster_hangs,
         a_standby_is_stopped,
-        the_primary_is_stopped,
-        the_owner_fails_over,
+        steps.the_primary_is_stopped,
+        steps.the_owner_fails_over,
         killed_agents_adopt_their_servers,
     )
-
-
-def postgresql_crashes_and_a_standby_has_everything(cluster, leader, writers):
-    """The lock is handed over, and no crash recovery is awaited."""
-    quiesce(cluster, writers)
-    leader.kill_postmaster()
-    taken_over(leader, writers, "crash")
-
-
-def postgresql_crashes_under_load(cluster, leader, writers):
-    """Handed over or restarted in place, whichever loses nothing."""
-    killed = leader.kill_postmaster()
-    wait_for(lambda: leader.postmaster() not in (None, killed), f"PostgreSQL to start again on {leader}")
 
 
 def the_guard_is_killed(cluster, leader, writers):
@@ -63,20 +50,6 @@ def a_standby_is_stopped(cluster, leader, writers):
         wait_for(lambda: cluster.members(leader)[standby.name]["state"] == "stopped", "the state stopped")
         writers.wait_writes(SOME)
         standby.start()
-
-
-def the_primary_is_stopped(cluster, leader, writers):
-    assert leader.stop() == 0
-    new = taken_over(leader, writers, "stop")
-    wait_for(lambda: not leader.pids(), "guard and PostgreSQL to end")
-    wait_for(lambda: cluster.members(new)[leader.name]["state"] == "stopped", "the state stopped")
-    leader.start()
-
-
-def the_owner_fails_over(cluster, leader, writers):
-    candidate = cluster.standbys()[-1]
-    cluster.cli("failover", "--candidate", candidate.name, "--force")
-    assert taken_over(leader, writers, "manual_failover") is candidate
 
 
 def killed_agents_adopt_their_servers(cluster, leader, writers):

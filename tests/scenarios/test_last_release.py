@@ -2,12 +2,13 @@
 
 import shutil
 
+from lab import steps
 from lab.cluster import BINARY
 from lab.features.configuration import configure
 from lab.features.procedures import everywhere, restart_agent
 from lab.features.releases import LAST, install
 from lab.host import Host
-from lab.story import quiesce, taken_over, under_load, unnoticed
+from lab.story import taken_over, under_load, unnoticed
 
 
 def test_last_release(make_cluster):
@@ -26,7 +27,7 @@ def test_last_release(make_cluster):
         the_primary_is_upgraded,
         both_versions_run_a_rolling_restart,
         a_host_goes_back_and_all_are_upgraded,
-        the_upgraded_cluster_fails_over,
+        steps.postgresql_crashes_and_a_standby_has_everything,
     )
 
 
@@ -75,9 +76,3 @@ def a_host_goes_back_and_all_are_upgraded(cluster, leader, writers):
         if node.binary != cluster.binary:
             replace_agent(node, cluster.binary, leader, writers)
     assert LAST not in map(version, cluster.nodes)
-
-
-def the_upgraded_cluster_fails_over(cluster, leader, writers):
-    quiesce(cluster, writers)
-    leader.kill_postmaster()
-    taken_over(leader, writers, "crash")

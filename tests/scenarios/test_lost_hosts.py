@@ -8,6 +8,7 @@ from lab.features.configuration import configure, wait_ttl
 from lab.features.damaged_wal import ROWS, block_replay, commit_rows, damage
 from lab.features.findings import in_api, in_doctor, seen_everywhere
 from lab.features.replicas import tag
+from lab.features.synchronous import names
 from lab.processes import wait_for
 from lab.story import SOME, quiesce, taken_over, under_load
 
@@ -76,7 +77,9 @@ def the_host_freezes(cluster, leader, writers):
 
 
 def the_majority_is_lost_and_returns(cluster, leader, writers):
-    """The primary restarts read-only, and every command says why."""
+    """The primary restarts read-only, and every command says why. In a synchronous mode, commits would wait anyway."""
+    configure(cluster, "-s", "synchronous_mode=off")
+    wait_for(lambda: names(leader) == "", "asynchronous replication")
     others = cluster.standbys()
     power_cut(others)
     lease_over = time.monotonic() + TTL
@@ -94,6 +97,9 @@ def the_majority_is_lost_and_returns(cluster, leader, writers):
         assert refused.returncode == 1 and "no quorum" in refused.stderr, refused
     for node in others:
         node.start()
+    cluster.settle()
+    configure(cluster, "-s", "synchronous_mode=quorum")
+    cluster.wait_quorum()
 
 
 def all_hosts_lose_power(cluster, leader, writers):

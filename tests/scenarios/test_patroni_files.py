@@ -5,6 +5,7 @@ from pathlib import Path
 
 import yaml
 
+from lab import steps
 from lab.cluster import NEW_DEFAULTS, PASSWORD
 from lab.features.configuration import configure
 from lab.features.replicas import CALLER, arrives, follows, leads
@@ -24,7 +25,9 @@ def test_new_cluster(make_cluster):
         the_api_changes_the_configuration,
         the_api_restarts_and_recreates_a_standby,
         the_api_switches_over,
-        a_crash_loses_no_asynchronous_commit,
+        steps.postgresql_crashes_under_load,
+        steps.the_primary_is_stopped,
+        steps.the_owner_fails_over,
     )
 
 
@@ -116,12 +119,6 @@ def the_api_switches_over(cluster, leader, writers):
     assert first.timeline() == timeline + 2
     rows = wait_for(lambda: first.rest("/history")[1][1:], "both lines of history")
     assert [(len(row), row[0], row[2]) for row in rows] == [(5, timeline + 1, "no recovery target specified")]
-
-
-def a_crash_loses_no_asynchronous_commit(cluster, leader, writers):
-    """Handed over or restarted in place, whichever loses nothing."""
-    killed = leader.kill_postmaster()
-    wait_for(lambda: leader.postmaster() not in (None, killed), f"PostgreSQL to start again on {leader}")
 
 
 def test_adopted_cluster(make_cluster):
@@ -228,3 +225,5 @@ def the_primary_goes_on_without_the_voter(cluster, leader, writers):
             assert answer.returncode == 1 and "failsafe mode is active" in answer.stderr and node.running()
         witness.start()
         wait_for(lambda: "failsafe_mode_is_active" not in leader.rest("/patroni")[1], "the end of failsafe mode")
+    cluster.patch({"failsafe_mode": None}, node=leader)
+    wait_for(lambda: [node.status("/failsafe") for node in databases] == [502, 502], "the record to be dropped")

@@ -17,10 +17,6 @@ def new_directory(cluster, name="repository"):
     return path
 
 
-def databases(cluster):
-    return [node for node in cluster.nodes if node.verb != "witness"]
-
-
 def backup(cluster, *words, node=None, check=True, **more):
     """Runs `pgquorum backup ...` on a member."""
     node = node or next(node for node in cluster.nodes if node.running())

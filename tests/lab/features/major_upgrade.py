@@ -5,7 +5,6 @@ import os
 import subprocess
 from pathlib import Path
 
-from lab.features.backups import databases
 from lab.host import Host, init_cluster
 from lab.plain_postgres import bin_dir
 from lab.postgres_versions import programs_of
@@ -123,7 +122,7 @@ def space_of(node):
 
 def create_tablespace(cluster):
     """The members share a machine. So each replays the creation in turn, and its directory is then moved."""
-    nodes, location = databases(cluster), os.path.join(cluster.directory, "space")
+    nodes, location = cluster.databases(), os.path.join(cluster.directory, "space")
     primary = cluster.wait_healthy(nodes)
     standbys = [node for node in nodes if node is not primary]
     create = f"create tablespace space location '{location}'"
@@ -167,7 +166,7 @@ def contents(node):
 
 def assert_version(cluster, major, nodes=None):
     """All these members run that version, and have left nothing of the other one. Returns the primary."""
-    nodes = nodes or databases(cluster)
+    nodes = nodes or cluster.databases()
     primary = cluster.wait_healthy(nodes, 180)
     for node in nodes:
         running = wait_for(lambda: major_running(node), f"an answer of {node}")  # it may restart for a logical slot

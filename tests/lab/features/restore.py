@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from lab.features.backups import backed_up_cluster, databases, rows
+from lab.features.backups import backed_up_cluster, rows
 from lab.processes import wait_for
 
 
@@ -41,7 +41,7 @@ def insert(cluster, *numbers):
 
 
 def assert_everywhere(cluster, numbers, but=None):
-    nodes = [node for node in databases(cluster) if node is not but]
+    nodes = [node for node in cluster.databases() if node is not but]
     primary = cluster.wait_healthy(nodes, 180)
     assert rows(primary) == numbers
     for node in nodes:

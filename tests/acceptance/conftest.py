@@ -41,3 +41,8 @@ def place():
         assert not crashes, "\n".join(crashes[:20])
     finally:
         made.close()
+
+
+@pytest.fixture(scope="module")
+def batman(place):
+    return reference.Scoped(place)

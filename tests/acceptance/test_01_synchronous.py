@@ -1,15 +1,8 @@
 """Basic replication and synchronous mode."""
 
-import pytest
-
 from lab.cluster import merge
 from lab.processes import wait_for
-from reference import Scoped, replicates, within
-
-
-@pytest.fixture(scope="module")
-def batman(place):
-    return Scoped(place)
+from reference import replicates, within
 
 
 def names(node):

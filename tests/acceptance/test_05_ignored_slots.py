@@ -3,7 +3,7 @@
 import pytest
 
 from lab.processes import wait_for
-from reference import Scoped, within
+from reference import within
 
 KIND = {"database": "postgres", "plugin": "test_decoding", "type": "logical"}
 IGNORED = [
@@ -13,11 +13,6 @@ IGNORED = [
     {"name": "slot4"},
 ]
 FOUR = {"slot1", "slot2", "slot3", "slot4"}
-
-
-@pytest.fixture(scope="module")
-def batman(place):
-    return Scoped(place)
 
 
 def slots(node):

@@ -1,14 +1,7 @@
 """A node that restores from the archive, and one behind it."""
 
-import pytest
-
 from lab.processes import wait_for
-from reference import Scoped, within
-
-
-@pytest.fixture(scope="module")
-def batman(place):
-    return Scoped(place)
+from reference import within
 
 
 def slots(node):

@@ -2,16 +2,9 @@
 
 import datetime
 
-import pytest
-
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
-from reference import Scoped, replicates, within
-
-
-@pytest.fixture(scope="module")
-def batman(place):
-    return Scoped(place)
+from reference import replicates, within
 
 
 def in_seconds(number):

@@ -13,11 +13,6 @@ LOGICAL = {"test_logical": {"type": "logical", "database": "postgres", "plugin":
 
 
 @pytest.fixture(scope="module")
-def batman(place):
-    return Scoped(place)
-
-
-@pytest.fixture(scope="module")
 def batman1(place, batman):
     """Follows n0 of batman; made in 9.4."""
     n0 = batman.node("postgres-0")

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from lab.backends.disks import Disk
-from lab.features.archive import Archive, digest, metric
+from lab.features.archive import Archive, digest
 from lab.processes import run, wait_for
 
 
@@ -56,10 +56,10 @@ def test_backlog_survives_restartpoints_restarts_and_reinit(make_cluster):
 
     for node in (old, new):
         wait_for(lambda: f"archiving fails on {node.name}" in archive.doctor(), f"doctor to report {node}")
-        assert metric(node, "failing") == 1
+        assert node.metric("archive_failing") == 1
     assert f"the former primary {old.name} keeps 31 unarchived" in archive.doctor()
-    assert (metric(old, "kept_files"), metric(old, "kept_bytes")) == (31, 31 << 20)
-    assert metric(old, "age_seconds") > 0 and metric(new, "pending_files") >= 20
+    assert (old.metric("archive_kept_files"), old.metric("archive_kept_bytes")) == (31, 31 << 20)
+    assert old.metric("archive_age_seconds") > 0 and new.metric("archive_pending_files") >= 20
     assert "pgquorum cannot run" not in archive.doctor()
 
     archive.open()
@@ -101,41 +101,30 @@ def test_backlog_survives_a_power_cut_and_a_rewind(make_cluster, mode):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
-def test_data_directory_that_is_a_mount_point(make_cluster):
+def test_data_directory_that_is_a_mount_point(make_cluster, disks):
     """No hard link leads out of it. With a full disk beside it, reinit waits rather than lose the backlog."""
-    disks = []
+    archive = Archive(make_cluster, size=2, prepare=disks.for_data)
+    cluster, old = archive.cluster, archive.first
+    archive.close()
+    archive.write(old, 5)
+    archive.switch_over()
+    (inside,) = glob.glob(f"{old.data}/pg_wal/unarchived-*")
+    name = os.path.basename(inside)
+    beside = f"{old.data}.{name}"
+    cluster.make_directory(beside)
+    disks.append(Disk(f"{old.directory}/small", beside, megabytes=64))
+    os.symlink(beside, os.path.join(old.raft, name))
 
-    def mount(cluster):
-        for node in cluster.nodes:
-            cluster.make_directory(node.data)
-            disks.append(Disk(f"{node.directory}/image", node.data))
-
-    try:
-        archive = Archive(make_cluster, size=2, prepare=mount)
-        cluster, old = archive.cluster, archive.first
-        archive.close()
-        archive.write(old, 5)
-        archive.switch_over()
-        (inside,) = glob.glob(f"{old.data}/pg_wal/unarchived-*")
-        name = os.path.basename(inside)
-        beside = f"{old.data}.{name}"
-        cluster.make_directory(beside)
-        disks.append(Disk(f"{old.directory}/small", beside, megabytes=64))
-        os.symlink(beside, os.path.join(old.raft, name))
-
-        same = old.watch_data()
-        cluster.cli("reinit", cluster.scope, old.name, "--force")
-        wait_for(lambda: re.search("cannot keep unarchived WAL.*No space left", old.log()), "a refusal")
-        assert same()
-        disks.pop().close()
-        wait_for(lambda: not same(), "a new base backup")
-        cluster.wait_healthy()
-        assert metric(old, "kept_files") == 6
-        archive.open()
-        archive.wait_complete()
-    finally:
-        for disk in disks:
-            disk.close()
+    same = old.watch_data()
+    cluster.cli("reinit", cluster.scope, old.name, "--force")
+    wait_for(lambda: re.search("cannot keep unarchived WAL.*No space left", old.log()), "a refusal")
+    assert same()
+    disks.pop().close()
+    wait_for(lambda: not same(), "a new base backup")
+    cluster.wait_healthy()
+    assert old.metric("archive_kept_files") == 6
+    archive.open()
+    archive.wait_complete()
 
 
 def test_stopping_agent_archives_the_last_segment(make_cluster):

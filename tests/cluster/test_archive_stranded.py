@@ -7,7 +7,7 @@ import re
 import pytest
 
 from lab.backends.disks import Disk
-from lab.features.archive import Archive, metric
+from lab.features.archive import Archive
 from lab.processes import wait_for
 
 
@@ -26,33 +26,22 @@ def lose_primary(archive, abandoned=0):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
-def test_backlog_that_cannot_be_kept_drains_after_a_reboot(make_cluster):
-    disks = []
-
-    def mount(cluster):
-        for node in cluster.nodes:
-            cluster.make_directory(node.data)
-            disks.append(Disk(f"{node.directory}/image", node.data))
-
-    try:
-        archive = Archive(make_cluster, prepare=mount)
-        old = archive.first
-        name = f"unarchived-{old.system_id()}"
-        archive.cluster.make_directory(f"{old.data}.{name}")
-        disks.append(Disk(f"{old.directory}/small", f"{old.data}.{name}", megabytes=64))
-        os.symlink(f"{old.data}.{name}", os.path.join(old.raft, name))
-        archive.close()
-        archive.write(old, 3)
-        lose_primary(archive)
-        old.start()
-        wait_for(lambda: re.search("cannot keep unarchived WAL.*No space left", old.log()), "a refusal")
-        assert "archive_command is not set" not in archive.doctor()
-        archive.open()
-        archive.wait_complete()
-        archive.cluster.wait_healthy()
-    finally:
-        for disk in disks:
-            disk.close()
+def test_backlog_that_cannot_be_kept_drains_after_a_reboot(make_cluster, disks):
+    archive = Archive(make_cluster, prepare=disks.for_data)
+    old = archive.first
+    name = f"unarchived-{old.system_id()}"
+    archive.cluster.make_directory(f"{old.data}.{name}")
+    disks.append(Disk(f"{old.directory}/small", f"{old.data}.{name}", megabytes=64))
+    os.symlink(f"{old.data}.{name}", os.path.join(old.raft, name))
+    archive.close()
+    archive.write(old, 3)
+    lose_primary(archive)
+    old.start()
+    wait_for(lambda: re.search("cannot keep unarchived WAL.*No space left", old.log()), "a refusal")
+    assert "archive_command is not set" not in archive.doctor()
+    archive.open()
+    archive.wait_complete()
+    archive.cluster.wait_healthy()
 
 
 def test_backlog_drains_on_a_diverged_node_that_may_not_be_rewound(make_cluster):
@@ -81,7 +70,7 @@ def test_adopted_standby_keeps_its_backlog(make_cluster):
         os.rename(f"{status}.done", f"{status}.ready")
     standby.start()
     cluster.wait_healthy()
-    wait_for(lambda: metric(standby, "kept_files") == 3, "the files to be out of a restartpoint's reach")
+    wait_for(lambda: standby.metric("archive_kept_files") == 3, "the files to be out of a restartpoint's reach")
     wait_for(lambda: standby.value("show wal_recycle") == "off", "recycling to end")
     archive.open()
     wait_for(lambda: not glob.glob(f"{standby.data}.unarchived-*"), "an empty backlog")

@@ -13,10 +13,6 @@ from lab.processes import run, wait_for
 NO_MASK = "host all app 192.0.2.7 scram-sha-256"
 
 
-def metric(node, name):
-    return next(line for line in node.rest("/metrics")[1].splitlines() if line.startswith(name + "{")).split()[-1]
-
-
 def test_refused_values_keep_the_previous_ones(make_cluster):
     good = {"timezone": "CET-1", "synchronous_commit": "remote_apply", "archive_mode": "on",
             "archive_command": "true", "wal_level": "logical", "max_connections": "120", "max_wal_senders": "12",
@@ -35,11 +31,11 @@ def test_refused_values_keep_the_previous_ones(make_cluster):
         wait_listed(cluster, "n1 refuses ")
         status, text = cli(cluster, "doctor")
         assert status == 1 and "pg_hba" in text
-        assert metric(node, "pgquorum_config_refused") == "1"
+        assert node.metric("config_refused") == 1
         assert NO_MASK not in Path(node.data, "pg_hba.conf").read_text()
         start_again(cluster, node)
     store(cluster, parameters={**dict.fromkeys(bad), **good}, pg_hba=hba, pg_ident=None)
-    wait_for(lambda: metric(node, "pgquorum_config_refused") == "0", "the report to end")
+    wait_for(lambda: node.metric("config_refused") == 0, "the report to end")
 
 
 def test_typos_in_the_members_own_files_are_reported(make_cluster):
@@ -91,11 +87,11 @@ def test_start_falls_back_to_the_last_working_configuration(make_cluster):
     assert node.postmaster() == postmaster
     status, text = cli(cluster, "doctor")
     assert status == 1 and fatal in text
-    assert metric(node, "pgquorum_config_fallback") == "1"
+    assert node.metric("config_fallback") == 1
 
     edit(cluster, parameters={"shared_preload_libraries": None, "archive_mode": "on", "wal_level": "logical",
                               "max_connections": None})
-    wait_for(lambda: metric(node, "pgquorum_config_fallback") == "0", "the report to end")
+    wait_for(lambda: node.metric("config_fallback") == 0, "the report to end")
     assert "pending_restart" not in node.rest("/patroni")[1]
 
 

@@ -8,6 +8,7 @@ import psycopg2
 
 from lab import checkers, processes
 from lab.plain_postgres import bin_dir, major
+from lab.features.replicas import receivers_frozen
 from lab.processes import wait_for
 
 
@@ -18,17 +19,12 @@ def test_postmaster_killed_standbys_lag(make_cluster):
     leader = cluster.wait_healthy()
     with cluster.writers() as writers:
         writers.wait_writes(20)
-        frozen = []
-        for node in cluster.standbys():
-            frozen += processes.freeze(lambda: node.backends("walreceiver"))
-        try:
+        with receivers_frozen(cluster.standbys()):
             writers.wait_writes(100, what="writes that no standby has")
             pid = leader.kill_postmaster()
             wait_for(lambda: leader.postmaster() not in (None, pid), "the local restart")
             writers.wait_writes(20, what="writes after the local restart")
             assert cluster.wait_primary() is leader
-        finally:
-            processes.thaw(frozen)
         cluster.wait_healthy()
     cluster.verify(writers)
 
@@ -79,12 +75,10 @@ def test_parameters_of_an_adopted_server(calm):
     """A new agent applies changes to the server that it found running, synchronous_standby_names too."""
     leader = calm.wait_primary()
     calm.set_parameter("synchronous_standby_names", "ANY 1 (*)")
-    try:
-        leader.kill_agent()
-        leader.start()
-        assert calm.wait_healthy() is leader
-    finally:
-        calm.set_parameter("synchronous_standby_names", None)
+    leader.kill_agent()
+    leader.start()
+    assert calm.wait_healthy() is leader
+    calm.set_parameter("synchronous_standby_names", None)
 
 
 def test_agent_and_guard_killed(durable):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from lab import processes
-from lab.features.history_files import (base_backup, doctor, local, metric, name, offered, recovered_rows, text,
+from lab.features.history_files import (base_backup, local, name, offered, recovered_rows, text,
                                         try_out, wait_archived, with_archive, write)
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
@@ -103,13 +103,13 @@ def test_running_standby_behind_the_fork(make_cluster):
     check(cluster, {"before", "after"}, 1)
     for node in cluster.nodes:
         wait_for(lambda: node.rest("/patroni")[1].get("foreign_timeline") == 2, f"the report of {node}")
-    assert metric(primary, "foreign_timeline") == 2
-    assert f"{primary}: the WAL archive has timeline 2, which this cluster does not use" in doctor(cluster, primary)
+    assert primary.metric("foreign_timeline") == 2
+    assert f"{primary}: the WAL archive has timeline 2, which this cluster does not use" in cluster.doctor(primary)
 
     cluster.cli("switchover", "--force")
     assert check(cluster, {"before", "after"}, 3) is standby
     wait_archived(primary, write(standby, "later"))
-    assert "does not use" not in doctor(cluster, primary)
+    assert "does not use" not in cluster.doctor(primary)
     assert text(cluster.archive, 2) == foreign and offered(cluster, 2) <= {foreign}
     fetch = f"restore_command={cluster.restore}"
     assert recovered_rows(cluster, "latest", restore, fetch) == {"before", "after", "later"}
@@ -126,7 +126,7 @@ def test_promotion_with_a_bad_archive(make_cluster, trouble):
     cluster.wait_caught_up()
     for node in standbys:
         assert node.rest("/restart", "POST", {}, timeout=60)[0] == 200
-        wait_for(lambda: metric(node, "foreign_timeline") == 2, f"the report of {node}")
+        wait_for(lambda: node.metric("foreign_timeline") == 2, f"the report of {node}")
     cluster.wait_healthy()
     Path(cluster.directory, "trouble").touch()
     processes.freeze(lambda: primary.backends("walsender"))
@@ -231,7 +231,7 @@ def test_edit_of_an_included_restore_command(make_cluster):
     standby.sql("select pg_reload_conf()")
     wait_filtered("false second %f")
     cluster.wait_healthy()
-    wait_for(lambda: "would follow any timeline" not in doctor(cluster, primary), "the next status query")
+    wait_for(lambda: "would follow any timeline" not in cluster.doctor(primary), "the next status query")
 
     started = standby.value("select pg_postmaster_start_time()")
     standby.process.kill()
@@ -255,4 +255,4 @@ def test_restore_command_on_the_command_line_is_reported(make_cluster):
     cluster.cli("pause", "--wait")
     run([f"{bin_dir()}/pg_ctl", "restart", "-D", standby.data, "-l", f"{standby.directory}/by_hand.log",
          "-o", "-c restore_command='false %f'"])
-    wait_for(lambda: f"{standby}: this standby would follow any timeline" in doctor(cluster, primary), "the finding")
+    wait_for(lambda: f"{standby}: this standby would follow any timeline" in cluster.doctor(primary), "the finding")

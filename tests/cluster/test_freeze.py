@@ -28,14 +28,11 @@ def test_postgres_frozen(durable):
     leader = durable.wait_primary()
     with durable.writers(limit=2.0) as writers:
         writers.wait_writes(50)
-        pids = leader.freeze_postgres()
-        try:
+        with processes.thawing(leader.freeze_postgres()):
             wait_for(
                 lambda: any(op.outcome == checkers.UNKNOWN and op.ended for op in list(writers.history)),
                 "a client that gave up",
             )
-        finally:
-            processes.thaw(pids)
         writers.wait_writes(50, what="writes after the thaw")
         durable.wait_healthy()
     durable.verify(writers)
@@ -69,14 +66,11 @@ def test_standby_frozen(calm):
     with calm.writers(each=False) as writers:
         writers.wait_writes(20)
         begun = time.monotonic()
-        pids = victim.freeze_all()
-        try:
+        with processes.thawing(victim.freeze_all()):
             wait_for(
                 lambda: calm.members(leader)[victim.name]["state"] == "unreachable", "the frozen standby to be missed"
             )
             writers.wait_writes(50)
-        finally:
-            processes.thaw(pids)
         assert calm.wait_healthy() is leader
         ended = time.monotonic()
     calm.verify(writers)

@@ -10,7 +10,7 @@ import pytest
 
 from lab import processes
 from lab.cluster import PASSWORD
-from lab.features.history_files import (base_backup, doctor, local, metric, name, offered, recovered_rows,
+from lab.features.history_files import (base_backup, local, name, offered, recovered_rows,
                                         replication_dsn, text, wait_archived, with_archive, write)
 from lab.features.releases import install
 from lab.features.scripts import script
@@ -34,16 +34,13 @@ def skip_timeline_2(cluster, first, second, third):
     first.sql("create table filler ()")  # pg_receivewal cannot reconnect at a switch point on a segment boundary
     cluster.wait_caught_up()
     set_nofailover(cluster, third, True)
-    frozen = processes.freeze(lambda: third.backends("walreceiver"))
-    try:
+    with processes.thawing(processes.freeze(lambda: third.backends("walreceiver"))):
         first.kill_all()
         assert cluster.wait_primary(other_than=first) is second
         wait_archived(second, write(second, "two"))
         wait_for(lambda: third.rest("/history")[1], "the history record")
         genuine = local(second, 2)
         second.kill_all()
-    finally:
-        processes.thaw(frozen)
     first.start()
     wait_for(lambda: "must be compared with a later primary" in first.whole_log(), "the first primary as a standby")
     set_nofailover(cluster, third, False)
@@ -105,9 +102,9 @@ def test_standbys_that_archive_and_pg_receivewal(make_cluster):
     wait_archived(first, segment)
     assert offered(cluster, 2) == {genuine}
     wait_for(lambda: local(first, 2) == local(third, 2) == genuine, "the genuine file on both nodes")
-    wait_for(lambda: metric(first, "timelines_skipped") == metric(third, "timelines_skipped") == 1, "the metric")
-    assert metric(third, "history_files_unarchived") == 0
-    advice = re.search(r"skips timeline 2.*\n.*(recovery_target_timeline) = '(\d+)'", doctor(cluster, third))
+    wait_for(lambda: first.metric("timelines_skipped") == third.metric("timelines_skipped") == 1, "the metric")
+    assert third.metric("history_files_unarchived") == 0
+    advice = re.search(r"skips timeline 2.*\n.*(recovery_target_timeline) = '(\d+)'", cluster.doctor(third))
     fetch = f"restore_command=cp {streamed}/%f %p || cp {streamed}/%f.partial %p"
     assert recovered_rows(cluster, "latest", restore, fetch) == {"one"}
     assert recovered_rows(cluster, "advised", restore, fetch, f"{advice[1]}={advice[2]}") == {"one", "three", "four"}
@@ -183,8 +180,8 @@ def test_unknown_file_is_not_guessed(make_cluster, answer):
     first.start()
     set_nofailover(cluster, third, False)
     assert cluster.wait_primary(other_than=first) is third
-    wait_for(lambda: metric(third, "history_files_unarchived") == 1, "the gap to be reported")
-    assert f"{third}: {name(2)} may be missing from the WAL archive" in doctor(cluster, third)
+    wait_for(lambda: third.metric("history_files_unarchived") == 1, "the gap to be reported")
+    assert f"{third}: {name(2)} may be missing from the WAL archive" in cluster.doctor(third)
     assert text(cluster.archive, 2) == archived
     if answer == "host returns":
         second.start()
@@ -196,5 +193,5 @@ def test_unknown_file_is_not_guessed(make_cluster, answer):
             pending = "select count(*) from pg_file_settings where name = 'restore_command' and setting <> ''"
             wait_for(lambda: third.value(pending), "the setting")
             assert third.rest("/restart", "POST", {}, timeout=60)[0] == 200
-    wait_for(lambda: metric(third, "history_files_unarchived") == 0, "the gap to be closed")
+    wait_for(lambda: third.metric("history_files_unarchived") == 0, "the gap to be closed")
     assert text(cluster.archive, 2) == local(third, 2) == (archived or PLACEHOLDER)

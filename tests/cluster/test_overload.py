@@ -77,11 +77,8 @@ def max_connections(stack, node):
             return "too many clients" in str(error)  # a timeout leaves slots free
 
     own = stack.enter_context(contextlib.closing(node.connect())).cursor()
-    frozen = node.freeze_agent()
-    try:
+    with processes.thawing(node.freeze_agent()):
         wait_for(takes_its_slot, "every connection slot to be taken")
-    finally:
-        processes.thaw(frozen)
     wait_for(lambda: "too many clients" in node.log(), "the agent to be refused")
 
 

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from lab import processes
+from lab.features.blows import power_cut
 from lab.processes import wait_for
 
 
@@ -33,9 +33,7 @@ def test_power_cut_of_all(durable, order):
     nodes = [durable.wait_primary()] + durable.standbys()
     with durable.writers() as writers:
         writers.wait_writes(50)
-        processes.kill(lambda: [pid for node in nodes for pid in node.pids()])
-        for node in nodes:
-            node.process.wait()
+        power_cut(nodes)
         for number in order:
             nodes[number].start()
             wait_for(lambda: nodes[number].status("/patroni") == 200, f"the API of {nodes[number]}")
@@ -51,9 +49,7 @@ def test_cold_start_without_one(durable, dead):
     nodes = [durable.wait_primary()] + durable.standbys()
     with durable.writers() as writers:
         writers.wait_writes(50)
-        processes.kill(lambda: [pid for node in nodes for pid in node.pids()])
-        for node in nodes:
-            node.process.wait()
+        power_cut(nodes)
         gone = nodes.pop(dead)
         first, second = nodes if dead % 2 else reversed(nodes)
         first.start()

@@ -47,10 +47,6 @@ def days_left(node):
     return {setting: round((at - time.time()) / DAY) for setting, at in expiry.items()}
 
 
-def doctor(cluster):
-    return cluster.cli("doctor", check=False).stdout
-
-
 def verify_undisturbed(cluster, writers, leader, epoch, begun):
     writers.wait_writes(20)
     ended = time.monotonic()
@@ -71,7 +67,7 @@ def test_secret_rotation(make_cluster):
         leader.extra = {"raft": {"password": "a typing error"}}
         reload(leader, "the reloaded Raft credentials do not work")
         assert metric(leader, "pgquorum_raft_credentials_failing") == {"": 1}
-        assert f"{leader.name}: a new connection to " in doctor(cluster)
+        assert f"{leader.name}: a new connection to " in cluster.doctor()
 
         rotate(cluster, lambda node: {"password": old, "accepted_password": new})
         assert metric(leader, "pgquorum_raft_credentials_failing") == {"": 0}
@@ -101,7 +97,7 @@ def test_ca_rotation(make_cluster):
     leader = cluster.start().wait_healthy()
     epoch, standby = leader.epoch(), cluster.standbys()[0]
     assert days_left(leader) == {"raft.certfile": 2, "raft.cafile": 2}
-    assert f"{leader.name}: the certificate in raft.cafile expires on " in doctor(cluster)
+    assert f"{leader.name}: the certificate in raft.cafile expires on " in cluster.doctor()
     with cluster.writers(each=False) as writers:
         writers.wait_writes(20)
         begun = time.monotonic()
@@ -120,7 +116,7 @@ def test_ca_rotation(make_cluster):
         restart_agent(cluster, standby)
         verify_undisturbed(cluster, writers, leader, epoch, begun)
     assert days_left(leader) == {"raft.certfile": 400, "raft.cafile": 400}
-    wait_for(lambda: "expires on" not in doctor(cluster), "every member to report its new certificates")
+    wait_for(lambda: "expires on" not in cluster.doctor(), "every member to report its new certificates")
 
 
 def test_reload_names_what_it_cannot_apply(make_cluster):
@@ -131,12 +127,12 @@ def test_reload_names_what_it_cannot_apply(make_cluster):
     for _ in range(2):  # the keys are compared with the running values, not with the previous file
         reload(node, "except what needs a restart of pgquorum: raft.data_dir, raft.heartbeat")
     assert node.rest("/patroni")[1]["tags"] == {"colour": "red"}
-    assert "raft.data_dir, raft.heartbeat" in doctor(cluster)
+    assert "raft.data_dir, raft.heartbeat" in cluster.doctor()
 
     node.extra = {"namespace": "/other"}
     reload(node, "not reloaded: a change of namespace needs a restart")
     assert metric(node, "pgquorum_reload_failed") == {"": 1}
-    assert "its last reload was refused" in doctor(cluster)
+    assert "its last reload was refused" in cluster.doctor()
 
     node.extra = {}
     reload(node)
@@ -162,7 +158,7 @@ def test_expiry_of_postgresql_and_api_certificates(make_cluster):
 
     for name in ("certfile", "keyfile"):
         os.replace(renewed[name], server[name])
-    assert "the certificate in ssl_cert_file expires on " in doctor(cluster)
+    assert "the certificate in ssl_cert_file expires on " in cluster.doctor()
     node.sql("select pg_reload_conf()")
     wait_for(lambda: days_left(node)["ssl_cert_file"] == 400, "the renewed certificate")
 
@@ -171,4 +167,4 @@ def test_expiry_of_postgresql_and_api_certificates(make_cluster):
     node.extra["restapi"] = {"certfile": api["certfile"], "keyfile": api["keyfile"]}
     node.extra["ctl"] = {"insecure": True}
     reload(node)
-    wait_for(lambda: re.search("wrong .* restapi.certfile expired on ", doctor(cluster)), "the expired certificate")
+    wait_for(lambda: re.search("wrong .* restapi.certfile expired on ", cluster.doctor()), "the expired certificate")

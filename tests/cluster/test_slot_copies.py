@@ -4,7 +4,7 @@ import pytest
 
 from lab.features.slots import LOGICAL, RESTART, WAL_LEVEL, confirmed, inserted, ready, set_tags, told
 from lab.plain_postgres import major
-from lab.processes import thaw, wait_for
+from lab.processes import thawing, wait_for
 
 
 def fail_over(cluster, primary, successor, generation):
@@ -47,8 +47,7 @@ def test_slot_without_a_consumer(make_cluster, adopted):
     successor, other = cluster.standbys()
     set_tags(other, nofailover=True)
     primary.sql("create table t (i int)")
-    frozen = successor.freeze_agent()
-    try:
+    with thawing(successor.freeze_agent()):
         if adopted:
             primary.sql("select pg_create_logical_replication_slot('cdc', 'test_decoding')")
         assert primary.rest("/config", "PATCH", {"slots": LOGICAL["slots"]})[0] == 200
@@ -58,8 +57,6 @@ def test_slot_without_a_consumer(make_cluster, adopted):
             primary.sql("insert into t values (%s)", number)
         primary.sql("checkpoint")
         cluster.wait_caught_up()
-    finally:
-        thaw(frozen)
     wait_for(lambda: told(primary)["ready"], "the copy", 30)
     assert confirmed(primary) == confirmed(successor) == start
     if major() >= 17:

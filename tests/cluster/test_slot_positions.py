@@ -7,7 +7,7 @@ import pytest
 
 from lab.features.slots import LOGICAL, RESTART, WAL_LEVEL, confirmed, inserted, ready, set_tags, told, wait_copied
 from lab.plain_postgres import major
-from lab.processes import freeze, send, thaw, wait_for
+from lab.processes import freeze, send, thaw, thawing, wait_for
 
 synchronized = pytest.mark.postgresql("failover_slots")
 WORKER = "slotsync worker"
@@ -63,8 +63,7 @@ def test_switchover_waits_for_the_copy(make_cluster):
 
 def test_positions_are_published_while_the_primary_prepares_to_stop(make_cluster):
     cluster, primary, standby = start(make_cluster)
-    frozen = freeze(lambda: primary.backends("checkpointer"))
-    try:
+    with thawing(freeze(lambda: primary.backends("checkpointer"))):
         with pytest.raises(TimeoutError):
             primary.rest("/switchover", "POST", {"leader": primary.name}, timeout=0.5)
         wait_for(lambda: primary.rest("/patroni")[1]["state"] == "stopping", "the checkpoint before the stop")
@@ -72,8 +71,6 @@ def test_positions_are_published_while_the_primary_prepares_to_stop(make_cluster
         position = confirmed(primary)
         wait_for(lambda: told(standby)["members"][primary.name]["confirmed_lsn"] == position, "the position", 15)
         wait_for(lambda: confirmed(standby) == position, "the copy to follow the consumer", 15)
-    finally:
-        thaw(frozen)
     assert cluster.wait_primary(other_than=primary) is standby
 
 

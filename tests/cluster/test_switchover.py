@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from lab.features.replicas import receivers_frozen
 from lab.processes import freeze, thaw, wait_for
 
 
@@ -17,17 +18,13 @@ def test_a_standby_that_does_not_answer_does_not_hold_it_up(shared):
     epoch = leader.epoch()
     with shared.writers(each=False) as writers:
         writers.wait_writes(10)
-        frozen = freeze(lambda: other.backends("walreceiver"))
-        try:
+        with receivers_frozen([other]) as frozen:
             assert frozen
             status, words = leader.rest(
                 "/switchover", "POST", {"leader": leader.name, "candidate": target.name}, timeout=60
             )
             assert status == 200, words
             writers.wait_writes(10, above_epoch=epoch)
-        finally:
-            thaw(frozen)
-            shared.patch({"postgresql": {"parameters": {"wal_sender_timeout": None}}})
         assert shared.wait_healthy() is target
     shared.verify(writers)
 
@@ -56,10 +53,8 @@ def test_after_a_promotion_only_changes_ask_for_a_restart(shared):
         return {name for name, member in shared.members(target).items() if member.get("pending_restart")}
 
     shared.patch({"postgresql": {"parameters": {"max_worker_processes": "9"}}})
-    try:
-        wait_for(lambda: pending() == {node.name for node in shared.nodes}, "every member to ask for a restart")
-    finally:
-        shared.patch({"postgresql": {"parameters": {"max_worker_processes": None}}})
+    wait_for(lambda: pending() == {node.name for node in shared.nodes}, "every member to ask for a restart")
+    shared.patch({"postgresql": {"parameters": {"max_worker_processes": None}}})
     wait_for(lambda: not pending(), "no member to ask for a restart", limit=20)
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from lab import processes
 from lab.features.synchronous import names, record, wait_standbys
+from lab.features.replicas import receivers_frozen
 from lab.processes import wait_for
 
 
@@ -62,11 +63,9 @@ def test_only_the_synchronous_standby_takes_over(sync):
     (standby,) = wait_standbys(cluster, 1)
     leader = cluster.wait_primary()
     (other,) = [n for n in cluster.nodes if n not in (leader, standby)]
-    frozen = []
     with cluster.writers(multi=2) as writers:
         writers.wait_writes(30)
-        frozen += processes.freeze(lambda: standby.backends("walreceiver"))
-        try:
+        with receivers_frozen([standby]):
             position = leader.value("select pg_current_wal_flush_lsn()::text")
             wait_for(
                 lambda: other.value("select pg_last_wal_receive_lsn() > %s::pg_lsn", position),
@@ -75,8 +74,6 @@ def test_only_the_synchronous_standby_takes_over(sync):
             status, words = leader.rest("/switchover", "POST", {"leader": leader.name, "candidate": other.name})
             assert (status, words) == (412, "candidate name does not match with sync_standby")
             leader.kill_all()
-        finally:
-            processes.thaw(frozen)
         assert cluster.wait_primary(other_than=leader) is standby
         leader.start()
         cluster.wait_healthy()
@@ -109,10 +106,7 @@ def test_strict_primary_crashes_with_unacknowledged_writes(sync):
     (standby,) = wait_standbys(cluster, 1)
     leader = cluster.wait_primary()
     leader.sql("create table if not exists crash_test (id int)")
-    frozen = []
-    for node in cluster.standbys():
-        frozen += processes.freeze(lambda: node.backends("walreceiver"))
-    try:
+    with receivers_frozen(cluster.standbys()):
         connection = leader.connect()
         thread = threading.Thread(target=lambda: pytest.raises(psycopg2.Error, write, connection), daemon=True)
         thread.start()
@@ -126,8 +120,6 @@ def test_strict_primary_crashes_with_unacknowledged_writes(sync):
         assert cluster.wait_primary() is leader
         assert leader.value("select count(*) from crash_test") == 1, "recovered and seen"
         assert record(cluster) == (leader.name, [], 0), "nobody who lacks it may take over"
-    finally:
-        processes.thaw(frozen)
     wait_standbys(cluster, 1)
     assert cluster.wait_primary() is leader
     cluster.wait_caught_up()

@@ -13,7 +13,7 @@ import pytest
 from lab import isolation, processes
 from lab.backends.vip import IPV4, IPV6, CabledHost, Machine, VipCluster, command, served_by
 from lab.features.releases import build
-from lab.features.vip import always, closed_by_server, doctor, metric, never_twice
+from lab.features.vip import always, closed_by_server, never_twice
 from lab.processes import wait_for
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
@@ -54,7 +54,7 @@ def test_a_new_address_that_a_neighbour_has(make, vip):
         node.extra = {}
         node.write_config()
         node.process.send_signal(signal.SIGHUP)
-        wait_for(lambda: f"another machine ({stranger.mac}) has" in doctor(cluster), "the refusal")
+        wait_for(lambda: f"another machine ({stranger.mac}) has" in cluster.doctor(), "the refusal")
         assert cluster.holders() == [] and "the virtual IP is on" not in node.log()
     wait_for(lambda: cluster.holders() == [node] and "error" not in node.vip(), "the address, once it is free")
 
@@ -178,10 +178,10 @@ def test_failures_and_reload(make):
         node.process.send_signal(signal.SIGHUP)
 
     lead(capable)
-    wait_for(lambda: re.search(rf"risk .* on {incapable}: .*CAP_NET_ADMIN", doctor(cluster)), "an early warning")
+    wait_for(lambda: re.search(rf"risk .* on {incapable}: .*CAP_NET_ADMIN", cluster.doctor()), "an early warning")
     lead(incapable)
-    assert re.search(rf"wrong .* on {incapable}: .*CAP_NET_ADMIN", doctor(cluster))
-    assert metric(incapable, "failing") == "1" and not cluster.holders()
+    assert re.search(rf"wrong .* on {incapable}: .*CAP_NET_ADMIN", cluster.doctor())
+    assert incapable.metric("vip_failing") == 1 and not cluster.holders()
 
     # An address that it cannot remove delays the release, but not for ever.
     incapable.machine.ip("address", "add", f"{cluster.host}/32", "dev", "eth0", "noprefixroute",
@@ -191,7 +191,7 @@ def test_failures_and_reload(make):
     cluster.wait_primary(other_than=incapable)
     assert cluster.wait_healthy() is capable
     assert '"phase":"sealed"' in Path(capable.directory, "trace").read_text(), "the lock had to expire"
-    assert re.search(rf"wrong .* on {incapable}: cannot remove", doctor(cluster))
+    assert re.search(rf"wrong .* on {incapable}: cannot remove", cluster.doctor())
     incapable.machine.ip("address", "del", f"{cluster.host}/32", "dev", "eth0")
 
     capable.machine.ip("address", "del", f"{cluster.host}/32", "dev", "eth0")
@@ -204,7 +204,7 @@ def test_failures_and_reload(make):
     reload(capable, {"address": IPV6, "interface": "eth0"})
     wait_for(lambda: capable.machine.has(IPV6), "the new address")
     assert capable.machine.has("192.0.2.77") and not cluster.holders()
-    wait_for(lambda: f"{incapable} has the virtual IP {IPV4} instead of {IPV6}" in doctor(cluster), "the difference")
+    wait_for(lambda: f"{incapable} has the virtual IP {IPV4} instead of {IPV6}" in cluster.doctor(), "the difference")
     reload(capable, None)
     wait_for(lambda: not capable.machine.has(IPV6), "the removal")
 
@@ -225,8 +225,8 @@ def test_guard_without_a_keeper(make):
     node.process.send_signal(signal.SIGHUP)
     served_by(cluster, node)
     wait_for(lambda: "ERROR: virtual IP: the guard cannot start a thread" in node.log(), "the error in the log")
-    wait_for(lambda: re.search(rf"wrong .* on {node}: the guard cannot start a thread", doctor(cluster)), "doctor")
-    assert metric(node, "failing") == "1"
+    wait_for(lambda: re.search(rf"wrong .* on {node}: the guard cannot start a thread", cluster.doctor()), "doctor")
+    assert node.metric("vip_failing") == 1
 
     limit_threads(resource.getrlimit(resource.RLIMIT_NPROC)[0])
     wait_for(lambda: "error" not in node.vip(), "the guard to try again")

@@ -9,13 +9,13 @@ import subprocess
 import time
 import weakref
 
-import psycopg2
 import yaml
 
 from lab import checkers, holds, processes
 from lab.plain_postgres import bin_dir, temporary_directory
 from lab.ports import free_ports
 from lab.processes import Timeout, alive, environment, popen_user, run, run_user, wait_for
+from lab.sql import connect
 from lab.writer import Writers, create_table
 
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", ".."))
@@ -293,6 +293,11 @@ class Node:
         except OSError:
             return None
 
+    def metric(self, name):
+        """The first sample of pgquorum_NAME."""
+        (sample, *_) = (line for line in self.rest("/metrics")[1].splitlines() if line.startswith(f"pgquorum_{name}{{"))
+        return int(sample.split()[-1])
+
     def dsn(self, **more):
         words = dict(
             host=self.address,
@@ -307,9 +312,7 @@ class Node:
         return " ".join(f"{key}={value}" for key, value in words.items())
 
     def connect(self, **more):
-        connection = psycopg2.connect(self.dsn(**more))
-        connection.autocommit = True
-        return connection
+        return connect(self.dsn(**more))
 
     def sql(self, statement, *values):
         """All rows; [] for a statement without."""
@@ -610,6 +613,9 @@ class Cluster:
         node = node or self.nodes[0]
         command = [self.binary, "-c", node.config_path, *arguments]
         return run(command, check=check, cwd=self.directory, **more)
+
+    def doctor(self, node=None):
+        return self.cli("doctor", node=node, check=False).stdout
 
     # ---- clients ----
     def multi_dsn(self, **more):

@@ -4,6 +4,7 @@ is made by `init` and `join`, and `shared`, `calm` and `durable` have hand-writt
 import pytest
 
 from lab import holds
+from lab.backends.disks import Disks
 from lab.cluster import BINARY, Cluster
 from lab.host import init_cluster
 
@@ -50,6 +51,14 @@ def make_cluster(request):
 @pytest.fixture
 def cluster(make_cluster):
     return init_cluster(make_cluster)
+
+
+@pytest.fixture
+def disks(make_cluster):
+    """They are closed before the clusters."""
+    yield (made := Disks())
+    for disk in made:
+        disk.close()
 
 
 @pytest.fixture

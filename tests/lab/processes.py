@@ -1,6 +1,7 @@
 """Processes of a node, found by what they are (environment mark, working directory, descent), never by
 name: other clusters and other servers of the machine must not be touched."""
 
+import contextlib
 import ctypes
 import functools
 import os
@@ -202,6 +203,15 @@ def freeze(find):
 
 def thaw(pids):
     send(pids, signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def thawing(pids):
+    """These frozen processes run again after the block."""
+    try:
+        yield pids
+    finally:
+        thaw(pids)
 
 
 def kill(find):

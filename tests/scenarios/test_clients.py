@@ -15,7 +15,7 @@ from lab.checkers import OK
 from lab.features.drivers import PooledHost
 from lab.features.pgbouncers import records
 from lab.features.scripts import capabilities
-from lab.features.vip import cached_mac, closed_by_server, doctor, lifetime, metric, never_twice
+from lab.features.vip import cached_mac, closed_by_server, lifetime, never_twice
 from lab.host import init_cluster
 from lab.ports import free_ports
 from lab.processes import wait_for
@@ -146,8 +146,8 @@ def a_switchover_moves_the_address(cluster, leader, writers):
     assert closed_by_server(idle)
     expected = {node.name: {"address": cluster.vip, "interface": "eth0", "held": node is new} for node in cluster.nodes}
     wait_for(lambda: {name: row["vip"] for name, row in cluster.members(leader).items()} == expected, "GET /cluster")
-    assert (metric(leader, "held"), metric(new, "held")) == ("0", "1")
-    assert f"ok     the virtual IP {cluster.vip} is on {new} (eth0)" in doctor(cluster)
+    assert (leader.metric("vip_held"), new.metric("vip_held")) == (0, 1)
+    assert f"ok     the virtual IP {cluster.vip} is on {new} (eth0)" in cluster.doctor()
 
 
 def a_primary_that_is_cut_off_removes_it(cluster, leader, writers):
@@ -166,8 +166,8 @@ def a_primary_that_is_cut_off_removes_it(cluster, leader, writers):
 def another_machine_takes_the_address(cluster, leader, writers):
     with contextlib.closing(Machine(cluster.network)) as stranger:
         stranger.ip("address", "add", cluster.vip, "dev", "eth0", *["nodad"] * (cluster.vip == IPV6))
-        wait_for(lambda: f"another machine ({stranger.mac}) answers" in doctor(cluster), "the conflict")
-        assert metric(leader, "conflict") == "1" and cluster.holders() == [leader]
+        wait_for(lambda: f"another machine ({stranger.mac}) answers" in cluster.doctor(), "the conflict")
+        assert leader.metric("vip_conflict") == 1 and cluster.holders() == [leader]
 
 
 def a_reload_changes_it_to_ipv6(cluster, leader, writers):

@@ -53,3 +53,11 @@ class Disk:
         self.thaw()
         command("umount", "-l", self.path)
         os.unlink(self.image)
+
+
+class Disks(list):
+    def for_data(self, cluster):
+        """Puts each node's data directory on a disk of its own."""
+        for node in cluster.nodes:
+            cluster.make_directory(node.data)
+            self.append(Disk(f"{node.directory}/image", node.data))

@@ -79,8 +79,3 @@ class Archive:
 def digest(path):
     with open(path, "rb") as file:
         return hashlib.sha256(file.read()).hexdigest()
-
-
-def metric(node, name):
-    found = re.search(rf"^pgquorum_archive_{name}\S* (\d+)", node.rest("/metrics")[1], re.M)
-    return int(found.group(1))

@@ -1,6 +1,5 @@
 """Timeline history files in data directories and archives."""
 
-import re
 from pathlib import Path
 
 from lab.cluster import PASSWORD
@@ -58,10 +57,6 @@ def local(node, timeline):
 
 def offered(cluster, timeline):
     return {path.read_text(encoding="ascii") for path in Path(cluster.offered).glob(name(timeline) + ".*")}
-
-
-def metric(node, metric_name):
-    return int(re.search(rf"^pgquorum_{metric_name}\{{.*\}} (\d+)$", node.rest("/metrics")[1], re.M)[1])
 
 
 def with_archive(cluster, mode, command=None, **postgresql):
@@ -122,7 +117,3 @@ def base_backup(cluster, node):
     path = f"{cluster.directory}/backup"
     run([f"{bin_dir()}/pg_basebackup", "-D", path, "-c", "fast", "-N", "-d", replication_dsn(node)])
     return lambda data: run(["cp", "-a", path, data])
-
-
-def doctor(cluster, node):
-    return cluster.cli("doctor", node=node, check=False).stdout

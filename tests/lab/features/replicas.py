@@ -5,7 +5,7 @@ import os
 from lab import processes
 from lab.cluster import PASSWORD
 from lab.host import Host
-from lab.processes import wait_for
+from lab.processes import freeze, thawing, wait_for
 
 NO_VOTE = {"raft": {"voter": False}}
 # Whom a cluster follows, and by what command, is not changed by anybody.
@@ -100,3 +100,7 @@ def leads(cluster, other_than=None):
         return found[0] if len(found) == 1 and found[0] is not other_than else None
 
     return wait_for(condition, f"a standby leader other than {other_than}")
+
+
+def receivers_frozen(nodes):
+    return thawing(freeze(lambda: [pid for node in nodes for pid in node.backends("walreceiver")]))

@@ -3,6 +3,7 @@
 import os
 
 from lab.plain_postgres import bin_dir
+from lab.sql import query
 
 
 def capabilities(status):
@@ -20,10 +21,7 @@ def fill(text, *places):
 
 
 def sql(plain, *statements):
-    with plain.connect() as connection, connection.cursor() as cursor:
-        for statement in statements:
-            cursor.execute(statement)
-        connection.commit()
+    query(plain.dsn(), *statements)
 
 
 def script(cluster, name, text):

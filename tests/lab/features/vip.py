@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import re
 import select
 import threading
 
@@ -48,11 +47,3 @@ def closed_by_server(connection):
     poll = select.poll()
     poll.register(connection, select.POLLRDHUP)
     return bool(poll.poll(0))
-
-
-def metric(node, name):
-    return re.search(rf"^pgquorum_vip_{name}\S* (\d)$", node.rest("/metrics")[1], re.M)[1]
-
-
-def doctor(cluster):
-    return cluster.cli("doctor", check=False).stdout

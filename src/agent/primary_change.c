@@ -36,6 +36,7 @@ static void end_phase(struct change_watch *w, enum change_phase phase, uint64_t 
 
 static void watch_primary(struct change_watch *w, const struct change_input *in)
 {
+    assert(in->holder != NULL);
     *w = (struct change_watch){.state = WATCH_SERVING, .since_ms = in->heard_ms};
     memcpy(w->change.from, in->lock->holder, NAME_LEN);
     w->change.from_timeline = in->holder->timeline;

@@ -85,7 +85,7 @@ bool procedure_job_runs(const struct member_status *status)
 bool procedure_yield(const struct state_procedure *p, struct state_procedure *ret)
 {
     json_t *arguments = p != NULL ? json_from_text(p->arguments) : NULL;
-    bool scheduled = procedure_flag(arguments, "scheduled");
+    bool scheduled = p != NULL && procedure_flag(arguments, "scheduled");
 
     json_decref(arguments);
     if (scheduled) {

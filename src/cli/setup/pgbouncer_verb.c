@@ -14,7 +14,7 @@ static int append_section(struct setup *s)
     json_t *document = json_object();
     char draft[PATH_MAX];
     struct buf text;
-    struct stat st;
+    struct stat st = {0};
     int rv = 0, error;
 
     snprintf(draft, sizeof(draft), "%s.new", s->file);

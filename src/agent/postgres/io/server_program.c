@@ -217,6 +217,7 @@ enum program_result server_program_try_start(const struct server_program *progra
     size_t n = 0;
     json_t *value;
 
+    assert(argv[0] != NULL);
     if (server_program_time_is_up(program) || mkdtemp(directory) == NULL)
         return PROGRAM_UNKNOWN;
     while (argv[n] != NULL)

@@ -8,7 +8,8 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from lab.backends.containers import NSS_WRAPPER, PROGRAM, SHARED, UID, Containers, needs_namespaces, settled_three, wait_logged
+from lab.backends.containers import (NSS_WRAPPER, PROGRAM, SHARED, UID, Containers, needs_namespaces, settled_three,
+                                     wait_logged)
 from lab.plain_postgres import bin_dir, cluster_state, major
 from lab.postgres_versions import programs_of
 from lab.processes import wait_for

@@ -16,6 +16,7 @@ def test_waits_for_an_operation_and_reports_a_late_successor(make_cluster):
         with node.held_at("restart.before_stop") as point:
             restarted = pool.submit(cluster.cli, "restart", "--force")
             point.reached()
+            wait_for(lambda: node.rest("/patroni")[1]["pgquorum"]["task"] == "restart", "the status to show it")
             assert "busy (restart)" in refusal(cluster, node, "--supervised", "--timeout", "1")
         restarted.result()
 

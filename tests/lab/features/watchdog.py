@@ -50,7 +50,7 @@ class Device(Fifo):
         self.known = 0
 
     def unheard(self):
-        return self.device.text[self.known :]
+        return self.device.text[self.known:]
 
     def close(self):
         self.device.close()

@@ -118,7 +118,7 @@ def test_bad_tokens_change_nothing(founder):
 
     # An interruption after the token was used: the data directory cannot be created.
     assert host.setup("join", good["token"], "--data-dir=/usr/no/such/place", "--ignore-disk-space")["code"] == 1
-    assert token(founder, "list")[2]["state"] == "used up"
+    assert token(founder, "list")[1]["state"] == "used up"
     expect_refusal(Host(founder.cluster, "other", name="n2", like=host), REFUSED, "used up", good["token"])
     token_file = Path(founder.directory, "token")
     token_file.write_text(good["token"] + "\n")

@@ -2,11 +2,8 @@
 
 from lab.cluster import merge
 from lab.processes import wait_for
+from lab.features.synchronous import names
 from reference import replicates, within
-
-
-def names(node):
-    return node.value("show synchronous_standby_names")
 
 
 def nodes(cluster):

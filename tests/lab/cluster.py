@@ -8,6 +8,7 @@ import signal
 import subprocess
 import time
 import weakref
+from contextlib import closing
 
 import yaml
 
@@ -316,13 +317,9 @@ class Node:
 
     def sql(self, statement, *values):
         """All rows; [] for a statement without."""
-        connection = self.connect(options="'-c statement_timeout=20s'")
-        try:
-            with connection.cursor() as cursor:
-                cursor.execute(statement, values or None)
-                return cursor.fetchall() if cursor.description else []
-        finally:
-            connection.close()
+        with closing(self.connect(options="'-c statement_timeout=20s'")) as connection, connection.cursor() as cursor:
+            cursor.execute(statement, values or None)
+            return cursor.fetchall() if cursor.description else []
 
     def value(self, statement, *values):
         return self.sql(statement, *values)[0][0]

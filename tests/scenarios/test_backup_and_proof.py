@@ -16,8 +16,9 @@ time_t time(time_t *ret) { struct timespec t; clock_gettime(CLOCK_REALTIME, &t);
                            return ret != 0 ? (*ret = t.tv_sec) : t.tv_sec; }"""
 
 
-def listed(cluster, key):
-    return [row[key] for row in backup_json(cluster, "list")["backups"]]
+def wait_listed(cluster, key, values):
+    """A member reads the repository again after a backup has ended."""
+    wait_for(lambda: [row[key] for row in backup_json(cluster, "list")["backups"]] == values, f"the backups {values}")
 
 
 def test_backup_and_proof(cluster):
@@ -51,7 +52,7 @@ def test_backup_and_proof(cluster):
             seen_everywhere(primary, "backup_proof_failed", "wrong")
             primary.sql("drop table t; create extension amcheck")
             label = backup_json(cluster, "now", "--full")["result"]["label"]
-            assert listed(cluster, "type") == ["full", "incr", "full"]
+            wait_listed(cluster, "type", ["full", "incr", "full"])
 
         with step("the proof replays across a failover, up to the newest commit"):
             primary = fail_over(cluster, writers)
@@ -95,5 +96,5 @@ def test_backup_and_proof(cluster):
             cluster.settle()
             last = backup_json(cluster, "now")["result"]
             assert (last["type"], last["timeline"]) == ("incr", primary.timeline())
-            assert listed(cluster, "label") == [label, last["label"]]
+            wait_listed(cluster, "label", [label, last["label"]])
             assert_rows(cluster.nodes, writers)

@@ -96,7 +96,7 @@ def test_restore_in_place(make_cluster):
             wait_for(lambda: worker.rest("/slots")[1]["slots"]["consumer"]["generation"] > generation, "a new slot")
             seen_everywhere(worker, "restore_unfinished", "risk", keeper, "former data")
             assert (keeper.postmaster(), keeper.status("/replica")) == (None, 503)
-            assert "restore finish" in cluster.cli("list").stdout
+            wait_for(lambda: "restore finish" in cluster.cli("list").stdout, "the reason why its server is stopped")
             for words in (["reinit", keeper.name], ["failover", "--candidate", keeper.name]):
                 assert cluster.cli(*words, "--force", check=False).returncode != 0
             timeline = worker.timeline()

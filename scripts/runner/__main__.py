@@ -157,7 +157,7 @@ def main() -> int:
         f"{level.name.lower()}: {' '.join(layer.name for layer in LAYERS if layer.level is level)}" for level in Level
     )
     parser.set_defaults(level=Level.GATE)
-    parser.add_argument("--full", dest="level", action="store_const", const=Level.FULL, help="two hours")
+    parser.add_argument("--full", dest="level", action="store_const", const=Level.FULL, help="also the long tests")
     parser.add_argument("--release", dest="level", action="store_const", const=Level.RELEASE, help="everything")
     parser.add_argument("names", metavar="LAYER", nargs="*", help="only these; `cluster` stands for all `cluster-*`")
     arguments = parser.parse_intermixed_args()

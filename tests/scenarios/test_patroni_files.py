@@ -167,9 +167,9 @@ def the_primary_arms_a_watchdog(cluster, leader, writers):
                  "doctor to show the watchdog")
         configure(cluster, "-s", "ttl=40")
         device.hears("Ctimeout=35\n1")
-        cluster.cli("pause")
+        cluster.cli("pause", "--wait")
         device.hears("V")
-        cluster.cli("resume")
+        cluster.cli("resume", "--wait")
         device.hears("1")
         leader.extra = {}
         leader.write_config()

@@ -288,7 +288,6 @@ static bool gather_has_backup(const struct agent *a)
     return set;
 }
 
-/* A running standby can report a timeline that it will never reach. */
 static void gather_postgres(const struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = a->cfg.postgres.facts(a->cfg.postgres.ctx);

@@ -154,26 +154,23 @@ static int drop_torn(struct files *files, const struct file_action *action)
     struct job *job = &files->job;
     const char *dir = action->path;
     char path[PG_PATH_LEN + 300];
-    uint32_t timeline, high, low, known = 0;
+    uint32_t timeline, known = 0;
     const struct dirent *entry;
     DIR *list = opendir(dir);
-    uint64_t start, begin = 0;
+    uint64_t number, start, begin = 0;
     struct stat file;
 
     if (list == NULL)
         return errno == ENOENT ? 0 : failed(job, "read", dir);
     while (job->err == 0 && (entry = readdir(list)) != NULL) {
-
-        if (strlen(entry->d_name) != WAL_NAME_LEN - 1 || strspn(entry->d_name, "0123456789ABCDEF") != WAL_NAME_LEN - 1 ||
-            sscanf(entry->d_name, "%8" SCNx32 "%8" SCNx32 "%8" SCNx32, &timeline, &high, &low) != 3)
+        snprintf(path, sizeof(path), "%s/%s", dir, entry->d_name);
+        if (!wal_is_segment(entry->d_name) || stat(path, &file) != 0 || !S_ISREG(file.st_mode) ||
+            file.st_size < PAGE_MAX || !segment_parse(entry->d_name, (uint64_t)file.st_size, &timeline, &number))
             continue;
         if (timeline != known) /* most segments are of one */
             begin = history_begin(dir, timeline);
         known = timeline;
-        snprintf(path, sizeof(path), "%s/%s", dir, entry->d_name);
-        if (begin == 0 || stat(path, &file) != 0 || !S_ISREG(file.st_mode) || file.st_size < PAGE_MAX)
-            continue;
-        start = ((uint64_t)high << 32) + low * (uint64_t)file.st_size;
+        start = number * (uint64_t)file.st_size;
         if (start < begin && begin < start + (uint64_t)file.st_size && torn(path, start, begin) &&
             unlink(path) != 0 && errno != ENOENT)
             failed(job, "remove", path);

@@ -1,5 +1,6 @@
 """Timeline history files in data directories and archives."""
 
+from contextlib import contextmanager
 from pathlib import Path
 
 from lab.cluster import PASSWORD
@@ -15,16 +16,16 @@ exec {command}
 """
 
 
-def try_out(cluster, create, timeline, restore_command, archive_command):
-    """`create` fills the copy's data directory."""
-    plain = PlainPostgres(f"{cluster.directory}/copy{timeline}", free_ports(1)[0])
+@contextmanager
+def recovered(cluster, label, create, *settings):
+    """Yields a function that queries one value of a plain server after its recovery. `create` fills its directory."""
+    plain = PlainPostgres(f"{cluster.directory}/{label}", free_ports(1)[0])
     cluster.make_directory(plain.directory)
     create(plain.data)
     run(["touch", f"{plain.data}/recovery.signal"])
     Path(plain.directory, "hba").write_text("host all all 127.0.0.1/32 trust\n", encoding="ascii")
     try:
-        plain.start(f"config_file={plain.data}/postgresql.base.conf", f"hba_file={plain.directory}/hba",
-                    "archive_mode=on", f"restore_command={restore_command}", f"archive_command={archive_command}")
+        plain.start(f"config_file={plain.data}/postgresql.base.conf", f"hba_file={plain.directory}/hba", *settings)
         with plain.connect() as connection, connection.cursor() as cursor:
 
             def value(statement):
@@ -33,13 +34,19 @@ def try_out(cluster, create, timeline, restore_command, archive_command):
                 connection.commit()
                 return result
 
-            wait_for(lambda: not value("select pg_is_in_recovery()"), "the end of the copy's recovery")
-            value("create table if not exists of_the_copy (); select txid_current()")
-            segment = value("select pg_walfile_name(pg_switch_wal())")
-            assert int(segment[:8], 16) == timeline
-            wait_for(lambda: value("select last_archived_wal from pg_stat_archiver") == segment, "the copy's archiver")
+            wait_for(lambda: not value("select pg_is_in_recovery()"), f"the end of the recovery of {label}")
+            yield value
     finally:
         plain.close()
+
+
+def try_out(cluster, create, timeline, restore_command, archive_command):
+    settings = "archive_mode=on", f"restore_command={restore_command}", f"archive_command={archive_command}"
+    with recovered(cluster, f"copy{timeline}", create, *settings) as value:
+        value("create table if not exists of_the_copy (); select txid_current()")
+        segment = value("select pg_walfile_name(pg_switch_wal())")
+        assert int(segment[:8], 16) == timeline
+        wait_for(lambda: value("select last_archived_wal from pg_stat_archiver") == segment, "the copy's archiver")
 
 
 def name(timeline):
@@ -87,25 +94,8 @@ def wait_archived(node, segment):
 
 
 def recovered_rows(cluster, label, create, *settings):
-    """`create` fills the data directory."""
-    plain = PlainPostgres(f"{cluster.directory}/{label}", free_ports(1)[0])
-    cluster.make_directory(plain.directory)
-    create(plain.data)
-    run(["touch", f"{plain.data}/recovery.signal"])
-    Path(plain.directory, "hba").write_text("host all all 127.0.0.1/32 trust\n", encoding="ascii")
-    try:
-        plain.start(f"config_file={plain.data}/postgresql.base.conf", f"hba_file={plain.directory}/hba", *settings)
-        with plain.connect() as connection, connection.cursor() as cursor:
-
-            def promoted():
-                cursor.execute("select pg_is_in_recovery()")
-                return cursor.fetchone() == (False,)
-
-            wait_for(promoted, "the end of recovery")
-            cursor.execute("select a from t")
-            return {row[0] for row in cursor.fetchall()}
-    finally:
-        plain.close()
+    with recovered(cluster, label, create, *settings) as value:
+        return set(value("select array(select a from t)"))
 
 
 def replication_dsn(node):

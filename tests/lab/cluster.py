@@ -606,10 +606,11 @@ class Cluster:
         )
 
     def cli(self, *arguments, node=None, check=True, **more):
-        """Run a verb of the command line client with a node's configuration."""
+        """Run a verb of the command line client with a node's configuration. No lagging node misses its effect."""
         node = node or self.nodes[0]
-        command = [self.binary, "-c", node.config_path, *arguments]
-        return run(command, check=check, cwd=self.directory, **more)
+        result = run([self.binary, "-c", node.config_path, *arguments], check=check, cwd=self.directory, **more)
+        holds.wait_out_lag(self)
+        return result
 
     def doctor(self, node=None):
         return self.cli("doctor", node=node, check=False).stdout

@@ -6,7 +6,7 @@ import shutil
 import zlib
 from pathlib import Path
 
-from lab.processes import run, wait_for
+from lab.processes import run, state, wait_for
 
 SEED = os.environ.get("PGQUORUM_TEST_SEED", "1")
 WITHOUT_LAG = Path(__file__).with_name("without_lag.txt").read_text().partition("\n")[2].split()
@@ -42,6 +42,26 @@ def variables(node):
         return {}
     seed = {"TEST_LAG_SEED": str(zlib.crc32(f"{SEED} {node.name}".encode()))} if node.cluster.lag else {}
     return {"TEST_HOLDS": str(_directory(node)), **seed}
+
+
+def _raft(node):
+    """Its answer to GET /raft; empty if it is down, frozen, held or cut off."""
+    if node.running() and state(node.process.pid) != "T" and not (_directory(node) / "raft.before_apply").exists():
+        with contextlib.suppress(OSError):
+            status, raft = node.rest("/raft", timeout=1)
+            return raft if status == 200 and "leader_id" in raft else {}
+    return {}
+
+
+def wait_out_lag(cluster):
+    """Each node that follows a Raft leader applies what that leader has committed, unless it loses that leader."""
+    before = {node: raft for node in cluster.nodes if cluster.lag and (raft := _raft(node))}
+    for node, raft in before.items():
+        leader = raft["leader_id"]
+        index = max(other["commit_index"] for other in before.values() if other["leader_id"] == leader)
+        if raft["applied_index"] < index:
+            wait_for(lambda: (now := _raft(node)).get("leader_id") != leader or now["applied_index"] >= index,
+                     f"{node} to apply entry {index}")
 
 
 class Point:

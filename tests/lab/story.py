@@ -12,24 +12,31 @@ INTERVAL = 0.05  # seconds between two writes of a client
 SOME = 5  # acknowledged writes which show that a primary works
 
 
+@contextlib.contextmanager
+def step(name):
+    """A failure in the block names it. tests/mutants/run reads the note."""
+    begun = time.monotonic()
+    try:
+        yield
+    except BaseException as error:
+        error.add_note(f"in the step: {name}")
+        raise
+    print(f"{time.monotonic() - begun:5.1f} s  {name}")
+
+
 def under_load(cluster, *steps):
-    """Calls each step(cluster, leader, writers) on a settled cluster, while clients write. After each step the cluster
-    must settle and accept writes, and every member must have every acknowledged row."""
-    for step in steps:
-        begun = time.monotonic()
-        try:
+    """Calls each function(cluster, leader, writers) on a settled cluster, while clients write. After each step the
+    cluster must settle and accept writes, and every member must have every acknowledged row."""
+    for function in steps:
+        with step(function.__name__):
             leader = cluster.settle()
             with cluster.writers(interval=INTERVAL) as writers:
                 writers.wait_writes(SOME)
-                step(cluster, leader, writers)
+                function(cluster, leader, writers)
                 writers.resume()
                 cluster.settle()
                 writers.wait_writes(SOME)
             cluster.verify(writers)
-        except Exception as error:
-            error.add_note(f"in the step {step.__name__}")
-            raise
-        print(f"{time.monotonic() - begun:5.1f} s  {step.__name__}")
 
 
 @contextlib.contextmanager

@@ -8,8 +8,9 @@ from pathlib import Path
 
 from lab.features.backups import archive, backup, backup_json, failed_proof, new_directory, proof_copies
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.procedures import application, assert_rows, fail_over, step
+from lab.features.procedures import application, assert_rows, fail_over
 from lab.processes import preload, wait_for
+from lab.story import step
 
 LATER = """#include <time.h>
 time_t time(time_t *ret) { struct timespec t; clock_gettime(CLOCK_REALTIME, &t); t.tv_sec += 15 * 86400;
@@ -36,6 +37,7 @@ def test_backup_and_proof(cluster):
         with step("the schedule proves it"):
             wait_for(lambda: "last_proof" in primary.rest("/backups")[1], "the first proof")
             cluster.wait_applied()
+            wait_listed(cluster, "type", ["full"])
             assert re.search(r"\| full \|.*Restorable from.*Last proven at", backup(cluster, "list").stdout, re.S)
             assert cluster.cli("doctor").returncode == 0
 

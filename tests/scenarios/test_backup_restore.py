@@ -5,10 +5,11 @@ from pathlib import Path
 from lab.features.backups import archive, backed_up_cluster, backup, backup_json
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.procedures import application, assert_rows, base_backups, fail_over, ids, postmasters, step
+from lab.features.procedures import application, assert_rows, base_backups, fail_over, ids, postmasters
 from lab.features.restore import beside, insert, prepare, refused, restore, rows
 from lab.features.rotation import login_refused
 from lab.processes import wait_for
+from lab.story import step
 
 
 def moment(primary, writers, then="select"):
@@ -42,7 +43,6 @@ def rotate(cluster, primary):
     """Returns the superuser that it has retired."""
     former = primary.superuser()
     cluster.cli("rotate", "--force", "--now", node=primary)
-    cluster.wait_applied()
     return former
 
 
@@ -70,7 +70,6 @@ def test_restore_in_place(make_cluster):
             for node in cluster.nodes:
                 node.sql("alter system set work_mem = '7MB'")
             copies, worker = base_backups(cluster), prepare(cluster, target)
-            cluster.wait_applied()
             query = "select sum(n), current_setting('listen_addresses'), current_setting('archive_mode') from t"
             assert restore(cluster, "psql", "--", "-Atc", query, node=worker).stdout == "3||off\n"
             assert "\n1\n2\n\\.\n" in restore(cluster, "dump", "--table", "t", node=worker).stdout
@@ -133,7 +132,6 @@ def test_restore_in_a_new_directory(make_cluster):
 
         with step("the primary prepares a copy beside its data, and a cancel removes it"):
             assert f"backup {label} on member {primary}" in restore(cluster, "--to-point", "then", "--force").stdout
-            cluster.wait_applied()
             assert restore(cluster, "psql", "--", "-Atc", "select sum(n) from t", node=primary).stdout == "3\n"
             restore(cluster, "cancel")
             assert not beside(primary)

@@ -189,7 +189,6 @@ def later(seconds):
 def a_switchover_is_scheduled(cluster, leader, writers):
     candidate, timeline = cluster.standbys()[0], leader.timeline()
     cluster.cli("switchover", "--candidate", candidate.name, "--scheduled", later(3600), "--force")
-    cluster.wait_applied()
     assert "Switchover scheduled at: " in cluster.cli("list").stdout
     assert "Success: scheduled switchover deleted" in cluster.cli("flush", "switchover", "--force").stdout
     cluster.cli("switchover", "--candidate", candidate.name, "--scheduled", later(4), "--force")

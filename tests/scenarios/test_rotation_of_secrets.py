@@ -9,11 +9,11 @@ import psycopg2
 import pytest
 
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.procedures import application, assert_rows, fail_over, step
+from lab.features.procedures import application, assert_rows, fail_over
 from lab.features.rotation import login_refused, presented, restart_all, secrets_of
 from lab.host import Host, token
 from lab.processes import wait_for
-from lab.story import unnoticed
+from lab.story import step, unnoticed
 
 
 def api(node, settings):

@@ -5,10 +5,11 @@ import pytest
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import (amcheck, assert_version, contents, fill, keeper_of, major_on_disk, record,
                                         refused, to, upgrade)
-from lab.features.procedures import application, assert_rows, base_backups, fail_over, ids, postmasters, step
+from lab.features.procedures import application, assert_rows, base_backups, fail_over, ids, postmasters
 from lab.host import init_cluster
 from lab.plain_postgres import major
 from lab.processes import wait_for
+from lab.story import step
 
 NEW = 18
 

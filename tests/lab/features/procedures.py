@@ -10,16 +10,6 @@ from lab.processes import environment, popen_user, wait_for
 from lab.writer import Writers
 
 
-@contextlib.contextmanager
-def step(name):
-    """A part of a scenario. tests/mutants/run reads the note."""
-    try:
-        yield
-    except BaseException as error:
-        error.add_note(f"in the step: {name}")
-        raise
-
-
 def application(cluster):
     """A writer with a role of its own, which no rotation changes. The lease becomes long enough for a busy machine."""
     configure(cluster, "-s", "ttl=10")

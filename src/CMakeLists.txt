@@ -9,7 +9,8 @@ add_library(program OBJECT
   node/role_check.c
   node/rotation_keeper.c
   node/run.c
-  node/secret_store.c)
+  node/secret_store.c
+  node/trials.c)
 target_link_libraries(program PUBLIC http joinserver cli)
 add_executable(pgquorum)
 target_link_libraries(pgquorum PRIVATE program)

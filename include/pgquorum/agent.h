@@ -75,6 +75,8 @@ void agent_publish_pgbouncer(struct agent *a, const char *report);
 /* The same for two fields that are JSON objects. */
 void agent_publish_secrets(struct agent *a, const json_t *secrets);
 void agent_publish_rotation(struct agent *a, const json_t *rotation);
+/* The same for the outcomes of its trials (trials.h). */
+void agent_publish_trials(struct agent *a, const json_t *outcomes, enum session_state session);
 /* The same for what was measured of the host. */
 void agent_publish_host(struct agent *a, const struct volume volumes[VOLUMES], uint32_t throttled_percent);
 /* Likewise the findings that only this node can make. Takes over the text. */

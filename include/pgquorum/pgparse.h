@@ -91,9 +91,8 @@ bool progress_parse(const char *line, uint64_t *ret_bytes, uint64_t *ret_total,
  * postgresql.authentication.superuser with libpq's verbose text; static. NULL: the text tells of no such
  * refusal. */
 const char *refusal_advice(const char *text);
-/* Why a connection error of libpq means that this login will not work, in words that quote nothing. NULL for an error
- * that may pass, such as too many clients or a server that is down. */
-const char *login_refusal(const char *text);
+/* The error of a new session shows that the server has lost shared memory or files. Waiting does not help then. */
+bool login_is_lost(const char *text);
 /* The cause in a connection error of libpq, without the address that precedes it. Points into `text`. */
 const char *login_error(const char *text);
 

@@ -259,9 +259,9 @@ struct pg_facts {
     bool agent_shortage;   /* the agent could open no file when it last tried */
     bool disk_low, disk_full; /* of the data directory or of pg_wal: little space is left; next to none */
     uint64_t slot_wal_limit;    /* max_slot_wal_keep_size in bytes, or SLOT_WAL_UNLIMITED; 0 unknown, as on 12 */
-    /* These quote no value from a local file. */
-    char streaming_error[REASON_LEN];                       /* why a standby does not stream; "" unknown */
-    char login_member[NAME_LEN], login_error[NAME_LEN * 2]; /* who refuses a login that a rewind or clone needs, and why */
+    char streaming_error[REASON_LEN]; /* why a standby does not stream; "" unknown. It quotes no value from a local file */
+    uint64_t login_settings;          /* changes with each reload, by anybody, and with the privileged roles */
+    bool logs_connections;
     struct last_archived last_archived;
     struct archive_status archive;
     enum last_wal last_wal;
@@ -499,9 +499,6 @@ void pg_reconfigure(struct pg *pg, const struct config *config);
 /* Rewrites the rules of pg_hba.conf that stand for the members (member_rules.h), if their hosts have changed. */
 struct state;
 void pg_members_changed(struct pg *pg, const struct state *state);
-/* Call every few seconds. Now and then it tries the logins on the other members (facts.login_error). */
-struct agent_member;
-void pg_check_logins(struct pg *pg, const struct agent_member *members, unsigned n);
 void pg_port(struct pg *pg, struct port_postgres *ret);
 /* Close connections and handles; PostgreSQL itself is left as it is. cb when everything is closed. */
 void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx);

@@ -127,6 +127,14 @@ struct vip_status {
 };
 bool vip_status_differs(const struct vip_status *x, const struct vip_status *y);
 
+/* The outcome of a member's trial of a new session (trials.def). On the wire: add at the end only. */
+enum session_state {
+    SESSION_UNKNOWN,
+    SESSION_WORKS,
+    SESSION_FAILS,
+    SESSION_LOST, /* it keeps failing with an error of login_is_lost() */
+};
+
 struct member_status {
     char name[NAME_LEN];
     enum pg_state state;
@@ -188,8 +196,8 @@ struct member_status {
     struct last_archived last_archived;
     uint64_t task_idle_ms;            /* since the task, or a server that starts or stops, last advanced */
     uint32_t throttled_percent;       /* of recent CPU periods in which its cgroup ran out of quota */
-    char streaming_error[REASON_LEN]; /* as in struct pg_facts, and so are the next two */
-    char login_member[NAME_LEN], login_error[NAME_LEN * 2];
+    char streaming_error[REASON_LEN]; /* as in struct pg_facts */
+    char login_member[NAME_LEN], login_error[NAME_LEN * 2]; /* who refuses its replication or rewind login, and why */
     uint64_t hang_ms;                 /* how long its postmaster has answered no connection and made no progress */
     bool agent_shortage;              /* as in struct pg_facts */
     bool needs_backup;             /* no WAL helps it until it has a new base backup, and it is not taking one */
@@ -216,6 +224,10 @@ struct member_status {
     uint64_t readable_lsn; /* its WAL is damaged, and can be read up to here; else 0 */
     bool maybe_short;      /* as in pg_facts */
     uint64_t damaged_us;   /* when damage was last found in its WAL, also if it has been repaired; 0 never */
+    /* Since 0.4.0. */
+    char *trials; /* JSON object text (trials.h) or NULL; owned */
+    enum session_state session;
+    uint64_t login_settings; /* as in struct pg_facts */
     bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
 };
 

@@ -14,6 +14,7 @@ target_sources(core PRIVATE
   findings/routing.c
   findings/settings.c
   findings/slots.c
+  findings/trials.c
   policy/view.c
   policy/decide.c
   policy/plan.c
@@ -148,7 +149,6 @@ add_library(agent STATIC
   postgres/status/startup.c
   postgres/status/advance.c
   postgres/status/log_tail.c
-  postgres/status/logins.c
   postgres/status/streaming_error.c
   postgres/ops/promote_reload.c
   postgres/status/rows.c

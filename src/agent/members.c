@@ -1,4 +1,6 @@
 #include "agent_private.h"
+#include "pgquorum/json.h"
+#include "pgquorum/utf8.h"
 #include "pgquorum/eligibility.h"
 #include "pgquorum/jobs.h"
 
@@ -330,6 +332,21 @@ void agent_publish_secrets(struct agent *a, const json_t *secrets)
 void agent_publish_rotation(struct agent *a, const json_t *rotation)
 {
     publish_object(a, &a->status.rotation, rotation);
+}
+
+/* The API and the members before 0.4.0 know a refused login by two fields of its own. */
+void agent_publish_trials(struct agent *a, const json_t *outcomes, enum session_state session)
+{
+    const json_t *login = json_object_get(outcomes, "replication");
+    struct member_status *s = &a->status;
+
+    if (json_object_get(login, "failed") == NULL)
+        login = json_object_get(outcomes, "rewind");
+    snprintf(s->login_member, sizeof(s->login_member), "%s", member_text(login, "failed"));
+    snprintf(s->login_error, sizeof(s->login_error), "%s", s->login_member[0] != 0 ? member_text(login, "error") : "");
+    utf8_sanitize(s->login_error, strlen(s->login_error));
+    s->session = session;
+    publish_object(a, &s->trials, outcomes);
 }
 
 void agent_publish_findings(struct agent *a, char *text)

@@ -109,8 +109,7 @@ static void status_measurements(const struct ha_view *v, struct member_status *s
     s->last_archived = pg->last_archived;
     s->task_idle_ms = pg->advanced_ms != 0 && v->now_ms > pg->advanced_ms ? v->now_ms - pg->advanced_ms : 0;
     memcpy(s->streaming_error, pg->streaming_error, sizeof(s->streaming_error));
-    memcpy(s->login_member, pg->login_member, sizeof(s->login_member));
-    memcpy(s->login_error, pg->login_error, sizeof(s->login_error));
+    s->login_settings = pg->login_settings;
 }
 
 static void status_links(const struct agent *a, struct member_status *s)

@@ -214,6 +214,9 @@ static const struct field fields[] = {
     URGENT(maybe_short, FIELD_BOOL),
     FIELD(damaged_us, FIELD_U64),
     FIELD(many_slots, FIELD_BOOL),
+    URGENT(trials, FIELD_OBJECT),
+    URGENT(session, FIELD_U32),
+    FIELD(login_settings, FIELD_U64),
     {.kind = FIELD_END},
 };
 

@@ -22,6 +22,7 @@
 #include "pgquorum/watchdog.h"
 #include "rotation_keeper.h"
 #include "secret_store.h"
+#include "trials.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -83,6 +84,7 @@ struct node {
     struct change_log changes;
     struct secret_store secrets;
     struct rotation_keeper rotation;
+    struct trials trials;
 
     uint64_t watchdog_ms, watchdog_due_ms; /* systemd's: how often, and when next; 0: not at all */
     uint64_t extend_due_ms;                /* when its timeout for the stop may be extended next */
@@ -160,14 +162,11 @@ static void node_extend_stop(struct node *n, uint64_t now_ms)
 static void node_run_host(struct node *n, uint64_t now_ms)
 {
     const struct host_facts *host = host_run(n->config, now_ms);
-    struct agent_member members[MEMBERS_MAX];
 
     if (host == NULL)
         return;
     n->host = *host;
     agent_publish_host(n->agent, host->volumes, host->throttled_percent);
-    if (n->pg != NULL)
-        pg_check_logins(n->pg, members, agent_members(n->agent, members, MEMBERS_MAX));
 }
 
 /* `pgquorum container` then waits until the operator lists this member again. */
@@ -191,6 +190,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
     node_run_host(n, now_ms);
     secret_store_run(&n->secrets, now_ms);
     rotation_keeper_run(&n->rotation, now_ms);
+    trials_run(&n->trials, now_ms);
     if (certificates_run(&n->certificates, n->config, server, now_ms, &n->local))
         http_notify(n->http);
     if (credentials_check_run(&n->credentials, n->dcs, &n->local))
@@ -282,6 +282,7 @@ static void node_close(struct node *n, int code)
     n->http = NULL;
     join_server_close(n->join);
     role_check_reset(&n->rotation.roles);
+    trials_close(&n->trials);
     if (n->pg != NULL)
         pg_close(n->pg, node_pg_closed, n);
     else
@@ -597,6 +598,7 @@ static void node_reload_apply(struct node *n)
     http_reconfigure(n->http, n->config);
     join_server_set_offer(n->join, json_incref(n->reloaded_offer));
     rotation_keeper_reloaded(&n->rotation);
+    n->trials.reloads++;
     if (n->local.restart_keys[0] != 0)
         log_warning(n->log, "reloaded the configuration, except what needs a restart of pgquorum: %s",
                     n->local.restart_keys);
@@ -823,6 +825,7 @@ static int node_open(struct node *n, char *errmsg)
                                            .reload = node_reload,
                                            .ctx = n,
                                            .roles = {.loop = &n->loop, .pg = n->pg, .agent = n->agent, .log = n->log}};
+    n->trials = (struct trials){.loop = &n->loop, .pg = n->pg, .agent = n->agent, .log = n->log};
     rv = node_open_join(n, errmsg);
     if (rv != 0)
         return rv;

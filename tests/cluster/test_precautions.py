@@ -13,7 +13,6 @@ from lab import isolation, processes
 from lab.cluster import PASSWORD, merge
 from lab.features.findings import seen_everywhere
 from lab.features.pgbouncers import PROGRAM, configure, one_per_node, running, switch_over, wait_routed
-from lab.host import init_cluster
 from lab.processes import wait_for
 
 needs_mounts = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
@@ -143,34 +142,6 @@ def test_disks_that_run_low(make_cluster):
     leave_free(node.data, 60)
     seen(cluster, "slot_fills_disk", "wrong", node)
     assert ["the data directory" in finding["what"] for finding in findings(node, "disk_low")] == [True]
-
-
-def test_a_changed_superuser_password(make_cluster):
-    cluster = init_cluster(make_cluster)
-    primary = cluster.wait_primary()
-    session = primary.connect().cursor()
-    session.execute("alter user pgquorum password 'changed'")
-    for node in cluster.nodes:
-        assert "superuser: password authentication failed" in seen(cluster, "login_refused", "risk", node)
-        assert node.password() not in str(node.rest("/findings")) + str(node.rest("/cluster")) + node.log()
-        assert node.log().count("so the next rewind would fail") == 1
-
-    session.execute("alter user pgquorum password %s", (primary.password(),))
-    wait_gone(cluster, "login_refused")
-
-
-def test_a_full_server_refuses_no_login(make_cluster):
-    cluster = make_cluster(size=2, ttl=20)
-    primary = start(cluster)
-    primary.sql("alter role rewind_user connection limit 0; alter role replicator valid until 'infinity'")
-    log = Path(primary.directory, "pglog", "postgresql.log")
-    wait_for(lambda: 'too many connections for role "rewind_user"' in log.read_text(), "an attempt")
-
-    # A later round ends on a real refusal. No earlier one was reported.
-    primary.sql("alter role rewind_user nologin; alter role replicator valid until 'infinity'")
-    standby, = cluster.standbys()
-    assert "does not allow" in seen(cluster, "login_refused", "risk", standby)
-    assert standby.log().count("refuses the login") == 1
 
 
 @pytest.mark.parametrize("log", ["collector", "stderr", "unreadable"])

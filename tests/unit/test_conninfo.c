@@ -144,24 +144,24 @@ static void test_refusals(void **state)
     }
 }
 
-static void test_login_refusal(void **state)
+static void test_login_is_lost(void **state)
 {
     (void)state;
-    assert_string_equal(login_refusal("failed: FATAL:  28P01: password authentication failed for user \"x\""),
-                        "password authentication failed");
-    assert_non_null(login_refusal("failed: FATAL:  28000: kein pg_hba.conf-Eintrag"));
-    assert_non_null(login_refusal("failed: SSL error: certificate verify failed"));
-    assert_null(login_refusal("failed: FATAL:  53300: sorry, too many clients already"));
-    assert_null(login_refusal("failed: FATAL:  53300: too many\nfailed: FATAL:  28000: no pg_hba.conf entry, no encryption"));
-    assert_null(login_refusal("failed: FATAL:  57P03: the database system is starting up"));
-    assert_null(login_refusal("failed: Connection refused"));
-    assert_null(login_refusal("no connection in time"));
+    assert_true(login_is_lost("FATAL:  58P01: could not open shared memory segment \"/PostgreSQL.1\""));
+    assert_true(login_is_lost("FATAL:  3D000: database \"x\" does not exist\nDETAIL:  The database subdirectory \"base/5\""));
+    assert_true(login_is_lost("FATAL:  22023: \"base/5\" is not a valid data directory"));
+    assert_false(login_is_lost("FATAL:  3D000: database \"x\" does not exist"));
+    assert_false(login_is_lost("FATAL:  28P01: password authentication failed for user \"x\""));
+    assert_false(login_is_lost("FATAL:  28000: no pg_hba.conf entry"));
+    assert_false(login_is_lost("FATAL:  53300: sorry, too many clients already"));
+    assert_false(login_is_lost("connection to server on socket \"/x\" failed: No such file or directory"));
+    assert_false(login_is_lost("no connection in time"));
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_login_refusal),
+        cmocka_unit_test(test_login_is_lost),
         cmocka_unit_test(test_lsn),
         cmocka_unit_test(test_conninfo),
         cmocka_unit_test(test_hosts),

@@ -101,17 +101,6 @@ static void test_no_limit(void **state)
     assert_int_equal(t->j.nr, 1);
 }
 
-static void test_refused_login(void **state)
-{
-    struct judge_scene *t = *state;
-
-    strcpy(t->s[1].login_member, "n2");
-    strcpy(t->s[1].login_error, "the cause");
-    expect(t, "login_refused", "n1", FINDING_RISK, "n2 refuses the login of the cause");
-    t->s[2].state = PG_STOPPED;
-    expect_none(t, "login_refused");
-}
-
 static void test_streaming_error(void **state)
 {
     struct judge_scene *t = *state;
@@ -188,7 +177,6 @@ int main(void)
         JUDGE_TEST(test_slot_against_free_space),
         JUDGE_TEST(test_slot_against_the_limit),
         JUDGE_TEST(test_no_limit),
-        JUDGE_TEST(test_refused_login),
         JUDGE_TEST(test_streaming_error),
         JUDGE_TEST(test_throttling_and_stalls),
         JUDGE_TEST(test_poolers),

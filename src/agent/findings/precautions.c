@@ -1,4 +1,4 @@
-/* Rules that name trouble before it costs anything: disk space, retained WAL, CPU quota, logins and stalled work. */
+/* Rules that name trouble before it costs anything: disk space, retained WAL, CPU quota and stalled work. */
 
 #include "rules.h"
 
@@ -127,8 +127,6 @@ void judge_work(struct judgement *j, const struct judge_input *in, const struct 
 
     if (s->streaming_error[0] != 0 && !s->streaming && has_source && in->leader_ready)
         FINDING_ADD(j, streaming_fails, name, name, s->streaming_error)->grace_ms = STREAMING_GRACE_MS;
-    if (s->login_error[0] != 0 && running_status(in, s->login_member) != NULL)
-        FINDING_ADD(j, login_refused, name, name, s->login_member, s->login_error, name);
     if (s->task_idle_ms >= STALLED_MS)
         FINDING_ADD(j, operation_stalled, name, name, s->task[0] != 0 ? s->task : pg_state_text(s->state),
                     s->task_idle_ms / 1000);

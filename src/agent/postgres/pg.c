@@ -411,7 +411,6 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     restore_command_close(pg);
     slots_close(pg);
     subscriptions_close(pg);
-    logins_close(pg);
     streaming_error_close(pg);
     callbacks_close(pg);
     control_close(pg);

@@ -31,7 +31,6 @@
 #include "agent/postgres/status/failure.h"
 #include "agent/postgres/status/file_status.h"
 #include "agent/postgres/status/liveness.h"
-#include "agent/postgres/status/logins.h"
 #include "agent/postgres/status/monitor.h"
 #include "agent/postgres/status/probe.h"
 #include "agent/postgres/status/startup.h"
@@ -82,7 +81,7 @@ enum pg_event {
  *                            receiver_streaming receiver_host receiver_port latest_end_lsn archive_recovery detached
  *                            senders senders_nr slots slots_nr awaited_slots slot_wal_limit wal_logical tls
  *                            server_version postmaster_start_us epoch_loaded query_ms query_failing login_rejected
- *                            problem replay_delayed
+ *                            problem replay_delayed login_settings logs_connections
  * status/catch_up.c          maybe_short
  * status/sync_names.c        sync_names sync_names_loading sync_names_set
  * status/file_status.c       files_ms copies_timeline
@@ -92,7 +91,6 @@ enum pg_event {
  * status/unopened.c          open_server
  * status/probe.c             storage_ok storage_ms agent_shortage disk_low disk_full
  * status/failure.c           failure
- * status/logins.c            login_member login_error
  * status/streaming_error.c   streaming_error
  * status/subscriptions.c     subscriptions disabled_subscriptions local_commits
  * conf/settings.c            reloads pending_restart pending_restart_reason recovery_stale
@@ -179,7 +177,6 @@ struct pg {
     struct probe probe;
     struct slots slots;
     struct subscriptions subscriptions;
-    struct logins logins;
     struct streaming_error streaming_error;
     struct consumers consumers;
     struct callbacks callbacks;

@@ -2,6 +2,7 @@
  * two steps of a rolling restart, so the answer is no while anything is in motion or unknown. The judgement is pure. */
 
 #include "http/internal.h"
+#include "pgquorum/trials.h"
 
 #include <stdarg.h>
 #include <stdlib.h>
@@ -141,6 +142,10 @@ bool may_stop(const struct forecast *f, char ret[EXPLAIN_LEN])
         return false;
     if (!forecast_successor(f, &next))
         return refuse(ret, "no member may take over from %s; see `pgquorum explain`", f->view.lock.holder);
+    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
+        if (!trials_allow_stop(f, m, ret, EXPLAIN_LEN))
+            return false;
+    }
     snprintf(ret, EXPLAIN_LEN, "any one member may stop");
     return true;
 }

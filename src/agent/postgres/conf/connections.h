@@ -6,6 +6,8 @@
 #include "pgquorum/config.h"
 #include "pgquorum/postgres.h"
 
+#define TRIAL_APPLICATION "pgquorum trial" /* the application_name of trials.def */
+
 /* Connection strings: the upstream as role (replication or rewind). */
 void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up,
                        bool with_name, struct buf *out);

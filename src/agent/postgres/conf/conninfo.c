@@ -198,27 +198,19 @@ const char *refusal_advice(const char *text)
     return NULL;
 }
 
-const char *login_refusal(const char *text)
+bool login_is_lost(const char *text)
 {
-    static const struct {
-        const char *sign, *cause;
-    } known[] = {
-        {"  53300: ", NULL}, /* with sslmode=prefer, a refusal of the second attempt may follow these two */
-        {"  57P03: ", NULL},
-        {"  28P01: ", "password authentication failed"},
-        {"no password supplied", "a password is required, and none is set"},
-        {"  28000: ", "pg_hba.conf or the role does not allow this login"},
-        {"  42501: ", "the role lacks a privilege"},
-        {"  3D000: ", "the database in postgresql.database does not exist"},
-        {"certificate", "a certificate is missing or not accepted"},
-        {"SSL was required", "the server does not offer TLS"},
+    static const char *const signs[] = {
+        "  58P01: ", /* undefined_file, also for a segment of shared memory */
+        "DETAIL:  The database subdirectory ",
+        "\" is not a valid data directory",
     };
 
-    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
-        if (strstr(text, known[i].sign) != NULL)
-            return known[i].cause;
+    for (size_t i = 0; i < sizeof(signs) / sizeof(signs[0]); i++) {
+        if (strstr(text, signs[i]) != NULL)
+            return true;
     }
-    return NULL;
+    return false;
 }
 
 const char *login_error(const char *text)

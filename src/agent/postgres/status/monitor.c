@@ -77,7 +77,8 @@ static void ask(struct pg *pg);
     " (SELECT json_agg(json_build_object('name', application_name, 'user', usename,"               \
     "   'addr', host(client_addr), 'state', state, 'sync', sync_state, 'prio', sync_priority,"     \
     "   'sent', sent_lsn::text, 'write', write_lsn::text, 'flush', flush_lsn::text,"               \
-    "   'replay', replay_lsn::text)) FROM pg_stat_replication),"                                   \
+    "   'replay', replay_lsn::text)) FROM pg_stat_replication"                                     \
+    "  WHERE application_name <> '" TRIAL_APPLICATION "'),"                                        \
     " (SELECT json_agg(json_build_object('name', slot_name, 'type', slot_type, 'active', active,"  \
     "   'temporary', temporary, 'database', database, 'plugin', plugin,"                           \
     "   'restart', restart_lsn::text, 'confirmed', confirmed_flush_lsn::text,"                     \
@@ -93,6 +94,7 @@ static void ask(struct pg *pg);
     " current_setting('synchronized_standby_slots', true),"                                        \
     " current_setting('max_slot_wal_keep_size', true),"                                            \
     " (SELECT sum(xmin::text::bigint) FROM pg_authid WHERE rolsuper OR rolreplication),"           \
+    " current_setting('log_connections') NOT IN ('off', ''),"                                      \
     " current_setting('archive_command'),"                                                         \
     " current_setting('archive_library', true) <> '',"                                             \
     " CASE WHEN current_setting('summarize_wal', true) = 'on' THEN EXISTS"                         \
@@ -327,7 +329,8 @@ static void read_status(struct pg *pg)
     read_slots(pg);
     facts->slot_wal_limit = slot_wal_limit(text_or_null(pg, COL_SLOT_WAL_LIMIT));
     read_tls(pg);
-    pg->logins.local_sum = monitor_number(pg, COL_ROLES) + monitor_number(pg, COL_LOADED_US);
+    facts->login_settings = monitor_number(pg, COL_ROLES) + monitor_number(pg, COL_LOADED_US);
+    facts->logs_connections = monitor_bool(pg, COL_LOGS_CONNECTIONS);
     facts->wal_logical = monitor_bool(pg, COL_WAL_LEVEL);
     snprintf(facts->awaited_slots, sizeof(facts->awaited_slots), "%s", monitor_text(pg, COL_AWAITED));
     pg_notify(pg, PG_EVENT_STATUS_READ);

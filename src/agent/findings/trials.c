@@ -1,0 +1,141 @@
+/* The table of trials, and the one judgement of their outcomes. A member before 0.4.0 publishes none. */
+
+#include "pgquorum/trials.h"
+
+#include "rules.h"
+
+#include <stdio.h>
+
+const struct trial_row trial_rows[TRIALS] = {
+#define TRIAL(name, against, every_s, limit, ends_may_stop, finding, what, query) \
+    {#name, what, limit, query, AGAINST_##against, every_s, ends_may_stop},
+#include "pgquorum/trials.def"
+#undef TRIAL
+};
+
+enum verdict { VERDICT_NONE, /* it does not apply, or has no target */
+               VERDICT_PASSED,
+               VERDICT_POSTPONED,
+               VERDICT_MISSING,
+               VERDICT_FAILED };
+
+bool trial_reaches(const struct member_status *from, const struct agent_member *to)
+{
+    return to->status != NULL && !to->absent && to->host[0] != 0 && to->status->state == PG_RUNNING &&
+           strcmp(to->name, from->name) != 0 &&
+           (to->leader || !to->status->nofailover || strcmp(to->name, from->upstream) == 0);
+}
+
+json_t *trial_result(const struct member_status *s, enum trial trial)
+{
+    json_auto_t *all = json_from_text(s->trials);
+
+    return json_incref(json_object_get(json_object_get(all, trial_rows[trial].name), "result"));
+}
+
+/* The targets are counted here, so that a member which has not noticed a new one does not pass. */
+static enum verdict verdict_of(const struct forecast *f, const struct member_status *s, const struct trial_row *row,
+                               const json_t *outcome)
+{
+    uint64_t passed = member_count(outcome, "passed"), postponed = member_count(outcome, "postponed");
+    unsigned targets = !trial_between_members(row);
+
+    for (unsigned i = 0; i < f->members_nr && trial_between_members(row); i++)
+        targets += trial_reaches(s, &f->members[i].shown);
+    if (outcome == NULL || targets == 0)
+        return VERDICT_NONE;
+    if (json_object_get(outcome, "failed") != NULL)
+        return VERDICT_FAILED;
+    if (passed + postponed < targets)
+        return VERDICT_MISSING;
+    return postponed > 0 ? VERDICT_POSTPONED : VERDICT_PASSED;
+}
+
+static const char *describe(const struct trial_row *row, const char *target, char ret[REASON_LEN])
+{
+    const char *link = row->against == AGAINST_DATABASES ? " in database " : " at ";
+
+    snprintf(ret, REASON_LEN, "%s%s%s", row->what, target[0] != 0 ? link : "", target);
+    return ret;
+}
+
+/* An error about a member that is down now is no news. */
+static bool older_member_refused(const struct forecast *f, const struct member_status *s)
+{
+    for (unsigned i = 0; i < f->members_nr && s->trials == NULL && s->login_error[0] != 0; i++) {
+        if (strcmp(f->members[i].shown.name, s->login_member) == 0)
+            return trial_reaches(s, &f->members[i].shown);
+    }
+    return false;
+}
+
+bool trials_allow_stop(const struct forecast *f, const struct forecast_member *m, char *ret, size_t size)
+{
+    const struct member_status *s = m->shown.status;
+    json_auto_t *all = json_from_text(s->trials);
+    char what[REASON_LEN];
+
+    if (older_member_refused(f, s)) {
+        snprintf(ret, size, "%s: a login at %s fails: %s", s->name, s->login_member, s->login_error);
+        return false;
+    }
+    for (const struct trial_row *row = trial_rows; row < trial_rows + TRIALS; row++) {
+        const json_t *outcome = json_object_get(all, row->name);
+        enum verdict verdict = row->ends_may_stop ? verdict_of(f, s, row, outcome) : VERDICT_NONE;
+
+        if (verdict == VERDICT_FAILED)
+            snprintf(ret, size, "%s: %s fails: %s", s->name, describe(row, member_text(outcome, "failed"), what),
+                     member_text(outcome, "error"));
+        if (verdict == VERDICT_MISSING)
+            snprintf(ret, size, "%s: %s has not succeeded yet", s->name, row->what);
+        if (verdict >= VERDICT_MISSING)
+            return false;
+    }
+    return true;
+}
+
+static struct finding *add_failure(struct judgement *j, enum trial trial, const char *name, const json_t *outcome)
+{
+    const char *error = member_text(outcome, "error");
+    char text[REASON_LEN];
+
+    describe(&trial_rows[trial], member_text(outcome, "failed"), text);
+#define TRIAL(id, against, every_s, limit, ends_may_stop, finding, ...) \
+    if (trial == TRIAL_##id)                                            \
+        return FINDING_ADD(j, finding, name, name, text, error);
+#include "pgquorum/trials.def"
+#undef TRIAL
+    return &j->discard;
+}
+
+void judge_trials(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    const struct member_status *s = m->shown.status;
+    const char *name = m->shown.name;
+    uint32_t grace_ms = judge_leader_changing(in) || judge_in_transition(m) ? GRACE_OPERATION_MS : 0;
+    json_auto_t *all = s->state == PG_RUNNING ? json_from_text(s->trials) : NULL;
+    char text[REASON_LEN], passed[FINDING_TEXT_LEN] = "";
+
+    if (older_member_refused(in->forecast, s)) {
+        snprintf(text, sizeof(text), "a login at %s", s->login_member);
+        FINDING_ADD(j, login_refused, name, name, text, s->login_error);
+    }
+    for (enum trial trial = 0; trial < TRIALS; trial++) {
+        const struct trial_row *row = &trial_rows[trial];
+        const json_t *outcome = json_object_get(all, row->name);
+        enum verdict verdict = verdict_of(in->forecast, s, row, outcome);
+        size_t len = strlen(passed);
+
+        if (verdict == VERDICT_FAILED)
+            add_failure(j, trial, name, outcome)->grace_ms = grace_ms;
+        else if (json_object_get(outcome, "untried") != NULL)
+            FINDING_ADD(j, not_tried, name, name, describe(row, member_text(outcome, "untried"), text),
+                        member_text(outcome, "error"))
+                ->grace_ms = grace_ms;
+        else if (verdict == VERDICT_PASSED)
+            snprintf(passed + len, sizeof(passed) - len, trial_between_members(row) ? "%s%s at %u member(s)" : "%s%s",
+                     len > 0 ? ", " : "", row->what, (unsigned)member_count(outcome, "passed"));
+    }
+    if (passed[0] != 0)
+        judgement_pass(j, name, "%s has tried %s", name, passed);
+}

@@ -1,0 +1,110 @@
+/* The judgement of trials (agent/findings/trials.c). */
+
+#include "judge_scene.h"
+#include "pgquorum/json.h"
+#include "pgquorum/trials.h"
+
+#define SESSION "\"session\":{\"passed\":1}"
+
+static void publish(struct judge_scene *t, const char *text)
+{
+    for (unsigned i = 0; i < 3; i++) {
+        snprintf(t->f.members[i].shown.host, ADDR_LEN, "db%u", i);
+        memcpy(t->s[i].name, t->f.members[i].shown.name, NAME_LEN);
+    }
+    free(t->s[1].trials);
+    t->s[1].trials = text != NULL ? strdup(text) : NULL;
+}
+
+/* `refusal`: words of the reason, or NULL if the member allows a stop. */
+static void expect_stop(struct judge_scene *t, const char *refusal)
+{
+    char reason[512] = "";
+
+    assert_int_equal(trials_allow_stop(&t->f, &t->f.members[1], reason, sizeof(reason)), refusal == NULL);
+    assert_non_null(strstr(reason, refusal != NULL ? refusal : ""));
+}
+
+static const char *passed(struct judge_scene *t)
+{
+    const json_t *list = judged(t)->passed;
+
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        if (strcmp(member_text(json_array_get(list, i), "member"), "n1") == 0)
+            return member_text(json_array_get(list, i), "what");
+    }
+    return "";
+}
+
+static void test_ok_says_what_was_tried(void **state)
+{
+    struct judge_scene *t = *state;
+
+    publish(t, "{" SESSION ",\"replication\":{\"passed\":2}}"); /* the rewind is off */
+    assert_string_equal(passed(t), "n1 has tried a new session, the replication login at 2 member(s)");
+    assert_int_equal(t->j.nr, 0);
+    expect_stop(t, NULL);
+}
+
+static void test_failure(void **state)
+{
+    struct judge_scene *t = *state;
+
+    publish(t, "{" SESSION ",\"rewind\":{\"passed\":1,\"failed\":\"n2\",\"error\":\"the cause\"}}");
+    expect(t, "login_refused", "n1", FINDING_WRONG, "n1: the rewind login at n2 fails: the cause");
+    assert_string_equal(passed(t), "n1 has tried a new session");
+    expect_none(t, "not_eligible");
+    expect_stop(t, "at n2 fails: the cause");
+    strcpy(t->s[1].task, "running pg_rewind");
+    expect(t, "login_refused", "n1", FINDING_RISK, "the cause");
+
+    publish(t, "{" SESSION ",\"pgbouncer\":{\"passed\":0,\"failed\":\"\",\"error\":\"the cause\"}}");
+    t->s[1].task[0] = 0;
+    expect(t, "pgbouncer_session_refused", "n1", FINDING_WRONG, "through PgBouncer fails: the cause");
+    expect_stop(t, NULL);
+}
+
+static void test_missing_result(void **state)
+{
+    struct judge_scene *t = *state;
+
+    publish(t, "{" SESSION ",\"replication\":{\"passed\":1}}"); /* it has not noticed n2 yet */
+    assert_string_equal(passed(t), "n1 has tried a new session");
+    assert_int_equal(t->j.nr, 0);
+    expect_stop(t, "the replication login has not succeeded yet");
+    t->s[2].nofailover = true;
+    expect_stop(t, NULL);
+    t->s[2].nofailover = false;
+
+    publish(t, "{\"replication\":{\"passed\":1,\"postponed\":1,\"untried\":\"n0\",\"error\":\"full\"}}");
+    expect(t, "not_tried", "n1", FINDING_RISK, "the replication login at n0 was not tried recently: full");
+    assert_string_equal(passed(t), "");
+    expect_stop(t, NULL);
+}
+
+static void test_member_of_an_older_release(void **state)
+{
+    struct judge_scene *t = *state;
+
+    publish(t, NULL);
+    assert_int_equal(judged(t)->nr, 0);
+    expect_stop(t, NULL);
+    strcpy(t->s[1].login_member, "n2");
+    strcpy(t->s[1].login_error, "the cause");
+    expect(t, "login_refused", "n1", FINDING_WRONG, "a login at n2 fails: the cause");
+    expect_stop(t, "the cause");
+    t->s[2].state = PG_STOPPED;
+    expect_none(t, "login_refused");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        JUDGE_TEST(test_ok_says_what_was_tried),
+        JUDGE_TEST(test_failure),
+        JUDGE_TEST(test_missing_result),
+        JUDGE_TEST(test_member_of_an_older_release),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

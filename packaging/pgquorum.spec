@@ -12,6 +12,7 @@ Packager: @packager@
 Requires(post): /usr/sbin/useradd, /usr/sbin/groupadd, coreutils, grep, sed
 Recommends: postgresql-server
 Recommends: pgbackrest
+Recommends: /usr/bin/curl, ca-certificates
 
 %description
 %include %{_sourcedir}/description

@@ -3,9 +3,11 @@ add_library(program OBJECT
   node/certificates.c
   node/change_log.c
   node/credentials.c
+  node/delivery.c
   node/host.c
   node/managed_job.c
   node/node.c
+  node/notifier.c
   node/role_check.c
   node/rotation_keeper.c
   node/run.c

@@ -72,9 +72,10 @@ void agent_reload(struct agent *a, const struct config *config);
 
 /* Puts the poolers' report, or NULL, into this node's status. It is copied. */
 void agent_publish_pgbouncer(struct agent *a, const char *report);
-/* The same for two fields that are JSON objects. */
+/* The same for three fields that are JSON objects. */
 void agent_publish_secrets(struct agent *a, const json_t *secrets);
 void agent_publish_rotation(struct agent *a, const json_t *rotation);
+void agent_publish_notify(struct agent *a, const json_t *report);
 /* The same for the outcomes of its trials (trials.h). */
 void agent_publish_trials(struct agent *a, const json_t *outcomes, enum session_state session);
 /* The same for what was measured of the host. */

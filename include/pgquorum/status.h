@@ -228,6 +228,7 @@ struct member_status {
     char *trials; /* JSON object text (trials.h) or NULL; owned */
     enum session_state session;
     uint64_t login_settings; /* as in struct pg_facts */
+    char *notify;            /* JSON object text or NULL; owned (notify.h) */
     bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
 };
 

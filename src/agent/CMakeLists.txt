@@ -1,5 +1,6 @@
 target_sources(core PRIVATE
   primary_change.c
+  findings/alarms.c
   findings/backups.c
   findings/contact.c
   findings/fencing.c
@@ -7,6 +8,7 @@ target_sources(core PRIVATE
   findings/hangs.c
   findings/judge.c
   findings/leader.c
+  findings/notify.c
   findings/postgres.c
   findings/precautions.c
   findings/procedures.c

@@ -349,6 +349,11 @@ void agent_publish_trials(struct agent *a, const json_t *outcomes, enum session_
     publish_object(a, &s->trials, outcomes);
 }
 
+void agent_publish_notify(struct agent *a, const json_t *report)
+{
+    publish_object(a, &a->status.notify, report);
+}
+
 void agent_publish_findings(struct agent *a, char *text)
 {
     bool changed = text != NULL || a->status.findings != NULL;

@@ -64,6 +64,7 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
     char *text;
 
     (void)json_object_del(backup, "pause");
+    (void)json_object_del(backup, "notify"); /* no backup has its secrets */
     (void)json_object_del(backup, "standby_cluster"); /* the restore has ended its recovery */
     document = json_deep_copy(backup);
     if (overrides && document != NULL)

@@ -217,6 +217,7 @@ static const struct field fields[] = {
     URGENT(trials, FIELD_OBJECT),
     URGENT(session, FIELD_U32),
     FIELD(login_settings, FIELD_U64),
+    FIELD(notify, FIELD_OBJECT),
     {.kind = FIELD_END},
 };
 

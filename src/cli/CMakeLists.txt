@@ -39,6 +39,7 @@ add_library(cli STATIC
   container/scale.c
   container/variables.c
   control/members_verbs.c
+  control/notify_verb.c
   control/pause_verb.c
   control/procedure_verb.c
   control/restart_sequence.c

@@ -242,6 +242,7 @@ int pgbouncer_verb(struct cli *cli);
 int restart_verb(struct cli *cli);
 int procedure_verb(struct cli *cli);
 int backup_verb(struct cli *cli);
+int notify_verb(struct cli *cli);
 int restore_verb(struct cli *cli);
 int upgrade_verb(struct cli *cli);
 int rotate_verb(struct cli *cli);

@@ -152,6 +152,13 @@ static const struct cli_option backup_options[] = {
     FORCE_OPTION,
     OPTIONS_END,
 };
+static const struct cli_option notify_options[] = {
+    {0, "server", "URL", "mail: smtp://HOST[:PORT] or smtps://HOST[:PORT]"},
+    {0, "user", "NAME", "mail: log in with TLS; the password is read from the prompt or the standard input"},
+    {0, "from", "ADDRESS", "mail: the sender; default the first recipient"},
+    {0, "ca-file", "FILE", "Trust the authority in this file, on every member, for the server's certificate"},
+    OPTIONS_END,
+};
 static const struct cli_option restore_options[] = {
     {0, "to", "TARGET", "A time, an LSN, or latest: the last commit to keep"},
     {0, "to-point", "NAME", "A restore point, from pg_create_restore_point()"},
@@ -314,6 +321,9 @@ static const struct cli_verb verbs[] = {
      "explain", explain_verb, report_options},
     {"doctor", "Report problems and risks, with advice", "[OPTIONS] [CLUSTER_NAME]", "doctor", doctor_verb,
      report_options},
+    {"notify", "Show or set up who is told of alarms and failovers; a URL is read from the prompt",
+     "[OPTIONS] [url|heartbeat|mail ADDRESS...|command COMMAND|test|off CHANNEL]",
+     "notify mail dba@example.com --server smtps://mail.example.com --user dba", notify_verb, notify_options},
     {"health", "Ask this host's agent one question, for scripts and probes: exit 0 for yes, 1 for no",
      "[OPTIONS] [ready|settled|alive|primary|may-stop]", "health may-stop", health_verb, health_options},
     {"switchover", "Hand over to a replica", "[OPTIONS] [CLUSTER_NAME]",

@@ -5,6 +5,7 @@ add_library(http STATIC
   api/api_findings.c
   api/api_member_action.c
   api/api_members.c
+  api/api_notify.c
   api/api_read.c
   api/api_procedures.c
   api/api_replace.c

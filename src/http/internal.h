@@ -7,6 +7,7 @@
 #include "pgquorum/http.h"
 #include "pgquorum/json.h"
 #include "pgquorum/judge.h"
+#include "pgquorum/notify.h"
 
 #include <llhttp.h>
 #include <netinet/in.h>
@@ -440,6 +441,8 @@ void api_cancel_procedure(struct http_request *r);
 void api_replace(struct http_request *r);
 void api_delete_replace(struct http_request *r);
 void api_add_secret(struct http_request *r);
+void api_notify(struct http_request *r);
+void api_test_notify(struct http_request *r);
 void api_tokens(struct http_request *request);
 void api_create_token(struct http_request *request);
 void api_delete_token(struct http_request *request);
@@ -481,6 +484,7 @@ struct http {
     const struct local_status *local;
     void (*reload)(void *ctx);
     bool (*add_secret)(void *ctx, const char *content, char *ret_id);
+    void (*judged)(void *ctx, const struct judge_input *in, const struct judgement *j, const uint64_t *tests);
     int (*relay)(void *ctx, uint64_t to, const void *bytes, size_t len);
     void *ctx;
 
@@ -514,6 +518,7 @@ struct http {
     struct activity activity;
     struct judge_memory judge_memory;
     uint64_t watch_due_ms;
+    uint64_t notify_tests[CHANNELS]; /* the ID of a POST /notify, until the next judgement; 0 none */
     struct document documents[2]; /* whole, and concealed */
     char bytes[HTTP_READ_SIZE]; /* every read ends before the next begins */
     char plain[HTTP_READ_SIZE]; /* decrypted, likewise */

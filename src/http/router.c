@@ -42,6 +42,8 @@ static const struct route routes[] = {
     {HTTP_METHOD_POST, "tokens", api_create_token, false},
     {HTTP_METHOD_DELETE, "tokens", api_delete_token, false},
     {HTTP_METHOD_POST, "secrets", api_add_secret, false},
+    {HTTP_METHOD_GET, "notify", api_notify, false},
+    {HTTP_METHOD_POST, "notify", api_test_notify, false},
     {HTTP_METHOD_POST, "switchover", api_switchover, false},
     {HTTP_METHOD_POST, "failover", api_failover, false},
     {HTTP_METHOD_DELETE, "switchover", api_delete_switchover, false},

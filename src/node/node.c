@@ -4,6 +4,7 @@
 #include "change_log.h"
 #include "credentials.h"
 #include "host.h"
+#include "notifier.h"
 #include "os/init.h"
 #include "os/systemd.h"
 #include "pgquorum/agent.h"
@@ -85,6 +86,7 @@ struct node {
     struct secret_store secrets;
     struct rotation_keeper rotation;
     struct trials trials;
+    struct notifier notifier;
 
     uint64_t watchdog_ms, watchdog_due_ms; /* systemd's: how often, and when next; 0: not at all */
     uint64_t extend_due_ms;                /* when its timeout for the stop may be extended next */
@@ -275,6 +277,7 @@ static void node_close(struct node *n, int code)
         dcs_run(n->dcs);
     poolers_close(n->poolers);
     jobs_close(n->jobs);
+    notifier_close(&n->notifier);
     if (n->http != NULL)
         http_close(n->http, node_http_closed, n);
     else
@@ -339,6 +342,13 @@ static bool node_add_secret(void *ctx, const char *content, char *ret_id)
     struct node *n = ctx;
 
     return secret_store_add(&n->secrets, content, ret_id);
+}
+
+static void node_judged(void *ctx, const struct judge_input *in, const struct judgement *j, const uint64_t *tests)
+{
+    struct node *n = ctx;
+
+    notifier_run(&n->notifier, in, j, tests);
 }
 
 static void node_dcs_relayed(void *ctx, uint64_t from, const void *bytes, size_t len)
@@ -756,6 +766,7 @@ static int node_open(struct node *n, char *errmsg)
                                    .log = n->log,
                                    .reload = node_reload,
                                    .add_secret = node_add_secret,
+                                   .judged = node_judged,
                                    .ctx = n};
     int rv;
 
@@ -821,6 +832,7 @@ static int node_open(struct node *n, char *errmsg)
     }
     n->secrets = (struct secret_store){.port = &n->work, .agent = n->agent, .log = n->log};
     secret_store_open(&n->secrets, c->raft.data_dir);
+    n->notifier = (struct notifier){.loop = &n->loop, .clock = &n->clock, .secrets = &n->secrets};
     n->rotation = (struct rotation_keeper){.store = &n->secrets,
                                            .reload = node_reload,
                                            .ctx = n,

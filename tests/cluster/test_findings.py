@@ -10,8 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from lab import processes
+from lab.features.backups import backed_up_cluster
 from lab.features.certificates import Authority
 from lab.features.findings import gone_everywhere, in_api, in_doctor, seen_everywhere
+from lab.features.notifications import Receiver
 from lab.features.pgbouncers import Pgbench
 from lab.host import Host, init_cluster, token
 from lab.processes import environment, popen_user, run, wait_for
@@ -255,11 +257,13 @@ def test_a_switchover_shows_nothing_wrong_before_its_request_arrives(make_cluste
 
 
 def test_healthy_cluster_under_load_shows_nothing_wrong(make_cluster):
-    """PGQUORUM_HEALTHY_SECONDS sets the duration."""
-    cluster = init_cluster(make_cluster)
+    """PGQUORUM_HEALTHY_SECONDS sets the duration. No alarm is sent either."""
+    cluster = backed_up_cluster(make_cluster)
     end = time.monotonic() + int(os.environ.get("PGQUORUM_HEALTHY_SECONDS", "600"))
-    operations = [("switchover", "--force"), ("switchover", "--force"), ("restart", "--rolling", "--force")]
-    with watching(cluster), pgbench(cluster) as transactions:
+    operations = [("switchover", "--force"), ("switchover", "--force"), ("restart", "--rolling", "--force"),
+                  ("backup", "now")]
+    with Receiver() as receiver, watching(cluster), pgbench(cluster) as transactions:
+        receiver.subscribe(cluster).subscribe(cluster, "heartbeat")
         rounds = 0
         while time.monotonic() < end or rounds < len(operations):
             goal = transactions() + 2000
@@ -268,3 +272,5 @@ def test_healthy_cluster_under_load_shows_nothing_wrong(make_cluster):
             cluster.cli(*operations[rounds % len(operations)])
             cluster.settle()
             rounds += 1
+        wait_for(lambda: receiver.heartbeats > 1, "a heartbeat after the test", 120)
+    assert receiver.events() == []

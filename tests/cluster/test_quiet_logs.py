@@ -11,6 +11,9 @@ AGENT_LINE = re.compile(r"[\d-]+ [\d:,]+ (INFO|WARNING|ERROR|CRITICAL): (.*)")
 PEER_NOT_STARTED = "cannot connect: connection refused"
 # Patroni's message. When the leader stops on a slow machine, a second candidate can ask for the lock too.
 ELECTION_LOST = "following new leader after trying and failing to obtain lock"
+# A true finding, once a test has added a fourth member.
+EVEN_VOTERS = "4 voters tolerate no more failures than 3"
+HARMLESS = re.compile("|".join((PEER_NOT_STARTED, ELECTION_LOST, EVEN_VOTERS)))
 
 
 def alarms(cluster):
@@ -20,7 +23,7 @@ def alarms(cluster):
         for node in cluster.nodes
         for line in node.whole_log().splitlines()
         if (match := AGENT_LINE.match(line))
-        and (match[1] != "INFO" or ALARMING.search(match[2].replace(PEER_NOT_STARTED, "").replace(ELECTION_LOST, "")))
+        and (match[1] != "INFO" or ALARMING.search(HARMLESS.sub("", match[2])))
     ]
 
 

@@ -13,6 +13,7 @@ from lab import isolation
 from lab.backends.vip import IPV4, IPV6, CabledHost, Machine, VipCluster, command
 from lab.checkers import OK
 from lab.features.drivers import PooledHost
+from lab.features.notifications import Receiver
 from lab.features.pgbouncers import records
 from lab.features.scripts import capabilities
 from lab.features.vip import cached_mac, closed_by_server, lifetime, never_twice
@@ -27,7 +28,9 @@ TTL = 5  # of the cluster with the virtual IP, whose lifetime is the lease
 
 def test_pgbouncer(make_cluster):
     cluster = with_long_lease(init_cluster(make_cluster, host_type=PooledHost))
-    under_load(cluster, every_host_gets_a_pooler, maintenance_fails_no_transaction, the_poolers_follow_a_failover)
+    with Receiver() as cluster.receiver:
+        cluster.receiver.subscribe(cluster)
+        under_load(cluster, every_host_gets_a_pooler, maintenance_fails_no_transaction, the_poolers_follow_a_failover)
 
     for node in (*cluster.standbys(), cluster.primary()):  # without a successor, clients have nothing to wait for
         log = Path(node.directory, "pgbouncer.log")
@@ -66,7 +69,8 @@ def every_host_gets_a_pooler(cluster, leader, writers):
 
 
 def maintenance_fails_no_transaction(cluster, leader, writers):
-    """A switchover, a rolling restart, a restart of the primary, and a stop of its agent."""
+    """A switchover, a rolling restart, a restart of the primary, and a stop of its agent. Only the last, a
+    failover, is worth a message."""
     def complaints():
         return {line for node in cluster.nodes for line in node.complaints() if "PgBouncer" in line}
 
@@ -80,8 +84,9 @@ def maintenance_fails_no_transaction(cluster, leader, writers):
         wait_routed(cluster, leader)
         cluster.cli("restart", leader.name, "--force")
         wait_routed(cluster, cluster.settle())
+        assert cluster.receiver.events() == []
         assert leader.stop() == 0
-        taken_over(leader, clients, "stop")
+        cluster.receiver.wait("failover", "recent_failover", taken_over(leader, clients, "stop").name)
         leader.start()
         wait_routed(cluster, cluster.settle())
     assert [str(op) for op in clients.history if op.outcome != OK] == []
@@ -94,8 +99,11 @@ def maintenance_fails_no_transaction(cluster, leader, writers):
 
 def the_poolers_follow_a_failover(cluster, leader, writers):
     quiesce(cluster, writers)
+    cluster.receiver.messages.clear()
     leader.kill_postmaster()
-    wait_routed(cluster, taken_over(leader, writers, "crash"))
+    new = taken_over(leader, writers, "crash")
+    wait_routed(cluster, new)
+    cluster.receiver.wait("failover", "recent_failover", new.name)
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="the virtual IP needs root and namespaces")

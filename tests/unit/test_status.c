@@ -71,6 +71,7 @@ static void fill(struct member_status *s)
     s->damaged_us = 23;
     s->many_slots = true;
     s->login_settings = 77;
+    s->notify = strdup("{\"url\":{}}");
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
     s->job = strdup("{\"kind\":\"backup\"}");

@@ -42,13 +42,18 @@ static uint32_t leader_grace_ms(const struct judge_input *in)
     return 0;
 }
 
+bool judge_is_failover(const char *cause)
+{
+    return strcmp(cause, "switchover") != 0 && strcmp(cause, "restore") != 0;
+}
+
 static void judge_last_change(struct judgement *j, const struct judge_input *in)
 {
     const json_t *change = json_array_get(in->local->changes, json_array_size(in->local->changes) - 1);
     const char *cause = member_text(change, "cause"), *time = member_text(change, "time");
     struct timestamp utc;
 
-    if (strcmp(cause, "switchover") != 0 && strcmp(cause, "restore") != 0 && timestamp_parse(time, NULL, &utc) &&
+    if (judge_is_failover(cause) && timestamp_parse(time, NULL, &utc) &&
         (int64_t)(in->forecast->view.wall_us / 1000000) < timegm(&utc.tm) + RECENT_S)
         FINDING_ADD(j, recent_failover, NULL, member_text(change, "to"), member_text(change, "from"), cause);
 }

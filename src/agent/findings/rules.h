@@ -38,6 +38,8 @@ bool judge_has_postgres(const struct forecast_member *m);
 bool judge_in_transition(const struct forecast_member *m);
 /* A switchover, or a restart of the primary, is under way. */
 bool judge_leader_changing(const struct judge_input *in);
+/* Whether a change of primary with this cause (change_cause_name) was not planned. */
+bool judge_is_failover(const char *cause);
 /* Formats Unix time, and returns `ret`. */
 const char *judge_date(int64_t seconds, char ret[32]);
 

@@ -230,6 +230,8 @@ static int describe(struct recovery *r)
         memory_fit(r->s, section_at(config, "postgresql.parameters"));
         json_object_del(config, "pause");
         json_object_del(config, "standby_cluster");
+        if (json_object_del(config, "notify") == 0)
+            setup_warn(r->s, "no backup has the secrets of notifications: set them up again with `pgquorum notify`");
         detach_from_archive(r, config);
         if (!cli_flag(r->s->cli, "original-gone"))
             drop_hooks(r->s, section_at(config, "postgresql"));

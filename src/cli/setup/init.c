@@ -220,6 +220,7 @@ static int finish(struct setup *s, json_t *secret)
     else
         setup_say(s, "The cluster %s accepts writes.", s->cli->config->scope);
     show_connection(s);
+    setup_say(s, "To be told of a failure or a failover: sudo pgquorum notify url, or see `pgquorum notify --help`");
     if (members >= TOLERANT_MEMBERS)
         return 0;
     setup_say(s, "\nNo failure is tolerated until the cluster has three members.");

@@ -7,7 +7,7 @@
 
 enum { WATCH_EVERY_MS = 1000 };
 
-bool findings_now(struct http *h, struct judgement *ret, char ret_summary[EXPLAIN_LEN])
+static bool judge_now(struct http *h, bool regular, struct judgement *ret, char ret_summary[EXPLAIN_LEN])
 {
     struct forecast *f = forecast_new(h->agent);
     struct local_status local = local_status_now(h);
@@ -33,12 +33,21 @@ bool findings_now(struct http *h, struct judgement *ret, char ret_summary[EXPLAI
     in.remedies = remedies_text(f, remedies);
     explain_leader(f, ret_summary);
     judge(&in, &h->judge_memory, ret);
+    if (regular && !ret->failed && h->judged != NULL) {
+        h->judged(h->ctx, &in, ret, h->notify_tests);
+        memset(h->notify_tests, 0, sizeof(h->notify_tests));
+    }
     free(f);
     if (judgement_level(ret) > FINDING_NOTE)
         snprintf(ret_summary, EXPLAIN_LEN, "%s", ret->list[0].what);
     else
         strncat(ret_summary, ", and nothing is wrong", EXPLAIN_LEN - 1 - strlen(ret_summary));
     return !ret->failed;
+}
+
+bool findings_now(struct http *h, struct judgement *ret, char ret_summary[EXPLAIN_LEN])
+{
+    return judge_now(h, false, ret, ret_summary);
 }
 
 json_t *findings_document(struct http *h)
@@ -74,7 +83,7 @@ void http_watch(struct http *h)
     if (http_now(h) < h->watch_due_ms)
         return;
     h->watch_due_ms = http_now(h) + WATCH_EVERY_MS;
-    if (findings_now(h, &j, summary)) {
+    if (judge_now(h, true, &j, summary)) {
         agent_publish_findings(h->agent, judge_own_text(&j));
         activity_note(h, &j);
     }

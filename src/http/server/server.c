@@ -178,6 +178,7 @@ int http_new(const struct http_config *cfg, struct http **ret, char *errmsg)
     h->pg = cfg->pg;
     h->reload = cfg->reload;
     h->add_secret = cfg->add_secret;
+    h->judged = cfg->judged;
     h->relay = cfg->relay;
     h->ctx = cfg->ctx;
     h->timer_ms = UINT64_MAX;

@@ -1,0 +1,146 @@
+#include "pgquorum/alarms.h"
+
+#include "pgquorum/procedure.h"
+#include "rules.h"
+
+#include <stdlib.h>
+
+/* How long a finding lasts before it raises an alarm. docs/reference/notifications.md has the same rules. */
+enum {
+    WRONG_MS = 15000,
+    PLANNED_MS = 300000,
+    RISK_MS = 600000,
+    UNFINISHED_MS = 86400000,
+    STEP_MAX_MS = 5000, /* a stalled node has not seen what lasted meanwhile */
+};
+
+/* Risks that the owner has chosen, or that another finding implies. They raise no alarm. */
+static const char *const accepted[] = {
+    "asynchronous", "local_commits", "own_synchronous_names", "slow_failover", "default_missing", "slot_wal_unlimited",
+    "too_few_voters", "even_voters", "no_standby", "watchdog_nowayout", "no_spare_voter", "catching_up", NULL};
+/* Risks that are a part of planned work, until somebody forgets to finish it. */
+static const char *const unfinished[] = {
+    "paused", "pending_restart", "agent_restart_needed", "versions_differ", "restore_unfinished", "upgrade_unfinished",
+    "rollback_unfinished", "secrets_not_rotated", "pgbouncer_paused_by_operator", "pgbouncer_database_held", NULL};
+/* What a pause or a procedure may cause for a while. */
+static const char *const interruptions[] = {
+    "no_primary", "no_successor", "postgres_down", "archive_only", "streaming_fails", "query_failing", NULL};
+
+static bool listed(const char *const *codes, const char *code)
+{
+    while (*codes != NULL && strcmp(*codes, code) != 0)
+        codes++;
+    return *codes != NULL;
+}
+
+/* Its agent was stopped on purpose, as for a reboot. `name` "": any member. */
+static bool stopped(const struct judge_input *in, const char *name)
+{
+    EACH_MEMBER(in, m)
+    {
+        if (m->shown.status != NULL && (m->shown.status->obstacles & OBSTACLE_BIT(OBSTACLE_STOPPING)) != 0 &&
+            (name[0] == 0 || strcmp(name, m->shown.name) == 0))
+            return true;
+    }
+    return false;
+}
+
+static bool planned(const struct judge_input *in, const struct finding *f)
+{
+    const struct state_procedure *p = state_running_procedure(&in->state->procedures);
+    bool interrupts = p != NULL && !listed((const char *[]){PROCEDURE_BACKUP, PROCEDURE_BACKUP_VERIFY, NULL}, p->kind);
+
+    if (listed((const char *[]){"member_unreachable", "postgres_down", "no_successor", NULL}, f->code) &&
+        stopped(in, f->member))
+        return true;
+    return (interrupts || in->forecast->view.dynconf->pause) && listed(interruptions, f->code);
+}
+
+static enum finding_level level_due(const struct alarm *a)
+{
+    if (a->unexplained_ms >= WRONG_MS || a->wrong_ms >= PLANNED_MS)
+        return FINDING_WRONG;
+    if (listed(accepted, a->code))
+        return FINDING_NOTE;
+    return a->risk_ms >= (listed(unfinished, a->code) ? UNFINISHED_MS : RISK_MS) ? FINDING_RISK : FINDING_NOTE;
+}
+
+static void note_seen(struct alarm *a, const struct judge_input *in, const struct finding *f, uint64_t step_ms)
+{
+    a->absent_ms = 0;
+    a->seen_ms += step_ms;
+    a->risk_ms += f->level >= FINDING_RISK ? step_ms : 0;
+    a->wrong_ms += f->level == FINDING_WRONG ? step_ms : 0;
+    a->unexplained_ms += f->level == FINDING_WRONG && !planned(in, f) ? step_ms : 0;
+    if (!a->begun && (f->level == FINDING_WRONG || a->seen_ms > GRACE_MOMENT_MS)) {
+        a->begun = true;
+        a->change = ALARM_BEGAN;
+    } else if (level_due(a) > a->level) {
+        a->level = level_due(a);
+        a->change = ALARM_RAISED;
+    }
+}
+
+static void note_absent(struct alarm *a, uint64_t step_ms)
+{
+    a->absent_ms += step_ms;
+    if (a->begun && a->absent_ms >= GRACE_MOMENT_MS) {
+        a->begun = false;
+        a->change = ALARM_ENDED;
+    }
+}
+
+bool alarms_member_unknown(const struct judgement *j, const char *member)
+{
+    return member[0] != 0 && (judgement_find(j, "member_unreachable", member) != NULL ||
+                              judgement_find(j, "member_refused", member) != NULL);
+}
+
+const struct alarm *alarms_find(const struct alarms *all, const char *code, const char *member)
+{
+    for (unsigned i = 0; i < all->nr; i++) {
+        if (strcmp(all->list[i].code, code) == 0 && strcmp(all->list[i].member, member) == 0)
+            return &all->list[i];
+    }
+    return NULL;
+}
+
+static void add_new(struct alarms *all, const struct finding *f)
+{
+    struct alarm *list;
+
+    if (alarms_find(all, f->code, f->member) != NULL ||
+        (list = realloc(all->list, (all->nr + 1) * sizeof(*list))) == NULL)
+        return;
+    all->list = list;
+    list[all->nr] = (struct alarm){0};
+    memcpy(list[all->nr].code, f->code, NAME_LEN);
+    memcpy(list[all->nr++].member, f->member, NAME_LEN);
+}
+
+/* A finding does not end because this node, or the member that it is about, has lost contact. */
+void alarms_advance(struct alarms *all, const struct judge_input *in, const struct judgement *j)
+{
+    uint64_t now_ms = in->forecast->view.now_ms, step_ms = all->now_ms != 0 ? now_ms - all->now_ms : 0;
+    unsigned kept = 0;
+
+    step_ms = step_ms < STEP_MAX_MS ? step_ms : STEP_MAX_MS;
+    all->now_ms = now_ms;
+    all->informed = judge_informed(in);
+    all->informed_ms = all->informed ? all->informed_ms + step_ms : 0;
+    for (unsigned i = 0; i < j->nr; i++)
+        add_new(all, &j->list[i]);
+    for (unsigned i = 0; i < all->nr; i++) {
+        struct alarm *a = &all->list[i];
+        const struct finding *f = judgement_find(j, a->code, a->member);
+
+        a->change = ALARM_SAME;
+        if (f != NULL)
+            note_seen(a, in, f, step_ms);
+        else if (all->informed && !alarms_member_unknown(j, a->member))
+            note_absent(a, step_ms);
+        if (a->absent_ms < ALARM_FORGOTTEN_MS)
+            all->list[kept++] = *a;
+    }
+    all->nr = kept;
+}

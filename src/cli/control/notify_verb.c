@@ -1,0 +1,246 @@
+/* `notify`: hands each channel's secret to this host's agent, and names it in the dynamic configuration. */
+
+#include "cli/client/request.h"
+#include "pgquorum/notify.h"
+#include "pgquorum/pgparse.h"
+#include "pgquorum/text.h"
+
+#include <stdlib.h>
+
+enum { POLL_MS = 200,
+       POLLS = 200 }; /* longer than a delivery may take */
+
+/* Prints the error if it returns NULL. */
+static json_t *ask(const struct cli *cli, const char *method, const char *path, const json_t *body)
+{
+    char errmsg[ERRMSG_LEN], *text = json_dumps(body, 0);
+    json_t *answer = request_local(cli, method, path, text, errmsg);
+
+    if (answer == NULL)
+        (void)cli_error(cli, "%s", errmsg);
+    free(text);
+    return answer;
+}
+
+/* ---- showing and testing ---- */
+
+static void show_failure(const struct cli *cli, json_t *reports, const char *channel)
+{
+    const json_t *last = NULL;
+    const char *name, *member = "";
+    json_auto_t *time = NULL;
+    json_t *report;
+
+    json_object_foreach(reports, name, report)
+    {
+        if (member_count(json_object_get(report, channel), "error_us") > member_count(last, "error_us")) {
+            last = json_object_get(report, channel);
+            member = name;
+        }
+    }
+    if (last != NULL && (time = json_time(member_count(last, "error_us") / 1000000 * 1000000, ' ')) != NULL)
+        cli_say(cli, "%-10s %s on %s at %s: %s", "",
+                json_is_true(json_object_get(last, "failing")) ? "FAILING" : "last failure", member,
+                json_string_value(time), member_text(last, "error"));
+}
+
+static int show(const struct cli *cli, const json_t *section)
+{
+    json_auto_t *reports = ask(cli, "GET", "/notify", NULL);
+
+    for (enum channel_kind kind = 0; kind < CHANNELS && reports != NULL; kind++) {
+        const char *id = member_text(section, channel_names[kind]);
+        json_auto_t *file = id[0] != 0 ? secret_load(cli->config->raft.data_dir, id) : NULL;
+        json_auto_t *secret = json_from_text(member_text(file, "text"));
+
+        cli_say(cli, "%-10s %s", channel_names[kind],
+                id[0] == 0 ? "off" : secret != NULL ? member_text(secret, "shown")
+                                                    : "on, but this member does not have its secret");
+        show_failure(cli, reports, channel_names[kind]);
+    }
+    return reports == NULL;
+}
+
+/* The agent sends it, with its own user and restrictions. */
+static int test(const struct cli *cli, const char *channel)
+{
+    json_auto_t *started = NULL;
+    char path[NAME_LEN];
+
+    snprintf(path, sizeof(path), "/notify?channel=%s", channel);
+    if ((started = ask(cli, "POST", path, NULL)) == NULL)
+        return 1;
+    for (unsigned i = 0; i < POLLS; i++, cli_sleep_ms(POLL_MS)) {
+        json_auto_t *reports = ask(cli, "GET", "/notify", NULL);
+        const json_t *report = json_object_get(json_object_get(reports, cli->config->name), channel);
+
+        if (reports == NULL)
+            return 1;
+        if (member_count(report, "tested") < member_count(started, "test"))
+            continue;
+        if (json_is_true(json_object_get(report, "test_failed")))
+            return cli_error(cli, "%s: it is set up, but the test failed: %s", channel, member_text(report, "error"));
+        cli_say(cli, "%s: the test was delivered by %s", channel, cli->config->name);
+        return 0;
+    }
+    return cli_error(cli, "%s: the test has not ended; see `pgquorum notify` later", channel);
+}
+
+static int test_all(const struct cli *cli, const json_t *section)
+{
+    int rv = 0;
+
+    if (json_object_size(section) == 0)
+        return cli_error(cli, "no notification is set up; see `pgquorum notify --help`");
+    for (enum channel_kind kind = 0; kind < CHANNELS; kind++) {
+        if (json_given(section, channel_names[kind]) != NULL)
+            rv |= test(cli, channel_names[kind]);
+    }
+    return rv;
+}
+
+/* ---- setting up ---- */
+
+/* Printable ASCII without a space, and without any of `forbidden`. */
+static bool is_word(const char *text, const char *forbidden)
+{
+    const char *at = text;
+
+    while (*at > ' ' && *at <= '~' && strchr(forbidden, *at) == NULL)
+        at++;
+    return *at == 0 && at > text;
+}
+
+/* `scheme`: http or smtp, also with an s. What is shown has neither the login nor the path. */
+static bool take_url(json_t *secret, const char *url, const char *scheme)
+{
+    const char *rest = url != NULL && starts_with(url, scheme) ? url + strlen(scheme) : "", *host, *at;
+    size_t len;
+
+    rest += *rest == 's';
+    if (!starts_with(rest, "://") || !is_word(url, ""))
+        return false;
+    host = rest + 3;
+    at = memrchr(host, '@', strcspn(host, "/?#"));
+    host = at != NULL ? at + 1 : host;
+    len = strcspn(host, "/?#");
+    json_add_text(secret, "url", url);
+    json_add(secret, "shown",
+             json_sprintf("%.*s://%.*s%s", (int)(rest - url), url, (int)len, host, host[len] ? "/..." : ""));
+    return len > 0;
+}
+
+static bool is_address(const char *text)
+{
+    return is_word(text, "<>,;\"") && strchr(text + 1, '@') != NULL;
+}
+
+static int describe_mail(const struct cli *cli, json_t *secret)
+{
+    const char *user = cli_text(cli, "user"), *server = cli_text(cli, "server"), *from = cli_text(cli, "from");
+    json_auto_t *to = json_array();
+    char *password;
+
+    for (unsigned i = 1; i < cli->args.texts_nr; i++) {
+        if (!is_address(cli->args.texts[i]))
+            return cli_usage_error(cli, "Expected mail addresses, such as dba@example.com.");
+        json_array_append_new(to, json_string(cli->args.texts[i]));
+    }
+    if (json_array_size(to) == 0 || !take_url(secret, server, "smtp") || strchr(server, '@') != NULL)
+        return cli_usage_error(cli, "Expected an address, and --server smtp://HOST[:PORT] or smtps://HOST[:PORT].");
+    from = from != NULL ? from : cli->args.texts[1];
+    if (!is_address(from) || (user != NULL && !is_word(user, ":")))
+        return cli_usage_error(cli, "Expected a mail address for --from, and a name without a colon for --user.");
+    json_object_set(secret, "to", to);
+    json_add_text(secret, "from", from);
+    json_add(secret, "shown",
+             json_sprintf("to %s%s through %s", cli->args.texts[1], json_array_size(to) > 1 ? " ..." : "", server));
+    if (user == NULL)
+        return 0;
+    password = cli_ask_secret(cli, "Password: ", cli->io.err);
+    json_add(secret, "login", password != NULL && password[0] != 0 ? json_sprintf("%s:%s", user, password) : NULL);
+    free(password);
+    return json_given(secret, "login") != NULL ? 0 : cli_error(cli, "expected a password on the standard input");
+}
+
+static int describe_command(const struct cli *cli, json_t *secret)
+{
+    struct buf words;
+    unsigned n;
+    bool valid;
+
+    buf_init(&words, SECRET_TEXT_MAX);
+    valid = cli->args.texts_nr == 2 && words_split(cli->args.texts[1], &words, &n) == 0;
+    if (valid) {
+        json_add_text(secret, "command", cli->args.texts[1]);
+        json_add(secret, "shown", json_sprintf("%s%s", buf_cstr(&words), n > 1 ? " ..." : ""));
+    }
+    buf_close(&words);
+    return json_given(secret, "command") != NULL ? 0 : cli_usage_error(cli, "Expected one command, in quotes.");
+}
+
+static int describe_url(const struct cli *cli, json_t *secret)
+{
+    char *url;
+    bool valid;
+
+    if (cli->args.texts_nr != 1)
+        return cli_usage_error(cli, "A URL is a secret: give it at the prompt or on the standard input.");
+    url = cli_ask_secret(cli, "URL: ", cli->io.err);
+    valid = take_url(secret, url, "http");
+    free(url);
+    return valid ? 0 : cli_error(cli, "expected a URL that begins with https:// or http://, without spaces");
+}
+
+/* `id` NULL turns the channel off. Returns the new configuration. */
+static json_t *store(const struct cli *cli, enum channel_kind kind, const char *id)
+{
+    json_auto_t *patch = json_pack("{s:{s:s?}}", "notify", channel_names[kind], id);
+
+    return ask(cli, "PATCH", "/config", patch);
+}
+
+static int set_up(const struct cli *cli, enum channel_kind kind)
+{
+    json_auto_t *secret = json_object(), *config = NULL;
+    const char *ca_file = cli_text(cli, "ca-file");
+    char id[SECRET_ID_LEN], *text;
+    int rv;
+
+    if (ca_file != NULL && ca_file[0] != '/')
+        return cli_usage_error(cli, "--ca-file: expected an absolute path, which is valid on every member.");
+    rv = (kind == CHANNEL_MAIL ? describe_mail : kind == CHANNEL_COMMAND ? describe_command
+                                                                         : describe_url)(cli, secret);
+    if (rv != 0)
+        return rv;
+    json_add_text(secret, "ca_file", ca_file);
+    text = json_dumps(secret, JSON_COMPACT);
+    rv = cli_secret_add(cli, channel_names[kind], text, SECRET_EVERY_WITNESS, id);
+    free(text);
+    config = rv == 0 ? store(cli, kind, id) : NULL;
+    return config != NULL ? test(cli, channel_names[kind]) : 1;
+}
+
+int notify_verb(struct cli *cli)
+{
+    unsigned nr = cli->args.texts_nr;
+    const char *action = nr > 0 ? cli->args.texts[0] : "";
+    bool off = nr == 2 && strcmp(action, "off") == 0, testing = nr == 1 && strcmp(action, "test") == 0;
+    json_auto_t *config = NULL, *reports = NULL;
+    char errmsg[ERRMSG_LEN];
+    enum channel_kind kind = channel_named(off ? cli->args.texts[1] : action);
+    int rv;
+
+    if (kind == CHANNELS && nr > 0 && !testing)
+        return cli_usage_error(cli, "Expected url, mail, command or heartbeat, perhaps after off; or test.");
+    if ((rv = cli_open(cli)) != 0)
+        return rv;
+    reports = request_local(cli, "GET", "/notify", NULL, errmsg);
+    if (reports == NULL) /* an older agent answers as to a health check */
+        return cli_error(cli, "%s", errmsg[0] == '{' ? "this host's agent is too old for this" : errmsg);
+    if (kind < CHANNELS && !off)
+        return set_up(cli, kind);
+    if ((config = off ? store(cli, kind, NULL) : ask(cli, "GET", "/config", NULL)) == NULL)
+        return 1;
+    return (testing ? test_all : show)(cli, json_object_get(config, "notify"));
+}

@@ -1,0 +1,29 @@
+/* GET /notify: the state of each member's deliveries (notify.h). POST /notify: this member tests a channel. */
+
+#include "http/internal.h"
+
+void api_notify(struct http_request *r)
+{
+    struct agent_member members[MEMBERS_MAX];
+    unsigned n = agent_members(r->http->agent, members, MEMBERS_MAX);
+    json_t *reports = json_object();
+
+    for (const struct agent_member *m = members; m < members + n; m++)
+        json_add(reports, m->name, m->status != NULL ? json_from_text(m->status->notify) : NULL);
+    reply_json(r, 200, NULL, reports);
+}
+
+void api_test_notify(struct http_request *r)
+{
+    char name[NAME_LEN];
+    enum channel_kind kind = query_get(r->query, "channel", name, sizeof(name)) ? channel_named(name) : CHANNELS;
+
+    if (r->via != HTTP_VIA_SOCKET) {
+        reply_text(r, 403, "a test message is sent on a member: run the command there as root");
+    } else if (kind == CHANNELS) {
+        reply_text(r, 400, "expected ?channel=url, mail, command or heartbeat");
+    } else {
+        r->http->notify_tests[kind] = http_now(r->http);
+        reply_json(r, 200, NULL, json_pack("{s:I}", "test", (json_int_t)r->http->notify_tests[kind]));
+    }
+}

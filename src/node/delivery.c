@@ -1,0 +1,244 @@
+#include "delivery.h"
+
+#include "http/internal.h"
+#include "pgquorum/pgparse.h"
+#include "pgquorum/text.h"
+
+#include <stdlib.h>
+#include <time.h>
+
+enum {
+    DEADLINE_MS = 30000,
+    TEXT_MAX = 60000, /* child_options.input */
+};
+
+/* ---- the message ---- */
+
+static void describe(const json_t *event, bool whole, struct buf *out)
+{
+    const char *kind = member_text(event, "event"), *member = member_text(event, "member");
+    bool began = strcmp(kind, "began") == 0, about_finding = began || strcmp(kind, "ended") == 0;
+
+    buf_printf(out, "%s", began ? member_text(event, "level") : kind);
+    if (about_finding)
+        buf_printf(out, ": %s%s%s", member_text(event, "code"), member[0] != 0 ? " on " : "", member);
+    if (json_given(event, "what") != NULL && (whole || !about_finding))
+        buf_printf(out, ": %s", member_text(event, "what"));
+    if (whole && json_given(event, "advice") != NULL)
+        buf_printf(out, "\n  What to do: %s (%s)", member_text(event, "advice"), member_text(event, "runbook"));
+}
+
+/* It goes to a third party, so values from local files are hidden, as from a caller without credentials. */
+static json_t *message_new(const json_t *events, const char *scope, const char *name, uint64_t wall_us)
+{
+    json_t *list = json_deep_copy(events), *event, *message;
+    struct buf text, subject;
+    size_t i;
+
+    buf_init(&text, TEXT_MAX);
+    buf_init(&subject, TEXT_MAX);
+    buf_printf(&subject, "pgquorum %s: ", scope);
+    buf_printf(&text, "pgquorum %s, as seen by %s:", scope, name);
+    json_array_foreach(list, i, event)
+    {
+        struct buf what;
+
+        buf_init(&what, TEXT_MAX);
+        conceal_text(member_text(event, "what"), &what);
+        json_add_text(event, "what", buf_cstr(&what));
+        buf_close(&what);
+        buf_printf(&text, "\n");
+        describe(event, true, &text);
+    }
+    describe(json_array_get(list, 0), false, &subject);
+    if (json_array_size(list) > 1)
+        buf_printf(&subject, " (and %zu more)", json_array_size(list) - 1);
+    for (i = 0; i < subject.len; i++) /* it becomes a mail header */
+        subject.bytes[i] = subject.bytes[i] < ' ' || subject.bytes[i] > '~' ? '?' : subject.bytes[i];
+    message = json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "text", buf_cstr(&text), "subject", buf_cstr(&subject),
+                        "cluster", scope, "node", name, "time", json_time(wall_us, 'T'), "events", list);
+    buf_close(&text);
+    buf_close(&subject);
+    return message;
+}
+
+/* ---- curl ---- */
+
+/* For the inside of double quotes, in curl's configuration and in its syntax of forms. */
+static void escape(const char *text, const char *newline, struct buf *out)
+{
+    for (; *text != 0; text++) {
+        if (*text == '\n' || *text == '\r')
+            buf_printf(out, "%s", *text == '\n' ? newline : "\\r");
+        else
+            buf_printf(out, "%s%c", *text == '"' || *text == '\\' ? "\\" : "", *text);
+    }
+}
+
+static void option(struct buf *out, const char *name, const char *prefix, const char *value)
+{
+    buf_printf(out, "%s = \"%s", name, prefix);
+    escape(value, "\\n", out);
+    buf_printf(out, "\"\n");
+}
+
+/* The standard input holds the options, so the text is a form. A password never travels without TLS. */
+static void mail_options(const json_t *secret, const json_t *message, struct buf *out)
+{
+    const json_t *to = json_object_get(secret, "to");
+    time_t now = time(NULL);
+    char date[NAME_LEN] = "";
+    struct buf text;
+    struct tm tm;
+
+    buf_init(&text, TEXT_MAX);
+    if (json_given(secret, "login") != NULL) {
+        buf_printf(out, "ssl-reqd\n");
+        option(out, "user", "", member_text(secret, "login"));
+    }
+    option(out, "mail-from", "", member_text(secret, "from"));
+    for (size_t i = 0; i < json_array_size(to); i++) {
+        const char *address = json_is_string(json_array_get(to, i)) ? json_string_value(json_array_get(to, i)) : "";
+
+        option(out, "mail-rcpt", "", address);
+        buf_printf(&text, "%s%s", i > 0 ? ", " : "", address);
+    }
+    option(out, "header", "From: ", member_text(secret, "from"));
+    option(out, "header", "To: ", buf_cstr(&text));
+    option(out, "header", "Subject: ", member_text(message, "subject"));
+    (void)strftime(date, sizeof(date), "%a, %d %b %Y %H:%M:%S +0000", gmtime_r(&now, &tm));
+    option(out, "header", "Date: ", date);
+    buf_printf(out, "header = \"Message-ID: <%lld.%" PRIu64 "@pgquorum.invalid>\"\n", (long long)now, uv_hrtime());
+    buf_clear(&text);
+    buf_printf(&text, "=\"");
+    escape(member_text(message, "text"), "\r\n", &text);
+    buf_printf(&text, "\";type=text/plain;charset=utf-8;encoder=quoted-printable");
+    option(out, "form", "", buf_cstr(&text));
+    buf_close(&text);
+}
+
+static void curl_options(enum channel_kind kind, const json_t *secret, const json_t *message, const char *body,
+                         struct buf *out)
+{
+    buf_printf(out, "silent\ngloboff\nconnect-timeout = 10\nmax-time = 25\noutput = /dev/null\n");
+    option(out, "write-out", "", "%{response_code}");
+    option(out, "proto", "=", kind == CHANNEL_MAIL ? "smtp,smtps" : "http,https");
+    option(out, "url", "", member_text(secret, "url"));
+    if (json_given(secret, "ca_file") != NULL)
+        option(out, "cacert", "", member_text(secret, "ca_file"));
+    if (kind == CHANNEL_MAIL) {
+        mail_options(secret, message, out);
+    } else if (kind == CHANNEL_URL) {
+        option(out, "header", "", "Content-Type: application/json");
+        option(out, "header", "", "Expect:");
+        option(out, "data-raw", "", body);
+    }
+}
+
+/* curl's own messages may quote the URL, so only its exit status and the server's code are used. */
+static const char *curl_error(const struct child_result *result, char ret[ERRMSG_LEN])
+{
+    static const char *const causes[] = {
+        [3] = "the URL is malformed",
+        [6] = "the host name cannot be resolved",
+        [7] = "cannot connect to the server",
+        [28] = "the server did not answer in time",
+        [35] = "the TLS handshake failed",
+        [60] = "the server's certificate is not trusted",
+        [64] = "the server offers no TLS, which a login needs",
+        [67] = "the server refused the login",
+        [77] = "the CA certificates cannot be read",
+    };
+    const char *cause = (size_t)result->status < sizeof(causes) / sizeof(causes[0]) ? causes[result->status] : NULL;
+    long code = strtol(result->output, NULL, 10);
+
+    if (result->err == 0 && code / 100 == 2)
+        return NULL;
+    if (result->err == ERR_TIMEOUT || cause != NULL)
+        return cause != NULL ? cause : causes[28];
+    if (code >= 300)
+        errmsg_set(ret, "the server answered with code %ld", code);
+    else
+        errmsg_set(ret, "curl failed with exit code %d, signal %d", result->status, result->signal);
+    return ret;
+}
+
+/* ---- the child process ---- */
+
+static void ended(void *ctx, const struct child_result *result)
+{
+    struct delivery *d = ctx;
+    char errmsg[ERRMSG_LEN];
+
+    d->child = NULL;
+    if (d->channel.kind == CHANNEL_COMMAND)
+        d->done(d, result->err != 0 ? result->errmsg : NULL);
+    else
+        d->done(d, curl_error(result, errmsg));
+}
+
+/* As with a callback, there is no shell, and the output goes to the agent's standard error. */
+static int start_command(struct delivery *d, const char *command, const json_t *message, const char *body, char *errmsg)
+{
+    json_auto_t *subject = json_sprintf("NOTIFY_SUBJECT=%s", member_text(message, "subject"));
+    json_auto_t *text = json_sprintf("NOTIFY_TEXT=%s", member_text(message, "text"));
+    const char *argv[PG_ARGV_MAX], *extra[] = {json_string_value(subject), json_string_value(text), NULL};
+    struct child_options options = {
+        .argv = argv, .extra = extra, .input = body, .inherit = true, .timeout_ms = DEADLINE_MS};
+    struct buf words;
+    unsigned n;
+    int rv;
+
+    buf_init(&words, TEXT_MAX);
+    if ((rv = words_split(command, &words, &n)) == 0) {
+        (void)argv_append(argv, 0, &words, n);
+        rv = child_start(d->loop, &d->open_handles, &options, ended, d, &d->child, errmsg);
+    }
+    buf_close(&words);
+    return rv;
+}
+
+/* -q keeps curl from reading ~/.curlrc. */
+static int start_curl(struct delivery *d, const json_t *secret, const json_t *message, const char *body, char *errmsg)
+{
+    struct child_options options = {.argv = (const char *[]){"curl", "-q", "--config", "-", NULL},
+                                    .timeout_ms = DEADLINE_MS};
+    struct buf input;
+    int rv = ERR_NOMEM;
+
+    buf_init(&input, TEXT_MAX);
+    curl_options(d->channel.kind, secret, message, body, &input);
+    options.input = buf_cstr(&input);
+    if (!input.failed)
+        rv = child_start(d->loop, &d->open_handles, &options, ended, d, &d->child, errmsg);
+    if (rv == ERR_CHILD)
+        errmsg_set(errmsg, "curl cannot be started: install it on this host");
+    buf_close(&input);
+    return rv;
+}
+
+void delivery_start(struct delivery *d, const json_t *secret, const char *scope, const char *name, uint64_t wall_us)
+{
+    json_auto_t *message = message_new(d->channel.sending, scope, name, wall_us);
+    char errmsg[ERRMSG_LEN] = "the message cannot be composed", *body = json_dumps(message, JSON_COMPACT);
+    int rv = ERR_NOMEM;
+
+    if (secret == NULL)
+        errmsg_set(errmsg, "this member does not have the secret that the configuration names; set it up again");
+    else if (body != NULL && d->channel.kind == CHANNEL_COMMAND)
+        rv = start_command(d, member_text(secret, "command"), message, body, errmsg);
+    else if (body != NULL)
+        rv = start_curl(d, secret, message, body, errmsg);
+    free(body);
+    if (rv != 0)
+        d->done(d, errmsg);
+}
+
+void delivery_stop(struct delivery *d)
+{
+    if (d->child == NULL)
+        return;
+    child_kill(d->child);
+    child_detach(d->child);
+    d->child = NULL;
+}

@@ -1,0 +1,416 @@
+/* Which findings raise an alarm, and which node sends what, on three nodes with a virtual clock. */
+
+#include "judge_scene.h"
+#include "pgquorum/json.h"
+#include "pgquorum/notify.h"
+#include "pgquorum/procedure.h"
+
+enum { NODES = 3 };
+
+struct node {
+    char name[NAME_LEN];
+    bool down, alone, refused; /* refused: its deliveries fail */
+    struct alarms alarms;
+    struct channel channel;
+    json_t *changes, *report;
+    unsigned attempts;
+};
+
+struct site {
+    struct judge_scene *t; /* its findings are set by hand, in t->j */
+    struct node nodes[NODES];
+    unsigned raft_leader;
+    enum channel_kind kind;
+    struct buf received; /* "NODE: EVENT CODE, EVENT CODE; " for each message */
+};
+
+static void restart(struct site *s, struct node *n)
+{
+    free(n->alarms.list);
+    n->alarms = (struct alarms){0};
+    n->down = false;
+    channel_reset(&n->channel, s->kind, "id", n->changes);
+}
+
+static void use(struct site *s, enum channel_kind kind)
+{
+    s->kind = kind;
+    for (unsigned i = 0; i < NODES; i++)
+        restart(s, &s->nodes[i]);
+}
+
+static int setup(void **state)
+{
+    struct site *s = calloc(1, sizeof(*s));
+
+    assert_non_null(s);
+    judge_setup(state);
+    s->t = *state;
+    s->raft_leader = 1;
+    buf_init(&s->received, 1 << 16);
+    for (unsigned i = 0; i < NODES; i++) {
+        snprintf(s->nodes[i].name, NAME_LEN, "n%u", i);
+        s->nodes[i].changes = json_array();
+    }
+    use(s, CHANNEL_URL);
+    *state = s;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct site *s = *state;
+
+    for (struct node *n = s->nodes; n < s->nodes + NODES; n++) {
+        channel_reset(&n->channel, s->kind, "", NULL);
+        json_decref(n->changes);
+        json_decref(n->report);
+        free(n->alarms.list);
+    }
+    buf_close(&s->received);
+    *state = s->t;
+    free(s);
+    return judge_teardown(state);
+}
+
+static void deliver(struct site *s, struct node *n)
+{
+    const json_t *event;
+    size_t i;
+
+    n->attempts++;
+    if (!n->refused) {
+        buf_printf(&s->received, "%s:", n->name);
+        json_array_foreach(n->channel.sending, i, event)
+            buf_printf(&s->received, " %s %s", member_text(event, "event"), member_text(event, "code"));
+        buf_printf(&s->received, "; ");
+    }
+    channel_done(&n->channel, s->t->f.view.now_ms, 1, n->refused ? "refused" : NULL);
+}
+
+static void turn(struct site *s, struct node *n)
+{
+    json_auto_t *reports = json_object();
+    struct judgement alone = {0};
+    const struct notify_view v = {.name = n->name,
+                                  .raft_leader = n == &s->nodes[s->raft_leader],
+                                  .alarms = &n->alarms,
+                                  .judgement = n->alone ? &alone : &s->t->j,
+                                  .changes = n->changes,
+                                  .reports = reports};
+
+    FINDING_ADD(&alone, no_majority, n->name, "no majority");
+    for (const struct node *other = s->nodes; other < s->nodes + NODES; other++) {
+        if (other != n && !other->down && !other->alone && !n->alone)
+            json_object_set(reports, other->name, other->report);
+    }
+    s->t->f.view.raft.quorum = !n->alone;
+    alarms_advance(&n->alarms, &s->t->in, v.judgement);
+    if (channel_advance(&n->channel, &v))
+        deliver(s, n);
+    json_decref(n->report);
+    n->report = json_pack("{s:o}", channel_names[s->kind], channel_report(&n->channel, &v));
+    judgement_close(&alone);
+}
+
+static const char *run(struct site *s, unsigned seconds)
+{
+    buf_clear(&s->received);
+    while (seconds-- > 0) {
+        s->t->f.view.now_ms += 1000;
+        for (struct node *n = s->nodes; n < s->nodes + NODES; n++) {
+            if (!n->down)
+                turn(s, n);
+        }
+    }
+    return buf_cstr(&s->received);
+}
+
+#define RECEIVES(s, seconds, expected) assert_string_equal(run(s, seconds), expected)
+
+static void lose(struct site *s, const char *name)
+{
+    FINDING_ADD(&s->t->j, member_unreachable, name, name, "");
+}
+
+static void repair(struct site *s)
+{
+    judgement_close(&s->t->j);
+}
+
+static void change_primary(struct node *n, int epoch, const char *cause)
+{
+    json_array_append_new(n->changes, json_pack("{s:i, s:s, s:s}", "epoch", epoch, "cause", cause, "to", "n2"));
+}
+
+static void one_message_at_the_start_and_one_at_the_end(void **state)
+{
+    struct site *s = *state;
+
+    RECEIVES(s, 600, "");
+    lose(s, "n3");
+    RECEIVES(s, 14, "");
+    RECEIVES(s, 1, "n1: began member_unreachable; ");
+    s->raft_leader = 2;
+    RECEIVES(s, 100000, "");
+    repair(s);
+    RECEIVES(s, 600, "n2: ended member_unreachable; ");
+}
+
+static void the_log_gets_the_start_and_the_end(void **state)
+{
+    struct site *s = *state;
+    const struct alarms *all = &s->nodes[0].alarms;
+
+    run(s, 1);
+    FINDING_ADD(&s->t->j, no_backups, NULL);
+    lose(s, "n3");
+    run(s, 1);
+    assert_int_equal(alarms_find(all, "member_unreachable", "n3")->change, ALARM_BEGAN);
+    run(s, 5);
+    assert_int_equal(alarms_find(all, "no_backups", "")->change, ALARM_BEGAN);
+    repair(s);
+    run(s, 5);
+    assert_int_equal(alarms_find(all, "no_backups", "")->change, ALARM_ENDED);
+    RECEIVES(s, 60, "");
+    assert_int_equal(all->nr, 0);
+}
+
+static void risks_wait_and_chosen_ones_are_never_sent(void **state)
+{
+    struct site *s = *state;
+    struct judgement *j = &s->t->j;
+
+    FINDING_ADD(j, asynchronous, NULL);
+    FINDING_ADD(j, no_backups, NULL);
+    FINDING_ADD(j, paused, NULL);
+    FINDING_ADD(j, certificate_expires, "n0", "n0", "raft.certfile", "Monday");
+    RECEIVES(s, 590, "");
+    RECEIVES(s, 80000, "n1: began certificate_expires; ");
+    RECEIVES(s, 100000, "n1: began paused; ");
+    j->list[3].level = FINDING_WRONG;
+    RECEIVES(s, 600, "n1: began certificate_expires; ");
+}
+
+static void planned_work_is_silent_until_a_member_stays_away(void **state)
+{
+    struct site *s = *state;
+    struct state_procedures *procedures = &s->t->state.procedures;
+
+    s->t->s[2].obstacles = OBSTACLE_BIT(OBSTACLE_STOPPING);
+    lose(s, "n2");
+    FINDING_ADD(&s->t->j, no_successor, NULL);
+    RECEIVES(s, 290, "");
+    s->t->s[2].obstacles = 0;
+    repair(s);
+    RECEIVES(s, 60, "");
+
+    procedures->list[procedures->nr++] = (struct state_procedure){.kind = PROCEDURE_UPGRADE};
+    FINDING_ADD(&s->t->j, no_primary, NULL, "", "");
+    RECEIVES(s, 290, "");
+    RECEIVES(s, 20, "n1: began no_primary; ");
+
+    strcpy(procedures->list[0].kind, PROCEDURE_BACKUP);
+    FINDING_ADD(&s->t->j, postgres_down, "n2", "n2", "crashed", "");
+    RECEIVES(s, 20, "n1: began postgres_down; ");
+}
+
+static void a_finding_that_comes_and_goes_is_one_alarm(void **state)
+{
+    struct site *s = *state;
+
+    for (unsigned i = 0; i < 50; i++) {
+        lose(s, "n3");
+        RECEIVES(s, 10, i == 1 ? "n1: began member_unreachable; " : "");
+        repair(s);
+        RECEIVES(s, 20, "");
+    }
+}
+
+static void losing_a_member_does_not_end_its_alarms(void **state)
+{
+    struct site *s = *state;
+
+    FINDING_ADD(&s->t->j, disk_full, "n3", "n3");
+    RECEIVES(s, 60, "n1: began disk_full; ");
+    repair(s);
+    lose(s, "n3");
+    restart(s, &s->nodes[1]);
+    RECEIVES(s, 600, "n1: began member_unreachable; ");
+}
+
+static void another_node_takes_over_and_repeats_nothing(void **state)
+{
+    struct site *s = *state;
+
+    FINDING_ADD(&s->t->j, backup_missing, NULL, "the repository");
+    RECEIVES(s, 60, "n1: began backup_missing; ");
+    s->nodes[1].down = true;
+    lose(s, "n1");
+    RECEIVES(s, 60, "n0: began member_unreachable; ");
+    restart(s, &s->nodes[1]);
+    s->t->j.nr--;
+    RECEIVES(s, 600, "n1: ended member_unreachable; ");
+}
+
+static void a_node_without_a_majority_reports_only_that(void **state)
+{
+    struct site *s = *state;
+
+    FINDING_ADD(&s->t->j, backup_missing, NULL, "the repository");
+    RECEIVES(s, 60, "n1: began backup_missing; ");
+    s->nodes[0].alone = true;
+    RECEIVES(s, 600, "n0: began no_majority; ");
+    s->nodes[0].alone = false;
+    RECEIVES(s, 600, "n0: ended no_majority; ");
+}
+
+static void each_failover_is_sent_once(void **state)
+{
+    struct site *s = *state;
+
+    for (unsigned i = 0; i < NODES; i++)
+        change_primary(&s->nodes[i], 2, "crash");
+    use(s, CHANNEL_URL);
+    RECEIVES(s, 600, "");
+    for (unsigned i = 0; i < NODES; i++) {
+        change_primary(&s->nodes[i], 3, "switchover");
+        change_primary(&s->nodes[i], 4, "lease_expired");
+        change_primary(&s->nodes[i], 5, "restore");
+    }
+    RECEIVES(s, 1, "n1: failover recent_failover; ");
+    s->raft_leader = 0;
+    RECEIVES(s, 600, "");
+    change_primary(&s->nodes[2], 6, "crash"); /* the sender has missed it */
+    RECEIVES(s, 600, "n2: failover recent_failover; ");
+}
+
+static void a_failed_delivery_passes_to_the_next_node(void **state)
+{
+    struct site *s = *state;
+
+    run(s, 60);
+    s->nodes[1].refused = true;
+    lose(s, "n3");
+    RECEIVES(s, 600, "n0: began member_unreachable; ");
+    assert_int_equal(s->nodes[1].attempts, 1);
+    assert_false(s->nodes[1].channel.failing);
+    assert_string_equal(s->nodes[1].channel.error, "refused");
+}
+
+static void an_outage_of_the_receiver_delays_the_message(void **state)
+{
+    struct site *s = *state;
+
+    for (unsigned i = 0; i < NODES; i++) {
+        s->nodes[i].refused = true;
+        change_primary(&s->nodes[i], 2, "crash");
+    }
+    lose(s, "n3");
+    RECEIVES(s, 3600, "");
+    for (unsigned i = 0; i < NODES; i++) {
+        assert_in_range(s->nodes[i].attempts, 60, 65);
+        s->nodes[i].refused = false;
+    }
+    assert_string_equal(run(s, 600) + strlen("n0"), ": failover recent_failover began member_unreachable; ");
+}
+
+static void the_rate_is_bounded_and_nothing_is_lost(void **state)
+{
+    struct site *s = *state;
+
+    run(s, 1);
+    for (int epoch = 1; epoch <= 40; epoch++) {
+        change_primary(&s->nodes[1], epoch, "crash");
+        run(s, 2);
+    }
+    assert_int_equal(s->nodes[1].attempts, 10);
+    run(s, 3600);
+    assert_int_equal(s->nodes[1].channel.told_epoch, 40);
+}
+
+static void the_heartbeat_needs_a_majority_and_nothing_wrong(void **state)
+{
+    struct site *s = *state;
+
+    use(s, CHANNEL_HEARTBEAT);
+    FINDING_ADD(&s->t->j, paused, NULL);
+    RECEIVES(s, 25, "");
+    RECEIVES(s, 100, "n1:; n1:; ");
+    lose(s, "n3");
+    RECEIVES(s, 600, "");
+    repair(s);
+    RECEIVES(s, 1, "n1:; ");
+    for (unsigned i = 0; i < NODES; i++)
+        s->nodes[i].alone = true;
+    RECEIVES(s, 600, "");
+}
+
+static void a_failed_test_is_repeated(void **state)
+{
+    struct site *s = *state;
+    struct node *n = &s->nodes[2];
+
+    n->refused = true;
+    n->channel.test = 7;
+    RECEIVES(s, 100, "");
+    assert_true(n->channel.tested == 7 && n->channel.test_failed && n->channel.failing);
+    n->refused = false;
+    RECEIVES(s, 600, "n2: test ; ");
+}
+
+static void publish(struct member_status *status, const char *channel, bool failing)
+{
+    json_auto_t *report = json_pack("{s:{s:b, s:s}}", channel, "failing", failing, "error", "refused");
+
+    free(status->notify);
+    status->notify = json_dumps(report, 0);
+}
+
+static void failing_deliveries_are_a_finding(void **state)
+{
+    struct judge_scene *t = ((struct site *)*state)->t;
+    json_t *config = t->scene.dynconf.document;
+
+    json_object_set_new(config, "notify", json_pack("{s:s}", "url", "a"));
+    lasts(t, 61);
+    expect(t, "notify_failing", "", FINDING_WRONG, "no member has its secret");
+    t->s[0].secrets = strdup("{\"a\":true}");
+    publish(&t->s[0], "url", false);
+    expect_none(t, "notify_failing");
+    publish(&t->s[1], "url", true);
+    lasts(t, 61);
+    expect(t, "notify_failing", "", FINDING_RISK, "n1 cannot deliver notifications by url: refused");
+    publish(&t->s[0], "url", true);
+    expect(t, "notify_failing", "", FINDING_WRONG, "n0 cannot");
+    json_object_set_new(config, "notify", json_pack("{s:s}", "heartbeat", "a"));
+    publish(&t->s[0], "heartbeat", true);
+    expect(t, "notify_failing", "", FINDING_RISK, "by heartbeat");
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(one_message_at_the_start_and_one_at_the_end),
+        TEST(the_log_gets_the_start_and_the_end),
+        TEST(risks_wait_and_chosen_ones_are_never_sent),
+        TEST(planned_work_is_silent_until_a_member_stays_away),
+        TEST(a_finding_that_comes_and_goes_is_one_alarm),
+        TEST(losing_a_member_does_not_end_its_alarms),
+        TEST(another_node_takes_over_and_repeats_nothing),
+        TEST(a_node_without_a_majority_reports_only_that),
+        TEST(each_failover_is_sent_once),
+        TEST(a_failed_delivery_passes_to_the_next_node),
+        TEST(an_outage_of_the_receiver_delays_the_message),
+        TEST(the_rate_is_bounded_and_nothing_is_lost),
+        TEST(the_heartbeat_needs_a_majority_and_nothing_wrong),
+        TEST(a_failed_test_is_repeated),
+        TEST(failing_deliveries_are_a_finding),
+    };
+
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -12,6 +12,7 @@ add_library(program OBJECT
   node/rotation_keeper.c
   node/run.c
   node/secret_store.c
+  node/self_check.c
   node/trials.c)
 target_link_libraries(program PUBLIC http joinserver cli)
 add_executable(pgquorum)

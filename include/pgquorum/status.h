@@ -4,6 +4,7 @@
 #include "pgquorum/buf.h"
 #include "pgquorum/command.h"
 #include "pgquorum/limits.h"
+#include "pgquorum/traits.h"
 #include "pgquorum/vip_address.h"
 #include <jansson.h>
 #include <stdbool.h>
@@ -229,6 +230,9 @@ struct member_status {
     enum session_state session;
     uint64_t login_settings; /* as in struct pg_facts */
     char *notify;            /* JSON object text or NULL; owned (notify.h) */
+    struct traits traits;
+    char cannot_serve[REASON_LEN]; /* why it cannot serve the data correctly; "" nothing known */
+    uint64_t wall_us;              /* its clock, less than a second before the status was sent; 0 unknown */
     bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
 };
 
@@ -243,6 +247,9 @@ int member_status_decode(const void *bytes, size_t len, struct member_status *re
 bool member_status_differs(const struct member_status *x, const struct member_status *y);
 /* Greater of received and replayed, or the flush position of a primary. */
 uint64_t member_status_lsn(const struct member_status *s);
+
+/* Its sync_priority, but below all others if it cannot serve the data. */
+int member_status_sync_priority(const struct member_status *s);
 
 /* Bytes of WAL that one of the member's slots retains there; 0 if unknown. */
 uint64_t member_status_retained(const struct member_status *s, const struct slot_status *slot);

@@ -21,7 +21,8 @@ enum trial {
 
 enum trial_against {
     AGAINST_SELF,        /* the member's own PostgreSQL, as the superuser */
-    AGAINST_DATABASES,   /* likewise, in each database but the templates */
+    AGAINST_SELF_15,     /* likewise, from PostgreSQL 15 */
+    AGAINST_DATABASES,   /* likewise, in each database but the templates; 20 at a time */
     AGAINST_PGBOUNCER,   /* its PgBouncer, if that is active and the agent manages its logins */
     AGAINST_REPLICATION, /* each member of trial_reaches(), as the replication role */
     AGAINST_REWIND,      /* likewise as the rewind role, with use_pg_rewind */

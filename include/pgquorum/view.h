@@ -53,6 +53,8 @@ struct ha_peer { /* another member, known by its record or its status */
     bool data_known, data_empty, data_standby; /* of its data directory, for the first formation */
     int priority;
     bool slots_missing; /* a declared replication slot would be lost if it took over (docs/slots.md, 7) */
+    bool cannot_serve;  /* as in member_status */
+    bool commits_alone; /* when last heard, it acknowledged some commits without waiting for a standby */
     unsigned slots_unready; /* declared ones that it does not show as ready */
     bool slots_trailing;    /* a switchover is due, and a copy there has not reached what its consumer had confirmed by then */
     uint32_t timeline;
@@ -155,6 +157,7 @@ struct ha_local { /* what bears on this node's fitness to lead */
     uint64_t fork_lsn, lag_reference_lsn; /* these four as in ha_peer */
     bool slots_missing;
     unsigned slots_unready;
+    bool cannot_serve;     /* as it has published */
     bool slots_suspect;    /* logical slot copies must be checked by SQL before a promotion */
     bool led_here;         /* its member record says that it was a primary on its present timeline */
     uint32_t led_timeline; /* the newest one on which it was, by that record; 0 none */

@@ -2,6 +2,7 @@ target_sources(core PRIVATE
   primary_change.c
   findings/alarms.c
   findings/backups.c
+  findings/comparison.c
   findings/contact.c
   findings/fencing.c
   findings/findings.c

@@ -107,13 +107,15 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->priority = st->failover_priority;
     p->slots_missing = agent_slots_missing(a, st);
     p->slots_unready = agent_slots_unready(a, st);
+    p->cannot_serve = st->cannot_serve[0] != 0;
+    p->commits_alone = st->local_commits[0] != 0 || st->subscriptions != NULL;
     p->slots_trailing = agent_slots_trailing(a, st);
     p->silent_ms = from->status_ms + sync_silence_ms(a->dynconf.ttl_ms);
     p->sync_usable = st->state == PG_RUNNING && st->role == ROLE_REPLICA && !st->nosync && v->now_ms < p->silent_ms &&
                      (v->now_ms >= a->sync.let_go_ms || strcmp(p->name, a->sync.let_go) != 0);
     if (st->watchdog_required && fraction_defeats_watchdog(a))
         p->sync_usable = false; /* it could neither lead nor vote, and would block the others' election */
-    p->sync_priority = st->sync_priority;
+    p->sync_priority = member_status_sync_priority(st);
     p->streaming = st->streaming;
     p->restores = st->in_archive_recovery;
     p->running = st->state == PG_RUNNING;
@@ -325,10 +327,11 @@ static void gather_waiting(const struct agent *a, struct ha_view *v)
     }
 }
 
-static void gather_own_slots(const struct agent *a, struct ha_view *v)
+static void gather_published(const struct agent *a, struct ha_view *v)
 {
     v->local.slots_missing = agent_slots_missing(a, &a->status);
     v->local.slots_unready = agent_slots_unready(a, &a->status);
+    v->local.cannot_serve = a->status.cannot_serve[0] != 0;
 }
 
 static bool gather_job_runs(const struct agent *a)
@@ -370,7 +373,7 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     gather_postgres(a, v);
     v->config.nofailover = c->tags.nofailover; /* which a priority of 0 sets, too */
     v->config.priority = c->tags.failover_priority;
-    gather_own_slots(a, v);
+    gather_published(a, v);
     v->local.slots_suspect = v->pg->recovery && v->pg->files_ms > v->pg->query_ms &&
                        (a->slots.memory.suspect || v->pg->copies_timeline < v->pg->timeline);
     v->config.may_bootstrap = c->bootstrap != NULL;
@@ -401,8 +404,9 @@ void agent_view(const struct agent *a, struct ha_view *ret)
 {
     memcpy(ret, &a->view, offsetof(struct ha_view, peers));
     ret->now_ms = a->cfg.clock->now_ms(a->cfg.clock->ctx);
+    ret->wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
     ret->pg = agent_facts(a); /* these two are not set before the first decision */
     ret->dynconf = &a->dynconf;
     gather_peers(a, ret);
-    gather_own_slots(a, ret); /* the status was published after the last decision */
+    gather_published(a, ret); /* the status was published after the last decision */
 }

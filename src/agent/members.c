@@ -311,6 +311,12 @@ void agent_publish_host(struct agent *a, const struct volume volumes[VOLUMES], u
     agent_touch(a);
 }
 
+void agent_publish_self_report(struct agent *a, const struct self_report *report)
+{
+    a->shown.report = *report;
+    agent_touch(a);
+}
+
 static void publish_object(struct agent *a, char **field, const json_t *object)
 {
     char *text = json_object_size(object) > 0 ? json_dumps(object, JSON_COMPACT) : NULL;

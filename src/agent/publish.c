@@ -1,5 +1,6 @@
 #include "agent_private.h"
 #include "pgquorum/eligibility.h"
+#include "pgquorum/json.h"
 #include "pgquorum/utf8.h"
 
 #include <inttypes.h>
@@ -128,6 +129,43 @@ static void status_links(const struct agent *a, struct member_status *s)
     }
 }
 
+/* Where the catalog records no collation version, the last leader's glibc stands in for it. */
+static void status_traits(const struct agent *a, struct member_status *s)
+{
+    const struct self_report *own = &a->shown.report;
+    struct dcs_peer peers[MEMBERS_MAX];
+    unsigned n = own->sorts_by_glibc && own->cannot_serve[0] == 0 ? dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX) : 0;
+    char text[REASON_LEN];
+
+    s->traits = own->traits;
+    memcpy(s->cannot_serve, own->cannot_serve, sizeof(s->cannot_serve));
+    for (unsigned i = 0; i < n; i++) {
+        const struct member_status *other = peers[i].status;
+
+        if (other != NULL && strcmp(other->name, a->view.lock.holder) == 0 &&
+            trait_differs(TRAIT_GLIBC, &s->traits, &other->traits, other->name, text))
+            snprintf(s->cannot_serve, sizeof(s->cannot_serve), "it uses a collation of glibc, and %.200s", text);
+    }
+}
+
+/* An installed minor update counts as a changed parameter, until a server of another version runs. */
+static void status_pending_restart(const struct pg_facts *pg, struct member_status *s)
+{
+    const char *running = s->traits.of[TRAIT_RUNNING], *installed = s->traits.of[TRAIT_INSTALLED];
+    json_auto_t *reason = json_from_text(pg->pending_restart_reason);
+    char now[TRAIT_LEN];
+    bool update = pg->run == PG_RUN_UP && installed[0] != 0 && strcmp(running, installed) != 0 &&
+                  strcmp(running, trait_version(pg->server_version, now)) == 0;
+
+    if (update && reason == NULL)
+        reason = json_object();
+    if (update)
+        json_add(reason, "server_version", json_pack("{s:s, s:s}", "old_value", running, "new_value", installed));
+    s->pending_restart = pg->pending_restart || update;
+    free(s->pending_restart_reason);
+    s->pending_restart_reason = json_dumps(reason, JSON_COMPACT | JSON_SORT_KEYS);
+}
+
 /* Returns what agent_tell_slots() does. */
 static bool agent_make_status(struct agent *a)
 {
@@ -150,10 +188,8 @@ static bool agent_make_status(struct agent *a)
     s->server_version = pg->server_version;
     s->postmaster_start_us = pg->run == PG_RUN_UP ? pg->postmaster_start_us : 0;
     s->pause = a->dynconf.pause;
-    s->pending_restart = pg->pending_restart;
-    free(s->pending_restart_reason);
-    s->pending_restart_reason =
-        pg->pending_restart_reason == NULL ? NULL : strdup(pg->pending_restart_reason);
+    status_traits(a, s);
+    status_pending_restart(pg, s);
     memcpy(s->local_commits, pg->local_commits, sizeof(s->local_commits));
     free(s->subscriptions);
     s->subscriptions = s->role == ROLE_PRIMARY && pg->subscriptions != NULL ? strdup(pg->subscriptions) : NULL;

@@ -7,6 +7,7 @@ add_library(core STATIC
   utf8.c
   nearest.c
   timestamp.c
+  traits.c
   vip_address.c
   config/value.c
   config/dynconf.c

@@ -218,6 +218,14 @@ static const struct field fields[] = {
     URGENT(session, FIELD_U32),
     FIELD(login_settings, FIELD_U64),
     FIELD(notify, FIELD_OBJECT),
+    FIELD(traits.of[TRAIT_ARCHITECTURE], FIELD_UTF8),
+    FIELD(traits.of[TRAIT_GLIBC], FIELD_UTF8),
+    FIELD(traits.of[TRAIT_ICU], FIELD_UTF8),
+    FIELD(traits.of[TRAIT_CHECKSUMS], FIELD_UTF8),
+    FIELD(traits.of[TRAIT_INSTALLED], FIELD_UTF8),
+    FIELD(traits.of[TRAIT_RUNNING], FIELD_UTF8),
+    URGENT(cannot_serve, FIELD_UTF8),
+    FIELD(wall_us, FIELD_U64),
     {.kind = FIELD_END},
 };
 
@@ -323,6 +331,11 @@ uint64_t member_status_lsn(const struct member_status *s)
     if (s->flush_lsn != 0)
         return s->flush_lsn;
     return s->received_lsn > s->replayed_lsn ? s->received_lsn : s->replayed_lsn;
+}
+
+int member_status_sync_priority(const struct member_status *s)
+{
+    return s->cannot_serve[0] != '\0' && s->sync_priority > 0 ? s->sync_priority - INT32_MAX : s->sync_priority;
 }
 
 uint64_t member_status_retained(const struct member_status *s, const struct slot_status *slot)

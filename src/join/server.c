@@ -14,6 +14,7 @@
 #include "pgquorum/json.h"
 #include "pgquorum/rate.h"
 #include "pgquorum/rotation.h"
+#include "pgquorum/trials.h"
 #include "probe.h"
 #include "survey.h"
 
@@ -149,6 +150,8 @@ static void finish_check(void *ctx)
     facts = cluster_facts(session->server->cfg.agent);
     if (needs_survey(session)) {
         json_object_set_new(facts, "platform", json_deep_copy(survey->platform));
+        json_add(facts, "server", trial_result(agent_self(session->server->cfg.agent), TRIAL_server));
+        json_add(facts, "databases", trial_result(agent_self(session->server->cfg.agent), TRIAL_databases));
         json_object_set_new(facts, "data_bytes", json_integer((json_int_t)survey->data_bytes));
         json_object_set_new(facts, "tablespaces", json_deep_copy(survey->tablespaces));
         json_object_set_new(facts, "programs", join_offer_programs(offer_for(session)));

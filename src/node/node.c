@@ -23,6 +23,7 @@
 #include "pgquorum/watchdog.h"
 #include "rotation_keeper.h"
 #include "secret_store.h"
+#include "self_check.h"
 #include "trials.h"
 
 #include <assert.h>
@@ -87,6 +88,7 @@ struct node {
     struct rotation_keeper rotation;
     struct trials trials;
     struct notifier notifier;
+    struct self_check self_check;
 
     uint64_t watchdog_ms, watchdog_due_ms; /* systemd's: how often, and when next; 0: not at all */
     uint64_t extend_due_ms;                /* when its timeout for the stop may be extended next */
@@ -193,6 +195,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
     secret_store_run(&n->secrets, now_ms);
     rotation_keeper_run(&n->rotation, now_ms);
     trials_run(&n->trials, now_ms);
+    self_check_run(&n->self_check, &n->trials, now_ms);
     if (certificates_run(&n->certificates, n->config, server, now_ms, &n->local))
         http_notify(n->http);
     if (credentials_check_run(&n->credentials, n->dcs, &n->local))
@@ -933,6 +936,7 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
     join_server_free(n->join);
     tls_context_free(n->tls);
     change_log_close(&n->changes);
+    self_check_close(&n->self_check);
     secret_store_close(&n->secrets);
     rotation_keeper_close(&n->rotation);
     ports_fs_close(&n->fs);

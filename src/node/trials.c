@@ -22,6 +22,7 @@ enum {
     RETRY_MIN_MS = 2000, /* the server logs each refusal, so the retries slow down */
     RETRY_MAX_MS = 300000,
     RESULT_LEN_MAX = 4096,
+    DATABASES_MAX = 20,
     JSON_OID = 114,
 };
 
@@ -101,13 +102,20 @@ static void end_attempt(struct trial_lane *lane, enum outcome outcome, const cha
     disconnect(lane);
 }
 
-/* They follow the first row of the session's answer. */
+/* They follow the first row of the session's answer. Many take turns, but a turn lasts while it shows a fault. */
 static void keep_databases(struct trials *t, const PGresult *res)
 {
+    if (t->now_ms >= t->databases_ms && agent_self(t->agent)->cannot_serve[0] == 0) {
+        t->databases_skipped += t->databases_nr;
+        t->databases_ms = t->now_ms + (uint64_t)DATABASES_MAX * SPACING_MS;
+    }
+    if ((int)t->databases_skipped + 1 >= PQntuples(res) || PQntuples(res) <= DATABASES_MAX + 1)
+        t->databases_skipped = 0;
     free(t->databases);
-    t->databases = calloc((size_t)PQntuples(res), sizeof(*t->databases));
+    t->databases = calloc(DATABASES_MAX, sizeof(*t->databases));
     t->databases_nr = 0;
-    for (int i = 1; i < PQntuples(res) && t->databases != NULL; i++)
+    for (int i = (int)t->databases_skipped + 1;
+         i < PQntuples(res) && t->databases != NULL && t->databases_nr < DATABASES_MAX; i++)
         snprintf(t->databases[t->databases_nr++], NAME_LEN, "%s", PQgetvalue(res, i, 1));
 }
 
@@ -232,6 +240,7 @@ static void drop_targets(struct trial_lane *lane, struct trial_target **at, cons
     while (*at != end) {
         struct trial_target *target = *at;
 
+        assert(target != NULL); /* `end` is in the list */
         if (target == lane->running)
             disconnect(lane);
         *at = target->next;
@@ -276,6 +285,8 @@ static bool applies(const struct trials *t, const struct trial_row *row, const s
     const struct config *config = agent_config(t->agent);
     const char *poolers = agent_self(t->agent)->pgbouncer;
 
+    if (row->against == AGAINST_SELF_15)
+        return agent_self(t->agent)->server_version >= 150000;
     if (row->against == AGAINST_REWIND)
         return pgconf_setting_bool(config->postgresql.settings, agent_dynconf(t->agent)->postgresql, "use_pg_rewind",
                                    false);
@@ -391,6 +402,15 @@ void trials_run(struct trials *t, uint64_t now_ms)
             json_add(outcomes, row_of(lane)->name, outcome_json(lane));
     }
     agent_publish_trials(t->agent, outcomes, session_state(&t->lanes[TRIAL_session]));
+}
+
+bool trial_attempted(const struct trials *t, enum trial trial)
+{
+    const struct trial_target *target = t->lanes[trial].targets;
+
+    while (target != NULL && target->outcome != OUTCOME_NONE)
+        target = target->next;
+    return target == NULL;
 }
 
 void trials_close(struct trials *t)

@@ -22,12 +22,15 @@ struct trials {
     unsigned open_handles;
     uint64_t now_ms, due_ms;
     char (*databases)[NAME_LEN]; /* as the last session saw them */
-    unsigned databases_nr;
+    unsigned databases_nr, databases_skipped;
+    uint64_t databases_ms; /* when the next ones get their turn */
     struct trial_lane lanes[TRIALS];
 };
 
 /* Call at each turn of the loop. */
 void trials_run(struct trials *t, uint64_t now_ms);
+/* Each present target of the trial has been attempted. */
+bool trial_attempted(const struct trials *t, enum trial trial);
 void trials_close(struct trials *t);
 
 #endif

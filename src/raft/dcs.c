@@ -477,8 +477,11 @@ static void dcs_run_forward(struct dcs *d, uint64_t now_ms)
 
 const struct buf *dcs_encoded_status(struct dcs *d)
 {
-    if (!d->has_own || d->own_encoded)
+    uint64_t wall_us = d->clock->wall_us(d->clock->ctx);
+
+    if (!d->has_own || (d->own_encoded && wall_us / 1000000 == d->own.wall_us / 1000000))
         return &d->status;
+    d->own.wall_us = wall_us;
     buf_clear(&d->status);
     member_status_encode(&d->own, &d->status);
     d->own_encoded = true;

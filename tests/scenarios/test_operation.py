@@ -31,6 +31,7 @@ def test_operation(cluster):
         monitoring_asks_every_member,
         edit_config_reports_each_setting,
         a_bad_local_file_is_not_loaded,
+        a_standby_lacks_a_library,
         callbacks_are_installed,
         a_switchover_is_scheduled,
         a_standby_is_restarted,
@@ -169,6 +170,16 @@ def called(node, *expected):
     wait_for(lambda: lines()[-1] == expected[-1], f"{expected} on {node}")
     assert tuple(lines()) == expected
     calls(node).unlink()
+
+
+def a_standby_lacks_a_library(cluster, leader, writers):
+    standby = cluster.standbys()[0]
+    leader.sql("create function handler() returns language_handler language c as 'plpgsql', 'plpgsql_call_handler'")
+    wait_for(lambda: standby.value("select to_regproc('handler')"), "the function on the standby")
+    undo = standby.edit({"postgresql": {"parameters": {"dynamic_library_path": "/nowhere"}}})
+    seen_everywhere(leader, "cannot_serve", "risk", standby, "the library plpgsql is missing")
+    undo()
+    gone_everywhere(leader, "cannot_serve")
 
 
 def callbacks_are_installed(cluster, leader, writers):

@@ -66,6 +66,48 @@ static void test_ranking(void **state)
     expect_successor(&s, "n1");
 }
 
+/* n1 and n2 both confirm every commit. n2 has more WAL, and cannot serve the data. */
+static struct ha_peer *scene_cannot_serve(struct scene *s)
+{
+    struct ha_peer *n2;
+
+    scene_init(s);
+    s->v.sync.active = s->v.sync.member = s->pg.detached = true;
+    n2 = scene_peer(s, "n2");
+    n2->in_sync = n2->cannot_serve = true;
+    n2->lsn = n2->received_lsn = 2000;
+    expect_successor(s, "n1");
+    return n2;
+}
+
+static void test_more_wal_is_passed_over_only_with_proof(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_cannot_serve(&s);
+    assert_true(decide(&s).also & HA_TAKE_LOCK); /* at once */
+    s.v.sync.active = false;
+    expect_successor(&s, "n2");
+    s.pg.received_lsn = 2000;
+    expect_successor(&s, "n1");
+
+    scene_cannot_serve(&s)->timeline++;
+    expect_successor(&s, "n2");
+    scene_cannot_serve(&s);
+    s.pg.maybe_short = true;
+    expect_successor(&s, "n2");
+    scene_cannot_serve(&s);
+    s.pg.disk_full = true;
+    expect_successor(&s, "n2");
+    scene_cannot_serve(&s);
+    s.v.local.cannot_serve = true;
+    expect_successor(&s, "n2");
+    scene_cannot_serve(&s);
+    *scene_peer(&s, "n3") = (struct ha_peer){.name = "n3", .commits_alone = true}; /* the lost primary */
+    expect_successor(&s, "n2");
+}
+
 static void test_silent_member_does_not_void_the_ranking(void **state)
 {
     struct scene s;
@@ -301,6 +343,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_ranking),
+        cmocka_unit_test(test_more_wal_is_passed_over_only_with_proof),
         cmocka_unit_test(test_late_request_is_for_its_candidate_only),
         cmocka_unit_test(test_silent_member_does_not_void_the_ranking),
         cmocka_unit_test(test_every_local_obstacle_counts),

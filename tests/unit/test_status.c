@@ -72,6 +72,9 @@ static void fill(struct member_status *s)
     s->many_slots = true;
     s->login_settings = 77;
     s->notify = strdup("{\"url\":{}}");
+    s->traits = (struct traits){{"x86_64", "2.36", "72", "on", "17.6", "17.5"}};
+    strcpy(s->cannot_serve, "it lacks a library");
+    s->wall_us = 25;
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
     s->job = strdup("{\"kind\":\"backup\"}");

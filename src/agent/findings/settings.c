@@ -29,13 +29,17 @@ void judge_configuration(struct judgement *j, const struct judge_input *in, cons
 {
     const struct member_status *s = m->shown.status;
     const char *name = m->shown.name;
+    json_auto_t *pending = json_from_text(s->pending_restart_reason);
+    const json_t *update = json_object_get(pending, "server_version");
 
     (void)in;
+    if (update != NULL)
+        FINDING_ADD(j, update_pending, name, name, member_text(update, "old_value"), member_text(update, "new_value"));
     if (s->config_refused[0] != 0)
         FINDING_ADD(j, config_refused, name, name, s->config_refused);
     if (s->config_fallback[0] != 0)
         FINDING_ADD(j, config_fallback, name, name, s->config_fallback);
-    else if (s->pending_restart)
+    else if (s->pending_restart && (update == NULL || json_object_size(pending) > 1))
         FINDING_ADD(j, pending_restart, name, name);
 }
 

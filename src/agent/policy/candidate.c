@@ -93,6 +93,7 @@ void candidate_self(const struct ha_view *v, struct ha_peer *ret)
         .sync_primary = v->sync.primary,
         .priority = v->config.priority,
         .slots_missing = v->local.slots_missing,
+        .cannot_serve = v->local.cannot_serve,
         .slots_unready = v->local.slots_unready,
         .timeline = pg->timeline,
         .lsn = pg->recovery ? decide_own_lsn(pg) : pg->flush_lsn,

@@ -380,8 +380,27 @@ bool eligible_without_copies(const struct ha_view *v, const struct ha_peer *cand
            eligible_for(v, &without, purpose);
 }
 
+/* S70. The proof must rest on final positions that cannot be short, and cover commits that wait for no standby. */
+static bool may_pass_over(const struct ha_view *v, const struct ha_peer *p, const struct ha_peer *other)
+{
+    if (p->cannot_serve || !other->cannot_serve || v->lock.phase != LOCK_FREE || p->timeline != other->timeline ||
+        (p->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0)
+        return false;
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        if (v->peers[i].commits_alone)
+            return false;
+    }
+    return p->final && eligibility_has_all_commits(v, p) && !position_may_be_short(v, p);
+}
+
+bool eligibility_ranks_before(const struct ha_view *v, const struct ha_peer *a, const struct ha_peer *b)
+{
+    return may_pass_over(v, a, b) || (!may_pass_over(v, b, a) && ranking_before(a, b));
+}
+
 bool eligibility_successor(const struct ha_view *v, enum lead_purpose purpose, struct ha_peer *ret)
 {
+    bool planned = (1U << purpose & BEGIN) != 0;
     const struct ha_peer *best = NULL;
     struct ha_peer self;
 
@@ -389,7 +408,8 @@ bool eligibility_successor(const struct ha_view *v, enum lead_purpose purpose, s
     for (unsigned i = 0; i <= v->peers_nr; i++) {
         const struct ha_peer *p = i < v->peers_nr ? &v->peers[i] : &self;
 
-        if (eligible_for(v, p, purpose) && (best == NULL || ranking_before(p, best)))
+        if (eligible_for(v, p, purpose) &&
+            (best == NULL || (planned ? ranking_before_planned(p, best) : eligibility_ranks_before(v, p, best))))
             best = p;
     }
     if (best != NULL)

@@ -192,10 +192,12 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
             overdue_ms = RACE_ANSWER_MS;
         if (!eligible_for(v, p, LEAD_RIVAL))
             continue;
-        if (ranking_before(p, &self)) {
+        if (eligibility_ranks_before(v, p, &self)) {
             rank++;
             if (ranking_compare_wal(p, &self) > 0)
                 ahead = p;
+        } else if (ranking_before(p, &self)) {
+            assert(p->cannot_serve && eligibility_has_all_commits(v, &self)); /* S70 */
         }
     }
     turn_ms = race_start_ms(v) + overdue_ms + (uint64_t)rank * RACE_RANK_MS + (ahead != NULL ? RACE_BEHIND_MS : 0);

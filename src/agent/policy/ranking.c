@@ -15,6 +15,8 @@ int ranking_compare_wal(const struct ha_peer *a, const struct ha_peer *b)
 
 bool ranking_preferred(const struct ha_peer *a, const struct ha_peer *b)
 {
+    if (a->cannot_serve != b->cannot_serve)
+        return b->cannot_serve;
     if (a->slots_missing != b->slots_missing)
         return b->slots_missing;
     if (a->slots_unready != b->slots_unready)
@@ -44,5 +46,7 @@ bool ranking_before(const struct ha_peer *a, const struct ha_peer *b)
 
 bool ranking_before_planned(const struct ha_peer *a, const struct ha_peer *b)
 {
-    return a->slots_missing != b->slots_missing ? b->slots_missing : ranking_before(a, b);
+    bool differ = a->cannot_serve != b->cannot_serve || a->slots_missing != b->slots_missing;
+
+    return differ ? ranking_preferred(a, b) : ranking_before(a, b);
 }

@@ -141,6 +141,7 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
 {
     bool any = v->request.candidate[0] == 0;
     const struct ha_peer *to = NULL, *wanted = NULL;
+    uint64_t wanted_ms;
 
     plan->also |= HA_HURRY;
     if (v->hang.killed && decide_crash_handover(v, plan))
@@ -156,11 +157,13 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
         if (loses_nothing(v, p) && (to == NULL || ranking_before_planned(p, to)))
             to = p;
     }
-    if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) &&
-        v->now_ms < v->switchover.down_ms + SWITCHOVER_WANTED_MS) {
-        wake_at(plan, v->switchover.down_ms + SWITCHOVER_WANTED_MS);
+    wanted_ms = v->switchover.down_ms + (to != NULL && to->cannot_serve ? SWITCHOVER_REPORT_MS : SWITCHOVER_WANTED_MS);
+    if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) && v->now_ms < wanted_ms) {
+        wake_at(plan, wanted_ms);
         say(plan, REASON_switchover_awaits_preferred, wanted->name,
-            to->slots_missing && !wanted->slots_missing ? DETAIL_all_slots : DETAIL_higher_priority);
+            to->cannot_serve && !wanted->cannot_serve     ? DETAIL_serves_data
+            : to->slots_missing && !wanted->slots_missing ? DETAIL_all_slots
+                                                          : DETAIL_higher_priority);
         return true;
     }
     if (to != NULL) {

@@ -130,7 +130,9 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
 
     EACH_MEMBER(c, m)
     {
-        candidate = candidate || (m != leader && m->may_lead && !m->set_aside);
+        bool worse = m->status != NULL && m->status->cannot_serve[0] != '\0' && leader->status->cannot_serve[0] == '\0';
+
+        candidate = candidate || (m != leader && m->may_lead && !m->set_aside && !worse);
     }
     if (due(c, leader) && !in_place && !candidate && !procedure_flag(c->arguments, "alone")) {
         procedure_say(c, "Failed: no standby can take over from %s; restart it without --rolling", leader->name);

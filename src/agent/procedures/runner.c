@@ -47,8 +47,10 @@ void agent_procedure_status(struct agent *a, struct member_status *s)
 static void gather(const struct agent *a, struct agent_member members[MEMBERS_MAX], struct procedure_view *ret)
 {
     unsigned n = agent_members(a, members, MEMBERS_MAX);
-    struct ha_peer successor;
+    struct ha_peer successor, holder;
+    bool found = eligibility_successor(&a->view, LEAD_BEGIN_SWITCHOVER, &successor);
 
+    candidate_named(&a->view, a->view.lock.holder, &holder);
     *ret = (struct procedure_view){.now_ms = a->view.now_ms,
                                    .version = agent_state(a)->procedures.version,
                                    .self = a->view.name,
@@ -58,7 +60,7 @@ static void gather(const struct agent *a, struct agent_member members[MEMBERS_MA
                                    .state = agent_state(a),
                                    .pause = a->dynconf.pause,
                                    .request_due = a->view.cluster.request_due,
-                                   .successor = eligibility_successor(&a->view, LEAD_BEGIN_SWITCHOVER, &successor)};
+                                   .successor = found && (!successor.cannot_serve || holder.cannot_serve)};
     for (const struct agent_member *m = members; m < members + n; m++) {
         if (m->record->role != MEMBER_WITNESS)
             ret->members[ret->members_nr++] = (struct procedure_member){

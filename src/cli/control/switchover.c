@@ -106,6 +106,20 @@ static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, co
     return risk;
 }
 
+/* Without a named candidate, such a member is chosen only if no other is eligible. */
+static void warn_of_candidates(const struct cli *cli, const struct cluster *c, const struct order *o)
+{
+    for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
+        const json_t *member = json_array_get(cluster_members(c), i);
+        const char *name = member_text(member, "name"), *cause = member_text(member, "cannot_serve");
+        bool any = o->candidate[0] == '\0';
+
+        if (cause[0] != '\0' && (any ? member_may_lead(member) : strcmp(name, o->candidate) == 0))
+            cli_say(cli, "Warning: %s cannot serve the data correctly: %s.%s", name, cause,
+                    any ? " It takes over if no other standby can." : "");
+    }
+}
+
 /* With asynchronous replication every failover has this risk, and the final confirmation is the question about it. */
 static int order_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
@@ -240,6 +254,8 @@ static int order_run(struct cli *cli, bool failover)
         rv = order_candidate(cli, &c, &order);
     if (rv == 0)
         rv = order_unfenced(cli, &c, &order);
+    if (rv == 0)
+        warn_of_candidates(cli, &c, &order);
     if (rv == 0)
         rv = order_data_loss(cli, &c, &order);
     if (rv == 0 && !order.failover)

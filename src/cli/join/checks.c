@@ -2,6 +2,7 @@
 #include "joiner.h"
 
 #include "cli/setup/private.h"
+#include "pgquorum/traits.h"
 
 #include <errno.h>
 #include <libgen.h>
@@ -74,34 +75,25 @@ static int check_inbound(struct checks *checks, const json_t *member, const json
 
 /* ---- the platform and its programs ---- */
 
-static int compare_platform(struct checks *checks, const json_t *member, const json_t *theirs)
+static int compare_platform(struct checks *checks, const json_t *member, const json_t *platform)
 {
-    static const char *const libraries[][2] = {{"glibc", "glibc"}, {"icu", "ICU"}};
     struct setup *setup = &checks->joiner->setup;
-    const char *name = member_text(member, "name");
-    const char *here = member_text(checks->platform, "architecture"), *there = member_text(theirs, "architecture");
+    struct traits here, there;
+    char text[REASON_LEN];
 
     checks->compared = true;
-    if (strcmp(here, there) != 0)
-        return setup_fail(setup, JOIN_CHECK_FAILED,
-                          "this host's architecture is %s, but that of %s is %s. A standby needs the same one; this "
-                          "host can still be a witness",
-                          here, name, there);
-    for (size_t i = 0; i < sizeof(libraries) / sizeof(libraries[0]); i++) {
-        char text[CLI_TEXT_LEN];
-
-        here = member_text(checks->platform, libraries[i][0]);
-        there = member_text(theirs, libraries[i][0]);
-        if (strcmp(here, there) == 0)
+    traits_read(checks->platform, &here);
+    traits_read(platform, &there);
+    for (enum trait trait = 0; trait < TRAITS; trait++) {
+        if (!trait_differs(trait, &here, &there, member_text(member, "name"), text))
             continue;
-        snprintf(text, sizeof(text),
-                 "the collation library differs: %s is %.20s here, but %.20s on %.63s. Indexes on text can give wrong "
-                 "results if the sort order differs",
-                 libraries[i][1], here[0] != 0 ? here : "absent", there[0] != 0 ? there : "absent", name);
-        if (!cli_flag(setup->cli, "ignore-collation"))
+        if (trait_harm(trait) == HARM_FORMAT)
             return setup_fail(setup, JOIN_CHECK_FAILED,
-                              "%s. Use the same operating system release, or --ignore-collation if no index depends "
-                              "on that library",
+                              "%s. A standby needs the same one; this host can still be a witness", text);
+        if (trait_harm(trait) == HARM_SORTING && !cli_flag(setup->cli, "ignore-collation"))
+            return setup_fail(setup, JOIN_CHECK_FAILED,
+                              "%s. Indexes on text can give wrong results if the sort order differs. Use the same "
+                              "operating system release, or --ignore-collation if no index depends on that library",
                               text);
         setup_warn(setup, "%s", text);
     }
@@ -133,6 +125,35 @@ static int check_programs(struct setup *setup, const json_t *member, const json_
                               member_text(member, "name"), key, member_text(programs, key), setup->user);
     }
     return 0;
+}
+
+static bool run_as_account(const void *setup, const char *const *argv, struct buf *output)
+{
+    return setup_run(setup, &(struct setup_command){.argv = argv, .as_account = true}, output);
+}
+
+/* Without a preloaded library the server does not start. Without another one it is still a copy of the data. */
+static int check_libraries(struct setup *setup, const json_t *answer)
+{
+    const json_t *server = json_object_get(answer, "server"), *databases = json_object_get(answer, "databases");
+    char program[PATH_MAX], text[REASON_LEN];
+    struct library_loader loader = {program, "", member_text(server, "library_path"), run_as_account, setup};
+    struct buf libdir;
+    int rv = 0;
+
+    snprintf(program, sizeof(program), "%s/pg_config", setup->bin_dir);
+    if (run_as_account(setup, (const char *[]){program, "--pkglibdir", NULL}, &libdir))
+        loader.libdir = buf_cstr(&libdir);
+    snprintf(program, sizeof(program), "%s/postgres", setup->bin_dir);
+    if (!libraries_load(&loader, json_object_get(server, "preloaded"), text))
+        rv = setup_fail(setup, JOIN_CHECK_FAILED,
+                        "the cluster's PostgreSQL preloads a library, but on this host %s. Install it and repeat the "
+                        "command, or use --ignore-programs",
+                        text);
+    else if (!libraries_load(&loader, json_object_get(databases, "libraries"), text))
+        setup_warn(setup, "an extension cannot work on this host: %s. Install it", text);
+    buf_close(&libdir);
+    return rv;
 }
 
 /* ---- disk space ---- */
@@ -247,6 +268,8 @@ static int check_with_member(struct checks *checks, const json_t *member)
         rv = check_inbound(checks, member, json_object_get(answer, "port_errors"));
     if (rv == 0 && !checks->compared && !cli_flag(setup->cli, "ignore-programs")) /* that member will send its file */
         rv = check_programs(setup, member, answer);
+    if (rv == 0 && !checks->compared && !setup->witness && !cli_flag(setup->cli, "ignore-programs"))
+        rv = check_libraries(setup, answer);
     if (rv == 0 && !checks->compared && !setup->witness) {
         checks->pgbouncer = json_is_true(json_object_get(answer, "pgbouncer"));
         rv = memory_check(setup, json_object_get(answer, "shared_buffers"));

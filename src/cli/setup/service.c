@@ -191,8 +191,10 @@ int setup_restore_unit(struct setup *s)
     return systemctl(s, "daemon-reload", NULL, NULL);
 }
 
+/* Only a new message is progress: an attempt that keeps failing repeats the same few. */
 static int poll_until_done(struct setup *s, setup_check check, void *ctx)
 {
+    json_auto_t *seen = json_object();
     char shown[CLI_TEXT_LEN] = "";
     uint64_t since = monotonic_ms() / 1000;
 
@@ -202,7 +204,8 @@ static int poll_until_done(struct setup *s, setup_check check, void *ctx)
 
         if (rv != SETUP_WAITING)
             return rv;
-        if (progress[0] != '\0' && strcmp(progress, shown) != 0) {
+        if (progress[0] != '\0' && json_object_get(seen, progress) == NULL) {
+            json_object_set_new_nocheck(seen, progress, json_true());
             memcpy(shown, progress, sizeof(shown));
             setup_say(s, "  %s", shown);
             since = monotonic_ms() / 1000;

@@ -183,6 +183,8 @@ static json_t *state_cell(const json_t *member, bool pretty)
     const char *state = member_text(member, "state");
     int number = (int)json_integer_value(percent);
 
+    if (pretty && member_text(member, "refused")[0] != '\0')
+        return json_string("refused");
     if (!pretty || !json_is_integer(percent))
         return json_string(state);
     if (strcmp(state, "creating replica") == 0)
@@ -448,6 +450,9 @@ static void footer_print(const struct cluster *c, FILE *out)
             fprintf(out, " %s: %s\n", member_text(member, "name"), member_text(member, "reason"));
         if (json_is_true(json_object_get(member, "disk_full")))
             fprintf(out, " %s: its data or WAL disk is full\n", member_text(member, "name"));
+        if (member_text(member, "cannot_serve")[0] != '\0')
+            fprintf(out, " %s cannot serve the data correctly: %s\n", member_text(member, "name"),
+                    member_text(member, "cannot_serve"));
         if (member_text(member, "config_fallback")[0] != '\0')
             fprintf(out, " %s runs with the last working configuration: %s\n", member_text(member, "name"),
                     member_text(member, "config_fallback"));
@@ -484,7 +489,7 @@ static void footer_print(const struct cluster *c, FILE *out)
 static const char *state_colour(const char *text)
 {
     static const char *const good[] = {"running", "streaming"};
-    static const char *const bad[] = {"unreachable", "crashed", "stopped", "start failed", "stop failed", "unknown"};
+    static const char *const bad[] = {"unreachable", "refused", "crashed", "stopped", "start failed", "stop failed", "unknown"};
 
     for (size_t i = 0; i < sizeof(good) / sizeof(good[0]); i++)
         if (strcmp(text, good[i]) == 0)

@@ -133,12 +133,13 @@ static void member_doing(json_t *row, const struct agent_member *m)
         archive_document(row, &m->status->archive);
     if (m->status != NULL && strcmp(m->state, "unreachable") != 0)
         pgbouncer_document(row, m->status);
-    if (m->status == NULL || strcmp(m->state, "unreachable") == 0 || strcmp(m->role, "witness") == 0)
+    if (m->status == NULL || strcmp(m->state, "unreachable") == 0 || m->refusal != NULL || strcmp(m->role, "witness") == 0)
         return; /* what it said last is no news, or there is no PostgreSQL */
     document_task(row, m->status);
     document_query_error(row, m->status);
     json_add(row, "subscriptions_at_risk", json_from_text(m->status->subscriptions));
     json_add_text(row, "local_commits", m->status->local_commits);
+    json_add_text(row, "cannot_serve", m->status->cannot_serve);
     json_add_text(row, "config_refused", m->status->config_refused);
     json_add_text(row, "config_fallback", m->status->config_fallback);
     if ((m->status->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0)

@@ -117,10 +117,10 @@ static bool synchronous_set_at_rest(const struct forecast *f, char ret[EXPLAIN_L
             continue;
         usable++;
         listed += m->candidate.in_sync;
-        if (m->candidate.in_sync && s->sync_priority < lowest_listed)
-            lowest_listed = s->sync_priority;
-        if (!m->candidate.in_sync && s->sync_priority > highest_other)
-            highest_other = s->sync_priority;
+        if (m->candidate.in_sync && member_status_sync_priority(s) < lowest_listed)
+            lowest_listed = member_status_sync_priority(s);
+        if (!m->candidate.in_sync && member_status_sync_priority(s) > highest_other)
+            highest_other = member_status_sync_priority(s);
         complete = complete && (m->candidate.in_sync || m->candidate.nofailover);
     }
     if (d->sync_mode == SYNC_ON)

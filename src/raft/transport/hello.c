@@ -176,8 +176,8 @@ const char *hello_verdict_text(enum hello_verdict v)
         return "a node with the same Raft directory is already running: this node is a copy; stop it, empty its "
                "raft.data_dir, give it a name and an address of its own, and start it";
     case HELLO_REFUSED_PASSED:
-        return "another copy of its Raft directory was started while it was off, and the cluster uses that copy: keep "
-               "one of them off; to rejoin this node, stop it, run 'pgquorum raft reseed', start it";
+        return "it was restored from a snapshot, or another copy of its Raft directory was started: keep "
+               "any other copy off; to rejoin this node, stop it, run 'pgquorum raft reseed', start it";
     case HELLO_REFUSED_APART:
         return "the cluster was recovered separately on both nodes: these are two clusters now. Decide whose data stays; on "
                "the other one stop pgquorum, run 'pgquorum raft reseed', start it: its later writes are lost";

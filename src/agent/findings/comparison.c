@@ -1,0 +1,74 @@
+/* Rules that compare each member with the leader, and with what the data needs. */
+
+#include "rules.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum { CLOCK_TOLERANCE_S = 10 };
+
+void judge_serving(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    const char *name = m->shown.name, *cause = m->shown.status->cannot_serve;
+
+    (void)in;
+    if (cause[0] != '\0')
+        FINDING_ADD(j, cannot_serve, name, name, cause)->level = m->shown.leader ? FINDING_WRONG : FINDING_RISK;
+}
+
+/* A sort order that matters is judged by judge_serving(). */
+static void compare_traits(struct judgement *j, const struct agent_member *m, const struct agent_member *leader)
+{
+    char all[FINDING_TEXT_LEN] = "", one[REASON_LEN];
+    enum finding_level level = FINDING_NOTE;
+
+    for (enum trait trait = 0; trait < TRAITS; trait++) {
+        size_t at = strlen(all);
+
+        if (!trait_differs(trait, &m->status->traits, &leader->status->traits, leader->name, one))
+            continue;
+        snprintf(all + at, sizeof(all) - at, "%s%s", at > 0 ? "; " : "", one);
+        level = trait_harm(trait) == HARM_FORMAT ? FINDING_RISK : level;
+    }
+    if (all[0] != '\0')
+        FINDING_ADD(j, members_differ, m->name, m->name, all)->level = level;
+}
+
+/* How far the member's clock is ahead of this node's, to about a second. False if it does not publish its clock. */
+static bool clock_ahead_s(const struct judge_input *in, const struct agent_member *m, int64_t *ret)
+{
+    int64_t there_ms = (int64_t)(m->status->wall_us / 1000 + m->age_ms);
+
+    *ret = m->self ? 0 : (there_ms - (int64_t)(in->forecast->view.wall_us / 1000)) / 1000;
+    return m->self || m->status->wall_us != 0;
+}
+
+static void compare_clocks(struct judgement *j, const struct judge_input *in, const struct agent_member *m,
+                           const struct agent_member *leader)
+{
+    int64_t own_s, leader_s;
+
+    if (clock_ahead_s(in, m, &own_s) && clock_ahead_s(in, leader, &leader_s) &&
+        llabs(own_s - leader_s) > CLOCK_TOLERANCE_S)
+        FINDING_ADD(j, clocks_differ, m->name, m->name, llabs(own_s - leader_s),
+                    own_s > leader_s ? "ahead of" : "behind", leader->name)
+            ->grace_ms = GRACE_MOMENT_MS;
+}
+
+void judge_comparison(struct judgement *j, const struct judge_input *in)
+{
+    const struct forecast_member *leader = NULL;
+
+    EACH_MEMBER(in, m)
+    {
+        leader = m->shown.leader && judge_present(m) ? m : leader;
+    }
+    EACH_MEMBER(in, m)
+    {
+        if (leader == NULL || m == leader || !judge_present(m))
+            continue;
+        if (!transition_sets_aside(&in->forecast->view.transition, m->shown.name))
+            compare_traits(j, &m->shown, &leader->shown);
+        compare_clocks(j, in, &m->shown, &leader->shown);
+    }
+}

@@ -1,0 +1,158 @@
+#include "self_check.h"
+
+#include "agent/postgres/configured.h"
+#include "os/child.h"
+#include "os/job.h"
+#include "os/program.h"
+#include "pgquorum/join_protocol.h"
+#include "pgquorum/json.h"
+#include "pgquorum/utf8.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { TICK_MS = 500,
+       EVERY_MS = 120000,
+       SILENCE_MS = 5000,
+       OUTPUT_MAX = 1 << 16 };
+
+struct inspection {
+    struct job job;
+    struct self_check *check;
+    struct agent *agent;
+    json_t *facts; /* a copy of the input, to which the thread adds */
+    char cannot_serve[REASON_LEN];
+};
+
+/* ---- in the thread pool ---- */
+
+static bool run(const void *ctx, const char *const *argv, struct buf *output)
+{
+    char **environment = child_environ(NULL, true, false);
+    const struct program program = {
+        .argv = argv, .environment = environment, .capture = CAPTURE_STDOUT | CAPTURE_STDERR, .silence_ms = SILENCE_MS};
+    bool ok;
+
+    (void)ctx;
+    buf_init(output, OUTPUT_MAX);
+    ok = environment != NULL && program_run(&program, output) == 0;
+    free((void *)environment);
+    return ok;
+}
+
+/* A program of another major version is not an update of this server. */
+static void add_installed(json_t *facts)
+{
+    struct buf output;
+    bool ok = run(NULL, (const char *[]){member_text(facts, "program"), "-V", NULL}, &output);
+    const char *at = ok ? strchr(buf_cstr(&output), ')') : NULL; /* "postgres (PostgreSQL) 15.20 ..." */
+    char *end = NULL, text[TRAIT_LEN];
+    long major = at != NULL ? strtol(at + 1, &end, 10) : 0;
+
+    if (major > 0 && *end == '.' && major == strtol(member_text(facts, "running"), NULL, 10))
+        json_add_text(facts, "installed",
+                      trait_version((int)(major * 10000 + strtol(end + 1, NULL, 10) % 10000), text));
+    buf_close(&output);
+}
+
+static void inspect(struct job *job)
+{
+    struct inspection *i = (struct inspection *)job;
+    const struct library_loader loader = {.program = member_text(i->facts, "program"),
+                                          .libdir = member_text(i->facts, "libdir"),
+                                          .search_path = member_text(i->facts, "library_path"),
+                                          .run = run};
+    const char *bin_dir = json_string_value(json_object_get(i->facts, "bin_dir"));
+
+    /* The server's own glibc counts, if it tells: the agent may have been started before an update. */
+    (void)json_object_update_missing_new(i->facts, join_platform(bin_dir));
+    add_installed(i->facts);
+    snprintf(i->cannot_serve, sizeof(i->cannot_serve), "%s", member_text(i->facts, "collation"));
+    if (i->cannot_serve[0] == '\0' && libraries_load(&loader, json_object_get(i->facts, "preloaded"), i->cannot_serve))
+        (void)libraries_load(&loader, json_object_get(i->facts, "libraries"), i->cannot_serve);
+    utf8_sanitize(i->cannot_serve, strlen(i->cannot_serve));
+}
+
+/* ---- on the loop ---- */
+
+/* Until the trials have answered, as while the server is down or cannot be queried, what was found before stands. */
+static void inspected(struct job *job)
+{
+    struct inspection *i = (struct inspection *)job;
+    struct self_report *report = &i->check->report;
+    bool complete = json_given(i->facts, "complete") != NULL;
+
+    if (complete || report->traits.of[TRAIT_CHECKSUMS][0] == '\0')
+        traits_read(i->facts, &report->traits);
+    if (complete || i->cannot_serve[0] != '\0')
+        memcpy(report->cannot_serve, i->cannot_serve, sizeof(report->cannot_serve));
+    report->sorts_by_glibc = json_given(i->facts, "sorts_by_glibc") != NULL || (report->sorts_by_glibc && !complete);
+    agent_publish_self_report(i->agent, report);
+    i->check->running = false;
+    json_decref(i->facts);
+    job_free(job);
+}
+
+/* A package update has replaced the running program's file. This reads no disk. */
+static bool program_replaced(int pid)
+{
+    char path[32], target[PG_PATH_LEN] = "";
+
+    snprintf(path, sizeof(path), "/proc/%d/exe", pid);
+    return readlink(path, target, sizeof(target) - 1) > 0 && strstr(target, " (deleted)") != NULL;
+}
+
+/* All that an inspection depends on, as far as the loop can see it. */
+static json_t *gather(const struct trials *trials)
+{
+    static const enum trial sources[] = {TRIAL_server, TRIAL_collations, TRIAL_databases};
+    const struct pg_facts *pg = agent_facts(trials->agent);
+    json_auto_t *outcomes = json_from_text(agent_self(trials->agent)->trials);
+    const json_t *databases = json_object_get(outcomes, trial_rows[TRIAL_databases].name);
+    char program[PG_PATH_LEN], version[TRAIT_LEN];
+    json_t *input = json_pack("{s:i, s:b}", "reloads", (int)trials->reloads, "replaced", program_replaced(pg->pid));
+    bool complete = true;
+
+    for (size_t i = 0; i < sizeof(sources) / sizeof(sources[0]); i++) {
+        const json_t *outcome = json_object_get(outcomes, trial_rows[sources[i]].name);
+
+        (void)json_object_update(input, json_object_get(outcome, "result"));
+        complete = complete && trial_attempted(trials, sources[i]);
+    }
+    if (strstr(member_text(databases, "error"), "locale is incompatible with operating system") != NULL)
+        json_add(input, "collation",
+                 json_sprintf("the locale of database %s is missing", member_text(databases, "failed")));
+    json_add_true(input, "complete", complete && json_given(input, "data_checksums") != NULL);
+    pg_bin(trials->pg, "postgres", program);
+    json_add_text(input, "program", program);
+    json_add_text(input, "bin_dir", pg_bin_dir(trials->pg));
+    json_add_text(input, "running", trait_version(pg->server_version, version));
+    return input;
+}
+
+void self_check_run(struct self_check *c, struct trials *trials, uint64_t now_ms)
+{
+    json_auto_t *input = NULL;
+    struct inspection *i;
+
+    if (trials->pg == NULL || c->running || now_ms < c->due_ms || agent_self(trials->agent)->state != PG_RUNNING)
+        return;
+    c->due_ms = now_ms + TICK_MS;
+    input = gather(trials);
+    if ((now_ms < c->expires_ms && json_equal(input, c->input)) || (i = job_new(sizeof(*i), inspect)) == NULL)
+        return;
+    json_decref(c->input);
+    c->input = json_incref(input);
+    c->expires_ms = now_ms + EVERY_MS;
+    c->running = true;
+    i->check = c;
+    i->agent = trials->agent;
+    i->facts = json_deep_copy(input);
+    job_start(&i->job, trials->loop, &c->open_handles, NULL, inspected);
+}
+
+void self_check_close(struct self_check *c)
+{
+    json_decref(c->input);
+}

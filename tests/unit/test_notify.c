@@ -164,11 +164,11 @@ static void the_log_gets_the_start_and_the_end(void **state)
 
     run(s, 1);
     FINDING_ADD(&s->t->j, no_backups, NULL);
-    lose(s, "n3");
+    FINDING_ADD(&s->t->j, not_streaming, "n2", "n2")->grace_ms = 5000;
     run(s, 1);
-    assert_int_equal(alarms_find(all, "member_unreachable", "n3")->change, ALARM_BEGAN);
-    run(s, 5);
     assert_int_equal(alarms_find(all, "no_backups", "")->change, ALARM_BEGAN);
+    run(s, 9);
+    assert_int_equal(alarms_find(all, "not_streaming", "n2")->change, ALARM_BEGAN);
     repair(s);
     run(s, 5);
     assert_int_equal(alarms_find(all, "no_backups", "")->change, ALARM_ENDED);

@@ -11,7 +11,8 @@ enum {
     PLANNED_MS = 300000,
     RISK_MS = 600000,
     UNFINISHED_MS = 86400000,
-    STEP_MAX_MS = 5000, /* a stalled node has not seen what lasted meanwhile */
+    TRANSIENT_MS = 10000, /* until the log gets what may be an ordinary transition */
+    STEP_MAX_MS = 5000,   /* a stalled node has not seen what lasted meanwhile */
 };
 
 /* Risks that the owner has chosen, or that another finding implies. They raise no alarm. */
@@ -68,12 +69,14 @@ static enum finding_level level_due(const struct alarm *a)
 
 static void note_seen(struct alarm *a, const struct judge_input *in, const struct finding *f, uint64_t step_ms)
 {
+    bool transient = f->grace_ms != 0 || !judge_informed(in);
+
     a->absent_ms = 0;
     a->seen_ms += step_ms;
     a->risk_ms += f->level >= FINDING_RISK ? step_ms : 0;
     a->wrong_ms += f->level == FINDING_WRONG ? step_ms : 0;
     a->unexplained_ms += f->level == FINDING_WRONG && !planned(in, f) ? step_ms : 0;
-    if (!a->begun && (f->level == FINDING_WRONG || a->seen_ms > GRACE_MOMENT_MS)) {
+    if (!a->begun && (f->level == FINDING_WRONG || !transient || a->seen_ms >= TRANSIENT_MS)) {
         a->begun = true;
         a->change = ALARM_BEGAN;
     } else if (level_due(a) > a->level) {

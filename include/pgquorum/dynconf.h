@@ -35,6 +35,7 @@ struct dynconf {
     bool crash_handover;         /* ours, true: lossless hand-over after a crash of PostgreSQL
                                     (false: Patroni's plain local restart) */
     uint32_t member_slots_ttl_ms; /* 1800000 */
+    bool session_switchover;        /* ours: a primary that has lost shared memory or files is replaced */
     bool member_slots_protect_disk; /* ours: an unused member slot is given up before the disk is full */
     unsigned auto_reinit_per_day;   /* ours, 0 = off: base backups that a member may begin by itself */
     bool slots_strict;            /* ours: nobody takes over who would lose a declared slot */

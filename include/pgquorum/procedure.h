@@ -11,6 +11,7 @@
 
 #define PROCEDURE_ROLLING_RESTART "rolling_restart"
 #define PROCEDURE_SINGLE_RESTART "single_restart"
+#define PROCEDURE_SESSION_SWITCHOVER "session_switchover"
 #define PROCEDURE_BACKUP_SETUP "backup_setup"
 #define PROCEDURE_BACKUP "backup"
 #define PROCEDURE_BACKUP_VERIFY "backup_verify"
@@ -40,6 +41,8 @@ struct procedure_view {
     const json_t *config; /* the dynamic configuration */
     const struct state_procedures *procedures;
     const struct state *state;
+    bool session_switchover;       /* the setting */
+    const char *session_successor; /* the best standby for a switchover of those that accept sessions; NULL none */
 };
 
 /* How long one node has seen the record wait. Starts zeroed. */
@@ -94,8 +97,8 @@ struct schedule_clock {
     uint32_t timeline;
     uint64_t since_ms;
 };
-/* While none runs: whether a backup or a proof is due, or a parked upgrade has work. Then *ret is its next record, to
- * be closed. */
+/* While none runs: whether a backup, a proof or a switchover is due, or a parked upgrade has work. Then *ret is its
+ * next record, to be closed. */
 bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret);
 /* The version has changed, and pgBackRest's stanza-upgrade has not succeeded yet. */
 bool upgrade_stanza_due(const struct state_procedures *all);

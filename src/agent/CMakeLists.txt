@@ -57,6 +57,7 @@ target_sources(core PRIVATE
   procedures/upgrade_trial.c
   procedures/rolling_restart.c
   procedures/rotate.c
+  procedures/session_switchover.c
   procedures/single_restart.c
   pooler/access.c
   pooler/cut_off.c

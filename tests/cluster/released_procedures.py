@@ -25,6 +25,7 @@ ARGUMENT = r'\((?:c->)?arguments, ("\w+")\)|json_unpack\(arguments, ([^;]*?)\) !
 REQUEST = r'same_text\(request, ("\w+")'
 LOOKUP = r"\b(?:member_\w+|procedure_flag|at|json_object_get)\([^()]*\)"  # of a value, in another object
 FILES = {kind: f"{KINDS}/{kind}.c" for kind in "backup backup_setup backup_verify rolling_restart".split()}
+FILES["session_switchover"] = f"{KINDS}/session_switchover.c"
 FILES.update({kind: f"{KINDS}/{kind}*.c" for kind in "single_restart restore upgrade rotate".split()})
 ROLES = {"step": STEP, "data": DATA, "argument": ARGUMENT, "request": REQUEST}
 

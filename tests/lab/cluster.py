@@ -24,7 +24,8 @@ BINARY = os.environ.get("PGQUORUM_BINARY", os.path.join(ROOT, "build", "src", "p
 PASSWORD = "secret of the test"
 
 # What a bootstrap adds to the dynamic configuration (dynconf_new_defaults).
-NEW_DEFAULTS = {"primary_hang_timeout": 15, "boot_timeout": 30, "member_slots_protect_disk": True}
+NEW_DEFAULTS = {"primary_hang_timeout": 15, "boot_timeout": 30, "member_slots_protect_disk": True,
+                "session_switchover": True}
 
 # What a crash of ours or a sanitizer leaves in a log.
 BAD_WORDS = ("AddressSanitizer", "LeakSanitizer", "runtime error:", "Assertion `", "stack smashing")

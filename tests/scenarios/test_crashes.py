@@ -6,6 +6,7 @@ import signal
 from lab import processes, steps
 from lab.features.configuration import configure
 from lab.features.procedures import postmasters
+from lab.features.sessions import hide_database
 from lab.processes import wait_for
 from lab.story import SOME, taken_over, under_load, unnoticed, with_long_lease
 
@@ -17,6 +18,7 @@ def test_crashes(cluster):
         steps.postgresql_crashes_under_load,
         the_guard_is_killed,
         the_postmaster_hangs,
+        the_primary_refuses_new_sessions,
         a_standby_is_stopped,
         steps.the_primary_is_stopped,
         steps.the_owner_fails_over,
@@ -40,6 +42,14 @@ def the_postmaster_hangs(cluster, leader, writers):
     wait_for(lambda: not processes.alive(pid), "the agent to kill the postmaster")
     assert cluster.wait_primary(other_than=leader) and "for primary_hang_timeout" in leader.log()
     configure(cluster, "-s", "primary_hang_timeout=15")
+
+
+def the_primary_refuses_new_sessions(cluster, leader, writers):
+    undo = hide_database(leader)
+    os.kill(leader.postmaster(), signal.SIGHUP)  # a reload repeats the trials
+    wait_for(lambda: any(node.status("/primary") == 200 for node in cluster.nodes if node is not leader), "a successor")
+    undo()
+    assert "is not a valid data directory" in leader.log()
 
 
 def a_standby_is_stopped(cluster, leader, writers):

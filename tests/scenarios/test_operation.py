@@ -60,6 +60,8 @@ def the_owner_inspects_the_cluster(cluster, leader, writers):
     assert explained.startswith(f"main: {leader} is the leader\n3 of 3 voters answer, 2 are needed\n")
     assert f"takes over in about {state['config']['ttl'] + 1} s" in explained
     wait_for(lambda: cli(cluster, "doctor")[0] == 0, "doctor to find nothing wrong")
+    tried = r"has tried a new session.*replication login at 2 member.*rewind login at 2 member"
+    wait_for(lambda: len(re.findall(tried, cli(cluster, "doctor")[1])) == 3, "doctor to list each member's trials")
     assert [cli(cluster, "health", check)[0] for check in ("alive", "ready", "primary", "well")] == [0, 0, 0, 2]
 
     assert f"port={leader.pg_port}" in cluster.cli("dsn").stdout

@@ -80,6 +80,7 @@ void judge_procedures(struct judgement *j, const struct judge_input *in)
 {
     const struct state_procedures *all = &in->state->procedures;
     const struct state_procedure *p = state_running_procedure(all), *last = all->list + all->nr - (all->nr > 0);
+    const struct state_procedure *replaced = procedure_newest(all, PROCEDURE_SESSION_SWITCHOVER, true);
 
     if (p != NULL && in->procedure_wait != NULL && in->procedure_wait[0] != '\0' && !job_runs(in))
         FINDING_ADD(j, procedure_waiting, p->member, p->kind, in->procedure_wait)->grace_ms = GRACE_OPERATION_MS;
@@ -87,6 +88,8 @@ void judge_procedures(struct judgement *j, const struct judge_input *in)
     judge_upgrade(j, in);
     if (last->state == PROCEDURE_FAILED && in->forecast->view.wall_us < last->changed_us + failure_shown_us)
         FINDING_ADD(j, procedure_failed, last->member, last->kind);
+    if (replaced != NULL && in->forecast->view.wall_us < replaced->changed_us + failure_shown_us)
+        FINDING_ADD(j, session_switchover, replaced->member, replaced->member);
 }
 
 /* A member that only got a new Raft directory is the same host as before. */

@@ -89,7 +89,7 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
     json_t *report, *arguments = NULL;
     const char *type = NULL;
 
-    if (primary != NULL && upgrade_due(v, ret))
+    if (primary != NULL && (session_switchover_due(v, ret) || upgrade_due(v, ret)))
         return true;
     if (primary == NULL || v->request_due || !backup_configured(v->config, &settings))
         return false;

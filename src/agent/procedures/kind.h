@@ -74,6 +74,8 @@ bool procedure_job_failed(struct procedure_call *c, const struct procedure_membe
 void rolling_restart_next(struct procedure_call *c);
 const char *rolling_restart_refusal(const struct state *s, json_t *arguments);
 void single_restart_next(struct procedure_call *c);
+void session_switchover_next(struct procedure_call *c);
+bool session_switchover_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */
 void backup_setup_next(struct procedure_call *c);
 const char *backup_setup_refusal(const struct state *s, json_t *arguments);
 void backup_next(struct procedure_call *c);

@@ -20,6 +20,7 @@ static const struct kind {
 } kinds[] = {
     {PROCEDURE_ROLLING_RESTART, rolling_restart_next, rolling_restart_refusal, NULL},
     {PROCEDURE_SINGLE_RESTART, single_restart_next, NULL, NULL},
+    {PROCEDURE_SESSION_SWITCHOVER, session_switchover_next, NULL, NULL},
     {PROCEDURE_BACKUP_SETUP, backup_setup_next, backup_setup_refusal, NULL},
     {PROCEDURE_BACKUP, backup_next, backup_refusal, NULL},
     {PROCEDURE_BACKUP_VERIFY, backup_verify_next, backup_verify_refusal, NULL},

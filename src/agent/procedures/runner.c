@@ -44,6 +44,24 @@ void agent_procedure_status(struct agent *a, struct member_status *s)
              a->procedure.error[0] == '\0' && starting ? v->pg->failure : a->procedure.error);
 }
 
+static const char *session_successor(const struct ha_view *v, const struct agent_member *members, unsigned n)
+{
+    const char *name = NULL;
+    struct ha_peer best, candidate;
+
+    for (const struct agent_member *m = members; m < members + n; m++) {
+        if (m->absent || m->status == NULL || m->status->session != SESSION_WORKS)
+            continue;
+        candidate_named(v, m->name, &candidate);
+        if (eligible_for(v, &candidate, LEAD_BEGIN_SWITCHOVER) &&
+            (name == NULL || ranking_before_planned(&candidate, &best))) {
+            best = candidate;
+            name = m->name;
+        }
+    }
+    return name;
+}
+
 static void gather(const struct agent *a, struct agent_member members[MEMBERS_MAX], struct procedure_view *ret)
 {
     unsigned n = agent_members(a, members, MEMBERS_MAX);
@@ -58,6 +76,8 @@ static void gather(const struct agent *a, struct agent_member members[MEMBERS_MA
                                    .config = a->dynconf.document,
                                    .procedures = &agent_state(a)->procedures,
                                    .state = agent_state(a),
+                                   .session_switchover = a->dynconf.session_switchover,
+                                   .session_successor = session_successor(&a->view, members, n),
                                    .pause = a->dynconf.pause,
                                    .request_due = a->view.cluster.request_due,
                                    .successor = found && (!successor.cannot_serve || holder.cannot_serve)};
@@ -133,7 +153,8 @@ static void restarted(void *ctx, int err, const char *words)
         snprintf(a->procedure.error, REASON_LEN, "%s", words != NULL && words[0] != '\0' ? words : err_text(err));
 }
 
-static void switch_over(struct agent *a)
+/* `candidate`: "" any. */
+static void switch_over(struct agent *a, const char *candidate)
 {
     const struct state *s = agent_state(a);
     struct command c = {.type = COMMAND_REQUEST, .request = {.kind = REQUEST_SWITCHOVER, .author = "procedure"}};
@@ -146,6 +167,7 @@ static void switch_over(struct agent *a)
     /* The lowest ID: an operator's request of the same moment replaces this one, and not the other way round. */
     c.request.id = state_next_request_id(s, 0);
     memcpy(c.request.leader, a->view.name, NAME_LEN);
+    snprintf(c.request.candidate, NAME_LEN, "%s", candidate);
     if (agent_propose(a, PROPOSAL_SWITCHOVER, &c))
         a->procedure.request_id = c.request.id;
 }
@@ -167,7 +189,8 @@ static void start_if_due(struct agent *a)
     char why_not[REASON_LEN];
 
     if (a->view.now_ms < a->jobs.schedule_ms ||
-        (json_object_get(a->dynconf.document, "backup") == NULL && a->view.transition.upgrade.committed == 0))
+        (json_object_get(a->dynconf.document, "backup") == NULL && a->view.transition.upgrade.committed == 0 &&
+         !a->dynconf.session_switchover))
         return;
     a->jobs.schedule_ms = a->view.now_ms + SCHEDULE_MS;
     gather(a, members, &view);
@@ -204,7 +227,7 @@ void agent_run_procedure(struct agent *a)
     if (has_task(a, TASK_RESTART) && agent_restart(a, step->timeout_ms, restarted, a) == 0)
         a->procedure.restarted_version = view.version;
     if (has_task(a, TASK_SWITCHOVER))
-        switch_over(a);
+        switch_over(a, strcmp(p->kind, PROCEDURE_SESSION_SWITCHOVER) == 0 ? view.session_successor : "");
 }
 
 bool agent_take_turn(struct agent *a, bool scheduled)

@@ -54,6 +54,7 @@ static const struct field fields[] = {
     {"storage_timeout", NULL, FIELD_MS, AT(storage_timeout_ms), 10, 1, 3600},
     {"promotion_timeout", NULL, FIELD_MS, AT(promotion_timeout_ms), 10, 1, 3600},
     {"primary_hang_timeout", NULL, FIELD_MS, AT(primary_hang_timeout_ms), 0, 0, 3600},
+    {"session_switchover", NULL, FIELD_BOOL, AT(session_switchover), 0, 0, 1},
     {"boot_timeout", NULL, FIELD_MS, AT(boot_timeout_ms), 0, 0, 3600},
     {"synchronous_mode_strict", NULL, FIELD_BOOL, AT(sync_strict), 0, 0, 1},
     {"synchronous_node_count", NULL, FIELD_INT, AT(sync_node_count), 1, INT32_MIN, INT32_MAX},
@@ -70,6 +71,7 @@ static const struct field fields[] = {
 
 const struct dynconf_default dynconf_new_defaults[] = {
     {"primary_hang_timeout", "15", "replace a primary that hangs"},
+    {"session_switchover", "true", "replace a primary that refuses every new session"},
     {"boot_timeout", "30", "keep the commits that one disk loses in a power cut"},
     {"member_slots_protect_disk", "true", "keep a standby that cannot stream from filling the other disks"},
     {NULL, NULL, NULL},

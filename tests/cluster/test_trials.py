@@ -1,0 +1,117 @@
+"""Each member tries new sessions and the logins at the others, and a failure is reported with its error."""
+
+import contextlib
+import shutil
+from pathlib import Path
+
+import psycopg2
+import pytest
+
+from lab.features.certificates import Authority
+from lab.features.drivers import PooledHost
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.sessions import hide_database, remove_shared_memory
+from lab.host import init_cluster
+from lab.ports import free_ports
+from lab.processes import wait_for
+
+
+def may_stop(node):
+    return node.status("/may-stop") == 200
+
+
+def wait_tried(node, words):
+    wait_for(lambda: any(words in row["what"] for row in node.rest("/findings")[1]["passed"]
+                         if row["member"] == node.name), f"{node} to have tried {words}")
+
+
+def test_one_switchover_an_hour(cluster):
+    first = cluster.settle()
+    if first.rest("/patroni")[1]["server_version"] < 150000:
+        pytest.skip("a new session needs no dynamic shared memory")
+    with cluster.writers() as writers:
+        writers.wait_writes()
+        remove_shared_memory(first)
+        with pytest.raises(psycopg2.OperationalError, match="shared memory"):
+            first.connect()
+        wait_for(lambda: first.status("/replica") == 200, "the former primary to be a standby", 120)
+        second = cluster.settle()
+        writers.wait_writes()
+    cluster.verify(writers)
+    seen_everywhere(second, "session_switchover", "risk", first)
+    assert "could not open shared memory segment" in first.log()
+    assert second.rest("/changes")[1][-1]["cause"] == "switchover"
+
+    undo = hide_database(second)
+    seen_everywhere(first, "session_refused", "wrong", second, "is not a valid data directory")
+    seen_everywhere(first, "login_refused", "wrong", first, "the rewind login")
+    assert second.status("/primary") == 200 and not may_stop(first)
+    undo()
+    gone_everywhere(first, "session_refused")
+
+
+def test_a_changed_superuser_password(cluster):
+    primary = cluster.settle()
+    with contextlib.closing(primary.connect()) as connection:
+        connection.cursor().execute("alter user pgquorum password 'changed'")
+        for node in cluster.nodes:
+            seen_everywhere(primary, "session_refused", "wrong", node, "password authentication failed")
+            seen_everywhere(primary, "login_refused", "wrong", node, "the rewind login")
+            assert node.password() not in str(node.rest("/findings")) + str(node.rest("/cluster")) + node.log()
+            assert node.log().count("a new session fails: connection") == 1
+        assert "password" in cluster.members(primary)[primary.name]["pgquorum"]["login_refused"]["error"]
+        assert primary.status("/primary") == 200 and not may_stop(primary)
+        connection.cursor().execute("alter user pgquorum password %s", (primary.password(),))
+    wait_for(lambda: may_stop(primary), "may-stop")
+    gone_everywhere(primary, "login_refused")
+
+
+def test_a_foreign_certificate_loaded_by_the_owner(cluster):
+    primary = cluster.settle()
+    standby = cluster.standbys()[0]
+    wait_for(lambda: may_stop(primary), "may-stop")
+    own = Authority(cluster, "own").issue("server", standby.address)
+    for setting, source in (("ssl_cert_file", "certfile"), ("ssl_key_file", "keyfile")):
+        shutil.copyfile(own[source], standby.value(f"show {setting}"))
+    standby.sql("select pg_reload_conf()")
+
+    seen_everywhere(standby, "login_refused", "wrong", primary, f"at {standby} fails: SSL error: certificate verify")
+    assert "certificate verify" in cluster.cli("health", "may-stop", check=False).stdout
+    assert not [key for key in in_api(primary) if key[0] in ("not_eligible", "no_successor")]
+
+
+def test_the_last_walsender_is_left_alone(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, witness=True)
+    primary = cluster.settle()
+    standby, = (node for node in cluster.databases() if node is not primary)
+    wait_tried(standby, "the replication login")
+    with contextlib.ExitStack() as stack:
+        for _ in range(int(primary.value("show max_wal_senders")) - 2):
+            stack.callback(wait_for(lambda: primary.connect(replication="database"), "a walsender").close)
+        primary.sql("select pg_reload_conf()")
+        wait_for(lambda: ("not_tried", "risk", standby.name) in in_api(primary), "a postponed trial", 120)
+        seen_everywhere(primary, "not_tried", "risk", standby, "max_wal_senders leaves no spare connection")
+        assert may_stop(primary)
+    gone_everywhere(primary, "not_tried")
+
+
+class Pooled(PooledHost):
+    def setup(self, *arguments, **more):
+        self.pooler_port = getattr(self, "pooler_port", None) or free_ports(1)[0]
+        return super().setup(*arguments, "--pgbouncer-port", self.pooler_port, **more)
+
+
+def test_a_session_through_pgbouncer(make_cluster):
+    cluster = init_cluster(make_cluster, size=1, options=["--pgbouncer"], host_type=Pooled)
+    node, = cluster.nodes
+    node.start_pooler()
+    wait_tried(node, "through PgBouncer")
+
+    # Its admin console still answers.
+    ini = Path(node.directory, "pgbouncer.ini")
+    ini.write_text(ini.read_text().replace("listen_addr = *", "listen_addr = 127.0.0.2"))
+    node.pooler.kill()
+    node.pooler.wait()
+    node.start_pooler()
+    seen_everywhere(node, "pgbouncer_session_refused", "wrong", node, "Connection refused")
+    assert "pgbouncer_failing" not in {code for code, _, _ in in_api(node)}

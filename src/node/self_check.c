@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 enum { TICK_MS = 500,
-       EVERY_MS = 120000,
+       EVERY_MS = 300000, /* each library costs a process */
        SILENCE_MS = 5000,
        OUTPUT_MAX = 1 << 16 };
 

@@ -168,6 +168,31 @@ static void test_a_pooler_on_a_witness(void **state)
     expect(t, "pgbouncer_paused_by_operator", "n3", FINDING_RISK, "paused by an operator");
 }
 
+static void test_members_are_compared_with_the_leader(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->s[0].traits = (struct traits){{"x86_64", "2.36", "72", "on", "17.6", "17.6"}};
+    expect_none(t, "members_differ"); /* an older release publishes none */
+    t->s[1].traits = (struct traits){{"x86_64", "2.36", "72", "on", "17.6", "17.5"}};
+    t->s[2].traits = (struct traits){{"x86_64", "2.41", "72", "off", "17.6", "17.6"}};
+    expect(t, "members_differ", "n1", FINDING_NOTE, "the running PostgreSQL is 17.5 here, but 17.6 on n0");
+    expect(t, "members_differ", "n2", FINDING_RISK, "glibc is 2.41 here, but 2.36 on n0; data_checksums is off");
+}
+
+static void test_clocks(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->s[0].wall_us = (uint64_t)JUDGE_WALL_S * 1000000;
+    t->s[1].wall_us = (uint64_t)(JUDGE_WALL_S - 12) * 1000000;
+    t->f.members[1].shown.age_ms = 3000;
+    expect_none(t, "clocks_differ");
+    t->f.members[1].shown.age_ms = 0;
+    lasts(t, 5);
+    expect(t, "clocks_differ", "n1", FINDING_RISK, "12 s behind that of n0");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -179,6 +204,8 @@ int main(void)
         JUDGE_TEST(test_no_limit),
         JUDGE_TEST(test_streaming_error),
         JUDGE_TEST(test_throttling_and_stalls),
+        JUDGE_TEST(test_members_are_compared_with_the_leader),
+        JUDGE_TEST(test_clocks),
         JUDGE_TEST(test_poolers),
         JUDGE_TEST(test_a_pooler_on_a_witness),
     };

@@ -89,6 +89,10 @@ static void test_more_wal_is_passed_over_only_with_proof(void **state)
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* at once */
     s.v.sync.active = false;
     expect_successor(&s, "n2");
+    s.v.lock.released = true;
+    s.v.lock.release_lsn = s.pg.received_lsn;
+    s.v.lock.release_timeline = s.pg.timeline;
+    expect_successor(&s, "n2");
     s.pg.received_lsn = 2000;
     expect_successor(&s, "n1");
 

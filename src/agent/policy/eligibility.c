@@ -380,7 +380,8 @@ bool eligible_without_copies(const struct ha_view *v, const struct ha_peer *cand
            eligible_for(v, &without, purpose);
 }
 
-/* S70. The proof must rest on final positions that cannot be short, and cover commits that wait for no standby. */
+/* S70. The proof must rest on final positions that cannot be short, and cover commits that wait for no standby.
+ * Without a synchronous set there is none: a candidate, too, releases the lock with its position. */
 static bool may_pass_over(const struct ha_view *v, const struct ha_peer *p, const struct ha_peer *other)
 {
     if (p->cannot_serve || !other->cannot_serve || v->lock.phase != LOCK_FREE || p->timeline != other->timeline ||
@@ -390,7 +391,7 @@ static bool may_pass_over(const struct ha_view *v, const struct ha_peer *p, cons
         if (v->peers[i].commits_alone)
             return false;
     }
-    return p->final && eligibility_has_all_commits(v, p) && !position_may_be_short(v, p);
+    return v->sync.active && p->final && eligibility_has_all_commits(v, p) && !position_may_be_short(v, p);
 }
 
 bool eligibility_ranks_before(const struct ha_view *v, const struct ha_peer *a, const struct ha_peer *b)

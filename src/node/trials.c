@@ -352,7 +352,7 @@ static json_t *outcome_json(const struct trial_lane *lane)
         memcpy(name, named->name, sizeof(name));
         utf8_sanitize(name, strlen(name));
         json_add(outcome, failed != NULL ? "failed" : "untried", json_string(name));
-        json_add(outcome, "error", json_string(named->error[0] != 0 ? named->error : "other work has come first"));
+        json_add_text(outcome, "error", named->error[0] != 0 ? named->error : "it waits for a session or an operation");
     }
     return outcome;
 }
@@ -364,6 +364,25 @@ static enum session_state session_state(const struct trial_lane *lane)
     if (target == NULL || target->outcome < OUTCOME_FAILURE)
         return target != NULL && has_passed(lane, target) ? SESSION_WORKS : SESSION_UNKNOWN;
     return target->lost_ms != 0 && target->tried_ms >= target->lost_ms + LASTING_MS ? SESSION_LOST : SESSION_FAILS;
+}
+
+static bool is_local(const struct trial_lane *lane)
+{
+    return !trial_between_members(row_of(lane)) && row_of(lane)->against != AGAINST_PGBOUNCER;
+}
+
+/* The other trials of this member's server take turns, and would only repeat the session's failure. */
+static bool may_begin(const struct trial_lane *lane)
+{
+    const struct trial_lane *lanes = lane->trials->lanes, *session = &lanes[TRIAL_session];
+    bool waits = lane != session && is_local(lane);
+
+    for (const struct trial_lane *other = lanes; other < lanes + TRIALS && waits; other++) {
+        if (other->running != NULL && is_local(other))
+            return false;
+    }
+    return lane->running == NULL && agent_self(lane->trials->agent)->task[0] == 0 &&
+           (!waits || session_state(session) == SESSION_WORKS);
 }
 
 void trials_run(struct trials *t, uint64_t now_ms)
@@ -396,7 +415,7 @@ void trials_run(struct trials *t, uint64_t now_ms)
         if (wanted && self != NULL)
             want_targets(&pass, members, n);
         drop_targets(lane, pass.at, NULL);
-        if (pass.due != NULL && lane->running == NULL && agent_self(t->agent)->task[0] == 0)
+        if (pass.due != NULL && may_begin(lane))
             begin_attempt(lane, pass.due, pass.due_server);
         if (wanted)
             json_add(outcomes, row_of(lane)->name, outcome_json(lane));

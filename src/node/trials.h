@@ -5,7 +5,7 @@
 #include "os/sqlrun.h"
 #include "pgquorum/trials.h"
 
-/* Each trial has one connection at a time, so a target that hangs delays no other trial. */
+/* Each trial has one connection at a time, so a member that hangs delays no trial of this one's own server. */
 struct trial_lane {
     struct trials *trials;
     struct trial_target *targets, *running; /* a list; NULL none */

@@ -17,7 +17,7 @@ def test_failover_rewind_and_join_after_a_new_password_for_postgres(make_cluster
     old.sql("alter user postgres password 'changed'")
     old.sql("create table kept as select 42 as answer")
     cluster.wait_caught_up()
-    for pid, in old.sql("select pid from pg_stat_replication"):
+    for pid, in old.sql("select pid from pg_stat_replication where state <> 'startup'"):
         os.kill(pid, signal.SIGSTOP)
     old.sql("set synchronous_commit = local; create table only_here ()")
     old.kill_all()

@@ -65,7 +65,7 @@ def test_diverged_former_primary_is_no_successor(make_cluster):
     """The former primary runs as a standby on its old timeline and cannot log in to the new primary."""
     cluster = make_cluster().start()
     old = cluster.wait_healthy()
-    senders = [pid for (pid,) in old.sql("select pid from pg_stat_replication")]
+    senders = [pid for (pid,) in old.sql("select pid from pg_stat_replication where state <> 'startup'")]
     processes.freeze(lambda: senders)
     old.sql("create table lost ()")
     old.kill_all()

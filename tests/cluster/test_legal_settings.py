@@ -156,7 +156,7 @@ def test_more_walsenders_and_slots_than_the_agent_lists(make_cluster):
     processes.thaw(frozen)
     cluster.patch({"synchronous_mode": True})
     assert wait_standbys(cluster, 1) == [standby] and names(primary) == standby.name
-    senders = "select count(*) from pg_stat_replication where application_name <> 'pgquorum check'"
+    senders = "select count(*) from pg_stat_replication where application_name !~ '^pgquorum '"
     assert primary.value(senders) == len(others) + 1
     assert "already exists" not in primary.log()
 

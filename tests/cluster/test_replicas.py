@@ -101,7 +101,7 @@ def test_archive_only(make_cluster):
     wait_for(lambda: cluster.members()["n2"]["state"] == "in archive recovery", "n2 to restore from the archive")
     arrives(leader, node, "from the archive")
     assert node.sql("select 1 from pg_stat_wal_receiver") == []
-    assert leader.sql("select 1 from pg_stat_replication") == []
+    assert leader.sql("select 1 from pg_stat_replication where state <> 'startup'") == []
 
 
 def test_rewind_with_archived_wal(make_cluster):

@@ -208,7 +208,8 @@ def test_adopted_cluster_and_a_reseed_afterwards(make_cluster):
     cluster.wait_healthy([first, second])
     first.sql("create role replicator login replication")
     cluster.cli(*ROTATE, "--now")
-    assert first.sql("select usename from pg_stat_replication") == [("pgquorum_replicator_alt",)]
+    users = first.sql("select usename from pg_stat_replication where state <> 'startup'")
+    assert users == [("pgquorum_replicator_alt",)]
     assert first.value("select rolcanlogin from pg_roles where rolname = 'replicator'"), "the owner's role"
 
     second.stop()

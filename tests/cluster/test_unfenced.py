@@ -12,7 +12,7 @@ from lab import checkers, processes
 from lab.plain_postgres import major
 from lab.processes import wait_for
 
-RECEIVERS = "select count(*) from (select * from pg_stat_replication where application_name <> 'pgquorum check') r"
+RECEIVERS = "select count(*) from (select * from pg_stat_replication where application_name !~ '^pgquorum ') r"
 
 
 @pytest.fixture

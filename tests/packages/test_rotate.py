@@ -38,8 +38,8 @@ def test_rotation_locks_a_removed_host_out(site, deb):
         first.run("sudo pgquorum rotate --finish --force")
     assert epoch() == before
     assert abilities() == {"superuser": False, "replication": False, "api": False}
-    assert first.sql("select string_agg(usename || ' ' || application_name, ',') from pg_stat_replication") == \
-        f"replicator_alt {second.name}"
+    assert first.sql("select string_agg(usename || ' ' || application_name, ',') from pg_stat_replication "
+                     "where state <> 'startup'") == f"replicator_alt {second.name}"
     assert "still knows secrets" not in first.run("sudo pgquorum doctor", check=False).stdout
 
     refusal = gone.run(f"sudo pgquorum -c /etc/again/pgquorum.yml join {earlier} --name again --no-start --port 5433 "

@@ -77,7 +77,8 @@ def the_scripts_have_run_once(cluster, leader, standby):
 
 
 def the_defaults_are_those_of_init(leader, standby):
-    senders = leader.sql("select sync_state, ssl from pg_stat_replication join pg_stat_ssl using (pid)")
+    senders = leader.sql("select sync_state, ssl from pg_stat_replication join pg_stat_ssl using (pid) "
+                         "where state <> 'startup'")
     assert senders == [("quorum", True)] * 2
     assert leader.value("show data_checksums") == "on"
     authority = standby.volume / "config/postgresql-ca.crt"

@@ -71,8 +71,8 @@ def test_rotation(cluster, request):
             assert secrets_of(new) == secrets_of(standby.settings()) and not set(secrets_of(new)) & set(secrets_of(old))
             for connection in (kept_alive, api(witness, new)):
                 assert (accepts(connection, old), accepts(connection, new)) == (False, True)
-            assert primary.sql("select usename, application_name from pg_stat_replication") == [
-                ("replicator_alt", standby.name)]
+            assert primary.sql("select usename, application_name from pg_stat_replication "
+                               "where state <> 'startup'") == [("replicator_alt", standby.name)]
             for node, session in zip((primary, standby), sessions):
                 login_refused(node, roles["superuser"])
                 login_refused(node, roles["replication"], replication="true")
@@ -101,7 +101,8 @@ def test_rotation(cluster, request):
             standby.connect(user="postgres", password=postgres["password"]).close()
             with unnoticed(cluster.settle(), writers):
                 cluster.cli("rotate", "--now", "--postgres", "--force", node=late)
-            assert standby.sql("select distinct usename from pg_stat_replication") == [("replicator",)]
+            users = standby.sql("select distinct usename from pg_stat_replication where state <> 'startup'")
+            assert users == [("replicator",)]
             for role in (new["postgresql"]["authentication"]["superuser"], postgres):
                 login_refused(standby, role)
             assert verified(cluster, both) == {False}

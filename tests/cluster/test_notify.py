@@ -6,6 +6,7 @@ from pathlib import Path
 from lab.features.certificates import Authority
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.notifications import TOKEN, MailServer, Receiver
+from lab.features.procedures import restart_agent
 from lab.host import Host, init_cluster, token
 from lab.processes import wait_for
 
@@ -98,6 +99,25 @@ def test_a_lost_primary_and_an_outage_of_the_receiver(make_cluster):
         receiver.code = 200
         receiver.wait("ended", "member_unreachable", old.name, limit=90)
         gone_everywhere(new, "notify_failing")
+
+
+def test_planned_work_sends_nothing(cluster):
+    """The stopped member is wrong for longer than the refused setting, whose alarm therefore ends the wait."""
+    leader = cluster.settle()
+    with Receiver() as receiver:
+        receiver.subscribe(cluster)
+        cluster.cli("rotate", "--now", "--force")
+        cluster.cli("pause", "--wait")
+        wait_for(lambda: "finding paused began (risk)" in leader.log(), "the pause in the log")
+        cluster.cli("resume", "--wait")
+        assert restart_agent(cluster, leader).returncode == 0
+        cluster.settle()
+        stopped = cluster.standbys()[0]
+        assert stopped.stop() == 0
+        seen_everywhere(leader, "member_unreachable", "wrong", stopped)
+        cluster.cli("edit-config", "--force", "--no-check", "-p", "work_mem=16M", node=leader, check=False)
+        receiver.wait("began", "config_refused", leader.name)
+        assert {code for _, code, _ in receiver.events()} == {"config_refused"}
 
 
 def test_the_last_node_tells_of_the_lost_majority(cluster):

@@ -188,6 +188,8 @@ static void risks_wait_and_chosen_ones_are_never_sent(void **state)
     RECEIVES(s, 590, "");
     RECEIVES(s, 80000, "n1: began certificate_expires; ");
     RECEIVES(s, 100000, "n1: began paused; ");
+    FINDING_ADD(j, session_switchover, "n0", "n0");
+    RECEIVES(s, 2, "n1: began session_switchover; ");
     j->list[3].level = FINDING_WRONG;
     RECEIVES(s, 600, "n1: began certificate_expires; ");
 }

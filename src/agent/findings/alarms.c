@@ -23,7 +23,7 @@ static const char *const accepted[] = {
 static const char *const unfinished[] = {
     "paused", "pending_restart", "agent_restart_needed", "versions_differ", "restore_unfinished", "upgrade_unfinished",
     "rollback_unfinished", "secrets_not_rotated", "pgbouncer_paused_by_operator", "pgbouncer_database_held",
-    "update_pending", NULL};
+    "update_pending", "members_differ", NULL};
 /* What a pause or a procedure may cause for a while. */
 static const char *const interruptions[] = {
     "no_primary", "no_successor", "postgres_down", "archive_only", "streaming_fails", "query_failing", NULL};
@@ -50,7 +50,8 @@ static bool stopped(const struct judge_input *in, const char *name)
 static bool planned(const struct judge_input *in, const struct finding *f)
 {
     const struct state_procedure *p = state_running_procedure(&in->state->procedures);
-    bool interrupts = p != NULL && !listed((const char *[]){PROCEDURE_BACKUP, PROCEDURE_BACKUP_VERIFY, NULL}, p->kind);
+    const char *const no_excuse[] = {PROCEDURE_BACKUP, PROCEDURE_BACKUP_VERIFY, PROCEDURE_SESSION_SWITCHOVER, NULL};
+    bool interrupts = p != NULL && !listed(no_excuse, p->kind);
 
     if (listed((const char *[]){"member_unreachable", "postgres_down", "no_successor", NULL}, f->code) &&
         stopped(in, f->member))
@@ -62,6 +63,8 @@ static enum finding_level level_due(const struct alarm *a)
 {
     if (a->unexplained_ms >= WRONG_MS || a->wrong_ms >= PLANNED_MS)
         return FINDING_WRONG;
+    if (strcmp(a->code, "session_switchover") == 0) /* as urgent as a failover */
+        return FINDING_RISK;
     if (listed(accepted, a->code))
         return FINDING_NOTE;
     return a->risk_ms >= (listed(unfinished, a->code) ? UNFINISHED_MS : RISK_MS) ? FINDING_RISK : FINDING_NOTE;

@@ -51,7 +51,6 @@ struct config_postgresql {
     char *proxy_address, *data_dir, *config_dir, *pgpass, *bin_dir, *database;
     char *custom_conf, *config_base_name, *krbsrvname;
     bool use_unix_socket, use_unix_socket_repl;
-    bool agent_rules; /* ours: pg_hba begins with rules for the roles that `rotate` alternates */
     struct config_role superuser, replication, rewind; /* rewind falls back to superuser */
     json_t *settings; /* object: the local `postgresql` keys that may also be dynamic (parameters,
                          pg_hba, pg_ident, recovery_conf, use_pg_rewind, callbacks, pg_ctl_timeout,

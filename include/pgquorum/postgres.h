@@ -59,7 +59,7 @@ static inline uint32_t control_timeline(const struct pg_control *control)
 struct pg_sender { /* a row of pg_stat_replication */
     char application_name[NAME_LEN], usename[NAME_LEN], client_addr[NAME_LEN];
     char state[32], sync_state[32];
-    int sync_priority;
+    int pid, sync_priority;
     uint64_t sent_lsn, write_lsn, flush_lsn, replay_lsn;
 };
 
@@ -219,6 +219,7 @@ struct pg_facts {
     uint64_t received_lsn, replayed_lsn;
     uint64_t latest_end_lsn; /* what the upstream told the WAL receiver */
     bool receiver_streaming; /* a WAL receiver runs and streams */
+    bool upstream_silent;    /* no message has come from it, although the WAL receiver has asked for one */
     bool archive_recovery;
     bool replay_paused;
     bool replay_delayed; /* recovery_min_apply_delay is set */
@@ -243,6 +244,7 @@ struct pg_facts {
     char sync_names[SYNC_NAMES_LEN]; /* synchronous_standby_names as all of the server uses it */
     bool sync_names_loading;         /* it is set, but empty above until the checkpointer is known to have read it */
     bool sync_names_set;             /* it was not empty when last read, perhaps before a restart */
+    uint64_t sender_timeout_ms;      /* wal_sender_timeout, 0 off */
     unsigned senders_nr;
     struct pg_sender senders[MEMBERS_MAX];
     unsigned slots_nr;

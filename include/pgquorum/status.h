@@ -224,6 +224,8 @@ struct member_status {
     uint64_t known_lsn;    /* a position that it had before, beyond the present one or what it can read; else 0 */
     uint64_t readable_lsn; /* its WAL is damaged, and can be read up to here; else 0 */
     bool maybe_short;      /* as in pg_facts */
+    char *stalled;         /* JSON object text or NULL; owned: its stalled standbys (arrival.h), as keys */
+    char commits_await[REASON_LEN]; /* those of them that commits wait for: "a, b"; may be cut */
     uint64_t damaged_us;   /* when damage was last found in its WAL, also if it has been repaired; 0 never */
     /* Since 0.4.0. */
     char *trials; /* JSON object text (trials.h) or NULL; owned */

@@ -68,6 +68,8 @@ struct sync_peer { /* a member that streams from us, or is expected to after a p
     int priority, state_rank; /* greater is preferred */
     uint64_t lsn;       /* by which candidates are compared */
     uint64_t flush_lsn;
+    uint64_t unconfirmed_ms; /* these two as in struct arrival */
+    bool suspect;
 };
 
 struct sync_view {
@@ -88,6 +90,7 @@ struct sync_view {
     bool wanted_user;     /* the user's own value was ordered last */
     uint64_t loaded_lsn;  /* flush position when `loaded` was first seen in use; 0 unknown */
     uint64_t flush_lsn;
+    uint64_t sender_timeout_ms; /* wal_sender_timeout, 0 off */
     unsigned confirming; /* standbys, members or not, that stream and count under `loaded` */
     unsigned unreported; /* those of them whose agent has not reported yet */
     bool loading;        /* PostgreSQL shows a value that the checkpointer may not have read yet */

@@ -45,6 +45,7 @@ struct ha_peer { /* another member, known by its record or its status */
     bool in_sync;      /* listed in the sync record (or its primary) */
     uint64_t silent_ms; /* without a newer status it stops being sync_usable then */
     bool sync_usable;  /* may be a synchronous standby of ours */
+    bool follows;      /* it is a running standby, and this node is its upstream */
     int sync_priority;
     bool checkpoint_pending;
     uint32_t archived_timeline; /* up to which it has archived its WAL; 0 unknown */
@@ -143,6 +144,7 @@ struct ha_sync {
 struct ha_config {
     bool witness; /* no PostgreSQL here, only a vote */
     bool contained; /* PostgreSQL cannot outlive the agent, and nobody else would start it */
+    bool init_roles;    /* the agent has the roles that `init` creates, which postgresql.agent_rules admits */
     bool initdb_barred; /* raft.auto_bootstrap is off, and this is not the cluster that `init` has just created */
     bool nofailover, may_bootstrap, initial_primary, initial_primary_other;
     int priority;

@@ -1,6 +1,7 @@
 target_sources(core PRIVATE
   primary_change.c
   findings/alarms.c
+  findings/arrival.c
   findings/backups.c
   findings/comparison.c
   findings/contact.c
@@ -64,6 +65,7 @@ target_sources(core PRIVATE
   pooler/include_file.c
   pooler/move.c
   pooler/pooler.c
+  sync/arrival.c
   sync/sync_plan.c
   vip/vip_claim.c
   slots/slots_plan.c
@@ -76,6 +78,7 @@ target_sources(core PRIVATE
   postgres/wal/timeline_archive.c
   postgres/status/server_log.c
   postgres/conf/conninfo.c
+  postgres/conf/lock_out.c
   postgres/conf/member_rules.c
   postgres/conf/pgconf.c
   postgres/conf/conf_messages.c

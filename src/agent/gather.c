@@ -4,6 +4,7 @@
 #include "pgquorum/json.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/rotation.h"
 #include "pgquorum/text.h"
 
 #include <stddef.h>
@@ -119,6 +120,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->streaming = st->streaming;
     p->restores = st->in_archive_recovery;
     p->running = st->state == PG_RUNNING;
+    p->follows = p->fresh && p->running && strcmp(st->upstream, v->name) == 0;
     p->primary = st->role == ROLE_PRIMARY && p->running;
     p->standby_leader = st->role == ROLE_STANDBY_LEADER && p->running;
     p->checkpoint_pending = st->checkpoint_pending;
@@ -395,6 +397,8 @@ void agent_gather(const struct agent *a, struct ha_view *v)
         v->local.guard_dead || !a->cfg.watchdog.usable(a->cfg.watchdog.ctx) ||
         (!c->witness && config_watchdog_required(&c->watchdog) && fraction_defeats_watchdog(a));
     v->config.witness = c->witness;
+    v->config.init_roles =
+        c->postgresql.superuser.username != NULL && starts_with(c->postgresql.superuser.username, AGENT_SUPERUSER);
     v->config.contained = a->cfg.contained;
     v->asked.stop = a->requests.stopping;
     v->asked.stop_ms = a->requests.stop_asked_ms;

@@ -205,6 +205,7 @@ static bool agent_make_status(struct agent *a)
     s->many_slots = json_object_size(a->dynconf.slots) + MEMBERS_MAX > SLOTS_MAX;
     s->watchdog_required = !v->config.witness && config_watchdog_required(&a->config->watchdog);
     s->own_sync_names = s->role == ROLE_PRIMARY && a->dynconf.sync_mode == SYNC_OFF && pg->sync_names_set;
+    agent_sync_status(a, s);
     status_links(a, s);
     status_candidate(v, s);
     status_measurements(v, s);

@@ -226,6 +226,8 @@ static const struct field fields[] = {
     FIELD(traits.of[TRAIT_RUNNING], FIELD_UTF8),
     URGENT(cannot_serve, FIELD_UTF8),
     FIELD(wall_us, FIELD_U64),
+    FIELD(stalled, FIELD_OBJECT),
+    URGENT(commits_await, FIELD_UTF8),
     {.kind = FIELD_END},
 };
 

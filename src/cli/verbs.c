@@ -79,7 +79,7 @@ static const struct cli_option edit_config_options[] = {
     {0, "replace", "FILE", "Replace everything by the YAML document in FILE, - for standard input"},
     {0, "restore", "VERSION", "Go back to an earlier version (show-config --versions)"},
     {0, "dry-run", NULL, "Report what the change would do, and store nothing"},
-    {0, "no-check", NULL, "Store the change without asking PostgreSQL first"},
+    {0, "no-check", NULL, "Store the change without asking PostgreSQL first, even if pg_hba shuts the members out"},
     FORCE_OPTION,
     GROUP_OPTION,
     OPTIONS_END,

@@ -129,6 +129,8 @@ def edit_config_reports_each_setting(cluster, leader, writers):
                               ("pg_ident", ["map root postgres", "map root"], "entry 2: missing entry")):
         status, text = edit(cluster, **{key: lines})
         assert status == 1 and re.search(f"refused: postgresql.{key} .*: {error}", text), text
+    status, text = edit(cluster, pg_hba=["host all all all scram-sha-256"], agent_rules=False)
+    assert status == 1 and "would refuse the login for replication" in text, text
     assert cluster.cli("show-config").stdout == before
 
     status, text = cli(cluster, "edit-config", "--force", *change)

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from lab import processes
 from lab.features.configuration import cli, configure
+from lab.features.findings import in_api
 from lab.features.procedures import everywhere, postmasters
 from lab.features.replicas import follows, tag
 from lab.features.slot_consumer import Consumer
@@ -19,6 +20,7 @@ def test_replication(cluster):
         with_long_lease(cluster),
         a_quorum_of_one_becomes_a_quorum_of_two,
         one_standby_is_synchronous,
+        a_standby_that_gets_no_wal_is_replaced,
         tags_choose_the_synchronous_standby,
         strict_mode_waits_for_a_standby,
         the_synchronous_standby_leaves_the_set_before_it_stops,
@@ -68,6 +70,19 @@ def one_standby_is_synchronous(cluster, leader, writers):
         assert [node.status(path) for node in (leader, standby, other)] == codes, path
     status, text = cli(cluster, "switchover", "--candidate", other.name, "--force")
     assert status == 1 and "sync" in text, text
+
+
+def a_standby_that_gets_no_wal_is_replaced(cluster, leader, writers):
+    standby, other = synchronous_and_other(cluster, leader)
+    frozen = processes.freeze(lambda: standby.backends("walreceiver"))
+    try:
+        wait_for(lambda: names(leader) == other.name, "the other standby")
+        writers.wait_writes()
+        wait_for(lambda: ("wal_stalled", "wrong", standby.name) in in_api(other), "the finding")
+        assert other.status("/may-stop") == 503
+    finally:
+        processes.thaw(frozen)
+    wait_for(lambda: other.status("/may-stop") == 200, "the standby to confirm again")
 
 
 def tags_choose_the_synchronous_standby(cluster, leader, writers):

@@ -735,7 +735,8 @@ static void receiver_try(struct sim_pg *pg)
         from->senders[pg->node->index] = (struct sim_sender){.connected = true,
                                                              .life = pg->life,
                                                              .flush_lsn = pg->data.flush_lsn,
-                                                             .heard_ms = pg_now(pg)};
+                                                             .heard_ms = pg_now(pg),
+                                                             .since_ms = pg_now(pg)};
 }
 
 static void receiver_flow(struct sim_pg *pg)
@@ -745,7 +746,7 @@ static void receiver_flow(struct sim_pg *pg)
     uint64_t now_ms = pg_now(pg), sent_ms = now_ms - pg_latency(from, pg), lsn, flushed;
     struct sim_pos there = sendable(from);
 
-    if (!pg_link(from, pg) || pg_frozen(from)) {
+    if (!pg_link(from, pg) || pg_frozen(from) || pg->wal_vanishes) {
         pg->receiver_stuck = true;
         receiver_settle(pg);
         if (now_ms > pg->receiver_heard_ms + RECEIVER_TIMEOUT_MS)
@@ -780,6 +781,10 @@ static void receiver_flow(struct sim_pg *pg)
         flushed = sample_at(from, sent_ms - FLUSH_MS);
     }
     lsn = lsn < there.lsn ? lsn : there.lsn;
+    if (pg->trickle_ms != 0 && lsn > d->wal.lsn) {
+        lsn = d->wal.lsn + (now_ms >= pg->trickled_ms + pg->trickle_ms ? SIM_PG_RECORD : 0);
+        pg->trickled_ms = lsn > d->wal.lsn ? now_ms : pg->trickled_ms;
+    }
     if (lsn >= d->wal.lsn)
         d->wal = sim_wal_cut(pg->wals, there, lsn);
     flushed = flushed < d->wal.lsn ? flushed : d->wal.lsn;
@@ -830,8 +835,8 @@ static void sender_step(struct sim_pg *pg, unsigned index)
         heard = to->data.flush_lsn;
     if (heard > sender->flush_lsn)
         sender->flush_lsn = heard;
-    if (sender->flush_lsn + SIM_PG_RECORD * COMMITS_OUT_MAX >= pg->data.flush_lsn)
-        sender->caught_up = true;
+    if (sender->flush_lsn + SIM_PG_RECORD * COMMITS_OUT_MAX >= pg->data.flush_lsn || to->wal_vanishes)
+        sender->caught_up = true; /* a socket takes what it cannot deliver */
     if (pg->data.slots[index].exists && sender->flush_lsn > pg->data.slots[index].restart_lsn)
         pg->data.slots[index].restart_lsn = sender->flush_lsn;
 }
@@ -1090,6 +1095,8 @@ bool sim_pg_fault(struct sim_pg *pg, enum sim_pg_fault fault, uint64_t ms)
 
 void sim_pg_heal(struct sim_pg *pg)
 {
+    pg->wal_vanishes = false;
+    pg->trickle_ms = 0;
     memset(pg->until_ms, 0, sizeof(pg->until_ms));
     memset(pg->armed, 0, sizeof(pg->armed));
     memset(pg->slower_ms, 0, sizeof(pg->slower_ms));

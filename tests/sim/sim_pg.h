@@ -131,7 +131,7 @@ struct sim_sender {
     bool connected, caught_up;
     uint64_t life;      /* of the standby's server */
     uint64_t flush_lsn; /* as last confirmed */
-    uint64_t heard_ms;
+    uint64_t heard_ms, since_ms;
 };
 
 struct sim_sample {
@@ -195,6 +195,9 @@ struct sim_pg {
 
     /* faults */
     bool hung_storage;
+    bool wal_vanishes;   /* its receiver connects and replies, but gets nothing, as when large packets are lost */
+    uint64_t trickle_ms; /* its receiver gets one record so often; 0: no limit */
+    uint64_t trickled_ms;
     uint64_t until_ms[SIM_PG_FAULTS];
     bool armed[SIM_PG_FAULTS];
     uint64_t slower_ms[SIM_PG_FAULTS]; /* the next start, stop, promotion */

@@ -67,6 +67,7 @@ static void fill_senders(struct sim_pg *pg)
 {
     struct pg_facts *f = &pg->facts;
 
+    f->sender_timeout_ms = 60000;
     f->senders_nr = 0;
     for (unsigned i = 0; i < pg->node->sim->nodes_nr && !pg->recovery; i++) {
         const struct sim_sender *from = &pg->senders[i];
@@ -83,6 +84,7 @@ static void fill_senders(struct sim_pg *pg)
         snprintf(to->state, sizeof(to->state), "%s", from->caught_up ? "streaming" : "catchup");
         priority = sim_sync_priority(&pg->sync, to->application_name);
         to->sync_priority = pg->sync.any && priority > 0 ? 1 : (int)priority;
+        to->pid = (int)(from->since_ms % INT32_MAX);
         to->sent_lsn = to->write_lsn = to->flush_lsn = to->replay_lsn = from->flush_lsn;
         snprintf(to->sync_state, sizeof(to->sync_state), "%s",
                  priority == 0  ? "async"

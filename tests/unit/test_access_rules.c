@@ -162,6 +162,79 @@ static void test_a_rule_is_repeated_for_each_host(void **state)
     json_decref(rules);
 }
 
+/* Why a cluster of two may not change to the rules of `list`, divided by semicolons, in `section`; "" if it may. */
+static const char *lock_out(const char *list, const char *section)
+{
+    static char errmsg[ERRMSG_LEN];
+    char replicator[] = "rep", superuser[] = "boss", mode[] = "verify-ca";
+    struct config config = {.postgresql = {.use_unix_socket = true,
+                                           .replication = {.username = replicator, .sslmode = mode},
+                                           .superuser = {.username = superuser},
+                                           .rewind = {.username = superuser}}};
+    struct state *cluster = calloc(1, sizeof(*cluster));
+    json_auto_t *before = json_pack("{s:[s, s]}", "pg_hba", "local all all md5", "host all,replication all all md5");
+    json_auto_t *next = json_loads(section, 0, NULL);
+    bool refused;
+
+    assert_non_null(cluster);
+    for (unsigned i = 0; i < 2; i++)
+        snprintf(cluster->members[cluster->members_nr++].conn_url, URL_LEN, "postgres://10.0.%u.1:5432/postgres", i);
+    json_object_set_new(next, "pg_hba", json_array());
+    for (size_t len; *list != '\0'; list += len + (list[len] != '\0'))
+        json_array_append_new(json_object_get(next, "pg_hba"), json_stringn(list, len = strcspn(list, ";")));
+    assert_false(member_rules_lock_out(&config, cluster, next, next, errmsg)); /* it was so before */
+    refused = member_rules_lock_out(&config, cluster, before, next, errmsg);
+    free(cluster);
+    return refused ? errmsg : "";
+}
+
+#define LOCAL "local all boss md5;"
+
+static void test_a_list_that_shuts_the_members_out_is_refused(void **state)
+{
+    static const char *const refused[][2] = {
+        {LOCAL "host all all all md5", "replication (database replication, user rep) from 10.0.0.1/32"},
+        {LOCAL "host replication rep 10.0.0.0/24 md5", "from 10.0.1.1/32"},
+        {LOCAL "host replication rep ::/0 md5", "for replication"},
+        {LOCAL "host replication replica,re all md5", "for replication"},
+        {LOCAL "hostnossl replication rep all md5", "for replication"},
+        {LOCAL "# host replication rep all md5;", "for replication"},
+        {LOCAL "hostssl replication all 10.0.1.0/31 reject;host replication rep all md5", "from 10.0.1.1/32"},
+        {LOCAL "host replication +group all reject", "for replication"},
+        {"host all,replication all all md5", "for the agent (database postgres, user boss)"},
+        {"local all all reject;" LOCAL "host replication all all md5", "for the agent"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(refused) / sizeof(refused[0]); i++) {
+        if (strstr(lock_out(refused[i][0], "{}"), refused[i][1]) == NULL)
+            fail_msg("%s: '%s'", refused[i][0], lock_out(refused[i][0], "{}"));
+    }
+    assert_non_null(strstr(lock_out(LOCAL "host replication rep all md5", "{\"use_pg_rewind\": true}"), "pg_rewind"));
+    assert_non_null(strstr(lock_out("", "{\"pg_hba_primary\": [\"local all all md5\"]}"), "--no-check"));
+}
+
+static void test_a_list_that_may_admit_the_members_is_stored(void **state)
+{
+    static const char *const stored[] = {
+        "",
+        LOCAL "hostssl replication rep {members} md5",
+        LOCAL "host app, replication a, rep 10.0.0.7/23 md5",
+        LOCAL "host replication \"rep\" 10.0.0.0 255.0.0.0 md5",
+        LOCAL "host replication +group samenet cert",
+        LOCAL "host @databases /^r .example.org md5",
+        LOCAL "host replication +group all reject;host replication all all md5",
+        LOCAL "host replication \\;all all md5",
+        "include more.conf",
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(stored) / sizeof(stored[0]); i++)
+        assert_string_equal(lock_out(stored[i], "{}"), "");
+    assert_string_equal(lock_out("host all all all reject", "{\"agent_rules\": true}"), "");
+    assert_string_equal(lock_out("host all all all reject", "{\"parameters\": {\"hba_file\": \"/own\"}}"), "");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -171,6 +244,8 @@ int main(void)
         cmocka_unit_test(test_includes_keep_their_order_from_16),
         cmocka_unit_test(test_what_cannot_be_copied_is_refused),
         cmocka_unit_test(test_a_rule_is_repeated_for_each_host),
+        cmocka_unit_test(test_a_list_that_shuts_the_members_out_is_refused),
+        cmocka_unit_test(test_a_list_that_may_admit_the_members_is_stored),
     };
 
     return cmocka_run_group_tests(tests, enter_directory, remove_directory);

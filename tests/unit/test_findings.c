@@ -74,6 +74,31 @@ static void hung_primary(void **state)
                         "pgquorum edit-config -s primary_hang_timeout=15");
 }
 
+static void wal_that_does_not_arrive(void **state)
+{
+    struct judge_scene *t = *state;
+    json_auto_t *section = json_object();
+
+    t->s[0].stalled = strdup("{\"n2\": true}");
+    expect(t, "wal_stalled", "n2", FINDING_WRONG, "that n0 sends");
+    t->f.members[2].shown.absent = true;
+    expect_none(t, "wal_stalled");
+
+    t->scene.dynconf.standby_cluster = section;
+    t->scene.pg.run = PG_RUN_UP;
+    t->scene.pg.query_ms = 1;
+    t->scene.pg.recovery = t->scene.pg.receiver_streaming = t->f.view.lock.ours = true;
+    strcpy(t->f.view.remote.address.host, "source");
+    expect_none(t, "source_lost");
+    t->scene.pg.receiver_streaming = false;
+    lasts(t, 29);
+    expect(t, "source_lost", "n3", FINDING_RISK, "does not stream");
+    lasts(t, 1);
+    expect(t, "source_lost", "n3", FINDING_WRONG, "from source");
+    t->f.view.remote.address.host[0] = 0;
+    expect_none(t, "source_lost");
+}
+
 static void procedure_that_waits_or_has_failed(void **state)
 {
     struct judge_scene *t = *state;
@@ -381,6 +406,7 @@ int main(void)
         JUDGE_TEST(worst_comes_first),
         JUDGE_TEST(texts_stay_text),
         JUDGE_TEST(hung_primary),
+        JUDGE_TEST(wal_that_does_not_arrive),
         JUDGE_TEST(procedure_that_waits_or_has_failed),
         JUDGE_TEST(lost_member),
         JUDGE_TEST(grace_begins_anew),

@@ -70,6 +70,8 @@ static void fill(struct member_status *s)
     s->watchdog_required = true;
     s->damaged_us = 23;
     s->many_slots = true;
+    s->stalled = strdup("{\"n2\":true}");
+    strcpy(s->commits_await, "n2");
     s->login_settings = 77;
     s->notify = strdup("{\"url\":{}}");
     s->traits = (struct traits){{"x86_64", "2.36", "72", "on", "17.6", "17.5"}};

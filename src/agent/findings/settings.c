@@ -23,6 +23,10 @@ void judge_settings(struct judgement *j, const struct judge_input *in)
         if (dynconf_lacks_default(v->dynconf->document, setting))
             FINDING_ADD(j, default_missing, NULL, setting->effect, setting->key, setting->key, setting->value);
     }
+    if (v->config.init_roles && json_given(v->dynconf->postgresql, "pg_hba") != NULL &&
+        json_given(v->dynconf->postgresql, "agent_rules") == NULL)
+        FINDING_ADD(j, default_missing, NULL, "keep the members' own access rules", "postgresql.agent_rules",
+                    "postgresql.agent_rules", "true");
 }
 
 void judge_configuration(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)

@@ -16,19 +16,11 @@ static const char auth_query[] =
     "SELECT rolname, rolpassword FROM pg_catalog.pg_authid WHERE rolname OPERATOR(pg_catalog.=) $1 AND rolcanlogin "
     "AND (rolvaliduntil OPERATOR(pg_catalog.<) pg_catalog.now()) IS NOT TRUE";
 
-enum { TEXT_MAX = 1 << 20,
-       FIELD_LEN = 256 };
-enum field { TYPE,
-             DATABASE,
-             USER,
-             ADDRESS,
-             METHOD,
-             NEXT,
-             FIELDS };
+enum { TEXT_MAX = 1 << 20 };
 
 static bool is_address(const char *text)
 {
-    char host[FIELD_LEN];
+    char host[HBA_FIELD_LEN];
     struct in6_addr address;
 
     snprintf(host, sizeof(host), "%.*s", (int)strcspn(text, "/"), text);
@@ -36,13 +28,13 @@ static bool is_address(const char *text)
 }
 
 /* PostgreSQL ignores the bits of an address that its mask leaves out; PgBouncer matches nothing then. */
-static void write_network(const char *address, const char *mask_text, char ret[2 * FIELD_LEN])
+static void write_network(const char *address, const char *mask_text, char ret[2 * HBA_FIELD_LEN])
 {
     int family = strchr(address, ':') != NULL ? AF_INET6 : AF_INET;
     const char *slash = address + strcspn(address, "/");
     long bits = *slash != '\0' ? strtol(slash + 1, NULL, 10) : 0;
     uint8_t base[sizeof(struct in6_addr)] = {0}, mask[sizeof(base)] = {0};
-    char host[FIELD_LEN];
+    char host[HBA_FIELD_LEN];
 
     snprintf(host, sizeof(host), "%.*s", (int)(slash - address), address);
     (void)inet_pton(family, host, base);
@@ -51,15 +43,15 @@ static void write_network(const char *address, const char *mask_text, char ret[2
         mask[bit / 8] |= (uint8_t)(0x80 >> bit % 8);
     for (size_t i = 0; i < sizeof(base); i++)
         base[i] &= mask[i];
-    snprintf(ret, 2 * FIELD_LEN, "%.45s%s%s", inet_ntop(family, base, host, sizeof(host)), *slash != '\0' ? slash : " ",
-             mask_text);
+    snprintf(ret, 2 * HBA_FIELD_LEN, "%.45s%s%s", inet_ntop(family, base, host, sizeof(host)),
+             *slash != '\0' ? slash : " ", mask_text);
 }
 
 /* False for names that PgBouncer reads differently: groups, files, regular expressions and some keywords. */
 static bool names_are_plain(const char *names)
 {
     bool plain = names[0] != '\0' && strpbrk(names, "+@/") == NULL;
-    char word[FIELD_LEN + 2];
+    char word[HBA_FIELD_LEN + 2];
 
     for (const char *at = names; *(at += strspn(at, ", \t")) != '\0'; at += strcspn(at, ", \t")) {
         snprintf(word, sizeof(word), " %.*s ", (int)strcspn(at, ", \t"), at);
@@ -68,56 +60,45 @@ static bool names_are_plain(const char *names)
     return plain;
 }
 
-/* A list continues after a comma and blanks. */
-static void split_rule(const char *at, char fields[FIELDS][FIELD_LEN])
-{
-    for (unsigned i = 0; i < FIELDS; i++) {
-        const char *begin = at += strspn(at, " \t");
-
-        for (bool quoted = false; *at != '\0' && (quoted || strchr(" \t#", *at) == NULL); at++) {
-            quoted ^= *at == '"';
-            at += *at == ',' ? strspn(at + 1, " \t") : 0;
-        }
-        snprintf(fields[i], FIELD_LEN, "%.*s", (int)(at - begin), begin);
-    }
-}
-
 /* PgBouncer skips a rule that it cannot read, and it can pass on only passwords. So a rule with another method
  * rejects, and a rejection is widened until PgBouncer can read it. An included file may hold any rejection. */
 static void add_rule(struct buf *out, const char *rule)
 {
     static const char *const everywhere[] = {"0.0.0.0/0", "::/0"}, *const loopback[] = {"127.0.0.1/32", "::1/128"};
-    char f[FIELDS][FIELD_LEN], address[2 * FIELD_LEN] = "", method[FIELD_LEN + 2];
+    char f[HBA_FIELDS][HBA_FIELD_LEN], address[2 * HBA_FIELD_LEN] = "", method[HBA_FIELD_LEN + 2];
     const char *const *addresses = NULL;
     bool masked, admits, plain_database, plain_user;
 
-    split_rule(starts_with(rule + strspn(rule, " \t"), "include") ? "host all all all reject" : rule, f);
-    if (!starts_with(f[TYPE], "host") || same_text(f[TYPE], "hostgssenc") || same_text(f[DATABASE], "replication"))
+    hba_split(starts_with(rule + strspn(rule, " \t"), "include") ? "host all all all reject" : rule, f);
+    if (!starts_with(f[HBA_TYPE], "host") || same_text(f[HBA_TYPE], "hostgssenc") ||
+        same_text(f[HBA_DATABASE], "replication"))
         return;
-    masked = is_address(f[METHOD]);
-    if (is_address(f[ADDRESS]))
-        write_network(f[ADDRESS], masked ? f[METHOD] : "", address);
-    snprintf(method, sizeof(method), " %s ", f[masked ? NEXT : METHOD]);
+    masked = is_address(f[HBA_METHOD]);
+    if (is_address(f[HBA_ADDRESS]))
+        write_network(f[HBA_ADDRESS], masked ? f[HBA_METHOD] : "", address);
+    snprintf(method, sizeof(method), " %s ", f[masked ? HBA_NEXT : HBA_METHOD]);
     admits = strstr(" scram-sha-256 md5 password trust ", method) != NULL && strstr(rule, "clientcert=") == NULL;
-    plain_database = names_are_plain(f[DATABASE]);
-    plain_user = names_are_plain(f[USER]);
-    if (admits && same_text(f[ADDRESS], "samehost"))
+    plain_database = names_are_plain(f[HBA_DATABASE]);
+    plain_user = names_are_plain(f[HBA_USER]);
+    if (admits && same_text(f[HBA_ADDRESS], "samehost"))
         addresses = loopback;
-    else if (same_text(f[ADDRESS], "all") || (!admits && !is_address(f[ADDRESS])))
+    else if (same_text(f[HBA_ADDRESS], "all") || (!admits && !is_address(f[HBA_ADDRESS])))
         addresses = everywhere;
-    if (admits && (!plain_database || !plain_user || (addresses == NULL && !is_address(f[ADDRESS]))))
+    if (admits && (!plain_database || !plain_user || (addresses == NULL && !is_address(f[HBA_ADDRESS]))))
         return;
     for (unsigned i = 0; i < (addresses != NULL ? 2 : 1); i++) /* md5 uses SCRAM if the stored password allows it */
-        buf_printf(out, "%s %s %s %s %s\n", same_text(f[TYPE], "hostnogssenc") ? "host" : f[TYPE],
-                   plain_database ? f[DATABASE] : "all", plain_user ? f[USER] : "all",
+        buf_printf(out, "%s %s %s %s %s\n", same_text(f[HBA_TYPE], "hostnogssenc") ? "host" : f[HBA_TYPE],
+                   plain_database ? f[HBA_DATABASE] : "all", plain_user ? f[HBA_USER] : "all",
                    addresses != NULL ? addresses[i] : address,
                    !admits ? "reject" : (same_text(method, " scram-sha-256 ") ? "scram-sha-256" : "md5"));
 }
 
-static void add_rules(struct buf *out, const json_t *local, const json_t *dynamic, const json_t *hosts)
+static void add_rules(struct buf *out, const struct config *config, const json_t *dynamic, const json_t *hosts)
 {
-    const json_t *own = pgconf_setting(local, dynamic, "pg_hba_primary");
-    json_t *rules = member_rules_expand(own != NULL ? own : pgconf_setting(local, dynamic, "pg_hba"), hosts);
+    const json_t *local = config->postgresql.settings, *own = pgconf_setting(local, dynamic, "pg_hba_primary");
+    const json_t *list = own != NULL ? own : pgconf_setting(local, dynamic, "pg_hba");
+    json_auto_t *all = member_rules_complete(config, dynamic, list, MEMBERS_WORD, false);
+    json_t *rules = all != NULL ? member_rules_expand(all, hosts) : NULL;
 
     buf_printf(out, "#" NOTICE);
     for (size_t i = 0; i < json_array_size(rules); i++) {
@@ -172,7 +153,7 @@ json_t *access_files(const struct config *config, const json_t *dynamic, const j
     buf_printf(&users, ";" NOTICE);
     add_quoted(&users, config->postgresql.superuser.username, ' ');
     add_quoted(&users, config->postgresql.superuser.password, '\n');
-    add_rules(&rules, config->postgresql.settings, dynamic, hosts);
+    add_rules(&rules, config, dynamic, hosts);
     if (!settings.failed && !users.failed && !rules.failed)
         files = json_pack("{s:s, s:s, s:s}", PGBOUNCER_SETTINGS_FILE, buf_cstr(&settings), ACCESS_USERS,
                           buf_cstr(&users), ACCESS_RULES, buf_cstr(&rules));

@@ -24,6 +24,10 @@ enum {
 
 /* ---- statements ---- */
 
+/* Makes a SELECT flush its own commit. Otherwise that is left to the WAL writer, which does not flush for as long as the
+ * clock has stepped back. A row lock changes no data, and logical consumers do not see it. */
+#define FLUSHED "FROM pg_am LIMIT 1 FOR KEY SHARE SKIP LOCKED"
+
 static void statement_done(void *ctx, int err, const PGresult *res)
 {
     struct statement *statement = ctx;
@@ -60,11 +64,11 @@ void checkpoint_want(struct pg *pg)
 
 /* A commit that waits for a standby which nobody waits for any more is released by the next answer of one that counts.
  * That may have answered for it before it counted, and with nothing else to write its next answer is seconds away
- * (wal_receiver_status_interval). An empty transaction that waits for nobody makes it answer now. */
+ * (wal_receiver_status_interval). A transaction that waits for nobody makes it answer now. */
 void sync_wake(struct pg *pg)
 {
     if (statement_may_run(pg, &pg->background.sync_wake) && !pg->facts.recovery)
-        statement_run(pg, &pg->background.sync_wake, "pgquorum synchronous", "SELECT txid_current()", SYNC_WAKE_MS);
+        statement_run(pg, &pg->background.sync_wake, "pgquorum synchronous", "SELECT " FLUSHED, SYNC_WAKE_MS);
 }
 
 /* PostgreSQL finishes a standby's copy of a failover slot when the slot has passed a list of the transactions that run.
@@ -82,7 +86,7 @@ void snapshot_check(struct pg *pg)
         !statement_may_run(pg, &background->snapshot))
         return;
     background->snapshot_ms = now_ms;
-    statement_run(pg, &background->snapshot, "pgquorum slots", "SELECT pg_log_standby_snapshot()", SYNC_WAKE_MS);
+    statement_run(pg, &background->snapshot, "pgquorum slots", "SELECT pg_log_standby_snapshot() " FLUSHED, SYNC_WAKE_MS);
 }
 
 /* A segment with nothing in it is not ended: so a small record goes into each. */

@@ -1,5 +1,7 @@
 #include "pgquorum/sync.h"
 
+#include "pgquorum/arrival.h"
+
 #include <assert.h>
 #include <ctype.h>
 #include <inttypes.h>
@@ -288,13 +290,32 @@ static int compare_peers(const void *x, const void *y)
     return strcmp(a->name, b->name);
 }
 
+/* Standbys that one fault cuts off reach the limit a moment apart, so the other one must be far from it. */
+static bool another_confirms(const struct sync_view *v, const struct sync_peer *stalled)
+{
+    for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
+        if (p->usable && !p->suspect && p->unconfirmed_ms < STALLED_AFTER_MS / 2 && p->flush_lsn > stalled->flush_lsn)
+            return true;
+    }
+    return false;
+}
+
+/* S71, L21. A suspect standby never enters the set. Without another one it stays for wal_sender_timeout, which PostgreSQL
+ * does not enforce while the standby's replies arrive, or after the clock has stepped back. In strict mode goal() keeps it. */
+static bool counts(const struct sync_view *v, const struct sync_peer *p)
+{
+    bool overdue = v->sender_timeout_ms != 0 && p->unconfirmed_ms >= v->sender_timeout_ms;
+
+    return p->usable && (!p->suspect || (p->waited && !overdue && !another_confirms(v, p)));
+}
+
 static unsigned candidates(const struct sync_view *v, const struct sync_peer *ret[MEMBERS_MAX])
 {
     uint64_t best = 0;
     unsigned n = 0, kept = 0;
 
     for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (v->peers[i].usable)
+        if (counts(v, &v->peers[i]))
             ret[n++] = &v->peers[i];
     }
     for (unsigned i = 0; i < n; i++) {
@@ -337,6 +358,8 @@ static void goal(const struct sync_view *v, const struct state_sync *base, struc
     } else if (ret->n == 0) {
         ret->names_nr = 0;
     }
+    for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++)
+        assert(!p->suspect || p->waited || step->blocked || !rule_has(ret, p->name)); /* L21 */
 }
 
 /* The standby of that name, if it has everything that was acknowledged before PostgreSQL used its present value. */

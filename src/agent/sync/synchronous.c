@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -94,10 +95,14 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
         const struct ha_peer *peer = peer_of(v, sender->application_name);
         struct sync_peer *p = s->peers;
         struct sync_peer next;
+        struct arrival arrival;
 
         if (peer == NULL || strcmp(sender->state, "streaming") != 0)
             continue;
+        arrival = arrival_of(&a->sync.arrivals, peer->id);
         next = (struct sync_peer){.usable = peer->sync_usable,
+                                  .unconfirmed_ms = arrival.unconfirmed_ms,
+                                  .suspect = arrival.suspect,
                                   .nofailover = peer->nofailover,
                                   .priority = peer->sync_priority,
                                   .state_rank = state_rank(sender->sync_state),
@@ -224,6 +229,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
                             .wanted = sync->wanted_known && !sync->wanted_user ? sync->wanted : NULL,
                             .wanted_user = sync->wanted_known && sync->wanted_user,
                             .loaded_lsn = sync->loaded_lsn,
+                            .sender_timeout_ms = v->pg->sender_timeout_ms,
                             .flush_lsn = v->pg->flush_lsn};
     s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
                 sync->published_epoch == v->lock.epoch && !outdated;
@@ -312,6 +318,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     v->sync.member = sync_trusts_node(dcs_state(a->cfg.dcs), v->name, dcs_identity(a->cfg.dcs)->id);
     v->sync.primary = v->sync.member && strcmp(record->primary, v->name) == 0;
     gather_asked(a, v);
+    arrivals_advance(&a->sync.arrivals, v);
     /* An old answer may show a value that has been cleared since, and standbys that have fallen behind. */
     note_loaded(a, v, known && !pg->query_failing && pg->query_ms >= a->sync.wanted_ms);
     a->sync.step.action = SYNC_KEEP;
@@ -335,6 +342,40 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
         sync_prepare(&s, &a->sync.step);
         v->sync.ready = a->sync.step.ready;
         memcpy(v->sync.waiting, a->sync.step.reason, sizeof(v->sync.waiting));
+    }
+}
+
+static bool is_stalled(const struct agent *a, const struct ha_peer *peer)
+{
+    return peer != NULL && arrival_of(&a->sync.arrivals, peer->id).unconfirmed_ms >= STALLED_AFTER_MS;
+}
+
+/* The status must stay small: where large packets are lost, a large one would cut the agents off too. */
+void agent_sync_status(const struct agent *a, struct member_status *s)
+{
+    const struct ha_view *v = &a->view;
+    json_auto_t *stalled = NULL;
+    unsigned confirming = 0;
+    struct sync_rule rule;
+
+    for (const struct ha_peer *peer = v->peers; peer < v->peers + v->peers_nr; peer++) {
+        if (is_stalled(a, peer) && (stalled != NULL || (stalled = json_object()) != NULL))
+            json_object_set_new(stalled, peer->name, json_true());
+    }
+    free(s->stalled);
+    s->stalled = stalled != NULL ? json_dumps(stalled, JSON_COMPACT) : NULL;
+    s->commits_await[0] = 0;
+    if (stalled == NULL || !pg_is_open(v->pg))
+        return;
+    for (const struct pg_sender *sender = v->pg->senders; sender < v->pg->senders + v->pg->senders_nr; sender++)
+        confirming += state_rank(sender->sync_state) > state_rank("potential") &&
+                      !is_stalled(a, peer_of(v, sender->application_name));
+    sync_rule_parse(v->pg->sync_names, &rule);
+    for (unsigned i = 0; confirming < rule.n && i < rule.names_nr; i++) {
+        size_t at = strlen(s->commits_await);
+
+        if (is_stalled(a, peer_of(v, rule.names[i])))
+            snprintf(s->commits_await + at, sizeof(s->commits_await) - at, "%s%s", at > 0 ? ", " : "", rule.names[i]);
     }
 }
 

@@ -2,6 +2,7 @@
 #define PGQUORUM_AGENT_SYNCHRONOUS_H
 
 #include "pgquorum/agent.h"
+#include "pgquorum/arrival.h"
 #include "pgquorum/decide.h"
 #include "pgquorum/sync.h"
 
@@ -28,6 +29,7 @@ struct agent_sync {
     uint64_t asked_ms;     /* release asked for */
     char let_go[NAME_LEN]; /* a standby that is to be removed, ... */
     uint64_t let_go_ms;    /* ... not usable until then */
+    struct arrivals arrivals;
     struct log_once said;
     bool blocked;
 };
@@ -35,6 +37,8 @@ struct agent_sync {
 /* RELEASE_UNUSED restores the synchronous set of before the grant under a new version. Is that set still true? */
 bool agent_sync_restorable(const struct agent *a);
 void agent_observe_sync(struct agent *a, struct ha_view *v);
+/* Sets `stalled` and `commits_await`. */
+void agent_sync_status(const struct agent *a, struct member_status *s);
 /* The data directory was reclaimed. If a major upgrade was committed, the new version has not run yet. */
 void agent_sync_upgraded(struct agent *a);
 /* Carry out the step of the newest view. */

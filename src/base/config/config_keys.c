@@ -186,7 +186,7 @@ static const struct config_key keys[] = {
     {"postgresql.bin_name.pg_isready", KEY_TEXT, KEY_UNUSED, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.bin_name.pg_rewind", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.database", KEY_TEXT, KEY_LOCAL, AT(postgresql.database), 0, 0, 0, "postgres", NULL},
-    {"postgresql.agent_rules", KEY_BOOL, KEY_LOCAL, AT(postgresql.agent_rules), 0, 0, 0, NULL, NULL},
+    {"postgresql.agent_rules", KEY_BOOL, 0, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.use_unix_socket", KEY_BOOL, KEY_LOCAL, AT(postgresql.use_unix_socket), 0, 0, 0, NULL, NULL},
     {"postgresql.use_unix_socket_repl", KEY_BOOL, KEY_LOCAL, AT(postgresql.use_unix_socket_repl), 0, 0, 0, NULL, NULL},
     {"postgresql.krbsrvname", KEY_TEXT, KEY_LOCAL, AT(postgresql.krbsrvname), 0, 0, 0, NULL, NULL},

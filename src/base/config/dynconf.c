@@ -100,6 +100,7 @@ static const struct {
     {"basebackup", SHAPE_LIST_OR_MAP},
     {"create_replica_methods", SHAPE_NAMES},
     {"create_replica_method", SHAPE_NAMES},
+    {"agent_rules", SHAPE_BOOL},
     {"use_slots", SHAPE_BOOL},
     {"use_pg_rewind", SHAPE_BOOL},
     {"remove_data_directory_on_rewind_failure", SHAPE_BOOL},

@@ -392,9 +392,10 @@ static int config_put(const struct cli *cli, const struct cluster *c, const char
     struct http_call call = {.if_match = etag[0] != '\0' ? etag : NULL};
     bool empty = json_object_size(config) == 0; /* PUT takes no empty document */
     char *body = empty ? NULL : json_dumps(config, 0);
+    const char *path = cli_flag(cli, "no-check") ? "/config?no_check=true" : "/config";
     int rv = 0;
 
-    (void)cluster_call(cli, c, cluster_leader(c), empty ? "DELETE" : "PUT", "/config", body, CLI_CALL_MS, &call);
+    (void)cluster_call(cli, c, cluster_leader(c), empty ? "DELETE" : "PUT", path, body, CLI_CALL_MS, &call);
     free(body);
     if (call.err != 0)
         rv = cli_error(cli, "Config modification %s: %s",

@@ -236,6 +236,7 @@ static int describe(struct recovery *r)
         if (!cli_flag(r->s->cli, "original-gone"))
             drop_hooks(r->s, section_at(config, "postgresql"));
         json_object_set_new(section_at(config, "postgresql"), "pg_hba", merge_rules(r, rules, replicator));
+        json_object_set_new(section_at(config, "postgresql"), "agent_rules", json_true());
     }
     json_decref(rules);
     return r->description != NULL ? 0 : SETUP_FAILED;

@@ -1,5 +1,6 @@
 #include "http/internal.h"
 #include "pgquorum/backup.h"
+#include "pgquorum/member_rules.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -143,8 +144,9 @@ static bool ttl_refused(const struct http *h, const json_t *before, const struct
     return true;
 }
 
-int config_refusal(const struct http *h, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
+int config_refusal(const struct http_request *r, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
 {
+    const struct http *h = r->http;
     struct dynconf parsed = {0};
     char path[256], *text;
     int rv, status = 0;
@@ -172,7 +174,10 @@ int config_refusal(const struct http *h, const json_t *before, const json_t *nex
             errmsg_set(errmsg, "%s", err_text(rv));
         return rv == ERR_INVALID ? 400 : 500;
     }
-    if (ttl_refused(h, before, &parsed, errmsg))
+    if (ttl_refused(h, before, &parsed, errmsg) ||
+        (!query_flag(r->query, "no_check") &&
+         member_rules_lock_out(h->config, agent_state(h->agent), json_object_get(before, "postgresql"),
+                               parsed.postgresql, errmsg)))
         status = 400;
     dynconf_close(&parsed);
     return status;
@@ -184,7 +189,7 @@ static bool config_check(struct config_op *c, const char *stored)
     json_t *before = json_from_text(stored);
     struct http_request *r = c->op.request;
     char errmsg[ERRMSG_LEN];
-    int status = config_refusal(r->http, before, c->next, errmsg);
+    int status = config_refusal(r, before, c->next, errmsg);
 
     json_decref(before);
     if (status == 0)

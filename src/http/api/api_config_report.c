@@ -94,7 +94,7 @@ void api_check_config(struct http_request *r)
     /* PostgreSQL reads the files that these settings name, and quotes them in its messages. */
     if (!access_authenticated(r) && shell_setting_changed(before, candidate.document, path, sizeof(path)))
         reply_textf(r, 403, "only an authenticated caller may change %s", path);
-    else if ((status = config_refusal(r->http, before, candidate.document, errmsg)) != 0)
+    else if ((status = config_refusal(r, before, candidate.document, errmsg)) != 0)
         reply_text(r, status, errmsg);
     else
         check_start(r, &candidate);

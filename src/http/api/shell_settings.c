@@ -39,6 +39,7 @@ static const char *const sections[] = {
     "postgresql.basebackup", /* options, which can be abbreviated: another server, a file with a restore_command */
     "postgresql.rewind",
     "standby_cluster.create_replica_methods",
+    "postgresql.agent_rules",
     "postgresql.pg_hba",
     "postgresql.pg_hba_primary",
     "postgresql.pg_hba_replica",

@@ -116,12 +116,12 @@ static bool reachable(const struct forecast_member *m)
 /* Only a standby's own agent reports whether it streams. */
 static void explain_waiting_commits(const struct forecast *f, char ret[EXPLAIN_LEN])
 {
-    int at = snprintf(ret, EXPLAIN_LEN, "%s is the leader, but commits wait for a synchronous standby "
-                                        "(synchronous_mode_strict)",
-                      f->view.lock.holder);
+    const char *awaited = forecast_holder(f)->shown.status->commits_await;
+    int at = snprintf(ret, EXPLAIN_LEN, "%s is the leader, but commits wait for %s%s", f->view.lock.holder, awaited,
+                      awaited[0] != 0 ? ", where WAL does not arrive" : "a synchronous standby (synchronous_mode_strict)");
 
     for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
-        if (m->candidate.in_sync && !m->candidate.fresh) {
+        if (awaited[0] == 0 && m->candidate.in_sync && !m->candidate.fresh) {
             snprintf(ret + at, EXPLAIN_LEN - (size_t)at,
                      ", unless the PostgreSQL of %s streams while its agent is unreachable", m->shown.name);
             return;

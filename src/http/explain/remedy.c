@@ -176,6 +176,8 @@ static void add_failover(const struct search *s, bool unfenced)
 
 bool remedy_commits_wait(const struct forecast *f)
 {
+    if (f->view.raft.quorum && forecast_leader_ready(f) && forecast_holder(f)->shown.status->commits_await[0] != 0)
+        return true;
     for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
         if (m->candidate.fresh && m->candidate.streaming && m->shown.status != NULL && !m->shown.status->nosync)
             return false;
@@ -218,7 +220,7 @@ json_t *remedies_json(const struct forecast *f)
     const struct ha_view *v = &f->view;
     const struct search s = {f, json_array()};
 
-    if (remedy_commits_wait(f)) {
+    if (remedy_commits_wait(f) && v->dynconf->sync_strict) {
         add_for_members(&s, START);
         add_for_members(&s, REINIT);
         add(&s, RELAX, "");

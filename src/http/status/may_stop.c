@@ -65,6 +65,8 @@ static bool member_at_rest(const struct forecast *f, const struct forecast_membe
         return refuse(ret, "the state of %s is: %s", p->name, pg_state_text(s->state));
     if (s->hang_ms >= HTTP_FRESH_MS)
         return refuse(ret, "the postmaster of %s does not answer", p->name);
+    if (s->stalled != NULL)
+        return refuse(ret, "a standby confirms none of the WAL that %s sends; see `pgquorum doctor`", p->name);
     if (m != holder && !p->streaming && !p->nostream)
         return refuse(ret, "%s is not streaming", p->name);
     if (p->streaming && p->timeline != holder->candidate.timeline)

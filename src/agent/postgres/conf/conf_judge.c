@@ -6,6 +6,7 @@
 #include "agent/postgres/conf/conf_messages.h"
 #include "agent/postgres/conf/conf_trial.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/member_rules.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -395,6 +396,17 @@ int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char 
 
 /* ---- pg_hba.conf and pg_ident.conf ---- */
 
+/* The lines before the first entry of the operator's list. */
+static unsigned lines_before_list(const char *text)
+{
+    const char *end = strstr(text, "\n" AGENT_RULES_END);
+    unsigned lines = 2;
+
+    for (const char *at = text; end != NULL && at < end; at++)
+        lines += *at == '\n';
+    return end != NULL ? lines : HEADER_LINES;
+}
+
 bool conf_judge_access(struct conf_judge *judge, const char *key, const char *path, const char *text)
 {
     bool hba = strncmp(key, "pg_hba", 6) == 0;
@@ -422,7 +434,7 @@ bool conf_judge_access(struct conf_judge *judge, const char *key, const char *pa
         json_object_set_new(settings, OAUTH_VALIDATORS, json_string(buf_cstr(&log)));
     bad = write_atomically(&job, temporary, text, 0600, false) == 0 &&
           server_program_trial(&judge->program, settings, &log) &&
-          conf_access_error(buf_cstr(&log), temporary, HEADER_LINES, error);
+          conf_access_error(buf_cstr(&log), temporary, lines_before_list(text), error);
     (void)unlink(temporary);
     buf_close(&log);
     json_decref(settings);

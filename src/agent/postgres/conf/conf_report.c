@@ -144,7 +144,7 @@ static void add_access(struct check_job *check, const struct pg *pg, json_t *sec
             json_equal(list, json_object_get(pg->dynamic, key)) || json_object_size(check->access) >= 8)
             continue;
         buf_init(&text, TEXT_MAX);
-        settings_access_text(pg, key, list, &text);
+        settings_access_text(pg, section, key, list, &text);
         json_object_set_new(check->access, key, json_string(buf_cstr(&text)));
         buf_close(&text);
     }

@@ -1,6 +1,9 @@
 #include "pgquorum/member_rules.h"
 
 #include "pgquorum/address.h"
+#include "pgquorum/pgconf.h"
+#include "pgquorum/rotation.h"
+#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -84,4 +87,56 @@ json_t *member_rules_expand(const json_t *rules, const json_t *hosts)
         return expanded;
     json_decref(expanded);
     return NULL;
+}
+
+bool member_rules_kept(const struct config *config, const json_t *dynamic)
+{
+    return pgconf_setting_bool(config->postgresql.settings, dynamic, "agent_rules", false);
+}
+
+/* The agent's rules name both roles of each pair that `rotate` alternates. PgBouncer's comes last, so that the list can
+ * still reject a role or ask for another method. */
+json_t *member_rules_complete(const struct config *config, const json_t *dynamic, const json_t *list,
+                              const char *members, bool pooled)
+{
+    const struct config_role *replication = &config->postgresql.replication, *rewind = &config->postgresql.rewind;
+    const char *mode = replication->sslmode != NULL ? replication->sslmode : "";
+    const char *remote = strcmp(mode, "require") == 0 || strncmp(mode, "verify", 6) == 0 ? "hostssl" : "host";
+    const char *const hosts[] = {"", "samehost", members};
+    json_t *rules;
+    char other[NAME_LEN];
+
+    if (!member_rules_kept(config, dynamic) || replication->username == NULL)
+        return list != NULL ? json_incref((json_t *)list) : json_array();
+    rules = json_array();
+    for (size_t i = 0; i < sizeof(hosts) / sizeof(hosts[0]); i++) {
+        const char *type = i == 0 ? "local" : remote;
+
+        json_array_append_new(rules, json_sprintf("%s all %s,%s" ROLE_ALTERNATE " %s scram-sha-256", type,
+                                                  AGENT_SUPERUSER, AGENT_SUPERUSER, hosts[i]));
+        json_array_append_new(rules,
+                              json_sprintf("%s replication \"%s\",\"%s\" %s scram-sha-256", type, replication->username,
+                                           rotation_other_role(replication->username, false, other), hosts[i]));
+    }
+    if (rewind->password != NULL && !same_text(rewind->username, config->postgresql.superuser.username))
+        json_array_append_new(rules, json_sprintf("%s all \"%s\" %s scram-sha-256", remote, rewind->username, members));
+    json_array_append_new(rules, json_string(AGENT_RULES_END));
+    json_array_extend(rules, (json_t *)list);
+    if (pooled && pgconf_setting_bool(NULL, dynamic, "agent_rules", false)) /* a rotation must admit nobody new */
+        json_array_append_new(rules, json_sprintf("%s all all %s scram-sha-256", remote, members));
+    return rules;
+}
+
+/* A list continues after a comma and blanks. */
+void hba_split(const char *at, char fields[HBA_FIELDS][HBA_FIELD_LEN])
+{
+    for (unsigned i = 0; i < HBA_FIELDS; i++) {
+        const char *begin = at += strspn(at, " \t");
+
+        for (bool quoted = false; *at != '\0' && (quoted || strchr(" \t#", *at) == NULL); at++) {
+            quoted ^= *at == '"';
+            at += *at == ',' ? strspn(at + 1, " \t") : 0;
+        }
+        snprintf(fields[i], HBA_FIELD_LEN, "%.*s", (int)(at - begin), begin);
+    }
 }

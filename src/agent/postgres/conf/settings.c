@@ -7,10 +7,10 @@
 
 #include "settings.h"
 #include "agent/postgres/pg.h"
+#include "os/init.h"
 #include "os/libpq_environment.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
-#include "pgquorum/rotation.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -39,36 +39,16 @@ static void add_socket_dirs(const json_t *parameters, struct files *files)
     }
 }
 
-/* Rules for both roles of each pair that `rotate` alternates, from the members only. */
-static json_t *agent_rules(const struct config_role *replication)
+void settings_access_text(const struct pg *pg, const json_t *dynamic, const char *setting, const json_t *list,
+                          struct buf *out)
 {
-    static const char *const hosts[] = {"", "samehost ", MEMBERS_WORD " "};
-    const char *mode = replication->sslmode != NULL ? replication->sslmode : "";
-    const char *remote = strcmp(mode, "require") == 0 || strncmp(mode, "verify", 6) == 0 ? "hostssl" : "host";
-    json_t *rules = json_array();
-    char other[NAME_LEN];
+    /* A container's address changes, and need not resolve back to its name. */
+    const char *members = init_parent() >= INIT_SUPERVISE ? "all" : MEMBERS_WORD;
+    json_t *all = strncmp(setting, "pg_hba", strlen("pg_hba")) == 0
+                      ? member_rules_complete(pg->config, dynamic, list, members, pg->config->pgbouncer.manage_access)
+                      : json_incref((json_t *)list);
+    json_t *rules = all != NULL ? member_rules_expand(all, pg->settings.member_hosts) : NULL;
 
-    for (size_t i = 0; i < sizeof(hosts) / sizeof(hosts[0]) && replication->username != NULL; i++) {
-        const char *type = i == 0 ? "local" : remote;
-
-        json_array_append_new(rules, json_sprintf("%s all %s,%s" ROLE_ALTERNATE " %sscram-sha-256", type,
-                                                  AGENT_SUPERUSER, AGENT_SUPERUSER, hosts[i]));
-        json_array_append_new(rules,
-                              json_sprintf("%s replication \"%s\",\"%s\" %sscram-sha-256", type, replication->username,
-                                           rotation_other_role(replication->username, false, other), hosts[i]));
-    }
-    return rules;
-}
-
-void settings_access_text(const struct pg *pg, const char *setting, const json_t *list, struct buf *out)
-{
-    const struct config_postgresql *postgresql = &pg->config->postgresql;
-    bool own = postgresql->agent_rules && strncmp(setting, "pg_hba", strlen("pg_hba")) == 0;
-    json_t *all = own ? agent_rules(&postgresql->replication) : json_array(), *rules;
-
-    for (size_t i = 0; i < json_array_size(list); i++)
-        out->failed |= json_array_append(all, json_array_get(list, i)) != 0;
-    rules = member_rules_expand(all, pg->settings.member_hosts);
     json_decref(all);
     pgconf_lines(rules, out);
     out->failed |= rules == NULL;
@@ -108,7 +88,7 @@ static void add_lines(struct pg *pg, struct files *files, const json_t *paramete
         buf_close(&text);
         return;
     }
-    settings_access_text(pg, setting, list, &text);
+    settings_access_text(pg, pg->dynamic, setting, list, &text);
     files->failed |= text.failed;
     if (!conf_check_keeps(pg, files, setting))
         files_add_call(files, conf_check_write_access, path, setting, buf_cstr(&text));

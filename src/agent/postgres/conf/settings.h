@@ -30,7 +30,8 @@ struct settings {
 json_t *settings_files(struct pg *pg, bool standby, struct files *files);
 /* Writes the files of a running standby. The caller has them reloaded. */
 void seq_standby_settings(struct pg *pg, op_next after);
-void settings_access_text(const struct pg *pg, const char *setting, const json_t *list, struct buf *out);
+void settings_access_text(const struct pg *pg, const json_t *dynamic, const char *setting, const json_t *list,
+                          struct buf *out);
 /* The running server has the newest settings, and has been asked about them. */
 bool settings_loaded(const struct pg *pg);
 /* Apply wants to the running server in the background. */

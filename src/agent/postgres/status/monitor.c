@@ -65,6 +65,7 @@ static void ask(struct pg *pg);
     " current_setting('recovery_min_apply_delay') <> '0',"                                         \
     " (extract(epoch FROM pg_last_xact_replay_timestamp()) * 1000000)::bigint,"                    \
     " (SELECT json_build_object('status', status, 'tli'," IF_REACHABLE("received_tli") ","         \
+    "   'heard', (extract(epoch FROM nullif(last_msg_receipt_time, last_msg_send_time)) * 1e6)::bigint,"\
     "   'end', latest_end_lsn::text, 'host', sender_host, 'port', sender_port)"                    \
     "  FROM pg_stat_wal_receiver LIMIT 1),"                                                        \
     " current_setting('primary_conninfo') <> '',"                                                  \
@@ -77,8 +78,9 @@ static void ask(struct pg *pg);
     " (SELECT json_agg(json_build_object('name', application_name, 'user', usename,"               \
     "   'addr', host(client_addr), 'state', state, 'sync', sync_state, 'prio', sync_priority,"     \
     "   'sent', sent_lsn::text, 'write', write_lsn::text, 'flush', flush_lsn::text,"               \
-    "   'replay', replay_lsn::text)) FROM pg_stat_replication"                                     \
+    "   'replay', replay_lsn::text, 'pid', pid)) FROM pg_stat_replication"                         \
     "  WHERE application_name <> '" TRIAL_APPLICATION "'),"                                        \
+    " current_setting('wal_sender_timeout'), current_setting('wal_receiver_timeout'),"             \
     " (SELECT json_agg(json_build_object('name', slot_name, 'type', slot_type, 'active', active,"  \
     "   'temporary', temporary, 'database', database, 'plugin', plugin,"                           \
     "   'restart', restart_lsn::text, 'confirmed', confirmed_flush_lsn::text,"                     \
@@ -170,6 +172,26 @@ static uint64_t member_lsn(const json_t *object, const char *key)
     return text != NULL && lsn_parse(text, &lsn) ? lsn : 0;
 }
 
+static uint64_t setting_ms(const struct pg *pg, enum status_column column)
+{
+    int64_t ms;
+
+    return value_parse_int_text(monitor_text(pg, column), "ms", &ms) && ms > 0 ? (uint64_t)ms : 0;
+}
+
+/* After half of wal_receiver_timeout the receiver asks an idle upstream for a message. A new receiver has two equal times,
+ * so `heard` is 0 until its first message. Only a change of that time counts, never its distance from a wall clock. */
+static void read_heard(struct pg *pg, uint64_t heard)
+{
+    struct monitor *monitor = &pg->monitor;
+    uint64_t timeout_ms = setting_ms(pg, COL_RECEIVER_TIMEOUT);
+
+    if (pg->facts.query_ms == 0 || (heard != 0 && heard != monitor->heard))
+        monitor->heard_ms = pg_now_ms(pg);
+    monitor->heard = heard;
+    pg->facts.upstream_silent = timeout_ms != 0 && pg_now_ms(pg) - monitor->heard_ms > timeout_ms / 4 * 3;
+}
+
 static void read_receiver(struct pg *pg, uint32_t *ret_timeline)
 {
     struct pg_facts *facts = &pg->facts;
@@ -180,6 +202,7 @@ static void read_receiver(struct pg *pg, uint32_t *ret_timeline)
     facts->latest_end_lsn = member_lsn(receiver, "end");
     member_text(receiver, "host", facts->receiver_host, sizeof(facts->receiver_host));
     facts->receiver_port = (int)json_integer_value(json_object_get(receiver, "port"));
+    read_heard(pg, (uint64_t)json_integer_value(json_object_get(receiver, "heard")));
     *ret_timeline = (uint32_t)json_integer_value(json_object_get(receiver, "tli"));
     json_decref(receiver);
 }
@@ -191,6 +214,7 @@ static void read_senders(struct pg *pg)
     size_t i;
 
     rows_trim_senders(pg, list);
+    facts->sender_timeout_ms = setting_ms(pg, COL_SENDER_TIMEOUT);
     facts->senders_nr = 0;
     json_array_foreach(list, i, row)
     {
@@ -204,6 +228,7 @@ static void read_senders(struct pg *pg)
         member_text(row, "state", sender->state, sizeof(sender->state));
         member_text(row, "sync", sender->sync_state, sizeof(sender->sync_state));
         sender->sync_priority = (int)json_integer_value(json_object_get(row, "prio"));
+        sender->pid = (int)json_integer_value(json_object_get(row, "pid"));
         sender->sent_lsn = member_lsn(row, "sent");
         sender->write_lsn = member_lsn(row, "write");
         sender->flush_lsn = member_lsn(row, "flush");

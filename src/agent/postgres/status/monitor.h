@@ -34,6 +34,8 @@ enum status_column {
     COL_LOADED_US,
     COL_STOPPING,
     COL_SENDERS,
+    COL_SENDER_TIMEOUT,
+    COL_RECEIVER_TIMEOUT,
     COL_SLOTS,
     COL_TLS_LOADED_US,
     COL_TLS_CERT,
@@ -68,6 +70,7 @@ struct monitor {
     uint64_t asked_ms, facts_ms; /* when the newest query was sent, and the one the facts are from */
     bool has_conninfo;           /* the server's primary_conninfo is not empty, as far as known */
     bool receiver_runs;          /* in any state, at the last reading */
+    uint64_t heard, heard_ms;    /* changes with each message from the upstream; when it last did */
     unsigned attempts;           /* since the start of the server */
     bool was_up;                 /* the running server has answered once */
     const PGresult *answer;      /* while it is being read */

@@ -1,0 +1,37 @@
+/* Rules about WAL that does not arrive: at a standby (arrival.h), or at a standby cluster. */
+
+#include "rules.h"
+
+enum { SOURCE_GRACE_MS = 30000 }; /* a switchover or restart of the source */
+
+/* Only the upstream knows, and any member can be one. */
+void judge_arrival(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    json_auto_t *stalled = json_from_text(m->shown.status->stalled);
+
+    EACH_MEMBER(in, standby)
+    {
+        if (json_object_get(stalled, standby->shown.name) != NULL && judge_present(standby))
+            FINDING_ADD(j, wal_stalled, standby->shown.name, standby->shown.name, m->shown.name);
+    }
+}
+
+/* With only an archive, an idle source cannot be told from a lost one. */
+void judge_own_source(struct judgement *j, const struct judge_input *in)
+{
+    const struct ha_view *v = &in->forecast->view;
+    const struct pg_facts *pg = v->pg;
+    const char *host = v->remote.address.host;
+    const char *cause = "it is connected, but no message arrives";
+    uint32_t grace_ms = GRACE_MOMENT_MS;
+
+    if (v->dynconf->standby_cluster == NULL || host[0] == 0 || v->config.nostream || !v->lock.ours ||
+        !pg_role_known(pg) || !pg->recovery || (pg->receiver_streaming && !pg->upstream_silent))
+        return;
+    if (!pg->receiver_streaming) {
+        cause = pg->failure[0] != 0 ? pg->failure : pg->streaming_error;
+        grace_ms = pg->archive_recovery ? GRACE_OPERATION_MS : SOURCE_GRACE_MS;
+    }
+    FINDING_ADD(j, source_lost, v->name, v->name, host, cause[0] != 0 ? cause : "it does not stream")->grace_ms =
+        grace_ms;
+}

@@ -146,6 +146,17 @@ def test_degraded_leaderless_and_stale(shared, page):
     page.level("ok", "risk")
 
 
+def test_refused_member(shared, page):
+    watched, other = shared.standbys()
+    other.kill_all()
+    other.extra = {"raft": {"password": "not the secret of this cluster"}}
+    other.write_config()
+    other.start()
+    page.open(watched)
+    page.shows(row(other), "refused")
+    page.shows(row(other), "raft.password")
+
+
 def test_the_uri_is_that_of_dsn(make_cluster, page):
     host = Host(make_cluster(size=0), "n1")
     host.complete("init", "--address", "127.0.0.1", "--ignore-callers")

@@ -318,7 +318,8 @@ class Node:
 
     def sql(self, statement, *values):
         """All rows; [] for a statement without."""
-        with closing(self.connect(options="'-c statement_timeout=20s'")) as connection, connection.cursor() as cursor:
+        limits = {"connect_timeout": round(5 * processes.PATIENCE), "options": "'-c statement_timeout=20s'"}
+        with closing(self.connect(**limits)) as connection, connection.cursor() as cursor:
             cursor.execute(statement, values or None)
             return cursor.fetchall() if cursor.description else []
 

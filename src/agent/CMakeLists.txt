@@ -98,6 +98,8 @@ add_library(guard STATIC
 target_link_libraries(guard PUBLIC core dep_mnl pthread)
 add_library(adopted STATIC postgres/conf/adopted.c) # also for `pgquorum migrate`
 target_link_libraries(adopted PUBLIC core dep_pq)
+add_library(support STATIC support/log_files.c support/redact.c) # also for `pgquorum doctor --bundle`
+target_link_libraries(support PUBLIC os)
 # The agent without its real ports. The simulator runs it, and scripts/coverage reads this list.
 add_library(sequencing STATIC
   agent.c
@@ -228,4 +230,4 @@ add_library(agent STATIC
   postgres/wal/wal_retry.c
   postgres/io/kept_file.c
   postgres/callbacks.c)
-target_link_libraries(agent PUBLIC sequencing adopted os)
+target_link_libraries(agent PUBLIC sequencing adopted support os)

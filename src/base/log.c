@@ -5,7 +5,9 @@
 
 #include "log_file.h"
 #include "log_line.h"
+#include "pgquorum/buf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/log_recent.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -39,7 +41,29 @@ struct log {
     uint64_t file_size;
     int file_mode;
     uint64_t dropped_nr; /* lines since the last that could be written */
+    struct buf recent[LOG_SOURCES];
 };
+
+void log_remember(struct log *log, enum log_source source, const char *bytes, size_t len)
+{
+    struct buf *recent = log != NULL ? &log->recent[source] : NULL;
+
+    assert(len <= LOG_RECENT_BYTES / 4);
+    if (recent == NULL)
+        return;
+    if (recent->failed)
+        buf_clear(recent);
+    if (recent->len + len > recent->max) {
+        buf_consume(recent, recent->len - LOG_RECENT_BYTES);
+        recent->bytes[0] = '\t';
+    }
+    buf_append(recent, bytes, len);
+}
+
+const char *log_recent(struct log *log, enum log_source source)
+{
+    return log != NULL ? buf_cstr(&log->recent[source]) : "";
+}
 
 static bool write_stderr(const struct line *line)
 {
@@ -98,6 +122,8 @@ void log_write(struct log *log, enum log_level level, const char *fmt, ...)
         return;
     if ((size_t)len >= sizeof(message))
         memcpy(message + sizeof(message) - 4, "...", 4);
+    line_make(&line, &(struct log_format){0}, level, message);
+    log_remember(log, LOG_OF_AGENT, line.text, line.len);
     line_make(&line, &log->format, level, message);
     tell_dropped(log);
     if (!emit(log, &line))
@@ -180,6 +206,8 @@ struct log *log_new(const struct log_config *cfg, char *errmsg)
         errmsg_set(errmsg, "%s", err_text(ERR_NOMEM));
         return NULL;
     }
+    for (int i = 0; i < LOG_SOURCES; i++)
+        buf_init(&log->recent[i], LOG_RECENT_BYTES + LOG_RECENT_BYTES / 4);
     log->journal = stderr_is_journal();
     if (log_reconfigure(log, cfg, errmsg) != 0) {
         log_format_close(&log->format);
@@ -195,6 +223,8 @@ void log_free(struct log *log)
         return;
     log_file_close(log->file, CLOSE_WAIT_MS);
     log_format_close(&log->format);
+    for (int i = 0; i < LOG_SOURCES; i++)
+        buf_close(&log->recent[i]);
     free(log->dir);
     free(log);
 }

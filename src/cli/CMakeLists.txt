@@ -92,6 +92,7 @@ add_library(cli STATIC
   setup/service.c
   setup/setup.c
   setup/write.c
+  status/doctor_bundle.c
   status/doctor_essentials.c
   status/doctor_verb.c
   status/dsn_verb.c
@@ -111,4 +112,4 @@ add_library(cli STATIC
   upgrade/restart_agent_verb.c
   upgrade/service_unit.c)
 # Most verbs are clients of the REST API; those for a broken cluster work on the Raft directory itself.
-target_link_libraries(cli PUBLIC httpclient backup joinprotocol raftdcs adopted guard os)
+target_link_libraries(cli PUBLIC httpclient backup joinprotocol raftdcs adopted support guard os)

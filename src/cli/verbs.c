@@ -86,6 +86,13 @@ static const struct cli_option edit_config_options[] = {
 };
 static const struct cli_option group_options[] = {GROUP_OPTION, OPTIONS_END};
 static const struct cli_option report_options[] = {FORMAT_OPTION, GROUP_OPTION, OPTIONS_END};
+static const struct cli_option doctor_options[] = {
+    {'q', "quiet", NULL, "Print only what is wrong or at risk, for cron"},
+    {0, "bundle", "FILE", "Write the state and the logs of all members into this new file, without secrets"},
+    FORMAT_OPTION,
+    GROUP_OPTION,
+    OPTIONS_END,
+};
 static const struct cli_option health_options[] = {
     {0, "timeout", "SECONDS", "How long to wait for the agent's answer (2)"},
     OPTIONS_END,
@@ -320,7 +327,7 @@ static const struct cli_verb verbs[] = {
     {"explain", "Explain why there is a leader or none, and what a loss would mean", "[OPTIONS] [CLUSTER_NAME]",
      "explain", explain_verb, report_options},
     {"doctor", "Report problems and risks, with advice", "[OPTIONS] [CLUSTER_NAME]", "doctor", doctor_verb,
-     report_options},
+     doctor_options},
     {"notify", "Show or set up who is told of alarms and failovers; a URL is read from the prompt",
      "[OPTIONS] [url|heartbeat|mail ADDRESS...|command COMMAND|test|off CHANNEL]",
      "notify mail dba@example.com --server smtps://mail.example.com --user dba", notify_verb, notify_options},

@@ -3,6 +3,7 @@ add_library(http STATIC
   api/api_config.c
   api/api_config_report.c
   api/api_findings.c
+  api/api_logs.c
   api/api_member_action.c
   api/api_members.c
   api/api_notify.c
@@ -53,7 +54,13 @@ add_custom_command(OUTPUT dashboard.c
   COMMAND ${CMAKE_COMMAND} -D INPUT=${CMAKE_CURRENT_SOURCE_DIR}/dashboard/dashboard.html -D OUTPUT=dashboard.c
           -D NAME=dashboard_html -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
   DEPENDS dashboard/dashboard.html ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
-add_library(dashboard STATIC ${CMAKE_CURRENT_BINARY_DIR}/dashboard.c)
+# The manual, so that a runbook opens on any host and without the internet.
+file(GLOB pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/*.md ${CMAKE_SOURCE_DIR}/docs/r*/*.md)
+add_custom_command(OUTPUT manual.c
+  COMMAND ${CMAKE_COMMAND} -D "PAGES=${pages}" -D ROOT=${CMAKE_SOURCE_DIR} -D OUTPUT=manual.c
+          -P ${CMAKE_SOURCE_DIR}/cmake/embed_pages.cmake
+  DEPENDS ${pages} ${CMAKE_SOURCE_DIR}/cmake/embed_pages.cmake VERBATIM)
+add_library(dashboard STATIC ${CMAKE_CURRENT_BINARY_DIR}/dashboard.c ${CMAKE_CURRENT_BINARY_DIR}/manual.c)
 add_library(httpclient STATIC
   client.c)
 target_link_libraries(httpclient PUBLIC base dep_llhttp)

@@ -29,6 +29,7 @@ enum {
     HTTP_USER_LEN = 33, /* of the operating system */
     HTTP_BODY_MAX = 262144,
     HTTP_CONNECTIONS_MAX = 512,
+    HTTP_BODIES_MAX = 16,   /* unfinished ones of callers that need no credentials */
     HTTP_OPS_MAX = 64,      /* requests that wait */
     HTTP_STREAMS_MAX = 24,  /* of them GET /events */
     HTTP_BARRIERS_MAX = 8,  /* of them reads that ask the majority first */
@@ -146,6 +147,8 @@ struct parser {
     struct buf body;
     size_t body_bytes;
     bool has_length, keep_alive, old, expects_continue;
+    bool url_split; /* by parser_request() */
+    bool drops_body;
 };
 
 void parser_init(struct parser *p); /* keep it in place */
@@ -153,7 +156,7 @@ void parser_close(struct parser *p);
 /* Parse up to the end of one request. 0 and *ret_taken, or the status code to refuse it with (the
  * parser is of no use then). */
 int parser_take(struct parser *p, const char *bytes, size_t len, size_t *ret_taken);
-/* Fill in what the complete request says; borrowed until the next parser_take. */
+/* Fill in what the request says so far, from PARSER_BODY on and always in the same `r`; borrowed until the next request. */
 void parser_request(struct parser *p, struct http_request *r);
 
 /* ---- connection.c ---- */
@@ -343,6 +346,7 @@ bool findings_now(struct http *h, struct judgement *ret, char ret_summary[EXPLAI
 json_t *findings_document(struct http *h); /* NULL: out of memory */
 void findings_metrics(struct http *h, const char *labels, struct buf *out);
 void api_findings(struct http_request *r);
+void api_verdict(struct http_request *r);
 
 /* ---- remedy.c ---- */
 /* The commands that end an outage, as an array of {code, command, run_on, condition, loses}; it may be empty. */
@@ -395,6 +399,13 @@ void document_close(struct document *d);
 
 /* ---- handlers ---- */
 void router_dispatch(struct http_request *r);
+/* What to do with the body of a request whose head has arrived. */
+enum body_use {
+    BODY_NEEDED,
+    BODY_IGNORED, /* no handler reads it */
+    BODY_REFUSED, /* router_dispatch() refuses the request, whatever its body */
+};
+enum body_use router_body_use(const struct http_request *r);
 void api_health(struct http_request *r);
 void api_patroni(struct http_request *r);
 void api_liveness(struct http_request *r);
@@ -407,6 +418,8 @@ void api_events(struct http_request *r);
 void api_explain(struct http_request *r);
 json_t *timeline_gaps_json(const char *name, const struct timeline_facts *facts);
 void api_dashboard(struct http_request *r);
+void api_docs(struct http_request *r);
+void api_logs(struct http_request *r);
 void api_history(struct http_request *r);
 void api_changes(struct http_request *r);
 void api_config(struct http_request *r);

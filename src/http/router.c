@@ -27,10 +27,14 @@ static const struct route routes[] = {
     {HTTP_METHOD_GET, "raft", api_raft, false},
     {HTTP_METHOD_GET, "slots", api_slots, false},
     {HTTP_METHOD_GET, "findings", api_findings, false},
+    {HTTP_METHOD_GET, "verdict", api_verdict, false},
+    {HTTP_METHOD_HEAD, "verdict", api_verdict, false},
+    {HTTP_METHOD_GET, "logs", api_logs, false},
     {HTTP_METHOD_GET, "explain", api_explain, false},
     {HTTP_METHOD_GET, "events", api_events, false},
     {HTTP_METHOD_GET, "activity", api_activity, false},
     {HTTP_METHOD_GET, "dashboard", api_dashboard, false},
+    {HTTP_METHOD_GET, "docs", api_docs, false},
     {HTTP_METHOD_PATCH, "config", api_patch_config, false},
     {HTTP_METHOD_PUT, "config", api_put_config, false},
     {HTTP_METHOD_DELETE, "config", api_delete_config, false},
@@ -73,6 +77,23 @@ static const struct route *router_find(const struct http_request *r)
     return NULL;
 }
 
+static bool only_reads(const struct http_request *r)
+{
+    return r->method == HTTP_METHOD_GET || r->method == HTTP_METHOD_HEAD || r->method == HTTP_METHOD_OPTIONS;
+}
+
+enum body_use router_body_use(const struct http_request *r)
+{
+    const struct route *route = router_find(r);
+
+    if (r->via != HTTP_VIA_NETWORK)
+        return BODY_NEEDED;
+    if (only_reads(r))
+        return BODY_IGNORED;
+    return route != NULL && access_judge(r->http->access, r, !route->by_anyone) == ACCESS_GRANTED ? BODY_NEEDED
+                                                                                                  : BODY_REFUSED;
+}
+
 void router_dispatch(struct http_request *r)
 {
     const struct route *route;
@@ -80,12 +101,8 @@ void router_dispatch(struct http_request *r)
 
     if (relay_forward(r))
         return;
-    if (r->method == HTTP_METHOD_HEAD || r->method == HTTP_METHOD_OPTIONS) {
-        api_health(r);
-        return;
-    }
     route = router_find(r);
-    if (r->method == HTTP_METHOD_GET) {
+    if (only_reads(r)) {
         if (route != NULL)
             route->handle(r);
         else

@@ -167,6 +167,23 @@ def test_the_uri_is_that_of_dsn(make_cluster, page):
     page.shows("#uri", uri)
 
 
+def test_runbook_opens_and_events_have_no_placeholder(make_cluster, page):
+    cluster = make_cluster(size=2).start()
+    primary, (standby,) = cluster.wait_healthy(), cluster.standbys()
+    standby.prevent_start()
+    standby.kill_postmaster()
+    wait_for(lambda: "[hidden]" in str(primary.rest("/activity")), "an event with a concealed value")
+    page.open(primary)
+    page.shows("#events", "PostgreSQL did not start")
+    assert "[hidden]" not in page.read("#events")[0]
+    page.driver.find_element("css selector", "[data-finding=postgres_down] a").click()
+    page.shows("h2[id='1-find-the-cause']", "Find the cause")
+    page.shows("pre", "journalctl")
+    assert page.read("td") and not any(mark in page.read("article")[0] for mark in ("<!--", "```", "]("))
+    page.driver.find_element("css selector", "article a[href*='/docs/rejoin.md']").click()
+    wait_for(lambda: page.driver.title == "/docs/rejoin.md - pgquorum", "the linked page")
+
+
 def test_cascade(make_cluster, page):
     cluster = make_cluster(size=2).start()
     cluster.wait_healthy()

@@ -19,8 +19,9 @@ HEALTH_CHECKS = {  # the answers of the primary and of a quorum standby
     (503, 200): "/replica /replica?lag=100MB /quorum",
     (503, 503): "/standby-leader /sync /async /no-such-path",
     (200, 200): "/read-only /read-only-quorum /health /liveness /readiness /may-stop /patroni /cluster /config /history"
-                " /state /metrics /raft /explain /dashboard",
+                " /state /metrics /raft /explain /dashboard /verdict /docs/runbooks/no-primary.md",
     (502, 502): "/failsafe",
+    (403, 403): "/logs",
 }
 
 
@@ -62,6 +63,10 @@ def the_owner_inspects_the_cluster(cluster, leader, writers):
     wait_for(lambda: cli(cluster, "doctor")[0] == 0, "doctor to find nothing wrong")
     tried = r"has tried a new session.*replication login at 2 member.*rewind login at 2 member"
     wait_for(lambda: len(re.findall(tried, cli(cluster, "doctor")[1])) == 3, "doctor to list each member's trials")
+    wait_for(lambda: cli(cluster, "doctor", "--quiet") == (0, ""), "doctor --quiet to be silent")
+    cluster.cli("doctor", "--bundle", "bundle.txt")
+    bundle = Path(cluster.directory, "bundle.txt").read_text()
+    assert all(f"node {node} of cluster main" in bundle for node in cluster.nodes) and leader.password() not in bundle
     assert [cli(cluster, "health", check)[0] for check in ("alive", "ready", "primary", "well")] == [0, 0, 0, 2]
 
     assert f"port={leader.pg_port}" in cluster.cli("dsn").stdout
@@ -88,6 +93,7 @@ def monitoring_asks_every_member(cluster, leader, writers):
     for method in ("HEAD", "OPTIONS"):
         answers = [node.rest(path, method) for node in (leader, standby) for path in ("/primary", "/replica")]
         assert answers == [(200, ""), (503, ""), (503, ""), (200, "")]
+    assert leader.rest("/verdict", "HEAD") == (200, "")
     assert leader.rest("/config", "PATCH", {"pause": True})[0] == 403, "a change needs TLS and the password"
 
     for node in cluster.nodes:

@@ -556,6 +556,56 @@ static void test_expect_continue(void **state)
     rig_close(&rig);
 }
 
+static void test_body_without_credentials(void **state)
+{
+    struct rig rig;
+    struct client c;
+
+    (void)state;
+    rig_open(&rig);
+    rig.config.restapi.username = (char[]){"a"};
+    rig.config.restapi.password = (char[]){"b"};
+    rig_start(&rig);
+    client_open(&rig, &c);
+    client_say(&rig, &c, "PATCH /config HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 200000\r\n\r\n");
+    expect_code(&rig, &c, 401);
+    client_wait_eof(&rig, &c);
+    client_close(&c);
+
+    client_open(&rig, &c);
+    client_say(&rig, &c, "GET /state?key=none HTTP/1.1\r\nContent-Length: 2\r\n\r\n{");
+    for (int i = 0; i < 20; i++)
+        rig_turn(&rig);
+    client_say(&rig, &c, "}POST /reload HTTP/1.1\r\nAuthorization: Basic YTpi\r\nContent-Length: 2\r\n\r\n{");
+    expect_code(&rig, &c, 404);
+    client_say(&rig, &c, "}");
+    expect_code(&rig, &c, 202);
+    client_close(&c);
+    rig_close(&rig);
+}
+
+static void test_bodies_on_an_open_api_are_bounded(void **state)
+{
+    struct rig rig;
+    struct client clients[HTTP_BODIES_MAX + 1];
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    for (int i = 0; i <= HTTP_BODIES_MAX; i++) {
+        client_open(&rig, &clients[i]);
+        client_say(&rig, &clients[i], "POST /reload HTTP/1.1\r\nContent-Length: 2\r\n\r\n{");
+        for (int turn = 0; turn < 20; turn++)
+            rig_turn(&rig);
+    }
+    expect_code(&rig, &clients[HTTP_BODIES_MAX], 503);
+    client_say(&rig, &clients[0], "}");
+    expect_code(&rig, &clients[0], 202);
+    for (int i = 0; i <= HTTP_BODIES_MAX; i++)
+        client_close(&clients[i]);
+    rig_close(&rig);
+}
+
 /* ---- time ---- */
 
 static void expect_closed_at(struct rig *rig, struct client *c, uint64_t after_ms)
@@ -865,6 +915,8 @@ int main(void)
         cmocka_unit_test(test_random_garbage),
         cmocka_unit_test(test_limits),
         cmocka_unit_test(test_expect_continue),
+        cmocka_unit_test(test_body_without_credentials),
+        cmocka_unit_test(test_bodies_on_an_open_api_are_bounded),
         cmocka_unit_test(test_deadlines),
         cmocka_unit_test(test_timer_armed),
         cmocka_unit_test(test_connections_max),

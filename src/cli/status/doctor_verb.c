@@ -146,36 +146,50 @@ static void print_table(const struct cli *cli, const struct judgement *j, enum f
     json_decref(rows);
 }
 
-int doctor_verb(struct cli *cli)
+/* The list is sorted, so the notes are at its end. */
+static void keep_what_needs_action(struct judgement *j)
 {
-    struct cluster c;
-    struct doctor d = {.cli = cli, .cluster = &c};
+    while (j->nr > 0 && j->list[j->nr - 1].level == FINDING_NOTE)
+        j->nr--;
+    json_array_clear(j->passed);
+}
+
+static int report(struct cli *cli, struct cluster *c)
+{
+    struct doctor d = {.cli = cli, .cluster = c};
     enum format format;
-    bool taken;
+    bool taken, quiet = cli_flag(cli, "quiet");
     int rv = format_get(cli, &format);
 
     if (rv == 0)
-        rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
+        rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, c);
     if (rv != 0)
         return rv;
-    if (c.base[0] == '\0') {
-        rv = cli_error(cli, "none of the nodes of cluster %s is known", c.name);
-        cluster_close(&c);
-        return rv;
-    }
-    (void)ask_node(&d, c.base, CLI_CALL_MS, &taken);
+    if (c->base[0] == '\0')
+        return cli_error(cli, "none of the nodes of cluster %s is known", c->name);
+    (void)ask_node(&d, c->base, CLI_CALL_MS, &taken);
     d.judged = taken;
     if (!d.judged)
-        doctor_essentials(cli, &c, &d.judgement);
+        doctor_essentials(cli, c, &d.judgement);
     ask_members(&d);
     check_own_file(&d);
     judgement_sort(&d.judgement);
+    if (quiet)
+        keep_what_needs_action(&d.judgement);
     if (format == FORMAT_PRETTY)
         print_pretty(cli, &d.judgement);
-    else
+    else if (!quiet || d.judgement.nr > 0)
         print_table(cli, &d.judgement, format);
     rv = d.judgement.failed ? cli_error(cli, "out of memory") : judgement_level(&d.judgement) == FINDING_WRONG;
     judgement_close(&d.judgement);
+    return rv;
+}
+
+int doctor_verb(struct cli *cli)
+{
+    struct cluster c = {0};
+    int rv = cli_text(cli, "bundle") != NULL ? doctor_bundle(cli, cli_text(cli, "bundle"), report) : report(cli, &c);
+
     cluster_close(&c);
     return rv;
 }

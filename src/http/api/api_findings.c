@@ -75,6 +75,19 @@ void api_findings(struct http_request *r)
     reply_json(r, 200, NULL, findings_document(r->http));
 }
 
+void api_verdict(struct http_request *r)
+{
+    char summary[EXPLAIN_LEN] = "out of memory";
+    struct judgement j;
+    bool well = findings_now(r->http, &j, summary) && judgement_level(&j) < FINDING_WRONG;
+
+    judgement_close(&j);
+    if (r->method == HTTP_METHOD_HEAD)
+        reply_status(r, well ? 200 : 503);
+    else
+        reply_verdict(r, well, summary);
+}
+
 void http_watch(struct http *h)
 {
     char summary[EXPLAIN_LEN];

@@ -60,6 +60,8 @@ struct connection {
     unsigned round; /* the last one in which it came */
     bool dispatching, answered;
     bool last; /* close after this answer */
+    bool body_refused;
+    bool open_body; /* it counts against HTTP_BODIES_MAX while it arrives */
 
     struct buf out;     /* answers, plain */
     struct buf writing; /* owned by the running write */
@@ -102,7 +104,8 @@ static void connection_set_deadline(struct connection *c)
         [CONNECTION_IDLE] = HTTP_IDLE_MS,
         [CONNECTION_LINGER] = HTTP_LINGER_MS,
     };
-    uint64_t last_ms = lasts_ms[c->state];
+    bool still_sends = c->state == CONNECTION_LINGER && c->body_refused; /* it may read only afterwards */
+    uint64_t last_ms = still_sends ? HTTP_BODY_MS : lasts_ms[c->state];
 
     c->deadline_ms = last_ms == 0 ? UINT64_MAX : http_now(c->http) + last_ms;
     http_due(c->http, c->deadline_ms);
@@ -118,12 +121,18 @@ static void connection_move(struct connection *c, enum connection_state next)
 
 /* ---- requests ---- */
 
+static struct http_request *connection_request(struct connection *c)
+{
+    parser_request(&c->parser, &c->request);
+    c->request.peer_certificate = c->tls != NULL && tls_peer_verified(c->tls);
+    return &c->request;
+}
+
 static void connection_dispatch(struct connection *c)
 {
-    struct http_request *r = &c->request;
+    struct http_request *r = connection_request(c);
 
-    parser_request(&c->parser, r);
-    r->peer_certificate = c->tls != NULL && tls_peer_verified(c->tls);
+    r->keep_alive = r->keep_alive && !c->body_refused;
     connection_move(c, CONNECTION_ANSWERING);
     c->answered = false;
     c->dispatching = true;
@@ -138,6 +147,7 @@ static void connection_after_answer(struct connection *c)
     assert(c->answered);
     assert(c->state == CONNECTION_ANSWERING);
     c->answered = false;
+    buf_close(&c->parser.body);
     connection_move(c, c->last ? CONNECTION_LINGER : CONNECTION_IDLE);
 }
 
@@ -215,6 +225,30 @@ static void connection_read_stop(struct connection *c)
     c->reading = false;
 }
 
+/* The head is whole, and the body is not. Only a request that will be served gets memory for it. */
+static void connection_await_body(struct connection *c)
+{
+    enum body_use use = router_body_use(connection_request(c));
+    unsigned open_bodies = 0;
+
+    c->parser.drops_body = use != BODY_NEEDED;
+    c->open_body = use == BODY_NEEDED && !access_authenticated(&c->request);
+    c->body_refused = use == BODY_REFUSED;
+    if (c->parser.drops_body)
+        buf_close(&c->parser.body);
+    for (const struct connection *other = c->http->connections; c->open_body && other != NULL; other = other->next)
+        open_bodies += other->state == CONNECTION_BODY && other->open_body;
+    if (c->body_refused) {
+        connection_dispatch(c);
+        connection_after_answer(c);
+    } else if (open_bodies > HTTP_BODIES_MAX) {
+        c->body_refused = true;
+        connection_refuse(c, 503);
+    } else if (c->parser.expects_continue) {
+        buf_printf(&c->out, "HTTP/1.1 100 Continue\r\n\r\n");
+    }
+}
+
 /* Our state follows the parser's: how far the request has come. */
 static void connection_follow(struct connection *c)
 {
@@ -222,8 +256,7 @@ static void connection_follow(struct connection *c)
         connection_move(c, CONNECTION_HEAD);
     } else if (c->parser.stage == PARSER_BODY && c->state != CONNECTION_BODY) {
         connection_move(c, CONNECTION_BODY);
-        if (c->parser.expects_continue)
-            buf_printf(&c->out, "HTTP/1.1 100 Continue\r\n\r\n");
+        connection_await_body(c);
     }
 }
 

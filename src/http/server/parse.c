@@ -47,7 +47,7 @@ static int on_message_begin(llhttp_t *llhttp)
     p->field_complete = false;
     p->header = HEADER_OTHER;
     p->has_length = false;
-    p->expects_continue = false;
+    p->expects_continue = p->url_split = p->drops_body = false;
     p->stage = PARSER_HEAD;
     return 0;
 }
@@ -82,7 +82,7 @@ static int on_header_field_complete(llhttp_t *llhttp)
     p->field_complete = true;
     p->head_bytes += 4; /* colon, space, end of line */
     p->header = HEADER_OTHER;
-    for (int i = HEADER_OTHER + 1; i < HEADER_NR; i++) {
+    for (int i = HEADER_OTHER + 1; i < HEADER_NR && p->stage == PARSER_HEAD; i++) { /* trailers do not count */
         if (p->field_len == strlen(header_names[i]) &&
             strncasecmp(p->field, header_names[i], p->field_len) == 0)
             p->header = (enum header)i;
@@ -138,7 +138,7 @@ static int on_body(llhttp_t *llhttp, const char *at, size_t len)
     p->body_bytes += len;
     if (p->body_bytes > HTTP_BODY_MAX)
         return refuse(p, 413);
-    if (p->has_length) /* bodies without a length are not read (section 1.2) */
+    if (p->has_length && !p->drops_body) /* bodies without a length are not read (section 1.2) */
         buf_append(&p->body, at, len);
     return p->body.failed ? refuse(p, 413) : 0;
 }
@@ -247,7 +247,7 @@ void parser_request(struct parser *p, struct http_request *r)
 {
     unsigned method = p->llhttp.method;
 
-    assert(p->stage == PARSER_COMPLETE);
+    assert(p->stage >= PARSER_BODY);
     r->method = method_of(method);
     r->method_name = llhttp_method_name((llhttp_method_t)method);
     r->authorization = header_value(p, HEADER_AUTHORIZATION);
@@ -260,5 +260,7 @@ void parser_request(struct parser *p, struct http_request *r)
     r->old = p->old;
     r->body = buf_cstr(&p->body);
     r->body_len = p->body.len;
-    request_split_url(r, (char *)p->head.bytes);
+    if (!p->url_split)
+        request_split_url(r, (char *)p->head.bytes);
+    p->url_split = true;
 }

@@ -3,37 +3,11 @@
 #include "log_tail.h"
 
 #include "agent/postgres/pg.h"
+#include "pgquorum/support.h"
 
-#include <fcntl.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-/* Opening a FIFO would take lines from its reader. */
-static int open_regular(const char *path)
-{
-    struct stat file;
-
-    return stat(path, &file) == 0 && S_ISREG(file.st_mode) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-}
-
-/* Each line of current_logfiles is "FORMAT PATH". */
-static int open_collector_file(const char *data_dir)
-{
-    char line[PG_PATH_LEN] = "", path[2 * PG_PATH_LEN];
-    const char *name;
-
-    snprintf(path, sizeof(path), "%s/current_logfiles", data_dir);
-    if (!file_head(path, line, sizeof(line)))
-        return -1;
-    line[strcspn(line, "\n")] = '\0';
-    name = strchr(line, ' ');
-    if (name == NULL)
-        return -1;
-    snprintf(path, sizeof(path), "%s/%s", name[1] == '/' ? "" : data_dir, name + 1);
-    return open_regular(path);
-}
 
 /* A server that the agent has started writes into a pipe, which ends in the agent's standard error. */
 static int open_stderr(int postmaster)

@@ -1,7 +1,8 @@
-/* Captures what PostgreSQL logs during a start, to quote the cause if the start fails.
+/* Captures what PostgreSQL logs during a start, to quote the cause if the start fails, and afterwards for
+ * log_remember().
  *
  * The postmaster can outlive the agent, so its stderr must not depend on the agent. It goes through
- * tee(1), which writes to the agent's stderr and, until the server is up, to a pipe that the agent
+ * tee(1), which writes to the agent's stderr and to a pipe that this agent
  * reads. tee exits with the last process of the server.
  *
  * Once the logging collector runs, messages go to the file that current_logfiles names. The collector
@@ -13,6 +14,7 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/log_tail.h"
 #include "os/child.h"
+#include "pgquorum/log_recent.h"
 #include "pgquorum/server_log.h"
 
 #include <fcntl.h>
@@ -22,7 +24,8 @@
 #include <unistd.h>
 
 enum { PIPE_BYTES = 1 << 20,
-       STEP_MS = 500 };
+       STEP_MS = 500,
+       REST_MS = 20 };
 
 struct start_log {
     struct pg *pg;
@@ -31,6 +34,7 @@ struct start_log {
     uv_timer_t timer;
     unsigned handles;
     bool reading;
+    bool over;                   /* the start is */
     const struct job *job;       /* reads the collector's file */
     void (*done)(struct pg *pg); /* set once the postmaster has exited */
     struct buf text;
@@ -89,7 +93,7 @@ bool start_log_collect(struct pg *pg, void (*done)(struct pg *pg))
 {
     struct start_log *log = pg->start_log;
 
-    if (log == NULL || pg->facts.adopted)
+    if (log == NULL || log->over || pg->facts.adopted)
         return false;
     log->done = done;
     uv_timer_start(&log->timer, drained_cb, log->reading ? STEP_MS : 0, 0);
@@ -106,10 +110,26 @@ static void alloc_cb(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
     *ret = uv_buf_init(log->chunk, sizeof(log->chunk));
 }
 
+static void rested_cb(uv_timer_t *timer)
+{
+    struct start_log *log = timer->data;
+
+    child_read_pending(&log->pipe, alloc_cb, read_cb);
+    uv_timer_stop(timer);
+    (void)uv_read_start((uv_stream_t *)&log->pipe, alloc_cb, read_cb);
+}
+
 static void read_cb(uv_stream_t *stream, ssize_t len, const uv_buf_t *chunk)
 {
     struct start_log *log = stream->data;
 
+    if (len > 0)
+        log_remember(log->pg->cfg.log, LOG_OF_POSTGRES, chunk->base, (size_t)len);
+    if (len >= 0 && log->over) { /* a server that logs every statement must not wake the loop for each */
+        uv_read_stop(stream);
+        uv_timer_start(&log->timer, rested_cb, REST_MS, 0);
+        return;
+    }
     if (len >= 0) {
         buf_append(&log->text, chunk->base, (size_t)len);
         if (log->text.len > TAIL_BYTES)
@@ -240,10 +260,16 @@ void seq_start_log(struct pg *pg, op_next after)
 
 void start_log_run_changed(struct pg *pg)
 {
-    bool collecting = pg->start_log != NULL && pg->start_log->done != NULL;
+    struct start_log *log = pg->start_log;
 
-    if (pg->facts.run == PG_RUN_NONE || (pg->facts.run != PG_RUN_STARTING && !collecting))
+    if (log == NULL || pg->facts.run == PG_RUN_STARTING)
+        return;
+    if (log->done == NULL) {
+        log->over = true;
+        buf_close(&log->text);
+    } else if (pg->facts.run == PG_RUN_NONE) {
         start_log_close(pg);
+    }
 }
 
 static void closed_cb(uv_handle_t *handle)

@@ -1,0 +1,75 @@
+/* Reads the ends of the agent's and the logging collector's files. */
+
+#include "os/fs.h"
+#include "pgquorum/json.h"
+#include "pgquorum/support.h"
+#include "pgquorum/utf8.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { TAIL_BYTES = 1 << 16 };
+
+/* Opening a FIFO would take lines from its reader. */
+int open_regular(const char *path)
+{
+    struct stat file;
+
+    return stat(path, &file) == 0 && S_ISREG(file.st_mode) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+}
+
+/* Each line of current_logfiles is "FORMAT PATH". */
+int open_collector_file(const char *data_dir)
+{
+    char line[PG_PATH_LEN] = "", path[2 * PG_PATH_LEN];
+    const char *name;
+
+    snprintf(path, sizeof(path), "%s/current_logfiles", data_dir);
+    if (!file_head(path, line, sizeof(line)))
+        return -1;
+    line[strcspn(line, "\n")] = '\0';
+    name = strchr(line, ' ');
+    if (name == NULL)
+        return -1;
+    snprintf(path, sizeof(path), "%s/%s", name[1] == '/' ? "" : data_dir, name + 1);
+    return open_regular(path);
+}
+
+/* Closes fd. The owner of a directory must not make root copy another user's file through a link. */
+static json_t *read_end(int fd, uid_t owner)
+{
+    char *text = fd >= 0 ? malloc(TAIL_BYTES) : NULL;
+    json_t *end = NULL;
+    struct stat file;
+
+    if (text != NULL && fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && file.st_uid == owner) {
+        off_t from = file.st_size > TAIL_BYTES ? file.st_size - TAIL_BYTES : 0;
+        ssize_t len = pread(fd, text, TAIL_BYTES, from);
+
+        for (ssize_t i = 0; i < len; i++) {
+            if (text[i] == '\0' || (i == 0 && from > 0)) /* a tab continues a message */
+                text[i] = '\t';
+        }
+        if (len > 0) {
+            utf8_sanitize(text, (size_t)len);
+            end = json_stringn(text, (size_t)len);
+        }
+    }
+    free(text);
+    if (fd >= 0)
+        close(fd);
+    return end;
+}
+
+void support_read_logs(json_t *logs, const char *log_dir, const char *data_dir, uid_t owner)
+{
+    char path[PG_PATH_LEN];
+
+    if (log_dir != NULL)
+        json_add(logs, "agent_file", read_end(open_regular(path_join(path, log_dir, "pgquorum.log")), owner));
+    if (data_dir != NULL)
+        json_add(logs, "postgresql_file", read_end(open_collector_file(data_dir), owner));
+}

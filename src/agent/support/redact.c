@@ -1,0 +1,138 @@
+/* Removes secrets from logs and state: known ones by their value, all others by what precedes them. Where a secret ends
+ * cannot be known, so the rest of its message goes too. */
+
+#include "base/config/config_keys.h"
+#include "os/fs.h"
+#include "pgquorum/json.h"
+#include "pgquorum/managed.h"
+#include "pgquorum/matched_texts.h"
+#include "pgquorum/support.h"
+#include "pgquorum/utf8.h"
+
+#include <ctype.h>
+#include <dirent.h>
+#include <regex.h>
+#include <string.h>
+
+enum { SHORTEST_SECRET = 4,
+       REDACTED_MAX = 4 << 20 };
+
+#define ASSIGNMENT "(pass(word|wd|phrase)|pwd|secret|token|authorization|[_-](pass|key))[a-z_-]*(\"?:| *=)"
+#define OPTION " --[a-z0-9-]*(pass|secret|token|key)"
+#define COMMAND "command(\":| was:)"
+#define URL "://[^ /]*@|https?://[^ /]+[/?][^ \"]{9}" /* with a login, or a path that is longer than /patroni */
+#define ANYWHERE ASSIGNMENT "|" OPTION "|" COMMAND "|" URL "|SCRAM-SHA-256\\$|BEGIN [a-z ]*KEY"
+/* An apostrophe within a word is no quotation mark. A misplaced password is repeated in the syntax error. */
+#define LITERAL "\\B'|\\be'|\\$[a-z0-9_]*\\$|at or near|password([^ ]| [^a]| a[^u]| ?$)|_command\""
+
+/* A stored secret's text may be a JSON document. */
+static void add_values(json_t *secrets, json_t *value)
+{
+    json_auto_t *inner = json_is_string(value) ? json_loads(json_string_value(value), 0, NULL) : NULL;
+    const char *key;
+    json_t *item;
+    size_t i;
+
+    if (inner != NULL)
+        add_values(secrets, inner);
+    if (json_string_length(value) >= SHORTEST_SECRET)
+        json_array_append_new(secrets, json_copy(value));
+    json_object_foreach(value, key, item)
+        add_values(secrets, item);
+    json_array_foreach(value, i, item)
+        add_values(secrets, item);
+}
+
+void support_config_secrets(json_t *secrets, const struct config *config)
+{
+    for (size_t i = 0; config_key_at(i) != NULL; i++) {
+        const struct config_key *key = config_key_at(i);
+        json_auto_t *values = json_pack("[s?, s?]", document_text(config->document, key->path),
+                                        document_text(config->written, key->path));
+
+        if ((key->flags & KEY_SECRET) != 0)
+            add_values(secrets, values);
+    }
+}
+
+void support_stored_secrets(json_t *secrets, const char *state_dir)
+{
+    char path[PG_PATH_LEN];
+    DIR *dir = state_dir != NULL ? opendir(path_join(path, state_dir, SECRETS_DIR)) : NULL;
+
+    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+        json_auto_t *secret = secret_load(state_dir, entry->d_name);
+
+        add_values(secrets, json_object_get(secret, "text"));
+    }
+    if (dir != NULL)
+        closedir(dir);
+}
+
+static size_t secret_at(const char *at, const json_t *secrets)
+{
+    const json_t *secret;
+    size_t i, longest = 0;
+
+    json_array_foreach(secrets, i, secret)
+    {
+        size_t len = json_string_length(secret);
+
+        if (len > longest && strncmp(at, json_string_value(secret), len) == 0)
+            longest = len;
+    }
+    return longest;
+}
+
+/* Copies one line without the known secrets, and returns the next. */
+static const char *take_line(const char *at, const json_t *secrets, struct buf *ret)
+{
+    buf_clear(ret);
+    while (*at != '\0' && *at != '\n') {
+        size_t len = secret_at(at, secrets);
+
+        if (len > 0)
+            buf_printf(ret, TEXT_CONCEALED);
+        else
+            buf_append(ret, iscntrl((unsigned char)*at) && *at != '\t' ? "?" : at, 1);
+        at += len > 0 ? len : 1;
+    }
+    return at + (*at == '\n');
+}
+
+/* PostgreSQL indents further lines by a tab, except in CSV. A message begins with its time or has a severity. */
+static bool continues(const char *line, bool sql)
+{
+    bool begins = strspn(line, "0123456789-") >= strlen("2000-01-01") || line[0] == '{' || strstr(line, ":  ") != NULL;
+
+    return line[0] == '\t' || strstr(line, "]: \t") != NULL || (sql && !begins);
+}
+
+json_t *support_redact(const char *text, const json_t *secrets, bool sql)
+{
+    bool cut = text[0] == '\t';
+    struct buf line, out;
+    regex_t pattern;
+    regmatch_t match;
+    json_t *redacted;
+
+    if (regcomp(&pattern, sql ? ANYWHERE "|" LITERAL : ANYWHERE, REG_EXTENDED | REG_ICASE) != 0)
+        return NULL;
+    buf_init(&line, REDACTED_MAX);
+    buf_init(&out, REDACTED_MAX);
+    while (*text != '\0' && out.len < REDACTED_MAX / 8) {
+        text = take_line(text, secrets, &line);
+        if (cut && continues(buf_cstr(&line), sql))
+            continue;
+        match.rm_so = 0; /* if the search fails, nothing is shown */
+        cut = regexec(&pattern, buf_cstr(&line), 1, &match, 0) != REG_NOMATCH;
+        buf_printf(&out, "%.*s%s\n", cut ? (int)match.rm_so : (int)line.len, buf_cstr(&line), cut ? TEXT_CONCEALED : "");
+    }
+    buf_printf(&out, "%s", *text != '\0' ? "(the rest is left out)\n" : "");
+    utf8_sanitize(out.bytes, out.len);
+    redacted = out.failed ? NULL : json_string(buf_cstr(&out));
+    regfree(&pattern);
+    buf_close(&line);
+    buf_close(&out);
+    return redacted;
+}

@@ -1,0 +1,144 @@
+/* doctor --bundle: writes the findings, and each member's state and logs, into one text file without secrets. A part
+ * that cannot be read is named in the file, and the others are still written. */
+
+#include "cli/client/request.h"
+#include "doctor.h"
+#include "os/clock.h"
+#include "os/program.h"
+#include "pgquorum/support.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { BUNDLE_MS = 120000,
+       JOURNAL_BYTES = 8 << 20 };
+
+struct bundle {
+    const struct cli *cli;
+    FILE *file;
+    json_t *secrets;
+    uint64_t end_ms;
+};
+
+static void write_part(struct bundle *b, const char *whose, const char *title, const char *text, bool sql)
+{
+    json_auto_t *redacted = support_redact(text, b->secrets, sql);
+
+    fprintf(b->file, "\n==== %s: %s\n%s", whose, title, redacted != NULL ? json_string_value(redacted) : "out of memory\n");
+}
+
+static void write_logs(struct bundle *b, const char *whose, json_t *logs)
+{
+    const char *name;
+    json_t *text;
+
+    json_object_foreach(logs, name, text)
+    {
+        const char *lines = json_string_length(text) > 0 ? json_string_value(text) : "(nothing since the agent started)";
+
+        write_part(b, whose, name, lines, strncmp(name, "agent", strlen("agent")) != 0);
+    }
+}
+
+/* Returns false if the member did not answer. */
+static bool write_route(struct bundle *b, const char *name, const char *base, const char *path)
+{
+    char url[URL_LEN + NAME_LEN], *text;
+    struct http_call call = {.url = url, .err = ERR_TIMEOUT, .errmsg = "the bundle's time is up"};
+    bool answered, logs = strcmp(path, "/logs") == 0;
+    json_auto_t *answer = NULL;
+
+    snprintf(url, sizeof(url), "%s%s", base, path);
+    if (monotonic_ms() < b->end_ms) {
+        call = (struct http_call){.url = url};
+        request_change(b->cli, base, &call, logs ? CLI_CALL_MS : CLI_PATIENT_MS);
+    }
+    answered = call.err == 0;
+    answer = json_loads(buf_cstr(&call.answer), 0, NULL);
+    text = json_dumps(answer, JSON_INDENT(1));
+    if (!answered || (logs && call.status != 200)) {
+        const char *why = !answered ? call.errmsg : answer != NULL ? "its agent is too old"
+                                                                   : buf_cstr(&call.answer);
+
+        write_part(b, name, "missing", why, false);
+        fprintf(b->cli->io.err, "Warning: the logs of %s are missing (%.200s); run this command there too\n", name, why);
+    } else if (logs) {
+        write_logs(b, name, answer);
+    } else {
+        write_part(b, name, path, text != NULL ? text : buf_cstr(&call.answer), false);
+    }
+    free(text);
+    http_call_close(&call);
+    return answered;
+}
+
+static void write_member(struct bundle *b, const json_t *member)
+{
+    static const char *const paths[] = {"/patroni", "/findings", "/cluster", "/explain", "/raft", "/state", "/config-status",
+                                        "/slots", "/backups", "/procedures", "/changes", "/activity", "/logs", NULL};
+    char base[URL_LEN];
+    bool answers = member_base(member, base);
+
+    for (const char *const *path = paths; answers && *path != NULL; path++)
+        answers = write_route(b, member_text(member, "name"), base, *path);
+}
+
+/* These need no agent, and reach back before its start. */
+static void write_this_host(struct bundle *b)
+{
+    static const char *const argv[] = {"journalctl", "--unit=pgquorum", "--lines=2000", "--output=short-iso-precise",
+                                       "--all", "--no-pager", "--quiet", NULL};
+    const struct config *config = b->cli->config;
+    json_auto_t *logs = json_object();
+    struct buf journal;
+
+    support_read_logs(logs, config->log.dir, config->postgresql.data_dir,
+                      b->cli->config_owner != 0 ? b->cli->config_owner : geteuid());
+    write_logs(b, "this host", logs);
+    buf_init(&journal, JOURNAL_BYTES);
+    buf_printf(&journal, "\t\n"); /* it may begin within a message */
+    (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDOUT, .silence_ms = CLI_CALL_MS}, &journal);
+    write_part(b, "this host", "journal", buf_cstr(&journal), true);
+    buf_close(&journal);
+}
+
+int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *cli, struct cluster *ret))
+{
+    json_auto_t *secrets = json_array();
+    struct bundle b = {.cli = cli, .secrets = secrets, .end_ms = monotonic_ms() + BUNDLE_MS};
+    struct cli_streams io = cli->io;
+    struct cluster c = {0};
+    char now[NAME_LEN], *findings = NULL;
+    size_t len;
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+
+    b.file = fd >= 0 ? fdopen(fd, "w") : NULL;
+    if (b.file == NULL)
+        return cli_error(cli, "cannot create %s: %s", path, strerror(errno));
+    cli->colours = false;
+    cli->io.out = open_memstream(&findings, &len);
+    if (cli->io.out != NULL) {
+        (void)report(cli, &c);
+        fclose(cli->io.out);
+    }
+    cli->io = io;
+    cli_timestamp(cli, 0, now, sizeof(now));
+    fprintf(b.file, "pgquorum " PGQUORUM_VERSION " doctor --bundle, %s\n", now);
+    if (cli->config != NULL) {
+        support_config_secrets(secrets, cli->config);
+        support_stored_secrets(secrets, cli->config->raft.data_dir);
+        write_part(&b, "this host", "doctor", findings != NULL && len > 0 ? findings : "no member answers", false);
+        write_this_host(&b);
+    }
+    for (size_t i = 0; i < json_array_size(cluster_members(&c)); i++)
+        write_member(&b, json_array_get(cluster_members(&c), i));
+    free(findings);
+    cluster_close(&c);
+    if ((ferror(b.file) | fclose(b.file)) != 0)
+        return cli_error(cli, "cannot write %s: %s", path, strerror(errno));
+    cli_say(cli, "Wrote %s. Secrets are removed, but names and addresses are not: read it before you share it.", path);
+    return 0;
+}

@@ -19,6 +19,7 @@ target_sources(core PRIVATE
   findings/settings.c
   findings/slots.c
   findings/trials.c
+  findings/writes.c
   policy/view.c
   policy/decide.c
   policy/plan.c

@@ -46,15 +46,16 @@ def test_bundle_has_the_logs_and_no_secret(make_cluster):
     assert keys and len(set(known)) > 5
     cluster.cli("edit-config", "--force", "-p", "log_statement=all", "-p", f"app.source=host=a password={APPLICATION}")
     wait_for(lambda: primary.value("SHOW log_statement") == "all", "the new settings")
-    for statement in (f"CREATE ROLE app PASSWORD\n'{APPLICATION}'", f'ALTER ROLE app PASSWORD "{APPLICATION}"',
-                      f"SELECT dblink('postgresql://app:{APPLICATION}@/db')", *(f'TABLE "{each}"' for each in known)):
-        for node in (primary, standby):
+    for node in (primary, standby):
+        own = [f'TABLE "{each}"' for each in (s3.KEY, s3.SECRET, PASSPHRASE, *passwords(node.file()))]
+        for statement in (f"CREATE ROLE app PASSWORD\n'{APPLICATION}'", f'ALTER ROLE app PASSWORD "{APPLICATION}"',
+                          f"SELECT dblink('postgresql://app:{APPLICATION}@/db')", *own):
             with contextlib.suppress(psycopg2.Error):
                 node.sql(statement)
     assert APPLICATION in standby.whole_log() and s3.SECRET in standby.whole_log()
 
     text, warnings = bundle(cluster, "all.txt", cluster.node("w1"))
-    assert [secret for secret in secrets if secret in text] == [] and warnings == ""
+    assert [line for line in text.splitlines() for secret in secrets if secret in line] == [] and warnings == ""
     found = parts(text)
     for node in cluster.nodes:
         assert f"node {node} of cluster main" in found[f"{node}: agent"] and '"scope"' in found[f"{node}: /cluster"]

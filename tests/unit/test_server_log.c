@@ -43,6 +43,18 @@ static void test_formats_and_languages(void **state)
     }
 }
 
+static void test_start_without_a_fatal_line(void **state)
+{
+    char words[REASON_LEN];
+
+    (void)state;
+    assert_false(server_log_last_words("[40] LOG:  starting\n\tmore\n", words));
+    assert_true(server_log_last_words("postgres: error while loading shared libraries: libicu.so\n", words));
+    assert_string_equal(words, "postgres: error while loading shared libraries: libicu.so");
+    assert_true(server_log_last_words("[40] LOG:  startup process (PID 41) was terminated by signal 11\nlater\n", words));
+    assert_string_equal(words, "startup process (PID 41) was terminated by signal 11");
+}
+
 static void test_every_truncation(void **state)
 {
     (void)state;
@@ -107,6 +119,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_formats_and_languages),
+        cmocka_unit_test(test_start_without_a_fatal_line),
         cmocka_unit_test(test_every_truncation),
         cmocka_unit_test(test_long_line),
         cmocka_unit_test(test_streaming_errors),

@@ -2,6 +2,7 @@
  * that cannot be read is named in the file, and the others are still written. */
 
 #include "cli/client/request.h"
+#include "cli/membership/local.h"
 #include "doctor.h"
 #include "os/clock.h"
 #include "os/program.h"
@@ -54,7 +55,10 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
     snprintf(url, sizeof(url), "%s%s", base, path);
     if (monotonic_ms() < b->end_ms) {
         call = (struct http_call){.url = url};
-        request_change(b->cli, base, &call, logs ? CLI_CALL_MS : CLI_PATIENT_MS);
+        if (b->cli->nodes_are_own) /* this host's agent does not answer */
+            request_run(b->cli, &call, 1, CLI_CALL_MS, NULL, NULL);
+        else
+            request_change(b->cli, base, &call, CLI_CALL_MS);
     }
     answered = call.err == 0;
     answer = json_loads(buf_cstr(&call.answer), 0, NULL);
@@ -105,6 +109,23 @@ static void write_this_host(struct bundle *b)
     buf_close(&journal);
 }
 
+/* The configuration file of `init` names only this host, but the Raft directory knows the others. */
+static bool name_other_members(struct cli *cli, struct buf *nodes)
+{
+    struct identity identity;
+    struct replay replay;
+    bool known = local_replay(cli, &identity, &replay);
+
+    for (unsigned i = 0; known && i < replay.state.members_nr; i++) {
+        if (replay.state.members[i].api_url[0] != '\0')
+            buf_printf(nodes, "%s%s", nodes->len > 0 ? "," : "", replay.state.members[i].api_url);
+    }
+    replay_close(&replay);
+    cli->nodes_are_own = nodes->len > 0;
+    cli->nodes = cli->nodes_are_own ? buf_cstr(nodes) : NULL;
+    return cli->nodes_are_own;
+}
+
 int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *cli, struct cluster *ret))
 {
     json_auto_t *secrets = json_array();
@@ -112,6 +133,7 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
     struct cli_streams io = cli->io;
     struct cluster c = {0};
     char now[NAME_LEN], *findings = NULL;
+    struct buf nodes = {.max = (size_t)MEMBERS_MAX * URL_LEN};
     size_t len;
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
@@ -122,6 +144,8 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
     cli->io.out = open_memstream(&findings, &len);
     if (cli->io.out != NULL) {
         (void)report(cli, &c);
+        if (c.document == NULL && cli->config != NULL && cli->nodes == NULL && name_other_members(cli, &nodes))
+            (void)report(cli, &c);
         fclose(cli->io.out);
     }
     cli->io = io;
@@ -136,6 +160,8 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
     for (size_t i = 0; i < json_array_size(cluster_members(&c)); i++)
         write_member(&b, json_array_get(cluster_members(&c), i));
     free(findings);
+    cli->nodes = cli->nodes_are_own ? NULL : cli->nodes;
+    buf_close(&nodes);
     cluster_close(&c);
     if ((ferror(b.file) | fclose(b.file)) != 0)
         return cli_error(cli, "cannot write %s: %s", path, strerror(errno));

@@ -23,6 +23,11 @@ static const char *const severities[] = {
     "PANICO",
     "FATALT",
     "PANIK",
+    "PÂNICO",
+    "KATASTROFALNY",
+    "PANIKA",
+    "ÖLÜMCÜL (FATAL)",
+    "KRİTİK",
     "ВАЖНО",
     "ПАНИКА",
     "ФАТАЛЬНО",
@@ -185,6 +190,29 @@ bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN])
         snprintf(ret, REASON_LEN, "%s", message);
         found = true;
         found_by_pid = by_pid;
+    }
+    return found;
+}
+
+bool server_log_last_words(const char *log, char ret[REASON_LEN])
+{
+    bool found = false;
+
+    while (*log != '\0') {
+        size_t len = strcspn(log, "\n");
+        char line[LINE_LEN];
+        const char *message;
+
+        snprintf(line, sizeof(line), "%.*s", (int)len, log);
+        log += len + (log[len] == '\n');
+        message = strstr(line, ":  ");
+        if (message != NULL ? strstr(message, "(PID ") == NULL : !isalpha((unsigned char)line[0]) && line[0] != '/')
+            continue;
+        snprintf(ret, REASON_LEN, "%.*s", REASON_LEN - 1, message != NULL ? message + strlen(":  ") : line);
+        cut_command(ret);
+        found = true;
+        if (message != NULL)
+            break;
     }
     return found;
 }

@@ -57,6 +57,7 @@ static void report(struct start_log *log, const char *collector_text)
     bool suspect = found && conf_may_be_cause(collector_text, fatal) && conf_may_be_cause(buf_cstr(&log->text), fatal);
 
     fallback_start_failed(pg, suspect ? fatal : "");
+    found = found || server_log_last_words(collector_text, fatal) || server_log_last_words(buf_cstr(&log->text), fatal);
     errmsg_set(errmsg, "PostgreSQL did not start: %s", found ? fatal : "see its log");
     failure_of_start(pg, errmsg);
     if (pg->op.until == NULL) /* no operation waits for this start and would log its failure */

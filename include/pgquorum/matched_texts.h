@@ -20,6 +20,8 @@
 #define TEXT_FORMAT_LACKING "has not reported support for command format" /* dcs_supports() */
 #define TEXT_LOCAL_KEY "belongs in the local configuration file"          /* a warning of dynconf_parse() */
 
+#define TEXT_REPLAY_FAILED "PostgreSQL ended during WAL replay: " /* begins pg_facts.failure */
+
 #define TEXT_SERVING "serving " /* the progress of the job "serve", followed by the data directory */
 
 /* Stored: begins the author of the first dynamic configuration if a bootstrap followed. */

@@ -5,8 +5,8 @@
 #include <stdbool.h>
 
 /* Find the message that ended a start of PostgreSQL in its log, which may be in the stderr, csvlog
- * or jsonlog format and in any language. `postmaster` is the PID of that start. The result is
- * "SEVERITY: message". Returns false if the log has no such message. Pure. */
+ * or jsonlog format and in any language. `postmaster` is the PID of that start; with 0, only a message of the
+ * child that exited last counts. The result is "SEVERITY: message". Returns false if there is none. Pure. */
 bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN]);
 /* Without such a message: the postmaster's report of a child's exit, or else the last line that has no severity, such
  * as the dynamic linker's. */

@@ -9,6 +9,7 @@ import psycopg2
 from lab.features import s3
 from lab.features.backups import UNSCHEDULED, backup
 from lab.host import init_cluster, token
+from lab.ports import free_ports
 from lab.processes import environment, wait_for
 
 PASSPHRASE, APPLICATION = "a passphrase for backups", "pw-of-the-application"
@@ -40,14 +41,17 @@ def test_bundle_has_the_logs_and_no_secret(make_cluster):
     standby = cluster.node("n2" if primary.name == "n1" else "n1")
     variables = environment(PGQUORUM_S3_KEY=s3.KEY, PGQUORUM_S3_SECRET=s3.SECRET, PGQUORUM_BACKUP_PASSPHRASE=PASSPHRASE)
     backup(cluster, "setup", *s3.Bucket(cluster).options, *UNSCHEDULED, env=variables)
-    known = [s3.KEY, s3.SECRET, PASSPHRASE, *(each for node in cluster.nodes for each in passwords(node.file()))]
+    url = f"http://127.0.0.1:{free_ports(1)[0]}/topic"  # nothing listens, so the test message fails
+    cluster.cli("notify", "url", input=url + "\n", check=False)
+    managed = [s3.KEY, s3.SECRET, PASSPHRASE, url]
+    known = [*managed, *(each for node in cluster.nodes for each in passwords(node.file()))]
     keys = [line for path in Path(cluster.directory).glob("[nw]*/**/*.key") for line in path.read_text().splitlines()[1:-1]]
     secrets = [*known, *keys, APPLICATION, cluster.token, token(primary, "create")["token"]]
     assert keys and len(set(known)) > 5
     cluster.cli("edit-config", "--force", "-p", "log_statement=all", "-p", f"app.source=host=a password={APPLICATION}")
     wait_for(lambda: primary.value("SHOW log_statement") == "all", "the new settings")
     for node in (primary, standby):
-        own = [f'TABLE "{each}"' for each in (s3.KEY, s3.SECRET, PASSPHRASE, *passwords(node.file()))]
+        own = [f'TABLE "{each}"' for each in (*managed, *passwords(node.file()))]
         for statement in (f"CREATE ROLE app PASSWORD\n'{APPLICATION}'", f'ALTER ROLE app PASSWORD "{APPLICATION}"',
                           f"SELECT dblink('postgresql://app:{APPLICATION}@/db')", *own):
             with contextlib.suppress(psycopg2.Error):
@@ -59,7 +63,7 @@ def test_bundle_has_the_logs_and_no_secret(make_cluster):
     found = parts(text)
     for node in cluster.nodes:
         assert f"node {node} of cluster main" in found[f"{node}: agent"] and '"scope"' in found[f"{node}: /cluster"]
-    assert "ERROR:  cannot execute CREATE ROLE in a read-only transaction" in found[f"{standby}: postgresql"]
+    assert 'STATEMENT:  TABLE "[hidden]"' in found[f"{standby}: postgresql"]
     assert "statement: CREATE ROLE app [hidden]" in found[f"{primary}: postgresql"]
     assert primary.status("/logs") == 403
     assert cluster.cli("doctor", "--bundle", "all.txt", check=False).returncode == 1
@@ -88,7 +92,7 @@ def test_members_are_lost_one_by_one(cluster):
 
     first.kill_all()
     second.kill_all()
-    assert "ready to accept connections" in parts(bundle(cluster, "none.txt", first)[0])["this host: postgresql_file"]
+    assert "starting PostgreSQL" in parts(bundle(cluster, "none.txt", first)[0])["this host: postgresql_file"]
 
 
 def test_logs_need_credentials_on_loopback_too(make_cluster):

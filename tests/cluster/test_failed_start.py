@@ -9,8 +9,10 @@ from pathlib import Path
 import pytest
 
 from lab import isolation
+from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.replicas import wait_listed
 from lab.features.scripts import own_binaries
+from lab.host import init_cluster
 from lab.plain_postgres import bin_dir
 from lab.processes import alive, popen_user, wait_for
 
@@ -99,6 +101,25 @@ def test_fatal_line_is_quoted(make_cluster, parameters):
     obstacle.unlink()
     cluster.wait_healthy()
     wait_for(lambda: "FATAL" not in cluster.cli("list").stdout, "the error to leave the output of list")
+
+
+@pytest.mark.parametrize("collector", ["off", "on"])
+def test_standby_that_ends_at_the_same_record_after_each_start(make_cluster, collector):
+    cluster = init_cluster(make_cluster, size=2)
+    primary, (standby,) = cluster.primary(), cluster.standbys()
+    standby.edit({"postgresql": {"parameters": {"logging_collector": collector}}}, reload=False)
+    standby.stop()
+    cluster.make_directory(directory := os.path.join(cluster.directory, "tablespace"))
+    primary.sql("CREATE TABLE t AS SELECT generate_series(1, 300000)")
+    primary.sql(f"CREATE TABLESPACE t LOCATION '{directory}'")
+    primary.sql("DROP TABLESPACE t")
+    os.rmdir(directory)
+    standby.start()
+    fatal = f'FATAL: directory "{directory}" does not exist'
+    seen_everywhere(primary, "replay_fails", "wrong", standby, fatal)
+    wait_listed(cluster, fatal)
+    cluster.make_directory(directory)
+    gone_everywhere(primary, "replay_fails")
 
 
 def test_log_survives_the_exit_of_tee(make_cluster):

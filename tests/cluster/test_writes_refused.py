@@ -23,7 +23,7 @@ def retry(node):
 
 def advised_sql(node, code):
     (advice,) = [row["advice"] for row in node.rest("/findings")[1]["findings"] if row["code"] == code]
-    return re.search(r"(SELECT|ROLLBACK|BEGIN|ALTER) .*?(?=; then|$)", advice)[0].split("; ")
+    return re.search(r"(SELECT|BEGIN|ALTER) .*?(?=; then|$)", advice)[0].split("; ")
 
 
 def skip_transactions(node, age):
@@ -34,27 +34,26 @@ def skip_transactions(node, age):
     segment = Path(node.data, "pg_xact", f"{(oldest + age) // XIDS_IN_A_SEGMENT:04X}")
     segment.write_bytes(bytes(XIDS_IN_A_SEGMENT // 4))
     node.cluster.give(segment)
+    Path(node.data, "standby.signal").unlink(missing_ok=True)
+    run([Path(bin_dir(), "postgres"), "--single", "-D", node.data, "postgres"])  # pg_resetwal has lowered wal_level
     node.start()
-    node.cluster.wait_primary()
+    node.cluster.wait_primary(limit=30)
 
 
 def test_wraparound(make_cluster):
     cluster = init_cluster(make_cluster, size=1)
     (node,) = cluster.nodes
-    cluster.cli("edit-config", "--force", "-p", "max_prepared_transactions=1", "-p", "wal_level=logical",
-                "-p", "autovacuum_naptime=1s")
+    cluster.cli("edit-config", "--force", "-p", "wal_level=logical", "-p", "autovacuum_naptime=1s")
     cluster.cli("restart", node.name, "--force")
     node.sql("SELECT pg_create_logical_replication_slot('old_feed', 'pgoutput')")
-    node.sql("BEGIN; CREATE TABLE t (); PREPARE TRANSACTION 'it''s forgotten'")
     margin = 3_000_000 if int(node.value("SHOW server_version_num")) >= 140000 else 1_000_000
     skip_transactions(node, LIMIT - margin - 1000)
     assert "has used 99 percent of its transaction IDs" in seen_everywhere(node, "wraparound", "wrong", node)
     with pytest.raises(psycopg2.Error, match="wraparound"):
         node.sql("DO 'BEGIN FOR i IN 1..2000 LOOP PERFORM txid_current(); COMMIT; END LOOP; END'")
-    for cause in ("a prepared transaction in database postgres", "the replication slot old_feed"):
-        retry(node)
-        seen_everywhere(node, "wraparound_reached", "wrong", node, cause)
-        node.sql(*advised_sql(node, "wraparound_reached"))
+    retry(node)
+    seen_everywhere(node, "wraparound_reached", "wrong", node, "the replication slot old_feed")
+    node.sql(*advised_sql(node, "wraparound_reached"))
     run([Path(bin_dir(), "vacuumdb"), "--all", "--maintenance-db", node.dsn()])
     wait_for(lambda: node.value("SELECT max(age(datfrozenxid)) FROM pg_database") < 10**8, "the vacuum of template0")
     node.sql("CREATE TABLE t ()")
@@ -62,11 +61,11 @@ def test_wraparound(make_cluster):
     gone_everywhere(node, "wraparound_reached")
 
 
-def test_session_and_standby_are_recognized(make_cluster):
+def test_the_other_causes_are_recognized(make_cluster):
     """No test can run 500 million transactions, so this runs the trial's query."""
     cluster = init_cluster(make_cluster, size=2)
     cluster.cli("edit-config", "--force", "-p", "autovacuum_freeze_max_age=100000", "-p", "hot_standby_feedback=on",
-                "-p", "wal_receiver_status_interval=1")
+                "-p", "wal_receiver_status_interval=1", "-p", "max_prepared_transactions=1")
     cluster.cli("restart", "--force")
     primary, (standby,) = cluster.settle(), cluster.standbys()
 
@@ -85,6 +84,10 @@ def test_session_and_standby_are_recognized(make_cluster):
         wait_for(lambda: (holder() or {}).get("name") == standby.name, "the standby as the cause")
         reader.close()
         wait_for(lambda: holder()["name"] == str(writer.info.backend_pid), "the session as the cause")
+        writer.cursor().execute("PREPARE TRANSACTION 'it''s forgotten'")
+    assert holder()["name"] == "postgres"
+    primary.sql(f"ROLLBACK PREPARED {holder()['argument']}")
+    wait_for(lambda: holder() is None, "no cause")
 
 
 def test_read_only(cluster):

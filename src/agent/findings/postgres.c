@@ -1,5 +1,7 @@
 /* Rules about a member's PostgreSQL: its state, replication, archive and timelines. */
 
+#include "pgquorum/matched_texts.h"
+#include "pgquorum/text.h"
 #include "rules.h"
 
 #include <assert.h>
@@ -197,6 +199,8 @@ void judge_own_postgres(struct judgement *j, const struct judge_input *in)
 
     if (v->rejoin.wal_gone_lsn != 0)
         FINDING_ADD(j, wal_gone, v->name, v->name, v->name)->grace_ms = GRACE_MOMENT_MS;
+    if (starts_with(v->pg->failure, TEXT_REPLAY_FAILED))
+        FINDING_ADD(j, replay_fails, v->name, v->name, v->pg->failure, v->name)->grace_ms = GRACE_MOMENT_MS;
     if (v->pg->purge_deletes_data)
         FINDING_ADD(j, purge_deletes_data, v->name, v->name);
     if (v->lock.ours || v->pg->receiver_streaming)

@@ -4,6 +4,7 @@
 #include "failure.h"
 
 #include "agent/postgres/pg.h"
+#include "pgquorum/matched_texts.h"
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>
@@ -35,6 +36,14 @@ static void set(struct pg *pg, enum failure_step step, const char *errmsg)
 void failure_of_start(struct pg *pg, const char *errmsg)
 {
     set(pg, FAILURE_START, errmsg);
+}
+
+void failure_of_replay(struct pg *pg, const char *fatal)
+{
+    char errmsg[ERRMSG_LEN];
+
+    errmsg_set(errmsg, TEXT_REPLAY_FAILED "%s", fatal);
+    set(pg, FAILURE_REPLAY, errmsg);
 }
 
 static void operation_ended(struct pg *pg, const struct pg_result *result)

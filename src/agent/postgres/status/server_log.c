@@ -184,7 +184,7 @@ bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN])
         if (severity == NULL || is_routine(message))
             continue;
         by_pid = prefix_has_pid(line, severity, postmaster) || prefix_has_pid(line, severity, child);
-        if (found_by_pid && !by_pid)
+        if ((found_by_pid || postmaster == 0) && !by_pid)
             continue;
         cut_command(message);
         snprintf(ret, REASON_LEN, "%s", message);

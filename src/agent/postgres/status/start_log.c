@@ -25,7 +25,8 @@
 
 enum { PIPE_BYTES = 1 << 20,
        STEP_MS = 500,
-       REST_MS = 20 };
+       REST_MS = 20,
+       LAST_BYTES = 8192 };
 
 struct start_log {
     struct pg *pg;
@@ -90,10 +91,34 @@ static void drained_cb(uv_timer_t *timer)
     uv_timer_start(timer, file_timeout_cb, STEP_MS, 0);
 }
 
+static void replay_read_cb(struct pg *pg, struct job *job)
+{
+    const char *recent = log_recent(pg->cfg.log, LOG_OF_POSTGRES);
+    char fatal[REASON_LEN];
+
+    recent += strlen(recent) > LAST_BYTES ? strlen(recent) - LAST_BYTES : 0;
+    if (server_log_fatal(((const struct log_job *)(void *)job)->text, 0, fatal) || server_log_fatal(recent, 0, fatal)) {
+        failure_of_replay(pg, fatal);
+        pg_changed(pg);
+    }
+}
+
+/* A standby accepts connections before it reaches a record that it cannot replay, so each of its starts succeeds. */
+static void read_replay_error(struct start_log *log)
+{
+    struct job *job = log_job_new(log->pg, &log->position, false);
+
+    child_read_pending(&log->pipe, alloc_cb, read_cb);
+    if (job != NULL)
+        job_submit(log->pg, job, replay_read_cb);
+}
+
 bool start_log_collect(struct pg *pg, void (*done)(struct pg *pg))
 {
     struct start_log *log = pg->start_log;
 
+    if (log != NULL && log->over && pg->facts.recovery && pg->upstream.host[0] != '\0' && !pg->config->tags.nostream)
+        read_replay_error(log);
     if (log == NULL || log->over || pg->facts.adopted)
         return false;
     log->done = done;

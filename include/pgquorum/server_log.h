@@ -11,7 +11,7 @@ bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN]);
 /* Without such a message: the postmaster's report of a child's exit, or else the last line that has no severity, such
  * as the dynamic linker's. */
 bool server_log_last_words(const char *log, char ret[REASON_LEN]);
-/* As server_log_fatal(), for the newest error of the WAL receiver, with server_log_mask() applied. It knows only English messages. */
+/* The newest error of the WAL receiver, with server_log_mask() applied. It knows only English messages. */
 bool server_log_streaming_error(const char *log, char ret[REASON_LEN]);
 /* The first line of an error with "..." for all that it quotes, which may be a user, host or path from a local file. */
 void server_log_mask(const char *error, char ret[REASON_LEN]);

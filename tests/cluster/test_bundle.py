@@ -45,7 +45,8 @@ def test_bundle_has_the_logs_and_no_secret(make_cluster):
     cluster.cli("notify", "url", input=url + "\n", check=False)
     managed = [s3.KEY, s3.SECRET, PASSPHRASE, url]
     known = [*managed, *(each for node in cluster.nodes for each in passwords(node.file()))]
-    keys = [line for path in Path(cluster.directory).glob("[nw]*/**/*.key") for line in path.read_text().splitlines()[1:-1]]
+    key_files = Path(cluster.directory).glob("[nw]*/**/*.key")
+    keys = [line for path in key_files for line in path.read_text().splitlines()[1:-1]]
     secrets = [*known, *keys, APPLICATION, cluster.token, token(primary, "create")["token"]]
     assert keys and len(set(known)) > 5
     cluster.cli("edit-config", "--force", "-p", "log_statement=all", "-p", f"app.source=host=a password={APPLICATION}")
@@ -79,7 +80,8 @@ def test_members_are_lost_one_by_one(cluster):
     wait_for(lambda: first.rest("/verdict") == (503, f"{third} is unreachable\n"), "the verdict")
     assert first.rest("/verdict", "HEAD") == (503, "")
     quiet = cluster.cli("doctor", "--quiet", node=first, check=False)
-    assert quiet.returncode == 1 and "member_unreachable" in quiet.stdout and not re.search("^(ok|note)", quiet.stdout, re.M)
+    assert quiet.returncode == 1 and "member_unreachable" in quiet.stdout
+    assert not re.search("^(ok|note)", quiet.stdout, re.M)
 
     text, warnings = bundle(cluster, "agent down.txt", third)
     assert f"the logs of {third} are missing" in warnings

@@ -40,7 +40,8 @@ static void test_secrets_go(void **state)
         AT "LOG:  statement: do $a$ begin\n\tLOG:  XYZ\n\tend $a$", AT "DETAIL:  parameters: $1 = 'XYZ'",
         AT "STATEMENT:  select 'a\nXYZ'", AT "DETAIL:  The failed archive command was: curl -u a:XYZ",
         AT "LOG:  parameter \"archive_command\" changed to \"curl -u a:XYZ\"",
-        "2030-01-01T00:00:00+0000 h pgquorum[1]: " AT "STATEMENT:  select '\n2030-01-01T00:00:00+0000 h pgquorum[1]: \tXYZ'",
+        "2030-01-01T00:00:00+0000 h pgquorum[1]: " AT "STATEMENT:  select '\n"
+        "2030-01-01T00:00:00+0000 h pgquorum[1]: \tXYZ'",
         "\tof a message that was cut: XYZ\n\tXYZ\n" AT "LOG:  known"};
 
     (void)state;
@@ -54,8 +55,10 @@ static void test_secrets_go(void **state)
 
 static void test_the_rest_stays(void **state)
 {
-    static const char server[] = AT "FATAL:  password authentication failed for user \"a\"\n" AT "LOG:  n'a pas\n\tmore\n";
-    static const char agent[] = "cloning from leader 'n1'\n \"api_url\": \"https://10.0.0.1:8008/patroni\",\n \"passed\": [\n";
+    static const char server[] =
+        AT "FATAL:  password authentication failed for user \"a\"\n" AT "LOG:  n'a pas\n\tmore\n";
+    static const char agent[] =
+        "cloning from leader 'n1'\n \"api_url\": \"https://10.0.0.1:8008/patroni\",\n \"passed\": [\n";
     json_auto_t *of_server = redacted(server, true), *of_agent = redacted(agent, false);
     json_auto_t *after_a_cut = redacted(AT "LOG:  select 'a'\n" AT "LOG:  \033next \xff", true);
 

@@ -51,7 +51,7 @@ static void test_start_without_a_fatal_line(void **state)
     assert_false(server_log_last_words("[40] LOG:  starting\n\tmore\n", words));
     assert_true(server_log_last_words("postgres: error while loading shared libraries: libicu.so\n", words));
     assert_string_equal(words, "postgres: error while loading shared libraries: libicu.so");
-    assert_true(server_log_last_words("[40] LOG:  startup process (PID 41) was terminated by signal 11\nlater\n", words));
+    assert_true(server_log_last_words("[40] LOG:  startup process (PID 41) was terminated by signal 11\nx", words));
     assert_string_equal(words, "startup process (PID 41) was terminated by signal 11");
 }
 

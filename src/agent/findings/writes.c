@@ -34,9 +34,9 @@ static void find_cause(const json_t *result, bool multixacts, char what[REASON_L
 {
     const json_t *holder = json_object_get(result, "holder");
     uint64_t kind = member_count(holder, "kind");
-    bool holds = multixacts ? kind <= HOLDER_PREPARED : member_count(holder, "age") > member_count(result, "freeze_max_age");
+    bool is_old = member_count(holder, "age") > member_count(result, "freeze_max_age");
 
-    if (json_is_object(holder) && kind < HOLDERS && holds) {
+    if (json_is_object(holder) && kind < HOLDERS && (multixacts ? kind <= HOLDER_PREPARED : is_old)) {
         snprintf(what, REASON_LEN, "%s %s holds vacuum back", holders[kind].what, member_text(holder, "name"));
         snprintf(advice, FINDING_TEXT_LEN, "%s%s%s", holders[kind].before, member_text(holder, "argument"),
                  holders[kind].after);
@@ -55,6 +55,7 @@ static void judge_age(struct judgement *j, const struct member_status *s, const 
 {
     const json_t *oldest = json_object_get(result, key);
     uint64_t age = member_count(oldest, "age"), room = WRAP_AGE - forced_age;
+    unsigned percent = (unsigned)(age * 100 / WRAP_AGE);
     const char *database = member_text(oldest, "database");
     char cause[REASON_LEN], advice[FINDING_TEXT_LEN];
 
@@ -64,8 +65,8 @@ static void judge_age(struct judgement *j, const struct member_status *s, const 
     if (age >= WRAP_AGE - (s->server_version >= 140000 ? STOP_MARGIN : STOP_MARGIN / 3))
         FINDING_ADD(j, wraparound_reached, s->name, s->name, database, resource, cause, advice);
     else
-        FINDING_ADD(j, wraparound, s->name, s->name, database, (unsigned)(age * 100 / WRAP_AGE), resource, cause, advice)
-            ->level = age >= WRAP_AGE - room / 4 ? FINDING_WRONG : FINDING_RISK;
+        FINDING_ADD(j, wraparound, s->name, s->name, database, percent, resource, cause, advice)->level =
+            age >= WRAP_AGE - room / 4 ? FINDING_WRONG : FINDING_RISK;
 }
 
 void judge_writes(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
@@ -80,6 +81,6 @@ void judge_writes(struct judgement *j, const struct judge_input *in, const struc
     /* PostgreSQL vacuums ever harder from one half to three quarters of this space. */
     judge_age(j, s, result, "members", "multixact member space", (uint64_t)WRAP_AGE * 2 / 3);
     if (json_is_object(read_only))
-        FINDING_ADD(j, read_only, s->name, s->name, member_text(read_only, "for"), member_text(read_only, "undo"))->level =
-            json_is_true(json_object_get(read_only, "all")) ? FINDING_WRONG : FINDING_NOTE;
+        FINDING_ADD(j, read_only, s->name, s->name, member_text(read_only, "for"), member_text(read_only, "undo"))
+            ->level = json_is_true(json_object_get(read_only, "all")) ? FINDING_WRONG : FINDING_NOTE;
 }

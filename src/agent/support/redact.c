@@ -126,7 +126,8 @@ json_t *support_redact(const char *text, const json_t *secrets, bool sql)
             continue;
         match.rm_so = 0; /* if the search fails, nothing is shown */
         cut = regexec(&pattern, buf_cstr(&line), 1, &match, 0) != REG_NOMATCH;
-        buf_printf(&out, "%.*s%s\n", cut ? (int)match.rm_so : (int)line.len, buf_cstr(&line), cut ? TEXT_CONCEALED : "");
+        buf_append(&out, line.bytes, cut ? (size_t)match.rm_so : line.len);
+        buf_printf(&out, "%s\n", cut ? TEXT_CONCEALED : "");
     }
     buf_printf(&out, "%s", *text != '\0' ? "(the rest is left out)\n" : "");
     utf8_sanitize(out.bytes, out.len);

@@ -28,7 +28,8 @@ static void write_part(struct bundle *b, const char *whose, const char *title, c
 {
     json_auto_t *redacted = support_redact(text, b->secrets, sql);
 
-    fprintf(b->file, "\n==== %s: %s\n%s", whose, title, redacted != NULL ? json_string_value(redacted) : "out of memory\n");
+    fprintf(b->file, "\n==== %s: %s\n%s", whose, title,
+            redacted != NULL ? json_string_value(redacted) : "out of memory\n");
 }
 
 static void write_logs(struct bundle *b, const char *whose, json_t *logs)
@@ -38,7 +39,7 @@ static void write_logs(struct bundle *b, const char *whose, json_t *logs)
 
     json_object_foreach(logs, name, text)
     {
-        const char *lines = json_string_length(text) > 0 ? json_string_value(text) : "(nothing since the agent started)";
+        const char *lines = json_string_length(text) > 0 ? json_string_value(text) : "(nothing was captured)";
 
         write_part(b, whose, name, lines, strncmp(name, "agent", strlen("agent")) != 0);
     }
@@ -68,7 +69,7 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
                                                                    : buf_cstr(&call.answer);
 
         write_part(b, name, "missing", why, false);
-        fprintf(b->cli->io.err, "Warning: the logs of %s are missing (%.200s); run this command there too\n", name, why);
+        fprintf(b->cli->io.err, "Warning: the logs of %s are missing (%.200s); run this there too\n", name, why);
     } else if (logs) {
         write_logs(b, name, answer);
     } else {
@@ -81,8 +82,9 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
 
 static void write_member(struct bundle *b, const json_t *member)
 {
-    static const char *const paths[] = {"/patroni", "/findings", "/cluster", "/explain", "/raft", "/state", "/config-status",
-                                        "/slots", "/backups", "/procedures", "/changes", "/activity", "/logs", NULL};
+    static const char *const paths[] = {"/patroni", "/findings", "/cluster", "/explain", "/raft", "/state", "/slots",
+                                        "/config-status", "/backups", "/procedures", "/changes", "/activity", "/logs",
+                                        NULL};
     char base[URL_LEN];
     bool answers = member_base(member, base);
 

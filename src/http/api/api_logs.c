@@ -86,8 +86,8 @@ void api_logs(struct http_request *r)
     if (l == NULL)
         return;
     l->op.close = logs_close;
-    l->directories = json_pack("{s:s*, s:s*, s:s*}", "raft", h->config->raft.data_dir, "log", h->config->log.dir, "data",
-                               h->config->postgresql.data_dir);
+    l->directories = json_pack("{s:s*, s:s*, s:s*}", "raft", h->config->raft.data_dir, "log", h->config->log.dir,
+                               "data", h->config->postgresql.data_dir);
     l->secrets = json_array();
     support_config_secrets(l->secrets, h->config);
     l->logs = json_pack("{s:o*, s:o*}", "agent", json_string_nocheck(log_recent(h->log, LOG_OF_AGENT)), "postgresql",

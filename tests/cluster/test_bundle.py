@@ -8,6 +8,7 @@ import psycopg2
 
 from lab.features import s3
 from lab.features.backups import UNSCHEDULED, backup
+from lab.features.configuration import cli
 from lab.host import init_cluster, token
 from lab.ports import free_ports
 from lab.processes import environment, wait_for
@@ -73,6 +74,7 @@ def test_bundle_has_the_logs_and_no_secret(make_cluster):
 
 def test_members_are_lost_one_by_one(cluster):
     first, second, third = cluster.primary(), *cluster.standbys()
+    wait_for(lambda: cli(cluster, "doctor", "--quiet") == (0, ""), "doctor --quiet to be silent")
     cluster.cli("edit-config", "--force", "-p", "logging_collector=on")
     cluster.cli("restart", first.name, "--force")
     cluster.settle()

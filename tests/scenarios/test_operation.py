@@ -63,7 +63,7 @@ def the_owner_inspects_the_cluster(cluster, leader, writers):
     wait_for(lambda: cli(cluster, "doctor")[0] == 0, "doctor to find nothing wrong")
     tried = r"has tried a new session.*replication login at 2 member.*rewind login at 2 member"
     wait_for(lambda: len(re.findall(tried, cli(cluster, "doctor")[1])) == 3, "doctor to list each member's trials")
-    wait_for(lambda: cli(cluster, "doctor", "--quiet") == (0, ""), "doctor --quiet to be silent")
+    assert set(re.findall(r"^\w+", cli(cluster, "doctor", "--quiet")[1], re.M)) == {"risk"}, "the long lease is one"
     cluster.cli("doctor", "--bundle", "bundle.txt")
     bundle = Path(cluster.directory, "bundle.txt").read_text()
     assert all(f"node {node} of cluster main" in bundle for node in cluster.nodes) and leader.password() not in bundle

@@ -81,6 +81,9 @@ static void wal_that_does_not_arrive(void **state)
 
     t->s[0].stalled = strdup("{\"n2\": true}");
     expect(t, "wal_stalled", "n2", FINDING_WRONG, "that n0 sends");
+    strcpy(t->s[0].commits_await, "n2");
+    t->in.commits_wait = true;
+    expect(t, "commits_wait", "", FINDING_WRONG, "the summary");
     t->f.members[2].shown.absent = true;
     expect_none(t, "wal_stalled");
 

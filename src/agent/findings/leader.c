@@ -58,6 +58,17 @@ static void judge_last_change(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, recent_failover, NULL, member_text(change, "to"), member_text(change, "from"), cause);
 }
 
+/* They have waited for seconds already, so this is no transition. */
+static bool commits_stalled(const struct judge_input *in)
+{
+    EACH_MEMBER(in, m)
+    {
+        if (m->shown.leader && judge_present(m))
+            return m->shown.status->commits_await[0] != 0;
+    }
+    return false;
+}
+
 void judge_leader(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
@@ -66,7 +77,8 @@ void judge_leader(struct judgement *j, const struct judge_input *in)
     char date[32];
 
     if (in->commits_wait)
-        FINDING_ADD(j, commits_wait, NULL, in->leader_text, remedies)->grace_ms = grace_ms + GRACE_MOMENT_MS;
+        FINDING_ADD(j, commits_wait, NULL, in->leader_text, remedies)->grace_ms =
+            commits_stalled(in) ? 0 : grace_ms + GRACE_MOMENT_MS;
     else if (in->leader_ready)
         judgement_pass(j, NULL, "%s", in->leader_text);
     else

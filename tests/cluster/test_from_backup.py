@@ -74,6 +74,7 @@ def test_a_second_cluster_beside_the_original(make_cluster):
         assert rows(second) == [1] and second.value("SHOW work_mem") == "7MB"
         config = first.rest("/config")[1]
         assert (config["synchronous_mode"], config["synchronous_node_count"]) == ("quorum", 2)
+        assert config["postgresql"]["agent_rules"] is True
         assert "backup" not in config and second.value("SHOW restore_command") == ""
         first.connect(user="app", password="kept").close()
         with pytest.raises(psycopg2.OperationalError, match="password authentication failed"):

@@ -83,6 +83,16 @@ def test_rules_follow_a_new_member(make_cluster):
     wait_for(lambda: "127.0.0.2/32" in Path(first.directory, "pgbouncer-hba.conf").read_text(), "its rule")
 
 
+def test_a_list_without_a_rule_for_the_poolers_connections(make_cluster):
+    """The client uses no TLS, and PgBouncer does."""
+    cluster = created(make_cluster, ("n1",), "--pgbouncer")
+    (host,), rule = cluster.nodes, "hostnossl all all 127.0.0.1/32 scram-sha-256"
+    cluster.cli("edit-config", "--force", "-s", f"postgresql.pg_hba=[{rule}]")
+    wait_for(lambda: rule in Path(host.directory, "pgbouncer-hba.conf").read_text(), "the rule")
+    host.sql("create role later login password 'later'")
+    wait_for(lambda: host.ask(user="later", password="later", sslmode="disable"), "a login through PgBouncer")
+
+
 def test_reset_moves_the_passwords_aside(make_cluster):
     cluster = created(make_cluster, ("n1",), "--pgbouncer")
     host, = cluster.nodes

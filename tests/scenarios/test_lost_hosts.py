@@ -134,4 +134,5 @@ def the_successor_cannot_read_its_wal(cluster, leader, writers):
     cluster.settle()
     cluster.wait_caught_up()
     assert [node.value("select count(*) from t") for node in cluster.nodes] == [ROWS] * 3
-    seen_everywhere(other, "wal_was_damaged", "risk", preferred)
+    if int(other.value("show server_version_num")) >= 130000:  # 12 restarts to detach, and is then merely behind
+        seen_everywhere(other, "wal_was_damaged", "risk", preferred)

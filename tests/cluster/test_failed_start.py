@@ -13,7 +13,7 @@ from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.replicas import wait_listed
 from lab.features.scripts import own_binaries
 from lab.host import init_cluster
-from lab.plain_postgres import bin_dir
+from lab.plain_postgres import bin_dir, major
 from lab.processes import alive, popen_user, wait_for
 
 
@@ -101,6 +101,16 @@ def test_fatal_line_is_quoted(make_cluster, parameters):
     obstacle.unlink()
     cluster.wait_healthy()
     wait_for(lambda: "FATAL" not in cluster.cli("list").stdout, "the error to leave the output of list")
+
+
+@pytest.mark.skipif(not Path(f"/usr/share/locale/ru/LC_MESSAGES/postgres-{major()}.mo").exists(), reason="no catalog")
+def test_translated_error_is_quoted(make_cluster):
+    cluster, node = single(make_cluster, lc_messages="C.UTF-8", logging_collector="on")
+    own_binaries(node, postgres=f'LANGUAGE=ru LANG=C.UTF-8 LC_ALL= exec {bin_dir()}/postgres "$@"\n')
+    node.stop()
+    Path(node.data, "recovery.conf").touch()
+    node.start()
+    wait_listed(cluster, "PostgreSQL did not start: ВАЖНО: ")
 
 
 @pytest.mark.parametrize("collector", ["off", "on"])

@@ -42,6 +42,7 @@ static void test_secrets_go(void **state)
         AT "LOG:  parameter \"archive_command\" changed to \"curl -u a:XYZ\"",
         "2030-01-01T00:00:00+0000 h pgquorum[1]: " AT "STATEMENT:  select '\n"
         "2030-01-01T00:00:00+0000 h pgquorum[1]: \tXYZ'",
+        AT "STATEMENT:  select '\n2030-01-01T00:00:00+0000 h pgquorum[1]:         XYZ'",
         "\tof a message that was cut: XYZ\n\tXYZ\n" AT "LOG:  known"};
 
     (void)state;

@@ -104,8 +104,9 @@ static const char *take_line(const char *at, const json_t *secrets, struct buf *
 static bool continues(const char *line, bool sql)
 {
     bool begins = strspn(line, "0123456789-") >= strlen("2000-01-01") || line[0] == '{' || strstr(line, ":  ") != NULL;
+    bool indented_in_journal = strstr(line, "]: \t") != NULL || strstr(line, "]:   ") != NULL;
 
-    return line[0] == '\t' || strstr(line, "]: \t") != NULL || (sql && !begins);
+    return line[0] == '\t' || indented_in_journal || (sql && !begins);
 }
 
 json_t *support_redact(const char *text, const json_t *secrets, bool sql)

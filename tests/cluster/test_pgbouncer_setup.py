@@ -89,6 +89,7 @@ def test_a_list_without_a_rule_for_the_poolers_connections(make_cluster):
     (host,), rule = cluster.nodes, "hostnossl all all 127.0.0.1/32 scram-sha-256"
     cluster.cli("edit-config", "--force", "-s", f"postgresql.pg_hba=[{rule}]")
     wait_for(lambda: rule in Path(host.directory, "pgbouncer-hba.conf").read_text(), "the rule")
+    host.start_pooler()
     host.sql("create role later login password 'later'")
     wait_for(lambda: host.ask(user="later", password="later", sslmode="disable"), "a login through PgBouncer")
 

@@ -26,6 +26,7 @@ def test_a_new_cluster_keeps_the_members_rules(cluster):
     assert status == 0, text
     for node in cluster.nodes:
         wait_for(lambda: SUBNET in Path(node.data, "pg_hba.conf").read_text(), f"the rule on {node}")
+        assert node.value("select auth_method from pg_hba_file_rules where user_name = '{postgres}'") == "peer"
     leader = cluster.switchover()
     leader.kill_all()
     cluster.wait_primary(other_than=leader)

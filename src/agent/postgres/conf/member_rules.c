@@ -94,8 +94,8 @@ bool member_rules_kept(const struct config *config, const json_t *dynamic)
     return pgconf_setting_bool(config->postgresql.settings, dynamic, "agent_rules", false);
 }
 
-/* The agent's rules name both roles of each pair that `rotate` alternates. PgBouncer's comes last, so that the list can
- * still reject a role or ask for another method. */
+/* The agent's rules name both roles of each pair that `rotate` alternates. Those for the owner's psql and for
+ * PgBouncer come last, so that the list can still reject a role or ask for another method. */
 json_t *member_rules_complete(const struct config *config, const json_t *dynamic, const json_t *list,
                               const char *members, bool pooled)
 {
@@ -122,7 +122,10 @@ json_t *member_rules_complete(const struct config *config, const json_t *dynamic
         json_array_append_new(rules, json_sprintf("%s all \"%s\" %s scram-sha-256", remote, rewind->username, members));
     json_array_append_new(rules, json_string(AGENT_RULES_END));
     json_array_extend(rules, (json_t *)list);
-    if (pooled && pgconf_setting_bool(NULL, dynamic, "agent_rules", false)) /* a rotation must admit nobody new */
+    if (!pgconf_setting_bool(NULL, dynamic, "agent_rules", false)) /* a rotation must admit nobody new */
+        return rules;
+    json_array_append_new(rules, json_string("local all postgres peer"));
+    if (pooled)
         json_array_append_new(rules, json_sprintf("%s all all %s scram-sha-256", remote, members));
     return rules;
 }

@@ -1,6 +1,7 @@
 #include "agent_private.h"
 #include "pgquorum/known_members.h"
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/scoped.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -83,10 +84,9 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
     struct dynconf next;
-    struct buf warnings;
+    buf_auto warnings = {.max = 65536};
     bool usable;
 
-    buf_init(&warnings, 65536);
     memset(&next, 0, sizeof(next));
     usable = dynconf_parse(text, strlen(text), &next, &warnings, errmsg) == 0;
     if (usable) {
@@ -109,7 +109,6 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
         agent_use_settings(a);
         trace_event(a->cfg.trace, "cfg.apply", "\"version\":%" PRIu64, s->config.version);
     }
-    buf_close(&warnings);
     return usable;
 }
 

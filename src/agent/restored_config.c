@@ -3,6 +3,7 @@
 
 #include "agent_private.h"
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -59,12 +60,12 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
 {
     bool overrides = a->config->raft.auto_bootstrap || dcs_state(a->cfg.dcs)->config_old_nr > 0;
     char errmsg[ERRMSG_LEN];
-    struct buf changes;
+    buf_auto changes = {.max = ERRMSG_LEN};
     json_t *document;
     char *text;
 
     (void)json_object_del(backup, "pause");
-    (void)json_object_del(backup, "notify"); /* no backup has its secrets */
+    (void)json_object_del(backup, "notify");          /* no backup has its secrets */
     (void)json_object_del(backup, "standby_cluster"); /* the restore has ended its recovery */
     document = json_deep_copy(backup);
     if (overrides && document != NULL)
@@ -75,13 +76,11 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
     free(text);
     if (document == NULL) /* the two contradict each other */
         document = json_deep_copy(stored);
-    buf_init(&changes, ERRMSG_LEN);
     name_changes(backup, document, "", &changes);
     buf_printf(message,
                "the dynamic configuration is restored as it was at the time of the backup%s%s; repeat later changes "
                "with `pgquorum edit-config`",
                changes.len > 0 ? ", but bootstrap.dcs overrides " : "", buf_cstr(&changes));
-    buf_close(&changes);
     return document;
 }
 
@@ -101,14 +100,13 @@ void agent_store_restored_config(struct agent *a, const struct ha_view *v)
 {
     const struct state_config *current = &dcs_state(a->cfg.dcs)->config;
     struct command c = {.type = COMMAND_CONFIG};
-    json_t *stored = json_loads(current->json, 0, NULL), *backup = NULL, *document;
+    json_auto_t *stored = json_loads(current->json, 0, NULL), *backup = NULL, *document = NULL;
     char errmsg[ERRMSG_LEN];
-    struct buf message;
+    buf_auto message = {.max = (size_t)4 * ERRMSG_LEN};
 
     errmsg_set(errmsg, "%s", v->pg->dynamic_errmsg);
     if (v->pg->dynamic_json != NULL)
         backup = usable_document(v->pg->dynamic_json, errmsg);
-    buf_init(&message, (size_t)4 * ERRMSG_LEN);
     document = backup != NULL ? from_backup(a, backup, stored, &message) : without_backup(stored, errmsg, &message);
     dynconf_add_new_defaults(document);
     c.config.json = json_dumps(document, JSON_COMPACT);
@@ -118,8 +116,4 @@ void agent_store_restored_config(struct agent *a, const struct ha_view *v)
     if (c.config.json != NULL && agent_propose(a, PROPOSAL_CONFIG, &c))
         log_warning(a->cfg.log, "%s", buf_cstr(&message));
     free(c.config.json);
-    buf_close(&message);
-    json_decref(document);
-    json_decref(backup);
-    json_decref(stored);
 }

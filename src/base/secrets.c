@@ -19,16 +19,14 @@ static void to_hex(const unsigned char bytes[ID_BYTES], char ret[SECRET_ID_LEN])
 char *secret_wrap(const char *name, const char *text, const char *witness)
 {
     unsigned char random[ID_BYTES];
-    char salt[SECRET_ID_LEN], *content;
-    json_t *secret;
+    char salt[SECRET_ID_LEN];
+    json_auto_t *secret = NULL;
 
     if (RAND_bytes(random, sizeof(random)) != 1)
         return NULL;
     to_hex(random, salt);
     secret = json_pack("{s:s, s:s, s:s, s:s}", "name", name, "text", text, "witness", witness, "salt", salt);
-    content = json_dumps(secret, JSON_COMPACT);
-    json_decref(secret);
-    return content;
+    return json_dumps(secret, JSON_COMPACT);
 }
 
 json_t *secret_unwrap(const char *content, char ret_id[SECRET_ID_LEN])
@@ -51,25 +49,19 @@ bool secret_is_for_witness(const json_t *secret, const char *name)
 json_t *secret_load(const char *state_dir, const char *id)
 {
     char path[PATH_MAX], found[SECRET_ID_LEN] = "", *content;
-    json_t *secret;
+    json_auto_t *file = NULL, *secret = NULL;
 
     snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/%s", state_dir, id);
-    secret = json_load_file(path, 0, NULL);
-    content = json_dumps(secret, JSON_COMPACT);
-    json_decref(secret);
+    file = json_load_file(path, 0, NULL);
+    content = json_dumps(file, JSON_COMPACT);
     secret = secret_unwrap(content, found);
     free(content);
-    if (strcmp(found, id) == 0)
-        return secret;
-    json_decref(secret);
-    return NULL;
+    return strcmp(found, id) == 0 ? json_incref(secret) : NULL;
 }
 
 char *secret_read(const char *state_dir, const char *id)
 {
-    json_t *secret = secret_load(state_dir, id);
-    char *text = secret != NULL ? strdup(member_text(secret, "text")) : NULL;
+    json_auto_t *secret = secret_load(state_dir, id);
 
-    json_decref(secret);
-    return text;
+    return secret != NULL ? strdup(member_text(secret, "text")) : NULL;
 }

@@ -1,7 +1,7 @@
 #include "pgquorum/authority.h"
 
 #include "pgquorum/address.h"
-#include "pgquorum/buf.h"
+#include "pgquorum/scoped.h"
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -148,12 +148,11 @@ static void append_name(struct buf *out, const char *name)
 static json_t *issue(const json_t *authority, const char *const *names, const char *usage)
 {
     struct identity ca = {0}, server = {0};
-    struct buf alternatives;
+    buf_auto alternatives = {.max = 1 << 16};
     json_t *pair = NULL;
 
     if (names[0] == NULL)
         return NULL;
-    buf_init(&alternatives, 1 << 16);
     for (const char *const *name = names; *name != NULL; name++)
         append_name(&alternatives, *name);
     if ((authority == NULL || authority_import(&ca, authority)) && identity_new(&server, "pgquorum", names[0]) &&
@@ -162,7 +161,6 @@ static json_t *issue(const json_t *authority, const char *const *names, const ch
         extend(server.cert, server.cert, NID_subject_alt_name, buf_cstr(&alternatives)) &&
         sign(&server, authority != NULL ? &ca : &server))
         pair = identity_export(&server, "cert", "key");
-    buf_close(&alternatives);
     identity_close(&ca);
     identity_close(&server);
     return pair;
@@ -190,14 +188,10 @@ static X509 *read_certificate(BIO *bio)
 /* Also true for a name that no certificate of ours can list. */
 static bool lists_name(X509 *cert, const char *name)
 {
-    struct buf entry;
-    bool listed;
+    buf_auto entry = {.max = 1 << 16};
 
-    buf_init(&entry, 1 << 16);
     append_name(&entry, name);
-    listed = entry.len == 0 || X509_check_ip_asc(cert, name, 0) == 1 || X509_check_host(cert, name, 0, 0, NULL) == 1;
-    buf_close(&entry);
-    return listed;
+    return entry.len == 0 || X509_check_ip_asc(cert, name, 0) == 1 || X509_check_host(cert, name, 0, 0, NULL) == 1;
 }
 
 enum certificate_verdict certificate_judge(const char *pem, const json_t *authority, const json_t *names)

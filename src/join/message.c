@@ -3,9 +3,9 @@
 #include "pgquorum/config.h"
 #include "pgquorum/err.h"
 #include "pgquorum/join_protocol.h"
+#include "pgquorum/scoped.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { VERSION = 1 };
@@ -17,9 +17,8 @@ void join_address(const char *host, unsigned port, char ret[ADDR_LEN])
 
 void join_request_encode(const struct join_request *request, struct buf *out)
 {
-    struct buf body;
+    buf_auto body = {.max = JOIN_REQUEST_MAX};
 
-    buf_init(&body, JOIN_REQUEST_MAX);
     buf_u8(&body, VERSION);
     buf_u8(&body, (uint8_t)request->step);
     buf_append(&body, request->proof, sizeof(request->proof));
@@ -32,16 +31,14 @@ void join_request_encode(const struct join_request *request, struct buf *out)
     buf_u32(out, (uint32_t)body.len);
     buf_append(out, body.bytes, body.len);
     out->failed |= body.failed;
-    buf_close(&body);
 }
 
 void join_answer_encode(const json_t *answer, struct buf *out)
 {
-    char *text = json_dumps(answer, JSON_COMPACT);
+    text_auto *text = json_dumps(answer, JSON_COMPACT);
 
     buf_str(out, text);
     out->failed |= text == NULL;
-    free(text);
 }
 
 /* Leaves the reader on the body. */

@@ -14,6 +14,7 @@
 #include "pgquorum/json.h"
 #include "pgquorum/rate.h"
 #include "pgquorum/rotation.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/trials.h"
 #include "probe.h"
 #include "survey.h"
@@ -101,15 +102,13 @@ static void hang_up(struct session *session)
 static void answer(struct session *session, json_t *document)
 {
     const struct port_net *net = session->server->cfg.net_port;
-    struct buf out;
+    buf_auto out = {.max = JOIN_ANSWER_MAX};
 
     session->phase = SESSION_ANSWERED;
-    buf_init(&out, JOIN_ANSWER_MAX);
     join_answer_encode(document, &out);
     json_decref(document);
     if (session->conn != NULL && (out.failed || net->send(net->ctx, session->conn, out.bytes, out.len) != 0))
         hang_up(session);
-    buf_close(&out);
 }
 
 /* final: no other member would answer differently, and the token was not used. */

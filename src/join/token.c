@@ -2,6 +2,7 @@
  * CRC-32C that catches a bad copy before any connection is made. */
 #include "pgquorum/address.h"
 #include "pgquorum/join_protocol.h"
+#include "pgquorum/scoped.h"
 
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
@@ -26,10 +27,9 @@ static void replace_all(char *text, char from, char to)
 
 bool join_token_format(const struct join_token *token, char ret[JOIN_TOKEN_LEN])
 {
-    struct buf bytes;
+    buf_auto bytes = {.max = BYTES_MAX};
     bool ok;
 
-    buf_init(&bytes, BYTES_MAX);
     buf_append(&bytes, token->secret, sizeof(token->secret));
     buf_u8(&bytes, token->witness);
     for (unsigned i = 0; i < token->addresses_nr; i++)
@@ -42,7 +42,6 @@ bool join_token_format(const struct join_token *token, char ret[JOIN_TOKEN_LEN])
     ret[strcspn(ret, "=")] = 0;
     replace_all(ret, '+', '-');
     replace_all(ret, '/', '_');
-    buf_close(&bytes);
     return ok;
 }
 

@@ -2,6 +2,7 @@
 
 #include "agent/pooler/report.h"
 #include "http/internal.h"
+#include "pgquorum/scoped.h"
 #include "raft/storage/storage_file.h"
 
 #include <inttypes.h>
@@ -65,9 +66,8 @@ static void record(struct change_log *c, const struct primary_change *change)
 {
     json_t *row = json_object(), *phases = json_object();
     uint64_t total_ms = 0;
-    struct buf text;
+    buf_auto text = {.max = REASON_LEN};
 
-    buf_init(&text, REASON_LEN);
     for (enum change_phase phase = 0; phase < (change->routed ? CHANGE_PHASES : CHANGE_ROUTE); phase++) {
         json_add(phases, change_phase_name(phase), json_integer((json_int_t)change->phase_ms[phase]));
         buf_printf(&text, "%s%s %" PRIu64, phase == 0 ? "" : ", ", change_phase_name(phase), change->phase_ms[phase]);
@@ -75,7 +75,6 @@ static void record(struct change_log *c, const struct primary_change *change)
     }
     log_info(c->log, "the primary changed from %s to %s (%s) in %" PRIu64 " ms: %s", change->from, change->to,
              change_cause_name(change->cause), total_ms, buf_cstr(&text));
-    buf_close(&text);
     json_add(row, "time", json_time(c->clock->wall_us(c->clock->ctx) / 1000000 * 1000000, 'T'));
     json_add(row, "epoch", json_integer((json_int_t)change->epoch));
     json_add_text(row, "from", change->from);

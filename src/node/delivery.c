@@ -2,6 +2,7 @@
 
 #include "http/internal.h"
 #include "pgquorum/pgparse.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <stdlib.h>
@@ -31,22 +32,18 @@ static void describe(const json_t *event, bool whole, struct buf *out)
 /* It goes to a third party, so values from local files are hidden, as from a caller without credentials. */
 static json_t *message_new(const json_t *events, const char *scope, const char *name, uint64_t wall_us)
 {
-    json_t *list = json_deep_copy(events), *event, *message;
-    struct buf text, subject;
+    json_t *list = json_deep_copy(events), *event;
+    buf_auto text = {.max = TEXT_MAX}, subject = {.max = TEXT_MAX};
     size_t i;
 
-    buf_init(&text, TEXT_MAX);
-    buf_init(&subject, TEXT_MAX);
     buf_printf(&subject, "pgquorum %s: ", scope);
     buf_printf(&text, "pgquorum %s, as seen by %s:", scope, name);
     json_array_foreach(list, i, event)
     {
-        struct buf what;
+        buf_auto what = {.max = TEXT_MAX};
 
-        buf_init(&what, TEXT_MAX);
         conceal_text(member_text(event, "what"), &what);
         json_add_text(event, "what", buf_cstr(&what));
-        buf_close(&what);
         buf_printf(&text, "\n");
         describe(event, true, &text);
     }
@@ -55,11 +52,8 @@ static json_t *message_new(const json_t *events, const char *scope, const char *
         buf_printf(&subject, " (and %zu more)", json_array_size(list) - 1);
     for (i = 0; i < subject.len; i++) /* it becomes a mail header */
         subject.bytes[i] = subject.bytes[i] < ' ' || subject.bytes[i] > '~' ? '?' : subject.bytes[i];
-    message = json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "text", buf_cstr(&text), "subject", buf_cstr(&subject),
-                        "cluster", scope, "node", name, "time", json_time(wall_us, 'T'), "events", list);
-    buf_close(&text);
-    buf_close(&subject);
-    return message;
+    return json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "text", buf_cstr(&text), "subject", buf_cstr(&subject),
+                     "cluster", scope, "node", name, "time", json_time(wall_us, 'T'), "events", list);
 }
 
 /* ---- curl ---- */
@@ -88,10 +82,9 @@ static void mail_options(const json_t *secret, const json_t *message, struct buf
     const json_t *to = json_object_get(secret, "to");
     time_t now = time(NULL);
     char date[NAME_LEN] = "";
-    struct buf text;
+    buf_auto text = {.max = TEXT_MAX};
     struct tm tm;
 
-    buf_init(&text, TEXT_MAX);
     if (json_given(secret, "login") != NULL) {
         buf_printf(out, "ssl-reqd\n");
         option(out, "user", "", member_text(secret, "login"));
@@ -114,7 +107,6 @@ static void mail_options(const json_t *secret, const json_t *message, struct buf
     escape(member_text(message, "text"), "\r\n", &text);
     buf_printf(&text, "\";type=text/plain;charset=utf-8;encoder=quoted-printable");
     option(out, "form", "", buf_cstr(&text));
-    buf_close(&text);
 }
 
 static void curl_options(enum channel_kind kind, const json_t *secret, const json_t *message, const char *body,
@@ -185,16 +177,14 @@ static int start_command(struct delivery *d, const char *command, const json_t *
     const char *argv[PG_ARGV_MAX], *extra[] = {json_string_value(subject), json_string_value(text), NULL};
     struct child_options options = {
         .argv = argv, .extra = extra, .input = body, .inherit = true, .timeout_ms = DEADLINE_MS};
-    struct buf words;
+    buf_auto words = {.max = TEXT_MAX};
     unsigned n;
     int rv;
 
-    buf_init(&words, TEXT_MAX);
     if ((rv = words_split(command, &words, &n)) == 0) {
         (void)argv_append(argv, 0, &words, n);
         rv = child_start(d->loop, &d->open_handles, &options, ended, d, &d->child, errmsg);
     }
-    buf_close(&words);
     return rv;
 }
 
@@ -203,17 +193,15 @@ static int start_curl(struct delivery *d, const json_t *secret, const json_t *me
 {
     struct child_options options = {.argv = (const char *[]){"curl", "-q", "--config", "-", NULL},
                                     .timeout_ms = DEADLINE_MS};
-    struct buf input;
+    buf_auto input = {.max = TEXT_MAX};
     int rv = ERR_NOMEM;
 
-    buf_init(&input, TEXT_MAX);
     curl_options(d->channel.kind, secret, message, body, &input);
     options.input = buf_cstr(&input);
     if (!input.failed)
         rv = child_start(d->loop, &d->open_handles, &options, ended, d, &d->child, errmsg);
     if (rv == ERR_CHILD)
         errmsg_set(errmsg, "curl cannot be started: install it on this host");
-    buf_close(&input);
     return rv;
 }
 

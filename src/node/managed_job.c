@@ -5,6 +5,7 @@
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/json.h"
 #include "pgquorum/rotation.h"
+#include "pgquorum/scoped.h"
 #include "secret_store.h"
 
 #include <errno.h>
@@ -42,11 +43,10 @@ static void store(struct managed_job *m, const char *name, const char *first, co
 
 static void store_managed(struct managed_job *m, const json_t *managed)
 {
-    char *text = json_dumps(managed, JSON_INDENT(2));
+    text_auto *text = json_dumps(managed, JSON_INDENT(2));
 
     if (!json_equal(managed, m->loaded))
         store(m, MANAGED_FILE, text, "\n");
-    free(text);
 }
 
 /* ---- the authority ---- */
@@ -173,18 +173,16 @@ json_t *managed_issue(const json_t *authority, const json_t *names, const char *
 
 static enum certificate_verdict judge_file(const struct managed_job *m, const char *path)
 {
-    char *pem = file_read(path, &(size_t){0});
-    enum certificate_verdict verdict = certificate_judge(pem, m->authority, m->names);
+    text_auto *pem = file_read(path, &(size_t){0});
 
-    free(pem);
-    return verdict;
+    return certificate_judge(pem, m->authority, m->names);
 }
 
 /* True once MANAGED_PEM is fit. */
 static bool reissue(struct managed_job *m)
 {
     char path[PG_PATH_LEN], host[HOST_NAME_MAX + 1] = "";
-    json_t *pair;
+    json_auto_t *pair = NULL;
     bool fit;
 
     snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/" MANAGED_PEM, m->state_dir);
@@ -196,14 +194,13 @@ static bool reissue(struct managed_job *m)
     if (fit)
         store(m, MANAGED_PEM, member_text(pair, "cert"), member_text(pair, "key"));
     m->unfit = !fit;
-    json_decref(pair);
     return fit && m->job.err == 0;
 }
 
 /* Appends to `out`, unless NULL, the operator's own certificates in the file; true if there is one. */
 static bool find_own(const struct managed_job *m, const char *path, struct buf *out)
 {
-    char *pem = path != NULL ? file_read(path, &(size_t){0}) : NULL;
+    text_auto *pem = path != NULL ? file_read(path, &(size_t){0}) : NULL;
     const char *at = pem != NULL ? pem : "";
     bool found = false;
 
@@ -214,7 +211,6 @@ static bool find_own(const struct managed_job *m, const char *path, struct buf *
         if (out != NULL)
             buf_printf(out, "%s", json_string_value(one));
     }
-    free(pem);
     return found;
 }
 
@@ -244,13 +240,11 @@ static void keep_certificate(struct managed_job *m, json_t *managed, const char 
 /* Authorities that the operator adds to the configured file stay trusted after a rotation. */
 static void store_bundle(struct managed_job *m)
 {
-    struct buf others;
+    buf_auto others = {.max = FILE_LEN_MAX};
 
-    buf_init(&others, FILE_LEN_MAX);
     buf_printf(&others, "%s", member_text(m->authority, "accepted"));
     m->foreign |= find_own(m, managed_authority_path(m->written, NULL), &others);
     store(m, CLUSTER_CA_CERT, member_text(m->authority, "ca_cert"), buf_cstr(&others));
-    buf_close(&others);
 }
 
 static void keep_certificates(struct managed_job *m, json_t *managed)

@@ -5,6 +5,7 @@
 #include "os/fs.h"
 #include "pgquorum/json.h"
 #include "pgquorum/rotation.h"
+#include "pgquorum/scoped.h"
 
 enum { TIMEOUT_MS = 5000 };
 enum login { LOGIN_QUERY,
@@ -73,9 +74,8 @@ static void append_role(const struct role_check *check, bool superuser, struct b
 static void append_query(const struct role_check *check, struct buf *out)
 {
     enum rotation_stage stage = stage_of(check, PART_DATABASE);
-    struct buf test;
+    buf_auto test = {.max = FILE_LEN_MAX};
 
-    buf_init(&test, FILE_LEN_MAX);
     buf_printf(&test, "SELECT true");
     buf_printf(out, "BEGIN; DO $do$ BEGIN IF NOT pg_is_in_recovery() THEN NULL; ");
     if (stage == STAGE_ACCEPT || stage == STAGE_DROP) {
@@ -96,7 +96,6 @@ static void append_query(const struct role_check *check, struct buf *out)
     }
     buf_printf(out, "END IF; END $do$; COMMIT; %s", buf_cstr(&test));
     out->failed |= test.failed;
-    buf_close(&test);
 }
 
 static void end_round(struct role_check *check, const char *lack, bool error)
@@ -122,7 +121,7 @@ static void answered(void *ctx, int err, const PGresult *res)
 static void opened(void *ctx, int err, const PGresult *res)
 {
     struct role_check *check = ctx;
-    struct buf text;
+    buf_auto text = {.max = FILE_LEN_MAX};
 
     (void)res;
     if (err != 0) {
@@ -130,11 +129,9 @@ static void opened(void *ctx, int err, const PGresult *res)
     } else if (check->login++ != LOGIN_QUERY) {
         next_login(check);
     } else {
-        buf_init(&text, FILE_LEN_MAX);
         append_query(check, &text);
         if (text.failed || sql_query(check->sql, buf_cstr(&text), TIMEOUT_MS, answered, check) != 0)
             end_round(check, "the name of a role in postgresql.authentication is missing or needs quotes", true);
-        buf_close(&text);
     }
 }
 

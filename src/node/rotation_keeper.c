@@ -169,8 +169,8 @@ static void serve_witnesses(struct rotation_keeper *k, uint64_t now_ms)
     k->issued_ms = now_ms;
     for (unsigned i = agent_members(k->store->agent, members, MEMBERS_MAX); i-- > 0;) {
         const struct agent_member *m = &members[i];
-        json_t *own = !m->absent && m->record->role == MEMBER_WITNESS ? json_from_text(m->status->rotation) : NULL;
-        json_t *delivery = NULL;
+        json_auto_t *own = !m->absent && m->record->role == MEMBER_WITNESS ? json_from_text(m->status->rotation) : NULL;
+        json_auto_t *delivery = NULL;
 
         if (json_given(own, "trust") != NULL &&
             (json_given(own, "unfit") != NULL || member_count(own, "trust") != trust_checksum(k->authority)))
@@ -180,8 +180,6 @@ static void serve_witnesses(struct rotation_keeper *k, uint64_t now_ms)
             json_object_set(delivery, "accepted", json_object_get(k->authority, "accepted"));
             (void)confide(k->store->agent, m->record, CONFIDED_CERTIFICATE, delivery);
         }
-        json_decref(delivery);
-        json_decref(own);
     }
 }
 
@@ -271,7 +269,7 @@ static void publish(struct rotation_keeper *k, const struct state_procedure *p, 
 {
     const struct config *config = agent_config(k->store->agent);
     const char *why = p != NULL ? lack(k, p, now_ms) : NULL;
-    json_t *report = json_object();
+    json_auto_t *report = json_object();
 
     for (unsigned part = 0; p != NULL && part < ROTATION_PARTS; part++) {
         const json_t *own = json_object_get(config->managed, rotation_parts[part]);
@@ -297,7 +295,6 @@ static void publish(struct rotation_keeper *k, const struct state_procedure *p, 
         json_add_true(report, "unfit", k->unfit);
     }
     agent_publish_rotation(k->store->agent, report);
-    json_decref(report);
 }
 
 /* A node that has joined later, or is still reading its log, may see the record of a rotation that has long ended. */

@@ -2,6 +2,7 @@
 
 #include "os/fs.h"
 #include "pgquorum/rotation.h"
+#include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -52,12 +53,11 @@ void secret_store_close(struct secret_store *store)
 bool secret_store_add(struct secret_store *store, const char *content, char ret_id[SECRET_ID_LEN])
 {
     const struct config *config = agent_config(store->agent);
-    json_t *secret = secret_unwrap(content, ret_id);
+    json_auto_t *secret = secret_unwrap(content, ret_id);
     bool allowed = json_is_object(secret) && (!config->witness || secret_is_for_witness(secret, config->name));
 
     if (allowed && json_object_get(store->saved, ret_id) == NULL)
         json_object_set(store->unsaved, ret_id, secret);
-    json_decref(secret);
     return allowed;
 }
 
@@ -122,16 +122,11 @@ static bool in_use(const struct state *s, const char *id)
 
 bool confide(struct agent *agent, const struct state_member *to, enum confided type, const json_t *value)
 {
-    char *text = json_dumps(value, JSON_COMPACT);
-    struct buf out;
-    bool sent;
+    text_auto *text = json_dumps(value, JSON_COMPACT);
+    buf_auto out = {.max = FILE_LEN_MAX};
 
-    buf_init(&out, FILE_LEN_MAX);
     buf_printf(&out, "%c%s", type, text != NULL ? text : "");
-    sent = !out.failed && dcs_confide(agent_dcs(agent), to->node_id, out.bytes, out.len) == 0;
-    buf_close(&out);
-    free(text);
-    return sent;
+    return !out.failed && dcs_confide(agent_dcs(agent), to->node_id, out.bytes, out.len) == 0;
 }
 
 static bool may_have(const struct state_member *member, const json_t *secret)

@@ -53,7 +53,7 @@ static void judge_ages(struct judgement *j, const struct judge_input *in, const 
 static void judge_repository(struct judgement *j, const struct judge_input *in, const struct backup_settings *s,
                              bool follows)
 {
-    json_t *newest = NULL, *measured = NULL;
+    json_auto_t *newest = NULL, *measured = NULL;
     uint64_t free_bytes, size;
 
     EACH_MEMBER(in, m)
@@ -73,15 +73,13 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
                     member_count(measured, "full_bytes") >> 20);
     if (newest != NULL && !follows)
         judge_ages(j, in, s, newest);
-    json_decref(newest);
-    json_decref(measured);
 }
 
 /* A cluster that archives has presumably a backup tool of its own. */
 void judge_backups(struct judgement *j, const struct judge_input *in)
 {
     const struct state_procedure *running = state_running_procedure(&in->state->procedures);
-    json_t *config = json_from_text(in->state->config.json);
+    json_auto_t *config = json_from_text(in->state->config.json);
     bool follows = json_object_size(json_object_get(config, "standby_cluster")) > 0;
     struct backup_settings settings;
 
@@ -91,5 +89,4 @@ void judge_backups(struct judgement *j, const struct judge_input *in)
         judge_repository(j, in, &settings, follows);
     else if (config != NULL && !follows && !archives(in))
         FINDING_ADD(j, no_backups, NULL);
-    json_decref(config);
 }

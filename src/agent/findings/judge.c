@@ -105,13 +105,12 @@ static void apply_grace(struct judgement *j, struct judge_memory *memory, uint64
 
 static void import_published(struct judgement *j, const struct member_status *status)
 {
-    json_t *published = status->findings != NULL ? json_loads(status->findings, 0, NULL) : NULL;
+    json_auto_t *published = status->findings != NULL ? json_loads(status->findings, 0, NULL) : NULL;
     const json_t *list = json_object_get(published, "list");
     unsigned known_nr = j->nr;
 
     for (size_t i = 0; i < json_array_size(list); i++)
         finding_import(j, json_array_get(list, i), known_nr);
-    json_decref(published);
 }
 
 void judge(const struct judge_input *in, struct judge_memory *memory, struct judgement *ret)
@@ -130,19 +129,16 @@ void judge(const struct judge_input *in, struct judge_memory *memory, struct jud
 
 char *judge_own_text(const struct judgement *j)
 {
-    json_t *list = json_array(), *published = json_pack("{s:o}", "list", list);
+    json_t *list = json_array();
+    json_auto_t *published = json_pack("{s:o}", "list", list);
     size_t len = 0;
-    char *text;
 
     for (unsigned i = 0; i < j->nr && published != NULL; i++) {
-        json_t *finding = j->list[i].own ? finding_json(&j->list[i]) : NULL;
+        json_auto_t *finding = j->list[i].own ? finding_json(&j->list[i]) : NULL;
 
         len += finding != NULL ? json_dumpb(finding, NULL, 0, JSON_COMPACT) : 0;
         if (finding != NULL && len <= OWN_TEXT_MAX)
             json_array_append(list, finding);
-        json_decref(finding);
     }
-    text = len > 0 ? json_dumps(published, JSON_COMPACT) : NULL;
-    json_decref(published);
-    return text;
+    return len > 0 ? json_dumps(published, JSON_COMPACT) : NULL;
 }

@@ -114,7 +114,7 @@ void judge_summaries(struct judgement *j, const struct judge_input *in)
 void judge_durability(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const struct member_status *s = m->shown.status;
-    json_t *report = s->subscriptions != NULL ? json_loads(s->subscriptions, 0, NULL) : NULL;
+    json_auto_t *report = s->subscriptions != NULL ? json_loads(s->subscriptions, 0, NULL) : NULL;
     const json_t *list = json_object_get(report, "list");
     int unlisted = (int)json_integer_value(json_object_get(report, "count")) - (int)json_array_size(list);
 
@@ -125,7 +125,6 @@ void judge_durability(struct judgement *j, const struct judge_input *in, const s
         FINDING_ADD(j, subscription_unsafe, m->shown.name, member_text(row, "name"),
                     member_text(row, "synchronous_commit"), member_text(row, "database"), member_text(row, "name"));
     }
-    json_decref(report);
     if (unlisted > 0)
         FINDING_ADD(j, more_subscriptions_unsafe, m->shown.name, unlisted);
     if (s->local_commits[0] != 0)

@@ -138,7 +138,7 @@ void judge_work(struct judgement *j, const struct judge_input *in, const struct 
 static bool judge_poolers_of(struct judgement *j, const struct forecast_member *m, bool *ret_any)
 {
     const char *text = m->shown.status->pgbouncer;
-    json_t *report = text != NULL ? json_loads(text, 0, NULL) : NULL;
+    json_auto_t *report = text != NULL ? json_loads(text, 0, NULL) : NULL;
     const json_t *poolers = json_object_get(report, "poolers");
     bool local = false;
 
@@ -151,7 +151,6 @@ static bool judge_poolers_of(struct judgement *j, const struct forecast_member *
         local = local || !json_is_true(json_object_get(pooler, "remote"));
         *ret_any = true;
     }
-    json_decref(report);
     return local;
 }
 

@@ -45,7 +45,7 @@ void judge_vip(struct judgement *j, const struct judge_input *in)
 static void judge_member_poolers(struct judgement *j, const struct forecast_member *m)
 {
     const char *name = m->shown.name, *text = m->shown.status->pgbouncer;
-    json_t *report = text != NULL ? json_loads(text, 0, NULL) : NULL;
+    json_auto_t *report = text != NULL ? json_loads(text, 0, NULL) : NULL;
     const json_t *poolers = json_object_get(report, "poolers");
 
     for (size_t i = 0; i < json_array_size(poolers); i++) {
@@ -61,7 +61,6 @@ static void judge_member_poolers(struct judgement *j, const struct forecast_memb
         else
             judgement_pass(j, name, "%s: PgBouncer at %s is active", name, address);
     }
-    json_decref(report);
 }
 
 /* A witness may drive a pooler too. */

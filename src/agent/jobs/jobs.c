@@ -2,6 +2,7 @@
  * member that holds it. The check also writes pgBackRest's configuration, so it is repeated when its input changes. */
 
 #include "pgquorum/jobs.h"
+#include "pgquorum/scoped.h"
 
 #include "agent/postgres/pg.h"
 #include "os/child.h"
@@ -119,10 +120,9 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
 
 static void publish(struct jobs *j, json_t *report, void (*to)(struct agent *a, const char *text))
 {
-    char *text = json_dumps(report, JSON_COMPACT);
+    text_auto *text = json_dumps(report, JSON_COMPACT);
 
     to(j->cfg.agent, text);
-    free(text);
 }
 
 static void publish_check(struct jobs *j)
@@ -192,7 +192,7 @@ static void ended(void *ctx, const struct child_result *result)
 /* Takes `input`. The program's file may have been replaced by an upgrade. */
 static void start(struct run *r, const struct job_request *request, json_t *input)
 {
-    char *text = json_dumps(input, JSON_COMPACT);
+    text_auto *text = json_dumps(input, JSON_COMPACT);
     struct child_options options = {.argv = (const char *[]){"/proc/self/exe", "backup-job", request->kind, NULL},
                                     .input = text != NULL ? text : "",
                                     .own_login = true,
@@ -206,7 +206,6 @@ static void start(struct run *r, const struct job_request *request, json_t *inpu
                           (json_int_t)request->version, "kind", request->kind, "running", true);
     r->heard_ms = r->jobs->now_ms;
     failure.err = child_start(r->jobs->cfg.loop, &r->jobs->open_handles, &options, ended, r, &r->child, failure.errmsg);
-    free(text);
     if (failure.err != 0)
         ended(r, &failure);
     else
@@ -253,13 +252,12 @@ static void run_job(struct jobs *j)
 /* Keeps a job running, or repeats it after a pause, with the current input. */
 static void repeat(struct run *r, const struct job_request *request, uint64_t pause_ms)
 {
-    json_t *input = host_json(r->jobs, request);
+    json_auto_t *input = host_json(r->jobs, request);
 
     if (!json_equal(input, r->input) || member_count(r->report, "version") != request->version)
         cancel(r);
     if (r->child == NULL && (r->input == NULL || r->jobs->now_ms >= r->heard_ms + pause_ms))
         start(r, request, json_incref(input));
-    json_decref(input);
 }
 
 static void run_repository(struct jobs *j)

@@ -1,8 +1,8 @@
 #include "access.h"
 
-#include "pgquorum/buf.h"
 #include "pgquorum/member_rules.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <arpa/inet.h>
@@ -98,7 +98,7 @@ static void add_rules(struct buf *out, const struct config *config, const json_t
     const json_t *local = config->postgresql.settings, *own = pgconf_setting(local, dynamic, "pg_hba_primary");
     const json_t *list = own != NULL ? own : pgconf_setting(local, dynamic, "pg_hba");
     json_auto_t *all = member_rules_complete(config, dynamic, list, MEMBERS_WORD, false);
-    json_t *rules = all != NULL ? member_rules_expand(all, hosts) : NULL;
+    json_auto_t *rules = all != NULL ? member_rules_expand(all, hosts) : NULL;
 
     buf_printf(out, "#" NOTICE);
     for (size_t i = 0; i < json_array_size(rules); i++) {
@@ -106,7 +106,6 @@ static void add_rules(struct buf *out, const struct config *config, const json_t
             add_rule(out, json_string_value(json_array_get(rules, i)));
     }
     out->failed |= rules == NULL;
-    json_decref(rules);
 }
 
 static void add_quoted(struct buf *out, const char *text, char end)
@@ -140,12 +139,9 @@ static void add_settings(struct buf *out, const struct config *config, const jso
 
 json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off)
 {
-    struct buf settings, users, rules;
+    buf_auto settings = {.max = TEXT_MAX}, users = {.max = TEXT_MAX}, rules = {.max = TEXT_MAX};
     json_t *files = NULL;
 
-    buf_init(&settings, TEXT_MAX);
-    buf_init(&users, TEXT_MAX);
-    buf_init(&rules, TEXT_MAX);
     add_settings(&settings, config, dynamic);
     /* libpq tries the next host after its connect_timeout of 2 s, but not after an error. pgJDBC needs the error. */
     if (cut_off)
@@ -157,8 +153,5 @@ json_t *access_files(const struct config *config, const json_t *dynamic, const j
     if (!settings.failed && !users.failed && !rules.failed)
         files = json_pack("{s:s, s:s, s:s}", PGBOUNCER_SETTINGS_FILE, buf_cstr(&settings), ACCESS_USERS,
                           buf_cstr(&users), ACCESS_RULES, buf_cstr(&rules));
-    buf_close(&settings);
-    buf_close(&users);
-    buf_close(&rules);
     return files;
 }

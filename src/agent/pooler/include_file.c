@@ -1,8 +1,8 @@
 #include "include_file.h"
 
 #include "access.h"
-#include "pgquorum/buf.h"
 #include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -45,13 +45,11 @@ bool include_file_set(struct include_file *file, const struct config *config, js
     struct include_file next = {.access = access, .port = port};
     json_t *databases = config->pgbouncer.databases, *options;
     char marker[2 * NAME_LEN];
-    struct buf text;
-    bool ok;
+    buf_auto text = {.max = TEXT_MAX};
 
     if (!host_is_plain(host))
         return false;
     snprintf(next.host, sizeof(next.host), "%s", host);
-    buf_init(&text, TEXT_MAX);
     buf_printf(&text, "%s", INCLUDE_FILE_HEADER);
     if (json_object_size(databases) == 0)
         add_database(&text, &next, auth_user, "*", NULL);
@@ -73,9 +71,7 @@ bool include_file_set(struct include_file *file, const struct config *config, js
     add_database(&text, &next, NULL, next.label, "dbname=" INCLUDE_FILE_MARKER);
     add_database(&text, &next, NULL, INCLUDE_FILE_MARKER, marker);
     next.text = (char *)(uintptr_t)buf_cstr(&text);
-    ok = !text.failed && include_file_copy(file, &next);
-    buf_close(&text);
-    return ok;
+    return !text.failed && include_file_copy(file, &next);
 }
 
 void include_file_replace_wildcard(char *text, const char *former)

@@ -65,15 +65,13 @@ static bool want_files(struct poolers *p, const char *host, int port)
 {
     struct driver_context *c = &p->context;
     bool managed = c->config->pgbouncer.manage_access, set;
-    json_t *hosts = managed ? member_rules_hosts(agent_state(p->agent)) : NULL, *access;
+    json_auto_t *hosts = managed ? member_rules_hosts(agent_state(p->agent)) : NULL, *access = NULL;
 
     json_decref(p->dynamic);
     p->dynamic = json_incref(agent_dynconf(p->agent)->postgresql);
     access = managed ? access_files(c->config, p->dynamic, hosts, p->cut_off.phase == CUT_OFF_CLOSED) : NULL;
     set = include_file_set(&c->wanted, c->config, access, c->loaded_us, host, port);
     p->outdated = !set || (managed && access == NULL);
-    json_decref(hosts);
-    json_decref(access);
     return set;
 }
 

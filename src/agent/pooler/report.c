@@ -22,8 +22,8 @@ static const char *state_name(const struct pooler *p)
 
 char *report_text(uint64_t request, uint64_t ready, struct driver *const *drivers, unsigned drivers_nr)
 {
-    json_t *poolers = json_array(), *report;
-    char *text;
+    json_t *poolers = json_array();
+    json_auto_t *report = NULL;
 
     for (unsigned i = 0; i < drivers_nr; i++) {
         const struct driver *d = drivers[i];
@@ -38,14 +38,12 @@ char *report_text(uint64_t request, uint64_t ready, struct driver *const *driver
     }
     report = json_pack("{s:I, s:I, s:o}", "request", (json_int_t)request, "ready", (json_int_t)ready, "poolers",
                        poolers);
-    text = json_dumps(report, JSON_COMPACT);
-    json_decref(report);
-    return text;
+    return json_dumps(report, JSON_COMPACT);
 }
 
 bool report_all_active(const char *text)
 {
-    json_t *report = text != NULL ? json_loads(text, 0, NULL) : NULL;
+    json_auto_t *report = text != NULL ? json_loads(text, 0, NULL) : NULL;
     const json_t *poolers = json_object_get(report, "poolers");
     bool active = true;
 
@@ -54,7 +52,6 @@ bool report_all_active(const char *text)
 
         active = active && state != NULL && strcmp(state, "active") == 0;
     }
-    json_decref(report);
     return active;
 }
 

@@ -3,6 +3,7 @@
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <stdio.h>
@@ -179,18 +180,12 @@ static void put_fetch(struct buf *out, const char *directory, const struct backu
 
 json_t *backup_parameters(const struct backup_settings *settings, const char *directory)
 {
-    struct buf push, get;
-    json_t *parameters;
+    buf_auto push = {.max = 1 << 16}, get = {.max = 1 << 16};
 
-    buf_init(&push, 1 << 16);
-    buf_init(&get, 1 << 16);
     backup_command(directory, settings->stanza, "archive-push \"%p\"", &push);
     put_fetch(&get, directory, settings);
-    parameters = json_pack("{s:s, s:s, s:s, s:s}", "archive_mode", "on", "archive_timeout", "60s", "archive_command",
-                           buf_cstr(&push), "restore_command", buf_cstr(&get));
-    buf_close(&push);
-    buf_close(&get);
-    return parameters;
+    return json_pack("{s:s, s:s, s:s, s:s}", "archive_mode", "on", "archive_timeout", "60s", "archive_command",
+                     buf_cstr(&push), "restore_command", buf_cstr(&get));
 }
 
 void backup_keep_newer(json_t **best, json_t *report)

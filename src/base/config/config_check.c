@@ -2,6 +2,7 @@
 #include "loading.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -273,13 +274,12 @@ static void check_dcs(struct loading *l)
     const json_t *given = config_value(l, "bootstrap.dcs");
     char errmsg[ERRMSG_LEN], *text;
     struct dynconf dynconf;
-    struct buf warnings;
+    buf_auto warnings = {.max = REPORT_LEN_MAX};
     json_t *dcs;
     int rv;
 
     if (!json_is_object(given) || l->dcs_errors_nr > 0)
         return;
-    buf_init(&warnings, REPORT_LEN_MAX);
     dcs = json_deep_copy(given);
     (void)dynconf_expand_new_slots(NULL, dcs);
     do {
@@ -299,7 +299,6 @@ static void check_dcs(struct loading *l)
                            "bootstrap.dcs, or mode automatic");
         dynconf_close(&dynconf);
     }
-    buf_close(&warnings);
 }
 
 static void check_bootstrap(struct loading *l)

@@ -10,7 +10,8 @@ static int adopt_legacy_roles(struct loading *l)
 {
     static const char *const roles[][2] = {
         {"superuser", "superuser"}, {"replication", "replication"}, {"pg_rewind", "rewind"}};
-    json_t *postgresql = config_value(l, "postgresql"), *role, *authentication;
+    json_t *postgresql = config_value(l, "postgresql"), *role;
+    json_auto_t *authentication = NULL;
     char place[PATH_LEN], path[PATH_LEN];
 
     if (!json_is_object(postgresql) || config_value(l, "postgresql.authentication") != NULL)
@@ -29,16 +30,12 @@ static int adopt_legacy_roles(struct loading *l)
             json_object_set(authentication, roles[i][1], role) != 0 ||
             json_object_del(postgresql, roles[i][0]) != 0 ||
             (i == 2 && json_object_get(postgresql, "use_pg_rewind") == NULL &&
-             json_object_set_new(postgresql, "use_pg_rewind", json_true()) != 0)) {
-            json_decref(authentication);
+             json_object_set_new(postgresql, "use_pg_rewind", json_true()) != 0))
             return ERR_NOMEM;
-        }
     }
-    if (json_object_size(authentication) == 0) {
-        json_decref(authentication);
+    if (json_object_size(authentication) == 0)
         return 0;
-    }
-    return json_object_set_new(postgresql, "authentication", authentication) == 0 ? 0 : ERR_NOMEM;
+    return json_object_set(postgresql, "authentication", authentication) == 0 ? 0 : ERR_NOMEM;
 }
 
 /* `postgresql.name`, from before `name` moved to the top. */

@@ -1,6 +1,7 @@
 /* Checks each key of the document against the key table and stores its value. */
 #include "loading.h"
 #include "pgquorum/err.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -50,12 +51,10 @@ static void describe(const struct config_key *key, const json_t *value, char *te
 
 const char *config_expected(const struct config_key *key, char words[WORDS_LEN])
 {
-    struct buf b;
+    buf_auto b = {.max = WORDS_LEN - 1};
 
-    buf_init(&b, WORDS_LEN - 1);
     config_key_expected(key, &b);
     snprintf(words, WORDS_LEN, "%s", buf_cstr(&b));
-    buf_close(&b);
     return words;
 }
 

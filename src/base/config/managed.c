@@ -81,7 +81,7 @@ json_t *managed_group(json_t *managed, const char *name)
 /* Whether the group was made for these values of the file. If not and `reset` is set, it starts afresh for them. */
 static bool follows(json_t *stored, const struct group *group, const json_t *written, bool reset)
 {
-    json_t *values = json_object();
+    json_auto_t *values = json_object();
     bool same;
 
     for (const char *const *key = group->keys; *key != NULL; key++)
@@ -91,7 +91,6 @@ static bool follows(json_t *stored, const struct group *group, const json_t *wri
         json_object_set(stored, "written", values);
         json_object_del(stored, "values");
     }
-    json_decref(values);
     return same;
 }
 

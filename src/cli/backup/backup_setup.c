@@ -185,7 +185,8 @@ int backup_setup(const struct cli *cli, const struct cluster *c)
     struct http_call call = {0};
     struct backup_settings settings;
     char errmsg[ERRMSG_LEN] = "Missing option --repository";
-    json_t *config, *stored, *section, *secret;
+    json_auto_t *config = NULL, *section = NULL, *secret = NULL;
+    json_t *stored;
     int rv;
 
     if (cluster_need_quorum(cli, c) != 0)
@@ -202,8 +203,5 @@ int backup_setup(const struct cli *cli, const struct cluster *c)
         rv = cli_usage_error(cli, "%s.", errmsg);
     else if ((rv = confirm(cli, stored)) == 0 && (rv = collect_secrets(cli, &settings, stored, secret)) == 0)
         rv = backup_setup_run(cli, c, section, secret, cli_flag(cli, "take-over-stanza"));
-    json_decref(secret);
-    json_decref(section);
-    json_decref(config);
     return rv;
 }

@@ -125,7 +125,7 @@ static void print_list(const struct cli *cli, const json_t *list)
 
 static int backup_list(const struct cli *cli, const struct cluster *c)
 {
-    json_t *list;
+    json_auto_t *list = NULL;
     int rv = 0;
 
     if (json_given(c->document, "backups") == NULL)
@@ -138,7 +138,6 @@ static int backup_list(const struct cli *cli, const struct cluster *c)
         objects_print(cli->io.out, FORMAT_JSON, json_incref(list));
     else if (json_given(list, "backups") != NULL)
         print_list(cli, list);
-    json_decref(list);
     return rv;
 }
 

@@ -20,12 +20,11 @@ struct cluster_ids cluster_ids_of_answers(const json_t *cluster, const json_t *s
 
 struct cluster_ids cluster_ids_of_replay(const struct identity *identity, const struct replay *replay)
 {
-    json_t *state = state_json(&replay->state, NULL);
+    json_auto_t *state = state_json(&replay->state, NULL);
     struct cluster_ids ids = cluster_ids_of_answers(NULL, state);
 
     snprintf(ids.scope, sizeof(ids.scope), "%s", identity->scope);
     (void)cluster_identity_text(identity, &replay->state, ids.identity);
-    json_decref(state);
     return ids;
 }
 

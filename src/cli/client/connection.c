@@ -1,6 +1,7 @@
 #include "connection.h"
 
 #include "foreign.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <ctype.h>
@@ -147,7 +148,7 @@ static void write_node(struct buf *out, const struct connection *how, json_t *se
     json_t *settings = json_pack("{s:s, s:s*, s:i, s:b, s:i}", "database", dbname, "user", how->username,
                                  "connectionTimeoutMillis", 1000 * CONNECT_S, "keepAlive", true,
                                  "keepAliveInitialDelayMillis", 1000);
-    char *text;
+    text_auto *text = NULL;
 
     out->failed |= json_object_update_new(server, settings) != 0;
     if (how->answer_timeout_s != 0)
@@ -156,13 +157,12 @@ static void write_node(struct buf *out, const struct connection *how, json_t *se
         json_add(server, "ssl", json_pack("{s:b}", "rejectUnauthorized", false));
     text = json_dumps(server, 0);
     buf_printf(out, "%s", text != NULL ? text : "");
-    free(text);
 }
 
 bool connection_write(const struct cli *cli, const struct cluster *c, const struct connection *how, struct buf *out)
 {
     const char *dbname = how->dbname != NULL ? how->dbname : "postgres";
-    json_t *servers = list_servers(cli, c, how);
+    json_auto_t *servers = list_servers(cli, c, how);
     bool any = json_array_size(servers) > 0;
 
     if (any && how->driver == FOR_NODE)
@@ -173,6 +173,5 @@ bool connection_write(const struct cli *cli, const struct cluster *c, const stru
         write_libpq(out, c, how, servers, dbname);
     if (any && how->driver != FOR_NODE && uses_tls(cli, c))
         buf_printf(out, "&sslmode=require");
-    json_decref(servers);
     return any;
 }

@@ -3,9 +3,9 @@
 #include "request.h"
 
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/secrets.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 enum {
@@ -54,13 +54,11 @@ json_t *request_local(const struct cli *cli, const char *method, const char *pat
 
 int cli_secret_add(const struct cli *cli, const char *name, const char *text, const char *witness, char *ret_id)
 {
-    json_t *request = json_pack("{s:s, s:s, s:s}", "name", name, "text", text, "witness", witness);
-    char errmsg[ERRMSG_LEN] = "the secret is not UTF-8", *body = json_dumps(request, 0);
-    json_t *answer = body != NULL ? request_local(cli, "POST", "/secrets", body, errmsg) : NULL;
+    json_auto_t *request = json_pack("{s:s, s:s, s:s}", "name", name, "text", text, "witness", witness);
+    char errmsg[ERRMSG_LEN] = "the secret is not UTF-8";
+    text_auto *body = json_dumps(request, 0);
+    json_auto_t *answer = body != NULL ? request_local(cli, "POST", "/secrets", body, errmsg) : NULL;
 
     snprintf(ret_id, SECRET_ID_LEN, "%s", member_text(answer, "id"));
-    json_decref(request);
-    json_decref(answer);
-    free(body);
     return ret_id[0] != '\0' ? 0 : cli_error(cli, "%s", errmsg);
 }

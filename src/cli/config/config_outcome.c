@@ -4,6 +4,7 @@
 #include "pgquorum/dynconf.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/nearest.h"
+#include "pgquorum/scoped.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -55,20 +56,19 @@ static void note(struct config_outcome *outcome, json_t *line)
 
 static void parse(const json_t *document, struct buf *warnings, char *errmsg)
 {
-    char *text = json_dumps(document, JSON_COMPACT);
+    text_auto *text = json_dumps(document, JSON_COMPACT);
     struct dynconf parsed;
 
     buf_init(warnings, 1 << 16);
     buf_append(warnings, "\n", 1);
     if (text != NULL && dynconf_parse(text, strlen(text), &parsed, warnings, errmsg) == 0)
         dynconf_close(&parsed);
-    free(text);
 }
 
 static void judge_document(struct config_outcome *outcome, const json_t *before, const json_t *after)
 {
     char errmsg[ERRMSG_LEN] = "", old_errmsg[ERRMSG_LEN], *rest = NULL;
-    struct buf old_warnings, warnings;
+    buf_auto old_warnings = {0}, warnings = {0};
 
     parse(before, &old_warnings, old_errmsg);
     parse(after, &warnings, errmsg);
@@ -80,8 +80,6 @@ static void judge_document(struct config_outcome *outcome, const json_t *before,
         if (strstr(buf_cstr(&old_warnings), line) == NULL && strstr(line, TEXT_LOCAL_KEY) == NULL)
             note(outcome, json_sprintf("note: %s", line));
     }
-    buf_close(&old_warnings);
-    buf_close(&warnings);
 }
 
 static const char *nearest_parameter(const json_t *contexts, const char *name)
@@ -202,8 +200,9 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
 void config_outcome_predict(struct config_outcome *outcome, const struct cli *cli, const struct cluster *cluster,
                             const json_t *before, const json_t *after)
 {
-    char *body = json_dumps(after, JSON_COMPACT);
-    json_t *contexts = NULL, *member, *change;
+    text_auto *body = json_dumps(after, JSON_COMPACT);
+    json_auto_t *contexts = NULL;
+    json_t *member, *change;
     size_t i, j;
 
     *outcome = (struct config_outcome){cli, cluster, config_changes(before, after), json_object(), false, false};
@@ -212,7 +211,7 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
     {
         bool needed = !outcome->invalid && !cli_flag(cli, "no-check") &&
                       (cli_flag(cli, "dry-run") || concerns_members(outcome, contexts == NULL));
-        json_t *report = needed && can_be_asked(outcome, member) ? check_on(outcome, member, body) : NULL;
+        json_auto_t *report = needed && can_be_asked(outcome, member) ? check_on(outcome, member, body) : NULL;
 
         if (report == NULL)
             continue;
@@ -221,7 +220,6 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
             take_report(change, member, report);
         if (contexts == NULL)
             contexts = json_incref(json_object_get(report, "contexts"));
-        json_decref(report);
     }
     json_array_foreach(outcome->changes, i, change)
     {
@@ -230,8 +228,6 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
         else if (json_object_get(change, "ignored") != NULL)
             record(change, RESULT_NO_EFFECT, NULL, json_incref(json_object_get(change, "ignored")));
     }
-    json_decref(contexts);
-    free(body);
 }
 
 static json_t *loaded_on(struct config_outcome *outcome, const json_t *member, uint64_t version)
@@ -267,12 +263,11 @@ void config_outcome_confirm(struct config_outcome *outcome, uint64_t version)
     }
     json_array_foreach(cluster_members(outcome->cluster), i, member)
     {
-        json_t *report = can_be_asked(outcome, member) ? loaded_on(outcome, member, version) : NULL;
+        json_auto_t *report = can_be_asked(outcome, member) ? loaded_on(outcome, member, version) : NULL;
 
         outcome->asked = outcome->asked || report != NULL;
         json_array_foreach(outcome->changes, j, change)
             take_report(change, member, report);
-        json_decref(report);
     }
 }
 

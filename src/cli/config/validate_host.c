@@ -4,6 +4,7 @@
 #include "validate.h"
 
 #include "pgquorum/pgparse.h"
+#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -116,17 +117,15 @@ static void check_directories(struct findings *f, const struct config *config)
 
 static void check_command(struct findings *f, const char *section, const char *key, const json_t *command)
 {
-    struct buf words;
+    buf_auto words = {.max = CONFIG_LEN_MAX};
     unsigned n;
 
     if (json_string_length(command) == 0)
         return;
-    buf_init(&words, CONFIG_LEN_MAX);
     if (words_split(json_string_value(command), &words, &n) != 0)
         finding_warning(f, "%s.%s: is not a command; check its quotes", section, key);
     else if (!config_program_exists(NULL, buf_cstr(&words)))
         finding_warning(f, "%s.%s: %s does not exist or is not executable", section, key, buf_cstr(&words));
-    buf_close(&words);
 }
 
 /* Of a `postgresql` section, local or dynamic. */

@@ -5,6 +5,7 @@
 
 #include "os/fs.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <errno.h>
@@ -125,7 +126,7 @@ static int check_secret(struct container *c)
 /* "--name=value" and "--name", in the form of bootstrap.initdb. */
 static int add_initdb_options(struct container *c, json_t *options)
 {
-    json_t *words = container_words(c, "POSTGRES_INITDB_ARGS", " \t\r\n");
+    json_auto_t *words = container_words(c, "POSTGRES_INITDB_ARGS", " \t\r\n");
     int rv = 0;
 
     for (size_t i = 0; rv == 0 && i < json_array_size(words); i++) {
@@ -140,7 +141,6 @@ static int add_initdb_options(struct container *c, json_t *options)
         else
             json_array_append_new(options, json_string(word + 2));
     }
-    json_decref(words);
     return rv;
 }
 
@@ -218,9 +218,8 @@ static void export_parameters(json_t *settings)
     json_t *parameters = section_at(settings, "bootstrap.dcs.postgresql.parameters"), *value;
     char text[PATH_MAX];
     const char *name;
-    struct buf lines;
+    buf_auto lines = {.max = 1 << 16};
 
-    buf_init(&lines, 1 << 16);
     json_object_update(parameters, section_at(settings, "postgresql.parameters"));
     json_object_foreach(parameters, name, value)
     {
@@ -228,28 +227,25 @@ static void export_parameters(json_t *settings)
             buf_printf(&lines, "%s=%s\n", name, text);
     }
     setenv("FIRST_START_PARAMETERS", buf_cstr(&lines), 1);
-    buf_close(&lines);
 }
 
 static int add_settings(struct container *c)
 {
     const char *text = container_variable(c, "PGQUORUM_SETTINGS", "{}");
     char errmsg[ERRMSG_LEN] = "expected a map of keys";
-    json_t *settings = NULL;
+    json_auto_t *settings = NULL;
     bool valid = yaml_parse(text, strlen(text), &settings, errmsg) == 0 && json_is_object(settings);
-    json_t *copy = json_deep_copy(settings);
+    json_auto_t *copy = json_deep_copy(settings);
 
     json_object_update_recursive(c->setup.own, settings); /* nothing, unless it is valid */
     export_parameters(copy);
-    json_decref(copy);
-    json_decref(settings);
     return valid ? 0 : setup_fail(&c->setup, SETUP_USAGE, "PGQUORUM_SETTINGS: %s", errmsg);
 }
 
 int container_configure(struct container *c)
 {
     struct setup *s = &c->setup;
-    json_t *description;
+    json_auto_t *description = NULL;
     uint64_t memory_mb = 0;
     int rv;
 
@@ -263,6 +259,5 @@ int container_configure(struct container *c)
     if ((rv = describe_database(c, section_at(description, "config.bootstrap"))) == 0 &&
         (rv = derive_secrets(c, description)) == 0 && (rv = add_settings(c)) == 0)
         rv = setup_rewrite(s, description);
-    json_decref(description);
     return rv == 0 ? name_user(s) : rv;
 }

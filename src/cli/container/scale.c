@@ -7,9 +7,9 @@
 #include "cli/membership/local.h"
 #include "os/clock.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -40,8 +40,10 @@ static const char *memory_file(const char *text, char ret[FD_PATH_LEN])
 /* Without a volume: the credentials follow from the secret, and the listed hosts lead to the cluster. */
 static int open_client(struct container *c, char file[FD_PATH_LEN], struct buf *nodes)
 {
-    json_t *authority = container_authority(c), *document, *host;
-    char ca_file[FD_PATH_LEN], address[ADDR_LEN], *text;
+    json_auto_t *authority = container_authority(c), *document = NULL;
+    json_t *host;
+    text_auto *text = NULL;
+    char ca_file[FD_PATH_LEN], address[ADDR_LEN];
     struct cli *cli = c->setup.cli;
     const char *name;
 
@@ -56,9 +58,6 @@ static int open_client(struct container *c, char file[FD_PATH_LEN], struct buf *
         buf_printf(nodes, "https://%s,", address);
     }
     cli->nodes = cli->nodes != NULL ? cli->nodes : buf_cstr(nodes);
-    free(text);
-    json_decref(document);
-    json_decref(authority);
     return cli_open(cli);
 }
 
@@ -70,7 +69,7 @@ static bool is_listed(const struct scaling *s, const json_t *member)
 /* Takes the body. The next round shows the effect, and repeats the request if there was none. */
 static int request(struct scaling *s, const struct cluster *c, const char *method, const char *path, json_t *body)
 {
-    char *text = json_dumps(body, 0);
+    text_auto *text = json_dumps(body, 0);
     struct http_call call = {0};
     bool answered = cluster_call(s->cli, c, cluster_leader(c), method, path, text, REQUEST_MS, &call);
     bool refused = request_refused(&call);
@@ -81,7 +80,6 @@ static int request(struct scaling *s, const struct cluster *c, const char *metho
         snprintf(s->waiting, sizeof(s->waiting), "%s", answered ? buf_cstr(&call.answer) : call.errmsg);
     http_call_close(&call);
     json_decref(body);
-    free(text);
     return refused ? cli_error(s->cli, "the cluster refuses the request: %s", s->waiting) : UNFINISHED;
 }
 
@@ -169,8 +167,8 @@ static int await_may_stop(struct scaling *s, const struct cluster *c)
 
 static int step(struct scaling *s, const struct cluster *c)
 {
-    json_t *stored = json_given(json_object_get(c->state, "config"), RETURNING_KEY), *ids = returning_ids(s, c);
-    json_t *leaving = json_array(), *member;
+    json_t *stored = json_given(json_object_get(c->state, "config"), RETURNING_KEY), *member;
+    json_auto_t *ids = returning_ids(s, c), *leaving = json_array();
     size_t i;
     int rv;
 
@@ -185,8 +183,6 @@ static int step(struct scaling *s, const struct cluster *c)
         rv = json_array_size(leaving) > 0 ? remove_next(s, c, leaving) : await_votes(s, c);
     if (rv == 0 && cli_flag(s->cli, "before-update"))
         rv = await_may_stop(s, c);
-    json_decref(leaving);
-    json_decref(ids);
     return rv;
 }
 
@@ -220,17 +216,15 @@ int container_scale(struct container *c)
     const char *timeout = cli_text(s.cli, "timeout");
     int64_t seconds = TIMEOUT_S;
     char file[FD_PATH_LEN];
-    struct buf nodes;
+    buf_auto nodes = {.max = MEMBERS_MAX * URL_LEN};
     int rv;
 
     if (timeout != NULL && (!value_parse_int_text(timeout, "s", &seconds) || seconds < 1 || seconds > INT_MAX))
         return cli_usage_error(s.cli, "--timeout: expected a number of seconds");
-    buf_init(&nodes, MEMBERS_MAX * URL_LEN);
     rv = open_client(c, file, &nodes);
     if (rv == 0)
         rv = scale(&s, monotonic_ms() + (uint64_t)seconds * 1000);
     s.cli->config_file = s.cli->nodes = NULL;
-    buf_close(&nodes);
     return rv;
 }
 

@@ -3,6 +3,7 @@
 #include "cli/client/request.h"
 #include "pgquorum/notify.h"
 #include "pgquorum/pgparse.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <stdlib.h>
@@ -139,7 +140,7 @@ static int describe_mail(const struct cli *cli, json_t *secret)
 {
     const char *user = cli_text(cli, "user"), *server = cli_text(cli, "server"), *from = cli_text(cli, "from");
     json_auto_t *to = json_array();
-    char *password;
+    text_auto *password = NULL;
 
     for (unsigned i = 1; i < cli->args.texts_nr; i++) {
         if (!is_address(cli->args.texts[i]))
@@ -159,37 +160,31 @@ static int describe_mail(const struct cli *cli, json_t *secret)
         return 0;
     password = cli_ask_secret(cli, "Password: ", cli->io.err);
     json_add(secret, "login", password != NULL && password[0] != 0 ? json_sprintf("%s:%s", user, password) : NULL);
-    free(password);
     return json_given(secret, "login") != NULL ? 0 : cli_error(cli, "expected a password on the standard input");
 }
 
 static int describe_command(const struct cli *cli, json_t *secret)
 {
-    struct buf words;
+    buf_auto words = {.max = SECRET_TEXT_MAX};
     unsigned n;
-    bool valid;
 
-    buf_init(&words, SECRET_TEXT_MAX);
-    valid = cli->args.texts_nr == 2 && words_split(cli->args.texts[1], &words, &n) == 0;
-    if (valid) {
+    if (cli->args.texts_nr == 2 && words_split(cli->args.texts[1], &words, &n) == 0) {
         json_add_text(secret, "command", cli->args.texts[1]);
         json_add(secret, "shown", json_sprintf("%s%s", buf_cstr(&words), n > 1 ? " ..." : ""));
     }
-    buf_close(&words);
     return json_given(secret, "command") != NULL ? 0 : cli_usage_error(cli, "Expected one command, in quotes.");
 }
 
 static int describe_url(const struct cli *cli, json_t *secret)
 {
-    char *url;
-    bool valid;
+    text_auto *url = NULL;
 
     if (cli->args.texts_nr != 1)
         return cli_usage_error(cli, "A URL is a secret: give it at the prompt or on the standard input.");
     url = cli_ask_secret(cli, "URL: ", cli->io.err);
-    valid = take_url(secret, url, "http");
-    free(url);
-    return valid ? 0 : cli_error(cli, "expected a URL that begins with https:// or http://, without spaces");
+    if (take_url(secret, url, "http"))
+        return 0;
+    return cli_error(cli, "expected a URL that begins with https:// or http://, without spaces");
 }
 
 /* `id` NULL turns the channel off. Returns the new configuration. */

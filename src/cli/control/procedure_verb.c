@@ -115,7 +115,7 @@ static int send_request(const struct cli *cli, const struct cluster *c, const ch
  * scheduled procedure gives way. */
 static bool await_other(const struct cli *cli, const struct cluster *c)
 {
-    json_t *other = procedure_get(cli, c->base, 0);
+    json_auto_t *other = procedure_get(cli, c->base, 0);
     bool scheduled = json_is_true(json_object_get(json_object_get(other, "arguments"), "scheduled")), good = true;
 
     if (has_state(other, "running") && !scheduled) {
@@ -124,7 +124,6 @@ static bool await_other(const struct cli *cli, const struct cluster *c)
         good = follow(cli, c, member_count(other, "id"), NULL) == SUCCEEDED ||
                strcmp(member_text(other, "kind"), PROCEDURE_SINGLE_RESTART) == 0;
     }
-    json_decref(other);
     return good;
 }
 
@@ -137,7 +136,7 @@ int procedure_run(const struct cli *cli, const struct cluster *c, const char *ki
 int procedure_run_for(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
                       const char *stopped, json_t **ret_last)
 {
-    json_t *request = json_pack("{s:s, s:O}", "kind", kind, "arguments", arguments), *answer;
+    json_auto_t *request = json_pack("{s:s, s:O}", "kind", kind, "arguments", arguments), *answer = NULL;
     char *body = json_dumps(request, 0), text[CLI_TEXT_LEN] = "the one before it has not succeeded";
     int status = 409;
     enum end end;
@@ -145,7 +144,6 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
     for (unsigned i = 0; status == 409 && i < ATTEMPTS && await_other(cli, c); i++)
         status = send_request(cli, c, "POST", "/procedures", body, text);
     free(body);
-    json_decref(request);
     if (status == 403 || status == 501)
         return PROCEDURE_UNAVAILABLE;
     if (status != 202)
@@ -154,7 +152,6 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
         fputs("The cluster goes on if you leave; see `pgquorum procedure attach` and `... cancel`\n", cli->io.err);
     answer = json_loads(text, 0, NULL);
     end = follow(cli, c, member_count(answer, "id"), ret_last);
-    json_decref(answer);
     if (end == STOPPED)
         cli_error(cli, "%s", stopped);
     return end != SUCCEEDED;
@@ -223,7 +220,7 @@ int procedure_verb(struct cli *cli)
 {
     const char *action = cli->args.texts_nr == 1 ? cli->args.texts[0] : "";
     struct cluster c;
-    json_t *p;
+    json_auto_t *p = NULL;
     int rv;
 
     if (strcmp(action, "attach") != 0 && strcmp(action, "cancel") != 0)
@@ -237,7 +234,6 @@ int procedure_verb(struct cli *cli)
         rv = cancel(cli, &c, member_count(p, "id"));
     else
         rv = follow(cli, &c, member_count(p, "id"), NULL) != SUCCEEDED;
-    json_decref(p);
     cluster_close(&c);
     return rv;
 }

@@ -6,6 +6,7 @@
 #include "os/clock.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/procedure.h"
+#include "pgquorum/scoped.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -60,7 +61,7 @@ static void survey(struct sequence *q)
 {
     for (unsigned i = 0; i < q->view.members_nr; i++) {
         const json_t *row = json_array_get(q->rows, i);
-        json_t *document = has_text(row, "state", "unreachable") ? NULL : ask(q->cli, row, "/patroni");
+        json_auto_t *document = has_text(row, "state", "unreachable") ? NULL : ask(q->cli, row, "/patroni");
         json_t *config = document != NULL && q->rolling ? ask(q->cli, row, "/config-status") : NULL; /* since 0.2.0 */
         struct member_status *s = &q->statuses[i];
 
@@ -74,7 +75,6 @@ static void survey(struct sequence *q)
                                                        s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER,
                                                        member_may_lead(row), false, false};
         json_decref(config);
-        json_decref(document);
     }
     q->view.now_ms = monotonic_ms();
 }
@@ -120,16 +120,14 @@ static bool request_switchover(const struct cli *cli, const json_t *leader, cons
 static bool perform(const struct sequence *q, unsigned turn, enum procedure_task task)
 {
     const json_t *row = json_array_get(q->rows, turn);
-    json_t *request = task == TASK_SWITCHOVER ? json_pack("{s:s}", "leader", member_text(row, "name"))
-                                              : json_pack("{s:s, s:s*}", "role", pg_role_text(q->statuses[turn].role),
-                                                          "timeout", cli_text(q->cli, "timeout"));
-    char *body = json_dumps(request, 0);
-    bool done = body != NULL && (task == TASK_SWITCHOVER ? request_switchover(q->cli, row, body)
-                                                         : request_restart(q->cli, row, body) == RESTARTED);
+    json_auto_t *request = task == TASK_SWITCHOVER
+                               ? json_pack("{s:s}", "leader", member_text(row, "name"))
+                               : json_pack("{s:s, s:s*}", "role", pg_role_text(q->statuses[turn].role),
+                                           "timeout", cli_text(q->cli, "timeout"));
+    text_auto *body = json_dumps(request, 0);
 
-    free(body);
-    json_decref(request);
-    return done;
+    return body != NULL && (task == TASK_SWITCHOVER ? request_switchover(q->cli, row, body)
+                                                    : request_restart(q->cli, row, body) == RESTARTED);
 }
 
 /* Runs the procedure to its end, and closes its record. Returns whether it has succeeded. */
@@ -177,15 +175,12 @@ static bool drive(const struct cli *cli, const json_t *rows, struct state_proced
 
 static bool streams_again(const struct cli *cli, json_t *member)
 {
-    json_t *rows = json_pack("[O]", member), *arguments = json_pack("{s:s*}", "timeout", cli_text(cli, "timeout"));
+    json_auto_t *rows = json_pack("[O]", member);
+    json_auto_t *arguments = json_pack("{s:s*}", "timeout", cli_text(cli, "timeout"));
     struct member_status before = {.streaming = true};
-    bool streams;
 
     snprintf(before.name, sizeof(before.name), "%s", member_text(member, "name"));
-    streams = drive(cli, rows, single_restart_record(&before), arguments);
-    json_decref(arguments);
-    json_decref(rows);
-    return streams;
+    return drive(cli, rows, single_restart_record(&before), arguments);
 }
 
 int restart_in_turn(const struct cli *cli, const json_t *members, const char *body)

@@ -71,8 +71,7 @@ static int restart_version(const struct cli *cli, char *ret, size_t len)
 
 static char *restart_body(const struct cli *cli, const char *scheduled, const char *version)
 {
-    json_t *body = json_object();
-    char *text;
+    json_auto_t *body = json_object();
 
     if (cli_flag(cli, "pending"))
         json_object_set_new(body, "restart_pending", json_true());
@@ -82,9 +81,7 @@ static char *restart_body(const struct cli *cli, const char *scheduled, const ch
         json_object_set_new(body, "timeout", json_string(cli_text(cli, "timeout")));
     if (scheduled[0] != '\0')
         json_object_set_new(body, "schedule", json_string(scheduled));
-    text = json_dumps(body, 0);
-    json_decref(body);
-    return text;
+    return json_dumps(body, 0);
 }
 
 static int restart_schedule(const struct cli *cli, const json_t *member, const char *body)

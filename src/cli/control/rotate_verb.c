@@ -88,7 +88,7 @@ static bool add_password(json_t *secret, const char *key, const char *verifier_k
 static int hand_over(const struct cli *cli, enum rotation_part part, json_t *arguments)
 {
     char subject[2 * NAME_LEN], id[SECRET_ID_LEN], *text;
-    json_t *secret;
+    json_auto_t *secret = NULL;
     int rv;
 
     /* Some clients cannot tell two authorities of one name apart. */
@@ -104,7 +104,6 @@ static int hand_over(const struct cli *cli, enum rotation_part part, json_t *arg
     if (rv == 0)
         json_object_set_new(arguments, rotation_parts[part], json_string(id));
     free(text);
-    json_decref(secret);
     return rv;
 }
 
@@ -181,7 +180,7 @@ static void conclude(const struct cli *cli, const json_t *arguments)
 int rotate_verb(struct cli *cli)
 {
     bool parts[ROTATION_PARTS] = {false};
-    json_t *arguments;
+    json_auto_t *arguments = NULL;
     struct cluster c;
     int rv = choose_parts(cli, parts);
 
@@ -204,7 +203,6 @@ int rotate_verb(struct cli *cli)
         rv = cli_error(cli, "nothing was changed: every member must run pgquorum 0.3.0 or later");
     if (rv == 0 && !cli_flag(cli, "done-by-hand"))
         conclude(cli, arguments);
-    json_decref(arguments);
     cluster_close(&c);
     return rv;
 }

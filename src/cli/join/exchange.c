@@ -2,6 +2,7 @@
 #include "joiner.h"
 
 #include "os/clock.h"
+#include "pgquorum/scoped.h"
 
 #include <unistd.h>
 
@@ -10,11 +11,10 @@ enum { EXCHANGE_MS = 15000 };
 static int receive_answer(int fd, struct tls *tls, uint64_t deadline_ms, json_t **ret_answer)
 {
     uint8_t bytes[4096];
-    struct buf received;
+    buf_auto received = {.max = sizeof(uint32_t) + JOIN_ANSWER_MAX};
     int rv = ERR_BUSY;
     size_t len;
 
-    buf_init(&received, sizeof(uint32_t) + JOIN_ANSWER_MAX);
     while (rv == ERR_BUSY) {
         rv = tls_read(tls, bytes, sizeof(bytes), &len);
         if (rv == 0 && len == 0)
@@ -23,24 +23,21 @@ static int receive_answer(int fd, struct tls *tls, uint64_t deadline_ms, json_t 
         if (rv == 0)
             rv = received.failed ? ERR_TOOBIG : join_answer_decode(received.bytes, received.len, ret_answer);
     }
-    buf_close(&received);
     return rv;
 }
 
 static int converse(int fd, struct tls *tls, const struct join_request *request, json_t **ret_answer)
 {
     uint64_t deadline_ms = monotonic_ms() + EXCHANGE_MS;
-    struct buf out;
+    buf_auto out = {.max = sizeof(uint32_t) + JOIN_REQUEST_MAX};
     int rv = 0;
 
     while (rv == 0 && !tls_established(tls))
         rv = tcp_transfer(fd, tls, deadline_ms);
     if (rv != 0)
         return rv;
-    buf_init(&out, sizeof(uint32_t) + JOIN_REQUEST_MAX);
     join_request_encode(request, &out);
     rv = out.failed ? ERR_NOMEM : tls_write(tls, out.bytes, out.len);
-    buf_close(&out);
     return rv == 0 ? receive_answer(fd, tls, deadline_ms, ret_answer) : rv;
 }
 

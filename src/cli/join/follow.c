@@ -121,8 +121,8 @@ static void report(struct setup *setup, const struct standing *standing)
 
 static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
 {
-    json_t *raft = setup_get(setup, "/raft"), *cluster = setup_get(setup, "/cluster");
-    json_t *state = setup_get(setup, "/state");
+    json_auto_t *raft = setup_get(setup, "/raft"), *cluster = setup_get(setup, "/cluster");
+    json_auto_t *state = setup_get(setup, "/state");
     struct standing standing = read_standing(setup, cluster, state);
     const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft);
     int rv = SETUP_WAITING;
@@ -142,9 +142,6 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
         rv = 0;
     if (rv == 0)
         report(setup, &standing);
-    json_decref(state);
-    json_decref(cluster);
-    json_decref(raft);
     return rv;
 }
 

@@ -6,6 +6,7 @@
 
 #include "cli/reset/reset.h"
 #include "cli/setup/private.h"
+#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -43,12 +44,11 @@ static int read_token(struct joiner *joiner)
     const struct cli_args *args = &setup->cli->args;
     const char *path = cli_text(setup->cli, "token-file");
     unsigned used = 0;
-    struct buf text;
+    buf_auto text = {.max = PASTED_MAX};
     int rv = 0;
 
     if ((args->texts_nr > 0) == (path != NULL))
         return setup_fail(setup, SETUP_USAGE, "expected one token: as an argument, or with --token-file");
-    buf_init(&text, PASTED_MAX);
     while (used < args->texts_nr && !join_token_find(buf_cstr(&text), &joiner->token))
         buf_printf(&text, "%s ", args->texts[used++]);
     if (used < args->texts_nr || (used > 1 && !join_token_find(buf_cstr(&text), &joiner->token)))
@@ -59,7 +59,6 @@ static int read_token(struct joiner *joiner)
         rv = setup_fail(setup, JOIN_REFUSED,
                         "this is not a join token, or it was not copied exactly; `pgquorum token create` on a member "
                         "prints one");
-    buf_close(&text);
     if (rv != 0)
         return rv;
     return join_token_keys(&joiner->token, &joiner->keys) ? 0 : setup_fail(setup, SETUP_FAILED, "out of memory");
@@ -77,7 +76,7 @@ static int attempt_choose(struct joiner *joiner, bool *ret_repeated)
 {
     char path[ATTEMPT_PATH_LEN], text[TOKEN_HASH_LEN + 1];
     uint64_t random[2];
-    struct buf stored;
+    buf_auto stored = {0};
 
     if (getrandom(random, sizeof(random), 0) != sizeof(random))
         return setup_fail(&joiner->setup, SETUP_FAILED, "cannot get random bytes: %s", strerror(errno));
@@ -85,7 +84,6 @@ static int attempt_choose(struct joiner *joiner, bool *ret_repeated)
     attempt_path(&joiner->setup, path);
     *ret_repeated = file_load_as_account(&joiner->setup, path, &stored) && stored.len == TOKEN_HASH_LEN;
     memcpy(joiner->request.attempt, *ret_repeated ? buf_cstr(&stored) : text, TOKEN_HASH_LEN);
-    buf_close(&stored);
     return 0;
 }
 

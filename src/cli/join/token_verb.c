@@ -61,14 +61,12 @@ static int list(struct cli *cli, enum format format)
     };
     static const char *const keys[] = {"id", "role", "state", "used", "uses", "expires", "author"};
     char errmsg[ERRMSG_LEN];
-    json_t *tokens = request_local(cli, "GET", "/tokens", NULL, errmsg), *rows;
+    json_auto_t *tokens = request_local(cli, "GET", "/tokens", NULL, errmsg), *rows = NULL;
 
-    if (!json_is_array(tokens)) { /* an older agent answers any GET with its status */
-        json_decref(tokens);
+    if (!json_is_array(tokens)) /* an older agent answers any GET with its status */
         return cli_error(cli, "%s", tokens == NULL ? errmsg : "this host's agent is too old for join tokens");
-    }
     if (is_document(format)) {
-        objects_print(cli->io.out, format, tokens);
+        objects_print(cli->io.out, format, json_incref(tokens));
         return 0;
     }
     rows = json_array();
@@ -80,8 +78,6 @@ static int list(struct cli *cli, enum format format)
         json_array_append_new(rows, row);
     }
     table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
-    json_decref(rows);
-    json_decref(tokens);
     return 0;
 }
 

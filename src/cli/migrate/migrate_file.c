@@ -2,6 +2,7 @@
 
 #include "cli/config/generate.h"
 #include "migrate.h"
+#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -62,13 +63,12 @@ static json_t *raft_section(struct migration *m)
 
     json_array_foreach(migration_members(m), i, member)
     {
-        json_t *address = raft_address(m, member);
+        json_auto_t *address = raft_address(m, member);
 
         if (address == NULL)
             finding_error(&m->findings, "%s has no usable api_url", member_text(member, "name"));
         else if (member != m->self && votes(m, member))
             json_array_append(partners, address);
-        json_decref(address);
     }
     if (witness != NULL)
         json_array_append_new(partners, json_string(witness));
@@ -85,11 +85,10 @@ static json_t *raft_section(struct migration *m)
 static void make_absolute(json_t *section, const char *key)
 {
     const char *path = json_string_value(json_object_get(section, key));
-    char *absolute = path != NULL && path[0] != '/' ? realpath(path, NULL) : NULL;
+    text_auto *absolute = path != NULL && path[0] != '/' ? realpath(path, NULL) : NULL;
 
     if (absolute != NULL)
         json_object_set_new(section, key, json_string(absolute));
-    free(absolute);
 }
 
 static json_t *new_document(struct migration *m, const char *passfile)
@@ -156,14 +155,10 @@ static bool ensure_password(struct migration *m)
 
 bool migrate_write(struct migration *m, const char *passfile)
 {
-    struct buf text;
-    bool written;
+    buf_auto text = {.max = 4 << 20};
 
-    buf_init(&text, 4 << 20);
     generate_text(new_document(m, passfile), &text);
     if (text.failed)
         finding_error(&m->findings, "the configuration is too large");
-    written = m->findings.errors == 0 && ensure_password(m) && save(m, m->output, buf_cstr(&text));
-    buf_close(&text);
-    return written;
+    return m->findings.errors == 0 && ensure_password(m) && save(m, m->output, buf_cstr(&text));
 }

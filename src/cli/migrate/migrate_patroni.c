@@ -1,9 +1,9 @@
 /* What the running Patroni reports, and whether that cluster can be adopted. */
 
 #include "migrate.h"
+#include "pgquorum/scoped.h"
 
 #include <limits.h>
-#include <stdlib.h>
 #include <string.h>
 
 static json_t *ask(struct migration *m, const char *base, const char *path)
@@ -29,7 +29,7 @@ static json_t *ask(struct migration *m, const char *base, const char *path)
 
 static bool check_identity(struct migration *m, const char *base)
 {
-    json_t *status = ask(m, base, "/patroni");
+    json_auto_t *status = ask(m, base, "/patroni");
     const char *scope = member_text(json_object_get(status, "patroni"), "scope");
 
     if (status == NULL)
@@ -39,7 +39,6 @@ static bool check_identity(struct migration *m, const char *base)
     else if (strcmp(scope, m->cli->config->scope) != 0)
         finding_error(&m->findings, "%s serves the cluster '%s', but the file is for '%s'", base, scope,
                       m->cli->config->scope);
-    json_decref(status);
     return m->findings.errors == 0;
 }
 
@@ -73,8 +72,9 @@ static bool read_members(struct migration *m, const char *base)
 
 static bool read_config(struct migration *m, const char *base)
 {
-    json_t *config = ask(m, base, "/config");
-    char errmsg[ERRMSG_LEN] = "out of memory", *text;
+    json_auto_t *config = ask(m, base, "/config");
+    char errmsg[ERRMSG_LEN] = "out of memory";
+    text_auto *text = NULL;
 
     if (config == NULL)
         return false;
@@ -86,8 +86,6 @@ static bool read_config(struct migration *m, const char *base)
     if (dynconf_expand_new_slots(NULL, config))
         finding_error(&m->findings, "dynamic configuration: a slot with a value such as 0 would be dropped; write "
                                     "{type: physical} instead with `patronictl edit-config`");
-    free(text);
-    json_decref(config);
     return m->findings.errors == 0;
 }
 
@@ -118,7 +116,7 @@ static void check_member(struct migration *m, const json_t *member)
 static void check_saved_config(struct migration *m, const struct config *config)
 {
     char path[PATH_MAX];
-    json_t *saved;
+    json_auto_t *saved = NULL;
 
     snprintf(path, sizeof(path), "%s/patroni.dynamic.json", config->postgresql.data_dir);
     saved = json_load_file(path, 0, NULL);
@@ -130,7 +128,6 @@ static void check_saved_config(struct migration *m, const struct config *config)
                       "the cluster would start with other settings than Patroni's: %s is out of date, or missing "
                       "while bootstrap.dcs is; wait for Patroni to write it, or delete it and use --force",
                       path);
-    json_decref(saved);
 }
 
 void migrate_check_patroni(struct migration *m, const struct config *config)

@@ -5,6 +5,7 @@
 #include "pgquorum/adopted.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/postgres.h"
+#include "pgquorum/scoped.h"
 
 #include <libpq-fe.h>
 #include <limits.h>
@@ -196,10 +197,10 @@ static void compare_parameters(struct migration *m, json_t *found, json_t *wante
 
 static void check_parameters(struct migration *m, PGconn *conn, struct pgconf_in in)
 {
-    json_t *found = query_pairs(m, conn,
-                                "SELECT lower(name), setting FROM pg_file_settings WHERE name IS NOT NULL AND"
-                                " sourcefile = current_setting('config_file') ORDER BY seqno");
-    json_t *wanted = pgconf_parameters(&in, NULL), *recovery = pgconf_recovery(&in), *defaults;
+    json_auto_t *found = query_pairs(m, conn,
+                                     "SELECT lower(name), setting FROM pg_file_settings WHERE name IS NOT NULL AND"
+                                     " sourcefile = current_setting('config_file') ORDER BY seqno");
+    json_auto_t *wanted = pgconf_parameters(&in, NULL), *recovery = pgconf_recovery(&in), *defaults = NULL;
     const char *name;
     json_t *value;
 
@@ -212,10 +213,6 @@ static void check_parameters(struct migration *m, PGconn *conn, struct pgconf_in
     defaults = pgconf_parameters(&in, NULL);
     if (found != NULL)
         compare_parameters(m, found, wanted, defaults);
-    json_decref(found);
-    json_decref(wanted);
-    json_decref(recovery);
-    json_decref(defaults);
 }
 
 /* ---- pg_hba.conf and pg_ident.conf ---- */
@@ -236,7 +233,7 @@ static void append_rules(struct buf *out, const char *text)
 static void check_rules(struct migration *m, const struct config *config, const struct pgconf_in *in, const char *key)
 {
     char role_key[NAME_LEN], path[PATH_MAX], *line = NULL;
-    struct buf listed, wanted, found;
+    buf_auto listed = {.max = 4 << 20}, wanted = {.max = 4 << 20}, found = {.max = 4 << 20};
     const json_t *list;
     size_t size = 0;
     FILE *file;
@@ -249,9 +246,6 @@ static void check_rules(struct migration *m, const struct config *config, const 
     file = json_array_size(list) > 0 ? fopen(path, "re") : NULL;
     if (file == NULL)
         return;
-    buf_init(&listed, 4 << 20);
-    buf_init(&wanted, 4 << 20);
-    buf_init(&found, 4 << 20);
     pgconf_plain_lines(list, &listed);
     append_rules(&wanted, buf_cstr(&listed));
     while (getline(&line, &size, file) > 0)
@@ -263,9 +257,6 @@ static void check_rules(struct migration *m, const struct config *config, const 
                       path, key);
     free(line);
     fclose(file);
-    buf_close(&listed);
-    buf_close(&wanted);
-    buf_close(&found);
 }
 
 static void check_files(struct migration *m, const struct config *config, PGconn *conn, bool standby)
@@ -279,7 +270,7 @@ static void check_files(struct migration *m, const struct config *config, PGconn
                            .listen_addresses = listen,
                            .standby = standby,
                            .remote = standby && m->self == m->leader};
-    json_t *parameters;
+    json_auto_t *parameters = NULL;
 
     (void)config_split_address(config->postgresql.listen, 5432, listen, sizeof(listen), &in.port);
     check_parameters(m, conn, in);
@@ -288,7 +279,6 @@ static void check_files(struct migration *m, const struct config *config, PGconn
         check_rules(m, config, &in, "pg_hba");
     if (json_object_get(parameters, "ident_file") == NULL)
         check_rules(m, config, &in, "pg_ident");
-    json_decref(parameters);
 }
 
 /* ---- replication ---- */
@@ -313,24 +303,22 @@ static void check_slots(struct migration *m, const struct config *config, PGconn
 
 static void check_server(struct migration *m, const struct config *config, PGconn *conn)
 {
-    json_t *facts = query_pairs(m, conn,
-                                "VALUES ('superuser', current_setting('is_superuser')),"
-                                " ('standby', pg_is_in_recovery()::text),"
-                                " ('receiver', (SELECT status FROM pg_stat_wal_receiver))");
+    json_auto_t *facts = query_pairs(m, conn,
+                                     "VALUES ('superuser', current_setting('is_superuser')),"
+                                     " ('standby', pg_is_in_recovery()::text),"
+                                     " ('receiver', (SELECT status FROM pg_stat_wal_receiver))");
     bool standby = strcmp(member_text(facts, "standby"), "true") == 0;
 
     if (facts == NULL)
         return;
     if (strcmp(member_text(facts, "superuser"), "on") != 0) {
         finding_error(&m->findings, "postgresql.authentication.superuser is not a superuser");
-        json_decref(facts);
         return;
     }
     if (m->self != m->leader && !standby)
         finding_error(&m->findings, "this server is a second primary; repair it under Patroni first");
     else if (m->self != m->leader && !config->tags.nostream && strcmp(member_text(facts, "receiver"), "streaming") != 0)
         finding_error(&m->findings, "this standby does not stream; repair it under Patroni first");
-    json_decref(facts);
     check_files(m, config, conn, standby);
     check_slots(m, config, conn, standby);
 }

@@ -10,6 +10,7 @@
 #include "cli/setup/init.h"
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/kept_files.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <dirent.h>
@@ -96,7 +97,7 @@ static int inspect_entries(struct planner *p, const json_t *directory, bool *ret
 static int add_directory(struct planner *p, const char *what, const char *path, const char *prefix)
 {
     char real[PATH_MAX], above[PATH_MAX];
-    json_t *directory;
+    json_auto_t *directory = NULL;
     bool any = false, inside;
     struct stat st;
     int rv;
@@ -119,7 +120,6 @@ static int add_directory(struct planner *p, const char *what, const char *path, 
     rv = inspect_entries(p, directory, &any);
     if (any)
         json_array_append(p->directories, directory);
-    json_decref(directory);
     return rv;
 }
 
@@ -323,10 +323,9 @@ static int add_paths(struct planner *p, bool adopted)
 
 static bool uses_certificates(const struct setup *s)
 {
-    char *text = json_dumps(json_object_get(s->cli->config->document, "postgresql"), 0);
+    text_auto *text = json_dumps(json_object_get(s->cli->config->document, "postgresql"), 0);
     bool uses = text != NULL && (strstr(text, "/" SERVER_CERT) != NULL || strstr(text, "/" CLUSTER_CA_CERT) != NULL);
 
-    free(text);
     return uses || cluster_issued_api_certificate(s->cli->config);
 }
 

@@ -182,10 +182,9 @@ static int stop_and_move(struct setup *s, json_t **plan)
 
     if ((rv = setup_lock_directory(s)) == 0 && (rv = setup_stop(s)) == 0 && (rv = exclude_agent(s, &agent_lock)) == 0 &&
         (rv = stop_postgres(s)) == 0) {
-        json_t *earlier = *plan;
+        json_auto_t *earlier = *plan;
 
         *plan = reset_plan(s, earlier);
-        json_decref(earlier);
         rv = *plan != NULL ? write_plan(s, *plan) : SETUP_FAILED;
     }
     if (rv == 0)
@@ -199,12 +198,11 @@ static int stop_and_move(struct setup *s, json_t **plan)
 
 int reset_for_join(struct setup *s)
 {
-    json_t *plan = reset_plan(s, NULL);
+    json_auto_t *plan = reset_plan(s, NULL);
     int rv = plan != NULL ? stop_and_move(s, &plan) : SETUP_FAILED;
 
     if (rv == 0 && json_is_true(json_object_get(plan, "adopted")))
         s->data_dir[0] = '\0';
-    json_decref(plan);
     return rv;
 }
 
@@ -225,7 +223,7 @@ static int begin(struct setup *s)
 {
     enum standing standing = reset_standing(s);
     int rv = check_standing(s, standing);
-    json_t *plan = rv == 0 ? reset_plan(s, NULL) : NULL;
+    json_auto_t *plan = rv == 0 ? reset_plan(s, NULL) : NULL;
 
     if (plan == NULL)
         return rv != 0 ? rv : SETUP_FAILED;
@@ -235,7 +233,6 @@ static int begin(struct setup *s)
         rv = stop_and_move(s, &plan);
     if (rv == 0 && standing == STANDING_UNKNOWN)
         setup_warn(s, "if the cluster still exists, run `pgquorum remove %s` on one of its members", s->name);
-    json_decref(plan);
     return rv;
 }
 
@@ -246,7 +243,7 @@ static int finish_interrupted(struct setup *s, int fd)
     uid_t owner = fd >= 0 && fstat(fd, &st) == 0 ? st.st_uid : 0;
     struct buf text;
     int error = file_drain(fd, &text) ? 0 : errno, rv = 0;
-    json_t *plan = json_loads(buf_cstr(&text), 0, NULL);
+    json_auto_t *plan = json_loads(buf_cstr(&text), 0, NULL);
 
     buf_close(&text);
     if (error != 0)
@@ -260,7 +257,6 @@ static int finish_interrupted(struct setup *s, int fd)
         rv = setup_fail(s, SETUP_FAILED, "PostgreSQL is running on %s; stop it and repeat the command", s->data_dir);
     if (rv == 0 && (rv = setup_lock_directory(s)) == 0 && (rv = reset_execute(s, plan)) == 0)
         report(s, plan);
-    json_decref(plan);
     return rv;
 }
 

@@ -72,19 +72,18 @@ static enum standing standing_in(struct inquiry *inquiry, const json_t *state)
 
 static bool answered_cb(void *ctx, struct http_call *call)
 {
-    json_t *state = call->err == 0 && call->status == 200 ? json_loads(buf_cstr(&call->answer), 0, NULL) : NULL;
+    json_auto_t *state = call->err == 0 && call->status == 200 ? json_loads(buf_cstr(&call->answer), 0, NULL) : NULL;
     struct inquiry *inquiry = ctx;
 
     inquiry->standing = standing_in(inquiry, state);
     inquiry->informant = inquiry->bases[call - inquiry->calls];
-    json_decref(state);
     return inquiry->standing != STANDING_UNKNOWN;
 }
 
 /* The record goes first, and the vote some time later. */
 static enum standing standing_of_removed(const struct inquiry *inquiry)
 {
-    json_t *raft = cli_get_json(inquiry->s->cli, inquiry->informant, "/raft");
+    json_auto_t *raft = cli_get_json(inquiry->s->cli, inquiry->informant, "/raft");
     const json_t *servers = json_object_get(raft, "servers"), *server;
     enum standing standing = servers != NULL ? STANDING_REMOVED : STANDING_UNKNOWN;
     size_t i;
@@ -94,7 +93,6 @@ static enum standing standing_of_removed(const struct inquiry *inquiry)
         if (strcmp(member_text(server, "id"), inquiry->node_id) == 0)
             standing = STANDING_LEAVING;
     }
-    json_decref(raft);
     return standing;
 }
 
@@ -102,13 +100,12 @@ static enum standing standing_of_removed(const struct inquiry *inquiry)
 static void add_members(struct inquiry *inquiry, const struct state *state)
 {
     for (unsigned i = 0; i < state->members_nr && inquiry->nr < ASKED_MAX; i++) {
-        json_t *member = json_pack("{s:s}", "api_url", state->members[i].api_url);
+        json_auto_t *member = json_pack("{s:s}", "api_url", state->members[i].api_url);
         bool is_new = member_base(member, inquiry->bases[inquiry->nr]);
 
         for (unsigned k = 0; is_new && k < inquiry->nr; k++)
             is_new = strcmp(inquiry->bases[k], inquiry->bases[inquiry->nr]) != 0;
         inquiry->nr += is_new;
-        json_decref(member);
     }
 }
 

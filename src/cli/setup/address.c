@@ -1,6 +1,7 @@
 #include "private.h"
 
 #include "pgquorum/address.h"
+#include "pgquorum/scoped.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -133,10 +134,9 @@ static unsigned find_candidates(const struct ifaddrs *list, int family, const st
 static int choose_among(struct setup *s, const struct ifaddrs *list, const struct ifaddrs **candidates, unsigned n)
 {
     char address[INET6_ADDRSTRLEN], first[INET6_ADDRSTRLEN], answer[CLI_TEXT_LEN];
-    struct buf text;
+    buf_auto text = {.max = CANDIDATES_MAX * ADDR_LEN};
     int rv;
 
-    buf_init(&text, CANDIDATES_MAX * ADDR_LEN);
     for (unsigned i = 0; i < n; i++) {
         struct ip ip = ip_of(candidates[i]->ifa_addr);
 
@@ -154,7 +154,6 @@ static int choose_among(struct setup *s, const struct ifaddrs *list, const struc
         rv = setup_fail(s, SETUP_UNDECIDED, "this host has several addresses: %s. Choose one with --address",
                         buf_cstr(&text));
     }
-    buf_close(&text);
     return rv;
 }
 

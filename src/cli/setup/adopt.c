@@ -6,11 +6,11 @@
 #include "cli/config/generate.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/scoped.h"
 #include "rules.h"
 
 #include <errno.h>
 #include <limits.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -113,11 +113,10 @@ static const char *setting(const struct adoption *a, const char *name, const cha
 
 static bool setting_is_on(const struct adoption *a, const char *name)
 {
-    json_t *value = json_string(setting(a, name, "off"));
+    json_auto_t *value = json_string(setting(a, name, "off"));
     bool on = false;
 
     (void)value_parse_bool(value, &on);
-    json_decref(value);
     return on;
 }
 
@@ -153,10 +152,11 @@ static void copy_parameters(struct adoption *a)
 
 static void enable_replication(struct adoption *a)
 {
-    json_t *dynamic = section_at(a->dynamic, "parameters"), *refused = json_object(), *value;
+    json_t *dynamic = section_at(a->dynamic, "parameters"), *value;
+    json_auto_t *refused = json_object();
     struct pgconf_in in = {
         .dynamic = a->dynamic, .major = a->s->major, .scope = "", .listen_addresses = "", .refused = refused};
-    json_t *used = pgconf_parameters(&in, NULL);
+    json_auto_t *used = pgconf_parameters(&in, NULL);
     const char *name;
 
     json_object_foreach(refused, name, value)
@@ -167,8 +167,6 @@ static void enable_replication(struct adoption *a)
     }
     if (json_object_del(dynamic, "wal_log_hints") == 0 && !setting_is_on(a, "wal_log_hints"))
         setup_warn(a->s, "wal_log_hints changes to on, for pg_rewind");
-    json_decref(used);
-    json_decref(refused);
 }
 
 static void keep_consumers(struct adoption *a)
@@ -264,13 +262,12 @@ static void choose_tls(struct adoption *a, const char **ret_type)
 
 static void store_rules(struct adoption *a, const char *key, json_t *rules)
 {
-    char *text = json_dumps(rules, JSON_COMPACT);
+    text_auto *text = json_dumps(rules, JSON_COMPACT);
     bool local = text == NULL || strlen(text) > SHARED_RULES_MAX || strstr(text, "ldapbindpasswd") != NULL ||
                  strstr(text, "radiussecret") != NULL;
 
     if (json_array_size(rules) > 0)
         json_object_set(local ? a->local : a->dynamic, key, rules);
-    free(text);
 }
 
 static bool trusts_network(const char *rule)
@@ -328,11 +325,9 @@ static int describe(struct adoption *a)
 
 static bool holds_other_text(const struct setup *s, const char *path, const char *text)
 {
-    struct buf stored;
-    bool other = file_load_as_account(s, path, &stored) ? strcmp(buf_cstr(&stored), text) != 0 : errno != ENOENT;
+    buf_auto stored = {0};
 
-    buf_close(&stored);
-    return other;
+    return file_load_as_account(s, path, &stored) ? strcmp(buf_cstr(&stored), text) != 0 : errno != ENOENT;
 }
 
 /* The copy of an earlier adoption may be the only original. */
@@ -350,13 +345,12 @@ static int store_copy(const struct setup *s, const char *path, const char *text,
 static int back_up(struct adoption *a, const char *name)
 {
     char path[PATH_MAX], copy[PATH_MAX];
-    struct buf text;
+    buf_auto text = {0};
     int error;
 
     snprintf(path, sizeof(path), "%s/%s", a->config_dir, name);
     snprintf(copy, sizeof(copy), "%s/%s" BACKUP_SUFFIX, a->config_dir, name);
     error = file_load_as_account(a->s, path, &text) ? store_copy(a->s, path, buf_cstr(&text), copy) : errno;
-    buf_close(&text);
     if (error == 0 || error == ENOENT)
         return 0;
     return setup_fail(a->s, SETUP_FAILED, "cannot copy %s to %s: %s", path, copy, strerror(error));

@@ -5,6 +5,7 @@
 
 #include "cli/client/connection.h"
 #include "cli/migrate/migrate.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 
@@ -69,8 +70,8 @@ static int fail_sql(struct setup *s, const PGconn *conn, const char *what)
 /* The file comes first and is never replaced, so an interrupted run loses no password. */
 static int create_owner(struct setup *s, PGconn *conn, const char *name, const char *quoted, const char *path)
 {
-    json_t *secret = new_secret(), *sql;
-    struct buf stored;
+    json_auto_t *secret = new_secret(), *sql = NULL;
+    buf_auto stored = {0};
     int rv = 0, error = file_load_as_account(s, path, &stored) ? 0 : errno;
     char *verifier;
 
@@ -87,9 +88,6 @@ static int create_owner(struct setup *s, PGconn *conn, const char *name, const c
     else if (verifier == NULL || execute(conn, json_string_value(sql), NULL) < 0)
         rv = fail_sql(s, conn, "database's owner");
     PQfreemem(verifier);
-    json_decref(sql);
-    json_decref(secret);
-    buf_close(&stored);
     return rv;
 }
 
@@ -145,14 +143,12 @@ static void find_application(struct setup *s, const struct cluster *c, char ret[
 static void show_route(struct setup *s, const struct cluster *c, const struct connection *how, const char *field,
                        const char *label)
 {
-    struct buf uri;
+    buf_auto uri = {.max = 1 << 16};
 
-    buf_init(&uri, 1 << 16);
     if (connection_write(s->cli, c, how, &uri)) {
         json_object_set_new(s->result, field, json_string(buf_cstr(&uri)));
         setup_say(s, "    %-11s %s", label, buf_cstr(&uri));
     }
-    buf_close(&uri);
 }
 
 void application_show(struct setup *s, const char *name)

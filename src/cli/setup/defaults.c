@@ -74,11 +74,10 @@ const char *defaults_scope(const struct setup *s)
 /* NULL without --ttl, or if its value is out of range. */
 static json_t *chosen_ttl(const struct setup *s)
 {
-    json_t *text = json_string(cli_text(s->cli, "ttl"));
+    json_auto_t *text = json_string(cli_text(s->cli, "ttl"));
     int64_t ms = 0;
     bool valid = value_parse_ms(text, &ms) && ms >= FRACTIONAL_TTL_MIN_MS && ms <= FRACTIONAL_TTL_MAX_MS;
 
-    json_decref(text);
     if (!valid)
         return NULL;
     return ms % 1000 == 0 ? json_integer(ms / 1000) : json_real((double)ms / 1000);
@@ -86,11 +85,9 @@ static json_t *chosen_ttl(const struct setup *s)
 
 static int check_ttl(struct setup *s)
 {
-    json_t *ttl = chosen_ttl(s);
-    bool valid = ttl != NULL;
+    json_auto_t *ttl = chosen_ttl(s);
 
-    json_decref(ttl);
-    return valid ? 0 : setup_fail(s, SETUP_USAGE, "--ttl: expected 0.5 to 3600 seconds");
+    return ttl != NULL ? 0 : setup_fail(s, SETUP_USAGE, "--ttl: expected 0.5 to 3600 seconds");
 }
 
 int defaults_check_flags(struct setup *s)

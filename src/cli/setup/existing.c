@@ -3,6 +3,7 @@
 
 #include "account.h"
 #include "init.h"
+#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <libpq-fe.h>
@@ -112,19 +113,17 @@ static int check_directory(struct setup *s, unsigned *ret_major)
 static bool stopped_by_us(const struct setup *s)
 {
     char path[PATH_MAX];
-    struct buf text;
-    bool ours = file_load(s, in_directory(s->directory, STOPPED_MARKER, path), &text) &&
-                same_directory(buf_cstr(&text), s->data_dir);
+    buf_auto text = {0};
 
-    buf_close(&text);
-    return ours;
+    return file_load(s, in_directory(s->directory, STOPPED_MARKER, path), &text) &&
+           same_directory(buf_cstr(&text), s->data_dir);
 }
 
 /* postmaster.opts is the program's path and each argument in double quotes, without escapes. */
 static int read_options(struct setup *s, struct existing *e)
 {
     char path[PATH_MAX];
-    struct buf text;
+    buf_auto text = {0};
     bool ok = file_load_as_account(s, in_directory(s->data_dir, "postmaster.opts", path), &text);
     const char *program = buf_cstr(&text), *at = strstr(program, " \""), *end;
     const char *slash = memrchr(program, '/', at != NULL ? (size_t)(at - program) : strlen(program));
@@ -139,7 +138,6 @@ static int read_options(struct setup *s, struct existing *e)
             break;
         }
     }
-    buf_close(&text);
     if (ok && json_array_size(e->options) <= ARGS_MAX)
         return 0;
     return setup_fail(s, SETUP_FAILED, "cannot read the server's command line from %s", path);
@@ -149,7 +147,7 @@ static void find_unit(const struct setup *s, struct existing *e)
 {
     char path[PATH_MAX];
     const char *name;
-    struct buf text;
+    buf_auto text = {0};
 
     snprintf(path, sizeof(path), "/proc/%d/cgroup", (int)e->pid);
     if (file_load(s, path, &text) && (name = strstr(buf_cstr(&text), ".slice/postgres")) != NULL) {
@@ -158,12 +156,11 @@ static void find_unit(const struct setup *s, struct existing *e)
     }
     if (strstr(e->unit, ".service") == NULL)
         e->unit[0] = '\0';
-    buf_close(&text);
 }
 
 static int read_parameter(struct setup *s, const struct existing *e, const char *name, char ret[SETUP_PATH_LEN])
 {
-    struct buf output;
+    buf_auto output = {0};
     bool ok = run_server(s, e, (const char *[]){"-C", name, NULL}, NULL, &output);
     const char *text = buf_cstr(&output), *value = strrchr(text, '\n') != NULL ? strrchr(text, '\n') + 1 : text;
     int rv = 0;
@@ -175,7 +172,6 @@ static int read_parameter(struct setup *s, const struct existing *e, const char 
                         tail_of(&output));
     else if (snprintf(ret, SETUP_PATH_LEN, "%s", value) >= SETUP_PATH_LEN)
         rv = setup_fail(s, SETUP_FAILED, "%s is longer than %d bytes", name, SETUP_PATH_LEN - 1);
-    buf_close(&output);
     return rv;
 }
 
@@ -231,14 +227,11 @@ void existing_close(struct existing *e)
 bool existing_pins(const struct setup *s, const char *name)
 {
     char path[PATH_MAX], line[NAME_LEN];
-    struct buf text;
-    bool pinned;
+    buf_auto text = {0};
 
     snprintf(line, sizeof(line), "\n%s =", name);
-    pinned = file_load_as_account(s, in_directory(s->data_dir, "postgresql.auto.conf", path), &text) &&
-             strstr(buf_cstr(&text), line) != NULL;
-    buf_close(&text);
-    return pinned;
+    return file_load_as_account(s, in_directory(s->data_dir, "postgresql.auto.conf", path), &text) &&
+           strstr(buf_cstr(&text), line) != NULL;
 }
 
 /* ---- stop and start ---- */
@@ -316,10 +309,9 @@ static const char session[] = "SET default_transaction_read_only = off; SET role
 static json_t *run_single(struct setup *s, const struct existing *e, const char *what, const char *sql)
 {
     json_t *result = NULL;
-    struct buf input, output;
+    buf_auto input = {.max = 1 << 20}, output = {0};
     const char *mark;
 
-    buf_init(&input, 1 << 20);
     buf_printf(&input, "%s%s\n", session, sql);
     if (run_server(s, e, (const char *[]){"--single", "--exit_on_error=on", "template1"}, buf_cstr(&input), &output) &&
         (mark = strstr(buf_cstr(&output), "= \"" RESULT_MARK)) != NULL)
@@ -328,8 +320,6 @@ static json_t *run_single(struct setup *s, const struct existing *e, const char 
         (void)setup_fail(s, SETUP_FAILED, "cannot %s: %s", what, tail_of(&output));
     if (result == NULL && json_object_get(s->result, "error") == NULL)
         (void)setup_fail(s, SETUP_FAILED, "cannot %s: a value is not UTF-8", what);
-    buf_close(&input);
-    buf_close(&output);
     return result;
 }
 
@@ -374,9 +364,8 @@ static bool append_role(struct buf *sql, const json_t *role, const char *attribu
 int existing_create_roles(struct setup *s, const struct existing *e, const json_t *authentication)
 {
     json_t *result = NULL;
-    struct buf sql;
+    buf_auto sql = {.max = 1 << 16};
 
-    buf_init(&sql, 1 << 16);
     if (append_role(&sql, json_object_get(authentication, "superuser"), "SUPERUSER") &&
         append_role(&sql, json_object_get(authentication, "replication"), "REPLICATION")) {
         buf_printf(&sql, "\nSELECT '" RESULT_MARK "{}'");
@@ -384,7 +373,6 @@ int existing_create_roles(struct setup *s, const struct existing *e, const json_
     } else {
         (void)setup_fail(s, SETUP_FAILED, "cannot hash a password");
     }
-    buf_close(&sql);
     json_decref(result);
     return result != NULL ? 0 : SETUP_FAILED;
 }

@@ -360,7 +360,7 @@ int from_backup(struct setup *s, json_t *secret)
 
 int from_backup_take_over(struct setup *s, json_t *secret)
 {
-    json_t *section = json_object();
+    json_auto_t *section = json_object();
     struct backup_settings settings;
     struct cli cli = *s->cli;
     struct cluster c;
@@ -373,6 +373,5 @@ int from_backup_take_over(struct setup *s, json_t *secret)
             rv = backup_setup_run(&cli, &c, section, secret, true);
         cluster_close(&c);
     }
-    json_decref(section);
     return rv == 0 ? 0 : setup_fail(s, SETUP_FAILED, "the cluster runs, but takes no backups yet; repeat the command");
 }

@@ -63,7 +63,7 @@ int init_check_host(struct setup *s, unsigned major)
 
 static int create(struct setup *s)
 {
-    json_t *description;
+    json_auto_t *description = NULL;
     uint64_t memory_mb = 0;
     int rv;
 
@@ -72,9 +72,7 @@ static int create(struct setup *s)
     setup_say(s, "Creating the cluster %s on %s (%s), with PostgreSQL %u in %s.", defaults_scope(s), s->name,
               s->address, s->major, s->data_dir);
     description = defaults_new_cluster(s, memory_mb);
-    rv = description != NULL ? setup_write(s, description) : SETUP_FAILED;
-    json_decref(description);
-    return rv;
+    return description != NULL ? setup_write(s, description) : SETUP_FAILED;
 }
 
 /* ---- a repeated run ---- */
@@ -138,7 +136,8 @@ static bool admits_standby(const struct setup *s, const json_t *leader, char pro
 
 static int check_writable(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
 {
-    json_t *node = setup_get(s, "/patroni"), *state = setup_get(s, "/state"), *cluster = setup_get(s, "/cluster");
+    json_auto_t *node = setup_get(s, "/patroni"), *state = setup_get(s, "/state");
+    json_auto_t *cluster = setup_get(s, "/cluster");
     const json_t *leader = running_leader(cluster);
     size_t *members = ctx;
     bool ready;
@@ -147,9 +146,6 @@ static int check_writable(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN
     ready = leader != NULL && json_is_true(json_object_get(cluster, "quorum")) &&
             member_text(state, "initialize")[0] != '\0' && admits_standby(s, leader, progress);
     *members = json_array_size(json_object_get(cluster, "members"));
-    json_decref(node);
-    json_decref(state);
-    json_decref(cluster);
     return ready ? 0 : SETUP_WAITING;
 }
 
@@ -278,10 +274,8 @@ static int run(struct setup *s, json_t *secret)
 int init_verb(struct cli *cli)
 {
     struct setup s;
-    json_t *secret = json_object();
+    json_auto_t *secret = json_object();
     int rv = setup_open(&s, cli, "init");
 
-    rv = setup_close(&s, rv == 0 ? run(&s, secret) : rv);
-    json_decref(secret);
-    return rv;
+    return setup_close(&s, rv == 0 ? run(&s, secret) : rv);
 }

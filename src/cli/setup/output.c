@@ -49,7 +49,7 @@ void setup_warn(struct setup *s, const char *fmt, ...)
 int setup_fail(struct setup *s, int exit_code, const char *fmt, ...)
 {
     va_list args;
-    json_t *text;
+    json_auto_t *text = NULL;
 
     va_start(args, fmt);
     text = format_text(fmt, args);
@@ -57,7 +57,6 @@ int setup_fail(struct setup *s, int exit_code, const char *fmt, ...)
     (void)cli_error(s->cli, "%s", json_string_value(text));
     if (json_object_get(s->result, "error") == NULL) /* later ones come from cleaning up */
         json_object_set(s->result, "error", text);
-    json_decref(text);
     return exit_code;
 }
 

@@ -7,6 +7,7 @@
 #include "cli/config/validate.h"
 #include "cli/migrate/migrate.h"
 #include "pgquorum/pgparse.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <errno.h>
@@ -40,16 +41,13 @@ static const char *ini_path(const struct setup *s, char ret[PATH_MAX])
 static bool is_pristine(const struct setup *s, const char *path)
 {
     const char *const query[] = {"dpkg-query", "-W", "-f=${Conffiles}", "pgbouncer", NULL};
-    struct buf known, actual = {0};
+    buf_auto known = {0}, actual = {0};
     bool same = setup_run(s, &(struct setup_command){.argv = query}, &known) &&
                 setup_run(s, &(struct setup_command){.argv = (const char *[]){"md5sum", path, NULL}}, &actual);
     char entry[PATH_MAX + 40];
 
     snprintf(entry, sizeof(entry), " %s %.32s", path, buf_cstr(&actual));
-    same = same && strstr(buf_cstr(&known), entry) != NULL;
-    buf_close(&known);
-    buf_close(&actual);
-    return same;
+    return same && strstr(buf_cstr(&known), entry) != NULL;
 }
 
 /* *ret_ours: it includes the agent's settings, and stays as it is. Otherwise it may be replaced. */
@@ -147,17 +145,15 @@ static void render_ini(const struct config_pgbouncer *config, struct buf *out)
 static int write_ini(struct setup *s, const char *path)
 {
     char original[PATH_MAX + sizeof(BACKUP_SUFFIX)];
-    struct buf text;
+    buf_auto text = {.max = 1 << 16};
     int error = 0;
 
     snprintf(original, sizeof(original), "%s" BACKUP_SUFFIX, path);
     if (access(path, F_OK) == 0 && access(original, F_OK) != 0)
         error = file_commit(s, path, original);
-    buf_init(&text, 1 << 16);
     render_ini(&s->cli->config->pgbouncer, &text);
     if (error == 0)
         error = file_store(s, path, buf_cstr(&text), 0640);
-    buf_close(&text);
     if (error != 0)
         return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
     s->changed = true;
@@ -191,11 +187,10 @@ static int start_service(struct setup *s)
 static int check_files(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
 {
     const char *path = s->cli->config->pgbouncer.include_file;
-    struct buf text;
+    buf_auto text = {0};
     bool written = file_load(s, path, &text) && strstr(buf_cstr(&text), "auth_user=") != NULL;
 
     (void)ctx;
-    buf_close(&text);
     if (!written)
         snprintf(progress, CLI_TEXT_LEN, "waiting for the agent to write %.400s", path);
     return written ? 0 : SETUP_WAITING;
@@ -206,7 +201,7 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
 {
     const struct config *config = s->cli->config;
     const struct config_role *role = &config->postgresql.replication;
-    json_t *node = setup_get(s, "/patroni");
+    json_auto_t *node = setup_get(s, "/patroni");
     const json_t *pooler = json_array_get(json_object_get(json_object_get(node, "pgquorum"), "pgbouncer"), 0);
     bool active = same_text(member_text(pooler, "state"), "active") && json_object_get(pooler, "error") == NULL;
     PGconn *conn = active ? connect_to_pooler(config, role, s->address) : NULL;
@@ -225,7 +220,6 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
         setup_warn(s, "the login through PgBouncer did not use TLS. It needs ssl_cert_file and ssl_key_file under "
                       "postgresql.parameters, as absolute paths");
     PQfinish(conn);
-    json_decref(node);
     return done || *failures == LOGIN_TRIES ? 0 : SETUP_WAITING;
 }
 

@@ -3,6 +3,7 @@
 #include "account.h"
 #include "init.h"
 
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <errno.h>
@@ -11,9 +12,9 @@
 /* The file keeps its text, comments included, and gets one more section. */
 static int append_section(struct setup *s)
 {
-    json_t *document = json_object();
+    json_auto_t *document = json_object();
     char draft[PATH_MAX];
-    struct buf text;
+    buf_auto text = {0};
     struct stat st = {0};
     int rv = 0, error;
 
@@ -32,8 +33,6 @@ static int append_section(struct setup *s)
         rv = error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", s->file, strerror(error));
     }
     (void)file_remove(s, draft);
-    json_decref(document);
-    buf_close(&text);
     if (rv != 0)
         return rv;
     s->changed = true;

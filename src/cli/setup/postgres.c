@@ -1,3 +1,4 @@
+#include "pgquorum/scoped.h"
 #include "private.h"
 
 #include <errno.h>
@@ -21,7 +22,7 @@ static unsigned major_of(const struct setup *s, const char *bin_dir)
     char path[PATH_MAX];
     const char *const argv[] = {path, "--version", NULL};
     unsigned major = 0;
-    struct buf output;
+    buf_auto output = {0};
 
     if (strlen(bin_dir) >= SETUP_PATH_LEN)
         return 0;
@@ -35,7 +36,6 @@ static unsigned major_of(const struct setup *s, const char *bin_dir)
 
         major = (unsigned)strtoul(text + strcspn(text, "0123456789"), NULL, 10);
     }
-    buf_close(&output);
     return major;
 }
 
@@ -68,7 +68,7 @@ static void search(struct setup *s, unsigned wanted, struct buf *seen)
 
 static int find_programs(struct setup *s, unsigned wanted)
 {
-    struct buf seen;
+    buf_auto seen = {.max = 1 << 16};
     int rv = 0;
 
     if (s->bin_dir[0] != '\0') {
@@ -81,7 +81,6 @@ static int find_programs(struct setup *s, unsigned wanted)
                               s->major);
         return 0;
     }
-    buf_init(&seen, 1 << 16);
     search(s, wanted, &seen);
     if (s->major == 0 && wanted == 0)
         rv = setup_fail(s, SETUP_FAILED,
@@ -92,7 +91,6 @@ static int find_programs(struct setup *s, unsigned wanted)
                         "PostgreSQL %u is needed, but this host has %s; install it (apt install postgresql-%u), or "
                         "name its programs with --bin-dir",
                         wanted, seen.len > 0 ? buf_cstr(&seen) : "none", wanted);
-    buf_close(&seen);
     return rv;
 }
 

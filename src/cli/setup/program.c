@@ -1,4 +1,5 @@
 #include "os/program.h"
+#include "pgquorum/scoped.h"
 #include "private.h"
 
 #include <errno.h>
@@ -51,27 +52,20 @@ bool setup_run(const struct setup *s, const struct setup_command *command, struc
 
 int program_require(struct setup *s, const struct setup_command *program)
 {
-    struct buf output, command;
-    int rv = 0;
+    buf_auto output = {0}, command = {.max = OUTPUT_MAX};
 
-    if (!setup_run(s, program, &output)) {
-        buf_init(&command, OUTPUT_MAX);
-        for (const char *const *word = program->argv; *word != NULL; word++)
-            buf_printf(&command, "%s%s", word == program->argv ? "" : " ", *word);
-        rv = setup_fail(s, SETUP_FAILED, "`%s` failed: %.*s", buf_cstr(&command), QUOTED_MAX, buf_cstr(&output));
-        buf_close(&command);
-    }
-    buf_close(&output);
-    return rv;
+    if (setup_run(s, program, &output))
+        return 0;
+    for (const char *const *word = program->argv; *word != NULL; word++)
+        buf_printf(&command, "%s%s", word == program->argv ? "" : " ", *word);
+    return setup_fail(s, SETUP_FAILED, "`%s` failed: %.*s", buf_cstr(&command), QUOTED_MAX, buf_cstr(&output));
 }
 
 bool program_succeeds(const struct setup *s, const char *const *argv, bool as_account)
 {
-    struct buf output;
-    bool succeeds = setup_run(s, &(struct setup_command){.argv = argv, .as_account = as_account}, &output);
+    buf_auto output = {0};
 
-    buf_close(&output);
-    return succeeds;
+    return setup_run(s, &(struct setup_command){.argv = argv, .as_account = as_account}, &output);
 }
 
 bool account_can(const struct setup *s, const char *test, const char *path)

@@ -1,6 +1,7 @@
 #include "rules.h"
 
 #include "account.h"
+#include "pgquorum/scoped.h"
 #include "private.h"
 
 #include <errno.h>
@@ -96,12 +97,11 @@ static bool normalise(struct reading *r, const char *path, const char *at, struc
 static bool read_directory(struct reading *r, const char *path, json_t *lines)
 {
     glob_t found = {0};
-    struct buf pattern;
+    buf_auto pattern = {.max = 3 * PATH_MAX};
     struct stat st;
     bool ok;
     int rv;
 
-    buf_init(&pattern, 3 * PATH_MAX);
     for (const char *at = path; *at != '\0'; at++)
         buf_printf(&pattern, "%s%c", strchr("*?[\\", *at) != NULL ? "\\" : "", *at);
     buf_printf(&pattern, "/*.conf");
@@ -114,7 +114,6 @@ static bool read_directory(struct reading *r, const char *path, json_t *lines)
             ok = read_file(r, found.gl_pathv[i], true, lines);
     }
     globfree(&found);
-    buf_close(&pattern);
     return ok;
 }
 
@@ -163,11 +162,9 @@ static void take_line(const struct reading *r, const char **at, struct buf *line
 
 static bool read_lines(struct reading *r, const char *path, const char *at, bool directives, json_t *lines)
 {
-    struct buf line, rule;
+    buf_auto line = {.max = LINE_LEN}, rule = {.max = LINE_LEN};
     bool ok = true;
 
-    buf_init(&line, LINE_LEN);
-    buf_init(&rule, LINE_LEN);
     while (ok && *at != '\0') {
         take_line(r, &at, &line);
         buf_clear(&rule);
@@ -180,14 +177,12 @@ static bool read_lines(struct reading *r, const char *path, const char *at, bool
         if (ok && rule.len > 0)
             ok = add_rule(r, path, buf_cstr(&rule), directives, lines);
     }
-    buf_close(&line);
-    buf_close(&rule);
     return ok;
 }
 
 static bool read_file(struct reading *r, const char *path, bool directives, json_t *lines)
 {
-    struct buf text;
+    buf_auto text = {0};
     bool ok = false;
 
     if (r->depth > DEPTH_MAX || ++r->files > FILES_MAX) {
@@ -202,7 +197,6 @@ static bool read_file(struct reading *r, const char *path, bool directives, json
     else
         ok = read_lines(r, path, buf_cstr(&text), directives, lines);
     r->depth--;
-    buf_close(&text);
     return ok;
 }
 

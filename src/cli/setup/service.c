@@ -1,5 +1,6 @@
 #include "account.h"
 #include "os/clock.h"
+#include "pgquorum/scoped.h"
 #include "private.h"
 
 #include <limits.h>
@@ -82,12 +83,11 @@ void setup_warn_of_options(struct setup *s)
                                       {"--port", s->witness ? "" : port},
                                       {"--data-dir", s->witness ? "" : s->data_dir},
                                       {"--bin-dir", s->witness ? "" : s->bin_dir}};
-    struct buf words;
+    buf_auto words = {.max = (size_t)8 * PATH_MAX};
 
     snprintf(port, sizeof(port), "%d", s->port);
     snprintf(raft_port, sizeof(raft_port), "%d", s->raft_port);
     snprintf(api_port, sizeof(api_port), "%d", s->api_port);
-    buf_init(&words, (size_t)8 * PATH_MAX);
     for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
         if (options[i][1][0] != '\0')
             append_words(&words, (const char *const[]){options[i][0], options[i][1], NULL});
@@ -95,7 +95,6 @@ void setup_warn_of_options(struct setup *s)
     setup_warn(s, "this host has been reset, so `%s` no longer knows its settings. To keep them, repeat it with these "
                   "options: %s",
                s->command, buf_cstr(&words));
-    buf_close(&words);
 }
 
 static void print_command(struct setup *s, const char *why)
@@ -107,11 +106,10 @@ static void print_command(struct setup *s, const char *why)
     const char *const setpriv[] = {"setpriv", "--reuid", s->user, "--regid", gid, "--init-groups", "--reset-env",
                                    "--inh-caps=+net_admin,+net_raw", "--ambient-caps=+net_admin,+net_raw", NULL};
     const char *const agent[] = {program, s->witness ? "witness" : "run", s->file, NULL};
-    struct buf command;
+    buf_auto command = {.max = 8 * PATH_MAX};
 
     own_program(program);
     snprintf(gid, sizeof(gid), "%u", (unsigned)s->gid);
-    buf_init(&command, 8 * PATH_MAX);
     if (as_root)
         append_words(&command, vip ? setpriv : runuser);
     append_words(&command, agent);
@@ -119,7 +117,6 @@ static void print_command(struct setup *s, const char *why)
     setup_say(s, "%s, so the agent was not started. Start it%s, and at every boot, with:\n\n    %s\n", why,
               as_root ? " as root" : "", buf_cstr(&command));
     setup_say(s, "Then repeat this `pgquorum %s` command to finish.", s->command);
-    buf_close(&command);
 }
 
 /* The drop-in of an earlier setup of this host as a witness must go. */

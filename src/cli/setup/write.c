@@ -8,6 +8,7 @@
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/managed.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/storage.h"
 
 #include <dirent.h>
@@ -48,7 +49,7 @@ static int check_neighbours(struct setup *s, const char *name)
     while (rv == 0 && directory != NULL && (entry = readdir(directory)) != NULL) {
         const char *suffix = strrchr(entry->d_name, '.');
         char path[PATH_MAX], certificate[PATH_MAX];
-        struct buf text;
+        buf_auto text = {0};
 
         if (suffix == NULL || (strcmp(suffix, ".yml") != 0 && strcmp(suffix, ".yaml") != 0))
             continue;
@@ -59,7 +60,6 @@ static int check_neighbours(struct setup *s, const char *name)
                             "%s uses the certificates in %s. Give the new node a directory of its own with -c, or move "
                             "that file away if it is no longer used",
                             path, s->directory);
-        buf_close(&text);
     }
     if (directory != NULL)
         closedir(directory);
@@ -78,15 +78,12 @@ static bool is_generated(const char *text)
 
 bool file_is_operators(const struct setup *s, const char *path)
 {
-    struct buf text;
+    buf_auto text = {0};
     struct stat st;
-    bool generated;
 
     if (lstat(path, &st) != 0)
         return false;
-    generated = file_load(s, path, &text) && S_ISREG(st.st_mode) && is_generated(buf_cstr(&text));
-    buf_close(&text);
-    return !generated;
+    return !(file_load(s, path, &text) && S_ISREG(st.st_mode) && is_generated(buf_cstr(&text)));
 }
 
 int setup_check_certificates(struct setup *s, unsigned files)
@@ -207,20 +204,19 @@ static void add_host(const struct setup *s, json_t *document)
 
 static void append_section(struct buf *out, json_t *document, const char *name, const char *comment)
 {
-    json_t *section = json_pack("{s:O}", name, json_object_get(document, name));
+    json_auto_t *section = json_pack("{s:O}", name, json_object_get(document, name));
 
     if (section == NULL)
         return;
     if (comment != NULL)
         buf_printf(out, "\n# %s\n", comment);
     yaml_dump(section, out);
-    json_decref(section);
     json_object_del(document, name);
 }
 
 static void render(const struct setup *s, const json_t *document, struct buf *out)
 {
-    json_t *rest = json_deep_copy(document);
+    json_auto_t *rest = json_deep_copy(document);
 
     buf_printf(out, SETUP_SIGNATURE, s->command);
     buf_printf(out, "# It holds the cluster's secrets. %s\n",
@@ -232,7 +228,6 @@ static void render(const struct setup *s, const json_t *document, struct buf *ou
         buf_printf(out, "\n");
         yaml_dump(rest, out);
     }
-    json_decref(rest);
 }
 
 /* ---- TLS ---- */
@@ -241,16 +236,14 @@ static void render(const struct setup *s, const json_t *document, struct buf *ou
 static int store(struct setup *s, const char *name, const char *pem, mode_t mode)
 {
     char path[PATH_MAX];
-    struct buf text;
+    buf_auto text = {.max = 1 << 20};
     int error;
 
     snprintf(path, sizeof(path), "%s/%s", s->directory, name);
-    buf_init(&text, 1 << 20);
     if (!is_generated(pem))
         buf_printf(&text, SETUP_SIGNATURE, s->command);
     buf_printf(&text, "%s", pem);
     error = text.failed ? EFBIG : file_store(s, path, buf_cstr(&text), mode);
-    buf_close(&text);
     return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
 }
 
@@ -261,7 +254,7 @@ static int write_certificate(struct setup *s, json_t *authority, const json_t *d
     const char *vip_prefix = member_text(json_object_get(document, "vip"), "address");
     char host[HOST_NAME_MAX + 1] = "", vip[SETUP_HOST_LEN];
     const char *names[NAMES_MAX + 1] = {s->address, vip, host, "localhost", "127.0.0.1", "::1"};
-    json_t *pair;
+    json_auto_t *pair = NULL;
     int rv;
 
     for (size_t i = 0; i < NAMES_MAX - OWN_NAMES; i++)
@@ -274,7 +267,6 @@ static int write_certificate(struct setup *s, json_t *authority, const json_t *d
     rv = store(s, key_file, member_text(pair, "key"), 0600);
     if (rv == 0)
         rv = store(s, cert_file, member_text(pair, "cert"), 0644);
-    json_decref(pair);
     return rv;
 }
 
@@ -365,14 +357,10 @@ int setup_write_draft(struct setup *s, struct buf *text, const char *path, mode_
 
 static int write_draft(struct setup *s, const json_t *document, const char *path)
 {
-    struct buf text;
-    int rv;
+    buf_auto text = {.max = 4 << 20};
 
-    buf_init(&text, 4 << 20);
     render(s, document, &text);
-    rv = setup_write_draft(s, &text, path, 0600);
-    buf_close(&text);
-    return rv;
+    return setup_write_draft(s, &text, path, 0600);
 }
 
 static int make_directory(struct setup *s, const char *path)
@@ -458,17 +446,14 @@ static json_t *new_document(const struct setup *s, const json_t *description)
 
 int setup_rewrite(struct setup *s, const json_t *description)
 {
-    json_t *document = new_document(s, description);
+    json_auto_t *document = new_document(s, description);
     int error, rv = write_tls(s, description, document);
-    struct buf text;
+    buf_auto text = {.max = 4 << 20};
 
     (void)dynconf_merge(document, s->own); /* it may name other certificates */
-    buf_init(&text, 4 << 20);
     render(s, document, &text);
     if (rv == 0 && (error = text.failed ? EFBIG : file_store(s, s->file, buf_cstr(&text), 0600)) != 0)
         rv = setup_fail(s, SETUP_FAILED, "cannot write %s: %s", s->file, strerror(error));
-    buf_close(&text);
-    json_decref(document);
     return rv;
 }
 

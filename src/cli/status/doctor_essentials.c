@@ -47,7 +47,7 @@ static void check_successors(struct judgement *j, const json_t *rows)
 
 void doctor_essentials(const struct cli *cli, const struct cluster *c, struct judgement *j)
 {
-    json_t *explained = cli_get_json(cli, c->base, "/explain");
+    json_auto_t *explained = cli_get_json(cli, c->base, "/explain");
     const char *summary = member_text(explained, "summary");
 
     if (explained == NULL)
@@ -64,5 +64,4 @@ void doctor_essentials(const struct cli *cli, const struct cluster *c, struct ju
         FINDING_ADD(j, paused, NULL);
     for (size_t i = 0; i < json_array_size(cluster_members(c)); i++)
         check_member(j, json_array_get(cluster_members(c), i));
-    json_decref(explained);
 }

@@ -45,7 +45,7 @@ static void ask(const struct cli *cli, const char *path, unsigned timeout_ms, st
 static void say_no(const struct cli *cli, const struct check *check, struct http_call *call)
 {
     const char *text = buf_cstr(&call->answer);
-    json_t *status = json_loads(text, 0, NULL);
+    json_auto_t *status = json_loads(text, 0, NULL);
 
     if (call->err != 0)
         cli_say(cli, "no: the agent does not answer: %s", call->errmsg);
@@ -58,7 +58,6 @@ static void say_no(const struct cli *cli, const struct check *check, struct http
         cli_say(cli, "no: %s", check->no);
     else
         cli_say(cli, "no: %.*s", (int)strcspn(text, "\n"), text);
-    json_decref(status);
 }
 
 int health_verb(struct cli *cli)

@@ -30,13 +30,12 @@ static json_t *collect(const struct cli *cli, const struct cluster *c)
         const json_t *member = json_array_get(cluster_members(c), i);
         bool reachable = strcmp(member_text(member, "state"), "unreachable") != 0;
         char base[URL_LEN];
-        json_t *answer = reachable && member_base(member, base) ? cli_get_json(cli, base, "/changes") : NULL;
+        json_auto_t *answer = reachable && member_base(member, base) ? cli_get_json(cli, base, "/changes") : NULL;
 
         if (all == NULL && json_is_array(answer))
             all = json_array();
         for (size_t k = 0; k < json_array_size(answer); k++)
             merge(all, json_array_get(answer, k), member_text(member, "name"));
-        json_decref(answer);
     }
     return all;
 }
@@ -55,12 +54,12 @@ int history_phases(const struct cli *cli, const struct cluster *c, enum format f
         {"Route", true, NULL},
         {"Total", true, NULL},
     };
-    json_t *all = collect(cli, c), *rows;
+    json_auto_t *all = collect(cli, c), *rows = NULL;
 
     if (all == NULL)
         return cli_error(cli, "no member answers GET /changes; it needs pgquorum 0.2.0 or later");
     if (format == FORMAT_JSON || format == FORMAT_YAML) {
-        objects_print(cli->io.out, format, all);
+        objects_print(cli->io.out, format, json_incref(all));
         return 0;
     }
     rows = json_array();
@@ -76,7 +75,5 @@ int history_phases(const struct cli *cli, const struct cluster *c, enum format f
     }
     table_print(cli->io.out, format, "Changes of primary, in milliseconds", columns,
                 sizeof(columns) / sizeof(columns[0]), rows);
-    json_decref(rows);
-    json_decref(all);
     return 0;
 }

@@ -2,6 +2,7 @@
 
 #include "cli/membership/local.h"
 #include "os/program.h"
+#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <grp.h>
@@ -141,7 +142,7 @@ int agent_process_validate(const struct cli *cli, const struct agent_process *ag
                                        .capture = CAPTURE_STDOUT | CAPTURE_STDERR,
                                        .prepare = become_agent,
                                        .ctx = agent};
-    struct buf output;
+    buf_auto output = {.max = OUTPUT_MAX};
     size_t n = 3;
     int status;
 
@@ -149,13 +150,11 @@ int agent_process_validate(const struct cli *cli, const struct agent_process *ag
         argv[n++] = "--witness";
     if (agent->config_path[0] != '\0')
         argv[n] = agent->config_path;
-    buf_init(&output, OUTPUT_MAX);
     status = validation.environment != NULL ? program_run(&validation, &output) : -1;
     if (status < 0)
         fprintf(cli->io.err, "cannot run %s: %s\n", agent->program, strerror(errno));
     else if (status != 0)
         fputs(buf_cstr(&output), cli->io.err);
-    buf_close(&output);
     free((void *)validation.environment);
     if (status == 0)
         return 0;

@@ -41,7 +41,7 @@ static struct report ask_through(const struct restart *r, const char *socket_dir
     char url[URL_LEN + sizeof("/leader")];
     struct http_call call = {.url = url, .socket_dir = socket_dir};
     struct report report = {0};
-    json_t *status = NULL;
+    json_auto_t *status = NULL;
     const json_t *ours;
 
     snprintf(url, sizeof(url), "%s/leader", r->base);
@@ -63,7 +63,6 @@ static struct report ask_through(const struct restart *r, const char *socket_dir
         snprintf(report.server_started, sizeof(report.server_started), "%s",
                  member_text(status, "postmaster_start_time"));
     }
-    json_decref(status);
     http_call_close(&call);
     return report;
 }

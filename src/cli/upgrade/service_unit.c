@@ -1,9 +1,9 @@
 #include "service_unit.h"
 
 #include "os/program.h"
+#include "pgquorum/scoped.h"
 
 #include <fnmatch.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { UNIT_LEN = 256,
@@ -80,15 +80,13 @@ int service_unit_check(const struct cli *cli, struct agent_process *agent)
     const char *const argv[] = {"systemctl", "show", "--", unit, NULL};
     const struct program show = {.argv = argv, .environment = cli->io.environ_vars, .capture = CAPTURE_STDOUT};
     const char *objection = "cannot be inspected with systemctl show";
-    struct buf properties;
+    buf_auto properties = {.max = PROPERTIES_MAX};
 
     if (!unit_of(buf_cstr(&agent->cgroup), unit))
         return cli_error(cli, "the agent is not a systemd service, so nothing may start a new one; if another "
                               "supervisor does so at once and leaves PostgreSQL alone, add --supervised");
-    buf_init(&properties, PROPERTIES_MAX);
     if (program_run(&show, &properties) == 0 && !properties.failed)
         objection = service_unit_objection(buf_cstr(&properties), agent->pid);
     take_program(buf_cstr(&properties), agent);
-    buf_close(&properties);
     return objection == NULL ? 0 : cli_error(cli, "the agent was not restarted, because %s %s", unit, objection);
 }

@@ -13,7 +13,7 @@ static json_t *procedure_json(struct http *h, const struct state_procedure *p)
     const struct member_status *status = NULL;
     struct agent_member members[MEMBERS_MAX];
     json_t *row = json_pack("{s:I, s:s}", "id", (json_int_t)p->id, "state", states[p->state]);
-    json_t *data = json_from_text(p->data);
+    json_auto_t *data = json_from_text(p->data);
 
     for (unsigned i = agent_members(h->agent, members, MEMBERS_MAX); i-- > 0;)
         status = strcmp(members[i].name, p->member) == 0 ? members[i].status : status;
@@ -28,7 +28,6 @@ static json_t *procedure_json(struct http *h, const struct state_procedure *p)
     json_add_text(row, "request", p->request);
     json_add_text(row, "waiting", p->state == PROCEDURE_RUNNING ? agent_procedure_wait(h->agent) : NULL);
     json_object_set(row, "result", json_object_get(data, "result"));
-    json_decref(data);
     json_add(row, "log", procedure_log(p, status));
     return row;
 }
@@ -173,14 +172,13 @@ static void steer(struct http_request *r, const char *request)
 
 void api_steer_procedure(struct http_request *r)
 {
-    json_t *body = refuse_anonymous(r) ? NULL : json_body(r, false);
+    json_auto_t *body = refuse_anonymous(r) ? NULL : json_body(r, false);
     const char *request;
 
     if (body != NULL && json_unpack(body, "{s:s !}", "request", &request) == 0)
         steer(r, request);
     else if (body != NULL)
         reply_text(r, 400, "expected {\"request\": \"switch\"}");
-    json_decref(body);
 }
 
 void api_cancel_procedure(struct http_request *r)

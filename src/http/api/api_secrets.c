@@ -1,16 +1,17 @@
 /* POST /secrets {"name", "text", "witness"} hands a secret to this agent (secrets.h). */
 
 #include "http/internal.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/secrets.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 void api_add_secret(struct http_request *r)
 {
     const char *name, *text, *witness = "";
-    char id[SECRET_ID_LEN], *content = NULL;
-    json_t *body = json_body(r, false);
+    text_auto *content = NULL;
+    char id[SECRET_ID_LEN];
+    json_auto_t *body = json_body(r, false);
 
     if (body == NULL)
         return;
@@ -25,6 +26,4 @@ void api_add_secret(struct http_request *r)
         reply_text(r, 409, "a witness may not have this secret: run the command on a database host");
     else
         reply_json(r, 200, NULL, json_pack("{s:s}", "id", id));
-    free(content);
-    json_decref(body);
 }

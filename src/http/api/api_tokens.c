@@ -132,7 +132,7 @@ void api_create_token(struct http_request *request)
     const struct config_raft *raft = &request->http->config->raft;
     json_int_t uses = 1, ttl_s = JOIN_TTL_S;
     const char *role = "database";
-    json_t *body = refuse_network(request) ? NULL : json_body(request, true);
+    json_auto_t *body = refuse_network(request) ? NULL : json_body(request, true);
 
     if (body == NULL)
         return;
@@ -147,7 +147,6 @@ void api_create_token(struct http_request *request)
         reply_text(request, 409, "join tokens need a cluster that authenticates its members with raft.password");
     else
         create(request, strcmp(role, "witness") == 0, (uint32_t)uses, (uint64_t)ttl_s);
-    json_decref(body);
 }
 
 void api_delete_token(struct http_request *request)

@@ -2,6 +2,7 @@
  * where only a repair helps, such as freeing a disk. Pure. */
 
 #include "http/internal.h"
+#include "pgquorum/scoped.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -65,10 +66,8 @@ struct search {
 
 static json_t *expand(const char *text, const char *member, const char *holder, bool for_shell)
 {
-    struct buf out;
-    json_t *json;
+    buf_auto out = {.max = HTTP_HEAD_MAX};
 
-    buf_init(&out, HTTP_HEAD_MAX);
     for (; *text != '\0'; text++) {
         const char *name = *text == '@' ? member : *text == '#' ? holder
                                                                 : NULL;
@@ -81,9 +80,7 @@ static json_t *expand(const char *text, const char *member, const char *holder, 
             buf_append(&out, name, 1);
         }
     }
-    json = json_string(buf_cstr(&out));
-    buf_close(&out);
-    return json;
+    return json_string(buf_cstr(&out));
 }
 
 /* A member may have confirmed more than the primary's last status showed. */

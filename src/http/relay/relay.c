@@ -1,5 +1,6 @@
 /* The messages of the relay in bytes. */
 #include "relay.h"
+#include "pgquorum/scoped.h"
 
 void relay_configure(struct http *h)
 {
@@ -9,19 +10,15 @@ void relay_configure(struct http *h)
 
 int relay_transmit(struct http *h, const struct relay_message *message)
 {
-    struct buf out;
-    int rv;
+    buf_auto out = {.max = RELAY_PAYLOAD_MAX + sizeof(uint8_t) + sizeof(uint64_t)};
 
     if (h->relay == NULL)
         return ERR_AUTH;
-    buf_init(&out, RELAY_PAYLOAD_MAX + sizeof(uint8_t) + sizeof(uint64_t));
     buf_u8(&out, (uint8_t)message->type);
     buf_u64(&out, message->id);
     if (message->len > 0)
         buf_append(&out, message->payload, message->len);
-    rv = out.failed ? ERR_TOOBIG : h->relay(h->ctx, message->peer, out.bytes, out.len);
-    buf_close(&out);
-    return rv;
+    return out.failed ? ERR_TOOBIG : h->relay(h->ctx, message->peer, out.bytes, out.len);
 }
 
 void http_relayed(struct http *h, uint64_t from, const void *bytes, size_t len)

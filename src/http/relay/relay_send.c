@@ -2,6 +2,7 @@
 #include "relay.h"
 
 #include "pgquorum/api_socket.h"
+#include "pgquorum/scoped.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -92,10 +93,8 @@ static int transmit_request(const struct http_request *r, const struct relay_op 
     bool client = r->via == HTTP_VIA_NETWORK;
     enum relay_type type = client ? RELAY_CLIENT : RELAY_REQUEST;
     struct relay_message message = {.peer = relay->peer, .type = type, .id = relay->id};
-    struct buf out;
-    int rv;
+    buf_auto out = {.max = RELAY_PAYLOAD_MAX};
 
-    buf_init(&out, RELAY_PAYLOAD_MAX);
     buf_str(&out, client ? r->peer_text : r->user);
     buf_printf(&out, "%s %s%s%s HTTP/1.1\r\nConnection: close\r\n", r->method_name, path,
                r->query[0] != '\0' ? "?" : "", r->query);
@@ -110,9 +109,7 @@ static int transmit_request(const struct http_request *r, const struct relay_op 
         buf_append(&out, r->body, r->body_len);
     message.payload = out.bytes;
     message.len = out.len;
-    rv = out.failed ? ERR_NOMEM : relay_transmit(r->http, &message);
-    buf_close(&out);
-    return rv;
+    return out.failed ? ERR_NOMEM : relay_transmit(r->http, &message);
 }
 
 void relay_send(struct http_request *r, const struct state_member *member, const char *path)

@@ -6,6 +6,7 @@
 
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/scoped.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -125,7 +126,7 @@ static json_t *conceal_value(const char *key, json_t *value, const json_t *param
 {
     json_t *copy, *item;
     const char *name;
-    struct buf text;
+    buf_auto text = {.max = HTTP_OUT_MAX};
     size_t i;
 
     for (i = 0; i < COUNT(public_fields); i++) {
@@ -144,11 +145,8 @@ static json_t *conceal_value(const char *key, json_t *value, const json_t *param
         return copy;
     if (!json_is_string(value) || strchr(json_string_value(value), ' ') == NULL)
         return json_incref(value);
-    buf_init(&text, HTTP_OUT_MAX);
     conceal_text(json_string_value(value), &text);
-    copy = json_string(buf_cstr(&text));
-    buf_close(&text);
-    return copy;
+    return json_string(buf_cstr(&text));
 }
 
 json_t *conceal_json(const struct http *h, json_t *value)

@@ -1,19 +1,17 @@
 /* The poolers of a member, in the API's documents and as metrics. */
 
 #include "http/internal.h"
+#include "pgquorum/scoped.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 /* A new reference; NULL without poolers. */
 static json_t *poolers_of(const struct member_status *status)
 {
-    json_t *report = json_from_text(status->pgbouncer);
+    json_auto_t *report = json_from_text(status->pgbouncer);
     json_t *poolers = json_object_get(report, "poolers");
 
-    poolers = json_array_size(poolers) > 0 ? json_incref(poolers) : NULL;
-    json_decref(report);
-    return poolers;
+    return json_array_size(poolers) > 0 ? json_incref(poolers) : NULL;
 }
 
 void pgbouncer_document(json_t *object, const struct member_status *status)
@@ -43,21 +41,19 @@ static void gauge_each(struct buf *out, const char *labels, const char *name, co
     json_array_foreach(poolers, i, pooler)
     {
         /* An address has no control characters, so JSON's quoting is also Prometheus's. */
-        char *address = json_dumps(json_object_get(pooler, "address"), JSON_ENCODE_ANY);
+        text_auto *address = json_dumps(json_object_get(pooler, "address"), JSON_ENCODE_ANY);
 
         if (address != NULL)
             buf_printf(out, "%s%.*s,address=%s} %d\n", name, (int)strlen(labels) - 1, labels, address, value(pooler));
-        free(address);
     }
 }
 
 void pgbouncer_metrics(const struct member_status *self, const char *labels, struct buf *out)
 {
-    json_t *poolers = poolers_of(self);
+    json_auto_t *poolers = poolers_of(self);
 
     gauge_each(out, labels, "pgquorum_pgbouncer_failing",
                "1 if this node cannot reach or repoint the PgBouncer, 0 otherwise.", poolers, is_failing);
     gauge_each(out, labels, "pgquorum_pgbouncer_paused", "1 if the PgBouncer is paused, 0 otherwise.", poolers,
                is_paused);
-    json_decref(poolers);
 }

@@ -11,6 +11,7 @@
 #include "agent/postgres/wal/wal_end.h"
 #include "os/fs.h"
 #include "os/group_access.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -18,7 +19,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -411,11 +411,9 @@ static bool remove_from(const char *dir, const char *name)
 static bool is_stand_in(const char *path)
 {
     size_t len = strlen(path);
-    char *text = strcmp(path + len - strlen(".history"), ".history") == 0 ? file_read(path, &len) : NULL;
-    bool stand_in = text != NULL && history_text_kind(text) != HISTORY_GENUINE;
+    text_auto *text = strcmp(path + len - strlen(".history"), ".history") == 0 ? file_read(path, &len) : NULL;
 
-    free(text);
-    return stand_in;
+    return text != NULL && history_text_kind(text) != HISTORY_GENUINE;
 }
 
 /* Files that cannot be read are skipped: reinit must be able to replace damaged data. */

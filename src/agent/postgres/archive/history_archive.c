@@ -9,6 +9,7 @@
 #include "history_archive.h"
 
 #include "agent/postgres/pg.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -54,7 +55,8 @@ static void fetched_run(struct job *job)
 {
     struct file_job *f = (struct file_job *)(void *)job;
     struct pg_history_line *lines = NULL;
-    char path[PG_PATH_LEN + 64], *text, *local = history_file_read(f->dir, f->id);
+    text_auto *text = NULL, *local = history_file_read(f->dir, f->id);
+    char path[PG_PATH_LEN + 64];
     unsigned n = 0;
     size_t len;
 
@@ -69,8 +71,6 @@ static void fetched_run(struct job *job)
     else
         f->same = f->found && local != NULL && strcmp(text, local) == 0;
     free(lines);
-    free(local);
-    free(text);
 }
 
 /* ---- one pass over the list ---- */
@@ -213,15 +213,13 @@ static int fetch_start(struct pg *pg, const char *name, char *errmsg)
     struct history_archive *h = &pg->history_archive;
     const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
     struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = FETCH_MS};
-    struct buf command;
+    buf_auto command = {.max = COMMAND_LEN};
     int err = ERR_NOMEM;
 
-    buf_init(&command, COMMAND_LEN);
     archive_command_expand(h->restore_command, "pg_wal/" FETCHED, name, "000000000000000000000000", &command);
     argv[2] = buf_cstr(&command);
     if (!command.failed)
         err = child_start(pg->loop, &pg->open_handles, &options, command_ended, pg, &h->child, errmsg);
-    buf_close(&command);
     return err;
 }
 

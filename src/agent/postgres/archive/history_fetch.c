@@ -38,7 +38,7 @@ static bool command_for(const struct pg *pg, uint32_t id, const char *segment, b
                            .dynamic = pg->dynamic,
                            .major = pg->major,
                            .archiving = pg->archiving};
-    json_t *recovery = pgconf_recovery(&in);
+    json_auto_t *recovery = pgconf_recovery(&in);
     const char *command = json_string_value(json_object_get(recovery, "restore_command"));
     char name[HISTORY_NAME_LEN], path[TEMPORARY_LEN];
 
@@ -55,7 +55,6 @@ static bool command_for(const struct pg *pg, uint32_t id, const char *segment, b
         }
         archive_command_expand(restore_filter_strip(command), path, name, NO_CLEANUP, out);
     }
-    json_decref(recovery);
     if (out->len > 0 && buf_cstr(out) != NULL && !out->failed)
         return true;
     buf_close(out);

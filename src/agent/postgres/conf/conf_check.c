@@ -2,6 +2,7 @@
 
 #include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>
@@ -15,9 +16,10 @@ static uint64_t input_hash(const struct pg *pg, const struct pgconf_in *in, json
 {
     static const char *const own[] = {"pgquorum.epoch", "synchronized_standby_slots", "primary_conninfo",
                                       "primary_slot_name"};
-    json_t *values = json_copy(parameters), *all;
+    json_t *values = json_copy(parameters);
+    json_auto_t *all = NULL;
     uint64_t hash = 0;
-    char *text;
+    text_auto *text = NULL;
 
     json_object_update(values, recovery);
     for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++)
@@ -29,8 +31,6 @@ static uint64_t input_hash(const struct pg *pg, const struct pgconf_in *in, json
     text = json_dumps(all, JSON_COMPACT | JSON_SORT_KEYS);
     if (text != NULL)
         hash = (uint64_t)crc32c(1, text, strlen(text)) << 32 | (uint32_t)strlen(text);
-    free(text);
-    json_decref(all);
     return hash;
 }
 
@@ -97,17 +97,15 @@ bool conf_check_keeps(const struct pg *pg, const struct files *files, const char
 int conf_check_write_parameters(struct files *files, const struct file_action *a)
 {
     struct file_action accepted = *a;
-    struct buf text;
+    buf_auto text = {.max = FILE_LEN_MAX};
     int rv;
 
     if (files->judge == NULL)
         return files_write(files, a, false);
-    buf_init(&text, FILE_LEN_MAX);
     rv = conf_judge_parameters(files->judge, &files->job, a->path, a->text, &text);
     accepted.text = (char *)(uintptr_t)buf_cstr(&text);
     if (rv == 0)
         rv = files_write(files, &accepted, false);
-    buf_close(&text);
     return rv;
 }
 
@@ -159,11 +157,11 @@ json_t *conf_check_errors(const struct pg *pg)
 
 void conf_check_publish(struct pg *pg)
 {
-    json_t *errors = conf_check_errors(pg), *error;
+    json_auto_t *errors = conf_check_errors(pg);
+    json_t *error;
     const char *name, *first = NULL;
-    struct buf text;
+    buf_auto text = {.max = 1 << 20};
 
-    buf_init(&text, 1 << 20);
     json_object_foreach(errors, name, error)
     {
         buf_printf(&text, "%s%s", first != NULL ? ", " : "", name);
@@ -173,7 +171,5 @@ void conf_check_publish(struct pg *pg)
         buf_printf(&text, ": %s", first);
     snprintf(pg->facts.config_refused, sizeof(pg->facts.config_refused), "%s", buf_cstr(&text));
     utf8_sanitize(pg->facts.config_refused, strlen(pg->facts.config_refused));
-    buf_close(&text);
-    json_decref(errors);
     pg_changed(pg);
 }

@@ -7,6 +7,7 @@
 #include "agent/postgres/conf/conf_trial.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/member_rules.h"
+#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -71,11 +72,9 @@ void conf_judge_apply(const json_t *refused, json_t *parameters, json_t *recover
 static json_t *values_on_disk(const char *path)
 {
     size_t len;
-    char *text = file_read(path, &len);
-    json_t *values = conf_values(text);
+    text_auto *text = file_read(path, &len);
 
-    free(text);
-    return values;
+    return conf_values(text);
 }
 
 static bool is_tls(const char *name)
@@ -111,37 +110,31 @@ static json_int_t values_fingerprint(const json_t *values, bool (*counts)(const 
 
 static json_int_t file_fingerprint(const char *directory, const char *setting)
 {
-    char path[PG_PATH_LEN + 32], *text;
-    json_int_t crc;
+    text_auto *text = NULL;
+    char path[PG_PATH_LEN + 32];
     size_t len;
 
     snprintf(path, sizeof(path), "%s/%s.conf", directory, setting);
     text = file_read(path, &len);
-    crc = text != NULL ? (json_int_t)crc32c(1, text, len) : -1;
-    free(text);
-    return crc;
+    return text != NULL ? (json_int_t)crc32c(1, text, len) : -1;
 }
 
 json_t *conf_fingerprints(const char *config_dir, const char *conf)
 {
-    json_t *values = values_on_disk(conf);
-    json_t *prints = json_pack("{s:I, s:I, s:I, s:I}", "pg_hba", file_fingerprint(config_dir, "pg_hba"), "pg_ident",
-                               file_fingerprint(config_dir, "pg_ident"), "ssl", values_fingerprint(values, is_tls),
-                               "parameters", values_fingerprint(values, is_tried));
+    json_auto_t *values = values_on_disk(conf);
 
-    json_decref(values);
-    return prints;
+    return json_pack("{s:I, s:I, s:I, s:I}", "pg_hba", file_fingerprint(config_dir, "pg_hba"), "pg_ident",
+                     file_fingerprint(config_dir, "pg_ident"), "ssl", values_fingerprint(values, is_tls),
+                     "parameters", values_fingerprint(values, is_tried));
 }
 
 /* pg_rewind and base backups bring another member's files, whose rules may be weaker than this member's were. */
 static bool was_in_effect(const struct conf_judge *judge, const char *what, json_int_t fingerprint, bool if_unknown)
 {
-    json_t *record = judge->running ? NULL : json_load_file(judge->record, 0, NULL);
+    json_auto_t *record = judge->running ? NULL : json_load_file(judge->record, 0, NULL);
     const json_t *recorded = json_object_get(json_object_get(record, "fingerprints"), what);
-    bool same = judge->running || (recorded != NULL ? json_integer_value(recorded) == fingerprint : if_unknown);
 
-    json_decref(record);
-    return same;
+    return judge->running || (recorded != NULL ? json_integer_value(recorded) == fingerprint : if_unknown);
 }
 
 /* ---- postgresql.conf ---- */
@@ -164,13 +157,11 @@ static void render(const struct conf_judge *judge, const json_t *values, struct 
 
 static enum program_result try_values(struct round *round, const json_t *values)
 {
-    struct buf text;
+    buf_auto text = {.max = TEXT_MAX};
     bool written;
 
-    buf_init(&text, TEXT_MAX);
     render(round->judge, values, &text);
     written = !text.failed && write_atomically(round->job, round->path, buf_cstr(&text), 0600, false) == 0;
-    buf_close(&text);
     return written ? server_program_check(&round->judge->program, round->path, &round->log) : PROGRAM_UNKNOWN;
 }
 
@@ -414,8 +405,8 @@ bool conf_judge_access(struct conf_judge *judge, const char *key, const char *pa
     json_int_t on_disk = file_fingerprint(judge->config_dir, setting);
     char temporary[PG_PATH_LEN + 32], error[REASON_LEN];
     struct job job = {.err = 0};
-    json_t *settings;
-    struct buf log;
+    json_auto_t *settings = NULL;
+    buf_auto log = {.max = LOG_MAX};
     bool bad;
 
     if (judge->bootstrap || on_disk == crc32c(1, text, strlen(text)))
@@ -426,7 +417,6 @@ bool conf_judge_access(struct conf_judge *judge, const char *key, const char *pa
     }
     snprintf(temporary, sizeof(temporary), "%s%s", path, judge->suffix); /* beside it, for relative includes */
     settings = json_pack("{s:s}", hba ? "hba_file" : "ident_file", temporary);
-    buf_init(&log, LOG_MAX);
     if (judge->program.major >= 18 && judge->validators != NULL) /* an oauth entry does not load without them */
         json_object_set(settings, OAUTH_VALIDATORS, judge->validators);
     else if (judge->program.major >= 18 &&
@@ -436,8 +426,6 @@ bool conf_judge_access(struct conf_judge *judge, const char *key, const char *pa
           server_program_trial(&judge->program, settings, &log) &&
           conf_access_error(buf_cstr(&log), temporary, lines_before_list(text), error);
     (void)unlink(temporary);
-    buf_close(&log);
-    json_decref(settings);
     if (!bad)
         return true;
     json_object_set_new(judge->refused, key, json_pack("{s:s}", "error", error));

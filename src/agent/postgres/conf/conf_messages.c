@@ -1,6 +1,6 @@
 #include "conf_messages.h"
 
-#include "pgquorum/buf.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>
@@ -18,19 +18,15 @@ static const char *next_line(const char *line)
 /* `at` is behind the opening quote. */
 static json_t *unquote(const char *at)
 {
-    struct buf value;
-    json_t *text;
+    buf_auto value = {.max = 1 << 16};
 
-    buf_init(&value, 1 << 16);
     for (; *at != '\0' && *at != '\n' && (*at != '\'' || at[1] == '\''); at++) {
         bool escaped = (*at == '\'' || *at == '\\') && at[1] != '\0';
 
         at += escaped;
         buf_append(&value, escaped && *at == 'n' ? "\n" : at, 1);
     }
-    text = *at == '\'' && !value.failed ? json_string(buf_cstr(&value)) : NULL;
-    buf_close(&value);
-    return text;
+    return *at == '\'' && !value.failed ? json_string(buf_cstr(&value)) : NULL;
 }
 
 json_t *conf_values(const char *text)

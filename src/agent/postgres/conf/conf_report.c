@@ -1,6 +1,7 @@
 #include "pgquorum/conf_report.h"
 #include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/scoped.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -74,18 +75,16 @@ static void check_run(struct job *job)
 {
     struct check_job *check = (struct check_job *)(void *)job;
     const char *key;
-    struct buf accepted;
+    buf_auto accepted = {.max = TEXT_MAX};
     json_t *value;
 
     check->judge->candidate = true;
     check->judge->hba_changes = json_object_get(check->access, "pg_hba") != NULL;
-    buf_init(&accepted, TEXT_MAX);
     json_object_foreach(check->confs, key, value)
     {
         if (job->err == 0)
             (void)conf_judge_parameters(check->judge, job, check->judge->conf, key, &accepted);
     }
-    buf_close(&accepted);
     json_object_foreach(check->access, key, value)
     {
         char path[PG_PATH_LEN + 32];
@@ -120,15 +119,11 @@ static void check_done(struct pg *pg, struct job *job)
 
 static void add_conf(struct check_job *check, const struct pgconf_in *in)
 {
-    json_t *parameters = pgconf_parameters(in, NULL), *recovery = pgconf_recovery(in);
-    struct buf text;
+    json_auto_t *parameters = pgconf_parameters(in, NULL), *recovery = pgconf_recovery(in);
+    buf_auto text = {.max = TEXT_MAX};
 
-    buf_init(&text, TEXT_MAX);
     pgconf_text(in, parameters, recovery, &text);
     json_object_set_new(check->confs, buf_cstr(&text), json_true());
-    buf_close(&text);
-    json_decref(parameters);
-    json_decref(recovery);
 }
 
 static void add_access(struct check_job *check, const struct pg *pg, json_t *section)
@@ -138,15 +133,13 @@ static void add_access(struct check_job *check, const struct pg *pg, json_t *sec
 
     json_object_foreach(section, key, list)
     {
-        struct buf text;
+        buf_auto text = {.max = TEXT_MAX};
 
         if ((strncmp(key, "pg_hba", 6) != 0 && strncmp(key, "pg_ident", 8) != 0) || json_array_size(list) == 0 ||
             json_equal(list, json_object_get(pg->dynamic, key)) || json_object_size(check->access) >= 8)
             continue;
-        buf_init(&text, TEXT_MAX);
         settings_access_text(pg, section, key, list, &text);
         json_object_set_new(check->access, key, json_string(buf_cstr(&text)));
-        buf_close(&text);
     }
 }
 

@@ -117,14 +117,13 @@ static json_t *without_shared_libraries(void)
 
 static bool try_server(const struct conf_trial_in *in, char ret_error[REASON_LEN])
 {
-    json_t *overrides = in->shared_libraries ? json_object() : without_shared_libraries();
+    json_auto_t *overrides = in->shared_libraries ? json_object() : without_shared_libraries();
     char test_identity[PATH_LEN];
     bool known;
 
     snprintf(test_identity, sizeof(test_identity), "%s.pem", in->conf);
     known = (shown_is(in, "ssl", "off") || add_tls_files(in, test_identity, overrides)) &&
             try_start(in, json_incref(overrides), ret_error);
-    json_decref(overrides);
     (void)unlink(test_identity);
     return known;
 }
@@ -241,7 +240,7 @@ static bool check_end_command(const struct conf_trial_in *in, char ret_error[REA
 static bool try_validators(const struct conf_trial_in *in, char ret_error[REASON_LEN])
 {
     char hba[PATH_LEN];
-    json_t *settings;
+    json_auto_t *settings = NULL;
     bool tried;
 
     if (in->hba_changes || !shown_path(in, "hba_file", in->program->data_dir, hba))
@@ -250,7 +249,6 @@ static bool try_validators(const struct conf_trial_in *in, char ret_error[REASON
     tried = settings != NULL && server_program_trial(in->program, settings, in->log);
     if (tried)
         (void)conf_access_error(buf_cstr(in->log), hba, UINT_MAX, ret_error);
-    json_decref(settings);
     return tried;
 }
 

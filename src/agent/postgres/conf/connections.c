@@ -4,6 +4,7 @@
 
 #include "agent/postgres/pg.h"
 #include "os/libpq_environment.h"
+#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -277,7 +278,7 @@ static void add_secret(struct files *files, const char *path, struct buf *text)
 void settings_add_pgpass(struct pg *pg, const struct pg_upstream *up, struct files *files)
 {
     char parent[PG_PATH_LEN], service[PG_PATH_LEN + 16];
-    struct buf text;
+    buf_auto text = {.max = 1 << 16};
     char *slash;
 
     if (files == NULL)
@@ -288,14 +289,12 @@ void settings_add_pgpass(struct pg *pg, const struct pg_upstream *up, struct fil
         *slash = '\0';
         files_add(files, FILE_MKDIR, parent, NULL, NULL, 0700, true);
     }
-    buf_init(&text, 1 << 16);
     pgpass_text(pg, up, &text);
     add_secret(files, pg->pgpass, &text);
     buf_clear(&text);
     service_text(pg, &text);
     snprintf(service, sizeof(service), "%s" SERVICE_FILE, pg->pgpass);
     add_secret(files, service, &text);
-    buf_close(&text);
 }
 
 static void query_opened(void *ctx, int err, const PGresult *res)

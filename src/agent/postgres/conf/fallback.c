@@ -6,6 +6,7 @@
 #include "agent/postgres/conf/fallback_plan.h"
 #include "agent/postgres/io/server_program.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <ctype.h>
@@ -31,14 +32,13 @@ static void wanted_run(struct job *job)
     struct wanted_job *ask = (struct wanted_job *)(void *)job;
     json_t *record = ask->settings == NULL ? json_load_file(ask->record, 0, NULL) : NULL, *recorded;
     const char *name;
-    struct buf value;
+    buf_auto value = {.max = 1 << 16};
 
     if (record != NULL && json_integer_value(json_object_get(record, "major")) == ask->major &&
         json_integer_value(json_object_get(record, "system_id")) == ask->system_id)
         ask->settings = json_incref(json_object_get(record, "settings"));
     json_decref(record);
     ask->wanted = json_object();
-    buf_init(&value, 1 << 16);
     json_object_foreach(ask->settings, name, recorded)
     {
         enum program_result result;
@@ -54,7 +54,6 @@ static void wanted_run(struct job *job)
         }
         json_object_set_new(ask->wanted, name, result == PROGRAM_OK ? json_string(buf_cstr(&value)) : json_null());
     }
-    buf_close(&value);
 }
 
 static void wanted_close(struct job *job)
@@ -178,13 +177,11 @@ unsigned fallback_arguments(struct pg *pg, struct buf *out)
 
 void fallback_started(struct pg *pg)
 {
-    struct buf marker;
+    buf_auto marker = {.max = 1 << 16};
 
     if (pg->fallback.attempt == ATTEMPT_PREVIOUS) {
-        buf_init(&marker, 1 << 16);
         append_marker(&pg->fallback, &marker);
         fallback_found(pg, buf_cstr(&marker));
-        buf_close(&marker);
         log_write(pg->cfg.log, pg->start_again ? LOG_LEVEL_DEBUG : LOG_LEVEL_WARNING,
                   "starting with the last working configuration: %s", pg->facts.config_fallback);
     }
@@ -196,10 +193,9 @@ void fallback_started(struct pg *pg)
 static void publish(struct pg *pg)
 {
     const char *name, *separator = "; previous value kept for ";
-    struct buf text;
+    buf_auto text = {.max = 1 << 16};
     json_t *pending;
 
-    buf_init(&text, 1 << 16);
     json_object_foreach(pg->fallback.restored, name, pending)
     {
         if (json_is_null(pending))
@@ -209,7 +205,6 @@ static void publish(struct pg *pg)
     }
     snprintf(pg->facts.config_fallback, sizeof(pg->facts.config_fallback), "%s", buf_cstr(&text));
     utf8_sanitize(pg->facts.config_fallback, strlen(pg->facts.config_fallback));
-    buf_close(&text);
     pg_changed(pg);
 }
 

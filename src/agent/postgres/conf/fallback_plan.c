@@ -47,16 +47,14 @@ bool fallback_may_restore(const char *name)
 static bool same_value(const json_t *recorded, const char *wanted)
 {
     const char *text = json_string_value(recorded);
-    json_t *other = json_string(wanted);
+    json_auto_t *other = json_string(wanted);
     int64_t a, b;
     bool on, other_on;
-    bool same = text != NULL &&
-                (strcmp(text, wanted) == 0 ||
-                 (value_parse_int(recorded, NULL, &a) && value_parse_int(other, NULL, &b) && a == b) ||
-                 (value_parse_bool(recorded, &on) && value_parse_bool(other, &other_on) && on == other_on));
 
-    json_decref(other);
-    return same;
+    return text != NULL &&
+           (strcmp(text, wanted) == 0 ||
+            (value_parse_int(recorded, NULL, &a) && value_parse_int(other, NULL, &b) && a == b) ||
+            (value_parse_bool(recorded, &on) && value_parse_bool(other, &other_on) && on == other_on));
 }
 
 bool fallback_differs(const json_t *recorded, const char *wanted)

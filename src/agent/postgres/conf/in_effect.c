@@ -2,9 +2,9 @@
 
 #include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/scoped.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
 enum { QUERY_MS = 3000 };
@@ -21,19 +21,17 @@ struct record_job {
 static void record_run(struct job *job)
 {
     struct record_job *save = (struct record_job *)(void *)job;
-    json_t *old = json_load_file(save->path, 0, NULL);
+    json_auto_t *old = json_load_file(save->path, 0, NULL);
     bool same_server = json_equal(json_object_get(old, "postmaster"), json_object_get(save->record, "postmaster"));
     bool has_settings = json_object_get(save->record, "settings") != NULL;
 
     json_object_set_new(save->record, "fingerprints", conf_fingerprints(save->config_dir, save->conf));
     if (has_settings ? !json_equal(old, save->record) : !same_server) {
-        char *text = json_dumps(save->record, JSON_COMPACT);
+        text_auto *text = json_dumps(save->record, JSON_COMPACT);
 
         if (text == NULL || write_atomically(job, save->path, text, 0600, true) != 0)
             (void)unlink(save->path);
-        free(text);
     }
-    json_decref(old);
 }
 
 static void record_close(struct job *job)

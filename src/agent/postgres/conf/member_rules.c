@@ -37,14 +37,13 @@ json_t *member_rules_hosts(const struct state *state)
     json_t *hosts = json_array();
 
     for (unsigned i = 0; i < state->members_nr; i++) {
-        json_t *host = host_of(state->members[i].conn_url);
+        json_auto_t *host = host_of(state->members[i].conn_url);
         bool wanted = host != NULL;
 
         for (size_t k = 0; wanted && k < json_array_size(hosts); k++)
             wanted = !json_equal(host, json_array_get(hosts, k));
         if (wanted)
             json_array_append(hosts, host);
-        json_decref(host);
     }
     return hosts;
 }

@@ -5,6 +5,7 @@
 
 #include "agent/postgres/io/server_program.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,9 +33,8 @@ static const char *fit_for_12(struct pg *pg, const char *filtered, struct files 
 {
     static const char segment[] = "000000000000000000000000";
     char path[PG_PATH_LEN];
-    struct buf text;
+    buf_auto text = {.max = COMMAND_LEN};
 
-    buf_init(&text, COMMAND_LEN);
     archive_command_expand(filtered, "pg_wal/RECOVERYHISTORY", segment, segment, &text);
     if (text.len > EXPANDED_LEN_12) {
         buf_clear(&text);
@@ -47,7 +47,6 @@ static const char *fit_for_12(struct pg *pg, const char *filtered, struct files 
     }
     if (text.failed)
         filtered = NULL;
-    buf_close(&text);
     return filtered;
 }
 
@@ -55,8 +54,7 @@ bool restore_command_filter(struct pg *pg, bool standby, json_t *recovery, struc
 {
     const char *command = json_string_value(json_object_get(recovery, "restore_command")), *setting;
     char data_dir[2 * PG_PATH_LEN], raft_dir[2 * PG_PATH_LEN];
-    struct buf filtered;
-    bool ok;
+    buf_auto filtered = {.max = COMMAND_LEN};
 
     if (command == NULL && standby)
         command = pg->restore_command.included;
@@ -64,13 +62,10 @@ bool restore_command_filter(struct pg *pg, bool standby, json_t *recovery, struc
         return true;
     absolute_path(pg->data_dir, data_dir);
     absolute_path(pg->config->raft.data_dir, raft_dir);
-    buf_init(&filtered, COMMAND_LEN);
     restore_filter_add(command, data_dir, raft_dir, &filtered);
     setting = pg->major == 12 ? fit_for_12(pg, buf_cstr(&filtered), files) : buf_cstr(&filtered);
-    ok = !filtered.failed && setting != NULL &&
-         json_object_set_new(recovery, "restore_command", json_string_nocheck(setting)) == 0;
-    buf_close(&filtered);
-    return ok;
+    return !filtered.failed && setting != NULL &&
+           json_object_set_new(recovery, "restore_command", json_string_nocheck(setting)) == 0;
 }
 
 const char *restore_command_of_setting(const struct pg *pg, const char *setting)
@@ -107,16 +102,13 @@ static void read_run(struct job *job)
     struct read_job *r = (struct read_job *)(void *)job;
     /* Before the first start, the operator's file has not been renamed yet. */
     const char *path = access(r->include, F_OK) == 0 ? r->include : r->conf;
-    char *text = file_read(path, &(size_t){0});
-    struct buf value;
+    text_auto *text = file_read(path, &(size_t){0});
+    buf_auto value = {.max = COMMAND_LEN};
 
-    buf_init(&value, COMMAND_LEN);
     r->answered = text == NULL || !may_set_command(text) ||
                   server_program_show_file(&r->program, path, "restore_command", &value) == PROGRAM_OK;
     if (r->answered && value.len > 0)
         r->command = strdup(buf_cstr(&value));
-    buf_close(&value);
-    free(text);
 }
 
 static void read_close(struct job *job)

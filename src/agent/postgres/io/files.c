@@ -7,6 +7,7 @@
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/pg.h"
 #include "os/group_access.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -21,13 +22,12 @@
 int files_write(struct files *files, const struct file_action *a, bool sync)
 {
     size_t len;
-    char *old = file_read(a->path, &len);
+    text_auto *old = file_read(a->path, &len);
     struct stat st;
     bool same =
         old != NULL && strlen(a->text) == len && memcmp(old, a->text, len) == 0 &&
         (a->mode == 0 || (stat(a->path, &st) == 0 && (st.st_mode & 0777) == final_mode(a->path, a->mode)));
 
-    free(old);
     if (same && !sync)
         return 0;
     files->changed = true;
@@ -79,20 +79,17 @@ static int do_original(struct files *files, const struct file_action *a)
 
 static int do_auto(struct files *files, const struct file_action *a)
 {
-    struct buf out;
+    buf_auto out = {.max = FILE_LEN_MAX};
     size_t len;
-    char *text = file_read(a->path, &len);
+    text_auto *text = file_read(a->path, &len);
     int rv = 0;
 
     if (text == NULL)
         return 0; /* none yet: initdb makes it */
-    buf_init(&out, FILE_LEN_MAX);
     if (pgconf_filter_auto(text, a->text, &out) && !out.failed) {
         files->changed = true;
         rv = write_atomically(&files->job, a->path, buf_cstr(&out), 0600, false);
     }
-    buf_close(&out);
-    free(text);
     return rv;
 }
 

@@ -3,6 +3,7 @@
 #include "agent/postgres/pg.h"
 #include "os/clock.h"
 #include "os/program.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <fcntl.h>
@@ -135,35 +136,29 @@ static bool put_directory(const char *directory, const char *name)
 
 static bool copy_file(const char *from, const char *to, const char *name)
 {
-    char path[2 * PG_PATH_LEN], *bytes;
+    text_auto *bytes = NULL;
+    char path[2 * PG_PATH_LEN];
     size_t len;
-    bool copied;
 
     snprintf(path, sizeof(path), "%s/%s", from, name);
     bytes = file_read(path, &len);
-    copied = bytes != NULL && put_file(to, name, bytes, len);
-    free(bytes);
-    return copied;
+    return bytes != NULL && put_file(to, name, bytes, len);
 }
 
 static bool put_configuration(const char *directory, const json_t *settings)
 {
     static const char no_logins[] = "local all all reject\n";
     const struct pgconf_in in = {.config_dir = directory};
-    json_t *all = json_pack("{s:s, s:s, s:s, s:s, s:s, s:s}", "listen_addresses", "", "unix_socket_directories",
-                            directory, "shared_buffers", "1MB", "huge_pages", "off", "lc_messages", "C",
-                            "cluster_name", "pgquorum check");
-    struct buf text;
+    json_auto_t *all = json_pack("{s:s, s:s, s:s, s:s, s:s, s:s}", "listen_addresses", "", "unix_socket_directories",
+                                 directory, "shared_buffers", "1MB", "huge_pages", "off", "lc_messages", "C",
+                                 "cluster_name", "pgquorum check");
+    buf_auto text = {.max = 1 << 16};
     bool written = json_object_update(all, (json_t *)settings) == 0;
 
-    buf_init(&text, 1 << 16);
     pgconf_text(&in, all, NULL, &text);
-    written = written && !text.failed && put_file(directory, "postgresql.conf", text.bytes, text.len) &&
-              put_file(directory, "pg_hba.conf", no_logins, strlen(no_logins)) &&
-              put_file(directory, "pg_ident.conf", "", 0);
-    buf_close(&text);
-    json_decref(all);
-    return written;
+    return written && !text.failed && put_file(directory, "postgresql.conf", text.bytes, text.len) &&
+           put_file(directory, "pg_hba.conf", no_logins, strlen(no_logins)) &&
+           put_file(directory, "pg_ident.conf", "", 0);
 }
 
 static int remove_entry(const char *path, const struct stat *status, int kind, struct FTW *position)
@@ -212,7 +207,7 @@ enum program_result server_program_try_start(const struct server_program *progra
         "--lc_messages=C"};
     char directory[] = TRIAL_DIRECTORY, alter_system[PG_PATH_LEN + 32];
     enum program_result result = PROGRAM_UNKNOWN;
-    struct buf options;
+    buf_auto options = {.max = 1 << 16};
     const char *name;
     size_t n = 0;
     json_t *value;
@@ -226,7 +221,6 @@ enum program_result server_program_try_start(const struct server_program *progra
         argv[n++] = before_15[i];
     if (program->major >= 15)
         argv[n++] = "-Cshared_memory_size";
-    buf_init(&options, 1 << 16);
     buf_printf(&options, "-D%s%c--data_directory=%s%c--config-file=%s%c", directory, 0, directory, 0, conf, 0);
     json_object_foreach((json_t *)overrides, name, value)
         buf_printf(&options, "--%s=%s%c", name, json_string_value(value), 0);
@@ -242,7 +236,6 @@ enum program_result server_program_try_start(const struct server_program *progra
         result = PROGRAM_OK;
     else if (result == PROGRAM_FAILED && strstr(buf_cstr(log), directory) != NULL) /* about the trial itself */
         result = PROGRAM_UNKNOWN;
-    buf_close(&options);
     (void)nftw(directory, remove_entry, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     return result;
 }

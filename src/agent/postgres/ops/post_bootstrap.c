@@ -4,6 +4,7 @@
 
 #include "agent/postgres/pg.h"
 #include "os/libpq_environment.h"
+#include "pgquorum/scoped.h"
 
 #include <string.h>
 
@@ -128,18 +129,16 @@ static void bootstrap_command(struct pg *pg, op_next next)
     const char *command =
         json_string_value(json_object_get(pg->config->bootstrap, "post_bootstrap"));
     const char *args[2] = {NULL};
-    struct buf conninfo;
+    buf_auto conninfo = {.max = 4096};
 
     if (command == NULL)
         command = json_string_value(json_object_get(pg->config->bootstrap, "post_init"));
-    buf_init(&conninfo, 4096);
     settings_local_conninfo(pg, &conninfo);
     if (libpq_environment_pin("options", NULL) != NULL) /* a service would override PGOPTIONS */
         conninfo_append(&conninfo, "options", BOOTSTRAP_OPTIONS);
     args[0] = buf_cstr(&conninfo);
     if (!op_command(pg, command, args, extra, 0, NULL, command_ended))
         next(pg, 0);
-    buf_close(&conninfo);
 }
 
 static void bootstrap_roles(struct pg *pg, op_next next)

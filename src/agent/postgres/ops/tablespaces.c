@@ -3,6 +3,7 @@
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -31,9 +32,8 @@ static void claim_run(struct job *job)
     struct claim_job *work = (struct claim_job *)(void *)job;
     const char *paths = buf_cstr(&work->paths);
     char claim[CLAIM_LEN];
-    struct buf text;
+    buf_auto text = {.max = FILE_LEN_MAX / 2};
 
-    buf_init(&text, FILE_LEN_MAX / 2);
     for (const char *path = paths; path < paths + work->paths.len; path += strlen(path) + 1) {
         (void)mkdir(path, 0700); /* else pg_basebackup creates it, or says what is wrong */
         if (strchr(path, '\n') == NULL && claim_empty(path, claim))
@@ -41,7 +41,6 @@ static void claim_run(struct job *job)
     }
     if (text.len > 0 && !text.failed)
         write_atomically(job, work->record, buf_cstr(&text), 0600, true);
-    buf_close(&text);
 }
 
 static void claim_close(struct job *job)

@@ -13,6 +13,7 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
 #include "os/group_access.h"
+#include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -223,9 +224,8 @@ static bool build(const struct sweep *s, const struct timeline_origin *origin, s
 /* Upwards, since each file is built from its parent's. */
 static void rebuild(struct sweep *s)
 {
-    struct buf text;
+    buf_auto text = {.max = TEXT_MAX};
 
-    buf_init(&text, TEXT_MAX);
     for (uint32_t id = lowest_id(s->newest.id); id < s->newest.id && s->job.err == 0; id++) {
         const struct timeline_origin *origin = timeline_origin_find(s->wants.origins, s->wants.origins_nr, id);
 
@@ -233,19 +233,16 @@ static void rebuild(struct sweep *s)
         if (origin != NULL && file_kind(s->dir, id) != HISTORY_GENUINE && build(s, origin, &text))
             history_file_write(&s->job, s->dir, id, buf_cstr(&text));
     }
-    buf_close(&text);
 }
 
 /* The origin of the newest timeline, if another node could rebuild the file from it. */
 static void describe_newest(struct sweep *s, const char *text)
 {
     struct timeline_origin origin = {.id = s->newest.id};
-    struct buf built;
+    buf_auto built = {.max = TEXT_MAX};
 
-    buf_init(&built, TEXT_MAX);
     if (history_text_origin(text, &origin) && build(s, &origin, &built) && strcmp(buf_cstr(&built), text) == 0)
         s->newest = origin;
-    buf_close(&built);
 }
 
 static enum history_content content_of(const struct sweep *s, uint32_t id, bool ancestor)

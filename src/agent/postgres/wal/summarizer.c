@@ -9,6 +9,7 @@
 #include "agent/postgres/io/server_program.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/summarizer_path.h"
+#include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -41,14 +42,10 @@ struct promotion_job {
 
 static bool is_on(const struct promotion_job *ask, const char *name)
 {
-    struct buf value;
-    bool on;
+    buf_auto value = {.max = 64};
 
-    buf_init(&value, 64);
-    on = server_program_show(&ask->program, ask->conf, name, &value) == PROGRAM_OK &&
-         strcmp(buf_cstr(&value), "off") != 0;
-    buf_close(&value);
-    return on;
+    return server_program_show(&ask->program, ask->conf, name, &value) == PROGRAM_OK &&
+           strcmp(buf_cstr(&value), "off") != 0;
 }
 
 static void promotion_run(struct job *job)

@@ -70,7 +70,7 @@ def test_each_channel_is_set_up_tested_and_turned_off(make_cluster):
     for channel in ("url", "mail", "command", "heartbeat"):
         assert notify(cluster, "off", channel)[0] == 0
     seen_everywhere(node, "no_notifications", "note")
-    assert node.rest("/notify")[1] == {}
+    wait_for(lambda: node.rest("/notify")[1] == {}, "the end of the reports on the channels")
 
 
 def test_a_lost_primary_and_an_outage_of_the_receiver(make_cluster):

@@ -2,7 +2,7 @@
  *
  * For each channel the nodes share a record of the alarms and the last failover that its receiver knows of. Each
  * publishes its copy in its status, and adopts a newer one. A message is the difference between that record and the
- * present, so there is no queue, and any node can take over. The sender is the first node, the Raft leader before the
+ * present, so any node can take over without a queue. The sender is the first node, the Raft leader before the
  * others, that can judge the cluster and whose deliveries do not fail. A node that cannot judge it says only that. */
 #ifndef PGQUORUM_NOTIFY_H
 #define PGQUORUM_NOTIFY_H
@@ -35,6 +35,7 @@ struct channel {
     json_t *told;
     uint64_t told_epoch, version;
     json_t *told_alone;   /* likewise, for this node's own loss of contact; not shared */
+    json_t *owed;         /* "CODE MEMBER" -> its "began", also after its end, until this or another node delivers */
     uint64_t start_epoch; /* of the newest change of primary when the channel was opened */
     uint64_t untold_ms;   /* since when this node knows of a failover that the record lacks; 0 none */
     json_t *sending;      /* the events being delivered; NULL none */

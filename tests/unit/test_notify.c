@@ -317,6 +317,23 @@ static void an_outage_of_the_receiver_delays_the_message(void **state)
     assert_string_equal(run(s, 600) + strlen("n0"), ": failover recent_failover began member_unreachable; ");
 }
 
+static void an_alarm_within_an_outage_is_sent_once_afterwards(void **state)
+{
+    struct site *s = *state;
+
+    for (unsigned i = 0; i < NODES; i++)
+        s->nodes[i].refused = true;
+    lose(s, "n3");
+    RECEIVES(s, 600, "");
+    repair(s);
+    RECEIVES(s, 600, "");
+    s->nodes[0].refused = false;
+    RECEIVES(s, 600, "n0: began member_unreachable; n0: ended member_unreachable; ");
+    s->nodes[1].refused = s->nodes[2].refused = false;
+    s->raft_leader = 2;
+    RECEIVES(s, 600, "");
+}
+
 static void the_rate_is_bounded_and_nothing_is_lost(void **state)
 {
     struct site *s = *state;
@@ -406,6 +423,7 @@ int main(int argc, char **argv)
         TEST(each_failover_is_sent_once),
         TEST(a_failed_delivery_passes_to_the_next_node),
         TEST(an_outage_of_the_receiver_delays_the_message),
+        TEST(an_alarm_within_an_outage_is_sent_once_afterwards),
         TEST(the_rate_is_bounded_and_nothing_is_lost),
         TEST(the_heartbeat_needs_a_majority_and_nothing_wrong),
         TEST(a_failed_test_is_repeated),

@@ -28,6 +28,7 @@ void channel_reset(struct channel *c, enum channel_kind kind, const char *id, co
 {
     json_decref(c->told);
     json_decref(c->told_alone);
+    json_decref(c->owed);
     json_decref(c->sending);
     *c = (struct channel){.kind = kind};
     if (id[0] == 0)
@@ -35,6 +36,7 @@ void channel_reset(struct channel *c, enum channel_kind kind, const char *id, co
     snprintf(c->id, sizeof(c->id), "%s", id);
     c->told = json_object();
     c->told_alone = json_object();
+    c->owed = json_object();
     c->start_epoch = member_count(json_array_get(changes, json_array_size(changes) - 1), "epoch");
 }
 
@@ -65,6 +67,7 @@ static bool compare_with_others(struct channel *c, const struct notify_view *v)
             c->told_epoch = member_count(theirs, "told_epoch");
         if (member_count(theirs, "version") > c->version) {
             c->version = member_count(theirs, "version");
+            json_object_clear(c->owed);
             json_object_clear(c->told);
             json_object_update(c->told, json_object_get(theirs, "told"));
         }
@@ -82,31 +85,34 @@ static void add_event(json_t *events, const char *kind, json_t *event)
     json_decref(event);
 }
 
-static bool is_own_isolation(const struct notify_view *v, const struct finding *f)
+static bool is_own_isolation(const struct notify_view *v, const char *code, const char *member)
 {
-    return strcmp(f->member, v->name) == 0 &&
-           (strcmp(f->code, "no_majority") == 0 || strcmp(f->code, "no_cluster") == 0 ||
-            strcmp(f->code, "member_refused") == 0);
+    return strcmp(member, v->name) == 0 &&
+           (strcmp(code, "no_majority") == 0 || strcmp(code, "no_cluster") == 0 || strcmp(code, "member_refused") == 0);
 }
 
-static void add_alarms(json_t *events, const struct notify_view *v, json_t *told, bool alone)
+static void add_alarms(json_t *events, struct channel *c, const struct notify_view *v, bool alone)
 {
     const struct judgement *j = v->judgement;
     char key[2 * NAME_LEN], code[NAME_LEN];
     const char *known;
-    json_t *level;
+    json_t *told = alone ? c->told_alone : c->told, *level, *event;
 
     for (unsigned i = 0; i < j->nr; i++) {
         const struct finding *f = &j->list[i];
         const struct alarm *a = alarms_find(v->alarms, f->code, f->member);
-        json_t *event;
 
         snprintf(key, sizeof(key), "%s %s", f->code, f->member);
-        if (a == NULL || a->level <= member_count(told, key) || is_own_isolation(v, f) != alone)
+        if (a == NULL || a->level <= member_count(told, key) || is_own_isolation(v, f->code, f->member) != alone)
             continue;
         event = finding_json(f);
         json_add_text(event, "level", finding_level_name(a->level));
-        add_event(events, "began", event);
+        json_object_set_new(c->owed, key, event);
+    }
+    json_object_foreach(c->owed, known, event)
+    {
+        if (is_own_isolation(v, member_text(event, "code"), member_text(event, "member")) == alone)
+            add_event(events, "began", json_incref(event));
     }
     if (v->alarms->informed_ms < ALARM_FORGOTTEN_MS) /* it may not have seen every finding yet */
         return;
@@ -151,7 +157,7 @@ static bool find_news(json_t *events, struct channel *c, const struct notify_vie
     if (c->kind == CHANNEL_HEARTBEAT) /* at first, the grace of a finding hides it */
         return sender && v->alarms->informed_ms >= ALARM_FORGOTTEN_MS && judgement_level(v->judgement) < FINDING_WRONG;
     if (!v->removed)
-        add_alarms(events, v, c->told_alone, true);
+        add_alarms(events, c, v, true);
     c->sending_alone = json_array_size(events) > 0;
     if (c->sending_alone || !v->alarms->informed)
         return c->sending_alone;
@@ -159,7 +165,7 @@ static bool find_news(json_t *events, struct channel *c, const struct notify_vie
     if (json_array_size(events) == 0 || c->untold_ms == 0)
         c->untold_ms = json_array_size(events) > 0 ? now_ms : 0;
     if (sender)
-        add_alarms(events, v, c->told, false);
+        add_alarms(events, c, v, false);
     else if (now_ms < c->untold_ms + UNTOLD_MS)
         json_array_clear(events);
     return json_array_size(events) > 0;
@@ -196,6 +202,7 @@ static void record_told(struct channel *c, const json_t *event)
     char key[2 * NAME_LEN];
 
     snprintf(key, sizeof(key), "%s %s", member_text(event, "code"), member_text(event, "member"));
+    json_object_del(c->owed, key);
     if (strcmp(kind, "began") == 0)
         json_object_set_new(told, key, json_integer(wrong ? FINDING_WRONG : FINDING_RISK));
     else if (strcmp(kind, "ended") == 0)

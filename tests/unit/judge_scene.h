@@ -52,6 +52,7 @@ static inline void judge_scene_member(struct judge_scene *t, unsigned i)
         return;
     t->s[i].state = PG_RUNNING;
     t->s[i].role = i == 0 ? ROLE_PRIMARY : ROLE_REPLICA;
+    t->s[i].epoch = i == 0 ? t->scene.v.lock.epoch : 0;
     t->s[i].streaming = i != 0;
     t->s[i].replayed_lsn = i != 0 ? 1000 : 0;
     scene_peer(&t->scene, m->name)->primary = i == 0;

@@ -203,6 +203,32 @@ static void switchover_is_not_wrong_before_its_request_arrives(void **state)
     expect(t, "no_primary", "", FINDING_WRONG, "the summary");
 }
 
+static void a_new_agent_of_the_leader_is_not_wrong_while_the_lease_lasts(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->in.leader_ready = t->p[0].fresh = false;
+    t->f.members[0].shown.absent = true;
+    expect(t, "no_primary", "", FINDING_RISK, "the summary");
+    t->f.view.lock.phase = LOCK_SEALED;
+    t->f.members[0].shown.leader = false;
+    expect(t, "no_primary", "", FINDING_WRONG, "the summary");
+}
+
+static void the_start_after_a_restore_is_not_wrong(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->state.procedures.list[t->state.procedures.nr++] = (struct state_procedure){.id = 7, .kind = "restore"};
+    t->state.transition.procedure = 7;
+    t->in.leader_ready = false;
+    set_state(t, 0, PG_STARTING);
+    lasts(t, 30);
+    expect_nothing_wrong(t);
+    set_state(t, 0, PG_CRASHED);
+    expect(t, "no_primary", "", FINDING_WRONG, "the summary");
+}
+
 static void crash_is_wrong_at_once(void **state)
 {
     struct judge_scene *t = *state;
@@ -416,6 +442,8 @@ int main(void)
         JUDGE_TEST(standby_that_only_restores_is_wrong_in_the_end),
         JUDGE_TEST(switchover_is_not_wrong_until_it_is_stuck),
         JUDGE_TEST(switchover_is_not_wrong_before_its_request_arrives),
+        JUDGE_TEST(a_new_agent_of_the_leader_is_not_wrong_while_the_lease_lasts),
+        JUDGE_TEST(the_start_after_a_restore_is_not_wrong),
         JUDGE_TEST(crash_is_wrong_at_once),
         JUDGE_TEST(restart_of_the_only_successor),
         JUDGE_TEST(long_clone_is_not_wrong),

@@ -12,6 +12,8 @@ enum {
 bool judge_leader_changing(const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
+    const struct state_procedure *p = state_running_procedure(&in->state->procedures);
+    bool new_data = p != NULL && p->id == in->state->transition.procedure;
 
     if ((v->request.id != 0 && v->cluster.request_due) || v->transition.heir[0] != 0 || v->lock.converting)
         return true;
@@ -19,14 +21,16 @@ bool judge_leader_changing(const struct judge_input *in)
         return v->lock.released && v->lock.successor[0] != 0;
     EACH_MEMBER(in, m)
     {
-        /* Being promoted, or restarted on request. Any other start or stop of the leader was not planned. */
+        /* Being promoted, restarted on request, or started by a restore or upgrade. Nothing else was planned. */
         if (m->shown.leader && !in->leader_ready && judge_present(m))
-            return m->shown.status->state == PG_RUNNING || m->shown.status->state == PG_RESTARTING;
+            return m->shown.status->state == PG_RUNNING || m->shown.status->state == PG_RESTARTING ||
+                   (new_data && (m->shown.status->state == PG_STOPPED || judge_in_transition(m)));
     }
     return false;
 }
 
-/* A status does not wait for the Raft log, so it can show a switchover whose request this node has yet to apply. */
+/* A status does not wait for the Raft log, so it can show a switchover whose request this node has yet to apply. While
+ * the lease lasts, PostgreSQL outlives an agent that is being replaced. */
 static uint32_t leader_grace_ms(const struct judge_input *in)
 {
     if (judge_leader_changing(in))
@@ -35,7 +39,11 @@ static uint32_t leader_grace_ms(const struct judge_input *in)
     {
         const struct member_status *s = m->shown.status;
 
-        if (m->shown.leader && !m->shown.self && judge_present(m) &&
+        if (!m->shown.leader || s == NULL)
+            continue;
+        if (!m->candidate.fresh || s->epoch != in->forecast->view.lock.epoch)
+            return GRACE_MOMENT_MS;
+        if (!m->shown.self && judge_present(m) &&
             (s->state == PG_STOPPING || s->state == PG_STOPPED || s->seen_epoch > in->forecast->view.lock.epoch))
             return GRACE_MOMENT_MS;
     }

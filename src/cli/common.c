@@ -233,7 +233,7 @@ char *cli_ask_secret(const struct cli *cli, const char *question, FILE *out)
         free(line);
         line = NULL;
     } else {
-        line[strcspn(line, "\n")] = '\0';
+        line[strcspn(line, "\r\n")] = '\0';
     }
     if (terminal)
         tcsetattr(fileno(cli->io.in), TCSANOW, &before);

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { SECRET_ARRIVES_MS = 3000 }; /* after the configuration that names it */
+
 static void log_findings(const struct notifier *n, const struct judgement *j)
 {
     struct log *log = n->secrets->log;
@@ -71,6 +73,7 @@ static void run_channel(struct notifier *n, enum channel_kind kind, const struct
         d->loop = n->loop;
         d->done = delivered;
         d->ctx = n;
+        c->next_ms = v->alarms->now_ms + SECRET_ARRIVES_MS;
     }
     c->test = test != 0 ? test : c->test;
     if (channel_advance(c, v)) {

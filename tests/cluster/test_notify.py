@@ -38,6 +38,8 @@ def test_each_channel_is_set_up_tested_and_turned_off(make_cluster):
             status, text = notify(cluster, *words)
             assert status == 2 and TOKEN not in text, text
         assert notify(cluster, "test")[0] == 1
+        for setting in (f"notify.url={receiver.url}", f"notify={receiver.url}"):
+            assert "use `pgquorum notify`" in cluster.cli("edit-config", "--force", "-s", setting, check=False).stderr
 
         receiver.subscribe(cluster).subscribe(cluster, "heartbeat")
         assert receiver.messages[0]["text"] == "pgquorum main, as seen by n1:\ntest: this is a test message"
@@ -48,7 +50,7 @@ def test_each_channel_is_set_up_tested_and_turned_off(make_cluster):
         assert "certificate is not trusted" in notify(cluster, *mail, input=PASSWORD)[1]
         mail += ["--ca-file", authority.certificate]
         tls, server.tls = server.tls, None
-        assert "offers no TLS" in notify(cluster, *mail, input=PASSWORD)[1] and server.logins == []
+        assert "offers no TLS" in notify(cluster, *mail, input=PASSWORD + "\r\n")[1] and server.logins == []
         assert "FAILING on n1" in notify(cluster)[1]
         server.tls = tls
         recipients, message = wait_for(lambda: server.mails[0], "the repeated test message")
@@ -110,8 +112,10 @@ def test_planned_work_sends_nothing(cluster):
         cluster.cli("pause", "--wait")
         wait_for(lambda: "finding paused began (risk)" in leader.log(), "the pause in the log")
         cluster.cli("resume", "--wait")
+        logs = [node.whole_log() for node in cluster.nodes]
         assert restart_agent(cluster, leader).returncode == 0
         cluster.settle()
+        assert [node for node, log in zip(cluster.nodes, logs) if "(wrong)" in node.whole_log()[len(log):]] == []
         stopped = cluster.standbys()[0]
         assert stopped.stop() == 0
         seen_everywhere(leader, "member_unreachable", "wrong", stopped)
@@ -125,6 +129,7 @@ def test_the_last_node_tells_of_the_lost_majority(cluster):
     with Receiver() as receiver:
         receiver.subscribe(cluster).subscribe(cluster, "heartbeat")
         wait_for(lambda: receiver.heartbeats > 1, "a heartbeat after the test", 120)
+        assert "does not have the secret" not in notify(cluster)[1]
         last = cluster.standbys()[0]
         for node in cluster.nodes:
             node.kill_all()

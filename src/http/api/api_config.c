@@ -144,6 +144,21 @@ static bool ttl_refused(const struct http *h, const json_t *before, const struct
     return true;
 }
 
+/* Anybody may read the configuration, so a URL must not get into it by hand. */
+static bool notify_refused(const json_t *before, json_t *section, char errmsg[ERRMSG_LEN])
+{
+    bool refused = section != NULL && !json_is_object(section);
+    const char *channel;
+    json_t *id;
+
+    json_object_foreach(section, channel, id)
+        refused |= !json_is_string(id) || strspn(json_string_value(id), "0123456789abcdef") != SECRET_ID_LEN - 1;
+    if (!refused || json_equal(section, json_object_get(before, "notify")))
+        return false;
+    errmsg_set(errmsg, "the section notify holds only the IDs of secrets: use `pgquorum notify`");
+    return true;
+}
+
 int config_refusal(const struct http_request *r, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
 {
     const struct http *h = r->http;
@@ -174,7 +189,7 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
             errmsg_set(errmsg, "%s", err_text(rv));
         return rv == ERR_INVALID ? 400 : 500;
     }
-    if (ttl_refused(h, before, &parsed, errmsg) ||
+    if (ttl_refused(h, before, &parsed, errmsg) || notify_refused(before, json_given(next, "notify"), errmsg) ||
         (!query_flag(r->query, "no_check") &&
          member_rules_lock_out(h->config, agent_state(h->agent), json_object_get(before, "postgresql"),
                                parsed.postgresql, errmsg)))

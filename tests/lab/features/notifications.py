@@ -52,7 +52,7 @@ class Receiver(Serving, ThreadingHTTPServer):
         self.url, self.code, self.messages, self.heartbeats = f"http://127.0.0.1:{self.server_port}/{TOKEN}", 200, [], 0
 
     def subscribe(self, cluster, channel="url"):
-        done = cluster.cli("notify", channel, input=self.url + "\n")
+        done = cluster.cli("notify", channel, input=self.url + " \r\n")
         assert f"{channel}: the test was delivered" in done.stdout
         cluster.wait_applied()
         return self

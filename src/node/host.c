@@ -15,6 +15,7 @@
 enum { EVERY_MS = 5000,
        STACK_BYTES = 256 << 10,
        CGROUP_LEVELS = 12,
+       INODES_MIN = 100,
        PERIODS_MIN = 10 };
 enum phase { HOST_IDLE,
              HOST_MEASURING,
@@ -43,6 +44,8 @@ static struct volume volume_of(const char *dir, const char *name)
     snprintf(path, sizeof(path), "%s/%s", dir, name);
     if (dir[0] == '\0' || statvfs(path, &fs) != 0 || stat(path, &file) != 0)
         return (struct volume){0};
+    if (fs.f_files != 0 && fs.f_favail < INODES_MIN) /* no new file can use the free blocks */
+        fs.f_bavail = 0;
     return (struct volume){(uint64_t)fs.f_blocks * fs.f_frsize, (uint64_t)fs.f_bavail * fs.f_frsize & whole_mb,
                            file.st_dev};
 }

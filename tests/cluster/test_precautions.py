@@ -134,6 +134,10 @@ def test_disks_that_run_low(make_cluster):
         assert words in seen(cluster, code, level, node)
         filler.unlink()
         wait_gone(cluster, code)
+    subprocess.run(["mount", "-o", "remount,nr_inodes=50", space], check=True)
+    assert "a tablespace" in seen(cluster, "disk_nearly_full", "wrong", node)
+    subprocess.run(["mount", "-o", "remount,nr_inodes=5000", space], check=True)
+    wait_gone(cluster, "disk_nearly_full")
 
     cluster.patch({"ignore_slots": [{"name": "forgotten"}]})
     node.sql("select pg_create_physical_replication_slot('forgotten', true)")

@@ -32,7 +32,7 @@ enum {
 
 enum outcome { OUTCOME_NONE,
                OUTCOME_SUCCESS,
-               OUTCOME_NO_SPARE, /* connection; it proves nothing */
+               OUTCOME_NO_SPARE, /* connection, or no rule for the trial in PgBouncer; it proves nothing */
                OUTCOME_FAILURE,
                OUTCOME_LASTING_FAILURE };
 
@@ -126,8 +126,17 @@ static void answered(void *ctx, int err, const PGresult *res)
 
     if (err != 0) {
         bool no_spare = row_of(lane)->limit != NULL && (sql_server_full(lane->sql) || sql_refused_for_now(lane->sql));
+        const char *error = sql_errmsg(lane->sql);
+        struct trial_target *session = lane->trials->lanes[TRIAL_session].targets;
 
-        end_attempt(lane, no_spare ? OUTCOME_NO_SPARE : OUTCOME_FAILURE, sql_errmsg(lane->sql));
+        /* PgBouncer's rules may admit only the applications. Its versions word that differently. */
+        no_spare |= strstr(error, ": login rejected") != NULL || strstr(error, ": no authentication method") != NULL;
+        if (row_of(lane)->against == AGAINST_DATABASES && session != NULL) {
+            session->due_ms = 0; /* the database may have been dropped, renamed or closed since the list was read */
+            if (login_is_lost(error))
+                lane->trials->databases_ms = lane->trials->now_ms + (uint64_t)DATABASES_MAX * SPACING_MS;
+        }
+        end_attempt(lane, no_spare ? OUTCOME_NO_SPARE : OUTCOME_FAILURE, error);
         return;
     }
     json_decref(lane->running->result);

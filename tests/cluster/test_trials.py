@@ -2,6 +2,7 @@
 
 import contextlib
 import shutil
+import signal
 from pathlib import Path
 
 import psycopg2
@@ -95,6 +96,19 @@ def test_the_last_walsender_is_left_alone(make_cluster):
     gone_everywhere(primary, "not_tried")
 
 
+def test_one_database_refuses_sessions(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    node, = cluster.nodes
+    node.sql("create database shop")
+    path = Path(node.data, "base", str(node.value("select oid from pg_database where datname = 'shop'")))
+    path.rename(Path(node.directory, "hidden"))
+    cluster.cli("reload", "--force")
+    seen_everywhere(node, "session_refused", "wrong", node, "The database subdirectory")
+    assert node.status("/primary") == 200
+    Path(node.directory, "hidden").rename(path)
+    gone_everywhere(node, "session_refused")
+
+
 class Pooled(PooledHost):
     def setup(self, *arguments, **more):
         self.pooler_port = getattr(self, "pooler_port", None) or free_ports(1)[0]
@@ -107,9 +121,17 @@ def test_a_session_through_pgbouncer(make_cluster):
     node.start_pooler()
     wait_tried(node, "through PgBouncer")
 
+    ini, rules = Path(node.directory, "pgbouncer.ini"), Path(node.directory, "own-rules.conf")
+    original = ini.read_text()
+    rules.write_text("hostssl app app 127.0.0.1/32 scram-sha-256\n")
+    ini.write_text(f"{original}auth_hba_file = {rules}\n")
+    node.pooler.send_signal(signal.SIGHUP)
+    cluster.cli("reload", "--force")
+    wait_for(lambda: ("not_tried", "risk", node.name) in in_api(node), "a trial that the owner's rules exclude", 120)
+    assert "PgBouncer" in in_api(node)["not_tried", "risk", node.name] and node.status("/verdict") == 200
+
     # Its admin console still answers.
-    ini = Path(node.directory, "pgbouncer.ini")
-    ini.write_text(ini.read_text().replace("listen_addr = *", "listen_addr = 127.0.0.2"))
+    ini.write_text(original.replace("listen_addr = *", "listen_addr = 127.0.0.2"))
     node.pooler.kill()
     node.pooler.wait()
     node.start_pooler()

@@ -98,6 +98,8 @@ static void test_streaming_errors(void **state)
          "FATAL: streaming replication receiver \"...\" could not connect"},
         {"FATAL:  invalid connection string syntax: missing \"=\" after \"SECRET",
          "FATAL: invalid connection string syntax: missing \"...\" after \"...\""},
+        {"FATAL:  could not create file \"pg_wal/xlogtemp.7\": Permission denied",
+         "FATAL: could not create file \"...\": Permission denied"},
         {"FATAL:  password authentication failed for user \"could not start WAL streaming\"", NULL},
         {"FATAL:  terminating walreceiver process due to administrator command", NULL},
     };
@@ -111,6 +113,8 @@ static void test_streaming_errors(void **state)
     }
     server_log_mask("Benutzer »SECRET«\tx\nsecond line", error);
     assert_string_equal(error, "Benutzer \"...\" x");
+    server_log_mask("FATAL:  x\nDETAIL:  \"SECRET\" is missing.\nLOCATION:  y", error);
+    assert_string_equal(error, "FATAL:  x DETAIL:  \"...\" is missing.");
     server_log_mask(memset(quotes, '"', sizeof(quotes) - 1), error);
     assert_in_range(strlen(error), REASON_LEN - 10, REASON_LEN - 1);
 }

@@ -62,6 +62,12 @@ static void test_failure(void **state)
     t->s[1].task[0] = 0;
     expect(t, "pgbouncer_session_refused", "n1", FINDING_WRONG, "through PgBouncer fails: the cause");
     expect_stop(t, NULL);
+
+    publish(t, "{\"databases\":{\"failed\":\"app\",\"error\":\"FATAL:  58P01: the cause\"}}");
+    expect(t, "session_refused", "n1", FINDING_WRONG, "a new session in database app fails: FATAL:  58P01: the cause");
+    publish(t, "{\"databases\":{\"failed\":\"app\",\"error\":\"FATAL:  28000: no rule\"}}");
+    expect(t, "comparison_failed", "n1", FINDING_RISK, "no rule");
+    expect_none(t, "session_refused");
 }
 
 static void test_missing_result(void **state)

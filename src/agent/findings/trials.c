@@ -2,6 +2,7 @@
 
 #include "pgquorum/trials.h"
 
+#include "pgquorum/text.h"
 #include "rules.h"
 
 #include <stdio.h>
@@ -99,6 +100,11 @@ static struct finding *add_failure(struct judgement *j, enum trial trial, const 
     const char *error = member_text(outcome, "error");
     char text[REASON_LEN];
 
+    /* A database that refuses the superuser, and not by a rule or password (class 28), refuses its clients too. */
+    if (trial == TRIAL_databases && starts_with(error, "FATAL:  ") && !starts_with(error, "FATAL:  28")) {
+        snprintf(text, sizeof(text), "a new session in database %s", member_text(outcome, "failed"));
+        return FINDING_ADD(j, session_refused, name, name, text, error);
+    }
     describe(&trial_rows[trial], member_text(outcome, "failed"), text);
 #define TRIAL(id, against, every_s, limit, ends_may_stop, finding, ...) \
     if (trial == TRIAL_##id)                                            \

@@ -6,6 +6,7 @@
 
 #include "pgquorum/server_log.h"
 
+#include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 
 #include <ctype.h>
@@ -222,9 +223,11 @@ void server_log_mask(const char *error, char ret[REASON_LEN])
     bool quoted = false;
     size_t len = 0;
 
-    for (const char *at = error; *at != '\0' && *at != '\n' && len < REASON_LEN - 6;) {
+    for (const char *at = error; *at != '\0' && len < REASON_LEN - 6;) {
         size_t quote = *at != ' ' ? quote_length(at) : 0;
 
+        if (*at == '\n' && !starts_with(at, "\nDETAIL:"))
+            break;
         if (quote > 0 && !quoted)
             len += (size_t)snprintf(ret + len, REASON_LEN - len, "\"...\"");
         else if (quote == 0 && !quoted)
@@ -250,6 +253,9 @@ static bool is_of_receiver(const char *message)
         "could not send data to WAL stream",
         "could not write to log segment",
         "could not write to WAL segment",
+        "could not create file \"pg_wal/",
+        "could not open file \"pg_wal/",
+        "could not write to file \"pg_wal/",
         "terminating walreceiver due to timeout",
         "invalid connection string syntax",
     };

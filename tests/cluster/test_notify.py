@@ -84,6 +84,8 @@ def test_a_lost_primary_and_an_outage_of_the_receiver(make_cluster):
         witness.join(token(cluster.primary(), "create", "--witness")["token"])
         old = cluster.settle()
         assert "delivered by n3" in notify(cluster, "test", node=witness)[1]
+        old.sql("create table t ()")  # a new standby that has received no WAL would wait for boot_timeout
+        wait_for(lambda: cluster.node("n2").sql("select from t") == [], "the table on the standby")
 
         old.kill_all()
         new = cluster.wait_primary(other_than=old)

@@ -314,12 +314,11 @@ class Node:
         return " ".join(f"{key}={value}" for key, value in words.items())
 
     def connect(self, **more):
-        return connect(self.dsn(**more))
+        return connect(self.dsn(**{"connect_timeout": round(5 * processes.PATIENCE), **more}))
 
     def sql(self, statement, *values):
         """All rows; [] for a statement without."""
-        limits = {"connect_timeout": round(5 * processes.PATIENCE), "options": "'-c statement_timeout=20s'"}
-        with closing(self.connect(**limits)) as connection, connection.cursor() as cursor:
+        with closing(self.connect(options="'-c statement_timeout=20s'")) as connection, connection.cursor() as cursor:
             cursor.execute(statement, values or None)
             return cursor.fetchall() if cursor.description else []
 
@@ -675,7 +674,7 @@ class Cluster:
         parts = []
         for node in self.nodes:
             parts.append(f"==== {node}: agent {'runs' if node.running() else 'does not run'}, pids {node.pids()}")
-            for path in (node.log_path, os.path.join(node.directory, "pglog", "postgresql.log")):
+            for path in (node.log_path, f"{node.directory}/pglog/postgresql.log", f"{node.directory}/pgbouncer.log"):
                 try:
                     with open(path, encoding="utf-8", errors="replace") as file:
                         lines = [line for line in file.read().splitlines() if "DEBUG: API:" not in line]

@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from lab.cluster import merge
+from lab.features.major_upgrade import pg_upgrade_by_hand
 from lab.features.releases import install
 from lab.host import Host, token, voters
 from lab.plain_postgres import bin_dir
@@ -245,16 +246,7 @@ def test_identity_of_a_0_2_0_cluster_outlasts_its_members(make_cluster):
 
 def upgrade_postgresql(cluster, leader):
     """Steps 2 to 5 of the manual's major upgrade, up to the start."""
-    new = os.path.join(leader.directory, "new")
-    cluster.cli("pause", "--wait")
-    for host in cluster.nodes:
-        assert host.stop() == 0
-    for host in sorted(cluster.nodes, key=lambda host: host is not leader):
-        run([f"{bin_dir()}/pg_ctl", "stop", "-D", host.data])
-    run([f"{bin_dir()}/initdb", "-D", new, "-U", "postgres", "--data-checksums", "--encoding=UTF8", "--locale=C.UTF-8"])
-    run([f"{bin_dir()}/pg_upgrade", "-b", bin_dir(), "-B", bin_dir(), "-d", leader.data, "-D", new, "-U", "postgres"],
-        cwd=leader.directory)
-    run(["cp", f"{leader.data}/patroni.dynamic.json", new])
+    pg_upgrade_by_hand(cluster, leader)
     for host in cluster.nodes:
         shutil.move(host.raft, host.raft + ".old")
         host.data = os.path.join(host.directory, "new")

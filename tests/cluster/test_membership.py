@@ -1,7 +1,6 @@
 """Nodes that join, are wiped, are removed, do not vote, or have no PostgreSQL."""
 
 import os
-import re
 import shutil
 import time
 
@@ -95,14 +94,10 @@ def test_removed_node_stays_out(cluster):
     assert "voters: " in cluster.cli("list").stdout
 
 
-def leads_raft(node):
-    return re.search(r"^pgquorum_raft_leader\{[^}]*\} 1$", node.rest("/metrics")[1], re.MULTILINE) is not None
-
-
 def test_change_that_would_leave_no_majority_waits(cluster):
     """One of three is dead and another one is removed: its vote counts until the dead one is back."""
     leader = cluster.wait_primary()
-    dead, leaving = sorted(cluster.standbys(), key=leads_raft)  # who leaves is the one that has to tell why it waits
+    dead, leaving = sorted(cluster.standbys(), key=lambda node: node.metric("raft_leader"))  # the leaver says why it waits
     dead.kill_all()
     asked = cluster.cli("remove", leaving.name, "--force", node=leader, check=False)
     assert asked.returncode == 1 and "keep pgquorum running there" in asked.stdout, asked.stdout

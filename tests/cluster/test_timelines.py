@@ -117,10 +117,6 @@ def test_promotion_at_the_edge_of_a_timeline(make_cluster, ahead):
             assert "PANIC" not in file.read()
 
 
-def wal_gone(node):
-    return re.search(r"^pgquorum_wal_gone\{[^}]*\} 1$", node.rest("/metrics")[1], re.MULTILINE) is not None
-
-
 def test_timeline_of_received_wal(make_cluster):
     """A standby that has WAL of a new primary says so also when that one is gone and the control file still names
     the timeline before: else it would pass for one that cannot have acknowledged anything."""
@@ -162,8 +158,8 @@ def test_wal_is_gone(make_cluster):
 
     wait_for(removed, "the removal of WAL")
     absent.start()
-    wait_for(lambda: wal_gone(absent), "the metric")
-    assert not wal_gone(leader)
+    wait_for(lambda: absent.metric("wal_gone"), "the metric")
+    assert not leader.metric("wal_gone")
     wait_for(
         lambda: "has removed WAL that this node needs" in cluster.cli("list", node=leader).stdout, "the reason in list"
     )
@@ -171,7 +167,7 @@ def test_wal_is_gone(make_cluster):
     assert same_data()
     cluster.cli("reinit", cluster.scope, absent.name, "--force", node=leader)
     assert cluster.wait_healthy() is leader
-    wait_for(lambda: not wal_gone(absent), "the metric")
+    wait_for(lambda: not absent.metric("wal_gone"), "the metric")
 
 
 def crash_at_the_end_of_a_segment(node, session):

@@ -82,7 +82,8 @@ def test_primary_restarted_by_hand(make_cluster):
     old = cluster.wait_healthy()
     command = f"exec {bin_dir()}/pg_ctl -D {old.data} -w -m fast -l /dev/null -o '-c config_file={old.data}/postgresql.conf' restart"
     run(["sh", "-c", command], check=False)
-    wait_for(lambda: "adopted the running PostgreSQL" in old.log() or cluster.primary() is old, "the agent to see it")
+    signs = "adopted the running PostgreSQL", 'lock file "postmaster.pid" already exists'  # before or at its own start
+    wait_for(lambda: any(sign in old.log() for sign in signs) or cluster.primary() is old, "the agent to see it")
     leader = cluster.wait_healthy()
     assert [node for node in cluster.nodes if not node.value("select pg_is_in_recovery()")] == [leader]
 

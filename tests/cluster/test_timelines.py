@@ -11,6 +11,7 @@ import pytest
 from lab import processes
 from lab.cluster import PASSWORD
 from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.features.replicas import tag
 from lab.processes import wait_for
 
 
@@ -92,9 +93,14 @@ def test_promotion_at_the_edge_of_a_timeline(make_cluster, ahead):
     first = cluster.wait_healthy()
     first.sql("create table t as select generate_series(1, 100) i")
     cluster.wait_caught_up()
-    name, begin = first.sql("select pg_walfile_name(pg_current_wal_lsn()), pg_current_wal_flush_lsn() + %s", ahead)[0]
-    unheard = first.timeline() + 1
-    for node in cluster.standbys():
+    name, unheard = first.value("select pg_walfile_name(pg_current_wal_lsn())"), first.timeline() + 1
+    standbys = cluster.standbys()
+    for node in standbys:
+        tag(node, nofailover=True)
+    first.kill_all()
+    wait_for(lambda: not any(node.sql("select from pg_stat_wal_receiver") for node in standbys), "final positions")
+    begin = max(node.value("select pg_last_wal_receive_lsn() + %s", ahead) for node in standbys)
+    for node in standbys:
         wal = os.path.join(node.data, "pg_wal")
         with open(os.path.join(wal, f"{unheard:08X}.history"), "w", encoding="ascii") as file:
             file.write(f"{unheard - 1}\t{begin}\tno recovery target specified\n")
@@ -102,7 +108,8 @@ def test_promotion_at_the_edge_of_a_timeline(make_cluster, ahead):
             file.truncate(16 << 20)
         for file in (f"{unheard:08X}.history", f"{unheard:08X}{name[8:]}"):
             cluster.give(os.path.join(wal, file))
-    first.kill_all()
+    for node in standbys:
+        tag(node)
     second = cluster.wait_primary(other_than=first)
     second.sql("insert into t select generate_series(101, 200)")
     assert second.timeline() > unheard

@@ -34,6 +34,8 @@ enum {
     KEEPALIVE_S = 5,
     NAMES_MAX = 2 * MEMBERS_MAX,
     NOTSENT_LOWAT = 16 << 10, /* what waits in the kernel cannot be overtaken by an urgent frame */
+    SEGMENT_MAX = 1200,       /* fits IPv6's smallest MTU, so the agents still talk where large packets vanish */
+    PIECES_MAX = 8,           /* up to so many segments are written singly, which an offload cannot make one packet */
 };
 
 enum conn_state { CONN_RESOLVE, CONN_CONNECT, CONN_HANDSHAKE, CONN_OPEN };
@@ -371,16 +373,20 @@ static void conn_flush(struct net_conn *c)
     len = conn_pending(c, &bytes);
     if (len == 0)
         return;
-    b = uv_buf_init((char *)(uintptr_t)bytes, (unsigned)len);
-    rv = uv_try_write((uv_stream_t *)&c->tcp, &b, 1);
-    if (rv < 0 && rv != UV_EAGAIN) {
-        c->ended = ended_by(rv);
-        conn_fail_later(c, uv_strerror(rv));
-        return;
-    }
-    if (rv > 0)
-        conn_taken(c, (size_t)rv);
-    len = conn_pending(c, &bytes);
+    do {
+        bool in_pieces = len > SEGMENT_MAX && len <= (size_t)PIECES_MAX * SEGMENT_MAX;
+
+        b = uv_buf_init((char *)(uintptr_t)bytes, in_pieces ? SEGMENT_MAX : (unsigned)len);
+        rv = uv_try_write((uv_stream_t *)&c->tcp, &b, 1);
+        if (rv < 0 && rv != UV_EAGAIN) {
+            c->ended = ended_by(rv);
+            conn_fail_later(c, uv_strerror(rv));
+            return;
+        }
+        if (rv > 0)
+            conn_taken(c, (size_t)rv);
+        len = conn_pending(c, &bytes);
+    } while (len > 0 && rv == (int)b.len);
     if (len == 0)
         return;
     buf_append(&c->flight, bytes, len);
@@ -984,6 +990,7 @@ void net_uv_close(struct net_uv *net, void (*cb)(void *ctx), void *ctx)
 static int listen_on(struct net_uv *net, const struct sockaddr *address)
 {
     struct listener *l = net->listeners;
+    uv_os_fd_t fd;
     int rv;
 
     while (l < net->listeners + 2 * LISTENERS_MAX && l->open)
@@ -998,6 +1005,8 @@ static int listen_on(struct net_uv *net, const struct sockaddr *address)
     l->open = true;
     net->listeners_open++;
     rv = uv_tcp_bind(&l->tcp, address, 0);
+    if (rv == 0 && uv_fileno((uv_handle_t *)&l->tcp, &fd) == 0) /* for both directions of its connections */
+        setsockopt(fd, IPPROTO_TCP, TCP_MAXSEG, &(int){SEGMENT_MAX}, sizeof(int));
     if (rv == 0)
         rv = uv_listen((uv_stream_t *)&l->tcp, 128, connection_cb);
     return rv;

@@ -1,13 +1,16 @@
 """WAL that does not arrive although the agents talk to each other, and a clock that steps back."""
 
 import contextlib
+import functools
 import glob
+import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from lab import processes
+from lab import isolation, processes
+from lab.backends.vip import CabledHost, VipCluster, command
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.replicas import follows, tag
@@ -49,6 +52,25 @@ def test_commits_wait_for_the_last_standbys(cluster):
         gone_everywhere(second, "commits_wait")
     gone_everywhere(second, "wal_stalled")
     wait_standbys(cluster, 2, quorum=1)
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+def test_the_agents_talk_while_large_packets_vanish(make_cluster):
+    """A member's status is larger than a packet. A link drops what exceeds its MTU, and sends no ICMP message."""
+    cluster = init_cluster(functools.partial(make_cluster, VipCluster), host_type=CabledHost)
+    leader, standby = cluster.primary(), cluster.standbys()[0]
+    epoch = leader.epoch()
+    with ThreadPoolExecutor() as pool, contextlib.closing(leader.connect()) as session:
+        leader.machine.ip("link", "set", "eth0", "gso_max_segs", "1")
+        command("ip", "link", "set", leader.machine.port, "mtu", "1300")
+        try:
+            commit = pool.submit(session.cursor().execute, "create table t as select generate_series(1, 1000)")
+            seen_everywhere(standby, "commits_wait", "wrong", words="commits wait for")
+            seen_everywhere(standby, "wal_stalled", "wrong", standby, words="WAL")
+        finally:
+            command("ip", "link", "set", leader.machine.port, "mtu", "1500")
+        commit.result()
+    assert cluster.settle() is leader and leader.epoch() == epoch
 
 
 def test_a_cascading_standby_stalls(cluster):

@@ -350,7 +350,6 @@ static bool is_stalled(const struct agent *a, const struct ha_peer *peer)
     return peer != NULL && arrival_of(&a->sync.arrivals, peer->id).unconfirmed_ms >= STALLED_AFTER_MS;
 }
 
-/* The status must stay small: where large packets are lost, a large one would cut the agents off too. */
 void agent_sync_status(const struct agent *a, struct member_status *s)
 {
     const struct ha_view *v = &a->view;

@@ -11,6 +11,7 @@ import psycopg2.errors
 import pytest
 
 from lab import isolation
+from lab.backends.debian import files_below
 from lab.cluster import BINARY
 from lab.plain_postgres import PlainPostgres, bin_dir, temporary_directory
 from lab.ports import free_ports
@@ -311,10 +312,6 @@ def test_limits_that_were_raised_after_the_backup(site):
     assert "is not overwritten" in copy.step("replay", beside=True)["error"]
 
 
-def files_in(*directories):
-    return {path: path.read_bytes() for directory in directories for path in directory.rglob("*") if path.is_file()}
-
-
 def test_tablespaces_and_a_linked_wal_directory(site):
     old, new, own_old, own_new = (site.directory(name) for name in ("old", "new", "own-old", "own-new"))
     primary = site.begin(before=[f"CREATE TABLESPACE old LOCATION '{old}'", "ALTER TABLE t SET TABLESPACE old"])
@@ -327,7 +324,7 @@ def test_tablespaces_and_a_linked_wal_directory(site):
     primary.insert(2)
     primary.archive()
     primary.stop()
-    live = files_in(old, new)
+    live = files_below(old, new)
 
     beside = Copy(site, "beside", beside=True)
     assert "a tablespace was created" in beside.step("plan")["error"]
@@ -338,8 +335,8 @@ def test_tablespaces_and_a_linked_wal_directory(site):
     assert member.pause_at(time_us=early).rows() == [1]
     assert Path(member.data, "pg_wal").resolve() == wal
     assert [link.resolve() for link in Path(member.data, "pg_tblspc").iterdir()] == [own_old]
-    assert not files_in(own_new)
-    assert files_in(old, new) == live
+    assert not files_below(own_new)
+    assert files_below(old, new) == live
 
 
 def test_a_canceled_copy_is_a_standby_again(site):

@@ -3,7 +3,8 @@
 import json
 from pathlib import Path
 
-from lab.host import init_cluster
+from lab.features.findings import in_doctor
+from lab.host import Host, init_cluster
 from lab.processes import wait_for
 
 INIT = ("init", "--address", "127.0.0.1", "--ignore-callers", "--from-backup")
@@ -56,3 +57,24 @@ def failed_proof(cluster):
 
 def rows(node):
     return [row[0] for row in node.sql("SELECT n FROM t ORDER BY n")]
+
+
+def assert_restorable(make_cluster, cluster, repository, *options, ledger=rows):
+    """`backup list` calls the repository restorable, and a new host restores all of the primary's ledger from it.
+    `options` are those of `init --from-backup`, such as the keys."""
+    expected = ledger(cluster.wait_primary())
+    assert expected, "the test has written nothing"
+    archive(cluster)
+    wait_for(lambda: "Restorable from" in backup(cluster, "list").stdout, "a restorable window")
+    host = Host(make_cluster(size=0), "spare")
+    host.complete(*INIT, str(repository).removeprefix("--repository="), *options)
+    assert ledger(host) == expected
+    host.stop()
+
+
+def assert_not_restorable(cluster, code):
+    """`doctor` has the finding `code` as wrong, and `backup list` does not promise the newest commits."""
+    node = next(node for node in cluster.nodes if node.running())
+    wait_for(lambda: (code, "wrong") in {key[:2] for key in in_doctor(node)}, f"{code} in doctor")
+    result = backup(cluster, "list", check=False)
+    assert "Restorable from" not in result.stdout or "NOT restorable" in result.stdout, result

@@ -15,15 +15,6 @@ static bool allowed(const struct procedure_view *v)
 }
 
 /* A Raft leader of an earlier release could not end the procedure. */
-static bool known_to_all(const struct state *s)
-{
-    for (unsigned i = 0; i < s->members_nr; i++) {
-        if (strverscmp(s->members[i].version, "0.4.0") < 0)
-            return false;
-    }
-    return true;
-}
-
 bool session_switchover_due(const struct procedure_view *v, struct state_procedure *ret)
 {
     const struct procedure_member *primary = procedure_primary(v);
@@ -31,7 +22,7 @@ bool session_switchover_due(const struct procedure_view *v, struct state_procedu
 
     if (!allowed(v) || primary == NULL || primary->status->session != SESSION_LOST || v->session_successor == NULL)
         return false;
-    if (v->request_due || v->state->transition.phase != TRANSITION_NONE || !known_to_all(v->state))
+    if (v->request_due || v->state->transition.phase != TRANSITION_NONE || !state_all_run(v->state, "0.4.0"))
         return false;
     if (last != NULL && v->wall_us < last->changed_us + REST_S * UINT64_C(1000000))
         return false;

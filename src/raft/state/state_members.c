@@ -32,6 +32,15 @@ const struct state_member *state_find_member(const struct state *s, const char *
     return at < s->members_nr && strcmp(s->members[at].name, name) == 0 ? &s->members[at] : NULL;
 }
 
+bool state_all_run(const struct state *s, const char *release)
+{
+    for (unsigned i = 0; i < s->members_nr; i++) {
+        if (strverscmp(s->members[i].version, release) < 0)
+            return false;
+    }
+    return true;
+}
+
 const struct state_member *state_find_member_id(const struct state *s, uint64_t node_id)
 {
     for (unsigned i = 0; i < s->members_nr; i++) {

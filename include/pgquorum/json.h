@@ -8,6 +8,8 @@
 
 const char *member_text(const json_t *object, const char *key); /* "" when missing */
 uint64_t member_count(const json_t *object, const char *key);   /* 0 unless it is a positive integer */
+bool member_flag(const json_t *object, const char *key);        /* false unless it is true */
+bool member_is(const json_t *object, const char *key, const char *text);
 json_t *json_given(const json_t *object, const char *key);      /* NULL also for null */
 json_t *json_find_named(const json_t *array, const char *name); /* the first object with this "name"; NULL none */
 

@@ -15,6 +15,14 @@ static inline bool same_text(const char *a, const char *b)
     return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
 }
 
+/* The list ends with NULL. */
+static inline bool text_listed(const char *const *list, const char *text)
+{
+    while (*list != NULL && strcmp(*list, text) != 0)
+        list++;
+    return *list != NULL;
+}
+
 /* 16 if it is not a digit. */
 static inline int hex_digit(char c)
 {

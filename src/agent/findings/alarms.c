@@ -1,6 +1,7 @@
 #include "pgquorum/alarms.h"
 
 #include "pgquorum/procedure.h"
+#include "pgquorum/text.h"
 #include "rules.h"
 
 #include <stdlib.h>
@@ -28,13 +29,6 @@ static const char *const unfinished[] = {
 static const char *const interruptions[] = {
     "no_primary", "no_successor", "postgres_down", "archive_only", "streaming_fails", "query_failing", NULL};
 
-static bool listed(const char *const *codes, const char *code)
-{
-    while (*codes != NULL && strcmp(*codes, code) != 0)
-        codes++;
-    return *codes != NULL;
-}
-
 /* Its agent was stopped on purpose, as for a reboot. `name` "": any member. */
 static bool stopped(const struct judge_input *in, const char *name)
 {
@@ -51,12 +45,12 @@ static bool planned(const struct judge_input *in, const struct finding *f)
 {
     const struct state_procedure *p = state_running_procedure(&in->state->procedures);
     const char *const no_excuse[] = {PROCEDURE_BACKUP, PROCEDURE_BACKUP_VERIFY, PROCEDURE_SESSION_SWITCHOVER, NULL};
-    bool interrupts = p != NULL && !listed(no_excuse, p->kind);
+    bool interrupts = p != NULL && !text_listed(no_excuse, p->kind);
 
-    if (listed((const char *[]){"member_unreachable", "postgres_down", "no_successor", NULL}, f->code) &&
+    if (text_listed((const char *[]){"member_unreachable", "postgres_down", "no_successor", NULL}, f->code) &&
         stopped(in, f->member))
         return true;
-    return (interrupts || in->forecast->view.dynconf->pause) && listed(interruptions, f->code);
+    return (interrupts || in->forecast->view.dynconf->pause) && text_listed(interruptions, f->code);
 }
 
 static enum finding_level level_due(const struct alarm *a)
@@ -65,9 +59,9 @@ static enum finding_level level_due(const struct alarm *a)
         return FINDING_WRONG;
     if (strcmp(a->code, "session_switchover") == 0) /* as urgent as a failover */
         return FINDING_RISK;
-    if (listed(accepted, a->code))
+    if (text_listed(accepted, a->code))
         return FINDING_NOTE;
-    return a->risk_ms >= (listed(unfinished, a->code) ? UNFINISHED_MS : RISK_MS) ? FINDING_RISK : FINDING_NOTE;
+    return a->risk_ms >= (text_listed(unfinished, a->code) ? UNFINISHED_MS : RISK_MS) ? FINDING_RISK : FINDING_NOTE;
 }
 
 static void note_seen(struct alarm *a, const struct judge_input *in, const struct finding *f, uint64_t step_ms)

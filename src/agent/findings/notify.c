@@ -42,11 +42,6 @@ void channel_reset(struct channel *c, enum channel_kind kind, const char *id, co
 
 /* ---- who sends ---- */
 
-static bool flag(const json_t *object, const char *key)
-{
-    return json_is_true(json_object_get(object, key));
-}
-
 /* Adopts the newest record. Returns whether this node is the sender. */
 static bool compare_with_others(struct channel *c, const struct notify_view *v)
 {
@@ -57,11 +52,11 @@ static bool compare_with_others(struct channel *c, const struct notify_view *v)
     json_object_foreach(v->reports, name, report)
     {
         const json_t *theirs = json_object_get(report, channel_names[c->kind]);
-        bool ahead = flag(theirs, "raft_leader") != v->raft_leader ? !v->raft_leader : strcmp(name, v->name) < 0;
+        bool ahead = member_flag(theirs, "raft_leader") != v->raft_leader ? !v->raft_leader : strcmp(name, v->name) < 0;
 
         if (strcmp(member_text(theirs, "id"), c->id) != 0)
             continue;
-        if (ahead && flag(theirs, "informed") && !flag(theirs, "failing"))
+        if (ahead && member_flag(theirs, "informed") && !member_flag(theirs, "failing"))
             first = false;
         if (member_count(theirs, "told_epoch") > c->told_epoch)
             c->told_epoch = member_count(theirs, "told_epoch");
@@ -263,8 +258,8 @@ static void judge_channel(struct judgement *j, const struct judge_input *in, enu
         const json_t *channel = json_object_get(report, channel_names[kind]);
 
         has_secret = has_secret || member_status_has_secret(m->shown.status, id);
-        works = works || (channel != NULL && !flag(channel, "failing"));
-        if (f == NULL && flag(channel, "failing"))
+        works = works || (channel != NULL && !member_flag(channel, "failing"));
+        if (f == NULL && member_flag(channel, "failing"))
             f = FINDING_ADD(j, notify_failing, NULL, m->shown.name, channel_names[kind], member_text(channel, "error"));
     }
     if (f == NULL && !has_secret)

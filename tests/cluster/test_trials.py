@@ -96,6 +96,18 @@ def test_the_last_walsender_is_left_alone(make_cluster):
     gone_everywhere(primary, "not_tried")
 
 
+def test_a_role_at_its_connection_limit_is_not_refused(make_cluster):
+    cluster = make_cluster(size=2)
+    cluster.start()
+    primary = cluster.wait_healthy()
+    standby, = cluster.standbys()
+    primary.sql("alter role rewind_user connection limit 0")
+    primary.sql("select pg_reload_conf()")
+    wait_for(lambda: ("not_tried", "risk", standby.name) in in_api(primary), "a postponed trial", 240)
+    seen_everywhere(primary, "not_tried", "risk", standby, "too many connections")
+    assert "login_refused" not in standby.log()
+
+
 def test_one_database_refuses_sessions(make_cluster):
     cluster = init_cluster(make_cluster, size=1)
     node, = cluster.nodes

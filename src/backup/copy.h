@@ -64,6 +64,7 @@ bool copy_restore(struct copy *c, const json_t *plan);
 /* Leaves a server that has paused at the target. It takes connections only at a socket in `home`, with COPY_PORT. */
 bool copy_replay(struct copy *c, const json_t *plan);
 #define COPY_PORT "5432"
+#define COPY_LOCK_TIMEOUT "lock_timeout=5s" /* a paused copy never releases a lock */
 bool copy_stop(struct copy *c);
 
 struct copy_promotion {

@@ -6,6 +6,7 @@
 #include "agent/postgres/wal/history_files.h"
 #include "agent/postgres/wal/segment.h"
 #include "os/child.h"
+#include "os/session.h"
 
 #include <glob.h>
 #include <inttypes.h>
@@ -13,12 +14,9 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-/* SET overrides what ALTER DATABASE and ALTER ROLE have stored. A line is a transaction.
- *
- * S42. The rows in pg_shdescription are for a finding. They reach the standbys, and no dump includes them. */
+/* S42. The rows in pg_shdescription are for a finding. They reach the standbys, and no dump includes them. A line is a
+ * transaction. */
 static const char statements[] =
-    "SET default_transaction_read_only = off; SET role = none; SET statement_timeout = 0; SET search_path = pg_catalog;"
-    " SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic\n"
     "WITH disabled AS (UPDATE pg_subscription SET subenabled = false WHERE subenabled RETURNING oid, tableoid)"
     " INSERT INTO pg_shdescription SELECT oid, tableoid, 'disabled by a restore' FROM disabled"
     " WHERE (oid, tableoid) NOT IN (SELECT objoid, classoid FROM pg_shdescription)\n";
@@ -107,6 +105,7 @@ static bool run_single(struct copy *c, const json_t *plan, const struct controld
     ADD_OPTION(&o, "template1");
     argv_append(argv, 6, &o.words, o.n);
     buf_init(&input, FILE_LEN_MAX);
+    session_single_user(data_major(c->data_dir), &input);
     buf_printf(&input, "%s%s\n", statements, sql != NULL ? sql : "");
     copy_say(c, "ending the recovery");
     ok = copy_run(c, argv, buf_cstr(&input), &output);

@@ -5,6 +5,7 @@
 #include "agent/postgres/io/lock_file.h"
 #include "os/child.h"
 #include "os/procfs.h"
+#include "os/session.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/utf8.h"
@@ -33,8 +34,7 @@ enum { LIMITS = sizeof(limit_names) / sizeof(limit_names[0]) };
 
 static const char *const fixed_settings[] = {
     "config_file=/dev/null", "ident_file=/dev/null", "listen_addresses=", "ssl=off",
-    "shared_buffers=128MB", "huge_pages=off",
-    "lock_timeout=5s", /* a paused copy never releases a lock */
+    "shared_buffers=128MB", "huge_pages=off", COPY_LOCK_TIMEOUT,
     /* It runs no workers and no commands of the original's. */
     "shared_preload_libraries=", "session_preload_libraries=", "max_logical_replication_workers=0",
     "primary_conninfo=", "synchronous_standby_names=", "archive_command=", "archive_cleanup_command=",
@@ -239,16 +239,18 @@ static void find_caveat(struct copy *c, PGconn *conn)
 static void find_user(struct copy *c)
 {
     const char *suffix = strstr(c->user, "_alt");
-    char given[NAME_LEN], twin[NAME_LEN];
+    char given[NAME_LEN], twin[NAME_LEN], options[SESSION_OPTIONS_LEN];
+    const char *const keys[] = {"host", "port", "user", "dbname", "connect_timeout", "options", NULL};
     const char *const users[] = {given, twin, "postgres"};
 
     memcpy(given, c->user, NAME_LEN);
     snprintf(twin, sizeof(twin), "%.*s%s", suffix != NULL ? (int)(suffix - c->user) : NAME_LEN - 5, c->user,
              suffix != NULL ? "" : "_alt");
     c->user[0] = '\0';
+    session_options(SESSION_SUPERUSER, data_major(c->data_dir), "-c " COPY_LOCK_TIMEOUT, options);
     for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && c->user[0] == '\0'; i++) {
-        PGconn *conn = PQconnectdbParams((const char *[]){"host", "port", "user", "dbname", "connect_timeout", NULL},
-                                         (const char *[]){c->home, COPY_PORT, users[i], "template1", "10", NULL}, 0);
+        const char *const values[] = {c->home, COPY_PORT, users[i], "template1", "10", options, NULL};
+        PGconn *conn = PQconnectdbParams(keys, values, 0);
 
         if (PQstatus(conn) == CONNECTION_OK) {
             snprintf(c->user, sizeof(c->user), "%s", PQuser(conn));

@@ -242,6 +242,7 @@ int job_main(const char *name)
     }
     follow_agent();
     read_input(&job);
+    session_export(SESSION_SUPERUSER, job.major, NULL);
     job_progress(&job, "starting");
     /* A procedure's job has arguments. It waits for one that an earlier agent has left. */
     if ((job.arguments == NULL || lock(&job, "job.lock") >= 0) && (!kind->needs_repository || job_configure(&job)))

@@ -124,6 +124,7 @@ static void set_environment(const json_t *login)
     static const char *const variables[][2] = {
         {"host", "PGHOST"},
         {"password", "PGPASSWORD"},
+        {"options", "PGOPTIONS"},
         {"sslmode", "PGSSLMODE"},
         {"sslcert", "PGSSLCERT"},
         {"sslkey", "PGSSLKEY"},

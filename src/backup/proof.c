@@ -5,6 +5,7 @@
 #include "job.h"
 
 #include "os/clock.h"
+#include "os/session.h"
 
 #include <fcntl.h>
 #include <libgen.h>
@@ -101,6 +102,7 @@ static bool run_amcheck(struct copy *c, json_t *result)
     if (c->user[0] == '\0' || c->caveat[0] != '\0') /* it would wait for the locks */
         return true;
     copy_say(c, "running pg_amcheck");
+    session_export(SESSION_SUPERUSER, data_major(c->data_dir), "-c " COPY_LOCK_TIMEOUT);
     ok = copy_run(c, argv, NULL, &output);
     unusable = !ok && (output.len == 0 || strstr(buf_cstr(&output), "no relations to check") != NULL);
     json_object_set_new(result, "amcheck", json_boolean(ok));

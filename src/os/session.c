@@ -2,55 +2,84 @@
 
 #include <assert.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
-static const struct {
-    const char *setting;
+static const struct pin {
+    const char *name, *value; /* a value has at most one space */
     enum session_kind kind;
     unsigned since; /* first major version that accepts it; 0: all */
 } pinned[] = {
     /* The agent has its own deadlines, and a copy takes as long as it takes. */
-    {"statement_timeout=0", SESSION_REPLICATION, 0},
-    {"lock_timeout=0", SESSION_REPLICATION, 0},
-    {"idle_in_transaction_session_timeout=0", SESSION_REPLICATION, 0},
-    {"idle_session_timeout=0", SESSION_REPLICATION, 14},
-    {"transaction_timeout=0", SESSION_REPLICATION, 17},
-    {"post_auth_delay=0", SESSION_REPLICATION, 0},
+    {"statement_timeout", "0", SESSION_REPLICATION, 0},
+    {"lock_timeout", "0", SESSION_REPLICATION, 0},
+    {"idle_in_transaction_session_timeout", "0", SESSION_REPLICATION, 0},
+    {"idle_session_timeout", "0", SESSION_REPLICATION, 14},
+    {"transaction_timeout", "0", SESSION_REPLICATION, 17},
+    {"post_auth_delay", "0", SESSION_REPLICATION, 0},
     /* Debug messages would be mixed into the output of pg_basebackup and pg_rewind. */
-    {"client_min_messages=notice", SESSION_REPLICATION, 0},
+    {"client_min_messages", "notice", SESSION_REPLICATION, 0},
     /* A standby refuses serializable transactions. */
-    {"default_transaction_isolation=read\\ committed", SESSION_REPLICATION, 0},
-    {"default_transaction_read_only=off", SESSION_SQL, 0},
-    {"synchronous_commit=local", SESSION_SQL, 0},
-    {"role=none", SESSION_SQL, 0},
-    {"search_path=pg_catalog", SESSION_SQL, 0},
-    {"exit_on_error=off", SESSION_SQL, 0},
-    {"standard_conforming_strings=on", SESSION_SQL, 0},
-    {"bytea_output=hex", SESSION_SQL, 0},
-    {"default_table_access_method=heap", SESSION_SQL, 0}, /* pg_rewind before 14 makes a table */
+    {"default_transaction_isolation", "read committed", SESSION_REPLICATION, 0},
+    {"role", "none", SESSION_OPERATOR, 0},
+    {"default_transaction_read_only", "off", SESSION_SQL, 0},
+    {"synchronous_commit", "local", SESSION_SQL, 0},
+    {"search_path", "pg_catalog", SESSION_SQL, 0},
+    {"exit_on_error", "off", SESSION_SQL, 0},
+    {"client_encoding", SESSION_ENCODING, SESSION_SQL, 0},
+    {"DateStyle", "ISO", SESSION_SQL, 0},
+    {"standard_conforming_strings", "on", SESSION_SQL, 0},
+    {"bytea_output", "hex", SESSION_SQL, 0},
+    {"default_table_access_method", "heap", SESSION_SQL, 0}, /* pg_rewind before 14 makes a table */
     /* Compiling a query or starting workers takes far longer than running it. */
-    {"jit=off", SESSION_SQL, 0},
-    {"max_parallel_workers_per_gather=0", SESSION_SQL, 0},
+    {"jit", "off", SESSION_SQL, 0},
+    {"max_parallel_workers_per_gather", "0", SESSION_SQL, 0},
     /* System views must be readable without temporary files. */
-    {"work_mem=16MB", SESSION_SQL, 0},
-    {"temp_file_limit=-1", SESSION_SUPERUSER, 0},
-    {"lc_messages=C", SESSION_SUPERUSER, 0},
+    {"work_mem", "16MB", SESSION_SQL, 0},
+    {"temp_file_limit", "-1", SESSION_SUPERUSER, 0},
+    {"lc_messages", "C", SESSION_SUPERUSER, 0},
     /* A login trigger that writes fails on every standby. */
-    {"event_triggers=off", SESSION_SUPERUSER, 17},
+    {"event_triggers", "off", SESSION_SUPERUSER, 17},
 };
+
+#define EACH_PIN(p) for (const struct pin *(p) = pinned; (p) < pinned + sizeof(pinned) / sizeof(pinned[0]); (p)++)
 
 void session_options(enum session_kind kind, unsigned major, const char *overrides,
                      char ret[SESSION_OPTIONS_LEN])
 {
     size_t len = 0;
 
-    for (size_t i = 0; i < sizeof(pinned) / sizeof(pinned[0]); i++) {
-        if (kind < pinned[i].kind || major < pinned[i].since)
+    EACH_PIN(p)
+    {
+        int word = (int)strcspn(p->value, " ");
+
+        if (kind < p->kind || major < p->since)
             continue;
-        len += (size_t)snprintf(ret + len, SESSION_OPTIONS_LEN - len, "%s-c %s", len > 0 ? " " : "",
-                                pinned[i].setting);
+        len += (size_t)snprintf(ret + len, SESSION_OPTIONS_LEN - len, "%s-c %s=%.*s%s%s", len > 0 ? " " : "", p->name,
+                                word, p->value, p->value[word] != '\0' ? "\\" : "", p->value + word);
         assert(len < SESSION_OPTIONS_LEN);
     }
     if (overrides != NULL)
         len += (size_t)snprintf(ret + len, SESSION_OPTIONS_LEN - len, " %s", overrides);
     assert(len < SESSION_OPTIONS_LEN);
+}
+
+void session_export(enum session_kind kind, unsigned major, const char *overrides)
+{
+    char options[SESSION_OPTIONS_LEN];
+
+    session_options(kind, major, overrides, options);
+    setenv("PGOPTIONS", options, 1);
+}
+
+/* SET cannot change post_auth_delay, and the server's command line chooses exit_on_error. */
+void session_single_user(unsigned major, struct buf *out)
+{
+    EACH_PIN(p)
+    {
+        if (major >= p->since && strcmp(p->name, "post_auth_delay") != 0 && strcmp(p->name, "exit_on_error") != 0)
+            buf_printf(out, "SET %s = '%s'; ", p->name, p->value);
+    }
+    buf_printf(out, "SET log_statement = none; SET log_min_duration_statement = -1;"
+                    " SET log_min_error_statement = panic\n");
 }

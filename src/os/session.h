@@ -1,12 +1,15 @@
 #ifndef PGQUORUM_SESSION_H
 #define PGQUORUM_SESSION_H
 
-/* The settings that the agent's database sessions rely on. They are sent in the startup packet,
+/* The settings of every database session that we or our programs open. They are sent in the startup packet,
  * which overrides postgresql.conf, ALTER SYSTEM, ALTER DATABASE and ALTER ROLE. */
+
+#include "pgquorum/buf.h"
 
 /* Each kind also gets the settings of the kinds before it. */
 enum session_kind {
     SESSION_REPLICATION, /* physical replication protocol */
+    SESSION_OPERATOR,    /* psql or pg_dump on a restored copy, which keep the database's search_path */
     SESSION_SQL,         /* SQL, as a role that need not be a superuser */
     SESSION_SUPERUSER,
 };
@@ -21,5 +24,9 @@ enum { SESSION_OPTIONS_LEN = 1024 };
  * further "-c name=value" words that take precedence, or NULL. */
 void session_options(enum session_kind kind, unsigned major, const char *overrides,
                      char ret[SESSION_OPTIONS_LEN]);
+/* The same for the programs that this process starts from now on. Not for a process that has threads. */
+void session_export(enum session_kind kind, unsigned major, const char *overrides);
+/* The same as a first line for single-user mode. It also keeps later lines, with their passwords, out of the log. */
+void session_single_user(unsigned major, struct buf *out);
 
 #endif

@@ -22,9 +22,9 @@ enum { JOBS_MAX = 8,
 
 /* Background workers include those of subscriptions. The socket is in a private directory. A large cache would only
  * slow the start. */
-#define BOTH_SERVERS                                                                                \
-    "-c max_worker_processes=0 -c synchronous_standby_names= -c default_transaction_read_only=off " \
-    "-c ssl=off -c logging_collector=off -c log_destination=stderr -c shared_buffers=128MB -c hba_file='%s' "
+#define BOTH_SERVERS                                                                               \
+    "-c max_worker_processes=0 -c synchronous_standby_names= -c ssl=off -c logging_collector=off " \
+    "-c log_destination=stderr -c shared_buffers=128MB -c hba_file='%s' "
 
 /* pg_upgrade refuses a logical slot with unread changes, and ignores a physical one. As that, the slot still keeps its
  * WAL and its catalog rows, so a cancel can put the original back. */
@@ -103,9 +103,8 @@ static int run(struct member_upgrade *m, const char *hba)
     const struct upgrade_paths *p = &m->paths;
     const char *new_bin_dir = upgrade_new_bin_dir(m->job);
     char program[PG_PATH_LEN], old_server[4 * PG_PATH_LEN], new_server[2 * PG_PATH_LEN], jobs[24];
-    char sessions[SESSION_OPTIONS_LEN + 16] = "PGOPTIONS=";
     long processors = sysconf(_SC_NPROCESSORS_ONLN);
-    const char *argv[] = {"env", "-C", p->work, "LC_ALL=C", sessions, path_join(program, new_bin_dir, "pg_upgrade"),
+    const char *argv[] = {"env", "-C", p->work, "LC_ALL=C", path_join(program, new_bin_dir, "pg_upgrade"),
                           "--link", "--no-sync", "--jobs", jobs,
                           "--old-bindir", upgrade_old_bin_dir(m->job), "--new-bindir", new_bin_dir,
                           "--old-datadir", p->data, "--new-datadir", p->other,
@@ -115,8 +114,7 @@ static int run(struct member_upgrade *m, const char *hba)
     int status;
 
     /* The new server also runs once the files are linked. A login trigger would then damage the old directory. */
-    session_options(SESSION_SUPERUSER, data_major(p->data), "-c session_preload_libraries= -c local_preload_libraries=",
-                    sessions + strlen(sessions));
+    session_export(SESSION_SUPERUSER, data_major(p->data), "-c session_preload_libraries= -c local_preload_libraries=");
     snprintf(jobs, sizeof(jobs), "%ld", processors < JOBS_MAX ? processors : JOBS_MAX);
     /* With archive_mode off, its checkpoints would remove WAL that a cancel still has to archive. The lock table, which
      * pg_dump fills, is sized by the number of processes; autovacuum does not run, but makes up for the workers. */

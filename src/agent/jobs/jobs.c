@@ -56,7 +56,7 @@ static json_t *login_json(struct pg *pg)
     struct sql_params params = {.n = 0};
     json_t *login = json_object();
 
-    settings_local_params(pg, &params, "pgquorum backup", "-c statement_timeout=0");
+    settings_local_params(pg, &params, "pgquorum backup", NULL);
     for (unsigned i = 0; i < params.n; i++)
         json_add_text(login, params.keys[i], params.values[i]);
     return login;

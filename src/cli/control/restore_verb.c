@@ -5,6 +5,7 @@
 #include "cli/internal.h"
 #include "cli/membership/local.h"
 #include "cli/setup/account.h"
+#include "os/session.h"
 #include "pgquorum/procedure.h"
 #include "pgquorum/programs.h"
 
@@ -236,6 +237,16 @@ static bool copy_answers(const struct restore *r)
     return PQpingParams(keys, values, 0) == PQPING_OK;
 }
 
+/* The database's own client_encoding may lack characters of its data. */
+static void export_server_encoding(void)
+{
+    PGconn *conn = PQconnectdb("");
+
+    if (PQstatus(conn) == CONNECTION_OK)
+        setenv("PGCLIENTENCODING", PQparameterStatus(conn, "server_encoding"), 0);
+    PQfinish(conn);
+}
+
 /* Replaces this process. The agent's user chooses the program, so root becomes that user. */
 static int run_client(struct restore *r, const char *program)
 {
@@ -267,8 +278,12 @@ static int run_client(struct restore *r, const char *program)
     setenv("PGPORT", COPY_PORT, 1);
     setenv("PGUSER", member_text(data(r), "user"), 1);
     setenv("PGDATABASE", cli_text(cli, "dbname") != NULL ? cli_text(cli, "dbname") : "postgres", 1);
+    if (getenv("PGOPTIONS") == NULL)
+        session_export(SESSION_OPERATOR, 0, "-c " COPY_LOCK_TIMEOUT);
     unsetenv("PGHOSTADDR"); /* these two would lead to another server */
     unsetenv("PGSERVICE");
+    if (strcmp(program, "pg_dump") == 0)
+        export_server_encoding();
     (void)programs_of_node(cli->config, bin_dir);
     snprintf(path, sizeof(path), "%s%s%s", bin_dir, bin_dir[0] != '\0' ? "/" : "", program);
     fflush(NULL);

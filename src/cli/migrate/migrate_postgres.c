@@ -2,6 +2,7 @@
 
 #include "migrate.h"
 
+#include "os/session.h"
 #include "pgquorum/adopted.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/postgres.h"
@@ -20,12 +21,13 @@ enum { OLDEST_VERSION = 120000 };
 static PGconn *log_in(const struct config *config, const struct config_role *role, const char *host, int port,
                       bool pooled)
 {
-    char port_text[PORT_LEN];
+    bool replicates = role == &config->postgresql.replication;
+    char port_text[PORT_LEN], options[SESSION_OPTIONS_LEN];
     const char *const pairs[][2] = {
         {"host", host},
         {"port", port_text},
         {"dbname", config->postgresql.database},
-        {"replication", role == &config->postgresql.replication && !pooled ? "true" : NULL},
+        {"replication", replicates && !pooled ? "true" : NULL},
         {"user", role->username},
         {"password", role->password},
         {"sslmode", role->sslmode},
@@ -40,12 +42,13 @@ static PGconn *log_in(const struct config *config, const struct config_role *rol
         {"krbsrvname", config->postgresql.krbsrvname},
         {"application_name", "pgquorum check"},
         {"connect_timeout", "5"},
-        {"options", pooled ? NULL : "-c statement_timeout=5000 -c search_path=pg_catalog"},
+        {"options", pooled ? NULL : options},
     };
     enum { PAIRS = sizeof(pairs) / sizeof(pairs[0]) };
     const char *keys[PAIRS + 1] = {NULL}, *values[PAIRS + 1] = {NULL};
 
     snprintf(port_text, sizeof(port_text), "%d", port);
+    session_options(replicates ? SESSION_REPLICATION : SESSION_SQL, 0, "-c statement_timeout=5000", options);
     for (size_t i = 0; i < PAIRS; i++) {
         keys[i] = pairs[i][0];
         values[i] = pairs[i][1];

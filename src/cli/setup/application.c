@@ -103,7 +103,7 @@ int application_create(struct setup *s, const char *name)
 
     snprintf(path, sizeof(path), "%s/database-%s.password", s->directory, name);
     if (PQsetClientEncoding(conn, "UTF8") == 0 && execute(conn, "SET statement_timeout = '2min'", NULL) == 0 &&
-        (!alone || execute(conn, "SET synchronous_commit = local", NULL) == 0)) {
+        (alone || execute(conn, "SET synchronous_commit = on", NULL) == 0)) {
         quoted = PQescapeIdentifier(conn, name, strlen(name));
         roles = execute(conn, "SELECT FROM pg_roles WHERE rolname = $1", name);
         databases = execute(conn, "SELECT FROM pg_database WHERE datname = $1", name);

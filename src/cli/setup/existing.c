@@ -3,6 +3,7 @@
 
 #include "account.h"
 #include "init.h"
+#include "os/session.h"
 #include "pgquorum/scoped.h"
 
 #include <errno.h>
@@ -299,12 +300,6 @@ void existing_forget(const struct setup *s)
 
 /* ---- single-user mode: a line is a transaction ---- */
 
-/* No standby can confirm a commit here. */
-static const char session[] = "SET default_transaction_read_only = off; SET role = none; SET statement_timeout = 0;"
-                              " SET synchronous_commit = local;"
-                              " SET log_statement = none; SET log_min_error_statement = panic;"
-                              " SET log_min_duration_statement = -1; SET search_path = pg_catalog\n";
-
 /* `sql` must print JSON behind RESULT_MARK. */
 static json_t *run_single(struct setup *s, const struct existing *e, const char *what, const char *sql)
 {
@@ -312,7 +307,8 @@ static json_t *run_single(struct setup *s, const struct existing *e, const char 
     buf_auto input = {.max = 1 << 20}, output = {0};
     const char *mark;
 
-    buf_printf(&input, "%s%s\n", session, sql);
+    session_single_user(s->major, &input);
+    buf_printf(&input, "%s\n", sql);
     if (run_server(s, e, (const char *[]){"--single", "--exit_on_error=on", "template1"}, buf_cstr(&input), &output) &&
         (mark = strstr(buf_cstr(&output), "= \"" RESULT_MARK)) != NULL)
         result = json_loads(strchr(mark, ':') + 1, JSON_DISABLE_EOF_CHECK, NULL);

@@ -73,18 +73,15 @@ static void recover(struct pg *pg, int err)
     const char *argv[] = {program, "--single", "-D", pg->data_dir, conf,
                           /* no limits of the origin's, and no pause at the target */
                           "-c", "hot_standby=off", "-c", "recovery_target_action=promote", "-c",
-                          "synchronous_standby_names=", "-c", "lc_messages=C", "-c", "log_statement=none", "-c",
-                          "log_min_duration_statement=-1", "-c", "log_min_error_statement=panic", "template1",
-                          NULL};
+                          "synchronous_standby_names=", "-c", "lc_messages=C", "template1", NULL};
     struct child_options options = {.argv = argv, .c_locale = true};
     struct buf input;
 
     if (op_return_if_error(pg, err))
         return;
     buf_init(&input, SINGLE_SQL_MAX);
-    /* Unlike the command line, SET overrides what ALTER DATABASE and ALTER ROLE have stored. */
-    buf_printf(&input, "SET statement_timeout = 0; SET default_transaction_read_only = off; SET role = none;"
-                       " SET lc_messages = 'C'; SET log_min_messages = warning\n");
+    session_single_user(pg->major, &input);
+    buf_printf(&input, "SET log_min_messages = warning\n");
     role_append(&input, NULL, &pg->config->postgresql.superuser, "SUPERUSER LOGIN");
     buf_printf(&input, "\n"); /* ends a statement here */
     if (input.failed) {

@@ -28,6 +28,8 @@
 #define TEXT_AUTHOR_BOOTSTRAP "bootstrap:"
 /* Stored: begins the author of the version that followed a restore by bootstrap.method. */
 #define TEXT_AUTHOR_RESTORE "restore:"
+/* Stored: in the reason of a restore's line in a history file, followed by a number (backup/ancestry.c). */
+#define TEXT_RESTORED_AT " at Unix microsecond "
 /* Stored: begin the reason of a history record (salvage.h). The second is followed by an LSN and a semicolon. */
 #define TEXT_ELECTED_WITH_ALL "elected with all WAL of the former primary; "
 #define TEXT_ELECTED_WITH "elected with WAL up to "

@@ -1,13 +1,14 @@
 #include "ancestry.h"
 
 #include "agent/postgres/wal/segment.h"
+#include "pgquorum/matched_texts.h"
 #include "pgquorum/text.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#define RESTORE_REASON "restore by pgquorum, replacing timeline %" PRIu32 " at Unix microsecond %" PRIu64
+#define RESTORE_REASON "restore by pgquorum, replacing timeline %" PRIu32 TEXT_RESTORED_AT "%" PRIu64
 
 bool ancestry_parse(const char *text, uint32_t timeline, struct ancestry *ret)
 {

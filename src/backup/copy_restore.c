@@ -107,9 +107,9 @@ static bool remove_copy(struct copy *c, const json_t *plan)
            copy_remove_tree(c, own_tablespaces(c, plan, path)) && copy_remove_tree(c, c->data_dir);
 }
 
-static void restore_progress(void *ctx, unsigned percent)
+static void restore_progress(void *ctx, const char *text)
 {
-    copy_say(ctx, "restoring the backup: %u%%", percent);
+    copy_say(ctx, "restoring the backup: %s", text);
 }
 
 static bool restore(struct copy *c, const json_t *plan)

@@ -123,7 +123,10 @@ bool copy_stop(struct copy *c)
 struct replay {
     pid_t pid;
     FILE *log;
-    uint64_t stopped_lsn; /* of the record after which recovery has stopped */
+    uint64_t stopped_lsn;           /* of the record after which recovery has stopped */
+    uint64_t end_lsn, segment_size; /* of the WAL to replay */
+    double total;                   /* its bytes */
+    struct pace pace;
     bool open, paused, failed;
     char complaint[ERRMSG_LEN];
 };
@@ -141,7 +144,8 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
     if (!c->beside && data_major(c->data_dir) >= 14)
         ADD_OPTION(&o, "--recovery_init_sync_method=syncfs");
     argv_append(argv, 4, &o.words, o.n);
-    *ret = (struct replay){.log = fopen(path, "re"), .pid = -1};
+    *ret = (struct replay){.log = fopen(path, "re"), .pid = -1, .segment_size = limits->control.wal_segment_size};
+    ret->end_lsn = member_count(plan, "end_lsn");
     if (log >= 0 && ret->log != NULL && (ret->pid = fork()) == 0) {
         if (!c->attached)
             setsid();
@@ -163,10 +167,16 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
 static void read_line(struct copy *c, struct replay *r, const char *line)
 {
     size_t len = strlen(r->complaint);
+    uint64_t segment;
     char word[32];
 
-    if (sscanf(line, "LOG: restored log file \"%24[0-9A-F]", word) == 1 && strlen(word) > 8)
-        copy_say(c, "replaying WAL: %s", word);
+    if (sscanf(line, "LOG: restored log file \"%24[0-9A-F]", word) == 1 &&
+        segment_parse(word, r->segment_size, &(uint32_t){0}, &segment) && segment * r->segment_size < r->end_lsn) {
+        double left = (double)(r->end_lsn - segment * r->segment_size);
+
+        r->total = left > r->total ? left : r->total;
+        copy_say(c, "replaying WAL: %s", pace_text(&r->pace, 100 - 100 * left / r->total, r->total));
+    }
     if (sscanf(line, "LOG: recovery stopping after WAL location (LSN) \"%20[0-9A-F/]", word) == 1)
         (void)lsn_parse(word, &r->stopped_lsn);
     r->open |= strstr(line, "ready to accept read") != NULL;

@@ -1,7 +1,9 @@
 #include "pgbackrest.h"
 
+#include "os/clock.h"
 #include "os/program.h"
 #include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <ctype.h>
@@ -144,10 +146,29 @@ static void set_environment(const json_t *login)
     free(path);
 }
 
+const char *pace_text(struct pace *p, double percent, double total_bytes)
+{
+    int len = snprintf(p->text, sizeof(p->text), "%d%% of %.0f MB", (int)percent, total_bytes / (1 << 20) + 0.49);
+    double seconds;
+
+    if (p->first_ms == 0) {
+        p->first_ms = monotonic_ms();
+        p->first_percent = percent;
+    }
+    seconds = (double)(monotonic_ms() - p->first_ms) / 1000;
+    if (seconds >= 2 && percent > p->first_percent && percent < 100) { /* an earlier estimate would be noise */
+        seconds *= (100 - percent) / (percent - p->first_percent);
+        snprintf(p->text + len, sizeof(p->text) - (size_t)len, ", about %u %s left",
+                 (unsigned)(seconds < 120 ? seconds : seconds / 60) + 1, seconds < 120 ? "s" : "min");
+    }
+    return p->text;
+}
+
 struct command_run {
     const struct pgbackrest *b;
     struct buf *output;
-    unsigned *percent;
+    double bytes, percent, total_bytes; /* of the files so far; the total follows from them with each whole percent */
+    struct pace pace;
 };
 
 static bool prepare(const void *ctx)
@@ -162,18 +183,26 @@ static bool prepare(const void *ctx)
     return true;
 }
 
-/* A line about a file ends in "(8KB, 12.34%)", perhaps with a checksum behind it. Any line is a sign of life. */
+/* A line about a file has "(8KB, 12.34%)", perhaps with its bundle before the size. Any line is a sign of life. */
 static void read_line(const void *ctx, const char *line, size_t len)
 {
-    const struct command_run *r = ctx;
-    const char *percent = strstr(line, "%)");
+    static const char units[] = "BKMGT";
+    struct command_run *r = (struct command_run *)ctx;
+    double size, percent;
+    char unit[3];
 
-    if (percent != NULL && (percent = memrchr(line, ' ', (size_t)(percent - line))) != NULL)
-        *r->percent = (unsigned)strtoul(percent, NULL, 10);
+    for (const char *at = strstr(line, "%)"); at != NULL && at > line; at--) {
+        if (strchr(" (", at[-1]) == NULL || sscanf(at, "%lf%2[BKMGT], %lf", &size, unit, &percent) != 3)
+            continue;
+        r->bytes += size * (double)(UINT64_C(1) << 10 * (strchr(units, unit[0]) - units));
+        r->total_bytes = (int)percent > (int)r->percent ? r->bytes * 100 / percent : r->total_bytes;
+        r->percent = percent;
+        break;
+    }
     if (r->output != NULL)
         buf_append(r->output, line, len);
     else if (r->b->progress != NULL)
-        r->b->progress(r->b->ctx, *r->percent);
+        r->b->progress(r->b->ctx, r->percent >= 1 ? pace_text(&r->pace, r->percent, r->total_bytes) : "0%");
 }
 
 /* On one line. */
@@ -203,11 +232,10 @@ static const char *cause(struct buf *errors)
 
 static bool run(struct pgbackrest *b, const char *const *argv, const char *command, struct buf *output)
 {
-    struct command_run r = {b, output, &(unsigned){0}};
-    struct buf errors;
+    struct command_run r = {.b = b, .output = output};
+    buf_auto errors = {.max = OUTPUT_MAX};
     int status;
 
-    buf_init(&errors, OUTPUT_MAX);
     status = program_run(
         &(struct program){.argv = argv, .capture = CAPTURE_STDERR, .prepare = prepare, .line = read_line, .ctx = &r},
         &errors);
@@ -218,7 +246,6 @@ static bool run(struct pgbackrest *b, const char *const *argv, const char *comma
         buf_printf(&errors, "it has ended without a message, with status %d", b->code);
     if (status != 0)
         set_error(b, command, cause(&errors));
-    buf_close(&errors);
     return status == 0;
 }
 
@@ -338,13 +365,12 @@ static json_t *stanza_json(const struct pgbackrest *b, const json_t *stanza)
 json_t *pgbackrest_info(struct pgbackrest *b)
 {
     enum { NO_BACKUPS = 2 };
-    json_t *document = NULL, *info = NULL;
+    buf_auto text = {.max = OUTPUT_MAX};
+    bool ran = pgbackrest_run(b, (const char *[]){"info", "--output=json", "--io-timeout=10", NULL}, &text);
+    json_auto_t *document = NULL;
     const json_t *stanza, *status;
-    struct buf text;
-    bool ran;
+    json_t *info = NULL;
 
-    buf_init(&text, OUTPUT_MAX);
-    ran = pgbackrest_run(b, (const char *[]){"info", "--output=json", "--io-timeout=10", NULL}, &text);
     for (size_t i = 0; i < text.len; i++) /* a message may quote an encrypted file */
         text.bytes[i] = text.bytes[i] >= ' ' && text.bytes[i] <= '~' ? text.bytes[i] : ' ';
     document = json_loads(buf_cstr(&text), 0, NULL);
@@ -354,7 +380,5 @@ json_t *pgbackrest_info(struct pgbackrest *b)
         info = stanza_json(b, stanza);
     else if (ran)
         set_error(b, "info", status != NULL ? member_text(status, "message") : "its answer is not readable");
-    json_decref(document);
-    buf_close(&text);
     return info;
 }

@@ -10,12 +10,20 @@
 
 enum { PGBACKREST_OTHER_DATABASE = 28 }; /* status of stanza-create */
 
+struct pace { /* starts zeroed */
+    uint64_t first_ms;
+    double first_percent;
+    char text[NAME_LEN];
+};
+/* Such as "45% of 1200 MB, about 3 min left", by the speed since the first call. */
+const char *pace_text(struct pace *p, double percent, double total_bytes);
+
 struct pgbackrest { /* starts zeroed */
     char config[PG_PATH_LEN], stanza[NAME_LEN];
     /* Optional: */
     const json_t *login;                           /* for commands that connect, by libpq's keywords */
     bool (*prepare)(const void *ctx);              /* runs in the new process, as in struct program */
-    void (*progress)(void *ctx, unsigned percent); /* called for each file of a backup or a restore */
+    void (*progress)(void *ctx, const char *text); /* pace_text(), for each file of a backup or a restore */
     void *ctx;
     /* pgbackrest_info() takes the database of the backup with this label, else of the last one that ends by this Unix
      * time. It may be from before a major upgrade. */

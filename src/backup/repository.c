@@ -129,9 +129,9 @@ json_t *job_check(struct backup_job *job)
     return result;
 }
 
-static void show_percent(void *job, unsigned percent)
+static void show_progress(void *job, const char *text)
 {
-    job_progress(job, "the backup is at %u %%", percent);
+    job_progress(job, "the backup is at %s", text);
 }
 
 /* In a full repository archiving fails too, and then the primary's disk fills. The last full backup is the estimate. */
@@ -166,7 +166,7 @@ json_t *job_backup(struct backup_job *job)
     json_t *backups;
 
     (void)setpriority(PRIO_PROCESS, 0, NICENESS);
-    job->repository.progress = show_percent;
+    job->repository.progress = show_progress;
     job->repository.ctx = job;
     if (!room && expire) /* a failure shows again when the backup expires others */
         (void)pgbackrest_run(&job->repository, (const char *[]){"expire", NULL}, NULL);

@@ -176,6 +176,18 @@ def test_a_target_inside_a_drop_is_named(site):
     copy.pause_at("The database other was being dropped .*", time_us=invalid)
 
 
+def test_progress_names_the_totals(site):
+    primary = site.begin()
+    primary.sql("INSERT INTO t SELECT generate_series(1, 600000)")
+    primary.archive()
+    copy = Copy(site, "copy").pause_at()
+    shown = "\n".join(copy.progress)
+    total_mb = int(re.search(r"restoring the backup: 100% of (\d+) MB", shown)[1])
+    assert abs(total_mb - copy.planned["bytes"] / 2**20) < 2
+    shares = [int(share) for share in re.findall(r"replaying WAL: (\d+)% of [4-9]\d MB", shown)]
+    assert shares == sorted(shares) and shares[0] == 0 and shares[-1] > 50
+
+
 def test_a_silent_program_reports_progress_only_while_it_works(site):
     """The agent cancels a job that reports nothing. This one writes in its first 30 s, and idles in the next 30."""
     primary = site.begin()

@@ -1,4 +1,5 @@
 #include "http/internal.h"
+#include "pgquorum/matched_texts.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -262,11 +263,13 @@ void api_cluster(struct http_request *r)
 
 static json_t *history_row(const struct state_history *line)
 {
+    const char *number = strstr(line->reason, TEXT_RESTORED_AT); /* is for programs; the row has a time */
+    size_t len = number != NULL ? (size_t)(number - line->reason) : strlen(line->reason);
     json_t *row = json_array();
 
     json_array_append_new(row, json_integer(line->timeline));
     json_array_append_new(row, json_integer((json_int_t)line->lsn));
-    json_array_append_new(row, json_string(line->reason));
+    json_array_append_new(row, json_stringn(line->reason, len));
     if (line->time[0] == 0)
         return row;
     json_array_append_new(row, json_string(line->time));

@@ -9,4 +9,9 @@ bool utf8_valid(const char *text);
 /* Replace each byte that is not part of a well-formed sequence with a question mark. */
 void utf8_sanitize(void *bytes, size_t len);
 
+#define BYTE_ORDER_MARK "\ufeff"
+/* Removes the line ends at the end of a secret; text[len] is NUL. Returns its flaw: what it has that its owner does not
+ * see, such as "a byte order mark", or NULL. That stays, since the secret may be in use. */
+const char *utf8_trim_secret(char *text, size_t len);
+
 #endif

@@ -1,5 +1,8 @@
 #include "pgquorum/file_head.h"
 
+#include "pgquorum/utf8.h"
+
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
@@ -15,6 +18,26 @@ bool file_head(const char *path, char *ret, size_t len)
         close(fd);
     ret[n > 0 ? n : 0] = '\0';
     return n >= 0;
+}
+
+char *file_secret(const char *path, bool wait, const char **ret_flaw)
+{
+    enum { SECRET_MAX = 1 << 20 };
+    int fd = open(path, O_RDONLY | O_CLOEXEC | (wait ? 0 : O_NONBLOCK));
+    char *text = fd >= 0 ? calloc(SECRET_MAX + 1, 1) : NULL;
+    ssize_t n = -1, len = 0;
+
+    while (text != NULL && (n = read(fd, text + len, (size_t)(SECRET_MAX - len))) > 0)
+        len += n;
+    if (fd >= 0)
+        close(fd);
+    if (n == 0 && len < SECRET_MAX) {
+        *ret_flaw = utf8_trim_secret(text, (size_t)len);
+        return text;
+    }
+    errno = n == 0 ? EFBIG : errno;
+    free(text);
+    return NULL;
 }
 
 unsigned data_major(const char *data_dir)

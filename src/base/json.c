@@ -1,9 +1,9 @@
 #include "pgquorum/json.h"
+#include "pgquorum/timestamp.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 const char *member_text(const json_t *object, const char *key)
 {
@@ -75,19 +75,7 @@ json_t *json_from_text(const char *text)
 
 json_t *json_time(uint64_t wall_us, char separator)
 {
-    time_t seconds = (time_t)(wall_us / 1000000);
-    unsigned fraction = (unsigned)(wall_us % 1000000);
-    char text[64];
-    struct tm tm;
-    size_t len;
+    char text[TIMESTAMP_LEN];
 
-    if (gmtime_r(&seconds, &tm) == NULL)
-        return NULL;
-    len = strftime(text, sizeof text, separator == 'T' ? "%Y-%m-%dT%H:%M:%S" : "%Y-%m-%d %H:%M:%S",
-                   &tm);
-    if (fraction != 0)
-        snprintf(text + len, sizeof text - len, ".%06u+00:00", fraction);
-    else
-        snprintf(text + len, sizeof text - len, "+00:00");
-    return json_string(text);
+    return json_string(timestamp_text(wall_us, 0, separator, text));
 }

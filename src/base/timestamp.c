@@ -1,125 +1,91 @@
 #include "pgquorum/timestamp.h"
 
 #include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
-struct scan {
-    const char *at;
-    bool failed;
-};
+#define SEPARATORS " ,\t\r\n"
+enum { WHOLE_DATE = HAS_YEAR | HAS_DATE };
 
-static int scan_digits(struct scan *s, int n)
+/* clang-format off */
+/* For strptime(), in lower case. The first that fits is taken. */
+static const struct form {
+    const char *format;
+    unsigned parts;
+    int digits; /* in a row, where no separator tells the fields apart; 0 any */
+} forms[] = {
+    {"%Y-%m-%d", WHOLE_DATE, 0}, {"%Y/%m/%d", WHOLE_DATE, 0}, {"%Y%m%d", WHOLE_DATE, 8}, {"%Y", HAS_YEAR, 4},
+    {"%d/%m/%Y", WHOLE_DATE | HAS_EITHER_ORDER, 0}, {"%d.%m.%Y", WHOLE_DATE | HAS_EITHER_ORDER, 0},
+    {"%m/%d/%Y", WHOLE_DATE, 0}, {"%b %d", HAS_DATE, 0}, {"%d %b", HAS_DATE, 0}, {"%a", HAS_WEEKDAY, 0},
+    {"yesterday", HAS_DAY_WORD, 0}, {"today", HAS_DAY_WORD, 0}, {"tomorrow", HAS_DAY_WORD, 0}, {"at", 0, 0},
+    {"t", 0, 0}, {"%I:%M:%S %p", HAS_CLOCK, 0}, {"%I:%M %p", HAS_CLOCK, 0}, {"%I %p", HAS_CLOCK, 0},
+    {"%H:%M:%S", HAS_CLOCK, 0}, {"%H:%M", HAS_CLOCK, 0}, {"%H%M%S", HAS_CLOCK, 6}, {"%H%M", HAS_CLOCK, 4},
+    {"%z", HAS_OFFSET, 0}, {"z", HAS_OFFSET, 0}, {"utc", HAS_OFFSET, 0}, {"gmt", HAS_OFFSET, 0}};
+/* clang-format on */
+
+/* Returns the end of the part, or NULL. A number or a word must not go on behind it. */
+static const char *take_form(struct timestamp *t, const char *at, const struct form *form)
 {
-    int value = 0;
+    struct tm tm = t->tm;
+    const char *end = strptime(at, form->format, &tm);
 
-    for (int i = 0; i < n; i++, s->at++) {
-        if (!isdigit((unsigned char)*s->at)) {
-            s->failed = true;
-            return 0;
-        }
-        value = value * 10 + (*s->at - '0');
+    if (end == NULL || (t->parts & form->parts) != 0 ||
+        (form->digits != 0 && (end - at != form->digits || (form->parts == HAS_CLOCK && !(t->parts & HAS_DATE)))) ||
+        (isdigit((unsigned char)end[-1]) ? isdigit((unsigned char)*end) || *end == ':' : isalpha((unsigned char)*end)))
+        return NULL;
+    t->tm = tm;
+    t->parts |= form->parts;
+    t->weekday = form->parts == HAS_WEEKDAY ? tm.tm_wday : t->weekday;
+    t->days_ahead += (strcmp(form->format, "tomorrow") == 0) - (strcmp(form->format, "yesterday") == 0);
+    if (strstr(form->format, "%S") != NULL && (*end == '.' || *end == ',') && isdigit((unsigned char)end[1])) {
+        for (unsigned scale = 100000; isdigit((unsigned char)*++end); scale /= 10)
+            t->us += scale * (unsigned)(*end - '0');
     }
-    return value;
+    return end;
 }
 
-static bool scan_char(struct scan *s, char c)
+/* The parts come in any order, each at most once. In PostgreSQL's log, "[PID]" follows them. */
+bool timestamp_split(const char *text, struct timestamp *ret)
 {
-    if (*s->at != c)
-        return false;
-    s->at++;
-    return true;
-}
-
-static void scan_spaces(struct scan *s)
-{
-    while (*s->at == ' ')
-        s->at++;
-}
-
-static void scan_date(struct scan *s, struct tm *tm)
-{
-    struct tm normalized;
-    bool dashes;
-
-    tm->tm_year = scan_digits(s, 4) - 1900;
-    dashes = scan_char(s, '-');
-    tm->tm_mon = scan_digits(s, 2) - 1;
-    if (dashes && !scan_char(s, '-'))
-        s->failed = true;
-    tm->tm_mday = scan_digits(s, 2);
-    normalized = *tm;
-    if (timegm(&normalized) < 0 || normalized.tm_mon != tm->tm_mon || normalized.tm_mday != tm->tm_mday)
-        s->failed = true;
-}
-
-static unsigned scan_fraction(struct scan *s)
-{
-    unsigned fraction = 0, scale = 100000;
-
-    if (!isdigit((unsigned char)*s->at))
-        s->failed = true;
-    for (; isdigit((unsigned char)*s->at); s->at++, scale /= 10)
-        fraction += scale * (unsigned)(*s->at - '0');
-    return fraction;
-}
-
-static void scan_time(struct scan *s, struct timestamp *t)
-{
-    bool colons;
-
-    t->tm.tm_hour = scan_digits(s, 2);
-    colons = scan_char(s, ':');
-    t->tm.tm_min = scan_digits(s, 2);
-    if (colons ? scan_char(s, ':') : isdigit((unsigned char)*s->at) != 0) {
-        t->tm.tm_sec = scan_digits(s, 2);
-        if (scan_char(s, '.') || scan_char(s, ','))
-            t->us = scan_fraction(s);
-    }
-    if (t->tm.tm_hour > 23 || t->tm.tm_min > 59 || t->tm.tm_sec > 59)
-        s->failed = true;
-}
-
-/* "Z", "UTC", "GMT", "+02", "+0200", "+02:00"; false: none is there. */
-static bool scan_zone(struct scan *s, long *ret_s)
-{
-    bool minus = *s->at == '-';
-    int hours, minutes = 0;
-
-    if (scan_char(s, 'Z') || scan_char(s, 'z'))
-        return true;
-    if (strncmp(s->at, "UTC", 3) == 0 || strncmp(s->at, "GMT", 3) == 0) {
-        s->at += 3;
-        return true;
-    }
-    if (*s->at != '+' && !minus)
-        return false;
-    s->at++;
-    hours = scan_digits(s, 2);
-    if (scan_char(s, ':') || isdigit((unsigned char)*s->at))
-        minutes = scan_digits(s, 2);
-    if (hours > 23 || minutes > 59)
-        s->failed = true;
-    *ret_s = (hours * 60L + minutes) * (minus ? -60 : 60);
-    return true;
-}
-
-bool timestamp_parse(const char *text, const struct tm *today, struct timestamp *ret)
-{
-    struct scan s = {.at = text + strspn(text, " ")};
+    char lower[512] = "";
 
     *ret = (struct timestamp){0};
-    if (today != NULL && strcspn(s.at, ":") == 2) {
-        ret->tm = (struct tm){.tm_year = today->tm_year, .tm_mon = today->tm_mon, .tm_mday = today->tm_mday};
-        scan_time(&s, ret);
-    } else {
-        scan_date(&s, &ret->tm);
-        if (!s.failed && (*s.at == 'T' || *s.at == 't' || *s.at == ' ') && isdigit((unsigned char)s.at[1])) {
-            s.at++;
-            scan_time(&s, ret);
+    for (size_t i = 0; text[i] != '\0' && i < sizeof(lower) - 1; i++)
+        lower[i] = (char)tolower((unsigned char)text[i]);
+    for (const char *at = lower, *end = NULL; *(at += strspn(at, SEPARATORS)) != '\0' && *at != '['; at = end) {
+        for (size_t i = 0; i < sizeof(forms) / sizeof(forms[0]) && (i == 0 || end == NULL); i++)
+            end = take_form(ret, at, &forms[i]);
+        if (end == NULL && (!isalpha((unsigned char)*at) || ret->zone[0] != '\0'))
+            return false;
+        if (end == NULL) {
+            end = at + strcspn(at, SEPARATORS);
+            snprintf(ret->zone, sizeof(ret->zone), "%.*s", (int)(end - at), text + (at - lower));
         }
     }
-    scan_spaces(&s);
-    ret->zoned = !s.failed && scan_zone(&s, &ret->offset_s);
-    scan_spaces(&s);
-    return !s.failed && *s.at == 0;
+    if ((ret->parts & HAS_OFFSET && ret->zone[0] != '\0') || labs(ret->tm.tm_gmtoff) >= 86400 || ret->tm.tm_sec > 59)
+        return false;
+    return ret->parts & HAS_DATE ? !(ret->parts & HAS_DAY_WORD)
+                                 : (ret->parts & (HAS_CLOCK | HAS_YEAR | HAS_WEEKDAY)) == HAS_CLOCK;
+}
+
+bool timestamp_parse(const char *text, struct timestamp *ret, int64_t *ret_us)
+{
+    bool whole = timestamp_split(text, ret) && (ret->parts & ~(unsigned)(HAS_CLOCK | HAS_OFFSET)) == WHOLE_DATE;
+    struct tm tm = ret->tm;
+
+    *ret_us = (timegm(&tm) - ret->tm.tm_gmtoff) * INT64_C(1000000) + ret->us;
+    return whole && ret->zone[0] == '\0' && tm.tm_mon == ret->tm.tm_mon && tm.tm_year >= 70;
+}
+
+const char *timestamp_text(uint64_t us, long offset_s, char separator, char ret[TIMESTAMP_LEN])
+{
+    time_t wall = (time_t)(us / 1000000) + offset_s;
+    size_t len = strftime(ret, TIMESTAMP_LEN, separator == 'T' ? "%FT%T" : "%F %T", gmtime_r(&wall, &(struct tm){0}));
+
+    if (us % 1000000 != 0)
+        len += (size_t)snprintf(ret + len, TIMESTAMP_LEN - len, ".%06u", (unsigned)(us % 1000000));
+    snprintf(ret + len, TIMESTAMP_LEN - len, "%c%02ld:%02ld", offset_s < 0 ? '-' : '+', labs(offset_s) / 3600,
+             labs(offset_s) / 60 % 60);
+    return ret;
 }

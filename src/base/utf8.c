@@ -65,3 +65,27 @@ void utf8_sanitize(void *bytes, size_t len)
         at += valid;
     }
 }
+
+const char *utf8_trim_secret(char *text, size_t len)
+{
+    /* clang-format off */
+    static const char *const invisible[][3] = { /* ranges, whose first and last character have the same length */
+        {BYTE_ORDER_MARK, BYTE_ORDER_MARK, "a byte order mark"}, {"\u00a0", "\u00a0", "a no-break space"},
+        {"\u00ad", "\u00ad", "a soft hyphen"}, {"\u2000", "\u200f", "a zero-width or special space"},
+        {"\u2028", "\u202f", "an invisible character"}, {"\u205f", "\u206f", "an invisible character"},
+        {"\n", "\n", "a second line"}, {"\r", "\r", "a carriage return"}, {"\x01", "\x1f", "a tab or control code"}};
+    /* clang-format on */
+    bool has_nul = strlen(text) < len;
+
+    for (len = strlen(text); len > 0 && strchr("\r\n", text[len - 1]) != NULL; len--)
+        text[len - 1] = '\0';
+    if (has_nul || !utf8_valid(text))
+        return has_nul ? "a NUL byte, as in UTF-16" : "another encoding than UTF-8";
+    for (size_t i = 0; i < sizeof(invisible) / sizeof(invisible[0]); i++) {
+        for (size_t at = 0, n = strlen(invisible[i][0]); at < len; at++) {
+            if (strncmp(text + at, invisible[i][0], n) >= 0 && strncmp(text + at, invisible[i][1], n) <= 0)
+                return invisible[i][2];
+        }
+    }
+    return len > 0 && (text[0] == ' ' || text[len - 1] == ' ') ? "a space at its start or end" : NULL;
+}

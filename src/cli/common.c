@@ -1,6 +1,8 @@
+#include "backup/copy.h"
 #include "cli/config/config_owner.h"
 #include "cli/container/container.h"
 #include "internal.h"
+#include "pgquorum/utf8.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -194,17 +196,10 @@ uint64_t cli_wall_us(const struct cli *cli)
 
 void cli_timestamp(const struct cli *cli, int digits, char *ret, size_t len)
 {
-    uint64_t wall_us = cli_wall_us(cli);
-    time_t seconds = (time_t)(wall_us / 1000000);
-    char fraction[8];
-    struct tm tm;
-    size_t n;
+    char text[COPY_TIME_LEN];
 
-    localtime_r(&seconds, &tm);
-    n = strftime(ret, len, "%Y-%m-%d %H:%M:%S", &tm);
-    snprintf(fraction, sizeof(fraction), "%06u", (unsigned)(wall_us % 1000000));
-    if (digits > 0)
-        snprintf(ret + n, len - n, ".%.*s", digits, fraction);
+    snprintf(ret, len, "%.*s", (int)strlen("YYYY-MM-DD HH:MM:SS") + (digits > 0) + digits,
+             copy_time_text(cli_wall_us(cli), text));
 }
 
 void cli_sleep_ms(unsigned ms)
@@ -218,8 +213,9 @@ char *cli_ask_secret(const struct cli *cli, const char *question, FILE *out)
 {
     bool terminal = fileno(cli->io.in) >= 0 && isatty(fileno(cli->io.in));
     struct termios before, silent;
+    const char *flaw;
     char *line = NULL;
-    size_t size = 0;
+    ssize_t len;
 
     fputs(question, out);
     fflush(out);
@@ -229,14 +225,15 @@ char *cli_ask_secret(const struct cli *cli, const char *question, FILE *out)
         silent.c_lflag &= ~(tcflag_t)ECHO;
         tcsetattr(fileno(cli->io.in), TCSANOW, &silent);
     }
-    if (getline(&line, &size, cli->io.in) < 0) {
-        free(line);
-        line = NULL;
-    } else {
-        line[strcspn(line, "\r\n")] = '\0';
-    }
+    len = getline(&line, &(size_t){0}, cli->io.in);
     if (terminal)
         tcsetattr(fileno(cli->io.in), TCSANOW, &before);
     fputs("\n", out);
+    if (len < 0) {
+        free(line);
+        return NULL;
+    }
+    if ((flaw = utf8_trim_secret(line, (size_t)len)) != NULL)
+        fprintf(cli->io.err, "Warning: the answer has %s\n", flaw);
     return line;
 }

@@ -75,7 +75,7 @@ uint64_t cli_wall_us(const struct cli *cli);
 /* "YYYY-MM-DD HH:MM:SS" and digits of the fraction (0: none), local time. */
 void cli_timestamp(const struct cli *cli, int digits, char *ret, size_t len);
 void cli_sleep_ms(unsigned ms);
-/* Asks on `out`; not shown while it is typed. Of the heap, NULL: none came. */
+/* Asks on `out`; not shown while it is typed. Warns of invisible characters. Of the heap, NULL: none came. */
 char *cli_ask_secret(const struct cli *cli, const char *question, FILE *out);
 
 /* ---- what the nodes say (find.c) ---- */
@@ -213,11 +213,14 @@ int prompt_confirm(const struct cli *cli, bool *ret, const char *fmt, ...)
 
 /* ---- times (when.c) ---- */
 
-/* Timestamp text to ISO 8601 with zone. "now" and "": *ret is empty. False: not understood. */
-bool when_parse(const struct cli *cli, const char *text, char *ret, size_t len);
-/* The same as microseconds since 1970; "now" is refused. */
-bool when_us(const struct cli *cli, const char *text, uint64_t *ret);
-/* The time of `action` from --scheduled or a question, as when_parse() gives it. 0 or the exit code. */
+struct when {
+    uint64_t us;             /* since 1970 */
+    char iso[NAME_LEN];      /* ISO 8601, in the zone that was named */
+    char text[CLI_TEXT_LEN]; /* to echo: the time in this host's zone, or a sentence on why it is refused */
+};
+/* A time as people type it (docs/reference/times.md). */
+bool when_parse(const struct cli *cli, const char *text, struct when *ret);
+/* The time of `action` from --scheduled or a question, in ISO 8601; empty for "now". 0 or the exit code. */
 int when_ask(const struct cli *cli, const struct cluster *c, const char *action, char *ret, size_t len);
 
 /* ---- unified diff (diff.c) ---- */

@@ -51,7 +51,7 @@ static const struct cli_option switchover_options[] = {
     {0, "leader", "NAME", "Name of the current leader"},
     {0, "primary", "NAME", "The same"},
     {0, "candidate", "NAME", "Name of the new leader"},
-    {0, "scheduled", "TIME", "When, in an unambiguous format (e.g. ISO 8601)"},
+    {0, "scheduled", "TIME", "When, such as 2030-01-01T03:00, 'tomorrow 3:00' or 'in 2 hours'"},
     FORCE_OPTION,
     GROUP_OPTION,
     OPTIONS_END,
@@ -133,7 +133,7 @@ static const struct cli_option restart_options[] = {
     ROLE_OPTION,
     {0, "rolling", NULL, "Standbys first, then a switchover in place of the primary's restart"},
     {0, "any", NULL, "One of the members only"},
-    {0, "scheduled", "TIME", "When, in an unambiguous format (e.g. ISO 8601)"},
+    {0, "scheduled", "TIME", "When, such as 2030-01-01T03:00, 'tomorrow 3:00' or 'in 2 hours'"},
     {0, "pg-version", "VERSION", "Only servers older than this"},
     {0, "pending", NULL, "Only where a restart is pending"},
     {0, "timeout", "TIME", "Give up after so many seconds"},
@@ -167,7 +167,7 @@ static const struct cli_option notify_options[] = {
     OPTIONS_END,
 };
 static const struct cli_option restore_options[] = {
-    {0, "to", "TARGET", "A time, an LSN, or latest: the last commit to keep"},
+    {0, "to", "TARGET", "A time such as '10 minutes ago', an LSN, or latest: the last commit to keep"},
     {0, "to-point", "NAME", "A restore point, from pg_create_restore_point()"},
     {0, "backup", "LABEL", "Start from this backup, for example if a newer one is damaged"},
     {0, "member", "NAME", "The member that prepares the copy"},

@@ -42,6 +42,7 @@ def test_bad_variables_and_a_user_without_a_name(make_cluster):
     refused("at least 32", PGQUORUM_SECRET="change-me-to-a-long-and-random-text")
     refused("cannot read", PGQUORUM_SECRET_FILE="/missing")
     refused("set POSTGRES_PASSWORD", POSTGRES_PASSWORD="")
+    refused("PGQUORUM_SECRET has a byte order mark", PGQUORUM_SECRET="\ufeffand is too short")
     refused("reserved", POSTGRES_USER="replicator")
     refused("POSTGRES_INITDB_ARGS", POSTGRES_INITDB_ARGS="-E LATIN1")
     refused("PGQUORUM_SETTINGS", PGQUORUM_SETTINGS="[")

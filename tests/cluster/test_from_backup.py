@@ -60,7 +60,7 @@ def test_a_second_cluster_beside_the_original(make_cluster):
         repository = str(original.repository)
         refused(first, "before the restorable window", repository, "--to=2020-01-01")
         refused(first, "the archive ends before the target", repository, "--to=2100-01-01")
-        refused(first, "--to: expected", repository, "--to=yesterday")
+        refused(first, "--to: cannot use", repository, "--to=yesterday")
         refused(first, "cannot read the stanza other", repository, "--stanza=other")
 
         refused(first, "no backup with that label", repository, "--backup=other")

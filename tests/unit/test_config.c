@@ -661,7 +661,12 @@ static void test_secrets_from_files(void **state)
              "raft: {self_addr: '127.0.0.1:7008', password_file: '%s'}\n", secret);
     load_right(f, text);
     assert_string_equal(f->config->raft.password, "hidden 4711");
-    assert_int_equal(f->report.warnings_nr, 0);
+    assert_line(&f->report.warnings, "has a second line; the first line is used as it is");
+    write_text(secret, "\ufeffhidden 4711\r\n"); /* the other members may have the same file */
+    load_right(f, text);
+    assert_string_equal(f->config->raft.password, "\ufeffhidden 4711");
+    assert_line(&f->report.warnings, "has a byte order mark");
+    write_text(secret, "hidden 4711\r\n");
 
     /* the variable wins over a value in the file */
     snprintf(variable, sizeof(variable), "PGQUORUM_SUPERUSER_PASSWORD_FILE=%s", secret);

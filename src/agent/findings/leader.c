@@ -59,10 +59,10 @@ static void judge_last_change(struct judgement *j, const struct judge_input *in)
 {
     const json_t *change = json_array_get(in->local->changes, json_array_size(in->local->changes) - 1);
     const char *cause = member_text(change, "cause"), *time = member_text(change, "time");
-    struct timestamp utc;
+    int64_t us;
 
-    if (judge_is_failover(cause) && timestamp_parse(time, NULL, &utc) &&
-        (int64_t)(in->forecast->view.wall_us / 1000000) < timegm(&utc.tm) + RECENT_S)
+    if (judge_is_failover(cause) && timestamp_parse(time, &(struct timestamp){0}, &us) &&
+        (int64_t)(in->forecast->view.wall_us / 1000000) < us / 1000000 + RECENT_S)
         FINDING_ADD(j, recent_failover, NULL, member_text(change, "to"), member_text(change, "from"), cause);
 }
 

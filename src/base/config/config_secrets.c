@@ -4,14 +4,14 @@
 #include "config_keys.h"
 
 #include "pgquorum/err.h"
+#include "pgquorum/file_head.h"
+#include "pgquorum/scoped.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
-enum { SECRET_LEN = 4096, SECRET_PATH_LEN = 256 };
+enum { SECRET_PATH_LEN = 256 };
 
 /* The section that holds the last part of a path; NULL when there is none. */
 static json_t *section_of(json_t *document, const char *path, const char **ret_leaf)
@@ -28,33 +28,12 @@ static json_t *section_of(json_t *document, const char *path, const char **ret_l
     return json_is_object(document) ? document : NULL;
 }
 
-/* The first line; *ret is never the start of a value that was cut. */
-static int secret_read(const char *path, char ret[SECRET_LEN])
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a pipe that nobody writes to does not hang us */
-    FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
-    size_t len;
-    int error = errno;
-
-    if (file == NULL) {
-        if (fd >= 0)
-            close(fd);
-        return error;
-    }
-    len = fread(ret, 1, SECRET_LEN - 1, file);
-    error = ferror(file) ? EIO : !feof(file) && len == SECRET_LEN - 1 ? EFBIG : 0;
-    fclose(file);
-    ret[len] = 0;
-    ret[strcspn(ret, "\r\n")] = 0;
-    return error != 0 ? error : ret[0] == 0 ? ENODATA : 0;
-}
-
 static int secret_apply(struct config_source *source, const char *path, struct config_report *report)
 {
-    char file_path[SECRET_PATH_LEN], text[SECRET_LEN];
-    const char *leaf, *file;
+    char file_path[SECRET_PATH_LEN];
+    const char *leaf, *file, *flaw;
+    text_auto *text = NULL;
     json_t *section, *value;
-    int error;
 
     snprintf(file_path, sizeof(file_path), "%s_file", path);
     section = section_of(source->document, file_path, &leaf);
@@ -67,14 +46,17 @@ static int secret_apply(struct config_source *source, const char *path, struct c
                      file == NULL ? "expected the path of a file" : "give the value or its file, not both");
         return ERR_INVALID;
     }
-    error = secret_read(file, text);
-    if (error != 0) {
+    text = file_secret(file, false, &flaw);
+    if (text == NULL || strcspn(text, "\r\n") == 0) {
         config_error(report, config_source_place(source, file_path), file_path, "%s: %s", file,
-                     error == ENODATA ? "its first line is empty" : strerror(error));
+                     text != NULL ? "its first line is empty" : strerror(errno));
         return ERR_INVALID;
     }
-    value = json_string(text);
-    memset(text, 0, sizeof(text));
+    if (flaw != NULL)
+        config_warning(report, config_source_place(source, file_path), file_path,
+                       "%s has %s; the first line is used as it is", file, flaw);
+    value = json_stringn(text, strcspn(text, "\r\n"));
+    explicit_bzero(text, strlen(text));
     if (value == NULL) {
         config_error(report, config_source_place(source, file_path), file_path, "%s: is not UTF-8", file);
         return ERR_INVALID;

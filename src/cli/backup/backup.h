@@ -20,8 +20,9 @@
 /* Sets the keys of the section `backup` that options name. */
 void repository_options(const struct cli *cli, json_t *section);
 /* Adds "s3_key", "s3_secret" and "cipher" to `secret`, as far as files or the environment supply them. With
- * `need_keys` it asks for missing S3 keys. 0 or the exit code. */
-int repository_secrets(const struct cli *cli, bool need_keys, json_t *secret);
+ * `need_keys` it asks for missing S3 keys. Invisible characters are refused, except in a passphrase that may be
+ * `in_use`. 0 or the exit code. */
+int repository_secrets(const struct cli *cli, bool need_keys, bool in_use, json_t *secret);
 
 /* Runs a procedure and shows its progress. With -f json that goes to stderr, and the record to stdout. Takes the
  * arguments. Returns the exit code. */

@@ -7,8 +7,10 @@
 #include "pgquorum/authority.h"
 #include "pgquorum/backup.h"
 #include "pgquorum/procedure.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/secrets.h"
 #include "pgquorum/text.h"
+#include "pgquorum/utf8.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -38,34 +40,35 @@ void repository_options(const struct cli *cli, json_t *section)
 
 /* `question` NULL: it may be missing. */
 static int read_secret(const struct cli *cli, json_t *secret, const char *key, const char *option,
-                       const char *variable, const char *question)
+                       const char *variable, const char *question, bool in_use)
 {
-    const char *path = cli_text(cli, option), *given = cli_environ(cli, variable);
-    char *text = path != NULL ? file_read(path, &(size_t){0}) : given != NULL ? strdup(given)
-                                                                              : NULL;
-    size_t len;
-    bool valid;
+    const char *path = cli_text(cli, option), *given = cli_environ(cli, variable), *flaw = NULL;
+    const char *source = path != NULL ? path : (given != NULL ? variable : "the answer");
+    text_auto *text = NULL;
 
-    if (path != NULL && text == NULL)
-        return cli_error(cli, "cannot read %s: %s", path, strerror(errno));
-    if (text == NULL && question == NULL)
+    if (path == NULL && given == NULL && question == NULL)
         return 0;
-    if (text == NULL)
-        text = cli_ask_secret(cli, question, cli->io.err);
-    len = text != NULL ? strcspn(text, "\r\n") : 0;
-    valid = len > 0 && text[len + strspn(text + len, "\r\n")] == '\0' && !isspace((unsigned char)text[0]) &&
-            !isspace((unsigned char)text[len - 1]) && json_object_set_new(secret, key, json_stringn(text, len)) == 0;
-    free(text);
-    return valid ? 0 : cli_error(cli, "expected one line without outer spaces from --%s or %s", option, variable);
+    if (path != NULL && (text = file_secret(path, true, &flaw)) == NULL)
+        return cli_error(cli, "cannot read %s: %s", path, strerror(errno));
+    if (path == NULL && (text = given != NULL ? strdup(given) : cli_ask_secret(cli, question, cli->io.err)) != NULL)
+        flaw = utf8_trim_secret(text, strlen(text));
+    if (text == NULL || (flaw == NULL && text[0] == '\0'))
+        return cli_error(cli, "expected one line from --%s or %s", option, variable);
+    text[strcspn(text, "\r\n")] = '\0';
+    if ((flaw != NULL && !in_use) || text[0] == '\0' || json_object_set_new(secret, key, json_string(text)) != 0)
+        return cli_error(cli, "%s has %s; expected one line of plain UTF-8 without invisible characters", source, flaw);
+    if (flaw != NULL)
+        fprintf(cli->io.err, "Warning: %s has %s; keep it as it is, if the backups were set up so\n", source, flaw);
+    return 0;
 }
 
-int repository_secrets(const struct cli *cli, bool need_keys, json_t *secret)
+int repository_secrets(const struct cli *cli, bool need_keys, bool in_use, json_t *secret)
 {
     return read_secret(cli, secret, "s3_key", "s3-key-file", "PGQUORUM_S3_KEY",
-                       need_keys ? "S3 access key ID: " : NULL) ||
+                       need_keys ? "S3 access key ID: " : NULL, false) ||
            read_secret(cli, secret, "s3_secret", "s3-secret-file", "PGQUORUM_S3_SECRET",
-                       json_given(secret, "s3_key") != NULL ? "S3 secret access key: " : NULL) ||
-           read_secret(cli, secret, "cipher", "passphrase-file", "PGQUORUM_BACKUP_PASSPHRASE", NULL);
+                       json_given(secret, "s3_key") != NULL ? "S3 secret access key: " : NULL, false) ||
+           read_secret(cli, secret, "cipher", "passphrase-file", "PGQUORUM_BACKUP_PASSPHRASE", NULL, in_use);
 }
 
 /* The secret with the certificate authority names the one witness that may have it. */
@@ -155,7 +158,8 @@ static int collect_secrets(const struct cli *cli, const struct backup_settings *
                            json_t *secret)
 {
     bool stays = json_given(stored, "cipher_secret") != NULL && !cli_flag(cli, "no-encrypt");
-    int rv = repository_secrets(cli, s->type == REPOSITORY_S3 && s->secret[0] == '\0', secret);
+    int rv = repository_secrets(cli, s->type == REPOSITORY_S3 && s->secret[0] == '\0',
+                                s->encrypted || cli_flag(cli, "take-over-stanza"), secret);
     bool generate = (cli_flag(cli, "encrypt") || stays) && !s->encrypted && json_given(secret, "cipher") == NULL;
 
     if (rv == 0 && generate && json_object_set_new(secret, "cipher", new_passphrase()) != 0)

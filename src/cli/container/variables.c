@@ -5,10 +5,11 @@
 #include "cli/config/validate.h"
 #include "os/fs.h"
 #include "pgquorum/authority.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/utf8.h"
 
 #include <errno.h>
 #include <openssl/hmac.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -17,9 +18,11 @@ enum { SECRET_MIN = 32,
        SECRET_DISTINCT_MIN = 9,
        STRETCH_ROUNDS = 600000 };
 
-static const char *const names[] = {"PGQUORUM_MEMBERS", "PGQUORUM_SECRET", "PGQUORUM_SETTINGS", "PGQUORUM_TLS_NAMES",
-                                    "PGQUORUM_INITDB_DIR", "POSTGRES_PASSWORD", "POSTGRES_USER", "POSTGRES_DB",
-                                    "POSTGRES_INITDB_ARGS", "PG_MAJOR"};
+/* The first ones are a single word or line. */
+static const char *const names[] = {"PGQUORUM_SECRET", "POSTGRES_PASSWORD", "POSTGRES_USER", "POSTGRES_DB",
+                                    "PGQUORUM_MEMBERS", "PGQUORUM_SETTINGS", "PGQUORUM_TLS_NAMES",
+                                    "PGQUORUM_INITDB_DIR", "POSTGRES_INITDB_ARGS", "PG_MAJOR"};
+enum { SINGLE_NAMES = 4 };
 
 /* NULL if it is unset or empty. */
 static const char *given(const struct cli *cli, const char *prefix, const char *tail)
@@ -58,23 +61,22 @@ const char *container_variable(const struct container *c, const char *name, cons
     return json_object_get(c->variables, name) != NULL ? member_text(c->variables, name) : fallback;
 }
 
-static int read_variable(struct container *c, const char *name)
+/* A flaw is not refused: a new member needs the secret that the others have. */
+static int read_variable(struct container *c, const char *name, bool single)
 {
-    const char *text = given(c->setup.cli, name, ""), *path = text == NULL ? given(c->setup.cli, name, "_FILE") : NULL;
-    char *stored = path != NULL ? file_read(path, &(size_t){0}) : NULL;
-    size_t len;
-    int rv = 0;
+    const char *set = given(c->setup.cli, name, ""), *path = set == NULL ? given(c->setup.cli, name, "_FILE") : NULL;
+    const char *flaw = NULL;
+    text_auto *text = path != NULL ? file_secret(path, true, &flaw) : strdup(set != NULL ? set : "");
 
-    if (path != NULL && stored == NULL)
+    if (text == NULL)
         return setup_fail(&c->setup, SETUP_FAILED, "%s_FILE: cannot read %s: %s", name, path, strerror(errno));
-    text = stored != NULL ? stored : text;
-    len = text != NULL ? strlen(text) : 0;
-    while (len > 0 && (text[len - 1] == '\n' || text[len - 1] == '\r'))
-        len--;
-    if (len > 0 && json_object_set_new(c->variables, name, json_stringn(text, len)) != 0)
-        rv = setup_fail(&c->setup, SETUP_USAGE, "%s: expected UTF-8", name);
-    free(stored);
-    return rv;
+    if (path == NULL)
+        flaw = utf8_trim_secret(text, strlen(text));
+    if (text[0] != '\0' && json_object_set_new(c->variables, name, json_string(text)) != 0)
+        return setup_fail(&c->setup, SETUP_USAGE, "%s: expected UTF-8", name);
+    if (flaw != NULL && single)
+        setup_warn(&c->setup, "%s has %s; it is used as it is", name, flaw);
+    return 0;
 }
 
 json_t *container_words(const struct container *c, const char *name, const char *separators)
@@ -135,7 +137,7 @@ int container_open(struct container *c, struct cli *cli)
                             .variables = json_object(),
                             .members = json_object()};
     for (size_t i = 0; rv == 0 && i < sizeof(names) / sizeof(names[0]); i++)
-        rv = read_variable(c, names[i]);
+        rv = read_variable(c, names[i], i < SINGLE_NAMES);
     entries = container_words(c, "PGQUORUM_MEMBERS", MEMBER_SEPARATORS);
     for (size_t i = 0; rv == 0 && i < json_array_size(entries); i++)
         rv = add_member(c, json_string_value(json_array_get(entries, i)));

@@ -306,7 +306,7 @@ static int dump(struct restore *r)
 static int add_target(const struct cli *cli, json_t *arguments)
 {
     const char *to = cli_text(cli, "to"), *point = cli_text(cli, "to-point");
-    char time[COPY_TIME_LEN];
+    struct when time;
     uint64_t value;
 
     if ((to != NULL) == (point != NULL))
@@ -319,12 +319,12 @@ static int add_target(const struct cli *cli, json_t *arguments)
         return 0;
     if (lsn_parse(to, &value) && value != 0)
         return json_object_set_new(arguments, "lsn", json_integer((json_int_t)value));
-    if (!when_us(cli, to, &value))
-        return cli_usage_error(cli, "--to: '%s' is not a time like '2030-01-01 10:30+01', an LSN or latest.", to);
-    if (value > cli_wall_us(cli))
-        return cli_error(cli, "%s is in the future; name its time zone, as in 10:30+01", copy_time_text(value, time));
-    cli_say(cli, "The target is %s.", copy_time_text(value, time));
-    return json_object_set_new(arguments, "time_us", json_integer((json_int_t)value));
+    if (!when_parse(cli, to, &time))
+        return cli_usage_error(cli, "--to: cannot use '%s' as a time, an LSN or latest. %s.", to, time.text);
+    cli_say(cli, "The target is %s.", time.text);
+    if (time.us > cli_wall_us(cli))
+        return cli_error(cli, "the target is in the future; name its day or time zone, as in 'yesterday 10:30+01'");
+    return json_object_set_new(arguments, "time_us", json_integer((json_int_t)time.us));
 }
 
 static bool may_restore(const json_t *member)

@@ -57,8 +57,8 @@ static int read_token(struct joiner *joiner)
         rv = read_token_file(joiner, path != NULL ? path : "-", &text);
     if (rv == 0 && !join_token_find(buf_cstr(&text), &joiner->token))
         rv = setup_fail(setup, JOIN_REFUSED,
-                        "this is not a join token, or it was not copied exactly; `pgquorum token create` on a member "
-                        "prints one");
+                        "this is not a join token, or it was not copied exactly (beware of UTF-16 and invisible "
+                        "characters); `pgquorum token create` on a member prints one");
     if (rv != 0)
         return rv;
     return join_token_keys(&joiner->token, &joiner->keys) ? 0 : setup_fail(setup, SETUP_FAILED, "out of memory");

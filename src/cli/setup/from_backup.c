@@ -7,6 +7,7 @@
 #include "agent/postgres/ops/post_bootstrap.h"
 #include "backup/copy.h"
 #include "cli/backup/backup.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 #include "rules.h"
@@ -33,11 +34,38 @@ struct recovery {
 
 /* ---- the steps, each in a process of the agent's user; NULL is a failure ---- */
 
+static void add_stanzas_to_error(struct pgbackrest *b)
+{
+    buf_auto names = {.max = FILE_LEN_MAX};
+    size_t len = strlen(b->errmsg);
+
+    if (!pgbackrest_run(b, (const char *[]){"repo-ls", "backup", NULL}, &names))
+        return;
+    for (size_t i = 0; i < names.len; i++)
+        names.bytes[i] = names.bytes[i] < ' ' ? ' ' : names.bytes[i];
+    snprintf(b->errmsg + len, sizeof(b->errmsg) - len, ". %s%.*s",
+             names.len > 0 ? "Choose one of its stanzas with --stanza: " : "It has no stanzas: check its path or mount",
+             (int)names.len - 1, buf_cstr(&names));
+}
+
+/* Release 0.3.0 took a file's byte order mark for a part of the passphrase, so that is tried with and without one. The
+ * result has the "cipher" that fits. */
 static json_t *inspect(struct recovery *r)
 {
     struct pgbackrest_site site = {.settings = &r->settings, .directory = r->home, .secret = r->secret};
+    json_t *info = pgbackrest_configure(&r->repository, &site) ? copy_info(&r->copy) : NULL;
+    const char *given = member_text(r->secret, "cipher");
 
-    return pgbackrest_configure(&r->repository, &site) ? copy_info(&r->copy) : NULL;
+    if (info == NULL && r->settings.encrypted && strstr(r->repository.errmsg, "passphrase") != NULL) {
+        json_add(r->secret, "cipher",
+                 starts_with(given, BYTE_ORDER_MARK) ? json_string(given + strlen(BYTE_ORDER_MARK))
+                                                     : json_sprintf(BYTE_ORDER_MARK "%s", given));
+        info = pgbackrest_configure(&r->repository, &site) ? copy_info(&r->copy) : NULL;
+    }
+    if (info == NULL && strstr(r->repository.errmsg, "missing stanza") != NULL)
+        add_stanzas_to_error(&r->repository);
+    json_object_set(info, "cipher", json_object_get(r->secret, "cipher"));
+    return info;
 }
 
 static json_t *plan(struct recovery *r)
@@ -57,11 +85,10 @@ static json_t *promote(struct recovery *r)
 {
     static const char *const roles[][2] = {{"superuser", "SUPERUSER LOGIN"}, {"replication", "REPLICATION LOGIN"}};
     struct copy_promotion promotion = {.timeline = (uint32_t)member_count(r->plan, "top_timeline") + 1};
-    struct buf sql;
+    buf_auto sql = {.max = 1 << 16};
 
     if (cli_flag(r->s->cli, "original-gone"))
         promotion.replaces = (uint32_t)member_count(r->plan, "head");
-    buf_init(&sql, 1 << 16);
     for (size_t i = 0; i < sizeof(roles) / sizeof(roles[0]); i++) {
         json_t *login = json_object_get(section_at(r->description, "config.postgresql.authentication"), roles[i][0]);
         struct config_role role = {.username = (char *)member_text(login, "username"),
@@ -78,9 +105,7 @@ static json_t *promote(struct recovery *r)
 
 static json_t *undo(struct recovery *r)
 {
-    bool standby;
-
-    return copy_release(&r->copy, r->plan, &standby) ? json_object() : NULL;
+    return copy_release(&r->copy, r->plan, &(bool){false}) ? json_object() : NULL;
 }
 
 static json_t *remove_home(struct recovery *r)
@@ -96,7 +121,6 @@ static void show_progress(void *ctx, const char *line)
     if (shown != time(NULL))
         setup_say(ctx, "    %s", line);
     shown = time(NULL);
-    fflush(NULL);
 }
 
 static volatile pid_t running_step;
@@ -113,7 +137,7 @@ static json_t *run_step(struct recovery *r, json_t *(*step)(struct recovery *r))
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
     FILE *file = tmpfile();
     struct account_scope scope;
-    json_t *result = NULL;
+    json_auto_t *result = NULL;
 
     fflush(NULL);
     running_step = file != NULL ? fork() : -1;
@@ -139,10 +163,9 @@ static json_t *run_step(struct recovery *r, json_t *(*step)(struct recovery *r))
     if (file != NULL)
         fclose(file);
     if (json_is_object(result))
-        return result;
+        return json_incref(result);
     (void)setup_fail(r->s, SETUP_FAILED, "%s",
                      result != NULL ? json_string_value(result) : "the restore was interrupted");
-    json_decref(result);
     return NULL;
 }
 
@@ -212,34 +235,33 @@ static json_t *merge_rules(const struct recovery *r, json_t *former, const char 
 
 static int describe(struct recovery *r)
 {
-    json_t *rules = json_incref(json_object_get(json_object_get(r->config, "postgresql"), "pg_hba")), *config;
+    json_auto_t *rules = json_incref(json_object_get(json_object_get(r->config, "postgresql"), "pg_hba"));
+    json_t *config;
     char path[PATH_MAX], errmsg[ERRMSG_LEN];
     const char *replicator;
 
-    snprintf(path, sizeof(path), "%s/pg_hba.conf", r->s->data_dir);
-    rules = rules != NULL ? rules : rules_read(r->s, path, errmsg);
+    rules = rules != NULL ? rules : rules_read(r->s, path_join(path, r->s->data_dir, "pg_hba.conf"), errmsg);
     replicator = has_rule(rules, ADOPTED_REPLICATOR) ? ADOPTED_REPLICATOR : "replicator";
     r->description = defaults_description(r->s, replicator);
-    if (r->description != NULL) {
-        defaults_add_tls(r->description);
-        if (json_object_size(r->config) > 0)
-            json_object_set(section_at(r->description, "config.bootstrap"), "dcs", r->config);
-        else
-            setup_warn(r->s, "the backup has no dynamic configuration, so the cluster gets the defaults");
-        config = section_at(r->description, "config.bootstrap.dcs");
-        memory_fit(r->s, section_at(config, "postgresql.parameters"));
-        json_object_del(config, "pause");
-        json_object_del(config, "standby_cluster");
-        if (json_object_del(config, "notify") == 0)
-            setup_warn(r->s, "no backup has the secrets of notifications: set them up again with `pgquorum notify`");
-        detach_from_archive(r, config);
-        if (!cli_flag(r->s->cli, "original-gone"))
-            drop_hooks(r->s, section_at(config, "postgresql"));
-        json_object_set_new(section_at(config, "postgresql"), "pg_hba", merge_rules(r, rules, replicator));
-        json_object_set_new(section_at(config, "postgresql"), "agent_rules", json_true());
-    }
-    json_decref(rules);
-    return r->description != NULL ? 0 : SETUP_FAILED;
+    if (r->description == NULL)
+        return SETUP_FAILED;
+    defaults_add_tls(r->description);
+    if (json_object_size(r->config) > 0)
+        json_object_set(section_at(r->description, "config.bootstrap"), "dcs", r->config);
+    else
+        setup_warn(r->s, "the backup has no dynamic configuration, so the cluster gets the defaults");
+    config = section_at(r->description, "config.bootstrap.dcs");
+    memory_fit(r->s, section_at(config, "postgresql.parameters"));
+    json_object_del(config, "pause");
+    json_object_del(config, "standby_cluster");
+    if (json_object_del(config, "notify") == 0)
+        setup_warn(r->s, "no backup has the secrets of notifications: set them up again with `pgquorum notify`");
+    detach_from_archive(r, config);
+    if (!cli_flag(r->s->cli, "original-gone"))
+        drop_hooks(r->s, section_at(config, "postgresql"));
+    json_object_set_new(section_at(config, "postgresql"), "pg_hba", merge_rules(r, rules, replicator));
+    json_object_set_new(section_at(config, "postgresql"), "agent_rules", json_true());
+    return 0;
 }
 
 /* ---- the command ---- */
@@ -256,7 +278,7 @@ static int read_repository(struct setup *s, json_t *section, json_t *secret, str
         return setup_fail(s, SETUP_USAGE, "--from-backup: %s", errmsg);
     if (ret->type == REPOSITORY_MEMBER)
         return setup_fail(s, SETUP_USAGE, "--from-backup: copy that member's repository to a directory of this host");
-    if (json_object_size(secret) == 0 && repository_secrets(s->cli, ret->type == REPOSITORY_S3, secret) != 0)
+    if (json_object_size(secret) == 0 && repository_secrets(s->cli, ret->type == REPOSITORY_S3, true, secret) != 0)
         return setup_fail(s, SETUP_USAGE, "the repository's secrets were not read");
     ret->encrypted = json_given(secret, "cipher") != NULL;
     return 0;
@@ -265,10 +287,14 @@ static int read_repository(struct setup *s, json_t *section, json_t *secret, str
 static int read_flags(struct recovery *r)
 {
     const char *to = cli_text(r->s->cli, "to"), *timeline = cli_text(r->s->cli, "timeline");
+    struct when time = {0};
     char *end = NULL;
 
-    if (to != NULL && !when_us(r->s->cli, to, &r->target.time_us))
-        return setup_fail(r->s, SETUP_USAGE, "--to: expected a time such as '2026-03-14 10:30+01', not '%s'", to);
+    if (to != NULL && !when_parse(r->s->cli, to, &time))
+        return setup_fail(r->s, SETUP_USAGE, "--to: cannot use '%s' as a time. %s", to, time.text);
+    if (to != NULL)
+        setup_say(r->s, "The target is %s.", time.text);
+    r->target.time_us = time.us;
     if (timeline != NULL && ((r->target.timeline = (uint32_t)strtoul(timeline, &end, 10)) == 0 || *end != '\0'))
         return setup_fail(r->s, SETUP_USAGE, "--timeline: expected a timeline ID, not '%s'", timeline);
     r->repository.label = r->target.backup = cli_text(r->s->cli, "backup");
@@ -284,7 +310,7 @@ static int make_home(struct recovery *r)
     if (rv == 0 && mkdtemp(r->home) == NULL)
         rv = setup_fail(r->s, SETUP_FAILED, "cannot create %s", r->home);
     account_leave(&scope);
-    snprintf(r->repository.config, sizeof(r->repository.config), "%s/" BACKUP_CONFIG, r->home);
+    path_join(r->repository.config, r->home, BACKUP_CONFIG);
     snprintf(r->repository.stanza, sizeof(r->repository.stanza), "%s", r->settings.stanza);
     return rv;
 }
@@ -293,7 +319,7 @@ static void record_origin(struct setup *s)
 {
     char path[PATH_MAX];
 
-    snprintf(path, sizeof(path), "%s/" FROM_BACKUP_FILE, s->raft_dir);
+    path_join(path, s->raft_dir, FROM_BACKUP_FILE);
     if (file_store(s, path, "`pgquorum init --from-backup` has created the data directory.\n", 0600) != 0)
         setup_warn(s, "cannot write %s, so `pgquorum reset` would leave the data directory in place", path);
 }
@@ -303,7 +329,7 @@ static int restore(struct recovery *r)
     struct setup *s = r->s;
     bool existed = access(s->data_dir, F_OK) == 0;
     char target[COPY_TIME_LEN], commit[COPY_TIME_LEN];
-    json_t *promoted = NULL;
+    json_auto_t *promoted = NULL;
     int rv;
 
     if ((r->plan = run_step(r, plan)) == NULL)
@@ -318,7 +344,6 @@ static int restore(struct recovery *r)
     if ((r->config = run_step(r, replay)) != NULL && describe(r) == 0)
         promoted = run_step(r, promote);
     rv = promoted != NULL ? setup_write(s, r->description) : SETUP_FAILED;
-    json_decref(promoted);
     if (rv == 0)
         record_origin(s);
     if (rv == 0 || s->changed)
@@ -344,6 +369,9 @@ int from_backup(struct setup *s, json_t *secret)
                            .ctx = s};
     if ((rv = read_flags(&r)) == 0 && (rv = make_home(&r)) == 0) {
         r.info = run_step(&r, inspect);
+        json_object_update_existing(secret, r.info);
+        if (starts_with(member_text(r.info, "cipher"), BYTE_ORDER_MARK))
+            setup_warn(s, "the backups' passphrase begins with a byte order mark (bytes EF BB BF): note that down");
         rv = r.info != NULL ? init_check_host(s, (unsigned)member_count(r.info, "major")) : SETUP_FAILED;
         if (rv == 0)
             rv = restore(&r);

@@ -1,70 +1,174 @@
-#include "cli/internal.h"
+/* Times as people type them. A text is read in every way that it allows: with day and month in either order, in each
+ * zone that an abbreviation stands for, and before and after a change of the clocks. Exactly one reading must exist. */
 
+#include "backup/copy.h"
+#include "cli/internal.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/timestamp.h"
 
 #include <string.h>
 
-bool when_parse(const struct cli *cli, const char *text, char *ret, size_t len)
-{
-    time_t now = (time_t)(cli_wall_us(cli) / 1000000);
-    char stamp[32], fraction[16] = "";
-    struct timestamp w;
-    struct tm local;
-    long minutes;
+#define ZONE_FILES "/usr/share/zoneinfo"
+enum { SECOND_US = 1000000 };
 
-    ret[0] = '\0';
-    if (text[0] == '\0' || strcmp(text, "now") == 0)
-        return true;
-    if (!timestamp_parse(text, localtime_r(&now, &local), &w))
-        return false;
-    if (!w.zoned) { /* this machine's zone at that time */
-        local = w.tm;
-        local.tm_isdst = -1;
-        if (mktime(&local) == (time_t)-1 || local.tm_mday != w.tm.tm_mday)
-            return false;
-        w.offset_s = local.tm_gmtoff;
-    }
-    strftime(stamp, sizeof(stamp), "%Y-%m-%dT%H:%M:%S", &w.tm);
-    if (w.us > 0)
-        snprintf(fraction, sizeof(fraction), ".%06u", w.us % 1000000);
-    minutes = (w.offset_s < 0 ? -w.offset_s : w.offset_s) / 60;
-    snprintf(ret, len, "%s%s%c%02ld:%02ld", stamp, fraction, w.offset_s < 0 ? '-' : '+',
-             minutes / 60, minutes % 60);
-    return true;
+/* As values of TZ, where west is positive. Some have several meanings. */
+static const char *const abbreviations[] = {
+    "WET0", "WEST-1", "BST-1", "CET-1", "CEST-2", "EET-2", "EEST-3", "MSK-3", "WAT-1", "CAT-2", "SAST-2", "EAT-3",
+    "IST-1", "IST-2", "IST-5:30", "IDT-3", "PKT-5", "WIB-7", "HKT-8", "JST-9", "KST-9", "AWST-8", "ACST-9:30",
+    "ACDT-10:30", "AEST-10", "AEDT-11", "NZST-12", "NZDT-13", "NST3:30", "NDT2:30", "AST4", "ADT3", "EST5", "EDT4",
+    "CST6", "CST5", "CST-8", "CDT5", "CDT4", "MST7", "MDT6", "PST8", "PST-8", "PDT7", "AKST9", "AKDT8", "HST10"};
+
+struct readings {
+    struct timestamp t;
+    time_t now;
+    unsigned n;
+    bool skipped;      /* the clocks jump over that time */
+    struct when *last; /* its text lists them all */
+};
+
+static struct tm local(time_t at)
+{
+    return *localtime_r(&at, &(struct tm){0});
 }
 
-bool when_us(const struct cli *cli, const char *text, uint64_t *ret)
+static void add_reading(struct readings *r, time_t at, long offset_s)
 {
-    char zoned[CLI_TEXT_LEN];
-    struct timestamp w;
+    struct when *w = r->last;
+    size_t len = strlen(w->text);
 
-    if (!when_parse(cli, text, zoned, sizeof(zoned)) || !timestamp_parse(zoned, NULL, &w))
-        return false;
-    *ret = (uint64_t)(timegm(&w.tm) - w.offset_s) * 1000000 + w.us;
-    return (int64_t)*ret > 0;
+    w->us = (uint64_t)at * SECOND_US + r->t.us;
+    if (strstr(w->text, timestamp_text(w->us, offset_s, 'T', w->iso)) == NULL)
+        snprintf(w->text + len, sizeof(w->text) - len, "%s%s", r->n++ > 0 ? " or " : "", w->iso);
+}
+
+/* "1 hour 30 min ago" and "in 2h". */
+static void read_distance(struct readings *r, const char *text)
+{
+    static const char *const units[] = {" s sec secs second seconds ", " m min mins minute minutes ",
+                                        " h hr hrs hour hours ", " d day days ", " w week weeks "};
+    static const time_t unit_s[] = {1, 60, 3600, 86400, 604800};
+    bool ahead = strncasecmp(text, "in ", 3) == 0;
+    char count[8], unit[16], word[20];
+    time_t at = r->now;
+
+    text += ahead ? 3 : 0;
+    for (int len, i; sscanf(text, " %6[0-9] %15[A-Za-z] %n", count, unit, &len) == 2; text += len) {
+        snprintf(word, sizeof(word), " %s ", unit);
+        for (i = 0; strcasestr(units[i], word) == NULL; i++) {
+            if (i + 1 == sizeof(units) / sizeof(units[0]))
+                return;
+        }
+        at += (ahead ? 1 : -1) * strtol(count, NULL, 10) * unit_s[i];
+    }
+    if (at != r->now && at > 0 && (ahead || strncasecmp(text, "ago", 3) == 0) &&
+        sscanf(text + (ahead ? 0 : 3), "%1s", unit) == EOF)
+        add_reading(r, at, local(at).tm_gmtoff);
+}
+
+/* In the zone of TZ, unless the text has an offset. With `abbreviation`, only while the zone is called so. */
+static void read_date(struct readings *r, int month, int day, const char *abbreviation)
+{
+    struct tm tm = r->t.tm, today = local(r->now);
+    unsigned parts = r->t.parts;
+    long offsets[2];
+    bool skipped;
+    time_t wall;
+
+    tm.tm_year = parts & HAS_YEAR ? tm.tm_year : today.tm_year;
+    tm.tm_mon = parts & HAS_DATE ? month : today.tm_mon;
+    tm.tm_mday = parts & HAS_DATE ? day : today.tm_mday + r->t.days_ahead;
+    wall = timegm(&tm);
+    if (wall < DAY_S || (parts & HAS_DATE && tm.tm_mon != month) || (parts & HAS_WEEKDAY && tm.tm_wday != r->t.weekday))
+        return;
+    offsets[0] = parts & HAS_OFFSET ? r->t.tm.tm_gmtoff : local(wall - DAY_S).tm_gmtoff;
+    offsets[1] = parts & HAS_OFFSET ? r->t.tm.tm_gmtoff : local(wall + DAY_S).tm_gmtoff;
+    skipped = local(wall - offsets[0]).tm_gmtoff > local(wall - offsets[1]).tm_gmtoff && offsets[0] < offsets[1];
+    for (int i = 0; i < 2; i++) {
+        tm = local(wall - offsets[i]);
+        if (abbreviation != NULL ? tm.tm_gmtoff == offsets[i] && strcasecmp(tm.tm_zone, abbreviation) == 0
+                                 : tm.tm_gmtoff == offsets[i] || parts & HAS_OFFSET || skipped)
+            add_reading(r, wall - offsets[i], offsets[i]);
+    }
+    r->skipped |= skipped;
+}
+
+/* `zone` is a value of TZ; NULL is this host's. */
+static void read_in(struct readings *r, const char *zone, const char *abbreviation)
+{
+    const char *variable = getenv("TZ");
+    text_auto *own = variable != NULL ? strdup(variable) : NULL;
+
+    if (zone != NULL)
+        setenv("TZ", zone, 1);
+    tzset();
+    read_date(r, r->t.tm.tm_mon, r->t.tm.tm_mday, abbreviation);
+    if (r->t.parts & HAS_EITHER_ORDER)
+        read_date(r, r->t.tm.tm_mday - 1, r->t.tm.tm_mon + 1, abbreviation);
+    (void)(own != NULL ? setenv("TZ", own, 1) : unsetenv("TZ"));
+    tzset();
+}
+
+/* This host's own meaning of an abbreviation comes first. In the wrong season, as CET in July, it may still stand for
+ * the local time. The zone's file is checked, because libc takes an unknown name for UTC. */
+static void read_named(struct readings *r, const char *name)
+{
+    char path[PG_PATH_LEN], magic[5];
+    size_t len = strlen(name);
+
+    read_in(r, NULL, name);
+    if (r->n > 0)
+        return;
+    if (strcasecmp(name, tzname[0]) == 0 || strcasecmp(name, tzname[1]) == 0)
+        read_in(r, NULL, NULL);
+    for (size_t i = 0; i < sizeof(abbreviations) / sizeof(abbreviations[0]); i++) {
+        if (strcspn(abbreviations[i], "-0123456789") == len && strncasecmp(abbreviations[i], name, len) == 0)
+            read_in(r, abbreviations[i], NULL);
+    }
+    if (r->n == 0 && file_head(path_join(path, ZONE_FILES, name), magic, sizeof(magic)) && strcmp(magic, "TZif") == 0)
+        read_in(r, path, NULL);
+}
+
+bool when_parse(const struct cli *cli, const char *text, struct when *ret)
+{
+    struct readings r = {.now = (time_t)(cli_wall_us(cli) / SECOND_US), .last = &(struct when){0}};
+
+    read_distance(&r, text);
+    if (r.n == 0 && timestamp_split(text, &r.t))
+        r.t.zone[0] != '\0' ? read_named(&r, r.t.zone) : read_in(&r, NULL, NULL);
+    *ret = *r.last;
+    if (r.n == 1)
+        copy_time_text(ret->us, ret->text);
+    else if (r.n > 1)
+        snprintf(ret->text, sizeof(ret->text), "%s: write %.400s",
+                 r.skipped ? "The clocks skip that time" : "It is ambiguous", r.last->text);
+    else
+        snprintf(ret->text, sizeof(ret->text), "It should be in an unambiguous format (e.g. ISO 8601), or like "
+                                               "'10 minutes ago', 'in 2 hours' or 'yesterday 14:00 Europe/Berlin'");
+    return r.n == 1;
 }
 
 int when_ask(const struct cli *cli, const struct cluster *c, const char *action, char *ret, size_t len)
 {
     const char *given = cli_text(cli, "scheduled");
-    time_t hint = (time_t)(cli_wall_us(cli) / 1000000) + 3600;
+    struct tm hint = local((time_t)(cli_wall_us(cli) / SECOND_US) + 3600);
     char question[128], example[32], text[CLI_TEXT_LEN] = "";
-    struct tm tm;
+    struct when time;
 
-    localtime_r(&hint, &tm);
-    strftime(example, sizeof(example), "%Y-%m-%dT%H:%M", &tm);
+    strftime(example, sizeof(example), "%Y-%m-%dT%H:%M", &hint);
     snprintf(question, sizeof(question), "When should the %s take place (e.g. %s%s) ", action, example,
              strcmp(action, "switchover") == 0 ? " " : ""); /* as patronictl asks */
     if (given != NULL)
         snprintf(text, sizeof(text), "%s", given);
     else if (!cli_flag(cli, "force") && prompt_text(cli, question, "now", text, sizeof(text)) != 0)
         return 1;
-    if (!when_parse(cli, text, ret, len))
-        return cli_error(cli,
-                         "Unable to parse scheduled timestamp (%s). It should be in an unambiguous "
-                         "format (e.g. ISO 8601)",
-                         text);
-    if (ret[0] != '\0' && cluster_paused(c))
+    ret[0] = '\0';
+    if (text[0] == '\0' || strcmp(text, "now") == 0)
+        return 0;
+    if (!when_parse(cli, text, &time))
+        return cli_error(cli, "Unable to parse scheduled timestamp (%s). %s", text, time.text);
+    if (cluster_paused(c))
         return cli_error(cli, "Can't schedule %s in the paused state", action);
+    fprintf(cli->io.err, "The time of the %s is %s.\n", action, time.text); /* scripts read the standard output */
+    snprintf(ret, len, "%s", time.iso);
     return 0;
 }

@@ -7,11 +7,10 @@ enum schedule_problem schedule_parse(const char *text, uint64_t now_us, uint64_t
     struct timestamp t;
     int64_t us;
 
-    if (!timestamp_parse(text, NULL, &t))
+    if (!timestamp_parse(text, &t, &us))
         return SCHEDULE_UNPARSABLE;
-    if (!t.zoned)
+    if (!(t.parts & HAS_OFFSET))
         return SCHEDULE_NO_ZONE;
-    us = ((int64_t)timegm(&t.tm) - t.offset_s) * 1000000 + t.us;
     if (us < 0 || (uint64_t)us < now_us)
         return SCHEDULE_PAST;
     *ret_us = (uint64_t)us;

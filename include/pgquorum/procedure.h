@@ -88,6 +88,8 @@ bool procedure_releases(const struct state_procedure *p, const char *member);
 json_t *procedure_log(const struct state_procedure *p, const struct member_status *status);
 /* The newest record of this kind, or the newest that has succeeded. NULL none. */
 const struct state_procedure *procedure_newest(const struct state_procedures *all, const char *kind, bool succeeded);
+/* When the record last changed; 0 for no record, or for one that a wrong clock has dated in the future. */
+uint64_t procedure_changed_us(const struct state_procedure *p, uint64_t wall_us);
 bool procedure_job_runs(const struct member_status *status);
 /* A procedure that the schedule has started gives way to any other. For such a one, *ret is its canceled record, which
  * borrows the texts. */

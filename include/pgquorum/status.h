@@ -136,6 +136,12 @@ enum session_state {
     SESSION_LOST, /* it keeps failing with an error of login_is_lost() */
 };
 
+enum clock_doubt { /* wall_clock.h. On the wire: add at the end only. */
+    CLOCK_TRUSTED,
+    CLOCK_LEAPT,
+    CLOCK_CONTRADICTED, /* by most of the other members */
+};
+
 struct member_status {
     char name[NAME_LEN];
     enum pg_state state;
@@ -235,6 +241,7 @@ struct member_status {
     struct traits traits;
     char cannot_serve[REASON_LEN]; /* why it cannot serve the data correctly; "" nothing known */
     uint64_t wall_us;              /* its clock, less than a second before the status was sent; 0 unknown */
+    enum clock_doubt clock;
     bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
 };
 

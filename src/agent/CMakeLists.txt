@@ -21,6 +21,7 @@ target_sources(core PRIVATE
   findings/trials.c
   findings/writes.c
   policy/view.c
+  policy/wall_clock.c
   policy/decide.c
   policy/plan.c
   policy/bootstrap.c

@@ -113,11 +113,12 @@ static void status_measurements(const struct ha_view *v, struct member_status *s
     s->login_settings = pg->login_settings;
 }
 
-static void status_links(const struct agent *a, struct member_status *s)
+static void status_links(struct agent *a, struct member_status *s)
 {
     struct dcs_peer peers[MEMBERS_MAX];
     unsigned n = dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX);
 
+    s->clock = clock_judge(&a->jobs.clock, a->view.now_ms, a->view.wall_us, peers, n);
     s->reports_links = true;
     s->unlinked[0] = 0;
     for (unsigned i = 0; i < n; i++) {

@@ -266,12 +266,11 @@ bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct b
     return run(b, argv, arguments[0], output);
 }
 
-bool pgbackrest_backup(struct pgbackrest *b, const char *type, bool standby, bool expire)
+bool pgbackrest_backup(struct pgbackrest *b, const char *type, bool standby)
 {
     return pgbackrest_run(b,
                           (const char *[]){"backup", strcmp(type, "full") == 0 ? "--type=full" : "--type=incr",
-                                           expire ? "--expire-auto" : "--no-expire-auto",
-                                           standby ? "--backup-standby" : NULL, NULL},
+                                           "--no-expire-auto", standby ? "--backup-standby" : NULL, NULL},
                           NULL);
 }
 

@@ -3,7 +3,9 @@
 #include "copy_private.h"
 #include "job.h"
 
+#include "os/clock.h"
 #include "pgquorum/json.h"
+#include "pgquorum/wall_clock.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
@@ -157,21 +159,37 @@ static bool full_fits(struct backup_job *job)
     return free_mb >= needed_mb;
 }
 
+/* S41. The agent has judged the clock when the job began, but a backup can take hours. */
+static bool may_expire(const struct backup_job *job)
+{
+    static struct clock_watch clock;
+
+    return !clock_leapt(&clock, monotonic_ms(), (uint64_t)time(NULL) * 1000000) &&
+           json_is_true(json_object_get(job->arguments, "expire"));
+}
+
+static bool expire(struct backup_job *job)
+{
+    job_progress(job, "expiring old backups");
+    job->repository.progress = NULL;
+    return pgbackrest_run(&job->repository, (const char *[]){"expire", NULL}, NULL);
+}
+
 /* pgBackRest ends a backup only when the WAL that it needs is in the repository. */
 json_t *job_backup(struct backup_job *job)
 {
-    bool expire = json_is_true(json_object_get(job->arguments, "expire"));
     const char *type = member_text(job->arguments, "type");
     bool room = job_has_repository(job) && full_fits(job); /* known to be there */
     json_t *backups;
 
     (void)setpriority(PRIO_PROCESS, 0, NICENESS);
+    if (may_expire(job) && !room) /* a failure shows again after the backup */
+        (void)expire(job);
     job->repository.progress = show_progress;
     job->repository.ctx = job;
-    if (!room && expire) /* a failure shows again when the backup expires others */
-        (void)pgbackrest_run(&job->repository, (const char *[]){"expire", NULL}, NULL);
     if ((!room && strcmp(type, "full") == 0 && !full_fits(job)) ||
-        !pgbackrest_backup(&job->repository, type, json_is_true(json_object_get(job->arguments, "standby")), expire))
+        !pgbackrest_backup(&job->repository, type, json_is_true(json_object_get(job->arguments, "standby"))) ||
+        (may_expire(job) && !expire(job)))
         return NULL;
     backups = json_object_get(pgbackrest_info(&job->repository), "backups");
     return json_array_get(backups, json_array_size(backups) - 1);

@@ -228,6 +228,7 @@ static const struct field fields[] = {
     FIELD(wall_us, FIELD_U64),
     FIELD(stalled, FIELD_OBJECT),
     URGENT(commits_await, FIELD_UTF8),
+    URGENT(clock, FIELD_U32),
     {.kind = FIELD_END},
 };
 

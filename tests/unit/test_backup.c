@@ -5,6 +5,7 @@
 #include "pgquorum/err.h"
 #include "pgquorum/json.h"
 #include "pgquorum/procedure.h"
+#include "pgquorum/wall_clock.h"
 
 #include <string.h>
 
@@ -374,6 +375,92 @@ static void test_schedule_after_failures(void **unused)
     expect_due(30, 10, "incr");
 }
 
+/* ---- wrong clocks ---- */
+
+static bool leapt(struct clock_watch *w, int minute, int error_minutes)
+{
+    return clock_leapt(w, (uint64_t)minute * 60000, (uint64_t)(SUNDAY_S + (minute + error_minutes) * 60) * 1000000);
+}
+
+static void test_a_leap_is_doubted_for_an_hour(void **unused)
+{
+    struct clock_watch w = {0};
+
+    (void)unused;
+    assert_false(leapt(&w, 1, 0));
+    assert_false(leapt(&w, 200, 59));
+    assert_true(leapt(&w, 201, -2));
+    assert_false(leapt(&w, 202, 59)); /* it is back */
+    assert_true(leapt(&w, 203, 9000));
+    assert_true(leapt(&w, 233, 5000));
+    assert_true(leapt(&w, 292, 5000));
+    assert_false(leapt(&w, 293, 5000));
+}
+
+static void test_most_members_contradict_a_clock(void **unused)
+{
+    const uint64_t wall_us = SUNDAY_S * UINT64_C(1000000), off_us = (HOUR_S + 2) * UINT64_C(1000000);
+    struct peer_info links[] = {{.connected = true}, {.connected = true}};
+    const struct dcs_peer peers[] = {{&links[0], &s[1], 1000}, {&links[1], &s[2], 1000}};
+    struct clock_watch w = {0};
+
+    (void)unused;
+    assert_int_equal(clock_judge(&w, 1000, wall_us, peers, 2), CLOCK_TRUSTED); /* members of 0.3.0 */
+    s[1].wall_us = wall_us - off_us;
+    s[2].wall_us = wall_us;
+    assert_int_equal(clock_judge(&w, 1000, wall_us, peers, 2), CLOCK_TRUSTED);
+    links[1].connected = false;
+    assert_int_equal(clock_judge(&w, 1000, wall_us, peers, 2), CLOCK_CONTRADICTED);
+    s[1].clock = CLOCK_LEAPT;
+    assert_int_equal(clock_judge(&w, 1000, wall_us, peers, 2), CLOCK_TRUSTED);
+    assert_int_equal(clock_judge(&w, 1000, wall_us + off_us, peers, 2), CLOCK_LEAPT);
+}
+
+/* n0 is the primary, and n1 asks. */
+static void test_nothing_expires_by_a_doubted_clock(void **unused)
+{
+    (void)unused;
+    begin_backup();
+    for (unsigned i = 0; i < MEMBERS; i++) {
+        s[i].clock = CLOCK_LEAPT;
+        assert_string_equal(after(0), "backup");
+        assert_int_equal(json_is_true(json_object_get(step.job.arguments, "expire")), i == 2);
+        s[i].clock = CLOCK_TRUSTED;
+    }
+}
+
+static void test_nothing_is_scheduled_by_a_doubted_clock(void **unused)
+{
+    (void)unused;
+    seen(-100, -20);
+    for (unsigned i = 0; i < MEMBERS; i++) {
+        s[i].clock = CLOCK_CONTRADICTED;
+        expect_due(2, 0, i == 2 ? "full" : "");
+        s[i].clock = CLOCK_TRUSTED;
+    }
+    add(PROCEDURE_BACKUP, PROCEDURE_RUNNING, "{\"type\": \"full\", \"scheduled\": true}");
+    s[0].clock = CLOCK_CONTRADICTED;
+    after(0);
+    assert_int_equal(newest()->state, PROCEDURE_CANCELED);
+}
+
+static void test_records_from_the_future_delay_nothing(void **unused)
+{
+    struct state_procedure record = {0};
+
+    (void)unused;
+    expect_due(9000, 0, "");
+    add(PROCEDURE_BACKUP, PROCEDURE_FAILED, "{}");
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_SUCCEEDED, "{}");
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_FAILED, "{}");
+    seen(-100, -20);
+    expect_due(4, 0, "full");
+    seen(3, 3);
+    assert_true(procedure_due(&view, &schedule, &record));
+    assert_string_equal(record.kind, PROCEDURE_BACKUP_VERIFY);
+    state_procedure_close(&record);
+}
+
 /* With two members the keeper is the only other one, so the primary proves. */
 static void test_backups_are_proven_during_an_upgrade(void **unused)
 {
@@ -479,6 +566,23 @@ static void test_findings(void **scene)
     expect(t, "backup_proof_failed", "", FINDING_WRONG, "failed at");
 }
 
+static void test_findings_of_clocks(void **scene)
+{
+    struct judge_scene *t = *scene;
+
+    t->state.config.json = (char[]){CONFIG};
+    has(t, 1, -1, "");
+    expect_none(t, "backup_in_future");
+    has(t, 1, -2, "");
+    expect(t, "backup_in_future", "", FINDING_WRONG, "in the future");
+    for (unsigned i = 0; i < JUDGE_MEMBERS; i++)
+        t->s[i].clock = i == 1 ? CLOCK_CONTRADICTED : CLOCK_LEAPT;
+    lasts(t, 5);
+    expect(t, "clock_doubted", "n0", FINDING_RISK, "has jumped");
+    expect(t, "clock_doubted", "n1", FINDING_WRONG, "differs");
+    expect_none(t, "backup_in_future");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -497,9 +601,15 @@ int main(int argc, char **argv)
         TEST(test_backups_are_proven_during_an_upgrade),
         TEST(test_schedule),
         TEST(test_schedule_after_failures),
+        TEST(test_a_leap_is_doubted_for_an_hour),
+        TEST(test_most_members_contradict_a_clock),
+        TEST(test_nothing_expires_by_a_doubted_clock),
+        TEST(test_nothing_is_scheduled_by_a_doubted_clock),
+        TEST(test_records_from_the_future_delay_nothing),
         TEST(test_a_stanza_that_is_taken_over_keeps_its_backups),
         TEST(test_the_keep_of_another_stanza_expires_nothing),
         TEST(test_the_last_success_stays),
+        JUDGE_TEST(test_findings_of_clocks),
         JUDGE_TEST(test_findings),
     };
 

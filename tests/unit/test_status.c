@@ -49,6 +49,7 @@ static void fill(struct member_status *s)
     snprintf(s->local_commits, sizeof(s->local_commits), "the server");
     s->slots_read_ms = 18;
     s->hang_ms = 19;
+    s->clock = CLOCK_CONTRADICTED;
     s->agent_shortage = true;
     for (unsigned i = 0; i < VOLUMES; i++)
         s->volumes[i] = (struct volume){100 + i, 10 + i, 1 + i};

@@ -4,6 +4,7 @@
 
 #include "pgquorum/backup.h"
 #include "pgquorum/procedure.h"
+#include "pgquorum/wall_clock.h"
 
 enum { SLACK_S = 60 };
 
@@ -29,14 +30,19 @@ static void judge_ages(struct judgement *j, const struct judge_input *in, const 
     const struct state_procedure *proof = procedure_newest(&in->state->procedures, PROCEDURE_BACKUP_VERIFY, true);
     const struct state_procedure *tried = procedure_newest(&in->state->procedures, PROCEDURE_BACKUP_VERIFY, false);
     uint64_t ended_s = member_count(report, "ended"), full_s = member_count(report, "full_ended");
-    uint64_t proven_s = proof != NULL ? proof->changed_us / 1000000 : member_count(report, "oldest");
-    char date[32];
+    uint64_t wall_us = in->forecast->view.wall_us, proven_s = procedure_changed_us(proof, wall_us) / 1000000;
+    uint64_t latest_s = ended_s > full_s ? ended_s : full_s;
+    char date[32], today[32];
 
     if (member_count(report, "count") == 0) {
         FINDING_ADD(j, backup_missing, NULL, s->repository)->grace_ms = GRACE_OPERATION_MS;
         return;
     }
-    if (overdue(in, ended_s, s->incremental_every_s))
+    proven_s = proven_s != 0 ? proven_s : member_count(report, "oldest");
+    if (clock_in_future(latest_s, wall_us))
+        FINDING_ADD(j, backup_in_future, NULL, judge_date((int64_t)latest_s, date), in->forecast->view.name, s->stanza,
+                    judge_date((int64_t)(wall_us / 1000000), today));
+    else if (overdue(in, ended_s, s->incremental_every_s))
         FINDING_ADD(j, backup_overdue, NULL, "backup", judge_date((int64_t)ended_s, date));
     else if (overdue(in, full_s, s->full_every_s))
         FINDING_ADD(j, backup_overdue, NULL, "full backup", judge_date((int64_t)full_s, date));
@@ -48,6 +54,26 @@ static void judge_ages(struct judgement *j, const struct judge_input *in, const 
         FINDING_ADD(j, backup_proof_failed, NULL, judge_date((int64_t)(tried->changed_us / 1000000), date));
     else if (overdue(in, proven_s, s->verify_every_s))
         FINDING_ADD(j, backup_unproven, NULL, judge_date((int64_t)proven_s, date));
+}
+
+/* False if this node's clock cannot tell the age of a backup. */
+static bool judge_clocks(struct judgement *j, const struct judge_input *in)
+{
+    bool trusted = true;
+
+    EACH_MEMBER(in, m)
+    {
+        enum clock_doubt doubt = judge_present(m) ? m->shown.status->clock : CLOCK_TRUSTED;
+        const char *name = m->shown.name;
+
+        if (doubt == CLOCK_LEAPT)
+            FINDING_ADD(j, clock_doubted, name, name, "has jumped in the last hour")->level = FINDING_RISK;
+        else if (doubt != CLOCK_TRUSTED)
+            FINDING_ADD(j, clock_doubted, name, name, "differs from most others by over an hour")->grace_ms =
+                GRACE_MOMENT_MS;
+        trusted = trusted && !(m->shown.self && doubt != CLOCK_TRUSTED);
+    }
+    return trusted;
 }
 
 static void judge_repository(struct judgement *j, const struct judge_input *in, const struct backup_settings *s,
@@ -71,7 +97,7 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
     if (size != 0 && (free_bytes < volume_low_bytes(size) || free_bytes < member_count(measured, "full_bytes")))
         FINDING_ADD(j, repository_low, NULL, s->repository, free_bytes >> 20, size >> 20,
                     member_count(measured, "full_bytes") >> 20);
-    if (newest != NULL && !follows)
+    if (!follows && judge_clocks(j, in) && newest != NULL)
         judge_ages(j, in, s, newest);
 }
 

@@ -2,6 +2,8 @@
 
 #include "rules.h"
 
+#include "pgquorum/wall_clock.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -35,11 +37,9 @@ static void compare_traits(struct judgement *j, const struct agent_member *m, co
 }
 
 /* How far the member's clock is ahead of this node's, to about a second. False if it does not publish its clock. */
-static bool clock_ahead_s(const struct judge_input *in, const struct agent_member *m, int64_t *ret)
+static bool ahead_s(const struct judge_input *in, const struct agent_member *m, int64_t *ret)
 {
-    int64_t there_ms = (int64_t)(m->status->wall_us / 1000 + m->age_ms);
-
-    *ret = m->self ? 0 : (there_ms - (int64_t)(in->forecast->view.wall_us / 1000)) / 1000;
+    *ret = m->self ? 0 : clock_ahead_s(m->status, (int64_t)m->age_ms, in->forecast->view.wall_us);
     return m->self || m->status->wall_us != 0;
 }
 
@@ -48,7 +48,7 @@ static void compare_clocks(struct judgement *j, const struct judge_input *in, co
 {
     int64_t own_s, leader_s;
 
-    if (clock_ahead_s(in, m, &own_s) && clock_ahead_s(in, leader, &leader_s) &&
+    if (ahead_s(in, m, &own_s) && ahead_s(in, leader, &leader_s) &&
         llabs(own_s - leader_s) > CLOCK_TOLERANCE_S)
         FINDING_ADD(j, clocks_differ, m->name, m->name, llabs(own_s - leader_s),
                     own_s > leader_s ? "ahead of" : "behind", leader->name)

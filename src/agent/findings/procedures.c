@@ -81,14 +81,15 @@ void judge_procedures(struct judgement *j, const struct judge_input *in)
     const struct state_procedures *all = &in->state->procedures;
     const struct state_procedure *p = state_running_procedure(all), *last = all->list + all->nr - (all->nr > 0);
     const struct state_procedure *replaced = procedure_newest(all, PROCEDURE_SESSION_SWITCHOVER, true);
+    uint64_t wall_us = in->forecast->view.wall_us;
 
     if (p != NULL && in->procedure_wait != NULL && in->procedure_wait[0] != '\0' && !job_runs(in))
         FINDING_ADD(j, procedure_waiting, p->member, p->kind, in->procedure_wait)->grace_ms = GRACE_OPERATION_MS;
     judge_restore(j, in->state);
     judge_upgrade(j, in);
-    if (last->state == PROCEDURE_FAILED && in->forecast->view.wall_us < last->changed_us + failure_shown_us)
+    if (last->state == PROCEDURE_FAILED && wall_us < procedure_changed_us(last, wall_us) + failure_shown_us)
         FINDING_ADD(j, procedure_failed, last->member, last->kind);
-    if (replaced != NULL && in->forecast->view.wall_us < replaced->changed_us + failure_shown_us)
+    if (replaced != NULL && wall_us < procedure_changed_us(replaced, wall_us) + failure_shown_us)
         FINDING_ADD(j, session_switchover, replaced->member, replaced->member);
 }
 

@@ -34,10 +34,15 @@ const char *backup_refusal(const struct state *s, json_t *arguments)
     return configured ? NULL : "backups are not set up; run `pgquorum backup setup`";
 }
 
+static bool clock_doubted(const struct procedure_member *m)
+{
+    return m != NULL && m->status != NULL && m->status->clock != CLOCK_TRUSTED;
+}
+
 static bool usable(const struct procedure_member *m)
 {
     return m->status != NULL && m->status->state == PG_RUNNING && m->status->role == ROLE_REPLICA &&
-           m->status->streaming && m->status->task[0] == '\0' && !m->barred;
+           m->status->streaming && m->status->task[0] == '\0' && !m->barred && !clock_doubted(m);
 }
 
 /* pgBackRest prefers the server on its own host. Otherwise it is the standby that has replayed most. */
@@ -88,6 +93,11 @@ static void choose(struct procedure_call *c, const struct backup_settings *setti
         procedure_wait(c, NULL, "it has no primary");
         return;
     }
+    if (clock_doubted(primary) && procedure_flag(c->arguments, "scheduled")) { /* as after a failover */
+        procedure_say(c, "Canceled: the clock of %s may be wrong", primary->name);
+        procedure_end(c, PROCEDURE_CANCELED, "");
+        return;
+    }
     if (settings->type == REPOSITORY_MEMBER && (holder = procedure_find(c->view, settings->place)) == NULL) {
         procedure_say(c, "Failed: %s, which holds the repository, is not a member", settings->place);
         procedure_end(c, PROCEDURE_FAILED, "");
@@ -100,6 +110,9 @@ static void choose(struct procedure_call *c, const struct backup_settings *setti
     }
     runner = holder != NULL ? holder : standby != NULL ? standby
                                                        : primary;
+    if (clock_doubted(primary) || clock_doubted(runner))
+        procedure_say(c, "Nothing expires, because the clock of %s may be wrong; see `pgquorum doctor`",
+                      (clock_doubted(primary) ? primary : runner)->name);
     procedure_say(c, "Taking %s backup from %s %s%s", strcmp(type, "full") == 0 ? "a full" : "an incremental",
                   standby != NULL ? "the standby" : "the primary", (standby != NULL ? standby : primary)->name,
                   standby == NULL && c->view->members_nr > 1 ? ", because no standby can be used" : "");
@@ -143,10 +156,17 @@ bool restore_is_open(const struct procedure_view *v)
     return restore != NULL && (restore->state == PROCEDURE_RUNNING || restore->state == PROCEDURE_PARKED);
 }
 
+bool clocks_trusted(const struct procedure_view *v)
+{
+    const struct procedure_member *self = v->self != NULL ? procedure_find(v, v->self) : NULL;
+
+    return !clock_doubted(self) && !clock_doubted(procedure_primary(v));
+}
+
 /* S41. A restore may need any backup again, and so may the rollback of an upgrade. */
 static bool may_expire(const struct procedure_view *v)
 {
-    return !restore_is_open(v) && v->state->transition.phase == TRANSITION_NONE;
+    return !restore_is_open(v) && v->state->transition.phase == TRANSITION_NONE && clocks_trusted(v);
 }
 
 static bool await_backup(struct procedure_call *c, const char *type)

@@ -27,10 +27,10 @@ static uint64_t at_most(int64_t pause_s, int64_t every_s)
 static bool resting(const struct procedure_view *v, const char *kind, int64_t after_failure_s, int64_t every_s)
 {
     const struct state_procedure *p = procedure_newest(v->procedures, kind, false);
+    uint64_t rest_s = at_most(p != NULL && p->state == PROCEDURE_FAILED ? after_failure_s : RETRY_S, every_s);
 
     return p != NULL && p->state != PROCEDURE_SUCCEEDED &&
-           v->wall_us < p->changed_us + at_most(p->state == PROCEDURE_FAILED ? after_failure_s : RETRY_S, every_s) *
-                                            1000000;
+           v->wall_us < procedure_changed_us(p, v->wall_us) + rest_s * 1000000;
 }
 
 static bool full_has_failed(const struct procedure_view *v)
@@ -75,7 +75,7 @@ static const char *type_due(const struct procedure_view *v, const struct backup_
 static bool proof_due(const struct procedure_view *v, const struct backup_settings *s, const json_t *report)
 {
     const struct state_procedure *proof = procedure_newest(v->procedures, PROCEDURE_BACKUP_VERIFY, true);
-    uint64_t proven_s = proof != NULL ? proof->changed_us / 1000000 : 0;
+    uint64_t proven_s = procedure_changed_us(proof, v->wall_us) / 1000000;
 
     return member_count(report, "count") > 0 && !restore_is_open(v) &&
            interval_begun(s, s->verify_every_s, proven_s, v->wall_us / 1000000) &&
@@ -91,7 +91,7 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
 
     if (primary != NULL && (session_switchover_due(v, ret) || upgrade_due(v, ret)))
         return true;
-    if (primary == NULL || v->request_due || !backup_configured(v->config, &settings))
+    if (primary == NULL || v->request_due || !clocks_trusted(v) || !backup_configured(v->config, &settings))
         return false;
     if (clock->timeline != primary->status->timeline)
         *clock = (struct schedule_clock){primary->status->timeline, v->now_ms};

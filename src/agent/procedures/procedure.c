@@ -2,6 +2,7 @@
 
 #include "kind.h"
 #include "pgquorum/rotation.h"
+#include "pgquorum/wall_clock.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -72,6 +73,11 @@ const struct state_procedure *procedure_newest(const struct state_procedures *al
             return &all->list[i];
     }
     return NULL;
+}
+
+uint64_t procedure_changed_us(const struct state_procedure *p, uint64_t wall_us)
+{
+    return p == NULL || clock_in_future(p->changed_us / 1000000, wall_us) ? 0 : p->changed_us;
 }
 
 bool procedure_job_runs(const struct member_status *status)

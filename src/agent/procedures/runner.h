@@ -4,6 +4,7 @@
 
 #include "pgquorum/agent.h"
 #include "pgquorum/procedure.h"
+#include "pgquorum/wall_clock.h"
 
 struct agent_procedure {
     uint64_t id; /* that the rest is about */
@@ -17,6 +18,7 @@ struct agent_procedure {
 struct agent_jobs {
     struct job_request wanted;
     uint64_t quorum_ms; /* when this node last had a majority */
+    struct clock_watch clock;
     struct schedule_clock schedule;
     uint64_t schedule_ms; /* when it is next consulted */
 };

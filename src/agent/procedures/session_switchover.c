@@ -24,7 +24,7 @@ bool session_switchover_due(const struct procedure_view *v, struct state_procedu
         return false;
     if (v->request_due || v->state->transition.phase != TRANSITION_NONE || !state_all_run(v->state, "0.4.0"))
         return false;
-    if (last != NULL && v->wall_us < last->changed_us + REST_S * UINT64_C(1000000))
+    if (last != NULL && v->wall_us < procedure_changed_us(last, v->wall_us) + REST_S * UINT64_C(1000000))
         return false;
     *ret = (struct state_procedure){.kind = PROCEDURE_SESSION_SWITCHOVER, .author = "schedule", .step = "switchover"};
     snprintf(ret->member, sizeof(ret->member), "%s", primary->name);

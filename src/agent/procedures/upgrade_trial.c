@@ -379,7 +379,7 @@ bool upgrade_due(const struct procedure_view *v, struct state_procedure *ret)
     if (p == NULL || p->state != PROCEDURE_PARKED || !upgrade_committed(v->state, p))
         return false;
     stanza_due = upgrade_stanza_due(v->procedures);
-    if (stanza_due ? v->wall_us < p->changed_us + RETRY_US : keeps_other_version(v->state, p))
+    if (stanza_due ? v->wall_us < procedure_changed_us(p, v->wall_us) + RETRY_US : keeps_other_version(v->state, p))
         return false;
     *ret = *p;
     ret->state = PROCEDURE_RUNNING;

@@ -40,7 +40,7 @@ bool job_certify(struct backup_job *job, const json_t *authority, const char *ho
     json_t *pair, *text;
     struct job io = {0};
 
-    snprintf(title, sizeof(title), "# %s\n", host);
+    snprintf(title, sizeof(title), "# For %s\n", host);
     snprintf(path, sizeof(path), "%s/%s" PGBACKREST_CERTIFICATE, job->directory, job->settings.authority);
     if (file_head(path, found, sizeof(found)) && starts_with(found, title))
         return true;

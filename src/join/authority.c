@@ -134,18 +134,19 @@ json_t *certificate_authority(const char *scope, const unsigned char *seed)
     return pair;
 }
 
-/* An IPv4 address is also listed as a DNS name, because libpq before 15 compares only those. */
-static void append_name(struct buf *out, const char *name)
+/* An IPv4 address is also listed as a DNS name, because libpq before 15 compares only those. So does pgBackRest before
+ * 2.53, hence a peer's IPv6 address is too; other clients may refuse such a name. */
+static void append_name(struct buf *out, const char *name, bool peer)
 {
     static const char dns_bytes[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-.";
 
     if (is_ip(name))
         buf_printf(out, "%sIP:%s", out->len > 0 ? "," : "", name);
-    if (name[0] != '\0' && name[strspn(name, dns_bytes)] == '\0')
+    if ((name[0] != '\0' && name[strspn(name, dns_bytes)] == '\0') || (peer && is_ip(name)))
         buf_printf(out, "%sDNS:%s", out->len > 0 ? "," : "", name);
 }
 
-static json_t *issue(const json_t *authority, const char *const *names, const char *usage)
+static json_t *issue(const json_t *authority, const char *const *names, bool peer)
 {
     struct identity ca = {0}, server = {0};
     buf_auto alternatives = {.max = 1 << 16};
@@ -154,10 +155,10 @@ static json_t *issue(const json_t *authority, const char *const *names, const ch
     if (names[0] == NULL)
         return NULL;
     for (const char *const *name = names; *name != NULL; name++)
-        append_name(&alternatives, *name);
+        append_name(&alternatives, *name, peer);
     if ((authority == NULL || authority_import(&ca, authority)) && identity_new(&server, "pgquorum", names[0]) &&
         extend(server.cert, server.cert, NID_basic_constraints, "critical,CA:FALSE") &&
-        extend(server.cert, server.cert, NID_ext_key_usage, usage) &&
+        extend(server.cert, server.cert, NID_ext_key_usage, peer ? "serverAuth,clientAuth" : "serverAuth") &&
         extend(server.cert, server.cert, NID_subject_alt_name, buf_cstr(&alternatives)) &&
         sign(&server, authority != NULL ? &ca : &server))
         pair = identity_export(&server, "cert", "key");
@@ -168,12 +169,12 @@ static json_t *issue(const json_t *authority, const char *const *names, const ch
 
 json_t *certificate_issue(const json_t *authority, const char *const *names)
 {
-    return issue(authority, names, "serverAuth");
+    return issue(authority, names, false);
 }
 
 json_t *certificate_issue_peer(const json_t *authority, const char *const *names)
 {
-    return issue(authority, names, "serverAuth,clientAuth");
+    return issue(authority, names, true);
 }
 
 static X509 *read_certificate(BIO *bio)
@@ -190,7 +191,7 @@ static bool lists_name(X509 *cert, const char *name)
 {
     buf_auto entry = {.max = 1 << 16};
 
-    append_name(&entry, name);
+    append_name(&entry, name, false);
     return entry.len == 0 || X509_check_ip_asc(cert, name, 0) == 1 || X509_check_host(cert, name, 0, 0, NULL) == 1;
 }
 

@@ -11,13 +11,16 @@
 #define BACKUP_CONFIG "pgbackrest.conf"
 #define BACKUP_DOWN "repository-down" /* a marker file: until a check succeeds, a standby does not ask the archive */
 
+#define BACKUP_MARK "archive/%s/pgquorum.mark"   /* in a directory, by the stanza; it holds repository_id */
+#define BACKUP_ENDED "true # backups have ended" /* archive_command, until a restart turns archive_mode off */
+
 enum { DAY_S = 86400 };
 enum repository_type { REPOSITORY_DIRECTORY,
                        REPOSITORY_S3,
                        REPOSITORY_MEMBER };
 
 struct backup_settings { /* texts are borrowed from the section; "" if not given */
-    const char *repository, *stanza, *start_time;
+    const char *repository, *repository_id, *stanza, *start_time;
     const char *secret, *cipher_secret, *authority; /* IDs (secrets.h) of the S3 keys, the passphrase and the CA */
     const char *s3_endpoint, *s3_region, *s3_ca_file, *s3_uri_style;
     int64_t keep_s, check_every_s, processes;
@@ -37,6 +40,7 @@ bool backup_configured(const json_t *config, struct backup_settings *ret);
 
 /* A shell command for PostgreSQL, which runs pgBackRest with the file in this absolute directory. */
 void backup_command(const char *directory, const char *stanza, const char *action, struct buf *out);
+bool backup_is_own_command(const char *archive_command); /* BACKUP_ENDED too */
 /* The parameters that archiving needs, as a new object. */
 json_t *backup_parameters(const struct backup_settings *settings, const char *directory);
 /* Of two parsed values of member_status.repository, keeps the newer in *best. Takes `report`; either may be NULL. */

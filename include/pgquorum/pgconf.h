@@ -21,6 +21,7 @@ struct pgconf_in {
     const json_t *local, *dynamic; /* `postgresql` sections, either may be NULL */
     const json_t *standby_cluster; /* NULL or the active section */
     const json_t *archiving;       /* defaults from backup_parameters(); NULL none */
+    bool archiving_ended;          /* the server still has archive_mode from them, and would keep all WAL */
     unsigned major;                /* PostgreSQL 12, 13, ... */
     const char *scope;
     const char *listen_addresses;

@@ -3,6 +3,7 @@
 #include "os/clock.h"
 #include "os/sqlrun.h"
 #include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/secrets.h"
 #include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
@@ -38,12 +39,11 @@ static const struct kind {
 /* Takes the value. */
 static void print(const char *key, json_t *value)
 {
-    json_t *line = json_pack("{s:o}", key, value);
+    json_auto_t *line = json_pack("{s:o}", key, value);
 
     json_dumpf(line, stdout, JSON_COMPACT);
     putchar('\n');
     fflush(stdout);
-    json_decref(line);
 }
 
 static json_t *mended(char *text)
@@ -173,17 +173,15 @@ static int lock(struct backup_job *job, const char *name)
 static bool add_secret(struct backup_job *job, const char *id, json_t *all)
 {
     uint64_t end_ms = monotonic_ms() + SECRET_MS;
-    char *text = NULL;
-    bool found;
+    text_auto *text = NULL;
 
     while (id[0] != '\0' && (text = secret_read(member_text(job->host, "state_dir"), id)) == NULL &&
            monotonic_ms() < end_ms)
         poll(NULL, 0, 10 * POLL_MS);
-    found = id[0] == '\0' || json_object_update_new(all, json_from_text(text)) == 0;
-    if (!found)
-        job_fail(job, "no member has sent the secret %s; run `pgquorum backup setup` with the keys again", id);
-    free(text);
-    return found;
+    if (id[0] == '\0' || json_object_update_new(all, json_from_text(text)) == 0)
+        return true;
+    job_fail(job, "no member has sent the secret %s; run `pgquorum backup setup` with the keys again", id);
+    return false;
 }
 
 static bool add_peers(struct backup_job *job, struct pgbackrest_site *site)

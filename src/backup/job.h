@@ -35,6 +35,8 @@ void job_progress(struct backup_job *job, const char *format, ...) __attribute__
 PGconn *job_connect(struct backup_job *job);
 /* The repository is a directory of this host. */
 bool job_has_repository(const struct backup_job *job);
+/* False, with a message, if a shared directory is not the one that setup has checked. */
+bool job_sees_repository(struct backup_job *job);
 enum override { OVERRIDE_NOTHING,
                 OVERRIDE_UNUSED, /* archive_mode, and an empty command */
                 OVERRIDE_COMMAND };

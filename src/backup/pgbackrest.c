@@ -83,6 +83,7 @@ static void put_all(struct buf *out, const struct pgbackrest_site *site, const j
     buf_printf(out, "log-level-file=off\nlog-level-console=off\nlog-level-stderr=warn\nlog-timestamp=n\n"
                     "compress-type=zst\nstart-fast=y\nresume=n\nrepo1-bundle=y\nrepo1-retention-full-type=time\n");
     buf_printf(out, "repo1-retention-full=%" PRId64 "\nprocess-max=%" PRId64 "\n", s->keep_s / DAY_S, s->processes);
+    put(out, "# repository_id", s->repository_id); /* for archive_command */
     put(out, "repo1-path", s->path);
     if (s->type == REPOSITORY_S3)
         put_bucket(out, s, site->secret);
@@ -102,19 +103,16 @@ static void put_all(struct buf *out, const struct pgbackrest_site *site, const j
 bool pgbackrest_configure(struct pgbackrest *b, const struct pgbackrest_site *site)
 {
     struct job io = {0};
-    struct buf text;
-    char *before;
+    buf_auto text = {.max = 1 << 16};
+    text_auto *before = NULL;
 
     snprintf(b->config, sizeof(b->config), "%s/%s", site->directory, site->file != NULL ? site->file : BACKUP_CONFIG);
     snprintf(b->stanza, sizeof(b->stanza), "%s", site->settings->stanza);
-    buf_init(&text, 1 << 16);
     put_all(&text, site, b->login);
     before = file_read(b->config, &(size_t){0});
     if (!same_text(before, buf_cstr(&text)) &&
         write_atomically(&io, b->config, buf_cstr(&text), 0600 | FILE_SECRET, true) != 0)
         errmsg_set(b->errmsg, "%s", io.errmsg);
-    free(before);
-    buf_close(&text);
     return io.err == 0;
 }
 
@@ -134,7 +132,7 @@ static void set_environment(const json_t *login)
         {"gssencmode", "PGGSSENCMODE"},
     };
     const char *own = getenv("PATH");
-    char *path = strdup(own != NULL ? own : "/usr/bin:/bin");
+    text_auto *path = strdup(own != NULL ? own : "/usr/bin:/bin");
 
     clearenv();
     setenv("PATH", path != NULL ? path : "", 1);
@@ -143,7 +141,6 @@ static void set_environment(const json_t *login)
         if (json_given(login, variables[i][0]) != NULL)
             setenv(variables[i][1], member_text(login, variables[i][0]), 1);
     }
-    free(path);
 }
 
 const char *pace_text(struct pace *p, double percent, double total_bytes)
@@ -274,22 +271,19 @@ bool pgbackrest_backup(struct pgbackrest *b, const char *type, bool standby)
                           NULL);
 }
 
+/* 2.52 and 2.53 know only the first betas of PostgreSQL 17. */
 unsigned pgbackrest_version(struct pgbackrest *b, unsigned major)
 {
-    unsigned needed = major >= 18 ? 55 : major == 17 ? 52
-                                     : major == 16   ? 46
-                                                     : 45;
+    unsigned needed = major >= 18 ? 25500 : (major == 17 ? 25301 : (major == 16 ? 24600 : 24500));
     unsigned first = 0, second = 0, third = 0;
-    struct buf text;
+    buf_auto text = {.max = 4096};
 
-    buf_init(&text, 4096);
     if (run(b, (const char *[]){"pgbackrest", "version", NULL}, "version", &text)) {
         (void)sscanf(buf_cstr(&text), "pgBackRest %u.%u.%u", &first, &second, &third);
-        errmsg_set(b->errmsg, "pgBackRest %u.%u is too old: PostgreSQL %u needs 2.%u or later here", first, second,
-                   major, needed);
+        errmsg_set(b->errmsg, "pgBackRest %u.%u is too old: PostgreSQL %u needs 2.%u.%u or later here", first, second,
+                   major, needed / 100 % 100, needed % 100);
     }
-    buf_close(&text);
-    return first * 100 + second >= 200 + needed ? first * 10000 + second * 100 + third : 0;
+    return first * 10000 + second * 100 + third >= needed ? first * 10000 + second * 100 + third : 0;
 }
 
 /* ---- info ---- */
@@ -364,20 +358,19 @@ static json_t *stanza_json(const struct pgbackrest *b, const json_t *stanza)
 json_t *pgbackrest_info(struct pgbackrest *b)
 {
     enum { NO_BACKUPS = 2 };
-    buf_auto text = {.max = OUTPUT_MAX};
-    bool ran = pgbackrest_run(b, (const char *[]){"info", "--output=json", "--io-timeout=10", NULL}, &text);
     json_auto_t *document = NULL;
     const json_t *stanza, *status;
-    json_t *info = NULL;
+    buf_auto text = {.max = OUTPUT_MAX};
 
+    if (!pgbackrest_run(b, (const char *[]){"info", "--output=json", "--io-timeout=10", NULL}, &text))
+        return NULL;
     for (size_t i = 0; i < text.len; i++) /* a message may quote an encrypted file */
         text.bytes[i] = text.bytes[i] >= ' ' && text.bytes[i] <= '~' ? text.bytes[i] : ' ';
     document = json_loads(buf_cstr(&text), 0, NULL);
     stanza = json_array_get(document, 0);
     status = json_object_get(json_array_get(json_object_get(stanza, "repo"), 0), "status");
-    if (ran && status != NULL && (member_count(status, "code") == 0 || member_count(status, "code") == NO_BACKUPS))
-        info = stanza_json(b, stanza);
-    else if (ran)
-        set_error(b, "info", status != NULL ? member_text(status, "message") : "its answer is not readable");
-    return info;
+    if (status != NULL && (member_count(status, "code") == 0 || member_count(status, "code") == NO_BACKUPS))
+        return stanza_json(b, stanza);
+    set_error(b, "info", status != NULL ? member_text(status, "message") : "its answer is not readable");
+    return NULL;
 }

@@ -99,7 +99,7 @@ json_t *job_check(struct backup_job *job)
     proof_sweep(job);
     info = watched_info(job);
     backups = json_object_get(info, "backups");
-    if (info == NULL)
+    if (info == NULL || !job_sees_repository(job))
         return NULL;
     result = json_pack("{s:I, s:I, s:O}", "checked", (json_int_t)time(NULL), "count",
                        (json_int_t)json_array_size(backups), "backups", backups);

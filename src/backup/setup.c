@@ -1,7 +1,9 @@
-/* The jobs of `backup setup`, which try the new settings before the cluster uses them. */
+/* The jobs of `backup setup`, which try the new settings before the cluster uses them. With the argument "known", the
+ * repository is the one in use, and nothing may be created in its place. */
 
 #include "job.h"
 
+#include "os/clock.h"
 #include "pgquorum/json.h"
 #include "pgquorum/text.h"
 
@@ -35,8 +37,7 @@ static bool may_override(struct backup_job *job, const char *name, const char *v
 {
     bool command = strcmp(name, "archive_command") == 0, library = strcmp(name, "archive_library") == 0;
 
-    if (command ? strstr(value, "/" BACKUP_DIRECTORY "/" BACKUP_CONFIG "' --stanza=") != NULL
-                : strcmp(value, library ? "" : "on") == 0 || strcmp(value, "true") == 0)
+    if (command ? backup_is_own_command(value) : strcmp(value, library ? "" : "on") == 0 || strcmp(value, "true") == 0)
         return true;
     if (strstr(file, "/postgresql.auto.conf") != NULL)
         job_fail(job, "%s is set by ALTER SYSTEM; if pgquorum is to archive instead, run ALTER SYSTEM RESET %s on that "
@@ -73,6 +74,50 @@ bool job_owns_archiving(struct backup_job *job, PGconn *conn, enum override may)
     return ok;
 }
 
+/* ---- whether it is the same directory ---- */
+
+#define IF_LOST "if the repository is lost or was emptied, run `pgquorum backup setup` with --repository"
+
+/* The file that this member leaves during setup, or with NULL the stanza's mark. Returns `ret`. */
+static char *mark_path(const struct backup_settings *s, const char *member, char ret[PG_PATH_LEN])
+{
+    if (member != NULL)
+        snprintf(ret, PG_PATH_LEN, "%s/.pgquorum-%s-%08x", s->path, s->stanza, crc32c(0, member, strlen(member)));
+    else
+        snprintf(ret, PG_PATH_LEN, "%s/" BACKUP_MARK, s->path, s->stanza);
+    return ret;
+}
+
+/* An NFS client may remember for a minute that a name did not exist, unless its directory is opened. */
+static bool sees_mark(struct backup_job *job, const char *member, const char *mark)
+{
+    char path[PG_PATH_LEN], found[NAME_LEN];
+
+    if (job->settings.type != REPOSITORY_DIRECTORY)
+        return true;
+    (void)directory_empty(job->settings.path);
+    if (file_head(mark_path(&job->settings, member, path), found, sizeof(found)) && access(path, W_OK) == 0 &&
+        strcmp(found, mark) == 0)
+        return true;
+    return job_fail(job, "%s is not shared: this host cannot open a file that %s has written there. Mount one file "
+                         "system on all hosts, with the same user ID, or use --repository member:NAME",
+                    job->settings.path, member != NULL ? member : "the primary") != NULL;
+}
+
+static bool leave_mark(struct backup_job *job, const char *member, const char *mark)
+{
+    char path[PG_PATH_LEN];
+
+    return write_synced(mark_path(&job->settings, member, path), mark, strlen(mark)) ||
+           job_fail(job, "cannot write %s: %s", path, strerror(errno)) != NULL;
+}
+
+bool job_sees_repository(struct backup_job *job)
+{
+    return job->settings.repository_id[0] == '\0' || sees_mark(job, NULL, job->settings.repository_id) ||
+           job_fail(job, "%s is not the repository that was set up: mount that; " IF_LOST, job->settings.path) != NULL;
+}
+
 /* ---- the jobs ---- */
 
 /* A missing shared directory is not created: its file system may not be mounted. */
@@ -89,66 +134,66 @@ static bool check_directory(struct backup_job *job)
     return false;
 }
 
+/* A server that is down is not asked: the periodic check reports its settings later. */
 json_t *job_inspect(struct backup_job *job)
 {
     unsigned version = pgbackrest_version(&job->repository, job->major);
-    bool ok = version != 0 && (!job_has_repository(job) || check_directory(job));
-    bool replace = json_is_true(json_object_get(job->arguments, "replace"));
-    PGconn *conn = NULL;
+    enum override may = member_flag(job->arguments, "replace") ? OVERRIDE_COMMAND : OVERRIDE_UNUSED;
+    json_t *probe = job->settings.type == REPOSITORY_DIRECTORY ? json_id(monotonic_ms()) : NULL;
+    PGconn *conn;
 
-    if (ok && job->login != NULL)
-        ok = (conn = job_connect(job)) != NULL &&
-             job_owns_archiving(job, conn, replace ? OVERRIDE_COMMAND : OVERRIDE_UNUSED);
-    PQfinish(conn);
-    if (!ok)
+    if (version == 0 || (member_flag(job->arguments, "known") && !job_sees_repository(job)) ||
+        (job_has_repository(job) && !check_directory(job)) ||
+        (job->login != NULL && (conn = job_connect(job)) != NULL && !job_owns_archiving(job, conn, may)) ||
+        (probe != NULL && !leave_mark(job, job->name, json_string_value(probe))))
         return NULL;
-    return json_pack("{s:o}", "version",
+    return json_pack("{s:o*, s:o}", "probe", probe, "version",
                      json_sprintf(version % 100 != 0 ? "%u.%u.%u" : "%u.%u", version / 10000, version / 100 % 100,
                                   version % 100));
 }
 
-static void mark_path(const struct backup_job *job, char ret[PG_PATH_LEN])
-{
-    snprintf(ret, PG_PATH_LEN, "%s/archive/%s/pgquorum.mark", job->settings.path, job->settings.stanza);
-}
-
+/* A mark that exists stays, for some cluster may archive by it. Only a Raft leader of 0.3.0, which sends no "probes",
+ * needs its own. */
 json_t *job_create(struct backup_job *job)
 {
-    const char *mark = member_text(job->arguments, "mark");
-    char path[PG_PATH_LEN];
-    json_t *info, *backups;
+    const char *mark = member_text(job->arguments, "mark"), *member;
+    json_t *probes = json_object_get(job->arguments, "probes"), *probe, *info, *backups;
+    char path[PG_PATH_LEN], found[NAME_LEN];
 
     job_progress(job, "creating the stanza");
+    json_object_foreach(probes, member, probe)
+    {
+        if (!sees_mark(job, member, json_string_value(probe)))
+            return NULL;
+    }
+    if (member_flag(job->arguments, "known") && pgbackrest_info(&job->repository) == NULL)
+        return job_fail(job, "%s; " IF_LOST, job->repository.errmsg);
     if (!pgbackrest_run(&job->repository, (const char *[]){"stanza-create", NULL}, NULL))
         return job->repository.code != PGBACKREST_OTHER_DATABASE
                    ? NULL
                    : job_fail(job, "the stanza %s belongs to another database, or to this one before a major upgrade; "
                                    "choose another name with --stanza",
                               job->settings.stanza);
-    mark_path(job, path);
-    if (job->settings.type == REPOSITORY_DIRECTORY && !write_synced(path, mark, strlen(mark)))
-        return job_fail(job, "cannot write %s: %s", path, strerror(errno));
-    info = pgbackrest_info(&job->repository);
-    if (info == NULL)
+    if (json_object_size(probes) > 0 && file_head(mark_path(&job->settings, NULL, path), found, sizeof(found)) &&
+        found[0] != '\0' && found[strspn(found, "0123456789")] == '\0')
+        mark = found;
+    else if (job->settings.type == REPOSITORY_DIRECTORY && !leave_mark(job, NULL, mark))
+        return NULL;
+    if ((info = pgbackrest_info(&job->repository)) == NULL)
         return NULL;
     backups = json_object_get(info, "backups");
-    return json_pack("{s:i, s:b, s:O*}", "count", (int)json_array_size(backups), "used",
+    return json_pack("{s:i, s:b, s:O*, s:s}", "count", (int)json_array_size(backups), "used",
                      json_given(info, "wal_max") != NULL, "oldest",
-                     json_object_get(json_array_get(backups, 0), "stop"));
+                     json_object_get(json_array_get(backups, 0), "stop"), "mark", mark);
 }
 
-/* An NFS client may remember for a minute that a name did not exist, unless its directory is opened. */
 json_t *job_reach(struct backup_job *job)
 {
-    char path[PG_PATH_LEN], mark[NAME_LEN] = "";
+    char path[PG_PATH_LEN];
 
-    mark_path(job, path);
-    (void)directory_empty(job->settings.path);
-    if (job->settings.type == REPOSITORY_DIRECTORY &&
-        (!file_head(path, mark, sizeof(mark)) || access(path, W_OK) != 0 ||
-         strcmp(mark, member_text(job->arguments, "mark")) != 0))
-        return job_fail(job, "%s is not shared: this host cannot open a file that the primary has written there. Mount "
-                             "one file system on all hosts, with the same user ID, or use --repository member:NAME",
-                        job->settings.path);
+    if (job->settings.type == REPOSITORY_DIRECTORY)
+        (void)unlink(mark_path(&job->settings, job->name, path));
+    if (!sees_mark(job, NULL, member_text(job->arguments, "mark")))
+        return NULL;
     return pgbackrest_info(&job->repository) != NULL ? json_object() : NULL;
 }

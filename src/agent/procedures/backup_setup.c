@@ -1,14 +1,16 @@
-/* Sets up backups. Nothing changes in the cluster until every member has reached the repository.
+/* Sets up backups. Nothing changes in the cluster until every running host has reached the repository. A host that
+ * is down archives only where it finds the repository's ID (backup_settings.c).
  *
  *   inspect (each host) ──► create (the stanza) ──► reach (it, from each host) ──► configure
  *   ──► load (the parameters) ──► restart ──► backup
  *
  * The last two are the steps of a rolling restart and of a backup, so the phase is in data.phase.
  *
- * arguments: "settings" (the new section), "replace" (an existing archive_command may be), "take_over" (a stanza
- * that has been used), "extend_keep" (`keep` was chosen for another stanza).
- * data: "mark" (left in a directory, to show that it is shared), "count" (of its backups), "fresh" (WAL has not gone
- * there so far). */
+ * arguments: "settings" (the new section; with "repository_id" null, the repository in use may have been emptied),
+ * "replace" (an existing archive_command may be), "take_over" (a stanza that has been used), "extend_keep" (`keep` was
+ * chosen for another stanza).
+ * data: "probes" and "mark" (left in a directory by each host and by the primary, to show that it is shared; the mark
+ * becomes its ID), "count" (of its backups), "fresh" (WAL has not gone there so far), "members" (to restart). */
 
 #include "kind.h"
 
@@ -19,12 +21,12 @@
 
 const char *backup_setup_refusal(const struct state *s, json_t *arguments)
 {
-    json_t *section, *config = json_from_text(s->config.json);
+    json_auto_t *config = json_from_text(s->config.json);
     bool follows = json_object_size(json_object_get(config, "standby_cluster")) > 0;
     struct backup_settings settings;
+    json_t *section;
     int flag;
 
-    json_decref(config);
     if (json_unpack(arguments, "{s:o, s?b, s?b, s?b !}", "settings", &section, "replace", &flag, "take_over", &flag,
                     "extend_keep", &flag) != 0 ||
         backup_settings_parse(section, &settings, NULL) != 0)
@@ -41,10 +43,30 @@ static void enter(struct procedure_call *c, const char *phase)
     procedure_go(c, "", "");
 }
 
+static json_t *section_of(const struct procedure_call *c)
+{
+    return json_object_get(c->arguments, "settings");
+}
+
+static bool is_fresh(const struct procedure_call *c)
+{
+    struct backup_settings before;
+
+    return !backup_configured(c->view->config, &before) || !member_is(section_of(c), "stanza", before.stanza) ||
+           !member_is(section_of(c), "repository", before.repository);
+}
+
+static bool is_known(const struct procedure_call *c)
+{
+    return !is_fresh(c) && !json_is_null(json_object_get(section_of(c), "repository_id"));
+}
+
 static json_t *job_arguments(const struct procedure_call *c)
 {
     json_t *arguments = json_copy(c->arguments);
 
+    json_add_true(arguments, "known", is_known(c));
+    json_object_set(arguments, "probes", json_object_get(c->data, "probes"));
     json_object_set(arguments, "mark", json_object_get(c->data, "mark"));
     return arguments;
 }
@@ -75,12 +97,15 @@ static void inspect(struct procedure_call *c, const struct procedure_member *hol
 {
     const struct procedure_member *first = NULL, *end = c->view->members + c->view->members_nr;
     const char *version = NULL;
+    json_auto_t *probes = json_object();
     bool all = true;
 
     for (const struct procedure_member *m = c->view->members; m < end + c->view->witnesses_nr; m++) {
-        json_t *result = m < end || m == holder ? result_of(c, m, "inspect") : NULL;
+        bool asked = m == holder || (m < end && m->status != NULL);
+        json_t *result = asked ? result_of(c, m, "inspect") : NULL;
 
-        all = all && (result != NULL || (m >= end && m != holder));
+        all = all && (result != NULL || !asked);
+        json_object_set(probes, m->name, json_object_get(result, "probe"));
         if (result != NULL && first == NULL) {
             first = m;
             version = member_text(result, "version");
@@ -92,7 +117,8 @@ static void inspect(struct procedure_call *c, const struct procedure_member *hol
     }
     if (!all || c->step->changed)
         return;
-    procedure_say(c, "Every host has pgBackRest %s", version);
+    procedure_say(c, "Every running host has pgBackRest %s", version);
+    json_object_set(c->data, "probes", probes);
     json_object_set_new(c->data, "mark", json_id(c->view->wall_us));
     enter(c, "create");
 }
@@ -100,7 +126,7 @@ static void inspect(struct procedure_call *c, const struct procedure_member *hol
 /* Only a `keep` that was given for it may expire the backups of a stanza that is taken over. */
 static void keep_existing(struct procedure_call *c, const struct backup_settings *settings, uint64_t oldest_s)
 {
-    json_t *section = json_object_get(c->arguments, "settings");
+    json_t *section = section_of(c);
     int64_t age_s = (int64_t)(c->view->wall_us / 1000000) - (int64_t)oldest_s;
     int days = (int)(age_s / DAY_S + 1);
     bool chosen = json_given(section, "keep") != NULL && !procedure_flag(c->arguments, "extend_keep");
@@ -117,15 +143,10 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
                    const struct procedure_member *holder)
 {
     const struct procedure_member *primary = procedure_primary(c->view);
-    struct backup_settings before;
-    bool fresh = !backup_configured(c->view->config, &before) || strcmp(before.stanza, settings->stanza) != 0 ||
-                 strcmp(before.repository, settings->repository) != 0;
+    bool fresh = is_fresh(c);
     json_t *result;
 
-    if (primary == NULL) {
-        procedure_wait(c, NULL, "it has no primary");
-        return;
-    }
+    assert(primary != NULL);
     if ((holder != primary && !holder_serves(c, holder)) || (result = result_of(c, primary, "create")) == NULL)
         return;
     if (fresh && procedure_flag(result, "used") && !procedure_flag(c->arguments, "take_over")) {
@@ -137,6 +158,9 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
     }
     json_object_set(c->data, "count", json_object_get(result, "count"));
     json_add_true(c->data, "fresh", fresh);
+    json_object_set(c->data, "mark", json_object_get(result, "mark"));
+    if (settings->type == REPOSITORY_DIRECTORY || !is_known(c))
+        json_object_set(section_of(c), "repository_id", json_object_get(c->data, "mark"));
     keep_existing(c, settings, fresh ? member_count(result, "oldest") : 0);
     enter(c, "reach");
 }
@@ -149,18 +173,18 @@ static void reach(struct procedure_call *c, const struct backup_settings *settin
     if (!holder_serves(c, holder))
         return;
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++)
-        all = (m == holder || result_of(c, m, "reach") != NULL) && all;
+        all = (m == holder || m->status == NULL || result_of(c, m, "reach") != NULL) && all;
     if (!all || c->step->changed)
         return;
-    procedure_say(c, "Every host reaches the stanza %s in %s", settings->stanza, settings->repository);
+    procedure_say(c, "Every running host reaches the stanza %s in %s", settings->stanza, settings->repository);
     enter(c, "configure");
 }
 
 /* Adds to the patch what takes the operator's own archiving out of one map of parameters. */
 static void drop_archiving(json_t *patch, const char *key, json_t *parameters, bool replace)
 {
-    json_t *change = json_pack("{s:{s:{}}}", "postgresql", key), *value;
-    json_t *dropped = json_object_get(json_object_get(change, "postgresql"), key);
+    json_auto_t *change = json_pack("{s:{s:{}}}", "postgresql", key);
+    json_t *dropped = json_object_get(json_object_get(change, "postgresql"), key), *value;
     const char *name;
 
     json_object_foreach(parameters, name, value)
@@ -171,13 +195,12 @@ static void drop_archiving(json_t *patch, const char *key, json_t *parameters, b
     }
     if (json_object_size(dropped) > 0)
         json_object_update_recursive(patch, change);
-    json_decref(change);
 }
 
 static void configure(struct procedure_call *c)
 {
-    json_t *section = json_deep_copy(json_object_get(c->arguments, "settings")), *value;
-    json_t *patch = json_pack("{s:o}", "backup", section), *merged = json_deep_copy(c->view->config);
+    json_t *section = json_deep_copy(section_of(c)), *value;
+    json_auto_t *patch = json_pack("{s:o}", "backup", section), *merged = json_deep_copy(c->view->config);
     const char *key;
 
     json_object_foreach(json_object_get(c->view->config, "backup"), key, value)
@@ -197,17 +220,22 @@ static void configure(struct procedure_call *c)
         procedure_say(c, "The settings are stored");
         enter(c, "load");
     }
-    json_decref(merged);
-    json_decref(patch);
 }
 
 static void load(struct procedure_call *c)
 {
+    json_t *members = json_array();
     bool pending = false;
 
+    json_object_set_new(c->data, "members", members);
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
+        if (m->status == NULL || m->status->state != PG_RUNNING || m->set_aside) {
+            procedure_say(c, "PostgreSQL does not run on member %s; check `pgquorum doctor` once it does", m->name);
+            continue;
+        }
         if (!procedure_ready(c, m, NEED_SERVER))
             return;
+        json_array_append_new(members, json_string(m->name));
         pending = pending || (m->status->pending_restart_reason != NULL &&
                               strstr(m->status->pending_restart_reason, "\"archive_mode\"") != NULL);
     }
@@ -221,11 +249,11 @@ static void load(struct procedure_call *c)
 
 static void restart(struct procedure_call *c)
 {
-    json_t *own = c->arguments;
+    json_t *own = c->arguments, *members = json_object_get(c->data, "members");
+    json_auto_t *arguments = json_pack("{s:b, s:b, s:O*}", "pending", true, "alone", true, "members", members);
 
-    c->arguments = json_pack("{s:b, s:b}", "pending", true, "alone", true);
+    c->arguments = arguments;
     rolling_restart_next(c);
-    json_decref(c->arguments);
     c->arguments = own;
     if (c->step->record.state == PROCEDURE_SUCCEEDED) {
         c->step->record.state = PROCEDURE_RUNNING;
@@ -239,7 +267,7 @@ void backup_setup_next(struct procedure_call *c)
     const struct procedure_member *holder;
     struct backup_settings settings;
 
-    (void)backup_settings_parse(json_object_get(c->arguments, "settings"), &settings, NULL); /* checked at the start */
+    (void)backup_settings_parse(section_of(c), &settings, NULL); /* checked at the start */
     holder = settings.type == REPOSITORY_MEMBER ? procedure_find(c->view, settings.place) : NULL;
     if (strcmp(phase, "restart") == 0) {
         restart(c);
@@ -248,6 +276,8 @@ void backup_setup_next(struct procedure_call *c)
     } else if (c->view->pause || c->record->request[0] != '\0') {
         procedure_say(c, c->view->pause ? "Canceled: maintenance mode is on" : "Canceled on request");
         procedure_end(c, PROCEDURE_CANCELED, "");
+    } else if (procedure_primary(c->view) == NULL) {
+        procedure_wait(c, NULL, "it has no primary");
     } else if (strcmp(phase, "load") == 0) {
         load(c);
     } else if (strcmp(phase, "configure") == 0) {

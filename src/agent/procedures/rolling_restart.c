@@ -131,8 +131,9 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
     EACH_MEMBER(c, m)
     {
         bool worse = m->status != NULL && m->status->cannot_serve[0] != '\0' && leader->status->cannot_serve[0] == '\0';
+        bool left_out = procedure_flag(c->arguments, "alone") && !selected(c, m);
 
-        candidate = candidate || (m != leader && m->may_lead && !m->set_aside && !worse);
+        candidate = candidate || (m != leader && m->may_lead && !m->set_aside && !worse && !left_out);
     }
     if (due(c, leader) && !in_place && !candidate && !procedure_flag(c->arguments, "alone")) {
         procedure_say(c, "Failed: no standby can take over from %s; restart it without --rolling", leader->name);

@@ -23,6 +23,7 @@ static const struct key {
     int64_t dflt, min, max;
 } keys[] = {
     {.name = "repository", .at = AT(repository)},
+    {.name = "repository_id", .at = AT(repository_id)},
     {.name = "stanza", .at = AT(stanza)},
     {.name = "start_time", .at = AT(start_time)},
     {.name = "secret", .at = AT(secret)},
@@ -95,8 +96,8 @@ static const char *derive(struct backup_settings *s)
         return "repository: expected /DIRECTORY, s3://BUCKET[/PATH] or member:NAME[/DIRECTORY]";
     if (s->stanza[0] == '\0' || !is_name(s->stanza))
         return "stanza: expected a name of letters, digits, _ and -";
-    if (!is_name(s->secret) || !is_name(s->cipher_secret) || !is_name(s->authority))
-        return "secret, cipher_secret and authority: expected the IDs that `pgquorum backup setup` has stored";
+    if (!is_name(s->secret) || !is_name(s->cipher_secret) || !is_name(s->authority) || !is_name(s->repository_id))
+        return "secret, cipher_secret, authority and repository_id: expected what `pgquorum backup setup` has stored";
     s->encrypted = s->cipher_secret[0] != '\0';
     if (s->keep_s % DAY_S != 0)
         return "keep: expected whole days, such as 14d";
@@ -178,10 +179,31 @@ static void put_fetch(struct buf *out, const char *directory, const struct backu
     buf_printf(out, "; exit 1; }");
 }
 
+static void put_id_test(struct buf *out, const char *id, const char *directory, const char *file)
+{
+    buf_printf(out, "timeout -s KILL 30 grep -qe %s", id);
+    put_path(out, " ", directory, file);
+    buf_printf(out, " && ");
+}
+
+bool backup_is_own_command(const char *archive_command)
+{
+    return strstr(archive_command, "/" BACKUP_DIRECTORY "/" BACKUP_CONFIG "' --stanza=") != NULL ||
+           strcmp(archive_command, BACKUP_ENDED) == 0;
+}
+
+/* S41. WAL goes only to the repository that setup has checked. After a change, pgBackRest's file may still name the
+ * former one; and a stanza may lie under the mount point of a directory. */
 json_t *backup_parameters(const struct backup_settings *settings, const char *directory)
 {
     buf_auto push = {.max = 1 << 16}, get = {.max = 1 << 16};
+    char mark[NAME_LEN + sizeof(BACKUP_MARK)];
 
+    snprintf(mark, sizeof(mark), BACKUP_MARK, settings->stanza);
+    if (settings->repository_id[0] != '\0')
+        put_id_test(&push, settings->repository_id, directory, BACKUP_CONFIG);
+    if (settings->repository_id[0] != '\0' && settings->type == REPOSITORY_DIRECTORY)
+        put_id_test(&push, settings->repository_id, settings->path, mark);
     backup_command(directory, settings->stanza, "archive-push \"%p\"", &push);
     put_fetch(&get, directory, settings);
     return json_pack("{s:s, s:s, s:s, s:s}", "archive_mode", "on", "archive_timeout", "60s", "archive_command",

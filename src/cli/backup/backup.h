@@ -3,6 +3,7 @@
 #define PGQUORUM_CLI_BACKUP_H
 
 #include "cli/internal.h"
+#include "pgquorum/backup.h"
 
 /* The options that say how to open a repository. */
 /* clang-format off */
@@ -27,6 +28,9 @@ int repository_secrets(const struct cli *cli, bool need_keys, bool in_use, json_
 /* Runs a procedure and shows its progress. With -f json that goes to stderr, and the record to stdout. Takes the
  * arguments. Returns the exit code. */
 int backup_follow(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments);
+/* Takes a secret, hands it to this host's agent, and sets `key` to its ID. 0 or the exit code. */
+int backup_hand_over(const struct cli *cli, const struct backup_settings *s, json_t *section, const char *key,
+                     json_t *value);
 int backup_setup(const struct cli *cli, const struct cluster *c);
 /* Hands the secret (see repository_secrets()) to this host's agent, adds the IDs to the section, and runs the
  * procedure. `take_over`: the stanza may have been used. Returns the exit code. */

@@ -3,6 +3,7 @@
 #include "backup.h"
 
 #include "cli/client/request.h"
+#include "cli/setup/init.h"
 #include "os/fs.h"
 #include "pgquorum/authority.h"
 #include "pgquorum/backup.h"
@@ -14,11 +15,7 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <openssl/crypto.h>
-#include <openssl/rand.h>
 #include <stdlib.h>
-
-enum { PASSPHRASE_BYTES = 24 };
 
 /* Each is an option, with dashes for underscores. The first ones describe the repository. */
 static const char *const keys[] = {"stanza", "s3_endpoint", "s3_region", "s3_uri_style", "s3_ca_file", "keep",
@@ -95,6 +92,8 @@ static json_t *new_section(const struct cli *cli, const struct cluster *c, const
             json_object_del(section, "authority");
         json_object_set_new(section, "repository", json_string(repository));
     }
+    if (repository != NULL) /* only a repository that is named may be empty */
+        json_object_set_new(section, "repository_id", json_null());
     snprintf(stanza, sizeof(stanza), "%s", member_text(c->document, "scope"));
     for (char *at = stanza; *at != '\0'; at++)
         *at = isalnum((unsigned char)*at) || *at == '_' ? *at : '-';
@@ -104,8 +103,8 @@ static json_t *new_section(const struct cli *cli, const struct cluster *c, const
     return section;
 }
 
-/* Takes the value. Of the witnesses, only one that holds the repository gets a secret. */
-static int hand_over(const struct cli *cli, const struct backup_settings *s, json_t *section, const char *key,
+/* Of the witnesses, only one that holds the repository gets a secret. */
+int backup_hand_over(const struct cli *cli, const struct backup_settings *s, json_t *section, const char *key,
                      json_t *value)
 {
     char *text = json_dumps(value, JSON_COMPACT), id[SECRET_ID_LEN];
@@ -119,17 +118,6 @@ static int hand_over(const struct cli *cli, const struct backup_settings *s, jso
     return rv;
 }
 
-static json_t *new_passphrase(void)
-{
-    unsigned char bytes[PASSPHRASE_BYTES];
-    char text[2 * PASSPHRASE_BYTES + 1];
-
-    return RAND_bytes(bytes, sizeof(bytes)) == 1 &&
-                   OPENSSL_buf2hexstr_ex(text, sizeof(text), NULL, bytes, sizeof(bytes), '\0') == 1
-               ? json_string(text)
-               : NULL;
-}
-
 int backup_setup_run(const struct cli *cli, const struct cluster *c, json_t *section, const json_t *secret,
                      bool take_over)
 {
@@ -139,13 +127,14 @@ int backup_setup_run(const struct cli *cli, const struct cluster *c, json_t *sec
     bool extend_keep = cli_flag(cli, "take-over-stanza") && cli_text(cli, "keep") == NULL;
 
     if (rv == 0 && s.type == REPOSITORY_S3 && json_given(secret, "s3_key") != NULL)
-        rv = hand_over(cli, &s, section, "secret",
-                       json_pack("{s:s, s:s}", "s3_key", member_text(secret, "s3_key"), "s3_secret",
-                                 member_text(secret, "s3_secret")));
+        rv = backup_hand_over(cli, &s, section, "secret",
+                              json_pack("{s:s, s:s}", "s3_key", member_text(secret, "s3_key"), "s3_secret",
+                                        member_text(secret, "s3_secret")));
     if (rv == 0 && json_given(secret, "cipher") != NULL)
-        rv = hand_over(cli, &s, section, "cipher_secret", json_pack("{s:s}", "cipher", member_text(secret, "cipher")));
+        rv = backup_hand_over(cli, &s, section, "cipher_secret",
+                              json_pack("{s:s}", "cipher", member_text(secret, "cipher")));
     if (rv == 0 && json_given(section, "authority") == NULL)
-        rv = hand_over(cli, &s, section, "authority", certificate_authority("backups", NULL));
+        rv = backup_hand_over(cli, &s, section, "authority", certificate_authority("backups", NULL));
     return rv != 0 ? rv
                    : backup_follow(cli, c, PROCEDURE_BACKUP_SETUP,
                                    json_pack("{s:O, s:b, s:b, s:b}", "settings", section, "replace",
@@ -162,7 +151,7 @@ static int collect_secrets(const struct cli *cli, const struct backup_settings *
                                 s->encrypted || cli_flag(cli, "take-over-stanza"), secret);
     bool generate = (cli_flag(cli, "encrypt") || stays) && !s->encrypted && json_given(secret, "cipher") == NULL;
 
-    if (rv == 0 && generate && json_object_set_new(secret, "cipher", new_passphrase()) != 0)
+    if (rv == 0 && generate && json_object_set_new(secret, "cipher", new_secret()) != 0)
         rv = cli_error(cli, "cannot generate a passphrase");
     if (rv == 0 && json_given(secret, "cipher") != NULL)
         fprintf(cli->io.err,

@@ -3,6 +3,8 @@
 
 #include "archive.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/backup.h"
+#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -38,9 +40,18 @@ void archive_set_mode(struct pg *pg, const char *mode)
 
 void archive_status_read(struct pg *pg)
 {
+    struct archive *archive = &pg->archive;
+    const char *command = monitor_text(pg, COL_ARCHIVE_COMMAND);
+    bool was_own = archive->own;
+
+    if (was_own && !same_text(archive->command, command))
+        startup_end_command(pg, "archiver"); /* it may hang on the former repository */
     archive_set_mode(pg, monitor_text(pg, COL_ARCHIVE_MODE));
-    archive_set_command(pg, monitor_text(pg, COL_ARCHIVE_COMMAND));
-    pg->archive.library = monitor_bool(pg, COL_ARCHIVE_LIBRARY);
+    archive_set_command(pg, command);
+    archive->library = monitor_bool(pg, COL_ARCHIVE_LIBRARY);
+    archive->own = backup_is_own_command(command) && !archive->library;
+    if (archive->own != was_own && pg->archiving == NULL)
+        settings_apply(pg);
 }
 
 const char *archive_parameter(struct pg *pg)

@@ -16,6 +16,7 @@ enum archive_mode { ARCHIVE_UNKNOWN,
 struct archive {
     enum archive_mode mode;
     char *command;                 /* archive_command, NULL not known yet */
+    bool own;                      /* that command is from `backup setup`, and no library takes its place */
     bool library;                  /* archive_library is set */
     char failed[BACKLOG_NAME_LEN]; /* the archiver's last attempt failed on this file, "" not so */
     struct local_query query;

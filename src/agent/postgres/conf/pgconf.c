@@ -1,5 +1,6 @@
 #include "pgquorum/pgconf.h"
 
+#include "pgquorum/backup.h"
 #include "pgquorum/dynconf.h"
 
 #include <assert.h>
@@ -640,6 +641,8 @@ void pgconf_text(const struct pgconf_in *in, const json_t *parameters, const jso
                  struct buf *out)
 {
     buf_append(out, header, sizeof(header) - 1);
+    if (in->archiving_ended) /* first, so that any command of the operator's overrides it */
+        buf_printf(out, "archive_command = '" BACKUP_ENDED "'\n");
     if (in->include != NULL) {
         buf_printf(out, "include ");
         append_quoted(out, in->include);

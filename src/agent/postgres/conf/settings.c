@@ -159,6 +159,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         .dynamic = pg->dynamic,
         .standby_cluster = pg->standby_cluster,
         .archiving = pg->archiving,
+        .archiving_ended = pg->archiving == NULL && pg->dynconf_known && pg->archive.own,
         .major = pg->major != 0 ? pg->major : 15,
         .scope = pg->config->scope,
         .listen_addresses = pg->listen,

@@ -191,7 +191,7 @@ static void promote_done(struct pg *pg, int err)
         log_info(pg->cfg.log, "promoted: timeline %u, %u ms after the request", pg->facts.timeline,
                  (unsigned)(pg_now_ms(pg) - pg->op.began_ms));
         promoted_number(pg);
-        startup_end_cleanup(pg);
+        startup_end_command(pg, "checkpointer");
     }
     op_end(pg, err);
 }

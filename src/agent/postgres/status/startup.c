@@ -185,34 +185,36 @@ static void resume_restore(struct pg *pg)
 struct cleanup_job {
     struct job job;
     int postmaster;
+    const char *process;
     bool killed;
 };
 
-/* The checkpointer runs the command. Until it returns, the checkpointer loads no synchronous_standby_names and writes
- * no checkpoint. PostgreSQL only warns when a signal ends this command. */
+/* Until archive_cleanup_command returns, the checkpointer loads no synchronous_standby_names and writes no checkpoint.
+ * PostgreSQL only warns when a signal ends that command. After one for archive_command, it restarts the archiver. */
 static void cleanup_run(struct job *job)
 {
     struct cleanup_job *cleanup = (struct cleanup_job *)(void *)job;
-    int checkpointer = procfs_auxiliary(cleanup->postmaster, "checkpointer");
+    int process = procfs_auxiliary(cleanup->postmaster, cleanup->process);
 
-    cleanup->killed = checkpointer != 0 && procfs_first_child(checkpointer) != 0;
+    cleanup->killed = process != 0 && procfs_first_child(process) != 0;
     if (cleanup->killed)
-        procfs_kill_descendants(checkpointer);
+        procfs_kill_descendants(process);
 }
 
 static void cleanup_done(struct pg *pg, struct job *job)
 {
     if (!pg->closing && ((const struct cleanup_job *)(void *)job)->killed)
-        log_warning(pg->cfg.log, "killed archive_cleanup_command: the promotion needs the checkpointer that runs it");
+        log_warning(pg->cfg.log, "killed a command of the %s", ((struct cleanup_job *)(void *)job)->process);
 }
 
-void startup_end_cleanup(struct pg *pg)
+void startup_end_command(struct pg *pg, const char *process)
 {
     struct cleanup_job *cleanup = pg->process.pid != 0 ? job_new(sizeof(*cleanup), cleanup_run) : NULL;
 
     if (cleanup == NULL)
         return;
     cleanup->postmaster = pg->process.pid;
+    cleanup->process = process;
     (void)job_submit(pg, &cleanup->job, cleanup_done);
 }
 
@@ -314,7 +316,7 @@ static void timer_cb(uv_timer_t *timer)
     if (pg->startup.busy || (sample = job_new(sizeof(*sample), sample_run)) == NULL)
         return;
     if (pg->facts.order == PG_ORDER_PROMOTE)
-        startup_end_cleanup(pg);
+        startup_end_command(pg, "checkpointer");
     sample->postmaster = pg->process.pid;
     sample->wake_summarizer = promoting(pg) && pg->major >= 17;
     memcpy(sample->data_dir, pg->data_dir, sizeof(sample->data_dir));

@@ -35,7 +35,7 @@ struct startup_watch {
 void startup_check(struct pg *pg);
 /* The startup process has replayed what it can get, and waits for more WAL. */
 bool startup_idle(const struct pg *pg);
-/* Kills a running archive_cleanup_command. For a promotion and the synchronous_standby_names that precedes it. */
-void startup_end_cleanup(struct pg *pg);
+/* Kills the command that the "checkpointer" or the "archiver" runs. A promotion needs the former. */
+void startup_end_command(struct pg *pg, const char *process);
 
 #endif

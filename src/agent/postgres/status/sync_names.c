@@ -39,7 +39,7 @@ void sync_names_read(struct pg *pg)
     else
         monitor->sync_looks = 0;
     if (!other && pg->sync_known && pg->sync_names != NULL && monitor->sync_looks % SYNC_CLEANUP == SYNC_CLEANUP - 1)
-        startup_end_cleanup(pg);
+        startup_end_command(pg, "checkpointer");
     /* Before 14 the checkpointer shows no wait event during a spread checkpoint, and none at all with track_activities
      * off. A checkpoint that is requested after the change proves the reload too. */
     if (!other && pg->major < 14 && !pg->facts.recovery && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1)

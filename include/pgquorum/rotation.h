@@ -7,7 +7,8 @@
  * earlier rotation's secret, all are brought to use it, since a member accepts no more than two.
  *
  * Arguments: for each part the ID of its new secret (secrets.h), or true to record only that it was replaced. The
- *   authority's may be ROTATION_FINISH. With "trust_only" the authority stops after `accept`.
+ *   authority's may be ROTATION_FINISH. With "trust_only" the authority stops after `accept`. "backups" is the ID of
+ *   a new authority for the section `backup`, which takes no stages.
  * Data: "want", for each part the "id" and "stage" that the members must reach; "rotated", see rotation_covers().
  * member_status.rotation: "id" and "stage" for each part; "version" of the procedures once the member has done all that
  *   is wanted, else "lack", and "failing" after an error; "foreign" (config.h); "knows_postgres" if its file has that

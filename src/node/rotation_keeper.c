@@ -20,9 +20,9 @@ enum {
 static json_t *wanted_stages(const struct rotation_keeper *k, bool only_due)
 {
     const struct config *config = agent_config(k->store->agent);
-    json_t *stages = json_object();
+    json_auto_t *stages = json_object();
 
-    for (unsigned part = 0; part < ROTATION_PARTS && stages != NULL; part++) {
+    for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         const char *name = rotation_parts[part];
         const json_t *wanted = json_object_get(json_object_get(k->data, "want"), name);
         const json_t *secret = json_object_get(k->store->saved, member_text(wanted, "id"));
@@ -32,12 +32,10 @@ static json_t *wanted_stages(const struct rotation_keeper *k, bool only_due)
             continue;
         json_object_set_new(stages, name, json_deep_copy(wanted));
         if (strcmp(member_text(secret, "name"), name) != 0 ||
-            json_object_set_new(json_object_get(stages, name), "secret", json_from_text(member_text(secret, "text")))) {
-            json_decref(stages);
-            stages = NULL;
-        }
+            json_object_set_new(json_object_get(stages, name), "secret", json_from_text(member_text(secret, "text"))))
+            return NULL;
     }
-    return stages;
+    return json_incref(stages);
 }
 
 /* ---- the files ---- */
@@ -115,25 +113,21 @@ static void job_done(struct work *work)
 static void run_job(struct rotation_keeper *k, uint64_t now_ms)
 {
     const struct config *config = agent_config(k->store->agent);
-    json_t *stages = wanted_stages(k, true);
+    json_auto_t *stages = wanted_stages(k, true);
     bool staged = json_object_size(stages) > 0;
 
-    if (k->working || (now_ms < k->job_ms && !(k->settled && staged))) {
-        json_decref(stages);
+    if (k->working || (now_ms < k->job_ms && !(k->settled && staged)))
         return;
-    }
     k->job_ms = now_ms + JOB_EVERY_MS;
     k->settled = k->version == 0 && managed_authority_path(config->document, NULL) == NULL; /* needs no thread */
-    if (k->settled) {
-        json_decref(stages);
+    if (k->settled)
         return;
-    }
     k->job = (struct managed_job){.state_dir = k->store->state_dir,
                                   .witness = config->witness,
                                   .document = json_deep_copy(config->document),
                                   .written = json_deep_copy(config->written),
                                   .loaded = json_deep_copy(config->managed),
-                                  .stages = stages,
+                                  .stages = json_incref(stages),
                                   .obsolete = take_obsolete(k->store, stages),
                                   .names = own_names(config),
                                   .delivery = k->delivery};
@@ -245,13 +239,11 @@ static const char *postgres_lack(struct rotation_keeper *k, uint64_t now_ms)
 static const char *lack(struct rotation_keeper *k, const struct state_procedure *p, uint64_t now_ms)
 {
     const json_t *want = json_object_get(k->data, "want");
-    json_t *due = wanted_stages(k, true);
-    bool received = due != NULL, taken = json_object_size(due) == 0;
+    json_auto_t *due = wanted_stages(k, true);
 
-    json_decref(due);
-    if (!received)
+    if (due == NULL)
         return "it has not received the new secrets; the other members must reach it at its raft.self_addr";
-    if (!taken || !k->settled)
+    if (json_object_size(due) > 0 || !k->settled)
         return "it has not stored and loaded its secrets; see its log";
     if (strcmp(p->step, ROTATION_REVOKE) == 0)
         return tokens_revoked(k) ? NULL : "a join token is not revoked yet";

@@ -192,6 +192,42 @@ static void test_a_path_stays_one_word(void **unused)
     buf_close(&text);
 }
 
+static void test_the_archive_command_looks_for_the_id(void **unused)
+{
+    struct backup_settings settings;
+    json_auto_t *parameters = NULL;
+    const char *command;
+
+    (void)unused;
+    assert_int_equal(parse("{\"repository_id\": \"17\"}", &settings), 0);
+    parameters = backup_parameters(&settings, "/raft/backup");
+    command = member_text(parameters, "archive_command");
+    assert_non_null(strstr(command, " 17 '/r/archive/main/pgquorum.mark' && env "));
+    assert_true(backup_is_own_command(command));
+    assert_int_equal(parse("{\"repository_id\": \"1; id\"}", &settings), ERR_INVALID);
+}
+
+#define NEW_AUTHORITY "0123456789abcdef0123456789abcdef"
+
+static void test_the_authority_changes_once_all_have_it(void **unused)
+{
+    struct state_procedure p = {.kind = "rotate", .step = "drop"};
+
+    (void)unused;
+    p.arguments = (char[]){"{\"backups\": \"" NEW_AUTHORITY "\"}"};
+    apply(&p);
+    for (unsigned i = 0; i < MEMBERS; i++)
+        assert_true(asprintf(&s[i].rotation, "{\"version\": %" PRIu64 "}", view.version) > 0);
+    for (unsigned i = 0; i < MEMBERS; i++) {
+        after(0);
+        assert_null(step.config);
+        s[i].secrets = strdup("{\"" NEW_AUTHORITY "\": true}");
+    }
+    after(0);
+    assert_string_equal(member_text(json_object_get(step.config, "backup"), "authority"), NEW_AUTHORITY);
+    assert_string_equal(newest()->step, "drop");
+}
+
 /* ---- a backup ---- */
 
 static void test_a_long_backup_has_no_deadline(void **unused)
@@ -590,6 +626,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         TEST(test_settings),
         TEST(test_a_path_stays_one_word),
+        TEST(test_the_archive_command_looks_for_the_id),
+        TEST(test_the_authority_changes_once_all_have_it),
         TEST(test_a_long_backup_has_no_deadline),
         TEST(test_falls_back_to_the_primary_and_then_fails),
         TEST(test_a_standby_that_has_just_started_is_awaited),

@@ -1,6 +1,7 @@
 /* See rotation.h. The members take each stage by themselves (node/rotation_keeper.c); this only waits for them. */
 
 #include "kind.h"
+#include "pgquorum/backup.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/secrets.h"
 
@@ -9,6 +10,8 @@
 #define EACH_MEMBER(c, m)                                         \
     for (const struct procedure_member *(m) = (c)->view->members; \
          (m) < (c)->view->members + (c)->view->members_nr + (c)->view->witnesses_nr; (m)++)
+
+enum { BACKUP_SERVER_MS = 2000 }; /* for the member that holds the repository to end the server of the old authority */
 
 static const char *const steps[] = {"settle", "accept", "use", "drop", ROTATION_REVOKE}; /* by enum rotation_stage */
 
@@ -47,16 +50,15 @@ const char *rotation_other_role(const char *role, bool superuser, char ret[NAME_
 static json_t *history(const struct state_procedures *all)
 {
     const struct state_procedure *last = procedure_newest(all, PROCEDURE_ROTATE, true);
-    json_t *data = last != NULL ? json_from_text(last->data) : NULL;
+    json_auto_t *data = last != NULL ? json_from_text(last->data) : NULL;
     json_t *rotated = json_incref(json_object_get(data, "rotated"));
 
-    json_decref(data);
     return rotated != NULL ? rotated : json_object();
 }
 
 bool rotation_covers(const struct state_procedures *all, uint64_t index)
 {
-    json_t *rotated = history(all);
+    json_auto_t *rotated = history(all);
     bool covered = true;
 
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
@@ -64,19 +66,17 @@ bool rotation_covers(const struct state_procedures *all, uint64_t index)
 
         covered = covered && (!shared || member_count(rotated, rotation_parts[part]) > index);
     }
-    json_decref(rotated);
     return covered;
 }
 
 const char *rotate_refusal(const struct state *s, json_t *arguments)
 {
-    json_t *rotated = history(&s->procedures);
+    json_auto_t *rotated = history(&s->procedures);
     bool offered = json_object_get(rotated, "offered") != NULL, any = false;
 
-    json_decref(rotated);
-    for (unsigned part = 0; part < ROTATION_PARTS; part++) {
-        const json_t *value = json_object_get(arguments, rotation_parts[part]);
-        const char *id = member_text(arguments, rotation_parts[part]);
+    for (unsigned part = 0; part <= ROTATION_PARTS; part++) {
+        const char *name = part < ROTATION_PARTS ? rotation_parts[part] : "backups", *id = member_text(arguments, name);
+        const json_t *value = json_object_get(arguments, name);
         bool finish = part == PART_AUTHORITY && strcmp(id, ROTATION_FINISH) == 0;
 
         if (finish && !offered)
@@ -218,6 +218,25 @@ static void begin_stage(struct procedure_call *c, enum rotation_stage stage)
     procedure_go(c, steps[stage], "");
 }
 
+/* S39. The authority of backups changes by one entry in the log, once every member that needs it has stored it. No
+ * backup runs beside a rotation, and PostgreSQL repeats an archive command that meets the other authority. */
+static bool backups_switched(struct procedure_call *c, const char *id)
+{
+    struct backup_settings s;
+
+    if (id[0] == '\0' || !backup_configured(c->view->config, &s) || strcmp(s.authority, id) == 0)
+        return true;
+    EACH_MEMBER(c, m)
+    {
+        bool needs = !is_witness(c, m) || (s.type == REPOSITORY_MEMBER && strcmp(s.place, m->name) == 0);
+
+        if (needs && !member_status_has_secret(m->status, id))
+            return procedure_wait(c, m, "it has not received the new authority of backups");
+    }
+    c->step->config = json_pack("{s:{s:s}}", "backup", "authority", id);
+    return procedure_wait(c, NULL, "it has not stored the new authority of backups");
+}
+
 /* An authority that was offered earlier is known to the members of that time. */
 static void succeed(struct procedure_call *c)
 {
@@ -244,9 +263,9 @@ static void succeed(struct procedure_call *c)
 
 void rotate_next(struct procedure_call *c)
 {
-    const char *step = c->record->step;
+    const char *step = c->record->step, *backups = member_text(c->arguments, "backups");
     unsigned stage = 0;
-    bool any = false;
+    bool any = backups[0] != '\0';
 
     if (step[0] == '\0') {
         json_object_set_new(c->data, "rotated", history(c->view->procedures));
@@ -259,7 +278,8 @@ void rotate_next(struct procedure_call *c)
     if (c->view->pause || c->record->request[0] != '\0') {
         procedure_say(c, "Canceled%s", c->view->pause ? ": the cluster is paused" : "");
         procedure_end(c, PROCEDURE_CANCELED, "");
-    } else if (any && (!all_done(c) || (stage == STAGE_USE && !stream_again(c)))) {
+    } else if (any && (!all_done(c) || (stage == STAGE_USE && !stream_again(c)) ||
+                       (stage == STAGE_DROP && !backups_switched(c, backups)))) {
         return;
     } else if (any && step[0] == '\0') {
         check(c);
@@ -268,6 +288,8 @@ void rotate_next(struct procedure_call *c)
     } else if (stage == STAGE_DROP) {
         procedure_say(c, "Revoking all join tokens");
         procedure_go(c, ROTATION_REVOKE, "");
+    } else if (backups[0] != '\0' && c->waited_ms < BACKUP_SERVER_MS) {
+        procedure_wait(c, NULL, "its members load the new authority of backups");
     } else {
         succeed(c);
     }

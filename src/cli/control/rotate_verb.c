@@ -1,5 +1,6 @@
 /* The rotate subcommand makes the new secrets, hands them to this host's agent and starts the procedure. */
 
+#include "cli/backup/backup.h"
 #include "cli/container/container.h"
 #include "cli/internal.h"
 #include "cli/setup/init.h"
@@ -107,13 +108,23 @@ static int hand_over(const struct cli *cli, enum rotation_part part, json_t *arg
     return rv;
 }
 
-static int make_arguments(const struct cli *cli, const bool parts[ROTATION_PARTS], json_t *arguments)
+static bool has_backups(const struct cluster *c, struct backup_settings *ret)
 {
+    return backup_configured(json_object_get(c->state, "config"), ret) && ret->authority[0] != '\0';
+}
+
+/* The authority of backups is always ours and has no clients, so it changes at once, also with --done-by-hand. */
+static int make_arguments(const struct cli *cli, const struct cluster *c, const bool parts[ROTATION_PARTS],
+                          json_t *arguments)
+{
+    struct backup_settings backup;
     const struct config *config = cli->config;
     bool authority = file_is_named(config->restapi.cafile, CLUSTER_CA_CERT) ||
                      file_is_named(config->postgresql.replication.sslrootcert, CLUSTER_CA_CERT);
     int rv = 0;
 
+    if (parts[PART_AUTHORITY] && !cli_flag(cli, "finish") && has_backups(c, &backup))
+        rv = backup_hand_over(cli, &backup, arguments, "backups", certificate_authority("backups", NULL));
     for (unsigned part = 0; part < ROTATION_PARTS && rv == 0; part++) {
         if (!parts[part])
             continue;
@@ -148,9 +159,10 @@ static int confirm(const struct cli *cli, const struct cluster *c)
     return yes ? 0 : cli_error(cli, "nothing was changed");
 }
 
-static void conclude(const struct cli *cli, const json_t *arguments)
+static void conclude(const struct cli *cli, const struct cluster *c, const json_t *arguments)
 {
     const char *state_dir = cli->config->raft.data_dir;
+    struct backup_settings backup;
 
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         bool named = json_object_get(arguments, rotation_parts[part]) != NULL;
@@ -168,11 +180,14 @@ static void conclude(const struct cli *cli, const json_t *arguments)
         else if (!named && !cli_flag(cli, "finish"))
             cli_say(cli, "Not rotated: %s", rotation_parts[part]);
     }
+    if (has_backups(c, &backup) && !cli_flag(cli, "finish")) /* a Raft leader of 0.3.0 ignores that argument */
+        cli_say(cli, "%s: the authority of backups",
+                member_is(arguments, "backups", backup.authority) ? "Rotated" : "Not rotated");
     if (member_text(arguments, "authority")[0] != '\0' && json_given(arguments, "trust_only") == NULL)
         cli_say(cli, "Clients should now trust only %s/" SECRETS_DIR "/" CLUSTER_CA_CERT ".", state_dir);
     if (cli->config->pgbouncer.manage_access)
         cli_say(cli, "The agents give PgBouncer the password and the certificate in use.");
-    cli_say(cli, "Never rotated: other roles, %sthe secrets of backups, your own certificates.",
+    cli_say(cli, "Never rotated: other roles, %sthe passphrase and S3 keys of backups, your own certificates.",
             cli->config->pgbouncer.password != NULL ? "pgbouncer.password, " : "");
     cli_say(cli, "`pgquorum validate-config --print` shows the passwords in use; the file keeps the former ones.");
 }
@@ -180,7 +195,7 @@ static void conclude(const struct cli *cli, const json_t *arguments)
 int rotate_verb(struct cli *cli)
 {
     bool parts[ROTATION_PARTS] = {false};
-    json_auto_t *arguments = NULL;
+    json_auto_t *arguments = NULL, *last = NULL;
     struct cluster c;
     int rv = choose_parts(cli, parts);
 
@@ -195,14 +210,14 @@ int rotate_verb(struct cli *cli)
         rv = cli_error(cli, "a witness may not know the database's secrets; run this command on a database host");
     else if (!cli_flag(cli, "done-by-hand"))
         rv = check_ownership(cli, parts);
-    if (rv == 0 && (rv = confirm(cli, &c)) == 0 && (rv = make_arguments(cli, parts, arguments)) == 0)
+    if (rv == 0 && (rv = confirm(cli, &c)) == 0 && (rv = make_arguments(cli, &c, parts, arguments)) == 0)
         rv = procedure_run(cli, &c, PROCEDURE_ROTATE, arguments,
                            "the rotation has not finished. The cluster works, but the old secrets may still be valid: "
                            "remove the cause and run the command again");
     if (rv == PROCEDURE_UNAVAILABLE)
         rv = cli_error(cli, "nothing was changed: every member must run pgquorum 0.3.0 or later");
-    if (rv == 0 && !cli_flag(cli, "done-by-hand"))
-        conclude(cli, arguments);
+    if (rv == 0 && !cli_flag(cli, "done-by-hand") && (rv = procedure_refresh(cli, &c, PROCEDURE_ROTATE, &last)) == 0)
+        conclude(cli, &c, arguments);
     cluster_close(&c);
     return rv;
 }

@@ -10,6 +10,7 @@ enum { REMOVE_MS = 20000 };
 void removal_warn(const struct cli *cli, const struct cluster *c, const char *name)
 {
     bool witness = strcmp(member_text(cluster_member(c, name), "role"), "witness") == 0;
+    struct backup_settings b;
 
     fflush(cli->io.out);
     fprintf(cli->io.err, "Warning: removing %s does not withdraw its secrets. It keeps the Raft secret and the API "
@@ -21,6 +22,11 @@ void removal_warn(const struct cli *cli, const struct cluster *c, const char *na
                          "control. Run `pgquorum rotate` on a member to replace the secrets; see \"After removing a "
                          "member\" in the manual's security.md.\n",
             witness ? "" : " and PostgreSQL");
+    if (backup_configured(json_object_get(c->state, "config"), &b) && (!witness || strcmp(b.place, name) == 0))
+        fprintf(cli->io.err, "It can also read new backups. Close their port (8432 by default) to it.%s%s%s\n",
+                b.type == REPOSITORY_DIRECTORY ? " End its access to the repository's file system." : "",
+                b.type == REPOSITORY_S3 ? " Give `pgquorum backup setup` new S3 keys, then revoke the old ones." : "",
+                b.encrypted ? " It knows the passphrase, which only a new --repository replaces." : "");
 }
 
 static int remove_member(const struct cli *cli, const struct cluster *c, const char *name)
@@ -69,6 +75,9 @@ static int remove_confirmed(const struct cli *cli, const struct cluster *c, cons
                 member_text(transition, "kind"));
     if (strcmp(member_text(transition, "heir"), name) == 0)
         cli_say(cli, "Since the restore, %s has the ONLY data that counts: without it, undo or restore again.", name);
+    else if (member_is(transition, "kind", "restore") && member_is(transition, "phase", "trial") &&
+             json_given(transition, "heir") == NULL && member_is(json_object_get(c->state, "lock"), "holder", name))
+        cli_say(cli, "Unless a standby has followed it since the restore, %s has the ONLY data that counts.", name);
     if (rv == 0 && !yes)
         rv = prompt_confirm(cli, &yes, "Are you sure you want to remove %s from the cluster %s?", name, c->name);
     if (rv == 0 && !yes)

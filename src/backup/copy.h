@@ -42,7 +42,7 @@ struct copy_target { /* without one of the first three: the end of the archive *
 
 /* pgbackrest_info(), which fails if there is no backup. */
 json_t *copy_info(struct copy *c);
-/* Changes nothing outside `home`. A new object, or NULL:
+/* Changes nothing outside `home`, but archives missing history files of `own_wal`. A new object, or NULL:
  *
  *   backup         its label
  *   timeline       to recover along
@@ -53,9 +53,11 @@ json_t *copy_info(struct copy *c);
  *   bytes          size of the backup
  *   planned_us     tells plans apart */
 json_t *copy_plan(struct copy *c, const struct copy_target *target);
-/* Where the archive lacks WAL between one backup and the next. A new array, or NULL: {"segment", "from" (the last
- * reachable commit), "to" (the end of the next backup, if there is one)}, in Unix time. */
-json_t *copy_gaps(struct copy *c, uint32_t timeline);
+/* What copy_plan() can reach, judged by the names of the files. `archived` is the primary's last archived file. A new
+ * object: "unprotected", why the newest commits cannot be restored; "cost", in thousands of names and in segments read;
+ * and unless no plan is possible "from", the end of the oldest usable backup, and "gaps": {"segment", "from" (the last
+ * reachable commit), "to" (the end of the next backup, if there is one)}. Times are Unix time. */
+json_t *copy_window(struct copy *c, const struct copy_target *target, const char *archived);
 /* The highest timeline ID in the archive; 0 after an error. */
 uint32_t copy_top_timeline(struct copy *c);
 

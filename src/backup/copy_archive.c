@@ -2,6 +2,8 @@
 
 #include "copy_private.h"
 
+#include "agent/postgres/wal/history_files.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <errno.h>
@@ -52,21 +54,43 @@ static void read_list(struct archive *a, char *text)
     a->top_timeline = later > a->top_timeline ? later : a->top_timeline;
 }
 
-static bool list(struct archive *a)
+static bool list_tree(struct copy *c, const char *tree, const char *filter, struct buf *ret)
 {
     char path[PG_PATH_LEN];
-    struct buf text;
-    bool ok;
+    const char *argv[] = {"repo-ls", "--recurse", path_join(path, tree, c->repository->stanza), filter, NULL};
 
-    buf_init(&text, LIST_MAX);
-    path_join(path, "archive", a->copy->repository->stanza);
-    ok = pgbackrest_run(a->copy->repository, (const char *[]){"repo-ls", "--recurse", path, NULL}, &text) &&
-         (!text.failed || copy_fail(a->copy, "the list of the archive is too long"));
+    return pgbackrest_run(c->repository, argv, ret) && (!ret->failed || copy_fail(c, "%s has too many files", path));
+}
+
+static bool list(struct archive *a)
+{
+    buf_auto text = {.max = LIST_MAX};
+    bool ok = list_tree(a->copy, "archive", NULL, &text);
+
     a->files = json_object();
     if (ok && buf_cstr(&text)[0] != '\0')
         read_list(a, (char *)text.bytes);
-    buf_close(&text);
     return ok;
+}
+
+/* pgBackRest's `info` does not look at the files. An incremental backup builds on the one before it. */
+static bool mark_broken(struct archive *a)
+{
+    buf_auto text = {.max = LIST_MAX};
+    char path[PG_PATH_LEN];
+    bool broken = false;
+    json_t *backup;
+    size_t i;
+
+    if (!list_tree(a->copy, "backup", "--filter=/backup[.]manifest$", &text))
+        return false;
+    json_array_foreach(json_object_get(a->info, "backups"), i, backup)
+    {
+        broken = (broken && !same_text(member_text(backup, "type"), "full")) ||
+                 strstr(buf_cstr(&text), path_join(path, member_text(backup, "label"), "backup.manifest")) == NULL;
+        json_add_true(backup, "broken", broken);
+    }
+    return true;
 }
 
 uint32_t copy_top_timeline(struct copy *c)
@@ -104,7 +128,7 @@ static bool make_scratch(struct archive *a)
     static const char *const directories[] = {"", "global", "pg_wal", "pg_wal/archive_status", "pg_wal/summaries"};
     char path[PG_PATH_LEN], version[32];
     struct copy *c = a->copy;
-    struct buf output = {0};
+    buf_auto output = {0};
     bool ok;
 
     (void)mkdir(c->home, 0700);
@@ -114,7 +138,6 @@ static bool make_scratch(struct archive *a)
     snprintf(version, sizeof(version), "%u\n", (unsigned)member_count(a->info, "major"));
     ok = ok && copy_write(c, a->scratch, "PG_VERSION", version) && copy_write(c, a->scratch, "global/pg_control", "") &&
          copy_run(c, (const char *[]){"pg_resetwal", "-f", "--wal-segsize=1", "-D", a->scratch, NULL}, NULL, &output);
-    buf_close(&output);
     return ok && (set_system_id(path_join(path, a->scratch, "global/pg_control"),
                                 strtoull(member_text(a->info, "system_id"), NULL, 10)) ||
                   copy_fail(c, "cannot prepare %s", path));
@@ -158,6 +181,24 @@ int archived_fetch(struct archive *a, const char *name)
     return fcntl(fd, F_DUPFD_CLOEXEC, 0);
 }
 
+/* PostgreSQL archives a history file once, so a later repository lacks it. Of two simultaneous pushes one fails, so a
+ * file that PostgreSQL has yet to archive is left to it, and only the later fetch decides. */
+static void add_history(struct archive *a, uint32_t id)
+{
+    char name[HISTORY_NAME_LEN], path[PG_PATH_LEN];
+    struct copy *c = a->copy;
+    text_auto *text = history_file_read(c->own_wal, id);
+
+    history_name(id, name);
+    snprintf(path, sizeof(path), "archive_status/%s.ready", name);
+    if (json_given(a->files, name) != NULL || text == NULL || history_text_kind(text) != HISTORY_GENUINE ||
+        has_file(c->own_wal, path))
+        return;
+    path_join(path, c->own_wal, name);
+    (void)pgbackrest_run(c->repository, (const char *[]){"archive-push", path, NULL}, NULL);
+    json_object_set_new(a->files, name, json_true());
+}
+
 /* Nothing can be restored along a timeline that is older than all backups. */
 static bool read_histories(struct archive *a, uint32_t oldest)
 {
@@ -168,13 +209,12 @@ static bool read_histories(struct archive *a, uint32_t oldest)
     {
         int fd = strchr(name, '.') != NULL && strtoul(name, NULL, 16) >= oldest ? fetch(a, name) : -1;
         FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
-        struct buf text;
+        buf_auto text = {0};
 
         if (file == NULL)
             continue;
         if (stream_read(file, FILE_LEN_MAX, &text))
             json_object_set_new(a->files, name, json_string_nocheck(buf_cstr(&text)));
-        buf_close(&text);
         fclose(file);
     }
     return !a->failed;
@@ -213,15 +253,18 @@ json_t *copy_info(struct copy *c)
     return NULL;
 }
 
-bool archived_open(struct archive *a, struct copy *c)
+bool archived_open(struct archive *a, struct copy *c, uint32_t timeline)
 {
-    const json_t *oldest;
+    uint32_t oldest;
 
     *a = (struct archive){.copy = c, .info = copy_info(c)};
     path_join(a->scratch, c->home, "plan");
-    oldest = json_array_get(json_object_get(a->info, "backups"), 0);
-    return a->info != NULL && list(a) && make_scratch(a) &&
-           read_histories(a, (uint32_t)member_count(oldest, "timeline")) && read_sizes(a);
+    oldest = (uint32_t)member_count(json_array_get(json_object_get(a->info, "backups"), 0), "timeline");
+    if (a->info == NULL || !list(a) || !mark_broken(a))
+        return false;
+    for (uint32_t id = oldest; c->own_wal != NULL && id <= timeline; id++)
+        add_history(a, id);
+    return make_scratch(a) && read_histories(a, oldest) && read_sizes(a);
 }
 
 void archived_close(struct archive *a)

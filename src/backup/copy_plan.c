@@ -11,6 +11,8 @@
 #include "agent/postgres/wal/history_files.h"
 #include "agent/postgres/wal/wal_end.h"
 #include "agent/postgres/wal/wal_format.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/utf8.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -178,12 +180,11 @@ static uint64_t bisect(struct search *s, uint64_t low, uint64_t high)
 static bool check_history(struct search *s)
 {
     struct copy *c = s->archive.copy;
-    char *text = c->own_wal != NULL ? history_file_read(c->own_wal, s->path.timeline) : NULL;
+    text_auto *text = c->own_wal != NULL ? history_file_read(c->own_wal, s->path.timeline) : NULL;
     struct timeline_origin own;
     bool same = text == NULL || history_text_kind(text) != HISTORY_GENUINE || !history_text_origin(text, &own) ||
                 s->path.n == 0 || own.lsn == s->path.lines[s->path.n - 1].lsn;
 
-    free(text);
     return same || copy_fail(c, "timeline %" PRIu32 " in the archive is not the cluster's: it begins elsewhere. Switch "
                                 "over, and take a new backup",
                              s->path.timeline);
@@ -277,7 +278,8 @@ static const json_t *choose_backup(struct search *s)
     for (size_t i = json_array_size(backups); i > 0; i--) {
         const json_t *backup = json_array_get(backups, i - 1);
 
-        if ((s->target.backup != NULL && strcmp(s->target.backup, member_text(backup, "label")) != 0) ||
+        if ((s->target.backup != NULL ? strcmp(s->target.backup, member_text(backup, "label")) != 0
+                                      : json_given(backup, "broken") != NULL) ||
             !take_backup(s, backup))
             continue;
         oldest = backup;
@@ -290,8 +292,8 @@ static const json_t *choose_backup(struct search *s)
             return backup;
     }
     if (oldest == NULL)
-        copy_fail(s->archive.copy, "there is no backup%s of timeline %" PRIu32 " or its ancestors",
-                  s->target.backup != NULL ? " with that label" : "", s->path.timeline);
+        copy_fail(s->archive.copy, "there is no backup %s of timeline %" PRIu32 " or its ancestors",
+                  s->target.backup != NULL ? "with that label" : "with a manifest", s->path.timeline);
     else
         copy_fail(s->archive.copy, "the target is before the restorable window, which begins at %s (%s)%s",
                   copy_time_text((member_count(oldest, "stop") + 1) * SECOND_US, time),
@@ -321,21 +323,16 @@ static bool check_room(struct search *s, const json_t *backup)
     uint64_t bytes = member_count(backup, "size") + (wal < WAL_ROOM_MAX ? wal : WAL_ROOM_MAX);
     struct program du = {.argv = (const char *[]){"du", "-skD", c->data_dir, NULL},
                          .capture = CAPTURE_STDOUT | CAPTURE_STDERR};
-    json_t *tablespaces;
-    struct buf text;
-    bool ok;
+    json_auto_t *tablespaces = NULL;
+    buf_auto text = {.max = FILE_LEN_MAX};
 
     if (copy_has_room(c, bytes))
         return true;
-    buf_init(&text, FILE_LEN_MAX);
     (void)program_run(&du, &text);
     for (const char *line = buf_cstr(&text); *line != '\0'; line += strcspn(line, "\n"), line += *line == '\n')
         used = strtoull(line, NULL, 10) << 10; /* the last line, behind complaints about files that have gone */
-    buf_close(&text);
     tablespaces = c->beside ? NULL : backup_tablespaces(c, member_text(backup, "label"));
-    ok = json_object_size(tablespaces) > 0 || copy_has_room(c, bytes > used ? bytes - used : 0);
-    json_decref(tablespaces);
-    return ok;
+    return json_object_size(tablespaces) > 0 || copy_has_room(c, bytes > used ? bytes - used : 0);
 }
 
 json_t *copy_plan(struct copy *c, const struct copy_target *target)
@@ -347,7 +344,8 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
 
     gettimeofday(&now, NULL);
     c->tablespace_lsn = 0;
-    if (archived_open(&s.archive, c) && choose_timeline(&s) && (target->name == NULL || find_restore_point(&s)))
+    if (archived_open(&s.archive, c, target->timeline) && choose_timeline(&s) &&
+        (target->name == NULL || find_restore_point(&s)))
         backup = choose_backup(&s);
     if (backup != NULL && check_tablespaces(&s) && check_room(&s, backup)) {
         uint64_t size = s.archive.segment_size;
@@ -365,45 +363,62 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
     return plan;
 }
 
-static json_t *list_gaps(struct search *s)
+/* The archive should have the segments before `end`. False unless it covers the newest commits. */
+static bool find_window(struct search *s, uint64_t end, json_t *window)
 {
     const json_t *backups = json_object_get(s->archive.info, "backups"), *next = NULL;
-    uint64_t size = s->archive.segment_size, end = newest_segment(s) + 1;
-    json_t *gaps = json_array();
+    uint64_t size = s->archive.segment_size;
+    json_auto_t *gaps = json_array();
+    struct copy *c = s->archive.copy;
     char name[WAL_NAME_LEN];
+    bool covered = true;
 
     for (size_t i = json_array_size(backups); i > 0; i--) {
         const json_t *backup = json_array_get(backups, i - 1);
         uint64_t stop_s = member_count(backup, "stop"), gap, from_s;
 
-        if (!take_backup(s, backup))
+        if (json_given(backup, "broken") != NULL || !take_backup(s, backup))
             continue;
-        for (gap = s->start_lsn / size; gap < end && archived(s, gap, name);)
+        for (gap = s->start_lsn / size; (gap < end || gap * size < s->stop_lsn) && archived(s, gap, name);)
             gap++;
+        if (gap * size < s->stop_lsn) /* it lacks its own WAL */
+            continue;
         if (gap < end) {
-            (void)walk(s, bisect(s, s->start_lsn / size, gap > s->start_lsn / size ? gap - 1 : gap), to_target);
+            (void)walk(s, bisect(s, s->start_lsn / size, gap - 1), to_target);
             from_s = s->commit_us / SECOND_US > stop_s ? s->commit_us / SECOND_US : stop_s;
             json_array_insert_new(gaps, 0,
                                   json_pack("{s:s, s:I, s:O*}", "segment", name, "from", (json_int_t)from_s, "to",
                                             json_object_get(next, "stop")));
         }
-        if (gap >= (s->stop_lsn + size - 1) / size) /* else it is unusable, and ends no gap */
-            next = backup;
+        if (gap < end && next == NULL)
+            covered = copy_fail(c, "the WAL segment %s is missing from the archive", name);
+        next = backup;
         end = s->start_lsn / size;
     }
-    return gaps;
+    if (next == NULL)
+        return copy_fail(c, "no backup on the cluster's timeline has both its manifest and its WAL");
+    json_object_update_new(window, json_pack("{s:O, s:O}", "from", json_object_get(next, "stop"), "gaps", gaps));
+    return covered;
 }
 
-json_t *copy_gaps(struct copy *c, uint32_t timeline)
+json_t *copy_window(struct copy *c, const struct copy_target *target, const char *archived)
 {
-    struct search s = {.target.timeline = timeline};
-    json_t *gaps = archived_open(&s.archive, c) && choose_timeline(&s) ? list_gaps(&s) : NULL;
+    struct search s = {.target = *target};
+    json_t *window = json_object();
+    bool ok = archived_open(&s.archive, c, target->timeline) && choose_timeline(&s);
+    uint64_t newest = ok ? newest_segment(&s) : 0, last;
+    uint32_t timeline;
 
-    if (s.archive.failed) {
-        json_decref(gaps);
-        gaps = NULL;
+    /* The archive may have lost its end. A server's statistics can be from its earlier time as the primary. */
+    if (ok && segment_parse(archived, s.archive.segment_size, &timeline, &last) && timeline == target->timeline &&
+        wal_is_segment(archived) && last > newest)
+        newest = last;
+    if (!ok || !find_window(&s, newest + 1, window)) {
+        utf8_sanitize(c->repository->errmsg, strlen(c->repository->errmsg));
+        json_add_text(window, "unprotected", c->repository->errmsg);
     }
+    json_add(window, "cost", json_integer((json_int_t)json_object_size(s.archive.files) / 1000 + s.archive.fetched_nr));
     free(s.path.lines);
     archived_close(&s.archive);
-    return gaps;
+    return window;
 }

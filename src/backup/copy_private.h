@@ -40,7 +40,7 @@ bool copy_has_promoted(const struct copy *c, const struct controldata *data);
 enum { KEPT_SEGMENTS = 4 };
 struct archive {
     struct copy *copy;
-    json_t *info;  /* pgbackrest_info() */
+    json_t *info;  /* pgbackrest_info(); a backup is "broken" if its manifest is missing, or one that it builds on */
     json_t *files; /* as in ancestry.h */
     uint32_t top_timeline, segment_size, block_size;
     char scratch[PG_PATH_LEN];
@@ -51,8 +51,8 @@ struct archive {
     } kept[KEPT_SEGMENTS]; /* those fetched last, since a search reads some again */
     unsigned fetched_nr;
 };
-/* Fails unless there is a backup. Close it in any case. */
-bool archived_open(struct archive *a, struct copy *c);
+/* Fails unless there is a backup. Close it in any case. `timeline` is the cluster's, 0 unknown. */
+bool archived_open(struct archive *a, struct copy *c, uint32_t timeline);
 void archived_close(struct archive *a);
 /* A descriptor of the archived segment, for pread(); -1 if it is not listed, or after a failure. */
 int archived_fetch(struct archive *a, const char *name);

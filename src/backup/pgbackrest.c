@@ -198,7 +198,7 @@ static void read_line(const void *ctx, const char *line, size_t len)
     }
     if (r->output != NULL)
         buf_append(r->output, line, len);
-    else if (r->b->progress != NULL)
+    if (r->b->progress != NULL)
         r->b->progress(r->b->ctx, r->percent >= 1 ? pace_text(&r->pace, r->percent, r->total_bytes) : "0%");
 }
 

@@ -47,7 +47,7 @@ struct pgbackrest_site {
 
 /* Writes the configuration file. No other file counts, and no variable of our environment. */
 bool pgbackrest_configure(struct pgbackrest *b, const struct pgbackrest_site *site);
-/* `arguments` are a command and its options, ended by NULL. Without `output`, the command reports its progress. */
+/* `arguments` are a command and its options, ended by NULL. Each line that it prints is progress. */
 bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct buf *output);
 /* `type` is "full" or "incr". With `standby`, the configuration names the primary and a standby. Nothing expires. */
 bool pgbackrest_backup(struct pgbackrest *b, const char *type, bool standby);

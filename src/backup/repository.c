@@ -20,7 +20,7 @@
 enum { NICENESS = 10 };
 enum { SLOW_S = 10 };
 enum { WAL_RESERVE_MB = 256 };
-enum { GAPS_EVERY_S = 3600 };
+enum { WINDOW_EVERY_S = 3600 };
 enum { LISTED_MAX = 150,
        GAPS_MAX = 10 }; /* what fits into a line of the job's output */
 
@@ -54,37 +54,41 @@ static json_t *watched_info(struct backup_job *job)
     return info;
 }
 
-/* 0 on a standby. */
-static uint32_t primary_timeline(PGconn *conn)
+static void show_progress(void *job, const char *text)
 {
-    PGresult *res = PQexec(conn, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) WHERE NOT pg_is_in_recovery()");
-    uint32_t timeline = PQntuples(res) == 1 ? (uint32_t)strtoul(PQgetvalue(res, 0, 0), NULL, 16) : 0;
-
-    PQclear(res);
-    return timeline;
+    job_progress(job, "the backup is at %s", text);
 }
 
-/* The archive's list can be long, so the answer is kept. A gap comes with a new timeline. One that no backup has
- * followed is looked at each time, since a former primary may return and fill it. */
-static json_t *gaps_of(struct backup_job *job, const json_t *info, uint32_t timeline)
+/* copy_window(), which is kept for as many checks as it has cost; while the newest commits are unprotected, for as many
+ * seconds. NULL on a standby, which does not know what the archive should have. */
+static json_t *window_of(struct backup_job *job, PGconn *conn, json_t *backups)
 {
+    PGresult *res = PQexec(conn, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8), last_archived_wal "
+                                 "FROM pg_stat_archiver WHERE NOT pg_is_in_recovery()");
     char home[PG_PATH_LEN], path[PG_PATH_LEN];
-    json_t *key = json_sprintf("%s %.8s %u %lld", member_text(info, "wal_min"), member_text(info, "wal_max"),
-                               (unsigned)timeline, (long long)time(NULL) / GAPS_EVERY_S);
-    json_t *kept = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
-    json_t *gaps = json_object_get(kept, "gaps"), *last = json_array_get(gaps, json_array_size(gaps) - 1);
+    json_t *key, *window, *gaps;
+    int64_t unit_s;
     struct copy c;
 
-    if (gaps != NULL && json_equal(key, json_object_get(kept, "key")) &&
-        (last == NULL || json_given(last, "to") != NULL))
-        return gaps;
+    if (PQntuples(res) != 1)
+        return NULL;
     copy_for_job(job, &c);
     c.home = path_join(home, job->directory, "check");
-    gaps = copy_gaps(&c, timeline);
-    while (json_array_size(gaps) > GAPS_MAX)
-        json_array_remove(gaps, 0);
-    (void)json_dump_file(json_pack("{s:O, s:O*}", "key", key, "gaps", gaps), path, 0);
-    return gaps;
+    key = json_pack("[O, s, I]", backups, PQgetvalue(res, 0, 0), (json_int_t)time(NULL) / WINDOW_EVERY_S);
+    window = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
+    if (json_equal(key, json_object_get(window, "key")) && (uint64_t)time(NULL) < member_count(window, "until"))
+        return window;
+    job->repository.progress = show_progress; /* nobody reads it, but a silent check is ended */
+    job->repository.ctx = job;
+    window = copy_window(&c, &(struct copy_target){.timeline = (uint32_t)strtoul(PQgetvalue(res, 0, 0), NULL, 16)},
+                         PQgetvalue(res, 0, 1));
+    for (gaps = json_object_get(window, "gaps"); json_array_size(gaps) > GAPS_MAX; json_array_remove(gaps, 0))
+        json_object_set(window, "from", json_object_get(json_array_get(gaps, 0), "to"));
+    unit_s = json_given(window, "unprotected") != NULL ? 1 : job->settings.check_every_s;
+    json_add(window, "until", json_integer(time(NULL) + (json_int_t)member_count(window, "cost") * unit_s));
+    json_add(window, "key", key);
+    (void)json_dump_file(window, path, 0);
+    return window;
 }
 
 /* The result is member_status.repository, with the newest backups. */
@@ -92,7 +96,6 @@ json_t *job_check(struct backup_job *job)
 {
     json_t *info, *backups, *result, *row;
     struct statvfs fs;
-    uint32_t timeline;
     PGconn *conn;
     size_t i;
 
@@ -124,16 +127,11 @@ json_t *job_check(struct backup_job *job)
     if (job->login != NULL && (conn = job_connect(job)) != NULL) { /* a server that is down has its own finding */
         if (!job_owns_archiving(job, conn, OVERRIDE_NOTHING) && PQstatus(conn) == CONNECTION_OK)
             json_add_text(result, "error", job->repository.errmsg);
-        if ((timeline = primary_timeline(conn)) != 0)
-            json_object_set(result, "gaps", gaps_of(job, info, timeline));
+        json_object_update(result, window_of(job, conn, backups));
+        json_object_del(result, "key");
         PQfinish(conn);
     }
     return result;
-}
-
-static void show_progress(void *job, const char *text)
-{
-    job_progress(job, "the backup is at %s", text);
 }
 
 /* In a full repository archiving fails too, and then the primary's disk fills. The last full backup is the estimate. */
@@ -191,6 +189,7 @@ json_t *job_backup(struct backup_job *job)
         !pgbackrest_backup(&job->repository, type, json_is_true(json_object_get(job->arguments, "standby"))) ||
         (may_expire(job) && !expire(job)))
         return NULL;
+    job->repository.progress = NULL;
     backups = json_object_get(pgbackrest_info(&job->repository), "backups");
     return json_array_get(backups, json_array_size(backups) - 1);
 }

@@ -619,6 +619,27 @@ static void test_findings_of_clocks(void **scene)
     expect_none(t, "backup_in_future");
 }
 
+static void test_findings_of_a_gap(void **scene)
+{
+    struct judge_scene *t = *scene;
+
+    t->state.config.json = (char[]){CONFIG};
+    t->s[0].timeline = 2;
+    has(t, 1, 1, ", \"timeline\": 1, \"unprotected\": \"a segment is missing\"");
+    lasts(t, 30);
+    expect(t, "backup_unrestorable", "", FINDING_RISK, "a segment is missing");
+    lasts(t, 60);
+    expect(t, "backup_unrestorable", "", FINDING_WRONG, "a segment is missing");
+    t->state.procedures.nr = 1;
+    t->state.procedures.list[0] = (struct state_procedure){.id = 9, .kind = PROCEDURE_BACKUP};
+    expect(t, "backup_unrestorable", "", FINDING_RISK, "a segment is missing");
+    t->s[0].timeline = 1; /* no change of primary explains it */
+    expect(t, "backup_unrestorable", "", FINDING_WRONG, "a segment is missing");
+    has(t, 1, 1, ", \"gaps\": [{\"from\": 1, \"to\": 2}]");
+    expect_none(t, "backup_unrestorable");
+    expect(t, "backup_window_gap", "", FINDING_NOTE, "WAL is missing");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -649,6 +670,7 @@ int main(int argc, char **argv)
         TEST(test_the_last_success_stays),
         JUDGE_TEST(test_findings_of_clocks),
         JUDGE_TEST(test_findings),
+        JUDGE_TEST(test_findings_of_a_gap),
     };
 
     if (argc > 1)

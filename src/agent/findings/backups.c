@@ -76,6 +76,26 @@ static bool judge_clocks(struct judgement *j, const struct judge_input *in)
     return trusted;
 }
 
+/* A change of primary can leave a gap, which the former primary or the next backup closes without the operator. */
+static void judge_window(struct judgement *j, const struct judge_input *in, const json_t *report, uint32_t timeline)
+{
+    const struct state_procedure *backup = procedure_newest(&in->state->procedures, PROCEDURE_BACKUP, false);
+    const json_t *gaps = json_object_get(report, "gaps"), *gap = json_array_get(gaps, json_array_size(gaps) - 1);
+    bool changed = member_count(report, "timeline") != timeline;
+    bool closing = backup != NULL && backup->id > member_count(report, "version");
+    char from[32], to[32];
+    struct finding *f;
+
+    if (json_given(gap, "to") != NULL)
+        FINDING_ADD(j, backup_window_gap, NULL, judge_date((int64_t)member_count(gap, "from"), from),
+                    judge_date((int64_t)member_count(gap, "to"), to));
+    if (json_given(report, "unprotected") == NULL || member_count(report, "count") == 0)
+        return;
+    f = FINDING_ADD(j, backup_unrestorable, NULL, member_text(report, "unprotected"));
+    f->grace_ms = changed ? GRACE_OPERATION_MS : 3 * GRACE_MOMENT_MS;
+    f->level = changed && closing ? FINDING_RISK : f->level;
+}
+
 static void judge_repository(struct judgement *j, const struct judge_input *in, const struct backup_settings *s,
                              bool follows)
 {
@@ -89,6 +109,8 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
         if (json_given(report, "error") != NULL)
             FINDING_ADD(j, repository_unusable, m->shown.name, m->shown.name, member_text(report, "error"))->grace_ms =
                 GRACE_MOMENT_MS;
+        if (report != NULL && m->shown.leader && !follows)
+            judge_window(j, in, report, m->shown.status->timeline);
         backup_keep_newer(&measured, json_given(report, "size") != NULL ? json_incref(report) : NULL);
         backup_keep_newer(&newest, report);
     }

@@ -15,7 +15,7 @@
 
 enum { COMPARE_MS = 500,
        SERVER_PAUSE_MS = 2000,
-       RECHECK_S = 10, /* at the latest, after an error */
+       RECHECK_S = 10, /* at the latest, after an error, a gap or a promotion */
        JOB_SILENCE_MS = 3600000,
        CHECK_SILENCE_MS = 120000 };
 
@@ -278,7 +278,11 @@ static void run_repository(struct jobs *j)
     else
         cancel(&j->server);
     if (configured && (j->cfg.pg != NULL || holds)) {
-        bool soon = json_given(j->cfg.local->repository, "error") != NULL && settings.check_every_s > RECHECK_S;
+        const json_t *seen = j->cfg.local->repository;
+        bool primary = j->cfg.pg != NULL && j->cfg.pg->facts.run == PG_RUN_UP && !j->cfg.pg->facts.recovery;
+        bool soon = settings.check_every_s > RECHECK_S &&
+                    (json_given(seen, "error") != NULL || json_given(seen, "unprotected") != NULL ||
+                     (primary && json_given(seen, "gaps") == NULL));
 
         repeat(&j->check, &(struct job_request){.kind = "check", .version = j->idle_version},
                (uint64_t)(soon ? RECHECK_S : settings.check_every_s) * 1000);

@@ -36,11 +36,9 @@ static bool resting(const struct procedure_view *v, const char *kind, int64_t af
 static bool full_has_failed(const struct procedure_view *v)
 {
     const struct state_procedure *p = procedure_newest(v->procedures, PROCEDURE_BACKUP, false);
-    json_t *arguments = p != NULL && p->state == PROCEDURE_FAILED ? json_from_text(p->arguments) : NULL;
-    bool failed = strcmp(member_text(arguments, "type"), "full") == 0;
+    json_auto_t *arguments = p != NULL && p->state == PROCEDURE_FAILED ? json_from_text(p->arguments) : NULL;
 
-    json_decref(arguments);
-    return failed;
+    return member_is(arguments, "type", "full");
 }
 
 /* A proof has found a fault since the last full backup. One that had no room names no member. */
@@ -86,7 +84,7 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
 {
     const struct procedure_member *primary = procedure_primary(v);
     struct backup_settings settings;
-    json_t *report, *arguments = NULL;
+    json_auto_t *report = NULL, *arguments = NULL;
     const char *type = NULL;
 
     if (primary != NULL && (session_switchover_due(v, ret) || upgrade_due(v, ret)))
@@ -103,7 +101,5 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
         arguments = json_pack("{s:b, s:s*}", "scheduled", true, "type", type);
     *ret = (struct state_procedure){.author = "schedule", .arguments = json_dumps(arguments, JSON_COMPACT)};
     snprintf(ret->kind, sizeof(ret->kind), "%s", type != NULL ? PROCEDURE_BACKUP : PROCEDURE_BACKUP_VERIFY);
-    json_decref(arguments);
-    json_decref(report);
     return ret->arguments != NULL;
 }

@@ -261,6 +261,27 @@ static void restart(struct procedure_call *c)
     }
 }
 
+/* After the backup, the primary plans a restore from it. */
+static void back_up(struct procedure_call *c)
+{
+    const struct procedure_member *primary = procedure_primary(c->view);
+    struct job_report r = {0};
+
+    if (json_given(c->data, "result") == NULL || c->record->request[0] != '\0') {
+        backup_take(c, member_count(c->data, "count") == 0 ? "full" : "incr");
+        if (c->step->record.state == PROCEDURE_SUCCEEDED)
+            c->step->record.state = PROCEDURE_RUNNING;
+    } else if (primary == NULL) {
+        procedure_wait(c, NULL, "it has no primary");
+    } else {
+        r = procedure_job(c, primary, "restore_plan", json_pack("{s:i}", "timeline", (int)primary->status->timeline));
+    }
+    if (r.error != NULL)
+        procedure_job_failed(c, primary, "planning a restore");
+    else if (r.result != NULL)
+        procedure_end(c, PROCEDURE_SUCCEEDED, "");
+}
+
 void backup_setup_next(struct procedure_call *c)
 {
     const char *phase = member_text(c->data, "phase");
@@ -272,7 +293,7 @@ void backup_setup_next(struct procedure_call *c)
     if (strcmp(phase, "restart") == 0) {
         restart(c);
     } else if (strcmp(phase, "backup") == 0) {
-        backup_take(c, member_count(c->data, "count") == 0 ? "full" : "incr");
+        back_up(c);
     } else if (c->view->pause || c->record->request[0] != '\0') {
         procedure_say(c, c->view->pause ? "Canceled: maintenance mode is on" : "Canceled on request");
         procedure_end(c, PROCEDURE_CANCELED, "");

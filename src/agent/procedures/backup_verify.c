@@ -5,11 +5,9 @@
 
 const char *backup_verify_refusal(const struct state *s, json_t *arguments)
 {
-    json_t *backup = json_pack("{s:s}", "type", "full");
-    const char *why = json_object_size(arguments) > 0 ? "it takes no arguments" : backup_refusal(s, backup);
+    json_auto_t *backup = json_pack("{s:s}", "type", "full");
 
-    json_decref(backup);
-    return why;
+    return json_object_size(arguments) > 0 ? "it takes no arguments" : backup_refusal(s, backup);
 }
 
 /* The keeper of an upgrade or a restore runs no PostgreSQL. */

@@ -221,15 +221,20 @@ static void start(struct procedure_call *c)
         go_plan(c, member_count(c->arguments, "time_us") != 0 || member_count(c->arguments, "lsn") != 0);
 }
 
-/* Without the primary's newest WAL, the plan finds out whether the target needs it. */
+/* Without the primary's newest WAL, the plan finds out whether the target needs it. `latest` always does. */
 static void archive(struct procedure_call *c)
 {
     struct job_report report = {.error = "it is no longer the primary"};
+    bool latest = member_count(c->arguments, "time_us") == 0 && member_count(c->arguments, "lsn") == 0 &&
+                  json_given(c->arguments, "name") == NULL;
 
     if (procedure_primary(c->view) != NULL && c->turn.leader)
         report = procedure_job(c, &c->turn, "flush", NULL);
     json_object_set_new(c->data, "complete", json_boolean(report.result != NULL));
-    if (report.result != NULL || report.error != NULL)
+    if (report.error != NULL && latest)
+        refuse(c, "the primary's newest commits are not archived, so `latest` would lose them. Repair archiving (see "
+                  "`pgquorum doctor`), or give the target as a time (see `pgquorum backup list`)");
+    else if (report.result != NULL || report.error != NULL)
         procedure_go(c, "plan", worker(c));
 }
 

@@ -15,7 +15,7 @@ static bool wants_json(const struct cli *cli)
 int backup_follow(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments)
 {
     struct cli quiet = *cli;
-    json_t *last = NULL;
+    json_auto_t *last = NULL;
     int rv;
 
     quiet.io.out = wants_json(cli) ? cli->io.err : cli->io.out;
@@ -25,7 +25,6 @@ int backup_follow(const struct cli *cli, const struct cluster *c, const char *ki
         return cli_error(cli, "this needs pgquorum 0.3.0 or later on every member, and root or the API's password");
     if (last != NULL && wants_json(cli))
         objects_print(cli->io.out, FORMAT_JSON, json_incref(last));
-    json_decref(last);
     return rv;
 }
 
@@ -41,32 +40,38 @@ static int backup_verify(const struct cli *cli, const struct cluster *c)
 
 /* ---- list ---- */
 
-/* Each member looks at the repository again when a procedure has ended. Prefers the list of one that has succeeded. */
+enum { LIST_FAILED = 1,
+       LIST_READ,
+       LIST_CHECKED };
+
+static int worth(const json_t *list)
+{
+    if (json_given(list, "error") != NULL)
+        return LIST_FAILED;
+    return member_flag(list, "current") ? LIST_READ + member_flag(list, "window_checked") : 0;
+}
+
+/* Each member looks at the repository again when a procedure has ended, but may learn of that later than another. */
 static json_t *fetch_list(const struct cli *cli, const struct cluster *c)
 {
+    int enough = cluster_leader(c) != NULL ? LIST_CHECKED : LIST_READ;
     json_t *best = NULL, *member;
-    bool answered = false;
     char base[URL_LEN];
     size_t i;
 
-    for (uint64_t end_ms = monotonic_ms() + CLI_CALL_MS; !answered && monotonic_ms() < end_ms;) {
+    for (uint64_t end_ms = monotonic_ms() + CLI_CALL_MS; monotonic_ms() < end_ms; cli_sleep_ms(PROCEDURE_POLL_MS)) {
         json_array_foreach(cluster_members(c), i, member)
         {
             bool asked = strcmp(member_text(member, "state"), "unreachable") != 0 && member_base(member, base);
             json_t *list = asked ? cli_get_json(cli, base, "/backups") : NULL;
+            uint64_t version = member_count(list, "version"), newest = member_count(best, "version");
+            bool better = best == NULL || (version != newest ? version > newest : worth(list) > worth(best));
 
-            answered = answered || json_given(list, "current") != NULL;
-            if (json_given(list, "current") != NULL && json_given(list, "error") == NULL) {
-                json_decref(best);
-                return list;
-            }
-            if (json_given(list, "error") != NULL || best == NULL) {
-                json_decref(best);
-                best = json_incref(list);
-            }
-            json_decref(list);
+            json_decref(better ? best : list);
+            best = better ? list : best;
         }
-        cli_sleep_ms(PROCEDURE_POLL_MS);
+        if (worth(best) >= enough || (worth(best) == LIST_FAILED && member_flag(best, "current")))
+            break;
     }
     return best;
 }
@@ -103,8 +108,11 @@ static void print_list(const struct cli *cli, const json_t *list)
     if (member_count(list, "count") > json_array_size(rows))
         cli_say(cli, "These are the newest of %u backups.", (unsigned)member_count(list, "count"));
     if (json_given(list, "restorable_from") != NULL)
-        cli_say(cli, "Restorable from %s to about %s.", member_text(list, "restorable_from"),
-                member_text(list, "restorable_to"));
+        cli_say(cli, "%s from %s to about %s.",
+                worth(list) == LIST_CHECKED ? "Restorable" : "The primary has not checked the files. The backups reach",
+                member_text(list, "restorable_from"), member_text(list, "restorable_to"));
+    else if (json_given(list, "unprotected") != NULL)
+        cli_say(cli, "NOT restorable: %s.", member_text(list, "unprotected"));
     json_array_foreach(json_object_get(list, "gaps"), i, gap)
     {
         cli_say(cli, "NOT restorable from %s to %s: the WAL segment %s is missing.", member_text(gap, "from"),
@@ -131,7 +139,7 @@ static int backup_list(const struct cli *cli, const struct cluster *c)
     if (json_given(c->document, "backups") == NULL)
         return cli_error(cli, "backups are not set up; run `pgquorum backup setup`");
     list = fetch_list(cli, c);
-    if (json_given(list, "error") != NULL || json_given(list, "current") == NULL)
+    if (worth(list) < LIST_READ)
         rv = cli_error(cli, "no member can read the repository now, so the list may be out of date: %s",
                        json_given(list, "error") != NULL ? member_text(list, "error") : "no answer");
     if (list != NULL && wants_json(cli))

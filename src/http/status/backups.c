@@ -48,35 +48,49 @@ json_t *backups_report(struct http *h)
             leaders = json_from_text(s->repository);
         }
     }
-    json_object_set(report, "gaps", json_object_get(leaders, "gaps")); /* only the primary looks for them */
-    json_decref(leaders);
+    json_add(report, "window", leaders); /* only the primary checks it */
     json_add(report, "archived", json_integer((json_int_t)archived_s));
     json_add(report, "proven", json_integer(proof != NULL ? (json_int_t)(proof->changed_us / 1000000) : 0));
     return report;
 }
 
+/* Members look at the repository only between procedures. */
+static bool is_current(struct http *h, const json_t *report)
+{
+    const struct state_procedures *all = &agent_state(h->agent)->procedures;
+    const struct state_procedure *backup = procedure_newest(all, PROCEDURE_BACKUP, true);
+    uint64_t version = member_count(report, "version");
+
+    return report != NULL &&
+           (state_running_procedure(all) != NULL ? backup == NULL || version > backup->id : version == all->version);
+}
+
 json_t *backups_document(struct http *h)
 {
+    json_auto_t *report = backups_report(h);
+    const json_t *window = json_object_get(report, "window"), *gaps = json_object_get(window, "gaps");
+    const json_t *last = json_array_get(gaps, json_array_size(gaps) - 1);
+    uint64_t ended_s = member_count(report, "ended"), to_s = member_count(report, "archived");
+    uint64_t from_s = member_count(window, "from");
     struct backup_settings settings;
-    json_t *document, *report, *gaps, *last;
-    uint64_t ended_s, reached_s;
+    json_t *document;
 
     if (!backup_configured(agent_dynconf(h->agent)->document, &settings))
         return NULL;
-    report = backups_report(h);
-    ended_s = member_count(report, "ended");
-    gaps = json_object_get(report, "gaps");
-    last = json_array_get(gaps, json_array_size(gaps) - 1);
-    reached_s = last != NULL && json_given(last, "to") == NULL ? member_count(last, "from")
-                                                               : member_count(report, "archived");
+    to_s = ended_s != 0 && to_s > ended_s ? to_s : ended_s;
     document = json_pack("{s:s, s:s, s:b}", "repository", settings.repository, "stanza", settings.stanza, "encrypted",
                          settings.encrypted);
-    json_add(document, "restorable_from", time_of(member_count(report, "oldest")));
-    json_add(document, "restorable_to", time_of(ended_s != 0 && reached_s > ended_s ? reached_s : ended_s));
+    if (gaps != NULL || json_given(window, "unprotected") == NULL) {
+        json_add(document, "restorable_from", time_of(from_s != 0 ? from_s : member_count(report, "oldest")));
+        json_add(document, "restorable_to",
+                 time_of(last != NULL && json_given(last, "to") == NULL ? member_count(last, "from") : to_s));
+    }
     json_add(document, "gaps", with_times(gaps, "from", "to"));
+    json_object_set(document, "unprotected", json_object_get(window, "unprotected"));
+    json_add_true(document, "window_checked",
+                  is_current(h, window) && json_given(window, "cost") != NULL && json_given(window, "error") == NULL);
     json_add(document, "last_backup", time_of(ended_s));
     json_add(document, "last_proof", time_of(member_count(report, "proven")));
-    json_decref(report);
     return document;
 }
 
@@ -85,18 +99,17 @@ void api_backups(struct http_request *r)
     const struct state_procedures *all = &agent_state(r->http->agent)->procedures;
     const struct state_procedure *proof = procedure_newest(all, PROCEDURE_BACKUP_VERIFY, true);
     const json_t *own = r->http->local != NULL ? r->http->local->repository : NULL;
-    json_t *document = backups_document(r->http), *data;
+    json_t *document = backups_document(r->http);
+    json_auto_t *data = proof != NULL && json_given(document, "last_proof") ? json_from_text(proof->data) : NULL;
 
     if (document == NULL) {
         reply_text(r, 404, "backups are not set up; run `pgquorum backup setup`");
         return;
     }
-    data = proof != NULL ? json_from_text(proof->data) : NULL;
     json_object_set(document, "proof", json_object_get(data, "result"));
-    json_decref(data);
     json_add(document, "checked", time_of(member_count(own, "checked")));
-    if (member_count(own, "version") == all->version || state_running_procedure(all) != NULL)
-        json_add_true(document, "current", own != NULL);
+    json_add(document, "version", json_integer((json_int_t)all->version));
+    json_add_true(document, "current", is_current(r->http, own));
     json_add_text(document, "error", member_text(own, "error"));
     json_object_set(document, "count", json_object_get(own, "count"));
     json_add(document, "backups", with_times(json_object_get(own, "backups"), "start", "stop"));

@@ -182,6 +182,7 @@ struct pg_facts {
     char dynamic_errmsg[REASON_LEN]; /* why there is none although there is a file, "" there is no file */
     bool half_rewound; /* PG_DATA_HALF by an interrupted rewind: it was a whole one before */
     bool lent;         /* PG_DATA_HALF by PG_ORDER_LEND: a job may write there */
+    bool untouched;    /* PG_DATA_USED, and no restore has written to it since the newest was planned */
     /* Debian's cluster of a former version names the data, and could not be unregistered (S55). */
     bool purge_deletes_data;
     struct reinit_record reinits;
@@ -381,7 +382,8 @@ struct pg_order {
     uint32_t timeline; /* CHECK_LOSSLESS: of those positions. PROMOTE: the new timeline takes this number,
                           or a greater one, and none in between; 0: whatever PostgreSQL chooses.
                           RECLAIM: the data is a primary's on this timeline; 0: the transition has ended without it */
-    bool usable;       /* RECLAIM without a timeline: the data is a standby's; else a base backup has to replace it */
+    bool usable;       /* RECLAIM without a timeline: the data is a standby's; else a base backup has to replace it,
+                          unless it is untouched. LEND: it may come back untouched */
     uint64_t beside;   /* RECLAIM: the data is in the TRANSITION_DIRECTORY of this procedure, and the two swap places */
     uint32_t drop_copies_below; /* RESTART: drop the slot copies last verified before this timeline; 0: none */
     uint64_t deadline_ms; /* absolute, 0 = the kind's default */

@@ -47,7 +47,9 @@ bool sync_agree(const struct state_sync *record, const struct sync_rule *rule);
 uint64_t sync_admission(const struct state *s, const char *name);
 /* The member is in the applied record, and has not been admitted again since. */
 bool sync_trusts(const struct state *s, const char *name);
-/* The same for the node that has this name now. Until its admission is applied, the record speaks of its predecessor. */
+/* The last holder, which a restore in place has taken out of the record and then left untouched (S44). */
+bool sync_given_back(const struct state *s, const char *name, uint64_t node_id);
+/* Either, for the node that has this name now. Until its admission is applied, the record speaks of its predecessor. */
 bool sync_trusts_node(const struct state *s, const char *name, uint64_t node_id);
 /* Remove the members admitted after the log index `index`. The quorum stays, so no new set suffices for a promotion. True if
  * any was removed. */

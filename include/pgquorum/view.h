@@ -242,6 +242,8 @@ bool ha_view_outdated(const struct ha_view *v);
 bool ha_peer_outdated(const struct ha_view *v, const struct ha_peer *p);
 /* The bar can be lifted: this standby has all that the primary had a moment ago. */
 bool ha_view_caught_up(const struct ha_view *v);
+/* This node's restore in place has ended without a switch, and there is no primary to catch up with. */
+bool ha_view_left_barred(const struct ha_view *v);
 /* PostgreSQL may accept writes, or is on its way to: nothing of ours may be so without a lease. */
 bool ha_view_writable(const struct ha_view *v);
 /* As the primary: a standby that waits in vain for WAL beyond ours, and from where (`ret_lsn`); NULL none. It has

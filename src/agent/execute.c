@@ -196,6 +196,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
     case HA_LEND:
         order.kind = PG_ORDER_LEND;
         order.upgrade = v->lock.converting;
+        order.usable = v->transition.phase == TRANSITION_PREPARING && v->pg->data == PG_DATA_USED;
         order.system_id = v->cluster.system_id;
         agent_order(a, &order);
         break;
@@ -272,6 +273,8 @@ void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_p
     }
     if ((transition_bars(&v->transition, v->name) || v->transition.phase == TRANSITION_UNDONE) && ha_view_caught_up(v))
         agent_say_caught_up(a, v);
+    if (ha_view_left_barred(v) && v->pg->untouched) /* S44 */
+        agent_say_caught_up(a, v);
     if (plan->also & HA_CLEAR_REQUEST)
         agent_clear_request(a, plan);
     if (plan->also & HA_ABANDON)
@@ -302,7 +305,7 @@ void agent_look_again(struct agent *a, uint64_t now_ms)
 
     if (pg->run == PG_RUN_UP || pg->run == PG_RUN_STOPPING)
         a->executed.ran_ms = now_ms;
-    if ((!unclear && !joining && !down) || pg->order != PG_ORDER_NONE ||
+    if ((!unclear && !joining && !down && !ha_view_left_barred(&a->view)) || pg->order != PG_ORDER_NONE ||
         a->requests.stopping || now_ms < a->executed.looked_ms + LOOK_EVERY_MS)
         return;
     a->executed.looked_ms = now_ms;

@@ -105,6 +105,12 @@ static pid_t start_heartbeat(struct copy *c, const char *program)
     _exit(0);
 }
 
+static void stop_heartbeat(pid_t pid)
+{
+    if (pid > 0 && kill(pid, SIGKILL) == 0)
+        (void)waitpid(pid, NULL, 0);
+}
+
 bool copy_run(struct copy *c, const char *const *argv, const char *input, struct buf *output)
 {
     static const char *const levels[] = {"error: ", "FATAL: ", "PANIC: "}; /* other lines may come first */
@@ -120,8 +126,7 @@ bool copy_run(struct copy *c, const char *const *argv, const char *input, struct
     buf_init(output, 64 << 20);
     status = program_run(&program, output);
     error = errno;
-    if (heartbeat > 0 && kill(heartbeat, SIGKILL) == 0)
-        (void)waitpid(heartbeat, NULL, 0);
+    stop_heartbeat(heartbeat);
     if (status < 0)
         return copy_fail(c, "cannot run %s: %s", path, strerror(error));
     text = buf_cstr(output);
@@ -130,14 +135,33 @@ bool copy_run(struct copy *c, const char *const *argv, const char *input, struct
     return status == 0 || copy_fail(c, "%s has failed: %.*s", argv[0], (int)strcspn(text, "\n"), text);
 }
 
+/* The exit status does not tell whether the backup is good. */
+bool copy_verify(struct copy *c, const json_t *plan)
+{
+    const char *label = member_text(plan, "backup");
+    char set[2 * NAME_LEN], valid[2 * NAME_LEN];
+    pid_t heartbeat = start_heartbeat(c, "pgbackrest verify");
+    buf_auto text = {0};
+    bool ran;
+
+    buf_init(&text, FILE_LEN_MAX);
+    snprintf(set, sizeof(set), "--set=%s", label);
+    snprintf(valid, sizeof(valid), "backup: %s, status: valid", label);
+    copy_say(c, "checking the files of the backup %s", label);
+    ran = pgbackrest_run(c->repository, (const char *[]){"verify", set, "--output=text", "--verbose", NULL}, &text);
+    stop_heartbeat(heartbeat);
+    return ran && (strstr(buf_cstr(&text), valid) != NULL ||
+                   copy_fail(c, "files of the backup %s are missing or damaged, so nothing was overwritten; name an "
+                                "older one with --backup LABEL",
+                             label));
+}
+
 bool copy_control(struct copy *c, struct controldata *ret)
 {
-    struct buf text;
-    bool ok = copy_run(c, (const char *[]){"pg_controldata", "-D", c->data_dir, NULL}, NULL, &text) &&
-              controldata_parse(buf_cstr(&text), ret, c->repository->errmsg) == 0;
+    buf_auto text = {0};
 
-    buf_close(&text);
-    return ok;
+    return copy_run(c, (const char *[]){"pg_controldata", "-D", c->data_dir, NULL}, NULL, &text) &&
+           controldata_parse(buf_cstr(&text), ret, c->repository->errmsg) == 0;
 }
 
 bool copy_has_promoted(const struct copy *c, const struct controldata *data)
@@ -174,13 +198,10 @@ json_t *copy_marker(struct copy *c)
 
 bool copy_mark(struct copy *c, const json_t *plan, uint32_t timeline)
 {
-    json_t *marker = json_pack("{s:O*, s:I}", "plan", plan, "timeline", (json_int_t)timeline);
-    char *text = json_dumps(marker, JSON_COMPACT);
-    bool ok = text != NULL ? copy_write(c, c->data_dir, KEPT_COPY_FILE, text) : copy_fail(c, "out of memory");
+    json_auto_t *marker = json_pack("{s:O*, s:I}", "plan", plan, "timeline", (json_int_t)timeline);
+    text_auto *text = json_dumps(marker, JSON_COMPACT);
 
-    free(text);
-    json_decref(marker);
-    return ok;
+    return text != NULL ? copy_write(c, c->data_dir, KEPT_COPY_FILE, text) : copy_fail(c, "out of memory");
 }
 
 bool copy_unmark(struct copy *c)

@@ -1,7 +1,7 @@
 /* Makes a database copy from a pgBackRest repository (docs/internals/architecture.md, "Restored copies"). Blocking.
  *
  *   copy_plan ──► copy_restore ──► copy_replay ──► copy_promote   a stopped primary on a new timeline
- *                                       └────────► copy_release   a stopped standby, or nothing
+ *                                       └────────► copy_release   nothing
  *
  * Each step can be killed and repeated. One that fails leaves a message in repository->errmsg. */
 #ifndef PGQUORUM_BACKUP_COPY_H
@@ -19,6 +19,8 @@ struct copy {
      * tablespaces, because another server of the cluster may have its files on this host (S43). */
     bool beside;
     bool fresh;          /* data_dir was empty, and tablespaces go where the original has them if that is unused */
+    bool only_copy;      /* no other may exist of what is in data_dir, so the plan reads all the WAL that it needs */
+    bool replayed;       /* it has reached its target once, so pg_wal has all that it needs: no repository is used */
     bool attached;       /* the server stays in our process group */
     char user[NAME_LEN]; /* a superuser to try; after copy_replay(), one that can log in, or "" */
     void (*progress)(void *ctx, const char *line);
@@ -61,9 +63,12 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
 /* The highest timeline ID in the archive; 0 after an error. */
 uint32_t copy_top_timeline(struct copy *c);
 
+/* Reads the files of the plan's backup, and compares their checksums. pgBackRest before 2.55 reads all backups. */
+bool copy_verify(struct copy *c, const json_t *plan);
 /* Overwrites data_dir, unless that holds the copy of this plan already. The member's own server must be stopped. */
 bool copy_restore(struct copy *c, const json_t *plan);
-/* Leaves a server that has paused at the target. It takes connections only at a socket in `home`, with COPY_PORT. */
+/* Leaves a server that has paused at the target. It takes connections only at a socket in `home`, with COPY_PORT.
+ * If PostgreSQL cannot accept connections there, the server is stopped, and `caveat` says so. */
 bool copy_replay(struct copy *c, const json_t *plan);
 #define COPY_PORT "5432"
 #define COPY_LOCK_TIMEOUT "lock_timeout=5s" /* a paused copy never releases a lock */
@@ -79,9 +84,8 @@ struct copy_promotion {
  * higher timeline. Returns the LSN of the shutdown checkpoint, or 0. */
 uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_promotion *promotion);
 
-/* Stops the server, and removes a copy that is `beside` or `fresh`. *ret_standby: what is left can start as a standby;
- * otherwise the member needs a new base backup. */
-bool copy_release(struct copy *c, const json_t *plan, bool *ret_standby);
+/* Stops the server, and removes the copy, which is `beside` or `fresh`. */
+bool copy_release(struct copy *c, const json_t *plan);
 
 enum { COPY_TIME_LEN = 48 };
 /* In this host's zone, which it names. Returns `ret`. */

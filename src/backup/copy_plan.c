@@ -239,7 +239,7 @@ static bool find_cut(struct search *s, const json_t *backup)
 
     while (archived(s, gap, name))
         gap++;
-    end = walk(s, c->beside || c->fresh ? first : bisect(s, first, gap - 1), to_target); /* S43 needs every record */
+    end = walk(s, c->beside || c->fresh || c->only_copy ? first : bisect(s, first, gap - 1), to_target); /* S43 */
     if (s->archive.failed || s->cut_lsn != 0)
         return !s->archive.failed;
     if (end >= s->stop_lsn && (s->target.time_us != 0 ? s->commit_us == s->target.time_us

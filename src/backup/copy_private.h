@@ -6,6 +6,7 @@
 #include "ancestry.h"
 #include "copy.h"
 #include "os/program.h"
+#include "pgquorum/scoped.h"
 
 #define FORMER_BACKUPS \
     ", apart from backups before an upgrade or its rollback, which `pgquorum init --from-backup --to TIME` restores"
@@ -67,6 +68,8 @@ bool server_signal_recovery(struct copy *c);
 
 /* ---- copy_restore.c ---- */
 
+/* S46. False if data_dir is `beside` and has data that is no copy, as after a switch. */
+bool copy_may_change(struct copy *c);
 /* The OIDs of the backup's tablespaces, as keys of a new object. NULL after an error. */
 json_t *backup_tablespaces(struct copy *c, const char *label);
 

@@ -24,7 +24,7 @@ static const char statements[] =
 /* Did a restore at this position begin the timeline, or one of its ancestors? */
 static bool restored_at(const char *wal, uint32_t timeline, uint64_t lsn)
 {
-    char *text = history_file_read(wal, timeline);
+    text_auto *text = history_file_read(wal, timeline);
     struct ancestry a;
     bool parsed = ancestry_parse(text, timeline, &a), found = false;
     uint32_t replaces;
@@ -33,32 +33,28 @@ static bool restored_at(const char *wal, uint32_t timeline, uint64_t lsn)
     for (unsigned i = 0; parsed && i < a.n; i++)
         found |= a.lines[i].lsn == lsn && restore_entry(&a.lines[i], &replaces, &us);
     free(a.lines);
-    free(text);
     return found;
 }
 
 /* Checks where PostgreSQL has begun the timeline, and notes the restore in its history file. */
 static bool note_restore(struct copy *c, const char *wal, uint32_t timeline, const json_t *plan, uint32_t replaces)
 {
-    char *text = history_file_read(wal, timeline), lsn[LSN_LEN];
+    text_auto *text = history_file_read(wal, timeline);
     struct timeline_origin origin = {0};
+    char lsn[LSN_LEN];
     struct job io = {0};
     struct timeval now;
-    struct buf noted;
-    bool ok = text != NULL && history_text_origin(text, &origin) &&
-              (plan == NULL || origin.lsn == member_count(plan, "end_lsn"));
+    buf_auto noted = {0};
 
+    if (text == NULL || !history_text_origin(text, &origin) ||
+        (plan != NULL && origin.lsn != member_count(plan, "end_lsn"))) {
+        lsn_text(origin.lsn, lsn);
+        return copy_fail(c, "the copy has ended its recovery at %s, which is not its target", lsn);
+    }
     gettimeofday(&now, NULL);
-    lsn_text(origin.lsn, lsn);
     buf_init(&noted, FILE_LEN_MAX);
-    if (ok)
-        history_of_restore(text, origin.lsn, replaces, (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_usec, &noted);
-    else
-        copy_fail(c, "the copy has ended its recovery at %s, which is not its target", lsn);
-    ok = ok && (history_file_write(&io, wal, timeline, buf_cstr(&noted)) == 0 || copy_fail(c, "%s", io.errmsg));
-    buf_close(&noted);
-    free(text);
-    return ok;
+    history_of_restore(text, origin.lsn, replaces, (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_usec, &noted);
+    return history_file_write(&io, wal, timeline, buf_cstr(&noted)) == 0 || copy_fail(c, "%s", io.errmsg);
 }
 
 /* An interrupted attempt may have begun its timeline. No other server has seen that. */
@@ -90,12 +86,14 @@ static bool prepare_recovery(struct copy *c, const char *wal, uint32_t from, uin
     return server_signal_recovery(c);
 }
 
-/* With archive_mode on and no command, the new timeline's files wait for the agent's server. */
+/* The replay has left all the WAL that this needs in pg_wal. With archive_mode on and no command, the new timeline's
+ * files wait for the agent's server. */
 static bool run_single(struct copy *c, const json_t *plan, const struct controldata *limits, const char *sql)
 {
     const char *argv[PG_ARGV_MAX] = {"postgres", "--single", "--hot_standby=off", "--recovery_target_action=promote",
-                                     "--archive_mode=on", "--exit_on_error=on"};
-    struct buf input, output;
+                                     "--archive_mode=on", "--exit_on_error=on", "--restore_command=false"};
+    buf_auto input = {0};
+    buf_auto output = {0};
     struct options o;
     bool ok;
 
@@ -103,14 +101,12 @@ static bool run_single(struct copy *c, const json_t *plan, const struct controld
     if (plan == NULL) /* the checkpoint that ends a recovery also removes WAL that is not archived yet */
         ADD_OPTION(&o, "--wal_keep_%s=2097151", data_major(c->data_dir) >= 13 ? "size" : "segments");
     ADD_OPTION(&o, "template1");
-    argv_append(argv, 6, &o.words, o.n);
+    argv_append(argv, 7, &o.words, o.n);
     buf_init(&input, FILE_LEN_MAX);
     session_single_user(data_major(c->data_dir), &input);
     buf_printf(&input, "%s%s\n", statements, sql != NULL ? sql : "");
     copy_say(c, "ending the recovery");
     ok = copy_run(c, argv, buf_cstr(&input), &output);
-    buf_close(&input);
-    buf_close(&output);
     buf_close(&o.words);
     return ok;
 }
@@ -119,7 +115,7 @@ static bool run_single(struct copy *c, const json_t *plan, const struct controld
 static bool resume(struct copy *c, const char *wal, const struct controldata *data, const json_t **plan,
                    uint32_t replaces)
 {
-    json_t *marker = copy_marker(c);
+    json_auto_t *marker = copy_marker(c);
     const json_t *marked = json_object_get(marker, "plan");
     uint32_t tried = (uint32_t)member_count(marker, "timeline"), timeline = control_timeline(&data->control);
     bool ok = tried != timeline || note_restore(c, wal, timeline, marked, replaces);
@@ -131,7 +127,6 @@ static bool resume(struct copy *c, const char *wal, const struct controldata *da
     else if (ok && (*plan != NULL ? !json_equal(marked, *plan) || copy_has_promoted(c, data) : marked != NULL))
         ok = copy_fail(c, "%s does not hold the paused copy: it was promoted or replaced, and must be restored again",
                        c->data_dir);
-    json_decref(marker);
     return ok;
 }
 
@@ -151,7 +146,7 @@ uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_prom
     if (!run_single(c, plan, &data, p->sql) || !copy_control(c, &data))
         return 0;
     if (data.control.state != PG_CONTROL_SHUTDOWN || data.control.timeline != p->timeline)
-        return copy_fail(c, "the copy has taken timeline %" PRIu32 " instead of %" PRIu32 ", which is in the archive",
-                         data.control.timeline, p->timeline);
+        return copy_fail(c, "the copy has taken timeline %" PRIu32 " instead of %" PRIu32, data.control.timeline,
+                         p->timeline);
     return note_restore(c, wal, p->timeline, plan, p->replaces) && copy_unmark(c) ? data.control.checkpoint_lsn : 0;
 }

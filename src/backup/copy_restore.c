@@ -6,6 +6,7 @@
 #include "pgquorum/kept_files.h"
 #include "pgquorum/pgconf.h"
 
+#include <assert.h>
 #include <dirent.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -21,7 +22,7 @@ json_t *backup_tablespaces(struct copy *c, const char *label)
     static const char target[] = "\npg_tblspc/";
     char path[PG_PATH_LEN];
     json_t *oids = NULL;
-    struct buf text;
+    buf_auto text = {0};
 
     snprintf(path, sizeof(path), "backup/%s/%s/backup.manifest", c->repository->stanza, label);
     buf_init(&text, MANIFEST_MAX);
@@ -31,7 +32,6 @@ json_t *backup_tablespaces(struct copy *c, const char *label)
         at += strlen(target);
         json_object_setn_new(oids, at, strspn(at, "0123456789"), json_true());
     }
-    buf_close(&text);
     return oids;
 }
 
@@ -70,7 +70,7 @@ static bool keep_links(struct copy *c, const char *label, struct options *o)
     char directory[PG_PATH_LEN], path[PG_PATH_LEN], location[PG_PATH_LEN];
     DIR *list = opendir(path_join(directory, c->data_dir, "pg_tblspc"));
     const struct dirent *entry;
-    json_t *backed_up = label != NULL ? NULL : json_object();
+    json_auto_t *backed_up = label != NULL ? NULL : json_object();
     bool ok = true;
 
     if (read_link(path_join(path, c->data_dir, "pg_wal"), location))
@@ -87,7 +87,6 @@ static bool keep_links(struct copy *c, const char *label, struct options *o)
     }
     if (list != NULL)
         closedir(list);
-    json_decref(backed_up);
     return ok && (o->n <= LINKS_MAX || copy_fail(c, "more than %d tablespaces cannot be restored in place", LINKS_MAX));
 }
 
@@ -140,38 +139,29 @@ static bool restore(struct copy *c, const json_t *plan)
 
 static bool drop_recovery_settings(struct copy *c, const char *name)
 {
-    char path[PG_PATH_LEN], *text = file_read(path_join(path, c->data_dir, name), &(size_t){0});
-    struct buf rest;
-    bool ok;
+    char path[PG_PATH_LEN];
+    text_auto *text = file_read(path_join(path, c->data_dir, name), &(size_t){0});
+    buf_auto rest = {0};
 
     buf_init(&rest, FILE_LEN_MAX);
-    ok = text == NULL || !pgconf_filter_auto(text, NULL, &rest) || copy_write(c, c->data_dir, name, buf_cstr(&rest));
-    buf_close(&rest);
-    free(text);
-    return ok;
+    return text == NULL || !pgconf_filter_auto(text, NULL, &rest) || copy_write(c, c->data_dir, name, buf_cstr(&rest));
 }
 
-/* The data is whole, and its recovery has neither ended nor been told to. With a plan, it is also the copy of that. */
+/* The data is the whole copy of this plan, and its recovery has neither ended nor been told to. */
 static bool in_recovery(struct copy *c, const json_t *plan)
 {
-    json_t *marker = copy_marker(c);
+    json_auto_t *marker = copy_marker(c);
     struct controldata data;
-    bool holds = (plan == NULL || json_equal(json_object_get(marker, "plan"), plan)) &&
-                 member_count(marker, "timeline") == 0 && copy_control(c, &data) && !copy_has_promoted(c, &data);
 
-    json_decref(marker);
-    return holds;
+    return json_equal(json_object_get(marker, "plan"), plan) && member_count(marker, "timeline") == 0 &&
+           copy_control(c, &data) && !copy_has_promoted(c, &data);
 }
 
-/* A switch exchanges the directories. */
-static bool holds_former_data(struct copy *c)
+bool copy_may_change(struct copy *c)
 {
-    json_t *marker = copy_marker(c);
-    struct controldata data;
-    bool former = marker == NULL && copy_control(c, &data) && copy_has_promoted(c, &data);
-
-    json_decref(marker);
-    return former;
+    return !c->beside || !has_file(c->data_dir, "global/pg_control") || has_file(c->data_dir, "backup_label") ||
+           has_file(c->data_dir, KEPT_COPY_FILE) ||
+           copy_fail(c, "%s has data that is not a restored copy, and is not overwritten", c->data_dir);
 }
 
 bool copy_restore(struct copy *c, const json_t *plan)
@@ -180,10 +170,9 @@ bool copy_restore(struct copy *c, const json_t *plan)
 
     if (in_recovery(c, plan))
         return true;
-    if (c->beside && holds_former_data(c))
-        return copy_fail(c, "%s holds the data of a primary, which is not overwritten", c->data_dir);
     /* pgBackRest's recovery settings would outlive the copy, and the original's would lead a clone to its archive. */
-    if (!copy_stop(c) || !restore(c, plan) || !drop_recovery_settings(c, "postgresql.auto.conf") ||
+    if (!copy_may_change(c) || !copy_stop(c) || !restore(c, plan) ||
+        !drop_recovery_settings(c, "postgresql.auto.conf") ||
         (c->fresh && !drop_recovery_settings(c, "postgresql.base.conf")))
         return false;
     json_decref(c->config);
@@ -193,18 +182,8 @@ bool copy_restore(struct copy *c, const json_t *plan)
     return copy_mark(c, plan, 0);
 }
 
-bool copy_release(struct copy *c, const json_t *plan, bool *ret_standby)
+bool copy_release(struct copy *c, const json_t *plan)
 {
-    char path[PG_PATH_LEN];
-
-    *ret_standby = false;
-    if (!copy_stop(c))
-        return false;
-    if (c->beside || c->fresh)
-        return remove_copy(c, plan);
-    if (!in_recovery(c, NULL))
-        return true;
-    (void)unlink(path_join(path, c->data_dir, "recovery.signal"));
-    *ret_standby = copy_write(c, c->data_dir, "standby.signal", "") && copy_unmark(c);
-    return *ret_standby;
+    assert(c->beside || c->fresh);
+    return copy_stop(c) && remove_copy(c, plan);
 }

@@ -8,6 +8,7 @@
 #include "os/session.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/rotation.h"
 #include "pgquorum/utf8.h"
 
 #include <assert.h>
@@ -44,19 +45,29 @@ static const char *const fixed_settings[] = {
     "logging_collector=off", "log_destination=stderr", "log_line_prefix=", "log_error_verbosity=default",
     "log_min_messages=warning", "lc_messages=C"};
 
-/* From version 15, recovery reads ahead, and would wait for segments that it never replays. It stops at a gap. */
-static void put_end_of_archive(const json_t *plan, uint64_t segment_size, struct buf *command)
+/* PostgreSQL ends its recovery instead of pausing if it does not accept connections yet, and 12 does if the WAL ends
+ * early. Before it changes anything, it asks for the next timeline's history file: the command then shuts it down.
+ *
+ * From version 15, recovery reads ahead, and would wait for segments that it never replays. It stops at a gap. */
+static void add_restore_command(const struct copy *c, const json_t *plan, uint64_t segment_size, struct options *o)
 {
-    char name[WAL_NAME_LEN];
+    char name[WAL_NAME_LEN], path[PG_PATH_LEN];
 
     assert(segment_size != 0);
     wal_name(0, (member_count(plan, "end_lsn") + segment_size - 1) / segment_size, segment_size, name);
-    buf_printf(command, "case %%f in *%s) exit 1;; esac; ", name + 8); /* of any timeline */
+    buf_printf(&o->words,
+               "--restore_command=case %%f in %08X.history) kill -INT $(head -n 1 postmaster.pid); sleep 60; exit 126;;"
+               " *%s) exit 1;; esac; ",
+               (unsigned)member_count(plan, "timeline") + 1, name + 8); /* of any timeline */
+    if (!c->replayed)
+        backup_command(dirname(path_join(path, "", c->repository->config)), c->repository->stanza,
+                       "--pg1-path=\"$(pwd -P)\" archive-get %f \"%p\"", &o->words);
+    ADD_OPTION(o, "%s", c->replayed ? "false" : "");
 }
 
 void server_options(const struct copy *c, const json_t *plan, const struct controldata *limits, struct options *ret)
 {
-    char path[PG_PATH_LEN], lsn[LSN_LEN];
+    char lsn[LSN_LEN];
 
     *ret = (struct options){0};
     buf_init(&ret->words, FILE_LEN_MAX);
@@ -65,6 +76,8 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
         ADD_OPTION(ret, "--%s", fixed_settings[i]);
     for (size_t i = 0; i < LIMITS; i++)
         ADD_OPTION(ret, "--%s=%lld", limit_names[i], (long long)pgconf_control_limit(limits, limit_names[i]));
+    if (data_major(c->data_dir) >= 17) /* a login trigger that writes would refuse every login */
+        ADD_OPTION(ret, "--event_triggers=off");
     if (data_major(c->data_dir) >= 18)
         ADD_OPTION(ret, "--max_active_replication_origins=1024");
     ADD_OPTION(ret, "--port=" COPY_PORT);
@@ -72,18 +85,12 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
     ADD_OPTION(ret, "--unix_socket_directories=\"%s\"", c->home);
     if (plan == NULL) {
         ADD_OPTION(ret, "--recovery_target_timeline=current");
-        ADD_OPTION(ret, "--restore_command=false");
         return;
     }
     lsn_text(member_count(plan, "lsn"), lsn);
     ADD_OPTION(ret, "--recovery_target_lsn=%s", lsn);
     ADD_OPTION(ret, "--recovery_target_inclusive=on");
     ADD_OPTION(ret, "--recovery_target_timeline=%u", (unsigned)member_count(plan, "timeline"));
-    buf_printf(&ret->words, "--restore_command=");
-    put_end_of_archive(plan, limits->control.wal_segment_size, &ret->words);
-    backup_command(dirname(path_join(path, "", c->repository->config)), c->repository->stanza,
-                   "--pg1-path=\"$(pwd -P)\" archive-get %f \"%p\"", &ret->words);
-    ADD_OPTION(ret, "%s", "");
 }
 
 bool server_signal_recovery(struct copy *c)
@@ -127,7 +134,7 @@ struct replay {
     uint64_t end_lsn, segment_size; /* of the WAL to replay */
     double total;                   /* its bytes */
     struct pace pace;
-    bool open, paused, failed;
+    bool open, paused, shut_down, failed;
     char complaint[ERRMSG_LEN];
 };
 
@@ -140,6 +147,7 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
     struct options o;
 
     server_options(c, plan, limits, &o);
+    add_restore_command(c, plan, limits->control.wal_segment_size, &o);
     /* pgBackRest has synced each file already. Beside a live server, syncfs() would wait for that one's writes. */
     if (!c->beside && data_major(c->data_dir) >= 14)
         ADD_OPTION(&o, "--recovery_init_sync_method=syncfs");
@@ -182,12 +190,7 @@ static void read_line(struct copy *c, struct replay *r, const char *line)
     r->open |= strstr(line, "ready to accept read") != NULL;
     r->paused |= strstr(line, "Execute pg_wal_replay_resume()") != NULL;
     r->failed |= strstr(line, "insufficient parameter settings") != NULL;
-    /* PostgreSQL promotes instead of pausing if it is not open by then, and 12 does if the WAL ends early. */
-    if (strstr(line, "selected new timeline ID") != NULL) {
-        r->failed = true;
-        line = "FATAL: recovery has ended instead of pausing. If a transaction with more than 64 subtransactions was "
-               "open from the backup to the target, choose a target after its end, or an older backup";
-    }
+    r->shut_down |= strstr(line, "database system is shut down") != NULL;
     if (strstr(line, "ERROR: ") != NULL || strstr(line, "FATAL: ") != NULL || strstr(line, "PANIC: ") != NULL ||
         (len > 0 && strstr(line, "HINT: ") != NULL))
         snprintf(r->complaint + len, sizeof(r->complaint) - len, "%s%.*s", len > 0 ? "; " : "",
@@ -208,8 +211,11 @@ static bool watch(struct copy *c, const json_t *plan, struct replay *r)
         poll(NULL, 0, POLL_MS);
     }
     lsn_text(r->stopped_lsn, lsn);
-    if (r->failed)
-        return copy_fail(c, "the copy cannot replay to its target: %s", r->complaint);
+    if (r->failed && (r->open || !r->shut_down || r->stopped_lsn == 0))
+        return copy_fail(c, "the copy cannot replay to its target: %s", *r->complaint ? r->complaint : "it has ended");
+    if (!r->open)
+        snprintf(c->caveat, sizeof(c->caveat), "A transaction with more than 64 subtransactions was open at the "
+                                               "target, so the copy cannot be read before the switch");
     return r->stopped_lsn == member_count(plan, "lsn") ||
            copy_fail(c, "the copy has paused at %s, which is not its target", lsn);
 }
@@ -248,14 +254,11 @@ static void find_caveat(struct copy *c, PGconn *conn)
 /* Roles are as they were at the target, and a rotation of secrets alternates their names. */
 static void find_user(struct copy *c)
 {
-    const char *suffix = strstr(c->user, "_alt");
     char given[NAME_LEN], twin[NAME_LEN], options[SESSION_OPTIONS_LEN];
     const char *const keys[] = {"host", "port", "user", "dbname", "connect_timeout", "options", NULL};
-    const char *const users[] = {given, twin, "postgres"};
+    const char *const users[] = {given, rotation_other_role(c->user, false, twin), "postgres"};
 
     memcpy(given, c->user, NAME_LEN);
-    snprintf(twin, sizeof(twin), "%.*s%s", suffix != NULL ? (int)(suffix - c->user) : NAME_LEN - 5, c->user,
-             suffix != NULL ? "" : "_alt");
     c->user[0] = '\0';
     session_options(SESSION_SUPERUSER, data_major(c->data_dir), "-c " COPY_LOCK_TIMEOUT, options);
     for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && c->user[0] == '\0'; i++) {

@@ -1,5 +1,5 @@
-/* The proof of the newest backup: a copy beside the member's data is restored, replayed, checked and removed. It is
- * never promoted. */
+/* The proof of the newest backup: a copy beside the member's data is restored, replayed, checked and removed. It
+ * never accepts writes. */
 
 #include "copy_private.h"
 #include "job.h"
@@ -92,29 +92,31 @@ void proof_sweep(struct backup_job *job)
     close(lock);
 }
 
-/* It reads only databases that have the extension amcheck: a copy that is never promoted cannot install it. */
+/* It reads only databases that have the extension amcheck: a copy in recovery cannot install it. */
 static bool run_amcheck(struct copy *c, json_t *result)
 {
     const char *argv[] = {"pg_amcheck", "--all", "--host", c->home, "--port", COPY_PORT, "--username", c->user, NULL};
-    struct buf output;
-    bool ok, unusable;
+    buf_auto output = {0};
+    bool ok;
 
     if (c->user[0] == '\0' || c->caveat[0] != '\0') /* it would wait for the locks */
         return true;
     copy_say(c, "running pg_amcheck");
     session_export(SESSION_SUPERUSER, data_major(c->data_dir), "-c " COPY_LOCK_TIMEOUT);
     ok = copy_run(c, argv, NULL, &output);
-    unusable = !ok && (output.len == 0 || strstr(buf_cstr(&output), "no relations to check") != NULL);
     json_object_set_new(result, "amcheck", json_boolean(ok));
-    buf_close(&output);
-    return ok || unusable;
+    return ok || output.len == 0 || strstr(buf_cstr(&output), "no relations to check") != NULL;
 }
 
-static bool run_checksums(struct copy *c, json_t *result)
+/* A shutdown in recovery does not always write the buffers, so a page that the backup has read while it was written may
+ * be repaired only there. The end of recovery writes them. */
+static bool run_checksums(struct copy *c, const json_t *plan, json_t *result)
 {
+    const char *argv[] = {"pg_checksums", "--check", "-D", c->data_dir, NULL};
+    struct copy_promotion promotion = {.timeline = (uint32_t)member_count(plan, "timeline") + 1};
+    buf_auto first = {0};
+    buf_auto second = {0};
     struct controldata data;
-    struct buf output;
-    bool ok;
 
     if (!copy_stop(c) || !copy_control(c, &data))
         return false;
@@ -122,16 +124,16 @@ static bool run_checksums(struct copy *c, json_t *result)
     if (!data.control.checksums)
         return true;
     copy_say(c, "running pg_checksums");
-    ok = copy_run(c, (const char *[]){"pg_checksums", "--check", "-D", c->data_dir, NULL}, NULL, &output);
-    buf_close(&output);
-    return ok;
+    return copy_run(c, argv, NULL, &first) ||
+           (copy_promote(c, plan, &promotion) != 0 && copy_run(c, argv, NULL, &second));
 }
 
 json_t *job_prove(struct backup_job *job)
 {
     struct copy_target target = {.timeline = (uint32_t)member_count(job->arguments, "timeline")};
     uint64_t began_ms = monotonic_ms(), seconds;
-    json_t *plan = NULL, *result = json_object();
+    json_auto_t *plan = NULL;
+    json_auto_t *result = json_object();
     struct proof p;
     bool ok;
 
@@ -145,16 +147,14 @@ json_t *job_prove(struct backup_job *job)
         plan = copy_plan(&p.copy, &target);
     }
     ok = plan != NULL && copy_restore(&p.copy, plan) && copy_replay(&p.copy, plan) && run_amcheck(&p.copy, result) &&
-         run_checksums(&p.copy, result);
+         run_checksums(&p.copy, plan, result);
     seconds = (monotonic_ms() - began_ms + 999) / 1000;
     json_object_update_new(result, json_pack("{s:O, s:o, s:I}", "backup", json_object_get(plan, "backup"), "commit",
                                              json_time(member_count(plan, "commit_us"), 'T'), "seconds",
                                              (json_int_t)seconds));
-    json_decref(plan);
     json_decref(p.copy.config);
     if (proof_remove(&p) && ok)
-        return result;
-    json_decref(result);
+        return json_incref(result);
     return p.copy.lacks_room ? json_pack("{s:b}", "no_room", true) : NULL;
 }
 

@@ -1,6 +1,7 @@
 /* The jobs of a restore (agent/procedures/restore.c). Their arguments: "beside", the procedure's ID if the data lies
- * beside the data directory, else 0; and "plan". */
+ * beside the data directory, else 0; and "plan". Once the copy is ready, none of them needs the repository. */
 
+#include "agent/postgres/io/files.h"
 #include "agent/postgres/ops/post_bootstrap.h"
 #include "copy_private.h"
 #include "job.h"
@@ -9,15 +10,15 @@
 #include "pgquorum/kept_files.h"
 #include "pgquorum/rotation.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
-#include <fnmatch.h>
+#include <glob.h>
 #include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+enum { LIST_S = 20 };
 
 /* Returns the plan, NULL none. */
 static const json_t *open_copy(struct backup_job *job, struct copy *ret)
@@ -34,21 +35,10 @@ static const json_t *open_copy(struct backup_job *job, struct copy *ret)
 
 /* ---- a copy beside the data directory ---- */
 
-static bool is_link(const char *path)
-{
-    struct stat st;
-
-    return lstat(path, &st) == 0 && S_ISLNK(st.st_mode);
-}
-
 /* Tablespaces would stay behind under the name of a directory that is removed. */
-static bool is_self_contained(struct copy *c, const char *directory)
+static bool is_self_contained(struct copy *c, const char *path)
 {
-    char path[PG_PATH_LEN];
-
-    return (!is_link(directory) && !is_link(path_join(path, directory, "pg_wal")) &&
-            directory_empty(path_join(path, directory, "pg_tblspc")) != 0) ||
-           copy_fail(c, "%s is a link, has a linked pg_wal or has tablespaces", directory);
+    return !files_has_links(path) || copy_fail(c, "%s is a link, has a linked pg_wal or has tablespaces", path);
 }
 
 /* Tries what the switch will do (agent/postgres/ops/lend.c). */
@@ -61,7 +51,19 @@ static bool can_replace(struct copy *c, const char *data_dir)
 
 /* ---- plan, copy, release ---- */
 
-/* With "tentative", the primary has not archived its newest WAL, and {"again"} says that the plan may need it. */
+/* S44. Without the link, the data is not given back. */
+static void mark_untouched(const char *data_dir, bool counts)
+{
+    char control[PG_PATH_LEN], kept[PG_PATH_LEN];
+
+    (void)unlink(path_join(kept, data_dir, KEPT_UNTOUCHED_FILE));
+    if (counts)
+        (void)link(path_join(control, data_dir, "global/pg_control"), kept);
+    (void)directory_synced(data_dir);
+}
+
+/* With "tentative", the primary has not archived its newest WAL, and {"again"} says that the plan may need it. With
+ * "counts", no earlier restore has barred the member. */
 json_t *job_restore_plan(struct backup_job *job)
 {
     const json_t *given = json_object_get(job->arguments, "target");
@@ -71,13 +73,15 @@ json_t *job_restore_plan(struct backup_job *job)
                                  .backup = json_string_value(json_object_get(given, "backup")),
                                  .timeline = (uint32_t)member_count(job->arguments, "timeline"),
                                  .system_id = strtoull(member_text(job->arguments, "system_id"), NULL, 10),
-                                 .complete = json_is_true(json_object_get(job->arguments, "complete"))};
-    bool tentative = json_is_true(json_object_get(job->arguments, "tentative"));
+                                 .complete = member_flag(job->arguments, "complete")};
+    bool tentative = member_flag(job->arguments, "tentative");
     uint32_t top = UINT32_MAX;
     struct copy c;
     json_t *plan;
 
     open_copy(job, &c);
+    c.only_copy = member_is(given, "place", "overwrite") && has_file(c.data_dir, "global/pg_control");
+    mark_untouched(job->data_dir, !c.beside && member_flag(job->arguments, "counts"));
     if (c.beside && !(is_self_contained(&c, job->data_dir) && can_replace(&c, job->data_dir)))
         return job_fail(job, "%s, so a new directory cannot replace it; use --in-place", job->repository.errmsg);
     if (json_object_get(job->arguments, "instead") != NULL && (top = copy_top_timeline(&c)) == 0)
@@ -95,56 +99,32 @@ json_t *job_restore_plan(struct backup_job *job)
         return json_pack("{s:b}", "again", true);
     if (plan == NULL && c.beside && c.lacks_room)
         job_fail(job, "%s; make room, or use --in-place", job->repository.errmsg);
-    return plan;
+    return plan == NULL || !c.only_copy || copy_verify(&c, plan) ? plan : NULL;
 }
 
-static bool carry_file(struct copy *c, const char *from, const char *to, const char *name)
-{
-    char path[PG_PATH_LEN], *text = file_read(path_join(path, from, name), &(size_t){0});
-    bool ok;
-
-    if (text != NULL)
-        (void)mkdir(dirname(path_join(path, to, name)), 0700);
-    ok = text == NULL || copy_write(c, to, name, text);
-    free(text);
-    return ok;
-}
-
-/* With the files that the settings may include, since the backup can lack those. postgresql.conf is generated. */
-static bool is_setting(const char *name)
-{
-    static const char *const patterns[] = {"*.conf", "*/*.conf", "*.d/*", "server.crt", "server.key"};
-
-    for (size_t i = 0; i < sizeof(patterns) / sizeof(patterns[0]); i++) {
-        if (fnmatch(patterns[i], name, FNM_PATHNAME) == 0)
-            return strcmp(name, "postgresql.conf") != 0;
-    }
-    return false;
-}
-
-/* The directory and its subdirectories, but not theirs. */
+/* With the files that the settings may include, since the backup can lack those. postgresql.conf is generated.
+ * include_dir needs its directory even if that is empty, as Debian's is. */
 static bool carry_settings(struct copy *c, const char *from, const char *to)
 {
     char path[PG_PATH_LEN];
-    DIR *top = opendir(from);
+    glob_t found = {0};
     bool ok = true;
 
-    for (const struct dirent *entry; ok && top != NULL && (entry = readdir(top)) != NULL;) {
-        DIR *below = entry->d_name[0] != '.' ? opendir(path_join(path, from, entry->d_name)) : NULL;
+    if (chdir(from) == 0) /* its path may look like a pattern */
+        (void)glob("{*.conf,*/*.conf,*.d,*.d/*,server.crt,server.key}", GLOB_BRACE | GLOB_MARK, NULL, &found);
+    for (size_t i = 0; ok && i < found.gl_pathc; i++) {
+        const char *name = found.gl_pathv[i];
+        text_auto *text = file_read(name, &(size_t){0});
 
-        if (below == NULL) {
-            ok = !is_setting(entry->d_name) || carry_file(c, from, to, entry->d_name);
-            continue;
-        }
-        if (fnmatch("*.d", entry->d_name, 0) == 0) /* include_dir needs it even if it is empty, as Debian's is */
-            (void)mkdir(path_join(path, to, entry->d_name), 0700);
-        for (const struct dirent *file; ok && (file = readdir(below)) != NULL;)
-            ok = !is_setting(path_join(path, entry->d_name, file->d_name)) || carry_file(c, from, to, path);
-        closedir(below);
+        if (text != NULL)
+            (void)mkdir(dirname(path_join(path, to, name)), 0700);
+        if (name[strlen(name) - 1] == '/')
+            (void)mkdir(path_join(path, to, name), 0700);
+        else if (text != NULL && strcmp(name, "postgresql.conf") != 0)
+            ok = copy_write(c, to, name, text);
     }
-    if (top != NULL)
-        closedir(top);
-    return ok;
+    globfree(&found);
+    return ok && chdir("/") == 0;
 }
 
 /* The member keeps its own settings and access rules. They are saved once, since an interrupted restore has replaced
@@ -167,20 +147,19 @@ static bool restore_files(struct backup_job *job, struct copy *c, const json_t *
 /* With "restored", the copy was ready once: only its server is started again. */
 json_t *job_restore_copy(struct backup_job *job)
 {
-    bool restored = json_is_true(json_object_get(job->arguments, "restored")), standby;
     char errmsg[ERRMSG_LEN];
     struct copy c;
     const json_t *plan = open_copy(job, &c);
 
-    if (c.beside && has_file(c.data_dir, "global/pg_control") && !has_file(c.data_dir, "backup_label") &&
-        !has_file(c.data_dir, KEPT_COPY_FILE)) /* S46 */
-        return job_fail(job, "%s has data that is not a restored copy", c.data_dir);
-    if ((restored || restore_files(job, &c, plan)) && copy_replay(&c, plan) &&
+    c.replayed = member_flag(job->arguments, "restored");
+    if (!copy_may_change(&c))
+        return NULL;
+    if ((c.replayed || (job_configure(job) && restore_files(job, &c, plan))) && copy_replay(&c, plan) &&
         (!c.beside || is_self_contained(&c, c.data_dir)))
         return json_pack("{s:s, s:s, s:s}", "socket", c.home, "user", c.user, "caveat", c.caveat);
     memcpy(errmsg, job->repository.errmsg, sizeof(errmsg));
-    if (c.beside && !restored)
-        (void)copy_release(&c, plan, &standby);
+    if (c.beside && !c.replayed)
+        (void)copy_release(&c, plan);
     return job_fail(job, "%s", errmsg);
 }
 
@@ -188,10 +167,9 @@ json_t *job_restore_release(struct backup_job *job)
 {
     struct copy c;
     const json_t *plan = open_copy(job, &c);
-    bool standby;
 
     job_progress(job, "removing %s", c.data_dir);
-    return copy_release(&c, plan, &standby) ? json_object() : NULL;
+    return copy_release(&c, plan) ? json_object() : NULL;
 }
 
 /* ---- promote ---- */
@@ -221,7 +199,7 @@ static json_t *promote(struct backup_job *job, struct copy *c, const json_t *pla
 {
     struct copy_promotion promotion = {.timeline = (uint32_t)member_count(job->arguments, "timeline"),
                                        .replaces = (uint32_t)member_count(job->arguments, "replaces")};
-    struct buf sql;
+    buf_auto sql = {0};
     uint64_t lsn;
 
     buf_init(&sql, FILE_LEN_MAX);
@@ -229,19 +207,28 @@ static json_t *promote(struct backup_job *job, struct copy *c, const json_t *pla
     promotion.sql = buf_cstr(&sql);
     lsn = sql.failed ? copy_fail(c, "the agent's roles cannot be used in a statement")
                      : copy_promote(c, plan, &promotion);
-    buf_close(&sql);
     return lsn != 0 ? json_pack("{s:I}", "lsn", (json_int_t)lsn) : NULL;
 }
 
-/* Returns {"lsn"}, or {"taken"} if the archive has the timeline ID. An undo has no plan, and needs no archive. */
+static bool limit_time(const void *ctx)
+{
+    (void)ctx;
+    return alarm(LIST_S) == 0;
+}
+
+/* Returns {"lsn"}, or {"taken"} if the archive has the timeline ID; one that does not answer is not waited for. An undo
+ * has no plan. */
 json_t *job_restore_promote(struct backup_job *job)
 {
     struct copy c;
     const json_t *plan = open_copy(job, &c);
-    uint32_t top = copy_top_timeline(&c);
+    uint32_t top;
 
-    if (top == 0 && plan != NULL)
-        return NULL;
+    if (!has_file(c.data_dir, "global/pg_control"))
+        return job_fail(job, "the data is no longer in %s", c.data_dir);
+    job->repository.prepare = limit_time;
+    top = job_configure(job) ? copy_top_timeline(&c) : 0;
+    top = top != 0 ? top : (uint32_t)member_count(plan, "top_timeline");
     if (top >= member_count(job->arguments, "timeline"))
         return json_pack("{s:I}", "taken", (json_int_t)top);
     return promote(job, &c, plan);

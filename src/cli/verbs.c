@@ -175,7 +175,7 @@ static const struct cli_option restore_options[] = {
     {0, "new-directory", NULL, "Prepare the copy beside that member's data directory"},
     {0, "switch", NULL, "Switch as soon as the copy is ready"},
     {0, "dbname", "NAME", "psql, dump: the database, default postgres"},
-    {'t', "table", "PATTERN", "dump: only these tables"},
+    {'t', "table", "PATTERN", "dump: only these tables, with their partitions. May be repeated"},
     {'f', "format", "FORMAT", "status: pretty, json or yaml"},
     FORCE_OPTION,
     OPTIONS_END,

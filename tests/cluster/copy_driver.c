@@ -18,7 +18,6 @@ static json_t *run(struct copy *c, const char *step, const json_t *in)
                                  .complete = json_is_true(json_object_get(in, "complete"))};
     struct copy_promotion promotion = {target.timeline, (uint32_t)member_count(in, "replaces"),
                                        json_string_value(json_object_get(in, "sql"))};
-    bool standby;
 
     if (strcmp(step, "plan") == 0)
         return copy_plan(c, &target);
@@ -28,7 +27,7 @@ static json_t *run(struct copy *c, const char *step, const json_t *in)
                    : NULL;
     if (strcmp(step, "promote") == 0)
         return copy_promote(c, plan, &promotion) != 0 ? json_object() : NULL;
-    return copy_release(c, plan, &standby) ? json_pack("{s:b}", "standby", standby) : NULL;
+    return copy_release(c, plan) ? json_object() : NULL;
 }
 
 static void show_progress(void *ctx, const char *line)

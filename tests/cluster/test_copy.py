@@ -362,24 +362,22 @@ def test_a_canceled_copy_is_a_standby_again(site):
     member.serve()
     assert "not the restored copy" in member.step("replay")["error"]
     member.stop()
-    assert member.pause_at(time_us=target).rows() == [1]
-    assert member.do("release") == {"standby": True}
+
+    # The inspector cannot end the recovery.
+    member.pause_at(time_us=target).inspect("SELECT pg_wal_replay_resume()")
+    wait_for(lambda: not working_in(member.data), "the shutdown")
+    assert not list(Path(member.data, "pg_wal").glob("00000002*"))
+    Path(member.data, "standby.signal").touch()  # as the agent does
     member.serve()
     wait_for(lambda: member.sql("SELECT n FROM t WHERE pg_is_in_recovery()") == [1, 2], "the standby to catch up")
+    member.promote()
     member.stop()
-
-    # The inspector ends the recovery.
-    member.pause_at(time_us=target).inspect("SELECT pg_wal_replay_resume()")
-    wait_for(lambda: member.inspect("SELECT NOT pg_is_in_recovery()")[0], "the promotion")
-    assert "must be restored again" in member.step("promote", timeline=2)["error"]
-    assert member.do("release") == {"standby": False}
-    assert not list((site.root / "repository/archive").rglob("*.history"))
+    assert "must be restored again" in member.step("promote", timeline=3)["error"]
 
     bundle = next((site.root / "repository/backup").glob("*/2*/bundle/1"))
     shutil.rmtree(Path(member.data, "base"))  # pgBackRest does not read what is in place already
     bundle.write_bytes(bytes(bundle.stat().st_size))
     assert "cannot restore the backup" in member.step("replay")["error"]
-    assert member.do("release") == {"standby": False}
 
 
 def test_subscriptions_stay_off_and_the_slot_does_not_move(site):

@@ -103,6 +103,7 @@ struct sim_pg_slot {
 struct sim_data {
     enum pg_data kind;
     bool half_rewound, standby_signal, lent;
+    bool untouched;                  /* KEPT_UNTOUCHED_FILE */
     bool unresolved, control_hidden; /* lent to a major upgrade; pg_upgrade has renamed pg_control */
     struct sim_pos built, bundle;    /* the end of the new version's WAL in a finished directory; in a stored bundle */
     uint64_t system_id;

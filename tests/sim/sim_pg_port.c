@@ -466,7 +466,7 @@ static void set_data(struct sim_pg *pg, enum pg_data kind, bool half_rewound)
 {
     pg->data.kind = pg->facts.data = kind;
     pg->data.half_rewound = pg->facts.half_rewound = half_rewound;
-    pg->data.lent = pg->facts.lent = false;
+    pg->data.lent = pg->facts.lent = pg->facts.untouched = false;
 }
 
 static void step_look(struct sim_pg *pg)
@@ -483,6 +483,7 @@ static void step_look(struct sim_pg *pg)
         f->data = pg->data.kind;
         f->half_rewound = pg->data.half_rewound;
         f->lent = pg->data.lent;
+        f->untouched = pg->data.untouched && f->data == PG_DATA_USED;
         f->reinits = pg->reinits;
         f->standby_signal = pg->data.standby_signal;
         if (f->data == PG_DATA_EMPTY)
@@ -1053,6 +1054,7 @@ static void step_lend(struct sim_pg *pg)
     }
     set_data(pg, PG_DATA_HALF, false);
     pg->data.lent = pg->facts.lent = true;
+    pg->data.untouched &= pg->order.usable;
     if (pg->order.upgrade) {
         sim_upgrade_lend(pg);
         fill_control(pg);
@@ -1071,6 +1073,14 @@ static void step_reclaim(struct sim_pg *pg)
     if (pg->data.unresolved) {
         sim_upgrade_resolve(pg);
         set_data(pg, PG_DATA_USED, false);
+        pg->facts.standby_signal = pg->data.standby_signal;
+        fill_control(pg);
+        order_done(pg);
+        return;
+    }
+    if (pg->data.untouched && pg->order.timeline == 0) {
+        set_data(pg, PG_DATA_USED, false);
+        pg->facts.untouched = true;
         pg->facts.standby_signal = pg->data.standby_signal;
         fill_control(pg);
         order_done(pg);

@@ -147,18 +147,30 @@ static void begin(struct sim_node *n, const struct job_request *wanted)
     check_lent(n);
     if (starts_with(job->kind, "upgrade_"))
         sim_upgrade_begin(n, wanted->arguments);
-    if (is(job, "restore_copy") && !(job->data->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY &&
-                                     job->data->wal.branch == s->restore.target.branch &&
-                                     job->data->wal.lsn == s->restore.target.lsn)) {
-        if (job->data == &n->pg.data && !s->restore.forced)
-            sim_clients_destroyed(&n->pg, (struct sim_pos){0}, "overwritten by a restore");
-        *job->data = (struct sim_data){.kind = PG_DATA_HALF, .lent = job->data->lent};
-    }
+    job->counts = json_is_true(json_object_get(wanted->arguments, "counts"));
+    job->writes_ms = 0;
+    if (is(job, "restore_copy") && !(s->restore.failing != NULL && s->restore.fails_early) &&
+        !(job->data->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY && job->data->wal.branch == s->restore.target.branch &&
+          job->data->wal.lsn == s->restore.target.lsn))
+        job->writes_ms = s->world.now_ms + sim_random(s, job->due_ms - s->world.now_ms + 1);
     report(n, "progress", json_string("working"));
+}
+
+static void overwrite(struct sim_node *n)
+{
+    struct sim_job *job = &n->job;
+
+    if (job->data == &n->pg.data && !n->sim->restore.forced)
+        sim_clients_destroyed(&n->pg, (struct sim_pos){0}, "overwritten by a restore");
+    if (job->data == &n->pg.data)
+        n->sim->restore.overwritten = n;
+    *job->data = (struct sim_data){.kind = PG_DATA_HALF, .lent = job->data->lent};
+    job->writes_ms = 0;
 }
 
 static void end_copy(struct sim *s, struct sim_data *d)
 {
+    d->untouched = false;
     d->wal = s->restore.target;
     d->system_id = s->wals.branches[d->wal.branch].system_id;
     d->flush_lsn = d->replay_lsn = d->min_recovery_lsn = d->checkpoint_lsn = d->wal.lsn;
@@ -207,6 +219,7 @@ static void end(struct sim_node *n)
         s->restore.failing = fails ? NULL : s->restore.failing;
         report(n, "error", json_string("it has failed"));
     } else if (is(job, "restore_plan")) {
+        n->pg.data.untouched = job->counts && job->data == &n->pg.data && n->pg.data.kind != PG_DATA_EMPTY;
         report(n, "result", json_pack("{s:i}", "timeline", (int)sim_wal_timeline(&s->wals, s->restore.target)));
     } else if (is(job, "restore_copy")) {
         end_copy(s, job->data);
@@ -238,6 +251,8 @@ void sim_job_step(struct sim_node *n)
         return;
     }
     check_lent(n);
+    if (job->writes_ms != 0 && n->sim->world.now_ms >= job->writes_ms)
+        overwrite(n);
     if (wanted->version != job->version && !job->canceled) {
         job->canceled = true;
         job->due_ms = n->sim->world.now_ms + sim_random(n->sim, CANCEL_MS) + 1;
@@ -260,6 +275,7 @@ void sim_restore_applied(struct sim *s, const struct state *state)
         r->undone = t->upgrading || t->phase != TRANSITION_TRIAL;
         r->has_former = r->has_former && r->undone;
         r->due = !(t->upgrading && r->due); /* the other version has not opened in between */
+        r->overwritten = NULL;
         r->floor = t->floor;
         r->epoch = state->lock.epoch;
     }
@@ -269,6 +285,10 @@ void sim_restore_applied(struct sim *s, const struct state *state)
         return;
     if (state->lock.granted_index == state->index && (holder->pg.data.lent || pg_timeline(&holder->pg) < t->floor))
         sim_fail(s, "S45: %s is granted the lock with data that a restore has taken or discarded", holder->name);
+    if (state->lock.granted_index == state->index && holder == r->overwritten)
+        sim_fail(s, "S44: %s is granted the lock with data that a restore has overwritten", holder->name);
+    if (state->lock.phase == LOCK_HELD && holder != r->overwritten)
+        r->overwritten = NULL;
     for (unsigned i = 0; i < state->sync.standbys_nr; i++) {
         const struct sim_data *d = &sim_node_named(s, state->sync.standbys[i])->pg.data;
 

@@ -12,7 +12,9 @@ struct state_procedure;
 struct sim_job {            /* of one node; it ends with the agent */
     uint64_t life, version; /* of the agent that began it, and of the request */
     uint64_t due_ms;        /* 0: none runs */
+    uint64_t writes_ms;     /* a copy makes its first change then; 0: it has, or makes none */
     bool canceled;
+    bool counts;       /* the argument of a plan */
     uint32_t timeline; /* that a promotion is to take */
     char kind[NAME_LEN];
     struct sim_data *data; /* that it works on */
@@ -27,10 +29,12 @@ struct sim_restore {
     struct sim_pos target;
     bool forced;         /* the operator has accepted the loss of the worker's data */
     const char *failing; /* the next job of this kind fails; NULL none */
+    bool fails_early;    /* a copy that fails has changed nothing */
     uint64_t slow_ms;    /* a promotion's job takes so much longer */
     uint32_t foreign;    /* the highest timeline ID in the archive that the cluster has not made */
     /* the newest state that any node has applied */
     struct state_transition transition;
+    const struct sim_node *overwritten; /* by a restore, and there has been neither a switch nor a primary since */
     uint32_t floor;
     uint64_t epoch; /* the last one before the switch or undo */
     bool undone;    /* it was an undo */

@@ -192,6 +192,70 @@ static void test_failed_jobs_change_nothing(void **state)
     }
 }
 
+static bool ended(struct sim *s)
+{
+    (void)s;
+    return procedure() != NULL && procedure()->state > PROCEDURE_PARKED;
+}
+
+static bool copying(struct sim *s)
+{
+    const struct state_procedure *p = procedure();
+
+    (void)s;
+    return p != NULL && strcmp(p->step, "copy") == 0;
+}
+
+static bool canceled(struct sim *s)
+{
+    if (sim_informed(s) != NULL && s->world.now_ms >= story.asked_ms + ROUND_MS && !ended(s)) {
+        story.asked_ms = s->world.now_ms;
+        sim_procedure_steer(sim_informed(s), PROCEDURE_RESTORE, "cancel");
+    }
+    return ended(s);
+}
+
+/* S44. The restore fails or is canceled before its first write, and the member may be lost at any moment. */
+static void test_untouched_data_is_given_back(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= effort(STORIES / 2); seed++) {
+        start(seed, SINGLE_IN_PLACE, seed % 3, "finish");
+        sim.restore.failing = "restore_copy";
+        sim.restore.fails_early = true;
+        assert_true(sim_restore_start(story.worker, story.worker->name, "overwrite"));
+        await(copying);
+        sim_run(&sim, sim_random(&sim, 2) * sim_random(&sim, 600));
+        if (seed % 4 == 0)
+            sim_lose(story.worker);
+        await(seed % 2 == 0 && seed % 4 != 0 ? canceled : ended);
+        sim_run(&sim, sim_random(&sim, 200));
+        if (seed % 5 == 1)
+            sim_lose(story.worker);
+        story.shape = SINGLE; /* the operator does not try again */
+        assert_int_not_equal(finish(), PROCEDURE_SUCCEEDED);
+    }
+}
+
+/* S44. The copy lacks acknowledged commits, and a second restore that leaves it untouched does not make it count. */
+static void test_a_canceled_copy_never_leads(void **state)
+{
+    (void)state;
+    start(1, SINGLE_IN_PLACE, SYNC_QUORUM, "cancel");
+    await(operate);
+    for (unsigned again = 0; again < 2; again++) {
+        sim_run(&sim, 20000);
+        assert_string_equal(sim.failure, "");
+        assert_false(sim_writable(&sim));
+        sim.restore.failing = "restore_copy";
+        sim.restore.fails_early = true;
+        assert_true(sim_restore_start(story.worker, story.worker->name, "overwrite"));
+        await(copying);
+        await(ended);
+    }
+    sim_close(&sim);
+}
+
 static void test_the_floor_is_above_the_archive(void **state)
 {
     (void)state;
@@ -329,6 +393,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_shape_and_ending),
         cmocka_unit_test(test_failed_jobs_change_nothing),
+        cmocka_unit_test(test_untouched_data_is_given_back),
+        cmocka_unit_test(test_a_canceled_copy_never_leads),
         cmocka_unit_test(test_the_floor_is_above_the_archive),
         cmocka_unit_test(test_discarded_data_never_leads),
         cmocka_unit_test(test_no_restore_past_a_leader_that_was_lost_in_pause),

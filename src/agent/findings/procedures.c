@@ -19,14 +19,22 @@ static bool job_runs(const struct judge_input *in)
     return false;
 }
 
-static void judge_restore(struct judgement *j, const struct state *s)
+static void judge_restore(struct judgement *j, const struct judge_input *in)
 {
-    const struct state_transition *t = &s->transition;
-    const struct state_procedure *p = state_running_procedure(&s->procedures);
+    const struct state_transition *t = &in->state->transition;
+    const struct state_procedure *p = state_running_procedure(&in->state->procedures);
+    const char *loss = restore_keeper_loss(in->state, NULL);
 
     if (t->phase == TRANSITION_NONE || t->upgrading || (p != NULL && p->id == t->procedure))
         return;
-    if (t->phase == TRANSITION_PREPARING)
+    EACH_MEMBER(in, m)
+    {
+        if (strcmp(m->shown.name, t->keeper) == 0)
+            loss = restore_keeper_loss(in->state, m->shown.status);
+    }
+    if (loss != NULL)
+        FINDING_ADD(j, restore_keeper_lost, t->keeper, t->keeper, loss);
+    else if (t->phase == TRANSITION_PREPARING)
         FINDING_ADD(j, restore_unfinished, t->worker, t->worker,
                     t->beside ? "has a restored copy" : "has a restored copy, and is not a standby meanwhile",
                     "switch, or pgquorum restore cancel");
@@ -85,7 +93,7 @@ void judge_procedures(struct judgement *j, const struct judge_input *in)
 
     if (p != NULL && in->procedure_wait != NULL && in->procedure_wait[0] != '\0' && !job_runs(in))
         FINDING_ADD(j, procedure_waiting, p->member, p->kind, in->procedure_wait)->grace_ms = GRACE_OPERATION_MS;
-    judge_restore(j, in->state);
+    judge_restore(j, in);
     judge_upgrade(j, in);
     if (last->state == PROCEDURE_FAILED && wall_us < procedure_changed_us(last, wall_us) + failure_shown_us)
         FINDING_ADD(j, procedure_failed, last->member, last->kind);

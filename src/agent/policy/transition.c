@@ -64,6 +64,8 @@ static void set_aside(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_upgrade_keeps_new, v->transition.upgrade.other_major);
     else if (v->transition.upgrading)
         say(plan, REASON_upgrade_keeper, v->transition.upgrade.other_major);
+    else if (!worker && v->pg->data == PG_DATA_EMPTY)
+        say(plan, REASON_restore_keeper_empty);
     else
         say_plain(plan, worker ? REASON_restore_worker : REASON_restore_keeper);
 }

@@ -76,6 +76,14 @@ bool ha_view_caught_up(const struct ha_view *v)
            decide_own_lsn(pg) + v->dynconf->maximum_lag_on_failover >= holder->lsn;
 }
 
+bool ha_view_left_barred(const struct ha_view *v)
+{
+    const struct state_transition *t = &v->transition;
+
+    return v->raft.ready && v->lock.phase == LOCK_FREE && v->pg->data == PG_DATA_USED && t->phase == TRANSITION_NONE &&
+           !t->upgrading && strcmp(t->worker, v->name) == 0 && transition_bars(t, v->name);
+}
+
 uint64_t ha_backoff_ms(uint64_t first_ms, unsigned failures)
 {
     enum { BACKOFF_MAX_MS = 300000 };

@@ -73,7 +73,7 @@ enum pg_event {
  * process.c                  run pid start_ticks crashed shut_down adopted
  * ops/op.c                   order order_started_ms progress_percent progress_bytes progress_total
  * ops/look.c                 data data_errmsg replaceable half_rewound dynamic_json dynamic_errmsg reinits
- *                            standby_signal recovery_signal lent
+ *                            standby_signal recovery_signal lent untouched
  * ops/salvage.c              salvaged salvaged_dir salvage_pending
  * ops/discard.c              discarded discarded_ms
  * io/layout.c                purge_deletes_data

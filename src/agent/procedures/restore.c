@@ -64,6 +64,18 @@ const char *restore_request_refusal(const struct state *s, const struct state_pr
     return NULL;
 }
 
+const char *restore_keeper_loss(const struct state *s, const struct member_status *status)
+{
+    const struct state_transition *t = &s->transition;
+    const struct state_member *m = state_find_member(s, t->keeper);
+
+    if (m == NULL)
+        return t->keeper[0] != '\0' ? "is no longer a member" : NULL;
+    if (transition_sets_aside(t, m->name))
+        return status != NULL && status->data_empty && !status->lent ? "has an empty data directory" : NULL;
+    return state_admission(m->node_id) > t->switched ? "has joined again since the switch" : NULL;
+}
+
 bool procedure_releases(const struct state_procedure *p, const char *member)
 {
     return same_text(p->kind, PROCEDURE_RESTORE) && same_text(p->step, "leave") && same_text(p->member, member);
@@ -256,6 +268,7 @@ static void plan(struct procedure_call *c)
                                                 (json_int_t)timeline, "system_id",
                                                 json_sprintf("%llu", (unsigned long long)s->cluster.system_id),
                                                 "complete", procedure_flag(c->data, "complete")));
+    json_object_set_new(arguments, "counts", json_boolean(!c->turn.barred));
     json_object_set(arguments, "tentative", json_object_get(c->data, "tentative"));
     if (timeline == s->transition.floor) /* its heir may have been lost before it archived anything */
         json_object_set_new(arguments, "instead", json_integer(s->lock.timeline < timeline ? s->lock.timeline : 0));
@@ -394,14 +407,21 @@ static void await_primary(struct procedure_call *c)
         clean_up_and_end(c);
 }
 
+/* One that has only joined again may have kept its disk, so the undo is tried. */
+static bool keeper_is_empty(const struct procedure_call *c)
+{
+    const struct procedure_member *m = procedure_find(c->view, transition(c)->keeper);
+
+    return m == NULL || (m->set_aside && restore_keeper_loss(c->view->state, m->status) != NULL);
+}
+
 /* Without a primary the former data may be all that is left, until an undo has been tried. */
 static void finish(struct procedure_call *c)
 {
     const struct state_transition *t = transition(c);
     bool can_undo = restore_request_refusal(c->view->state, c->record, "undo") == NULL;
 
-    if (procedure_primary(c->view) == NULL && can_undo && procedure_find(c->view, t->keeper) != NULL &&
-        t->reserved == 0) {
+    if (procedure_primary(c->view) == NULL && can_undo && !keeper_is_empty(c) && t->reserved == 0) {
         refuse(c, "there is no primary with the restored data; wait for it, or run `pgquorum restore undo`");
         return;
     }
@@ -444,6 +464,8 @@ void restore_next(struct procedure_call *c)
         procedure_go(c, "copy", worker(c));
     } else if (same_text(request, "finish")) {
         finish(c);
+    } else if (same_text(request, "undo") && keeper_is_empty(c)) {
+        refuse(c, "the member that kept the former data has lost it, or was removed");
     } else if (unpaused(c)) {
         reserve(c);
     }

@@ -250,9 +250,16 @@ bool sync_trusts(const struct state *s, const char *name)
     return state_sync_has(s, name) && sync_admission(s, name) <= s->sync.version;
 }
 
+bool sync_given_back(const struct state *s, const char *name, uint64_t node_id)
+{
+    return s->sync.active && s->sync.primary[0] == 0 && strcmp(s->transition.worker, name) == 0 &&
+           strcmp(s->lock.holder, name) == 0 && state_admission(node_id) <= s->lock.granted_index &&
+           s->lock.granted_index > s->transition.switched && !transition_bars(&s->transition, name);
+}
+
 bool sync_trusts_node(const struct state *s, const char *name, uint64_t node_id)
 {
-    return sync_trusts(s, name) && state_admission(node_id) <= s->index;
+    return (sync_trusts(s, name) && state_admission(node_id) <= s->index) || sync_given_back(s, name, node_id);
 }
 
 bool sync_remove_admitted(const struct state *s, uint64_t index, struct state_sync *record)

@@ -15,16 +15,13 @@
 #include <string.h>
 #include <unistd.h>
 
+enum { WORDS_MAX = 1 << 16 }; /* of pg_dump */
+
 struct restore {
     struct cli *cli;
     struct cluster cluster;
     json_t *procedure; /* the newest restore; NULL none */
 };
-
-static bool is(const json_t *object, const char *key, const char *text)
-{
-    return strcmp(member_text(object, key), text) == 0;
-}
 
 static const char *worker(const struct restore *r)
 {
@@ -74,11 +71,16 @@ static bool answers(const struct restore *r, const char *name)
     const json_t *member = cluster_member(&r->cluster, name);
     char base[URL_LEN];
 
-    if (!is(member, "state", "stopped") || !member_base(member, base))
-        return member != NULL && !is(member, "state", "unreachable");
+    if (!member_is(member, "state", "stopped") || !member_base(member, base))
+        return member != NULL && !member_is(member, "state", "unreachable");
     json_auto_t *raft = cli_get_json(r->cli, base, "/raft");
 
     return raft != NULL;
+}
+
+static bool moves_data(const struct restore *r, const char *keeper)
+{
+    return member_is(json_object_get(r->procedure, "arguments"), "place", "beside") && strcmp(keeper, worker(r)) != 0;
 }
 
 /* If the keeper is lost, the directory that the worker has exchanged is the last copy of the former data. */
@@ -86,7 +88,7 @@ static void explain_former_data(const struct restore *r, const char *keeper)
 {
     if (keeper[0] != '\0' && !answers(r, keeper))
         cli_say(r->cli, "An undo NEEDS %s, which does not answer.", keeper);
-    if (is(json_object_get(r->procedure, "arguments"), "place", "beside") && strcmp(keeper, worker(r)) != 0)
+    if (moves_data(r, keeper))
         cli_say(r->cli,
                 "The switch moves the data directory of %s to DATA_DIR.restore-%llu on that host. It may be the LAST "
                 "copy of the former data.\nAn undo does not use it, and both undo and finish remove it.",
@@ -95,8 +97,25 @@ static void explain_former_data(const struct restore *r, const char *keeper)
 
 static void explain_caveat(const struct restore *r)
 {
-    if (is(r->procedure, "step", "ready") && member_text(data(r), "caveat")[0] != '\0')
+    if (member_is(r->procedure, "step", "ready") && member_text(data(r), "caveat")[0] != '\0')
         cli_say(r->cli, "%s. To avoid that, cancel and choose an earlier target.", member_text(data(r), "caveat"));
+}
+
+/* Prints the finding, if there is one. */
+static bool keeper_is_lost(const struct restore *r)
+{
+    json_auto_t *answer = cli_get_json(r->cli, r->cluster.base, "/findings");
+    const json_t *row;
+    size_t i;
+
+    json_array_foreach(json_object_get(answer, "findings"), i, row)
+    {
+        if (member_is(row, "code", "restore_keeper_lost")) {
+            cli_say(r->cli, "%s.", member_text(row, "what"));
+            return true;
+        }
+    }
+    return false;
 }
 
 static int status(struct restore *r)
@@ -111,17 +130,17 @@ static int status(struct restore *r)
         objects_print(r->cli->io.out, format, r->procedure != NULL ? json_incref(r->procedure) : json_object());
         return 0;
     }
-    if (is(r->procedure, "state", "running"))
+    if (member_is(r->procedure, "state", "running"))
         cli_say(r->cli, "A restore is in progress on %s; follow it: pgquorum procedure attach", worker(r));
-    else if (!is(r->procedure, "state", "parked"))
+    else if (!member_is(r->procedure, "state", "parked"))
         cli_say(r->cli, "No restore is in progress.");
-    else if (is(r->procedure, "step", "ready"))
+    else if (member_is(r->procedure, "step", "ready"))
         cli_say(r->cli,
                 "%s has a copy of the data up to the commit of %s.\n"
                 "Inspect it on that host: pgquorum restore psql, or pgquorum restore dump --table NAME\n"
                 "Then: pgquorum restore switch, or pgquorum restore cancel",
                 worker(r), last_commit(r, time));
-    else if (keeper[0] != '\0')
+    else if (keeper[0] != '\0' && !keeper_is_lost(r))
         cli_say(r->cli,
                 "The cluster has switched to the data of %s; %s keeps the former data.\n"
                 "When you are sure: pgquorum restore finish. To go back: pgquorum restore undo",
@@ -129,7 +148,7 @@ static int status(struct restore *r)
     else
         cli_say(r->cli, "The cluster has switched to the data of %s. End the restore: pgquorum restore finish",
                 last_commit(r, time));
-    if (is(r->procedure, "state", "parked") && is(r->procedure, "step", "trial"))
+    if (member_is(r->procedure, "state", "parked") && member_is(r->procedure, "step", "trial"))
         explain_former_data(r, keeper);
     explain_caveat(r);
     return 0;
@@ -141,7 +160,7 @@ static int request(struct restore *r, const char *name, const char *question)
     if ((question != NULL && confirm(r, question) != 0) ||
         procedure_steer(r->cli, &r->cluster, r->procedure, name) != 0 || refresh(r) != 0)
         return 1;
-    if (json_is_true(json_object_get(data(r), "failed")) || is(r->procedure, "state", "running"))
+    if (json_is_true(json_object_get(data(r), "failed")) || member_is(r->procedure, "state", "running"))
         return cli_error(r->cli, "the %s is not complete; see `pgquorum restore status`", name);
     return 0;
 }
@@ -165,7 +184,7 @@ static void explain_switch(const struct restore *r)
     cli_say(r->cli, "Switching DISCARDS all that was committed after %s, in every database.", last_commit(r, time));
     if (!kept)
         cli_say(r->cli, "There is NO WAY BACK: no member keeps the present data.");
-    else if (!is(cluster_leader(&r->cluster), "state", "running"))
+    else if (!member_is(cluster_leader(&r->cluster), "state", "running"))
         cli_say(r->cli, "There is no primary. The switch can be undone only if the data of %s is intact.",
                 last_holder(r));
     else
@@ -177,7 +196,7 @@ static void explain_switch(const struct restore *r)
 
 static int switch_over(struct restore *r)
 {
-    if (!is(r->procedure, "step", "ready"))
+    if (!member_is(r->procedure, "step", "ready"))
         return cli_error(r->cli, "no copy is ready; see `pgquorum restore status`");
     explain_caveat(r);
     explain_switch(r);
@@ -202,9 +221,9 @@ static int undo(struct restore *r)
 static int finish(struct restore *r)
 {
     const char *keeper = transition(r, "keeper");
-    bool beside = is(json_object_get(r->procedure, "arguments"), "place", "beside") && strcmp(keeper, worker(r)) != 0;
+    bool beside = moves_data(r, keeper);
 
-    if (!is(r->procedure, "step", "trial"))
+    if (!member_is(r->procedure, "step", "trial"))
         return cli_error(r->cli, "no switch is complete; see `pgquorum restore status`");
     if (keeper[0] != '\0')
         cli_say(r->cli, "Finishing DISCARDS the former data on %s. The restore can then no longer be undone.", keeper);
@@ -223,7 +242,7 @@ static int cancel(struct restore *r)
     if (is_barred(r, worker(r)) && cluster_leader(&r->cluster) != NULL)
         cli_say(r->cli, "%s catches up by itself, and cannot take over until then.", worker(r));
     else if (is_barred(r, worker(r)))
-        cli_say(r->cli, "%s has no usable data until there is a primary, or another restore.", worker(r));
+        cli_say(r->cli, "%s gets its data back if none was overwritten; otherwise restore again.", worker(r));
     return 0;
 }
 
@@ -237,43 +256,79 @@ static bool copy_answers(const struct restore *r)
     return PQpingParams(keys, values, 0) == PQPING_OK;
 }
 
-/* The database's own client_encoding may lack characters of its data. */
-static void export_server_encoding(void)
+/* The partitions and inheritance children of the tables that match $1, which pg_dump leaves out. The pattern becomes
+ * regular expressions by the rules of psql, for the name and perhaps the schema. */
+static const char children_sql[] =
+    "WITH RECURSIVE pattern(part) AS (SELECT string_to_array(string_agg(coalesce("
+    "regexp_replace(replace(token[1], '\"\"', '\"'), '[][|*+?(){}.^$\\\\]', '\\\\\\&', 'g'),"
+    " replace(replace(translate(lower(token[2] COLLATE \"C\"), '.?', chr(1) || '.'), '*', '.*'), '$', '\\$')),"
+    " '' ORDER BY n), chr(1))"
+    " FROM regexp_matches($1, '\"((?:[^\"]|\"\")*)\"|([^\"]+)', 'g') WITH ORDINALITY t(token, n)),"
+    " named AS (SELECT c.oid, nspname, relname FROM pg_class c JOIN pg_namespace s ON s.oid = relnamespace"
+    " WHERE relkind IN ('r', 'p', 'f') AND relpersistence <> 't'),"
+    " tree(oid) AS (SELECT oid FROM named, pattern, cardinality(part) n WHERE relname ~ ('^(' || part[n] || ')$')"
+    " AND CASE n WHEN 1 THEN oid = ANY (nullif(current_setting('pgquorum.visible'), '')::oid[])"
+    " ELSE nspname ~ ('^(' || part[n - 1] || ')$') END"
+    " UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = oid)"
+    " SELECT format('--table=%I.%I', nspname, relname) FROM tree JOIN named USING (oid)";
+/* The database's search_path decides which table a name means. It must not decide which functions a superuser runs. */
+static const char prepare_sql[] =
+    "SELECT pg_catalog.set_config('pgquorum.visible', pg_catalog.array_agg(inhparent)::pg_catalog.text, false)"
+    " FROM pg_catalog.pg_inherits WHERE pg_catalog.pg_table_is_visible(inhparent);"
+    " SET search_path = pg_catalog; SET standard_conforming_strings = on";
+
+/* The words stay allocated until pg_dump replaces this process. */
+static int add_dump_options(const struct cli *cli, const char **argv, unsigned *n)
 {
     PGconn *conn = PQconnectdb("");
 
-    if (PQstatus(conn) == CONNECTION_OK)
-        setenv("PGCLIENTENCODING", PQparameterStatus(conn, "server_encoding"), 0);
+    if (PQresultStatus(PQexec(conn, prepare_sql)) != PGRES_COMMAND_OK)
+        return cli_error(cli, "cannot read the copy: %s", PQerrorMessage(conn));
+    /* The database's own client_encoding may lack characters of its data. */
+    setenv("PGCLIENTENCODING", PQparameterStatus(conn, "server_encoding"), 0);
+    PQsetClientEncoding(conn, getenv("PGCLIENTENCODING"));
+    argv[(*n)++] = "--strict-names";
+    argv[(*n)++] = "--lock-wait-timeout=30s"; /* it turns the server's lock_timeout off */
+    for (unsigned i = 0; i < cli->args.options_nr; i++) {
+        const char *pattern = cli->args.options[i].value;
+        PGresult *res;
+
+        if (cli->args.options[i].option->letter != 't')
+            continue;
+        res = PQexecParams(conn, children_sql, 1, NULL, &pattern, NULL, NULL, 0);
+        if (PQresultStatus(res) != PGRES_TUPLES_OK || *n + 2 + (unsigned)PQntuples(res) >= WORDS_MAX)
+            return cli_error(cli, "--table %s is not valid, or matches too much. %s", pattern, PQerrorMessage(conn));
+        argv[(*n)++] = "--table";
+        argv[(*n)++] = pattern;
+        for (int row = 0; row < PQntuples(res); row++)
+            argv[(*n)++] = PQgetvalue(res, row, 0);
+    }
     PQfinish(conn);
+    return 0;
 }
 
 /* Replaces this process. The agent's user chooses the program, so root becomes that user. */
-static int run_client(struct restore *r, const char *program)
+static int run_client(struct restore *r)
 {
     const struct cli *cli = r->cli;
-    const char *argv[CLI_ARGS_MAX + 16] = {program};
+    bool dumps = strcmp(cli->args.texts[0], "dump") == 0;
+    const char *program = dumps ? "pg_dump" : "psql";
+    static const char *argv[WORDS_MAX + CLI_ARGS_MAX];
     char path[2 * BIN_DIR_LEN], bin_dir[BIN_DIR_LEN];
     struct account_scope scope;
     unsigned n = 1;
 
-    if (!is(r->procedure, "step", "ready"))
+    if (!member_is(r->procedure, "step", "ready"))
         return cli_error(cli, "no copy is ready; see `pgquorum restore status`");
     if (cli->config->name == NULL || strcmp(cli->config->name, worker(r)) != 0)
         return cli_error(cli, "the copy takes only local connections: run this on the host of %s", worker(r));
     if (!copy_answers(r) && request(r, "inspect", NULL) != 0) /* its server ends with the agent or the host */
         return 1;
+    if (!copy_answers(r) && member_text(data(r), "caveat")[0] != '\0')
+        return cli_error(cli, "%s", member_text(data(r), "caveat"));
     if (!local_enter(cli, &scope))
         return cli_error(cli, "cannot switch to the user that runs pgquorum: %s", strerror(errno));
     account_keep(&scope);
-    if (strcmp(program, "pg_dump") == 0) /* it turns the server's lock_timeout off */
-        argv[n++] = "--lock-wait-timeout=30s";
-    if (cli_text(cli, "table") != NULL) {
-        argv[n++] = "--strict-names";
-        argv[n++] = "--table";
-        argv[n++] = cli_text(cli, "table");
-    }
-    for (unsigned i = 1; i < cli->args.texts_nr; i++)
-        argv[n++] = cli->args.texts[i];
     setenv("PGHOST", member_text(data(r), "socket"), 1);
     setenv("PGPORT", COPY_PORT, 1);
     setenv("PGUSER", member_text(data(r), "user"), 1);
@@ -282,23 +337,16 @@ static int run_client(struct restore *r, const char *program)
         session_export(SESSION_OPERATOR, 0, "-c " COPY_LOCK_TIMEOUT);
     unsetenv("PGHOSTADDR"); /* these two would lead to another server */
     unsetenv("PGSERVICE");
-    if (strcmp(program, "pg_dump") == 0)
-        export_server_encoding();
+    argv[0] = program;
+    if (dumps && add_dump_options(cli, argv, &n) != 0)
+        return 1;
+    for (unsigned i = 1; i < cli->args.texts_nr; i++)
+        argv[n++] = cli->args.texts[i];
     (void)programs_of_node(cli->config, bin_dir);
     snprintf(path, sizeof(path), "%s%s%s", bin_dir, bin_dir[0] != '\0' ? "/" : "", program);
     fflush(NULL);
     execvp(path, (char *const *)argv);
     return cli_error(cli, "cannot run %s: %s", path, strerror(errno));
-}
-
-static int psql(struct restore *r)
-{
-    return run_client(r, "psql");
-}
-
-static int dump(struct restore *r)
-{
-    return run_client(r, "pg_dump");
 }
 
 /* ---- the start ---- */
@@ -334,7 +382,7 @@ static bool may_restore(const json_t *member)
 
 static bool has_postgres(const json_t *member)
 {
-    return !is(member, "role", "witness");
+    return !member_is(member, "role", "witness");
 }
 
 static unsigned count(const struct restore *r, bool (*counts)(const json_t *member))
@@ -359,10 +407,10 @@ static const char *choose_worker(const struct restore *r, bool in_place)
     {
         const char *own = r->cli->config->name;
         int score = 8 * answers(r, member_text(member, "name")) +
-                    4 * (is(member, "name", last_holder(r)) != in_place) + 2 * member_is_ready(member) +
-                    (own != NULL && is(member, "name", own));
+                    4 * (member_is(member, "name", last_holder(r)) != in_place) + 2 * member_is_ready(member) +
+                    (own != NULL && member_is(member, "name", own));
 
-        if (may_restore(member) && !is(member, "state", "unreachable") && score > best_score) {
+        if (may_restore(member) && !member_is(member, "state", "unreachable") && score > best_score) {
             best = member_text(member, "name");
             best_score = score;
         }
@@ -398,13 +446,13 @@ static const char *explain_place(const struct restore *r, const char *name, bool
 static int prepare(struct restore *r, json_t *arguments)
 {
     const struct cli *cli = r->cli;
-    bool has_primary = is(cluster_leader(&r->cluster), "state", "running");
+    bool has_primary = member_is(cluster_leader(&r->cluster), "state", "running");
     bool spare = has_primary && count(r, member_is_ready) >= 2;
     bool in_place = cli_flag(cli, "in-place") || (spare && !cli_flag(cli, "new-directory"));
     const char *name = cli_text(cli, "member") != NULL ? cli_text(cli, "member") : choose_worker(r, in_place);
     int rv;
 
-    if (is(r->procedure, "state", "running") || is(r->procedure, "state", "parked"))
+    if (member_is(r->procedure, "state", "running") || member_is(r->procedure, "state", "parked"))
         return cli_error(cli, "another restore has not ended; see `pgquorum restore status`");
     if (json_object_get(json_object_get(r->cluster.state, "config"), "backup") == NULL)
         return cli_error(cli, "backups are not set up; see `pgquorum backup setup`");
@@ -424,7 +472,7 @@ static int prepare(struct restore *r, json_t *arguments)
 
 static int start(struct restore *r)
 {
-    json_t *arguments = json_object();
+    json_auto_t *arguments = json_object();
     const char *label = cli_text(r->cli, "backup");
     int rv = add_target(r->cli, arguments);
     bool yes = false;
@@ -436,7 +484,6 @@ static int start(struct restore *r)
         rv = cli_usage_error(r->cli, "--in-place and --new-directory exclude each other.");
     if (rv == 0)
         rv = prepare(r, arguments);
-    json_decref(arguments);
     if (rv != 0 || (rv = refresh(r)) != 0)
         return rv;
     if (cli_flag(r->cli, "switch"))
@@ -457,8 +504,8 @@ int restore_verb(struct cli *cli)
     } actions[] = {
         {"", start},
         {"status", status},
-        {"psql", psql},
-        {"dump", dump},
+        {"psql", run_client},
+        {"dump", run_client},
         {"switch", switch_over},
         {"cancel", cancel},
         {"undo", undo},
@@ -472,14 +519,13 @@ int restore_verb(struct cli *cli)
 
     for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++)
         action = strcmp(actions[i].name, name) == 0 ? &actions[i] : action;
-    if (action == NULL || target != (action->run == start) ||
-        (cli->args.texts_nr > 1 && action->run != psql && action->run != dump))
+    if (action == NULL || target != (action->run == start) || (cli->args.texts_nr > 1 && action->run != run_client))
         return cli_usage_error(cli, "Expected --to TARGET, status, psql, dump, switch, cancel, undo or finish.");
     if ((rv = cluster_find(cli, NULL, &r.cluster)) != 0)
         return rv;
     rv = cluster_need_quorum(cli, &r.cluster) != 0 ? 1 : refresh(&r);
-    if (rv == 0 && action->run != start && action->run != status && !is(r.procedure, "state", "running") &&
-        !is(r.procedure, "state", "parked"))
+    if (rv == 0 && action->run != start && action->run != status && !member_is(r.procedure, "state", "running") &&
+        !member_is(r.procedure, "state", "parked"))
         rv = cli_error(cli, "no restore is in progress");
     if (rv == 0)
         rv = action->run(&r);

@@ -284,6 +284,7 @@ static bool is_paused(const struct state *s)
 static int recover_confirmed(struct recover *r)
 {
     const struct cli *cli = r->cli;
+    const struct state_transition *t = &r->replay->state.transition;
     bool paused = is_paused(&r->replay->state);
     char errmsg[ERRMSG_LEN] = "";
     uint32_t random;
@@ -301,7 +302,12 @@ static int recover_confirmed(struct recover *r)
     cli_say(cli, "Done: the cluster %s consists of %s.", cli->config->scope, r->self.name);
     if (may_roll_back(r))
         cli_say(cli, "Next: start pgquorum here. This node keeps the other version: '%s upgrade %s' starts it.",
-                cli->program, r->replay->state.transition.phase == TRANSITION_UNDONE ? "cancel" : "rollback");
+                cli->program, t->phase == TRANSITION_UNDONE ? "cancel" : "rollback");
+    else if (transition_sets_aside(t, r->self.name))
+        cli_say(cli, "Next: start pgquorum here. A restore uses this node: writes resume only after '%s restore %s'.",
+                cli->program, t->phase == TRANSITION_TRIAL ? "undo" : "switch");
+    else if (strcmp(t->heir, r->self.name) != 0 && transition_discards(t, r->self.timeline))
+        cli_say(cli, "Next: start pgquorum here. A restore has discarded its data, so restore from a backup.");
     else if (r->self.timeline != 0)
         cli_say(cli, "Next: start pgquorum here. PostgreSQL accepts writes once the former primary's lease has expired.");
     else

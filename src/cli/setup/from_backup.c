@@ -105,7 +105,7 @@ static json_t *promote(struct recovery *r)
 
 static json_t *undo(struct recovery *r)
 {
-    return copy_release(&r->copy, r->plan, &(bool){false}) ? json_object() : NULL;
+    return copy_release(&r->copy, r->plan) ? json_object() : NULL;
 }
 
 static json_t *remove_home(struct recovery *r)

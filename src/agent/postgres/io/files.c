@@ -7,6 +7,7 @@
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/pg.h"
 #include "os/group_access.h"
+#include "pgquorum/kept_files.h"
 #include "pgquorum/scoped.h"
 
 #include <assert.h>
@@ -206,6 +207,13 @@ static int do_no_server(struct files *files, const struct file_action *a)
     return 0;
 }
 
+bool files_untouched(const char *data_dir)
+{
+    char control[PG_PATH_LEN], kept[PG_PATH_LEN];
+
+    return same_file(path_join(control, data_dir, "global/pg_control"), path_join(kept, data_dir, KEPT_UNTOUCHED_FILE));
+}
+
 static int do_claim(struct files *files, const struct file_action *a)
 {
     char text[CLAIM_LEN];
@@ -281,7 +289,10 @@ static int do_action(struct files *files, const struct file_action *a)
         if (unlink(a->path) != 0 && errno != ENOENT)
             return file_failed(&files->job, "remove", a->path);
         return 0;
+    case FILE_GIVE_BACK:
     case FILE_UNMARK:
+        if (a->kind == FILE_GIVE_BACK && !files_untouched(a->other))
+            return do_claim(files, a);
         if (unlink(a->path) != 0 && errno != ENOENT)
             return file_failed(&files->job, "remove", a->path);
         sync_parent(a->path);

@@ -21,6 +21,7 @@ enum file_kind {
     FILE_APPEND,         /* text, when the file does not hold it yet */
     FILE_MARK,           /* like FILE_WRITE, and synced with its directory before anything goes on */
     FILE_CLAIM,          /* FILE_MARK of work (`text`) in the directory `other`, NULL any, and in files.waldir */
+    FILE_GIVE_BACK,      /* FILE_UNMARK if the data directory `other` is untouched, else FILE_CLAIM */
     FILE_EXPECT_EMPTY,   /* ERR_EXISTS when the directory is not */
     FILE_EXPECT_CLAIMED, /* ERR_EXISTS when it is neither empty nor the one that the marker `other` is about */
     FILE_NO_LOST_FOUND,  /* remove lost+found from the directory; fails unless it is empty */
@@ -70,6 +71,7 @@ void files_add_markers(struct files *files, const struct pg *pg, enum file_kind 
                        const char *text);
 /* In the pool: WAL or tablespaces are outside, and cannot be renamed along with the directory. */
 bool files_has_links(const char *path);
+bool files_untouched(const char *data_dir); /* in the pool; see KEPT_UNTOUCHED_FILE */
 /* In the pool: FILE_WRITE, or FILE_MARK with `sync`. */
 int files_write(struct files *files, const struct file_action *action, bool sync);
 

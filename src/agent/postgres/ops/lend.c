@@ -31,6 +31,8 @@ static void mark(struct pg *pg, op_next next)
     struct files *files = files_new();
 
     files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+    if (!pg->op.order.usable)
+        files_add_in(files, pg, FILE_UNMARK, KEPT_UNTOUCHED_FILE);
     if (!pg->op.order.upgrade) {
         files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
         files_add_markers(files, pg, FILE_CLAIM, pg->data_dir, CLAIM_LENT);
@@ -125,7 +127,7 @@ static void take_over(struct pg *pg, op_next next)
     if (order->timeline != 0 || order->usable)
         files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
     else
-        files_add_markers(files, pg, FILE_CLAIM, pg->data_dir, "clone");
+        files_add_markers(files, pg, FILE_GIVE_BACK, pg->data_dir, "clone");
     if (order->beside != 0) /* last: a marker is about the data that leaves */
         files_add_call(files, exchange, pg->data_dir, beside, NULL);
     files_add_in(files, pg, FILE_REMOVE, KEPT_COPY_FILE);

@@ -33,7 +33,7 @@ struct look {
     char real_dir[PG_PATH_LEN];
     struct guard_inode inode;
     unsigned major;
-    bool listed, standby_signal, recovery_signal, half_rewound, lent;
+    bool listed, standby_signal, recovery_signal, half_rewound, lent, untouched;
     bool upgrading, upgraded; /* unresolved; resolved, with leftovers */
     bool converting;          /* a server that runs is pg_upgrade's: it has no clients, and RECLAIM stops it */
     const char *foreign; /* marker of a copy that was made into another directory, NULL none */
@@ -115,6 +115,7 @@ static void look_at_directory(struct look *look)
                  look->data_dir);
     } else {
         look->data = PG_DATA_USED;
+        look->untouched = files_untouched(look->real_dir);
         look->recovery_signal = exists(look->real_dir, "recovery.signal");
         look->dynamic_json = kept_config_read(look->real_dir, look->dynamic_words);
     }
@@ -305,6 +306,7 @@ static void looked(struct pg *pg, int err)
     layout_take(pg, &look->layout);
     facts->half_rewound = look->half_rewound;
     facts->lent = look->lent && facts->data == PG_DATA_HALF;
+    facts->untouched = look->untouched;
     pg->upgrading = look->upgrading;
     if (look->upgraded)
         leftovers_found(pg);
@@ -341,7 +343,7 @@ void data_set(struct pg *pg, enum pg_data data, bool half_rewound)
 {
     pg->facts.data = data;
     pg->facts.half_rewound = half_rewound;
-    pg->facts.lent = false;
+    pg->facts.lent = pg->facts.untouched = false;
 }
 
 void data_set_lent(struct pg *pg, bool upgrading)

@@ -197,6 +197,8 @@ void yaml_dump(const json_t *value, struct buf *out);
 
 /* Can a node be called that? At most NAME_LEN - 1 bytes, no slashes, no control characters. */
 bool config_name_valid(const char *name);
+/* To be freed; NULL without a scope or name, or out of memory. */
+char *config_default_raft_dir(const char *scope, const char *name);
 
 enum { WATCHDOG_TTL_MIN_MS = 2000 };
 bool config_watchdog_required(const struct config_watchdog *watchdog);

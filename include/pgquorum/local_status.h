@@ -58,6 +58,7 @@ struct local_status {
     json_t *changes;                     /* of the primary, for GET /changes; borrowed */
     json_t *repository;                  /* its newest check (jobs.h), with the list of backups; NULL none */
     int64_t expires_s[CERTIFICATE_USES]; /* Unix time, 0 none; the REST server knows its own */
+    const char *names_flaw;              /* names.h; NULL none */
     bool reload_failed;                  /* the last reload changed nothing */
     char restart_keys[REASON_LEN];       /* changed in the file, but waiting for a restart of the agent */
     char peer_problem[REASON_LEN];       /* why a new connection to a member fails with the reloaded credentials */

@@ -39,6 +39,7 @@ add_library(base STATIC
   config/config_source.c
   config/config_secrets.c
   config/managed.c
+  config/names.c
   config/programs.c
   config/cluster_description.c
   config/environment.c

@@ -13,6 +13,7 @@
 #include "pgquorum/jobs.h"
 #include "pgquorum/join_server.h"
 #include "pgquorum/known_members.h"
+#include "pgquorum/names.h"
 #include "pgquorum/net_uv.h"
 #include "pgquorum/no_postgres.h"
 #include "pgquorum/poolers.h"
@@ -854,6 +855,8 @@ static int node_open(struct node *n, char *errmsg)
     }
     http_cfg.agent = n->agent;
     http_cfg.pg = n->pg;
+    if (!n->config->witness)
+        n->local.names_flaw = names_flaw(n->config->name, n->config->postgresql.data_dir, n->config->raft.data_dir);
     http_cfg.local = &n->local;
     http_cfg.socket_dir = c->raft.data_dir;
     http_cfg.relay = node_relay;

@@ -4,6 +4,7 @@
 
 #include "agent/postgres/io/layout.h"
 #include "pgquorum/join_protocol.h"
+#include "pgquorum/names.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -13,7 +14,7 @@
 #include <unistd.h>
 
 enum { OLDEST_TARGET = 15,
-       WORK_LEN_MAX = 90, /* it holds sockets */
+       WORK_LEN_MAX = DATA_DIR_MAX + sizeof(UPGRADE_SUFFIX) - 1,
        RESERVE_MB = 128 };
 
 /* ---- programs ---- */
@@ -122,7 +123,7 @@ static bool check_place(struct report *r)
     char pattern[PG_PATH_LEN], path[PG_PATH_LEN];
     glob_t found = {0};
 
-    if (strlen(r->paths.work) > WORK_LEN_MAX || strpbrk(r->paths.work, "\"'$\\`,*?[") != NULL)
+    if (strlen(r->paths.work) > WORK_LEN_MAX || strpbrk(r->paths.work, DATA_DIR_SPECIAL) != NULL)
         return report_refuse(r, "pg_upgrade cannot work in %s: the path has a special character, or more than %d bytes",
                              r->paths.work, WORK_LEN_MAX);
     (void)glob(r->paths.data, 0, NULL, &found);

@@ -97,6 +97,8 @@ void judge_own_file(struct judgement *j, const struct judge_input *in)
     }
     if (local->peer_problem[0] != 0)
         FINDING_ADD(j, raft_credentials_failing, name, name, local->peer_problem);
+    if (local->names_flaw != NULL)
+        FINDING_ADD(j, name_unusable, name, name, local->names_flaw);
     if (local->reload_failed)
         FINDING_ADD(j, reload_failed, name, name);
     if (local->restart_keys[0] != 0)

@@ -36,9 +36,6 @@ const char *config_expected(const struct config_key *key, char words[WORDS_LEN])
 /* The value at a dotted path; NULL if it is absent or null. */
 json_t *config_value(const struct loading *l, const char *path);
 
-/* To be freed; NULL without a scope or name, or out of memory. */
-char *config_default_raft_dir(const char *scope, const char *name);
-
 /* The first host of "host[,host...]:port". */
 void config_first_host(const char *address, char host[ADDR_LEN], int *ret_port);
 bool host_is_wildcard(const char *host);

@@ -18,8 +18,8 @@
     {0, "passphrase-file", "FILE", "Read the passphrase from FILE, instead of PGQUORUM_BACKUP_PASSPHRASE"}
 /* clang-format on */
 
-/* Sets the keys of the section `backup` that options name. */
-void repository_options(const struct cli *cli, json_t *section);
+/* Sets the keys of the section `backup` that options name. Without any stanza, the scope gives one. */
+void repository_options(const struct cli *cli, const char *scope, json_t *section);
 /* Adds "s3_key", "s3_secret" and "cipher" to `secret`, as far as files or the environment supply them. With
  * `need_keys` it asks for missing S3 keys. Invisible characters are refused, except in a passphrase that may be
  * `in_use`. 0 or the exit code. */

@@ -22,8 +22,15 @@ static const char *const keys[] = {"stanza", "s3_endpoint", "s3_region", "s3_uri
                                    "full_every", "incremental_every", "verify_every", "start_time", "processes"};
 enum { REPOSITORY_KEYS = 5 };
 
-void repository_options(const struct cli *cli, json_t *section)
+void repository_options(const struct cli *cli, const char *scope, json_t *section)
 {
+    char stanza[NAME_LEN];
+
+    snprintf(stanza, sizeof(stanza), "%s", scope);
+    for (char *at = stanza; *at != '\0'; at++)
+        *at = isalnum((unsigned char)*at) || *at == '_' ? *at : '-';
+    if (json_given(section, "stanza") == NULL)
+        json_object_set_new(section, "stanza", json_string(stanza));
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
         char option[NAME_LEN];
 
@@ -81,7 +88,6 @@ static json_t *new_section(const struct cli *cli, const struct cluster *c, const
 {
     json_t *section = json_given(stored, "repository") != NULL ? json_deep_copy(stored) : json_object();
     const char *repository = cli_text(cli, "repository");
-    char stanza[NAME_LEN];
 
     if (repository != NULL && strcmp(repository, member_text(section, "repository")) != 0) {
         for (size_t i = 0; i < REPOSITORY_KEYS; i++)
@@ -94,12 +100,7 @@ static json_t *new_section(const struct cli *cli, const struct cluster *c, const
     }
     if (repository != NULL) /* only a repository that is named may be empty */
         json_object_set_new(section, "repository_id", json_null());
-    snprintf(stanza, sizeof(stanza), "%s", member_text(c->document, "scope"));
-    for (char *at = stanza; *at != '\0'; at++)
-        *at = isalnum((unsigned char)*at) || *at == '_' ? *at : '-';
-    if (json_given(section, "stanza") == NULL)
-        json_object_set_new(section, "stanza", json_string(stanza));
-    repository_options(cli, section);
+    repository_options(cli, member_text(c->document, "scope"), section);
     return section;
 }
 

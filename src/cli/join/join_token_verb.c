@@ -339,7 +339,7 @@ int join_by_token(struct cli *cli)
     struct setup *setup = &joiner.setup;
     int rv = setup_open(setup, cli, "join");
 
-    if (rv == 0)
+    if (rv == 0 && (rv = setup_check_names(setup, "")) == 0)
         rv = read_token(&joiner);
     if (rv == 0)
         rv = setup->resumed && reset_standing(setup) != STANDING_REMOVED ? check_same_cluster(&joiner)

@@ -271,9 +271,8 @@ static int read_repository(struct setup *s, json_t *section, json_t *secret, str
 {
     char errmsg[ERRMSG_LEN];
 
-    json_object_update_new(section, json_pack("{s:s, s:s}", "repository", cli_text(s->cli, "from-backup"), "stanza",
-                                              defaults_scope(s)));
-    repository_options(s->cli, section);
+    json_add_text(section, "repository", cli_text(s->cli, "from-backup"));
+    repository_options(s->cli, defaults_scope(s), section);
     if (backup_settings_parse(section, ret, errmsg) != 0)
         return setup_fail(s, SETUP_USAGE, "--from-backup: %s", errmsg);
     if (ret->type == REPOSITORY_MEMBER)

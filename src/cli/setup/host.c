@@ -2,6 +2,8 @@
 
 #include "cli/config/validate.h"
 #include "pgquorum/kept_files.h"
+#include "pgquorum/names.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/storage.h"
 
 #include <limits.h>
@@ -52,16 +54,25 @@ static int check_ports(struct setup *s, bool with_postgres)
     return with_postgres ? check_port(s, "*", s->port, "port") : 0;
 }
 
+static const char *raft_dir_of(const struct setup *s, const char *scope, char ret[SETUP_PATH_LEN])
+{
+    text_auto *fallback = config_default_raft_dir(scope, s->name);
+
+    snprintf(ret, SETUP_PATH_LEN, "%s", s->raft_dir[0] != '\0' || fallback == NULL ? s->raft_dir : fallback);
+    return ret;
+}
+
+int setup_check_names(struct setup *s, const char *scope)
+{
+    char raft_dir[SETUP_PATH_LEN];
+    const char *flaw = s->resumed ? NULL : names_flaw(s->name, s->data_dir, raft_dir_of(s, scope, raft_dir));
+
+    return flaw == NULL ? 0 : setup_fail(s, SETUP_USAGE, "%s; choose another", flaw);
+}
+
 int setup_check_raft_dir(struct setup *s, const char *scope, char ret[SETUP_PATH_LEN])
 {
-    if (s->raft_dir[0] != '\0') {
-        snprintf(ret, SETUP_PATH_LEN, "%s", s->raft_dir);
-    } else {
-        snprintf(ret, SETUP_PATH_LEN, "/var/lib/pgquorum/%.*s-%s", NAME_LEN, scope, s->name);
-        for (char *slash; (slash = strchr(ret + strlen("/var/lib/pgquorum/"), '/')) != NULL;)
-            *slash = '-';
-    }
-    if (directory_holds_only(ret, STORAGE_PERMIT)) /* of an interrupted `init` */
+    if (directory_holds_only(raft_dir_of(s, scope, ret), STORAGE_PERMIT)) /* of an interrupted `init` */
         return 0;
     return setup_fail(s, SETUP_FAILED,
                       "the Raft directory %s is not empty, so this host may belong to a cluster already. Restore its "

@@ -247,6 +247,7 @@ static int run(struct setup *s, json_t *secret)
     int rv;
 
     if ((rv = defaults_check_flags(s)) != 0 || (rv = check_backup_flags(s)) != 0 ||
+        (rv = setup_check_names(s, defaults_scope(s))) != 0 ||
         (rv = application_check_name(s)) != 0 || (rv = setup_path_flag(s, "adopt", adopted)) != 0)
         return rv;
     if (adopted[0] != '\0' && (cli_flag(s->cli, "data-dir") || cli_flag(s->cli, "locale")))

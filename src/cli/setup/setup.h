@@ -102,6 +102,8 @@ int setup_find_postgres(struct setup *s, unsigned major);
 /* The ports are free and the data directory is empty. If a Debian cluster has PostgreSQL's port, or would take it at
  * the next boot, this needs --stop-existing or asks, and sets s->to_stop. That cluster may listen until setup_write. */
 int setup_check_host(struct setup *s);
+/* Refuses options of a new host that break later (names.h). `scope` is "" if the host cannot choose it. */
+int setup_check_names(struct setup *s, const char *scope);
 
 /* ---- write.c ---- */
 

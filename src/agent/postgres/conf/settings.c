@@ -332,7 +332,8 @@ static void pending_query(struct pg *pg)
         " (SELECT setting FROM pg_file_settings WHERE lower(name COLLATE \"C\") = s.name ORDER BY seqno DESC LIMIT 1) f ON true"
         " WHERE s.pending_restart AND (f.setting IS NOT NULL OR"
         " s.source NOT IN ('default', 'override') AND s.boot_val IS DISTINCT FROM s.setting)"
-        " OR (s.context = 'postmaster' AND s.source = 'command line' AND lower(f.setting) <> lower(s.setting))";
+        " OR (s.context = 'postmaster' AND s.source = 'command line' AND lower(f.setting) <> lower(s.setting)"
+        " AND (s.name <> 'cluster_name' OR f.setting ~ '^[ -~]*$'))"; /* the server replaces other bytes */
 
     if (sql_query(pg->settings.sql, query, PENDING_QUERY_MS, pending_cb, pg) != 0)
         pending_cb(pg, ERR_CONN, NULL);

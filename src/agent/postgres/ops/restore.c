@@ -129,7 +129,7 @@ static void copied(struct pg *pg, int err)
 struct config_job {
     struct job job;
     char data_dir[PG_PATH_LEN];
-    char own_line[NAME_LEN + 32]; /* cluster_name as this cluster writes it; "": take the copy of any cluster */
+    char scope[NAME_LEN]; /* "": take the copy of any cluster */
     char *text;
     char errmsg[REASON_LEN];
 };
@@ -137,14 +137,16 @@ struct config_job {
 static bool of_another_cluster(const struct config_job *config)
 {
     char path[PG_PATH_LEN + 32], *text;
-    const char *line;
+    const char *at, *own = config->scope;
     size_t len;
     bool other;
 
     snprintf(path, sizeof(path), "%s/postgresql.conf", config->data_dir);
     text = file_read(path, &len);
-    line = text != NULL ? strstr(text, "\ncluster_name = '") : NULL;
-    other = line != NULL && strncmp(line, config->own_line, strlen(config->own_line)) != 0;
+    at = text != NULL ? strstr(text, "\ncluster_name = '") : NULL;
+    for (at = at != NULL ? strchr(at, '\'') + 1 : NULL; at != NULL && *own != '\0' && *at == *own; own++)
+        at += (*own == '\'' || *own == '\\') && at[1] == *own ? 2 : 1; /* these are doubled */
+    other = config->scope[0] != '\0' && at != NULL && (*own != '\0' || strncmp(at, "'\n", 2) != 0);
     free(text);
     return other;
 }
@@ -196,7 +198,7 @@ static void controlled(struct pg *pg, int err)
         config->job.close = config_close;
         memcpy(config->data_dir, pg->data_dir, sizeof(config->data_dir));
         if (json_object_get(pg->config->bootstrap, "dcs") != NULL)
-            snprintf(config->own_line, sizeof(config->own_line), "\ncluster_name = '%s'\n", pg->config->scope);
+            snprintf(config->scope, sizeof(config->scope), "%s", pg->config->scope);
     }
     op_job(pg, config != NULL ? &config->job : NULL, config_read);
 }

@@ -9,6 +9,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <libpq-fe.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
@@ -118,29 +119,27 @@ bool pgbackrest_configure(struct pgbackrest *b, const struct pgbackrest_site *si
 
 /* ---- commands ---- */
 
+/* A scratch server, which trusts its socket, would not meet the two demands that are left out. */
+void login_export(const json_t *login)
+{
+    for (const PQconninfoOption *option = PQconndefaults(); option != NULL && option->keyword != NULL; option++) {
+        if (option->envvar != NULL && json_given(login, option->keyword) != NULL &&
+            strcmp(option->keyword, "channel_binding") != 0 && strcmp(option->keyword, "require_auth") != 0)
+            setenv(option->envvar, member_text(login, option->keyword), 1);
+    }
+}
+
 /* In the new process. Labels of backups are local times, and must increase whichever host makes them. */
 static void set_environment(const json_t *login)
 {
-    static const char *const variables[][2] = {
-        {"host", "PGHOST"},
-        {"password", "PGPASSWORD"},
-        {"options", "PGOPTIONS"},
-        {"sslmode", "PGSSLMODE"},
-        {"sslcert", "PGSSLCERT"},
-        {"sslkey", "PGSSLKEY"},
-        {"sslrootcert", "PGSSLROOTCERT"},
-        {"gssencmode", "PGGSSENCMODE"},
-    };
     const char *own = getenv("PATH");
-    text_auto *path = strdup(own != NULL ? own : "/usr/bin:/bin");
+    char *path = strdup(own != NULL ? own : "/usr/bin:/bin");
 
     clearenv();
     setenv("PATH", path != NULL ? path : "", 1);
     setenv("TZ", "UTC", 1);
-    for (size_t i = 0; i < sizeof(variables) / sizeof(variables[0]); i++) {
-        if (json_given(login, variables[i][0]) != NULL)
-            setenv(variables[i][1], member_text(login, variables[i][0]), 1);
-    }
+    login_export(login);
+    free(path);
 }
 
 const char *pace_text(struct pace *p, double percent, double total_bytes)
@@ -261,14 +260,6 @@ bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct b
     for (const char *const *argument = arguments; *argument != NULL && n < ARGUMENTS_MAX - 1; argument++)
         argv[n++] = *argument;
     return run(b, argv, arguments[0], output);
-}
-
-bool pgbackrest_backup(struct pgbackrest *b, const char *type, bool standby)
-{
-    return pgbackrest_run(b,
-                          (const char *[]){"backup", strcmp(type, "full") == 0 ? "--type=full" : "--type=incr",
-                                           "--no-expire-auto", standby ? "--backup-standby" : NULL, NULL},
-                          NULL);
 }
 
 /* 2.52 and 2.53 know only the first betas of PostgreSQL 17. */

@@ -49,8 +49,8 @@ struct pgbackrest_site {
 bool pgbackrest_configure(struct pgbackrest *b, const struct pgbackrest_site *site);
 /* `arguments` are a command and its options, ended by NULL. Each line that it prints is progress. */
 bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct buf *output);
-/* `type` is "full" or "incr". With `standby`, the configuration names the primary and a standby. Nothing expires. */
-bool pgbackrest_backup(struct pgbackrest *b, const char *type, bool standby);
+/* The programs that this process starts from now on connect with this login, which has libpq's keywords. */
+void login_export(const json_t *login);
 /* As 24500 for 2.45 and 25501 for 2.55.1. 0 if it is missing, or too old for this PostgreSQL (0: any). */
 unsigned pgbackrest_version(struct pgbackrest *b, unsigned major);
 /* A new object, or NULL: {"system_id" (text), "major", "wal_min", "wal_max", "backups"} of the stanza's current

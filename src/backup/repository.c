@@ -163,7 +163,7 @@ static bool may_expire(const struct backup_job *job)
     static struct clock_watch clock;
 
     return !clock_leapt(&clock, monotonic_ms(), (uint64_t)time(NULL) * 1000000) &&
-           json_is_true(json_object_get(job->arguments, "expire"));
+           member_flag(job->arguments, "expire");
 }
 
 static bool expire(struct backup_job *job)
@@ -176,7 +176,9 @@ static bool expire(struct backup_job *job)
 /* pgBackRest ends a backup only when the WAL that it needs is in the repository. */
 json_t *job_backup(struct backup_job *job)
 {
-    const char *type = member_text(job->arguments, "type");
+    bool full = strcmp(member_text(job->arguments, "type"), "full") == 0;
+    const char *words[] = {"backup", full ? "--type=full" : "--type=incr", "--no-expire-auto",
+                           member_flag(job->arguments, "standby") ? "--backup-standby" : NULL, NULL};
     bool room = job_has_repository(job) && full_fits(job); /* known to be there */
     json_t *backups;
 
@@ -185,8 +187,7 @@ json_t *job_backup(struct backup_job *job)
         (void)expire(job);
     job->repository.progress = show_progress;
     job->repository.ctx = job;
-    if ((!room && strcmp(type, "full") == 0 && !full_fits(job)) ||
-        !pgbackrest_backup(&job->repository, type, json_is_true(json_object_get(job->arguments, "standby"))) ||
+    if ((!room && full && !full_fits(job)) || !pgbackrest_run(&job->repository, words, NULL) ||
         (may_expire(job) && !expire(job)))
         return NULL;
     job->repository.progress = NULL;

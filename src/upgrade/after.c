@@ -70,7 +70,7 @@ json_t *job_upgrade_analyze(struct backup_job *job)
         return job_fail(job, "%s", member_text(r.result, "refused"));
     updates = report_values_everywhere(&r, sql);
     job_progress(job, "rebuilding the statistics");
-    report_export_login(&r);
+    login_export(job->login);
     if (!report_run(&r, NULL, argv))
         report_line(&r, "risk", "statistics are missing; run `vacuumdb --all --analyze-in-stages`: %s",
                     report_complaint(buf_cstr(&r.output)));

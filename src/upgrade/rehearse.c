@@ -159,7 +159,7 @@ static bool rehearse_schema(struct report *r)
                              user, "-d", "template1", "-f", file, NULL};
     bool ok;
 
-    report_export_login(r);
+    login_export(r->job->login);
     path_join(file, r->paths.work, "schema");
     ok = names != NULL && report_run(r, roles, dump) && report_run(r, roles, restore);
     for (void *at = json_object_iter(names); ok && at != NULL; at = json_object_iter_next(names, at))

@@ -143,16 +143,6 @@ bool report_connect(struct report *r)
     return r->facts != NULL || report_refuse(r, "the database template0 is missing, or a setting is not in UTF-8");
 }
 
-/* A scratch server, which trusts its socket, would not meet the two demands that are left out. */
-void report_export_login(const struct report *r)
-{
-    for (const PQconninfoOption *option = PQconndefaults(); option != NULL && option->keyword != NULL; option++) {
-        if (option->envvar != NULL && json_given(r->job->login, option->keyword) != NULL &&
-            strcmp(option->keyword, "channel_binding") != 0 && strcmp(option->keyword, "require_auth") != 0)
-            setenv(option->envvar, member_text(r->job->login, option->keyword), 1);
-    }
-}
-
 /* ---- programs ---- */
 
 const char *report_complaint(const char *text)

@@ -36,8 +36,6 @@ json_t *report_values_everywhere(struct report *r, const char *sql); /* in all d
 json_t *report_databases(struct report *r);                          /* those that take connections */
 /* The keys with commas, valid until the next call. */
 const char *report_list(json_t *values);
-/* The client programs connect to the member's own server from now on. */
-void report_export_login(const struct report *r);
 /* `what` begins the refusal, which goes on with the program's complaint. NULL: no refusal. */
 bool report_run(struct report *r, const char *what, const char *const *argv);
 /* The text from its first error on, as one line, and without statements and values, which may be secret. Valid until

@@ -23,11 +23,10 @@ enum { ATTEMPTS = 5,
 
 const char *backup_refusal(const struct state *s, json_t *arguments)
 {
-    json_t *config = json_from_text(s->config.json);
+    json_auto_t *config = json_from_text(s->config.json);
     bool configured = backup_configured(config, &(struct backup_settings){0});
     const char *type = "";
 
-    json_decref(config);
     if (json_unpack(arguments, "{s:s !}", "type", &type) != 0 ||
         (strcmp(type, "full") != 0 && strcmp(type, "incr") != 0))
         return "expected {\"type\": \"full\"} or {\"type\": \"incr\"}";
@@ -172,7 +171,7 @@ static bool may_expire(const struct procedure_view *v)
 static bool await_backup(struct procedure_call *c, const char *type)
 {
     const char *standby = member_text(c->data, "standby");
-    json_t *hosts = json_array();
+    json_auto_t *hosts = json_array();
     struct job_report report = {0};
     bool reachable = served(c, member_text(c->data, "primary"), hosts);
 
@@ -181,7 +180,6 @@ static bool await_backup(struct procedure_call *c, const char *type)
         report = procedure_job(c, &c->turn, "backup",
                                json_pack("{s:s, s:b, s:b, s:O}", "type", type, "standby", standby[0] != '\0', "expire",
                                          may_expire(c->view), "hosts", hosts));
-    json_decref(hosts);
     if (c->step->changed || !goes_on(c, &c->turn, &report))
         return false;
     if (report.result == NULL && !same_primary(c, procedure_primary(c->view))) {

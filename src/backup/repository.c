@@ -20,7 +20,6 @@
 enum { NICENESS = 10 };
 enum { SLOW_S = 10 };
 enum { WAL_RESERVE_MB = 256 };
-enum { WINDOW_EVERY_S = 3600 };
 enum { LISTED_MAX = 150,
        GAPS_MAX = 10 }; /* what fits into a line of the job's output */
 
@@ -67,6 +66,7 @@ static json_t *window_of(struct backup_job *job, PGconn *conn, json_t *backups)
                                  "FROM pg_stat_archiver WHERE NOT pg_is_in_recovery()");
     char home[PG_PATH_LEN], path[PG_PATH_LEN];
     json_t *key, *window, *gaps;
+    int hour = (int)(time(NULL) / 3600); /* the longest that a result is kept */
     int64_t unit_s;
     struct copy c;
 
@@ -74,7 +74,7 @@ static json_t *window_of(struct backup_job *job, PGconn *conn, json_t *backups)
         return NULL;
     copy_for_job(job, &c);
     c.home = path_join(home, job->directory, "check");
-    key = json_pack("[O, s, I]", backups, PQgetvalue(res, 0, 0), (json_int_t)time(NULL) / WINDOW_EVERY_S);
+    key = json_pack("[O, s, O, i]", backups, PQgetvalue(res, 0, 0), json_object_get(job->host, "settings"), hour);
     window = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
     if (json_equal(key, json_object_get(window, "key")) && (uint64_t)time(NULL) < member_count(window, "until"))
         return window;

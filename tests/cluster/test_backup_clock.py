@@ -1,0 +1,92 @@
+"""A wrong clock neither expires backups nor ends them. libfaketime moves the wall clock of one member."""
+
+import glob
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from lab.features import s3
+from lab.features.backups import assert_restorable, backed_up_cluster, backup, backup_json, new_directory
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.restore import insert
+from lab.host import init_cluster
+from lab.processes import environment, wait_for
+
+
+class Clock:
+    """Restarts the member. pgBackRest gets no variables from the agent, so it needs a wrapper to share this clock."""
+
+    def __init__(self, node, offset="+0", with_pgbackrest=False):
+        self.file, programs = Path(node.directory, "clock"), new_directory(node.cluster, "programs")
+        self.set(offset)
+        (library,) = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+        node.environ = {"LD_PRELOAD": library, "FAKETIME_TIMESTAMP_FILE": str(self.file), "FAKETIME_NO_CACHE": "1",
+                        "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+        if with_pgbackrest:
+            variables = " ".join(f"{name}={value}" for name, value in node.environ.items())
+            (programs / "pgbackrest").write_text(f'#!/bin/sh\n{variables} exec {shutil.which("pgbackrest")} "$@"\n')
+            (programs / "pgbackrest").chmod(0o755)
+            node.environ["PATH"] = f"{programs}:{environment()['PATH']}"
+        node.stop()
+        node.start()
+        node.cluster.settle()
+
+    def set(self, offset):
+        self.file.with_suffix(".new").write_text(offset + "\n")
+        self.file.with_suffix(".new").rename(self.file)
+
+
+def labels(cluster):
+    return [row["label"] for row in backup_json(cluster, "list")["backups"]]
+
+
+def scheduled(node):
+    return [row for row in node.rest("/procedures")[1]["procedures"] if row["author"] == "schedule"]
+
+
+@pytest.mark.parametrize("kind", ["directory", "s3"])
+def test_a_leap_and_a_backup_from_the_future(make_cluster, kind):
+    cluster = init_cluster(make_cluster, 1)
+    (node,) = cluster.nodes
+    clock = Clock(node, with_pgbackrest=kind == "directory")  # S3 refuses requests with a wrong time
+    repository, options = f"--repository={new_directory(cluster)}", []
+    if kind == "s3":
+        repository, *options = s3.Bucket(cluster).options
+        for name, text in (("key", s3.KEY), ("secret", s3.SECRET)):
+            Path(cluster.directory, name).write_text(text)
+            options.append(f"--s3-{name}-file={cluster.directory}/{name}")
+    backup(cluster, "setup", repository, *options, "--verify-every=0", "--incremental-every=0", "--full-every=100d")
+    insert(cluster, 1)
+    backup(cluster, "now", "--full")
+    before = labels(cluster)
+
+    clock.set("+400d")
+    seen_everywhere(node, "clock_doubted", "risk", node, "has jumped")
+    assert "Nothing expires" in backup(cluster, "now", "--full").stdout
+    assert labels(cluster)[:-1] == before and not scheduled(node)
+
+    clock.set("+0")
+    seen_everywhere(node, "backup_in_future", "wrong")
+    assert backup(cluster, "now", "--full", check=False).returncode == 1
+    words = re.search(r"`pgquorum (backup setup --stanza \S+)`", cluster.cli("doctor", check=False).stdout)[1].split()
+    cluster.cli(*words, limit=300)
+    gone_everywhere(node, "backup_in_future")
+    insert(cluster, 2)
+    backup(cluster, "setup", "--incremental-every=1s")
+    wait_for(lambda: any(row["state"] == "succeeded" for row in scheduled(node)), "a scheduled backup", 60)
+    backup(cluster, "setup", "--incremental-every=0")
+    assert_restorable(make_cluster, cluster, repository, *options, "--stanza", words[-1])
+
+
+def test_a_standby_that_starts_with_a_wrong_clock_is_not_used(make_cluster):
+    cluster = backed_up_cluster(make_cluster)
+    wrong, right = cluster.standbys()
+    insert(cluster, 1)
+    Clock(wrong, "+400d")
+    for node in (wrong, right):
+        seen_everywhere(node, "clock_doubted", "wrong", wrong, "differs from most others")
+    said = backup(cluster, "now", node=right).stdout
+    assert f"from the standby {right.name}" in said and "Nothing expires" not in said
+    assert_restorable(make_cluster, cluster, cluster.repository)

@@ -1,5 +1,6 @@
 """A restore whose repository or keeper is lost, backups that are awkward but good, and what a dump includes."""
 
+import re
 import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -168,7 +169,7 @@ def test_expiry_during_the_wait_and_after_an_undo(make_cluster, kind):
         repository.bucket.process.send_signal(signal.SIGCONT)
     insert(cluster, 4)
     expire(node, newer)  # the backup that is left has the discarded data
-    assert "there is no backup of timeline" in refused(cluster, "--to=latest", "--force")
+    assert re.search("no backup .*of timeline 3", refused(cluster, "--to=latest", "--force"))
     backup(cluster, "now")
     assert rows(node) == [1, 2, 4]
     assert_restorable(make_cluster, cluster, *repository.options)

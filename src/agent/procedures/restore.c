@@ -233,20 +233,15 @@ static void start(struct procedure_call *c)
         go_plan(c, member_count(c->arguments, "time_us") != 0 || member_count(c->arguments, "lsn") != 0);
 }
 
-/* Without the primary's newest WAL, the plan finds out whether the target needs it. `latest` always does. */
+/* Without the primary's newest WAL, the plan finds out whether the target needs it. */
 static void archive(struct procedure_call *c)
 {
     struct job_report report = {.error = "it is no longer the primary"};
-    bool latest = member_count(c->arguments, "time_us") == 0 && member_count(c->arguments, "lsn") == 0 &&
-                  json_given(c->arguments, "name") == NULL;
 
     if (procedure_primary(c->view) != NULL && c->turn.leader)
         report = procedure_job(c, &c->turn, "flush", NULL);
     json_object_set_new(c->data, "complete", json_boolean(report.result != NULL));
-    if (report.error != NULL && latest)
-        refuse(c, "the primary's newest commits are not archived, so `latest` would lose them. Repair archiving (see "
-                  "`pgquorum doctor`), or give the target as a time (see `pgquorum backup list`)");
-    else if (report.result != NULL || report.error != NULL)
+    if (report.result != NULL || report.error != NULL)
         procedure_go(c, "plan", worker(c));
 }
 
@@ -263,6 +258,8 @@ static void plan(struct procedure_call *c)
     const struct state *s = c->view->state;
     uint32_t timeline = s->lock.timeline > s->transition.floor ? s->lock.timeline : s->transition.floor;
     json_t *arguments = job_arguments(c, has_place(c, PLACE_BESIDE)), *result;
+    bool latest = member_count(c->arguments, "time_us") == 0 && member_count(c->arguments, "lsn") == 0 &&
+                  json_given(c->arguments, "name") == NULL;
 
     json_object_update_new(arguments, json_pack("{s:O, s:I, s:o, s:b}", "target", c->arguments, "timeline",
                                                 (json_int_t)timeline, "system_id",
@@ -279,7 +276,10 @@ static void plan(struct procedure_call *c)
         return;
     }
     json_object_set(c->data, "plan", result);
-    if (has_place(c, PLACE_BESIDE))
+    if (latest && json_is_false(json_object_get(c->data, "complete")))
+        refuse(c, "the primary's newest commits are not archived, so `latest` would lose them. Repair archiving (see "
+                  "`pgquorum doctor`), or give the target as a time (see `pgquorum backup list`)");
+    else if (has_place(c, PLACE_BESIDE))
         begin(c, TRANSITION_BEGIN_BESIDE);
     else if (has_place(c, PLACE_OVERWRITE) && (procedure_primary(c->view) == NULL || c->view->members_nr == 1))
         begin(c, TRANSITION_BEGIN_FORCED);

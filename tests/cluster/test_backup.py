@@ -126,7 +126,8 @@ def test_setup_checks_every_host_and_then_backs_up_from_a_standby(make_cluster, 
     set_up(cluster)
     primary = healthy(cluster)
     gone_everywhere(first, "no_backups")
-    assert re.search(r"^pgquorum_backup_last_timestamp_seconds\S+ 1\d{9}$", first.rest("/metrics")[1], re.M)
+    metric = r"^pgquorum_backup_last_timestamp_seconds\S+ 1\d{9}$"
+    wait_for(lambda: re.search(metric, first.rest("/metrics")[1], re.M), "the check that follows the procedure")
     page.open(first)
     page.shows("#facts", "Not proven")
 

@@ -14,8 +14,10 @@
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
+#include <unistd.h>
 
 enum { ARGUMENTS_MAX = 64,
+       ANSWER_S = 75, /* `check` waits a minute for the archiver */
        ERRORS_LEN = 8192,
        OUTPUT_MAX = 64 << 20 };
 
@@ -165,6 +167,7 @@ struct command_run {
     struct buf *output;
     double bytes, percent, total_bytes; /* of the files so far; the total follows from them with each whole percent */
     struct pace pace;
+    unsigned limit_s; /* 0 none */
 };
 
 static bool prepare(const void *ctx)
@@ -176,6 +179,7 @@ static bool prepare(const void *ctx)
         return false;
     prctl(PR_SET_PDEATHSIG, SIGTERM); /* after a change of user, which resets it */
     set_environment(b->login);
+    alarm(((const struct command_run *)ctx)->limit_s);
     return true;
 }
 
@@ -226,9 +230,11 @@ static const char *cause(struct buf *errors)
     return error != NULL ? error : text;
 }
 
+/* pgBackRest waits for ever for a mounted directory. Restores and proofs begin with `info` or `check`. */
 static bool run(struct pgbackrest *b, const char *const *argv, const char *command, struct buf *output)
 {
-    struct command_run r = {.b = b, .output = output};
+    bool brief = same_text(command, "info") || same_text(command, "check");
+    struct command_run r = {.b = b, .output = output, .limit_s = brief ? ANSWER_S : 0};
     buf_auto errors = {.max = OUTPUT_MAX};
     int status;
 
@@ -238,6 +244,8 @@ static bool run(struct pgbackrest *b, const char *const *argv, const char *comma
     b->code = status >= 0 && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
     if (status < 0)
         buf_printf(&errors, "cannot run it: %s; install the package pgbackrest", strerror(errno));
+    else if (WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM)
+        buf_printf(&errors, "the repository has not answered for %u seconds", r.limit_s);
     else if (errors.len == 0)
         buf_printf(&errors, "it has ended without a message, with status %d", b->code);
     if (status != 0)

@@ -95,7 +95,7 @@ json_t *job_restore_plan(struct backup_job *job)
         target.complete = false;
     }
     plan = copy_plan(&c, &target);
-    if (plan == NULL && tentative && !c.lacks_room)
+    if (plan == NULL && tentative && !c.lacks_room && job->repository.code != -1)
         return json_pack("{s:b}", "again", true);
     if (plan == NULL && c.beside && c.lacks_room)
         job_fail(job, "%s; make room, or use --in-place", job->repository.errmsg);

@@ -3,7 +3,9 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,7 +17,7 @@ from lab.features.backups import (UNSCHEDULED, archive, assert_not_restorable, a
 from lab.features.findings import gone_everywhere, in_doctor, seen_everywhere
 from lab.features.restore import assert_everywhere, beside, insert, prepare, refused, restore
 from lab.host import Host, init_cluster
-from lab.processes import run
+from lab.processes import run, wait_for
 
 
 class Directory:
@@ -33,6 +35,19 @@ class Directory:
             else:
                 path.unlink()
 
+    @contextmanager
+    def hanging(self):
+        """Opening a pipe waits for a writer. A process that still waits gets one at the end."""
+        paths = list(self.path.glob("*/main/*.info"))
+        for path in paths:
+            path.rename(f"{path}.aside")
+            os.mkfifo(path, 0o644)
+        yield
+        for path in paths:
+            writer = os.open(path, os.O_RDWR)
+            os.rename(f"{path}.aside", path)
+            os.close(writer)
+
 
 class Bucket(Directory):
     """MinIO keeps each object as a directory."""
@@ -44,6 +59,12 @@ class Bucket(Directory):
             (path := Path(cluster.directory, name)).write_text(text)
             self.options.append(f"--s3-{name}-file={path}")
 
+    @contextmanager
+    def hanging(self):
+        self.server.process.send_signal(signal.SIGSTOP)
+        yield
+        self.server.process.send_signal(signal.SIGCONT)
+
 
 BOTH = pytest.mark.parametrize("kind", [Directory, Bucket])
 
@@ -54,19 +75,54 @@ def set_up(cluster, repository, *options):
     return cluster.settle()
 
 
+def proof_metric(node):
+    return int(re.search(r"^pgquorum_backup_last_proof_timestamp_seconds\S+ (\d+)$", node.rest("/metrics")[1], re.M)[1])
+
+
+def assert_unproven(cluster):
+    assert "No backup has been proven yet" in backup(cluster, "list").stdout
+    wait_for(lambda: not any(map(proof_metric, cluster.nodes)), "no proof in the metrics")
+
+
 @BOTH
-def test_a_new_or_emptied_repository_is_restorable(make_cluster, kind):
+def test_a_new_or_emptied_repository_is_restorable_and_unproven(make_cluster, kind):
     cluster = backed_up_cluster(make_cluster, size=2)
     assert cluster.primary().timeline() > 1
     insert(cluster, 1)
+    backup(cluster, "verify")
+    assert "Last proven at" in backup(cluster, "list").stdout
 
     repository = kind(cluster)
     set_up(cluster, repository)
     assert list(repository.path.glob("archive/main/*/00000002.history"))
+    assert_unproven(cluster)
+    backup(cluster, "verify")
+    assert "Last proven at" in backup(cluster, "list").stdout
 
     repository.remove("*/main")
     set_up(cluster, repository)
+    assert_unproven(cluster)
     insert(cluster, 2)
+    assert_restorable(make_cluster, cluster, *repository.options)
+
+
+def test_history_files_follow_a_changed_archive_command(make_cluster):
+    cluster = init_cluster(make_cluster, 2)
+
+    def archive_to(name):
+        directory = new_directory(cluster, name)
+        cluster.cli("edit-config", "--force", "--pg=archive_mode=on", f"--pg=archive_command=cp %p {directory}/%f")
+        return directory
+
+    first = archive_to("first")
+    cluster.cli("restart", "--rolling", "--force", limit=300)
+    name = f"{cluster.settle().timeline():08X}.history"
+    wait_for((first / name).exists, "the history file in the first archive")
+    wait_for((archive_to("own") / name).exists, "the history file in the second archive")
+
+    repository = Directory(cluster)
+    set_up(cluster, repository, "--replace-archive-command")
+    insert(cluster, 1)
     assert_restorable(make_cluster, cluster, *repository.options)
 
 
@@ -122,7 +178,7 @@ def test_the_window_follows_the_files(make_cluster, kind):
     assert_not_restorable(cluster, "backup_unrestorable")
     assert lost in seen_everywhere(node, "backup_unrestorable", "wrong")
 
-    back_up()
+    cluster.cli("edit-config", "--force", "--set", "backup.incremental_every=364d")
     seen_everywhere(node, "backup_window_gap", "note")
     gone_everywhere(node, "backup_unrestorable")
     insert(cluster, 3)
@@ -142,6 +198,27 @@ def test_latest_is_refused_while_archiving_fails(make_cluster):
     restore(cluster, "cancel")
     run(["chmod", "-R", "u+w", cluster.repository])
     assert_restorable(make_cluster, cluster, cluster.repository)
+
+
+@BOTH
+def test_a_repository_that_hangs(make_cluster, kind):
+    cluster = init_cluster(make_cluster)
+    former = set_up(cluster, repository := kind(cluster))
+    target = insert(cluster, 1)
+    archive(cluster)
+    with repository.hanging():
+        former.kill_all()
+        new = cluster.wait_primary(other_than=former)
+        insert(cluster, 2)
+        assert "Restorable from" not in backup(cluster, "list", check=False).stdout
+        said = refused(cluster, "--to", target, "--force", "--new-directory")
+        assert re.search("has not answered|timeout after", said), said
+        assert_not_restorable(cluster, "repository_unusable")
+        assert "no member can read the repository" in backup(cluster, "list", check=False).stderr
+    former.start()
+    gone_everywhere(new, "repository_unusable")
+    wait_for(lambda: backup_json(cluster, "list").get("gaps") == [], "a window without gaps", 120)
+    assert_restorable(make_cluster, cluster, *repository.options)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")

@@ -497,6 +497,55 @@ static void test_records_from_the_future_delay_nothing(void **unused)
     state_procedure_close(&record);
 }
 
+static void seen_with_gap(void)
+{
+    json_auto_t *report = NULL;
+
+    seen(3, 3);
+    report = json_from_text(s[0].repository);
+    json_add_text(report, "unprotected", "a segment is missing");
+    free(s[0].repository);
+    s[0].repository = json_dumps(report, 0);
+}
+
+static void test_a_gap_starts_one_backup(void **unused)
+{
+    struct state_procedure record = {0};
+
+    (void)unused;
+    json_object_set_new(json_object_get(config, "backup"), "verify_every", json_integer(0));
+    seen_with_gap();
+    expect_due(4, 0, ""); /* a former primary may still fill it */
+    expect_due(4, 1, "incr");
+    assert_true(procedure_due(&view, &schedule, &record));
+    add(PROCEDURE_BACKUP, PROCEDURE_SUCCEEDED, record.arguments);
+    state_procedure_close(&record);
+    seen_with_gap();
+    expect_due(20, 0, "");
+    s[0].timeline = 2;
+    expect_due(21, 0, "");
+    expect_due(21, 1, "incr");
+}
+
+static void test_a_proof_belongs_to_one_repository(void **unused)
+{
+    struct state_procedure proof = {.kind = PROCEDURE_BACKUP_VERIFY, .state = PROCEDURE_SUCCEEDED};
+    struct backup_settings settings = {.repository = "/r", .stanza = "main", .keep_s = 1000};
+    json_auto_t *report = json_pack("{s:i, s:i, s:i}", "count", 1, "oldest", 50, "checked", 300);
+
+    (void)unused;
+    view.wall_us = 100 * UINT64_C(1000000);
+    proof.data = (char[]){"{\"place\": [\"/r\", \"main\"]}"};
+    apply(&proof);
+    assert_non_null(backup_proof(&state.procedures, &settings, report, true));
+    json_add(report, "oldest", json_integer(200)); /* it was emptied */
+    assert_null(backup_proof(&state.procedures, &settings, report, true));
+    json_add(report, "checked", json_integer(1200)); /* the proven backup has expired */
+    assert_non_null(backup_proof(&state.procedures, &settings, report, true));
+    settings.stanza = "other";
+    assert_null(backup_proof(&state.procedures, &settings, report, true));
+}
+
 /* With two members the keeper is the only other one, so the primary proves. */
 static void test_backups_are_proven_during_an_upgrade(void **unused)
 {
@@ -657,6 +706,8 @@ int main(int argc, char **argv)
         TEST(test_a_lost_runner_is_waited_out),
         TEST(test_nothing_expires_during_a_restore),
         TEST(test_nothing_expires_during_an_upgrade),
+        TEST(test_a_gap_starts_one_backup),
+        TEST(test_a_proof_belongs_to_one_repository),
         TEST(test_backups_are_proven_during_an_upgrade),
         TEST(test_schedule),
         TEST(test_schedule_after_failures),

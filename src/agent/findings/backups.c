@@ -27,8 +27,8 @@ static bool overdue(const struct judge_input *in, uint64_t last_s, int64_t every
 static void judge_ages(struct judgement *j, const struct judge_input *in, const struct backup_settings *s,
                        const json_t *report)
 {
-    const struct state_procedure *proof = procedure_newest(&in->state->procedures, PROCEDURE_BACKUP_VERIFY, true);
-    const struct state_procedure *tried = procedure_newest(&in->state->procedures, PROCEDURE_BACKUP_VERIFY, false);
+    const struct state_procedure *proof = backup_proof(&in->state->procedures, s, report, true);
+    const struct state_procedure *tried = backup_proof(&in->state->procedures, s, report, false);
     uint64_t ended_s = member_count(report, "ended"), full_s = member_count(report, "full_ended");
     uint64_t wall_us = in->forecast->view.wall_us, proven_s = procedure_changed_us(proof, wall_us) / 1000000;
     uint64_t latest_s = ended_s > full_s ? ended_s : full_s;

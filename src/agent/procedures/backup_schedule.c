@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 enum { RETRY_S = 600,
+       BACKLOG_S = 30, /* for a former primary to archive its last WAL */
        PROOF_RETRY_S = 6 * 3600,
        FIRST_SUNDAY_S = 3 * DAY_S };
 
@@ -42,11 +43,18 @@ static bool full_has_failed(const struct procedure_view *v)
 }
 
 /* A proof has found a fault since the last full backup. One that had no room names no member. */
-static bool disproven(const struct procedure_view *v, uint64_t full_s)
+static bool disproven(const struct state_procedure *p, uint64_t full_s)
 {
-    const struct state_procedure *p = procedure_newest(v->procedures, PROCEDURE_BACKUP_VERIFY, false);
-
     return p != NULL && p->state == PROCEDURE_FAILED && p->member[0] != '\0' && p->changed_us / 1000000 > full_s;
+}
+
+/* A gap may return after each backup, so two such backups in a row are never on the same timeline. */
+static bool gap_needs_backup(const struct procedure_view *v, const json_t *report, uint32_t timeline)
+{
+    const struct state_procedure *p = procedure_newest(v->procedures, PROCEDURE_BACKUP, true);
+    json_auto_t *arguments = p != NULL ? json_from_text(p->arguments) : NULL;
+
+    return json_given(report, "unprotected") != NULL && member_count(arguments, "gap_on") != timeline;
 }
 
 /* WAL that a lost primary had not archived is missing, and recovery cannot pass that gap without a newer backup. A full
@@ -59,7 +67,9 @@ static const char *type_due(const struct procedure_view *v, const struct backup_
     bool new_timeline = every_s != 0 && member_count(report, "timeline") != primary->timeline &&
                         (steady_ms >= at_most(RETRY_S, every_s) * 1000 ||
                          primary->timeline == v->state->transition.floor); /* after a restore, at once */
-    bool any = new_timeline || interval_begun(s, s->incremental_every_s, member_count(report, "ended"), now_s);
+    bool gap = every_s != 0 && steady_ms >= at_most(BACKLOG_S, every_s) * 1000 &&
+               gap_needs_backup(v, report, primary->timeline);
+    bool any = new_timeline || gap || interval_begun(s, s->incremental_every_s, member_count(report, "ended"), now_s);
 
     if (any && full_has_failed(v))
         return "incr";
@@ -67,17 +77,18 @@ static const char *type_due(const struct procedure_view *v, const struct backup_
         return resting(v, PROCEDURE_BACKUP, RETRY_S, s->full_every_s) ? NULL : "full";
     if (!any || resting(v, PROCEDURE_BACKUP, RETRY_S, every_s))
         return NULL;
-    return disproven(v, full_s) ? "full" : "incr";
+    return disproven(backup_proof(v->procedures, s, report, false), full_s) ? "full" : "incr";
 }
 
 static bool proof_due(const struct procedure_view *v, const struct backup_settings *s, const json_t *report)
 {
-    const struct state_procedure *proof = procedure_newest(v->procedures, PROCEDURE_BACKUP_VERIFY, true);
+    const struct state_procedure *proof = backup_proof(v->procedures, s, report, true);
     uint64_t proven_s = procedure_changed_us(proof, v->wall_us) / 1000000;
 
     return member_count(report, "count") > 0 && !restore_is_open(v) &&
            interval_begun(s, s->verify_every_s, proven_s, v->wall_us / 1000000) &&
-           !resting(v, PROCEDURE_BACKUP_VERIFY, PROOF_RETRY_S, s->verify_every_s);
+           (backup_proof(v->procedures, s, report, false) == NULL ||
+            !resting(v, PROCEDURE_BACKUP_VERIFY, PROOF_RETRY_S, s->verify_every_s));
 }
 
 bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret)
@@ -99,6 +110,8 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
         ((type = type_due(v, &settings, report, primary->status, v->now_ms - clock->since_ms)) != NULL ||
          proof_due(v, &settings, report)))
         arguments = json_pack("{s:b, s:s*}", "scheduled", true, "type", type);
+    if (type != NULL && json_given(report, "unprotected") != NULL)
+        json_add(arguments, "gap_on", json_integer(primary->status->timeline));
     *ret = (struct state_procedure){.author = "schedule", .arguments = json_dumps(arguments, JSON_COMPACT)};
     snprintf(ret->kind, sizeof(ret->kind), "%s", type != NULL ? PROCEDURE_BACKUP : PROCEDURE_BACKUP_VERIFY);
     return ret->arguments != NULL;

@@ -225,7 +225,7 @@ static void configure(struct procedure_call *c)
 static void load(struct procedure_call *c)
 {
     json_t *members = json_array();
-    bool pending = false;
+    bool pending = false, unprotected = false;
 
     json_object_set_new(c->data, "members", members);
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
@@ -236,12 +236,13 @@ static void load(struct procedure_call *c)
         if (!procedure_ready(c, m, NEED_SERVER))
             return;
         json_array_append_new(members, json_string(m->name));
+        unprotected |= m->status->repository != NULL && strstr(m->status->repository, "\"unprotected\":") != NULL;
         pending = pending || (m->status->pending_restart_reason != NULL &&
                               strstr(m->status->pending_restart_reason, "\"archive_mode\"") != NULL);
     }
     if (pending)
         procedure_say(c, "Turning archive_mode on needs a restart of PostgreSQL");
-    if (pending || procedure_flag(c->data, "fresh") || member_count(c->data, "count") == 0)
+    if (pending || unprotected || procedure_flag(c->data, "fresh") || member_count(c->data, "count") == 0)
         enter(c, pending ? "restart" : "backup");
     else
         procedure_end(c, PROCEDURE_SUCCEEDED, "");

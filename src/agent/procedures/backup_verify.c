@@ -3,11 +3,30 @@
 
 #include "kind.h"
 
+#include "pgquorum/backup.h"
+
 const char *backup_verify_refusal(const struct state *s, json_t *arguments)
 {
     json_auto_t *backup = json_pack("{s:s}", "type", "full");
 
     return json_object_size(arguments) > 0 ? "it takes no arguments" : backup_refusal(s, backup);
+}
+
+#define PLACE(settings) json_pack("[s, s]", (settings)->repository, (settings)->stanza)
+
+/* Release 0.3.0 recorded no place, and a repository can be emptied. Expiry leaves a backup that is older than `keep`,
+ * so only a new repository has younger ones alone. One from the future has no such age. */
+const struct state_procedure *backup_proof(const struct state_procedures *all, const struct backup_settings *settings,
+                                           const json_t *report, bool succeeded)
+{
+    const struct state_procedure *p = procedure_newest(all, PROCEDURE_BACKUP_VERIFY, succeeded);
+    json_auto_t *data = p != NULL ? json_from_text(p->data) : NULL, *place = PLACE(settings);
+    uint64_t oldest_s = member_count(report, "oldest");
+
+    if (p == NULL || (report != NULL && member_count(report, "count") == 0) ||
+        (p->changed_us / 1000000 < oldest_s && member_count(report, "checked") - oldest_s < (uint64_t)settings->keep_s))
+        return NULL;
+    return json_given(data, "place") == NULL || json_equal(json_given(data, "place"), place) ? p : NULL;
 }
 
 /* The keeper of an upgrade or a restore runs no PostgreSQL. */
@@ -72,8 +91,11 @@ static void prove(struct procedure_call *c)
 void backup_verify_next(struct procedure_call *c)
 {
     const struct procedure_member *leader = procedure_primary(c->view);
+    struct backup_settings settings;
     struct job_report r = {0};
 
+    if (json_given(c->data, "place") == NULL && backup_configured(c->view->config, &settings))
+        json_add(c->data, "place", PLACE(&settings));
     if (strcmp(c->record->request, PROCEDURE_CANCEL) == 0) {
         procedure_end(c, PROCEDURE_CANCELED, c->turn.name);
         return;

@@ -462,6 +462,8 @@ static int prepare(struct restore *r, json_t *arguments)
         return cli_error(cli, "%s is the primary; name a standby, or add --new-directory", name);
     json_add_text(arguments, "worker", name);
     json_add_text(arguments, "place", explain_place(r, name, in_place, has_primary));
+    if (!has_primary && cli_text(cli, "to") != NULL && strcmp(cli_text(cli, "to"), "latest") == 0)
+        cli_say(cli, "Without a primary, `latest` is the last archived commit. Those that were not archived are LOST.");
     if (confirm(r, "Prepare the copy?") != 0)
         return 1;
     rv = procedure_run(cli, &r->cluster, PROCEDURE_RESTORE, arguments, "the copy is not ready; nothing was switched");

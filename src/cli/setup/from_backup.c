@@ -333,10 +333,11 @@ static int restore(struct recovery *r)
 
     if ((r->plan = run_step(r, plan)) == NULL)
         return SETUP_FAILED;
-    setup_say(s, "Restoring the backup %s into %s, up to %s. The last commit is that of %s.",
+    setup_say(s, "Restoring the backup %s into %s, up to %s. The last commit is that of %s%s.",
               member_text(r->plan, "backup"), s->data_dir,
               r->target.time_us != 0 ? copy_time_text(r->target.time_us, target) : "the end of the archive",
-              copy_time_text(member_count(r->plan, "commit_us"), commit));
+              copy_time_text(member_count(r->plan, "commit_us"), commit),
+              r->target.time_us != 0 ? "" : "; any later ones were not archived, and are missing");
     json_object_set_new(s->result, "last_commit", json_time(member_count(r->plan, "commit_us"), 'T'));
     if ((rv = setup_lock(s)) != 0 || (rv = directory_make(s, s->data_dir, true)) != 0)
         return rv;

@@ -33,9 +33,9 @@ static uint64_t archived_until_s(const struct member_status *s, uint64_t now_s)
 
 json_t *backups_report(struct http *h)
 {
-    const struct state_procedure *proof =
-        procedure_newest(&agent_state(h->agent)->procedures, PROCEDURE_BACKUP_VERIFY, true);
+    const struct state_procedure *proof = NULL;
     struct agent_member members[MEMBERS_MAX];
+    struct backup_settings settings;
     uint64_t archived_s = 0;
     json_t *report = NULL, *leaders = NULL;
 
@@ -48,6 +48,8 @@ json_t *backups_report(struct http *h)
             leaders = json_from_text(s->repository);
         }
     }
+    if (backup_configured(agent_dynconf(h->agent)->document, &settings))
+        proof = backup_proof(&agent_state(h->agent)->procedures, &settings, report, true);
     json_add(report, "window", leaders); /* only the primary checks it */
     json_add(report, "archived", json_integer((json_int_t)archived_s));
     json_add(report, "proven", json_integer(proof != NULL ? (json_int_t)(proof->changed_us / 1000000) : 0));

@@ -10,7 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { FAILURE_EVERY_MS = 5000, FAILURE_QUERY_MS = 3000 };
+enum { FAILURE_EVERY_MS = 5000,
+       FAILURE_QUERY_MS = 3000 };
 
 bool archive_has_command(const struct archive *archive)
 {
@@ -24,6 +25,8 @@ void archive_set_command(struct pg *pg, const char *command)
 
     if (archive->command != NULL && strcmp(archive->command, command) == 0)
         return;
+    if (archive->command != NULL)
+        history_archive_moved(pg);
     free(archive->command);
     archive->command = strdup(command);
 }

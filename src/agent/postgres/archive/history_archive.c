@@ -284,19 +284,31 @@ static void retry_now(struct history_archive *h)
     h->delay_ms = RETRY_MS;
 }
 
-/* Without an archive_command (archive_library), trust PostgreSQL with the ancestors. */
-static void take_list(struct pg *pg, const struct history_list *list)
+/* Without an archive_command (archive_library), trust PostgreSQL with the ancestors. It has given its own file only to
+ * the command of that time. */
+static void take_list(struct pg *pg, struct history_list list)
 {
     struct history_archive *h = &pg->history_archive;
-    bool same_ids = h->list.timeline == list->timeline && h->list.n == list->n;
 
-    for (unsigned i = 0; i < list->n; i++) {
-        if (same_ids && h->list.files[i].content == list->files[i].content)
+    if (list.timeline > 1 && list.timeline == h->moved_on) {
+        list.n += list.n < TIMELINES_LISTED;
+        memmove(list.files + 1, list.files, (list.n - 1) * sizeof(list.files[0]));
+        list.files[0] = (struct history_file){list.timeline, CONTENT_GENUINE, .ancestor = true};
+    }
+    for (unsigned i = 0; i < list.n; i++) {
+        if (h->list.timeline == list.timeline && h->list.n == list.n &&
+            h->list.files[i].content == list.files[i].content)
             continue;
-        h->archived[i] = list->files[i].ancestor && !archive_has_command(&pg->archive);
+        h->archived[i] = list.files[i].ancestor && !archive_has_command(&pg->archive);
         retry_now(h);
     }
-    h->list = *list;
+    h->list = list;
+}
+
+void history_archive_moved(struct pg *pg)
+{
+    pg->history_archive.moved_on = pg->history_files.list.timeline;
+    pg->history_archive.list.timeline = 0; /* ends a pass, and forgets what is archived */
 }
 
 void history_archive_run(struct pg *pg)
@@ -306,7 +318,7 @@ void history_archive_run(struct pg *pg)
     if (h->running)
         return;
     h->postmaster = pg->process.pid;
-    take_list(pg, &pg->history_files.list);
+    take_list(pg, pg->history_files.list);
     if (!archives(pg) || h->list.n == 0)
         report(pg, 0, 0);
     else if (pg_now_ms(pg) >= h->retry_ms)

@@ -21,10 +21,13 @@ struct history_archive {
     struct child *child;
     uint64_t retry_ms, delay_ms;
     char *restore_command; /* NULL: none */
+    uint32_t moved_on;     /* the timeline on which archive_command last changed */
 };
 
 /* The server's restore_command, after each of its answers. */
 void history_archive_set_restore(struct pg *pg);
+/* archive_command has changed, and may lead to an archive that has no history file. */
+void history_archive_moved(struct pg *pg);
 /* Whenever the list of history_files.c is current. */
 void history_archive_run(struct pg *pg);
 void history_archive_close(struct pg *pg);

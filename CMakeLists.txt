@@ -42,6 +42,7 @@ include_directories(include src)
 # One list of files per folder; dependencies point one way:
 # base <- os, raft <- agent <- http <- main, base <- http/client <- cli.
 add_subdirectory(src/base)
+add_subdirectory(src/formats)
 add_subdirectory(src/os)
 add_subdirectory(src/raft)
 add_subdirectory(src/agent)

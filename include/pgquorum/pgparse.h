@@ -57,6 +57,15 @@ bool control_formats_differ(const char *own, const char *primarys, char ret[REAS
 void control_position(const struct pg_control *c, uint32_t *ret_timeline, uint64_t *ret_lsn, bool *ret_exact);
 
 /* ---- timeline history ---- */
+struct history_entry {
+    const char *line; /* NULL before the first one */
+    size_t len;       /* without the newline */
+    uint32_t timeline;
+    uint64_t lsn;
+    const char *reason; /* ends with the line. NULL if the line is damaged, and then `lsn` is 0 */
+};
+/* Advances to the next line that is neither blank nor a comment. At the end, *entry stays as it is. */
+bool history_next(const char *text, struct history_entry *entry);
 /* Text of 0000000N.history: one line per ancestor of `timeline`. ERR_MALFORMED when a line is no
  * history line or timelines do not grow; ERR_TOOBIG beyond max lines. */
 int history_parse(const char *text, uint32_t timeline, struct pg_history_line *ret, unsigned max,

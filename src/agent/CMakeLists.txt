@@ -74,12 +74,8 @@ target_sources(core PRIVATE
   slots/copy_progress.c
   slots/slots_awaited.c
   slots/slots_members.c
-  postgres/status/controldata.c
-  postgres/wal/history.c
-  postgres/wal/history_text.c
   postgres/wal/timeline_archive.c
   postgres/status/server_log.c
-  postgres/conf/conninfo.c
   postgres/conf/lock_out.c
   postgres/conf/member_rules.c
   postgres/conf/pgconf.c

@@ -37,21 +37,18 @@ uint32_t ancestry_owner(const struct ancestry *a, uint64_t end_lsn)
 
 void history_of_restore(const char *text, uint64_t end_lsn, uint32_t replaces, uint64_t now_us, struct buf *out)
 {
+    struct history_entry entry = {0};
     char lsn[LSN_LEN];
 
     lsn_text(end_lsn, lsn);
-    for (size_t len; *text != '\0'; text += len) {
-        uint32_t timeline, high, low;
-
-        len = strcspn(text, "\n");
-        len += text[len] == '\n';
-        if (len > 1 && sscanf(text, "%" SCNu32 " %" SCNx32 "/%" SCNx32, &timeline, &high, &low) == 3 &&
-            ((uint64_t)high << 32 | low) >= end_lsn) {
-            buf_printf(out, "%" PRIu32 "\t%s\t" RESTORE_REASON "\n", timeline, lsn, replaces, now_us);
+    while (history_next(text, &entry)) {
+        if (entry.reason != NULL && entry.lsn >= end_lsn) {
+            buf_append(out, text, (size_t)(entry.line - text));
+            buf_printf(out, "%" PRIu32 "\t%s\t" RESTORE_REASON "\n", entry.timeline, lsn, replaces, now_us);
             return;
         }
-        buf_append(out, text, len);
     }
+    buf_printf(out, "%s", text);
 }
 
 bool restore_entry(const struct pg_history_line *line, uint32_t *ret_replaces, uint64_t *ret_us)

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-LAYERS = ["base", "os", "raft", "agent", "join", "backup", "http", "cli"]  # the rest of src/ is above them all
+LAYERS = ["base", "formats", "os", "raft", "agent", "join", "backup", "http", "cli"]  # the rest is above them all
 LARGEST_CYCLE = 8
 PORT = ROOT / "src/agent/postgres"
 

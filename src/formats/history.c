@@ -1,74 +1,38 @@
 #include "pgquorum/pgparse.h"
 
 #include <assert.h>
-#include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* "<timeline> <blank> <lsn> <blank> <reason>" */
-static bool parse_line(const char *line, size_t len, struct pg_history_line *ret)
+static int bad_line(const char *text, const char *line, const char *fault, char *errmsg)
 {
-    char text[REASON_LEN + 64], *at = text, *end;
-    unsigned long timeline;
-    size_t word;
+    unsigned number = 1;
 
-    if (len >= sizeof(text))
-        len = sizeof(text) - 1; /* only the reason can be that long: cut it */
-    memcpy(text, line, len);
-    text[len] = '\0';
-    if (memchr(text, '\0', len) != NULL)
-        return false;
-    at += strspn(at, " \t");
-    if (*at < '0' || *at > '9')
-        return false;
-    errno = 0;
-    timeline = strtoul(at, &end, 10);
-    if (errno != 0 || timeline == 0 || timeline > UINT32_MAX || (*end != ' ' && *end != '\t'))
-        return false;
-    at = end + strspn(end, " \t");
-    word = strcspn(at, " \t");
-    end = at + word;
-    end += strspn(end, " \t");
-    at[word] = '\0';
-    if (!lsn_parse(at, &ret->lsn))
-        return false;
-    ret->timeline = (uint32_t)timeline;
-    strncpy(ret->reason, word == 0 ? "" : end, sizeof(ret->reason) - 1);
-    ret->reason[sizeof(ret->reason) - 1] = '\0';
-    return true;
+    for (; text < line; text++)
+        number += *text == '\n';
+    errmsg_set(errmsg, "line %u of the timeline history is %s", number, fault);
+    return ERR_MALFORMED;
 }
 
 int history_parse(const char *text, uint32_t timeline, struct pg_history_line *ret, unsigned max,
                   unsigned *ret_n, char *errmsg)
 {
-    unsigned n = 0, number = 0;
+    struct history_entry entry = {0};
+    unsigned n = 0;
 
     assert(text != NULL);
-    while (*text != '\0') {
-        size_t len = strcspn(text, "\n");
-        const char *line = text;
-        size_t blank = strspn(line, " \t\r");
-
-        text += len + (text[len] == '\n');
-        number++;
-        while (len > 0 && line[len - 1] == '\r')
-            len--;
-        if (blank >= len || line[blank] == '#')
-            continue;
+    for (; history_next(text, &entry); n++) {
         if (n == max) {
             errmsg_set(errmsg, "timeline history has more than %u lines", max);
             return ERR_TOOBIG;
         }
-        memset(&ret[n], 0, sizeof(ret[n]));
-        if (!parse_line(line, len, &ret[n])) {
-            errmsg_set(errmsg, "line %u of the timeline history is damaged", number);
-            return ERR_MALFORMED;
-        }
-        if (ret[n].timeline >= timeline || (n > 0 && ret[n].timeline <= ret[n - 1].timeline)) {
-            errmsg_set(errmsg, "line %u of the timeline history is out of order", number);
-            return ERR_MALFORMED;
-        }
-        n++;
+        if (entry.reason == NULL)
+            return bad_line(text, entry.line, "damaged", errmsg);
+        if (entry.timeline >= timeline || (n > 0 && entry.timeline <= ret[n - 1].timeline))
+            return bad_line(text, entry.line, "out of order", errmsg);
+        ret[n] = (struct pg_history_line){.timeline = entry.timeline, .lsn = entry.lsn};
+        snprintf(ret[n].reason, sizeof(ret[n].reason), "%.*s", (int)strcspn(entry.reason, "\r\n"), entry.reason);
     }
     *ret_n = n;
     return 0;

@@ -16,32 +16,30 @@ const char history_placeholder[] =
     "# reserved by pgquorum: this timeline belongs to another promotion or was never created\n";
 static const char clamped_reason[] = "not reached: switch point moved back by pgquorum";
 
-struct entry {
-    const char *line; /* NULL before the first one */
-    size_t len;       /* without the newline */
-    uint32_t timeline;
-    uint64_t lsn; /* 0 if the line is damaged */
-};
-
-/* Advance to the next line that is neither blank nor a comment. At the end, *entry stays as it is. */
-static bool next_entry(const char *text, struct entry *entry)
+bool history_next(const char *text, struct history_entry *entry)
 {
     const char *at = entry->line != NULL ? entry->line + entry->len : text;
-    char lsn[LSN_LEN], *end;
+    char lsn[LSN_LEN] = "", *end;
+    unsigned long timeline;
+    size_t word;
 
     for (at += strspn(at, " \t\r\n"); *at == '#'; at += strspn(at, " \t\r\n"))
         at += strcspn(at, "\n");
     if (*at == '\0')
         return false;
-    *entry = (struct entry){.line = at, .len = strcspn(at, "\n"), .timeline = (uint32_t)strtoul(at, &end, 10)};
+    timeline = *at >= '0' && *at <= '9' ? strtoul(at, &end, 10) : 0;
+    *entry = (struct history_entry){.line = at, .len = strcspn(at, "\n"), .timeline = (uint32_t)timeline};
+    if (timeline == 0 || timeline > UINT32_MAX || strspn(end, " \t") == 0)
+        return true;
     end += strspn(end, " \t");
-    snprintf(lsn, sizeof(lsn), "%.*s", (int)strcspn(end, " \t\r\n"), end);
-    if (!lsn_parse(lsn, &entry->lsn))
-        entry->lsn = 0;
+    word = strcspn(end, " \t\r\n");
+    snprintf(lsn, sizeof(lsn), "%.*s", (int)word, end);
+    if (lsn_parse(lsn, &entry->lsn))
+        entry->reason = end + word + strspn(end + word, " \t");
     return true;
 }
 
-static enum history_kind kind_by_last(const struct entry *last)
+static enum history_kind kind_by_last(const struct history_entry *last)
 {
     size_t len = strlen(clamped_reason);
 
@@ -52,28 +50,28 @@ static enum history_kind kind_by_last(const struct entry *last)
     return HISTORY_GENUINE;
 }
 
-static struct entry last_entry(const char *text)
+static struct history_entry last_entry(const char *text)
 {
-    struct entry entry = {0};
+    struct history_entry entry = {0};
 
-    while (next_entry(text, &entry))
+    while (history_next(text, &entry))
         continue;
     return entry;
 }
 
 enum history_kind history_text_kind(const char *text)
 {
-    struct entry last = last_entry(text);
+    struct history_entry last = last_entry(text);
 
     return kind_by_last(&last);
 }
 
 bool history_text_ancestor(const char *text, uint32_t id, size_t *ret_len)
 {
-    struct entry entry = {0}, before = {0};
+    struct history_entry entry = {0}, before = {0};
 
     *ret_len = 0;
-    for (; next_entry(text, &entry); before = entry) {
+    for (; history_next(text, &entry); before = entry) {
         if (entry.timeline != id)
             continue;
         if (kind_by_last(&before) == HISTORY_GENUINE && entry.line[-1] == '\n' && entry.line[-2] == '\n')
@@ -85,7 +83,7 @@ bool history_text_ancestor(const char *text, uint32_t id, size_t *ret_len)
 
 bool history_text_origin(const char *text, struct timeline_origin *ret)
 {
-    struct entry last = last_entry(text);
+    struct history_entry last = last_entry(text);
 
     ret->parent = last.timeline;
     ret->lsn = last.lsn;
@@ -102,7 +100,7 @@ bool history_text_build(const struct timeline_origin *origin, const char *parent
     if (origin->parent == 0 || major == 0 || major > NEWEST_KNOWN_MAJOR)
         return false;
     if (origin->parent > 1) {
-        struct entry last = last_entry(parent_text != NULL ? parent_text : "");
+        struct history_entry last = last_entry(parent_text != NULL ? parent_text : "");
 
         /* A timeline that begins before its parent was made from a clamped copy of the parent's file. */
         if (kind_by_last(&last) != HISTORY_GENUINE || origin->lsn < last.lsn)
@@ -115,10 +113,10 @@ bool history_text_build(const struct timeline_origin *origin, const char *parent
 
 void history_text_clamp(const char *text, uint64_t lsn, struct buf *out)
 {
-    struct entry entry = {0};
+    struct history_entry entry = {0};
     const char *copied = text;
 
-    while (next_entry(text, &entry)) {
+    while (history_next(text, &entry)) {
         if (entry.lsn <= lsn)
             continue;
         buf_append(out, copied, (size_t)(entry.line - copied));

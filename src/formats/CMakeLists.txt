@@ -1,0 +1,5 @@
+target_sources(core PRIVATE
+  conninfo.c
+  controldata.c
+  history.c
+  history_text.c)

@@ -2,10 +2,11 @@
  *
  * Every node derives the next step from the replicated record and the members' statuses. The Raft leader proposes a
  * changed record; the member whose turn it is performs the task. A step ends when its effect is observed, so it can be
- * repeated after a crash. Each kind is a file in agent/procedures/, with a row in the table of procedure.c. */
+ * repeated after a crash. Each kind is a file in agent/procedures/, with a row in the table of kinds.c. */
 #ifndef PGQUORUM_PROCEDURE_H
 #define PGQUORUM_PROCEDURE_H
 
+#include "pgquorum/procedure_data.h"
 #include "pgquorum/state.h"
 #include "pgquorum/status.h"
 
@@ -71,11 +72,12 @@ struct procedure_step { /* to be closed */
     char waiting[2 * REASON_LEN];        /* ... and what is awaited, as "member NAME: why" */
     struct job_request job;              /* what the node that asks has to run */
     json_t *config;                      /* for the Raft leader to merge into the dynamic configuration; NULL none */
+    const char *breach;                  /* the invariant for which it has failed; NULL none. Test builds abort */
 };
 /* Frees what it owns, and leaves the rest. */
 void procedure_step_close(struct procedure_step *step);
 
-/* For a running procedure. One of a kind that this release does not know waits. */
+/* For a running procedure. One with a kind or step that this release does not know waits until it is canceled. */
 void procedure_next(const struct procedure_view *v, const struct state_procedure *p, struct procedure_clock *clock,
                     struct procedure_step *ret);
 /* Why an operator may not start this, or NULL. */

@@ -23,7 +23,6 @@
 
 #define PROCEDURE_ROTATE "rotate"
 #define ROTATION_FINISH "finish"
-#define ROTATION_REVOKE "revoke"   /* the last step */
 #define AGENT_SUPERUSER "pgquorum" /* not postgres, whose password is the operator's to change */
 #define ROLE_ALTERNATE "_alt"
 

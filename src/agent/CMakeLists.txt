@@ -54,6 +54,8 @@ target_sources(core PRIVATE
   procedures/backup_schedule.c
   procedures/backup_setup.c
   procedures/backup_verify.c
+  procedures/conflicts.c
+  procedures/kinds.c
   procedures/procedure.c
   procedures/restore.c
   procedures/upgrade.c

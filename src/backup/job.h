@@ -5,6 +5,7 @@
 #define PGQUORUM_BACKUP_JOB_H
 
 #include "pgbackrest.h"
+#include "pgquorum/procedure_data.h"
 
 #include <libpq-fe.h>
 

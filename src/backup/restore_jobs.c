@@ -1,12 +1,10 @@
-/* The jobs of a restore (agent/procedures/restore.c). Their arguments: "beside", the procedure's ID if the data lies
- * beside the data directory, else 0; and "plan". Once the copy is ready, none of them needs the repository. */
+/* The jobs of a restore (agent/procedures/restore.c). Once the copy is ready, none of them needs the repository. */
 
 #include "agent/postgres/io/files.h"
 #include "agent/postgres/ops/post_bootstrap.h"
 #include "copy_private.h"
 #include "job.h"
 #include "os/fs.h"
-#include "pgquorum/json.h"
 #include "pgquorum/kept_files.h"
 #include "pgquorum/rotation.h"
 
@@ -24,13 +22,13 @@ enum { LIST_S = 20 };
 static const json_t *open_copy(struct backup_job *job, struct copy *ret)
 {
     static char beside[PG_PATH_LEN];
-    uint64_t id = member_count(job->arguments, "beside");
+    uint64_t id = restore_job_of(job->arguments).beside;
 
     copy_for_job(job, ret);
     snprintf(beside, sizeof(beside), TRANSITION_DIRECTORY, job->data_dir, (unsigned long long)id);
     ret->beside = id != 0;
     ret->data_dir = ret->beside ? beside : job->data_dir;
-    return json_object_get(job->arguments, "plan");
+    return restore_job_of(job->arguments).plan;
 }
 
 /* ---- a copy beside the data directory ---- */
@@ -62,41 +60,39 @@ static void mark_untouched(const char *data_dir, bool counts)
     (void)directory_synced(data_dir);
 }
 
-/* With "tentative", the primary has not archived its newest WAL, and {"again"} says that the plan may need it. With
- * "counts", no earlier restore has barred the member. */
 json_t *job_restore_plan(struct backup_job *job)
 {
-    const json_t *given = json_object_get(job->arguments, "target");
-    struct copy_target target = {.time_us = member_count(given, "time_us"),
-                                 .lsn = member_count(given, "lsn"),
-                                 .name = json_string_value(json_object_get(given, "name")),
-                                 .backup = json_string_value(json_object_get(given, "backup")),
-                                 .timeline = (uint32_t)member_count(job->arguments, "timeline"),
-                                 .system_id = strtoull(member_text(job->arguments, "system_id"), NULL, 10),
-                                 .complete = member_flag(job->arguments, "complete")};
-    bool tentative = member_flag(job->arguments, "tentative");
+    struct restore_job a = restore_job_of(job->arguments);
+    struct restore_arguments given = restore_arguments_of(a.target);
+    struct copy_target target = {.time_us = given.time_us,
+                                 .lsn = given.lsn,
+                                 .name = given.name[0] != '\0' ? given.name : NULL,
+                                 .backup = given.backup[0] != '\0' ? given.backup : NULL,
+                                 .timeline = (uint32_t)a.timeline,
+                                 .system_id = a.system_id,
+                                 .complete = a.complete};
     uint32_t top = UINT32_MAX;
     struct copy c;
     json_t *plan;
 
     open_copy(job, &c);
-    c.only_copy = member_is(given, "place", "overwrite") && has_file(c.data_dir, "global/pg_control");
-    mark_untouched(job->data_dir, !c.beside && member_flag(job->arguments, "counts"));
+    c.only_copy = strcmp(given.place, PLACE_OVERWRITE) == 0 && has_file(c.data_dir, "global/pg_control");
+    mark_untouched(job->data_dir, !c.beside && a.counts);
     if (c.beside && !(is_self_contained(&c, job->data_dir) && can_replace(&c, job->data_dir)))
         return job_fail(job, "%s, so a new directory cannot replace it; use --in-place", job->repository.errmsg);
-    if (json_object_get(job->arguments, "instead") != NULL && (top = copy_top_timeline(&c)) == 0)
+    if (a.at_floor && (top = copy_top_timeline(&c)) == 0)
         return NULL;
     if (top < target.timeline) {
-        if (tentative)
-            return json_pack("{s:b}", "again", true);
+        if (a.tentative)
+            return restore_result_json((struct restore_result){.again = true});
         if (target.time_us == 0 && target.name == NULL) /* the archive may end with data that an undo has discarded */
             return job_fail(job, "nothing was archived since the last restore or undo, so give the target as a time");
-        target.timeline = (uint32_t)member_count(job->arguments, "instead");
+        target.timeline = (uint32_t)a.instead;
         target.complete = false;
     }
     plan = copy_plan(&c, &target);
-    if (plan == NULL && tentative && !c.lacks_room && job->repository.code != -1)
-        return json_pack("{s:b}", "again", true);
+    if (plan == NULL && a.tentative && !c.lacks_room && job->repository.code != -1)
+        return restore_result_json((struct restore_result){.again = true});
     if (plan == NULL && c.beside && c.lacks_room)
         job_fail(job, "%s; make room, or use --in-place", job->repository.errmsg);
     return plan == NULL || !c.only_copy || copy_verify(&c, plan) ? plan : NULL;
@@ -144,19 +140,19 @@ static bool restore_files(struct backup_job *job, struct copy *c, const json_t *
     return carry_settings(c, saved, c->data_dir) && copy_remove_tree(c, saved);
 }
 
-/* With "restored", the copy was ready once: only its server is started again. */
+/* Of a copy that was ready once, only the server is started again. */
 json_t *job_restore_copy(struct backup_job *job)
 {
     char errmsg[ERRMSG_LEN];
     struct copy c;
     const json_t *plan = open_copy(job, &c);
 
-    c.replayed = member_flag(job->arguments, "restored");
+    c.replayed = restore_job_of(job->arguments).restored;
     if (!copy_may_change(&c))
         return NULL;
     if ((c.replayed || (job_configure(job) && restore_files(job, &c, plan))) && copy_replay(&c, plan) &&
         (!c.beside || is_self_contained(&c, c.data_dir)))
-        return json_pack("{s:s, s:s, s:s}", "socket", c.home, "user", c.user, "caveat", c.caveat);
+        return restore_result_json((struct restore_result){.socket = c.home, .user = c.user, .caveat = c.caveat});
     memcpy(errmsg, job->repository.errmsg, sizeof(errmsg));
     if (c.beside && !c.replayed)
         (void)copy_release(&c, plan);
@@ -197,8 +193,8 @@ static void append_logins(const struct backup_job *job, struct buf *out)
 
 static json_t *promote(struct backup_job *job, struct copy *c, const json_t *plan)
 {
-    struct copy_promotion promotion = {.timeline = (uint32_t)member_count(job->arguments, "timeline"),
-                                       .replaces = (uint32_t)member_count(job->arguments, "replaces")};
+    struct copy_promotion promotion = {.timeline = (uint32_t)restore_job_of(job->arguments).timeline,
+                                       .replaces = (uint32_t)restore_job_of(job->arguments).replaces};
     buf_auto sql = {0};
     uint64_t lsn;
 
@@ -207,7 +203,7 @@ static json_t *promote(struct backup_job *job, struct copy *c, const json_t *pla
     promotion.sql = buf_cstr(&sql);
     lsn = sql.failed ? copy_fail(c, "the agent's roles cannot be used in a statement")
                      : copy_promote(c, plan, &promotion);
-    return lsn != 0 ? json_pack("{s:I}", "lsn", (json_int_t)lsn) : NULL;
+    return lsn != 0 ? restore_result_json((struct restore_result){.lsn = lsn}) : NULL;
 }
 
 static bool limit_time(const void *ctx)
@@ -216,8 +212,7 @@ static bool limit_time(const void *ctx)
     return alarm(LIST_S) == 0;
 }
 
-/* Returns {"lsn"}, or {"taken"} if the archive has the timeline ID; one that does not answer is not waited for. An undo
- * has no plan. */
+/* An archive that does not answer is not waited for. An undo has no plan. */
 json_t *job_restore_promote(struct backup_job *job)
 {
     struct copy c;
@@ -229,8 +224,8 @@ json_t *job_restore_promote(struct backup_job *job)
     job->repository.prepare = limit_time;
     top = job_configure(job) ? copy_top_timeline(&c) : 0;
     top = top != 0 ? top : (uint32_t)member_count(plan, "top_timeline");
-    if (top >= member_count(job->arguments, "timeline"))
-        return json_pack("{s:I}", "taken", (json_int_t)top);
+    if (top >= restore_job_of(job->arguments).timeline)
+        return restore_result_json((struct restore_result){.taken = top});
     return promote(job, &c, plan);
 }
 

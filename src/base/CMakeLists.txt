@@ -4,6 +4,7 @@ add_library(core STATIC
   buf.c
   fields.c
   json.c
+  json_struct.c
   utf8.c
   nearest.c
   timestamp.c

@@ -153,6 +153,10 @@ void wrap_procedure_next(const struct procedure_view *v, const struct state_proc
     char point[3 * NAME_LEN];
 
     real_procedure_next(v, p, clock, ret);
+    if (ret->breach != NULL) {
+        fprintf(stderr, "the procedure %s breaks its invariant at '%s': %s\n", p->kind, p->step, ret->breach);
+        abort();
+    }
     snprintf(point, sizeof(point), "%s.after_%s", p->kind, p->step);
     if (ret->changed && ret->record.state == PROCEDURE_RUNNING && strcmp(ret->record.step, p->step) != 0 && held(point))
         ret->changed = false;

@@ -2,6 +2,7 @@
 
 #include "pgquorum/json.h"
 #include "pgquorum/net_uv.h"
+#include "pgquorum/procedure_data.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/text.h"
 
@@ -24,7 +25,7 @@ static json_t *wanted_stages(const struct rotation_keeper *k, bool only_due)
 
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         const char *name = rotation_parts[part];
-        const json_t *wanted = json_object_get(json_object_get(k->data, "want"), name);
+        const json_t *wanted = json_object_get(rotate_data_of(k->data).want, name);
         const json_t *secret = json_object_get(k->store->saved, member_text(wanted, "id"));
 
         if (wanted == NULL || (config->witness && !rotation_for_witness(part)) ||
@@ -238,14 +239,14 @@ static const char *postgres_lack(struct rotation_keeper *k, uint64_t now_ms)
 /* Why this member has not finished the rotation's step, as a literal; NULL once it has. */
 static const char *lack(struct rotation_keeper *k, const struct state_procedure *p, uint64_t now_ms)
 {
-    const json_t *want = json_object_get(k->data, "want");
+    const json_t *want = rotate_data_of(k->data).want;
     json_auto_t *due = wanted_stages(k, true);
 
     if (due == NULL)
         return "it has not received the new secrets; the other members must reach it at its raft.self_addr";
     if (json_object_size(due) > 0 || !k->settled)
         return "it has not stored and loaded its secrets; see its log";
-    if (strcmp(p->step, ROTATION_REVOKE) == 0)
+    if (procedure_at(p) == ROTATE_REVOKE)
         return tokens_revoked(k) ? NULL : "a join token is not revoked yet";
     if (member_count(json_object_get(want, "raft"), "stage") == STAGE_DROP) {
         k->renewed_ms = k->renewed_ms != 0 ? k->renewed_ms : now_ms + NET_HANDSHAKE_MS; /* some may be under way */
@@ -269,7 +270,7 @@ static void publish(struct rotation_keeper *k, const struct state_procedure *p, 
         json_add(report, rotation_parts[part],
                  json_pack("{s:O, s:O}", "id", json_object_get(own, "id"), "stage", json_object_get(own, "stage")));
     }
-    if (p != NULL && p->step[0] == '\0') {
+    if (p != NULL && procedure_at(p) == FIRST_STEP) {
         json_object_set_new(report, "foreign", json_deep_copy(config->foreign));
         json_add_text(json_object_get(report, "foreign"), "authority",
                       k->foreign ? "it has certificates or authorities that pgquorum did not issue" : NULL);

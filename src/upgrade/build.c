@@ -93,8 +93,8 @@ static int complete(struct member_upgrade *m)
 
 json_t *job_upgrade_receive(struct backup_job *job)
 {
-    struct builder b = {.channel = {.host = job->host, .peer = member_text(job->arguments, "sender")}};
-    bool keeper = json_is_true(json_object_get(job->arguments, "keep"));
+    struct builder b = {.channel = {.host = job->host, .peer = upgrade_job_of(job->arguments).sender}};
+    bool keeper = upgrade_job_of(job->arguments).keep;
     struct member_upgrade *m = &b.m;
 
     if (member_begin(m, job, false, keeper) != 0)
@@ -121,10 +121,10 @@ json_t *job_upgrade_build(struct backup_job *job)
 {
     struct builder b = {0};
     struct member_upgrade *m = &b.m;
-    const char *digest = member_text(job->arguments, "digest");
+    const char *digest = upgrade_job_of(job->arguments).digest;
 
     upgrade_paths(job->data_dir, &m->paths);
-    if (upgrade_is_complete(&m->paths) || data_major(job->data_dir) == member_count(job->arguments, "to"))
+    if (upgrade_is_complete(&m->paths) || data_major(job->data_dir) == upgrade_job_of(job->arguments).to)
         return json_pack("{s:s}", "digest", digest);
     job_progress(job, "building the new data directory");
     if (member_begin(m, job, false, false) != 0 || open_bundle(&b, BUNDLE, "re") != 0 || start_directory(m) != 0 ||

@@ -38,7 +38,7 @@ static bool find_programs(struct report *r)
 {
     static const char *const usual[] = {"/usr/lib/postgresql/", "/usr/pgsql-", "/usr/lib/postgresql"};
     static char place[BIN_DIR_LEN];
-    const char *given = member_text(r->job->arguments, "bin_dir");
+    const char *given = upgrade_job_of(r->job->arguments).bin_dir;
     char version[NAME_LEN], path[PG_PATH_LEN], text[2 * PG_PATH_LEN];
     bool found = has_version(r, r->programs.bin_dir, version);
 
@@ -210,7 +210,7 @@ static void check_archive(struct report *r)
 {
     static const char *const names[] = {"archive_command", "archive_library", "restore_command"};
     struct backup_job *job = r->job;
-    bool renewed = json_is_true(json_object_get(job->arguments, "new_archive"));
+    bool renewed = upgrade_job_of(job->arguments).new_archive;
     bool needed = backup_settings_parse(json_object_get(job->host, "settings"), &job->settings,
                                         job->repository.errmsg) == 0 &&
                   job_has_repository(job);

@@ -40,7 +40,7 @@ static void *connect_receiver(void *ctx)
 /* The threads end with the process. */
 static void call_receivers(const struct backup_job *job, struct receivers *all)
 {
-    const json_t *names = json_object_get(job->arguments, "receivers");
+    const json_t *names = upgrade_job_of(job->arguments).receivers;
     pthread_t thread;
 
     for (; all->n < json_array_size(names) && all->n < MEMBERS_MAX; all->n++) {

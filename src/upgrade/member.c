@@ -5,8 +5,6 @@
 #include "prepare.h"
 #include "tree.h"
 
-#include <stdlib.h>
-
 int member_fail(struct member_upgrade *m, const char *errmsg)
 {
     errmsg_set(m->io.errmsg, "%s", errmsg);
@@ -22,16 +20,16 @@ int member_control(struct member_upgrade *m, const char *bin_dir, const char *da
 
 int member_begin(struct member_upgrade *m, struct backup_job *job, bool primary, bool keeper)
 {
-    uint64_t system_id = strtoull(member_text(job->arguments, "system_id"), NULL, 10);
+    uint64_t system_id = upgrade_job_of(job->arguments).system_id;
 
     m->job = job;
     umask(027); /* the data directory's mode decides on group access */
     upgrade_paths(job->data_dir, &m->paths);
     if ((upgrade_resolved(job->data_dir) && upgrade_discard(&m->io, job->data_dir) != 0) ||
         upgrade_hold(&m->io, &m->paths) != 0 || member_control(m, job->bin_dir, m->paths.data, &m->old) != 0 ||
-        bundle_check_stop(&m->io, &m->old.control, primary, system_id, member_count(job->arguments, "stop_lsn")) != 0)
+        bundle_check_stop(&m->io, &m->old.control, primary, system_id, upgrade_job_of(job->arguments).stop_lsn) != 0)
         return m->io.err;
-    return upgrade_begin(&m->io, &m->paths, keeper ? 0 : (unsigned)member_count(job->arguments, "to"));
+    return upgrade_begin(&m->io, &m->paths, keeper ? 0 : (unsigned)upgrade_job_of(job->arguments).to);
 }
 
 int member_carry(struct member_upgrade *m)
@@ -45,5 +43,5 @@ json_t *member_result(struct member_upgrade *m)
 {
     if (m->io.err != 0)
         return job_fail(m->job, "%s", m->io.errmsg);
-    return json_pack("{s:o, s:s}", "system_id", json_id(m->summary.system_id), "digest", m->summary.digest);
+    return upgrade_result_json((struct upgrade_result){.system_id = m->summary.system_id, .digest = m->summary.digest});
 }

@@ -109,7 +109,7 @@ static int run(struct member_upgrade *m, const char *hba)
                           "--old-bindir", upgrade_old_bin_dir(m->job), "--new-bindir", new_bin_dir,
                           "--old-datadir", p->data, "--new-datadir", p->other,
                           "--old-options", old_server, "--new-options", new_server,
-                          "--username", member_text(m->job->arguments, "user"), "--socketdir", p->work, NULL};
+                          "--username", upgrade_job_of(m->job->arguments).user, "--socketdir", p->work, NULL};
     struct buf output;
     int status;
 
@@ -138,7 +138,7 @@ int pg_upgrade_run(struct member_upgrade *m)
     /* initdb's files trust everyone. The script would delete the data directory, whose path stays. */
     static const char *const unwanted[] = {"delete_old_cluster.sh", "data/postgresql.conf", "data/postgresql.auto.conf",
                                            "data/pg_hba.conf", "data/pg_ident.conf"};
-    const json_t *lost = json_object_get(m->job->arguments, "slots_lost");
+    const json_t *lost = upgrade_job_of(m->job->arguments).slots_lost;
     char path[PG_PATH_LEN];
 
     for (size_t i = 0; i < json_array_size(lost) && data_major(m->paths.data) >= 17 && m->io.err == 0; i++)

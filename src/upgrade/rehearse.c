@@ -194,7 +194,7 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
         }
         (void)scratch_stop(&r);
     }
-    if (json_given(r.result, "refused") != NULL || !json_is_true(json_object_get(job->arguments, "keep")) ||
+    if (json_given(r.result, "refused") != NULL || !upgrade_job_of(job->arguments).keep ||
         !scratch_create(&r, true))
         (void)scratch_remove(&r);
     return r.result;

@@ -15,10 +15,10 @@ const char *upgrade_new_bin_dir(const struct backup_job *job)
 {
     static char found[BIN_DIR_LEN];
 
-    if (member_text(job->arguments, "bin_dir")[0] != '\0')
-        return member_text(job->arguments, "bin_dir");
+    if (upgrade_job_of(job->arguments).bin_dir[0] != '\0')
+        return upgrade_job_of(job->arguments).bin_dir;
     return programs_find(member_text(job->host, "configured_bin_dir"), member_text(job->host, "state_dir"),
-                         (unsigned)member_count(job->arguments, "to"), found);
+                         (unsigned)upgrade_job_of(job->arguments).to, found);
 }
 
 const char *upgrade_old_bin_dir(const struct backup_job *job)
@@ -37,7 +37,7 @@ const char *upgrade_old_bin_dir(const struct backup_job *job)
 void report_init(struct report *r, struct backup_job *job)
 {
     *r = (struct report){
-        .job = job, .to = (unsigned)member_count(job->arguments, "to"), .result = json_pack("{s:[]}", "lines")};
+        .job = job, .to = (unsigned)upgrade_job_of(job->arguments).to, .result = json_pack("{s:[]}", "lines")};
     upgrade_paths(job->data_dir, &r->paths);
     copy_for_job(job, &r->programs);
     r->programs.bin_dir = upgrade_new_bin_dir(job);

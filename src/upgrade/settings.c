@@ -203,7 +203,7 @@ static bool leave_out_unknown(struct carry *c)
 /* Up to 17, max_replication_slots limits the replication origins. With more than the limit, 18 does not start. */
 static bool allow_origins(struct carry *c)
 {
-    const char *limit = member_text(c->report->job->arguments, "origins");
+    const char *limit = upgrade_job_of(c->report->job->arguments).origins;
     char path[PG_PATH_LEN];
     const char *text = file_read(path_join(path, c->new_dir, "postgresql.auto.conf"), &(size_t){0});
     char *more;

@@ -4,8 +4,8 @@ stored/procedures.txt lists those that were released. To add the names of a new 
     PYTHONPATH=tests /usr/bin/python3 tests/cluster/released_procedures.py VERSION \\
         >>tests/cluster/stored/procedures.txt
 
-One word can be a step, a key and a job's argument, so each is recognized by the code around it. When that code changes
-its form, change PLACES, and not the list.
+Most names come from the tables in include/pgquorum/. The others are recognized by the code around them; when that
+changes its form, change PLACES, and not the list.
 """
 
 import re
@@ -16,47 +16,55 @@ from lab.cluster import ROOT
 
 LIST = Path(__file__).parent / "stored" / "procedures.txt"
 KINDS = "src/agent/procedures"
-STEP = (
-    r'\{("\w+"), \w+\},|procedure_go\(c, ([^;]*);|\.step = ("\w+")|steps\[\] = (\{".*)'
-    r'|(?:same_text|strcmp)\([\w>-]*step, ("\w+")'
-)
-DATA = r'\((?:c->)?data, ("\w+")|json_object_update_new\(c->data, ([^;]*);'
-ARGUMENT = r'\((?:c->)?arguments, ("\w+")\)|json_unpack\(arguments, ([^;]*?)\) !='
-REQUEST = r'same_text\(request, ("\w+")'
-LOOKUP = r"\b(?:member_\w+|procedure_flag|at|json_object_get)\([^()]*\)"  # of a value, in another object
-FILES = {kind: f"{KINDS}/{kind}.c" for kind in "backup backup_setup backup_verify rolling_restart".split()}
-FILES["session_switchover"] = f"{KINDS}/session_switchover.c"
-FILES.update({kind: f"{KINDS}/{kind}*.c" for kind in "single_restart restore upgrade rotate".split()})
-ROLES = {"step": STEP, "data": DATA, "argument": ARGUMENT, "request": REQUEST}
+TABLES, STEPS = "include/pgquorum/procedure_data.h", "include/pgquorum/procedure_steps.def"
+# The tables and steps that each kind uses.
+MACHINES = {"rolling_restart": "restart", "single_restart": "restart", "session_switchover": "restart",
+            "backup": "backup", "backup_setup": "setup", "backup_verify": "proof", "restore": "restore",
+            "upgrade": "upgrade backup", "rotate": "rotate"}
+# The list has them, but no release reads them from a record.
+NEVER_READ = {("rolling_restart", "argument", "alone"), ("restore", "argument", "plan"), ("restore", "data", "lsn"),
+              ("upgrade", "data", "lines")}
+LOOKUP = r"\b(?:member_\w+|at|json_object_get)\([^()]*\)"  # of a value, in another object
 
 # The kind, the role of the names, the files, and a pattern whose groups contain the names as string literals.
 PLACES = [
-    *((kind, role, files, pattern) for kind, files in FILES.items() for role, pattern in ROLES.items()),
     ("any", "name", "include/pgquorum/procedure.h", r'#define PROCEDURE_\w+ ("\w+")'),
-    ("any", "argument", f"{KINDS}/procedure.c", ARGUMENT),
-    ("any", "data", f"{KINDS}/procedure.c", DATA),
-    ("backup", "type", FILES["backup"], r'strcmp\(type, ("\w+")'),
+    ("backup", "type", f"{KINDS}/backup.c", r'strcmp\(type, ("\w+")'),
     ("backup", "result", "src/backup/pgbackrest.c", r'json_pack\(("[^"]*", "label",)([^;]*);'),
-    ("backup_setup", "phase", FILES["backup_setup"], r'strcmp\(phase, ("\w+")'),
+    ("backup_setup", "phase", f"{KINDS}/backup_setup.c", r"phases\[\] = (.*)"),
     ("backup_verify", "result", "src/backup/proof.c", r"json_object_(?:set|update)_new\(result, ([^;]*);"),
-    ("restore", "place", FILES["restore"], r'#define PLACE_\w+ ("\w+")'),
+    ("restore", "place", TABLES, r'#define PLACE_\w+ ("\w+")'),
     ("restore", "plan", "src/backup/copy_plan.c", r"plan = json_pack\(([^;]*);"),
-    ("restore", "data", "src/backup/restore_jobs.c", r'json_pack\("[^"]*", ("(?:socket|taken|lsn)"[^;]*);'),
-    ("upgrade", "data", "src/upgrade/rehearse.c", r'json_add\w*\(r(?:\.|->)result, ("\w+")'),
-    ("rotate", "step", "include/pgquorum/rotation.h", r'ROTATION_REVOKE ("\w+")'),
     ("rotate", "argument", "include/pgquorum/rotation.h", r"rotation_parts\[ROTATION_PARTS\] = (.*)"),
-    ("rotate", "nested", FILES["rotate"], r'\(rotated, ([^;]*?)\)|json_pack\(([^;]*);'),
+    ("rotate", "nested", f"{KINDS}/rotate.c", r'\(rotated, ([^;]*?)\)|json_pack\(([^;]*);'),
+    *((kind, "request", f"{KINDS}/kinds.c", r'_REQUEST\] = ("\w+")') for kind in ("restore", "upgrade")),
+    *((kind, "step", STEPS, rf'STEP\({machine}, \w+, ("\w+")')
+      for kind, machines in MACHINES.items() for machine in machines.split()),
 ]
+
+
+def keys(text, table):
+    """Those of the tables that it includes, too."""
+    match = re.search(rf"#define {table}\(X\)((?:.*\\\n)*.*)", text)
+    body = match[1] if match else ""
+    included = (keys(text, other) for other in re.findall(r"(\w+)\(X\)", body))
+    return set(re.findall(r"X\(\w+, (\w+)\)", body)).union(*included)
 
 
 def released():
     """(kind, role, name)"""
     rows = [line.split() for line in LIST.read_text().splitlines() if line and not line.startswith("#")]
-    return {(kind, role, name) for kind, role, *names in rows for name in names}
+    return {(kind, role, name) for kind, role, *names in rows for name in names} - NEVER_READ
 
 
 def present(read=Path.read_text):
-    found = set()
+    text = read(Path(ROOT, TABLES))
+    found = {("any", "data", name) for name in keys(text, "COMMON_DATA")}
+    for kind, machines in MACHINES.items():
+        own = machines.upper().split()
+        found |= {(kind, "argument", name) for name in keys(text, f"{own[0]}_ARGUMENTS")}
+        found |= {(kind, "data", name) for table in ("COMMON", *own) for name in keys(text, f"{table}_DATA")}
+    found |= {("any", role, name) for _, role, name in found if name in ("scheduled", "timeout")}
     for kind, role, files, pattern in PLACES:
         for path in Path(ROOT).glob(files):
             for match in re.finditer(pattern, read(path)):

@@ -48,5 +48,4 @@ def test_a_renamed_name_in_a_procedure_is_noticed():
 
     assert missing('"ready"', '"prepared"') == {("restore", "step", "ready"), ("upgrade", "step", "ready")}
     assert missing('"planned_us"', '"stamp"') == {("restore", "plan", "planned_us")}
-    # The step and the job's argument of that name stay.
-    assert missing('c->data, "plan"', 'c->data, "target"') == {("restore", "data", "plan")}
+    assert missing("X(JSON, plan)", "X(JSON, route)") == {("restore", "data", "plan")}

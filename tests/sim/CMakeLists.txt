@@ -28,6 +28,7 @@ add_library(sim STATIC
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_net.c)
 target_include_directories(sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_SOURCE_DIR}/tests/unit)
 target_link_libraries(sim PUBLIC sequencing)
+target_link_options(sim PUBLIC -Wl,--wrap=procedure_next)
 
 add_executable(sim_driver sim_main.c sim_snprintf.c)
 set_target_properties(sim_driver PROPERTIES OUTPUT_NAME sim)

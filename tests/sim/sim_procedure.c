@@ -2,6 +2,7 @@
 
 #include "pgquorum/procedure.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 enum { PROPOSAL_MS = 1000 };
@@ -18,6 +19,19 @@ static bool propose(struct sim_node *n, const struct command *c)
 {
     sim_touch(n);
     return dcs_propose(n->dcs, c, PROPOSAL_MS, answered, n) == 0;
+}
+
+extern __typeof__(procedure_next) real_next __asm__("__real_procedure_next");
+extern __typeof__(procedure_next) checked_next __asm__("__wrap_procedure_next");
+
+void checked_next(const struct procedure_view *v, const struct state_procedure *p, struct procedure_clock *clock,
+                  struct procedure_step *ret)
+{
+    real_next(v, p, clock, ret);
+    if (ret->breach != NULL) {
+        fprintf(stderr, "the procedure %s breaks its invariant at '%s': %s\n", p->kind, p->step, ret->breach);
+        abort();
+    }
 }
 
 bool sim_rolling_restart(struct sim_node *n, const char *arguments)

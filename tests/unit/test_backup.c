@@ -111,6 +111,7 @@ static const char *after(uint64_t ms)
     while (newest()->state == PROCEDURE_RUNNING) {
         procedure_step_close(&step);
         procedure_next(&view, newest(), &watch, &step);
+        assert_null(step.breach);
         if (!step.changed)
             return step.job.version != 0 ? step.job.kind : "";
         apply(&step.record);

@@ -111,6 +111,7 @@ static enum procedure_task after(uint64_t ms)
     view.now_ms += ms;
     while (newest()->state == PROCEDURE_RUNNING) {
         procedure_next(&view, newest(), &watch, &step);
+        assert_null(step.breach);
         if (!step.changed)
             return step.task;
         assert_int_equal(apply(&step.record), 0);
@@ -407,6 +408,76 @@ static void test_single_restart(void **unused)
     assert_int_equal(newest()->state, PROCEDURE_SUCCEEDED);
 }
 
+static void begin_record(const char *kind, const char *at, const char *arguments, const char *data)
+{
+    struct state_procedure p = {.arguments = strdup(arguments), .data = strdup(data)};
+
+    snprintf(p.kind, NAME_LEN, "%s", kind);
+    snprintf(p.step, NAME_LEN, "%s", at);
+    snprintf(p.member, NAME_LEN, "%s", names[0]);
+    view.state = &state;
+    assert_int_equal(apply(&p), 0);
+    state_procedure_close(&p);
+}
+
+static void test_a_later_releases_procedure_can_be_canceled(void **unused)
+{
+    static const char *const later[][2] = {{"future", ""}, {PROCEDURE_ROLLING_RESTART, "future"}};
+
+    (void)unused;
+    for (size_t i = 0; i < 2; i++) {
+        begin_record(later[i][0], later[i][1], "{}", "{\"its\":1}");
+        expect_wait("run `pgquorum procedure cancel`");
+        assert_null(procedure_request_refusal(&state, newest(), PROCEDURE_CANCEL));
+        cancel();
+        after(0);
+        assert_int_equal(newest()->state, PROCEDURE_CANCELED);
+        assert_string_equal(newest()->data, "{\"its\":1}");
+    }
+    begin_record("future", "", "{}", "{\"needs_own_cancel\":true}");
+    assert_non_null(procedure_request_refusal(&state, newest(), PROCEDURE_CANCEL));
+    cancel();
+    expect_wait("only the later release");
+}
+
+/* The record claims a turn that the leader never gets: a restart in place that nothing called for. */
+static void test_a_breach_fails_the_procedure_and_does_nothing(void **unused)
+{
+    char data[100];
+
+    (void)unused;
+    snprintf(data, sizeof(data), "{\"leads\":true,\"started\":%llu,\"unknown\":[1]}",
+             (unsigned long long)s[0].postmaster_start_us);
+    begin_record(PROCEDURE_ROLLING_RESTART, "restart", "{}", data);
+    procedure_next(&view, newest(), &watch, &step);
+    assert_non_null(step.breach);
+    assert_true(step.changed && step.task == TASK_NONE && step.record.state == PROCEDURE_FAILED);
+    assert_non_null(strstr(step.record.log, "internal error"));
+    assert_string_equal(step.record.data, data);
+    procedure_step_close(&step);
+}
+
+static void test_a_conflict_names_the_way_forward(void **unused)
+{
+    json_auto_t *upgrade = json_pack("{s:i, s:s, s:b}", "to", 18, "keeper", "", "standby", false);
+    json_auto_t *restart = json_object();
+    struct state_procedure ready = {.id = 5, .kind = PROCEDURE_UPGRADE, .step = "ready"};
+
+    (void)unused;
+    state.cluster.system_id = 1;
+    assert_null(procedure_refusal(&state, PROCEDURE_UPGRADE, upgrade));
+    assert_null(procedure_request_refusal(&state, &ready, "confirm"));
+    state.transition.phase = TRANSITION_PREPARING;
+    assert_non_null(strstr(procedure_refusal(&state, PROCEDURE_UPGRADE, upgrade), "`pgquorum restore cancel`"));
+    assert_non_null(strstr(procedure_request_refusal(&state, &ready, "confirm"), "`pgquorum restore cancel`"));
+    assert_null(procedure_request_refusal(&state, &ready, PROCEDURE_CANCEL));
+    assert_null(procedure_refusal(&state, PROCEDURE_ROLLING_RESTART, restart));
+    state.transition.phase = TRANSITION_TRIAL;
+    assert_non_null(strstr(procedure_refusal(&state, PROCEDURE_UPGRADE, upgrade), "`pgquorum restore finish`"));
+    state.transition.upgrading = true;
+    assert_non_null(strstr(procedure_refusal(&state, PROCEDURE_UPGRADE, upgrade), "`pgquorum upgrade finish`"));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -426,6 +497,9 @@ int main(int argc, char **argv)
         TEST(test_standby_leader),
         TEST(test_older_than),
         TEST(test_single_restart),
+        TEST(test_a_later_releases_procedure_can_be_canceled),
+        TEST(test_a_breach_fails_the_procedure_and_does_nothing),
+        TEST(test_a_conflict_names_the_way_forward),
     };
 
     if (argc > 1)

@@ -5,15 +5,11 @@
  *    └──────────── pause ◄────────┘ an error, or a change of primary
  *
  * pgBackRest runs on the member that holds the repository, else on the standby, else on the primary. It reaches the
- * other servers through the job "serve", so their port is open only during a backup.
- *
- * data: "attempts"; of this one "primary" with procedure_note_server(), "standby" ("" none) and "failed" (a job has,
- * and not a member); "result". */
+ * other servers through the job "serve", so their port is open only during a backup. */
 
 #include "kind.h"
 
 #include "pgquorum/backup.h"
-#include "pgquorum/text.h"
 
 #include <inttypes.h>
 
@@ -23,14 +19,12 @@ enum { ATTEMPTS = 5,
 
 const char *backup_refusal(const struct state *s, json_t *arguments)
 {
-    json_auto_t *config = json_from_text(s->config.json);
-    bool configured = backup_configured(config, &(struct backup_settings){0});
-    const char *type = "";
+    const char *type = backup_arguments_of(arguments).type;
 
-    if (json_unpack(arguments, "{s:s !}", "type", &type) != 0 ||
-        (strcmp(type, "full") != 0 && strcmp(type, "incr") != 0))
+    (void)s;
+    if (json_object_size(arguments) != 1 || (strcmp(type, "full") != 0 && strcmp(type, "incr") != 0))
         return "expected {\"type\": \"full\"} or {\"type\": \"incr\"}";
-    return configured ? NULL : "backups are not set up; run `pgquorum backup setup`";
+    return NULL;
 }
 
 static bool clock_doubted(const struct procedure_member *m)
@@ -72,17 +66,16 @@ static bool standby_awaited(struct procedure_call *c)
 
 static bool same_primary(const struct procedure_call *c, const struct procedure_member *primary)
 {
-    return primary != NULL && strcmp(primary->name, member_text(c->data, "primary")) == 0 &&
+    return primary != NULL && strcmp(primary->name, c->backup.primary) == 0 &&
            !procedure_restarted(c, primary->status);
 }
 
 static void choose(struct procedure_call *c, const struct backup_settings *settings, const char *type)
 {
     const struct procedure_member *primary = procedure_primary(c->view), *holder = NULL, *standby = NULL, *runner;
-    bool own_fault = procedure_flag(c->data, "failed") && same_primary(c, primary);
-    json_int_t attempts = (json_int_t)member_count(c->data, "attempts");
+    bool own_fault = c->backup.failed && same_primary(c, primary);
 
-    if ((own_fault && member_text(c->data, "standby")[0] == '\0') || attempts >= ATTEMPTS) {
+    if ((own_fault && c->backup.standby[0] == '\0') || c->backup.attempts >= ATTEMPTS) {
         procedure_say(c, "Failed: the backup on member %s%s", c->turn.name,
                       own_fault ? ": " TEXT_CONCEALED : " was interrupted too often");
         procedure_end(c, PROCEDURE_FAILED, c->turn.name);
@@ -92,7 +85,7 @@ static void choose(struct procedure_call *c, const struct backup_settings *setti
         procedure_wait(c, NULL, "it has no primary");
         return;
     }
-    if (clock_doubted(primary) && procedure_flag(c->arguments, "scheduled")) { /* as after a failover */
+    if (clock_doubted(primary) && c->given.backup.scheduled) { /* as after a failover */
         procedure_say(c, "Canceled: the clock of %s may be wrong", primary->name);
         procedure_end(c, PROCEDURE_CANCELED, "");
         return;
@@ -115,11 +108,12 @@ static void choose(struct procedure_call *c, const struct backup_settings *setti
     procedure_say(c, "Taking %s backup from %s %s%s", strcmp(type, "full") == 0 ? "a full" : "an incremental",
                   standby != NULL ? "the standby" : "the primary", (standby != NULL ? standby : primary)->name,
                   standby == NULL && c->view->members_nr > 1 ? ", because no standby can be used" : "");
-    procedure_note_server(c->data, primary->status);
-    json_object_update_new(c->data, json_pack("{s:I, s:s, s:s, s:b}", "attempts", attempts + 1, "primary",
-                                              primary->name, "standby", standby != NULL ? standby->name : "", "failed",
-                                              false));
-    procedure_go(c, "backup", runner->name);
+    procedure_note_server(c, primary->status);
+    c->backup.attempts++;
+    c->backup.primary = primary->name;
+    c->backup.standby = standby != NULL ? standby->name : "";
+    c->backup.failed = false;
+    procedure_go(c, BACKUP_TAKE, runner->name);
 }
 
 /* False if the member is lost or its job has failed, which ends this attempt. */
@@ -129,8 +123,8 @@ static bool goes_on(struct procedure_call *c, const struct procedure_member *m, 
         return true;
     procedure_say(c, "The backup was interrupted on member %s: %s", m->name,
                   m->status != NULL ? TEXT_CONCEALED : "it does not answer");
-    json_object_set_new(c->data, "failed", json_boolean(m->status != NULL));
-    return procedure_go(c, "pause", m->name);
+    c->backup.failed = m->status != NULL;
+    return procedure_go(c, BACKUP_PAUSE, m->name);
 }
 
 /* Adds the server of this member ("" none) to `hosts`, unless it is the runner's own. False until it is reachable. */
@@ -148,7 +142,7 @@ static bool served(struct procedure_call *c, const char *name, json_t *hosts)
     return true;
 }
 
-bool restore_is_open(const struct procedure_view *v)
+static bool restore_is_open(const struct procedure_view *v)
 {
     const struct state_procedure *restore = procedure_newest(v->procedures, PROCEDURE_RESTORE, false);
 
@@ -170,10 +164,10 @@ static bool may_expire(const struct procedure_view *v)
 
 static bool await_backup(struct procedure_call *c, const char *type)
 {
-    const char *standby = member_text(c->data, "standby");
+    const char *standby = c->backup.standby;
     json_auto_t *hosts = json_array();
     struct job_report report = {0};
-    bool reachable = served(c, member_text(c->data, "primary"), hosts);
+    bool reachable = served(c, c->backup.primary, hosts);
 
     reachable = served(c, standby, hosts) && reachable;
     if (reachable)
@@ -184,12 +178,12 @@ static bool await_backup(struct procedure_call *c, const char *type)
         return false;
     if (report.result == NULL && !same_primary(c, procedure_primary(c->view))) {
         procedure_say(c, "The backup was interrupted: %s is no longer the primary, or has restarted",
-                      member_text(c->data, "primary"));
-        return procedure_go(c, "pause", c->turn.name);
+                      c->backup.primary);
+        return procedure_go(c, BACKUP_PAUSE, c->turn.name);
     }
     if (report.result == NULL)
         return false;
-    json_object_set(c->data, "result", report.result);
+    c->backup.result = report.result;
     procedure_say(c, "Backup %s is complete, and its WAL has arrived in the repository (%" PRIu64 " MB stored)",
                   member_text(report.result, "label"), (member_count(report.result, "stored") + (1 << 20) - 1) >> 20);
     return true;
@@ -211,13 +205,13 @@ void backup_take(struct procedure_call *c, const char *type)
 {
     struct backup_settings settings;
 
-    if (c->record->request[0] != '\0' || !backup_configured(c->view->config, &settings)) {
-        procedure_say(c, c->record->request[0] != '\0' ? "Canceled on request" : "Canceled: backups are turned off");
+    if (c->request != NO_REQUEST || !backup_configured(c->view->config, &settings)) {
+        procedure_say(c, c->request != NO_REQUEST ? "Canceled on request" : "Canceled: backups are turned off");
         procedure_end(c, PROCEDURE_CANCELED, "");
-    } else if (strcmp(c->record->step, "backup") == 0) {
+    } else if (c->at == BACKUP_TAKE) {
         if (await_backup(c, type))
             procedure_end(c, PROCEDURE_SUCCEEDED, "");
-    } else if (strcmp(c->record->step, "pause") == 0 && c->waited_ms < PAUSE_MS) {
+    } else if (c->at == BACKUP_PAUSE && c->waited_ms < PAUSE_MS) {
         procedure_wait(c, NULL, "it pauses before the next attempt");
     } else if (earlier_jobs_ended(c)) {
         choose(c, &settings, type);
@@ -226,5 +220,5 @@ void backup_take(struct procedure_call *c, const char *type)
 
 void backup_next(struct procedure_call *c)
 {
-    backup_take(c, member_text(c->arguments, "type"));
+    backup_take(c, c->given.backup.type);
 }

@@ -4,8 +4,6 @@
 
 #include "pgquorum/backup.h"
 
-#include <stdio.h>
-
 enum { RETRY_S = 600,
        BACKLOG_S = 30, /* for a former primary to archive its last WAL */
        PROOF_RETRY_S = 6 * 3600,
@@ -39,7 +37,7 @@ static bool full_has_failed(const struct procedure_view *v)
     const struct state_procedure *p = procedure_newest(v->procedures, PROCEDURE_BACKUP, false);
     json_auto_t *arguments = p != NULL && p->state == PROCEDURE_FAILED ? json_from_text(p->arguments) : NULL;
 
-    return member_is(arguments, "type", "full");
+    return same_text(backup_arguments_of(arguments).type, "full");
 }
 
 /* A proof has found a fault since the last full backup. One that had no room names no member. */
@@ -54,7 +52,7 @@ static bool gap_needs_backup(const struct procedure_view *v, const json_t *repor
     const struct state_procedure *p = procedure_newest(v->procedures, PROCEDURE_BACKUP, true);
     json_auto_t *arguments = p != NULL ? json_from_text(p->arguments) : NULL;
 
-    return json_given(report, "unprotected") != NULL && member_count(arguments, "gap_on") != timeline;
+    return json_given(report, "unprotected") != NULL && backup_arguments_of(arguments).gap_on != timeline;
 }
 
 /* WAL that a lost primary had not archived is missing, and recovery cannot pass that gap without a newer backup. A full
@@ -85,7 +83,8 @@ static bool proof_due(const struct procedure_view *v, const struct backup_settin
     const struct state_procedure *proof = backup_proof(v->procedures, s, report, true);
     uint64_t proven_s = procedure_changed_us(proof, v->wall_us) / 1000000;
 
-    return member_count(report, "count") > 0 && !restore_is_open(v) &&
+    return member_count(report, "count") > 0 &&
+           procedure_conflict(v->state, PROCEDURE_BACKUP_VERIFY, NO_REQUEST, true) == NULL &&
            interval_begun(s, s->verify_every_s, proven_s, v->wall_us / 1000000) &&
            (backup_proof(v->procedures, s, report, false) == NULL ||
             !resting(v, PROCEDURE_BACKUP_VERIFY, PROOF_RETRY_S, s->verify_every_s));
@@ -109,9 +108,8 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
     if (report != NULL && member_count(report, "version") == v->version && json_given(report, "error") == NULL &&
         ((type = type_due(v, &settings, report, primary->status, v->now_ms - clock->since_ms)) != NULL ||
          proof_due(v, &settings, report)))
-        arguments = json_pack("{s:b, s:s*}", "scheduled", true, "type", type);
-    if (type != NULL && json_given(report, "unprotected") != NULL)
-        json_add(arguments, "gap_on", json_integer(primary->status->timeline));
+        arguments = backup_arguments_json((struct backup_arguments){
+            type, true, type != NULL && json_given(report, "unprotected") != NULL ? primary->status->timeline : 0});
     *ret = (struct state_procedure){.author = "schedule", .arguments = json_dumps(arguments, JSON_COMPACT)};
     snprintf(ret->kind, sizeof(ret->kind), "%s", type != NULL ? PROCEDURE_BACKUP : PROCEDURE_BACKUP_VERIFY);
     return ret->arguments != NULL;

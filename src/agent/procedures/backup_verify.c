@@ -7,12 +7,11 @@
 
 const char *backup_verify_refusal(const struct state *s, json_t *arguments)
 {
-    json_auto_t *backup = json_pack("{s:s}", "type", "full");
-
-    return json_object_size(arguments) > 0 ? "it takes no arguments" : backup_refusal(s, backup);
+    (void)s;
+    return json_object_size(arguments) > 0 ? "it takes no arguments" : NULL;
 }
 
-#define PLACE(settings) json_pack("[s, s]", (settings)->repository, (settings)->stanza)
+#define REPOSITORY_OF(settings) json_pack("[s, s]", (settings)->repository, (settings)->stanza)
 
 /* Release 0.3.0 recorded no place, and a repository can be emptied. Expiry leaves a backup that is older than `keep`,
  * so only a new repository has younger ones alone. One from the future has no such age. */
@@ -20,13 +19,13 @@ const struct state_procedure *backup_proof(const struct state_procedures *all, c
                                            const json_t *report, bool succeeded)
 {
     const struct state_procedure *p = procedure_newest(all, PROCEDURE_BACKUP_VERIFY, succeeded);
-    json_auto_t *data = p != NULL ? json_from_text(p->data) : NULL, *place = PLACE(settings);
+    json_auto_t *data = p != NULL ? json_from_text(p->data) : NULL, *place = REPOSITORY_OF(settings);
     uint64_t oldest_s = member_count(report, "oldest");
 
     if (p == NULL || (report != NULL && member_count(report, "count") == 0) ||
         (p->changed_us / 1000000 < oldest_s && member_count(report, "checked") - oldest_s < (uint64_t)settings->keep_s))
         return NULL;
-    return json_given(data, "place") == NULL || json_equal(json_given(data, "place"), place) ? p : NULL;
+    return proof_data_of(data).place == NULL || json_equal(proof_data_of(data).place, place) ? p : NULL;
 }
 
 /* The keeper of an upgrade or a restore runs no PostgreSQL. */
@@ -44,14 +43,14 @@ static void choose_member(struct procedure_call *c)
 {
     const struct procedure_view *v = c->view;
 
-    if (json_object_get(c->data, "tried") == NULL)
-        json_object_set_new(c->data, "tried", json_object());
+    if (c->proof.tried == NULL)
+        c->proof.tried = procedure_own(c, json_object());
     for (const struct procedure_member *m = v->members; m < v->members + v->members_nr; m++) {
-        if (!can_prove(v, m) || procedure_flag(json_object_get(c->data, "tried"), m->name))
+        if (!can_prove(v, m) || member_flag(c->proof.tried, m->name))
             continue;
-        json_object_set_new(json_object_get(c->data, "tried"), m->name, json_true());
+        json_object_set_new(c->proof.tried, m->name, json_true());
         procedure_say(c, "Restoring the newest backup on member %s", m->name);
-        procedure_go(c, "prove", m->name);
+        procedure_go(c, PROOF_PROVE, m->name);
         return;
     }
     procedure_say(c, "Failed: no running standby has room for a second copy of the database");
@@ -72,18 +71,18 @@ static void prove(struct procedure_call *c)
                       json_pack("{s:I}", "timeline", (json_int_t)(leader != NULL ? leader : m)->status->timeline));
     if (r.error != NULL) {
         procedure_job_failed(c, m, "the proof");
-    } else if (procedure_flag(r.result, "no_room")) {
+    } else if (member_flag(r.result, "no_room")) {
         procedure_say(c, "Member %s has too little room for the copy", m->name);
         choose_member(c);
     } else if (r.result != NULL) {
-        json_object_set(c->data, "result", r.result);
+        c->proof.result = r.result;
         procedure_say(c, "The backup %s was restored and replayed up to the commit of %s in %u s; pg_checksums %s, "
                          "pg_amcheck %s",
                       member_text(r.result, "backup"), member_text(r.result, "commit"),
                       (unsigned)member_count(r.result, "seconds"),
-                      procedure_flag(r.result, "checksums") ? "has passed" : "was not run (checksums are off)",
-                      procedure_flag(r.result, "amcheck") ? "has passed"
-                                                          : "was not run (not installed, or tables were locked)");
+                      member_flag(r.result, "checksums") ? "has passed" : "was not run (checksums are off)",
+                      member_flag(r.result, "amcheck") ? "has passed"
+                                                       : "was not run (not installed, or tables were locked)");
         procedure_end(c, PROCEDURE_SUCCEEDED, m->name);
     }
 }
@@ -94,13 +93,13 @@ void backup_verify_next(struct procedure_call *c)
     struct backup_settings settings;
     struct job_report r = {0};
 
-    if (json_given(c->data, "place") == NULL && backup_configured(c->view->config, &settings))
-        json_add(c->data, "place", PLACE(&settings));
-    if (strcmp(c->record->request, PROCEDURE_CANCEL) == 0) {
+    if (c->proof.place == NULL && backup_configured(c->view->config, &settings))
+        c->proof.place = procedure_own(c, REPOSITORY_OF(&settings));
+    if (c->request == CANCEL_REQUEST) {
         procedure_end(c, PROCEDURE_CANCELED, c->turn.name);
         return;
     }
-    if (strcmp(c->record->step, "prove") == 0) {
+    if (c->at == PROOF_PROVE) {
         prove(c);
         return;
     }

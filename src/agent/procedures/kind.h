@@ -1,4 +1,4 @@
-/* What the kinds of procedure share (procedure.c). */
+/* What the kinds of procedure share. */
 #ifndef PGQUORUM_PROCEDURES_KIND_H
 #define PGQUORUM_PROCEDURES_KIND_H
 
@@ -9,26 +9,62 @@
 #include "pgquorum/text.h"
 
 #include <assert.h>
-#include <string.h>
+#include <stdio.h>
 
 enum { FAILING_MS = 15000 }; /* the wait for a member that does not answer, or fails to start */
+
+/* The parts that kinds are made of. Each has its steps (procedure_steps.def) and its data (procedure_data.h). */
+#define MACHINES(X) X(restart) X(backup) X(setup) X(proof) X(restore) X(upgrade) X(rotate)
+#define MACHINE_CONSTANT(machine) MACHINE_##machine,
+#define MACHINE_DATA(machine) struct machine##_data machine;
+enum { MACHINES(MACHINE_CONSTANT) };
 
 /* One call of a kind's function, which ends in procedure_wait(), procedure_go() or procedure_end(). */
 struct procedure_call {
     const struct procedure_view *view;
     const struct state_procedure *record;
+    enum step_id at;                /* record->step */
+    enum procedure_request request; /* record->request, unless the kind refuses it by now */
     struct procedure_member turn;   /* record->member; if that was removed, it does not answer */
-    json_t *arguments, *data, *log; /* changes to the last two count only if the record changes */
-    uint64_t waited_ms;             /* since the record last changed */
+    json_t *arguments;
+    struct {
+        struct restart_arguments restart;
+        struct backup_arguments backup;
+        struct setup_arguments setup;
+        struct restore_arguments restore;
+        struct upgrade_arguments upgrade;
+        struct rotate_arguments rotate;
+    } given;
+    /* Changes to the data of the kind's machines and to the log count only if the record changes. */
+    struct common_data common;
+    MACHINES(MACHINE_DATA)
+    json_t *log;
+    uint64_t waited_ms; /* since the record last changed */
     struct procedure_step *step;
     const struct procedure_member *awaited; /* NULL: the cluster */
     const char *lack;
-    bool failing;    /* the wait ends after FAILING_MS */
-    bool working;    /* a job is awaited, which has a deadline of its own */
-    json_t *reports; /* keeps what procedure_job() has lent out */
-
-    void (*give_up)(struct procedure_call *c, const char *member); /* at a wait's deadline; NULL: it fails */
+    bool failing;       /* the wait ends after FAILING_MS */
+    bool working;       /* a job is awaited, which has a deadline of its own */
+    bool restart_alone; /* without a candidate, a rolling restart restarts the primary in place */
+    json_t *owned;      /* by procedure_own() */
 };
+
+typedef void procedure_handler(struct procedure_call *c);
+
+struct kind {
+    const char *name;
+    unsigned machines; /* a bit for each */
+    procedure_handler *next;
+    const char *(*refusal)(const struct state *s, json_t *arguments); /* NULL: only an agent starts it */
+    /* NULL: it can only be canceled. Otherwise each request counts once. */
+    const char *(*request_refusal)(const struct state *s, const struct state_procedure *p,
+                                   enum procedure_request request);
+    /* At a wait's deadline, and after a breach of an invariant. NULL: the procedure fails. */
+    void (*give_up)(struct procedure_call *c, const char *member);
+};
+
+/* If it does not hold, nothing that this call has decided is done, and the kind gives up. */
+#define INVARIANT(c, condition) procedure_require(c, condition, #condition)
 
 struct job_report {       /* borrowed for the call */
     json_t *result;       /* NULL until it has succeeded */
@@ -36,29 +72,39 @@ struct job_report {       /* borrowed for the call */
     const char *progress; /* "" none */
 };
 
-struct procedure_handler { /* a table of them ends with a NULL step */
-    const char *step;
-    void (*next)(struct procedure_call *c);
-};
-
 enum need { NEED_SERVER,
             NEED_WAL /* streaming, or from the archive */,
             NEED_STREAMING };
 
+/* ---- kinds.c and conflicts.c ---- */
+
+const struct kind *kind_find(const char *name); /* NULL none */
+enum procedure_request request_named(const char *name);
+uint32_t procedure_timeout_ms(const json_t *arguments); /* 0 none, or not valid */
+/* Why the state of the others excludes it, with the way forward; NULL if it does not. */
+const char *procedure_conflict(const struct state *s, const char *kind, enum procedure_request request, bool scheduled);
+
+/* ---- procedure.c ---- */
+
+void procedure_require(struct procedure_call *c, bool holds, const char *condition);
+/* Takes the value, and keeps it until the call has ended. Returns it. */
+json_t *procedure_own(struct procedure_call *c, json_t *value);
 /* Calls the handler of the record's step. False if there is none. */
-bool procedure_dispatch(struct procedure_call *c, const struct procedure_handler *handlers);
+bool procedure_dispatch(struct procedure_call *c, procedure_handler *const handlers[UNKNOWN_STEP]);
+/* Maintenance mode is on, or the operator has canceled. The second function then ends the procedure. */
+bool procedure_stopping(const struct procedure_call *c);
+bool procedure_canceled(struct procedure_call *c);
 /* `lack` is a literal. These three return false, for use in a condition. */
 bool procedure_wait(struct procedure_call *c, const struct procedure_member *awaited, const char *lack);
-bool procedure_go(struct procedure_call *c, const char *step, const char *member);
+bool procedure_go(struct procedure_call *c, enum step_id step, const char *member);
 bool procedure_end(struct procedure_call *c, enum procedure_state state, const char *member);
 void procedure_say(struct procedure_call *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* These return true, or wait. */
 bool procedure_ready(struct procedure_call *c, const struct procedure_member *m, enum need need);
 bool procedure_settled(struct procedure_call *c); /* every member that answers has the record, and is not restarting */
-/* Notes in `data` how a member runs before its restart, and compares with that. */
-void procedure_note_server(json_t *data, const struct member_status *status);
+/* Notes how a member runs before its restart, and compares with that. */
+void procedure_note_server(struct procedure_call *c, const struct member_status *status);
 bool procedure_restarted(const struct procedure_call *c, const struct member_status *status);
-bool procedure_flag(const json_t *object, const char *key);
 /* NULL if there is none. The first finds witnesses too; the second only a primary whose data counts. */
 const struct procedure_member *procedure_find(const struct procedure_view *v, const char *name);
 const struct procedure_member *procedure_primary(const struct procedure_view *v);
@@ -71,6 +117,8 @@ struct job_report procedure_job(struct procedure_call *c, const struct procedure
 /* Ends the procedure. The member supplies the job's error when the log is shown. Returns false. */
 bool procedure_job_failed(struct procedure_call *c, const struct procedure_member *m, const char *what);
 
+/* ---- the kinds ---- */
+
 void rolling_restart_next(struct procedure_call *c);
 const char *rolling_restart_refusal(const struct state *s, json_t *arguments);
 void single_restart_next(struct procedure_call *c);
@@ -82,16 +130,19 @@ void backup_next(struct procedure_call *c);
 const char *backup_refusal(const struct state *s, json_t *arguments);
 /* The steps of a backup, as the last part of any kind. `type` is "full" or "incr". */
 void backup_take(struct procedure_call *c, const char *type);
-bool restore_is_open(const struct procedure_view *v);
 bool clocks_trusted(const struct procedure_view *v); /* that of the node that asks, and the primary's */
 void backup_verify_next(struct procedure_call *c);
 const char *backup_verify_refusal(const struct state *s, json_t *arguments);
 void restore_next(struct procedure_call *c);
 const char *restore_refusal(const struct state *s, json_t *arguments);
-const char *restore_request_refusal(const struct state *s, const struct state_procedure *p, const char *request);
+const char *restore_request_refusal(const struct state *s, const struct state_procedure *p,
+                                    enum procedure_request request);
+void restore_give_up(struct procedure_call *c, const char *member);
 void upgrade_next(struct procedure_call *c);
 const char *upgrade_refusal(const struct state *s, json_t *arguments);
-const char *upgrade_request_refusal(const struct state *s, const struct state_procedure *p, const char *request);
+const char *upgrade_request_refusal(const struct state *s, const struct state_procedure *p,
+                                    enum procedure_request request);
+void upgrade_give_up(struct procedure_call *c, const char *member);
 /* As procedure_due(). */
 bool upgrade_due(const struct procedure_view *v, struct state_procedure *ret);
 void rotate_next(struct procedure_call *c);

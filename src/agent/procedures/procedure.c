@@ -1,70 +1,14 @@
 /* Calls a kind's next-step function, and ends a wait at its deadline. */
 
 #include "kind.h"
-#include "pgquorum/rotation.h"
 #include "pgquorum/wall_clock.h"
 
 #include <stdarg.h>
-#include <stdio.h>
 
 enum {
     WAIT_MS = 300000,     /* for a member, unless the argument "timeout" says otherwise */
     RESTART_MS = 3600000, /* likewise, for the stop and start themselves */
 };
-
-static const struct kind {
-    const char *name;
-    void (*next)(struct procedure_call *c);
-    const char *(*refusal)(const struct state *s, json_t *arguments); /* NULL: only an agent starts it */
-    /* NULL: it can only be canceled */
-    const char *(*request_refusal)(const struct state *s, const struct state_procedure *p, const char *request);
-} kinds[] = {
-    {PROCEDURE_ROLLING_RESTART, rolling_restart_next, rolling_restart_refusal, NULL},
-    {PROCEDURE_SINGLE_RESTART, single_restart_next, NULL, NULL},
-    {PROCEDURE_SESSION_SWITCHOVER, session_switchover_next, NULL, NULL},
-    {PROCEDURE_BACKUP_SETUP, backup_setup_next, backup_setup_refusal, NULL},
-    {PROCEDURE_BACKUP, backup_next, backup_refusal, NULL},
-    {PROCEDURE_BACKUP_VERIFY, backup_verify_next, backup_verify_refusal, NULL},
-    {PROCEDURE_RESTORE, restore_next, restore_refusal, restore_request_refusal},
-    {PROCEDURE_UPGRADE, upgrade_next, upgrade_refusal, upgrade_request_refusal},
-    {PROCEDURE_ROTATE, rotate_next, rotate_refusal, NULL},
-};
-
-static const struct kind *kind_find(const char *name)
-{
-    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-        if (strcmp(kinds[i].name, name) == 0)
-            return &kinds[i];
-    }
-    return NULL;
-}
-
-/* Every kind takes it, in the form that POST /restart does. In milliseconds; 0 none, or not valid. */
-static uint32_t timeout_argument(const json_t *arguments)
-{
-    const json_t *value = json_object_get(arguments, "timeout");
-    int64_t s;
-
-    return value != NULL && value_parse_int(value, "s", &s) && s > 0 && s <= UINT32_MAX / 1000 ? (uint32_t)s * 1000 : 0;
-}
-
-const char *procedure_refusal(const struct state *s, const char *name, json_t *arguments)
-{
-    const struct kind *kind = kind_find(name);
-
-    if (json_object_get(arguments, "timeout") != NULL && timeout_argument(arguments) == 0)
-        return "Timeout should be a positive number of seconds";
-    return kind == NULL || kind->refusal == NULL ? "there is no such kind of procedure" : kind->refusal(s, arguments);
-}
-
-const char *procedure_request_refusal(const struct state *s, const struct state_procedure *p, const char *request)
-{
-    const struct kind *kind = kind_find(p->kind);
-
-    if (kind != NULL && kind->request_refusal != NULL)
-        return kind->request_refusal(s, p, request);
-    return strcmp(request, PROCEDURE_CANCEL) == 0 ? NULL : "this kind of procedure can only be canceled";
-}
 
 const struct state_procedure *procedure_newest(const struct state_procedures *all, const char *kind, bool succeeded)
 {
@@ -82,19 +26,16 @@ uint64_t procedure_changed_us(const struct state_procedure *p, uint64_t wall_us)
 
 bool procedure_job_runs(const struct member_status *status)
 {
-    json_t *job = json_from_text(status->job);
-    bool runs = procedure_flag(job, "running");
+    json_auto_t *job = json_from_text(status->job);
 
-    json_decref(job);
-    return runs;
+    return member_flag(job, "running");
 }
 
 bool procedure_yield(const struct state_procedure *p, struct state_procedure *ret)
 {
-    json_t *arguments = p != NULL ? json_from_text(p->arguments) : NULL;
-    bool scheduled = p != NULL && procedure_flag(arguments, "scheduled");
+    json_auto_t *arguments = p != NULL ? json_from_text(p->arguments) : NULL;
+    bool scheduled = p != NULL && backup_arguments_of(arguments).scheduled;
 
-    json_decref(arguments);
     if (scheduled) {
         *ret = *p;
         ret->state = PROCEDURE_CANCELED;
@@ -104,15 +45,36 @@ bool procedure_yield(const struct state_procedure *p, struct state_procedure *re
 
 /* ---- for the kinds ---- */
 
-bool procedure_dispatch(struct procedure_call *c, const struct procedure_handler *handlers)
+void procedure_require(struct procedure_call *c, bool holds, const char *condition)
 {
-    for (const struct procedure_handler *h = handlers; h->step != NULL; h++) {
-        if (strcmp(c->record->step, h->step) == 0) {
-            h->next(c);
-            return true;
-        }
+    if (!holds && c->step->breach == NULL)
+        c->step->breach = condition;
+}
+
+json_t *procedure_own(struct procedure_call *c, json_t *value)
+{
+    return json_array_append_new(c->owned, value) == 0 ? value : NULL;
+}
+
+bool procedure_dispatch(struct procedure_call *c, procedure_handler *const handlers[UNKNOWN_STEP])
+{
+    if (handlers[c->at] != NULL)
+        handlers[c->at](c);
+    return handlers[c->at] != NULL;
+}
+
+bool procedure_stopping(const struct procedure_call *c)
+{
+    return c->view->pause || c->request != NO_REQUEST;
+}
+
+bool procedure_canceled(struct procedure_call *c)
+{
+    if (procedure_stopping(c)) {
+        procedure_say(c, c->view->pause ? "Canceled: maintenance mode is on" : "Canceled on request");
+        procedure_end(c, PROCEDURE_CANCELED, "");
     }
-    return false;
+    return procedure_stopping(c);
 }
 
 bool procedure_wait(struct procedure_call *c, const struct procedure_member *awaited, const char *lack)
@@ -122,10 +84,10 @@ bool procedure_wait(struct procedure_call *c, const struct procedure_member *awa
     return false;
 }
 
-bool procedure_go(struct procedure_call *c, const char *step, const char *member)
+bool procedure_go(struct procedure_call *c, enum step_id step, const char *member)
 {
     c->step->changed = true;
-    snprintf(c->step->record.step, NAME_LEN, "%s", step);
+    snprintf(c->step->record.step, NAME_LEN, "%s", step_name(step));
     snprintf(c->step->record.member, NAME_LEN, "%s", member);
     return false;
 }
@@ -133,7 +95,7 @@ bool procedure_go(struct procedure_call *c, const char *step, const char *member
 bool procedure_end(struct procedure_call *c, enum procedure_state state, const char *member)
 {
     c->step->record.state = state;
-    return procedure_go(c, "", member);
+    return procedure_go(c, FIRST_STEP, member);
 }
 
 void procedure_say(struct procedure_call *c, const char *format, ...)
@@ -178,11 +140,6 @@ bool procedure_settled(struct procedure_call *c)
     return true;
 }
 
-bool procedure_flag(const json_t *object, const char *key)
-{
-    return json_is_true(json_object_get(object, key));
-}
-
 const struct procedure_member *procedure_find(const struct procedure_view *v, const char *name)
 {
     for (const struct procedure_member *m = v->members; m < v->members + v->members_nr + v->witnesses_nr; m++) {
@@ -210,31 +167,30 @@ bool procedure_leader_unfenced(const struct procedure_view *v)
     return lock->phase == LOCK_HELD && lock->unenforced && !lock->abandoned && procedure_primary(v) == NULL;
 }
 
-void procedure_note_server(json_t *data, const struct member_status *status)
+void procedure_note_server(struct procedure_call *c, const struct member_status *status)
 {
-    json_object_set_new(data, "started", json_integer((json_int_t)status->postmaster_start_us));
-    json_object_set_new(data, "streaming", json_boolean(status->streaming));
+    c->common.started = status->postmaster_start_us;
+    c->common.streaming = status->streaming;
 }
 
 bool procedure_restarted(const struct procedure_call *c, const struct member_status *status)
 {
-    return status->postmaster_start_us != member_count(c->data, "started");
+    return status->postmaster_start_us != c->common.started;
 }
 
 struct job_report procedure_job(struct procedure_call *c, const struct procedure_member *m, const char *kind,
                                 json_t *arguments)
 {
-    json_t *report = m->status != NULL ? json_from_text(m->status->job) : NULL;
+    json_t *report = m->status != NULL ? procedure_own(c, json_from_text(m->status->job)) : NULL;
     struct job_report ret = {.progress = ""};
 
     if (c->view->self != NULL && strcmp(c->view->self, m->name) == 0 && c->step->job.version == 0)
         c->step->job = (struct job_request){c->record->id, c->view->version, kind,
                                             arguments != NULL ? json_incref(arguments) : json_object()};
     json_decref(arguments);
-    if (json_array_append_new(c->reports, report) == 0 && member_count(report, "version") == c->view->version &&
-        strcmp(member_text(report, "kind"), kind) == 0) {
+    if (member_count(report, "version") == c->view->version && member_is(report, "kind", kind)) {
         ret.progress = member_text(report, "progress");
-        ret.result = procedure_flag(report, "running") ? NULL : json_object_get(report, "result");
+        ret.result = member_flag(report, "running") ? NULL : json_object_get(report, "result");
         ret.error = json_string_value(json_object_get(report, "error"));
     }
     if (ret.result != NULL || ret.error != NULL || c->failing)
@@ -270,6 +226,16 @@ static bool overdue(const struct procedure_call *c, struct procedure_clock *cloc
            now_ms > clock->restarting_ms + (timeout_ms != 0 ? timeout_ms : WAIT_MS);
 }
 
+static void give_up(struct procedure_call *c, const char *member)
+{
+    const struct kind *kind = kind_find(c->record->kind);
+
+    if (kind->give_up != NULL)
+        kind->give_up(c, member);
+    else
+        procedure_end(c, PROCEDURE_FAILED, member);
+}
+
 static void keep_waiting(struct procedure_call *c, struct procedure_clock *clock)
 {
     const struct member_status *s = c->awaited != NULL ? c->awaited->status : NULL;
@@ -282,10 +248,7 @@ static void keep_waiting(struct procedure_call *c, struct procedure_clock *clock
         return;
     procedure_say(c, "Failed: %s%s is not ready: %s%s", what, name, c->lack,
                   s != NULL && s->procedure_error[0] != '\0' ? ": " TEXT_CONCEALED : "");
-    if (c->give_up != NULL)
-        c->give_up(c, name);
-    else
-        procedure_end(c, PROCEDURE_FAILED, name);
+    give_up(c, name);
 }
 
 static json_t *parse(const char *text, const char *if_none)
@@ -293,46 +256,108 @@ static json_t *parse(const char *text, const char *if_none)
     return json_loads(text != NULL ? text : if_none, 0, NULL);
 }
 
-void procedure_next(const struct procedure_view *v, const struct state_procedure *p, struct procedure_clock *clock,
-                    struct procedure_step *ret)
+static void read_record(struct procedure_call *c, const json_t *data)
 {
-    struct procedure_call c = {.view = v, .record = p, .step = ret, .turn = {.name = p->member}};
-    const struct kind *kind = kind_find(p->kind);
+    const struct state_procedure *p = c->record;
+    const struct procedure_member *turn = procedure_find(c->view, p->member);
 
-    assert(p->state == PROCEDURE_RUNNING && v->version != 0);
-    if (clock->version != v->version)
-        *clock = (struct procedure_clock){v->version, v->now_ms, v->now_ms, v->now_ms};
-    if (procedure_find(v, p->member) != NULL)
-        c.turn = *procedure_find(v, p->member);
-    c.arguments = parse(p->arguments, "{}");
-    c.data = parse(p->data, "{}");
-    c.log = parse(p->log, "[]");
-    c.reports = json_array();
-    c.waited_ms = v->now_ms - clock->since_ms;
-    *ret = (struct procedure_step){.record = *p};
-    ret->timeout_ms = timeout_argument(c.arguments);
-    if (kind != NULL && c.arguments != NULL && c.data != NULL && c.log != NULL) {
-        kind->next(&c);
-        assert(ret->changed || c.lack != NULL);
-        if (!ret->changed)
-            keep_waiting(&c, clock);
-    } else {
-        snprintf(ret->waiting, sizeof(ret->waiting), "the cluster: this release cannot read the procedure");
+    c->at = procedure_at(p);
+    c->request = request_named(p->request);
+    c->turn = turn != NULL ? *turn : (struct procedure_member){.name = p->member};
+    c->given.restart = restart_arguments_of(c->arguments);
+    c->given.backup = backup_arguments_of(c->arguments);
+    c->given.setup = setup_arguments_of(c->arguments);
+    c->given.restore = restore_arguments_of(c->arguments);
+    c->given.upgrade = upgrade_arguments_of(c->arguments);
+    c->given.rotate = rotate_arguments_of(c->arguments);
+    c->common = common_data_of(data);
+#define READ(machine) c->machine = machine##_data_of(data);
+    MACHINES(READ)
+}
+
+/* The call still borrows from `data`, so the changes go into a copy. */
+static char *data_text(const struct procedure_call *c, unsigned machines, json_t *data)
+{
+    json_auto_t *next = json_struct_write(common_data_keys(), &c->common, json_copy(data));
+
+#define WRITE(machine)                        \
+    if (machines & (1U << MACHINE_##machine)) \
+        json_struct_write(machine##_data_keys(), &c->machine, next);
+    MACHINES(WRITE)
+    return json_dumps(next, JSON_COMPACT);
+}
+
+static void await_cancel(struct procedure_call *c)
+{
+    const char *refusal = procedure_request_refusal(c->view->state, c->record, PROCEDURE_CANCEL);
+
+    snprintf(c->step->waiting, sizeof(c->step->waiting), "the cluster: this release cannot read the procedure; %s",
+             refusal != NULL ? refusal : "install the one that began it, or run `pgquorum procedure cancel`");
+    if (refusal == NULL && c->request == CANCEL_REQUEST)
+        procedure_canceled(c);
+}
+
+static void advance(struct procedure_call *c, const struct kind *kind, struct procedure_clock *clock)
+{
+    struct procedure_step *step = c->step;
+
+    if (kind->request_refusal != NULL) {
+        step->record.request[0] = '\0'; /* if the record changes */
+        if (c->request != NO_REQUEST &&
+            procedure_request_refusal(c->view->state, c->record, c->record->request) != NULL)
+            c->request = NO_REQUEST;
     }
-    ret->task = ret->changed ? TASK_NONE : ret->task;
-    ret->record.arguments = ret->changed ? json_dumps(c.arguments, JSON_COMPACT) : NULL;
-    ret->record.data = ret->changed ? json_dumps(c.data, JSON_COMPACT) : NULL;
-    ret->record.log = ret->changed ? json_dumps(c.log, JSON_COMPACT) : NULL;
+    if (step->breach != NULL) {
+        procedure_say(c, "Failed: internal error, please report it: expected %s", step->breach);
+        give_up(c, "");
+        return;
+    }
+    kind->next(c);
+    INVARIANT(c, step->changed || c->lack != NULL);
+    if (!step->changed && c->lack != NULL)
+        keep_waiting(c, clock);
+    step->task = step->changed ? TASK_NONE : step->task;
+    INVARIANT(c, procedure_at(&step->record) != UNKNOWN_STEP);
+    INVARIANT(c, step->task == TASK_NONE || (!procedure_stopping(c) && procedure_settled(c))); /* S38, S24 */
+}
+
+static void call(const struct procedure_view *v, const struct state_procedure *p, struct procedure_clock *clock,
+                 const char *breach, struct procedure_step *ret)
+{
+    json_auto_t *arguments = parse(p->arguments, "{}"), *data = parse(p->data, "{}"), *log = parse(p->log, "[]");
+    json_auto_t *owned = json_array();
+    struct procedure_call c = {.view = v, .record = p, .step = ret, .arguments = arguments, .log = log, .owned = owned};
+    unsigned machines = 0;
+
+    *ret = (struct procedure_step){.record = *p, .timeout_ms = procedure_timeout_ms(arguments), .breach = breach};
+    c.waited_ms = v->now_ms - clock->since_ms;
+    read_record(&c, data);
+    if (c.at != UNKNOWN_STEP && arguments != NULL && data != NULL && log != NULL && owned != NULL) {
+        machines = kind_find(p->kind)->machines;
+        advance(&c, kind_find(p->kind), clock);
+    } else if (v->state != NULL) {
+        await_cancel(&c);
+    }
+    ret->record.arguments = ret->changed ? json_dumps(arguments, JSON_COMPACT) : NULL;
+    ret->record.data = ret->changed ? data_text(&c, machines, data) : NULL;
+    ret->record.log = ret->changed ? json_dumps(log, JSON_COMPACT) : NULL;
     if (ret->record.arguments == NULL || ret->record.data == NULL || ret->record.log == NULL) {
         state_procedure_close(&ret->record);
         ret->changed = false;
     }
-    json_decref(c.arguments);
-    json_decref(c.data);
-    json_decref(c.log);
-    json_decref(c.reports);
-    /* S38, S24 */
-    assert(ret->task == TASK_NONE || (!v->pause && p->request[0] == '\0' && procedure_settled(&c)));
+}
+
+void procedure_next(const struct procedure_view *v, const struct state_procedure *p, struct procedure_clock *clock,
+                    struct procedure_step *ret)
+{
+    assert(p->state == PROCEDURE_RUNNING && v->version != 0);
+    if (clock->version != v->version)
+        *clock = (struct procedure_clock){v->version, v->now_ms, v->now_ms, v->now_ms};
+    call(v, p, clock, NULL, ret);
+    if (ret->breach != NULL) {
+        procedure_step_close(ret);
+        call(v, p, clock, ret->breach, ret);
+    }
 }
 
 void procedure_step_close(struct procedure_step *step)
@@ -348,11 +373,10 @@ json_t *procedure_log(const struct state_procedure *p, const struct member_statu
     json_t *log = parse(p->log, "[]");
     const char *last = json_string_value(json_array_get(log, json_array_size(log) - 1));
     const char *gap = last != NULL && status != NULL ? strstr(last, TEXT_CONCEALED) : NULL, *cause;
-    json_t *job;
+    json_auto_t *job = gap != NULL ? json_from_text(status->job) : NULL;
 
     if (gap == NULL)
         return log;
-    job = json_from_text(status->job);
     cause = status->procedure_error[0] != '\0' ? status->procedure_error : status->config_fallback;
     if (member_count(job, "procedure") == p->id && member_count(job, "version") != 0 &&
         json_given(job, "error") != NULL)
@@ -360,6 +384,5 @@ json_t *procedure_log(const struct state_procedure *p, const struct member_statu
     if (cause[0] != '\0')
         json_array_set_new(log, json_array_size(log) - 1,
                            json_sprintf("%.*s%s%s", (int)(gap - last), last, cause, gap + strlen(TEXT_CONCEALED)));
-    json_decref(job);
     return log;
 }

@@ -5,61 +5,45 @@
  *                                               └─cancel─► clean    clean ◄─ open ◄─ promote ◄─undo─┘
  *
  * For a time or an LSN the plan is tried before "archive", since the archive usually has all that it needs.
- * READY and TRIAL are parked. A step that fails after READY parks the procedure again.
- *
- * arguments: "worker"; "place" (see below); at most one of "time_us", "lsn" and "name"; perhaps "backup", a label.
- * data: "tentative" (that first plan); "complete" and "plan" (backup/copy.h); "socket", "user" and "caveat" once
- * the copy is ready; "taken", the highest timeline that was seen in the archive; "switched_us"; "failed" if the last
- * request has; "finished". */
+ * READY and TRIAL are parked. A step that fails after READY parks the procedure again. */
 
 #include "kind.h"
 
-#define PLACE_STANDBY "standby"     /* the data directory of a standby, while the primary serves */
-#define PLACE_BESIDE "beside"       /* a new directory */
-#define PLACE_OVERWRITE "overwrite" /* the data directory of any member, also of the only one */
-
 const char *restore_refusal(const struct state *s, json_t *arguments)
 {
-    json_int_t time_us = 0, lsn = 0;
-    const char *worker, *place, *name = NULL, *backup = NULL;
+    struct restore_arguments a = restore_arguments_of(arguments);
     size_t targets = json_object_size(arguments) - 2 - (json_object_get(arguments, "backup") != NULL);
-    const struct state_member *m;
+    const struct state_member *m = state_find_member(s, a.worker);
 
-    if (json_unpack(arguments, "{s:s, s:s, s?I, s?I, s?s, s?s !}", "worker", &worker, "place", &place, "time_us",
-                    &time_us, "lsn", &lsn, "name", &name, "backup", &backup) != 0 ||
-        (time_us > 0) + (lsn > 0) + (name != NULL) != (int)targets || targets > 1 ||
-        (name != NULL && (name[0] == '\0' || strlen(name) >= NAME_LEN)) ||
-        (backup != NULL && strlen(backup) >= NAME_LEN) ||
-        !(same_text(place, PLACE_STANDBY) || same_text(place, PLACE_BESIDE) || same_text(place, PLACE_OVERWRITE)))
+    if (!json_struct_fit(restore_arguments_keys(), 2, arguments) || targets > 1 ||
+        (a.time_us > 0) + (a.lsn > 0) + (a.name[0] != '\0') != (int)targets || strlen(a.name) >= NAME_LEN ||
+        strlen(a.backup) >= NAME_LEN ||
+        !text_listed((const char *[]){PLACE_STANDBY, PLACE_BESIDE, PLACE_OVERWRITE, NULL}, a.place))
         return "expected {\"worker\": NAME, \"place\": \"standby\" or \"beside\" or \"overwrite\"}, at most one of "
                "\"time_us\", \"lsn\" and \"name\", and perhaps \"backup\": LABEL";
-    m = state_find_member(s, worker);
-    if (m == NULL || m->role == MEMBER_WITNESS)
-        return "the worker must be a member that has a PostgreSQL";
-    if (s->transition.phase != TRANSITION_NONE)
-        return "another restore or an upgrade has not ended; see `pgquorum doctor`";
-    return s->cluster.system_id == 0 ? "the cluster is not initialized; use `pgquorum init --from-backup`" : NULL;
+    return m == NULL || m->role == MEMBER_WITNESS ? "the worker must be a member that has a PostgreSQL" : NULL;
 }
 
-const char *restore_request_refusal(const struct state *s, const struct state_procedure *p, const char *request)
+const char *restore_request_refusal(const struct state *s, const struct state_procedure *p,
+                                    enum procedure_request request)
 {
     const struct state_transition *t = &s->transition;
-    bool trial = t->phase == TRANSITION_TRIAL, ready = same_text(p->step, "ready");
+    bool trial = t->phase == TRANSITION_TRIAL, ready = procedure_at(p) == RESTORE_READY;
 
-    if (same_text(request, PROCEDURE_CANCEL))
+    if (request == CANCEL_REQUEST)
         return t->switched > p->id ? "the restore has switched; use `pgquorum restore undo` or `... finish`" : NULL;
-    if (same_text(request, "switch") || same_text(request, "inspect")) {
-        if (same_text(request, "inspect") && ready && t->reserved != 0)
+    if (request == SWITCH_REQUEST || request == INSPECT_REQUEST) {
+        if (request == INSPECT_REQUEST && ready && t->reserved != 0)
             return "a switch has begun to change the copy; repeat it, or cancel the restore";
         return ready ? NULL : "no copy is ready; see `pgquorum restore status`";
     }
-    if (!same_text(request, "undo") && !same_text(request, "finish"))
+    if (request != UNDO_REQUEST && request != FINISH_REQUEST)
         return "expected one of the requests inspect, switch, cancel, undo and finish";
     if (!trial)
         return t->switched > p->id ? "the restore is ending" : "the restore has not switched; it can be canceled";
-    if (same_text(request, "undo") && t->keeper[0] == '\0')
+    if (request == UNDO_REQUEST && t->keeper[0] == '\0')
         return "no member has kept the former data";
-    if (same_text(request, "undo") && t->heir[0] != '\0' && same_text(t->keeper, t->worker))
+    if (request == UNDO_REQUEST && t->heir[0] != '\0' && same_text(t->keeper, t->worker))
         return "the switch is not complete on the member that keeps the former data; see `pgquorum list`";
     return NULL;
 }
@@ -78,7 +62,7 @@ const char *restore_keeper_loss(const struct state *s, const struct member_statu
 
 bool procedure_releases(const struct state_procedure *p, const char *member)
 {
-    return same_text(p->kind, PROCEDURE_RESTORE) && same_text(p->step, "leave") && same_text(p->member, member);
+    return procedure_at(p) == RESTORE_LEAVE && same_text(p->member, member);
 }
 
 /* ---- what is known ---- */
@@ -90,12 +74,18 @@ static const struct state_transition *transition(const struct procedure_call *c)
 
 static const char *worker(const struct procedure_call *c)
 {
-    return member_text(c->arguments, "worker");
+    return c->given.restore.worker;
 }
 
 static bool has_place(const struct procedure_call *c, const char *place)
 {
-    return same_text(member_text(c->arguments, "place"), place);
+    return same_text(c->given.restore.place, place);
+}
+
+/* The copy was ready once. */
+static bool is_ready(const struct procedure_call *c)
+{
+    return c->restore.socket[0] != '\0';
 }
 
 static bool has_begun(const struct procedure_call *c)
@@ -104,10 +94,9 @@ static bool has_begun(const struct procedure_call *c)
 }
 
 /* The arguments of a job on the worker's data, or on the keeper's. */
-static json_t *job_arguments(const struct procedure_call *c, bool beside)
+static struct restore_job job_on(const struct procedure_call *c, bool beside)
 {
-    return json_pack("{s:I, s:O*}", "beside", (json_int_t)(beside ? c->record->id : 0), "plan",
-                     json_object_get(c->data, "plan"));
+    return (struct restore_job){.beside = beside ? c->record->id : 0, .plan = c->restore.plan};
 }
 
 /* ---- leaving a step ---- */
@@ -121,12 +110,12 @@ static void change(struct procedure_call *c, enum transition_action action)
 static void park(struct procedure_call *c, const char *member)
 {
     c->step->record.state = PROCEDURE_PARKED;
-    procedure_go(c, transition(c)->phase == TRANSITION_TRIAL ? "trial" : "ready", member);
+    procedure_go(c, transition(c)->phase == TRANSITION_TRIAL ? RESTORE_TRIAL : RESTORE_READY, member);
 }
 
 static void end(struct procedure_call *c)
 {
-    procedure_end(c, procedure_flag(c->data, "finished") ? PROCEDURE_SUCCEEDED : PROCEDURE_CANCELED, "");
+    procedure_end(c, c->restore.finished ? PROCEDURE_SUCCEEDED : PROCEDURE_CANCELED, "");
 }
 
 static void mention_directory(struct procedure_call *c)
@@ -143,7 +132,7 @@ static void clean_up_and_end(struct procedure_call *c)
     bool counts = transition(c)->heir[0] != '\0' && transition(c)->heir_beside == c->record->id;
 
     if (has_place(c, PLACE_BESIDE) && has_begun(c) && !counts) {
-        procedure_go(c, "clean", worker(c));
+        procedure_go(c, RESTORE_CLEAN, worker(c));
         return;
     }
     mention_directory(c);
@@ -151,15 +140,15 @@ static void clean_up_and_end(struct procedure_call *c)
 }
 
 /* The log has the cause. A copy that was ready, and the former data, are never given up without the operator. */
-static void give_up(struct procedure_call *c, const char *member)
+void restore_give_up(struct procedure_call *c, const char *member)
 {
     bool active = has_begun(c) && transition(c)->phase != TRANSITION_NONE;
 
-    json_object_set_new(c->data, "failed", json_true());
-    if (same_text(c->record->step, "clean")) {
+    c->restore.failed = true;
+    if (c->at == RESTORE_CLEAN) {
         mention_directory(c);
         end(c);
-    } else if (active && json_object_get(c->data, "socket") != NULL) {
+    } else if (active && is_ready(c)) {
         park(c, member);
     } else {
         mention_directory(c);
@@ -170,7 +159,7 @@ static void give_up(struct procedure_call *c, const char *member)
 static bool refuse(struct procedure_call *c, const char *why)
 {
     procedure_say(c, "Failed: %s", why);
-    give_up(c, "");
+    restore_give_up(c, "");
     return false;
 }
 
@@ -191,18 +180,17 @@ static bool may_inherit(struct procedure_call *c, const char *name)
 }
 
 /* Has the member whose turn it is run a job. Returns the result; NULL if it waits or has given up. */
-static json_t *run(struct procedure_call *c, const char *kind, json_t *arguments, const char *what)
+static json_t *run(struct procedure_call *c, const char *kind, struct restore_job job, const char *what)
 {
     struct job_report report;
 
     if (c->turn.set_aside && c->turn.status != NULL && !c->turn.status->lent) { /* S44 */
-        json_decref(arguments);
         procedure_wait(c, &c->turn, "it has not stopped PostgreSQL");
         return NULL;
     }
-    report = procedure_job(c, &c->turn, kind, arguments);
+    report = procedure_job(c, &c->turn, kind, restore_job_json(job));
     if (report.error != NULL) {
-        give_up(c, c->turn.name); /* it may add a line, and only the last one gets the cause */
+        restore_give_up(c, c->turn.name); /* it may add a line, and only the last one gets the cause */
         procedure_say(c, "Failed: %s on member %s: " TEXT_CONCEALED, what, c->turn.name);
     }
     return report.result;
@@ -214,77 +202,75 @@ static void go_plan(struct procedure_call *c, bool tentative)
 {
     const struct procedure_member *leader = procedure_primary(c->view);
 
-    json_object_set_new(c->data, "tentative", json_boolean(tentative && leader != NULL));
+    c->restore.tentative = tentative && leader != NULL;
     if (leader != NULL && !tentative)
-        procedure_go(c, "archive", leader->name);
+        procedure_go(c, RESTORE_ARCHIVE, leader->name);
     else
-        procedure_go(c, "plan", worker(c));
+        procedure_go(c, RESTORE_PLAN, worker(c));
 }
 
 static void start(struct procedure_call *c)
 {
     const struct procedure_member *m = procedure_find(c->view, worker(c));
 
-    if (json_given(c->view->config, "standby_cluster") != NULL)
-        refuse(c, "this is a standby cluster; restore the cluster that it follows");
-    else if (m == NULL || m->status == NULL || !m->may_lead)
+    if (m == NULL || m->status == NULL || !m->may_lead)
         refuse(c, "the member that is to restore does not answer, or is tagged nofailover");
     else if (unpaused(c) && may_inherit(c, m->name))
-        go_plan(c, member_count(c->arguments, "time_us") != 0 || member_count(c->arguments, "lsn") != 0);
+        go_plan(c, c->given.restore.time_us != 0 || c->given.restore.lsn != 0);
 }
 
 /* Without the primary's newest WAL, the plan finds out whether the target needs it. */
 static void archive(struct procedure_call *c)
 {
     struct job_report report = {.error = "it is no longer the primary"};
+    bool latest = c->given.restore.time_us == 0 && c->given.restore.lsn == 0 && c->given.restore.name[0] == '\0';
 
     if (procedure_primary(c->view) != NULL && c->turn.leader)
         report = procedure_job(c, &c->turn, "flush", NULL);
-    json_object_set_new(c->data, "complete", json_boolean(report.result != NULL));
-    if (report.result != NULL || report.error != NULL)
-        procedure_go(c, "plan", worker(c));
+    c->restore.complete = report.result != NULL;
+    if (report.error != NULL && latest)
+        refuse(c, "the primary's newest commits are not archived, so `latest` would lose them. Repair archiving (see "
+                  "`pgquorum doctor`), or give the target as a time (see `pgquorum backup list`)");
+    else if (report.result != NULL || report.error != NULL)
+        procedure_go(c, RESTORE_PLAN, worker(c));
 }
 
 static void begin(struct procedure_call *c, enum transition_action action)
 {
-    procedure_say(c, "Restoring backup %s on member %s", member_text(json_object_get(c->data, "plan"), "backup"),
+    procedure_say(c, "Restoring backup %s on member %s", member_text(c->restore.plan, "backup"),
                   worker(c));
     change(c, action);
-    procedure_go(c, "copy", worker(c));
+    procedure_go(c, RESTORE_COPY, worker(c));
 }
 
 static void plan(struct procedure_call *c)
 {
     const struct state *s = c->view->state;
     uint32_t timeline = s->lock.timeline > s->transition.floor ? s->lock.timeline : s->transition.floor;
-    json_t *arguments = job_arguments(c, has_place(c, PLACE_BESIDE)), *result;
-    bool latest = member_count(c->arguments, "time_us") == 0 && member_count(c->arguments, "lsn") == 0 &&
-                  json_given(c->arguments, "name") == NULL;
+    struct restore_job job = job_on(c, has_place(c, PLACE_BESIDE));
+    json_t *result;
 
-    json_object_update_new(arguments, json_pack("{s:O, s:I, s:o, s:b}", "target", c->arguments, "timeline",
-                                                (json_int_t)timeline, "system_id",
-                                                json_sprintf("%llu", (unsigned long long)s->cluster.system_id),
-                                                "complete", procedure_flag(c->data, "complete")));
-    json_object_set_new(arguments, "counts", json_boolean(!c->turn.barred));
-    json_object_set(arguments, "tentative", json_object_get(c->data, "tentative"));
-    if (timeline == s->transition.floor) /* its heir may have been lost before it archived anything */
-        json_object_set_new(arguments, "instead", json_integer(s->lock.timeline < timeline ? s->lock.timeline : 0));
-    if ((result = run(c, "restore_plan", arguments, "the plan")) == NULL || !unpaused(c))
+    job.target = c->arguments;
+    job.timeline = timeline;
+    job.system_id = s->cluster.system_id;
+    job.complete = c->restore.complete;
+    job.tentative = c->restore.tentative;
+    job.counts = !c->turn.barred;
+    job.at_floor = timeline == s->transition.floor;
+    job.instead = s->lock.timeline < timeline ? s->lock.timeline : 0;
+    if ((result = run(c, "restore_plan", job, "the plan")) == NULL || !unpaused(c))
         return;
-    if (procedure_flag(result, "again")) {
+    if (restore_result_of(result).again) {
         go_plan(c, false);
         return;
     }
-    json_object_set(c->data, "plan", result);
-    if (latest && json_is_false(json_object_get(c->data, "complete")))
-        refuse(c, "the primary's newest commits are not archived, so `latest` would lose them. Repair archiving (see "
-                  "`pgquorum doctor`), or give the target as a time (see `pgquorum backup list`)");
-    else if (has_place(c, PLACE_BESIDE))
+    c->restore.plan = result;
+    if (has_place(c, PLACE_BESIDE))
         begin(c, TRANSITION_BEGIN_BESIDE);
     else if (has_place(c, PLACE_OVERWRITE) && (procedure_primary(c->view) == NULL || c->view->members_nr == 1))
         begin(c, TRANSITION_BEGIN_FORCED);
     else
-        procedure_go(c, "leave", worker(c));
+        procedure_go(c, RESTORE_LEAVE, worker(c));
 }
 
 static bool has_other_standby(const struct procedure_call *c)
@@ -322,13 +308,18 @@ static void leave(struct procedure_call *c)
 
 static void copy(struct procedure_call *c)
 {
-    json_t *arguments = job_arguments(c, transition(c)->beside), *result;
+    struct restore_job job = job_on(c, transition(c)->beside);
+    json_t *result;
 
-    json_object_set_new(arguments, "restored", json_boolean(json_object_get(c->data, "socket") != NULL));
-    result = run(c, "restore_copy", arguments, "the restore");
+    job.restored = is_ready(c);
+    result = run(c, "restore_copy", job, "the restore");
     c->failing = false; /* hours of work may wait for a reboot */
-    if (result != NULL && json_object_update(c->data, result) == 0)
-        park(c, worker(c));
+    if (result == NULL)
+        return;
+    c->restore.socket = restore_result_of(result).socket;
+    c->restore.user = restore_result_of(result).user;
+    c->restore.caveat = restore_result_of(result).caveat;
+    park(c, worker(c));
 }
 
 static void cancel(struct procedure_call *c)
@@ -337,7 +328,7 @@ static void cancel(struct procedure_call *c)
 
     procedure_say(c, "Canceled on request");
     if (has_begun(c) && t->phase == TRANSITION_PREPARING && t->reserved == 0 &&
-        json_object_get(c->data, "socket") != NULL && !t->beside)
+        is_ready(c) && !t->beside)
         change(c, TRANSITION_RETURN);
     clean_up_and_end(c);
 }
@@ -348,7 +339,7 @@ static void cancel(struct procedure_call *c)
 static void reserve(struct procedure_call *c)
 {
     const struct state_transition *t = transition(c);
-    uint64_t top = c->view->state->lock.timeline_top, archived = member_count(c->data, "taken");
+    uint64_t top = c->view->state->lock.timeline_top, archived = c->restore.taken;
 
     if (state_promotion_pending(c->view->state)) {
         procedure_wait(c, NULL, "a promotion is under way");
@@ -358,7 +349,7 @@ static void reserve(struct procedure_call *c)
         top = m->status != NULL && m->status->timeline > top ? m->status->timeline : top;
     c->step->transition.timeline = (uint32_t)(archived > top ? archived : top) + 1;
     change(c, TRANSITION_RESERVE);
-    procedure_go(c, "promote", t->phase == TRANSITION_TRIAL ? t->keeper : t->worker);
+    procedure_go(c, RESTORE_PROMOTE, t->phase == TRANSITION_TRIAL ? t->keeper : t->worker);
 }
 
 /* All that can fail or take long happens here, while the primary still serves. */
@@ -366,27 +357,28 @@ static void promote(struct procedure_call *c)
 {
     const struct state_transition *t = transition(c);
     bool undo = t->phase == TRANSITION_TRIAL;
-    json_t *arguments = job_arguments(c, !c->turn.set_aside), *result;
+    struct restore_job job = job_on(c, !c->turn.set_aside);
+    json_t *result;
 
-    json_object_update_new(arguments, json_pack("{s:I, s:I}", "timeline", (json_int_t)t->reserved, "replaces",
-                                                (json_int_t)c->view->state->lock.timeline));
-    if (undo)
-        json_object_del(arguments, "plan");
-    result = run(c, "restore_promote", arguments, undo ? "the undo" : "the switch");
+    job.timeline = t->reserved;
+    job.replaces = c->view->state->lock.timeline;
+    job.plan = undo ? NULL : job.plan;
+    result = run(c, "restore_promote", job, undo ? "the undo" : "the switch");
     if (result == NULL || !unpaused(c) || !may_inherit(c, c->turn.name))
         return;
-    if (member_count(result, "taken") != 0 || !state_reservation_stands(c->view->state)) {
-        json_object_update(c->data, result);
+    if (restore_result_of(result).taken != 0 || !state_reservation_stands(c->view->state)) {
+        if (restore_result_of(result).taken != 0)
+            c->restore.taken = restore_result_of(result).taken;
         reserve(c);
         return;
     }
     procedure_say(c, "Switching to the %s data on member %s, timeline %u", undo ? "former" : "restored", c->turn.name,
                   t->reserved);
-    c->step->transition.timeline = (uint32_t)member_count(json_object_get(c->data, "plan"), "timeline");
-    c->step->transition.lsn = member_count(result, "lsn");
-    json_object_set_new(c->data, "switched_us", json_integer((json_int_t)c->view->wall_us));
+    c->step->transition.timeline = (uint32_t)member_count(c->restore.plan, "timeline");
+    c->step->transition.lsn = restore_result_of(result).lsn;
+    c->restore.switched_us = c->view->wall_us;
     change(c, undo ? TRANSITION_UNDO : TRANSITION_SWITCH);
-    procedure_go(c, "open", c->turn.name);
+    procedure_go(c, RESTORE_OPEN, c->turn.name);
 }
 
 static void await_primary(struct procedure_call *c)
@@ -419,54 +411,63 @@ static bool keeper_is_empty(const struct procedure_call *c)
 static void finish(struct procedure_call *c)
 {
     const struct state_transition *t = transition(c);
-    bool can_undo = restore_request_refusal(c->view->state, c->record, "undo") == NULL;
+    bool can_undo = restore_request_refusal(c->view->state, c->record, UNDO_REQUEST) == NULL;
 
     if (procedure_primary(c->view) == NULL && can_undo && !keeper_is_empty(c) && t->reserved == 0) {
         refuse(c, "there is no primary with the restored data; wait for it, or run `pgquorum restore undo`");
         return;
     }
-    json_object_set_new(c->data, "finished", json_true());
+    c->restore.finished = true;
     change(c, TRANSITION_FINISH);
     clean_up_and_end(c);
 }
 
 static void clean(struct procedure_call *c)
 {
-    if (run(c, "restore_release", job_arguments(c, true), "removing the directory") != NULL)
+    if (run(c, "restore_release", job_on(c, true), "removing the directory") != NULL)
         end(c);
+}
+
+/* S44, S45. Data is overwritten only in the place that the operator has chosen, and given up only on request. */
+static void check_invariant(struct procedure_call *c)
+{
+    const struct transition_change *change = &c->step->transition;
+    enum transition_action action = change->action;
+
+    INVARIANT(c, action != TRANSITION_BEGIN_FORCED || (has_place(c, PLACE_OVERWRITE) && c->restore.plan != NULL));
+    INVARIANT(c, action != TRANSITION_BEGIN || (!has_place(c, PLACE_BESIDE) && c->restore.plan != NULL));
+    INVARIANT(c, action != TRANSITION_SWITCH || (is_ready(c) && change->lsn != 0));
+    INVARIANT(c, action != TRANSITION_UNDO || change->lsn != 0);
+    INVARIANT(c, action != TRANSITION_FINISH || c->request == FINISH_REQUEST);
 }
 
 void restore_next(struct procedure_call *c)
 {
-    static const struct procedure_handler steps[] = {
-        {"", start},
-        {"archive", archive},
-        {"plan", plan},
-        {"leave", leave},
-        {"copy", copy},
-        {"promote", promote},
-        {"open", await_primary},
-        {"clean", clean},
-        {NULL, NULL},
+    static procedure_handler *const steps[UNKNOWN_STEP] = {
+        [FIRST_STEP] = start,
+        [RESTORE_ARCHIVE] = archive,
+        [RESTORE_PLAN] = plan,
+        [RESTORE_LEAVE] = leave,
+        [RESTORE_COPY] = copy,
+        [RESTORE_PROMOTE] = promote,
+        [RESTORE_OPEN] = await_primary,
+        [RESTORE_CLEAN] = clean,
     };
-    const char *request = c->record->request;
 
-    c->give_up = give_up;
-    c->step->record.request[0] = '\0'; /* it counts once, if the record changes */
-    json_object_del(c->data, "failed");
-    if (request[0] == '\0' || same_text(c->record->step, "clean") ||
-        restore_request_refusal(c->view->state, c->record, request) != NULL) {
+    c->restore.failed = false;
+    if (c->request == NO_REQUEST || c->at == RESTORE_CLEAN) {
         if (!procedure_dispatch(c, steps))
             park(c, worker(c));
-    } else if (same_text(request, PROCEDURE_CANCEL)) {
+    } else if (c->request == CANCEL_REQUEST) {
         cancel(c);
-    } else if (same_text(request, "inspect")) {
-        procedure_go(c, "copy", worker(c));
-    } else if (same_text(request, "finish")) {
+    } else if (c->request == INSPECT_REQUEST) {
+        procedure_go(c, RESTORE_COPY, worker(c));
+    } else if (c->request == FINISH_REQUEST) {
         finish(c);
-    } else if (same_text(request, "undo") && keeper_is_empty(c)) {
+    } else if (c->request == UNDO_REQUEST && keeper_is_empty(c)) {
         refuse(c, "the member that kept the former data has lost it, or was removed");
     } else if (unpaused(c)) {
         reserve(c);
     }
+    check_invariant(c);
 }

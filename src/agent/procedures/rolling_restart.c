@@ -4,12 +4,7 @@
  *                        └─► switchover ──► rejoin ──► ""
  *
  * A standby may not run with certain limits below the primary's. If one is lowered, a promoted standby would keep the
- * old value, so the primary restarts in place, and the standbys once they have replayed that.
- *
- * Only another kind can give the argument "alone": without a candidate, the primary then restarts in place.
- *
- * data: "leader" (at the start), "in_place" (until that restart), "lowered" (after it), "lsn" (the leader's, then),
- * "done" (names), "steps" (their number); of the member whose turn it is, "leads" and procedure_note_server(). */
+ * old value, so the primary restarts in place, and the standbys once they have replayed that. */
 
 #include "kind.h"
 
@@ -24,12 +19,9 @@ enum { CANDIDATE_MS = 60000 }; /* for a standby to become eligible; then the swi
 
 const char *rolling_restart_refusal(const struct state *s, json_t *arguments)
 {
-    json_t *members = NULL, *timeout;
-    json_int_t older_than;
-    int pending;
+    const json_t *members = restart_arguments_of(arguments).members;
 
-    if (json_unpack(arguments, "{s?o, s?b, s?I, s?o !}", "members", &members, "pending", &pending, "older_than",
-                    &older_than, "timeout", &timeout) != 0 ||
+    if (!json_struct_fit(restart_arguments_keys(), 0, arguments) ||
         (members != NULL && (json_array_size(members) == 0 || json_array_size(members) > MEMBERS_MAX)))
         return "expected {\"members\": [NAME, ...], \"pending\": BOOLEAN, \"older_than\": 170005, \"timeout\": 300}";
     for (size_t i = 0; i < json_array_size(members); i++) {
@@ -45,9 +37,7 @@ const char *rolling_restart_refusal(const struct state *s, json_t *arguments)
 static bool listed(const json_t *names, const char *name)
 {
     for (size_t i = 0; i < json_array_size(names); i++) {
-        const char *text = json_string_value(json_array_get(names, i));
-
-        if (text != NULL && strcmp(text, name) == 0)
+        if (same_text(json_string_value(json_array_get(names, i)), name))
             return true;
     }
     return false;
@@ -55,14 +45,7 @@ static bool listed(const json_t *names, const char *name)
 
 static bool selected(const struct procedure_call *c, const struct procedure_member *m)
 {
-    const json_t *names = json_object_get(c->arguments, "members");
-
-    return !m->set_aside && (names == NULL || listed(names, m->name));
-}
-
-static bool stopping(const struct procedure_call *c)
-{
-    return c->view->pause || c->record->request[0] != '\0';
+    return !m->set_aside && (c->given.restart.members == NULL || listed(c->given.restart.members, m->name));
 }
 
 static const struct procedure_member *serving_leader(const struct procedure_call *c)
@@ -93,7 +76,7 @@ static bool cluster_ready(struct procedure_call *c)
 /* Whether a pending change lowers one of those limits; with `only`, whether all do. */
 static bool lowers_limit(const struct member_status *s, bool only)
 {
-    json_t *changes = json_from_text(s->pending_restart_reason);
+    json_auto_t *changes = json_from_text(s->pending_restart_reason);
     size_t lowered = 0, all = json_object_size(changes);
     int64_t before, after;
     const char *name;
@@ -105,22 +88,27 @@ static bool lowers_limit(const struct member_status *s, bool only)
                    value_parse_int(json_object_get(change, "old_value"), NULL, &before) &&
                    value_parse_int(json_object_get(change, "new_value"), NULL, &after) && after < before;
     }
-    json_decref(changes);
     return only ? lowered == all : lowered > 0;
 }
 
 static bool due(const struct procedure_call *c, const struct procedure_member *m)
 {
-    int older_than = (int)member_count(c->arguments, "older_than");
-    bool pending = procedure_flag(c->arguments, "pending");
+    int older_than = (int)c->given.restart.older_than;
+    bool pending = c->given.restart.pending;
 
-    if (!selected(c, m) || listed(json_object_get(c->data, "done"), m->name))
+    if (!selected(c, m) || listed(c->restart.done, m->name))
         return false;
-    if (procedure_flag(c->data, "lowered"))
+    if (c->restart.lowered)
         return lowers_limit(m->status, false);
-    if (procedure_flag(c->data, "in_place") && !m->leader && pending && lowers_limit(m->status, true))
+    if (c->restart.in_place && !m->leader && pending && lowers_limit(m->status, true))
         return false; /* its restart would change nothing yet */
     return (!pending || m->status->pending_restart) && (older_than == 0 || m->status->server_version < older_than);
+}
+
+static void begin_pass(struct procedure_call *c, const struct procedure_member *leader)
+{
+    c->restart.done = procedure_own(c, json_array());
+    c->restart.lsn = leader->status->flush_lsn;
 }
 
 static bool begin(struct procedure_call *c, const struct procedure_member *leader)
@@ -131,69 +119,66 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
     EACH_MEMBER(c, m)
     {
         bool worse = m->status != NULL && m->status->cannot_serve[0] != '\0' && leader->status->cannot_serve[0] == '\0';
-        bool left_out = procedure_flag(c->arguments, "alone") && !selected(c, m);
+        bool left_out = c->restart_alone && !selected(c, m);
 
         candidate = candidate || (m != leader && m->may_lead && !m->set_aside && !worse && !left_out);
     }
-    if (due(c, leader) && !in_place && !candidate && !procedure_flag(c->arguments, "alone")) {
+    if (due(c, leader) && !in_place && !candidate && !c->restart_alone) {
         procedure_say(c, "Failed: no standby can take over from %s; restart it without --rolling", leader->name);
         return procedure_end(c, PROCEDURE_FAILED, leader->name);
     }
     if (in_place)
         procedure_say(c, "A limit is lowered that standbys may not have below the primary's, "
                          "so the primary is restarted in place");
-    in_place = in_place || (due(c, leader) && !candidate);
-    json_object_update_new(c->data, json_pack("{s:[s], s:b, s:[], s:I}", "leader", leader->name, "in_place", in_place,
-                                              "done", "lsn", (json_int_t)leader->status->flush_lsn));
-    return procedure_go(c, "", "");
+    c->restart.in_place = in_place || (due(c, leader) && !candidate);
+    c->restart.leader = procedure_own(c, json_pack("[s]", leader->name));
+    begin_pass(c, leader);
+    return procedure_go(c, FIRST_STEP, "");
 }
 
 static void give_turn(struct procedure_call *c, const struct procedure_member *m)
 {
-    bool in_place = procedure_flag(c->data, "in_place"), switchover = m->leader && !in_place;
+    bool in_place = c->restart.in_place, switchover = m->leader && !in_place;
     const char *restart = m->leader ? "restarting the leader" : "restarting standby";
-    int steps = (int)member_count(c->data, "steps") + 1;
 
-    if (m->leader && !listed(json_object_get(c->data, "leader"), m->name)) {
+    if (m->leader && !listed(c->restart.leader, m->name)) {
         procedure_say(c, "Failed: member %s has become the leader", m->name);
         procedure_end(c, PROCEDURE_FAILED, m->name);
         return;
     }
     if (!m->leader && !in_place && lowers_limit(m->status, false) &&
-        m->status->replayed_lsn < member_count(c->data, "lsn")) {
+        m->status->replayed_lsn < c->restart.lsn) {
         procedure_wait(c, m, "it has not replayed the primary's restart");
         return;
     }
-    procedure_say(c, "Step %d: %s %s", steps, switchover ? "switching over from" : restart, m->name);
-    json_object_set_new(c->data, "steps", json_integer(steps));
-    json_object_set_new(c->data, "leads", json_boolean(m->leader));
-    procedure_note_server(c->data, m->status);
-    procedure_go(c, switchover ? "switchover" : "restart", m->name);
+    procedure_say(c, "Step %d: %s %s", (int)++c->restart.steps, switchover ? "switching over from" : restart, m->name);
+    c->restart.leads = m->leader;
+    procedure_note_server(c, m->status);
+    procedure_go(c, switchover ? RESTART_SWITCHOVER : RESTART_MEMBER, m->name);
 }
 
 /* A restart may not have helped: a setting can depend on the role, or on a member that was left out. */
 static void finish(struct procedure_call *c)
 {
-    int older_than = (int)member_count(c->arguments, "older_than");
+    int older_than = (int)c->given.restart.older_than;
     size_t lines = json_array_size(c->log);
 
     EACH_MEMBER(c, m)
     {
         const struct member_status *s = selected(c, m) ? m->status : NULL;
-        json_t *changes = s != NULL && s->pending_restart ? json_from_text(s->pending_restart_reason) : NULL;
+        json_auto_t *changes = s != NULL && s->pending_restart ? json_from_text(s->pending_restart_reason) : NULL;
 
         if (json_object_size(changes) > 0 && older_than == 0)
             procedure_say(c, "Failed: a restart is still pending on member %s, for %s", m->name,
                           json_object_iter_key(json_object_iter(changes)));
-        if (s != NULL && s->server_version < older_than && !procedure_flag(c->arguments, "pending"))
+        if (s != NULL && s->server_version < older_than && !c->given.restart.pending)
             procedure_say(c, "Failed: member %s still runs PostgreSQL %d.%d; install the new version there", m->name,
                           s->server_version / 10000, s->server_version % 10000);
-        json_decref(changes);
     }
     procedure_end(c, json_array_size(c->log) > lines ? PROCEDURE_FAILED : PROCEDURE_SUCCEEDED, "");
     if (json_array_size(c->log) == lines)
-        procedure_say(c, member_count(c->data, "steps") > 0 ? "Rolling restart complete"
-                                                            : "None of these members needs a restart");
+        procedure_say(c, c->restart.steps > 0 ? "Rolling restart complete"
+                                              : "None of these members needs a restart");
 }
 
 static void choose(struct procedure_call *c)
@@ -207,7 +192,7 @@ static void choose(struct procedure_call *c)
         if ((next == NULL || next == leader) && due(c, m))
             next = m;
     }
-    if (json_object_get(c->data, "leader") == NULL)
+    if (c->restart.leader == NULL)
         begin(c, leader);
     else if (next != NULL)
         give_turn(c, next);
@@ -219,8 +204,8 @@ static void choose(struct procedure_call *c)
 
 static void ask(struct procedure_call *c, enum procedure_task task)
 {
-    if (stopping(c) || c->turn.leader != procedure_flag(c->data, "leads")) {
-        procedure_go(c, "", "");
+    if (procedure_stopping(c) || c->turn.leader != c->restart.leads) {
+        procedure_go(c, FIRST_STEP, "");
     } else if (cluster_ready(c)) {
         bool early = task == TASK_SWITCHOVER && !c->view->successor && c->waited_ms < CANDIDATE_MS;
 
@@ -236,7 +221,7 @@ static void await_restart(struct procedure_call *c)
         procedure_end(c, PROCEDURE_FAILED, c->turn.name);
         return;
     }
-    if (!procedure_ready(c, &c->turn, procedure_flag(c->data, "streaming") ? NEED_STREAMING : NEED_WAL))
+    if (!procedure_ready(c, &c->turn, c->common.streaming ? NEED_STREAMING : NEED_WAL))
         return;
     assert(c->turn.status != NULL);
     if (!procedure_restarted(c, c->turn.status)) {
@@ -245,12 +230,14 @@ static void await_restart(struct procedure_call *c)
         procedure_say(c, FAILED_RESTART, c->turn.name, "PostgreSQL runs with the last working configuration: ");
         procedure_end(c, PROCEDURE_FAILED, c->turn.name);
     } else {
-        if (procedure_flag(c->data, "leads")) /* the standbys' second pass begins */
-            json_object_update_new(c->data, json_pack("{s:b, s:b, s:[], s:I}", "in_place", false, "lowered", true,
-                                                      "done", "lsn", (json_int_t)c->turn.status->flush_lsn));
-        json_array_append_new(json_object_get(c->data, "done"), json_string(c->turn.name));
+        if (c->restart.leads) {
+            c->restart.in_place = false;
+            c->restart.lowered = true;
+            begin_pass(c, &c->turn);
+        }
+        json_array_append_new(c->restart.done, json_string(c->turn.name));
         procedure_say(c, "Success: restart on member %s", c->turn.name);
-        procedure_go(c, "", "");
+        procedure_go(c, FIRST_STEP, "");
     }
 }
 
@@ -262,7 +249,7 @@ static void await_switchover(struct procedure_call *c)
         procedure_wait(c, &c->turn, "no member has taken over from it");
     } else if (!c->turn.leader) {
         procedure_say(c, "Successfully switched over to \"%s\"", leader->name);
-        procedure_go(c, "rejoin", c->turn.name);
+        procedure_go(c, RESTART_REJOIN, c->turn.name);
     } else if (leader->status->procedure_error[0] != '\0') {
         procedure_say(c, "Failed: Switchover failed: " TEXT_CONCEALED);
         procedure_end(c, PROCEDURE_FAILED, c->turn.name);
@@ -276,32 +263,25 @@ static void await_rejoin(struct procedure_call *c)
     if (!procedure_ready(c, &c->turn, NEED_WAL))
         return;
     if (!procedure_restarted(c, c->turn.status) || c->turn.leader) {
-        procedure_go(c, "", ""); /* the former leader of a standby cluster keeps running */
+        procedure_go(c, FIRST_STEP, ""); /* the former leader of a standby cluster keeps running */
     } else if (c->turn.status->config_fallback[0] != '\0') {
         procedure_say(c, "Failed: member %s runs with the last working configuration: " TEXT_CONCEALED, c->turn.name);
         procedure_end(c, PROCEDURE_FAILED, c->turn.name);
     } else {
-        json_array_append_new(json_object_get(c->data, "done"), json_string(c->turn.name));
+        json_array_append_new(c->restart.done, json_string(c->turn.name));
         procedure_say(c, "Success: member %s is back as a standby", c->turn.name);
-        procedure_go(c, "", "");
+        procedure_go(c, FIRST_STEP, "");
     }
 }
 
 void rolling_restart_next(struct procedure_call *c)
 {
-    const char *step = c->record->step;
+    static procedure_handler *const steps[UNKNOWN_STEP] = {
+        [RESTART_MEMBER] = await_restart, [RESTART_SWITCHOVER] = await_switchover, [RESTART_REJOIN] = await_rejoin};
 
     /* A member that is down keeps its turn for a while, so that no other procedure stops a second one. */
-    if (stopping(c) && (step[0] == '\0' || c->waited_ms > FAILING_MS)) {
-        procedure_say(c, c->view->pause ? "Canceled: maintenance mode is on" : "Canceled on request");
-        procedure_end(c, PROCEDURE_CANCELED, "");
-    } else if (strcmp(step, "restart") == 0) {
-        await_restart(c);
-    } else if (strcmp(step, "switchover") == 0) {
-        await_switchover(c);
-    } else if (strcmp(step, "rejoin") == 0) {
-        await_rejoin(c);
-    } else {
+    if (!((c->at == FIRST_STEP || c->waited_ms > FAILING_MS) && procedure_canceled(c)) && !procedure_dispatch(c, steps))
         choose(c);
-    }
+    INVARIANT(c, c->step->task != TASK_RESTART || !c->turn.leader || c->restart.in_place);
+    INVARIANT(c, c->step->task != TASK_SWITCHOVER || c->turn.leader);
 }

@@ -5,15 +5,14 @@
 #include "pgquorum/rotation.h"
 #include "pgquorum/secrets.h"
 
-#include <stdio.h>
-
 #define EACH_MEMBER(c, m)                                         \
     for (const struct procedure_member *(m) = (c)->view->members; \
          (m) < (c)->view->members + (c)->view->members_nr + (c)->view->witnesses_nr; (m)++)
 
 enum { BACKUP_SERVER_MS = 2000 }; /* for the member that holds the repository to end the server of the old authority */
 
-static const char *const steps[] = {"settle", "accept", "use", "drop", ROTATION_REVOKE}; /* by enum rotation_stage */
+/* By enum rotation_stage. */
+static const enum step_id steps[] = {ROTATE_SETTLE, ROTATE_ACCEPT, ROTATE_USE, ROTATE_DROP};
 
 bool rotation_is_due(const json_t *own, const json_t *wanted)
 {
@@ -51,7 +50,7 @@ static json_t *history(const struct state_procedures *all)
 {
     const struct state_procedure *last = procedure_newest(all, PROCEDURE_ROTATE, true);
     json_auto_t *data = last != NULL ? json_from_text(last->data) : NULL;
-    json_t *rotated = json_incref(json_object_get(data, "rotated"));
+    json_t *rotated = json_incref(rotate_data_of(data).rotated);
 
     return rotated != NULL ? rotated : json_object();
 }
@@ -95,9 +94,7 @@ const char *rotate_refusal(const struct state *s, json_t *arguments)
 
 static const json_t *report(struct procedure_call *c, const struct procedure_member *m)
 {
-    json_t *document = m->status != NULL ? json_from_text(m->status->rotation) : NULL;
-
-    return json_array_append_new(c->reports, document) == 0 ? document : NULL;
+    return m->status != NULL ? procedure_own(c, json_from_text(m->status->rotation)) : NULL;
 }
 
 static bool is_witness(const struct procedure_call *c, const struct procedure_member *m)
@@ -112,7 +109,7 @@ static const char *new_secret(const struct procedure_call *c, enum rotation_part
 
     return strcmp(id, ROTATION_FINISH) != 0
                ? id
-               : member_text(json_object_get(json_object_get(c->data, "rotated"), "offered"), "id");
+               : member_text(json_object_get(c->rotate.rotated, "offered"), "id");
 }
 
 static bool all_done(struct procedure_call *c)
@@ -129,12 +126,12 @@ static bool all_done(struct procedure_call *c)
     {
         const json_t *own = report(c, m);
 
-        c->failing = procedure_flag(own, "failing");
+        c->failing = member_flag(own, "failing");
         if (member_count(own, "version") != c->view->version)
             return procedure_wait(c, m, json_given(own, "lack") ? member_text(own, "lack") : "it has not begun");
         trust = m->leader ? member_count(own, "trust") : trust;
         if (is_witness(c, m) && new_secret(c, PART_AUTHORITY)[0] != '\0' && json_given(own, "trust") != NULL &&
-            (member_count(own, "trust") != trust || procedure_flag(own, "unfit")))
+            (member_count(own, "trust") != trust || member_flag(own, "unfit")))
             return procedure_wait(c, m, "it has not got its certificate from the leader");
     }
     return true;
@@ -142,7 +139,7 @@ static bool all_done(struct procedure_call *c)
 
 static void want(struct procedure_call *c, enum rotation_part part, const char *id, enum rotation_stage stage)
 {
-    json_object_set_new(json_object_get(c->data, "want"), rotation_parts[part],
+    json_object_set_new(c->rotate.want, rotation_parts[part],
                         json_pack("{s:s, s:i}", "id", id, "stage", stage));
 }
 
@@ -167,7 +164,7 @@ static bool stream_again(struct procedure_call *c)
 {
     EACH_MEMBER(c, m)
     {
-        if (procedure_flag(json_object_get(c->data, "streamed"), m->name) && !procedure_ready(c, m, NEED_STREAMING))
+        if (member_flag(c->rotate.streamed, m->name) && !procedure_ready(c, m, NEED_STREAMING))
             return false;
     }
     return true;
@@ -175,14 +172,12 @@ static bool stream_again(struct procedure_call *c)
 
 static void check(struct procedure_call *c)
 {
-    json_t *streamed = json_object();
-
-    json_object_set_new(c->data, "streamed", streamed);
+    c->rotate.streamed = procedure_own(c, json_object());
     EACH_MEMBER(c, m)
     {
-        json_add_true(streamed, m->name, m->status->streaming);
-        if (procedure_flag(report(c, m), "knows_postgres"))
-            json_object_update_missing_new(json_object_get(c->data, "rotated"), json_pack("{s:i}", "postgres", 0));
+        json_add_true(c->rotate.streamed, m->name, m->status->streaming);
+        if (member_flag(report(c, m), "knows_postgres"))
+            json_object_update_missing_new(c->rotate.rotated, json_pack("{s:i}", "postgres", 0));
     }
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         EACH_MEMBER(c, m)
@@ -195,7 +190,7 @@ static void check(struct procedure_call *c)
                 want(c, part, member_text(own, "id"), STAGE_USE);
         }
     }
-    if (json_object_size(json_object_get(c->data, "want")) > 0)
+    if (json_object_size(c->rotate.want) > 0)
         procedure_say(c, "Catching up with an earlier rotation that did not finish");
     procedure_go(c, steps[STAGE_NONE], "");
 }
@@ -209,7 +204,7 @@ static void begin_stage(struct procedure_call *c, enum rotation_stage stage)
     };
 
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
-        bool stays = part == PART_AUTHORITY && procedure_flag(c->arguments, "trust_only");
+        bool stays = part == PART_AUTHORITY && c->given.rotate.trust_only;
 
         if (new_secret(c, part)[0] != '\0')
             want(c, part, new_secret(c, part), stays ? STAGE_ACCEPT : stage);
@@ -240,8 +235,8 @@ static bool backups_switched(struct procedure_call *c, const char *id)
 /* An authority that was offered earlier is known to the members of that time. */
 static void succeed(struct procedure_call *c)
 {
-    json_t *rotated = json_object_get(c->data, "rotated");
-    const char *authority = member_text(c->arguments, "authority");
+    json_t *rotated = c->rotate.rotated;
+    const char *authority = c->given.rotate.authority;
     json_int_t id = (json_int_t)c->record->id;
 
     for (unsigned part = 0; part < PART_AUTHORITY; part++) {
@@ -252,7 +247,7 @@ static void succeed(struct procedure_call *c)
         id = (json_int_t)member_count(json_object_get(rotated, "offered"), "since");
         authority = new_secret(c, PART_AUTHORITY);
     }
-    if (authority[0] != '\0' && procedure_flag(c->arguments, "trust_only")) {
+    if (authority[0] != '\0' && c->given.rotate.trust_only) {
         json_object_set_new(rotated, "offered", json_pack("{s:s, s:I}", "id", authority, "since", id));
     } else if (json_object_get(c->arguments, "authority") != NULL) {
         json_object_set_new(rotated, "authority", json_integer(id));
@@ -263,34 +258,36 @@ static void succeed(struct procedure_call *c)
 
 void rotate_next(struct procedure_call *c)
 {
-    const char *step = c->record->step, *backups = member_text(c->arguments, "backups");
+    const char *backups = c->given.rotate.backups;
     unsigned stage = 0;
     bool any = backups[0] != '\0';
 
-    if (step[0] == '\0') {
-        json_object_set_new(c->data, "rotated", history(c->view->procedures));
-        json_object_set_new(c->data, "want", json_object());
+    if (c->at == FIRST_STEP) {
+        c->rotate.rotated = procedure_own(c, history(c->view->procedures));
+        c->rotate.want = procedure_own(c, json_object());
     }
-    while (stage <= STAGE_DROP && strcmp(steps[stage], step) != 0)
+    while (stage <= STAGE_DROP && steps[stage] != c->at)
         stage++;
     for (unsigned part = 0; part < ROTATION_PARTS; part++)
         any = any || new_secret(c, part)[0] != '\0';
-    if (c->view->pause || c->record->request[0] != '\0') {
+    if (procedure_stopping(c)) {
         procedure_say(c, "Canceled%s", c->view->pause ? ": the cluster is paused" : "");
         procedure_end(c, PROCEDURE_CANCELED, "");
     } else if (any && (!all_done(c) || (stage == STAGE_USE && !stream_again(c)) ||
                        (stage == STAGE_DROP && !backups_switched(c, backups)))) {
         return;
-    } else if (any && step[0] == '\0') {
+    } else if (any && c->at == FIRST_STEP) {
         check(c);
     } else if (stage < STAGE_DROP) {
         begin_stage(c, stage + 1);
     } else if (stage == STAGE_DROP) {
         procedure_say(c, "Revoking all join tokens");
-        procedure_go(c, ROTATION_REVOKE, "");
+        procedure_go(c, ROTATE_REVOKE, "");
     } else if (backups[0] != '\0' && c->waited_ms < BACKUP_SERVER_MS) {
         procedure_wait(c, NULL, "its members load the new authority of backups");
     } else {
         succeed(c);
     }
+    /* S39. A stage begins only once every member has taken the one before it. */
+    INVARIANT(c, !any || !c->step->changed || c->step->record.state != PROCEDURE_RUNNING || all_done(c));
 }

@@ -5,8 +5,6 @@
 
 #include "kind.h"
 
-#include <stdio.h>
-
 enum { REST_S = 3600 };
 
 static bool allowed(const struct procedure_view *v)
@@ -22,16 +20,18 @@ bool session_switchover_due(const struct procedure_view *v, struct state_procedu
 
     if (!allowed(v) || primary == NULL || primary->status->session != SESSION_LOST || v->session_successor == NULL)
         return false;
-    if (v->request_due || v->state->transition.phase != TRANSITION_NONE || !state_all_run(v->state, "0.4.0"))
+    if (v->request_due || !state_all_run(v->state, "0.4.0") ||
+        procedure_conflict(v->state, PROCEDURE_SESSION_SWITCHOVER, NO_REQUEST, true) != NULL)
         return false;
     if (last != NULL && v->wall_us < procedure_changed_us(last, v->wall_us) + REST_S * UINT64_C(1000000))
         return false;
-    *ret = (struct state_procedure){.kind = PROCEDURE_SESSION_SWITCHOVER, .author = "schedule", .step = "switchover"};
+    *ret = (struct state_procedure){.kind = PROCEDURE_SESSION_SWITCHOVER, .author = "schedule"};
+    snprintf(ret->step, sizeof(ret->step), "%s", step_name(RESTART_SWITCHOVER));
     snprintf(ret->member, sizeof(ret->member), "%s", primary->name);
     return true;
 }
 
-static bool invariant(const struct procedure_call *c)
+static bool may_replace(const struct procedure_call *c)
 {
     const struct procedure_member *successor = procedure_find(c->view, c->view->session_successor);
 
@@ -47,7 +47,7 @@ void session_switchover_next(struct procedure_call *c)
     if (primary != NULL && !c->turn.leader) {
         procedure_say(c, "Switched over to %s, because %s refused every new session", primary->name, name);
         procedure_end(c, PROCEDURE_SUCCEEDED, name);
-    } else if (!allowed(c->view) || c->record->request[0] != '\0') {
+    } else if (!allowed(c->view) || c->request != NO_REQUEST) {
         procedure_end(c, PROCEDURE_CANCELED, name);
     } else if (primary == NULL || c->view->request_due) {
         procedure_wait(c, &c->turn, "no member has taken over from it");
@@ -64,5 +64,5 @@ void session_switchover_next(struct procedure_call *c)
         c->failing = true;
         procedure_wait(c, &c->turn, "no standby that accepts sessions takes over from it");
     }
-    assert(c->step->task == TASK_NONE || invariant(c));
+    INVARIANT(c, c->step->task == TASK_NONE || may_replace(c));
 }

@@ -5,14 +5,13 @@
 
 struct state_procedure single_restart_record(const struct member_status *status)
 {
-    struct state_procedure p = {.kind = PROCEDURE_SINGLE_RESTART, .step = "restart"};
-    json_t *data = json_object();
+    struct state_procedure p = {.kind = PROCEDURE_SINGLE_RESTART};
+    json_auto_t *data = common_data_json((struct common_data){status->postmaster_start_us, status->streaming, false});
 
+    snprintf(p.step, NAME_LEN, "%s", step_name(RESTART_MEMBER));
     memcpy(p.author, status->name, NAME_LEN);
     memcpy(p.member, status->name, NAME_LEN);
-    procedure_note_server(data, status);
     p.data = json_dumps(data, JSON_COMPACT);
-    json_decref(data);
     return p;
 }
 
@@ -20,10 +19,10 @@ void single_restart_next(struct procedure_call *c)
 {
     const struct member_status *s = c->turn.status;
 
-    if (c->view->pause || c->record->request[0] != '\0') {
+    if (procedure_stopping(c)) {
         procedure_end(c, PROCEDURE_CANCELED, c->turn.name);
     } else if (s == NULL || s->state != PG_RUNNING || procedure_restarted(c, s)) {
-        if (procedure_ready(c, &c->turn, procedure_flag(c->data, "streaming") ? NEED_STREAMING : NEED_SERVER))
+        if (procedure_ready(c, &c->turn, c->common.streaming ? NEED_STREAMING : NEED_SERVER))
             procedure_end(c, PROCEDURE_SUCCEEDED, c->turn.name);
     } else if (procedure_settled(c)) {
         c->step->task = TASK_OWN_RESTART;

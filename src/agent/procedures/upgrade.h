@@ -10,14 +10,7 @@
  *    └─────────────────────────────────────────────────────────────┘
  *
  * READY and TRIAL are parked. A step that fails after the commit parks the procedure again. It ends only when the
- * transition has, and the stanza has moved; upgrade_due() resumes it for that.
- *
- * arguments: "to"; "keeper", a name or ""; "standby", whether one has to be upgraded with the primary; perhaps
- * "max_pause" in seconds, "bin_dir", "new_archive" and "check".
- * data: "from", "checked"; of the rehearsal "epoch", "checked_us", "max_pause" and its result; of the conversion
- * "receivers", "old_system_id", "stop_lsn", "digest", "checkpoint_lsn", "committed_us" and "paused_ms"; "confirmed",
- * "canceled", "analyzed", "stanza_due", "backup_due", "rolled_back"; "refused" if the last request has failed;
- * what backup_take() keeps. */
+ * transition has, and the stanza has moved; upgrade_due() resumes it for that. */
 #ifndef PGQUORUM_PROCEDURES_UPGRADE_H
 #define PGQUORUM_PROCEDURES_UPGRADE_H
 
@@ -36,11 +29,13 @@ static inline bool upgrade_in_phase(const struct state *s, const struct state_pr
     return s->transition.procedure == p->id && s->transition.phase == phase;
 }
 
-/* The arguments that all jobs get, with `more`, which is taken. */
-json_t *upgrade_job_arguments(const struct procedure_call *c, json_t *more);
+/* As procedure_job(). It adds the arguments that all jobs get. */
+struct job_report upgrade_job(struct procedure_call *c, const struct procedure_member *m, const char *kind,
+                              struct upgrade_job arguments);
 /* Logs a line of a job's result; `member` is NULL unless it is about only that one. */
 void upgrade_say_line(struct procedure_call *c, const json_t *line, const char *member);
 /* From the commit on. */
-void upgrade_trial_next(struct procedure_call *c, const char *request);
+void upgrade_trial_next(struct procedure_call *c);
+void upgrade_trial_give_up(struct procedure_call *c, const char *member);
 
 #endif

@@ -4,8 +4,6 @@
 
 #include "pgquorum/pgparse.h"
 
-#include <stdio.h>
-
 enum { RETRY_US = 10000000,
        FACTS_MS = 10000 }; /* for a member that has just started to show its data and slots, or to stream */
 
@@ -32,26 +30,26 @@ static void rest(struct procedure_call *c, const char *member)
 {
     bool finished = c->step->transition.action == TRANSITION_FINISH;
 
-    if ((!finished && keeps_other_version(c->view->state, c->record)) || procedure_flag(c->data, "stanza_due")) {
+    if ((!finished && keeps_other_version(c->view->state, c->record)) || c->upgrade.stanza_due) {
         c->step->record.state = PROCEDURE_PARKED;
-        procedure_go(c, "trial", member);
+        procedure_go(c, UPGRADE_TRIAL, member);
         return;
     }
     if (on_trial(c))
         c->step->transition.action = TRANSITION_FINISH;
-    procedure_end(c, procedure_flag(c->data, "rolled_back") ? PROCEDURE_CANCELED : PROCEDURE_SUCCEEDED, member);
+    procedure_end(c, c->upgrade.rolled_back ? PROCEDURE_CANCELED : PROCEDURE_SUCCEEDED, member);
 }
 
-static void give_up(struct procedure_call *c, const char *member)
+void upgrade_trial_give_up(struct procedure_call *c, const char *member)
 {
-    json_object_set_new(c->data, "refused", json_true());
+    c->upgrade.refused = true;
     rest(c, member);
 }
 
 static bool refuse(struct procedure_call *c, const char *why)
 {
     procedure_say(c, "Failed: %s", why);
-    give_up(c, "");
+    upgrade_trial_give_up(c, "");
     return false;
 }
 
@@ -76,8 +74,9 @@ static void redo(struct procedure_call *c)
 
     procedure_say(c, "Returning to PostgreSQL %u on member %s", t->upgrade.other_major, t->keeper);
     c->step->transition = (struct transition_change){.action = TRANSITION_REDO, .epoch = c->view->state->lock.epoch};
-    json_object_update_new(c->data, json_pack("{s:b, s:b}", "rolled_back", false, "stanza_due", true));
-    procedure_go(c, "open", t->keeper);
+    c->upgrade.rolled_back = false;
+    c->upgrade.stanza_due = true;
+    procedure_go(c, UPGRADE_OPEN, t->keeper);
 }
 
 static void cancel_rollback(struct procedure_call *c)
@@ -106,7 +105,7 @@ static void await_primary(struct procedure_call *c)
 {
     const struct procedure_member *standby = procedure_find(c->view, c->view->state->sync.standbys[0]);
     const struct procedure_member *primary = procedure_primary(c->view);
-    uint64_t paused_ms = member_count(c->data, "paused_ms") + c->waited_ms;
+    uint64_t paused_ms = c->upgrade.paused_ms + c->waited_ms;
 
     if (c->turn.status == NULL && c->waited_ms >= FACTS_MS && redo_loses_nothing(c)) {
         procedure_say(c, "Failed: member %s was lost before it became the primary", c->turn.name);
@@ -124,10 +123,10 @@ static void await_primary(struct procedure_call *c)
     }
     procedure_say(c, "Member %s is the primary, with PostgreSQL %u", primary->name, transition(c)->upgrade.major);
     if (transition(c)->switched < c->record->id) {
-        json_object_set_new(c->data, "paused_ms", json_integer((json_int_t)paused_ms));
+        c->upgrade.paused_ms = paused_ms;
         procedure_say(c, "Writes paused for about %.1f s", (double)paused_ms / 1000);
     }
-    procedure_go(c, "stanza", primary->name);
+    procedure_go(c, UPGRADE_STANZA, primary->name);
 }
 
 /* Has whichever member is the primary run a job. True when that has ended; an error undoes nothing. */
@@ -141,7 +140,7 @@ static bool run_on_primary(struct procedure_call *c, const char *kind, const cha
     if (primary == NULL)
         return procedure_wait(c, NULL, "it has no primary");
     *ret = procedure_job(c, primary, kind, NULL);
-    json_array_foreach(json_object_get(ret->result, "lines"), i, line)
+    json_array_foreach(upgrade_result_of(ret->result).lines, i, line)
     {
         upgrade_say_line(c, line, NULL);
     }
@@ -153,8 +152,8 @@ static bool run_on_primary(struct procedure_call *c, const char *kind, const cha
 
 static void back_up_or_rest(struct procedure_call *c)
 {
-    if (procedure_flag(c->data, "backup_due"))
-        procedure_go(c, "choose", "");
+    if (c->upgrade.backup_due)
+        procedure_go(c, UPGRADE_BACKUP, "");
     else
         rest(c, "");
 }
@@ -166,12 +165,13 @@ static void stanza(struct procedure_call *c)
 
     if (!run_on_primary(c, "upgrade_stanza", "pgBackRest's stanza-upgrade", &report))
         return;
-    json_object_update_new(c->data, json_pack("{s:b, s:b, s:i}", "stanza_due", report.result == NULL, "backup_due",
-                                              procedure_flag(report.result, "backup"), "attempts", 0));
-    if (procedure_flag(c->data, "analyzed") || procedure_flag(c->data, "rolled_back"))
+    c->upgrade.stanza_due = report.result == NULL;
+    c->upgrade.backup_due = upgrade_result_of(report.result).backup;
+    c->backup.attempts = 0;
+    if (c->upgrade.analyzed || c->upgrade.rolled_back)
         back_up_or_rest(c);
     else
-        procedure_go(c, "analyze", c->turn.name);
+        procedure_go(c, UPGRADE_ANALYZE, c->turn.name);
 }
 
 static void analyze(struct procedure_call *c)
@@ -180,7 +180,7 @@ static void analyze(struct procedure_call *c)
 
     if (!run_on_primary(c, "upgrade_analyze", "ANALYZE", &report))
         return;
-    json_object_set_new(c->data, "analyzed", json_true());
+    c->upgrade.analyzed = true;
     back_up_or_rest(c);
 }
 
@@ -194,7 +194,7 @@ static void back_up(struct procedure_call *c)
     if (next->state == PROCEDURE_RUNNING)
         return;
     memcpy(member, next->member, NAME_LEN);
-    json_object_del(c->data, "backup_due");
+    c->upgrade.backup_due = false;
     rest(c, member);
 }
 
@@ -209,7 +209,7 @@ static bool can_catch_up(const struct procedure_call *c, const struct procedure_
     slot_name(c->turn.name, name);
     slot = member_status_slot(primary->status, name);
     return slot != NULL && slot->wal != SLOT_WAL_LOST && slot->restart_lsn != 0 &&
-           slot->restart_lsn <= member_count(c->data, "checkpoint_lsn");
+           slot->restart_lsn <= c->upgrade.checkpoint_lsn;
 }
 
 /* Without a primary on the new version, the keeper's data may be all that is left. */
@@ -229,11 +229,8 @@ static void build(struct procedure_call *c)
         return;
     }
     if (usable && transition(c)->reserved == 0)
-        report = procedure_job(c, &c->turn, "upgrade_build",
-                               upgrade_job_arguments(c, json_pack("{s:O*, s:O*, s:O*}", "system_id",
-                                                                  json_object_get(c->data, "old_system_id"), "stop_lsn",
-                                                                  json_object_get(c->data, "stop_lsn"), "digest",
-                                                                  json_object_get(c->data, "digest"))));
+        report = upgrade_job(c, &c->turn, "upgrade_build",
+                             (struct upgrade_job){.stop_lsn = c->upgrade.stop_lsn, .digest = c->upgrade.digest});
     if (report.result == NULL && report.error == NULL)
         return;
     if (kept)
@@ -241,9 +238,9 @@ static void build(struct procedure_call *c)
                       report.result != NULL ? "has built the new version from its own files, and catches up"
                                             : "cannot use its own files, and takes a base backup");
     c->step->transition.action = TRANSITION_FINISH;
-    if (primary != NULL && (procedure_flag(c->data, "stanza_due") || procedure_flag(c->data, "backup_due") ||
-                            !procedure_flag(c->data, "analyzed")))
-        procedure_go(c, "stanza", primary->name);
+    if (primary != NULL && (c->upgrade.stanza_due || c->upgrade.backup_due ||
+                            !c->upgrade.analyzed))
+        procedure_go(c, UPGRADE_STANZA, primary->name);
     else
         rest(c, "");
 }
@@ -274,7 +271,7 @@ static void reserve(struct procedure_call *c)
     own = procedure_find(c->view, transition(c)->keeper)->status->timeline;
     c->step->transition = (struct transition_change){.action = TRANSITION_RESERVE,
                                                      .timeline = (own > top ? own : top) + 1};
-    procedure_go(c, "promote", transition(c)->keeper);
+    procedure_go(c, UPGRADE_PROMOTE, transition(c)->keeper);
 }
 
 /* The primary has all commits of the new version. Any other member has those from before the upgrade. */
@@ -303,19 +300,19 @@ static void promote(struct procedure_call *c)
     procedure_wait(c, &c->turn, "it has not stopped PostgreSQL");
     if (c->turn.status->lent)
         report = procedure_job(c, &c->turn, "upgrade_promote",
-                               json_pack("{s:I, s:I}", "timeline", (json_int_t)t->reserved, "replaces",
-                                         (json_int_t)c->turn.status->timeline));
+                               restore_job_json((struct restore_job){.timeline = t->reserved,
+                                                                     .replaces = c->turn.status->timeline}));
     if (report.error != NULL) {
         procedure_say(c, "Failed: the rollback on member %s: " TEXT_CONCEALED, c->turn.name);
-        give_up(c, c->turn.name);
+        upgrade_trial_give_up(c, c->turn.name);
     } else if (report.result != NULL) {
         procedure_say(c, "Returning to PostgreSQL %u on member %s, timeline %u", t->upgrade.other_major, c->turn.name,
                       t->reserved);
         c->step->transition = (struct transition_change){.action = TRANSITION_UNDO,
-                                                         .lsn = member_count(report.result, "lsn")};
+                                                         .lsn = restore_result_of(report.result).lsn};
         snprintf(c->step->transition.keeper, NAME_LEN, "%s", next_keeper(c));
-        json_object_update_new(c->data, json_pack("{s:b, s:b}", "rolled_back", true, "stanza_due", true));
-        procedure_go(c, "open", c->turn.name);
+        c->upgrade.rolled_back = c->upgrade.stanza_due = true;
+        procedure_go(c, UPGRADE_OPEN, c->turn.name);
     }
 }
 
@@ -330,33 +327,43 @@ static void finish_rollback(struct procedure_call *c)
     rest(c, "");
 }
 
-void upgrade_trial_next(struct procedure_call *c, const char *request)
+/* S57. Data of either version is given up only at the operator's request. */
+static void check_invariant(struct procedure_call *c)
 {
-    static const struct procedure_handler steps[] = {
-        {"open", await_primary},
-        {"stanza", stanza},
-        {"analyze", analyze},
-        {"choose", back_up}, /* and the next two, which are backup_take()'s */
-        {"backup", back_up},
-        {"pause", back_up},
-        {"build", build},
-        {"promote", promote},
-        {NULL, NULL},
+    enum transition_action action = c->step->transition.action;
+    bool asked_to_finish = c->at == UPGRADE_BUILD || c->request == FINISH_REQUEST;
+
+    INVARIANT(c, action != TRANSITION_FINISH || asked_to_finish || !keeps_other_version(c->view->state, c->record));
+    INVARIANT(c, action != TRANSITION_UNDO || (c->at == UPGRADE_PROMOTE && c->step->transition.lsn != 0));
+    INVARIANT(c, action != TRANSITION_REDO || c->request == REDO_REQUEST || redo_loses_nothing(c));
+}
+
+void upgrade_trial_next(struct procedure_call *c)
+{
+    static procedure_handler *const steps[UNKNOWN_STEP] = {
+        [UPGRADE_OPEN] = await_primary,
+        [UPGRADE_STANZA] = stanza,
+        [UPGRADE_ANALYZE] = analyze,
+        [UPGRADE_BACKUP] = back_up,
+        [BACKUP_TAKE] = back_up,
+        [BACKUP_PAUSE] = back_up,
+        [UPGRADE_BUILD] = build,
+        [UPGRADE_PROMOTE] = promote,
     };
 
-    c->give_up = give_up;
-    json_object_del(c->data, "refused");
-    if (same_text(request, "rollback")) {
+    c->upgrade.refused = false;
+    if (c->request == ROLLBACK_REQUEST) {
         reserve(c);
-    } else if (same_text(request, "redo")) {
+    } else if (c->request == REDO_REQUEST) {
         cancel_rollback(c);
-    } else if (same_text(request, "finish") && !on_trial(c)) {
+    } else if (c->request == FINISH_REQUEST && !on_trial(c)) {
         finish_rollback(c);
-    } else if (same_text(request, "finish")) {
-        procedure_go(c, "build", transition(c)->keeper);
+    } else if (c->request == FINISH_REQUEST) {
+        procedure_go(c, UPGRADE_BUILD, transition(c)->keeper);
     } else if (!procedure_dispatch(c, steps)) {
         rest(c, "");
     }
+    check_invariant(c);
 }
 
 /* ---- while it is parked ---- */
@@ -364,11 +371,9 @@ void upgrade_trial_next(struct procedure_call *c, const char *request)
 bool upgrade_stanza_due(const struct state_procedures *all)
 {
     const struct state_procedure *p = procedure_newest(all, PROCEDURE_UPGRADE, false);
-    json_t *data = p != NULL ? json_from_text(p->data) : NULL;
-    bool due = procedure_flag(data, "stanza_due");
+    json_auto_t *data = p != NULL ? json_from_text(p->data) : NULL;
 
-    json_decref(data);
-    return due;
+    return upgrade_data_of(data).stanza_due;
 }
 
 bool upgrade_due(const struct procedure_view *v, struct state_procedure *ret)
@@ -386,7 +391,7 @@ bool upgrade_due(const struct procedure_view *v, struct state_procedure *ret)
     ret->arguments = strdup(p->arguments);
     ret->data = strdup(p->data);
     ret->log = NULL;
-    snprintf(ret->step, sizeof(ret->step), "%s", stanza_due ? "stanza" : "trial");
+    snprintf(ret->step, sizeof(ret->step), "%s", step_name(stanza_due ? UPGRADE_STANZA : UPGRADE_TRIAL));
     if (ret->arguments == NULL || ret->data == NULL)
         state_procedure_close(ret);
     return ret->data != NULL;

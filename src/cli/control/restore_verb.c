@@ -25,12 +25,17 @@ struct restore {
 
 static const char *worker(const struct restore *r)
 {
-    return member_text(json_object_get(r->procedure, "arguments"), "worker");
+    return restore_arguments_of(json_object_get(r->procedure, "arguments")).worker;
 }
 
-static const json_t *data(const struct restore *r)
+static struct restore_data data(const struct restore *r)
 {
-    return json_object_get(r->procedure, "data");
+    return restore_data_of(json_object_get(r->procedure, "data"));
+}
+
+static bool is_at(const struct restore *r, enum step_id step)
+{
+    return member_is(r->procedure, "step", step_name(step));
 }
 
 static const char *transition(const struct restore *r, const char *key)
@@ -46,7 +51,7 @@ static const char *last_holder(const struct restore *r)
 
 static const char *last_commit(const struct restore *r, char ret[COPY_TIME_LEN])
 {
-    return copy_time_text(member_count(json_object_get(data(r), "plan"), "commit_us"), ret);
+    return copy_time_text(member_count(data(r).plan, "commit_us"), ret);
 }
 
 static int refresh(struct restore *r)
@@ -80,7 +85,8 @@ static bool answers(const struct restore *r, const char *name)
 
 static bool moves_data(const struct restore *r, const char *keeper)
 {
-    return member_is(json_object_get(r->procedure, "arguments"), "place", "beside") && strcmp(keeper, worker(r)) != 0;
+    return strcmp(restore_arguments_of(json_object_get(r->procedure, "arguments")).place, PLACE_BESIDE) == 0 &&
+           strcmp(keeper, worker(r)) != 0;
 }
 
 /* If the keeper is lost, the directory that the worker has exchanged is the last copy of the former data. */
@@ -97,8 +103,8 @@ static void explain_former_data(const struct restore *r, const char *keeper)
 
 static void explain_caveat(const struct restore *r)
 {
-    if (member_is(r->procedure, "step", "ready") && member_text(data(r), "caveat")[0] != '\0')
-        cli_say(r->cli, "%s. To avoid that, cancel and choose an earlier target.", member_text(data(r), "caveat"));
+    if (is_at(r, RESTORE_READY) && data(r).caveat[0] != '\0')
+        cli_say(r->cli, "%s. To avoid that, cancel and choose an earlier target.", data(r).caveat);
 }
 
 /* Prints the finding, if there is one. */
@@ -134,7 +140,7 @@ static int status(struct restore *r)
         cli_say(r->cli, "A restore is in progress on %s; follow it: pgquorum procedure attach", worker(r));
     else if (!member_is(r->procedure, "state", "parked"))
         cli_say(r->cli, "No restore is in progress.");
-    else if (member_is(r->procedure, "step", "ready"))
+    else if (is_at(r, RESTORE_READY))
         cli_say(r->cli,
                 "%s has a copy of the data up to the commit of %s.\n"
                 "Inspect it on that host: pgquorum restore psql, or pgquorum restore dump --table NAME\n"
@@ -148,19 +154,21 @@ static int status(struct restore *r)
     else
         cli_say(r->cli, "The cluster has switched to the data of %s. End the restore: pgquorum restore finish",
                 last_commit(r, time));
-    if (member_is(r->procedure, "state", "parked") && member_is(r->procedure, "step", "trial"))
+    if (member_is(r->procedure, "state", "parked") && is_at(r, RESTORE_TRIAL))
         explain_former_data(r, keeper);
     explain_caveat(r);
     return 0;
 }
 
 /* Asks `question` after the caller's explanation, unless it is NULL. */
-static int request(struct restore *r, const char *name, const char *question)
+static int request(struct restore *r, enum procedure_request what, const char *question)
 {
+    const char *name = request_name(what);
+
     if ((question != NULL && confirm(r, question) != 0) ||
         procedure_steer(r->cli, &r->cluster, r->procedure, name) != 0 || refresh(r) != 0)
         return 1;
-    if (json_is_true(json_object_get(data(r), "failed")) || member_is(r->procedure, "state", "running"))
+    if (data(r).failed || member_is(r->procedure, "state", "running"))
         return cli_error(r->cli, "the %s is not complete; see `pgquorum restore status`", name);
     return 0;
 }
@@ -196,11 +204,11 @@ static void explain_switch(const struct restore *r)
 
 static int switch_over(struct restore *r)
 {
-    if (!member_is(r->procedure, "step", "ready"))
+    if (!is_at(r, RESTORE_READY))
         return cli_error(r->cli, "no copy is ready; see `pgquorum restore status`");
     explain_caveat(r);
     explain_switch(r);
-    return request(r, "switch", "Switch?") != 0 ? 1 : status(r);
+    return request(r, SWITCH_REQUEST, "Switch?") != 0 ? 1 : status(r);
 }
 
 static int undo(struct restore *r)
@@ -211,8 +219,8 @@ static int undo(struct restore *r)
         return cli_error(r->cli, "the restore has not switched, or no member has kept the former data");
     cli_say(r->cli, "Undoing DISCARDS all that was committed since the switch of %s, and empties unlogged tables.\n"
                     "Subscriptions stay disabled, and consumers of replication slots must start over.",
-            copy_time_text(member_count(data(r), "switched_us"), time));
-    if (request(r, "undo", "Return to the former data?") != 0)
+            copy_time_text(data(r).switched_us, time));
+    if (request(r, UNDO_REQUEST, "Return to the former data?") != 0)
         return 1;
     cli_say(r->cli, "The cluster has its former data again. The other members follow by themselves.");
     return 0;
@@ -223,13 +231,13 @@ static int finish(struct restore *r)
     const char *keeper = transition(r, "keeper");
     bool beside = moves_data(r, keeper);
 
-    if (!member_is(r->procedure, "step", "trial"))
+    if (!is_at(r, RESTORE_TRIAL))
         return cli_error(r->cli, "no switch is complete; see `pgquorum restore status`");
     if (keeper[0] != '\0')
         cli_say(r->cli, "Finishing DISCARDS the former data on %s. The restore can then no longer be undone.", keeper);
     if (beside)
         cli_say(r->cli, "It REMOVES the former data directory of %s, which lies beside the present one.", worker(r));
-    if (request(r, "finish", keeper[0] != '\0' || beside ? "Finish?" : NULL) != 0)
+    if (request(r, FINISH_REQUEST, keeper[0] != '\0' || beside ? "Finish?" : NULL) != 0)
         return 1;
     cli_say(r->cli, "The restore is finished.");
     return 0;
@@ -237,7 +245,7 @@ static int finish(struct restore *r)
 
 static int cancel(struct restore *r)
 {
-    if (request(r, PROCEDURE_CANCEL, NULL) != 0)
+    if (request(r, CANCEL_REQUEST, NULL) != 0)
         return 1;
     if (is_barred(r, worker(r)) && cluster_leader(&r->cluster) != NULL)
         cli_say(r->cli, "%s catches up by itself, and cannot take over until then.", worker(r));
@@ -251,7 +259,7 @@ static int cancel(struct restore *r)
 static bool copy_answers(const struct restore *r)
 {
     const char *keys[] = {"host", "port", "user", "dbname", NULL};
-    const char *values[] = {member_text(data(r), "socket"), COPY_PORT, member_text(data(r), "user"), "template1", NULL};
+    const char *values[] = {data(r).socket, COPY_PORT, data(r).user, "template1", NULL};
 
     return PQpingParams(keys, values, 0) == PQPING_OK;
 }
@@ -318,20 +326,20 @@ static int run_client(struct restore *r)
     struct account_scope scope;
     unsigned n = 1;
 
-    if (!member_is(r->procedure, "step", "ready"))
+    if (!is_at(r, RESTORE_READY))
         return cli_error(cli, "no copy is ready; see `pgquorum restore status`");
     if (cli->config->name == NULL || strcmp(cli->config->name, worker(r)) != 0)
         return cli_error(cli, "the copy takes only local connections: run this on the host of %s", worker(r));
-    if (!copy_answers(r) && request(r, "inspect", NULL) != 0) /* its server ends with the agent or the host */
+    if (!copy_answers(r) && request(r, INSPECT_REQUEST, NULL) != 0) /* its server ends with the agent or the host */
         return 1;
-    if (!copy_answers(r) && member_text(data(r), "caveat")[0] != '\0')
-        return cli_error(cli, "%s", member_text(data(r), "caveat"));
+    if (!copy_answers(r) && data(r).caveat[0] != '\0')
+        return cli_error(cli, "%s", data(r).caveat);
     if (!local_enter(cli, &scope))
         return cli_error(cli, "cannot switch to the user that runs pgquorum: %s", strerror(errno));
     account_keep(&scope);
-    setenv("PGHOST", member_text(data(r), "socket"), 1);
+    setenv("PGHOST", data(r).socket, 1);
     setenv("PGPORT", COPY_PORT, 1);
-    setenv("PGUSER", member_text(data(r), "user"), 1);
+    setenv("PGUSER", data(r).user, 1);
     setenv("PGDATABASE", cli_text(cli, "dbname") != NULL ? cli_text(cli, "dbname") : "postgres", 1);
     if (getenv("PGOPTIONS") == NULL)
         session_export(SESSION_OPERATOR, 0, "-c " COPY_LOCK_TIMEOUT);
@@ -426,11 +434,11 @@ static const char *explain_place(const struct restore *r, const char *name, bool
 
     if (!in_place) {
         cli_say(r->cli, "%s restores into a new directory beside its data. Nothing is overwritten.", name);
-        return "beside";
+        return PLACE_BESIDE;
     }
     if (strcmp(name, last_holder(r)) == 0) {
         cli_say(r->cli, "%s stops PostgreSQL and OVERWRITES the cluster's newest data. There is NO WAY BACK.", name);
-        return "overwrite";
+        return PLACE_OVERWRITE;
     }
     cli_say(r->cli, "%s overwrites its data with the copy, and is not a standby until the restore ends.", name);
     if (!has_primary)
@@ -440,7 +448,7 @@ static const char *explain_place(const struct restore *r, const char *name, bool
     else
         cli_say(r->cli, "%s serves meanwhile, with %u instead of %u standbys that can take over.", last_holder(r), left,
                 standbys);
-    return has_primary ? "standby" : "overwrite";
+    return has_primary ? PLACE_STANDBY : PLACE_OVERWRITE;
 }
 
 static int prepare(struct restore *r, json_t *arguments)
@@ -495,7 +503,7 @@ static int start(struct restore *r)
     explain_switch(r);
     if (prompt_confirm(r->cli, &yes, "Switch now?") != 0 || !yes)
         return 0;
-    return request(r, "switch", NULL) != 0 ? 1 : status(r);
+    return request(r, SWITCH_REQUEST, NULL) != 0 ? 1 : status(r);
 }
 
 int restore_verb(struct cli *cli)

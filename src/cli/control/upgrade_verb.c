@@ -14,34 +14,34 @@ struct upgrade {
     json_t *procedure; /* the newest upgrade; NULL none */
 };
 
-static bool is(const json_t *object, const char *key, const char *text)
+static struct upgrade_arguments given(const struct upgrade *u)
 {
-    return strcmp(member_text(object, key), text) == 0;
+    return upgrade_arguments_of(json_object_get(u->procedure, "arguments"));
 }
 
-static const json_t *data(const struct upgrade *u)
+static struct upgrade_data data(const struct upgrade *u)
 {
-    return json_object_get(u->procedure, "data");
+    return upgrade_data_of(json_object_get(u->procedure, "data"));
 }
 
 static unsigned old_major(const struct upgrade *u)
 {
-    return (unsigned)member_count(data(u), "from");
+    return (unsigned)data(u).from;
 }
 
 static unsigned new_major(const struct upgrade *u)
 {
-    return (unsigned)member_count(json_object_get(u->procedure, "arguments"), "to");
+    return (unsigned)given(u).to;
 }
 
 static const char *keeper(const struct upgrade *u)
 {
-    return member_text(json_object_get(u->procedure, "arguments"), "keeper");
+    return given(u).keeper;
 }
 
 static bool is_open(const struct upgrade *u)
 {
-    return is(u->procedure, "state", "running") || is(u->procedure, "state", "parked");
+    return member_is(u->procedure, "state", "running") || member_is(u->procedure, "state", "parked");
 }
 
 static const json_t *transition(const struct upgrade *u)
@@ -51,12 +51,12 @@ static const json_t *transition(const struct upgrade *u)
 
 static bool on_trial(const struct upgrade *u)
 {
-    return is(transition(u), "kind", PROCEDURE_UPGRADE) && is(transition(u), "phase", "trial");
+    return member_is(transition(u), "kind", PROCEDURE_UPGRADE) && member_is(transition(u), "phase", "trial");
 }
 
 static bool rolling_back(const struct upgrade *u)
 {
-    return is(transition(u), "phase", "rolling_back");
+    return member_is(transition(u), "phase", "rolling_back");
 }
 
 static int refresh(struct upgrade *u)
@@ -81,10 +81,10 @@ static int status(struct upgrade *u)
         return 2;
     if (format == FORMAT_JSON || format == FORMAT_YAML)
         objects_print(u->cli->io.out, format, u->procedure != NULL ? json_incref(u->procedure) : json_object());
-    else if (is(u->procedure, "state", "running"))
+    else if (member_is(u->procedure, "state", "running"))
         cli_say(u->cli, "An upgrade to PostgreSQL %u is in progress; follow it: pgquorum procedure attach",
                 new_major(u));
-    else if (is_open(u) && is(u->procedure, "step", "ready"))
+    else if (is_open(u) && member_is(u->procedure, "step", step_name(UPGRADE_READY)))
         cli_say(u->cli, "An upgrade to PostgreSQL %u was checked but not confirmed; start it again, or: pgquorum "
                         "upgrade cancel",
                 new_major(u));
@@ -94,7 +94,7 @@ static int status(struct upgrade *u)
                 "\nIf the primary is lost for good before that: pgquorum upgrade cancel",
                 member_text(transition(u), "keeper"), new_major(u));
     else if (!on_trial(u))
-        cli_say(u->cli, json_is_true(json_object_get(data(u), "stanza_due"))
+        cli_say(u->cli, data(u).stanza_due
                             ? "The upgrade ends when pgBackRest's stanza has moved; see `pgquorum doctor`."
                             : "No upgrade is in progress.");
     else if (keeper(u)[0] != '\0')
@@ -108,14 +108,15 @@ static int status(struct upgrade *u)
     return 0;
 }
 
-static int request(struct upgrade *u, const char *name)
+static int request(struct upgrade *u, enum procedure_request what)
 {
-    if (procedure_steer(u->cli, &u->cluster, u->procedure, name) != 0 || refresh(u) != 0)
+    if (procedure_steer(u->cli, &u->cluster, u->procedure, request_name(what)) != 0 || refresh(u) != 0)
         return 1;
-    if (json_is_true(json_object_get(data(u), "refused")) ||
-        (is(u->procedure, "state", "running") && !is(u->procedure, "step", "trial")))
+    if (data(u).refused ||
+        (member_is(u->procedure, "state", "running") &&
+         !member_is(u->procedure, "step", step_name(UPGRADE_TRIAL))))
         return cli_error(u->cli, "the upgrade has not completed this step; see `pgquorum upgrade status`");
-    if (json_is_true(json_object_get(data(u), "stanza_due")))
+    if (data(u).stanza_due)
         return cli_error(u->cli, "the version has changed, but pgBackRest's stanza has not, so archiving fails; the "
                                  "primary's log says why, and pgquorum tries again until it works");
     return 0;
@@ -124,14 +125,14 @@ static int request(struct upgrade *u, const char *name)
 static int cancel(struct upgrade *u)
 {
     if (!rolling_back(u))
-        return request(u, PROCEDURE_CANCEL);
+        return request(u, CANCEL_REQUEST);
     cli_say(u->cli, "Canceling the rollback DISCARDS all that was committed since then. %s becomes the primary, with "
                     "PostgreSQL %u.\nA subscription that you have enabled since then resumes WITHOUT the rows that it "
                     "has received meanwhile; copy its tables again.",
             member_text(transition(u), "keeper"), new_major(u));
     if (!confirmed(u, "Cancel the rollback?"))
         return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
-    return request(u, "redo") != 0 ? 1 : status(u);
+    return request(u, REDO_REQUEST) != 0 ? 1 : status(u);
 }
 
 static int finish(struct upgrade *u)
@@ -144,7 +145,7 @@ static int finish(struct upgrade *u)
             back ? "rollback can then no longer be canceled" : "upgrade can then no longer be rolled back");
     if (!confirmed(u, "Finish?"))
         return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
-    if (request(u, "finish") != 0)
+    if (request(u, FINISH_REQUEST) != 0)
         return 1;
     if (back)
         return status(u);
@@ -165,10 +166,10 @@ static int rollback(struct upgrade *u)
             "Subscriptions stay disabled, and consumers of replication slots must start over.\n"
             "%s becomes the primary. Until another member has taken a base backup, new commits have only ONE COPY,\n"
             "also in synchronous mode; with synchronous_mode_strict they wait that long.",
-            new_major(u), copy_time_text(member_count(data(u), "committed_us"), time), keeper(u));
+            new_major(u), copy_time_text(data(u).committed_us, time), keeper(u));
     if (!confirmed(u, "Roll back?"))
         return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
-    if (request(u, "rollback") != 0)
+    if (request(u, ROLLBACK_REQUEST) != 0)
         return 1;
     if (on_trial(u))
         return cli_error(u->cli, "the rollback has failed, and the cluster stays on PostgreSQL %u", new_major(u));
@@ -187,7 +188,7 @@ static unsigned other_standbys(const struct upgrade *u, const char *name)
 
     json_array_foreach(cluster_members(&u->cluster), i, member)
     {
-        n += member_is_ready(member) && !member_tag(member, "nosync") && !is(member, "name", name);
+        n += member_is_ready(member) && !member_tag(member, "nosync") && !member_is(member, "name", name);
     }
     return n;
 }
@@ -210,14 +211,14 @@ static const char *choose_keeper(const struct upgrade *u)
 static int add_partners(const struct upgrade *u, json_t *arguments)
 {
     const struct cli *cli = u->cli;
-    const char *given = cli_text(cli, "keeper");
-    const char *name = given != NULL ? given : cli_flag(cli, "no-keeper") ? ""
+    const char *named = cli_text(cli, "keeper");
+    const char *name = named != NULL ? named : cli_flag(cli, "no-keeper") ? ""
                                                                           : choose_keeper(u);
     bool standby = other_standbys(u, name) > 0;
 
-    if (given != NULL && (cli_flag(cli, "no-keeper") || !member_is_ready(cluster_member(&u->cluster, given))))
+    if (named != NULL && (cli_flag(cli, "no-keeper") || !member_is_ready(cluster_member(&u->cluster, named))))
         return cli_error(cli, "--keeper must name a streaming standby that may lead, and excludes --no-keeper");
-    if (given == NULL && name[0] != '\0' && !standby && !cli_flag(cli, "check"))
+    if (named == NULL && name[0] != '\0' && !standby && !cli_flag(cli, "check"))
         return cli_error(cli,
                          "%s is the only standby, so choose: with --keeper %s it keeps the old version, and there is "
                          "no failover until you finish; with --no-keeper it is upgraded too, and there is no rollback",
@@ -259,20 +260,20 @@ static void explain_cover(const struct upgrade *u)
                 old_major(u));
     else
         cli_say(u->cli, "Once the conversion is complete there is NO WAY BACK, except from a backup.");
-    if (!json_is_true(json_object_get(json_object_get(u->procedure, "arguments"), "standby")))
+    if (!given(u).standby)
         cli_say(u->cli, "The new version runs WITHOUT A STANDBY%s: there is no failover.",
                 keeper(u)[0] != '\0' ? " until then" : "");
     cli_say(u->cli, "If the pause reaches %llu s, the cluster stays on PostgreSQL %u and loses nothing.",
-            (unsigned long long)member_count(data(u), "max_pause"), old_major(u));
+            (unsigned long long)data(u).max_pause, old_major(u));
 }
 
 static int convert(struct upgrade *u)
 {
     if (!confirmed(u, "Upgrade?"))
         return cancel(u) != 0 ? 1 : cli_error(u->cli, "not confirmed; nothing was changed");
-    if (request(u, "confirm") != 0)
+    if (request(u, CONFIRM_REQUEST) != 0)
         return 1;
-    if (is(u->procedure, "state", "failed") || is(u->procedure, "state", "canceled"))
+    if (member_is(u->procedure, "state", "failed") || member_is(u->procedure, "state", "canceled"))
         return cli_error(u->cli, "the cluster stays on PostgreSQL %u; nothing was lost", old_major(u));
     if (is_open(u))
         return status(u);
@@ -283,16 +284,16 @@ static int convert(struct upgrade *u)
 /* An upgrade that was checked but never confirmed gives way. */
 static int start(struct upgrade *u)
 {
-    json_t *arguments = json_object();
+    json_auto_t *arguments = json_object();
     int rv = read_options(u, arguments);
 
-    if (rv == 0 && is(u->procedure, "state", "parked") && is(u->procedure, "step", "ready"))
+    if (rv == 0 && member_is(u->procedure, "state", "parked") &&
+        member_is(u->procedure, "step", step_name(UPGRADE_READY)))
         rv = cancel(u);
     if (rv == 0 && is_open(u))
         rv = cli_error(u->cli, "another upgrade has not ended; see `pgquorum upgrade status`");
     if (rv == 0)
         rv = procedure_run(u->cli, &u->cluster, PROCEDURE_UPGRADE, arguments, "nothing was changed");
-    json_decref(arguments);
     if (rv == PROCEDURE_UNAVAILABLE)
         return cli_error(u->cli, "run this as root on a member, once all members have pgquorum 0.3.0 or later");
     if (rv != 0 || (rv = refresh(u)) != 0)

@@ -9,7 +9,7 @@ add_library(program OBJECT
   node/node.c
   node/notifier.c
   node/role_check.c
-  node/rotation_keeper.c
+  node/rotation_driver.c
   node/run.c
   node/secret_store.c
   node/self_check.c

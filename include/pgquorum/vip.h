@@ -21,7 +21,7 @@ struct vip_config {
 
 /* NULL: out of memory. */
 struct vip *vip_new(const struct vip_config *cfg);
-/* Stops the keeper and closes the handles; a claim that still runs is left to the guard. Both accept NULL. */
+/* Stops the thread and closes the handles; a claim that still runs is left to the guard. Both accept NULL. */
 void vip_close(struct vip *v);
 void vip_free(struct vip *v);
 

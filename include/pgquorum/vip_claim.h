@@ -4,7 +4,7 @@
 #include "pgquorum/vip_address.h"
 
 /* Pure decisions about the virtual IP. The agent derives a claim from the lock and writes it to the guard's page.
- * Keepers in the agent and the guard turn the claim into an address with a kernel lifetime. Times are on
+ * Threads in the agent and the guard turn the claim into an address with a kernel lifetime. Times are on
  * CLOCK_BOOTTIME. */
 
 enum { VIP_PAUSE_LIFETIME_S = 5,
@@ -48,7 +48,7 @@ struct vip_moment {
     uint64_t expires_ms; /* of the address in the kernel; 0 if it is not known to be there */
     bool server_gone;
     bool yielded; /* in pause, another machine has announced the address */
-    bool backup;  /* the guard's keeper, which renews only when the agent's has not */
+    bool backup;  /* the guard's thread, which renews only when the agent's has not */
 };
 
 struct vip_step {

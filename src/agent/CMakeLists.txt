@@ -91,7 +91,7 @@ add_library(guard STATIC
   fencing/guard_page.c
   fencing/guard_process.c
   fencing/guard_kill.c
-  vip/vip_keeper.c
+  vip/vip_thread.c
   vip/vip_neighbour.c
   vip/vip_netlink.c
   vip/vip_probe.c)

@@ -108,8 +108,8 @@ add_library(cli STATIC
   terminal/prompt.c
   terminal/table.c
   terminal/when.c
-  upgrade/agent_process.c
-  upgrade/restart_agent_verb.c
-  upgrade/service_unit.c)
+  restart_agent/agent_process.c
+  restart_agent/restart_agent_verb.c
+  restart_agent/service_unit.c)
 # Most verbs are clients of the REST API; those for a broken cluster work on the Raft directory itself.
 target_link_libraries(cli PUBLIC httpclient backup joinprotocol raftdcs adopted support guard os)

@@ -22,7 +22,7 @@
 #include "pgquorum/uv_ports.h"
 #include "pgquorum/vip.h"
 #include "pgquorum/watchdog.h"
-#include "rotation_keeper.h"
+#include "rotation_driver.h"
 #include "secret_store.h"
 #include "self_check.h"
 #include "trials.h"
@@ -86,7 +86,7 @@ struct node {
     struct certificates certificates;
     struct change_log changes;
     struct secret_store secrets;
-    struct rotation_keeper rotation;
+    struct rotation_driver rotation;
     struct trials trials;
     struct notifier notifier;
     struct self_check self_check;
@@ -194,7 +194,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
     node_stop_if_removed(n);
     node_run_host(n, now_ms);
     secret_store_run(&n->secrets, now_ms);
-    rotation_keeper_run(&n->rotation, now_ms);
+    rotation_driver_run(&n->rotation, now_ms);
     trials_run(&n->trials, now_ms);
     self_check_run(&n->self_check, &n->trials, now_ms);
     if (certificates_run(&n->certificates, n->config, server, now_ms, &n->local))
@@ -371,7 +371,7 @@ static void node_dcs_relayed(void *ctx, uint64_t from, const void *bytes, size_t
     if (message[0] == CONFIDED_SECRET)
         (void)secret_store_add(&n->secrets, text, id);
     if (message[0] == CONFIDED_CERTIFICATE)
-        rotation_keeper_deliver(&n->rotation, from, text);
+        rotation_driver_deliver(&n->rotation, from, text);
     free(text);
 }
 
@@ -611,7 +611,7 @@ static void node_reload_apply(struct node *n)
     agent_reload(n->agent, n->config);
     http_reconfigure(n->http, n->config);
     join_server_set_offer(n->join, json_incref(n->reloaded_offer));
-    rotation_keeper_reloaded(&n->rotation);
+    rotation_driver_reloaded(&n->rotation);
     n->trials.reloads++;
     if (n->local.restart_keys[0] != 0)
         log_warning(n->log, "reloaded the configuration, except what needs a restart of pgquorum: %s",
@@ -837,7 +837,7 @@ static int node_open(struct node *n, char *errmsg)
     n->secrets = (struct secret_store){.port = &n->work, .agent = n->agent, .log = n->log};
     secret_store_open(&n->secrets, c->raft.data_dir);
     n->notifier = (struct notifier){.loop = &n->loop, .clock = &n->clock, .secrets = &n->secrets};
-    n->rotation = (struct rotation_keeper){.store = &n->secrets,
+    n->rotation = (struct rotation_driver){.store = &n->secrets,
                                            .reload = node_reload,
                                            .ctx = n,
                                            .roles = {.loop = &n->loop, .pg = n->pg, .agent = n->agent, .log = n->log}};
@@ -941,7 +941,7 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
     change_log_close(&n->changes);
     self_check_close(&n->self_check);
     secret_store_close(&n->secrets);
-    rotation_keeper_close(&n->rotation);
+    rotation_driver_close(&n->rotation);
     ports_fs_close(&n->fs);
     ports_work_free(&n->work);
     trace_free(n->trace);

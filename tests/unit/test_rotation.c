@@ -144,7 +144,7 @@ static void lead(struct world w, const char *request, int lost)
     procedure_step_close(&step);
 }
 
-/* What rotation_keeper.c does next. */
+/* What rotation_driver.c does next. */
 static void follow(struct world w, unsigned i)
 {
     struct member *m = &w.members[i];

@@ -1,4 +1,4 @@
-#include "cli/upgrade/service_unit.h"
+#include "cli/restart_agent/service_unit.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -28,9 +28,9 @@ static void test_postgres_gets_no_copy_ahead_of_the_standby(void **state)
 
     (void)state;
     fill(file, true);
-    assert_int_equal(slot_state_copy_keeper(file, LEN, false, CONFIRMED), KEEPER_POSTGRES);
-    assert_int_equal(slot_state_copy_keeper(file, LEN, false, CONFIRMED - 1), KEEPER_NONE);
-    assert_int_equal(slot_state_copy_keeper(file, LEN, false, 0), KEEPER_NONE);
+    assert_int_equal(slot_state_copy_updater(file, LEN, false, CONFIRMED), UPDATER_POSTGRES);
+    assert_int_equal(slot_state_copy_updater(file, LEN, false, CONFIRMED - 1), UPDATER_NONE);
+    assert_int_equal(slot_state_copy_updater(file, LEN, false, 0), UPDATER_NONE);
 }
 
 static void test_agent_keeps_what_postgres_cannot_synchronize(void **state)
@@ -39,9 +39,9 @@ static void test_agent_keeps_what_postgres_cannot_synchronize(void **state)
 
     (void)state;
     fill(file, true);
-    assert_int_equal(slot_state_copy_keeper(file, LEN, true, 0), KEEPER_AGENT);
+    assert_int_equal(slot_state_copy_updater(file, LEN, true, 0), UPDATER_AGENT);
     fill(file, false);
-    assert_int_equal(slot_state_copy_keeper(file, LEN, false, 0), KEEPER_AGENT);
+    assert_int_equal(slot_state_copy_updater(file, LEN, false, 0), UPDATER_AGENT);
 }
 
 static void test_unknown_layout_is_left_alone(void **state)
@@ -50,9 +50,9 @@ static void test_unknown_layout_is_left_alone(void **state)
 
     (void)state;
     fill(file, true);
-    assert_int_equal(slot_state_copy_keeper(file, LEN - 8, true, CONFIRMED), KEEPER_NONE);
+    assert_int_equal(slot_state_copy_updater(file, LEN - 8, true, CONFIRMED), UPDATER_NONE);
     file[8]++;
-    assert_int_equal(slot_state_copy_keeper(file, LEN, true, CONFIRMED), KEEPER_NONE);
+    assert_int_equal(slot_state_copy_updater(file, LEN, true, CONFIRMED), UPDATER_NONE);
 }
 
 int main(void)

@@ -40,9 +40,9 @@ struct guard_page {
     _Atomic uint64_t sequence;     /* slots[sequence % 2] is current */
     _Atomic uint64_t fired_period; /* period in which the guard fired last, 0 never */
     _Atomic uint64_t slots[2][GUARD_SLOT_WORDS];
-    /* Written by the keepers of the virtual IP in both processes; as in struct vip_moment. */
+    /* Written by the threads of the virtual IP in both processes; as in struct vip_moment. */
     _Atomic uint64_t vip_expires_ms, vip_yielded;
-    _Atomic uint64_t vip_guard_errno; /* by the guard: why its keeper has not started, 0 no failure */
+    _Atomic uint64_t vip_guard_errno; /* by the guard: why its thread has not started, 0 no failure */
 };
 static_assert(sizeof(struct guard_page) <= GUARD_PAGE_LEN, "the page holds both slots");
 

@@ -1,6 +1,6 @@
 #include "guard_page.h"
 
-#include "agent/vip/vip_keeper.h"
+#include "agent/vip/vip_thread.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -62,7 +62,7 @@ struct guard_process {
     bool firing;     /* killed, but not all are gone yet */
     bool answer_due; /* GUARD_SYNC: answered when the timer is set by the page it announced */
     bool ending;
-    struct vip_keeper *keeper; /* NULL until the page names a virtual IP */
+    struct vip_thread *keeper; /* NULL until the page names a virtual IP */
     uint64_t keeper_until_ms;  /* of the wait for its last action; 0 not waiting */
 };
 
@@ -349,8 +349,8 @@ static bool process_run_keeper(struct guard_process *p)
     int error = 0;
 
     if (p->keeper != NULL)
-        vip_keeper_wake(p->keeper);
-    else if (p->slot.vip.address.family != 0 && (p->keeper = vip_keeper_start(p->page, NULL, NULL)) == NULL)
+        vip_thread_wake(p->keeper);
+    else if (p->slot.vip.address.family != 0 && (p->keeper = vip_thread_start(p->page, NULL, NULL)) == NULL)
         error = errno;
     atomic_store(&p->page->vip_guard_errno, (uint64_t)error);
     return error == 0;
@@ -370,7 +370,7 @@ static bool claim_has_ended(const struct vip_claim *claim, uint64_t now_ms)
 }
 
 /* The keeper still renews the virtual IP, or has not yet acted on this version of the page. Once the claim has ended,
- * it has VIP_KEEPER_EXIT_MS; the address's lifetime does the rest. */
+ * it has VIP_THREAD_EXIT_MS; the address's lifetime does the rest. */
 static bool process_keeps_vip(struct guard_process *p, uint64_t sequence, uint64_t now_ms)
 {
     struct vip_report report;
@@ -378,10 +378,10 @@ static bool process_keeps_vip(struct guard_process *p, uint64_t sequence, uint64
     if (p->keeper == NULL || p->ending)
         return false;
     if (p->keeper_until_ms == 0 && claim_has_ended(&p->slot.vip, now_ms))
-        p->keeper_until_ms = now_ms + VIP_KEEPER_EXIT_MS;
+        p->keeper_until_ms = now_ms + VIP_THREAD_EXIT_MS;
     if (p->keeper_until_ms != 0 && now_ms >= p->keeper_until_ms)
         return false;
-    vip_keeper_report(p->keeper, &report);
+    vip_thread_report(p->keeper, &report);
     return report.wanted || report.sequence < sequence;
 }
 

@@ -1,4 +1,4 @@
-/* See rotation.h. The members take each stage by themselves (node/rotation_keeper.c); this only waits for them. */
+/* See rotation.h. The members take each stage by themselves (node/rotation_driver.c); this only waits for them. */
 
 #include "kind.h"
 #include "pgquorum/backup.h"

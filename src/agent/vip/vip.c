@@ -2,7 +2,7 @@
 
 #include "agent/fencing/guard_page.h"
 #include "pgquorum/log.h"
-#include "vip_keeper.h"
+#include "vip_thread.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -29,7 +29,7 @@ struct vip {
     struct vip_config cfg;
     uv_async_t reported;
     uv_timer_t expired;
-    struct vip_keeper *keeper; /* NULL until there is an address */
+    struct vip_thread *thread; /* NULL until there is an address */
     struct vip_claim claim;    /* as in the page */
     uint64_t changed_sequence; /* of the page when the claim last changed by more than an extension */
     uint64_t expired_ms;       /* without a tenure: by then the kernel has removed the address */
@@ -57,7 +57,7 @@ static void reported_cb(uv_async_t *handle)
     struct vip *v = handle->data;
     struct vip_status was = v->report.status;
 
-    vip_keeper_report(v->keeper, &v->report);
+    vip_thread_report(v->thread, &v->report);
     log_changes(v, &was, &v->report.status);
     v->cfg.changed(v->cfg.ctx);
 }
@@ -69,23 +69,23 @@ static void expired_cb(uv_timer_t *handle)
     v->cfg.changed(v->cfg.ctx);
 }
 
-static void keeper_changed(void *ctx)
+static void thread_changed(void *ctx)
 {
     struct vip *v = ctx;
 
     uv_async_send(&v->reported);
 }
 
-static void start_keeper(struct vip *v)
+static void start_thread(struct vip *v)
 {
     struct vip_status was;
 
-    if (v->keeper != NULL || v->claim.address.family == 0)
+    if (v->thread != NULL || v->claim.address.family == 0)
         return;
     was = v->report.status;
     v->report.status.error[0] = 0;
-    v->keeper = vip_keeper_start(guard_shared_page(v->cfg.guard), keeper_changed, v);
-    if (v->keeper == NULL)
+    v->thread = vip_thread_start(guard_shared_page(v->cfg.guard), thread_changed, v);
+    if (v->thread == NULL)
         snprintf(v->report.status.error, sizeof(v->report.status.error),
                  "the agent cannot start a thread to set the address: %s", strerror(errno));
     log_changes(v, &was, &v->report.status);
@@ -113,8 +113,8 @@ static void set_claim(struct vip *v, const struct vip_claim *next)
     if (extension)
         return;
     v->changed_sequence = sequence;
-    if (v->keeper != NULL)
-        vip_keeper_wake(v->keeper);
+    if (v->thread != NULL)
+        vip_thread_wake(v->thread);
 }
 
 struct vip *vip_new(const struct vip_config *cfg)
@@ -131,9 +131,9 @@ struct vip *vip_new(const struct vip_config *cfg)
     v->cfg = *cfg;
     guard_facts(cfg->guard, &page);
     v->claim = page.vip;
-    v->changed_sequence = 1; /* an earlier agent may have left the address: wait for the keeper's first report */
+    v->changed_sequence = 1; /* an earlier agent may have left the address: wait for the thread's first report */
     v->expired_ms = expiry_ms(&v->claim, guard_now_ms());
-    start_keeper(v);
+    start_thread(v);
     return v;
 }
 
@@ -141,12 +141,12 @@ void vip_close(struct vip *v)
 {
     if (v == NULL)
         return;
-    if (!vip_keeper_stop(v->keeper)) {
+    if (!vip_thread_stop(v->thread)) {
         log_warning(v->cfg.log, "exiting although a request to the kernel about the virtual IP has not finished; "
                                 "the address expires with its lifetime");
         guard_keep_page(v->cfg.guard);
     }
-    v->keeper = NULL;
+    v->thread = NULL;
     uv_close((uv_handle_t *)&v->reported, NULL);
     uv_close((uv_handle_t *)&v->expired, NULL);
 }
@@ -165,7 +165,7 @@ static void probe_run(uv_work_t *work)
 {
     struct probe *probe = &((struct vip *)work->data)->probe;
 
-    (void)vip_probe(&probe->address, probe->heard); /* the keeper reports the same errors */
+    (void)vip_probe(&probe->address, probe->heard); /* the thread reports the same errors */
 }
 
 static void probe_done(uv_work_t *work, int status)
@@ -216,10 +216,10 @@ static void vip_update(void *ctx, const struct vip_address *configured, const st
     if (facts->holds && facts->renewed && facts->leased) /* so there is no other leader to yield to */
         atomic_store(&guard_shared_page(v->cfg.guard)->vip_yielded, 0);
     set_claim(v, &next);
-    start_keeper(v);
+    start_thread(v);
     /* A partition has healed: machines on its other side have missed the announcements. */
-    if (v->keeper != NULL && facts->peers_heard > v->peers_heard)
-        vip_keeper_announce(v->keeper);
+    if (v->thread != NULL && facts->peers_heard > v->peers_heard)
+        vip_thread_announce(v->thread);
     v->peers_heard = facts->peers_heard;
 }
 
@@ -241,7 +241,7 @@ static bool vip_release(void *ctx)
     uint64_t now_ms;
 
     set_claim(v, &(struct vip_claim){.address = v->claim.address});
-    if (v->keeper == NULL || (v->report.sequence >= v->changed_sequence && !v->report.status.held))
+    if (v->thread == NULL || (v->report.sequence >= v->changed_sequence && !v->report.status.held))
         return true;
     now_ms = guard_now_ms();
     if (now_ms >= v->expired_ms)

@@ -274,7 +274,7 @@ static bool copy_file(const char *from, const char *dir, const char *name, uint6
     return false;
 }
 
-struct keeper {
+struct collection {
     const struct backlog_node *node;
     struct backlog_keep how;
     struct places places;
@@ -304,7 +304,7 @@ static bool keep_in(const char *dir, const char *from, const char *name, bool co
     return true;
 }
 
-static int keep_file(struct keeper *k, const char *dir, const char *name)
+static int keep_file(struct collection *k, const char *dir, const char *name)
 {
     char from[FILE_PATH_LEN];
     int error = ENOSPC;
@@ -327,7 +327,7 @@ static int keep_file(struct keeper *k, const char *dir, const char *name)
     return ERR_BUSY;
 }
 
-static int sync_places(struct keeper *k)
+static int sync_places(struct collection *k)
 {
     char parent[FILE_PATH_LEN];
 
@@ -345,7 +345,7 @@ static int sync_places(struct keeper *k)
 }
 
 /* The last segment of a crashed primary is complete if it ends with a WAL switch. */
-static bool records_fill(const struct keeper *k, const char *name, uint32_t timeline, uint64_t start)
+static bool records_fill(const struct collection *k, const char *name, uint32_t timeline, uint64_t start)
 {
     const struct controldata *control = &k->node->control;
     uint32_t size = control->control.wal_segment_size, remainder = UINT32_MAX;
@@ -362,7 +362,7 @@ static bool records_fill(const struct keeper *k, const char *name, uint32_t time
 }
 
 /* PostgreSQL creates a .ready file after the segment is complete, and does not sync it. A crash can lose it. */
-static bool lost_its_mark(const struct keeper *k, const char *name)
+static bool lost_its_mark(const struct collection *k, const char *name)
 {
     const struct pg_control *control = &k->node->control.control;
     uint32_t size = control->wal_segment_size, timeline = control_timeline(control);
@@ -380,7 +380,7 @@ static bool lost_its_mark(const struct keeper *k, const char *name)
            (control->state != PG_CONTROL_SHUTDOWN && records_fill(k, name, timeline, start));
 }
 
-static bool is_kept(const struct keeper *k, const char *name)
+static bool is_kept(const struct collection *k, const char *name)
 {
     char path[FILE_PATH_LEN];
 
@@ -417,7 +417,7 @@ static bool is_stand_in(const char *path)
 }
 
 /* Files that cannot be read are skipped: reinit must be able to replace damaged data. */
-static int keep_directory(struct keeper *k, const char *dir)
+static int keep_directory(struct collection *k, const char *dir)
 {
     char path[FILE_PATH_LEN], name[BACKLOG_NAME_LEN];
     bool wal = dir == k->places.wal;
@@ -461,7 +461,7 @@ static void disown(const char *wal)
 
 int backlog_keep(const struct backlog_node *node, struct backlog_keep how, char *errmsg)
 {
-    struct keeper k = {.node = node, .how = how, .errmsg = errmsg};
+    struct collection k = {.node = node, .how = how, .errmsg = errmsg};
     char path[FILE_PATH_LEN];
     int err = 0;
 

@@ -120,18 +120,18 @@ static void update_checksum(uint8_t *state, size_t len)
 /* False: the copy is not installed. */
 static bool choose_keeper(const struct copies *copies, struct copy *copy)
 {
-    enum slot_keeper keeper;
+    enum slot_updater keeper;
     uint32_t checksum;
 
     if (!copy->logical || !copies->syncs_slots)
         return true;
-    keeper = slot_state_copy_keeper(copy->state, copy->state_len, copies->no_sync, copies->replayed_lsn);
+    keeper = slot_state_copy_updater(copy->state, copy->state_len, copies->no_sync, copies->replayed_lsn);
     memcpy(&checksum, copy->state + CHECKSUM_AT, sizeof(checksum));
-    if (keeper == KEEPER_NONE || checksum != crc32c(0, copy->state + VERSION_AT, copy->state_len - VERSION_AT))
+    if (keeper == UPDATER_NONE || checksum != crc32c(0, copy->state + VERSION_AT, copy->state_len - VERSION_AT))
         return false;
-    slot_state_set_keeper(copy->state, copy->state_len, keeper);
+    slot_state_set_updater(copy->state, copy->state_len, keeper);
     update_checksum(copy->state, copy->state_len);
-    copy->synced = keeper == KEEPER_POSTGRES;
+    copy->synced = keeper == UPDATER_POSTGRES;
     return true;
 }
 
@@ -352,17 +352,17 @@ void seq_keep_positions(struct pg *pg, op_next after)
 static bool adopt(const char *slot_dir, bool no_sync)
 {
     uint8_t state[STATE_MAX];
-    enum slot_keeper keeper;
+    enum slot_updater keeper;
     size_t len;
 
     if (!state_load(slot_dir, state, &len))
         return false;
-    keeper = slot_state_wanted_keeper(state, len, no_sync);
-    if (keeper == slot_state_keeper(state, len))
-        return keeper != KEEPER_NONE;
+    keeper = slot_state_wanted_updater(state, len, no_sync);
+    if (keeper == slot_state_updater(state, len))
+        return keeper != UPDATER_NONE;
     if (noted_generation(slot_dir) == 0)
         return false;
-    slot_state_set_keeper(state, len, keeper);
+    slot_state_set_updater(state, len, keeper);
     return state_save(slot_dir, state, len);
 }
 

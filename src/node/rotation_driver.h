@@ -2,14 +2,14 @@
  *
  * For each stage: managed_job.c writes the files, the node reloads its configuration, the effect is observed, and the
  * member's status reports it. The job also runs at the start, after each reload and every hour. */
-#ifndef PGQUORUM_ROTATION_KEEPER_H
-#define PGQUORUM_ROTATION_KEEPER_H
+#ifndef PGQUORUM_ROTATION_DRIVER_H
+#define PGQUORUM_ROTATION_DRIVER_H
 
 #include "managed_job.h"
 #include "role_check.h"
 #include "secret_store.h"
 
-struct rotation_keeper {
+struct rotation_driver {
     struct work work; /* first */
     struct secret_store *store;
     void (*reload)(void *ctx);
@@ -34,11 +34,11 @@ struct rotation_keeper {
 };
 
 /* Call in every turn of the loop. */
-void rotation_keeper_run(struct rotation_keeper *k, uint64_t now_ms);
-void rotation_keeper_reloaded(struct rotation_keeper *k);
+void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms);
+void rotation_driver_reloaded(struct rotation_driver *k);
 /* The text of CONFIDED_CERTIFICATE. */
-void rotation_keeper_deliver(struct rotation_keeper *k, uint64_t from, const char *text);
+void rotation_driver_deliver(struct rotation_driver *k, uint64_t from, const char *text);
 /* Once the loop has ended; role_check_reset() comes before that. */
-void rotation_keeper_close(struct rotation_keeper *k);
+void rotation_driver_close(struct rotation_driver *k);
 
 #endif

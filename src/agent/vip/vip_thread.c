@@ -1,4 +1,4 @@
-#include "vip_keeper.h"
+#include "vip_thread.h"
 
 #include "agent/fencing/guard_page.h"
 #include "vip_neighbour.h"
@@ -26,7 +26,7 @@ enum {
     BACKENDS_CLOSE_MS = 100,  /* after the postmaster's death, clients must still see their connections close */
 };
 
-struct vip_keeper {
+struct vip_thread {
     struct guard_page *page;
     void (*changed)(void *ctx);
     void *ctx;
@@ -42,8 +42,8 @@ struct vip_keeper {
     struct vip_step step;
     struct vip_report report;
     struct vip_address address; /* the one that may be in the kernel; after a reload not yet the claim's */
-    unsigned interface;         /* where this keeper has set it, 0 nowhere */
-    uint64_t expires_ms;        /* as this keeper has set it */
+    unsigned interface;         /* where this thread has set it, 0 nowhere */
+    uint64_t expires_ms;        /* as this thread has set it */
     uint64_t inspect_ms;        /* while the address is not wanted: when to look for it next */
     struct {
         uint64_t pid, start, gone_ms;
@@ -57,14 +57,14 @@ struct vip_keeper {
 
 #define FAIL(k, ...) snprintf((k)->report.status.error, sizeof((k)->report.status.error), __VA_ARGS__)
 
-static bool is_backup(const struct vip_keeper *k)
+static bool is_backup(const struct vip_thread *k)
 {
     return k->changed == NULL;
 }
 
 /* ---- deciding ---- */
 
-static bool server_gone(struct vip_keeper *k, uint64_t now_ms)
+static bool server_gone(struct vip_thread *k, uint64_t now_ms)
 {
     struct pollfd exited = {.events = POLLIN};
 
@@ -87,9 +87,9 @@ static bool server_gone(struct vip_keeper *k, uint64_t now_ms)
     return k->server.gone_ms != 0 && now_ms >= k->server.gone_ms + BACKENDS_CLOSE_MS;
 }
 
-/* Returns the time of the decision. The order of the reads matters: the other keeper sets a lifetime by a claim and a
+/* Returns the time of the decision. The order of the reads matters: the other thread sets a lifetime by a claim and a
  * time that are no newer than those read here. */
-static uint64_t decide(struct vip_keeper *k)
+static uint64_t decide(struct vip_thread *k)
 {
     struct vip_moment moment = {.backup = is_backup(k), .yielded = atomic_load(&k->page->vip_yielded) != 0};
     struct guard_slot slot;
@@ -105,7 +105,7 @@ static uint64_t decide(struct vip_keeper *k)
     return moment.now_ms;
 }
 
-static bool address_outdated(const struct vip_keeper *k)
+static bool address_outdated(const struct vip_thread *k)
 {
     return memcmp(&k->address, &k->claim.address, sizeof(k->address)) != 0;
 }
@@ -121,14 +121,14 @@ static bool has_capabilities(void)
     return syscall(SYS_capget, &header, sets) != 0 || (sets[0].effective & needed) == needed;
 }
 
-static void note_place(struct vip_keeper *k, unsigned interface)
+static void note_place(struct vip_thread *k, unsigned interface)
 {
     if (interface == 0 || if_indextoname(interface, k->report.status.interface) == NULL)
         k->report.status.interface[0] = 0;
 }
 
 /* Look at the kernel's addresses, and report what keeps this host from having the virtual IP. */
-static bool inspect(struct vip_keeper *k, struct vip_scan *ret)
+static bool inspect(struct vip_thread *k, struct vip_scan *ret)
 {
     int error = vip_netlink_scan(&k->address, ret);
     char name[IF_NAMESIZE] = "?";
@@ -154,7 +154,7 @@ static bool inspect(struct vip_keeper *k, struct vip_scan *ret)
     return true;
 }
 
-static bool remove_from(struct vip_keeper *k, unsigned interface)
+static bool remove_from(struct vip_thread *k, unsigned interface)
 {
     int error = vip_netlink_remove(&k->address, interface);
 
@@ -166,7 +166,7 @@ static bool remove_from(struct vip_keeper *k, unsigned interface)
     return true;
 }
 
-static bool remove_address(struct vip_keeper *k)
+static bool remove_address(struct vip_thread *k)
 {
     struct vip_scan scan;
 
@@ -182,7 +182,7 @@ static bool remove_address(struct vip_keeper *k)
 }
 
 /* True if the kernel was changed, or the claim has. */
-static bool set_address(struct vip_keeper *k)
+static bool set_address(struct vip_thread *k)
 {
     struct vip_scan scan;
     uint64_t now_ms;
@@ -215,7 +215,7 @@ static bool set_address(struct vip_keeper *k)
 }
 
 /* One action. True: decide again at once, because the claim may have changed meanwhile. */
-static bool act(struct vip_keeper *k, uint64_t now_ms)
+static bool act(struct vip_thread *k, uint64_t now_ms)
 {
     if (address_outdated(k)) {
         /* The old address must be gone first, if only by its lifetime. */
@@ -240,7 +240,7 @@ static bool act(struct vip_keeper *k, uint64_t now_ms)
 /* ---- the neighbours ---- */
 
 /* The guard listens only while it renews in pause: without the agent, that is its only way to learn of a new leader. */
-static unsigned listens_on(const struct vip_keeper *k)
+static unsigned listens_on(const struct vip_thread *k)
 {
     if (!k->step.wanted || address_outdated(k))
         return 0;
@@ -249,7 +249,7 @@ static unsigned listens_on(const struct vip_keeper *k)
     return k->interface;
 }
 
-static void announce(struct vip_keeper *k, uint64_t now_ms)
+static void announce(struct vip_thread *k, uint64_t now_ms)
 {
     if (atomic_exchange(&k->announce_asked, false)) {
         k->announce_ms = 0;
@@ -267,7 +267,7 @@ static void announce(struct vip_keeper *k, uint64_t now_ms)
         k->report.status.conflict[0] = 0;
 }
 
-static void tend_neighbours(struct vip_keeper *k, uint64_t now_ms)
+static void tend_neighbours(struct vip_thread *k, uint64_t now_ms)
 {
     unsigned interface = listens_on(k);
 
@@ -292,7 +292,7 @@ static void tend_neighbours(struct vip_keeper *k, uint64_t now_ms)
 
 /* ---- the thread ---- */
 
-static void publish(struct vip_keeper *k)
+static void publish(struct vip_thread *k)
 {
     struct vip_report report = k->report;
     int guard_error = is_backup(k) ? 0 : (int)atomic_load(&k->page->vip_guard_errno);
@@ -313,7 +313,7 @@ static void publish(struct vip_keeper *k)
     pthread_mutex_unlock(&k->mutex);
 }
 
-static void wait_until(const struct vip_keeper *k, uint64_t due_ms)
+static void wait_until(const struct vip_thread *k, uint64_t due_ms)
 {
     struct pollfd fds[] = {{.fd = k->wake_fd, .events = POLLIN}, {.fd = k->neighbour.fd, .events = POLLIN}};
     uint64_t now_ms = guard_now_ms();
@@ -325,7 +325,7 @@ static void wait_until(const struct vip_keeper *k, uint64_t due_ms)
 
 static void *run(void *argument)
 {
-    struct vip_keeper *k = argument;
+    struct vip_thread *k = argument;
     struct sched_param lowest_real_time = {.sched_priority = sched_get_priority_min(SCHED_FIFO)};
 
     if (is_backup(k))
@@ -345,7 +345,7 @@ static void *run(void *argument)
     }
 }
 
-static void destroy(struct vip_keeper *k)
+static void destroy(struct vip_thread *k)
 {
     vip_neighbour_close(&k->neighbour);
     if (k->server.pidfd >= 0)
@@ -357,7 +357,7 @@ static void destroy(struct vip_keeper *k)
 }
 
 /* Returns 0 or an error number. */
-static int start_thread(struct vip_keeper *k)
+static int start_thread(struct vip_thread *k)
 {
     pthread_attr_t attributes;
     sigset_t all, before;
@@ -374,9 +374,9 @@ static int start_thread(struct vip_keeper *k)
     return error;
 }
 
-struct vip_keeper *vip_keeper_start(struct guard_page *page, void (*changed)(void *ctx), void *ctx)
+struct vip_thread *vip_thread_start(struct guard_page *page, void (*changed)(void *ctx), void *ctx)
 {
-    struct vip_keeper *k = calloc(1, sizeof(*k));
+    struct vip_thread *k = calloc(1, sizeof(*k));
     struct guard_slot slot;
     int error;
 
@@ -398,32 +398,32 @@ struct vip_keeper *vip_keeper_start(struct guard_page *page, void (*changed)(voi
     return NULL;
 }
 
-void vip_keeper_wake(struct vip_keeper *k)
+void vip_thread_wake(struct vip_thread *k)
 {
     (void)eventfd_write(k->wake_fd, 1);
 }
 
-void vip_keeper_announce(struct vip_keeper *k)
+void vip_thread_announce(struct vip_thread *k)
 {
     atomic_store(&k->announce_asked, true);
-    vip_keeper_wake(k);
+    vip_thread_wake(k);
 }
 
-void vip_keeper_report(struct vip_keeper *k, struct vip_report *ret)
+void vip_thread_report(struct vip_thread *k, struct vip_report *ret)
 {
     pthread_mutex_lock(&k->mutex);
     *ret = k->published;
     pthread_mutex_unlock(&k->mutex);
 }
 
-bool vip_keeper_stop(struct vip_keeper *k)
+bool vip_thread_stop(struct vip_thread *k)
 {
-    uint64_t until_ms = guard_now_ms() + VIP_KEEPER_EXIT_MS;
+    uint64_t until_ms = guard_now_ms() + VIP_THREAD_EXIT_MS;
 
     if (k == NULL)
         return true;
     atomic_store(&k->stopping, true);
-    vip_keeper_wake(k);
+    vip_thread_wake(k);
     do { /* pthread_timedjoin_np() would follow the wall clock */
         if (pthread_tryjoin_np(k->thread, NULL) == 0) {
             destroy(k);

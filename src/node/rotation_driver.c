@@ -1,4 +1,4 @@
-#include "rotation_keeper.h"
+#include "rotation_driver.h"
 
 #include "pgquorum/json.h"
 #include "pgquorum/net_uv.h"
@@ -18,7 +18,7 @@ enum {
 };
 
 /* The wanted stages with their secrets: all, or those that this member has yet to take. NULL: it lacks a secret. */
-static json_t *wanted_stages(const struct rotation_keeper *k, bool only_due)
+static json_t *wanted_stages(const struct rotation_driver *k, bool only_due)
 {
     const struct config *config = agent_config(k->store->agent);
     json_auto_t *stages = json_object();
@@ -83,13 +83,13 @@ static json_t *take_obsolete(struct secret_store *store, const json_t *stages)
 
 static void job_run(struct work *work)
 {
-    managed_job_run(&((struct rotation_keeper *)work)->job);
+    managed_job_run(&((struct rotation_driver *)work)->job);
     OPENSSL_thread_stop();
 }
 
 static void job_done(struct work *work)
 {
-    struct rotation_keeper *k = (struct rotation_keeper *)work;
+    struct rotation_driver *k = (struct rotation_driver *)work;
     struct managed_job *m = &k->job;
 
     k->working = false;
@@ -111,7 +111,7 @@ static void job_done(struct work *work)
     managed_job_close(m);
 }
 
-static void run_job(struct rotation_keeper *k, uint64_t now_ms)
+static void run_job(struct rotation_driver *k, uint64_t now_ms)
 {
     const struct config *config = agent_config(k->store->agent);
     json_auto_t *stages = wanted_stages(k, true);
@@ -138,7 +138,7 @@ static void run_job(struct rotation_keeper *k, uint64_t now_ms)
     k->store->port->submit(k->store->port->ctx, &k->work);
 }
 
-void rotation_keeper_reloaded(struct rotation_keeper *k)
+void rotation_driver_reloaded(struct rotation_driver *k)
 {
     k->settled = false;
     k->job_ms = k->idle_ms = 0;
@@ -153,7 +153,7 @@ static uint64_t trust_checksum(const json_t *authority)
     return (uint64_t)crc32c(crc32c(0, used, strlen(used)), accepted, strlen(accepted)) + 1;
 }
 
-static void serve_witnesses(struct rotation_keeper *k, uint64_t now_ms)
+static void serve_witnesses(struct rotation_driver *k, uint64_t now_ms)
 {
     struct agent_member members[MEMBERS_MAX];
 
@@ -178,7 +178,7 @@ static void serve_witnesses(struct rotation_keeper *k, uint64_t now_ms)
     }
 }
 
-void rotation_keeper_deliver(struct rotation_keeper *k, uint64_t from, const char *text)
+void rotation_driver_deliver(struct rotation_driver *k, uint64_t from, const char *text)
 {
     const struct state *s = agent_state(k->store->agent);
     const struct state_member *leader = state_find_member(s, s->lock.holder);
@@ -186,7 +186,7 @@ void rotation_keeper_deliver(struct rotation_keeper *k, uint64_t from, const cha
     if (!agent_config(k->store->agent)->witness || !k->settled || leader == NULL || leader->node_id != from)
         return;
     k->delivery = json_from_text(text);
-    rotation_keeper_reloaded(k);
+    rotation_driver_reloaded(k);
 }
 
 /* ---- observing a stage ---- */
@@ -194,10 +194,10 @@ void rotation_keeper_deliver(struct rotation_keeper *k, uint64_t from, const cha
 static void revoked(void *ctx, int err, uint64_t index, const char *reason)
 {
     (void)err, (void)index, (void)reason; /* the state tells */
-    ((struct rotation_keeper *)ctx)->revoking = false;
+    ((struct rotation_driver *)ctx)->revoking = false;
 }
 
-static bool tokens_revoked(struct rotation_keeper *k)
+static bool tokens_revoked(struct rotation_driver *k)
 {
     struct dcs *dcs = agent_dcs(k->store->agent);
     const struct state_tokens *tokens = &dcs_state(dcs)->tokens;
@@ -214,7 +214,7 @@ static bool tokens_revoked(struct rotation_keeper *k)
     return true;
 }
 
-static const char *postgres_lack(struct rotation_keeper *k, uint64_t now_ms)
+static const char *postgres_lack(struct rotation_driver *k, uint64_t now_ms)
 {
     const struct member_status *self = agent_self(k->store->agent);
     json_t *stages;
@@ -237,7 +237,7 @@ static const char *postgres_lack(struct rotation_keeper *k, uint64_t now_ms)
 }
 
 /* Why this member has not finished the rotation's step, as a literal; NULL once it has. */
-static const char *lack(struct rotation_keeper *k, const struct state_procedure *p, uint64_t now_ms)
+static const char *lack(struct rotation_driver *k, const struct state_procedure *p, uint64_t now_ms)
 {
     const json_t *want = rotate_data_of(k->data).want;
     json_auto_t *due = wanted_stages(k, true);
@@ -258,7 +258,7 @@ static const char *lack(struct rotation_keeper *k, const struct state_procedure 
     return NULL;
 }
 
-static void publish(struct rotation_keeper *k, const struct state_procedure *p, uint64_t now_ms)
+static void publish(struct rotation_driver *k, const struct state_procedure *p, uint64_t now_ms)
 {
     const struct config *config = agent_config(k->store->agent);
     const char *why = p != NULL ? lack(k, p, now_ms) : NULL;
@@ -300,7 +300,7 @@ static const struct state_procedure *current_rotation(struct agent *agent)
                                                                                                                 : NULL;
 }
 
-void rotation_keeper_run(struct rotation_keeper *k, uint64_t now_ms)
+void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms)
 {
     const struct state_procedure *p = current_rotation(k->store->agent);
     uint64_t version = p != NULL ? agent_state(k->store->agent)->procedures.version : 0;
@@ -323,7 +323,7 @@ void rotation_keeper_run(struct rotation_keeper *k, uint64_t now_ms)
     publish(k, p, now_ms);
 }
 
-void rotation_keeper_close(struct rotation_keeper *k)
+void rotation_driver_close(struct rotation_driver *k)
 {
     json_decref(k->authority);
     json_decref(k->delivery);

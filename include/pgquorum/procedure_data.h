@@ -92,6 +92,7 @@ JSON_STRUCT(proof_data, PROOF_DATA)
 JSON_STRUCT(restore_arguments, RESTORE_ARGUMENTS)
 #define RESTORE_DATA(X) \
     X(BOOL, tentative) /* the plan is tried before the primary archives */ \
+    X(FLAG, ends_early) /* the target is `latest`, but the primary could not archive */ \
     X(BOOL, complete) X(JSON, plan) /* see backup/copy.h */ \
     X(TEXT, socket) X(TEXT, user) X(TEXT, caveat) /* once the copy is ready */ \
     X(U64, taken) /* the highest timeline that was seen in the archive */ \

@@ -102,7 +102,7 @@ def check_a_wrong_key(cluster):
     plain = subprocess.run([*cipher, f"pass:{cluster.passphrase}", "-d", "-in", info], check=True, capture_output=True)
     other = subprocess.run([*cipher, "pass:other"], input=plain.stdout, check=True, capture_output=True).stdout
     with replaced(info, other), replaced(info.with_suffix(".info.copy"), other):
-        assert_harmless(cluster, "passphrase is wrong", "--to", insert(cluster))
+        assert_harmless(cluster, "passphrase is wrong", "--to=latest")
 
 
 def check_a_missing_segment(cluster):

@@ -219,7 +219,7 @@ static void start(struct procedure_call *c)
         go_plan(c, c->given.restore.time_us != 0 || c->given.restore.lsn != 0);
 }
 
-/* Without the primary's newest WAL, the plan finds out whether the target needs it. */
+/* Without the primary's newest WAL, the plan finds out whether the target needs it. `latest` always does. */
 static void archive(struct procedure_call *c)
 {
     struct job_report report = {.error = "it is no longer the primary"};
@@ -228,10 +228,8 @@ static void archive(struct procedure_call *c)
     if (procedure_primary(c->view) != NULL && c->turn.leader)
         report = procedure_job(c, &c->turn, "flush", NULL);
     c->restore.complete = report.result != NULL;
-    if (report.error != NULL && latest)
-        refuse(c, "the primary's newest commits are not archived, so `latest` would lose them. Repair archiving (see "
-                  "`pgquorum doctor`), or give the target as a time (see `pgquorum backup list`)");
-    else if (report.result != NULL || report.error != NULL)
+    c->restore.ends_early = report.error != NULL && latest;
+    if (report.result != NULL || report.error != NULL)
         procedure_go(c, RESTORE_PLAN, worker(c));
 }
 
@@ -262,6 +260,11 @@ static void plan(struct procedure_call *c)
         return;
     if (restore_result_of(result).again) {
         go_plan(c, false);
+        return;
+    }
+    if (c->restore.ends_early) { /* only now, since the plan names a fault of the repository */
+        refuse(c, "the primary's newest commits are not archived, so `latest` would lose them. Repair archiving (see "
+                  "`pgquorum doctor`), or give the target as a time (see `pgquorum backup list`)");
         return;
     }
     c->restore.plan = result;

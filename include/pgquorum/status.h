@@ -242,6 +242,7 @@ struct member_status {
     char cannot_serve[REASON_LEN]; /* why it cannot serve the data correctly; "" nothing known */
     uint64_t wall_us;              /* its clock, less than a second before the status was sent; 0 unknown */
     enum clock_doubt clock;
+    bool replay_paused, replay_delayed; /* of a standby, as in struct pg_facts */
     bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
 };
 

@@ -186,6 +186,8 @@ static bool agent_make_status(struct agent *a)
     s->replayed_lsn = pg->recovery ? pg->replayed_lsn : 0;
     s->streaming = pg->run == PG_RUN_UP && pg->recovery && pg->receiver_streaming;
     s->in_archive_recovery = pg->run == PG_RUN_UP && pg->recovery && pg->archive_recovery;
+    s->replay_paused = pg->run == PG_RUN_UP && pg->recovery && pg->replay_paused;
+    s->replay_delayed = pg->run == PG_RUN_UP && pg->recovery && pg->replay_delayed;
     s->server_version = pg->server_version;
     s->postmaster_start_us = pg->run == PG_RUN_UP ? pg->postmaster_start_us : 0;
     s->pause = a->dynconf.pause;

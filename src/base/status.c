@@ -229,6 +229,8 @@ static const struct field fields[] = {
     FIELD(stalled, FIELD_OBJECT),
     URGENT(commits_await, FIELD_UTF8),
     URGENT(clock, FIELD_U32),
+    URGENT(replay_paused, FIELD_BOOL),
+    URGENT(replay_delayed, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

@@ -70,7 +70,7 @@ static void fill(struct member_status *s)
     s->stop_lsn = 24;
     s->watchdog_required = true;
     s->damaged_us = 23;
-    s->many_slots = true;
+    s->many_slots = s->replay_paused = s->replay_delayed = true;
     s->stalled = strdup("{\"n2\":true}");
     strcpy(s->commits_await, "n2");
     s->login_settings = 77;

@@ -36,7 +36,7 @@ struct json_key { /* a table ends with a NULL name */
 void json_struct_read(const struct json_key *table, const json_t *object, void *ret);
 /* Keeps the keys that the table lacks. Returns the object. */
 json_t *json_struct_write(const struct json_key *table, const void *values, json_t *object);
-/* For a user's input: the object has the first `required` keys of the table and perhaps the others, with their types. */
+/* For a user's input: the object has the first `required` keys of the table, perhaps the others, and no more. */
 bool json_struct_fit(const struct json_key *table, unsigned required, const json_t *object);
 
 #define JSON_KEY_MEMBER(type, name) JSON_CTYPE_##type name;

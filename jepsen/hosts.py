@@ -32,6 +32,7 @@ class Host(Node):
     capabilities = ()  # of the agent
     script = os.path.join(os.path.dirname(os.path.realpath(__file__)), "host.sh")
     disk_names = tuple(DISKS)
+    disk_sizes = DISKS
 
     def __init__(self, lab, name, address):
         self.address = address
@@ -69,7 +70,7 @@ class Host(Node):
             if os.path.exists(image):
                 os.unlink(image)
             with open(image, "wb") as file:
-                file.truncate(DISKS[disk])
+                file.truncate(self.disk_sizes[disk])
             namespaces.command("mkfs.ext4", "-q", "-m", "0", "-E", options, image)
 
     def set_clock(self, seconds):

@@ -12,6 +12,7 @@ from hosts import Lab
 from init_database import Database
 from init_lab import InitLab
 from init_plan import make_rounds
+from life_run import Life
 from nemesis import FAULTS, INIT_FAULTS, PRODUCTION_FAULTS
 from production_lab import ProductionLab
 from production_load import ARCHIVE, Archive, Connections, Readers
@@ -32,6 +33,7 @@ class Profile(NamedTuple):
     counts_changes: bool = False  # the plan is --changes changes of primary, not --time seconds of drawn faults
     guilty: tuple[str, ...] = ("one-primary", "set", "append", "claims")  # must find something with --guilty
     make_rounds: Callable[[Namespace], Any] | None = None  # replaces the drawn plan, round_seconds and drills
+    drive: Callable[[Any], None] | None = None  # replaces all of a run between its options and its report
 
 
 def plain_lab(_options: Namespace, **cluster: Any) -> Any:
@@ -93,6 +95,9 @@ PROFILES = {
         poll=0.2,
         round_seconds=math.inf,
         make_rounds=make_rounds,
+    ),
+    "life": Profile(
+        plain_lab, {}, [], interval=0.5, sessions=1, poll=0.2, round_seconds=math.inf, drive=lambda run: Life(run).go()
     ),
     "backup-plain": backup_profile(PlainCommand),
     "backup-pgbackrest": backup_profile(PgBackRest),

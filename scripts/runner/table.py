@@ -100,6 +100,8 @@ LAYERS = [
           pytest(pytest_files("acceptance"), "-n $CORES --dist loadfile")),
     Layer("acceptance-18", FULL, FRONT, "models pg18", f"{LAB} tests/acceptance/",
           pytest(pytest_files("acceptance", "05_*"), "", ON_18)),
+    Layer("jepsen-life", FULL, FRONT, "root models pg13", JEPSEN,
+          counted("jepsen/run --profile life --seed 1 --time 180 --ttl 5")),
     Layer("unit-long", FULL, FRONT, "gcc", UNIT, ctest("build", "-LE '^model(-large)?$'")),
     Layer("mutants-postgresql", FULL, FRONT, "models", f"{CLUSTER} tests/cluster/test_copy.py tests/mutants/",
           counted("tests/mutants/run --build build --with-postgresql")),

@@ -1,0 +1,112 @@
+"""There is always a way forward: without faults the cluster becomes healthy by itself, or by doctor's commands."""
+
+import re
+import time
+from collections import Counter
+
+import psycopg2
+from life import Target, printed_commands
+from life_owner import Violation
+from life_truth import doctor
+
+POLL = 3  # seconds
+PATIENCE = {"wrong": 20, "risk": 3}  # seconds for which a finding stands before the owner acts on it
+TRIES = 2  # of each command for one finding
+# These need a decision of the owner's, or a host that is no member.
+NOT_FOR_HEALTH = {"run", "witness", "init", "join", "reset", "notify", "list", "history"}
+
+
+def complaints(owner, findings):
+    """Why the cluster is not healthy. The costly checks come last."""
+    lab, application = owner.lab, owner.application
+    yield from (f"doctor: {row['Code']}: {row['Finding']} -> {row['Advice']}"
+                for row in findings if row["Level"] == "wrong")
+    if not findings:
+        yield "doctor gives no answer"
+    yield from (f"the owner cannot {chore}" for chore in owner.chores)
+    yield from (f"a {row['kind']} is {row['state']} at {row.get('step')}: {row.get('waiting')}"
+                for row in owner.procedures if row["state"] in ("running", "parked"))
+    if owner.paused:
+        yield "the cluster is paused"
+    if not application.resumes(POLL):
+        yield f"no write is acknowledged: {application.history[-2].error}"
+        return
+    standbys = [node for node in lab.nodes if node is not application.host]
+    yield from (f"{node} does not stream" for node in standbys if node.name not in application.streaming)
+    if not lab.witnesses_well():
+        yield "a witness is not ready"
+    if len(lab.hosts) > 2 and (answer := owner.host().ask("health", "may-stop")).returncode:
+        yield f"may-stop says no: {answer.stdout}{answer.stderr}".strip()
+    if owner.place and "Restorable from" not in (answer := owner.host().ask("backup", "list")).stdout:
+        yield f"nothing is restorable: {answer.stdout[-200:]}{answer.stderr}".strip()
+
+
+def compare_standbys(owner):
+    target = Target(owner.lineage.rows)
+    for node in owner.lab.nodes:
+        for _ in range(30):
+            try:
+                with owner.application.held():
+                    problems = owner.lineage.compare(node.ids(), target)
+            except psycopg2.Error as error:
+                problems = [str(error)]
+            if not problems:
+                break
+            time.sleep(1)
+        else:
+            raise Violation("ledger", f"in a healthy cluster, on {node}: {'; '.join(problems)}")
+
+
+class Advice:
+    """Runs what doctor prints, and what `explain` prints where doctor refers to it."""
+
+    def __init__(self, owner):
+        self.owner, self.since, self.tried = owner, {}, Counter()
+        self.verbs = set(re.findall(r"^  ([a-z][a-z-]+) ", owner.host().ask("--help").stdout, re.M)) - NOT_FOR_HEALTH
+
+    def commands(self, row):
+        commands = printed_commands(row["Advice"], self.verbs)
+        if ", or pgquorum" in row["Advice"]:
+            self.owner.random.shuffle(commands)
+        if ("explain",) in commands and row["Level"] == "wrong":
+            offered = re.findall(r"^ +(pgquorum .*)", self.owner.host().ask("explain").stdout, re.M)
+            commands += printed_commands("\n".join(offered), self.verbs)
+        return [words for words in commands if words not in (("explain",), ("edit-config",))]  # that opens an editor
+
+    def follow(self, findings):
+        """Runs at most one command. Returns whether it was a new one."""
+        now = time.monotonic()
+        rows = {(row["Code"], row.get("Member")): row for row in findings if row["Level"] in PATIENCE}
+        self.since = {key: self.since.get(key, now) for key in rows}
+        due = [(self.tried[key, words], number, key, words) for number, (key, row) in enumerate(rows.items())
+               if now - self.since[key] >= PATIENCE[row["Level"]] for words in self.commands(row)]
+        tries, _, key, words = min(due, key=lambda choice: choice[:2], default=(TRIES, 0, None, None))
+        if tries >= TRIES:
+            return False
+        self.tried[key, words] += 1
+        there = re.search("there|that (host|member)", rows[key]["Advice"])
+        self.owner.say(f"  doctor: {key[0]}: {rows[key]['Finding'][:160]}")
+        named = [host for host in self.owner.lab.hosts if there and host.name == key[1]]
+        self.owner.run(*words, host=named[0] if named else None)
+        self.since[key] = time.monotonic() + 10 * tries
+        return tries == 0
+
+
+def become_healthy(owner, limit):
+    """Returns the commands that it took. `limit` is in seconds since the last new one."""
+    advice, deadline, chores_due = Advice(owner), time.monotonic() + limit, 0.0
+    while True:
+        owner.look()
+        findings = doctor(owner.host())
+        if next(complaints(owner, findings), None) is None:
+            compare_standbys(owner)
+            return [" ".join(words) for _, words in advice.tried.elements()]
+        if time.monotonic() > deadline and (left := list(complaints(owner, findings))):
+            tried = sorted({" ".join(words) for _, words in advice.tried}) or "the faults"
+            raise Violation("way-forward", f"not healthy {limit:.0f} s after {tried}: {'; '.join(left)}")
+        if advice.follow(findings):
+            deadline = time.monotonic() + limit
+        elif owner.chores and time.monotonic() > chores_due:
+            owner.chores = {what: chore for what, chore in owner.chores.items() if not chore()}
+            chores_due = time.monotonic() + 20
+        time.sleep(POLL)

@@ -1,0 +1,260 @@
+"""The hosts of the life profile: they come and go, mount repositories, have clocks, and a terminal for the owner."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from hosts import Lab
+from init_lab import CLIENT_ROLE, InitHost
+from lab import plain_postgres, processes
+from lab.backends import namespaces
+from lab.cluster import PASSWORD
+from lab.processes import wait_for
+from lab.sql import query
+from lab.writer import CREATE
+from production_credentials import cheap_verifier
+
+SHAPES = {"three hosts": (3, 0), "two hosts and a witness": (2, 1), "five hosts": (5, 0)}
+TABLE = "ledger"
+LEFT = -1  # in place of an exit code: the owner has pressed Ctrl-C
+
+
+class Terminal:
+    """A command on a host. The owner answers each question with yes, or with its default."""
+
+    def __init__(self, host, words):
+        # Only a wrong clock is faked, and never for root: libfaketime's shared memory belongs to its first user.
+        user = [*namespaces.as_owner(), *host.faked_clock()] if host.clock_offset else []
+        self.output, self.errors = (tempfile.TemporaryFile(dir=host.directory) for _ in range(2))
+        self.answered = 0
+        self.process = subprocess.Popen(
+            [*namespaces.inside(host.init, "mount", "net", "pid"), *user, *map(str, words)], bufsize=0,
+            stdin=subprocess.PIPE, stdout=self.output, stderr=self.errors, env=processes.environment(),
+            start_new_session=True)
+
+    @staticmethod
+    def read(file):
+        return os.pread(file.fileno(), 1 << 20, 0).decode(errors="replace")
+
+    def wait(self, silence, until=lambda _lines: False):
+        """Whether it has ended. Returns earlier once `until` holds, after so many seconds without output, or after
+        three times as many in all: a procedure that waits can print for minutes."""
+        seen, since, deadline = None, time.monotonic(), time.monotonic() + 3 * silence
+        while self.process.poll() is None:
+            output = self.read(self.output)
+            if output.endswith("]: ") and len(output) > self.answered:
+                self.answered = len(output)
+                with suppress(BrokenPipeError):
+                    self.process.stdin.write(b"y\n" if output.endswith("[y/N]: ") else b"\n")
+            lines = (output + self.read(self.errors)).count("\n")
+            if lines != seen:
+                seen, since = lines, time.monotonic()
+            if until(lines) or time.monotonic() > min(since + silence, deadline):
+                return False
+            time.sleep(0.1)
+        return True
+
+    def result(self, silence):
+        ended = self.wait(silence)
+        while self.process.poll() is None:
+            # Not nsenter itself: nobody would reap its child, and the host could never end.
+            processes.send(processes.children(self.process.pid), signal.SIGKILL)
+            time.sleep(0.1)
+        with self.output, self.errors, self.process.stdin:
+            code = self.process.returncode if ended else LEFT
+            return subprocess.CompletedProcess(self.process.args, code, self.read(self.output), self.read(self.errors))
+
+
+class Place:
+    """A directory on shared storage, which every host mounts as `path`."""
+
+    def __init__(self, lab, name, encrypted):
+        self.storage = Path(lab.directory, "storage", name)
+        self.path = os.path.join(lab.directory, "mounts", name)
+        self.stanza = "main"
+        self.passphrases = {self.stanza: lab.secret_file(PASSWORD)} if encrypted else {}  # files, by stanza
+        self.damage = None  # its description, and the backups that there were
+
+    @property
+    def keys(self):
+        return ["--passphrase-file", self.passphrases[self.stanza]] if self.stanza in self.passphrases else []
+
+    def backups(self):
+        return {path.parent.name for path in self.storage.glob(f"backup/{self.stanza}/2*/backup.manifest")}
+
+
+class LifeHost(InitHost):
+    disk_sizes = {"data": 4 << 30, "raft": 512 << 20}  # the plan of a restore fetches WAL into the Raft directory
+    clock_offset = 0
+    isolated = False
+
+    def __init__(self, lab, name, address):
+        super().__init__(lab, name, address)
+        self.unmounted = set()  # places
+        lab.make_directory(os.path.join(self.directory, "mounts"))
+
+    def set_clock(self, seconds):
+        self.clock_offset = seconds
+        super().set_clock(seconds)
+
+    def faked_clock(self):
+        return [*super().faked_clock(), "NO_FAKE_STAT=1"]
+
+    def start(self, agent=True):
+        """What is written below an empty mount point stays on this host."""
+        lines = [f"mount --bind {self.directory}/mounts {self.cluster.directory}/mounts"]
+        lines += [self.mount_command(place) for place in self.cluster.places if place not in self.unmounted]
+        script = Path(self.directory, "at-boot")
+        script.write_text("\n".join([*lines, "" if agent else f"touch {self.no_agent}", ""]))
+        super().start()
+        wait_for(lambda: not script.exists(), f"the boot of {self}")
+
+    @staticmethod
+    def mount_command(place):
+        return f"install -d -o postgres -g postgres {place.path} && mount --bind {place.storage} {place.path}"
+
+    def mount(self, place):
+        self.unmounted.discard(place)
+        if self.running():
+            self.execute("sh", "-c", self.mount_command(place), as_root=True)
+
+    def unmount(self, place):
+        self.unmounted.add(place)
+        if self.running():
+            self.execute("umount", "--lazy", place.path, as_root=True)
+
+    def terminal(self, *words):
+        return Terminal(self, [self.cluster.binary, "-c", self.config_path, *words])
+
+    def ask(self, *words):
+        """The result of a command that only reads."""
+        return self.terminal(*words).result(30)
+
+    def run_setup(self, words, **_):
+        result = Terminal(self, words).result(60)
+        result.stdout = result.stdout or json.dumps({"error": "no answer"})
+        return result
+
+    def enter(self, *words):
+        """Boots, runs `init` or `join`, starts the agent and repeats the command. Returns its error, or None."""
+        self.kill_all()
+        self.start(agent=False)
+        result = self.setup(*words, "--address", self.address)
+        if result["code"] == 0:
+            self.allow_agent()
+            with suppress(processes.Timeout):
+                wait_for(lambda: self.status("/patroni"), f"the agent of {self}", 20)
+            result = self.setup(*words, "--address", self.address, "--timeout=25")
+        return None if result["code"] == 0 else f"exit {result['code']}: {result.get('error')}"
+
+    def erase(self):
+        self.cut_power()
+        self.new_disks()
+        shutil.rmtree(os.path.dirname(self.config_path), ignore_errors=True)
+
+    def dsn(self, **more):
+        """The test's own sessions ignore the defaults that the owner gives the database."""
+        options = r"'-c default_transaction_isolation=read\\ committed -c statement_timeout=20s'"
+        return super().dsn(**{**more, "options": options})
+
+    def ids(self):
+        return self.value(f"select array_agg(id) from {TABLE}") or []
+
+
+class LifeLab(Lab):
+    """`hosts` are the members, and `nodes` those with a database. `made` also has the former and the spare hosts."""
+
+    node_type = LifeHost
+
+    def __init__(self, shape, bin_dir, ttl):
+        self.places = []
+        databases, witnesses = SHAPES[shape]
+        super().__init__(size=databases + witnesses, witness=witnesses, clocks=True, ttl=ttl)
+        self.made, self.bin_dir = list(self.hosts), bin_dir
+        self.make_directory(os.path.join(self.directory, "mounts"))
+
+    def secret_file(self, text):
+        with tempfile.NamedTemporaryFile("w", prefix="secret-", dir=self.directory, delete=False) as file:
+            file.write(f"{text}\n")
+        self.give(file.name)
+        return file.name
+
+    def start(self):
+        first, *others = self.hosts
+        error = first.enter("init", "--ttl", self.ttl, "--ignore-callers")
+        assert not error, f"init: {error}"
+        role = first.superuser()
+        query(first.dsn(user=role["username"], password=role["password"]), CREATE.format(table=TABLE),
+              f"create role {CLIENT_ROLE} login superuser password '{cheap_verifier(PASSWORD)}'")
+        for host in others:
+            error = self.join(host, first)
+            assert not error, f"join of {host}: {error}"
+
+    def join(self, host, member):
+        """Returns the error, or None."""
+        token = member.ask("token", "create", "--format=json", *["--witness"] * (host.verb == "witness"))
+        return token.stderr or "no token" if token.returncode else host.enter("join", json.loads(token.stdout)["token"])
+
+    def new_host(self, kind="n"):
+        number = len(self.made) + 1
+        self.made.append(LifeHost(self, f"{kind}{number}", f"{self.prefix}{number}"))
+        return self.made[-1]
+
+    def set_members(self, hosts):
+        self.hosts = hosts
+        self.nodes = [host for host in hosts if host.verb == "run"]
+        self.witnesses = [host for host in hosts if host.verb == "witness"]
+
+    def reachable(self, hosts=None):
+        return [host for host in self.hosts if host.running() and not host.isolated and host in (hosts or self.hosts)]
+
+    def primaries(self):
+        return [node for node in self.reachable(self.nodes) if node.status("/primary") == 200]
+
+    def get(self, path):
+        """The first answer of a member; empty if there is none."""
+        for host in self.reachable():
+            with suppress(OSError, ValueError):
+                status, answer = host.rest(path, timeout=2)
+                if status == 200 and answer.get("quorum", True) and not answer.get("waiting"):
+                    return answer
+        return {}
+
+    def new_place(self, encrypted):
+        place = Place(self, f"backup{len(self.places) + 1}", encrypted)
+        self.make_directory(str(place.storage))
+        self.places.append(place)
+        for host in self.made:
+            host.mount(place)
+        return place
+
+    def place_in_use(self):
+        settings = self.get("/cluster").get("backups") or {}
+        place = next((place for place in self.places if place.path == settings.get("repository")), None)
+        if place:
+            place.stanza = settings["stanza"]
+        return place
+
+    def close(self):
+        """Leaves the run's namespaces ready for another lab."""
+        self.hosts = self.made
+        super().close()
+        namespaces.command("ip", "link", "del", "lab")
+        namespaces.command("nft", "delete", "table", "bridge", "lab")
+        for path in Path(self.directory).iterdir():
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+
+def versions():
+    """PostgreSQL's programs by major version: the usual ones, and older ones to upgrade from if they are installed."""
+    found = {plain_postgres.major(): plain_postgres.bin_dir()}
+    for place in ("/usr/lib/postgresql/13/bin", f"{os.environ.get('PGQUORUM_TEST_VERSIONS', '/opt')}/pg13/bin"):
+        if os.path.exists(f"{place}/postgres") and max(found) >= 15:
+            found.setdefault(13, place)
+    return found

@@ -1,0 +1,234 @@
+"""The owner of a cluster in the life profile: the application, the terminal, and what the owner remembers."""
+
+import re
+import threading
+import time
+from contextlib import contextmanager
+from typing import NamedTuple
+
+import psycopg2
+from lab.checkers import OK
+from lab.writer import Session, Writers
+from life import Lineage, Target
+from life_lab import TABLE
+
+ALSO_READ = (f", (select array_agg(id) from {TABLE}), current_setting('server_version_num')::int / 10000, "
+             "host(inet_server_addr()), "
+             "array(select application_name from pg_stat_replication where state = 'streaming')")
+SILENCE = 40  # seconds without output, after which the owner leaves a command
+SILENCE_IN_FAULT = 15
+
+
+class Violation(AssertionError):
+    def __init__(self, checker, text):
+        super().__init__(text)
+        self.checker = checker
+
+
+class ReadingSession(Session):
+    def row(self, statement, values):
+        row = super().row(statement + ALSO_READ, values)
+        self.read = row[3:]
+        return row[:3]
+
+
+class Application(Writers):
+    """One slow writer, with the list of all hosts. Each write also reads the table, and who streams."""
+
+    def __init__(self, lab, interval):
+        super().__init__([self.dsn], TABLE, interval, limit=6, stays=False, session=ReadingSession)
+        self.lab, self.lineage, self.lock = lab, Lineage(), threading.Lock()
+        self.last = self.version = self.host = None  # of the last acknowledged write
+        self.streaming = []
+
+    def dsn(self):
+        hosts = sorted(self.lab.running() or self.lab.nodes, key=lambda host: host is not self.host)
+        return hosts[0].dsn(host=",".join(host.address for host in hosts), target_session_attrs="read-write")
+
+    def write(self, session):
+        op = super().write(session)
+        if op.outcome == OK:
+            seen, self.version, address, self.streaming = session.read
+            self.host = next(host for host in self.lab.made if host.address == address)
+            with self.lock:
+                self.lineage.write(op.id, op.begun, seen or [], self.version)
+            op.server, self.last = self.host.name, op
+        return op
+
+    def resumes(self, limit):
+        """Whether a write that begins from now on is acknowledged in time."""
+        since = time.monotonic()
+        while not (self.last and self.last.begun > since):
+            if time.monotonic() > since + limit:
+                return False
+            time.sleep(0.2)
+        return True
+
+    def primary(self):
+        """The host that has just acknowledged a write, or None."""
+        recent = self.last and time.monotonic() - self.last.ended < 3 + self.interval
+        return self.host if recent and self.host.running() else None
+
+    @contextmanager
+    def held(self):
+        self.pause()
+        try:
+            yield
+        finally:
+            self.resume()
+
+
+class Mark(NamedTuple):
+    """A moment between two writes, by the three names that a restore accepts."""
+
+    rows: frozenset
+    version: int
+    time: str
+    lsn: str
+    point: str
+
+
+class Owner:
+    def __init__(self, lab, rng, options, versions, say, transcript):
+        self.lab, self.random, self.versions, self.say, self.transcript = lab, rng, versions, say, transcript
+        self.application = Application(lab, options.interval)
+        self.lineage = self.application.lineage
+        self.watch = None  # of symptoms
+        self.marks = []
+        self.target = None  # of the newest restore
+        self.clock_was_wrong = False  # times then name no moment
+        self.faults = []  # that last, as (the step after which it ends, its name, the fault)
+        self.last_fault = 0.0  # when one began or ended
+        self.chores = {}  # by description: what the owner has to get done, as a function that says whether it is
+        self.leaving, self.removed = set(), []
+        self.interruption = None  # of the next command: after so many lines of its output, this function
+        self.output, self.lines = "", 0  # of the last command
+        self.rolled_back_from = frozenset()  # the rows when a rollback was confirmed
+        self.procedures, self.place, self.paused = [], None, False
+
+    # ---- what the product shows ----
+    def look(self):
+        asked, lab = time.monotonic(), self.lab
+        answer, cluster = lab.get("/procedures"), lab.get("/cluster")
+        self.procedures = answer.get("procedures", self.procedures)
+        if answer and not self.running():
+            with self.application.lock:
+                self.lineage.end_permits(asked)
+        if cluster:
+            self.place, self.paused = lab.place_in_use(), bool(cluster.get("pause"))
+            names = {member["name"] for member in cluster["members"]}
+            for host in [host for host in self.leaving if host.name not in names]:
+                self.leaving.remove(host)
+                self.removed.append(host)
+                lab.set_members([other for other in lab.hosts if other is not host])
+                host.kill_all()
+        lab.bin_dir = self.versions.get(self.application.version, lab.bin_dir)
+
+    def wait_calm(self, limit):
+        """Until no procedure runs and the standbys stream, except one that a restore or an upgrade may have taken."""
+        deadline = time.monotonic() + limit
+        while time.monotonic() < deadline:
+            self.look()
+            streaming = sum(row["state"] == "streaming" for row in self.lab.get("/cluster").get("members", []))
+            taken = bool(self.open("restore") or self.open("upgrade"))
+            if not self.running() and streaming + taken >= len(self.lab.nodes) - 1:
+                return
+            time.sleep(1)
+
+    def running(self):
+        return any(row["state"] == "running" for row in self.procedures)
+
+    def open(self, kind):
+        """The unfinished procedure of that kind; empty if there is none."""
+        rows = [row for row in self.procedures if row["kind"] == kind and row["state"] in ("running", "parked")]
+        return rows[-1] if rows else {}
+
+    def step(self, kind):
+        row = self.open(kind)
+        return "rolled back" if row.get("data", {}).get("rolled_back") else row.get("step")
+
+    # ---- commands ----
+    def host(self):
+        """Where the owner logs in."""
+        return self.random.choice(self.lab.reachable(self.lab.nodes) or self.lab.reachable() or [None])
+
+    def note(self, text):
+        self.transcript.write(f"{time.strftime('%H:%M:%S', time.gmtime())} {text.rstrip()}\n")
+
+    def run(self, *words, host=None):
+        """Whether the command succeeds. `self.output` is what it has printed."""
+        words, host = [str(word) for word in words], host or self.host()
+        self.output = ""
+        if host is None or not host.running():
+            return False
+        permit = self.confirm(" ".join(words[:2]))
+        self.note(f"{host}$ pgquorum {' '.join(words)}")
+        terminal = host.terminal(*words)
+        if self.interruption:
+            (after, interrupt), self.interruption = self.interruption, None
+            if not terminal.wait(SILENCE_IN_FAULT, until=lambda lines: lines >= after):
+                time.sleep(self.random.random() / 2)
+                interrupt()
+        result = terminal.result(SILENCE_IN_FAULT if self.faults else SILENCE)
+        self.output = result.stdout + result.stderr
+        self.lines = self.output.count("\n")
+        self.note(f"{' '.join(words[:2])} ended with {result.returncode}\n{self.output}")
+        last = self.output.strip().rpartition("\n")[2][:160]
+        self.say(f"  {host}$ {' '.join(words)}" + (f" -> {result.returncode}: {last}" if result.returncode else ""))
+        if self.place and (printed := re.search(r"stanza +(\S+)\n +passphrase +(\S+)", self.output)):
+            self.place.passphrases[printed[1]] = self.lab.secret_file(printed[2])
+        if permit:
+            permit.promised = result.returncode == 0
+        return result.returncode == 0
+
+    def confirm(self, command):
+        """The only excuses of the ledger. Each names the rows that must be there afterwards."""
+        self.look()
+        lineage, target = self.lineage, None
+        with self.application.lock:
+            if command == "restore switch":
+                target = self.target
+            elif command == "restore undo" and "restore switch" in lineage.replaced:
+                target = Target.exactly(lineage.replaced["restore switch"])
+            elif command == "upgrade rollback":
+                target = Target.exactly(lineage.of_version[min(self.versions)])
+            elif command == "upgrade cancel" and self.step("upgrade") == "rolled back":
+                target = Target.exactly(lineage.replaced.get("upgrade rollback") or self.rolled_back_from)
+            if command == "upgrade rollback":
+                self.rolled_back_from = lineage.rows
+            return target and lineage.permit(command, target)
+
+    def sql(self, *statements):
+        """The last statement's first row on the primary; None if that fails."""
+        primary = self.application.primary()
+        try:
+            return primary and [(primary.sql(statement) or [()])[0] for statement in statements][-1]
+        except psycopg2.Error as error:
+            self.note(f"{primary}: {statements}: {error}")
+            return None
+
+    def mark(self):
+        if not self.place or not self.application.primary():
+            return
+        with self.application.held():
+            point, writer = f"mark{time.monotonic_ns()}", self.application
+            found = self.sql(f"select clock_timestamp()::text, pg_create_restore_point('{point}')::text")
+            # A standby refuses that, and a write that is still waiting could end up on either side of the mark.
+            if found and writer.history[-1] is writer.last and not self.lineage.permits:
+                self.marks.append(Mark(self.lineage.rows, writer.version, *found, point))
+
+    def own_marks(self):
+        """Those in the past of the present data."""
+        version = self.application.version
+        return [mark for mark in self.marks if mark.rows <= self.lineage.rows and mark.version == version]
+
+    def archive(self, limit=10):
+        """Completes a WAL segment, and returns its name once the primary says that it is archived; else None."""
+        found = self.sql("select txid_current()", "select pg_walfile_name(pg_switch_wal())")
+        deadline = time.monotonic() + limit
+        while found and time.monotonic() < deadline:
+            time.sleep(1)
+            if self.sql(f"select last_archived_wal >= '{found[0]}' and length(last_archived_wal) = 24 "
+                        "from pg_stat_archiver") == (True,):
+                return found[0]
+        return None

@@ -1,0 +1,263 @@
+"""The run of the life profile: clusters one after another, each with rounds of drawn rows, and what is counted."""
+
+import os
+import random
+import shutil
+import time
+import traceback
+from collections import Counter
+from types import SimpleNamespace
+
+from history import NEMESIS, OK, Op
+from lab import checkers
+from life_forward import become_healthy
+from life_lab import SHAPES, LifeLab, versions
+from life_owner import Owner, Violation
+from life_table import COMMAND, FAULT, ROWS, TABLE, TEST
+from life_truth import SymptomWatch
+
+CHECKERS = ("ledger", "may-stop", "restorable", "doctor", "way-forward", "crashes", "harness")
+ROUND = (8, 16)  # steps, after which all faults end
+ROUNDS = 3  # of a cluster; only a new one can be upgraded again
+FAULT_STEPS = (0, 1, 1, 2, 3)  # for which a fault lasts
+MOST_FAULTS = 2
+INTERRUPTED = 0.3  # of the commands that can be
+PATIENT = 0.75  # of the steps wait for the effects of the last one
+NEW_PAIR = 4  # times as likely as a pair that has run once
+
+
+class Draw:
+    """Prefers a row that has not yet followed the last row, or the last command, and one that has seldom run."""
+
+    def __init__(self):
+        self.counts, self.successes, self.pairs, self.command_pairs = Counter(), Counter(), Counter(), Counter()
+        self.interrupted = Counter()
+        self.last = self.last_command = None
+
+    def weight(self, row):
+        pairs, last = (self.command_pairs, self.last_command) if row.kind == COMMAND else (self.pairs, self.last)
+        seen = pairs[last, row.name]
+        return row.weight * (1 / seen if seen else NEW_PAIR) * (1 if self.counts[row.name] else 2)
+
+    def choose(self, rng, rows):
+        return rng.choices(rows, [self.weight(row) for row in rows])[0]
+
+    def count(self, row):
+        self.counts[row.name] += 1
+        if self.last:
+            self.pairs[self.last, row.name] += 1
+        if self.last_command and row.kind == COMMAND:
+            self.command_pairs[self.last_command, row.name] += 1
+        self.last, self.last_command = row.name, row.name if row.kind == COMMAND else self.last_command
+
+    def remarks(self):
+        for kind in (COMMAND, FAULT, TEST):
+            names = [row.name for row in TABLE if row.kind == kind and self.counts[row.name]]
+            each = (f"{name} {self.counts[name]}" + f" ({self.successes[name]})" * (kind != FAULT) for name in names)
+            legend = " (succeeded)" * (kind != FAULT)
+            yield f"{sum(self.counts[name] for name in names)} {kind}s{legend}: {', '.join(each) or 'none'}"
+        yield f"{self.interrupted.total()} commands were interrupted, in {len(self.interrupted)} distinct ways"
+        yield (f"{len(self.command_pairs)} distinct ordered pairs of commands; "
+               f"{len(self.pairs)} of commands, faults and tests")
+        yield f"never drawn: {', '.join(row.name for row in TABLE if not self.counts[row.name]) or 'none'}"
+
+
+class Life:
+    """Fills in the verdicts, remarks and histories of jepsen/run's `run`."""
+
+    def __init__(self, run):
+        self.run, self.options, self.say = run, run.options, run.say
+        self.draw, self.versions = Draw(), versions()
+        self.lines = {}  # that each command prints when it succeeds
+        self.steps, self.writes, self.delays, self.advice = [], [], [], Counter()
+        self.owner, self.number, self.name, self.sequence = None, 0, "", []
+        self.end = float("inf")
+        run.verdicts = {name: [] for name in CHECKERS}
+
+    def go(self):
+        try:
+            while not self.over() and (self.options.keep_going or not any(self.run.verdicts.values())):
+                self.live()
+        except KeyboardInterrupt:
+            self.run.verdicts["harness"].append("the run was interrupted")
+        self.sum_up()
+
+    def start_clock(self):
+        """--time counts from the first healthy cluster, or the first violation."""
+        self.end = min(self.end, time.monotonic() + self.options.time)
+
+    def over(self):
+        return time.monotonic() > self.end
+
+    def live(self):
+        """One cluster, up to its last round or its first violation."""
+        self.number += 1
+        rng = random.Random(f"life {self.options.seed} {self.number}")
+        shape, major = rng.choices(list(SHAPES), (2, 2, 1))[0], min(self.versions)
+        self.name = f"cluster {self.number} ({shape})"
+        self.say(f"{self.name}, PostgreSQL {major}")
+        self.sequence, self.draw.last, self.draw.last_command = [], None, None
+        directory = os.path.join(self.run.directory, f"cluster-{self.number}")
+        os.mkdir(directory)
+        lab = LifeLab(shape, self.versions[major], self.options.ttl)
+        with open(os.path.join(directory, "terminal"), "w", encoding="utf-8", buffering=1) as transcript:
+            owner = self.owner = Owner(lab, rng, self.options, self.versions, self.say, transcript)
+            owner.watch = SymptomWatch(owner)
+            try:
+                lab.start()
+                self.run.versions = owner.host().ask("--version").stdout.strip()
+                with owner.application:
+                    self.rounds()
+            except Violation as violation:
+                self.record(violation.checker, str(violation))
+            except Exception:
+                self.record("harness", traceback.format_exc())
+            finally:
+                self.bury(directory)
+
+    def record(self, checker, text):
+        self.start_clock()
+        self.say(f"VIOLATION of {checker}: {text}")
+        self.run.verdicts[checker].append(f"{self.name}: {text}; after: {', '.join(self.sequence)}")
+        for host in self.owner.lab.reachable()[:2]:
+            for words in (["list"], ["doctor"], ["explain"], ["state"]):
+                self.owner.note(f"{host}$ pgquorum {words[0]}\n{host.ask(*words).stdout}")
+
+    def bury(self, directory):
+        owner, lab = self.owner, self.owner.lab
+        owner.watch.stopping.set()
+        if owner.watch.is_alive():
+            owner.watch.join()
+        self.writes += owner.application.history
+        self.delays += owner.watch.deadlines.delays
+        lab.hosts, lab.witnesses = lab.made, []  # a witness may exit here: it can be removed, or be locked out
+        self.run.verdicts["crashes"] += [f"{self.name}: {line}" for line in lab.crashes()]
+        for host in lab.made:
+            if os.path.exists(host.log_path):
+                shutil.copy(host.log_path, os.path.join(directory, f"{host}-log"))
+        lab.close()
+
+    def rounds(self):
+        owner = self.owner
+        become_healthy(owner, self.options.recovery_limit)
+        self.start_clock()
+        owner.watch.start()
+        for _ in range(ROUNDS):
+            for _ in range(owner.random.randint(*ROUND)):
+                if not self.over():
+                    self.step()
+            self.end_faults(float("inf"))
+            self.say("the faults have ended")
+            self.sequence.append("(healthy?)")
+            try:
+                self.advice.update(become_healthy(owner, self.options.recovery_limit))
+            finally:
+                self.check()  # an earlier violation explains more
+            self.say("healthy")
+            for name in ("restorable", "may-stop"):
+                if ROWS[name].possible(owner):
+                    self.perform(ROWS[name])
+            owner.application.resumes(self.options.recovery_limit)
+            self.check()
+            if self.over():
+                return
+
+    def check(self):
+        owner = self.owner
+        while self.options.keep_going and owner.watch.deadlines.problems:  # this cluster is still worth testing
+            self.record("doctor", owner.watch.deadlines.problems.pop(0))
+        invented = checkers.phantom_writes(owner.application.history, owner.lineage.rows)
+        for checker, problems in (("ledger", owner.lineage.problems + invented),
+                                  ("doctor", owner.watch.deadlines.problems), ("harness", [owner.watch.error])):
+            if any(problems):
+                raise Violation(checker, "; ".join(problems))
+
+    def possible(self, row):
+        faults = [name for _, name, _ in self.owner.faults]
+        room = row.kind != FAULT or (len(faults) < MOST_FAULTS and row.name not in faults)
+        return room and row.possible(self.owner)
+
+    def step(self):
+        owner = self.owner
+        owner.application.resumes(2 if owner.faults else 15)
+        if not owner.faults and owner.random.random() < PATIENT:
+            owner.wait_calm(15)
+        owner.look()
+        owner.mark()
+        self.perform(self.draw.choose(owner.random, [row for row in TABLE if self.possible(row)]))
+        self.end_faults(len(self.steps))
+        self.check()
+
+    def perform(self, row):
+        owner, op = self.owner, Op(NEMESIS, row.name, begun=time.monotonic())
+        self.steps.append(op)
+        self.sequence.append(row.name)
+        self.draw.count(row)
+        self.say(row.name)
+        if row.kind == FAULT:
+            self.begin_fault(row, op)
+            return
+        if row.kind == COMMAND and row.overlaps and owner.random.random() < INTERRUPTED:
+            owner.interruption = owner.random.randint(1, self.lines.get(row.name, 4)), lambda: self.interrupt(row)
+        if succeeded := row.act(owner):
+            self.draw.successes[row.name] += 1
+            self.lines[row.name] = max(owner.lines - 1, 1)
+        owner.interruption = None
+        op.value, op.ended, op.outcome = "succeeded" if succeeded else "failed", time.monotonic(), OK
+
+    def interrupt(self, command):
+        rng = self.owner.random
+        faults = [row for row in TABLE if row.kind == FAULT and row.overlaps and self.possible(row)]
+        row = self.draw.choose(rng, faults) if faults and rng.random() < 0.6 else ROWS["procedure cancel"]
+        self.draw.interrupted[command.name, row.name] += 1
+        self.sequence.append("meanwhile")
+        self.say("meanwhile:")
+        self.perform(row)
+
+    def begin_fault(self, row, op):
+        owner = self.owner
+        fault = row.act(owner)
+        op.value, op.outcome, owner.last_fault = fault.begin(), OK, time.monotonic()
+        owner.note(f"{row.name}: {op.value}")
+        self.say(f"  {op.value}")
+        self.sequence[-1] += f" ({op.value})"
+        if fault.lasts:
+            fault.op = op
+            owner.faults.append((len(self.steps) + owner.random.choice(FAULT_STEPS), row.name, fault))
+
+    def end_faults(self, step):
+        """Half of them last until doctor has reported what they have broken."""
+        owner = self.owner
+        for item in list(owner.faults):
+            last_step, name, fault = item
+            if last_step > step and owner.lab.reachable():
+                continue
+            time.sleep(max(0, fault.op.begun + owner.random.uniform(0, 3 * owner.lab.ttl) - time.monotonic()))
+            if owner.lab.reachable() and owner.random.random() < 0.5:
+                owner.watch.wait_reported()
+            self.say(f"end of {name}")
+            owner.note(f"end of {name}")
+            self.sequence.append(f"end of {name}")
+            owner.faults.remove(item)
+            fault.heal()
+            fault.op.ended = owner.last_fault = time.monotonic()
+        for host in owner.lab.made:  # the end of a power cut also boots a host that was removed meanwhile
+            if host not in owner.lab.hosts:
+                host.kill_all()
+
+    def sum_up(self):
+        run = self.run
+        for op in self.steps + self.writes:
+            op.begun, op.ended = op.begun - run.started, op.ended and op.ended - run.started
+        run.nemesis = SimpleNamespace(ops=self.steps)
+        run.workloads = [SimpleNamespace(name="set", ops=self.writes,
+                                         acknowledged=lambda: checkers.acknowledged(self.writes))]
+        followed = ", ".join(f"{words} {count}" for words, count in sorted(self.advice.items()))
+        run.remarks += [
+            f"{self.number} clusters on PostgreSQL {' and '.join(map(str, sorted(self.versions)))}",
+            *self.draw.remarks(),
+            f"doctor reported {len(self.delays)} symptoms, the slowest after {max(self.delays, default=0):.0f} s",
+            f"doctor's commands that led to health: {followed or 'none'}",
+        ]
+        if not self.draw.successes:
+            run.verdicts["harness"].append("no command has succeeded: nothing was tested")

@@ -1,0 +1,200 @@
+"""Does the product tell the truth? Tests of `health may-stop`, `backup list` and `doctor`."""
+
+import glob
+import json
+import os
+import re
+import threading
+import time
+import traceback
+from contextlib import suppress
+from datetime import datetime, timezone
+from pathlib import Path
+
+import psycopg2
+from fault_hosts import PowerCut
+from lab import processes
+from life import Deadlines, Symptom, Target
+from life_owner import Violation
+
+MINUTE = 60 * processes.PATIENCE
+POLL = 3  # seconds
+ABOUT = 5  # seconds by which the end of the restorable window may be too late
+REPOSITORY = "repository|archiv|gap|stanza|restorable|backup_(?!unproven)"
+
+
+def doctor(host):
+    """Its rows; none if it gives no answer."""
+    try:
+        return [{"Code": "", **row} for row in json.loads(host.ask("doctor", "--format=json").stdout)]
+    except ValueError:
+        return []
+
+
+# ---- doctor ----
+
+
+def host_symptoms(owner, host, place):
+    if not host.running() or host.isolated:
+        yield Symptom(f"{host} is off or cut off", "unreachable", host.name)
+        return
+    if host.clock_offset:
+        yield Symptom(f"the clock of {host} is wrong by {host.clock_offset} s", "clock")
+    if place in host.unmounted and host.verb == "run":
+        yield Symptom(f"{host} has not mounted the repository", REPOSITORY)
+    for name in ("data", "raft") if host.verb == "run" else ("raft",):
+        if os.statvfs(host.inside(host.disks[name])).f_bavail < 16:
+            yield Symptom(f"the {name} disk of {host} is full", "disk", host.name)
+    primary = owner.application.primary()
+    if primary and host is not primary and host.verb == "run" and host.name not in owner.application.streaming:
+        yield Symptom(f"{host} does not stream", ".", host.name)
+
+
+def primary_symptoms(owner, place):
+    primary = owner.application.primary()
+    if primary is None:
+        yield Symptom("no write is acknowledged", "no_primary|commits_wait|_down|refused|full|procedure_waiting")
+        return
+    data = primary.inside(primary.data)
+    if not re.search(r"^host\w*\s+replication", Path(data, "pg_hba.conf").read_text(), re.M):
+        yield Symptom(f"the primary {primary} admits no standby", "login|stream|config")
+    if place and (waiting := sorted(glob.glob("*.ready", root_dir=f"{data}/pg_wal/archive_status"))):
+        yield Symptom(f"the primary {primary} does not archive {waiting[0]}", REPOSITORY)
+
+
+def repository_symptoms(owner, place):
+    backups = place.backups()
+    if place.damage and backups <= place.damage[1]:
+        yield Symptom(place.damage[0], REPOSITORY)
+    soon = time.strftime("%Y%m%d-%H%M%S", time.gmtime(time.time() + 3600))
+    if not any(host.clock_offset for host in owner.lab.hosts) and any(name[-16:-1] > soon for name in backups):
+        yield Symptom("the repository has a backup from the future", f"clock|future|{REPOSITORY}")
+
+
+class SymptomWatch(threading.Thread):
+    """Looks for what is broken, by the test's own means, and asks doctor until it has reported each symptom."""
+
+    def __init__(self, owner):
+        super().__init__(daemon=True)
+        self.owner, self.deadlines, self.stopping = owner, Deadlines(MINUTE), threading.Event()
+        self.turns, self.error = 0, None
+
+    def look(self):
+        lab, found = self.owner.lab, []
+        place = lab.place_in_use()
+        sources = [host_symptoms(self.owner, host, place) for host in lab.hosts]
+        sources += [primary_symptoms(self.owner, place), repository_symptoms(self.owner, place) if place else ()]
+        for source in sources:
+            with suppress(OSError):  # the host has just ended
+                found.extend(source)
+        self.deadlines.see(time.monotonic(), found)
+
+    def run(self):
+        try:
+            while not self.stopping.wait(POLL):
+                self.look()
+                self.ask()
+                self.turns += 1
+        except Exception:
+            self.error = traceback.format_exc()
+
+    def ask(self):
+        asked, hosts = time.monotonic(), self.owner.lab.reachable()
+        # Most symptoms of planned work are over before it is worth asking.
+        if hosts and any(asked - self.deadlines.since[symptom] > POLL for symptom in self.deadlines.unreported()):
+            if findings := doctor(hosts[self.turns % len(hosts)]):
+                self.look()
+                self.deadlines.hear(asked, findings)
+            elif self.turns % len(hosts) == 0 and not any(map(doctor, hosts)):
+                self.deadlines.hear(asked, [])
+
+    def wait_reported(self):
+        """Until doctor knows all that is broken now, or its minute is over."""
+        turn, deadline = self.turns + 1, time.monotonic() + 2 * MINUTE
+        while (self.turns <= turn or self.deadlines.unreported()) and self.is_alive() and time.monotonic() < deadline:
+            time.sleep(0.5)
+
+
+def give_time_to_notice(owner):
+    if owner.faults or owner.watch.deadlines.unreported() or time.monotonic() - owner.last_fault < 3 * POLL:
+        owner.watch.wait_reported()
+
+
+# ---- may-stop ----
+
+
+def may_stop(owner):
+    """If a member says yes, any one host loses power, and writes must resume without it. Returns that fault."""
+    give_time_to_notice(owner)
+    if not owner.run("health", "may-stop", host=owner.random.choice(owner.lab.reachable() or [None])):
+        return None
+    fault = PowerCut(owner.lab, owner.random, 0)
+    owner.say(f"  {fault.begin()} loses power")
+    if not owner.application.resumes(MINUTE):
+        raise Violation("may-stop", f"may-stop said yes, but {MINUTE:.0f} s after the loss of {fault.node} no write "
+                                    f"is acknowledged: {owner.application.history[-2].error}")
+    return fault
+
+
+def test_may_stop(owner):
+    if fault := may_stop(owner):
+        fault.heal()
+        owner.last_fault = time.monotonic()
+    return bool(fault)
+
+
+# ---- backup list ----
+
+
+def moment(text):
+    """Seconds since 1970 of the time at the start of `text`, which is in UTC. Infinite for "the next backup"."""
+    found = re.match(r"(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d:\d\d)", text)
+    if not found:
+        return float("inf")
+    return datetime.fromisoformat(" ".join(found.groups())).replace(tzinfo=timezone.utc).timestamp()
+
+
+def promise(owner, listed, archived):
+    """Something that the list says can be restored: options of `init --from-backup`, and the rows. `archived` are the
+    rows that the primary has just archived."""
+    first, last = map(moment, re.search(r"Restorable from (.*?) to (?:about )?(.*)", listed).groups())
+    gaps = [tuple(map(moment, gap)) for gap in re.findall(r"NOT restorable from (.*?) to (.*)", listed)]
+    marks = [mark for mark in owner.own_marks() if first + 1 < moment(mark.time) < last - ABOUT
+             and not any(begin - ABOUT <= moment(mark.time) <= end + 1 for begin, end in gaps)]
+    promises = []
+    if marks and not owner.clock_was_wrong:
+        mark = owner.random.choice(marks)
+        promises.append((["--to", mark.time], Target.exactly(mark.rows)))
+    if listed.count("NOT restorable") == sum(end < float("inf") for _, end in gaps):
+        known = marks[-1].rows if marks and not owner.clock_was_wrong else frozenset()
+        promises.append(([], Target(archived or known)))
+    return owner.random.choice(promises) if promises else None
+
+
+def test_restorable(owner):
+    """If `backup list` says so, a spare host restores from the repository, and its rows are compared."""
+    give_time_to_notice(owner)
+    owner.wait_calm(15)
+    if not owner.place or owner.running() or not owner.application.resumes(10):
+        return False
+    rows = owner.lineage.rows
+    archived = rows if owner.archive() else None
+    if not owner.run("backup", "list") or "Restorable from" not in owner.output:
+        return False
+    if not (promised := promise(owner, owner.output, archived)):
+        return False
+    claim = " ".join(re.findall(".*estorable from.*", owner.output))
+    options, target = promised
+    spare = owner.lab.new_host("spare")
+    source = ["--from-backup", owner.place.path, "--stanza", owner.place.stanza, *owner.place.keys]
+    try:
+        error = spare.enter("init", "--ignore-callers", *source, *options)
+        problems = [error] if error else owner.lineage.compare(spare.ids(), target)
+    except psycopg2.Error as failure:
+        problems = [str(failure)]
+    finally:
+        spare.erase()
+    owner.say(f"  {spare}$ init --from-backup {' '.join(options)}: {problems or 'has the rows'}")
+    if problems:
+        raise Violation("restorable", f"{claim} But init --from-backup {' '.join(options)}: {'; '.join(problems)}")
+    return True

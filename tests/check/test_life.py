@@ -1,0 +1,133 @@
+"""Each checker of the life profile finds what it is for, and excuses nothing else."""
+
+import pytest
+from life import Deadlines, Lineage, Symptom, Target, printed_commands
+
+
+def written(count):
+    lineage = Lineage()
+    for number in range(1, count + 1):
+        lineage.write(number, number, range(1, number), 13)
+    return lineage
+
+
+def upto(last):
+    return Target.exactly(frozenset(range(1, last + 1)))
+
+
+def test_unknown_writes_may_come_and_go():
+    lineage = written(2)
+    lineage.write(4, 4, [1, 2, 3], 13)
+    lineage.write(5, 5, [1, 2, 4], 13)
+    assert (lineage.problems, lineage.rows) == ([], {1, 2, 4, 5})
+
+
+def test_a_loss_is_found():
+    lineage = written(3)
+    lineage.write(4, 4, [1, 2], 13)
+    assert lineage.problems == ["before write 4: 1 acknowledged rows are lost, from 3 to 3"]
+
+
+def test_a_restore_and_its_undo_are_excused():
+    lineage = written(3)
+    lineage.permit("restore switch", upto(1))
+    lineage.write(4, 4, [1, 2, 3], 13)
+    lineage.write(5, 5, [1], 13)
+    lineage.permit("restore undo", Target.exactly(lineage.replaced["restore switch"]))
+    lineage.write(6, 6, [1, 2, 3, 4], 13)
+    assert lineage.problems == []
+
+
+@pytest.mark.parametrize("seen", [[1], [1, 2, 3]])
+def test_a_restore_must_hit_its_target(seen):
+    lineage = written(4)
+    lineage.permit("restore switch", upto(2))
+    lineage.write(5, 5, seen, 13)
+    assert "not the target of `restore switch`" in lineage.problems[0]
+
+
+def test_discarded_rows_must_not_come_back():
+    lineage = written(3)
+    lineage.permit("restore switch", upto(1))
+    lineage.write(4, 4, [1], 13)
+    lineage.write(5, 5, [1, 2, 3, 4], 13)
+    assert lineage.problems == ["before write 5: 2 acknowledged rows have come back, from 2 to 3"]
+
+
+def test_a_permit_excuses_one_loss():
+    lineage = written(3)
+    lineage.permit("restore switch", upto(1))
+    lineage.write(4, 4, [1], 13)
+    lineage.write(5, 5, [1], 13)
+    assert len(lineage.problems) == 1
+
+
+def test_a_refused_command_excuses_no_later_loss():
+    lineage = written(3)
+    lineage.permit("restore switch", upto(1))
+    lineage.end_permits(3.5)
+    lineage.write(4, 4, [1, 2, 3], 13)
+    assert lineage.problems == []
+    lineage.write(5, 5, [1], 13)
+    assert len(lineage.problems) == 1
+
+
+def test_success_without_an_effect_is_found():
+    lineage = written(3)
+    lineage.permit("upgrade rollback", upto(1)).promised = True
+    lineage.end_permits(3.5)
+    lineage.write(4, 4, [1, 2, 3], 13)
+    assert lineage.problems == ["`upgrade rollback` reported success, but write 4 did not see its target"]
+
+
+def test_a_copy_is_compared_with_its_target():
+    lineage = written(4)
+    newest = Target(frozenset({1, 2}))
+    assert lineage.compare([1, 2, 3], newest) == []
+    assert lineage.compare([1], newest) == ["1 acknowledged rows are lost, from 2 to 2"]
+    assert lineage.compare([1, 2, 3], upto(2)) == ["1 acknowledged rows have come back, from 3 to 3"]
+
+
+OFF = Symptom("n2 is off", "unreachable", "n2")
+
+
+def finding(code, level="wrong", member="n2"):
+    return {"Code": code, "Level": level, "Member": member, "Finding": ""}
+
+
+@pytest.mark.parametrize("findings, late", [
+    ([finding("member_unreachable")], False),
+    ([], True),
+    ([finding("member_unreachable", member="n3")], True),
+    ([finding("member_unreachable", level="note")], True),
+    ([finding("disk_full")], True),
+])
+def test_doctor_has_a_minute(findings, late):
+    deadlines = Deadlines(60)
+    deadlines.see(0, [OFF])
+    deadlines.hear(59, [])
+    deadlines.see(61, [OFF])
+    assert deadlines.problems == []
+    deadlines.hear(60, findings)
+    assert (bool(deadlines.problems), deadlines.unreported()) == (late, [])
+
+
+def test_a_symptom_that_returns_has_a_new_minute():
+    deadlines = Deadlines(60)
+    for moment, symptoms in ((0, [OFF]), (30, []), (50, [OFF])):
+        deadlines.see(moment, symptoms)
+    deadlines.hear(70, [])
+    assert (deadlines.problems, deadlines.unreported()) == ([], [OFF])
+
+
+@pytest.mark.parametrize("advice, commands", [
+    ("pgquorum restore finish, or pgquorum restore undo", ["restore finish", "restore undo"]),
+    ("run `pgquorum backup now --full`, which shows the cause", ["backup now --full"]),
+    ("run pgquorum rotate on a member, and see what it names", ["rotate"]),
+    ("if its data is lost: pgquorum reinit n2. Then wait", ["reinit n2"]),
+    ("start pgquorum or the host", []),
+    ("pgquorum backup setup --repository DIRECTORY", []),
+])
+def test_commands_are_read_as_printed(advice, commands):
+    found = printed_commands(advice, {"restore", "backup", "rotate", "reinit"})
+    assert [" ".join(words) for words in found] == commands

@@ -111,7 +111,6 @@ void reply_json(struct http_request *r, int code, const char *extra, json_t *val
 void reply_json_verbatim(struct http_request *r, int code, const char *extra, json_t *value);
 /* Error page, and the connection is closed after it. message NULL: the reason phrase. */
 void reply_error(struct http_request *r, int code, const char *message);
-const char *reply_reason(int code);
 
 /* ---- parse.c: requests out of bytes, one at a time ---- */
 enum parser_stage {
@@ -212,6 +211,10 @@ uint64_t op_write_ms(const struct http *h);
 void op_step_all(struct http *h);
 uint64_t op_expire_all(struct http *h, uint64_t now_ms);
 void op_detach_all(struct http *h);
+/* Both end the operation and answer its request, as reply_textf() and reply_error() do. The arguments for `fmt` may
+ * point into the operation. */
+void op_reply(struct http_op *op, int code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+void op_reply_error(struct http_op *op, int code, const char *message);
 /* Answer of a proposal or barrier that did not succeed: 503 with what is known. */
 void op_reply_failed(struct http_op *op, int code, const char *what, int err, const char *reason);
 /* Proposes the command, with op as the context of `cb`. `failure` begins the answer if that is refused at once. */
@@ -278,6 +281,7 @@ bool query_flag(const char *query, const char *key);
 
 /* ---- json.c ---- */
 json_t *json_lsn(uint64_t lsn); /* "X/X" */
+void json_add_nonzero(json_t *object, const char *key, uint64_t number);
 /* Python's str(value).lower() of a scalar, as tags are compared. */
 void json_scalar_text(const json_t *value, char *ret, size_t len);
 /* Body of a request (section 1.2): new reference to an object, or NULL and the request is answered.
@@ -341,9 +345,6 @@ void activity_close(struct activity *a);
 void api_activity(struct http_request *r);
 
 /* ---- api_findings.c ---- */
-/* Judges the cluster now. Close *ret in any case. False: out of memory. */
-bool findings_now(struct http *h, struct judgement *ret, char ret_summary[EXPLAIN_LEN]);
-json_t *findings_document(struct http *h); /* NULL: out of memory */
 void findings_metrics(struct http *h, const char *labels, struct buf *out);
 void api_findings(struct http_request *r);
 void api_verdict(struct http_request *r);
@@ -376,7 +377,6 @@ struct document { /* the cached text and the facts it was made from */
 };
 /* Status document as text; valid until the next call. NULL: out of memory. */
 const char *document_status(struct http *h, bool concealed, size_t *ret_len);
-json_t *document_build(struct http *h);
 /* Name and API address of every member with a PostgreSQL; NULL when failsafe_mode is off. The log has a record of it only
  * where that mode can help (src/agent/failsafe.c), and whoever watches the mode asks everywhere. */
 json_t *document_failsafe(const struct http *h);
@@ -433,6 +433,7 @@ void api_slots(struct http_request *r);
 /* Metrics of the declared slots on this member; labels as "{a=\"b\"}". */
 void slots_metrics(struct http *h, const char *labels, struct buf *out);
 void api_metrics(struct http_request *r);
+void metric_head(struct buf *out, const char *name, const char *type, const char *help);
 void label_escape(const char *text, char *ret, size_t len);
 void api_failsafe(struct http_request *r);
 void api_patch_config(struct http_request *r);

@@ -23,7 +23,6 @@ struct config_op {
     uint64_t expected;
     bool proposed; /* a proposal is on its way */
     char author[NAME_LEN];
-    char reason[REASON_LEN]; /* of the newest rejection */
 };
 
 static void config_cb(void *ctx, int err, uint64_t index, const char *reason);
@@ -56,49 +55,39 @@ static void config_answer(struct config_op *c, uint64_t version)
 /* The object to store, in c->next; false: the request was answered. */
 static bool config_make(struct config_op *c, const struct state_config *stored, bool *ret_changed)
 {
-    json_t *old = stored->version == 0 ? NULL : json_from_text(stored->json);
-    struct http_request *r = c->op.request;
+    json_auto_t *old = stored->version == 0 ? NULL : json_from_text(stored->json);
     bool differs;
 
     json_decref(c->next);
     c->next = NULL;
     if (c->patch != NULL && !json_is_object(old)) { /* nothing to merge into */
-        json_decref(old);
-        pending_end(&c->op);
-        reply_error(r, 503, NULL);
+        op_reply_error(&c->op, 503, NULL);
         return false;
     }
     c->next = json_deep_copy(c->patch != NULL ? old : c->whole);
     if (c->next == NULL) {
-        json_decref(old);
-        pending_end(&c->op);
-        reply_error(r, 500, err_text(ERR_NOMEM));
+        op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
         return false;
     }
     differs = c->patch == NULL || dynconf_merge(c->next, c->patch);
     (void)dynconf_expand_new_slots(old, c->next);
     *ret_changed = differs && !json_equal(old, c->next);
-    json_decref(old);
     return true;
 }
 
 /* What runs programs on every host is changed only by somebody who has said who he is. */
 static bool config_allowed(struct config_op *c, const char *stored)
 {
-    json_t *before = json_from_text(stored);
-    struct http_request *r = c->op.request;
+    json_auto_t *before = json_from_text(stored);
     char path[256];
-    bool changed = !access_authenticated(r) && shell_setting_changed(before, c->next, path, sizeof path);
 
-    json_decref(before);
-    if (!changed)
+    if (access_authenticated(c->op.request) || !shell_setting_changed(before, c->next, path, sizeof path))
         return true;
-    pending_end(&c->op);
-    reply_textf(r, 403,
-                "%s can run programs on the database hosts: change it as an authenticated caller (configure "
-                "restapi.authentication), with the pgquorum command as root or the agent's user on a member, or in the "
-                "local configuration files",
-                path);
+    op_reply(&c->op, 403,
+             "%s can run programs on the database hosts: change it as an authenticated caller (configure "
+             "restapi.authentication), with the pgquorum command as root or the agent's user on a member, or in the "
+             "local configuration files",
+             path);
     return false;
 }
 
@@ -201,17 +190,13 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
 /* Values of known keys must make sense before anybody else sees them. */
 static bool config_check(struct config_op *c, const char *stored)
 {
-    json_t *before = json_from_text(stored);
-    struct http_request *r = c->op.request;
+    json_auto_t *before = json_from_text(stored);
     char errmsg[ERRMSG_LEN];
-    int status = config_refusal(r, before, c->next, errmsg);
+    int status = config_refusal(c->op.request, before, c->next, errmsg);
 
-    json_decref(before);
-    if (status == 0)
-        return true;
-    pending_end(&c->op);
-    reply_text(r, status, errmsg);
-    return false;
+    if (status != 0)
+        op_reply(&c->op, status, "%s", errmsg);
+    return status == 0;
 }
 
 static void config_propose(struct config_op *c, char *text)
@@ -260,27 +245,19 @@ static void config_try(struct config_op *c)
     if (!config_allowed(c, stored->json) || !config_check(c, stored->json))
         return;
     text = json_dumps(c->next, JSON_COMPACT);
-    if (text == NULL) {
-        struct http_request *r = c->op.request;
-
-        pending_end(&c->op);
-        reply_error(r, 500, err_text(ERR_NOMEM));
-        return;
-    }
-    config_propose(c, text);
+    if (text != NULL)
+        config_propose(c, text);
+    else
+        op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
     free(text);
 }
 
 static void config_conflict(struct config_op *c)
 {
-    struct http_request *r = c->op.request;
-    bool matched = c->matched;
-
-    pending_end(&c->op);
-    if (matched)
-        reply_text(r, 412, "the configuration was changed concurrently");
+    if (c->matched)
+        op_reply(&c->op, 412, "the configuration was changed concurrently");
     else
-        reply_error(r, 409, NULL);
+        op_reply_error(&c->op, 409, NULL);
 }
 
 static void config_cb(void *ctx, int err, uint64_t index, const char *reason)

@@ -4,8 +4,6 @@
 
 #include "pgquorum/conf_report.h"
 
-#include <string.h>
-
 enum { CHECK_MS = 15000 };
 
 static bool has_postgres(struct http_request *r)
@@ -33,12 +31,8 @@ void api_config_status(struct http_request *r)
 
 static void check_step(struct http_op *op, bool expired)
 {
-    struct http_request *r = op->request;
-
-    if (!expired)
-        return;
-    pending_end(op);
-    reply_text(r, 503, "PostgreSQL did not finish the check in time");
+    if (expired)
+        op_reply(op, 503, "PostgreSQL did not finish the check in time");
 }
 
 static void check_cb(void *ctx, json_t *report)
@@ -68,13 +62,11 @@ static void check_start(struct http_request *r, const struct dynconf *candidate)
     if (rv == 0) {
         op->callbacks++;
         op_set_deadline(op, CHECK_MS);
-        return;
+    } else if (rv == ERR_BUSY) {
+        op_reply(op, 429, "another check is in progress");
+    } else {
+        op_reply(op, 503, "%s", rv == ERR_STOPPED ? "PostgreSQL is not running" : err_text(rv));
     }
-    pending_end(op);
-    if (rv == ERR_BUSY)
-        reply_text(r, 429, "another check is in progress");
-    else
-        reply_text(r, 503, rv == ERR_STOPPED ? "PostgreSQL is not running" : err_text(rv));
 }
 
 void api_check_config(struct http_request *r)

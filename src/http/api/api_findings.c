@@ -7,6 +7,7 @@
 
 enum { WATCH_EVERY_MS = 1000 };
 
+/* Close *ret in any case. False: out of memory. */
 static bool judge_now(struct http *h, bool regular, struct judgement *ret, char ret_summary[EXPLAIN_LEN])
 {
     struct forecast *f = forecast_new(h->agent);
@@ -45,41 +46,31 @@ static bool judge_now(struct http *h, bool regular, struct judgement *ret, char 
     return !ret->failed;
 }
 
-bool findings_now(struct http *h, struct judgement *ret, char ret_summary[EXPLAIN_LEN])
-{
-    return judge_now(h, false, ret, ret_summary);
-}
-
-json_t *findings_document(struct http *h)
+void api_findings(struct http_request *r)
 {
     char summary[EXPLAIN_LEN];
     struct judgement j;
     json_t *document = NULL;
 
-    if (findings_now(h, &j, summary)) {
+    if (judge_now(r->http, false, &j, summary)) {
         const char *verdict = judgement_level(&j) > FINDING_NOTE ? finding_level_name(judgement_level(&j)) : "ok";
         json_t *list = json_array();
 
         for (unsigned i = 0; i < j.nr; i++)
             json_array_append_new(list, finding_json(&j.list[i]));
         document = json_pack("{s:s, s:s, s:s, s:o, s:o}", "verdict", verdict, "summary", summary, "node",
-                             h->config->name, "findings", list, "passed",
+                             r->http->config->name, "findings", list, "passed",
                              j.passed != NULL ? json_incref(j.passed) : json_array());
     }
     judgement_close(&j);
-    return document;
-}
-
-void api_findings(struct http_request *r)
-{
-    reply_json(r, 200, NULL, findings_document(r->http));
+    reply_json(r, 200, NULL, document);
 }
 
 void api_verdict(struct http_request *r)
 {
     char summary[EXPLAIN_LEN] = "out of memory";
     struct judgement j;
-    bool well = findings_now(r->http, &j, summary) && judgement_level(&j) < FINDING_WRONG;
+    bool well = judge_now(r->http, false, &j, summary) && judgement_level(&j) < FINDING_WRONG;
 
     judgement_close(&j);
     if (r->method == HTTP_METHOD_HEAD)
@@ -121,9 +112,9 @@ void findings_metrics(struct http *h, const char *labels, struct buf *out)
     char summary[EXPLAIN_LEN], code[2 * NAME_LEN], member[2 * NAME_LEN];
     struct judgement j;
 
-    if (!findings_now(h, &j, summary))
+    if (!judge_now(h, false, &j, summary))
         out->failed = true;
-    buf_printf(out, "# HELP %s %s\n# TYPE %s gauge\n", metric[0], metric[1], metric[0]);
+    metric_head(out, metric[0], "gauge", metric[1]);
     for (unsigned i = 0; i < j.nr; i++) {
         label_escape(j.list[i].code, code, sizeof(code));
         label_escape(j.list[i].member, member, sizeof(member));

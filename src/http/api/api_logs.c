@@ -5,7 +5,6 @@
 #include "pgquorum/support.h"
 #include "pgquorum/text.h"
 
-#include <stdlib.h>
 #include <unistd.h>
 
 enum { READ_MS = 5000 };

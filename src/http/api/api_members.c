@@ -53,22 +53,14 @@ static void remove_propose(struct remove_op *m)
 static void remove_step(struct http_op *op, bool expired)
 {
     struct remove_op *m = (struct remove_op *)op;
-    struct http_request *r = op->request;
-    char name[NAME_LEN];
-    bool waits;
 
     if (m->stage == REMOVE_LETS_GO && (expired || !state_sync_has(agent_state(op->http->agent), m->name)))
         remove_propose(m); /* may be refused, in words */
-    else if (m->stage == REMOVE_DONE && (expired || !still_server(m))) {
-        memcpy(name, m->name, sizeof name);
-        waits = still_server(m);
-        pending_end(op);
-        if (waits)
-            reply_textf(r, 202, "%s will be removed as soon as possible; until then its vote counts: keep pgquorum "
-                                "running there. `list` shows the progress", name);
-        else
-            reply_textf(r, 200, HTTP_REMOVED, name);
-    }
+    else if (m->stage == REMOVE_DONE && !still_server(m))
+        op_reply(op, 200, HTTP_REMOVED, m->name);
+    else if (m->stage == REMOVE_DONE && expired)
+        op_reply(op, 202, "%s will be removed as soon as possible; until then its vote counts: keep pgquorum "
+                          "running there. `list` shows the progress", m->name);
 }
 
 /* No other member has a vote that it is going to keep. */

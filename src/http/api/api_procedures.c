@@ -82,13 +82,9 @@ static void committed(void *ctx, int err, uint64_t index, const char *reason)
 
 static void yielded(void *ctx, int err, uint64_t index, const char *reason)
 {
-    struct http_request *r = ((struct http_op *)ctx)->request;
-
     (void)index;
-    if (!op_committed(ctx, err, reason))
-        return;
-    pending_end(ctx);
-    reply_text(r, 409, "a scheduled procedure was running and has been canceled; repeat the request");
+    if (op_committed(ctx, err, reason))
+        op_reply(ctx, 409, "a scheduled procedure was running and has been canceled; repeat the request");
 }
 
 static void start(struct http_request *r, const char *kind, json_t *arguments)

@@ -13,26 +13,19 @@ struct replace_op {
     char old_name[NAME_LEN], new_name[NAME_LEN]; /* "" the order is taken back */
 };
 
-static void reply_recorded(struct http_request *r, const char *old_name, const char *new_name)
-{
-    reply_textf(r, 202, "%s replaces %s: it joins, catches up and gets its vote, then %s is removed; list shows "
-                        "the progress", new_name, old_name, old_name);
-}
+#define RECORDED "%s replaces %s: it joins, catches up and gets its vote, then %s is removed; list shows the progress"
 
 static void replace_cb(void *ctx, int err, uint64_t index, const char *reason)
 {
     struct replace_op *p = ctx;
-    struct http_request *r = p->op.request;
-    struct replace_op told = *p;
 
     (void)index;
     if (!op_committed(&p->op, err, reason))
         return;
-    pending_end(&p->op);
-    if (told.old_name[0] == 0)
-        reply_text(r, 200, "the replacement was canceled; a member that has already joined stays");
+    if (p->old_name[0] == 0)
+        op_reply(&p->op, 200, "the replacement was canceled; a member that has already joined stays");
     else
-        reply_recorded(r, told.old_name, told.new_name);
+        op_reply(&p->op, 202, RECORDED, p->new_name, p->old_name, p->old_name);
 }
 
 static void replace_propose(struct http_request *r, const char *old_name, const char *new_name)
@@ -68,7 +61,7 @@ void api_replace(struct http_request *r)
     if (old_name == NULL || new_name == NULL)
         reply_text(r, 400, "name both members, as their configuration does: {\"old\": \"n1\", \"new\": \"n4\"}");
     else if (strcmp(old_name, now->old_name) == 0 && strcmp(new_name, now->new_name) == 0)
-        reply_recorded(r, old_name, new_name); /* asked again */
+        reply_textf(r, 202, RECORDED, new_name, old_name, old_name); /* asked again */
     else
         replace_propose(r, old_name, new_name);
     json_decref(body);

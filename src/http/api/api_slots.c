@@ -283,8 +283,7 @@ void slots_metrics(struct http *h, const char *labels, struct buf *out)
     json_t *declared;
 
     for (size_t i = 0; i < sizeof metrics / sizeof metrics[0]; i++) {
-        buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", metrics[i].name, metrics[i].help, metrics[i].name,
-                   metrics[i].type);
+        metric_head(out, metrics[i].name, metrics[i].type, metrics[i].help);
         for (unsigned k = 0; k < s->slots_nr; k++)
             buf_printf(out, "%s%.*s,slot=\"%s\"} %llu\n", metrics[i].name, len, labels, s->slots[k].name,
                        metric_value(h, s->slots[k].name, i));

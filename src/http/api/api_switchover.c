@@ -178,50 +178,27 @@ static bool order_read(struct http_request *r, const json_t *body, struct order 
 
 static void answer_switched(struct switchover_op *s, const char *holder)
 {
-    const struct order o = s->order;
-    struct http_request *r = s->op.request;
-    char name[NAME_LEN];
+    const struct order *o = &s->order;
 
-    snprintf(name, sizeof name, "%s", holder);
-    pending_end(&s->op);
-    if (o.candidate[0] == 0 || strcmp(o.candidate, name) == 0)
-        reply_textf(r, 200, "Successfully %s over to \"%s\"", o.failover ? "failed" : "switched",
-                    name);
+    if (o->candidate[0] == 0 || strcmp(o->candidate, holder) == 0)
+        op_reply(&s->op, 200, "Successfully %s over to \"%s\"", o->failover ? "failed" : "switched", holder);
     else
-        reply_textf(r, 200, "%s over to \"%s\" instead of \"%s\"",
-                    o.failover ? "Failed" : "Switched", name, o.candidate);
+        op_reply(&s->op, 200, "%s over to \"%s\" instead of \"%s\"", o->failover ? "Failed" : "Switched", holder,
+                 o->candidate);
 }
 
 static void answer_gone(struct switchover_op *s, const struct state_request *request)
 {
     const char *what = s->order.failover ? "Failover failed" : "Switchover failed";
-    struct http_request *r = s->op.request;
-    char reason[REASON_LEN] = "";
+    const char *reason = request->last_id == s->id ? request->last_reason : "";
 
-    if (request->last_id == s->id)
-        memcpy(reason, request->last_reason, sizeof reason);
-    pending_end(&s->op);
-    if (reason[0] != 0)
-        reply_textf(r, 503, "%s: %s", what, reason);
-    else
-        reply_text(r, 503, what);
-}
-
-static void answer_scheduled(struct switchover_op *s)
-{
-    struct http_request *r = s->op.request;
-
-    pending_end(&s->op);
-    reply_text(r, 202, "Switchover scheduled");
+    op_reply(&s->op, 503, "%s%s%s", what, reason[0] != 0 ? ": " : "", reason);
 }
 
 static void answer_not_promoted(struct switchover_op *s)
 {
-    const struct switchover_op ended = *s;
-
-    pending_end(&s->op);
-    reply_textf(ended.op.request, 503, "%s failed: \"%s\" was not promoted (see its log), and \"%s\" holds the lock again",
-                ended.order.failover ? "Failover" : "Switchover", ended.new_holder, ended.old_holder);
+    op_reply(&s->op, 503, "%s failed: \"%s\" was not promoted (see its log), and \"%s\" holds the lock again",
+             s->order.failover ? "Failover" : "Switchover", s->new_holder, s->old_holder);
 }
 
 /* f is NULL when out of memory. */
@@ -260,7 +237,7 @@ static void switchover_step(struct http_op *op, bool expired)
         memcpy(s->new_holder, lock->holder, NAME_LEN);
     f = moved || expired ? forecast_new(op->http->agent) : NULL;
     if (s->written && s->order.scheduled_at_us != 0)
-        answer_scheduled(s);
+        op_reply(op, 202, "Switchover scheduled");
     else if (s->written && moved && f != NULL && f->view.lock.epoch == lock->epoch && forecast_leader_ready(f))
         answer_switched(s, lock->holder);
     else if (s->written && gone && s->new_holder[0] != 0 && held && !moved)
@@ -348,21 +325,17 @@ void api_failover(struct http_request *r)
 
 static void delete_cb(void *ctx, int err, uint64_t index, const char *reason)
 {
-    struct switchover_op *s = ctx;
-    struct http_request *r = s->op.request;
+    struct http_op *op = ctx;
 
     (void)index;
-    if (!pending_called(&s->op))
+    if (!pending_called(op))
         return;
-    if (err == 0) {
-        pending_end(&s->op);
-        reply_text(r, 200, "scheduled switchover deleted");
-    } else if (err == ERR_REJECTED) { /* carried out or replaced in this very moment */
-        pending_end(&s->op);
-        reply_error(r, 409, NULL);
-    } else {
-        op_reply_failed(&s->op, 503, s->op.failure, err, reason);
-    }
+    if (err == 0)
+        op_reply(op, 200, "scheduled switchover deleted");
+    else if (err == ERR_REJECTED) /* carried out or replaced in this very moment */
+        op_reply_error(op, 409, NULL);
+    else
+        op_reply_failed(op, 503, op->failure, err, reason);
 }
 
 void api_delete_switchover(struct http_request *r)

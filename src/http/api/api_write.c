@@ -106,12 +106,8 @@ static bool filter_read(struct http_request *r, const char *key, const json_t *v
 
 static void restart_step(struct http_op *op, bool expired)
 {
-    struct http_request *r = op->request;
-
-    if (!expired)
-        return; /* the agent calls back */
-    pending_end(op);
-    reply_text(r, 503, "postgres is still starting");
+    if (expired) /* else the agent calls back */
+        op_reply(op, 503, "postgres is still starting");
 }
 
 /* What keeps the agent busy, for "<action> already in progress". */

@@ -2,7 +2,6 @@
  * them. They are kept in memory, so that a dashboard opened after an incident shows what led to it. */
 #include "http/internal.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 enum { SAMPLE_MS = 10000,
@@ -80,27 +79,22 @@ static json_t *sample_of(const struct http *h, const struct agent_member *member
         return sample; /* there is no position to measure from */
     for (unsigned i = 0; i < n; i++)
         json_add(lags, members[i].name, member_replay_lag(h, &members[i]));
-    if (agent_leader_lsn(h->agent) != 0)
-        json_add(sample, "wal_position", json_integer((json_int_t)agent_leader_lsn(h->agent)));
+    json_add_nonzero(sample, "wal_position", agent_leader_lsn(h->agent));
     return sample;
 }
 
 void activity_note(struct http *h, const struct judgement *j)
 {
     struct activity *a = &h->activity;
-    struct agent_member *members = calloc(MEMBERS_MAX, sizeof(*members));
-    unsigned n;
+    struct agent_member members[MEMBERS_MAX];
+    unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
 
-    if (members == NULL)
-        return;
-    n = agent_members(h->agent, members, MEMBERS_MAX);
     note_states(h, members, n);
     note_findings(h, j);
     if (http_now(h) >= a->sample_ms) {
         append(h, &a->samples, sample_of(h, members, n), SAMPLES_MAX);
         a->sample_ms = http_now(h) + SAMPLE_MS;
     }
-    free(members);
 }
 
 void activity_close(struct activity *a)

@@ -16,12 +16,8 @@ struct relay_op {
 
 static void give_up(struct relay_op *relay)
 {
-    struct http_request *r = relay->op.request;
-    char member[NAME_LEN];
-
-    memcpy(member, relay->member, sizeof(member));
-    pending_end(&relay->op);
-    reply_textf(r, 503, "the request was forwarded to %s, which did not answer it: %s", member, err_text(ERR_UNKNOWN));
+    op_reply(&relay->op, 503, "the request was forwarded to %s, which did not answer it: %s", relay->member,
+             err_text(ERR_UNKNOWN));
 }
 
 /* The members drop their connections to a node that they have removed, and with them the answer to its request to
@@ -38,11 +34,9 @@ static void relay_step(struct http_op *op, bool expired)
 {
     struct relay_op *relay = (struct relay_op *)op;
     struct relay_message probe = {.peer = relay->peer, .type = RELAY_PROBE, .id = relay->id};
-    struct http_request *r = op->request;
 
-    if (has_left(r)) {
-        pending_end(op);
-        reply_textf(r, 200, HTTP_REMOVED, r->http->config->name);
+    if (has_left(op->request)) {
+        op_reply(op, 200, HTTP_REMOVED, op->http->config->name);
         return;
     }
     if (!expired)
@@ -127,18 +121,17 @@ void relay_send(struct http_request *r, const struct state_member *member, const
     h->clock->random(h->clock->ctx, &relay->id, sizeof(relay->id));
     memcpy(relay->member, member->name, sizeof(relay->member));
     rv = too_old ? ERR_NEWER : transmit_request(r, relay, path);
-    if (rv == 0) {
+    if (rv == 0)
         op_set_deadline(&relay->op, RELAY_PROBE_MS);
-        return;
-    }
-    pending_end(&relay->op);
-    if (rv == ERR_NEWER)
-        reply_textf(r, API_SOCKET_UNDELIVERED, "%s runs an older pgquorum that takes no forwarded requests: upgrade it",
-                    member->name);
+    else if (rv == ERR_NEWER)
+        op_reply(&relay->op, API_SOCKET_UNDELIVERED,
+                 "%s runs an older pgquorum that takes no forwarded requests: upgrade it", member->name);
     else if (h->relay == NULL)
-        reply_text(r, API_SOCKET_UNDELIVERED, "forwarding needs an agent started with raft.password or raft.certfile");
+        op_reply(&relay->op, API_SOCKET_UNDELIVERED,
+                 "forwarding needs an agent started with raft.password or raft.certfile");
     else
-        reply_textf(r, API_SOCKET_UNDELIVERED, "cannot forward the request to %s: %s", member->name, err_text(rv));
+        op_reply(&relay->op, API_SOCKET_UNDELIVERED, "cannot forward the request to %s: %s", member->name,
+                 err_text(rv));
 }
 
 /* The one member whose api_url begins with `base`. NULL if there is none, or if several share the address. */

@@ -7,6 +7,7 @@
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -20,7 +21,7 @@ static const char *const public_after[] = {"parameter ", "server at ", "leader "
                                            "operation ", "subscription ", "is cluster ", "switched over to ",
                                            "use synchronous_standby_names = "};
 /* Fields with the replicated configuration, with what a member publishes on purpose, or with the program's own text. */
-static const char *const public_fields[] = {"config", "tags", "kept_directory", "advice", "command"};
+static const char *const public_fields[] = {"config", "tags", "kept_directory", "advice", "command", NULL};
 
 static size_t begins_with_any(const char *at, const char *const *list, size_t n)
 {
@@ -129,10 +130,8 @@ static json_t *conceal_value(const char *key, json_t *value, const json_t *param
     buf_auto text = {.max = HTTP_OUT_MAX};
     size_t i;
 
-    for (i = 0; i < COUNT(public_fields); i++) {
-        if (strcmp(key, public_fields[i]) == 0)
-            return json_incref(value);
-    }
+    if (text_listed(public_fields, key))
+        return json_incref(value);
     if (strcmp(key, "pending_restart_reason") == 0)
         return conceal_pending(value, parameters);
     copy = json_is_object(value) ? json_object() : json_is_array(value) ? json_array()

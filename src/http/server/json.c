@@ -13,6 +13,12 @@ json_t *json_lsn(uint64_t lsn)
     return json_string(text);
 }
 
+void json_add_nonzero(json_t *object, const char *key, uint64_t number)
+{
+    if (number != 0)
+        json_add(object, key, json_integer((json_int_t)number));
+}
+
 /* A float as Python prints it: shortest form, always with a point or an exponent. */
 static void real_text(double value, char *ret, size_t len)
 {

@@ -1,6 +1,7 @@
 #include "http/internal.h"
 
 #include <assert.h>
+#include <stdarg.h>
 #include <stdlib.h>
 
 enum { WRITE_MS = 5000 };
@@ -139,20 +140,34 @@ void op_detach_all(struct http *h)
     }
 }
 
-void op_reply_failed(struct http_op *op, int code, const char *what, int err, const char *reason)
+void op_reply(struct http_op *op, int code, const char *fmt, ...)
 {
     struct http_request *r = op->request;
-    char words[REASON_LEN];
+    char text[1024];
+    va_list args;
 
-    assert(err != 0);
-    snprintf(words, sizeof words, "%s", reason != NULL ? reason : "");
+    va_start(args, fmt);
+    vsnprintf(text, sizeof text, fmt, args);
+    va_end(args);
     pending_end(op);
+    reply_text(r, code, text);
+}
+
+void op_reply_error(struct http_op *op, int code, const char *message)
+{
+    struct http_request *r = op->request;
+
+    pending_end(op);
+    reply_error(r, code, message);
+}
+
+void op_reply_failed(struct http_op *op, int code, const char *what, int err, const char *reason)
+{
+    assert(err != 0);
     if (err == ERR_UNKNOWN)
-        reply_text(r, 503, err_text(ERR_UNKNOWN));
-    else if (words[0] != 0)
-        reply_textf(r, code, "%s: %s", what, words);
+        op_reply(op, 503, "%s", err_text(ERR_UNKNOWN));
     else
-        reply_textf(r, code, "%s: %s", what, err_text(err));
+        op_reply(op, code, "%s: %.*s", what, REASON_LEN - 1, reason != NULL && reason[0] != 0 ? reason : err_text(err));
 }
 
 void op_propose(struct http_op *op, const struct command *command, const char *failure,

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-const char *reply_reason(int code)
+static const char *reply_reason(int code)
 {
     switch (code) {
     case 200:

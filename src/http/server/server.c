@@ -129,8 +129,6 @@ static void headers_extra(struct http *h, json_t *extra)
         char text[512];
 
         json_scalar_text(value, text, sizeof text);
-        if (json_is_string(value))
-            snprintf(text, sizeof text, "%s", json_string_value(value));
         if (!header_safe(key) || !header_safe(text) || strpbrk(key, ": ") != NULL) {
             log_warning(h->log, "restapi: extra header %s is not usable, left out", key);
             continue;

@@ -62,10 +62,8 @@ static void document_query(json_t *doc, const struct pg_facts *facts)
         json_add(doc, "postmaster_start_time", json_time(facts->postmaster_start_us, ' '));
     json_add(doc, "server_version", json_integer(facts->server_version));
     json_add(doc, "xlog", document_xlog(facts));
-    if (facts->timeline != 0)
-        json_add(doc, "timeline", json_integer(facts->timeline));
-    if (facts->timelines.foreign != 0)
-        json_add(doc, "foreign_timeline", json_integer(facts->timelines.foreign));
+    json_add_nonzero(doc, "timeline", facts->timeline);
+    json_add_nonzero(doc, "foreign_timeline", facts->timelines.foreign);
     if (replication != NULL)
         json_add(doc, "replication_state", json_string(replication));
     json_add(doc, "replication", document_senders(facts));
@@ -88,16 +86,12 @@ bool document_has_positions(const struct member_status *s)
 
 static void member_key_positions(json_t *key, const struct member_status *s)
 {
-    if (s->timeline != 0)
-        json_add(key, "timeline", json_integer(s->timeline));
-    if (member_status_lsn(s) != 0)
-        json_add(key, "xlog_location", json_integer((json_int_t)member_status_lsn(s)));
+    json_add_nonzero(key, "timeline", s->timeline);
+    json_add_nonzero(key, "xlog_location", member_status_lsn(s));
     if (s->role == ROLE_PRIMARY)
         return;
-    if (s->received_lsn != 0)
-        json_add(key, "receive_lsn", json_integer((json_int_t)s->received_lsn));
-    if (s->replayed_lsn != 0)
-        json_add(key, "replay_lsn", json_integer((json_int_t)s->replayed_lsn));
+    json_add_nonzero(key, "receive_lsn", s->received_lsn);
+    json_add_nonzero(key, "replay_lsn", s->replayed_lsn);
     if (s->streaming || s->in_archive_recovery)
         json_add(key, "replication_state", json_string(s->streaming ? "streaming" : "in archive recovery"));
 }
@@ -143,8 +137,7 @@ json_t *document_failsafe(const struct http *h)
 void document_query_error(json_t *object, const struct member_status *s)
 {
     json_add_text(object, "query_error", s->query_error);
-    if (s->query_age_ms != 0)
-        json_add(object, "query_age_ms", json_integer((json_int_t)s->query_age_ms));
+    json_add_nonzero(object, "query_age_ms", s->query_age_ms);
 }
 
 void document_task(json_t *object, const struct member_status *s)
@@ -183,8 +176,7 @@ static void document_upgrade(json_t *ours, const struct state_transition *t)
 {
     if (t->upgrade.committed != 0)
         json_add(ours, "superseded",
-                 json_pack("{s:o, s:I}", "system_identifier",
-                           json_sprintf("%llu", (unsigned long long)t->upgrade.other_system_id), "index",
+                 json_pack("{s:o, s:I}", "system_identifier", json_id(t->upgrade.other_system_id), "index",
                            (json_int_t)transition_superseded_index(t)));
 }
 
@@ -201,8 +193,7 @@ static json_t *document_ours(struct http *h)
     json_add(ours, "epoch", json_integer((json_int_t)agent_state(h->agent)->lock.epoch));
     if (agent_state(h->agent)->lock.ttl_ms % 1000 != 0)
         json_add(ours, "fractional_ttl_ms", json_integer(agent_state(h->agent)->lock.ttl_ms));
-    if (agent_state(h->agent)->transition.floor != 0)
-        json_add(ours, "timeline_floor", json_integer(agent_state(h->agent)->transition.floor));
+    json_add_nonzero(ours, "timeline_floor", agent_state(h->agent)->transition.floor);
     document_upgrade(ours, &agent_state(h->agent)->transition);
     document_task(ours, self);
     local_status_document(h, ours);
@@ -229,7 +220,7 @@ static json_t *document_tags(struct http *h)
     return shown;
 }
 
-json_t *document_build(struct http *h)
+static json_t *document_build(struct http *h)
 {
     const struct member_status *self = agent_self(h->agent);
     const struct pg_facts *facts = agent_facts(h->agent);
@@ -252,12 +243,8 @@ json_t *document_build(struct http *h)
     json_add_true(doc, "failsafe_mode_is_active", agent_failsafe_active(h->agent));
     json_add(doc, "dcs_last_seen", json_integer(agent_dcs_last_seen(h->agent)));
     json_add(doc, "tags", document_tags(h));
-    if (system_id != 0) {
-        char text[24];
-
-        snprintf(text, sizeof text, "%llu", (unsigned long long)system_id);
-        json_add_text(doc, "database_system_identifier", text);
-    }
+    if (system_id != 0)
+        json_add(doc, "database_system_identifier", json_id(system_id));
     json_add_true(doc, "pending_restart", self->pending_restart);
     if (self->pending_restart)
         json_add(doc, "pending_restart_reason", json_from_text(self->pending_restart_reason));

@@ -298,29 +298,7 @@ int health_liveness(struct http *h)
 
 /* ---- handlers ---- */
 
-/* Unknown GET paths end here too: 503 with the status document, never 404. */
-void api_health(struct http_request *r)
-{
-    struct http *h = r->http;
-    struct health_facts facts;
-    const char *text;
-    size_t len;
-    int code;
-
-    health_facts(h, &facts);
-    code = health_code(&facts, r->path, r->query);
-    if (r->method != HTTP_METHOD_GET) {
-        reply_status(r, code);
-        return;
-    }
-    text = document_status(h, conceal_needed(r), &len);
-    if (text == NULL)
-        reply_error(r, 500, err_text(ERR_NOMEM));
-    else
-        reply_body(r, code, "application/json", NULL, text, len);
-}
-
-void api_patroni(struct http_request *r)
+static void reply_document(struct http_request *r, int code)
 {
     size_t len;
     const char *text = document_status(r->http, conceal_needed(r), &len);
@@ -328,7 +306,26 @@ void api_patroni(struct http_request *r)
     if (text == NULL)
         reply_error(r, 500, err_text(ERR_NOMEM));
     else
-        reply_body(r, 200, "application/json", NULL, text, len);
+        reply_body(r, code, "application/json", NULL, text, len);
+}
+
+/* Unknown GET paths end here too: 503 with the status document, never 404. */
+void api_health(struct http_request *r)
+{
+    struct health_facts facts;
+    int code;
+
+    health_facts(r->http, &facts);
+    code = health_code(&facts, r->path, r->query);
+    if (r->method == HTTP_METHOD_GET)
+        reply_document(r, code);
+    else
+        reply_status(r, code);
+}
+
+void api_patroni(struct http_request *r)
+{
+    reply_document(r, 200);
 }
 
 void api_liveness(struct http_request *r)

@@ -23,20 +23,17 @@ static json_t *watchdog_document(const struct watchdog_status *w)
     json_t *doc = json_object();
 
     json_add_text(doc, "state", w->state);
-    if (w->timeout_s != 0)
-        json_add(doc, "timeout", json_integer(w->timeout_s));
-    if (w->minimum_ttl_s != 0)
-        json_add(doc, "minimum_ttl", json_integer(w->minimum_ttl_s));
+    json_add_nonzero(doc, "timeout", (uint64_t)w->timeout_s);
+    json_add_nonzero(doc, "minimum_ttl", (uint64_t)w->minimum_ttl_s);
     json_add_true(doc, "nowayout", w->nowayout);
-    if (w->error[0] != 0)
-        json_add_text(doc, "error", w->error);
+    json_add_text(doc, "error", w->error);
     return doc;
 }
 
 void local_status_document(const struct http *h, json_t *ours)
 {
     struct local_status status = local_status_now(h);
-    json_t *expiry = json_object();
+    json_auto_t *expiry = json_object();
 
     for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
         if (status.expires_s[use] != 0)
@@ -44,14 +41,11 @@ void local_status_document(const struct http *h, json_t *ours)
     }
     if (json_object_size(expiry) > 0)
         json_add(ours, "certificate_expiry", json_incref(expiry));
-    json_decref(expiry);
     if (status.watchdog.state != NULL)
         json_add(ours, "watchdog", watchdog_document(&status.watchdog));
     json_add_true(ours, "reload_failed", status.reload_failed);
-    if (status.restart_keys[0] != 0)
-        json_add_text(ours, "agent_restart_keys", status.restart_keys);
-    if (status.peer_problem[0] != 0)
-        json_add_text(ours, "credentials_problem", status.peer_problem);
+    json_add_text(ours, "agent_restart_keys", status.restart_keys);
+    json_add_text(ours, "credentials_problem", status.peer_problem);
 }
 
 void api_changes(struct http_request *r)
@@ -61,14 +55,9 @@ void api_changes(struct http_request *r)
     reply_json(r, 200, NULL, changes != NULL ? json_incref(changes) : json_array());
 }
 
-static void gauge_head(struct buf *out, const char *name, const char *help)
-{
-    buf_printf(out, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name);
-}
-
 static void flag(struct buf *out, const char *labels, const char *name, const char *help, bool value)
 {
-    gauge_head(out, name, help);
+    metric_head(out, name, "gauge", help);
     buf_printf(out, "%s%s %d\n", name, labels, value);
 }
 
@@ -77,7 +66,7 @@ static void takeover_metrics(const struct http *h, const json_t *changes, const 
 {
     const char *name = "pgquorum_takeover_timestamp_seconds";
 
-    gauge_head(out, name, "When this node last became the leader, for each cause in `GET /changes`.");
+    metric_head(out, name, "gauge", "When this node last became the leader, for each cause in `GET /changes`.");
     for (enum change_cause cause = 0; cause <= CAUSE_LEASE_EXPIRED; cause++) {
         const char *to, *recorded, *time, *newest = NULL;
         struct tm tm = {0};
@@ -100,7 +89,7 @@ void local_status_metrics(const struct http *h, const char *labels, struct buf *
     const char *name = "pgquorum_certificate_expiry_timestamp_seconds";
     struct local_status status = local_status_now(h);
 
-    gauge_head(out, name, "When the first certificate of a file in use expires.");
+    metric_head(out, name, "gauge", "When the first certificate of a file in use expires.");
     for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
         if (status.expires_s[use] != 0)
             buf_printf(out, "%s%.*s,setting=\"%s\"} %" PRId64 "\n", name, (int)strlen(labels) - 1, labels,

@@ -4,12 +4,6 @@
 
 #include <string.h>
 
-static void add_unless_zero(json_t *object, const char *key, uint64_t number)
-{
-    if (number != 0)
-        json_add(object, key, json_integer((json_int_t)number));
-}
-
 static json_t *disks_json(const struct member_status *s)
 {
     static const char *const names[VOLUMES] = {
@@ -49,12 +43,12 @@ json_t *member_facts_document(const struct agent_member *m)
     json_add_text(facts, "version", m->record != NULL ? m->record->version : "");
     if (s == NULL || strcmp(m->state, "unreachable") == 0)
         return facts;
-    add_unless_zero(facts, "server_version", (uint64_t)s->server_version);
+    json_add_nonzero(facts, "server_version", (uint64_t)s->server_version);
     json_add_text(facts, "upstream", s->upstream);
     json_add(facts, "disks", disks_json(s));
     if (s->state == PG_RUNNING)
         json_add(facts, "slots", slots_json(s));
-    add_unless_zero(facts, "max_slot_wal_keep_bytes", s->slot_wal_limit); /* no limit becomes -1 */
+    json_add_nonzero(facts, "max_slot_wal_keep_bytes", s->slot_wal_limit); /* no limit becomes -1 */
     if (s->last_archived.name[0] != '\0')
         json_add(facts, "last_archived",
                  json_pack("{s:s, s:o}", "wal", s->last_archived.name, "time",
@@ -62,10 +56,10 @@ json_t *member_facts_document(const struct agent_member *m)
     if (s->task[0] != '\0' || s->task_idle_ms != 0) {
         json_t *operation = json_pack("{s:s}", "name", s->task[0] != '\0' ? s->task : pg_state_text(s->state));
 
-        add_unless_zero(operation, "idle_ms", s->task_idle_ms);
+        json_add_nonzero(operation, "idle_ms", s->task_idle_ms);
         json_add(facts, "operation", operation);
     }
-    add_unless_zero(facts, "cpu_throttled_percent", s->throttled_percent);
+    json_add_nonzero(facts, "cpu_throttled_percent", s->throttled_percent);
     json_add_text(facts, "streaming_error", s->streaming_error);
     if (s->login_error[0] != '\0')
         json_add(facts, "login_refused", json_pack("{s:s, s:s}", "member", s->login_member, "error", s->login_error));

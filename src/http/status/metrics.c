@@ -36,15 +36,15 @@ static void metrics_init(struct metrics *m, const struct config *config)
     snprintf(m->labels, sizeof m->labels, "{scope=\"%s\",name=\"%s\"}", scope, name);
 }
 
-static void metric_head(struct metrics *m, const char *name, const char *type, const char *help)
+void metric_head(struct buf *out, const char *name, const char *type, const char *help)
 {
-    buf_printf(&m->out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
+    buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 
 static void metric_text(struct metrics *m, const char *name, const char *type, const char *help,
                         const char *value)
 {
-    metric_head(m, name, type, help);
+    metric_head(&m->out, name, type, help);
     buf_printf(&m->out, "%s%s %s\n", name, m->labels, value);
 }
 
@@ -188,7 +188,7 @@ static void metric_slots(struct metrics *m, const struct pg_facts *facts, const 
 {
     uint64_t end = facts->recovery ? facts->replayed_lsn : facts->flush_lsn;
 
-    metric_head(m, name, "gauge", help);
+    metric_head(&m->out, name, "gauge", help);
     for (unsigned i = 0; i < facts->slots_nr; i++) {
         const struct pg_slot *slot = &facts->slots[i];
         uint64_t value = !retained                                              ? slot->active

@@ -37,7 +37,7 @@ static void gauge_each(struct buf *out, const char *labels, const char *name, co
     const json_t *pooler;
     size_t i;
 
-    buf_printf(out, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name);
+    metric_head(out, name, "gauge", help);
     json_array_foreach(poolers, i, pooler)
     {
         /* An address has no control characters, so JSON's quoting is also Prometheus's. */

@@ -97,6 +97,9 @@ int cluster_find_any(struct cli *cli, struct cluster *ret);
  * cluster's name, also if it was left out (member_args.c). */
 int cluster_find_members(struct cli *cli, unsigned trailing, struct cluster *ret);
 void cluster_close(struct cluster *c);
+/* Closed at the end of their block (scoped.h); start them as {0}. */
+#define cluster_auto __attribute__((cleanup(cluster_close))) struct cluster
+#define call_auto __attribute__((cleanup(http_call_close))) struct http_call
 /* REST addresses of the nodes that -d names, or else the configuration. How many. */
 unsigned cluster_addresses(const struct cli *cli, char (*ret)[URL_LEN], unsigned max);
 /* REST address of the node of the configuration file; false: it has none. */
@@ -132,16 +135,19 @@ bool cluster_call(const struct cli *cli, const struct cluster *c, const json_t *
                   struct http_call *ret);
 /* The JSON that a node answers with 200, else NULL. */
 json_t *cli_get_json(const struct cli *cli, const char *base, const char *path);
+json_t *member_get_json(const struct cli *cli, const json_t *member, const char *path);
 
 /* ---- members given by role and name (members.c) ---- */
 
 /* -r of the verb, default `fallback`. 0 or the exit code. */
 int role_get(const struct cli *cli, const char *fallback, const char **ret);
 bool member_has_role(const json_t *member, const char *role);
-/* Members of the role among the names args.texts[first .. last), all when there are no names. The
- * table is printed first. 0 and *ret (an array, to be freed), or the exit code. */
-int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned first,
-                   unsigned last, json_t **ret);
+/* It is among the names args.texts[1 .. last), or there are none. */
+bool member_given(const struct cli *cli, const json_t *member, unsigned last);
+/* Prints the table, and selects the given members that have the role. 0 or the exit code; free *ret in any case. */
+int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned last, json_t **ret);
+/* cluster_find_members() and members_select(), for a verb without further arguments. */
+int members_find(struct cli *cli, const char *role, struct cluster *ret_cluster, json_t **ret);
 /* "Are you sure you want to <action> members a, b?" unless --force. 0 or the exit code. */
 int members_confirm(const struct cli *cli, const json_t *members, const char *action);
 void members_names(const json_t *members, char *ret, size_t len); /* "a, b" */
@@ -150,7 +156,6 @@ int member_call(const struct cli *cli, const json_t *member, const char *method,
                 const char *body, unsigned timeout_ms, char *ret_text, size_t len);
 
 /* members_verbs.c */
-int cluster_required(struct cli *cli, struct cluster *ret);
 int witnesses_leave(const struct cli *cli, json_t *members);
 bool restart_is_scheduled(const json_t *member);
 

@@ -49,7 +49,7 @@ static int pooler_port(const json_t *member)
     for (size_t i = 0; i < json_array_size(poolers); i++) {
         const char *colon = strrchr(member_text(json_array_get(poolers, i), "address"), ':');
 
-        if (colon != NULL && !json_is_true(json_object_get(json_array_get(poolers, i), "remote")))
+        if (colon != NULL && !member_flag(json_array_get(poolers, i), "remote"))
             return (int)strtol(colon + 1, NULL, 10);
     }
     return 0;

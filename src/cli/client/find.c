@@ -4,6 +4,7 @@
 
 #include "os/clock.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -71,12 +72,9 @@ static const char *own_scheme(const struct cli *cli)
 
 static const char *own_host(const char *host)
 {
-    static const char *const any[] = {"", "*", "0.0.0.0", "::"};
+    static const char *const any[] = {"", "*", "0.0.0.0", "::", NULL};
 
-    for (size_t i = 0; i < sizeof(any) / sizeof(any[0]); i++)
-        if (strcmp(host, any[i]) == 0)
-            return "127.0.0.1";
-    return host;
+    return text_listed(any, host) ? "127.0.0.1" : host;
 }
 
 /* "[scheme://]host[:port][/...]" */
@@ -774,9 +772,15 @@ json_t *cli_get_json(const struct cli *cli, const char *base, const char *path)
     struct http_call call = {0};
     json_t *json = NULL;
 
-    buf_init(&call.answer, 0);
     if (cli_call(cli, base, "GET", path, NULL, CLI_CALL_MS, &call) && call.status == 200)
         json = json_loads(buf_cstr(&call.answer), 0, NULL);
     http_call_close(&call);
     return json;
+}
+
+json_t *member_get_json(const struct cli *cli, const json_t *member, const char *path)
+{
+    char base[URL_LEN];
+
+    return member_base(member, base) ? cli_get_json(cli, base, path) : NULL;
 }

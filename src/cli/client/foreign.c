@@ -184,7 +184,7 @@ void foreign_probe_members(const struct cli *cli, const json_t *members)
     for (size_t i = 0; i < json_array_size(members) && n < MEMBERS_MAX; i++) {
         const json_t *member = json_array_get(members, i);
 
-        if (strcmp(member_text(member, "state"), "unreachable") != 0 || !member_base(member, base))
+        if (!member_is(member, "state", "unreachable") || !member_base(member, base))
             continue;
         suspects[n] = address_add(cli, base);
         if (suspects[n]->verdict != VERDICT_NONE)

@@ -1,4 +1,5 @@
 #include "cli/internal.h"
+#include "pgquorum/text.h"
 
 #include <string.h>
 
@@ -6,14 +7,12 @@
 
 int role_get(const struct cli *cli, const char *fallback, const char **ret)
 {
-    static const char *const roles[] = {"leader",  "primary", "standby-leader",
-                                        "replica", "standby", "any"};
+    static const char *const roles[] = {"leader", "primary", "standby-leader", "replica", "standby", "any", NULL};
     const char *role = cli_text(cli, "role");
 
     *ret = role != NULL ? role : fallback;
-    for (size_t i = 0; i < sizeof(roles) / sizeof(roles[0]); i++)
-        if (strcmp(*ret, roles[i]) == 0)
-            return 0;
+    if (text_listed(roles, *ret))
+        return 0;
     return cli_usage_error(cli,
                            "Invalid value for '--role' / '-r': '%s' is not one of 'leader', "
                            "'primary', 'standby-leader', 'replica', 'standby', 'any'.",
@@ -36,16 +35,15 @@ bool member_has_role(const json_t *member, const char *role)
     return !leader;
 }
 
-static bool member_given(const struct cli *cli, const json_t *member, unsigned first, unsigned last)
+bool member_given(const struct cli *cli, const json_t *member, unsigned last)
 {
-    for (unsigned i = first; i < last; i++)
+    for (unsigned i = 1; i < last; i++)
         if (strcmp(cli->args.texts[i], member_text(member, "name")) == 0)
             return true;
-    return first >= last;
+    return last <= 1;
 }
 
-int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned first,
-                   unsigned last, json_t **ret)
+int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned last, json_t **ret)
 {
     json_t *selected = json_array(), *member;
     size_t i;
@@ -53,18 +51,24 @@ int members_select(const struct cli *cli, const struct cluster *c, const char *r
     cluster_print(cli, c, FORMAT_PRETTY, false);
     json_array_foreach(cluster_members(c), i, member)
     {
-        if (member_has_role(member, role) && member_given(cli, member, first, last))
+        if (member_has_role(member, role) && member_given(cli, member, last))
             json_array_append(selected, member);
     }
     *ret = selected;
     if (json_array_size(selected) > 0)
         return 0;
-    json_decref(selected);
-    if (first >= last)
+    if (last <= 1)
         return cli_error(cli, "%s cluster doesn't have any members", c->name);
     if (cli_text(cli, "role") == NULL && strcmp(role, "any") != 0) /* reinit */
         return cli_error(cli, "No %s among provided members", role);
     return cli_error(cli, "No '%s' among provided members", role);
+}
+
+int members_find(struct cli *cli, const char *role, struct cluster *ret_cluster, json_t **ret)
+{
+    int rv = cluster_find_members(cli, 0, ret_cluster);
+
+    return rv != 0 ? rv : members_select(cli, ret_cluster, role, cli->args.texts_nr, ret);
 }
 
 void members_names(const json_t *members, char *ret, size_t len)

@@ -116,20 +116,17 @@ bool request_refused(const struct http_call *call)
 static bool socket_reaches(const struct cli *cli, const char *base, char why[ERRMSG_LEN])
 {
     char url[URL_LEN + sizeof("/liveness")];
-    struct http_call probe = {.url = url, .socket_dir = cli->config->raft.data_dir};
-    bool reaches;
+    call_auto probe = {.url = url, .socket_dir = cli->config->raft.data_dir};
 
     if (probe.socket_dir == NULL)
         return false;
     snprintf(url, sizeof(url), "%s/liveness", base);
     http_client_run(cli->http, &probe, 1, CLI_PATIENT_MS, NULL, NULL);
-    reaches = probe.err == 0 && probe.answer.len == 0;
     if (probe.err != ERR_NOTFOUND)
         errmsg_set(why, "%s", probe.err == 0 ? buf_cstr(&probe.answer) : probe.errmsg);
     else if (probe.socket_dir[0] != '/')
         errmsg_set(why, "raft.data_dir is relative: change to the agent's directory");
-    http_call_close(&probe);
-    return reaches;
+    return probe.err == 0 && probe.answer.len == 0;
 }
 
 void request_change(const struct cli *cli, const char *base, struct http_call *call, unsigned timeout_ms)
@@ -176,4 +173,20 @@ json_t *request_json(const struct cli *cli, struct http_call *call, json_type ty
     json_decref(document);
     cli_error(cli, "%s cannot be read: the answer is JSON of an unexpected type", what);
     return NULL;
+}
+
+json_t *request_get(const struct cli *cli, const struct cluster *c, const char *path, json_type type, const char *what)
+{
+    call_auto call = {0};
+
+    (void)cli_call(cli, c->base, "GET", path, NULL, CLI_CALL_MS, &call);
+    return request_json(cli, &call, type, what);
+}
+
+json_t *request_read(const struct cli *cli, const struct cluster *c, const char *path, json_type type, const char *what)
+{
+    call_auto call = {0};
+
+    (void)cluster_read(cli, c, path, &call);
+    return request_json(cli, &call, type, what);
 }

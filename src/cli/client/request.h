@@ -24,5 +24,9 @@ json_t *request_local(const struct cli *cli, const char *method, const char *pat
 /* The document in a finished call, a new reference. Prints "WHAT cannot be read" with the cause and returns NULL unless
  * the status is 200 and the body is JSON of that type. JSON_NULL stands for any type. */
 json_t *request_json(const struct cli *cli, struct http_call *call, json_type type, const char *what);
+/* That for a GET from the node that the search chose, and for cluster_read(). */
+json_t *request_get(const struct cli *cli, const struct cluster *c, const char *path, json_type type, const char *what);
+json_t *request_read(const struct cli *cli, const struct cluster *c, const char *path, json_type type,
+                     const char *what);
 
 #endif

@@ -24,7 +24,7 @@ json_t *request_local(const struct cli *cli, const char *method, const char *pat
                       char errmsg[ERRMSG_LEN])
 {
     char base[URL_LEN], url[2 * URL_LEN];
-    struct http_call call;
+    call_auto call = {0};
     json_t *document = NULL;
 
     if (cli->config->raft.data_dir == NULL || !cluster_own_base(cli, base)) {
@@ -48,7 +48,6 @@ json_t *request_local(const struct cli *cli, const char *method, const char *pat
         errmsg_set(errmsg, "%s", buf_cstr(&call.answer));
     else if ((document = json_loads(buf_cstr(&call.answer), 0, NULL)) == NULL)
         errmsg_set(errmsg, "the agent's answer is not JSON");
-    http_call_close(&call);
     return document;
 }
 

@@ -21,11 +21,6 @@ enum result { RESULT_APPLIED,
               RESULT_UNKNOWN,
               RESULT_REFUSED };
 
-static bool is_set(const json_t *change, const char *key)
-{
-    return json_is_true(json_object_get(change, key));
-}
-
 static enum result result_of(const json_t *change)
 {
     return (enum result)json_integer_value(json_object_get(change, "result"));
@@ -97,11 +92,11 @@ static json_t *advice(const json_t *change, const json_t *contexts)
 {
     const char *path = member_text(change, "path"), *name = member_text(change, "name");
     const char *leaf = strncmp(path, "postgresql.", 11) == 0 ? path + 11 : path;
-    const char *parameter = nearest_parameter(contexts, is_set(change, "parameter") ? name : leaf);
-    const char *key = is_set(change, "parameter") ? config_changes_key(name)
-                                                  : json_string_value(json_object_get(change, "nearest"));
+    const char *parameter = nearest_parameter(contexts, member_flag(change, "parameter") ? name : leaf);
+    const char *key = member_flag(change, "parameter") ? config_changes_key(name)
+                                                       : json_string_value(json_object_get(change, "nearest"));
 
-    if (parameter != NULL && (key == NULL || strcmp(parameter, leaf) == 0 || is_set(change, "parameter")))
+    if (parameter != NULL && (key == NULL || strcmp(parameter, leaf) == 0 || member_flag(change, "parameter")))
         return json_sprintf("it has no effect; did you mean -p %s?", parameter);
     if (key != NULL)
         return json_sprintf("it has no effect; did you mean -s %s?", key);
@@ -133,18 +128,18 @@ static void take_report(json_t *change, const json_t *member, const json_t *repo
     const char *name = member_text(change, "name");
     const char *error = member_text(json_object_get(report, "refused"), name);
     const char *overrider = member_text(json_object_get(report, "overridden"), name);
-    bool removed = is_set(change, "removed");
+    bool removed = member_flag(change, "removed");
 
     if (name[0] == '\0' || result_of(change) == RESULT_UNKNOWN)
         return;
     if (!removed && (strncmp(error, "unrecognized configuration parameter", 36) == 0 ||
-                     (is_set(change, "parameter") && unknown_to_extension(contexts, name))))
+                     (member_flag(change, "parameter") && unknown_to_extension(contexts, name))))
         record(change, RESULT_UNKNOWN, NULL, advice(change, contexts));
     else if (error[0] != '\0') /* a start can also fail without a parameter */
         record(change, RESULT_REFUSED, member, json_string(error));
     else if (overrider[0] != '\0')
         record(change, RESULT_NO_EFFECT, member, json_sprintf("overridden by %s", overrider));
-    else if (strcmp(member_text(contexts, name), "postmaster") == 0 ||
+    else if (member_is(contexts, name, "postmaster") ||
              json_object_get(json_object_get(report, "pending_restart_reason"), name) != NULL)
         record(change, RESULT_RESTART, member, NULL);
 }
@@ -156,7 +151,7 @@ static bool concerns_members(const struct config_outcome *outcome, bool unknown_
 
     json_array_foreach(outcome->changes, i, change)
     {
-        if (json_object_get(change, "name") != NULL || (unknown_too && is_set(change, "unknown")))
+        if (json_object_get(change, "name") != NULL || (unknown_too && member_flag(change, "unknown")))
             return true;
     }
     return false;
@@ -166,7 +161,7 @@ static bool can_be_asked(struct config_outcome *outcome, const json_t *member)
 {
     const char *state = member_text(member, "state");
 
-    if (strcmp(member_text(member, "role"), "witness") == 0)
+    if (member_is(member, "role", "witness"))
         return false;
     if (strcmp(state, "running") == 0 || strcmp(state, "streaming") == 0 || strcmp(state, "in archive recovery") == 0)
         return true;
@@ -176,7 +171,7 @@ static bool can_be_asked(struct config_outcome *outcome, const json_t *member)
 
 static json_t *check_on(struct config_outcome *outcome, const json_t *member, const char *body)
 {
-    char *text = calloc(1, REPORT_MAX);
+    text_auto *text = calloc(1, REPORT_MAX);
     json_t *report;
     int status = 429; /* it is checking another edit */
 
@@ -193,7 +188,6 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
     else if (report == NULL)
         note(outcome, json_sprintf("not checked on %s: %.*s", member_text(member, "name"), REASON_LEN,
                                    status == 501 ? "it runs an older pgquorum" : text));
-    free(text);
     return report;
 }
 
@@ -223,7 +217,7 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
     }
     json_array_foreach(outcome->changes, i, change)
     {
-        if (is_set(change, "unknown"))
+        if (member_flag(change, "unknown"))
             record(change, RESULT_UNKNOWN, NULL, advice(change, contexts));
         else if (json_object_get(change, "ignored") != NULL)
             record(change, RESULT_NO_EFFECT, NULL, json_incref(json_object_get(change, "ignored")));
@@ -232,16 +226,13 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
 
 static json_t *loaded_on(struct config_outcome *outcome, const json_t *member, uint64_t version)
 {
-    char base[URL_LEN];
-
-    for (unsigned i = 0; i < POLLS && member_base(member, base); i++) {
-        json_t *report = cli_get_json(outcome->cli, base, "/config-status");
+    for (unsigned i = 0; i < POLLS; i++) {
+        json_auto_t *report = member_get_json(outcome->cli, member, "/config-status");
 
         if (report == NULL)
             break;
-        if (is_set(report, "loaded") && (uint64_t)json_integer_value(json_object_get(report, "version")) >= version)
-            return report;
-        json_decref(report);
+        if (member_flag(report, "loaded") && member_count(report, "version") >= version)
+            return json_incref(report);
         cli_sleep_ms(POLL_MS);
     }
     note(outcome, json_sprintf("not confirmed by %s: `pgquorum list` shows its result", member_text(member, "name")));

@@ -67,30 +67,22 @@ static json_t *config_earlier(const struct cli *cli, const struct cluster *c, co
 static int versions_print(const struct cli *cli, const struct cluster *c)
 {
     static const struct column columns[] = {{"Version", true, NULL}, {"Time", false, NULL}, {"Author", false, NULL}};
-    struct http_call call = {0};
-    json_t *versions, *rows, *version;
+    json_auto_t *versions = NULL, *rows = json_array();
+    json_t *version;
     enum format format;
     size_t i;
     int rv = format_get(cli, &format);
 
     if (rv != 0)
         return rv;
-    (void)cluster_read(cli, c, "/config?versions=true", &call);
-    versions = request_json(cli, &call, JSON_ARRAY, "the versions");
-    if (versions == NULL) {
-        rv = 1;
-    } else {
-        rows = json_array();
-        json_array_foreach(versions, i, version)
-            json_array_append_new(rows, json_pack("[O,O,O]", json_object_get(version, "version"),
-                                                  json_object_get(version, "time"),
-                                                  json_object_get(version, "author")));
-        table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
-        json_decref(rows);
-        json_decref(versions);
-    }
-    http_call_close(&call);
-    return rv;
+    versions = request_read(cli, c, "/config?versions=true", JSON_ARRAY, "the versions");
+    if (versions == NULL)
+        return 1;
+    json_array_foreach(versions, i, version)
+        json_array_append_new(rows, json_pack("[O,O,O]", json_object_get(version, "version"),
+                                              json_object_get(version, "time"), json_object_get(version, "author")));
+    table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
+    return 0;
 }
 
 static void config_dump(const json_t *config, struct buf *ret)

@@ -37,21 +37,23 @@ void generate_address(char *ret, size_t len)
     freeifaddrs(list);
 }
 
-json_t *generate_base(const struct cli *cli)
+json_t *generate_base(json_t *parameters)
 {
     char address[ADDR_LEN], name[NAME_LEN] = FIXME;
+    json_t *dcs = json_pack("{s:i, s:i, s:i, s:{s:b, s:b, s:o}}", "ttl", 3, "loop_wait", 1, "retry_timeout", 1,
+                            "postgresql", "use_pg_rewind", 1, "use_slots", 1, "parameters", parameters);
 
-    (void)cli;
     generate_address(address, sizeof(address));
     if (gethostname(name, sizeof(name)) != 0)
         snprintf(name, sizeof(name), FIXME);
     name[sizeof(name) - 1] = '\0';
     return json_pack("{s:s, s:s, s:{s:s}, s:{s:s+, s:s+, s:{s:s, s:s}}, s:{s:s+, s:[s, s], s:s},"
-                     " s:{s:b, s:i, s:i, s:b, s:b, s:b}}",
+                     " s:{s:b, s:i, s:i, s:b, s:b, s:b}, s:{s:o}}",
                      "scope", FIXME, "name", name, "log", "level", "INFO", "restapi", "listen", address, ":8008",
                      "connect_address", address, ":8008", "authentication", "username", FIXME, "password", FIXME, "raft",
                      "self_addr", address, ":7008", "partner_addrs", FIXME, FIXME, "password", FIXME, "tags", "clonefrom",
-                     1, "failover_priority", 1, "sync_priority", 1, "noloadbalance", 0, "nosync", 0, "nostream", 0);
+                     1, "failover_priority", 1, "sync_priority", 1, "noloadbalance", 0, "nosync", 0, "nostream", 0,
+                     "bootstrap", "dcs", dcs);
 }
 
 json_t *generate_parameters(void)
@@ -172,12 +174,8 @@ static json_t *sample_postgresql(void)
 
 int generate_sample_config_verb(struct cli *cli)
 {
-    json_t *document = generate_base(cli);
+    json_t *document = generate_base(generate_parameters());
 
-    json_object_set_new(document, "bootstrap",
-                        json_pack("{s:{s:i, s:i, s:i, s:{s:b, s:b, s:o}}}", "dcs", "ttl", 3, "loop_wait", 1,
-                                  "retry_timeout", 1, "postgresql", "use_pg_rewind", 1, "use_slots", 1, "parameters",
-                                  generate_parameters()));
     json_object_set_new(document, "postgresql", sample_postgresql());
     return generate_write(cli, document);
 }

@@ -7,8 +7,8 @@
 
 #define FIXME "#FIXME" /* stands where only the operator knows the value */
 
-/* Sections that do not depend on PostgreSQL: scope, name, log, restapi, raft, tags. */
-json_t *generate_base(const struct cli *cli);
+/* All sections but `postgresql`. Takes the server parameters for bootstrap.dcs. */
+json_t *generate_base(json_t *parameters);
 /* Server parameters that belong into the dynamic configuration, with their defaults. */
 json_t *generate_parameters(void);
 /* Lay the environment's values over the document and write it to FILE, or standard output. Takes document; returns

@@ -1,5 +1,6 @@
 #include "generate.h"
 #include "os/fs.h"
+#include "pgquorum/text.h"
 #include "pgquorum/timeline_archive.h"
 
 #include <libpq-fe.h>
@@ -13,30 +14,20 @@
 /* Parameters that name a program or a place on this host stay in the local file. */
 static const char *const local_parameters[] = {
     "archive_command", "restore_command", "archive_cleanup_command", "recovery_end_command",
-    "ssl_passphrase_command", "hba_file", "ident_file", "config_file"};
+    "ssl_passphrase_command", "hba_file", "ident_file", "config_file", NULL};
 /* Set by pgquorum itself, or by keys of their own. */
 static const char *const own_parameters[] = {"data_directory",    "listen_addresses", "port",
                                              "cluster_name",      "primary_conninfo", "primary_slot_name",
-                                             "external_pid_file", "hot_standby"};
-
-static bool listed(const char *name, const char *const *list, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        if (strcmp(name, list[i]) == 0)
-            return true;
-    return false;
-}
-
-#define LISTED(name, list) listed(name, list, sizeof(list) / sizeof((list)[0]))
+                                             "external_pid_file", "hot_standby",      NULL};
 
 bool generate_omits(const char *parameter)
 {
-    return LISTED(parameter, own_parameters) || strncmp(parameter, "recovery_target", 15) == 0;
+    return text_listed(own_parameters, parameter) || strncmp(parameter, "recovery_target", 15) == 0;
 }
 
 bool generate_keeps_local(const char *parameter)
 {
-    return LISTED(parameter, local_parameters);
+    return text_listed(local_parameters, parameter);
 }
 
 /* One value of the server; "" when there is none. */
@@ -183,18 +174,14 @@ int generate_config_verb(struct cli *cli)
 
     if (conn == NULL)
         return 1;
-    document = generate_base(cli);
     dynamic = generate_parameters();
     local = json_object();
     parameters_read(conn, dynamic, local);
+    document = generate_base(dynamic);
     setting_get(conn, "cluster_name", name, sizeof(name));
     if (name[0] != '\0')
         json_object_set_new(document, "scope", json_string(name));
     json_object_set_new(document, "postgresql", running_postgresql(conn, local));
-    json_object_set_new(document, "bootstrap",
-                        json_pack("{s:{s:i, s:i, s:i, s:{s:b, s:b, s:o}}}", "dcs", "ttl", 3, "loop_wait", 1,
-                                  "retry_timeout", 1, "postgresql", "use_pg_rewind", 1, "use_slots", 1, "parameters",
-                                  dynamic));
     json_decref(local);
     PQfinish(conn);
     return generate_write(cli, document);

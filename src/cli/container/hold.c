@@ -39,7 +39,7 @@ static const char *obstacle(const struct cli *cli)
     json_auto_t *primary = request_local(cli, "GET", "/primary", NULL, errmsg);
     const char *why = cluster == NULL ? "this member's agent does not answer; try again, or restart it" : NULL;
 
-    if (json_is_true(json_object_get(cluster, "quorum")))
+    if (member_flag(cluster, "quorum"))
         why = "this member is part of a majority, so it needs no repair";
     else if (primary != NULL)
         why = "this member accepts writes, as a primary does in pause; restart its container first, which ends that";

@@ -8,11 +8,9 @@
 #include "os/clock.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <string.h>
 #include <sys/mman.h>
-#include <unistd.h>
 
 enum { TIMEOUT_S = 300,
        REQUEST_MS = 40000,
@@ -70,7 +68,7 @@ static bool is_listed(const struct scaling *s, const json_t *member)
 static int request(struct scaling *s, const struct cluster *c, const char *method, const char *path, json_t *body)
 {
     text_auto *text = json_dumps(body, 0);
-    struct http_call call = {0};
+    call_auto call = {0};
     bool answered = cluster_call(s->cli, c, cluster_leader(c), method, path, text, REQUEST_MS, &call);
     bool refused = request_refused(&call);
 
@@ -78,7 +76,6 @@ static int request(struct scaling *s, const struct cluster *c, const char *metho
         snprintf(s->waiting, sizeof(s->waiting), "Recorded which removed members may return.");
     else
         snprintf(s->waiting, sizeof(s->waiting), "%s", answered ? buf_cstr(&call.answer) : call.errmsg);
-    http_call_close(&call);
     json_decref(body);
     return refused ? cli_error(s->cli, "the cluster refuses the request: %s", s->waiting) : UNFINISHED;
 }
@@ -109,7 +106,7 @@ static int remove_next(struct scaling *s, const struct cluster *c, const json_t 
     json_array_foreach(cluster_members(c), i, member)
     {
         staying += is_listed(s, member);
-        running += is_listed(s, member) && (same_text(member_text(member, "state"), "streaming") || member == leader);
+        running += is_listed(s, member) && (member_is(member, "state", "streaming") || member == leader);
         if (is_listed(s, member) && member_is_ready(member) && successors_nr < MEMBERS_MAX)
             successors[successors_nr++] = member;
     }
@@ -150,19 +147,16 @@ static int await_votes(struct scaling *s, const struct cluster *c)
 /* A StatefulSet replaces its first pod even if another one is down. Fewer than three voters can never spare one. */
 static int await_may_stop(struct scaling *s, const struct cluster *c)
 {
-    struct http_call call = {0};
+    call_auto call = {0};
     const char *why = call.errmsg;
-    bool may;
 
     if (json_array_size(json_object_get(c->document, "voters")) < 3)
         return 0;
     if (cli_call(s->cli, c->base, "GET", "/may-stop", NULL, CLI_CALL_MS, &call))
         why = buf_cstr(&call.answer);
-    may = call.status == 200;
     snprintf(s->waiting, sizeof(s->waiting), "Waiting until any one member may stop: %.*s.",
              (int)strcspn(why, "\n"), why);
-    http_call_close(&call);
-    return may ? 0 : UNFINISHED;
+    return call.status == 200 ? 0 : UNFINISHED;
 }
 
 static int step(struct scaling *s, const struct cluster *c)
@@ -189,15 +183,14 @@ static int step(struct scaling *s, const struct cluster *c)
 static int scale(struct scaling *s, uint64_t deadline_ms)
 {
     char shown[CLI_TEXT_LEN] = "";
-    struct cluster c;
-    int rv = UNFINISHED;
 
     for (; monotonic_ms() < deadline_ms; cli_sleep_ms(POLL_MS)) {
+        cluster_auto c = {0};
+        int rv = UNFINISHED;
+
         snprintf(s->waiting, sizeof(s->waiting), "Waiting for a majority of the voters.");
-        if (cluster_find(s->cli, NULL, &c) == 0) {
-            rv = c.quorum && json_object_get(c.state, "config") != NULL ? step(s, &c) : UNFINISHED;
-            cluster_close(&c);
-        }
+        if (cluster_find(s->cli, NULL, &c) == 0 && c.quorum && json_object_get(c.state, "config") != NULL)
+            rv = step(s, &c);
         if (rv == 0)
             cli_say(s->cli, "Every member is listed. The containers of all others may stop.");
         if (rv != UNFINISHED)
@@ -230,18 +223,19 @@ int container_scale(struct container *c)
 
 static bool is_declared(struct cli *cli, uint64_t node_id)
 {
-    json_t *id = json_id(node_id), *entry;
-    bool declared = false;
-    struct cluster c;
+    json_auto_t *id = json_id(node_id);
+    cluster_auto c = {0};
+    const json_t *entry;
     size_t i;
 
-    if (cluster_find(cli, NULL, &c) == 0) {
-        json_array_foreach(json_object_get(json_object_get(c.state, "config"), RETURNING_KEY), i, entry)
-            declared = declared || (c.quorum && json_equal(entry, id));
-        cluster_close(&c);
+    if (cluster_find(cli, NULL, &c) != 0 || !c.quorum)
+        return false;
+    json_array_foreach(json_object_get(json_object_get(c.state, "config"), RETURNING_KEY), i, entry)
+    {
+        if (json_equal(entry, id))
+            return true;
     }
-    json_decref(id);
-    return declared;
+    return false;
 }
 
 bool container_may_return(struct cli *cli)

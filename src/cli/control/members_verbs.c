@@ -8,11 +8,6 @@
 
 enum { REINIT_POLL_MS = 500 };
 
-int cluster_required(struct cli *cli, struct cluster *ret)
-{
-    return cluster_find_members(cli, 0, ret);
-}
-
 /* A witness has no PostgreSQL to do anything with. */
 int witnesses_leave(const struct cli *cli, json_t *members)
 {
@@ -43,24 +38,16 @@ static int reload_member(const struct cli *cli, const struct cluster *c, const j
 
 int reload_verb(struct cli *cli)
 {
-    json_t *members, *member;
+    cluster_auto c = {0};
+    json_auto_t *members = NULL;
     const char *role;
-    struct cluster c;
-    size_t i;
-    int rv = role_get(cli, "any", &role);
+    int rv;
 
-    if (rv == 0)
-        rv = cluster_required(cli, &c);
-    if (rv != 0)
+    if ((rv = role_get(cli, "any", &role)) != 0 || (rv = members_find(cli, role, &c, &members)) != 0 ||
+        (rv = members_confirm(cli, members, "reload")) != 0)
         return rv;
-    rv = members_select(cli, &c, role, 1, cli->args.texts_nr, &members);
-    if (rv == 0) {
-        rv = members_confirm(cli, members, "reload");
-        if (rv == 0)
-            json_array_foreach(members, i, member) rv |= reload_member(cli, &c, member);
-        json_decref(members);
-    }
-    cluster_close(&c);
+    for (size_t i = 0; i < json_array_size(members); i++)
+        rv |= reload_member(cli, &c, json_array_get(members, i));
     return rv;
 }
 
@@ -77,17 +64,10 @@ static void reinit_progress(const struct cli *cli, const json_t *member, const j
     fflush(cli->io.out);
 }
 
-static json_t *reinit_status(const struct cli *cli, const json_t *member)
-{
-    char base[URL_LEN];
-
-    return member_base(member, base) ? cli_get_json(cli, base, "/patroni") : NULL;
-}
-
 /* The order is carried out a moment later: what runs until then is the old copy, known by its start. */
 static bool reinit_running(const struct cli *cli, const json_t *member)
 {
-    json_t *status = reinit_status(cli, member);
+    json_t *status = member_get_json(cli, member, "/patroni");
     bool running = strcmp(member_text(status, "state"), "running") != 0 ||
                    strcmp(member_text(status, "postmaster_start_time"), member_text(member, "old_start")) == 0;
 
@@ -181,7 +161,7 @@ static int reinit_members(const struct cli *cli, json_t *members)
         return rv;
     while (i < json_array_size(members)) {
         json_t *member = json_array_get(members, i);
-        json_t *status = cli_flag(cli, "wait") ? reinit_status(cli, member) : NULL;
+        json_t *status = cli_flag(cli, "wait") ? member_get_json(cli, member, "/patroni") : NULL;
         bool unknown = cli_flag(cli, "wait") && status == NULL; /* the old server would pass for the new one */
 
         json_object_set_new(member, "old_start", json_string(member_text(status, "postmaster_start_time")));
@@ -202,21 +182,13 @@ static int reinit_members(const struct cli *cli, json_t *members)
 
 int reinit_verb(struct cli *cli)
 {
-    json_t *members;
-    struct cluster c;
-    int rv = cluster_required(cli, &c);
+    cluster_auto c = {0};
+    json_auto_t *members = NULL;
+    int rv;
 
-    if (rv != 0)
+    if ((rv = members_find(cli, "replica", &c, &members)) != 0 || (rv = witnesses_leave(cli, members)) != 0)
         return rv;
-    rv = members_select(cli, &c, "replica", 1, cli->args.texts_nr, &members);
-    if (rv == 0) {
-        rv = witnesses_leave(cli, members);
-        if (rv == 0)
-            rv = reinit_members(cli, members);
-        json_decref(members);
-    }
-    cluster_close(&c);
-    return rv;
+    return reinit_members(cli, members);
 }
 
 /* ---- flush ---- */
@@ -287,8 +259,8 @@ static int flush_switchover(const struct cli *cli, const struct cluster *c)
 int flush_verb(struct cli *cli)
 {
     const char *what = cli->args.texts_nr > 0 ? cli->args.texts[cli->args.texts_nr - 1] : "", *role;
-    json_t *members;
-    struct cluster c;
+    cluster_auto c = {0};
+    json_auto_t *members = NULL;
     int rv = role_get(cli, "any", &role);
 
     if (rv != 0)
@@ -301,17 +273,10 @@ int flush_verb(struct cli *cli)
     rv = cluster_find_members(cli, 1, &c);
     if (rv != 0)
         return rv;
-    if (strcmp(what, "switchover") == 0) {
-        rv = flush_switchover(cli, &c);
-    } else {
-        rv = members_select(cli, &c, role, 1, cli->args.texts_nr - 1, &members);
-        if (rv == 0) {
-            rv = members_confirm(cli, members, "flush");
-            if (rv == 0)
-                rv = flush_restart(cli, members);
-            json_decref(members);
-        }
-    }
-    cluster_close(&c);
-    return rv;
+    if (strcmp(what, "switchover") == 0)
+        return flush_switchover(cli, &c);
+    if ((rv = members_select(cli, &c, role, cli->args.texts_nr - 1, &members)) != 0 ||
+        (rv = members_confirm(cli, members, "flush")) != 0)
+        return rv;
+    return flush_restart(cli, members);
 }

@@ -41,7 +41,7 @@ static void show_failure(const struct cli *cli, json_t *reports, const char *cha
     }
     if (last != NULL && (time = json_time(member_count(last, "error_us") / 1000000 * 1000000, ' ')) != NULL)
         cli_say(cli, "%-10s %s on %s at %s: %s", "",
-                json_is_true(json_object_get(last, "failing")) ? "FAILING" : "last failure", member,
+                member_flag(last, "failing") ? "FAILING" : "last failure", member,
                 json_string_value(time), member_text(last, "error"));
 }
 
@@ -79,7 +79,7 @@ static int test(const struct cli *cli, const char *channel)
             return 1;
         if (member_count(report, "tested") < member_count(started, "test"))
             continue;
-        if (json_is_true(json_object_get(report, "test_failed")))
+        if (member_flag(report, "test_failed"))
             return cli_error(cli, "%s: it is set up, but the test failed: %s", channel, member_text(report, "error"));
         cli_say(cli, "%s: the test was delivered by %s", channel, cli->config->name);
         return 0;

@@ -3,9 +3,9 @@
 #include "cli/internal.h"
 #include "os/clock.h"
 #include "pgquorum/procedure.h"
+#include "pgquorum/scoped.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { PROGRESS_MS = 10000,
@@ -34,27 +34,21 @@ void progress_show(const struct cli *cli, struct progress *shown, const json_t *
     fflush(cli->io.out);
 }
 
-static bool has_state(const json_t *procedure, const char *state)
-{
-    return strcmp(member_text(procedure, "state"), state) == 0;
-}
-
 /* The procedure with this ID; for 0 the one that runs, or else the newest. As a node with a majority knows it; NULL: it
  * does not. */
 static json_t *procedure_get(const struct cli *cli, const char *base, uint64_t id)
 {
-    json_t *document = cli_get_json(cli, base, "/procedures"), *row, *found = NULL;
+    json_auto_t *document = cli_get_json(cli, base, "/procedures");
+    json_t *row, *found = NULL;
     size_t i;
 
     json_array_foreach(json_object_get(document, "procedures"), i, row)
     {
-        if (json_is_true(json_object_get(document, "quorum")) && (id == 0 || member_count(row, "id") == id) &&
-            !has_state(found, "running"))
+        if (member_flag(document, "quorum") && (id == 0 || member_count(row, "id") == id) &&
+            !member_is(found, "state", "running"))
             found = row;
     }
-    json_incref(found);
-    json_decref(document);
-    return found;
+    return json_incref(found);
 }
 
 /* A fiftieth of the time so far, within limits, so that the end of a short procedure is seen soon. */
@@ -77,8 +71,7 @@ static enum end follow(const struct cli *cli, const struct cluster *c, uint64_t 
 
     memcpy(base, c->base, sizeof(base));
     for (size_t next = 0; monotonic_ms() < answered_ms + SILENCE_MS; cli_sleep_ms(poll_ms(begun_ms))) {
-        json_t *p = procedure_get(cli, base, id);
-        bool running = has_state(p, "running"), succeeded = has_state(p, "succeeded") || has_state(p, "parked");
+        json_auto_t *p = procedure_get(cli, base, id);
 
         if (p == NULL) {
             next = (next + 1) % (json_array_size(members) + 1);
@@ -88,11 +81,11 @@ static enum end follow(const struct cli *cli, const struct cluster *c, uint64_t 
         }
         answered_ms = monotonic_ms();
         progress_show(cli, &shown, json_object_get(p, "log"), member_text(p, "waiting"));
-        if (!running && ret_last != NULL)
+        if (member_is(p, "state", "running"))
+            continue;
+        if (ret_last != NULL)
             *ret_last = json_incref(p);
-        json_decref(p);
-        if (!running)
-            return succeeded ? SUCCEEDED : STOPPED;
+        return member_is(p, "state", "succeeded") || member_is(p, "state", "parked") ? SUCCEEDED : STOPPED;
     }
     cli_error(cli, "no member with a majority answers; the procedure may go on: see `pgquorum procedure attach`");
     return LOST;
@@ -102,11 +95,10 @@ static enum end follow(const struct cli *cli, const struct cluster *c, uint64_t 
 static int send_request(const struct cli *cli, const struct cluster *c, const char *method, const char *path,
                         const char *body, char ret_text[CLI_TEXT_LEN])
 {
-    struct http_call call = {0};
+    call_auto call = {0};
     int status = cluster_call(cli, c, NULL, method, path, body, 2 * CLI_CALL_MS, &call) ? call.status : 0;
 
     snprintf(ret_text, CLI_TEXT_LEN, "%s", status != 0 ? buf_cstr(&call.answer) : call.errmsg);
-    http_call_close(&call);
     cli_sleep_ms(status == 409 ? PROCEDURE_POLL_MS : 0); /* the caller tries again */
     return status;
 }
@@ -116,15 +108,12 @@ static int send_request(const struct cli *cli, const struct cluster *c, const ch
 static bool await_other(const struct cli *cli, const struct cluster *c)
 {
     json_auto_t *other = procedure_get(cli, c->base, 0);
-    bool scheduled = json_is_true(json_object_get(json_object_get(other, "arguments"), "scheduled")), good = true;
 
-    if (has_state(other, "running") && !scheduled) {
-        cli_say(cli, "Waiting for the %s that %s has started", member_text(other, "kind"),
-                member_text(other, "author"));
-        good = follow(cli, c, member_count(other, "id"), NULL) == SUCCEEDED ||
-               strcmp(member_text(other, "kind"), PROCEDURE_SINGLE_RESTART) == 0;
-    }
-    return good;
+    if (!member_is(other, "state", "running") || member_flag(json_object_get(other, "arguments"), "scheduled"))
+        return true;
+    cli_say(cli, "Waiting for the %s that %s has started", member_text(other, "kind"), member_text(other, "author"));
+    return follow(cli, c, member_count(other, "id"), NULL) == SUCCEEDED ||
+           member_is(other, "kind", PROCEDURE_SINGLE_RESTART);
 }
 
 int procedure_run(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
@@ -137,13 +126,13 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
                       const char *stopped, json_t **ret_last)
 {
     json_auto_t *request = json_pack("{s:s, s:O}", "kind", kind, "arguments", arguments), *answer = NULL;
-    char *body = json_dumps(request, 0), text[CLI_TEXT_LEN] = "the one before it has not succeeded";
+    text_auto *body = json_dumps(request, 0);
+    char text[CLI_TEXT_LEN] = "the one before it has not succeeded";
     int status = 409;
     enum end end;
 
     for (unsigned i = 0; status == 409 && i < ATTEMPTS && await_other(cli, c); i++)
         status = send_request(cli, c, "POST", "/procedures", body, text);
-    free(body);
     if (status == 403 || status == 501)
         return PROCEDURE_UNAVAILABLE;
     if (status != 202)
@@ -160,43 +149,41 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
 int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t *procedure, const char *request)
 {
     char path[NAME_LEN], body[NAME_LEN], text[CLI_TEXT_LEN] = "";
-    struct http_call call = {0};
+    call_auto call = {0};
     int status = 409;
 
     snprintf(path, sizeof(path), "/procedures/%" PRIu64, member_count(procedure, "id"));
     snprintf(body, sizeof(body), "{\"request\": \"%s\"}", request);
     for (unsigned i = 0; status == 409 && i < ATTEMPTS; i++) {
-        if (has_state(procedure, "parked"))
+        if (member_is(procedure, "state", "parked"))
             (void)await_other(cli, c);
         status = send_request(cli, c, "PATCH", path, body, text);
     }
     if (status != 202)
         return cli_error(cli, "cannot %s: %s", request, text);
     (void)cluster_read(cli, c, "/state", &call); /* else the node might still show it parked */
-    http_call_close(&call);
     return follow(cli, c, member_count(procedure, "id"), NULL) == LOST;
 }
 
 /* The consistent read comes first, so that the node has applied the last step. */
 int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind, json_t **newest)
 {
-    struct http_call call = {0};
+    call_auto call = {0};
     json_t *state = cluster_read(cli, c, "/state", &call) ? json_from_text(buf_cstr(&call.answer)) : NULL;
     json_t *all = cli_get_json(cli, c->base, "/procedures"), *row;
-    bool known = json_is_object(state) && json_is_true(json_object_get(all, "quorum"));
+    bool known = json_is_object(state) && member_flag(all, "quorum");
     size_t i;
 
     json_decref(c->state);
     c->state = state;
     json_array_foreach(json_object_get(all, "procedures"), i, row)
     {
-        if (strcmp(member_text(row, "kind"), kind) != 0)
+        if (!member_is(row, "kind", kind))
             continue;
         json_decref(*newest);
         *newest = json_incref(row);
     }
     json_decref(all);
-    http_call_close(&call);
     return known ? 0 : cli_error(cli, "no member with a majority answers; see `pgquorum explain`");
 }
 
@@ -219,7 +206,7 @@ static int cancel(const struct cli *cli, const struct cluster *c, uint64_t id)
 int procedure_verb(struct cli *cli)
 {
     const char *action = cli->args.texts_nr == 1 ? cli->args.texts[0] : "";
-    struct cluster c;
+    cluster_auto c = {0};
     json_auto_t *p = NULL;
     int rv;
 
@@ -229,11 +216,8 @@ int procedure_verb(struct cli *cli)
         return rv;
     p = procedure_get(cli, c.base, 0);
     if (p == NULL)
-        rv = cluster_need_quorum(cli, &c) != 0 ? 1 : cli_error(cli, "the cluster has run no procedure");
-    else if (strcmp(action, "cancel") == 0)
-        rv = cancel(cli, &c, member_count(p, "id"));
-    else
-        rv = follow(cli, &c, member_count(p, "id"), NULL) != SUCCEEDED;
-    cluster_close(&c);
-    return rv;
+        return cluster_need_quorum(cli, &c) != 0 ? 1 : cli_error(cli, "the cluster has run no procedure");
+    if (strcmp(action, "cancel") == 0)
+        return cancel(cli, &c, member_count(p, "id"));
+    return follow(cli, &c, member_count(p, "id"), NULL) != SUCCEEDED;
 }

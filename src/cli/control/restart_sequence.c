@@ -21,18 +21,6 @@ struct sequence {
     struct member_status statuses[MEMBERS_MAX];
 };
 
-static bool has_text(const json_t *object, const char *key, const char *text)
-{
-    return strcmp(member_text(object, key), text) == 0;
-}
-
-static json_t *ask(const struct cli *cli, const json_t *member, const char *path)
-{
-    char base[URL_LEN];
-
-    return member_base(member, base) ? cli_get_json(cli, base, path) : NULL;
-}
-
 /* What the procedures need of a /patroni document. */
 static void read_status(const json_t *document, struct member_status *s)
 {
@@ -40,16 +28,16 @@ static void read_status(const json_t *document, struct member_status *s)
     const char *started = member_text(document, "postmaster_start_time");
 
     for (enum pg_state state = PG_INITDB; state <= PG_CRASHED; state++)
-        s->state = has_text(document, "state", pg_state_text(state)) ? state : s->state;
+        s->state = member_is(document, "state", pg_state_text(state)) ? state : s->state;
     for (enum pg_role role = ROLE_REPLICA; role <= ROLE_PROMOTED; role++)
-        s->role = has_text(document, "role", pg_role_text(role)) ? role : s->role;
-    s->streaming = has_text(document, "replication_state", "streaming");
-    s->in_archive_recovery = !has_text(document, "replication_state", "");
+        s->role = member_is(document, "role", pg_role_text(role)) ? role : s->role;
+    s->streaming = member_is(document, "replication_state", "streaming");
+    s->in_archive_recovery = !member_is(document, "replication_state", "");
     s->server_version = (int)member_count(document, "server_version");
     s->postmaster_start_us = crc32c(0, started, strlen(started)); /* it is only compared */
     s->flush_lsn = member_count(xlog, "location");
     s->replayed_lsn = member_count(xlog, "replayed_location");
-    s->pending_restart = json_is_true(json_object_get(document, "pending_restart"));
+    s->pending_restart = member_flag(document, "pending_restart");
     s->pending_restart_reason = json_dumps(json_object_get(document, "pending_restart_reason"), 0);
     snprintf(s->task, sizeof(s->task), "%s", member_text(own, "task"));
     snprintf(s->reason, sizeof(s->reason), "%s", member_text(own, "reason"));
@@ -61,8 +49,10 @@ static void survey(struct sequence *q)
 {
     for (unsigned i = 0; i < q->view.members_nr; i++) {
         const json_t *row = json_array_get(q->rows, i);
-        json_auto_t *document = has_text(row, "state", "unreachable") ? NULL : ask(q->cli, row, "/patroni");
-        json_t *config = document != NULL && q->rolling ? ask(q->cli, row, "/config-status") : NULL; /* since 0.2.0 */
+        bool reachable = !member_is(row, "state", "unreachable");
+        json_auto_t *document = reachable ? member_get_json(q->cli, row, "/patroni") : NULL;
+        /* Agents have this route since 0.2.0. */
+        json_auto_t *config = document != NULL && q->rolling ? member_get_json(q->cli, row, "/config-status") : NULL;
         struct member_status *s = &q->statuses[i];
 
         member_status_close(s);
@@ -74,7 +64,6 @@ static void survey(struct sequence *q)
         q->view.members[i] = (struct procedure_member){member_text(row, "name"), document != NULL ? s : NULL,
                                                        s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER,
                                                        member_may_lead(row), false, false};
-        json_decref(config);
     }
     q->view.now_ms = monotonic_ms();
 }
@@ -143,7 +132,7 @@ static bool drive(const struct cli *cli, const json_t *rows, struct state_proced
     while (p.state == PROCEDURE_RUNNING && p.arguments != NULL && q.view.members_nr <= MEMBERS_MAX) {
         struct procedure_step step;
         unsigned turn = 0;
-        json_t *log;
+        json_auto_t *log = NULL;
 
         survey(&q);
         procedure_next(&q.view, &p, &clock, &step);
@@ -156,7 +145,6 @@ static bool drive(const struct cli *cli, const json_t *rows, struct state_proced
             turn++;
         log = procedure_log(&p, &q.statuses[turn]);
         progress_show(cli, &shown, log, step.waiting);
-        json_decref(log);
         if (q.rolling && step.task != TASK_NONE && performed != q.view.version) {
             performed = q.view.version;
             p.state = perform(&q, turn, step.task) ? PROCEDURE_RUNNING : PROCEDURE_FAILED;
@@ -203,7 +191,7 @@ int restart_in_turn(const struct cli *cli, const json_t *members, const char *bo
         if (outcome == RESTARTED)
             cli_say(cli, "Success: restart on member %s", member_text(member, "name"));
         fflush(cli->io.out);
-        if (outcome == RESTARTED && json_array_size(members) > 1 && has_text(member, "state", "streaming") &&
+        if (outcome == RESTARTED && json_array_size(members) > 1 && member_is(member, "state", "streaming") &&
             !streams_again(cli, member))
             outcome = FAILED;
         rv |= outcome != RESTARTED;
@@ -229,7 +217,8 @@ int restart_rolling(const struct cli *cli, const struct cluster *cluster, const 
 {
     static const char stopped[] = "the rolling restart has stopped; remove the cause and run the command again";
     const struct state_procedure record = {.kind = PROCEDURE_ROLLING_RESTART};
-    json_t *arguments, *names;
+    json_auto_t *arguments = NULL;
+    json_t *names;
     int rv;
 
     if (cluster_need_quorum(cli, cluster) != 0)
@@ -244,6 +233,5 @@ int restart_rolling(const struct cli *cli, const struct cluster *cluster, const 
     rv = procedure_run(cli, cluster, record.kind, arguments, stopped);
     if (rv == PROCEDURE_UNAVAILABLE)
         rv = drive(cli, cluster_members(cluster), record, arguments) ? 0 : cli_error(cli, "%s", stopped);
-    json_decref(arguments);
     return rv;
 }

@@ -1,9 +1,9 @@
 /* The restart subcommand: its options and questions, and the choice of members. */
 
 #include "cli/internal.h"
+#include "pgquorum/scoped.h"
 #include "restart_sequence.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 static bool version_valid(const char *text)
@@ -73,14 +73,10 @@ static char *restart_body(const struct cli *cli, const char *scheduled, const ch
 {
     json_auto_t *body = json_object();
 
-    if (cli_flag(cli, "pending"))
-        json_object_set_new(body, "restart_pending", json_true());
-    if (version[0] != '\0')
-        json_object_set_new(body, "postgres_version", json_string(version));
-    if (cli_text(cli, "timeout") != NULL)
-        json_object_set_new(body, "timeout", json_string(cli_text(cli, "timeout")));
-    if (scheduled[0] != '\0')
-        json_object_set_new(body, "schedule", json_string(scheduled));
+    json_add_true(body, "restart_pending", cli_flag(cli, "pending"));
+    json_add_text(body, "postgres_version", version);
+    json_add(body, "timeout", json_string(cli_text(cli, "timeout")));
+    json_add_text(body, "schedule", scheduled);
     return json_dumps(body, 0);
 }
 
@@ -113,7 +109,7 @@ static void restart_narrow(const struct cli *cli, json_t *members, const char *s
     size_t i = 0, keep;
 
     while (cli_flag(cli, "pending") && scheduled[0] == '\0' && i < json_array_size(members)) {
-        if (json_is_true(json_object_get(json_array_get(members, i), "pending_restart")))
+        if (member_flag(json_array_get(members, i), "pending_restart"))
             i++;
         else
             json_array_remove(members, i);
@@ -128,29 +124,25 @@ static void restart_narrow(const struct cli *cli, json_t *members, const char *s
 
 static int restart_members(const struct cli *cli, const struct cluster *c, json_t *members)
 {
-    char scheduled[64], version[NAME_LEN], *body;
-    json_t *member;
-    size_t i;
+    char scheduled[64], version[NAME_LEN];
+    text_auto *body = NULL;
     int rv = when_ask(cli, c, "restart", scheduled, sizeof(scheduled));
 
-    if (rv == 0)
-        restart_narrow(cli, members, scheduled);
-    if (rv == 0 && json_array_size(members) == 0) {
+    if (rv != 0)
+        return rv;
+    restart_narrow(cli, members, scheduled);
+    if (json_array_size(members) == 0) {
         cli_say(cli, "No restart is pending on any of these members");
         return 0;
     }
-    if (rv == 0)
-        rv = restart_confirm(cli, members, scheduled);
-    if (rv == 0)
-        rv = restart_version(cli, version, sizeof(version));
-    if (rv != 0)
+    if ((rv = restart_confirm(cli, members, scheduled)) != 0 ||
+        (rv = restart_version(cli, version, sizeof(version))) != 0)
         return rv;
     body = restart_body(cli, scheduled, version);
     if (scheduled[0] == '\0')
-        rv = restart_in_turn(cli, members, body);
-    else
-        json_array_foreach(members, i, member) rv |= restart_schedule(cli, member, body);
-    free(body);
+        return restart_in_turn(cli, members, body);
+    for (size_t i = 0; i < json_array_size(members); i++)
+        rv |= restart_schedule(cli, json_array_get(members, i), body);
     return rv;
 }
 
@@ -167,24 +159,15 @@ static int rolling_members(const struct cli *cli, const struct cluster *c, const
 
 int restart_verb(struct cli *cli)
 {
+    bool rolling = cli_flag(cli, "rolling");
+    cluster_auto c = {0};
+    json_auto_t *members = NULL;
     const char *role;
-    json_t *members;
-    struct cluster c;
     int rv = role_get(cli, "any", &role);
 
-    if (rv == 0 && cli_flag(cli, "rolling") && (cli_flag(cli, "scheduled") || cli_flag(cli, "any")))
+    if (rv == 0 && rolling && (cli_flag(cli, "scheduled") || cli_flag(cli, "any")))
         return cli_usage_error(cli, "--rolling cannot be combined with --scheduled or --any.");
-    if (rv == 0)
-        rv = cluster_required(cli, &c);
-    if (rv != 0)
+    if (rv != 0 || (rv = members_find(cli, role, &c, &members)) != 0 || (rv = witnesses_leave(cli, members)) != 0)
         return rv;
-    rv = members_select(cli, &c, role, 1, cli->args.texts_nr, &members);
-    if (rv == 0) {
-        rv = witnesses_leave(cli, members);
-        if (rv == 0)
-            rv = cli_flag(cli, "rolling") ? rolling_members(cli, &c, members) : restart_members(cli, &c, members);
-        json_decref(members);
-    }
-    cluster_close(&c);
-    return rv;
+    return rolling ? rolling_members(cli, &c, members) : restart_members(cli, &c, members);
 }

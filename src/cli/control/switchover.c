@@ -179,12 +179,9 @@ static char *order_body(const struct order *o)
 
     if (!o->failover)
         json_object_set_new(body, "leader", json_string(o->leader));
-    if (o->candidate[0] != '\0')
-        json_object_set_new(body, "candidate", json_string(o->candidate));
-    if (o->unfenced[0] != '\0')
-        json_object_set_new(body, "unfenced", json_string(o->unfenced));
-    if (o->scheduled[0] != '\0')
-        json_object_set_new(body, "scheduled_at", json_string(o->scheduled));
+    json_add_text(body, "candidate", o->candidate);
+    json_add_text(body, "unfenced", o->unfenced);
+    json_add_text(body, "scheduled_at", o->scheduled);
     text = json_dumps(body, 0);
     json_decref(body);
     return text;

@@ -177,25 +177,18 @@ static void say_log(struct cli *cli, const struct storage_look *look)
 /* -d: what a running node thinks of itself. */
 static int inspect_node(struct cli *cli)
 {
-    struct http_call call = {0};
-    struct cluster c;
-    json_t *raft = NULL;
+    cluster_auto c = {0};
+    json_auto_t *raft = NULL;
     int rv = cluster_find(cli, NULL, &c);
 
     if (rv != 0)
         return rv;
-    (void)cli_call(cli, c.base, "GET", "/raft", NULL, CLI_CALL_MS, &call);
-    raft = request_json(cli, &call, JSON_OBJECT, "the Raft status");
-    if (raft != NULL) {
-        json_dumpf(raft, cli->io.out, JSON_INDENT(2));
-        fputc('\n', cli->io.out);
-    } else {
-        rv = 1;
-    }
-    json_decref(raft);
-    http_call_close(&call);
-    cluster_close(&c);
-    return rv;
+    raft = request_get(cli, &c, "/raft", JSON_OBJECT, "the Raft status");
+    if (raft == NULL)
+        return 1;
+    json_dumpf(raft, cli->io.out, JSON_INDENT(2));
+    fputc('\n', cli->io.out);
+    return 0;
 }
 
 int raft_inspect(struct cli *cli)

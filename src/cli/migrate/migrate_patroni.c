@@ -8,22 +8,18 @@
 
 static json_t *ask(struct migration *m, const char *base, const char *path)
 {
-    struct http_call call = {0};
-    json_t *answer = NULL;
+    call_auto call = {0};
+    bool answered = cli_call(m->cli, base, "GET", path, NULL, CLI_CALL_MS, &call);
+    json_auto_t *answer = answered && call.status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
 
-    if (!cli_call(m->cli, base, "GET", path, NULL, CLI_CALL_MS, &call)) {
+    if (json_is_object(answer))
+        return json_incref(answer);
+    if (answered)
+        finding_error(&m->findings, "%s%s answers with status %d and no usable document; see Patroni's log", base, path,
+                      call.status);
+    else
         finding_error(&m->findings, "Patroni does not answer at %s%s: %s; run this command while Patroni runs here",
                       base, path, call.errmsg);
-    } else {
-        answer = call.status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
-        if (!json_is_object(answer))
-            finding_error(&m->findings, "%s%s answers with status %d and no usable document; see Patroni's log", base,
-                          path, call.status);
-    }
-    http_call_close(&call);
-    if (json_is_object(answer))
-        return answer;
-    json_decref(answer);
     return NULL;
 }
 
@@ -106,7 +102,7 @@ static void check_member(struct migration *m, const json_t *member)
 
     if (strcmp(state, "running") != 0 && strcmp(state, "streaming") != 0 && strcmp(state, "in archive recovery") != 0)
         finding_error(&m->findings, "%s is '%s'; repair or remove it under Patroni first", name, state);
-    if (json_is_true(json_object_get(member, "pending_restart")))
+    if (member_flag(member, "pending_restart"))
         finding_warning(&m->findings, "%s has a pending restart, which stays pending", name);
     if (json_object_get(member, "scheduled_restart") != NULL)
         finding_warning(&m->findings, "the scheduled restart of %s is not carried over", name);

@@ -294,7 +294,7 @@ static void check_slots(struct migration *m, const struct config *config, PGconn
 
     json_object_foreach(m->dynconf.slots, name, slot)
     {
-        if (copies && slots != NULL && strcmp(member_text(slot, "type"), "logical") == 0 &&
+        if (copies && slots != NULL && member_is(slot, "type", "logical") &&
             json_object_get(slots, name) == NULL)
             finding_warning(&m->findings,
                             "this standby has no copy of the logical slot %s, so pgquorum would restart it once; wait "
@@ -310,17 +310,17 @@ static void check_server(struct migration *m, const struct config *config, PGcon
                                      "VALUES ('superuser', current_setting('is_superuser')),"
                                      " ('standby', pg_is_in_recovery()::text),"
                                      " ('receiver', (SELECT status FROM pg_stat_wal_receiver))");
-    bool standby = strcmp(member_text(facts, "standby"), "true") == 0;
+    bool standby = member_is(facts, "standby", "true");
 
     if (facts == NULL)
         return;
-    if (strcmp(member_text(facts, "superuser"), "on") != 0) {
+    if (!member_is(facts, "superuser", "on")) {
         finding_error(&m->findings, "postgresql.authentication.superuser is not a superuser");
         return;
     }
     if (m->self != m->leader && !standby)
         finding_error(&m->findings, "this server is a second primary; repair it under Patroni first");
-    else if (m->self != m->leader && !config->tags.nostream && strcmp(member_text(facts, "receiver"), "streaming") != 0)
+    else if (m->self != m->leader && !config->tags.nostream && !member_is(facts, "receiver", "streaming"))
         finding_error(&m->findings, "this standby does not stream; repair it under Patroni first");
     check_files(m, config, conn, standby);
     check_slots(m, config, conn, standby);

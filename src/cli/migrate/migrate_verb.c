@@ -1,11 +1,11 @@
 /* migrate: write this node's file from Patroni's, check it against the running cluster, and print the next steps. */
 
 #include "migrate.h"
+#include "os/fs.h"
 
 #include <errno.h>
 #include <grp.h>
 #include <pwd.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -45,10 +45,9 @@ static bool check_patroni_file(struct migration *m)
 {
     const struct config *config = m->cli->config;
     const char *data_dir = config->postgresql.data_dir;
-    struct stat st, input, output;
+    struct stat st;
 
-    if (stat(m->cli->config_file, &input) == 0 && stat(m->output, &output) == 0 && input.st_dev == output.st_dev &&
-        input.st_ino == output.st_ino)
+    if (same_file(m->cli->config_file, m->output))
         finding_error(&m->findings, "--output names Patroni's own file, which you need to go back");
     if (json_object_get(config->document, "citus") != NULL)
         finding_error(&m->findings, "pgquorum does not manage Citus clusters");

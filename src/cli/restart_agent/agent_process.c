@@ -59,7 +59,7 @@ static bool parse_command(char **argv, struct agent_process *agent)
 
 static int read_command(const struct cli *cli, struct agent_process *agent)
 {
-    struct buf command;
+    buf_auto command = {0};
     char **argv;
     int rv = read_proc(cli, agent->pid, "cmdline", &command);
 
@@ -69,7 +69,6 @@ static int read_command(const struct cli *cli, struct agent_process *agent)
     if (argv == NULL || argv[0] == NULL || !parse_command(argv, agent))
         rv = cli_error(cli, "process %d has locked the Raft directory, but is not an agent", (int)agent->pid);
     free((void *)argv);
-    buf_close(&command);
     return rv;
 }
 

@@ -13,7 +13,6 @@
 #include <errno.h>
 #include <signal.h>
 #include <string.h>
-#include <uv.h>
 
 enum { POLL_MS = 50,
        ANSWER_MS = 2000,
@@ -39,7 +38,7 @@ struct restart {
 static struct report ask_through(const struct restart *r, const char *socket_dir)
 {
     char url[URL_LEN + sizeof("/leader")];
-    struct http_call call = {.url = url, .socket_dir = socket_dir};
+    call_auto call = {.url = url, .socket_dir = socket_dir};
     struct report report = {0};
     json_auto_t *status = NULL;
     const json_t *ours;
@@ -52,18 +51,17 @@ static struct report ask_through(const struct restart *r, const char *socket_dir
     if (ours != NULL) {
         json_int_t ttl_ms = json_integer_value(json_object_get(ours, "fractional_ttl_ms"));
 
-        report.short_lease = ttl_ms != 0 && ttl_ms < 1000 && !json_is_true(json_object_get(status, "pause"));
+        report.short_lease = ttl_ms != 0 && ttl_ms < 1000 && !member_flag(status, "pause");
         report.answered = true;
         report.holds_lock = call.status == 200;
-        report.sees_leader = !json_is_true(json_object_get(status, "cluster_unlocked"));
-        report.failsafe = json_is_true(json_object_get(status, "failsafe_mode_is_active"));
+        report.sees_leader = !member_flag(status, "cluster_unlocked");
+        report.failsafe = member_flag(status, "failsafe_mode_is_active");
         report.epoch = json_integer_value(json_object_get(ours, "epoch"));
         snprintf(report.version, sizeof(report.version), "%s", member_text(ours, "version"));
         snprintf(report.task, sizeof(report.task), "%s", member_text(ours, "task"));
         snprintf(report.server_started, sizeof(report.server_started), "%s",
                  member_text(status, "postmaster_start_time"));
     }
-    http_call_close(&call);
     return report;
 }
 

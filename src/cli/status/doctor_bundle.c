@@ -6,6 +6,7 @@
 #include "doctor.h"
 #include "os/clock.h"
 #include "os/program.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/support.h"
 
 #include <errno.h>
@@ -48,8 +49,9 @@ static void write_logs(struct bundle *b, const char *whose, json_t *logs)
 /* Returns false if the member did not answer. */
 static bool write_route(struct bundle *b, const char *name, const char *base, const char *path)
 {
-    char url[URL_LEN + NAME_LEN], *text;
-    struct http_call call = {.url = url, .err = ERR_TIMEOUT, .errmsg = "the bundle's time is up"};
+    char url[URL_LEN + NAME_LEN];
+    text_auto *text = NULL;
+    call_auto call = {.url = url, .err = ERR_TIMEOUT, .errmsg = "the bundle's time is up"};
     bool answered, logs = strcmp(path, "/logs") == 0;
     json_auto_t *answer = NULL;
 
@@ -75,8 +77,6 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
     } else {
         write_part(b, name, path, text != NULL ? text : buf_cstr(&call.answer), false);
     }
-    free(text);
-    http_call_close(&call);
     return answered;
 }
 
@@ -99,16 +99,14 @@ static void write_this_host(struct bundle *b)
                                        "--all", "--no-pager", "--quiet", NULL};
     const struct config *config = b->cli->config;
     json_auto_t *logs = json_object();
-    struct buf journal;
+    buf_auto journal = {.max = JOURNAL_BYTES};
 
     support_read_logs(logs, config->log.dir, config->postgresql.data_dir,
                       b->cli->config_owner != 0 ? b->cli->config_owner : geteuid());
     write_logs(b, "this host", logs);
-    buf_init(&journal, JOURNAL_BYTES);
     buf_printf(&journal, "\t\n"); /* it may begin within a message */
     (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDOUT, .silence_ms = CLI_CALL_MS}, &journal);
     write_part(b, "this host", "journal", buf_cstr(&journal), true);
-    buf_close(&journal);
 }
 
 /* The configuration file of `init` names only this host, but the Raft directory knows the others. */
@@ -133,9 +131,9 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
     json_auto_t *secrets = json_array();
     struct bundle b = {.cli = cli, .secrets = secrets, .end_ms = monotonic_ms() + BUNDLE_MS};
     struct cli_streams io = cli->io;
-    struct cluster c = {0};
+    cluster_auto c = {0};
     char now[NAME_LEN], *findings = NULL;
-    struct buf nodes = {.max = (size_t)MEMBERS_MAX * URL_LEN};
+    buf_auto nodes = {.max = (size_t)MEMBERS_MAX * URL_LEN};
     size_t len;
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
@@ -163,8 +161,6 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
         write_member(&b, json_array_get(cluster_members(&c), i));
     free(findings);
     cli->nodes = cli->nodes_are_own ? NULL : cli->nodes;
-    buf_close(&nodes);
-    cluster_close(&c);
     if ((ferror(b.file) | fclose(b.file)) != 0)
         return cli_error(cli, "cannot write %s: %s", path, strerror(errno));
     cli_say(cli, "Wrote %s. Secrets are removed, but names and addresses are not: read it before you share it.", path);

@@ -14,7 +14,7 @@ static void check_member(struct judgement *j, const json_t *member)
     else if (strcmp(state, "running") != 0 && strcmp(state, "streaming") != 0)
         FINDING_ADD(j, postgres_down, name, name, state, member_text(member, "reason"));
     else if (strcmp(state, "running") == 0 && !member_is_leader(member) &&
-             strcmp(member_text(member, "role"), "witness") != 0)
+             !member_is(member, "role", "witness"))
         FINDING_ADD(j, not_streaming, name, name);
     if (archive_error[0] != '\0')
         FINDING_ADD(j, archiving_fails, name, name, archive_error);
@@ -34,8 +34,8 @@ static void check_successors(struct judgement *j, const json_t *rows)
 
     json_array_foreach(rows, i, row)
     {
-        standbys += json_object_get(row, "may_take_over") != NULL && strcmp(member_text(row, "role"), "witness") != 0;
-        successors += json_is_true(json_object_get(row, "may_take_over"));
+        standbys += json_object_get(row, "may_take_over") != NULL && !member_is(row, "role", "witness");
+        successors += member_flag(row, "may_take_over");
     }
     if (successors > 0)
         judgement_pass(j, NULL, "%u of the others could take over", successors);

@@ -78,31 +78,23 @@ int explain_verb(struct cli *cli)
 {
     static const struct column columns[] = {
         {"Member", false, NULL}, {"May take over", false, NULL}, {"Obstacle", false, NULL}, {"If lost now", false, NULL}};
-    struct http_call call = {0};
-    json_t *answer, *rows;
+    json_auto_t *answer = NULL, *rows = NULL;
     enum format format;
-    struct cluster c;
+    cluster_auto c = {0};
     int rv = format_get(cli, &format);
 
     if (rv == 0)
         rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
     if (rv != 0)
         return rv;
-    (void)cli_call(cli, c.base, "GET", "/explain", NULL, CLI_CALL_MS, &call);
-    answer = request_json(cli, &call, JSON_OBJECT, "the explanation");
-    if (answer == NULL) {
-        rv = 1;
+    answer = request_get(cli, &c, "/explain", JSON_OBJECT, "the explanation");
+    if (answer == NULL)
+        return 1;
+    if (format == FORMAT_PRETTY) {
+        explain_print(cli, &c, answer);
     } else {
-        if (format == FORMAT_PRETTY) {
-            explain_print(cli, &c, answer);
-        } else {
-            rows = explain_rows(json_object_get(answer, "members"));
-            table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
-            json_decref(rows);
-        }
-        json_decref(answer);
+        rows = explain_rows(json_object_get(answer, "members"));
+        table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
     }
-    http_call_close(&call);
-    cluster_close(&c);
-    return rv;
+    return 0;
 }

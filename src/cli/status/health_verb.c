@@ -65,7 +65,7 @@ int health_verb(struct cli *cli)
     const struct check *check = checks, *end = checks + sizeof(checks) / sizeof(checks[0]);
     const char *timeout = cli_text(cli, "timeout"), *file = cli_node_file(cli);
     int64_t seconds = TIMEOUT_S;
-    struct http_call call;
+    call_auto call = {0};
     int rv;
 
     while (cli->args.texts_nr > 0 && check < end && strcmp(check->name, cli->args.texts[0]) != 0)
@@ -86,11 +86,10 @@ int health_verb(struct cli *cli)
         return 0;
     }
     ask(cli, check->path, (unsigned)seconds * 1000, &call);
-    rv = call.err == 0 && call.status == 200 ? 0 : 1;
-    if (rv == 0)
-        cli_say(cli, "yes: %s", check->yes);
-    else
+    if (call.err != 0 || call.status != 200) {
         say_no(cli, check, &call);
-    http_call_close(&call);
-    return rv;
+        return 1;
+    }
+    cli_say(cli, "yes: %s", check->yes);
+    return 0;
 }

@@ -1,8 +1,6 @@
 /* history --phases: the cause and the duration of each change of primary. */
 #include "cli/internal.h"
 
-#include <string.h>
-
 static json_int_t epoch_of(const json_t *change)
 {
     return json_integer_value(json_object_get(change, "epoch"));
@@ -17,7 +15,7 @@ static void merge(json_t *all, json_t *change, const char *reporter)
         at++;
     if (at == json_array_size(all) || epoch_of(json_array_get(all, at)) != epoch_of(change))
         json_array_insert(all, at, change);
-    else if (strcmp(member_text(change, "to"), reporter) == 0)
+    else if (member_is(change, "to", reporter))
         json_array_set(all, at, change);
 }
 
@@ -28,9 +26,8 @@ static json_t *collect(const struct cli *cli, const struct cluster *c)
 
     for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
         const json_t *member = json_array_get(cluster_members(c), i);
-        bool reachable = strcmp(member_text(member, "state"), "unreachable") != 0;
-        char base[URL_LEN];
-        json_auto_t *answer = reachable && member_base(member, base) ? cli_get_json(cli, base, "/changes") : NULL;
+        bool reachable = !member_is(member, "state", "unreachable");
+        json_auto_t *answer = reachable ? member_get_json(cli, member, "/changes") : NULL;
 
         if (all == NULL && json_is_array(answer))
             all = json_array();

@@ -33,33 +33,22 @@ int history_verb(struct cli *cli)
                                             {"Reason", false, NULL},
                                             {"Timestamp", false, NULL},
                                             {"New Leader", false, NULL}};
-    struct http_call call = {0};
-    json_t *history, *rows;
+    json_auto_t *history = NULL, *rows = NULL;
     enum format format;
-    struct cluster c;
+    cluster_auto c = {0};
     int rv = format_get(cli, &format);
 
     if (rv == 0)
         rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
     if (rv != 0)
         return rv;
-    if (cli_flag(cli, "phases")) {
-        rv = history_phases(cli, &c, format);
-        cluster_close(&c);
-        return rv;
-    }
+    if (cli_flag(cli, "phases"))
+        return history_phases(cli, &c, format);
     cluster_say_quorum(cli, &c);
-    (void)cluster_read(cli, &c, "/history", &call);
-    history = request_json(cli, &call, JSON_ARRAY, "the history");
-    if (history == NULL) {
-        rv = 1;
-    } else {
-        rows = history_rows(history);
-        table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
-        json_decref(rows);
-        json_decref(history);
-    }
-    http_call_close(&call);
-    cluster_close(&c);
-    return rv;
+    history = request_read(cli, &c, "/history", JSON_ARRAY, "the history");
+    if (history == NULL)
+        return 1;
+    rows = history_rows(history);
+    table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
+    return 0;
 }

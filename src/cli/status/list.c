@@ -1,5 +1,6 @@
 #include "cli/internal.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/text.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -488,16 +489,13 @@ static void footer_print(const struct cluster *c, FILE *out)
 
 static const char *state_colour(const char *text)
 {
-    static const char *const good[] = {"running", "streaming"};
-    static const char *const bad[] = {"unreachable", "refused", "crashed", "stopped", "start failed", "stop failed", "unknown"};
+    static const char *const good[] = {"running", "streaming", NULL};
+    static const char *const bad[] = {"unreachable", "refused", "crashed", "stopped", "start failed", "stop failed",
+                                      "unknown", NULL};
 
-    for (size_t i = 0; i < sizeof(good) / sizeof(good[0]); i++)
-        if (strcmp(text, good[i]) == 0)
-            return NULL;
-    for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
-        if (strcmp(text, bad[i]) == 0)
-            return "31";
-    return "33";
+    if (text_listed(good, text))
+        return NULL;
+    return text_listed(bad, text) ? "31" : "33";
 }
 
 static const char *role_colour(const char *text)

@@ -119,12 +119,8 @@ static bool is_lossless(const json_t *changes, const json_t *fork)
 /* Leaves only the forks that may have discarded WAL. */
 static void remove_lossless_forks(const struct cli *cli, const struct cluster *c, json_t *forks)
 {
-    struct http_call call = {0};
-    json_t *changes = NULL;
+    json_t *changes = json_array_size(forks) > 0 ? cli_get_json(cli, c->base, "/changes") : NULL;
 
-    if (json_array_size(forks) > 0 && cli_call(cli, c->base, "GET", "/changes", NULL, CLI_CALL_MS, &call) && call.status == 200)
-        changes = json_loads(buf_cstr(&call.answer), 0, NULL);
-    http_call_close(&call);
     for (size_t i = json_array_size(forks); i-- > 0;) {
         if (is_lossless(changes, json_array_get(forks, i)))
             json_array_remove(forks, i);
@@ -252,13 +248,7 @@ static int slots_print(const struct cli *cli, const json_t *answer, enum format 
 /* New reference; NULL after the error was printed. */
 static json_t *slots_get(const struct cli *cli, const struct cluster *c)
 {
-    struct http_call call = {0};
-    json_t *answer;
-
-    (void)cli_call(cli, c->base, "GET", "/slots", NULL, CLI_CALL_MS, &call);
-    answer = request_json(cli, &call, JSON_OBJECT, "the slots");
-    http_call_close(&call);
-    return answer;
+    return request_get(cli, c, "/slots", JSON_OBJECT, "the slots");
 }
 
 /* What the slot waits for, "" nothing: it has a generation, and whoever takes over serves its consumer. */

@@ -87,14 +87,6 @@ static void version_print(const struct cli *cli, const json_t *member)
     http_call_close(&call);
 }
 
-static bool version_wanted(const struct cli *cli, const json_t *member)
-{
-    for (unsigned i = 1; i < cli->args.texts_nr; i++)
-        if (strcmp(cli->args.texts[i], member_text(member, "name")) == 0)
-            return true;
-    return cli->args.texts_nr == 1;
-}
-
 int version_verb(struct cli *cli)
 {
     const json_t *member;
@@ -113,7 +105,7 @@ int version_verb(struct cli *cli)
     cli_say(cli, "%s", "");
     json_array_foreach(cluster_members(&c), i, member)
     {
-        if (version_wanted(cli, member))
+        if (member_given(cli, member, cli->args.texts_nr))
             version_print(cli, member);
     }
     cluster_close(&c);

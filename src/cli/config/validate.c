@@ -35,13 +35,15 @@ static bool node_runs(const struct config *config)
     return runs;
 }
 
-bool port_taken(const char *host, const char *port)
+bool port_taken(const char *host, int port)
 {
     struct addrinfo hints = {.ai_flags = AI_PASSIVE | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM}, *list, *at;
     bool any = host[0] == '\0' || strcmp(host, "*") == 0, taken = false;
+    char service[16];
     int fd, on = 1;
 
-    if (getaddrinfo(any ? NULL : host, port, &hints, &list) != 0)
+    snprintf(service, sizeof(service), "%d", port);
+    if (getaddrinfo(any ? NULL : host, service, &hints, &list) != 0)
         return false;
     for (at = list; at != NULL; at = at->ai_next) {
         fd = socket(at->ai_family, at->ai_socktype | SOCK_CLOEXEC, at->ai_protocol);
@@ -60,15 +62,14 @@ bool port_taken(const char *host, const char *port)
 /* address: "host[,host...]:port", well-formed. */
 static void port_check(struct findings *f, const char *path, const char *address, int default_port)
 {
-    char hosts[ADDR_LEN], port[16], *rest = hosts;
-    int number;
+    char hosts[ADDR_LEN], *rest = hosts;
+    int port;
 
-    if (address == NULL || config_split_address(address, default_port, hosts, sizeof(hosts), &number) != 0)
+    if (address == NULL || config_split_address(address, default_port, hosts, sizeof(hosts), &port) != 0)
         return;
-    snprintf(port, sizeof(port), "%d", number);
     for (const char *host; (host = strsep(&rest, ",")) != NULL;) {
         if (port_taken(host, port)) {
-            finding_error(f, "%s %s didn't pass validation: Port %s is already in use.", path, address, port);
+            finding_error(f, "%s %s didn't pass validation: Port %d is already in use.", path, address, port);
             return;
         }
     }

@@ -23,7 +23,7 @@ int findings_verdict(const struct findings *f, FILE *out, const char *subject, c
 /* Loads the file and checks it against this host, except for its ports. NULL if nothing could be read. */
 struct config *validate_file(struct findings *f, const char *path, enum config_use use);
 /* Does something listen there? "*" and "" are all addresses. */
-bool port_taken(const char *host, const char *port);
+bool port_taken(const char *host, int port);
 /* Unless this node's agent runs. `raft_only`: another program still has the other ports. */
 void validate_ports(struct findings *f, const struct config *config, bool raft_only);
 

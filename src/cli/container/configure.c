@@ -28,7 +28,7 @@ static int store(struct setup *s, const char *name, json_t *text, char ret[PG_PA
     int error = text != NULL ? file_store(s, path, json_string_value(text), 0600) : ENOMEM;
 
     json_decref(text);
-    return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    return write_outcome(s, path, error);
 }
 
 static int describe_host(struct container *c)
@@ -127,21 +127,19 @@ static int check_secret(struct container *c)
 static int add_initdb_options(struct container *c, json_t *options)
 {
     json_auto_t *words = container_words(c, "POSTGRES_INITDB_ARGS", " \t\r\n");
-    int rv = 0;
 
-    for (size_t i = 0; rv == 0 && i < json_array_size(words); i++) {
+    for (size_t i = 0; i < json_array_size(words); i++) {
         const char *word = json_string_value(json_array_get(words, i)), *equals = strchr(word, '=');
 
         if (!starts_with(word, "--") || word[2] == '=' || strpbrk(word, "'\"\\") != NULL)
-            rv = setup_fail(&c->setup, SETUP_USAGE, "POSTGRES_INITDB_ARGS: expected --name=value or --name without "
-                                                    "quotes, not %s",
-                            word);
-        else if (equals != NULL)
+            return setup_fail(&c->setup, SETUP_USAGE,
+                              "POSTGRES_INITDB_ARGS: expected --name=value or --name without quotes, not %s", word);
+        if (equals != NULL)
             json_array_append_new(options, json_pack("{s%:s}", word + 2, (size_t)(equals - word - 2), equals + 1));
         else
             json_array_append_new(options, json_string(word + 2));
     }
-    return rv;
+    return 0;
 }
 
 static int describe_database(struct container *c, json_t *bootstrap)

@@ -3,8 +3,8 @@
 #include "container.h"
 
 #include "cli/config/validate.h"
-#include "os/fs.h"
 #include "pgquorum/authority.h"
+#include "pgquorum/file_head.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 

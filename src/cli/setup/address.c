@@ -145,16 +145,12 @@ static int choose_among(struct setup *s, const struct ifaddrs *list, const struc
             memcpy(first, address, sizeof(first));
         buf_printf(&text, "%s%s (%s)", i > 0 ? ", " : "", address, candidates[i]->ifa_name);
     }
-    if (s->interactive) {
-        setup_say(s, "This host has several addresses: %s.", buf_cstr(&text));
-        rv = prompt_text(s->cli, "At which one do the other hosts reach it?", first, answer, sizeof(answer));
-        if (rv == 0)
-            rv = use_given(s, list, answer);
-    } else {
-        rv = setup_fail(s, SETUP_UNDECIDED, "this host has several addresses: %s. Choose one with --address",
-                        buf_cstr(&text));
-    }
-    return rv;
+    if (!s->interactive)
+        return setup_fail(s, SETUP_UNDECIDED, "this host has several addresses: %s. Choose one with --address",
+                          buf_cstr(&text));
+    setup_say(s, "This host has several addresses: %s.", buf_cstr(&text));
+    rv = prompt_text(s->cli, "At which one do the other hosts reach it?", first, answer, sizeof(answer));
+    return rv == 0 ? use_given(s, list, answer) : rv;
 }
 
 int setup_choose_address(struct setup *s, const char *preferred)

@@ -236,19 +236,16 @@ static void describe_host(struct adoption *a)
 
 /* ---- TLS and access ---- */
 
-/* Sets *ret_type to the connection type for pgquorum's own rules. */
-static void choose_tls(struct adoption *a, const char **ret_type)
+static void choose_tls(struct adoption *a)
 {
     const char *cert = a->server.ssl_cert_file, *name;
-    bool on = a->server.ssl;
     json_t *role;
 
-    *ret_type = on || !tls_is_pinned(a->s) ? "hostssl" : "host";
     if (gets_authority(a)) {
         defaults_add_tls(a->description);
         return;
     }
-    if (!on) {
+    if (!a->server.ssl) {
         setup_warn(a->s, "TLS stays off, because ALTER SYSTEM has set ssl or its files; replication is not encrypted");
         return;
     }
@@ -282,8 +279,9 @@ static bool trusts_network(const char *rule)
 }
 
 /* pgquorum's own rules come first and name only its two roles, so no other login changes. */
-static void describe_access(struct adoption *a, const char *type)
+static void describe_access(struct adoption *a)
 {
+    const char *type = a->server.ssl || !tls_is_pinned(a->s) ? "hostssl" : "host";
     json_t *rules = defaults_own_rules(type, ADOPTED_REPLICATOR), *rule;
     size_t i;
 
@@ -302,8 +300,6 @@ static void describe_access(struct adoption *a, const char *type)
 
 static int describe(struct adoption *a)
 {
-    const char *type;
-
     a->description = defaults_description(a->s, ADOPTED_REPLICATOR);
     if (a->description == NULL)
         return SETUP_FAILED;
@@ -316,8 +312,8 @@ static int describe(struct adoption *a)
     enable_replication(a);
     keep_consumers(a);
     describe_host(a);
-    choose_tls(a, &type);
-    describe_access(a, type);
+    choose_tls(a);
+    describe_access(a);
     return 0;
 }
 

@@ -7,7 +7,6 @@
 #include "cli/migrate/migrate.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
-#include "pgquorum/utf8.h"
 
 #include <errno.h>
 #include <libpq-fe.h>
@@ -20,19 +19,16 @@ bool role_reserved(const char *name)
 
 int application_check_name(struct setup *s)
 {
-    static const char *const taken[] = {"postgres", "template0", "template1"};
+    static const char *const taken[] = {"postgres", "template0", "template1", NULL};
     const char *name = cli_text(s->cli, "database");
-    bool reserved;
 
     if (name == NULL)
         return 0;
-    if (name[0] == '\0' || !utf8_valid(name) || !config_name_valid(name))
-        return setup_fail(s, SETUP_USAGE, "--database: expected 1 to %d bytes without slashes and control characters",
-                          NAME_LEN - 1);
-    reserved = role_reserved(name);
-    for (size_t i = 0; i < sizeof(taken) / sizeof(taken[0]); i++)
-        reserved = reserved || same_text(name, taken[i]);
-    return reserved ? setup_fail(s, SETUP_USAGE, "--database: the name %s is reserved; choose another", name) : 0;
+    if (setup_check_name(s, "database", name) != 0)
+        return SETUP_USAGE;
+    if (role_reserved(name) || text_listed(taken, name))
+        return setup_fail(s, SETUP_USAGE, "--database: the name %s is reserved; choose another", name);
+    return 0;
 }
 
 /* As the agent's user, since libpq reads files that the configuration names. */
@@ -93,13 +89,13 @@ static int create_owner(struct setup *s, PGconn *conn, const char *name, const c
 
 int application_create(struct setup *s, const char *name)
 {
-    struct cluster c = {.document = setup_get(s, "/cluster")};
+    cluster_auto c = {.document = setup_get(s, "/cluster")};
     PGconn *conn = connect_leader(s, &c);
     char path[PATH_MAX], *quoted = NULL;
     /* In strict mode it would wait for the first standby, which needs the token that `init` prints afterwards. */
     bool alone = json_array_size(json_object_get(c.document, "members")) == 1;
     int roles = -1, databases = -1, rv = 0;
-    json_t *sql;
+    json_auto_t *sql = NULL;
 
     snprintf(path, sizeof(path), "%s/database-%s.password", s->directory, name);
     if (PQsetClientEncoding(conn, "UTF8") == 0 && execute(conn, "SET statement_timeout = '2min'", NULL) == 0 &&
@@ -118,13 +114,11 @@ int application_create(struct setup *s, const char *name)
         sql = json_sprintf("CREATE DATABASE %s OWNER %s", quoted, quoted);
         rv = execute(conn, json_string_value(sql), NULL) == 0 ? 0 : fail_sql(s, conn, "database");
         s->changed = true;
-        json_decref(sql);
     }
     if (rv == 0 && account_can(s, "-f", path))
         json_object_set_new(s->result, "password_file", json_string(path));
     PQfreemem(quoted);
     PQfinish(conn);
-    cluster_close(&c);
     return rv;
 }
 
@@ -153,7 +147,7 @@ static void show_route(struct setup *s, const struct cluster *c, const struct co
 
 void application_show(struct setup *s, const char *name)
 {
-    struct cluster c = {.document = setup_get(s, "/cluster"), .state = setup_get(s, "/state")};
+    cluster_auto c = {.document = setup_get(s, "/cluster"), .state = setup_get(s, "/state")};
     struct connection how = {.route = cluster_vip(&c)[0] != '\0' ? VIA_VIP : VIA_MEMBERS};
     char found[NAME_LEN] = "";
 
@@ -166,5 +160,4 @@ void application_show(struct setup *s, const char *name)
     how.route = VIA_PGBOUNCER;
     show_route(s, &c, &how, "pgbouncer_uri", "PgBouncer");
     setup_say(s, "                For Java and Node.js: see `pgquorum help dsn`");
-    cluster_close(&c);
 }

@@ -1,5 +1,6 @@
 /* The clusters of Debian's postgresql-common, through its own programs. */
 
+#include "pgquorum/scoped.h"
 #include "private.h"
 
 #include <limits.h>
@@ -29,8 +30,9 @@ static struct debian_cluster cluster_of(const struct setup *s, const json_t *ent
 bool debian_find(const struct setup *s, int port, struct debian_cluster *ret)
 {
     static const char *const argv[] = {"pg_lsclusters", "--json", NULL};
-    json_t *list = NULL, *entry;
-    struct buf output;
+    json_auto_t *list = NULL;
+    buf_auto output = {0};
+    const json_t *entry;
     const char *start;
     size_t i;
 
@@ -38,7 +40,6 @@ bool debian_find(const struct setup *s, int port, struct debian_cluster *ret)
     if (setup_run(s, &(struct setup_command){.argv = argv}, &output) &&
         (start = strstr(buf_cstr(&output), "[{")) != NULL)
         list = json_loads(start, JSON_DISABLE_EOF_CHECK, NULL); /* warnings may surround it */
-    buf_close(&output);
     json_array_foreach(list, i, entry)
     {
         struct debian_cluster cluster = cluster_of(s, entry);
@@ -48,21 +49,18 @@ bool debian_find(const struct setup *s, int port, struct debian_cluster *ret)
         if (ret->major == 0 && (port == 0 ? own : has_port && !own))
             *ret = cluster;
     }
-    json_decref(list);
     return ret->major != 0;
 }
 
 int debian_set_start(struct setup *s, const struct debian_cluster *cluster, const char *mode)
 {
     char path[PATH_MAX], text[CLI_TEXT_LEN];
-    int error;
 
     snprintf(path, sizeof(path), "%s/start.conf", cluster->config_dir);
     snprintf(text, sizeof(text), "# Set by `pgquorum %s`: auto, manual or disabled; see pg_createcluster(1).\n%s\n",
              s->command, mode);
-    error = file_store(s, path, text, 0644);
-    if (error != 0)
-        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    if (write_outcome(s, path, file_store(s, path, text, 0644)) != 0)
+        return SETUP_FAILED;
     s->changed = true;
     return systemd_runs() && geteuid() == 0 ? systemctl(s, "daemon-reload", NULL, NULL) : 0;
 }

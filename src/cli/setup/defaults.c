@@ -5,7 +5,6 @@
 #include "pgquorum/authority.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
-#include "pgquorum/utf8.h"
 
 #include <arpa/inet.h>
 #include <langinfo.h>
@@ -92,13 +91,12 @@ static int check_ttl(struct setup *s)
 
 int defaults_check_flags(struct setup *s)
 {
-    const char *scope = defaults_scope(s), *vip = cli_text(s->cli, "vip"), *network;
+    const char *vip = cli_text(s->cli, "vip"), *network;
     struct vip_address parsed;
     unsigned at = 0;
 
-    if (scope[0] == '\0' || !utf8_valid(scope) || !config_name_valid(scope))
-        return setup_fail(s, SETUP_USAGE, "--scope: expected 1 to %d bytes without slashes and control characters",
-                          NAME_LEN - 1);
+    if (setup_check_name(s, "scope", defaults_scope(s)) != 0)
+        return SETUP_USAGE;
     if (vip != NULL && vip_address_parse(vip, &parsed) != NULL)
         return setup_fail(s, SETUP_USAGE, "--vip: expected %s", vip_address_parse(vip, &parsed));
     while ((network = next_allowed(s, &at)) != NULL) {

@@ -3,6 +3,7 @@
 
 #include "account.h"
 #include "init.h"
+#include "os/fs.h"
 #include "os/session.h"
 #include "pgquorum/scoped.h"
 
@@ -24,25 +25,12 @@ enum { ARGS_MAX = 256,
        QUOTED_MAX = 1500,
 };
 
-static const char *in_directory(const char *directory, const char *name, char ret[PATH_MAX])
-{
-    snprintf(ret, PATH_MAX, "%s/%s", directory, name);
-    return ret;
-}
-
-static bool data_has(const struct setup *s, const char *name)
-{
-    char path[PATH_MAX];
-
-    return access(in_directory(s->data_dir, name, path), F_OK) == 0;
-}
-
 /* `postgres FIRST [SECOND] OPTIONS... [LAST]` */
 static bool run_server(const struct setup *s, const struct existing *e, const char *const words[3], const char *input,
                        struct buf *output)
 {
     char program[PATH_MAX];
-    const char *argv[ARGS_MAX + 8] = {in_directory(s->bin_dir, "postgres", program), words[0], words[1]};
+    const char *argv[ARGS_MAX + 8] = {path_join(program, s->bin_dir, "postgres"), words[0], words[1]};
     size_t n = 3, i;
     json_t *option;
 
@@ -80,26 +68,25 @@ static int check_directory(struct setup *s, unsigned *ret_major)
 {
     static const char *const recovery_files[] = {"standby.signal", "recovery.signal", "backup_label"};
     char path[PATH_MAX];
-    struct buf version;
+    buf_auto version = {0};
     struct stat st = {0};
     int error, rv = find_owner(s, &st);
 
     if (rv != 0)
         return rv;
-    error = file_load(s, in_directory(s->data_dir, "PG_VERSION", path), &version) ? 0 : errno;
+    error = file_load(s, path_join(path, s->data_dir, "PG_VERSION"), &version) ? 0 : errno;
     *ret_major = (unsigned)strtoul(buf_cstr(&version), NULL, 10);
-    buf_close(&version);
     if (error == EACCES)
         return setup_fail(s, SETUP_FAILED, "cannot read %s%s", s->data_dir, access_hint(path));
-    if (*ret_major == 0 || !data_has(s, "global/pg_control"))
+    if (*ret_major == 0 || !has_file(s->data_dir, "global/pg_control"))
         return setup_fail(s, SETUP_FAILED, "%s is not a PostgreSQL data directory; `SHOW data_directory` names it",
                           s->data_dir);
     for (size_t i = 0; i < sizeof(recovery_files) / sizeof(recovery_files[0]); i++) {
-        if (data_has(s, recovery_files[i]))
+        if (has_file(s->data_dir, recovery_files[i]))
             return setup_fail(s, SETUP_FAILED, "%s has %s, so it is a standby or a backup; only a primary is adopted",
                               s->data_dir, recovery_files[i]);
     }
-    if (data_has(s, "patroni.dynamic.json"))
+    if (has_file(s->data_dir, "patroni.dynamic.json"))
         return setup_fail(s, SETUP_FAILED,
                           "%s has patroni.dynamic.json, so Patroni or pgquorum manages it. To move from Patroni, use "
                           "`pgquorum migrate`. If nothing manages it any more, move that file away. It holds the "
@@ -116,7 +103,7 @@ static bool stopped_by_us(const struct setup *s)
     char path[PATH_MAX];
     buf_auto text = {0};
 
-    return file_load(s, in_directory(s->directory, STOPPED_MARKER, path), &text) &&
+    return file_load(s, path_join(path, s->directory, STOPPED_MARKER), &text) &&
            same_directory(buf_cstr(&text), s->data_dir);
 }
 
@@ -125,7 +112,7 @@ static int read_options(struct setup *s, struct existing *e)
 {
     char path[PATH_MAX];
     buf_auto text = {0};
-    bool ok = file_load_as_account(s, in_directory(s->data_dir, "postmaster.opts", path), &text);
+    bool ok = file_load_as_account(s, path_join(path, s->data_dir, "postmaster.opts"), &text);
     const char *program = buf_cstr(&text), *at = strstr(program, " \""), *end;
     const char *slash = memrchr(program, '/', at != NULL ? (size_t)(at - program) : strlen(program));
 
@@ -164,16 +151,15 @@ static int read_parameter(struct setup *s, const struct existing *e, const char 
     buf_auto output = {0};
     bool ok = run_server(s, e, (const char *[]){"-C", name, NULL}, NULL, &output);
     const char *text = buf_cstr(&output), *value = strrchr(text, '\n') != NULL ? strrchr(text, '\n') + 1 : text;
-    int rv = 0;
 
     if (!ok)
-        rv = setup_fail(s, SETUP_FAILED,
-                        "PostgreSQL cannot read its configuration: %s\nIf the server is stopped and its files are "
-                        "elsewhere, start it and repeat this command",
-                        tail_of(&output));
-    else if (snprintf(ret, SETUP_PATH_LEN, "%s", value) >= SETUP_PATH_LEN)
-        rv = setup_fail(s, SETUP_FAILED, "%s is longer than %d bytes", name, SETUP_PATH_LEN - 1);
-    return rv;
+        return setup_fail(s, SETUP_FAILED,
+                          "PostgreSQL cannot read its configuration: %s\nIf the server is stopped and its files are "
+                          "elsewhere, start it and repeat this command",
+                          tail_of(&output));
+    if (snprintf(ret, SETUP_PATH_LEN, "%s", value) >= SETUP_PATH_LEN)
+        return setup_fail(s, SETUP_FAILED, "%s is longer than %d bytes", name, SETUP_PATH_LEN - 1);
+    return 0;
 }
 
 static int read_locations(struct setup *s, struct existing *e)
@@ -231,7 +217,7 @@ bool existing_pins(const struct setup *s, const char *name)
     buf_auto text = {0};
 
     snprintf(line, sizeof(line), "\n%s =", name);
-    return file_load_as_account(s, in_directory(s->data_dir, "postgresql.auto.conf", path), &text) &&
+    return file_load_as_account(s, path_join(path, s->data_dir, "postgresql.auto.conf"), &text) &&
            strstr(buf_cstr(&text), line) != NULL;
 }
 
@@ -241,9 +227,9 @@ static int control(struct setup *s, const struct existing *e, bool start)
 {
     char program[PATH_MAX], log[PATH_MAX];
     /* Only `restart` uses the arguments of the last start. */
-    const char *const argv[] = {in_directory(s->bin_dir, "pg_ctl", program), start ? "restart" : "stop", "-D",
+    const char *const argv[] = {path_join(program, s->bin_dir, "pg_ctl"), start ? "restart" : "stop", "-D",
                                 s->data_dir, "-m", "fast", "-w", "-t", "3000", "-l",
-                                in_directory(s->data_dir, "server.log", log), NULL};
+                                path_join(log, s->data_dir, "server.log"), NULL};
 
     if (e->debian.major != 0)
         return debian_control(s, &e->debian, start ? "start" : "stop");
@@ -255,13 +241,12 @@ static int control(struct setup *s, const struct existing *e, bool start)
 int existing_stop(struct setup *s, const struct existing *e)
 {
     char path[PATH_MAX];
-    int error;
 
     if (e->pid == 0)
         return 0;
-    error = file_store(s, in_directory(s->directory, STOPPED_MARKER, path), s->data_dir, 0600);
-    if (error != 0)
-        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    path_join(path, s->directory, STOPPED_MARKER);
+    if (write_outcome(s, path, file_store(s, path, s->data_dir, 0600)) != 0)
+        return SETUP_FAILED;
     setup_say(s, "Stopping PostgreSQL.");
     s->changed = true;
     return control(s, e, false);
@@ -295,7 +280,7 @@ void existing_forget(const struct setup *s)
 {
     char path[PATH_MAX];
 
-    (void)file_remove(s, in_directory(s->directory, STOPPED_MARKER, path));
+    (void)file_remove(s, path_join(path, s->directory, STOPPED_MARKER));
 }
 
 /* ---- single-user mode: a line is a transaction ---- */
@@ -359,16 +344,13 @@ static bool append_role(struct buf *sql, const json_t *role, const char *attribu
 
 int existing_create_roles(struct setup *s, const struct existing *e, const json_t *authentication)
 {
-    json_t *result = NULL;
+    json_auto_t *result = NULL;
     buf_auto sql = {.max = 1 << 16};
 
-    if (append_role(&sql, json_object_get(authentication, "superuser"), "SUPERUSER") &&
-        append_role(&sql, json_object_get(authentication, "replication"), "REPLICATION")) {
-        buf_printf(&sql, "\nSELECT '" RESULT_MARK "{}'");
-        result = run_single(s, e, "create pgquorum's roles", buf_cstr(&sql));
-    } else {
-        (void)setup_fail(s, SETUP_FAILED, "cannot hash a password");
-    }
-    json_decref(result);
+    if (!append_role(&sql, json_object_get(authentication, "superuser"), "SUPERUSER") ||
+        !append_role(&sql, json_object_get(authentication, "replication"), "REPLICATION"))
+        return setup_fail(s, SETUP_FAILED, "cannot hash a password");
+    buf_printf(&sql, "\nSELECT '" RESULT_MARK "{}'");
+    result = run_single(s, e, "create pgquorum's roles", buf_cstr(&sql));
     return result != NULL ? 0 : SETUP_FAILED;
 }

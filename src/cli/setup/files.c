@@ -126,6 +126,11 @@ int file_store(const struct setup *s, const char *path, const char *text, mode_t
     return error;
 }
 
+int write_outcome(struct setup *s, const char *path, int error)
+{
+    return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+}
+
 bool file_remove(const struct setup *s, const char *path)
 {
     struct place parent;

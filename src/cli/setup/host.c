@@ -1,12 +1,12 @@
 #include "private.h"
 
 #include "cli/config/validate.h"
+#include "os/fs.h"
 #include "pgquorum/kept_files.h"
 #include "pgquorum/names.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/storage.h"
 
-#include <limits.h>
 #include <netdb.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -33,10 +33,7 @@ int tcp_listen(const char *host, unsigned port)
 
 static int check_port(struct setup *s, const char *host, int port, const char *flag)
 {
-    char text[16];
-
-    snprintf(text, sizeof(text), "%d", port);
-    if (!port_taken(host, text))
+    if (!port_taken(host, port))
         return 0;
     return setup_fail(s, SETUP_FAILED, "port %d is in use; stop what listens there (`ss -ltnp` shows it), or use --%s",
                       port, flag);
@@ -82,16 +79,12 @@ int setup_check_raft_dir(struct setup *s, const char *scope, char ret[SETUP_PATH
 
 static int check_data_dir(struct setup *s)
 {
-    char path[PATH_MAX];
-
     if (directory_unused(s->data_dir))
         return 0;
-    snprintf(path, sizeof(path), "%s/" KEPT_COPY_FILE, s->data_dir);
-    if (access(path, F_OK) == 0)
+    if (has_file(s->data_dir, KEPT_COPY_FILE))
         return setup_fail(s, SETUP_FAILED, "%s holds an unfinished restore; empty it and repeat the command",
                           s->data_dir);
-    snprintf(path, sizeof(path), "%s/PG_VERSION", s->data_dir);
-    if (access(path, F_OK) != 0)
+    if (!has_file(s->data_dir, "PG_VERSION"))
         return setup_fail(s, SETUP_FAILED, "%s is not an empty directory; name a new one with --data-dir", s->data_dir);
     return setup_fail(s, SETUP_FAILED, "%s holds a database, which was left as it is; name a new directory with %s",
                       s->data_dir,

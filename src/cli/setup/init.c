@@ -11,7 +11,6 @@
 
 #include <arpa/inet.h>
 #include <libpq-fe.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { TOLERANT_MEMBERS = 3 };
@@ -113,7 +112,7 @@ static const json_t *running_leader(const json_t *cluster)
 
     json_array_foreach(json_object_get(cluster, "members"), i, member)
     {
-        if (member_is_leader(member) && strcmp(member_text(member, "state"), "running") == 0)
+        if (member_is_leader(member) && member_is(member, "state", "running"))
             return member;
     }
     return NULL;
@@ -143,7 +142,7 @@ static int check_writable(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN
     bool ready;
 
     snprintf(progress, CLI_TEXT_LEN, "%s", member_text(json_object_get(node, "pgquorum"), "reason"));
-    ready = leader != NULL && json_is_true(json_object_get(cluster, "quorum")) &&
+    ready = leader != NULL && member_flag(cluster, "quorum") &&
             member_text(state, "initialize")[0] != '\0' && admits_standby(s, leader, progress);
     *members = json_array_size(json_object_get(cluster, "members"));
     return ready ? 0 : SETUP_WAITING;
@@ -184,7 +183,7 @@ static void show_connection(struct setup *s)
 static void show_join_command(struct setup *s, unsigned missing)
 {
     char errmsg[ERRMSG_LEN];
-    json_t *token = token_create(s->cli, false, missing, JOIN_TTL_S, errmsg);
+    json_auto_t *token = token_create(s->cli, false, missing, JOIN_TTL_S, errmsg);
 
     if (token == NULL) {
         setup_warn(s, "no join token was created: %s. Run `pgquorum token create`", errmsg);
@@ -195,7 +194,6 @@ static void show_join_command(struct setup *s, unsigned missing)
     setup_say(s, "Within one hour, run this on %s:\n\n    sudo pgquorum join %s\n",
               missing == 1 ? "one more host" : "two more hosts", member_text(token, "token"));
     setup_say(s, "The third host can be a witness, without PostgreSQL: sudo pgquorum token create --witness");
-    json_decref(token);
 }
 
 static int finish(struct setup *s, json_t *secret)

@@ -2,9 +2,9 @@
 
 #include "private.h"
 
-#include "os/fs.h"
 #include "os/procfs.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/file_head.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -54,11 +54,10 @@ static bool is_pristine(const struct setup *s, const char *path)
 static int inspect_ini(struct setup *s, bool *ret_ours)
 {
     char path[PATH_MAX];
-    struct buf text;
+    buf_auto text = {0};
     bool absent = !file_load_as_account(s, ini_path(s, path), &text) && errno == ENOENT;
 
     *ret_ours = strstr(buf_cstr(&text), "/" PGBOUNCER_SETTINGS_FILE) != NULL;
-    buf_close(&text);
     if (absent || *ret_ours || is_pristine(s, path))
         return 0;
     return setup_fail(s, SETUP_UNDECIDED,
@@ -91,16 +90,14 @@ static bool service_is(const struct setup *s, const char *question)
 int pgbouncer_check(struct setup *s)
 {
     int port = s->pgbouncer_port, rv;
-    char text[16];
     bool ours;
 
     if (port == s->port || port == s->api_port || port == s->raft_port)
         return setup_fail(s, SETUP_USAGE, "--pgbouncer-port must differ from the other ports");
     if ((rv = inspect_ini(s, &ours)) != 0 || (rv = install(s)) != 0)
         return rv;
-    snprintf(text, sizeof(text), "%d", port);
     /* The package starts its service on localhost. */
-    if (!ours && port_taken(port == PGBOUNCER_PORT && service_is(s, "is-active") ? s->address : "*", text))
+    if (!ours && port_taken(port == PGBOUNCER_PORT && service_is(s, "is-active") ? s->address : "*", port))
         return setup_fail(s, SETUP_FAILED,
                           "port %d is in use; stop what listens there (`ss -ltnp` shows it), or use --pgbouncer-port",
                           port);
@@ -155,7 +152,7 @@ static int write_ini(struct setup *s, const char *path)
     if (error == 0)
         error = file_store(s, path, buf_cstr(&text), 0640);
     if (error != 0)
-        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+        return write_outcome(s, path, error);
     s->changed = true;
     setup_say(s, "Wrote %s, which is yours to edit.", path);
     return 0;
@@ -173,7 +170,7 @@ static int start_service(struct setup *s)
                                         "RestartSec=1\nLimitNOFILE=65536\n",
                            0644);
     if (error != 0)
-        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+        return write_outcome(s, path, error);
     s->changed = true;
     if (rv != 0 || (rv = systemctl(s, "daemon-reload", NULL, NULL)) != 0 ||
         (rv = systemctl(s, "enable", UNIT, NULL)) != 0 || (rv = systemctl(s, "restart", UNIT, NULL)) != 0)
@@ -203,7 +200,7 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
     const struct config_role *role = &config->postgresql.replication;
     json_auto_t *node = setup_get(s, "/patroni");
     const json_t *pooler = json_array_get(json_object_get(json_object_get(node, "pgquorum"), "pgbouncer"), 0);
-    bool active = same_text(member_text(pooler, "state"), "active") && json_object_get(pooler, "error") == NULL;
+    bool active = member_is(pooler, "state", "active") && json_object_get(pooler, "error") == NULL;
     PGconn *conn = active ? connect_to_pooler(config, role, s->address) : NULL;
     const char *error = active ? login_error(PQerrorMessage(conn)) : member_text(pooler, "error");
     unsigned *failures = ctx;
@@ -225,7 +222,7 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
 
 int pgbouncer_start(struct setup *s)
 {
-    char path[PATH_MAX], port[16];
+    char path[PATH_MAX];
     bool ours, listens;
     int rv;
 
@@ -234,8 +231,8 @@ int pgbouncer_start(struct setup *s)
     if ((rv = inspect_ini(s, &ours)) != 0 || (rv = install(s)) != 0 || (rv = setup_wait(s, check_files, NULL)) != 0 ||
         (!ours && (rv = write_ini(s, ini_path(s, path))) != 0))
         return rv;
-    snprintf(port, sizeof(port), "%d", s->cli->config->pgbouncer.port);
-    listens = ours && port_taken(s->address, port); /* a restart would disconnect its clients */
+    /* A restart would disconnect its clients. */
+    listens = ours && port_taken(s->address, s->cli->config->pgbouncer.port);
     if (!listens && (!is_debians(s) || !systemd_runs() || cli_flag(s->cli, "no-start"))) {
         json_object_set_new(s->result, "pgbouncer_ini", json_string(ini_path(s, path)));
         setup_say(s, "PgBouncer was not started. Run it as %s, also at every boot, with the file %s.", s->user, path);

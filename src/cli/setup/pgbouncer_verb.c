@@ -6,7 +6,6 @@
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
-#include <errno.h>
 #include <sys/stat.h>
 
 /* The file keeps its text, comments included, and gets one more section. */
@@ -16,7 +15,7 @@ static int append_section(struct setup *s)
     char draft[PATH_MAX];
     buf_auto text = {0};
     struct stat st = {0};
-    int rv = 0, error;
+    int rv = 0;
 
     snprintf(draft, sizeof(draft), "%s.new", s->file);
     if (!file_load_as_account(s, s->file, &text) || lstat(s->file, &st) != 0 || !S_ISREG(st.st_mode) ||
@@ -28,10 +27,8 @@ static int append_section(struct setup *s)
     pgbouncer_describe(s, section_at(document, "pgbouncer"));
     buf_printf(&text, "\n# " PGBOUNCER_COMMENT "\n");
     yaml_dump(document, &text);
-    if (rv == 0 && (rv = setup_write_draft(s, &text, draft, st.st_mode & 0666)) == 0) {
-        error = file_commit(s, draft, s->file);
-        rv = error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", s->file, strerror(error));
-    }
+    if (rv == 0 && (rv = setup_write_draft(s, &text, draft, st.st_mode & 0666)) == 0)
+        rv = write_outcome(s, s->file, file_commit(s, draft, s->file));
     (void)file_remove(s, draft);
     if (rv != 0)
         return rv;
@@ -43,20 +40,19 @@ static int append_section(struct setup *s)
 static int reload_agent(struct setup *s)
 {
     struct account_scope scope;
-    struct http_call call = {0};
+    call_auto call = {0};
     char base[URL_LEN];
     bool taken = account_enter(s, &scope) && cluster_own_base(s->cli, base) &&
                  cli_call(s->cli, base, "POST", "/reload", NULL, CLI_CALL_MS, &call) && call.status / 100 == 2;
 
     account_leave(&scope);
-    http_call_close(&call);
     return taken ? 0 : setup_fail(s, SETUP_FAILED, "the agent did not reload; see its log, and repeat the command");
 }
 
 static int run(struct setup *s)
 {
     const struct config_pgbouncer *section;
-    json_t *node;
+    json_auto_t *node = NULL;
     int rv = 0;
 
     if (s->cli->args.texts_nr != 1 || !same_text(s->cli->args.texts[0], "setup"))
@@ -65,7 +61,6 @@ static int run(struct setup *s)
         return setup_fail(s, SETUP_FAILED, "%s is not the file of a database host; run this command on one", s->file);
     node = setup_get(s, "/patroni");
     s->running = node != NULL;
-    json_decref(node);
     if (!s->running)
         return setup_fail(s, SETUP_FAILED, "PostgreSQL or its agent does not run on this host; see `pgquorum list`");
     section = &s->cli->config->pgbouncer;

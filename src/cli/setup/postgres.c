@@ -21,8 +21,8 @@ static unsigned major_of(const struct setup *s, const char *bin_dir)
 {
     char path[PATH_MAX];
     const char *const argv[] = {path, "--version", NULL};
-    unsigned major = 0;
     buf_auto output = {0};
+    const char *text;
 
     if (strlen(bin_dir) >= SETUP_PATH_LEN)
         return 0;
@@ -31,12 +31,10 @@ static unsigned major_of(const struct setup *s, const char *bin_dir)
             return 0;
     }
     snprintf(path, sizeof(path), "%s/postgres", bin_dir);
-    if (setup_run(s, &(struct setup_command){.argv = argv, .as_account = true}, &output)) {
-        const char *text = buf_cstr(&output);
-
-        major = (unsigned)strtoul(text + strcspn(text, "0123456789"), NULL, 10);
-    }
-    return major;
+    if (!setup_run(s, &(struct setup_command){.argv = argv, .as_account = true}, &output))
+        return 0;
+    text = buf_cstr(&output);
+    return (unsigned)strtoul(text + strcspn(text, "0123456789"), NULL, 10);
 }
 
 static void search(struct setup *s, unsigned wanted, struct buf *seen)
@@ -117,13 +115,12 @@ int setup_find_postgres(struct setup *s, unsigned major)
 pid_t postmaster_of(const struct setup *s, const char *data_dir)
 {
     char path[PATH_MAX], cwd[PATH_MAX];
-    struct buf text;
+    buf_auto text = {0};
     long pid = 0;
 
     snprintf(path, sizeof(path), "%s/postmaster.pid", data_dir);
     if (file_load(s, path, &text))
         pid = strtol(buf_cstr(&text), NULL, 10);
-    buf_close(&text);
     if (pid <= 0 || pid > INT_MAX || (kill((pid_t)pid, 0) != 0 && errno == ESRCH))
         return 0;
     snprintf(path, sizeof(path), "/proc/%ld/cwd", pid);

@@ -32,6 +32,8 @@ int setup_already_configured(struct setup *s);
 int setup_use_account(struct setup *s, uid_t uid);
 /* In a repeated run: the value of the flag must be the one in the file, where NULL is none. */
 int setup_check_flag(struct setup *s, const char *flag, const char *given, const char *stored);
+/* The value of the flag must be fit to name a cluster, a member or a database. */
+int setup_check_name(struct setup *s, const char *flag, const char *name);
 /* An absolute path without a trailing slash; `ret` stays as it is if the flag is absent. */
 int setup_path_flag(struct setup *s, const char *flag, char ret[SETUP_PATH_LEN]);
 
@@ -75,6 +77,8 @@ bool file_load_as_account(const struct setup *s, const char *path, struct buf *r
 int file_store(const struct setup *s, const char *path, const char *text, mode_t mode);
 /* Gives the file its final name in the same directory, durably. 0 or an errno value. */
 int file_commit(const struct setup *s, const char *from, const char *to);
+/* For the result of those two: 0, or the exit code with the failure recorded. */
+int write_outcome(struct setup *s, const char *path, int error);
 bool file_remove(const struct setup *s, const char *path);
 /* What to add to the message when access to the path was denied; may be "". */
 const char *access_hint(const char *path);

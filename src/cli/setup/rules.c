@@ -203,7 +203,7 @@ static bool read_file(struct reading *r, const char *path, bool directives, json
 json_t *rules_read(const struct setup *s, const char *path, char *errmsg)
 {
     struct reading r = {.s = s, .errmsg = errmsg};
-    json_t *lines = json_array();
+    json_auto_t *lines = json_array();
     struct account_scope scope;
     bool ok = account_enter(s, &scope);
 
@@ -212,8 +212,5 @@ json_t *rules_read(const struct setup *s, const char *path, char *errmsg)
     else
         errmsg_set(errmsg, "cannot read %s: %s", path, strerror(errno));
     account_leave(&scope);
-    if (ok)
-        return lines;
-    json_decref(lines);
-    return NULL;
+    return ok ? json_incref(lines) : NULL;
 }

@@ -6,7 +6,6 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #define UNIT "pgquorum.service"
@@ -124,7 +123,7 @@ static int configure_unit(struct setup *s)
 {
     const struct setup root = {.uid = 0, .gid = 0};
     char program[PATH_MAX], text[2 * PATH_MAX];
-    int rv, error;
+    int rv;
 
     if (!s->witness)
         return file_remove(s, DROP_IN) ? systemctl(s, "daemon-reload", NULL, NULL) : 0;
@@ -134,20 +133,17 @@ static int configure_unit(struct setup *s)
     own_program(program);
     snprintf(text, sizeof(text), SETUP_SIGNATURE "[Service]\nExecStart=\nExecStart=\"%s\" witness " CLI_NODE_FILE "\n",
              s->command, program);
-    error = file_store(&root, DROP_IN, text, 0644);
-    if (error != 0)
-        return setup_fail(s, SETUP_FAILED, "cannot write " DROP_IN ": %s", strerror(error));
-    return systemctl(s, "daemon-reload", NULL, NULL);
+    rv = write_outcome(s, DROP_IN, file_store(&root, DROP_IN, text, 0644));
+    return rv == 0 ? systemctl(s, "daemon-reload", NULL, NULL) : rv;
 }
 
 int setup_start(struct setup *s)
 {
     const char *why = cli_flag(s->cli, "no-start") ? "--no-start was given" : why_not_systemd(s);
-    json_t *answer = setup_get(s, "/raft");
+    json_auto_t *answer = setup_get(s, "/raft");
     int rv;
 
     s->running = answer != NULL;
-    json_decref(answer);
     if (s->running)
         return 0;
     if (why != NULL) {

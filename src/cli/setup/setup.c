@@ -2,6 +2,7 @@
 #include "private.h"
 
 #include "pgquorum/programs.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <errno.h>
@@ -59,6 +60,14 @@ int setup_path_flag(struct setup *s, const char *flag, char ret[SETUP_PATH_LEN])
     return text != NULL ? absolute_path(s, what, text, ret) : 0;
 }
 
+int setup_check_name(struct setup *s, const char *flag, const char *name)
+{
+    if (name[0] != '\0' && utf8_valid(name) && config_name_valid(name))
+        return 0;
+    return setup_fail(s, SETUP_USAGE, "--%s: expected 1 to %d bytes without slashes and control characters", flag,
+                      NAME_LEN - 1);
+}
+
 static int read_name(struct setup *s)
 {
     const char *name = cli_text(s->cli, "name");
@@ -69,9 +78,8 @@ static int read_name(struct setup *s)
         host[strcspn(host, ".")] = '\0';
         name = host;
     }
-    if (name[0] == '\0' || !utf8_valid(name) || !config_name_valid(name))
-        return setup_fail(s, SETUP_USAGE, "--name: expected 1 to %d bytes without slashes and control characters",
-                          NAME_LEN - 1);
+    if (setup_check_name(s, "name", name) != 0)
+        return SETUP_USAGE;
     snprintf(s->name, sizeof(s->name), "%.*s", NAME_LEN - 1, name);
     return 0;
 }
@@ -248,30 +256,27 @@ static int check_no_reset(struct setup *s)
 
 static int inspect_file(struct setup *s)
 {
-    struct buf text;
+    buf_auto text = {0};
     struct stat st;
-    int fd = file_open(s, s->file), rv = 0;
+    int fd = file_open(s, s->file);
     uid_t owner = fd >= 0 && fstat(fd, &st) == 0 ? st.st_uid : 0;
     int error = file_drain(fd, &text) ? 0 : errno;
     bool resets = strcmp(s->command, "reset") == 0;
 
-    s->founder = error == 0 && signed_by(buf_cstr(&text), "init");
-    if (s->founder || (error == 0 && (signed_by(buf_cstr(&text), "join") || strcmp(s->command, "pgbouncer") == 0)))
-        rv = resume(s, owner);
-    else if (error == 0 && resets)
-        rv = setup_fail(s, SETUP_FAILED,
-                        "neither `pgquorum init` nor `pgquorum join` wrote %s, so nothing was changed. Run `pgquorum "
-                        "leave`, stop the agent, and move the file and its directories away yourself",
-                        s->file);
-    else if (error == 0)
-        rv = setup_already_configured(s);
-    else if (error == ENOENT)
-        rv = resets ? 0 : check_no_reset(s);
-    else
-        rv = setup_fail(s, SETUP_FAILED, "cannot read %s: %s%s", s->file, strerror(error),
-                        error == EACCES ? access_hint(s->file) : "");
-    buf_close(&text);
-    return rv;
+    if (error == ENOENT)
+        return resets ? 0 : check_no_reset(s);
+    if (error != 0)
+        return setup_fail(s, SETUP_FAILED, "cannot read %s: %s%s", s->file, strerror(error),
+                          error == EACCES ? access_hint(s->file) : "");
+    s->founder = signed_by(buf_cstr(&text), "init");
+    if (s->founder || signed_by(buf_cstr(&text), "join") || strcmp(s->command, "pgbouncer") == 0)
+        return resume(s, owner);
+    if (!resets)
+        return setup_already_configured(s);
+    return setup_fail(s, SETUP_FAILED,
+                      "neither `pgquorum init` nor `pgquorum join` wrote %s, so nothing was changed. Run `pgquorum "
+                      "leave`, stop the agent, and move the file and its directories away yourself",
+                      s->file);
 }
 
 int setup_open(struct setup *s, struct cli *cli, const char *command)

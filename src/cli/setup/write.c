@@ -39,6 +39,11 @@ static const struct {
     {"bootstrap", "Read once, when the cluster is created. Later edits have no effect."},
 };
 
+static int write_text(struct setup *s, const char *path, struct buf *text, mode_t mode)
+{
+    return write_outcome(s, path, text->failed ? EFBIG : file_store(s, path, buf_cstr(text), mode));
+}
+
 /* The certificates have fixed names, so those of another node in this directory would be overwritten. */
 static int check_neighbours(struct setup *s, const char *name)
 {
@@ -168,7 +173,7 @@ static void adapt_postgresql(const struct setup *s, json_t *section)
     const json_t *superuser = json_object_get(json_object_get(section, "authentication"), "superuser");
     json_t *parameters = json_object_get(section, "parameters");
 
-    if (strcmp(member_text(superuser, "username"), "postgres") == 0 && strcmp(s->user, "postgres") != 0)
+    if (member_is(superuser, "username", "postgres") && strcmp(s->user, "postgres") != 0)
         json_object_del(section, "use_unix_socket"); /* peer authentication would fail */
     if (json_object_get(parameters, "data_directory") != NULL)
         json_object_set_new(parameters, "data_directory", json_string(s->data_dir));
@@ -197,7 +202,7 @@ static void add_host(const struct setup *s, json_t *document)
     merge(document, json_pack("{s:{s:o, s:s, s:s, s:s, s:{s:s}}}", "postgresql", "listen",
                               json_sprintf("*:%d", s->port), "connect_address", postgres, "data_dir", s->data_dir,
                               "bin_dir", s->bin_dir, "parameters", "unix_socket_directories", setup_socket_dir(s)));
-    if (json_is_true(json_object_get(json_object_get(document, "pgbouncer"), "manage_access")))
+    if (member_flag(json_object_get(document, "pgbouncer"), "manage_access"))
         pgbouncer_describe(s, json_object_get(document, "pgbouncer"));
     adapt_postgresql(s, json_object_get(document, "postgresql"));
 }
@@ -237,14 +242,12 @@ static int store(struct setup *s, const char *name, const char *pem, mode_t mode
 {
     char path[PATH_MAX];
     buf_auto text = {.max = 1 << 20};
-    int error;
 
     snprintf(path, sizeof(path), "%s/%s", s->directory, name);
     if (!is_generated(pem))
         buf_printf(&text, SETUP_SIGNATURE, s->command);
     buf_printf(&text, "%s", pem);
-    error = text.failed ? EFBIG : file_store(s, path, buf_cstr(&text), mode);
-    return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    return write_text(s, path, &text, mode);
 }
 
 /* A witness has got its certificate with the authority's. */
@@ -265,9 +268,7 @@ static int write_certificate(struct setup *s, json_t *authority, const json_t *d
     if (pair == NULL)
         return setup_fail(s, SETUP_FAILED, "cannot issue the certificate %s", cert_file);
     rv = store(s, key_file, member_text(pair, "key"), 0600);
-    if (rv == 0)
-        rv = store(s, cert_file, member_text(pair, "cert"), 0644);
-    return rv;
+    return rv == 0 ? store(s, cert_file, member_text(pair, "cert"), 0644) : rv;
 }
 
 static bool file_missing(const json_t *parameters, const char *name)
@@ -338,10 +339,10 @@ int setup_write_draft(struct setup *s, struct buf *text, const char *path, mode_
     struct config_report report;
     struct config *config = NULL;
     struct account_scope scope;
-    int rv, error = text->failed ? EFBIG : file_store(s, path, buf_cstr(text), mode);
+    int rv = write_text(s, path, text, mode);
 
-    if (error != 0)
-        return setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    if (rv != 0)
+        return rv;
     if (!account_can(s, "-r", path))
         return setup_fail(s, SETUP_FAILED, "the user %s cannot read files in %s", s->user, s->directory);
     rv = account_require(s, &scope);
@@ -392,22 +393,20 @@ static int stop_existing(struct setup *s)
  * of an interrupted `init`. */
 static int write_permit(struct setup *s, const char *raft_dir)
 {
+    static const char text[] = "`pgquorum init` allows this node to bootstrap one cluster.\n";
     char path[PATH_MAX];
-    int error;
 
     snprintf(path, sizeof(path), "%s/" STORAGE_PERMIT, raft_dir);
-    if (strcmp(s->command, "init") != 0) {
-        (void)file_remove(s, path);
-        return 0;
-    }
-    error = file_store(s, path, "`pgquorum init` allows this node to bootstrap one cluster.\n", 0600);
-    return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    if (strcmp(s->command, "init") == 0)
+        return write_outcome(s, path, file_store(s, path, text, 0600));
+    (void)file_remove(s, path);
+    return 0;
 }
 
 static int write_all(struct setup *s, const json_t *description, json_t *document, const char *draft)
 {
     char raft_dir[SETUP_PATH_LEN], managed[PATH_MAX];
-    int rv, error;
+    int rv;
 
     if ((rv = setup_check_raft_dir(s, member_text(document, "scope"), raft_dir)) != 0 ||
         (rv = make_directory(s, raft_dir)) != 0)
@@ -419,19 +418,15 @@ static int write_all(struct setup *s, const json_t *description, json_t *documen
     if ((rv = write_draft(s, document, draft)) != 0 || (rv = write_permit(s, raft_dir)) != 0 ||
         (rv = stop_existing(s)) != 0)
         return rv;
-    error = file_commit(s, draft, s->file);
-    return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", s->file, strerror(error));
+    return write_outcome(s, s->file, file_commit(s, draft, s->file));
 }
 
 static void warn_of_loopback(struct setup *s, const json_t *document)
 {
-    char port[16];
-
-    snprintf(port, sizeof(port), "%d", s->api_port);
-    if (json_is_true(json_object_get(json_object_get(document, "restapi"), "listen_loopback")) &&
-        (port_taken("127.0.0.1", port) || port_taken("::1", port)))
-        setup_warn(s, "another program listens on localhost:%s (`ss -ltnp` shows it), so use %s to reach the API", port,
-                   s->address);
+    if (member_flag(json_object_get(document, "restapi"), "listen_loopback") &&
+        (port_taken("127.0.0.1", s->api_port) || port_taken("::1", s->api_port)))
+        setup_warn(s, "another program listens on localhost:%d (`ss -ltnp` shows it), so use %s to reach the API",
+                   s->api_port, s->address);
 }
 
 static json_t *new_document(const struct setup *s, const json_t *description)
@@ -447,20 +442,18 @@ static json_t *new_document(const struct setup *s, const json_t *description)
 int setup_rewrite(struct setup *s, const json_t *description)
 {
     json_auto_t *document = new_document(s, description);
-    int error, rv = write_tls(s, description, document);
+    int rv = write_tls(s, description, document);
     buf_auto text = {.max = 4 << 20};
 
     (void)dynconf_merge(document, s->own); /* it may name other certificates */
     render(s, document, &text);
-    if (rv == 0 && (error = text.failed ? EFBIG : file_store(s, s->file, buf_cstr(&text), 0600)) != 0)
-        rv = setup_fail(s, SETUP_FAILED, "cannot write %s: %s", s->file, strerror(error));
-    return rv;
+    return rv == 0 ? write_text(s, s->file, &text, 0600) : rv;
 }
 
 int setup_write(struct setup *s, const json_t *description)
 {
     char draft[PATH_MAX];
-    json_t *document;
+    json_auto_t *document = NULL;
     int rv;
 
     if (!json_is_object(json_object_get(description, "config")))
@@ -472,7 +465,6 @@ int setup_write(struct setup *s, const json_t *description)
     warn_of_loopback(s, document);
     snprintf(draft, sizeof(draft), "%s.new", s->file);
     rv = write_all(s, description, document, draft);
-    json_decref(document);
     if (rv != 0) {
         (void)file_remove(s, draft);
         return rv;

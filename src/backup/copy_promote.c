@@ -90,23 +90,23 @@ static bool prepare_recovery(struct copy *c, const char *wal, uint32_t from, uin
  * files wait for the agent's server. */
 static bool run_single(struct copy *c, const json_t *plan, const struct controldata *limits, const char *sql)
 {
-    const char *argv[PG_ARGV_MAX] = {"postgres", "--single", "--hot_standby=off", "--recovery_target_action=promote",
-                                     "--archive_mode=on", "--exit_on_error=on", "--restore_command=false"};
-    buf_auto input = {0};
+    const char *options[PG_ARGV_MAX] = {"--hot_standby=off", "--recovery_target_action=promote", "--archive_mode=on",
+                                        "--exit_on_error=on", "--restore_command=false"};
+    buf_auto all_sql = {.max = FILE_LEN_MAX};
     buf_auto output = {0};
+    struct single_user run;
     struct options o;
     bool ok;
 
     server_options(c, plan, limits, &o);
     if (plan == NULL) /* the checkpoint that ends a recovery also removes WAL that is not archived yet */
         ADD_OPTION(&o, "--wal_keep_%s=2097151", data_major(c->data_dir) >= 13 ? "size" : "segments");
-    ADD_OPTION(&o, "template1");
-    argv_append(argv, 7, &o.words, o.n);
-    buf_init(&input, FILE_LEN_MAX);
-    session_single_user(data_major(c->data_dir), &input);
-    buf_printf(&input, "%s%s\n", statements, sql != NULL ? sql : "");
+    argv_append(options, 5, &o.words, o.n);
+    buf_printf(&all_sql, "%s%s", statements, sql != NULL ? sql : "");
+    single_user_build("postgres", options, data_major(c->data_dir), buf_cstr(&all_sql), &run);
     copy_say(c, "ending the recovery");
-    ok = copy_run(c, argv, buf_cstr(&input), &output);
+    ok = copy_run(c, run.argv, buf_cstr(&run.input), &output);
+    buf_close(&run.input);
     buf_close(&o.words);
     return ok;
 }

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { SINGLE_USER_INPUT_MAX = 4 << 20 };
+
 static const struct pin {
     const char *name, *value; /* a value has at most one space */
     enum session_kind kind;
@@ -73,7 +75,7 @@ void session_export(enum session_kind kind, unsigned major, const char *override
 }
 
 /* SET cannot change post_auth_delay, and the server's command line chooses exit_on_error. */
-void session_single_user(unsigned major, struct buf *out)
+static void append_settings(unsigned major, struct buf *out)
 {
     EACH_PIN(p)
     {
@@ -82,4 +84,21 @@ void session_single_user(unsigned major, struct buf *out)
     }
     buf_printf(out, "SET log_statement = none; SET log_min_duration_statement = -1;"
                     " SET log_min_error_statement = panic\n");
+}
+
+void single_user_build(const char *program, const char *const *options, unsigned major, const char *sql,
+                       struct single_user *ret)
+{
+    size_t n = 0;
+
+    *ret = (struct single_user){.argv = {program, "--single"}, .input.max = SINGLE_USER_INPUT_MAX};
+    for (; options[n] != NULL; n++) {
+        assert(n < SINGLE_USER_OPTIONS_MAX);
+        ret->argv[2 + n] = options[n];
+    }
+    ret->argv[2 + n] = "template1";
+    if (sql != NULL) {
+        append_settings(major, &ret->input);
+        buf_printf(&ret->input, "%s\n", sql);
+    }
 }

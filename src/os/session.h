@@ -26,7 +26,17 @@ void session_options(enum session_kind kind, unsigned major, const char *overrid
                      char ret[SESSION_OPTIONS_LEN]);
 /* The same for the programs that this process starts from now on. Not for a process that has threads. */
 void session_export(enum session_kind kind, unsigned major, const char *overrides);
-/* The same as a first line for single-user mode. It also keeps later lines, with their passwords, out of the log. */
-void session_single_user(unsigned major, struct buf *out);
+
+enum { SINGLE_USER_OPTIONS_MAX = 512 };
+
+/* A run of the server in single-user mode, where no client can connect. */
+struct single_user {
+    const char *argv[SINGLE_USER_OPTIONS_MAX + 4];
+    struct buf input; /* to be closed; `failed` if it does not fit */
+};
+/* `options` end with NULL, and are borrowed. Each line of `sql` is a transaction. It runs with the settings of a
+ * session, and stays out of the log, since it may have passwords. NULL: there is no input. */
+void single_user_build(const char *program, const char *const *options, unsigned major, const char *sql,
+                       struct single_user *ret);
 
 #endif

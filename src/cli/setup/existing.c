@@ -25,20 +25,15 @@ enum { ARGS_MAX = 256,
        QUOTED_MAX = 1500,
 };
 
-/* `postgres FIRST [SECOND] OPTIONS... [LAST]` */
-static bool run_server(const struct setup *s, const struct existing *e, const char *const words[3], const char *input,
-                       struct buf *output)
+/* Appends the options that the server is started with. */
+static void add_options(const struct existing *e, const char **argv, size_t n)
 {
-    char program[PATH_MAX];
-    const char *argv[ARGS_MAX + 8] = {path_join(program, s->bin_dir, "postgres"), words[0], words[1]};
-    size_t n = 3, i;
-    json_t *option;
+    for (size_t i = 0; i < json_array_size(e->options); i++)
+        argv[n++] = json_string_value(json_array_get(e->options, i));
+}
 
-    json_array_foreach(e->options, i, option)
-    {
-        argv[n++] = json_string_value(option);
-    }
-    argv[n] = words[2];
+static bool run_server(const struct setup *s, const char *const *argv, const char *input, struct buf *output)
+{
     return setup_run(s, &(struct setup_command){.argv = argv, .input = input, .as_account = true, .patient = true},
                      output);
 }
@@ -149,9 +144,15 @@ static void find_unit(const struct setup *s, struct existing *e)
 static int read_parameter(struct setup *s, const struct existing *e, const char *name, char ret[SETUP_PATH_LEN])
 {
     buf_auto output = {0};
-    bool ok = run_server(s, e, (const char *[]){"-C", name, NULL}, NULL, &output);
-    const char *text = buf_cstr(&output), *value = strrchr(text, '\n') != NULL ? strrchr(text, '\n') + 1 : text;
+    char program[PATH_MAX];
+    const char *argv[ARGS_MAX + 8] = {path_join(program, s->bin_dir, "postgres"), "-C", name};
+    const char *text, *value;
+    bool ok;
 
+    add_options(e, argv, 3);
+    ok = run_server(s, argv, NULL, &output);
+    text = buf_cstr(&output);
+    value = strrchr(text, '\n') != NULL ? strrchr(text, '\n') + 1 : text;
     if (!ok)
         return setup_fail(s, SETUP_FAILED,
                           "PostgreSQL cannot read its configuration: %s\nIf the server is stopped and its files are "
@@ -289,18 +290,21 @@ void existing_forget(const struct setup *s)
 static json_t *run_single(struct setup *s, const struct existing *e, const char *what, const char *sql)
 {
     json_t *result = NULL;
-    buf_auto input = {.max = 1 << 20}, output = {0};
-    const char *mark;
+    const char *options[ARGS_MAX + 8] = {"--exit_on_error=on"}, *mark;
+    char program[PATH_MAX];
+    buf_auto output = {0};
+    struct single_user run;
 
-    session_single_user(s->major, &input);
-    buf_printf(&input, "%s\n", sql);
-    if (run_server(s, e, (const char *[]){"--single", "--exit_on_error=on", "template1"}, buf_cstr(&input), &output) &&
+    add_options(e, options, 1);
+    single_user_build(path_join(program, s->bin_dir, "postgres"), options, s->major, sql, &run);
+    if (run_server(s, run.argv, buf_cstr(&run.input), &output) &&
         (mark = strstr(buf_cstr(&output), "= \"" RESULT_MARK)) != NULL)
         result = json_loads(strchr(mark, ':') + 1, JSON_DISABLE_EOF_CHECK, NULL);
     else
         (void)setup_fail(s, SETUP_FAILED, "cannot %s: %s", what, tail_of(&output));
     if (result == NULL && json_object_get(s->result, "error") == NULL)
         (void)setup_fail(s, SETUP_FAILED, "cannot %s: a value is not UTF-8", what);
+    buf_close(&run.input);
     return result;
 }
 

@@ -8,6 +8,8 @@
 #include "agent/postgres/ops/post_bootstrap.h"
 #include "agent/postgres/ops/restore.h"
 #include "agent/postgres/pg.h"
+#include "os/session.h"
+#include "pgquorum/scoped.h"
 
 #include <limits.h>
 #include <stdio.h>
@@ -119,24 +121,23 @@ static const char *first_superuser(const struct pg *pg, const char *key)
 static void create_own_role(struct pg *pg, int err)
 {
     const struct config_role *own = &pg->config->postgresql.superuser;
+    const char *options[] = {"-D", pg->data_dir, "--exit_on_error=on", NULL};
     char program[PG_PATH_LEN];
-    const char *argv[] = {program, "--single", "-D", pg->data_dir, "-c", "exit_on_error=on", "-c", "log_statement=none",
-                          "-c", "log_min_error_statement=panic", "template1", NULL};
-    struct buf input;
+    buf_auto sql = {.max = PIPE_BUF};
+    struct single_user run;
 
     if (err != 0 || own->username == NULL || !json_is_object(json_object_get(pg->config->bootstrap, "superuser"))) {
         run_post_initdb(pg, err);
         return;
     }
-    buf_init(&input, PIPE_BUF);
-    role_append(&input, NULL, own, "SUPERUSER LOGIN");
-    buf_printf(&input, "\n");
+    role_append(&sql, NULL, own, "SUPERUSER LOGIN");
     pg_bin(pg, "postgres", program);
-    if (input.failed)
+    single_user_build(program, options, pg->major, buf_cstr(&sql), &run);
+    if (sql.failed || run.input.failed)
         bootstrapped(pg, ERR_INVALID);
     else
-        op_child(pg, &(struct child_options){.argv = argv, .input = buf_cstr(&input)}, run_post_initdb);
-    buf_close(&input);
+        op_child(pg, &(struct child_options){.argv = run.argv, .input = buf_cstr(&run.input)}, run_post_initdb);
+    buf_close(&run.input);
 }
 
 static void initdb_run(struct pg *pg, int err)

@@ -5,6 +5,7 @@
 #include "agent/postgres/ops/keep_wal.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
+#include "os/session.h"
 
 /* Up to version 15 pg_rewind takes the timeline of the last checkpoint for the newest one. A primary that crashed
  * right after its promotion and was started as a standby since has none on its own: recovery makes it. */
@@ -37,21 +38,19 @@ static void recovered(struct pg *pg, int err)
 static void recover_run(struct pg *pg, int err)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
-    const char *argv[] = {program, "--single", "-D", pg->data_dir, conf, "-c", keep_wal_setting(pg), "-c",
-                          "log_destination=stderr", "template1", NULL, NULL, NULL};
-    struct child_options options = {.argv = argv};
+    /* pg_rewind syncs each file once more. */
+    const char *sync_method = pg->major >= 14 ? "--recovery_init_sync_method=syncfs" : NULL;
+    const char *options[] = {"-D", pg->data_dir, conf, "-c", keep_wal_setting(pg), "--log_destination=stderr",
+                             sync_method, NULL};
+    struct single_user run;
 
     if (op_return_if_error(pg, err))
         return;
-    if (pg->major >= 14) { /* pg_rewind syncs each file once more */
-        argv[9] = "-c";
-        argv[10] = "recovery_init_sync_method=syncfs";
-        argv[11] = "template1";
-    }
     pg_bin(pg, "postgres", program);
     settings_config_option(pg, conf);
     log_info(pg->cfg.log, "doing crash recovery in a single user mode");
-    op_child(pg, &options, recovered);
+    single_user_build(program, options, pg->major, NULL, &run);
+    op_child(pg, &(struct child_options){.argv = run.argv}, recovered);
 }
 
 static void recover_prepare(struct pg *pg, int err)

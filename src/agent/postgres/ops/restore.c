@@ -12,6 +12,8 @@
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/post_bootstrap.h"
 #include "agent/postgres/pg.h"
+#include "os/session.h"
+#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -70,30 +72,28 @@ static void recovered(struct pg *pg, int err)
 static void recover(struct pg *pg, int err)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
-    const char *argv[] = {program, "--single", "-D", pg->data_dir, conf,
-                          /* no limits of the origin's, and no pause at the target */
-                          "-c", "hot_standby=off", "-c", "recovery_target_action=promote", "-c",
-                          "synchronous_standby_names=", "-c", "lc_messages=C", "template1", NULL};
-    struct child_options options = {.argv = argv, .c_locale = true};
-    struct buf input;
+    const char *options[] = {"-D", pg->data_dir, conf,
+                             /* no limits of the origin's, and no pause at the target */
+                             "--hot_standby=off", "--recovery_target_action=promote", "--synchronous_standby_names=",
+                             "--lc_messages=C", NULL};
+    buf_auto sql = {.max = SINGLE_SQL_MAX};
+    struct single_user run;
 
     if (op_return_if_error(pg, err))
         return;
-    buf_init(&input, SINGLE_SQL_MAX);
-    session_single_user(pg->major, &input);
-    buf_printf(&input, "SET log_min_messages = warning\n");
-    role_append(&input, NULL, &pg->config->postgresql.superuser, "SUPERUSER LOGIN");
-    buf_printf(&input, "\n"); /* ends a statement here */
-    if (input.failed) {
+    buf_printf(&sql, "SET log_min_messages = warning\n");
+    role_append(&sql, NULL, &pg->config->postgresql.superuser, "SUPERUSER LOGIN");
+    pg_bin(pg, "postgres", program);
+    settings_config_option(pg, conf);
+    single_user_build(program, options, pg->major, buf_cstr(&sql), &run);
+    if (sql.failed || run.input.failed) {
         op_fail(pg, ERR_INVALID, "the name or password of the superuser cannot be used in a statement");
     } else {
-        options.input = buf_cstr(&input);
-        pg_bin(pg, "postgres", program);
-        settings_config_option(pg, conf);
         log_info(pg->cfg.log, "recovering the restored data directory in single-user mode");
-        op_child(pg, &options, recovered);
+        op_child(pg, &(struct child_options){.argv = run.argv, .input = buf_cstr(&run.input), .c_locale = true},
+                 recovered);
     }
-    buf_close(&input);
+    buf_close(&run.input);
 }
 
 static void copied(struct pg *pg, int err)

@@ -312,6 +312,8 @@ json_t *existing_facts(struct setup *s, const struct existing *e)
 {
     return run_single(
         s, e, "read the server's settings",
+        /* What a session has set hides the same setting of the command line. */
+        "RESET ALL; SET statement_timeout = 0; SET search_path = pg_catalog\n"
         "WITH f AS (SELECT lower(name) AS name, setting, seqno, sourcefile,"
         "  sourcefile LIKE '%/postgresql.auto.conf' AS altered FROM pg_file_settings WHERE name IS NOT NULL)"
         " SELECT '" RESULT_MARK "' || json_build_object("

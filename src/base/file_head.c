@@ -11,11 +11,9 @@
 
 bool file_head(const char *path, char *ret, size_t len)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    fd_auto fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     ssize_t n = fd >= 0 ? read(fd, ret, len - 1) : -1;
 
-    if (fd >= 0)
-        close(fd);
     ret[n > 0 ? n : 0] = '\0';
     return n >= 0;
 }
@@ -23,14 +21,12 @@ bool file_head(const char *path, char *ret, size_t len)
 char *file_secret(const char *path, bool wait, const char **ret_flaw)
 {
     enum { SECRET_MAX = 1 << 20 };
-    int fd = open(path, O_RDONLY | O_CLOEXEC | (wait ? 0 : O_NONBLOCK));
+    fd_auto fd = open(path, O_RDONLY | O_CLOEXEC | (wait ? 0 : O_NONBLOCK));
     char *text = fd >= 0 ? calloc(SECRET_MAX + 1, 1) : NULL;
     ssize_t n = -1, len = 0;
 
     while (text != NULL && (n = read(fd, text + len, (size_t)(SECRET_MAX - len))) > 0)
         len += n;
-    if (fd >= 0)
-        close(fd);
     if (n == 0 && len < SECRET_MAX) {
         *ret_flaw = utf8_trim_secret(text, (size_t)len);
         return text;

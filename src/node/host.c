@@ -3,7 +3,6 @@
 #include "os/fs.h"
 #include "os/procfs.h"
 
-#include <dirent.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -58,20 +57,15 @@ static double reserve(const struct volume *volume)
 static struct volume fullest_tablespace(void)
 {
     struct volume fullest = {0};
-    char dir[PG_PATH_LEN + 16];
-    const struct dirent *entry;
-    DIR *links;
+    char path[PG_PATH_LEN];
+    dir_auto *links = host.data_dir[0] != '\0' ? opendir(path_join(path, host.data_dir, "pg_tblspc")) : NULL;
 
-    snprintf(dir, sizeof(dir), "%s/pg_tblspc", host.data_dir);
-    links = host.data_dir[0] != '\0' ? opendir(dir) : NULL;
-    while (links != NULL && (entry = readdir(links)) != NULL) {
-        struct volume volume = entry->d_name[0] != '.' ? volume_of(dir, entry->d_name) : (struct volume){0};
+    for (const char *name; (name = directory_next(links)) != NULL;) {
+        struct volume volume = name[0] != '.' ? volume_of(path, name) : (struct volume){0};
 
         if (volume.size != 0 && (fullest.size == 0 || reserve(&volume) < reserve(&fullest)))
             fullest = volume;
     }
-    if (links != NULL)
-        closedir(links);
     return fullest;
 }
 

@@ -2,7 +2,6 @@
 
 #include "group_access.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -11,6 +10,7 @@
 #include <string.h>
 #include <sys/sendfile.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 enum { TREE_DEPTH_MAX = 64 };
@@ -24,43 +24,40 @@ int file_failed(struct job *job, const char *what, const char *path)
 
 char *file_read(const char *path, size_t *ret_len)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC), saved;
+    fd_auto fd = open(path, O_RDONLY | O_CLOEXEC);
     char *text = NULL;
     size_t len = 0, cap = 0;
+    ssize_t n;
 
     if (fd < 0)
         return NULL;
-    for (;;) {
-        ssize_t n;
-
+    do {
         if (len + 1 >= cap) {
             char *grown;
 
             cap = cap == 0 ? 16384 : cap * 2;
             grown = cap > FILE_LEN_MAX ? NULL : realloc(text, cap);
             if (grown == NULL) {
+                free(text);
                 errno = EFBIG;
-                goto err;
+                return NULL;
             }
             text = grown;
         }
         n = read(fd, text + len, cap - len - 1);
-        if (n < 0)
-            goto err;
-        if (n == 0)
-            break;
+        if (n < 0) {
+            int error = errno;
+
+            free(text);
+            errno = error;
+            return NULL;
+        }
         len += (size_t)n;
-    }
-    close(fd);
+    } while (n > 0);
     text[len] = '\0';
-    *ret_len = len;
+    if (ret_len != NULL)
+        *ret_len = len;
     return text;
-err:
-    saved = errno;
-    free(text);
-    close(fd);
-    errno = saved;
-    return NULL;
 }
 
 bool stream_read(FILE *file, size_t max, struct buf *ret)
@@ -99,53 +96,39 @@ bool same_file(const char *a, const char *b)
            first.st_ino == second.st_ino;
 }
 
-/* Closes the descriptors that are open, and keeps errno. */
-static bool close_both(int fd, int other, bool ok)
-{
-    int error = errno;
-
-    if (fd >= 0)
-        close(fd);
-    if (other >= 0)
-        close(other);
-    errno = error;
-    return ok;
-}
-
 bool write_synced(const char *path, const void *bytes, size_t len)
 {
-    int fd = group_access_open(path, O_WRONLY | O_TRUNC);
+    fd_auto fd = group_access_open(path, O_WRONLY | O_TRUNC);
 
-    return close_both(fd, -1, fd >= 0 && write_all(fd, bytes, len) == 0 && fsync(fd) == 0);
+    return fd >= 0 && write_all(fd, bytes, len) == 0 && fsync(fd) == 0;
 }
 
 bool file_read_at(const char *path, off_t offset, void *ret, size_t len)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    fd_auto fd = open(path, O_RDONLY | O_CLOEXEC);
 
-    return close_both(fd, -1, fd >= 0 && pread(fd, ret, len, offset) == (ssize_t)len);
+    return fd >= 0 && pread(fd, ret, len, offset) == (ssize_t)len;
 }
 
 bool file_copy(const char *from, const char *to, int flags)
 {
     struct stat file;
     off_t done = 0;
-    int in = open(from, O_RDONLY | O_CLOEXEC);
-    int out = in >= 0 && fstat(in, &file) == 0 ? open(to, O_WRONLY | O_CREAT | O_CLOEXEC | flags, 0600) : -1;
+    fd_auto in = open(from, O_RDONLY | O_CLOEXEC);
+    fd_auto out = in >= 0 && fstat(in, &file) == 0 ? open(to, O_WRONLY | O_CREAT | O_CLOEXEC | flags, 0600) : -1;
     bool ok = out >= 0;
 
     while (ok && done < file.st_size)
         ok = sendfile(out, in, &done, (size_t)(file.st_size - done)) > 0;
-    ok = ok && fchmod(out, file.st_mode & ACCESSPERMS) == 0 &&
-         futimens(out, (struct timespec[]){file.st_atim, file.st_mtim}) == 0 && fsync(out) == 0;
-    return close_both(in, out, ok);
+    return ok && fchmod(out, file.st_mode & ACCESSPERMS) == 0 &&
+           futimens(out, (struct timespec[]){file.st_atim, file.st_mtim}) == 0 && fsync(out) == 0;
 }
 
 bool directory_synced(const char *path)
 {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    fd_auto fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
-    return close_both(fd, -1, fd >= 0 && fsync(fd) == 0);
+    return fd >= 0 && fsync(fd) == 0;
 }
 
 int sync_parent(const char *path)
@@ -167,7 +150,7 @@ mode_t final_mode(const char *path, int mode)
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync)
 {
     char temporary[PG_PATH_LEN + 16];
-    int fd;
+    int fd, rv = 0;
 
     snprintf(temporary, sizeof(temporary), "%s.tmp", path);
     (void)unlink(temporary);
@@ -175,23 +158,16 @@ int write_atomically(struct job *job, const char *path, const char *text, int mo
     if (fd < 0)
         return file_failed(job, "create", temporary);
     if ((mode != 0 && fchmod(fd, final_mode(path, mode)) != 0) || write_all(fd, text, strlen(text)) != 0 ||
-        (sync && fsync(fd) != 0)) {
-        int rv = file_failed(job, "write", temporary);
-
-        close(fd);
-        (void)unlink(temporary);
-        return rv;
-    }
+        (sync && fsync(fd) != 0))
+        rv = file_failed(job, "write", temporary);
     close(fd);
-    if (rename(temporary, path) != 0) {
-        int rv = file_failed(job, "rename", temporary);
-
+    if (rv == 0 && rename(temporary, path) != 0)
+        rv = file_failed(job, "rename", temporary);
+    if (rv != 0)
         (void)unlink(temporary);
-        return rv;
-    }
-    if (sync)
+    else if (sync)
         sync_parent(path);
-    return 0;
+    return rv;
 }
 
 void real_path(const char *path, char ret[PG_PATH_LEN])
@@ -217,6 +193,13 @@ bool has_file(const char *directory, const char *name)
     char path[PG_PATH_LEN];
 
     return access(path_join(path, directory, name), F_OK) == 0;
+}
+
+bool disk_has_room(const char *path, uint64_t bytes)
+{
+    struct statvfs disk;
+
+    return statvfs(path, &disk) != 0 || disk.f_blocks == 0 || bytes <= (uint64_t)disk.f_bavail * disk.f_frsize;
 }
 
 /* rename(2) does not cross it. A bind mount has the device of its parent, and a Btrfs subvolume is no mount. */
@@ -251,21 +234,26 @@ bool can_exchange(const char *prefix)
     return ok;
 }
 
+const char *directory_next(DIR *dir)
+{
+    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
+            return entry->d_name;
+    }
+    return NULL;
+}
+
 int directory_empty(const char *path)
 {
-    DIR *dir = opendir(path);
-    struct dirent *entry;
-    int empty = 1;
+    dir_auto *dir = opendir(path);
 
     if (dir == NULL)
         return errno == ENOENT ? 1 : -1;
-    while ((entry = readdir(dir)) != NULL) {
-        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0 &&
-            strcmp(entry->d_name, "lost+found") != 0)
-            empty = 0;
+    for (const char *name; (name = directory_next(dir)) != NULL;) {
+        if (strcmp(name, "lost+found") != 0)
+            return 0;
     }
-    closedir(dir);
-    return empty;
+    return 1;
 }
 
 static int tree_clear(struct job *job, const char *path, bool links, unsigned depth);
@@ -281,21 +269,16 @@ static int tree_remove(struct job *job, const char *path, bool links, unsigned d
         return errno == ENOENT ? 0 : file_failed(job, "inspect", path);
     if (follow && S_ISLNK(st.st_mode) && realpath(path, target) != NULL && stat(target, &st) == 0 &&
         S_ISDIR(st.st_mode)) {
-        int rv = tree_clear(job, target, links, depth + 1);
-
-        if (rv != 0)
-            return rv;
+        if (tree_clear(job, target, links, depth + 1) != 0)
+            return job->err;
         (void)directory_synced(target); /* on another disk: without the link nobody would know whose it is */
         lstat(path, &st);
     }
     if (S_ISDIR(st.st_mode)) {
-        int rv;
-
         if (rmdir(path) == 0) /* needs no access to an empty directory, such as lost+found */
             return 0;
-        rv = tree_clear(job, path, links, depth + 1);
-        if (rv != 0)
-            return rv;
+        if (tree_clear(job, path, links, depth + 1) != 0)
+            return job->err;
         return rmdir(path) == 0 ? 0 : file_failed(job, "remove", path);
     }
     return unlink(path) == 0 ? 0 : file_failed(job, "remove", path);
@@ -305,8 +288,7 @@ static int tree_remove(struct job *job, const char *path, bool links, unsigned d
  * operator's link to an archive or a backup is only a link. */
 static int tree_clear(struct job *job, const char *path, bool links, unsigned depth)
 {
-    DIR *dir;
-    struct dirent *entry;
+    dir_auto *dir = NULL;
     const char *name = strrchr(path, '/');
     bool tablespaces = links && depth == 1 && name != NULL && strcmp(name, "/pg_tblspc") == 0;
     int rv = 0;
@@ -318,24 +300,32 @@ static int tree_clear(struct job *job, const char *path, bool links, unsigned de
     dir = opendir(path);
     if (dir == NULL)
         return errno == ENOENT ? 0 : file_failed(job, "open", path);
-    while (rv == 0 && (entry = readdir(dir)) != NULL) {
+    for (const char *entry; rv == 0 && (entry = directory_next(dir)) != NULL;) {
         char child[PATH_MAX];
 
-        if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
-            continue;
-        if (snprintf(child, sizeof(child), "%s/%s", path, entry->d_name) >= (int)sizeof(child)) {
+        if (snprintf(child, sizeof(child), "%s/%s", path, entry) >= (int)sizeof(child)) {
             errno = ENAMETOOLONG;
-            rv = file_failed(job, "remove", path);
-        } else {
-            rv = tree_remove(job, child, links, depth,
-                             tablespaces || (links && depth == 0 && strcmp(entry->d_name, "pg_wal") == 0));
+            return file_failed(job, "remove", path);
         }
+        rv = tree_remove(job, child, links, depth,
+                         tablespaces || (links && depth == 0 && strcmp(entry, "pg_wal") == 0));
     }
-    closedir(dir);
     return rv;
 }
 
 int directory_clear(struct job *job, const char *path, bool links)
 {
     return tree_clear(job, path, links, 0);
+}
+
+int directory_unlink(struct job *job, const char *path)
+{
+    if (directory_clear(job, path, false) != 0)
+        return job->err;
+    return rmdir(path) == 0 || errno == ENOENT ? 0 : file_failed(job, "remove", path);
+}
+
+int file_unlink(struct job *job, const char *path)
+{
+    return unlink(path) == 0 || errno == ENOENT ? 0 : file_failed(job, "remove", path);
 }

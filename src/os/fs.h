@@ -5,6 +5,7 @@
 #include "pgquorum/buf.h"
 #include "pgquorum/file_head.h"
 
+#include <dirent.h>
 #include <stdio.h>
 
 /* File system helpers. They block: for the thread pool and the CLI.
@@ -16,8 +17,9 @@ enum { PG_PATH_LEN = 1024,
 enum { FILE_SECRET = 1 << 16 };
 
 int file_failed(struct job *job, const char *what, const char *path); /* by errno */
-char *file_read(const char *path, size_t *ret_len);                   /* the whole file, to be freed; NULL with errno */
-bool stream_read(FILE *file, size_t max, struct buf *ret);            /* to its end; close *ret in any case */
+/* The whole file, to be freed; NULL with errno. `ret_len` may be NULL. */
+char *file_read(const char *path, size_t *ret_len);
+bool stream_read(FILE *file, size_t max, struct buf *ret); /* to its end; close *ret in any case */
 mode_t final_mode(const char *path, int mode);
 int write_all(int fd, const void *bytes, size_t len); /* 0, or -1 with errno */
 bool same_file(const char *a, const char *b);
@@ -33,6 +35,7 @@ void real_path(const char *path, char ret[PG_PATH_LEN]);
 /* Returns `ret`, which is "" if the path is too long. */
 char *path_join(char ret[PG_PATH_LEN], const char *directory, const char *name);
 bool has_file(const char *directory, const char *name);
+bool disk_has_room(const char *path, uint64_t bytes); /* true also if that is unknown */
 bool is_mount_point(const char *path);
 /* Tries one rename that exchanges two new directories, whose paths begin with `prefix`. False with errno. */
 bool can_exchange(const char *prefix);
@@ -41,5 +44,18 @@ int sync_parent(const char *path);       /* 0 or an errno value */
 int directory_empty(const char *path);   /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
 /* Removes the contents. With `links`, also those of a linked pg_wal and of the tablespaces. */
 int directory_clear(struct job *job, const char *path, bool links);
+/* Both accept a path that is missing. */
+int directory_unlink(struct job *job, const char *path); /* with its contents, following no link */
+int file_unlink(struct job *job, const char *path);
+
+static inline void scoped_dir_close(DIR *const *dir)
+{
+    if (*dir != NULL)
+        closedir(*dir);
+}
+
+#define dir_auto __attribute__((cleanup(scoped_dir_close))) DIR
+/* The next name other than "." and "..". NULL at the end, and if `dir` is NULL. */
+const char *directory_next(DIR *dir);
 
 #endif

@@ -5,7 +5,6 @@
 
 #include "fs.h"
 
-#include <dirent.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,8 +12,12 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { STAT_MINFLT = 10 }; /* field number in /proc/PID/stat; three more counts of faults follow, ... */
-enum { STAT_UTIME = 14 };  /* ... then this and stime */
+/* Field numbers in /proc/PID/stat. */
+enum { STAT_STATE = 3,
+       STAT_PARENT = 4,
+       STAT_MINFLT = 10, /* three more counts of faults follow */
+       STAT_UTIME = 14,  /* stime, cutime and cstime follow */
+       STAT_START = 22 };
 enum { DESCENDANTS_MAX = 32,
        WORKERS_MAX = 1024 };
 
@@ -41,9 +44,28 @@ uint64_t number_after(const char *text, const char *label, int base)
     return at != NULL ? strtoull(at + strlen(label), NULL, base) : 0;
 }
 
+/* NULL if the text ends before that field. */
+static const char *stat_field(const char *text, unsigned number)
+{
+    const char *at = strrchr(text, ')'); /* the name may hold blanks and parentheses */
+
+    for (unsigned field = 2; at != NULL && field < number; field++)
+        at = strchr(at + 1, ' ');
+    return at != NULL ? at + 1 : NULL;
+}
+
+static uint64_t stat_sum(const char *text, unsigned first, unsigned n)
+{
+    uint64_t sum = 0;
+
+    for (const char *at; n > 0 && (at = stat_field(text, first++)) != NULL; n--)
+        sum += strtoull(at, NULL, 10);
+    return sum;
+}
+
 void procfs_sample(int pid, struct procfs_sample *ret)
 {
-    char text[8192], *at;
+    char text[8192];
 
     memset(ret, 0, sizeof(*ret));
     /* Signals before the state: procfs_reloaded() relies on this order. */
@@ -51,19 +73,12 @@ void procfs_sample(int pid, struct procfs_sample *ret)
     ret->switches = number_after(text, "\nvoluntary_ctxt_switches:", 10);
     ret->reload_pending = (number_after(text, "\nShdPnd:", 16) & (1U << (SIGHUP - 1))) != 0;
     read_text(pid, "stat", text, sizeof(text));
-    at = strrchr(text, ')');
-    if (at == NULL || at[1] != ' ')
+    if (stat_field(text, STAT_STATE) == NULL)
         return;
     ret->pid = pid;
-    ret->state = at[2];
-    for (unsigned field = 2; at != NULL && field < STAT_MINFLT; field++)
-        at = strchr(at + 1, ' ');
-    if (at != NULL) {
-        for (unsigned i = 0; i < 4; i++)
-            ret->faults += strtoull(at, &at, 10);
-        ret->cpu_ticks = strtoull(at, &at, 10);
-        ret->cpu_ticks += strtoull(at, NULL, 10);
-    }
+    ret->state = *stat_field(text, STAT_STATE);
+    ret->faults = stat_sum(text, STAT_MINFLT, 4);
+    ret->cpu_ticks = stat_sum(text, STAT_UTIME, 2);
     read_text(pid, "io", text, sizeof(text));
     ret->io_bytes = number_after(text, "rchar:", 10) + number_after(text, "wchar:", 10);
     read_title(pid, ret->title);
@@ -97,24 +112,14 @@ struct stat_line { /* of /proc/PID/stat */
 static bool stat_read(int pid, struct stat_line *ret)
 {
     char path[64], text[1024];
-    const char *at;
 
     snprintf(path, sizeof(path), "/proc/%d/stat", pid);
     (void)file_head(path, text, sizeof(text));
-    at = strrchr(text, ')'); /* the name may hold blanks and parentheses */
-    if (at == NULL || at[1] != ' ')
+    if (stat_field(text, STAT_START) == NULL)
         return false;
-    at += 2;
-    ret->state = *at; /* field 3 */
-    for (unsigned field = 3; field < 22; field++) {
-        if (field == 4)
-            ret->parent = (int)strtol(at, NULL, 10);
-        at = strchr(at, ' ');
-        if (at == NULL)
-            return false;
-        at++;
-    }
-    ret->start_ticks = strtoull(at, NULL, 10);
+    ret->state = *stat_field(text, STAT_STATE);
+    ret->parent = (int)stat_sum(text, STAT_PARENT, 1);
+    ret->start_ticks = stat_sum(text, STAT_START, 1);
     return true;
 }
 
@@ -174,13 +179,12 @@ static struct children children_open(int parent)
 /* 0: no more. */
 static int children_next(struct children *children)
 {
-    const struct dirent *entry;
     char word[16];
 
     if (children->list != NULL)
         return fscanf(children->list, "%15s", word) == 1 ? (int)strtol(word, NULL, 10) : 0;
-    while (children->all != NULL && (entry = readdir(children->all)) != NULL) {
-        int pid = (int)strtol(entry->d_name, NULL, 10);
+    for (const char *name; (name = directory_next(children->all)) != NULL;) {
+        int pid = (int)strtol(name, NULL, 10);
 
         if (pid > 0 && process_parent(pid) == children->parent)
             return pid;
@@ -196,19 +200,19 @@ static void children_close(struct children *children)
         closedir(children->all);
 }
 
+#define children_auto __attribute__((cleanup(children_close))) struct children
+
 int procfs_first_child(int parent)
 {
-    struct children children = children_open(parent);
-    int pid = children_next(&children);
+    children_auto children = children_open(parent);
 
-    children_close(&children);
-    return pid;
+    return children_next(&children);
 }
 
 void procfs_add_work(int pid, bool thread, struct procfs_work *sum)
 {
     struct procfs_sample sample;
-    char path[64], text[1024], *at;
+    char path[64], text[1024];
 
     procfs_sample(pid, &sample);
     sum->io_waits += sample.state == 'D' ? sample.switches : 0;
@@ -222,11 +226,7 @@ void procfs_add_work(int pid, bool thread, struct procfs_work *sum)
     sum->io_bytes += number_after(text, "rchar:", 10) + number_after(text, "wchar:", 10);
     snprintf(path, sizeof(path), "/proc/%d/stat", pid);
     (void)file_head(path, text, sizeof(text));
-    at = strrchr(text, ')');
-    for (unsigned field = 2; at != NULL && field < STAT_UTIME; field++)
-        at = strchr(at + 1, ' ');
-    for (unsigned i = 0; at != NULL && i < 4; i++) /* utime, stime, cutime, cstime */
-        sum->cpu_ticks += strtoull(at, &at, 10);
+    sum->cpu_ticks += stat_sum(text, STAT_UTIME, 4);
 }
 
 void procfs_add_descendants(int ancestor, struct procfs_work *sum)
@@ -235,11 +235,10 @@ void procfs_add_descendants(int ancestor, struct procfs_work *sum)
     unsigned n = 1;
 
     for (unsigned i = 0; i < n; i++) {
-        struct children children = children_open(found[i]);
+        children_auto children = children_open(found[i]);
 
         while (n < WORKERS_MAX && (found[n] = children_next(&children)) != 0)
             procfs_add_work(found[n++], false, sum);
-        children_close(&children);
     }
 }
 
@@ -261,7 +260,7 @@ static const char *session_activity(const char *title)
 
 int procfs_auxiliary(int postmaster, const char *kind)
 {
-    struct children children = children_open(postmaster);
+    children_auto children = children_open(postmaster);
     char title[PROCFS_TITLE_LEN];
     int pid;
 
@@ -274,28 +273,25 @@ int procfs_auxiliary(int postmaster, const char *kind)
             strncmp(colon + 2, kind, strlen(kind)) == 0)
             break;
     }
-    children_close(&children);
     return pid;
 }
 
 bool procfs_has_walsender(int postmaster)
 {
-    struct children children = children_open(postmaster);
+    children_auto children = children_open(postmaster);
     char title[PROCFS_TITLE_LEN];
-    bool found = false;
-    int pid;
 
-    while (!found && (pid = children_next(&children)) != 0) {
+    for (int pid; (pid = children_next(&children)) != 0;) {
         read_title(pid, title);
-        found = strstr(title, ": walsender ") != NULL;
+        if (strstr(title, ": walsender ") != NULL)
+            return true;
     }
-    children_close(&children);
-    return found;
+    return false;
 }
 
 uint64_t procfs_work_of(int postmaster, const char *const *kinds, unsigned kinds_nr)
 {
-    struct children children = children_open(postmaster);
+    children_auto children = children_open(postmaster);
     struct procfs_sample child;
     uint64_t work = 0;
 
@@ -312,35 +308,30 @@ uint64_t procfs_work_of(int postmaster, const char *const *kinds, unsigned kinds
             work += child.io_bytes / 8192 + child.cpu_ticks / 10 + (child.state == 'D' ? child.switches : 0);
         }
     }
-    children_close(&children);
     return work;
 }
 
 static bool terminate_session(int postmaster, int pid)
 {
-    int pidfd = (int)syscall(SYS_pidfd_open, pid, 0); /* first, so that the checks are about the signalled process */
+    fd_auto pidfd = (int)syscall(SYS_pidfd_open, pid, 0); /* first, so that the checks are about that process */
     char title[PROCFS_TITLE_LEN];
     const char *activity;
-    bool sent;
 
     if (pidfd < 0)
         return false;
     read_title(pid, title);
     activity = session_activity(title);
-    sent = activity != NULL && strcmp(activity, " idle") != 0 && strstr(title, ": walsender ") == NULL &&
+    return activity != NULL && strcmp(activity, " idle") != 0 && strstr(title, ": walsender ") == NULL &&
            process_parent(pid) == postmaster && syscall(SYS_pidfd_send_signal, pidfd, SIGTERM, NULL, 0) == 0;
-    close(pidfd);
-    return sent;
 }
 
 unsigned procfs_terminate_sessions(int postmaster, int spared_pid)
 {
-    struct children children = children_open(postmaster);
+    children_auto children = children_open(postmaster);
     unsigned n = 0;
 
     for (int pid = children_next(&children); pid != 0; pid = children_next(&children))
         n += pid != spared_pid && terminate_session(postmaster, pid);
-    children_close(&children);
     return n;
 }
 
@@ -350,7 +341,7 @@ void procfs_kill_descendants(int ancestor)
     unsigned n = 0;
 
     for (unsigned i = 0; i <= n; i++) {
-        struct children children = children_open(i == 0 ? ancestor : doomed[i - 1]);
+        children_auto children = children_open(i == 0 ? ancestor : doomed[i - 1]);
 
         while (n < DESCENDANTS_MAX && (doomed[n] = children_next(&children)) != 0) {
             pidfds[n] = (int)syscall(SYS_pidfd_open, doomed[n], 0);
@@ -359,7 +350,6 @@ void procfs_kill_descendants(int ancestor)
             else if (pidfds[n] >= 0)
                 close(pidfds[n]);
         }
-        children_close(&children);
     }
     for (unsigned i = 0; i < n; i++) { /* parents first, so that a script cannot go on to its next command */
         (void)syscall(SYS_pidfd_send_signal, pidfds[i], SIGKILL, NULL, 0);

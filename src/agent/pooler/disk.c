@@ -22,8 +22,7 @@ struct disk_job {
 
 static char *read_if_present(struct disk_job *job, const char *path)
 {
-    size_t len;
-    char *text = file_read(path, &len);
+    char *text = file_read(path, NULL);
 
     if (text == NULL && errno != ENOENT)
         file_failed(&job->outcome, "read", path);
@@ -78,8 +77,7 @@ static void run(struct work *work)
         write_atomically(&job->outcome, job->path, job->text, 0600 | FILE_SECRET, job->action == DISK_SYNC);
         break;
     case DISK_REMOVE:
-        if (unlink(job->path) != 0 && errno != ENOENT)
-            file_failed(&job->outcome, "remove", job->path);
+        file_unlink(&job->outcome, job->path);
         break;
     case DISK_INCLUDE:
         write_include(job);

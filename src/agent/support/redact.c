@@ -6,11 +6,11 @@
 #include "pgquorum/json.h"
 #include "pgquorum/managed.h"
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/support.h"
 #include "pgquorum/utf8.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <regex.h>
 #include <string.h>
 
@@ -58,15 +58,13 @@ void support_config_secrets(json_t *secrets, const struct config *config)
 void support_stored_secrets(json_t *secrets, const char *state_dir)
 {
     char path[PG_PATH_LEN];
-    DIR *dir = state_dir != NULL ? opendir(path_join(path, state_dir, SECRETS_DIR)) : NULL;
+    dir_auto *dir = state_dir != NULL ? opendir(path_join(path, state_dir, SECRETS_DIR)) : NULL;
 
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
-        json_auto_t *secret = secret_load(state_dir, entry->d_name);
+    for (const char *name; (name = directory_next(dir)) != NULL;) {
+        json_auto_t *secret = secret_load(state_dir, name);
 
         add_values(secrets, json_object_get(secret, "text"));
     }
-    if (dir != NULL)
-        closedir(dir);
 }
 
 static size_t secret_at(const char *at, const json_t *secrets)
@@ -112,15 +110,12 @@ static bool continues(const char *line, bool sql)
 json_t *support_redact(const char *text, const json_t *secrets, bool sql)
 {
     bool cut = text[0] == '\t';
-    struct buf line, out;
+    buf_auto line = {.max = REDACTED_MAX}, out = {.max = REDACTED_MAX};
     regex_t pattern;
     regmatch_t match;
-    json_t *redacted;
 
     if (regcomp(&pattern, sql ? ANYWHERE "|" LITERAL : ANYWHERE, REG_EXTENDED | REG_ICASE) != 0)
         return NULL;
-    buf_init(&line, REDACTED_MAX);
-    buf_init(&out, REDACTED_MAX);
     while (*text != '\0' && out.len < REDACTED_MAX / 8) {
         text = take_line(text, secrets, &line);
         if (cut && continues(buf_cstr(&line), sql))
@@ -132,9 +127,6 @@ json_t *support_redact(const char *text, const json_t *secrets, bool sql)
     }
     buf_printf(&out, "%s", *text != '\0' ? "(the rest is left out)\n" : "");
     utf8_sanitize(out.bytes, out.len);
-    redacted = out.failed ? NULL : json_string(buf_cstr(&out));
     regfree(&pattern);
-    buf_close(&line);
-    buf_close(&out);
-    return redacted;
+    return out.failed ? NULL : json_string(buf_cstr(&out));
 }

@@ -1,4 +1,5 @@
 #include "pgquorum/cluster_description.h"
+#include "pgquorum/file_head.h"
 
 #include "pgquorum/managed.h"
 
@@ -51,18 +52,12 @@ static void remove_key(json_t *section, const char *path)
 /* `sibling` has a directory. */
 static json_t *read_beside(const char *sibling, const char *name)
 {
-    char path[PATH_MAX], text[PEM_LEN];
+    char path[PATH_MAX], text[PEM_LEN + 1];
     json_t *value;
-    FILE *file;
-    size_t len;
 
     snprintf(path, sizeof(path), "%.*s/%s", (int)(strrchr(sibling, '/') - sibling), sibling, name);
-    file = fopen(path, "re");
-    if (file == NULL)
-        return NULL;
-    len = fread(text, 1, sizeof(text), file);
-    fclose(file);
-    value = len > 0 && len < sizeof(text) ? json_stringn(text, len) : NULL;
+    (void)file_head(path, text, sizeof(text));
+    value = text[0] != '\0' && strlen(text) < PEM_LEN ? json_string(text) : NULL;
     explicit_bzero(text, sizeof(text));
     return value;
 }

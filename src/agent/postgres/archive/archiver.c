@@ -37,14 +37,9 @@ struct archiver_job {
 
 static bool signal_child(int parent, int pid, int signo)
 {
-    int pidfd = pid != 0 ? (int)syscall(SYS_pidfd_open, pid, 0) : -1;
-    bool sent;
+    fd_auto pidfd = pid != 0 ? (int)syscall(SYS_pidfd_open, pid, 0) : -1;
 
-    if (pidfd < 0)
-        return false;
-    sent = process_parent(pid) == parent && syscall(SYS_pidfd_send_signal, pidfd, signo, NULL, 0) == 0;
-    close(pidfd);
-    return sent;
+    return pidfd >= 0 && process_parent(pid) == parent && syscall(SYS_pidfd_send_signal, pidfd, signo, NULL, 0) == 0;
 }
 
 static void pause_run(struct job *job)

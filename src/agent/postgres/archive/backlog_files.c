@@ -14,7 +14,6 @@
 #include "pgquorum/scoped.h"
 
 #include <assert.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -126,14 +125,12 @@ static bool is_intact(const char *dir, const char *name, uint64_t segment_size)
 /* The next archivable name of a listing that ends in `suffix`, without that. */
 static bool next_name(DIR *list, const char *suffix, char ret[BACKLOG_NAME_LEN])
 {
-    const struct dirent *entry;
+    for (const char *entry; (entry = directory_next(list)) != NULL;) {
+        size_t len = strlen(entry) - strlen(suffix);
 
-    while (list != NULL && (entry = readdir(list)) != NULL) {
-        size_t len = strlen(entry->d_name) - strlen(suffix);
-
-        if (len >= BACKLOG_NAME_LEN || strcmp(entry->d_name + len, suffix) != 0)
+        if (len >= BACKLOG_NAME_LEN || strcmp(entry + len, suffix) != 0)
             continue;
-        snprintf(ret, BACKLOG_NAME_LEN, "%.*s", (int)len, entry->d_name);
+        snprintf(ret, BACKLOG_NAME_LEN, "%.*s", (int)len, entry);
         if (is_archivable(ret))
             return true;
     }
@@ -144,12 +141,9 @@ static void remove_if_empty(const struct places *places, enum place place)
 {
     char path[FILE_PATH_LEN], name[BACKLOG_NAME_LEN];
     const char *dir = places->dirs[place];
-    DIR *list = opendir(dir);
-    bool empty = list != NULL && !next_name(list, "", name);
+    dir_auto *list = opendir(dir);
 
-    if (list != NULL)
-        closedir(list);
-    if (!empty)
+    if (list == NULL || next_name(list, "", name))
         return;
     (void)rmdir(file_path(path, dir, "archive_status"));
     if (place == BESIDE_WAL && same_file(places->pointer, dir))
@@ -198,7 +192,7 @@ static int scan_directory(struct scan *scan, const char *dir, bool pending, bool
     struct backlog_scan *result = scan->result;
     struct archive_status *status = &result->status;
     char path[FILE_PATH_LEN], name[BACKLOG_NAME_LEN];
-    DIR *list = opendir(pending ? file_path(path, dir, "archive_status") : dir);
+    dir_auto *list = opendir(pending ? file_path(path, dir, "archive_status") : dir);
     struct stat file;
 
     if (list == NULL && errno != ENOENT && errno != ENOTDIR && errno != EACCES) {
@@ -222,8 +216,6 @@ static int scan_directory(struct scan *scan, const char *dir, bool pending, bool
             scan->next_dir = dir;
         }
     }
-    if (list != NULL)
-        closedir(list);
     return 0;
 }
 
@@ -258,13 +250,11 @@ int backlog_scan(const struct backlog_node *node, const char *after, bool with_p
 static bool copy_file(const char *from, const char *dir, const char *name, uint64_t reserve)
 {
     char temporary[FILE_PATH_LEN], to[FILE_PATH_LEN];
-    struct statvfs disk;
     struct stat file;
     int error = ENOSPC;
 
     file_path(temporary, dir, "xlogtemp.pgquorum");
-    if (stat(from, &file) != 0 || statvfs(dir, &disk) != 0 || disk.f_blocks == 0 ||
-        (uint64_t)disk.f_bavail * disk.f_frsize >= (uint64_t)file.st_size + reserve) {
+    if (stat(from, &file) != 0 || disk_has_room(dir, (uint64_t)file.st_size + reserve)) {
         if (file_copy(from, temporary, O_TRUNC) && rename(temporary, file_path(to, dir, name)) == 0)
             return true;
         error = errno;
@@ -421,7 +411,7 @@ static int keep_directory(struct collection *k, const char *dir)
 {
     char path[FILE_PATH_LEN], name[BACKLOG_NAME_LEN];
     bool wal = dir == k->places.wal;
-    DIR *list = opendir(dir);
+    dir_auto *list = opendir(dir);
     int err = 0;
 
     if (list == NULL)
@@ -443,7 +433,6 @@ static int keep_directory(struct collection *k, const char *dir)
             (void)set_status(dir, name, "done");
         }
     }
-    closedir(list);
     return err;
 }
 
@@ -451,12 +440,10 @@ static int keep_directory(struct collection *k, const char *dir)
 static void disown(const char *wal)
 {
     char name[BACKLOG_NAME_LEN];
-    DIR *list = opendir(wal);
+    dir_auto *list = opendir(wal);
 
     while (next_name(list, "", name))
         (void)mark_done(wal, name);
-    if (list != NULL)
-        closedir(list);
 }
 
 int backlog_keep(const struct backlog_node *node, struct backlog_keep how, char *errmsg)
@@ -506,7 +493,7 @@ int backlog_unshare(const char *data_dir, const char *source_files, char *errmsg
 {
     char wal[BACKLOG_PATH_LEN], path[FILE_PATH_LEN], name[BACKLOG_NAME_LEN], line[BACKLOG_NAME_LEN + 16];
     struct stat file;
-    DIR *list;
+    dir_auto *list = NULL;
     bool ok = true;
 
     snprintf(wal, sizeof(wal), "%.1000s/pg_wal", data_dir);
@@ -522,9 +509,7 @@ int backlog_unshare(const char *data_dir, const char *source_files, char *errmsg
         if (!ok)
             errmsg_set(errmsg, "cannot protect the unarchived %s from being overwritten: %s", path, strerror(errno));
     }
-    if (list != NULL) {
-        closedir(list);
+    if (list != NULL)
         (void)directory_synced(wal);
-    }
     return ok ? 0 : ERR_BUSY;
 }

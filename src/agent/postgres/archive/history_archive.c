@@ -58,10 +58,9 @@ static void fetched_run(struct job *job)
     text_auto *text = NULL, *local = history_file_read(f->dir, f->id);
     char path[PG_PATH_LEN + 64];
     unsigned n = 0;
-    size_t len;
 
     snprintf(path, sizeof(path), "%s/" FETCHED, f->dir);
-    text = file_read(path, &len);
+    text = file_read(path, NULL);
     (void)unlink(path);
     f->found = text != NULL;
     f->usable = f->found && history_text_kind(text) != HISTORY_PLACEHOLDER;
@@ -214,13 +213,12 @@ static int fetch_start(struct pg *pg, const char *name, char *errmsg)
     const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
     struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = FETCH_MS};
     buf_auto command = {.max = COMMAND_LEN};
-    int err = ERR_NOMEM;
 
     archive_command_expand(h->restore_command, "pg_wal/" FETCHED, name, "000000000000000000000000", &command);
     argv[2] = buf_cstr(&command);
-    if (!command.failed)
-        err = child_start(pg->loop, &pg->open_handles, &options, command_ended, pg, &h->child, errmsg);
-    return err;
+    if (command.failed)
+        return ERR_NOMEM;
+    return child_start(pg->loop, &pg->open_handles, &options, command_ended, pg, &h->child, errmsg);
 }
 
 static void run_step(struct pg *pg, enum history_step step)

@@ -5,6 +5,7 @@
 
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -29,9 +30,8 @@ static void temporary_name(uint32_t id, bool background, char ret[TEMPORARY_LEN]
     snprintf(ret, TEMPORARY_LEN, "pg_wal/pgquorum.%s-%08" PRIX32, background ? "watched" : "fetched", id);
 }
 
-/* Initializes `out` with the shell command for a history file, which with `segment` succeeds only if the archive has
- * that too. False, and nothing to close, if there is none to run. The configuration comes first, since a server may not
- * run or not answer. */
+/* Writes the shell command for a history file, which with `segment` succeeds only if the archive has that too. False if
+ * there is none to run. The configuration comes first, since a server may not run or not answer. */
 static bool command_for(const struct pg *pg, uint32_t id, const char *segment, bool background, struct buf *out)
 {
     struct pgconf_in in = {.local = pg->config->postgresql.settings,
@@ -44,7 +44,6 @@ static bool command_for(const struct pg *pg, uint32_t id, const char *segment, b
 
     if (command == NULL)
         command = pg->facts.run == PG_RUN_UP ? pg->history_archive.restore_command : pg->restore_command.included;
-    buf_init(out, COMMAND_LEN);
     history_name(id, name);
     temporary_name(id, background, path);
     if (restore_command_needs_filter(pg, command) && pg->startup.suspended_until_ms == 0) {
@@ -55,20 +54,14 @@ static bool command_for(const struct pg *pg, uint32_t id, const char *segment, b
         }
         archive_command_expand(restore_filter_strip(command), path, name, NO_CLEANUP, out);
     }
-    if (out->len > 0 && buf_cstr(out) != NULL && !out->failed)
-        return true;
-    buf_close(out);
-    return false;
+    return out->len > 0 && buf_cstr(out) != NULL && !out->failed;
 }
 
 static bool has_command(const struct pg *pg)
 {
-    struct buf command;
-    bool has = command_for(pg, 0, NULL, false, &command);
+    buf_auto command = {.max = COMMAND_LEN};
 
-    if (has)
-        buf_close(&command);
-    return has;
+    return command_for(pg, 0, NULL, false, &command);
 }
 
 /* ---- in the pool ---- */
@@ -88,12 +81,10 @@ struct fetch_job {
 static void present_run(struct job *job)
 {
     struct fetch_job *f = (struct fetch_job *)(void *)job;
-    char dir[PG_PATH_LEN + 16], *text;
+    char dir[PG_PATH_LEN];
+    text_auto *text = history_file_read(path_join(dir, f->data_dir, "pg_wal"), f->id);
 
-    snprintf(dir, sizeof(dir), "%s/pg_wal", f->data_dir);
-    text = history_file_read(dir, f->id);
     f->present = text != NULL && history_text_kind(text) != HISTORY_PLACEHOLDER;
-    free(text);
 }
 
 static void install(struct fetch_job *f, const char *text)
@@ -114,7 +105,8 @@ static void install(struct fetch_job *f, const char *text)
 static void fetched_run(struct job *job)
 {
     struct fetch_job *f = (struct fetch_job *)(void *)job;
-    char path[PG_PATH_LEN + TEMPORARY_LEN + 1], *text;
+    char path[PG_PATH_LEN + TEMPORARY_LEN + 1];
+    text_auto *text = NULL;
     size_t len;
 
     snprintf(path, sizeof(path), "%s/%s", f->data_dir, f->temporary);
@@ -123,7 +115,6 @@ static void fetched_run(struct job *job)
     f->found = text != NULL && len > 0;
     if (f->found && f->install)
         install(f, text);
-    free(text);
 }
 
 static struct fetch_job *fetch_job_new(const struct pg *pg, void (*run)(struct job *job), uint32_t id, bool background)
@@ -200,13 +191,12 @@ static bool op_fetch(struct pg *pg)
 {
     const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
     struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = pg->stall_timeout_ms};
-    struct buf command;
+    buf_auto command = {.max = COMMAND_LEN};
 
     if (!command_for(pg, op_id(pg), self(pg)->segment[0] != '\0' ? self(pg)->segment : NULL, false, &command))
         return false;
     argv[2] = buf_cstr(&command);
     op_child(pg, &options, op_command_ended);
-    buf_close(&command);
     return true;
 }
 
@@ -384,15 +374,12 @@ static void fetch_next(struct pg *pg)
     const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
     struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = BACKGROUND_MS};
     char errmsg[ERRMSG_LEN];
-    struct buf command;
+    buf_auto command = {.max = COMMAND_LEN};
 
     if (!goes_on(pg) || !command_for(pg, background_id(h), NULL, true, &command))
         return;
     argv[2] = buf_cstr(&command);
     h->busy = child_start(pg->loop, &pg->open_handles, &options, command_ended, pg, &h->child, errmsg) == 0;
-    if (!h->busy)
-        h->child = NULL;
-    buf_close(&command);
 }
 
 static void looked(struct pg *pg, struct job *job)

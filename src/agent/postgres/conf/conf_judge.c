@@ -71,8 +71,7 @@ void conf_judge_apply(const json_t *refused, json_t *parameters, json_t *recover
 
 static json_t *values_on_disk(const char *path)
 {
-    size_t len;
-    text_auto *text = file_read(path, &len);
+    text_auto *text = file_read(path, NULL);
 
     return conf_values(text);
 }

@@ -102,7 +102,7 @@ static void read_run(struct job *job)
     struct read_job *r = (struct read_job *)(void *)job;
     /* Before the first start, the operator's file has not been renamed yet. */
     const char *path = access(r->include, F_OK) == 0 ? r->include : r->conf;
-    text_auto *text = file_read(path, &(size_t){0});
+    text_auto *text = file_read(path, NULL);
     buf_auto value = {.max = COMMAND_LEN};
 
     r->answered = text == NULL || !may_set_command(text) ||

@@ -41,7 +41,7 @@ static bool holds(const char *directory, const char *data_dir)
 
 static bool names_data(const char *path, const char *data_dir)
 {
-    char *text = file_read(path, &(size_t){0}), *rest = text, value[PG_PATH_LEN];
+    char *text = file_read(path, NULL), *rest = text, value[PG_PATH_LEN];
     bool named = false;
 
     while (rest != NULL && !named)

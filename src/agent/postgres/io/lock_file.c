@@ -31,15 +31,14 @@ static bool runs(int pid, const char *program)
 {
     char path[64], target[PG_PATH_LEN];
     ssize_t n;
-    const char *at = target;
+    const char *at;
 
     snprintf(path, sizeof(path), "/proc/%d/exe", pid);
     n = readlink(path, target, sizeof(target) - 1);
     if (n <= 0)
         return false;
     target[n] = '\0';
-    if (strrchr(target, '/') != NULL)
-        at = strrchr(target, '/') + 1;
+    at = basename(target);
     /* "postgres (deleted)" after an upgrade of the package */
     return strncmp(at, program, strlen(program)) == 0 &&
            (at[strlen(program)] == '\0' || at[strlen(program)] == ' ');

@@ -2,7 +2,6 @@
 
 #include "pgquorum/status.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -43,7 +42,7 @@ static bool belongs(const char *parent, const char *name, const char *path)
 {
     struct stat link;
 
-    if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strcmp(name, "lost+found") == 0)
+    if (strcmp(name, "lost+found") == 0)
         return false;
     return strcmp(parent, "pg_tblspc/") == 0 || strcmp(name, "pg_wal") == 0 || lstat(path, &link) != 0 ||
            !S_ISLNK(link.st_mode);
@@ -52,26 +51,25 @@ static bool belongs(const char *parent, const char *name, const char *path)
 static int list_directory(struct job *job, struct salvage_copy *copy, const char *parent, uint64_t *bytes)
 {
     char directory[PG_PATH_LEN], path[PG_PATH_LEN];
-    DIR *list = opendir(path_join(directory, copy->data_dir, parent));
-    const struct dirent *entry;
+    dir_auto *list = opendir(path_join(directory, copy->data_dir, parent));
+    const char *name;
     struct stat file;
 
     if (list == NULL)
         return file_failed(job, "read", directory);
-    for (errno = 0; job->err == 0 && (entry = readdir(list)) != NULL; errno = 0) {
-        if (stat(path_join(path, directory, entry->d_name), &file) != 0) {
+    for (errno = 0; job->err == 0 && (name = directory_next(list)) != NULL; errno = 0) {
+        if (stat(path_join(path, directory, name), &file) != 0) {
             if (errno != ENOENT || path[0] == '\0')
                 (void)file_failed(job, "inspect", path);
-        } else if (S_ISDIR(file.st_mode) ? belongs(parent, entry->d_name, path)
-                                         : S_ISREG(file.st_mode) && strcmp(entry->d_name, "postmaster.pid") != 0) {
-            buf_printf(&copy->entries, "%s%s%s", parent, entry->d_name, S_ISDIR(file.st_mode) ? "/" : "");
+        } else if (S_ISDIR(file.st_mode) ? belongs(parent, name, path)
+                                         : S_ISREG(file.st_mode) && strcmp(name, "postmaster.pid") != 0) {
+            buf_printf(&copy->entries, "%s%s%s", parent, name, S_ISDIR(file.st_mode) ? "/" : "");
             buf_append(&copy->entries, "", 1);
             *bytes += (uint64_t)file.st_size;
         }
     }
     if (job->err == 0 && errno != 0)
         (void)file_failed(job, "read", directory);
-    closedir(list);
     return job->err;
 }
 
@@ -102,14 +100,6 @@ static int list_tree(struct job *job, struct salvage_copy *copy, uint64_t *bytes
     return job->err;
 }
 
-static void remove_unfinished(const char *work)
-{
-    struct job ignored = {0};
-
-    (void)directory_clear(&ignored, work, false);
-    (void)rmdir(work);
-}
-
 int salvage_prepare(struct job *job, struct salvage_copy *copy)
 {
     char work[PG_PATH_LEN];
@@ -117,7 +107,7 @@ int salvage_prepare(struct job *job, struct salvage_copy *copy)
     struct statvfs disk;
 
     work_path(copy, work);
-    remove_unfinished(work);
+    (void)directory_unlink(&(struct job){0}, work);
     if (list_tree(job, copy, &bytes) != 0)
         return job->err;
     if (mkdir(work, 0700) != 0 || statvfs(work, &disk) != 0)
@@ -174,7 +164,7 @@ int salvage_step(struct job *job, struct salvage_copy *copy)
     if (job->err == 0 && copy->done == copy->entries.len)
         (void)finish(job, copy, work);
     if (job->err != 0)
-        remove_unfinished(work);
+        (void)directory_unlink(&(struct job){0}, work);
     return job->err;
 }
 
@@ -182,8 +172,7 @@ void salvage_find(const char *data_dir, char ret_dir[REASON_LEN], char ret_note[
 {
     const char *slash = strrchr(data_dir, '/');
     char parent[PG_PATH_LEN], prefix[PG_PATH_LEN], dir[PG_PATH_LEN], path[PG_PATH_LEN];
-    const struct dirent *entry;
-    DIR *list;
+    dir_auto *list = NULL;
 
     ret_dir[0] = '\0';
     if (slash == NULL)
@@ -191,13 +180,11 @@ void salvage_find(const char *data_dir, char ret_dir[REASON_LEN], char ret_note[
     snprintf(parent, sizeof(parent), "%.*s", slash == data_dir ? 1 : (int)(slash - data_dir), data_dir);
     snprintf(prefix, sizeof(prefix), "%.900s" SUFFIX, slash + 1);
     list = opendir(parent);
-    while (list != NULL && ret_dir[0] == '\0' && (entry = readdir(list)) != NULL) {
-        if (strncmp(entry->d_name, prefix, strlen(prefix)) != 0)
+    for (const char *name; ret_dir[0] == '\0' && (name = directory_next(list)) != NULL;) {
+        if (strncmp(name, prefix, strlen(prefix)) != 0)
             continue;
-        snprintf(ret_dir, REASON_LEN, "%.*s", REASON_LEN - 1, path_join(dir, parent, entry->d_name));
+        snprintf(ret_dir, REASON_LEN, "%.*s", REASON_LEN - 1, path_join(dir, parent, name));
         if (!file_head(path_join(path, dir, NOTE_FILE), ret_note, REASON_LEN))
             snprintf(ret_note, REASON_LEN, "commits");
     }
-    if (list != NULL)
-        closedir(list);
 }

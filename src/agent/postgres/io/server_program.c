@@ -7,7 +7,6 @@
 
 #include <assert.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -113,35 +112,18 @@ enum program_result server_program_finds(const struct server_program *program, c
 
 static bool put_file(const char *directory, const char *name, const void *bytes, size_t len)
 {
-    char path[2 * PG_PATH_LEN];
-    bool written;
-    int fd;
+    char path[PG_PATH_LEN];
+    fd_auto fd = open(path_join(path, directory, name), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
-    snprintf(path, sizeof(path), "%s/%s", directory, name);
-    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return false;
-    written = write(fd, bytes, len) == (ssize_t)len;
-    close(fd);
-    return written;
-}
-
-static bool put_directory(const char *directory, const char *name)
-{
-    char path[2 * PG_PATH_LEN];
-
-    snprintf(path, sizeof(path), "%s/%s", directory, name);
-    return mkdir(path, 0700) == 0;
+    return fd >= 0 && write_all(fd, bytes, len) == 0;
 }
 
 static bool copy_file(const char *from, const char *to, const char *name)
 {
-    text_auto *bytes = NULL;
-    char path[2 * PG_PATH_LEN];
+    char path[PG_PATH_LEN];
     size_t len;
+    text_auto *bytes = file_read(path_join(path, from, name), &len);
 
-    snprintf(path, sizeof(path), "%s/%s", from, name);
-    bytes = file_read(path, &len);
     return bytes != NULL && put_file(to, name, bytes, len);
 }
 
@@ -161,18 +143,12 @@ static bool put_configuration(const char *directory, const json_t *settings)
            put_file(directory, "pg_ident.conf", "", 0);
 }
 
-static int remove_entry(const char *path, const struct stat *status, int kind, struct FTW *position)
-{
-    (void)status;
-    (void)kind;
-    (void)position;
-    (void)remove(path);
-    return 0;
-}
-
 static bool put_data(const struct server_program *program, const char *directory)
 {
-    return put_directory(directory, "global") && put_directory(directory, "pg_notify") &&
+    char path[PG_PATH_LEN];
+
+    return mkdir(path_join(path, directory, "global"), 0700) == 0 &&
+           mkdir(path_join(path, directory, "pg_notify"), 0700) == 0 &&
            copy_file(program->data_dir, directory, "PG_VERSION") &&
            copy_file(program->data_dir, directory, "global/pg_control");
 }
@@ -187,7 +163,7 @@ bool server_program_trial(const struct server_program *program, const json_t *se
         return false;
     tried = put_data(program, directory) && put_configuration(directory, settings) &&
             run(argv, CAPTURE_STDERR, NULL, log) != PROGRAM_UNKNOWN;
-    (void)nftw(directory, remove_entry, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+    (void)directory_unlink(&(struct job){0}, directory);
     return tried;
 }
 
@@ -205,7 +181,7 @@ enum program_result server_program_try_start(const struct server_program *progra
         program->exe, "--listen_addresses=", "--unix_socket_directories=", "--ssl_passphrase_command=",
         "--log_destination=stderr", "--log_line_prefix=", "--log_min_messages=fatal", "--log_error_verbosity=default",
         "--lc_messages=C"};
-    char directory[] = TRIAL_DIRECTORY, alter_system[PG_PATH_LEN + 32];
+    char directory[] = TRIAL_DIRECTORY;
     enum program_result result = PROGRAM_UNKNOWN;
     buf_auto options = {.max = 1 << 16};
     const char *name;
@@ -228,14 +204,14 @@ enum program_result server_program_try_start(const struct server_program *progra
         assert(n + 1 < TRIAL_ARGV_MAX);
         argv[n] = (const char *)options.bytes + at;
     }
-    snprintf(alter_system, sizeof(alter_system), "%s/postgresql.auto.conf", program->data_dir);
     if (!options.failed && put_data(program, directory) &&
-        (access(alter_system, F_OK) != 0 || copy_file(program->data_dir, directory, "postgresql.auto.conf")))
+        (!has_file(program->data_dir, "postgresql.auto.conf") ||
+         copy_file(program->data_dir, directory, "postgresql.auto.conf")))
         result = run(argv, CAPTURE_STDERR, program, log);
     if (result == PROGRAM_FAILED && strstr(buf_cstr(log), "no socket created for listening") != NULL)
         result = PROGRAM_OK;
     else if (result == PROGRAM_FAILED && strstr(buf_cstr(log), directory) != NULL) /* about the trial itself */
         result = PROGRAM_UNKNOWN;
-    (void)nftw(directory, remove_entry, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+    (void)directory_unlink(&(struct job){0}, directory);
     return result;
 }

@@ -63,10 +63,8 @@ static bool written_anew(const struct check_job *check)
 /* Then the files were not read at all. */
 static bool lacks_descriptors(const struct check_job *check)
 {
-    int fd = open(check->dir, O_RDONLY | O_CLOEXEC);
+    fd_auto fd = open(check->dir, O_RDONLY | O_CLOEXEC);
 
-    if (fd >= 0)
-        close(fd);
     return fd < 0 && errno_is_shortage(errno);
 }
 

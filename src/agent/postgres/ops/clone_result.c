@@ -30,15 +30,13 @@ static void submit(struct pg *pg, const struct wal_link *wal, void (*run)(struct
 static void inspect_run(struct job *job)
 {
     struct result_job *work = (struct result_job *)(void *)job;
-    char control[PATH_MAX], version[PATH_MAX], text[16];
+    char control[PATH_MAX];
     struct statx st;
 
     snprintf(control, sizeof(control), "%s/global/pg_control", work->data_dir);
     work->result.has_cluster = access(control, F_OK) == 0;
     (void)file_read_at(control, 0, &work->result.system_id, sizeof(work->result.system_id)); /* its first field */
-    snprintf(version, sizeof(version), "%s/PG_VERSION", work->data_dir);
-    (void)file_head(version, text, sizeof(text));
-    work->result.major = (unsigned)strtoul(text, NULL, 10);
+    work->result.major = data_major(work->data_dir);
     work->result.empty = directory_empty(work->data_dir) > 0;
     work->result.removable = statx(AT_FDCWD, work->data_dir, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &st) == 0 &&
                              S_ISDIR(st.stx_mode) && (st.stx_attributes & STATX_ATTR_MOUNT_ROOT) == 0;

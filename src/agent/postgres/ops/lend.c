@@ -12,6 +12,7 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/history_files.h"
 #include "pgquorum/kept_files.h"
+#include "pgquorum/scoped.h"
 
 #include <fcntl.h>
 #include <stdio.h>
@@ -66,14 +67,12 @@ static int kill_server(struct files *files, const struct file_action *a)
 /* Only the new data has the history file `text`. A repeated exchange therefore fails, and does not swap back. */
 static int expect_timeline(struct files *files, const struct file_action *a)
 {
-    char path[PG_PATH_LEN + 64], *history;
-    bool genuine;
+    char path[PG_PATH_LEN + 64];
+    text_auto *history = NULL;
 
     snprintf(path, sizeof(path), "%s/pg_wal/%s", a->path, a->text);
-    history = file_read(path, &(size_t){0});
-    genuine = history != NULL && history_text_kind(history) == HISTORY_GENUINE;
-    free(history);
-    if (genuine)
+    history = file_read(path, NULL);
+    if (history != NULL && history_text_kind(history) == HISTORY_GENUINE)
         return 0;
     errmsg_set(files->job.errmsg, "%s does not have the data of the restore: pg_wal/%s is missing", a->path, a->text);
     return files->job.err = ERR_NOTFOUND;

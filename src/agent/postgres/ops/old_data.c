@@ -19,7 +19,6 @@ static bool has_room(char *data_dir)
 {
     char *roots[] = {data_dir, NULL};
     FTS *tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
-    struct statvfs disk;
     uint64_t bytes = 0;
 
     for (FTSENT *entry; tree != NULL && (entry = fts_read(tree)) != NULL;) {
@@ -30,7 +29,7 @@ static bool has_room(char *data_dir)
     }
     if (tree != NULL)
         fts_close(tree);
-    return statvfs(data_dir, &disk) != 0 || disk.f_blocks == 0 || bytes <= (uint64_t)disk.f_bavail * disk.f_frsize;
+    return disk_has_room(data_dir, bytes);
 }
 
 static void old_data_run(struct job *job)

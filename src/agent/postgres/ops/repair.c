@@ -7,7 +7,6 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -57,19 +56,15 @@ static bool is_server_process(const struct repair *repair, long pid)
 
 static bool server_may_run(const struct repair *repair)
 {
-    DIR *proc = opendir("/proc");
-    const struct dirent *entry;
-    bool found = false;
+    dir_auto *proc = opendir("/proc");
 
-    if (proc == NULL)
-        return true;
-    while (!found && (entry = readdir(proc)) != NULL) {
-        long pid = strtol(entry->d_name, NULL, 10);
+    for (const char *name; (name = directory_next(proc)) != NULL;) {
+        long pid = strtol(name, NULL, 10);
 
-        found = pid > 0 && is_server_process(repair, pid);
+        if (pid > 0 && is_server_process(repair, pid))
+            return true;
     }
-    closedir(proc);
-    return found;
+    return proc == NULL;
 }
 
 /* A lock file begins with a PID, negative in single-user mode, and the data directory. PostgreSQL
@@ -97,7 +92,7 @@ static bool lock_is_stale(const struct repair *repair, const char *path)
 static void retire_dead_pid(const struct repair *repair, const char *path)
 {
     char text[LOCK_LEN] = "", directory[PG_PATH_LEN], *rest;
-    int fd = open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+    fd_auto fd = open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
     long pid;
 
     if (fd < 0)
@@ -109,7 +104,6 @@ static void retire_dead_pid(const struct repair *repair, const char *path)
         if (same_file(directory, repair->data_dir) && !server_may_run(repair))
             dprintf(fd, "%s%d%s", text[0] == '-' ? "-" : "", NO_PID, rest);
     }
-    close(fd);
 }
 
 static void remove_stale_lock(struct repair *repair, const char *path)
@@ -123,15 +117,10 @@ static void remove_stale_lock(struct repair *repair, const char *path)
 
 static bool socket_may_be_in_use(const struct sockaddr_un *address)
 {
-    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    bool used;
+    fd_auto fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
-    if (fd < 0)
-        return true;
-    used = connect(fd, (const struct sockaddr *)address, sizeof(*address)) == 0 ||
+    return fd < 0 || connect(fd, (const struct sockaddr *)address, sizeof(*address)) == 0 ||
            (errno != ECONNREFUSED && errno != ENOENT);
-    close(fd);
-    return used;
 }
 
 static void repair_socket_lock(struct repair *repair, const char *entry)
@@ -177,13 +166,10 @@ static void repair_directories(struct repair *repair)
 static void repair_segments(struct repair *repair)
 {
     char directory[PG_PATH_LEN], path[PG_PATH_LEN], ready[64];
-    DIR *list = repair->segment_size != 0 ? opendir(path_join(directory, repair->data_dir, "pg_wal")) : NULL;
-    const struct dirent *entry;
+    dir_auto *list = repair->segment_size != 0 ? opendir(path_join(directory, repair->data_dir, "pg_wal")) : NULL;
     struct stat file;
 
-    while (list != NULL && (entry = readdir(list)) != NULL) {
-        const char *name = entry->d_name;
-
+    for (const char *name; (name = directory_next(list)) != NULL;) {
         if (!wal_is_segment(name) || stat(path_join(path, directory, name), &file) != 0 ||
             file.st_size >= repair->segment_size)
             continue;
@@ -191,8 +177,6 @@ static void repair_segments(struct repair *repair)
         if (file.st_nlink == 1 && !has_file(directory, ready) && truncate(path, repair->segment_size) == 0)
             note(repair, "padded the truncated WAL segment", path);
     }
-    if (list != NULL)
-        closedir(list);
 }
 
 static void repair_run(struct job *job)

@@ -106,10 +106,7 @@ static void visit(struct target *target, FTS *tree, FTSENT *entry)
 
 static bool fits(const char *path, int64_t bytes)
 {
-    struct statvfs disk;
-
-    return bytes <= 0 || statvfs(path, &disk) != 0 || disk.f_blocks == 0 ||
-           (uint64_t)bytes <= (uint64_t)disk.f_bavail * disk.f_frsize;
+    return bytes <= 0 || disk_has_room(path, (uint64_t)bytes);
 }
 
 static void check_fits(struct target *target, const char *path, int64_t bytes)

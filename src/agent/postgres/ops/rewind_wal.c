@@ -14,7 +14,6 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -67,7 +66,7 @@ static uint64_t lsn_after(const char *text, const char *label)
 static void hold_segment(struct held_wal *held, int directory, const char *name)
 {
     struct held_segment *segment = &held->segments[held->nr];
-    int fd = openat(directory, name, O_RDONLY | O_CLOEXEC);
+    fd_auto fd = openat(directory, name, O_RDONLY | O_CLOEXEC);
 
     if (fd < 0)
         return;
@@ -75,25 +74,18 @@ static void hold_segment(struct held_wal *held, int directory, const char *name)
     segment->bytes = mmap(NULL, held->segment_size, PROT_READ, MAP_SHARED, fd, 0);
     if (segment->bytes != MAP_FAILED)
         held->nr++;
-    close(fd);
 }
 
 static void hold_run(struct job *job)
 {
     struct held_wal *held = ((struct held_job *)(void *)job)->held;
-    const struct dirent *entry;
-    char path[WAL_PATH_LEN];
-    DIR *dir;
+    char path[PG_PATH_LEN];
+    dir_auto *dir = opendir(path_join(path, held->data_dir, "pg_wal"));
 
-    snprintf(path, sizeof(path), "%s/pg_wal", held->data_dir);
-    dir = opendir(path);
-    if (dir == NULL)
-        return;
-    while (held->nr < HELD_MAX && (entry = readdir(dir)) != NULL) {
-        if (wal_is_segment(entry->d_name))
-            hold_segment(held, dirfd(dir), entry->d_name);
+    for (const char *name; held->nr < HELD_MAX && (name = directory_next(dir)) != NULL;) {
+        if (wal_is_segment(name))
+            hold_segment(held, dirfd(dir), name);
     }
-    closedir(dir);
 }
 
 /* The segment is marked as archived, as one that a standby has streamed is. Returns 0 or errno. */

@@ -4,6 +4,7 @@
 #include "agent/postgres/pg.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -93,24 +94,19 @@ void seq_tablespaces_claim(struct pg *pg, op_next after)
 
 static int expect_only(struct job *job, const char *link, const char *prefix)
 {
-    DIR *dir = opendir(link);
-    const struct dirent *entry;
+    dir_auto *dir = opendir(link);
     char path[PG_PATH_LEN];
 
     if (dir == NULL)
         return errno == ENOENT || errno == ENOTDIR ? 0 : file_failed(job, "open", link);
-    while (job->err == 0 && (entry = readdir(dir)) != NULL) {
-        const char *name = entry->d_name;
-
-        if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strcmp(name, "lost+found") == 0 ||
-            strncmp(name, prefix, strlen(prefix)) == 0)
+    for (const char *name; job->err == 0 && (name = directory_next(dir)) != NULL;) {
+        if (strcmp(name, "lost+found") == 0 || starts_with(name, prefix))
             continue;
         real_path(link, path);
         job->err = ERR_EXISTS;
         errmsg_set(job->errmsg, "a base backup would delete %.64s in the tablespace directory %.300s: move it away",
                    name, path);
     }
-    closedir(dir);
     return job->err;
 }
 
@@ -119,19 +115,15 @@ static int expect_own(struct files *files, const struct file_action *action)
     struct job *job = &files->job;
     const char *data_dir = action->path, *prefix = action->other;
     char path[PATH_MAX];
-    const struct dirent *entry;
-    DIR *dir;
+    dir_auto *dir = opendir(path_join(path, data_dir, "pg_tblspc"));
 
-    snprintf(path, sizeof(path), "%.*s/pg_tblspc", PG_PATH_LEN, data_dir);
-    dir = opendir(path);
     if (dir == NULL)
         return errno == ENOENT ? 0 : file_failed(job, "open", path);
-    while (job->err == 0 && (entry = readdir(dir)) != NULL) {
-        snprintf(path, sizeof(path), "%.*s/pg_tblspc/%s", PG_PATH_LEN, data_dir, entry->d_name);
-        if (entry->d_name[0] != '.')
+    for (const char *name; job->err == 0 && (name = directory_next(dir)) != NULL;) {
+        snprintf(path, sizeof(path), "%.*s/pg_tblspc/%s", PG_PATH_LEN, data_dir, name);
+        if (name[0] != '.')
             expect_only(job, path, prefix);
     }
-    closedir(dir);
     return job->err;
 }
 
@@ -146,18 +138,15 @@ void tablespaces_expect_own(struct files *files, const struct pg *pg)
 /* A base backup writes only the subdirectory of its version, PG_<major>_<catalog>. */
 static void clear_directory(struct job *job, const char *path)
 {
-    DIR *dir = opendir(path);
+    dir_auto *dir = opendir(path);
     const struct dirent *entry;
     char inside[PATH_MAX];
 
     while (dir != NULL && job->err == 0 && (entry = readdir(dir)) != NULL) {
         snprintf(inside, sizeof(inside), "%.*s/%s", PG_PATH_LEN, path, entry->d_name);
-        if (strncmp(entry->d_name, "PG_", 3) == 0 && entry->d_type != DT_LNK &&
-            directory_clear(job, inside, false) == 0 && rmdir(inside) != 0)
-            file_failed(job, "remove", inside);
+        if (starts_with(entry->d_name, "PG_") && entry->d_type != DT_LNK)
+            directory_unlink(job, inside);
     }
-    if (dir != NULL)
-        closedir(dir);
     (void)directory_synced(path); /* before the record forgets it */
 }
 
@@ -165,7 +154,7 @@ static int clear_recorded(struct files *files, const struct file_action *action)
 {
     struct job *job = &files->job;
     const char *record = action->path;
-    char *text = file_read(record, &(size_t){0}), *rest = text;
+    char *text = file_read(record, NULL), *rest = text;
 
     if (text == NULL)
         return errno == ENOENT ? 0 : file_failed(job, "read", record);

@@ -23,14 +23,12 @@ static int open_stderr(int postmaster)
 static void log_job_run(struct job *job)
 {
     struct log_job *log = (struct log_job *)(void *)job;
-    int fd = open_collector_file(log->data_dir);
+    fd_auto fd = open_collector_file(log->data_dir);
     struct stat file;
 
     if (fd < 0 && log->postmaster != 0)
         fd = open_stderr(log->postmaster);
-    if (fd < 0)
-        return;
-    if (fstat(fd, &file) == 0) {
+    if (fd >= 0 && fstat(fd, &file) == 0) {
         bool appended = file.st_ino == log->from.inode && file.st_size >= log->from.size;
         off_t from = appended ? log->from.size : 0;
         ssize_t len;
@@ -44,7 +42,6 @@ static void log_job_run(struct job *job)
         }
         log->end = (struct log_position){.inode = file.st_ino, .size = file.st_size};
     }
-    close(fd);
 }
 
 struct job *log_job_new(const struct pg *pg, const struct log_position *from, bool or_stderr)

@@ -15,7 +15,6 @@
 #include "os/group_access.h"
 #include "pgquorum/scoped.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -70,10 +69,9 @@ static uint32_t name_id(const char *name)
 char *history_file_read(const char *dir, uint32_t id)
 {
     char path[FILE_PATH_LEN];
-    size_t len;
 
     file_path(dir, id, path);
-    return file_read(path, &len);
+    return file_read(path, NULL);
 }
 
 int history_file_write(struct job *job, const char *dir, uint32_t id, const char *text)
@@ -89,7 +87,7 @@ int history_file_placeholder(struct job *job, const char *dir, uint32_t id)
 {
     char path[FILE_PATH_LEN];
     size_t len = strlen(history_placeholder);
-    int fd;
+    fd_auto fd = -1;
 
     file_path(dir, id, path);
     fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -98,20 +96,17 @@ int history_file_placeholder(struct job *job, const char *dir, uint32_t id)
     if (fchmod(fd, group_access_mode(path, 0600)) != 0 || write_all(fd, history_placeholder, len) != 0 ||
         fsync(fd) != 0)
         file_failed(job, "write", path);
-    close(fd);
     return job->err;
 }
 
 /* A file that cannot be read counts as genuine, so that it is left alone. A missing one counts as a placeholder. */
 static enum history_kind file_kind(const char *dir, uint32_t id)
 {
-    char *text = history_file_read(dir, id);
-    enum history_kind kind = errno == ENOENT ? HISTORY_PLACEHOLDER : HISTORY_GENUINE;
+    text_auto *text = history_file_read(dir, id);
 
     if (text != NULL)
-        kind = history_text_kind(text);
-    free(text);
-    return kind;
+        return history_text_kind(text);
+    return errno == ENOENT ? HISTORY_PLACEHOLDER : HISTORY_GENUINE;
 }
 
 /* ---- the sweep, in the pool ---- */
@@ -137,16 +132,14 @@ static bool shielded(const struct sweep *s, uint32_t id)
 static bool has_segments(const char *dir, uint32_t id)
 {
     char prefix[HISTORY_NAME_LEN];
-    const struct dirent *entry;
-    DIR *list = opendir(dir);
-    bool found = list == NULL;
+    dir_auto *list = opendir(dir);
 
     history_name(id, prefix);
-    while (!found && (entry = readdir(list)) != NULL)
-        found = strncmp(entry->d_name, prefix, 8) == 0 && name_id(entry->d_name) == 0;
-    if (list != NULL)
-        closedir(list);
-    return found;
+    for (const char *name; (name = directory_next(list)) != NULL;) {
+        if (strncmp(name, prefix, 8) == 0 && name_id(name) == 0)
+            return true;
+    }
+    return list == NULL;
 }
 
 /* PostgreSQL keeps a file that an unfiltered restore_command has found, also when it cannot follow that timeline. */
@@ -156,8 +149,7 @@ static bool remove_foreign(struct sweep *s, uint32_t id, const char *path)
         !timeline_must_remove(&s->wants, id, s->control_timeline, has_segments(s->dir, id)))
         return false;
     withdraw(s, id);
-    if (unlink(path) != 0 && errno != ENOENT)
-        file_failed(&s->job, "remove", path);
+    file_unlink(&s->job, path);
     return true;
 }
 
@@ -165,13 +157,12 @@ static bool remove_foreign(struct sweep *s, uint32_t id, const char *path)
 static int walk(struct sweep *s, bool remove)
 {
     char path[FILE_PATH_LEN];
-    const struct dirent *entry;
-    DIR *list = opendir(s->dir);
+    dir_auto *list = opendir(s->dir);
 
     if (list == NULL)
         return file_failed(&s->job, "read", s->dir);
-    while (s->job.err == 0 && (entry = readdir(list)) != NULL) {
-        uint32_t id = name_id(entry->d_name);
+    for (const char *name; s->job.err == 0 && (name = directory_next(list)) != NULL;) {
+        uint32_t id = name_id(name);
 
         if (id <= s->newest.id)
             continue;
@@ -181,11 +172,9 @@ static int walk(struct sweep *s, bool remove)
                 s->newest.id = id;
         } else if (remove && !shielded(s, id)) {
             withdraw(s, id);
-            if (unlink(path) != 0 && errno != ENOENT)
-                file_failed(&s->job, "remove", path);
+            file_unlink(&s->job, path);
         }
     }
-    closedir(list);
     return s->job.err;
 }
 
@@ -214,11 +203,9 @@ static void fill(struct sweep *s, char *newest_text)
 
 static bool build(const struct sweep *s, const struct timeline_origin *origin, struct buf *out)
 {
-    char *parent_text = origin->parent > 1 ? history_file_read(s->dir, origin->parent) : NULL;
-    bool built = history_text_build(origin, parent_text, s->major, out);
+    text_auto *parent_text = origin->parent > 1 ? history_file_read(s->dir, origin->parent) : NULL;
 
-    free(parent_text);
-    return built;
+    return history_text_build(origin, parent_text, s->major, out);
 }
 
 /* Upwards, since each file is built from its parent's. */
@@ -259,7 +246,7 @@ static enum history_content content_of(const struct sweep *s, uint32_t id, bool 
 static void make_list(struct sweep *s)
 {
     uint32_t timeline = s->list.timeline;
-    char *text = history_file_read(s->dir, timeline);
+    text_auto *text = history_file_read(s->dir, timeline);
     unsigned ancestors = 0;
     size_t len;
 
@@ -275,13 +262,12 @@ static void make_list(struct sweep *s)
             withdraw(s, id);
         s->list.files[s->list.n++] = (struct history_file){id, content_of(s, id, ancestor), ancestor};
     }
-    free(text);
 }
 
 static void sweep_run(struct job *job)
 {
     struct sweep *s = (struct sweep *)(void *)job;
-    char *text;
+    text_auto *text = NULL;
 
     s->newest.id = 1;
     if (walk(s, false) != 0 || (s->prepare && walk(s, true) != 0))
@@ -297,7 +283,6 @@ static void sweep_run(struct job *job)
         fill(s, text);
         rebuild(s);
     }
-    free(text);
     if (s->list.timeline != 0)
         make_list(s);
 }

@@ -1,5 +1,7 @@
 #include "segment.h"
 
+#include "pgquorum/file_head.h"
+
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -17,12 +19,9 @@ int wal_page_look(int fd, uint64_t page, uint64_t offset)
 
 bool wal_page_written(const char *path, uint64_t page, uint64_t segment_size)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    bool written = fd >= 0 && wal_page_look(fd, page, page % segment_size) == 1;
+    fd_auto fd = open(path, O_RDONLY | O_CLOEXEC);
 
-    if (fd >= 0)
-        close(fd);
-    return written;
+    return fd >= 0 && wal_page_look(fd, page, page % segment_size) == 1;
 }
 
 void wal_name(uint32_t timeline, uint64_t number, uint64_t segment_size, char ret[WAL_NAME_LEN])

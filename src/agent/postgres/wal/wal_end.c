@@ -10,7 +10,6 @@
 #include "agent/postgres/wal/segment.h"
 #include "agent/postgres/wal/wal_format.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -276,25 +275,15 @@ static bool first_record_links(struct wal_reader *r, uint64_t lsn)
 
 static uint32_t newest_segment_timeline(struct wal_reader *r)
 {
-    DIR *list = opendir(r->dir);
-    const struct dirent *entry;
-    uint32_t newest = 0;
+    dir_auto *list = opendir(r->dir);
+    uint32_t newest = 0, timeline;
+    uint64_t number;
 
-    if (list == NULL) {
-        r->failed = true;
-        return 0;
+    r->failed = r->failed || list == NULL;
+    for (const char *name; (name = directory_next(list)) != NULL;) {
+        if (wal_is_segment(name) && segment_parse(name, r->segment_size, &timeline, &number) && timeline > newest)
+            newest = timeline;
     }
-    while ((entry = readdir(list)) != NULL) {
-        char digits[9] = "";
-        uint32_t timeline;
-
-        if (!wal_is_segment(entry->d_name))
-            continue;
-        memcpy(digits, entry->d_name, 8);
-        timeline = (uint32_t)strtoul(digits, NULL, 16);
-        newest = timeline > newest ? timeline : newest;
-    }
-    closedir(list);
     return newest;
 }
 
@@ -433,23 +422,20 @@ uint64_t wal_walk(const struct wal_source *source, uint64_t segment)
 /* The start of the first segment after that of lsn which has a file, 0 none. */
 static uint64_t next_file(struct wal_reader *r, uint64_t lsn)
 {
-    DIR *list = opendir(r->dir);
-    const struct dirent *entry;
+    dir_auto *list = opendir(r->dir);
     uint64_t next = 0;
 
     r->failed = r->failed || list == NULL;
-    while (list != NULL && (entry = readdir(list)) != NULL) {
+    for (const char *name; (name = directory_next(list)) != NULL;) {
         uint32_t timeline;
         uint64_t number, start;
 
-        if (!wal_is_segment(entry->d_name) || !segment_parse(entry->d_name, r->segment_size, &timeline, &number))
+        if (!wal_is_segment(name) || !segment_parse(name, r->segment_size, &timeline, &number))
             continue;
         start = number * r->segment_size;
         if (timeline <= r->target && start > lsn && (next == 0 || start < next))
             next = start;
     }
-    if (list != NULL)
-        closedir(list);
     return next;
 }
 

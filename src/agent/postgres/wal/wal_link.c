@@ -164,7 +164,5 @@ int wal_link_restore(struct job *job, const struct wal_link *link, const char *d
     /* The link comes first, so that the next attempt finds and removes a partial copy. */
     if (rename(path, moved) != 0 || symlink(link->target, path) != 0 || !directory_synced(data_dir))
         return file_failed(job, "link", path);
-    if (copy_tree(job, moved, link->target) != 0 || directory_clear(job, moved, false) != 0)
-        return job->err;
-    return rmdir(moved) == 0 ? 0 : file_failed(job, "remove", moved);
+    return copy_tree(job, moved, link->target) != 0 ? job->err : directory_unlink(job, moved);
 }

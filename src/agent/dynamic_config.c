@@ -83,33 +83,30 @@ void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap
 static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    struct dynconf next;
+    struct dynconf next = {0};
     buf_auto warnings = {.max = 65536};
-    bool usable;
 
-    memset(&next, 0, sizeof(next));
-    usable = dynconf_parse(text, strlen(text), &next, &warnings, errmsg) == 0;
-    if (usable) {
-        dynconf_close(&a->dynconf);
-        a->dynconf = next;
-        if (next.fractional_ttl_ms != 0 && s->config.version != 0 && !s->fractional_ttl)
-            buf_printf(&warnings,
-                       "ttl: %" PRIu32 " is used, because the fraction comes from an earlier release, cluster or mode; "
-                       "to use it, set whole seconds and then the fraction again\n",
-                       next.ttl_ms / 1000);
-        for (size_t i = 0; i < warnings.len; i++) {
-            if (warnings.bytes[i] == '\n')
-                warnings.bytes[i] = i + 1 == warnings.len ? ' ' : ';';
-        }
-        if (warnings.len > 0 && log_changed(&a->settings.warned, agent_now(a), 0, buf_cstr(&warnings)))
-            log_warning(a->cfg.log, "dynamic configuration: %s", buf_cstr(&warnings));
-        if (a->dynconf.ttl_ms >= 10000)
-            log_info(a->cfg.log, "ttl is %u s: a lost primary host is replaced after about that time",
-                     a->dynconf.ttl_ms / 1000);
-        agent_use_settings(a);
-        trace_event(a->cfg.trace, "cfg.apply", "\"version\":%" PRIu64, s->config.version);
+    if (dynconf_parse(text, strlen(text), &next, &warnings, errmsg) != 0)
+        return false;
+    dynconf_close(&a->dynconf);
+    a->dynconf = next;
+    if (next.fractional_ttl_ms != 0 && s->config.version != 0 && !s->fractional_ttl)
+        buf_printf(&warnings,
+                   "ttl: %" PRIu32 " is used, because the fraction comes from an earlier release, cluster or mode; "
+                   "to use it, set whole seconds and then the fraction again\n",
+                   next.ttl_ms / 1000);
+    for (size_t i = 0; i < warnings.len; i++) {
+        if (warnings.bytes[i] == '\n')
+            warnings.bytes[i] = i + 1 == warnings.len ? ' ' : ';';
     }
-    return usable;
+    if (warnings.len > 0 && log_changed(&a->settings.warned, agent_now(a), 0, buf_cstr(&warnings)))
+        log_warning(a->cfg.log, "dynamic configuration: %s", buf_cstr(&warnings));
+    if (a->dynconf.ttl_ms >= 10000)
+        log_info(a->cfg.log, "ttl is %u s: a lost primary host is replaced after about that time",
+                 a->dynconf.ttl_ms / 1000);
+    agent_use_settings(a);
+    trace_event(a->cfg.trace, "cfg.apply", "\"version\":%" PRIu64, s->config.version);
+    return true;
 }
 
 void agent_load_dynconf(struct agent *a)

@@ -4,23 +4,19 @@
 #include "agent_private.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-static bool written_by(const struct state_config *config, const char *prefix)
-{
-    return strncmp(config->author, prefix, strlen(prefix)) == 0;
-}
-
 bool agent_awaits_restored_config(const struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    bool stored = written_by(&s->config, TEXT_AUTHOR_RESTORE);
+    bool stored = starts_with(s->config.author, TEXT_AUTHOR_RESTORE);
 
     for (unsigned i = 0; i < s->config_old_nr; i++)
-        stored = stored || written_by(&s->config_old[i], TEXT_AUTHOR_RESTORE);
+        stored = stored || starts_with(s->config_old[i].author, TEXT_AUTHOR_RESTORE);
     return s->cluster.system_id == 0 && !stored && config_bootstrap_method(a->config) != NULL;
 }
 

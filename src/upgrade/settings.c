@@ -8,6 +8,7 @@
 #include "agent/postgres/io/layout.h"
 #include "agent/postgres/io/server_program.h"
 #include "pgquorum/kept_files.h"
+#include "pgquorum/text.h"
 #include "tree.h"
 
 #include <dirent.h>
@@ -136,7 +137,7 @@ static bool leave_out(struct carry *c, const char *path, unsigned number)
     buf_init(&out, 2 * FILE_LEN_MAX);
     for (unsigned n = 1; rest != NULL && *rest != '\0'; n++) {
         const char *line = strsep(&rest, "\n");
-        bool left = number != 0 ? n == number : sscanf(line, " %63[a-z_]", name) == 1 && conf_is_listed(places, name);
+        bool left = number != 0 ? n == number : sscanf(line, " %63[a-z_]", name) == 1 && text_listed(places, name);
 
         if (number == 0 && !c->stays && fnmatch("include_if_exists*'../*", line + strspn(line, " \t"), 0) == 0)
             report_line(c->report, "refused", "make the path of include_if_exists in %s absolute",
@@ -168,7 +169,7 @@ static bool handle_unknown(struct carry *c, const char *name, const char *path, 
     bool generated = strcmp(path, c->conf) == 0, system = same_text(copied, "postgresql.auto.conf");
     struct report *r = c->report;
 
-    if (generated && c->judged && !conf_is_listed(translated, name))
+    if (generated && c->judged && !text_listed(translated, name))
         report_line(r, "refused", "PostgreSQL %u has no parameter %s; remove it with `pgquorum edit-config -p %s=`, or "
                                   "from this member's file",
                     r->to, name, name);

@@ -144,23 +144,17 @@ static int version_that_waits(int version)
     return 0;
 }
 
-static const char *version_text(int version, char ret[NAME_LEN])
-{
-    snprintf(ret, NAME_LEN, "%d.%d", version / 10000, version % 10000);
-    return ret;
-}
-
 void judge_synchronous_wait(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const struct member_status *s = m->shown.status;
     const char *name = m->shown.name;
     int version = s->server_version, fixed = version_that_waits(version);
-    char running[NAME_LEN], needed[NAME_LEN];
+    char running[TRAIT_LEN], needed[TRAIT_LEN];
 
     if (s->own_sync_names) /* when the mode is turned off, the agent's own value stays for a moment */
         FINDING_ADD(j, own_synchronous_names, name, name)->grace_ms = GRACE_MOMENT_MS;
     if (fixed != 0 && (s->own_sync_names || in->forecast->view.dynconf->sync_mode != SYNC_OFF))
-        FINDING_ADD(j, old_minor_version, name, name, version_text(version, running), version_text(fixed, needed));
+        FINDING_ADD(j, old_minor_version, name, name, trait_version(version, running), trait_version(fixed, needed));
 }
 
 void judge_disabled_subscriptions(struct judgement *j, const struct judge_input *in)

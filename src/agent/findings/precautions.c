@@ -137,8 +137,7 @@ void judge_work(struct judgement *j, const struct judge_input *in, const struct 
 /* Names the member's held databases. Returns whether it drives a PgBouncer on its own host. */
 static bool judge_poolers_of(struct judgement *j, const struct forecast_member *m, bool *ret_any)
 {
-    const char *text = m->shown.status->pgbouncer;
-    json_auto_t *report = text != NULL ? json_loads(text, 0, NULL) : NULL;
+    json_auto_t *report = json_from_text(m->shown.status->pgbouncer);
     const json_t *poolers = json_object_get(report, "poolers");
     bool local = false;
 

@@ -44,8 +44,8 @@ void judge_vip(struct judgement *j, const struct judge_input *in)
 
 static void judge_member_poolers(struct judgement *j, const struct forecast_member *m)
 {
-    const char *name = m->shown.name, *text = m->shown.status->pgbouncer;
-    json_auto_t *report = text != NULL ? json_loads(text, 0, NULL) : NULL;
+    const char *name = m->shown.name;
+    json_auto_t *report = json_from_text(m->shown.status->pgbouncer);
     const json_t *poolers = json_object_get(report, "poolers");
 
     for (size_t i = 0; i < json_array_size(poolers); i++) {

@@ -140,7 +140,6 @@ static void add_settings(struct buf *out, const struct config *config, const jso
 json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off)
 {
     buf_auto settings = {.max = TEXT_MAX}, users = {.max = TEXT_MAX}, rules = {.max = TEXT_MAX};
-    json_t *files = NULL;
 
     add_settings(&settings, config, dynamic);
     /* libpq tries the next host after its connect_timeout of 2 s, but not after an error. pgJDBC needs the error. */
@@ -150,8 +149,8 @@ json_t *access_files(const struct config *config, const json_t *dynamic, const j
     add_quoted(&users, config->postgresql.superuser.username, ' ');
     add_quoted(&users, config->postgresql.superuser.password, '\n');
     add_rules(&rules, config, dynamic, hosts);
-    if (!settings.failed && !users.failed && !rules.failed)
-        files = json_pack("{s:s, s:s, s:s}", PGBOUNCER_SETTINGS_FILE, buf_cstr(&settings), ACCESS_USERS,
-                          buf_cstr(&users), ACCESS_RULES, buf_cstr(&rules));
-    return files;
+    if (settings.failed || users.failed || rules.failed)
+        return NULL;
+    return json_pack("{s:s, s:s, s:s}", PGBOUNCER_SETTINGS_FILE, buf_cstr(&settings), ACCESS_USERS, buf_cstr(&users),
+                     ACCESS_RULES, buf_cstr(&rules));
 }

@@ -140,8 +140,7 @@ static void succeed(struct driver *d)
     finish(d, OUTCOME_OK);
 }
 
-static void send_command(struct driver *d, const char *command,
-                         void (*on_answer)(struct driver *d, int err, const PGresult *rows))
+static void send_command(struct driver *d, const char *command, void (*on_answer)(struct driver *d, int err))
 {
     const struct config_pgbouncer *config = &d->context->config->pgbouncer;
     int timeout_ms = d->machine.step == STEP_PAUSE ? config->drain_timeout_ms : CONSOLE_TIMEOUT_MS;
@@ -150,6 +149,13 @@ static void send_command(struct driver *d, const char *command,
     d->on_answer = on_answer;
     if (rv != 0)
         fail(d, rv);
+}
+
+/* Any error fails the step. */
+static void send_query(struct driver *d, const char *query, void (*on_rows)(struct driver *d, const PGresult *rows))
+{
+    d->on_rows = on_rows;
+    send_command(d, query, NULL);
 }
 
 /* PgBouncer gives all errors the same SQLSTATE, and does not translate them. */
@@ -168,12 +174,8 @@ static bool has_value(const PGresult *rows, int row, const char *column, const c
     return strcmp(console_value(rows, row, column), value) == 0;
 }
 
-static void got_state(struct driver *d, int err, const PGresult *rows)
+static void got_state(struct driver *d, const PGresult *rows)
 {
-    if (err != 0) {
-        fail(d, err);
-        return;
-    }
     for (int row = 0; row < PQntuples(rows); row++) {
         if (has_value(rows, row, "key", "active"))
             d->result.paused = has_value(rows, row, "value", "no");
@@ -181,9 +183,8 @@ static void got_state(struct driver *d, int err, const PGresult *rows)
     succeed(d);
 }
 
-static void got_probe(struct driver *d, int err, const PGresult *rows)
+static void got_probe(struct driver *d, int err)
 {
-    (void)rows;
     d->result.paused = already_paused(d, err);
     if (d->result.paused || refused_with(d, err, "cannot pause admin db"))
         succeed(d);
@@ -266,14 +267,10 @@ static void judge_include(struct driver *d, const PGresult *rows)
     }
 }
 
-static void got_databases(struct driver *d, int err, const PGresult *rows)
+static void got_databases(struct driver *d, const PGresult *rows)
 {
     bool has_servers = false; /* a paused pooler closes its server connections */
 
-    if (err != 0) {
-        fail(d, err);
-        return;
-    }
     replace(&d->databases, json_object());
     d->held_databases = 0;
     for (int row = 0; row < PQntuples(rows); row++) {
@@ -290,7 +287,7 @@ static void got_databases(struct driver *d, int err, const PGresult *rows)
     judge_other_databases(d, rows);
     /* Before 1.19 only the choice of an error message reveals a pause. PgBouncer logs it, so it is used sparingly. */
     if (console_has_show_state(&d->console))
-        send_command(d, "SHOW STATE", got_state);
+        send_query(d, "SHOW STATE", got_state);
     else if (d->machine.probing || (d->thorough && !has_servers))
         send_command(d, "PAUSE pgbouncer", got_probe);
     else
@@ -298,12 +295,11 @@ static void got_databases(struct driver *d, int err, const PGresult *rows)
 }
 
 /* No command shows the `*` line. This one makes a database from it, or is refused if there is none. */
-static void asked_wildcard(struct driver *d, int err, const PGresult *rows)
+static void asked_wildcard(struct driver *d, int err)
 {
-    (void)rows;
     d->wildcard_asked = err == 0;
     if (err == 0 || err == ERR_SQL)
-        send_command(d, "SHOW DATABASES", got_databases);
+        send_query(d, "SHOW DATABASES", got_databases);
     else
         fail(d, err);
 }
@@ -315,15 +311,14 @@ static void inspect(struct driver *d)
         d->thorough_ms = driver_now(d) + THOROUGH_EVERY_MS;
     d->wildcard_asked = false;
     if (d->wildcard_known || d->written.text == NULL)
-        send_command(d, "SHOW DATABASES", got_databases);
+        send_query(d, "SHOW DATABASES", got_databases);
     else
         send_command(d, "RECONNECT " WILDCARD_PROBE, asked_wildcard);
 }
 
 /* The next inspection judges the effect, so that a refusal cannot hold up RESUME. */
-static void reloaded(struct driver *d, int err, const PGresult *rows)
+static void reloaded(struct driver *d, int err)
 {
-    (void)rows;
     if (err != 0 && err != ERR_SQL) {
         fail(d, err);
         return;
@@ -334,20 +329,15 @@ static void reloaded(struct driver *d, int err, const PGresult *rows)
     succeed(d);
 }
 
-static void got_pools(struct driver *d, int err, const PGresult *rows)
+static void got_pools(struct driver *d, const PGresult *rows)
 {
-    if (err != 0) {
-        fail(d, err);
-        return;
-    }
     for (int row = 0; row < PQntuples(rows); row++)
         d->result.count += !has_value(rows, row, "sv_login", "0");
     succeed(d);
 }
 
-static void paused(struct driver *d, int err, const PGresult *rows)
+static void paused(struct driver *d, int err)
 {
-    (void)rows;
     if (err == 0) {
         log_info(d->context->log, "paused PgBouncer at %s", d->address);
         succeed(d);
@@ -361,9 +351,8 @@ static void paused(struct driver *d, int err, const PGresult *rows)
     }
 }
 
-static void resumed(struct driver *d, int err, const PGresult *rows)
+static void resumed(struct driver *d, int err)
 {
-    (void)rows;
     if (err == 0)
         log_info(d->context->log, "resumed PgBouncer at %s", d->address);
     if (err == 0 || refused_with(d, err, "is not paused") || refused_with(d, err, "is shutting down"))
@@ -374,9 +363,8 @@ static void resumed(struct driver *d, int err, const PGresult *rows)
 
 /* RECONNECT has made PgBouncer forget the server's version, which it tells each new client, and which an upgrade
  * changes. */
-static void resume(struct driver *d, int err, const PGresult *rows)
+static void resume(struct driver *d, int err)
 {
-    (void)rows;
     if (err == 0 || err == ERR_SQL)
         send_command(d, "RESUME", resumed);
     else
@@ -396,12 +384,8 @@ static bool is_stale(const struct driver *d, const PGresult *rows, int row)
            has_value(rows, row, "state", "active");
 }
 
-static void got_servers(struct driver *d, int err, const PGresult *rows)
+static void got_servers(struct driver *d, const PGresult *rows)
 {
-    if (err != 0) {
-        fail(d, err);
-        return;
-    }
     replace(&d->to_kill, json_array());
     replace(&d->to_resume, json_array());
     for (int row = 0; row < PQntuples(rows); row++) {
@@ -418,7 +402,7 @@ static void got_servers(struct driver *d, int err, const PGresult *rows)
     succeed(d);
 }
 
-static void walked(struct driver *d, int err, const PGresult *rows);
+static void walked(struct driver *d, int err);
 
 /* Sends KILL or RESUME for the next database of the step's list. */
 static void walk(struct driver *d)
@@ -439,9 +423,8 @@ static void walk(struct driver *d)
     send_command(d, command, walked);
 }
 
-static void walked(struct driver *d, int err, const PGresult *rows)
+static void walked(struct driver *d, int err)
 {
-    (void)rows;
     if (already_paused(d, err))
         finish(d, OUTCOME_ALREADY_PAUSED);
     else if (err == 0 || (err == ERR_SQL && !refused_with(d, err, "admin access needed")))
@@ -454,7 +437,12 @@ static void console_answered(void *ctx, int err, const PGresult *rows)
 {
     struct driver *d = ctx;
 
-    d->on_answer(d, err, rows);
+    if (d->on_answer != NULL)
+        d->on_answer(d, err);
+    else if (err != 0)
+        fail(d, err);
+    else
+        d->on_rows(d, rows);
 }
 
 static void console_disconnected(void *ctx)
@@ -497,7 +485,7 @@ static void start_step(struct driver *d, enum pooler_step step)
         send_command(d, "RELOAD", reloaded);
         break;
     case STEP_COUNT_LOGINS:
-        send_command(d, "SHOW POOLS", got_pools);
+        send_query(d, "SHOW POOLS", got_pools);
         break;
     case STEP_PAUSE:
         send_command(d, "PAUSE", paused);
@@ -506,7 +494,7 @@ static void start_step(struct driver *d, enum pooler_step step)
         send_command(d, "RECONNECT", resume);
         break;
     case STEP_FIND_STALE:
-        send_command(d, "SHOW SERVERS", got_servers);
+        send_query(d, "SHOW SERVERS", got_servers);
         break;
     case STEP_KILL:
     case STEP_RESUME_KILLED:

@@ -38,7 +38,8 @@ struct driver {
     struct pooler machine;
     struct pooler_result result; /* of the running step */
     struct console console;
-    void (*on_answer)(struct driver *d, int err, const PGresult *rows);
+    void (*on_answer)(struct driver *d, int err); /* NULL: on_rows gets a success */
+    void (*on_rows)(struct driver *d, const PGresult *rows);
     struct disk_job *job;
     uint64_t job_until_ms; /* 0: the running step does not wait for the job */
     struct include_file written;

@@ -1,5 +1,7 @@
 #include "report.h"
 
+#include "pgquorum/json.h"
+
 #include <string.h>
 
 enum { LIVE_MS = 2000 };
@@ -47,11 +49,8 @@ bool report_all_active(const char *text)
     const json_t *poolers = json_object_get(report, "poolers");
     bool active = true;
 
-    for (size_t i = 0; i < json_array_size(poolers); i++) {
-        const char *state = json_string_value(json_object_get(json_array_get(poolers, i), "state"));
-
-        active = active && state != NULL && strcmp(state, "active") == 0;
-    }
+    for (size_t i = 0; i < json_array_size(poolers); i++)
+        active = active && member_is(json_array_get(poolers, i), "state", "active");
     return active;
 }
 
@@ -111,9 +110,7 @@ static const char *remote_state(const struct peer_report *peer, const char *addr
 
     json_array_foreach(json_object_get(peer->report, "poolers"), i, pooler)
     {
-        const char *listed = json_string_value(json_object_get(pooler, "address"));
-
-        if (json_is_true(json_object_get(pooler, "remote")) && listed != NULL && strcmp(listed, address) == 0)
+        if (member_flag(pooler, "remote") && member_is(pooler, "address", address))
             return json_string_value(json_object_get(pooler, "state"));
     }
     return NULL;

@@ -41,8 +41,7 @@ void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
 
 void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
 {
-    if (snprintf(ret, PG_PATH_LEN, "%s/%s", pg->data_dir, name) >= PG_PATH_LEN)
-        ret[0] = '\0';
+    path_join(ret, pg->data_dir, name);
 }
 
 static const char *base_name(const struct pg *pg)

@@ -18,19 +18,7 @@ static int parse_port(const char *digits)
 
 static bool may_be_in_host(char c)
 {
-    switch (c) {
-    case '/':
-    case '@':
-    case '[':
-    case ']':
-    case '"':
-    case '\'':
-    case '\\':
-    case 0x7f:
-        return false;
-    default:
-        return (unsigned char)c > ' ';
-    }
+    return (unsigned char)c > ' ' && strchr("/@[]\"'\\\x7f", c) == NULL;
 }
 
 static int split_one(const char *address, int default_port, char *ret_host, size_t host_len, int *ret_port)

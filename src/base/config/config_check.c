@@ -20,12 +20,9 @@ static void check_required(struct loading *l)
         json_t *value = config_value(l, key->path);
         if ((key->flags & flag) == 0 || (value != NULL && !json_is_string(value)))
             continue; /* of a wrong type: said already */
-        if (value == NULL)
-            config_problem(l, key->path, "is missing; expected %s, for example `%s`", config_expected(key, words),
-                           key->example);
-        else if (json_string_length(value) == 0)
-            config_problem(l, key->path, "is empty; expected %s, for example `%s`", config_expected(key, words),
-                           key->example);
+        if (json_string_length(value) == 0)
+            config_problem(l, key->path, "is %s; expected %s, for example `%s`", value == NULL ? "missing" : "empty",
+                           config_expected(key, words), key->example);
     }
 }
 

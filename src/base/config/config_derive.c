@@ -36,12 +36,17 @@ static void normalize_directory(char *path)
     *to = 0;
 }
 
-static int default_text(char **at, const char *text)
+/* Notes a failed allocation for config_derive(). */
+static char *checked(struct loading *l, char *allocated)
 {
-    if (*at != NULL || text == NULL)
-        return 0;
-    *at = strdup(text);
-    return *at == NULL ? ERR_NOMEM : 0;
+    l->out_of_memory |= allocated == NULL;
+    return allocated;
+}
+
+static void default_text(struct loading *l, char **at, const char *text)
+{
+    if (*at == NULL && text != NULL)
+        *at = checked(l, strdup(text));
 }
 
 /* A list of listening hosts, judged. */
@@ -75,8 +80,7 @@ static struct listening judge_hosts(char *hosts)
 /* What others are told to connect to when nothing is said. Nodes on several hosts (self_addr is not
  * loopback): a listening address that is not this host's alone, or for "every address" the host of
  * self_addr, by which they reach this one anyway. */
-static int default_connect_address(struct loading *l, const char *path, char **at,
-                                   const char *listen)
+static void default_connect_address(struct loading *l, const char *path, char **at, const char *listen)
 {
     char hosts[ADDR_LEN], self[ADDR_LEN];
     const char *host;
@@ -85,7 +89,7 @@ static int default_connect_address(struct loading *l, const char *path, char **a
 
     if (*at != NULL || listen == NULL ||
         config_split_address(listen, 5432, hosts, sizeof(hosts), &port) != 0)
-        return 0;
+        return;
     all = judge_hosts(hosts);
     config_first_host(l->config->raft.self_addr, self, &self_port);
     host = all.localhost ? "localhost" : all.first;
@@ -99,8 +103,7 @@ static int default_connect_address(struct loading *l, const char *path, char **a
             config_remark(l, path, "is not given; %s:%d is used, after raft.self_addr", host, port);
         }
     }
-    *at = print_address(host, port);
-    return *at == NULL ? ERR_NOMEM : 0;
+    *at = checked(l, print_address(host, port));
 }
 
 /* Without brackets, "fd00::1:5441" is an address, and also an address with a port. It is the latter if it cannot be the
@@ -137,19 +140,16 @@ static int bracket_listen(struct loading *l)
     return 0;
 }
 
-static int copy_role(struct config_role *to, const struct config_role *from)
+static void copy_role(struct loading *l, struct config_role *to, const struct config_role *from)
 {
     char *const *source = (char *const *)from;
     char **target = (char **)to;
-    int rv = 0;
 
     _Static_assert(sizeof(struct config_role) % sizeof(char *) == 0, "texts only");
-    for (size_t i = 0; i < sizeof(*to) / sizeof(char *) && rv == 0; i++) {
+    for (size_t i = 0; i < sizeof(*to) / sizeof(char *); i++) {
         free(target[i]);
-        target[i] = NULL;
-        rv = default_text(&target[i], source[i]);
+        target[i] = source[i] != NULL ? checked(l, strdup(source[i])) : NULL;
     }
-    return rv;
 }
 
 char *config_default_raft_dir(const char *scope, const char *name)
@@ -164,104 +164,72 @@ char *config_default_raft_dir(const char *scope, const char *name)
     return path;
 }
 
-static int default_raft_dir(struct config *config)
-{
-    if (config->raft.data_dir != NULL || config->scope == NULL || config->name == NULL)
-        return 0;
-    config->raft.data_dir = config_default_raft_dir(config->scope, config->name);
-    return config->raft.data_dir != NULL ? 0 : ERR_NOMEM;
-}
-
 /* PostgreSQL's paths are absolute, and the agent writes this one into hba_file. */
-static int complete_config_dir(struct config_postgresql *postgresql)
+static void complete_config_dir(struct loading *l, struct config_postgresql *postgresql)
 {
     char *current, *absolute;
-    int rv = default_text(&postgresql->config_dir, postgresql->data_dir);
 
-    if (rv != 0 || postgresql->config_dir == NULL)
-        return rv;
-    current = postgresql->config_dir[0] != '/' ? getcwd(NULL, 0) : NULL;
+    default_text(l, &postgresql->config_dir, postgresql->data_dir);
+    current = postgresql->config_dir != NULL && postgresql->config_dir[0] != '/' ? getcwd(NULL, 0) : NULL;
     if (current != NULL && asprintf(&absolute, "%s/%s", current, postgresql->config_dir) < 0) {
-        rv = ERR_NOMEM;
+        l->out_of_memory = true;
     } else if (current != NULL) {
         free(postgresql->config_dir);
         postgresql->config_dir = absolute;
     }
     free(current);
     normalize_directory(postgresql->config_dir);
-    return rv;
 }
 
-static int derive_defaults(struct loading *l)
+static void derive_defaults(struct loading *l)
 {
     struct config *c = l->config;
-    int rv = default_text(&c->raft.bind_addr, c->raft.self_addr);
 
     normalize_directory(c->postgresql.data_dir);
-    if (rv == 0)
-        rv = default_raft_dir(c);
-    if (rv == 0 && c->raft.certfile != NULL) /* one file may hold both */
-        rv = default_text(&c->raft.keyfile, c->raft.certfile);
-    if (rv == 0 && c->restapi.certfile != NULL)
-        rv = default_text(&c->restapi.keyfile, c->restapi.certfile);
-    if (rv == 0 && c->ctl.certfile != NULL)
-        rv = default_text(&c->ctl.keyfile, c->ctl.certfile);
-    if (rv == 0)
-        rv = default_text(&c->ctl.cacert, c->restapi.cafile);
-    if (rv == 0 && c->ctl.username == NULL) {
-        rv = default_text(&c->ctl.username, c->restapi.username);
-        if (rv == 0)
-            rv = default_text(&c->ctl.password, c->restapi.password);
+    default_text(l, &c->raft.bind_addr, c->raft.self_addr);
+    if (c->raft.data_dir == NULL && c->scope != NULL && c->name != NULL)
+        c->raft.data_dir = checked(l, config_default_raft_dir(c->scope, c->name));
+    default_text(l, &c->raft.keyfile, c->raft.certfile); /* one file may hold both */
+    default_text(l, &c->restapi.keyfile, c->restapi.certfile);
+    default_text(l, &c->ctl.keyfile, c->ctl.certfile);
+    default_text(l, &c->ctl.cacert, c->restapi.cafile);
+    if (c->ctl.username == NULL) {
+        default_text(l, &c->ctl.username, c->restapi.username);
+        default_text(l, &c->ctl.password, c->restapi.password);
     }
-    if (rv == 0)
-        rv = default_connect_address(l, "restapi.connect_address", &c->restapi.connect_address,
-                                     c->restapi.listen);
-    if (rv == 0)
-        rv = bracket_listen(l);
-    if (rv == 0)
-        rv = default_connect_address(l, "postgresql.connect_address",
-                                     &c->postgresql.connect_address, c->postgresql.listen);
-    if (rv == 0)
-        rv = complete_config_dir(&c->postgresql);
-    if (rv == 0 && c->postgresql.rewind.username == NULL)
-        rv = copy_role(&c->postgresql.rewind, &c->postgresql.superuser);
-    return rv;
+    default_connect_address(l, "restapi.connect_address", &c->restapi.connect_address, c->restapi.listen);
+    l->out_of_memory |= bracket_listen(l) != 0;
+    default_connect_address(l, "postgresql.connect_address", &c->postgresql.connect_address, c->postgresql.listen);
+    complete_config_dir(l, &c->postgresql);
+    if (c->postgresql.rewind.username == NULL)
+        copy_role(l, &c->postgresql.rewind, &c->postgresql.superuser);
 }
 
 /* The `postgresql` keys that may be dynamic as well, under their newest names. */
-static int collect_settings(struct loading *l)
+static void collect_settings(struct loading *l)
 {
     json_t *section = config_value(l, "postgresql"), *settings = json_object(), *value;
     const struct config_key *key;
     char path[PATH_LEN];
-    int rv = 0;
+    const char *name;
 
     l->config->postgresql.settings = settings;
-    if (settings == NULL)
-        return ERR_NOMEM;
-    if (!json_is_object(section))
-        return 0;
-    for (void *at = json_object_iter(section); at != NULL && rv == 0;
-         at = json_object_iter_next(section, at)) {
-        const char *name = json_object_iter_key(at);
-        value = json_object_iter_value(at);
+    l->out_of_memory |= settings == NULL;
+    json_object_foreach(section, name, value)
+    {
+        bool old_name = strcmp(name, "create_replica_method") == 0;
+
         snprintf(path, sizeof(path), "postgresql.%s", name);
         key = config_key_find(path);
-        if (json_is_null(value) || (key != NULL && (key->flags & (KEY_LOCAL | KEY_DYNAMIC)) != 0))
+        if (json_is_null(value) || (key != NULL && (key->flags & (KEY_LOCAL | KEY_DYNAMIC)) != 0) ||
+            (old_name && json_object_get(section, "create_replica_methods") != NULL))
             continue;
-        if (strcmp(name, "create_replica_method") == 0) {
-            if (json_object_get(section, "create_replica_methods") != NULL)
-                continue;
-            name = "create_replica_methods";
-        }
-        rv = json_object_set_new(settings, name, json_deep_copy(value)) == 0 ? 0 : ERR_NOMEM;
+        if (json_object_set_new(settings, old_name ? "create_replica_methods" : name, json_deep_copy(value)) != 0)
+            l->out_of_memory = true;
     }
     value = json_object_get(settings, "create_replica_methods");
-    if (rv == 0 && json_is_string(value)) /* one name counts as a list of one */
-        rv = json_object_set_new(settings, "create_replica_methods", json_pack("[O]", value)) == 0
-                 ? 0
-                 : ERR_NOMEM;
-    return rv;
+    if (json_is_string(value)) /* one name counts as a list of one */
+        l->out_of_memory |= json_object_set_new(settings, "create_replica_methods", json_pack("[O]", value)) != 0;
 }
 
 /* Truth as Patroni sees it: numbers but 0, text but the empty one. */
@@ -296,7 +264,7 @@ static bool settle_priority(struct loading *l, const json_t *tags, const char *b
     return yes;
 }
 
-static int publish_tags(struct loading *l, const json_t *tags)
+static void publish_tags(struct loading *l, json_t *tags)
 {
     static const char *const quiet[][2] = {{"clonefrom", NULL},
                                            {"nofailover", "failover_priority"},
@@ -304,28 +272,25 @@ static int publish_tags(struct loading *l, const json_t *tags)
                                            {"nosync", "sync_priority"},
                                            {"nostream", NULL}};
     json_t *published = json_object(), *value;
-    bool shown;
+    const char *name;
 
     l->config->tags.published = published;
-    if (published == NULL)
-        return ERR_NOMEM;
-    for (void *at = json_object_iter((json_t *)(uintptr_t)tags); at != NULL;
-         at = json_object_iter_next((json_t *)(uintptr_t)tags, at)) {
-        value = json_object_iter_value(at);
-        shown = !json_is_null(value);
+    l->out_of_memory |= published == NULL;
+    json_object_foreach(tags, name, value)
+    {
+        bool shown = !json_is_null(value);
+
         for (size_t i = 0; i < sizeof(quiet) / sizeof(quiet[0]); i++)
-            if (strcmp(json_object_iter_key(at), quiet[i][0]) == 0 && !truthy(value))
+            if (strcmp(name, quiet[i][0]) == 0 && !truthy(value))
                 shown = shown && quiet[i][1] != NULL && json_object_get(tags, quiet[i][1]) != NULL;
-        if (shown &&
-            json_object_set_new(published, json_object_iter_key(at), json_deep_copy(value)) != 0)
-            return ERR_NOMEM;
+        if (shown && json_object_set_new(published, name, json_deep_copy(value)) != 0)
+            l->out_of_memory = true;
     }
-    return 0;
 }
 
-static int collect_tags(struct loading *l)
+static void collect_tags(struct loading *l)
 {
-    const json_t *tags = config_value(l, "tags");
+    json_t *tags = config_value(l, "tags");
     struct config_tags *t = &l->config->tags;
 
     t->noloadbalance = truthy(json_object_get(tags, "noloadbalance"));
@@ -334,19 +299,16 @@ static int collect_tags(struct loading *l)
     t->nofailover =
         settle_priority(l, tags, "nofailover", "failover_priority", &t->failover_priority);
     t->nosync = settle_priority(l, tags, "nosync", "sync_priority", &t->sync_priority);
-    return publish_tags(l, tags);
+    publish_tags(l, tags);
 }
 
 int config_derive(struct loading *l)
 {
     const json_t *type = config_value(l, "log.type");
-    int rv;
 
     l->config->log.json = json_is_string(type) && strcasecmp(json_string_value(type), "json") == 0;
-    rv = collect_settings(l);
-    if (rv == 0)
-        rv = collect_tags(l);
-    if (rv == 0)
-        rv = derive_defaults(l);
-    return rv;
+    collect_settings(l);
+    collect_tags(l);
+    derive_defaults(l);
+    return l->out_of_memory ? ERR_NOMEM : 0;
 }

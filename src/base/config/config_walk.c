@@ -11,18 +11,7 @@
 
 json_t *config_value(const struct loading *l, const char *path)
 {
-    json_t *value = l->source.document;
-    char key[64];
-    size_t len;
-
-    for (; value != NULL && *path != 0; path += len + (path[len] == '.')) {
-        len = strcspn(path, ".");
-        assert(len < sizeof(key));
-        memcpy(key, path, len);
-        key[len] = 0;
-        value = json_object_get(value, key);
-    }
-    return json_is_null(value) ? NULL : value;
+    return document_value(l->source.document, path);
 }
 
 /* What stands there instead, for the message; never a secret. */
@@ -126,21 +115,16 @@ static bool is_list(const struct config_key *key)
 static void wrong_list(struct loading *l, const struct config_key *key, const char *path,
                        const json_t *value)
 {
-    char item_path[PATH_LEN + 24];
+    char item_path[PATH_LEN + 24], host[ADDR_LEN];
     const json_t *item;
+    int port;
 
     for (size_t i = 0; i < json_array_size(value); i++) {
         item = json_array_get(value, i);
-        if (json_is_string(item) && key->type != KEY_ADDRESSES)
+        if (json_is_string(item) &&
+            (key->type != KEY_ADDRESSES ||
+             config_split_address(json_string_value(item), (int)key->dflt, host, sizeof(host), &port) == 0))
             continue;
-        if (key->type == KEY_ADDRESSES) {
-            char host[ADDR_LEN];
-            int port;
-            if (json_is_string(item) &&
-                config_split_address(json_string_value(item), (int)key->dflt, host, sizeof(host),
-                                     &port) == 0)
-                continue;
-        }
         snprintf(item_path, sizeof(item_path), "%s[%zu]", path, i);
         config_problem(l, item_path, "expected %s", key->type == KEY_ADDRESSES ? "host:port" : "text");
         return;

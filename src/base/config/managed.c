@@ -32,7 +32,7 @@ static const struct group {
 enum { GROUPS = sizeof(groups) / sizeof(groups[0]) };
 enum { SECRET_GROUPS = 3 }; /* the first ones; the cluster must agree on their values */
 
-static json_t *document_value(const json_t *section, const char *key)
+json_t *document_value(const json_t *section, const char *key)
 {
     for (const char *dot; (dot = strchr(key, '.')) != NULL; key = dot + 1)
         section = json_object_getn(section, key, (size_t)(dot - key));

@@ -18,7 +18,6 @@ static uint64_t input_hash(const struct pg *pg, const struct pgconf_in *in, json
                                       "primary_slot_name"};
     json_t *values = json_copy(parameters);
     json_auto_t *all = NULL;
-    uint64_t hash = 0;
     text_auto *text = NULL;
 
     json_object_update(values, recovery);
@@ -29,9 +28,7 @@ static uint64_t input_hash(const struct pg *pg, const struct pgconf_in *in, json
     all = json_pack("[o, O?, O?, O?]", values, in->refused, settings_access_list(pg, "pg_hba", pgconf_role(in)),
                     settings_access_list(pg, "pg_ident", pgconf_role(in)));
     text = json_dumps(all, JSON_COMPACT | JSON_SORT_KEYS);
-    if (text != NULL)
-        hash = (uint64_t)crc32c(1, text, strlen(text)) << 32 | (uint32_t)strlen(text);
-    return hash;
+    return text != NULL ? (uint64_t)crc32c(1, text, strlen(text)) << 32 | (uint32_t)strlen(text) : 0;
 }
 
 /* The others are observations, or need the settings that are being written. */
@@ -104,9 +101,7 @@ int conf_check_write_parameters(struct files *files, const struct file_action *a
         return files_write(files, a, false);
     rv = conf_judge_parameters(files->judge, &files->job, a->path, a->text, &text);
     accepted.text = (char *)(uintptr_t)buf_cstr(&text);
-    if (rv == 0)
-        rv = files_write(files, &accepted, false);
-    return rv;
+    return rv != 0 ? rv : files_write(files, &accepted, false);
 }
 
 int conf_check_write_access(struct files *files, const struct file_action *a)

@@ -8,6 +8,7 @@
 #include "agent/postgres/pg.h"
 #include "pgquorum/member_rules.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -90,7 +91,7 @@ static bool is_tried(const char *name)
         "max_standby_streaming_delay", "max_standby_archive_delay", "wal_recycle", "recovery_init_sync_method",
         "listen_addresses", "port", "cluster_name", "hba_file", "ident_file", "summarize_wal", NULL};
 
-    return !pgconf_is_recovery(name) && !conf_is_listed(names, name);
+    return !pgconf_is_recovery(name) && !text_listed(names, name);
 }
 
 static json_int_t values_fingerprint(const json_t *values, bool (*counts)(const char *name))
@@ -247,7 +248,7 @@ static json_t *changed_groups(const struct round *round, const struct conf_trial
         const char *group = is_tls(name) ? "ssl" : name;
         /* In the real file, the agent wraps and suspends restore_command. */
         bool judged = trial->names[0] == NULL ? is_tried(name)
-                                              : conf_is_listed(trial->names, name) &&
+                                              : text_listed(trial->names, name) &&
                                                     (round->judge->candidate || strcmp(name, "restore_command") != 0);
 
         if (!judged || !is_changed(round, name) || (is_tls(name) && !own_tls))

@@ -15,13 +15,6 @@
 
 enum { PATH_LEN = 2 * PG_PATH_LEN };
 
-bool conf_is_listed(const char *const *names, const char *name)
-{
-    while (*names != NULL && strcmp(*names, name) != 0)
-        names++;
-    return *names != NULL;
-}
-
 /* The value that a start would use, until the next call. NULL if unknown. */
 static const char *shown(const struct conf_trial_in *in, const char *name)
 {

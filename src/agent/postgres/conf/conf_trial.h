@@ -23,7 +23,4 @@ struct conf_trial {
 
 extern const struct conf_trial conf_trials[]; /* ends with a NULL `run` */
 
-/* `names` ends with NULL. */
-bool conf_is_listed(const char *const *names, const char *name);
-
 #endif

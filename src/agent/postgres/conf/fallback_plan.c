@@ -2,6 +2,7 @@
 
 #include "pgquorum/dynconf.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -33,14 +34,10 @@ static size_t strength(const char *name, const char *value)
 
 bool fallback_may_restore(const char *name)
 {
-    static const char *const fixed[] = {"listen_addresses", "port", "cluster_name",
-                                        "hot_standby", "config_file", "data_directory"};
+    static const char *const fixed[] = {
+        "listen_addresses", "port", "cluster_name", "hot_standby", "config_file", "data_directory", NULL};
 
-    for (size_t i = 0; i < sizeof(fixed) / sizeof(fixed[0]); i++) {
-        if (strcmp(fixed[i], name) == 0)
-            return false;
-    }
-    return !pgconf_is_recovery(name);
+    return !text_listed(fixed, name) && !pgconf_is_recovery(name);
 }
 
 /* Extensions' values come as they are written, and permissions in another base. */

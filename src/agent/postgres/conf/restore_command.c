@@ -45,9 +45,7 @@ static const char *fit_for_12(struct pg *pg, const char *filtered, struct files 
         pg->restore_command.in_file = strdup(restore_filter_strip(filtered));
         filtered = from_file;
     }
-    if (text.failed)
-        filtered = NULL;
-    return filtered;
+    return text.failed ? NULL : filtered;
 }
 
 bool restore_command_filter(struct pg *pg, bool standby, json_t *recovery, struct files *files)

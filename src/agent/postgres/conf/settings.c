@@ -21,12 +21,6 @@ enum { TEXT_MAX = 4 << 20, PENDING_MS = 1000, PENDING_AGAIN_MS = 5000, PENDING_Q
 
 /* ---- files ---- */
 
-static void join(char ret[PG_PATH_LEN], const char *dir, const char *name)
-{
-    if (snprintf(ret, PG_PATH_LEN, "%s/%s", dir, name) >= PG_PATH_LEN)
-        ret[0] = '\0';
-}
-
 static void add_socket_dirs(const json_t *parameters, struct files *files)
 {
     const char *dirs = json_string_value(json_object_get(parameters, "unix_socket_directories"));
@@ -78,7 +72,7 @@ static void add_lines(struct pg *pg, struct files *files, const json_t *paramete
 
     if (json_object_get(parameters, parameter) != NULL)
         return; /* the operator's own file */
-    join(path, pg->config_dir, file);
+    path_join(path, pg->config_dir, file);
     buf_init(&text, TEXT_MAX);
     if (!json_is_array(list) || json_array_size(list) == 0) {
         /* A copy of the data directory does not bring what is elsewhere: there each node makes its own. */
@@ -104,7 +98,7 @@ static void add_base(struct pg *pg, struct files *files, char ret_include[PG_PAT
     settings_include(pg, ret_include);
     if (pg->config->postgresql.custom_conf != NULL)
         return;
-    join(path, pg->config_dir, ret_include);
+    path_join(path, pg->config_dir, ret_include);
     files_add(files, FILE_ORIGINAL, ret_conf, path, NULL, 0600, false);
 }
 
@@ -228,7 +222,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         add_lines(pg, files, parameters, "ident_file", pgconf_role(&in), "pg_ident", "pg_ident.conf");
         if (!access_only)
             files_add_call(files, conf_check_write_parameters, conf, NULL, buf_cstr(&text));
-        join(path, pg->data_dir, "postgresql.auto.conf");
+        path_join(path, pg->data_dir, "postgresql.auto.conf");
         if (!pg->settings.keep_auto && !access_only)
             /* what commits wait for is in the replicated state: another value would make that a lie */
             files_add(files, FILE_AUTO, path, NULL, pg->sync_names != NULL ? "synchronous_standby_names" : NULL, 0, true);

@@ -3,6 +3,7 @@
 
 #include "method.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/text.h"
 #include "agent/postgres/conf/connections.h"
 
 #include <string.h>
@@ -26,15 +27,6 @@ void method_add(struct method *m, const char *key, const char *value)
     m->n++;
 }
 
-static bool listed(const char *key, const char *const *list)
-{
-    for (; *list != NULL; list++) {
-        if (strcmp(key, *list) == 0)
-            return true;
-    }
-    return false;
-}
-
 void method_add_section(struct method *m, const json_t *section, const char *const *own)
 {
     const char *key;
@@ -44,7 +36,7 @@ void method_add_section(struct method *m, const json_t *section, const char *con
     {
         char text[PG_PATH_LEN];
 
-        if (listed(key, own))
+        if (text_listed(own, key))
             continue;
         if (json_is_boolean(value))
             method_add(m, key, json_is_true(value) ? "true" : "false");
@@ -55,10 +47,7 @@ void method_add_section(struct method *m, const json_t *section, const char *con
 
 bool method_flag(const json_t *section, const char *key)
 {
-    const json_t *value = json_object_get(section, key);
-    bool set = false;
-
-    return value != NULL && value_parse_bool(value, &set) && set;
+    return pgconf_setting_bool(section, NULL, key, false);
 }
 
 void method_run(struct pg *pg, struct method *m, const char *command, op_next next)

@@ -5,6 +5,7 @@
 #include "agent/postgres/pg.h"
 #include "os/libpq_environment.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <string.h>
 
@@ -148,12 +149,10 @@ static void bootstrap_roles(struct pg *pg, op_next next)
 
     buf_init(&text, PG_OUTPUT_MAX);
     if (postgresql->replication.username != NULL &&
-        (postgresql->superuser.username == NULL ||
-         strcmp(postgresql->replication.username, postgresql->superuser.username) != 0))
+        !same_text(postgresql->replication.username, postgresql->superuser.username))
         role_append(&text, sql_conn(pg->op.sql), &postgresql->replication, "REPLICATION LOGIN");
     if (postgresql->rewind.username != NULL &&
-        (postgresql->superuser.username == NULL ||
-         strcmp(postgresql->rewind.username, postgresql->superuser.username) != 0)) {
+        !same_text(postgresql->rewind.username, postgresql->superuser.username)) {
         role_append(&text, sql_conn(pg->op.sql), &postgresql->rewind, "LOGIN");
         append_rewind_grants(pg, &text, postgresql->rewind.username);
     }

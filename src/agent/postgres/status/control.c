@@ -135,9 +135,7 @@ void control_refresh(struct pg *pg)
     if (pg->closing || pg->control_watch.child != NULL)
         return;
     pg_bin(pg, "pg_controldata", program);
-    if (child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &pg->control_watch.child,
-                    errmsg) != 0)
-        pg->control_watch.child = NULL;
+    (void)child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &pg->control_watch.child, errmsg);
 }
 
 void control_close(struct pg *pg)

@@ -251,10 +251,8 @@ static void timer_cb(uv_timer_t *timer)
     status->postmaster = pg->process.pid;
     status->began_ms = pg_now_ms(pg);
     pg_bin(pg, "pg_controldata", program);
-    if (child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &status->control, errmsg) != 0) {
-        status->control = NULL;
+    if (child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &status->control, errmsg) != 0)
         finish(pg);
-    }
 }
 
 void file_status_query_ended(struct pg *pg)

@@ -1,6 +1,7 @@
 #include "rows.h"
 
 #include "agent/postgres/pg.h"
+#include "pgquorum/json.h"
 #include "pgquorum/utf8.h"
 
 #include <stdlib.h>
@@ -25,17 +26,10 @@ json_t *rows_parse(const char *text)
     return rows;
 }
 
-static const char *field(const json_t *row, const char *key)
-{
-    const char *text = json_string_value(json_object_get(row, key));
-
-    return text != NULL ? text : "";
-}
-
 static enum relevance sender_relevance(const struct pg *pg, const json_t *row)
 {
     for (unsigned i = 0; i < pg->members_nr; i++) {
-        if (strcasecmp(pg->members[i], field(row, "name")) == 0)
+        if (strcasecmp(pg->members[i], member_text(row, "name")) == 0)
             return RELEVANCE_NEEDED;
     }
     return json_integer_value(json_object_get(row, "prio")) > 0 ? RELEVANCE_LIKELY : RELEVANCE_NONE;
@@ -43,10 +37,10 @@ static enum relevance sender_relevance(const struct pg *pg, const json_t *row)
 
 static enum relevance slot_relevance(const struct pg *pg, const json_t *row)
 {
-    const char *name = field(row, "name");
+    const char *name = member_text(row, "name");
     char member_slot[NAME_LEN];
 
-    if (field(row, "generation")[0] != '\0')
+    if (member_text(row, "generation")[0] != '\0')
         return RELEVANCE_NEEDED;
     for (unsigned i = 0; i < pg->slots.wanted_nr; i++) {
         if (strcmp(pg->slots.wanted[i].name, name) == 0)
@@ -57,7 +51,7 @@ static enum relevance slot_relevance(const struct pg *pg, const json_t *row)
         if (strcmp(member_slot, name) == 0)
             return RELEVANCE_NEEDED;
     }
-    return strcmp(field(row, "type"), "physical") == 0 ? RELEVANCE_LIKELY : RELEVANCE_NONE;
+    return strcmp(member_text(row, "type"), "physical") == 0 ? RELEVANCE_LIKELY : RELEVANCE_NONE;
 }
 
 static void trim(const struct pg *pg, json_t *rows, size_t max,

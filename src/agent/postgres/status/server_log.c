@@ -168,19 +168,27 @@ static long exited_child(const char *log)
     return pid;
 }
 
+/* Copies the first line of *log, and moves on. False at the end. */
+static bool take_line(const char **log, char ret[LINE_LEN])
+{
+    size_t len = strcspn(*log, "\n");
+    bool found = **log != '\0';
+
+    snprintf(ret, LINE_LEN, "%.*s", (int)len, *log);
+    *log += len + ((*log)[len] == '\n');
+    return found;
+}
+
 bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN])
 {
     long child = exited_child(log);
     bool found = false, found_by_pid = false;
 
-    while (*log != '\0') {
-        size_t len = strcspn(log, "\n");
-        char line[LINE_LEN], message[REASON_LEN];
+    for (char line[LINE_LEN]; take_line(&log, line);) {
+        char message[REASON_LEN];
         const char *severity;
         bool by_pid;
 
-        snprintf(line, sizeof(line), "%.*s", (int)len, log);
-        log += len + (log[len] == '\n');
         severity = parse_line(line, message);
         if (severity == NULL || is_routine(message))
             continue;
@@ -199,14 +207,9 @@ bool server_log_last_words(const char *log, char ret[REASON_LEN])
 {
     bool found = false;
 
-    while (*log != '\0') {
-        size_t len = strcspn(log, "\n");
-        char line[LINE_LEN];
-        const char *message;
+    for (char line[LINE_LEN]; take_line(&log, line);) {
+        const char *message = strstr(line, ":  ");
 
-        snprintf(line, sizeof(line), "%.*s", (int)len, log);
-        log += len + (log[len] == '\n');
-        message = strstr(line, ":  ");
         if (message != NULL ? strstr(message, "(PID ") == NULL : !isalpha((unsigned char)line[0]) && line[0] != '/')
             continue;
         snprintf(ret, REASON_LEN, "%.*s", REASON_LEN - 1, message != NULL ? message + strlen(":  ") : line);
@@ -271,12 +274,9 @@ bool server_log_streaming_error(const char *log, char ret[REASON_LEN])
 {
     bool found = false;
 
-    while (*log != '\0') {
-        size_t len = strcspn(log, "\n");
-        char line[LINE_LEN], message[REASON_LEN];
+    for (char line[LINE_LEN]; take_line(&log, line);) {
+        char message[REASON_LEN];
 
-        snprintf(line, sizeof(line), "%.*s", (int)len, log);
-        log += len + (log[len] == '\n');
         if (parse_line(line, message) != NULL && is_of_receiver(message)) {
             server_log_mask(message, ret);
             found = true;

@@ -2,7 +2,6 @@
 #include "pgquorum/timestamp.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 const char *member_text(const json_t *object, const char *key)

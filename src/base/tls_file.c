@@ -5,7 +5,6 @@
 #include <fcntl.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
-#include <stdio.h>
 #include <time.h>
 #include <unistd.h>
 

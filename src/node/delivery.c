@@ -3,7 +3,6 @@
 #include "http/internal.h"
 #include "pgquorum/pgparse.h"
 #include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <stdlib.h>
 #include <time.h>

@@ -5,7 +5,6 @@
 #include "rules.h"
 
 #include <assert.h>
-#include <stdio.h>
 
 enum {
     LAG_BYTES = 256 << 20,

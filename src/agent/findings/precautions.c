@@ -2,8 +2,6 @@
 
 #include "rules.h"
 
-#include <stdio.h>
-
 #define MB(n) ((uint64_t)(n) << 20)
 
 enum {

@@ -2,7 +2,6 @@
 
 #include "pgquorum/utf8.h"
 
-#include <assert.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>

@@ -8,7 +8,6 @@
 #include "pgquorum/member_rules.h"
 #include "report.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -3,7 +3,6 @@
 
 #include "base/config/config_keys.h"
 #include "os/fs.h"
-#include "pgquorum/json.h"
 #include "pgquorum/managed.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/scoped.h"

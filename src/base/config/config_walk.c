@@ -3,7 +3,6 @@
 #include "pgquorum/err.h"
 #include "pgquorum/scoped.h"
 
-#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 

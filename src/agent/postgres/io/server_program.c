@@ -6,13 +6,10 @@
 #include "pgquorum/scoped.h"
 
 #include <assert.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <sys/wait.h>
-#include <unistd.h>
 
 enum { SILENCE_MS = 20000,
        TRIAL_ARGV_MAX = 48 };

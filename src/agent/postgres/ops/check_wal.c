@@ -5,13 +5,11 @@
 
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
-#include "agent/postgres/wal/segment.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
-#include <unistd.h>
 
 enum { STEP_BYTES = 64 << 20 }; /* the port's other jobs run between two steps */
 

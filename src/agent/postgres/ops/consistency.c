@@ -7,8 +7,6 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/wal_end.h"
 
-#include <stdio.h>
-
 enum { IDLE_MS = 5000 };
 
 struct consistency_job {

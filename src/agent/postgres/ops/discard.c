@@ -2,7 +2,6 @@
 
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
-#include "agent/postgres/wal/segment.h"
 #include "agent/postgres/wal/wal_scan.h"
 
 #include <inttypes.h>

@@ -5,7 +5,6 @@
 
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
-#include "agent/postgres/wal/segment.h"
 #include "agent/postgres/wal/wal_scan.h"
 
 struct lossless {

@@ -5,8 +5,6 @@
 #include <fts.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 void old_data_path(const struct pg *pg, char ret[PG_PATH_LEN])

@@ -18,7 +18,6 @@
 #include "pgquorum/server_log.h"
 
 #include <fcntl.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>

@@ -11,7 +11,6 @@
 #include "history_files.h"
 
 #include "agent/postgres/pg.h"
-#include "agent/postgres/wal/segment.h"
 #include "os/group_access.h"
 #include "pgquorum/scoped.h"
 

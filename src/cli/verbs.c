@@ -298,6 +298,14 @@ static const struct cli_option demote_options[] = {
     {0, "port", "PORT", "Its port, or one for each host"},
     {0, "restore-command", "COMMAND", "Fetches WAL from the remote cluster's archive"},
     {0, "primary-slot-name", "NAME", "Slot on the remote primary"},
+    {0, "accept-data-loss", NULL, "Demote although the other cluster may lack commits of this one"},
+    FORCE_OPTION,
+    GROUP_OPTION,
+    OPTIONS_END,
+};
+
+static const struct cli_option promote_options[] = {
+    {0, "accept-data-loss", NULL, "Promote although the demoted cluster has WAL that this one lacks"},
     FORCE_OPTION,
     GROUP_OPTION,
     OPTIONS_END,
@@ -397,7 +405,7 @@ static const struct cli_verb verbs[] = {
     {"demote-cluster", "Make this cluster follow another one", "[OPTIONS] [CLUSTER_NAME]",
      "demote-cluster --host 10.1.0.1 --port 5432", demote_cluster_verb, demote_options},
     {"promote-cluster", "Make a cluster that follows another one independent", "[OPTIONS] [CLUSTER_NAME]",
-     "promote-cluster", promote_cluster_verb, remove_options},
+     "promote-cluster", promote_cluster_verb, promote_options},
     {"validate-config", "Check a configuration file", "[OPTIONS] [CONFIG_FILE]",
      "validate-config /etc/pgquorum/pgquorum.yml", validate_config_verb, validate_options},
     {"migrate", "Prepare this node's move from a running Patroni", "[OPTIONS] PATRONI_YML",

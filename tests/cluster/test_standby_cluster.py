@@ -1,13 +1,16 @@
 """A cluster that follows another one, becomes independent, and follows again (acceptance 9)."""
 
 import os
+import subprocess
 from contextlib import closing
+from itertools import accumulate
 from urllib.parse import quote
 
 import pytest
 
 from lab.cluster import PASSWORD
-from lab.features.replicas import CALLER, ROLES, archiving, arrives, follows, leads
+from lab.features.procedures import terminal
+from lab.features.replicas import CALLER, ROLES, archiving, arrives, follows, leads, receivers_frozen
 from lab.features.scripts import sql
 from lab.features.slots import LOGICAL, slots
 from lab.plain_postgres import PlainPostgres, bin_dir
@@ -126,7 +129,7 @@ def test_standby_cluster(remote):
         plain.stop()
         ports = f"{free_ports(1)[0]},{mirror.port},{plain.port}"
         where = ("--host", "127.0.0.1,127.0.0.1,localhost", "--port", ports, "--primary-slot-name", "pm_1")
-        cluster.cli("demote-cluster", "--force", *where)
+        cluster.cli("demote-cluster", "--force", "--accept-data-loss", *where)
         fourth = leads(cluster)
         for node in cluster.nodes:
             wait_for(lambda: node.sql("select 1 from words where a like 'own%%'"), f"{node} to be read")
@@ -136,6 +139,50 @@ def test_standby_cluster(remote):
             word(plain, node, f"four on {node}")
             assert not node.sql("select 1 from words where a like 'own%%'")
             declared(node, {"archive", "here"})
+
+
+def test_moving_to_the_other_site_loses_no_commit(make_cluster):
+    """The WAL stops arriving before the check, and between the check and the stop."""
+
+    def start(**options):
+        cluster = make_cluster(size=1, ttl=30, **options)
+        cluster.nodes[0].extra = {"restapi": CALLER}
+        cluster.nodes[0].write_config()
+        return cluster.start()
+
+    def refused(cluster, *words):
+        result = cluster.cli(*words, "--force", check=False)
+        assert result.returncode == 1, result.stdout
+        return result.stderr
+
+    first = start()
+    old = first.wait_primary()
+    second = start(scope="second", dcs={"standby_cluster": {"host": "127.0.0.1", "port": old.pg_port}})
+    new = leads(second)
+    arrives(old, new, "both")
+    demote = ("demote-cluster", "--host", "127.0.0.1", "--port", str(new.pg_port))
+    assert "cannot be compared" in refused(first, *demote[:-1], free_ports(1)[0])
+    with receivers_frozen([new]):
+        old.sql("insert into words values ('before the check')")
+        assert "has not received all WAL. Nothing was changed" in refused(first, *demote)
+    assert not old.value("select pg_is_in_recovery()")
+
+    with terminal(old, *demote, stdin=subprocess.PIPE) as command:
+        assert any("Are you sure" in said for said in accumulate(iter(lambda: command.stdout.read(1), "")))
+        with receivers_frozen([new]):
+            old.sql("select pg_terminate_backend(pid) from pg_stat_replication")
+            old.sql("insert into words values ('after the check')")
+            said = command.communicate("y\n", timeout=120)[0]
+            assert command.returncode == 1 and "its last commits could be lost" in said, said
+            assert "has not received all WAL" in refused(second, "promote-cluster")
+    follows(new, old)
+    assert "Warning" not in second.cli("promote-cluster", "--force").stderr
+    arrives(second.wait_primary(), old, "moved")
+    assert read(new) == read(old) == ["both", "before the check", "after the check", "moved"]
+
+    second.cli("demote-cluster", "--force", "--host", "127.0.0.1", "--port", old.pg_port)
+    assert "Warning" not in first.cli("promote-cluster", "--force").stderr
+    arrives(first.wait_primary(), new, "moved back")
 
 
 # What pg_rewind needs beside the login.

@@ -125,7 +125,8 @@ def test_a_lost_standby_is_replaced_after_the_clock_has_stepped_back(cluster):
 def test_a_standby_cluster_that_follows_nothing(make_cluster):
     source, cluster = init_cluster(make_cluster, size=1), init_cluster(make_cluster, size=1)
     (node,) = cluster.nodes
-    cluster.cli("demote-cluster", "--host", "127.0.0.1", "--port", source.nodes[0].pg_port, "--force")
+    cluster.cli("demote-cluster", "--host", "127.0.0.1", "--port", source.nodes[0].pg_port, "--force",
+                "--accept-data-loss")
     seen_everywhere(node, "source_lost", "wrong", node, words="certificate")
 
 

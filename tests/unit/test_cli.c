@@ -824,10 +824,10 @@ static void clusters_follow_clusters(void **state)
         assert_non_null(strstr(f->err, "Error: Invalid value for '--port': "));
     }
     assert_run(f, 1, "", "promote-cluster", "", "Error: Cluster is already in the required state\n");
-    assert_run(f, 1, "n\n", "demote-cluster --host h",
+    assert_run(f, 1, "n\n", "demote-cluster --host h --accept-data-loss",
                "Current cluster topology\n" TABLE "Are you sure you want to demote demo cluster? [y/N]: ",
                "Error: Aborted cluster demotion\n");
-    assert_int_equal(run(f, "", "demote-cluster --host h --port 5433 --primary-slot-name s --force"), 0);
+    assert_int_equal(run(f, "", "demote-cluster --host h --port 5433 --primary-slot-name s --force --accept-data-loss"), 0);
     assert_non_null(strstr(f->out, "2030-01-01 09:00:00 cluster is unlocked: False, leader role: standby_leader, leader "
                                    "state: streaming, previous leader state: 'stopped'\n"));
     assert_non_null(strstr(f->out, "2030-01-01 09:00:00 cluster is successfully demoted\n"));

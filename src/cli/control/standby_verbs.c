@@ -1,72 +1,131 @@
 #include "cli/internal.h"
+#include "cli/migrate/migrate.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/pgparse.h"
+#include "pgquorum/scoped.h"
 
+#include <libpq-fe.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* demote-cluster, promote-cluster: begin or end to follow another cluster, and wait until the leader does. */
+/* demote-cluster, promote-cluster: begin or end to follow another cluster, and wait until the leader does. A demoted
+ * cluster is rewound to what the promoted one has, so both commands compare the WAL of the two. */
 
-enum { STANDBY_POLL_MS = 1000 };
+enum { STANDBY_POLL_MS = 1000,
+       CATCH_UP_POLLS = 10 };
 
-static const char *yes_no(bool value)
+struct site {
+    uint64_t system_id; /* 0: no server answers */
+    uint64_t timeline, lsn;
+    bool primary;
+};
+
+static bool is_behind(struct site a, struct site b)
 {
-    return value ? "True" : "False";
+    return a.timeline != b.timeline ? a.timeline < b.timeline : a.lsn < b.lsn;
+}
+
+/* The primary among the servers of `where` ("host" and "port", also lists), or else the one with the most WAL. */
+static struct site site_read(const struct cli *cli, const json_t *where)
+{
+    const json_t *given = json_given(where, "port");
+    json_auto_t *number = json_sprintf("%d", given != NULL ? (int)json_integer_value(given) : 5432);
+    const char *ports = json_string_value(json_is_string(given) ? given : number);
+    char host[ADDR_LEN], port[PORT_LEN];
+    struct site best = {0}, site;
+
+    for (unsigned i = 0; !best.primary && conninfo_host(member_text(where, "host"), ports, i, host, port); i++) {
+        PGconn *conn = connect_as(cli->config, &cli->config->postgresql.replication, host, atoi(port));
+        PGresult *mode, *id;
+
+        fputs(PQerrorMessage(conn), cli->io.err);
+        mode = PQexec(conn, "SHOW transaction_read_only");
+        id = PQexec(conn, "IDENTIFY_SYSTEM");
+        if (PQntuples(mode) == 1 && PQntuples(id) == 1 && PQnfields(id) > 2 && lsn_parse(PQgetvalue(id, 0, 2), &site.lsn)) {
+            site.system_id = strtoull(PQgetvalue(id, 0, 0), NULL, 10);
+            site.timeline = strtoull(PQgetvalue(id, 0, 1), NULL, 10);
+            site.primary = strcmp(PQgetvalue(mode, 0, 0), "off") == 0;
+            best = site.primary || is_behind(best, site) ? site : best;
+        }
+        PQclear(mode);
+        PQclear(id);
+        PQfinish(conn);
+    }
+    return best;
+}
+
+/* Why the standby `where`, last seen as `site`, may lack WAL up to `end`, or NULL. It gets some time to receive that. */
+static const char *site_lack(const struct cli *cli, const json_t *where, struct site site, struct site end)
+{
+    for (unsigned polls = 0; polls < CATCH_UP_POLLS; polls++) {
+        if (site.system_id == 0 || end.system_id == 0)
+            return "the two clusters cannot be compared, because a server does not answer the replication role";
+        if (site.system_id != end.system_id)
+            return "the two clusters have different system identifiers";
+        if (!site.primary && site.timeline == end.timeline && site.lsn >= end.lsn)
+            return NULL;
+        cli_sleep_ms(STANDBY_POLL_MS);
+        site = site_read(cli, where);
+    }
+    return "the standby cluster has not received all WAL";
+}
+
+/* Returns the exit code. A promotion must work when the other site is lost, so it refuses only a loss that it can see. */
+static int check_loss(const struct cli *cli, const json_t *leader, const json_t *remote, struct site there, bool demote)
+{
+    struct site here = site_read(cli, leader);
+    const char *lack = NULL;
+
+    if (demote && json_given(remote, "host") != NULL && !(there.primary && there.system_id == here.system_id))
+        lack = site_lack(cli, remote, there, here);
+    else if (!demote && !there.primary && is_behind(here, there))
+        lack = site_lack(cli, leader, here, there);
+    if (lack != NULL)
+        return cli_error(cli, "Commits could be lost: %s. Nothing was changed. Repair the replication and try again, "
+                              "or use --accept-data-loss", lack);
+    if (there.system_id == 0 || there.primary)
+        fprintf(cli->io.err, "Warning: the other cluster %s. Commits that %s cluster has not received will be lost.\n",
+                there.primary ? "accepts writes" : "could not be asked for its WAL position", demote ? "that" : "this");
+    return 0;
 }
 
 static bool state_is_good(const json_t *member, bool standby)
 {
-    const char *state = member_text(member, "state");
-
-    return strcmp(state, "running") == 0 ||
-           (standby && (strcmp(state, "streaming") == 0 || strcmp(state, "in archive recovery") == 0));
+    return member_is(member, "state", "running") ||
+           (standby && (member_is(member, "state", "streaming") || member_is(member, "state", "in archive recovery")));
 }
 
 /* Until the leader has the role that was asked for, and the one before runs again. Interrupting the wait changes nothing. */
-static int standby_wait(struct cli *cli, const char *name, bool demote, const char *before)
+static void standby_wait(struct cli *cli, const char *name, bool demote, const char *before)
 {
-    const char *wanted = demote ? "standby_leader" : "leader";
     char stamp[64];
 
-    for (;;) {
+    for (bool done = false; !done;) {
         struct cluster c;
         const json_t *leader, *previous;
         char more[96] = "";
-        const char *role;
-        bool done;
 
         cli_sleep_ms(STANDBY_POLL_MS);
         if (cluster_find(cli, name, &c) != 0)
             continue;
         leader = cluster_leader(&c);
-        done = leader != NULL && strcmp(member_text(leader, "role"), wanted) == 0 && state_is_good(leader, demote);
-        previous = demote && leader != NULL && strcmp(member_text(leader, "name"), before) != 0
-                       ? cluster_member(&c, before)
-                       : NULL;
+        done = member_is(leader, "role", demote ? "standby_leader" : "leader") && state_is_good(leader, demote);
+        previous = demote && leader != NULL && !member_is(leader, "name", before) ? cluster_member(&c, before) : NULL;
         if (previous != NULL) {
             snprintf(more, sizeof(more), ", previous leader state: '%.64s'", member_text(previous, "state"));
             done = done && state_is_good(previous, true);
         }
         cli_timestamp(cli, 0, stamp, sizeof(stamp));
-        role = member_text(leader, "role");
-        cli_say(cli, "%s cluster is unlocked: %s, leader role: %s, leader state: %s%s", stamp, yes_no(leader == NULL),
-                strcmp(role, "leader") == 0 ? "primary" : role, member_text(leader, "state"), more);
+        cli_say(cli, "%s cluster is unlocked: %s, leader role: %s, leader state: %s%s", stamp,
+                leader == NULL ? "True" : "False", member_is(leader, "role", "leader") ? "primary" : member_text(leader, "role"),
+                member_text(leader, "state"), more);
         fflush(cli->io.out);
         if (done) {
             cli_say(cli, "%s cluster is successfully %s", stamp, demote ? "demoted" : "promoted");
             cluster_print(cli, &c, FORMAT_PRETTY, false);
         }
         cluster_close(&c);
-        if (done)
-            return 0;
     }
-}
-
-static void body_add(const struct cli *cli, json_t *section, const char *option, const char *key)
-{
-    const char *value = cli_text(cli, option);
-
-    if (value != NULL)
-        json_object_set_new(section, key, json_string(value));
 }
 
 /* One, or several divided by commas, as there may be several hosts. */
@@ -83,47 +142,65 @@ static bool ports_valid(const char *text)
     return true;
 }
 
-static char *standby_body(const struct cli *cli, bool demote)
+static json_t *section_from_options(const struct cli *cli)
 {
-    json_t *section = demote ? json_object() : json_null(), *body = json_object();
+    json_t *section = json_object();
     const char *port = cli_text(cli, "port");
-    char *text;
 
-    if (demote) {
-        body_add(cli, section, "host", "host");
-        if (port != NULL)
-            json_object_set_new(section, "port", strchr(port, ',') != NULL ? json_string(port) : json_integer(atoi(port)));
-        body_add(cli, section, "restore-command", "restore_command");
-        body_add(cli, section, "primary-slot-name", "primary_slot_name");
-    }
-    json_object_set_new(body, "standby_cluster", section);
-    text = json_dumps(body, 0);
-    json_decref(body);
-    return text;
+    json_add_text(section, "host", cli_text(cli, "host"));
+    if (port != NULL)
+        json_add(section, "port", strchr(port, ',') != NULL ? json_string(port) : json_integer(atoi(port)));
+    json_add_text(section, "restore_command", cli_text(cli, "restore-command"));
+    json_add_text(section, "primary_slot_name", cli_text(cli, "primary-slot-name"));
+    return section;
 }
 
-static int standby_patch(struct cli *cli, const struct cluster *c, bool demote)
+/* section NULL: a promotion. */
+static int standby_patch(struct cli *cli, const struct cluster *c, json_t *section)
 {
+    json_auto_t *patch = json_pack("{s:O?}", "standby_cluster", section);
+    text_auto *body = json_dumps(patch, 0);
     struct http_call call = {0};
-    char *body = standby_body(cli, demote);
+    bool answered = cluster_call(cli, c, cluster_leader(c), "PATCH", "/config", body, CLI_CALL_MS, &call);
     int rv = 0;
 
-    if (!cluster_call(cli, c, cluster_leader(c), "PATCH", "/config", body, CLI_CALL_MS, &call))
-        rv = cli_error(cli, "Failed to %s %s cluster: %s", demote ? "demote" : "promote", c->name, call.errmsg);
-    else if (call.status != 200)
-        rv = cli_error(cli, "Failed to %s %s cluster: %s", demote ? "demote" : "promote", c->name,
-                       buf_cstr(&call.answer));
-    free(body);
+    if (!answered || call.status != 200)
+        rv = cli_error(cli, "Failed to %s %s cluster: %s", section != NULL ? "demote" : "promote", c->name,
+                       answered ? buf_cstr(&call.answer) : call.errmsg);
     http_call_close(&call);
     return rv;
 }
 
+static int standby_change(struct cli *cli, const char *name, const struct cluster *c, json_t *section)
+{
+    bool demote = section != NULL, checks = !cli_flag(cli, "accept-data-loss"), sure = true;
+    const json_t *remote = demote ? section : json_object_get(json_object_get(c->state, "config"), "standby_cluster");
+    const json_t *leader = cluster_leader(c);
+    struct site there = checks && json_given(remote, "host") != NULL ? site_read(cli, remote) : (struct site){0};
+    const char *lack;
+    int rv;
+
+    cli_say(cli, "Current cluster topology");
+    cluster_print(cli, c, FORMAT_PRETTY, false);
+    rv = checks ? check_loss(cli, leader, remote, there, demote) : 0;
+    if (rv == 0 && !cli_flag(cli, "force"))
+        rv = prompt_confirm(cli, &sure, "Are you sure you want to %s %s cluster?", demote ? "demote" : "promote", c->name);
+    if (rv == 0 && !sure)
+        rv = cli_error(cli, "Aborted cluster %s", demote ? "demotion" : "promotion");
+    if (rv != 0 || (rv = standby_patch(cli, c, section)) != 0)
+        return rv;
+    standby_wait(cli, name, demote, member_text(leader, "name"));
+    /* Clients have written since the check. The former primary runs again, and has all of that. */
+    lack = demote && there.system_id != 0 && !there.primary ? site_lack(cli, remote, there, site_read(cli, leader)) : NULL;
+    return lack == NULL ? 0 : cli_error(cli, "This cluster is demoted, but its last commits could be lost: %s. Do not "
+                                             "promote the other cluster until it has them, or run `pgquorum "
+                                             "promote-cluster` here to accept writes again", lack);
+}
+
 static int standby_run(struct cli *cli, bool demote)
 {
-    const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, *noun = demote ? "demotion" : "promotion";
-    char before[NAME_LEN] = "";
-    const json_t *leader;
-    bool sure = true, already;
+    const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
+    json_auto_t *section = demote ? section_from_options(cli) : NULL;
     struct cluster c;
     int rv;
 
@@ -135,27 +212,14 @@ static int standby_run(struct cli *cli, bool demote)
     rv = cluster_find(cli, name, &c);
     if (rv != 0)
         return rv;
-    leader = cluster_leader(&c);
-    already = leader != NULL && (strcmp(member_text(leader, "role"), "standby_leader") == 0) == demote;
-    if (leader == NULL)
-        rv = cli_error(cli, "Cluster has no leader, %s is not possible", noun);
-    else if (already)
+    if (cluster_leader(&c) == NULL)
+        rv = cli_error(cli, "Cluster has no leader, %s is not possible", demote ? "demotion" : "promotion");
+    else if (member_is(cluster_leader(&c), "role", "standby_leader") == demote)
         rv = cli_error(cli, "Cluster is already in the required state");
-    if (rv == 0) {
-        cli_say(cli, "Current cluster topology");
-        cluster_print(cli, &c, FORMAT_PRETTY, false);
-        if (!cli_flag(cli, "force"))
-            rv = prompt_confirm(cli, &sure, "Are you sure you want to %s %s cluster?", demote ? "demote" : "promote",
-                                c.name);
-    }
-    if (rv == 0 && !sure)
-        rv = cli_error(cli, "Aborted cluster %s", noun);
-    if (rv == 0) {
-        snprintf(before, sizeof(before), "%s", member_text(leader, "name"));
-        rv = standby_patch(cli, &c, demote);
-    }
+    else
+        rv = standby_change(cli, name, &c, section);
     cluster_close(&c);
-    return rv != 0 ? rv : standby_wait(cli, name, demote, before);
+    return rv;
 }
 
 int demote_cluster_verb(struct cli *cli)

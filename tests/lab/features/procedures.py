@@ -52,10 +52,10 @@ def fail_over(cluster, writers, nodes=None):
 
 
 @contextlib.contextmanager
-def terminal(node, *arguments):
+def terminal(node, *arguments, stdin=None):
     command = [node.cluster.binary, "-c", node.config_path, *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment(),
-                          **popen_user()) as process:
+                          stdin=stdin, **popen_user()) as process:
         try:
             yield process
         finally:

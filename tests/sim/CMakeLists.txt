@@ -1,6 +1,7 @@
 add_library(sim STATIC
   sim_check.c
   sim_client.c
+  sim_command.c
   sim_fault.c
   sim_forecast.c
   sim_members.c

@@ -125,6 +125,7 @@ enum sim_moment {
     SIM_CONFIGURED, /* the dynamic configuration changed */
     SIM_MARKED,     /* the holder began or ended a time without enforcing its deadline */
     SIM_REGROUPED,  /* the Raft membership changed */
+    SIM_STEPPED,    /* the record of a procedure changed; this and later ones are not drawn with the others */
     SIM_MOMENT_NR
 };
 
@@ -140,6 +141,7 @@ struct sim {
     struct sim_stop stop;
     struct sim_restore restore;
     struct sim_upgrade upgrade;
+    uint64_t procedures_version; /* the newest that any node has applied */
     unsigned branches_nr;
     struct sim_agenda *agenda; /* sim_fault.h */
     struct sim_check *check;   /* sim_check.h */

@@ -1,6 +1,7 @@
 #include "sim_check.h"
 
 #include "sim.h"
+#include "sim_command.h"
 #include "sim_fault.h"
 #include "pgquorum/sync.h"
 
@@ -576,6 +577,7 @@ static void check_newest(struct sim_node *n, const struct state *state)
     c->failover_requested = state->request.id != 0 && state->request.kind == REQUEST_FAILOVER;
     check_fractional_ttl(s, state);
     note_lock(s, &state->lock);
+    sim_commands_applied(s, state);
     sim_restore_applied(s, state);
     c->lock = state->lock;
     check_request(s, state);

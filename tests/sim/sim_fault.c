@@ -1,6 +1,7 @@
 #include "sim_fault.h"
 
 #include "sim_check.h"
+#include "sim_command.h"
 #include "sim_procedure.h"
 #include "sim_members.h"
 
@@ -85,6 +86,7 @@ const char *sim_moment_name(enum sim_moment moment)
         [SIM_FREED] = "freed",           [SIM_RELEASED] = "released",   [SIM_ELECTED] = "elected",
         [SIM_REQUESTED] = "requested",   [SIM_SYNCED] = "synced",
         [SIM_CONFIGURED] = "configured", [SIM_MARKED] = "marked",       [SIM_REGROUPED] = "regrouped",
+        [SIM_STEPPED] = "stepped",
     };
 
     assert(moment < SIM_MOMENT_NR);
@@ -431,6 +433,8 @@ static bool process(struct sim *s, const struct sim_item *item, struct sim_node 
             return false;
         sim_stop_agent(n, item->ms);
         return true;
+    case SIM_FAULT_FAIL_JOB:
+        return sim_job_fail(n);
     case SIM_FAULT_KILL_GUARD:
         return kill_guard(n);
     case SIM_FAULT_KILL_POSTGRES:
@@ -643,6 +647,11 @@ static bool ordered(struct sim *s, const struct sim_item *item, struct sim_node 
         return sim_schedule_restart(n, 1);
     case SIM_FAULT_CANCEL_PROCEDURE:
         return sim_cancel_procedure(n);
+    case SIM_FAULT_COMMAND:
+        if (!sim_command_give(n, (unsigned)item->number))
+            return false;
+        s->stats.orders++; /* most are refused, and must not excuse promotions (L5) */
+        return true;
     case SIM_FAULT_REINITIALIZE:
         return agent_reinitialize(n->agent, item->number != 0, false, errmsg) == 0;
     case SIM_FAULT_PAUSE:
@@ -720,7 +729,7 @@ static unsigned counted_as(const struct sim_item *item)
 static void count(struct sim *s, const struct sim_item *item, const struct sim_node *n)
 {
     if ((sim_fault_needs(item->fault) & FAULT_ORDER) != 0) {
-        s->stats.orders += item->fault != SIM_FAULT_HEAL;
+        s->stats.orders += item->fault != SIM_FAULT_HEAL && item->fault != SIM_FAULT_COMMAND;
         return;
     }
     s->faults++;
@@ -754,8 +763,8 @@ bool sim_fault_apply(struct sim *s, const struct sim_item *item)
 
     if (((needs & FAULT_TARGET) != 0 && n == NULL) || ((needs & FAULT_SECOND) != 0 && other == NULL))
         return false;
-    sim_note(s, n, "%s %s%s%s %" PRIu64 " for %" PRIu64 " ms",
-             (needs & FAULT_ORDER) != 0 ? "ORDER" : "FAULT", sim_fault_name(item->fault),
+    sim_note(s, n, "%s %s%s%s %" PRIu64 " for %" PRIu64 " ms", (needs & FAULT_ORDER) != 0 ? "ORDER" : "FAULT",
+             item->fault == SIM_FAULT_COMMAND ? sim_command_name((unsigned)item->number) : sim_fault_name(item->fault),
              other == NULL ? "" : " ", other == NULL ? "" : other->name, item->number, item->ms);
     count(s, item, n); /* as things are before it */
     if (apply(s, item, n, other)) {

@@ -69,7 +69,9 @@ enum { /* what an item needs */
     X(NEW_HOST, "new-host", MEMBERS, FAULT_TARGET | FAULT_LASTS) /* an empty machine in its place */           \
     X(ROLLING_RESTART, "rolling-restart", ORDER, FAULT_TARGET | FAULT_ORDER | FAULT_APART)                     \
     X(SCHEDULE_RESTART, "schedule-restart", ORDER, FAULT_TARGET | FAULT_ORDER | FAULT_APART)                   \
-    X(CANCEL_PROCEDURE, "cancel-procedure", ORDER, FAULT_TARGET | FAULT_ORDER | FAULT_APART)
+    X(CANCEL_PROCEDURE, "cancel-procedure", ORDER, FAULT_TARGET | FAULT_ORDER | FAULT_APART)                   \
+    X(COMMAND, "command", ORDER, FAULT_TARGET | FAULT_NUMBER | FAULT_ORDER | FAULT_APART) /* sim_command.h */  \
+    X(FAIL_JOB, "fail-job", PROCESS, FAULT_TARGET | FAULT_APART) /* the one that runs there */
 
 enum sim_fault {
 #define X(id, name, family, needs) SIM_FAULT_##id,

@@ -221,13 +221,26 @@ bool sim_restart(struct sim_node *n)
     return true;
 }
 
+/* The cluster remembers only one former system identifier, so the member takes its data for another cluster's. */
+static bool has_missed_two_upgrades(const struct sim_node *n)
+{
+    return agent_reason_code(n->agent) == REASON_system_id_mismatch &&
+           transition_bars(&dcs_state(n->dcs)->transition, n->name);
+}
+
 void sim_copy_anew(struct sim_node *n)
 {
     char errmsg[ERRMSG_LEN];
 
-    if (!n->agent_up || !n->pg.wal_gap)
+    if (n->agent_up && !sim_check_member(n) && strstr(agent_reason(n->agent), "move it away") != NULL) {
+        sim_note(n->sim, n, "ORDER move the data away: it has missed two upgrades, and is not admitted");
+        sim_power_off(n);
+        sim_pg_fault(&n->pg, SIM_PG_DISK_LOST, 0);
+        sim_power_on(n);
+    }
+    if (!n->agent_up || !(n->pg.wal_gap || has_missed_two_upgrades(n)))
         return;
-    sim_note(n->sim, n, "ORDER reinitialize: the WAL that it needs is gone");
+    sim_note(n->sim, n, "ORDER reinitialize: the WAL that it needs is gone, or is of another version");
     agent_reinitialize(n->agent, false, false, errmsg);
     sim_touch(n);
 }

@@ -1,5 +1,7 @@
 #include "sim_plan.h"
 
+#include "sim_command.h"
+
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
@@ -178,7 +180,7 @@ static uint64_t draw_chain(struct draw *d, struct sim_plan *plan, uint64_t at_ms
         if (below(d, 2) == 0)
             item.target = target;
         if (i > 0 && below(d, 2) == 0) {
-            item.moment = (enum sim_moment)(1 + below(d, SIM_MOMENT_NR - 1));
+            item.moment = (enum sim_moment)(1 + below(d, SIM_STEPPED - 1));
             item.delay_ms = below(d, 3) == 0 ? 0 : below(d, 300);
         }
         sim_plan_add(plan, &item);
@@ -387,6 +389,68 @@ static void draw_hangs(struct draw *d, struct sim_plan *plan, uint64_t end_ms)
     }
 }
 
+/* ---- procedures ---- */
+
+static struct sim_item draw_command(struct draw *d, uint64_t at_ms)
+{
+    struct sim_item item = {.at_ms = at_ms, .fault = SIM_FAULT_COMMAND, .target = draw_target(d)};
+    uint64_t at = 0;
+
+    for (unsigned i = 0; i < sim_commands_nr(); i++)
+        at += sim_command_weight(i);
+    for (at = below(d, at); at >= sim_command_weight((unsigned)item.number); item.number++)
+        at -= sim_command_weight((unsigned)item.number);
+    return item;
+}
+
+/* No procedure gets far amid a fault every few seconds. In a lull, the only faults are those that wait for a step. */
+static void draw_lull(struct draw *d, struct sim_plan *plan, uint64_t from_ms, uint64_t to_ms)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < plan->items_nr; i++) {
+        if (plan->items[i].at_ms < from_ms || plan->items[i].at_ms >= to_ms)
+            plan->items[kept++] = plan->items[i];
+    }
+    plan->items_nr = kept;
+    tell(plan, from_ms, SIM_FAULT_HEAL, 0, 0, 0);
+    for (uint64_t at_ms = from_ms + below(d, 20000); at_ms < to_ms; at_ms += below(d, 20000)) {
+        struct sim_item item = draw_item(d, at_ms);
+
+        item.fault = below(d, 5) == 0 ? SIM_FAULT_FAIL_JOB : item.fault;
+        item.moment = SIM_STEPPED;
+        item.delay_ms = below(d, 3) * below(d, 300);
+        sim_plan_add(plan, &item);
+    }
+}
+
+/* None of the seeds that tests/mutants/list records. */
+bool sim_plan_has_procedures(uint64_t seed)
+{
+    return seed > 32 && seed % 7 == 1;
+}
+
+/* Drawn last. A second in a procedure costs ten others, and more in a larger cluster, so the commands come in one part
+ * of the run; the gate's seeds have a shorter one. A procedure that is left open meets the faults of the rest. */
+static void draw_procedures(struct draw *d, struct sim_plan *plan, uint64_t run_ms)
+{
+    uint64_t length_ms = run_ms / d->setup->nodes / (d->setup->seed <= 100 ? 4 : 1), from_ms, end_ms;
+
+    if (!sim_plan_has_procedures(d->setup->seed))
+        return;
+    from_ms = below(d, run_ms - length_ms);
+    end_ms = from_ms + length_ms;
+    for (uint64_t at_ms = from_ms, lull_ms; at_ms < end_ms; at_ms += lull_ms + below(d, 50000)) {
+        lull_ms = 20000 + below(d, 60000);
+        draw_lull(d, plan, at_ms, at_ms + lull_ms < end_ms ? at_ms + lull_ms : end_ms);
+    }
+    for (uint64_t at_ms = from_ms; at_ms < end_ms; at_ms += below(d, 1000)) {
+        struct sim_item item = draw_command(d, at_ms);
+
+        sim_plan_add(plan, &item);
+    }
+}
+
 void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
 {
     struct draw d = {.state = seed ^ UINT64_C(0x6c62272e07bb0142), .setup = &plan->setup};
@@ -414,7 +478,7 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
         } else {
             item = draw_item(&d, at_ms);
             if (plan->setup.aimed && below(&d, 4) == 0)
-                item.moment = (enum sim_moment)(1 + below(&d, SIM_MOMENT_NR - 1));
+                item.moment = (enum sim_moment)(1 + below(&d, SIM_STEPPED - 1));
         }
         sim_plan_add(plan, &item);
     }
@@ -422,4 +486,5 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
     draw_no_sql(&d, plan, end_ms);
     draw_unfenced(&d, plan, end_ms);
     draw_hangs(&d, plan, end_ms);
+    draw_procedures(&d, plan, end_ms);
 }

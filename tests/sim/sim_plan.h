@@ -22,6 +22,7 @@ struct sim_plan {
 
 /* From a seed alone. Close it. */
 void sim_plan_draw(struct sim_plan *plan, uint64_t seed);
+bool sim_plan_has_procedures(uint64_t seed);
 void sim_plan_copy(struct sim_plan *to, const struct sim_plan *from);
 void sim_plan_close(struct sim_plan *plan);
 void sim_plan_add(struct sim_plan *plan, const struct sim_item *item);

@@ -5,6 +5,7 @@
 #include "sim_members.h"
 #include "sim_pg_private.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <string.h>
 
@@ -138,7 +139,7 @@ static void begin(struct sim_node *n, const struct job_request *wanted)
     job->life = n->lives;
     job->version = wanted->version;
     job->due_ms = s->world.now_ms + pg_takes(&n->pg, JOB_MS);
-    job->canceled = false;
+    job->canceled = job->fails = false;
     job->timeline = (uint32_t)member_count(wanted->arguments, "timeline");
     job->data = member_count(wanted->arguments, "beside") != 0 ? &job->beside : &n->pg.data;
     snprintf(job->kind, sizeof(job->kind), "%s", wanted->kind);
@@ -215,9 +216,12 @@ static void end(struct sim_node *n)
     bool fails = s->restore.failing != NULL && is(job, s->restore.failing);
 
     job->due_ms = 0;
-    if (job->canceled || fails || (is(job, "restore_promote") && job->data->wal.branch == 0)) {
+    if (job->canceled || job->fails || fails || (is(job, "restore_promote") && job->data->wal.branch == 0)) {
         s->restore.failing = fails ? NULL : s->restore.failing;
         report(n, "error", json_string("it has failed"));
+    } else if (is(job, "restore_plan") &&
+               s->wals.branches[s->restore.target.branch].system_id != dcs_state(n->dcs)->cluster.system_id) {
+        report(n, "error", json_string("the target is of another major version"));
     } else if (is(job, "restore_plan")) {
         n->pg.data.untouched = job->counts && job->data == &n->pg.data && n->pg.data.kind != PG_DATA_EMPTY;
         report(n, "result", json_pack("{s:i}", "timeline", (int)sim_wal_timeline(&s->wals, s->restore.target)));
@@ -236,6 +240,11 @@ static void end(struct sim_node *n)
             *job->data = (struct sim_data){0};
         report(n, "result", json_object());
     }
+}
+
+bool sim_job_fail(struct sim_node *n)
+{
+    return n->job.fails = n->agent_up && n->job.life == n->lives && n->job.due_ms != 0;
 }
 
 void sim_job_step(struct sim_node *n)
@@ -271,10 +280,13 @@ void sim_restore_applied(struct sim *s, const struct state *state)
     const struct sim_node *holder = sim_node_named(s, state->lock.holder);
 
     if (t->switched != r->transition.switched) {
+        bool back = t->upgrading || t->phase != TRANSITION_TRIAL;
+        enum sim_situation of_restore = back ? SIM_RESTORE_UNDONE : SIM_RESTORE_SWITCHED;
+
         sim_note(s, NULL, "SWITCH to %s, floor %u, keeper '%s'", t->heir, t->floor, t->keeper);
-        r->undone = t->upgrading || t->phase != TRANSITION_TRIAL;
-        r->has_former = r->has_former && r->undone;
-        r->due = !(t->upgrading && r->due); /* the other version has not opened in between */
+        assert(r->due_nr < SIM_SWITCHES);
+        r->due[r->due_nr++] = (struct sim_switch){state->lock.epoch, back, r->target};
+        s->stats.situations[t->upgrading ? SIM_VERSION_RETURNED : of_restore]++;
         r->overwritten = NULL;
         r->floor = t->floor;
         r->epoch = state->lock.epoch;
@@ -310,31 +322,36 @@ void sim_restore_order(struct sim_node *n, const struct pg_order *order)
 }
 
 /* The operator has discarded the commits after the target, or since the switch, and no others. */
+static void follow_switch(struct sim *s, const struct sim_switch *due)
+{
+    struct sim_restore *r = &s->restore;
+    struct sim_clients *c = &s->clients;
+    struct sim_pos acked = c->acked, acked_sync = c->acked_sync;
+
+    c->acked = due->back ? r->former : due->target;
+    c->acked_sync = due->back ? r->former_sync : due->target;
+    c->read = due->back ? (struct sim_pos){0} : due->target;
+    r->former = acked;
+    r->former_sync = acked_sync;
+}
+
+/* A start that was under way may end after a later switch, and data may be replaced again before it has opened. */
 void sim_restore_opened(struct sim_node *n)
 {
     struct sim *s = n->sim;
     struct sim_restore *r = &s->restore;
-    struct sim_clients *c = &s->clients;
     struct sim_pos there = sim_pg_pos(&n->pg);
 
-    if (!r->due || n->pg.epoch <= r->epoch)
-        return;
-    r->due = false;
-    if (r->undone && r->has_former) { /* the usual checks now apply to these */
-        struct sim_pos acked = c->acked, acked_sync = c->acked_sync;
+    while (r->due_nr > 0 && n->pg.epoch > r->due[0].epoch) {
+        struct sim_switch due = r->due[0];
+        bool last;
 
-        c->acked = r->former;
-        c->acked_sync = r->former_sync;
-        r->former = acked;
-        r->former_sync = acked_sync;
-        c->read = (struct sim_pos){0};
+        memmove(r->due, r->due + 1, --r->due_nr * sizeof(due));
+        last = r->due_nr == 0 || n->pg.epoch <= r->due[0].epoch;
+        if (last && !due.back &&
+            (!sim_wal_has(&s->wals, there, due.target) ||
+             sim_wal_common(&s->wals, there, s->clients.acked).lsn > due.target.lsn))
+            sim_fail(s, "S45: %s opens after the switch, and its data does not end at the target", n->name);
+        follow_switch(s, &due);
     }
-    if (r->undone)
-        return;
-    if (!sim_wal_has(&s->wals, there, r->target) || sim_wal_common(&s->wals, there, c->acked).lsn > r->target.lsn)
-        sim_fail(s, "S45: %s opens after the switch, and its data does not end at the target", n->name);
-    r->has_former = true;
-    r->former = c->acked;
-    r->former_sync = c->acked_sync;
-    c->acked = c->acked_sync = c->read = r->target;
 }

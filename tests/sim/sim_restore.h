@@ -13,7 +13,7 @@ struct sim_job {            /* of one node; it ends with the agent */
     uint64_t life, version; /* of the agent that began it, and of the request */
     uint64_t due_ms;        /* 0: none runs */
     uint64_t writes_ms;     /* a copy makes its first change then; 0: it has, or makes none */
-    bool canceled;
+    bool canceled, fails;
     bool counts;       /* the argument of a plan */
     uint32_t timeline; /* that a promotion is to take */
     char kind[NAME_LEN];
@@ -23,6 +23,13 @@ struct sim_job {            /* of one node; it ends with the agent */
     uint64_t stop_lsn;
     struct sim_pos delivered;
     struct sim_data beside; /* the directory beside the data directory */
+};
+
+enum { SIM_SWITCHES = 64 };
+struct sim_switch {
+    uint64_t epoch; /* the last one before it */
+    bool back;      /* an undo, rollback or redo; or else to ... */
+    struct sim_pos target;
 };
 
 struct sim_restore {
@@ -36,12 +43,11 @@ struct sim_restore {
     struct state_transition transition;
     const struct sim_node *overwritten; /* by a restore, and there has been neither a switch nor a primary since */
     uint32_t floor;
-    uint64_t epoch; /* the last one before the switch or undo */
-    bool undone;    /* it was an undo */
-    bool due;       /* and no primary has opened since */
+    uint64_t epoch;                      /* the last one before the switch or undo */
+    struct sim_switch due[SIM_SWITCHES]; /* no primary has opened since these; the oldest is first */
+    unsigned due_nr;
     /* What was acknowledged, and synchronously, when the restored data first opened. An undo brings it back. For an
      * upgrade: what was acknowledged on the other version. */
-    bool has_former;
     struct sim_pos former, former_sync;
 };
 
@@ -54,6 +60,7 @@ struct sim_node *sim_informed(struct sim *s);
 /* Its agent, its PostgreSQL or its host fails for a while; now and then all hosts do. */
 void sim_lose(struct sim_node *n);
 
+bool sim_job_fail(struct sim_node *n); /* false: none runs */
 void sim_job_step(struct sim_node *n); /* after its agent has run */
 void sim_restore_applied(struct sim *s, const struct state *state);
 void sim_restore_order(struct sim_node *n, const struct pg_order *order);

@@ -1,6 +1,7 @@
 #include "sim_run.h"
 
 #include "sim_check.h"
+#include "sim_command.h"
 #include "sim_forecast.h"
 #include "sim_members.h"
 #include "sim_stuck.h"
@@ -22,6 +23,7 @@ enum {
     RESUME_MS = 30000,
     ADMISSION_MS = 15000, /* of a node with an empty Raft directory, which asks again every five seconds */
     REJOIN_MS = 90000, /* L2: also clones after a few failed attempts */
+    CONCLUDE_MS = 900000, /* a step that waits for a member gives up after five minutes */
     SETTLED_MS = 70000, /* a primary that has crashed again and again is watched for a minute */
 };
 
@@ -224,20 +226,44 @@ static bool resume(struct sim *s)
     return can;
 }
 
+static void do_chores(struct sim *s)
+{
+    for (unsigned i = 0; s->failure[0] == 0 && i < s->nodes_nr; i++)
+        sim_copy_anew(&s->nodes[i]);
+    sim_follow_advice(s);
+    sim_mind_members(s);
+    if (sim_must_hand_over(s))
+        (void)sim_switchover(s, "");
+}
+
 /* A standby whose WAL was removed upstream waits for an operator, who has it cloned anew. False: not done in time. */
 static bool with_operator(struct sim *s, uint64_t limit_ms, bool (*done)(struct sim *s))
 {
     for (uint64_t waited_ms = 0; waited_ms < limit_ms; waited_ms += OPERATOR_MS) {
         if (sim_until(s, OPERATOR_MS, done))
             return true;
-        for (unsigned i = 0; s->failure[0] == 0 && i < s->nodes_nr; i++)
-            sim_copy_anew(&s->nodes[i]);
-        sim_follow_advice(s);
-        sim_mind_members(s);
-        if (sim_must_hand_over(s))
-            (void)sim_switchover(s, "");
+        do_chores(s);
     }
     return false;
+}
+
+/* L16, L17: the operator's commands bring every procedure to an end. False: they have not, or see resume(). */
+static bool conclude(struct sim *s)
+{
+    uint64_t end_ms = s->world.now_ms + CONCLUDE_MS;
+    char words[400];
+
+    while (s->procedures_version != 0 && s->failure[0] == 0 && !sim_commands_conclude(s)) {
+        if (s->world.now_ms >= end_ms) {
+            describe(s, words, sizeof(words));
+            sim_fail(s, "L16: a procedure has not ended %d ms after all faults had ended: %s", CONCLUDE_MS, words);
+        }
+        sim_run(s, OPERATOR_MS);
+        if (!resume(s))
+            return false;
+        do_chores(s);
+    }
+    return s->failure[0] == 0;
 }
 
 /* Nothing is left to be carried out: no order, and no primary that hands over as soon as somebody can take it
@@ -315,7 +341,7 @@ static void check_liveness(struct sim *s)
     sim_agenda_begin(s, NULL, 0); /* what the plan still had is void */
     sim_agenda_heal(s);
     sim_run(s, 3000); /* orders that are on their way take effect now, if there is a majority */
-    if (!resume(s))
+    if (!resume(s) || !conclude(s))
         return;
     bound_ms = recovery_bound_ms(s) > bound_ms ? recovery_bound_ms(s) : bound_ms;
     if (!recovers(s, "L1", bound_ms + (any_outside(s) ? ADMISSION_MS : 0), 0, writable_or_advised))

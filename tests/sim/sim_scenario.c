@@ -1,3 +1,4 @@
+#include "sim_command.h"
 #include "sim_plan.h"
 
 #include <inttypes.h>
@@ -30,6 +31,8 @@ void sim_item_print(const struct sim_item *item, FILE *out)
         fprintf(out, " %s", sim_target_name(item->second));
     if (item->fault == SIM_FAULT_POSTGRES)
         fprintf(out, " %s", sim_pg_fault_name((enum sim_pg_fault)item->number));
+    else if (item->fault == SIM_FAULT_COMMAND)
+        fprintf(out, " %s", sim_command_name((unsigned)item->number));
     else if ((needs & FAULT_NUMBER) != 0)
         fprintf(out, " %" PRIu64, item->number);
     if ((needs & FAULT_LASTS) != 0) {
@@ -112,6 +115,15 @@ static bool read_pg_fault(const char *text, uint64_t *ret)
     return false;
 }
 
+static bool read_command(const char *text, uint64_t *ret)
+{
+    for (*ret = 0; text != NULL && *ret < sim_commands_nr(); ++*ret) {
+        if (strcmp(text, sim_command_name((unsigned)*ret)) == 0)
+            return true;
+    }
+    return false;
+}
+
 /* "at TIME [when MOMENT+DELAY] FAULT [TARGET] [TARGET] [NUMBER] [for LENGTH]", cut into words. */
 static bool read_item(char **words, struct sim_item *item)
 {
@@ -136,6 +148,9 @@ static bool read_item(char **words, struct sim_item *item)
         return false;
     if (item->fault == SIM_FAULT_POSTGRES) {
         if (!read_pg_fault(*words++, &item->number))
+            return false;
+    } else if (item->fault == SIM_FAULT_COMMAND) {
+        if (!read_command(*words++, &item->number))
             return false;
     } else if ((needs & FAULT_NUMBER) != 0) {
         if (*words == NULL)

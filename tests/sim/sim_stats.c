@@ -1,5 +1,6 @@
 #include "sim_stats.h"
 
+#include "sim_command.h"
 #include "sim_fault.h"
 
 #include <inttypes.h>
@@ -30,6 +31,10 @@ void sim_stats_add(struct sim_stats *sum, const struct sim_stats *one)
     sum->memberships += one->memberships;
     for (unsigned i = 0; i < SIM_STATS_FAULTS; i++)
         sum->faults[i] += one->faults[i];
+    for (unsigned i = 0; i < SIM_STATS_COMMANDS; i++) {
+        sum->commands[i].given += one->commands[i].given;
+        sum->commands[i].accepted += one->commands[i].accepted;
+    }
     for (unsigned i = 0; i < SIM_SITUATION_NR; i++)
         sum->situations[i] += one->situations[i];
     for (unsigned i = 0; i < SIM_STATS_TIMES; i++)
@@ -93,6 +98,10 @@ void sim_stats_print(const struct sim_stats *stats, double seconds, unsigned job
         if (stats->faults[i] > 0)
             fprintf(out, "  %s%-20s %10" PRIu64 "\n", i < SIM_FAULT_NR ? "" : "postgres ", name, stats->faults[i]);
     }
+    fprintf(out, "procedures and requests, accepted of given:\n");
+    for (unsigned i = 0; i < sim_commands_nr(); i++)
+        fprintf(out, "  %-24s %8" PRIu64 " of %" PRIu64 "\n", sim_command_name(i), stats->commands[i].accepted,
+                stats->commands[i].given);
     fprintf(out, "situations:\n");
     for (unsigned i = 0; i < SIM_SITUATION_NR; i++)
         fprintf(out, "  %10" PRIu64 "  %s\n", stats->situations[i], sim_situation_text((enum sim_situation)i));

@@ -36,6 +36,10 @@
     X(FORECAST_SUCCESSOR, "a forecast that named a successor was tested")                                      \
     X(FORECAST_NOBODY, "a forecast that nobody takes over was tested")                                         \
     X(SNAPSHOT_NEEDED, "a node came back behind the others' snapshots")                                        \
+    X(RESTORE_SWITCHED, "a restore switched to its data")                                                      \
+    X(RESTORE_UNDONE, "a restore was undone")                                                                  \
+    X(UPGRADE_COMMITTED, "a major upgrade was committed")                                                      \
+    X(VERSION_RETURNED, "an upgrade was rolled back, or its rollback canceled")                                \
     X(FROZEN_PAST_LEASE, "a host was frozen for longer than its lease")
 
 enum sim_situation {
@@ -46,12 +50,15 @@ enum sim_situation {
 };
 const char *sim_situation_text(enum sim_situation situation);
 
-enum { SIM_STATS_FAULTS = 80, SIM_STATS_TIMES = 512 };
+enum { SIM_STATS_FAULTS = 96, SIM_STATS_COMMANDS = 64, SIM_STATS_TIMES = 512 };
 
 struct sim_stats {
     uint64_t runs, failed, doubled; /* doubled: run twice to compare the digests */
     uint64_t world_ms, events, writes, promotions, orders, memberships; /* changes of the Raft membership */
     uint64_t faults[SIM_STATS_FAULTS]; /* by kind */
+    struct {
+        uint64_t given, accepted;
+    } commands[SIM_STATS_COMMANDS]; /* sim_command.h */
     uint64_t situations[SIM_SITUATION_NR];
     /* Time without a writable primary until there was one again, once faults were over: a histogram by
      * steps of 50 ms, the last one open. */

@@ -154,6 +154,7 @@ static void check_commit(struct sim *s, const struct state *state)
     unsigned standbys = 0;
 
     sim_note(s, NULL, "COMMIT of the upgrade, keeper '%s'", t->keeper);
+    s->stats.situations[SIM_UPGRADE_COMMITTED]++;
     for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++)
         standbys += strcmp(n->name, t->worker) != 0 && !transition_bars(t, n->name) &&
                     has_new_version(s, n->name, state->cluster.system_id);
@@ -161,9 +162,7 @@ static void check_commit(struct sim *s, const struct state *state)
         (t->upgrade.needs_standby && standbys == 0) ||
         (t->keeper[0] != '\0' && !has_new_version(s, t->keeper, state->cluster.system_id)))
         sim_fail(s, "S49: the upgrade is committed without its primary, standby or keeper");
-    s->restore.due = false;
-    s->restore.has_former = true; /* a rollback brings these back, as an undo does */
-    s->restore.former = s->clients.acked;
+    s->restore.former = s->clients.acked; /* a rollback brings these back, as an undo does */
     s->restore.former_sync = s->clients.acked_sync;
 }
 

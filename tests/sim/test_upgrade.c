@@ -456,7 +456,7 @@ static bool undone(struct sim *s)
 
 static bool acknowledges_on_old_version(struct sim *s)
 {
-    return s->wals.branches[s->clients.acked.branch].system_id == story.old_system_id && !s->restore.due &&
+    return s->wals.branches[s->clients.acked.branch].system_id == story.old_system_id && s->restore.due_nr == 0 &&
            s->clients.acked_epoch > s->restore.epoch;
 }
 

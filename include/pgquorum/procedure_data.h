@@ -119,7 +119,7 @@ JSON_STRUCT(restore_result, RESTORE_RESULT)
 
 #define ROTATE_ARGUMENTS(X) X(TEXT, authority) X(BOOL, trust_only) X(TEXT, backups) /* and the other parts */
 JSON_STRUCT(rotate_arguments, ROTATE_ARGUMENTS)
-#define ROTATE_DATA(X) X(JSON, want) X(JSON, rotated) X(JSON, streamed) /* see rotation.h */
+#define ROTATE_DATA(X) X(JSON, want) X(JSON, earlier) X(JSON, rotated) X(JSON, streamed) /* see rotation.h */
 JSON_STRUCT(rotate_data, ROTATE_DATA)
 
 #define UPGRADE_ARGUMENTS(X) \

@@ -3,13 +3,14 @@
  *   check -> [settle] -> accept -> use -> drop -> revoke
  *
  * Each step ends when every member has taken it, so a member only ever uses a secret that all others accept (S39).
- * That also holds where a rotation ends early. The next one first settles what that has left: if some member uses the
- * earlier rotation's secret, all are brought to use it, since a member accepts no more than two.
+ * That also holds where a rotation ends early. Once `use` has begun, each member completes it, also one that joins
+ * later. The next rotation waits for that in `settle`, since a member accepts no more than two secrets.
  *
  * Arguments: for each part the ID of its new secret (secrets.h), or true to record only that it was replaced. The
  *   authority's may be ROTATION_FINISH. With "trust_only" the authority stops after `accept`. "backups" is the ID of
  *   a new authority for the section `backup`, which takes no stages.
- * Data: "want", for each part the "id" and "stage" that the members must reach; "rotated", see rotation_covers().
+ * Data: "want", for each part the "id" and "stage" that the members must reach; "earlier", the same as the rotations
+ *   before have left it, since their records make room for others; "rotated", see rotation_covers().
  * member_status.rotation: "id" and "stage" for each part; "version" of the procedures once the member has done all that
  *   is wanted, else "lack", and "failing" after an error; "foreign" (config.h); "knows_postgres" if its file has that
  *   role's password; "trust", a checksum of its authorities;
@@ -60,6 +61,11 @@ bool rotation_is_due(const json_t *own, const json_t *wanted);
 void rotation_apply(enum rotation_stage stage, const char *fresh, const char **used, const char **accepted);
 /* PostgreSQL has one password for a role, so the agent alternates between two roles. Returns `ret`. */
 const char *rotation_other_role(const char *role, bool superuser, char ret[NAME_LEN]);
+/* What members must reach between rotations, in the form of "want": a switch that has begun, and the password of
+ * postgres, which restored data needs. */
+json_t *rotation_standing(const struct state_procedures *all);
+/* Whether a rotation has ended early. `ret` gets the words after `pgquorum rotate` that complete it. */
+bool rotation_unfinished(const struct state_procedures *all, char ret[NAME_LEN]);
 /* Whether all that a member knew at this log index has been replaced since. */
 bool rotation_covers(const struct state_procedures *all, uint64_t index);
 

@@ -183,7 +183,8 @@ static void append_logins(const struct backup_job *job, struct buf *out)
         char other[NAME_LEN];
 
         role_append(out, NULL, &login, member_text(role, "attributes"));
-        if (strpbrk(rotation_other_role(login.username, false, other), "'\"$\\") == NULL)
+        if (json_given(role, "attributes") != NULL &&
+            strpbrk(rotation_other_role(login.username, false, other), "'\"$\\") == NULL)
             buf_printf(out,
                        "DO $$ BEGIN IF EXISTS (SELECT FROM pg_roles WHERE rolname = '%s') THEN"
                        " ALTER ROLE \"%s\" NOLOGIN PASSWORD NULL; END IF; END $$; ",

@@ -25,7 +25,7 @@ static json_t *wanted_stages(const struct rotation_driver *k, bool only_due)
 
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         const char *name = rotation_parts[part];
-        const json_t *wanted = json_object_get(rotate_data_of(k->data).want, name);
+        const json_t *wanted = json_object_get(k->want, name);
         const json_t *secret = json_object_get(k->store->saved, member_text(wanted, "id"));
 
         if (wanted == NULL || (config->witness && !rotation_for_witness(part)) ||
@@ -111,7 +111,7 @@ static void job_done(struct work *work)
     managed_job_close(m);
 }
 
-static void run_job(struct rotation_driver *k, uint64_t now_ms)
+static void run_job(struct rotation_driver *k, bool rotating, uint64_t now_ms)
 {
     const struct config *config = agent_config(k->store->agent);
     json_auto_t *stages = wanted_stages(k, true);
@@ -120,7 +120,7 @@ static void run_job(struct rotation_driver *k, uint64_t now_ms)
     if (k->working || (now_ms < k->job_ms && !(k->settled && staged)))
         return;
     k->job_ms = now_ms + JOB_EVERY_MS;
-    k->settled = k->version == 0 && managed_authority_path(config->document, NULL) == NULL; /* needs no thread */
+    k->settled = !rotating && !staged && managed_authority_path(config->document, NULL) == NULL; /* needs no thread */
     if (k->settled)
         return;
     k->job = (struct managed_job){.state_dir = k->store->state_dir,
@@ -239,7 +239,6 @@ static const char *postgres_lack(struct rotation_driver *k, uint64_t now_ms)
 /* Why this member has not finished the rotation's step, as a literal; NULL once it has. */
 static const char *lack(struct rotation_driver *k, const struct state_procedure *p, uint64_t now_ms)
 {
-    const json_t *want = rotate_data_of(k->data).want;
     json_auto_t *due = wanted_stages(k, true);
 
     if (due == NULL)
@@ -248,12 +247,12 @@ static const char *lack(struct rotation_driver *k, const struct state_procedure 
         return "it has not stored and loaded its secrets; see its log";
     if (procedure_at(p) == ROTATE_REVOKE)
         return tokens_revoked(k) ? NULL : "a join token is not revoked yet";
-    if (member_count(json_object_get(want, "raft"), "stage") == STAGE_DROP) {
+    if (member_count(json_object_get(k->want, "raft"), "stage") == STAGE_DROP) {
         k->renewed_ms = k->renewed_ms != 0 ? k->renewed_ms : now_ms + NET_HANDSHAKE_MS; /* some may be under way */
         if (now_ms <= k->renewed_ms || !dcs_renew_connections(agent_dcs(k->store->agent), k->renewed_ms))
             return "it still has connections by the old Raft secret";
     }
-    if (k->roles.pg != NULL && (json_given(want, "database") != NULL || json_given(want, "authority") != NULL))
+    if (k->roles.pg != NULL && (json_given(k->want, "database") != NULL || json_given(k->want, "authority") != NULL))
         return postgres_lack(k, now_ms);
     return NULL;
 }
@@ -291,23 +290,22 @@ static void publish(struct rotation_driver *k, const struct state_procedure *p, 
 }
 
 /* A node that has joined later, or is still reading its log, may see the record of a rotation that has long ended. */
-static const struct state_procedure *current_rotation(struct agent *agent)
+static bool is_current(const struct dcs *dcs, const struct state_procedure *p)
 {
-    const struct state_procedure *p = rotation_running(agent_state(agent));
-    const struct dcs *dcs = agent_dcs(agent);
-
-    return p != NULL && dcs_quorum(dcs) && dcs_caught_up(dcs) && state_admission(dcs_identity(dcs)->id) < p->id ? p
-                                                                                                                : NULL;
+    return dcs_quorum(dcs) && dcs_caught_up(dcs) && (p == NULL || state_admission(dcs_identity(dcs)->id) < p->id);
 }
 
 void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms)
 {
-    const struct state_procedure *p = current_rotation(k->store->agent);
-    uint64_t version = p != NULL ? agent_state(k->store->agent)->procedures.version : 0;
+    const struct state *s = agent_state(k->store->agent);
+    uint64_t version = is_current(agent_dcs(k->store->agent), rotation_running(s)) ? s->procedures.version : 0;
+    const struct state_procedure *p = version != 0 ? rotation_running(s) : NULL;
 
     if (version != k->version) {
-        json_decref(k->data);
-        k->data = p != NULL ? json_from_text(p->data) : NULL;
+        json_auto_t *data = p != NULL ? json_from_text(p->data) : NULL;
+
+        json_decref(k->want);
+        k->want = p == NULL && version != 0 ? rotation_standing(&s->procedures) : json_incref(rotate_data_of(data).want);
         k->version = version;
         k->renewed_ms = 0;
         k->roles.lack = NULL;
@@ -318,7 +316,7 @@ void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms)
         return;
     }
     k->idle_ms = now_ms + IDLE_MS;
-    run_job(k, now_ms);
+    run_job(k, p != NULL, now_ms);
     serve_witnesses(k, now_ms);
     publish(k, p, now_ms);
 }
@@ -327,5 +325,5 @@ void rotation_driver_close(struct rotation_driver *k)
 {
     json_decref(k->authority);
     json_decref(k->delivery);
-    json_decref(k->data);
+    json_decref(k->want);
 }

@@ -26,8 +26,8 @@ struct rotation_driver {
     uint64_t idle_ms;   /* without a rotation, there is nothing to do until then */
     uint64_t issued_ms; /* for witnesses */
 
-    uint64_t version; /* of the procedures, 0 unless a rotation runs; the rest is about it */
-    json_t *data;
+    uint64_t version;    /* of the procedures, 0 while they may be out of date */
+    json_t *want;        /* of the rotation that runs, which the rest is about; else rotation_standing() */
     uint64_t renewed_ms; /* connections until then may rest on the old Raft secret; 0: it is still accepted */
     uint64_t server_us, checked_ms;
     bool revoking;

@@ -1,6 +1,7 @@
 #include "secret_store.h"
 
 #include "os/fs.h"
+#include "pgquorum/json.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/scoped.h"
 
@@ -159,6 +160,7 @@ void secret_store_run(struct secret_store *store, uint64_t now_ms)
     /* Without a majority, this node may not know of a removal. */
     bool current = agent_quorum(store->agent) && dcs_caught_up(agent_dcs(store->agent));
     bool send = current && now_ms >= store->sent_ms + SEND_EVERY_MS;
+    json_auto_t *standing = NULL;
     json_t *secret;
     const char *id;
 
@@ -169,9 +171,11 @@ void secret_store_run(struct secret_store *store, uint64_t now_ms)
     store->sent_ms = send ? now_ms : store->sent_ms;
     json_decref(store->held);
     store->held = json_object();
+    standing = rotation_standing(&agent_state(store->agent)->procedures);
     json_object_foreach(store->saved, id, secret)
     {
-        if (!in_use(agent_state(store->agent), id))
+        if (!in_use(agent_state(store->agent), id) &&
+            !member_is(json_object_get(standing, member_text(secret, "name")), "id", id))
             continue;
         json_object_set_new(store->held, id, json_true());
         if (send_to_all(store, id, send))

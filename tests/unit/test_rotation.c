@@ -1,5 +1,5 @@
 /* Visits every state of three rotations in a row. Between any two events a member may be lost or fall behind, and the
- * operator may cancel. */
+ * operator may cancel. Once, between two rotations, a host is replaced or `recover` loses a step. */
 
 #include "pgquorum/json.h"
 #include "pgquorum/procedure.h"
@@ -27,8 +27,8 @@ struct position { /* secret 0: none */
 };
 
 struct world { /* bytes only, so that it is its own key */
-    uint8_t rotations, running;
-    struct position wanted;
+    uint8_t rotations, running, disturbed;
+    struct position wanted, earlier;
     struct member {
         uint8_t used, accepted; /* the same if it accepts no second one */
         struct position own;
@@ -82,6 +82,8 @@ static void change_record(struct world *w, bool running, const char *step)
     w->running = running;
     memset(w->step, 0, sizeof(w->step));
     memcpy(w->step, step, strlen(step));
+    if (!running && w->wanted.secret != 0)
+        w->earlier = w->wanted;
     if (!running)
         w->wanted = (struct position){0};
     for (unsigned i = 0; i < MEMBERS; i++)
@@ -97,7 +99,8 @@ static void decide(const struct world *w, const char *request, int lost, struct 
     struct procedure_view view = {
         .now_ms = 1, .version = VERSION, .members_nr = MEMBERS - 1, .witnesses_nr = 1, .procedures = &none};
     struct state_procedure p = {.id = w->rotations, .kind = PROCEDURE_ROTATE};
-    json_t *data = json_pack("{s:{s:o*}, s:{}}", "want", "raft", position_json(w->wanted), "rotated");
+    json_t *data = json_pack("{s:{s:o*}, s:{s:o*}, s:{}}", "want", "raft", position_json(w->wanted), "earlier", "raft",
+                             position_json(w->earlier), "rotated");
     struct procedure_clock watch = {0};
 
     snprintf(p.step, sizeof(p.step), "%s", w->step);
@@ -161,6 +164,9 @@ static void follow(struct world w, unsigned i)
         m->seen = is_due(m) ? m->seen : (struct position){0};
         m->current = true;
         m->reported = m->seen.secret == 0;
+    } else if (!w.running && w.earlier.stage == STAGE_USE) {
+        m->seen = w.earlier;
+        m->seen = is_due(m) ? m->seen : (struct position){0};
     } else {
         m->reported = m->current;
     }
@@ -171,6 +177,23 @@ static void crash(struct world w, unsigned i)
 {
     w.members[i].seen = (struct position){0};
     w.members[i].current = w.members[i].reported = false;
+    reach(&w);
+}
+
+/* A host that joins gets a member's secrets, but not its stage. */
+static void replace(struct world w, unsigned i)
+{
+    w.disturbed = true;
+    w.members[i].own = (struct position){0};
+    crash(w, i);
+}
+
+static void lose_the_switch(struct world w)
+{
+    w.disturbed = true;
+    w.earlier.stage = STAGE_ACCEPT;
+    for (unsigned i = 0; i < MEMBERS; i++) /* `recover` needs stopped agents */
+        w.members[i].seen = (struct position){0};
     reach(&w);
 }
 
@@ -195,6 +218,10 @@ static void test_every_state(void **unused)
             for (int i = 0; i < MEMBERS; i++)
                 lead(w, "", i);
         }
+        if (!w.running && !w.disturbed && w.rotations == 1)
+            replace(w, 0);
+        if (!w.running && !w.disturbed && w.rotations == 1 && w.earlier.stage == STAGE_USE)
+            lose_the_switch(w);
         if (!w.running && w.rotations < ROTATIONS) {
             w.rotations++;
             change_record(&w, true, "");
@@ -256,6 +283,52 @@ static void test_a_removal_is_covered_by_later_secrets_only(void **unused)
         state_procedure_close(&all.list[--all.nr]);
 }
 
+static void add_canceled(struct state_procedures *all, const char *data)
+{
+    all->list[all->nr++] = (struct state_procedure){
+        .kind = PROCEDURE_ROTATE, .state = PROCEDURE_CANCELED, .data = data != NULL ? strdup(data) : NULL};
+}
+
+static const char *remedy(const struct state_procedures *all)
+{
+    static char words[NAME_LEN];
+
+    return rotation_unfinished(all, words) ? words : "none";
+}
+
+static void assert_standing(const struct state_procedures *all, const char *parts)
+{
+    json_auto_t *standing = rotation_standing(all);
+
+    for (unsigned part = 0; part < ROTATION_PARTS; part++)
+        assert_int_equal(json_given(standing, rotation_parts[part]) != NULL, strstr(parts, rotation_parts[part]) != NULL);
+}
+
+#define AT(part, stage) "\"" part "\": {\"id\": \"" ID("1") "\", \"stage\": " #stage "}"
+
+static void test_an_unfinished_stage_outlasts_its_record(void **unused)
+{
+    struct state_procedures all = {0};
+
+    (void)unused;
+    assert_string_equal(remedy(&all), "none");
+    add_canceled(&all, "{\"want\": {" AT("raft", 2) "," AT("api", 1) "," AT("postgres", 2) "," AT("authority", 2) "}}");
+    add_canceled(&all, NULL); /* by `recover` */
+    assert_string_equal(remedy(&all), " --now raft api --postgres authority");
+    assert_standing(&all, "raft authority");
+    succeed(&all, 10, "{\"api\": \"" ID("2") "\", \"postgres\": \"" ID("3") "\", \"authority\": true}");
+    state_procedure_close(&all.list[0]); /* it makes room */
+    assert_string_equal(remedy(&all), " raft");
+    assert_standing(&all, "raft postgres");
+    succeed(&all, 20, "{\"raft\": \"" ID("4") "\", \"authority\": \"" ID("1") "\", \"trust_only\": true}");
+    assert_string_equal(remedy(&all), "none");
+    assert_standing(&all, "postgres");
+    add_canceled(&all, "{\"want\": {" AT("authority", 2) "}}");
+    assert_string_equal(remedy(&all), " --finish");
+    while (all.nr > 0)
+        state_procedure_close(&all.list[--all.nr]);
+}
+
 static void test_nothing_is_dropped_before_the_standbys_stream(void **unused)
 {
     char report[] = "{\"version\": 1}", data[] = "{\"want\": {}, \"streamed\": {\"n0\": true}}";
@@ -298,6 +371,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_every_state),
         cmocka_unit_test(test_roles_alternate),
         cmocka_unit_test(test_a_removal_is_covered_by_later_secrets_only),
+        cmocka_unit_test(test_an_unfinished_stage_outlasts_its_record),
         cmocka_unit_test(test_nothing_is_dropped_before_the_standbys_stream),
         cmocka_unit_test(test_refusals),
     };

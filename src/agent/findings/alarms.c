@@ -23,8 +23,8 @@ static const char *const accepted[] = {
 /* Risks that are a part of planned work, until somebody forgets to finish it. */
 static const char *const unfinished[] = {
     "paused", "pending_restart", "agent_restart_needed", "versions_differ", "restore_unfinished", "upgrade_unfinished",
-    "rollback_unfinished", "secrets_not_rotated", "pgbouncer_paused_by_operator", "pgbouncer_database_held",
-    "update_pending", "members_differ", NULL};
+    "rollback_unfinished", "rotation_unfinished", "secrets_not_rotated", "pgbouncer_paused_by_operator",
+    "pgbouncer_database_held", "update_pending", "members_differ", NULL};
 /* What a pause or a procedure may cause for a while. */
 static const char *const interruptions[] = {
     "no_primary", "no_successor", "postgres_down", "archive_only", "streaming_fails", "query_failing", NULL};

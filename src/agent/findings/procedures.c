@@ -105,7 +105,10 @@ void judge_procedures(struct judgement *j, const struct judge_input *in)
 void judge_removed_secrets(struct judgement *j, const struct judge_input *in)
 {
     const struct state_removed *last = in->state->removed + in->state->removed_nr;
+    char words[NAME_LEN];
 
+    if (rotation_unfinished(&in->state->procedures, words))
+        FINDING_ADD(j, rotation_unfinished, NULL, words);
     while (last > in->state->removed && last[-1].replaced)
         last--;
     if (last > in->state->removed && !rotation_covers(&in->state->procedures, last[-1].index))

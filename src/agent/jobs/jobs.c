@@ -66,8 +66,12 @@ static json_t *roles_json(const struct config *c)
 {
     const struct config_role *roles[] = {&c->postgresql.superuser, &c->postgresql.replication, &c->postgresql.rewind};
     const char *attributes[] = {"SUPERUSER LOGIN", "REPLICATION LOGIN", "LOGIN"};
+    const json_t *rotated = json_object_get(json_object_get(c->managed, "postgres"), "values");
     json_t *all = json_array();
 
+    if (rotated != NULL) /* by `rotate --postgres`; it is no role of the agent's, so it gets no attributes */
+        json_array_append_new(all, json_pack("{s:s, s:O}", "username", "postgres", "password",
+                                             json_object_get(rotated, "bootstrap.superuser.password")));
     for (size_t i = 0; i < sizeof(roles) / sizeof(roles[0]); i++) {
         if (roles[i]->username != NULL)
             json_array_append_new(all, json_pack("{s:s, s:s*, s:s}", "username", roles[i]->username, "password",

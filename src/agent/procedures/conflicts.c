@@ -4,6 +4,7 @@
 #include "kind.h"
 
 #include "pgquorum/backup.h"
+#include "pgquorum/rotation.h"
 
 /* If several hold, the first is named. */
 #define SITUATIONS(X)                                                                                                \
@@ -43,6 +44,7 @@ static const struct rule {
     {PROCEDURE_BACKUP_VERIFY, NO_REQUEST, NO_BACKUPS | STANZA_OUTDATED, RESTORING | STANZA_OUTDATED},
     {PROCEDURE_RESTORE, NO_REQUEST, UNINITIALIZED | STANDBY_CLUSTER | REPLACING_DATA, 0},
     {PROCEDURE_UPGRADE, NO_REQUEST, UNINITIALIZED | STANDBY_CLUSTER | REPLACING_DATA, 0},
+    {PROCEDURE_ROTATE, NO_REQUEST, ROLLED_BACK, 0}, /* `upgrade cancel` starts the new version's data as it is */
     {PROCEDURE_UPGRADE, CONFIRM_REQUEST, STANDBY_CLUSTER | REPLACING_DATA, 0},
 };
 

@@ -45,6 +45,11 @@ const char *rotation_other_role(const char *role, bool superuser, char ret[NAME_
     return ret;
 }
 
+static enum rotation_stage stage_in(const json_t *positions, enum rotation_part part)
+{
+    return (enum rotation_stage)member_count(json_object_get(positions, rotation_parts[part]), "stage");
+}
+
 /* For each part, the ID of the procedure that made the secret in use; "offered": an authority that is only trusted. */
 static json_t *history(const struct state_procedures *all)
 {
@@ -66,6 +71,56 @@ bool rotation_covers(const struct state_procedures *all, uint64_t index)
         covered = covered && (!shared || member_count(rotated, rotation_parts[part]) > index);
     }
     return covered;
+}
+
+/* The last "want" of each part whose rotation has not succeeded. That of postgres stays, with "done". */
+static json_t *left_over(const struct state_procedures *all)
+{
+    json_t *left = json_object();
+
+    for (const struct state_procedure *p = all->list; p < all->list + all->nr; p++) {
+        json_auto_t *data = same_text(p->kind, PROCEDURE_ROTATE) ? json_from_text(p->data) : NULL;
+        json_auto_t *named = data != NULL && p->state == PROCEDURE_SUCCEEDED ? json_from_text(p->arguments) : NULL;
+
+        if (rotate_data_of(data).earlier != NULL) /* 0.3.0 does not write it */
+            json_object_clear(left);
+        json_object_update(left, rotate_data_of(data).earlier);
+        json_object_update(left, rotate_data_of(data).want);
+        for (unsigned part = 0; part < ROTATION_PARTS; part++) {
+            if (part == PART_POSTGRES && member_text(named, "postgres")[0] != '\0')
+                json_add_true(json_object_get(left, "postgres"), "done", true);
+            else if (json_object_get(named, rotation_parts[part]) != NULL)
+                json_object_del(left, rotation_parts[part]);
+        }
+    }
+    return left;
+}
+
+json_t *rotation_standing(const struct state_procedures *all)
+{
+    json_t *left = left_over(all);
+
+    for (unsigned part = 0; part < ROTATION_PARTS; part++) {
+        if (stage_in(left, part) != (part == PART_POSTGRES ? STAGE_DROP : STAGE_USE))
+            json_object_del(left, rotation_parts[part]);
+    }
+    return left;
+}
+
+bool rotation_unfinished(const struct state_procedures *all, char ret[NAME_LEN])
+{
+    json_auto_t *left = left_over(all), *rotated = history(all);
+    const char *authority = member_text(json_object_get(left, "authority"), "id");
+    int len = snprintf(ret, NAME_LEN, "%s", stage_in(left, PART_AUTHORITY) >= STAGE_USE ? " --now" : "");
+
+    for (unsigned part = 0; part < ROTATION_PARTS; part++) {
+        if (stage_in(left, part) != STAGE_NONE && !member_flag(json_object_get(left, rotation_parts[part]), "done"))
+            len += snprintf(ret + len, NAME_LEN - (size_t)len, " %s%s", part == PART_POSTGRES ? "--" : "",
+                            rotation_parts[part]);
+    }
+    if (authority[0] != '\0' && member_is(json_object_get(rotated, "offered"), "id", authority))
+        snprintf(ret, NAME_LEN, " --finish");
+    return len > 0 && procedure_newest(all, PROCEDURE_ROTATE, false)->state != PROCEDURE_RUNNING;
 }
 
 const char *rotate_refusal(const struct state *s, json_t *arguments)
@@ -107,9 +162,7 @@ static const char *new_secret(const struct procedure_call *c, enum rotation_part
 {
     const char *id = member_text(c->arguments, rotation_parts[part]);
 
-    return strcmp(id, ROTATION_FINISH) != 0
-               ? id
-               : member_text(json_object_get(c->rotate.rotated, "offered"), "id");
+    return strcmp(id, ROTATION_FINISH) != 0 ? id : member_text(json_object_get(c->rotate.rotated, "offered"), "id");
 }
 
 static bool all_done(struct procedure_call *c)
@@ -139,20 +192,30 @@ static bool all_done(struct procedure_call *c)
 
 static void want(struct procedure_call *c, enum rotation_part part, const char *id, enum rotation_stage stage)
 {
-    json_object_set_new(c->rotate.want, rotation_parts[part],
-                        json_pack("{s:s, s:i}", "id", id, "stage", stage));
+    json_object_set_new(c->rotate.want, rotation_parts[part], json_pack("{s:s, s:i}", "id", id, "stage", stage));
+}
+
+static void settle(struct procedure_call *c, enum rotation_part part, const json_t *positions)
+{
+    if (stage_in(positions, part) == STAGE_USE)
+        want(c, part, member_text(json_object_get(positions, rotation_parts[part]), "id"), STAGE_USE);
 }
 
 static bool may_begin(struct procedure_call *c, const struct procedure_member *m, enum rotation_part part)
 {
     const char *why = member_text(json_object_get(report(c, m), "foreign"), rotation_parts[part]);
+    bool needs_server = !rotation_for_witness(part) && !is_witness(c, m) && !m->set_aside;
 
     if (is_witness(c, m) && (part == PART_DATABASE || part == PART_POSTGRES))
         return true;
+    if (needs_server && m->status->replay_delayed)
+        why = "recovery_min_apply_delay holds back its WAL replay; set that to 0 for the rotation";
+    if (needs_server && m->status->replay_paused)
+        why = "its WAL replay is paused; run pg_wal_replay_resume() there";
     if (part == PART_DATABASE && m->status->role == ROLE_STANDBY_LEADER)
         why = "the roles of a standby cluster are those of its primary cluster";
     if (why[0] == '\0')
-        return rotation_for_witness(part) || is_witness(c, m) || m->set_aside || procedure_ready(c, m, NEED_WAL);
+        return !needs_server || procedure_ready(c, m, NEED_WAL);
     procedure_say(c, "Failed: `%s` cannot be rotated on member %s: %s. Nothing was changed; see "
                      "docs/runbooks/rotation-by-hand.md",
                   rotation_parts[part], m->name, why);
@@ -180,14 +243,14 @@ static void check(struct procedure_call *c)
             json_object_update_missing_new(c->rotate.rotated, json_pack("{s:i}", "postgres", 0));
     }
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
+        if (new_secret(c, part)[0] == '\0')
+            continue;
+        settle(c, part, c->rotate.earlier);
         EACH_MEMBER(c, m)
         {
-            const json_t *own = json_object_get(report(c, m), rotation_parts[part]);
-
-            if (new_secret(c, part)[0] != '\0' && !may_begin(c, m, part))
+            if (!may_begin(c, m, part))
                 return;
-            if (new_secret(c, part)[0] != '\0' && member_count(own, "stage") == STAGE_USE)
-                want(c, part, member_text(own, "id"), STAGE_USE);
+            settle(c, part, report(c, m)); /* `recover` may have lost that step's record */
         }
     }
     if (json_object_size(c->rotate.want) > 0)
@@ -206,8 +269,11 @@ static void begin_stage(struct procedure_call *c, enum rotation_stage stage)
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         bool stays = part == PART_AUTHORITY && c->given.rotate.trust_only;
 
-        if (new_secret(c, part)[0] != '\0')
-            want(c, part, new_secret(c, part), stays ? STAGE_ACCEPT : stage);
+        if (new_secret(c, part)[0] == '\0')
+            continue;
+        /* S39. The new secret displaces an accepted one, which no member may still use. */
+        INVARIANT(c, stage_in(c->rotate.earlier, part) != STAGE_USE || stage_in(c->rotate.want, part) != STAGE_NONE);
+        want(c, part, new_secret(c, part), stays ? STAGE_ACCEPT : stage);
     }
     procedure_say(c, "%s", texts[stage]);
     procedure_go(c, steps[stage], "");
@@ -265,6 +331,13 @@ void rotate_next(struct procedure_call *c)
     if (c->at == FIRST_STEP) {
         c->rotate.rotated = procedure_own(c, history(c->view->procedures));
         c->rotate.want = procedure_own(c, json_object());
+    }
+    if (c->at == FIRST_STEP && c->rotate.earlier == NULL) {
+        c->rotate.earlier = procedure_own(c, left_over(c->view->procedures));
+        if (json_object_size(c->rotate.earlier) > 0) { /* before any wait, which `recover` would end as it stands */
+            procedure_go(c, FIRST_STEP, "");
+            return;
+        }
     }
     while (stage <= STAGE_DROP && steps[stage] != c->at)
         stage++;

@@ -8,9 +8,9 @@
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/managed.h"
 #include "pgquorum/rotation.h"
+#include "pgquorum/scoped.h"
 
 #include <libpq-fe.h>
-#include <stdlib.h>
 #include <time.h>
 
 #define RELOAD "and run `systemctl reload pgquorum` there"
@@ -88,8 +88,9 @@ static bool add_password(json_t *secret, const char *key, const char *verifier_k
 
 static int hand_over(const struct cli *cli, enum rotation_part part, json_t *arguments)
 {
-    char subject[2 * NAME_LEN], id[SECRET_ID_LEN], *text;
+    char subject[2 * NAME_LEN], id[SECRET_ID_LEN];
     json_auto_t *secret = NULL;
+    text_auto *text = NULL;
     int rv;
 
     /* Some clients cannot tell two authorities of one name apart. */
@@ -104,7 +105,6 @@ static int hand_over(const struct cli *cli, enum rotation_part part, json_t *arg
                                        rotation_for_witness(part) ? SECRET_EVERY_WITNESS : "", id);
     if (rv == 0)
         json_object_set_new(arguments, rotation_parts[part], json_string(id));
-    free(text);
     return rv;
 }
 
@@ -140,13 +140,18 @@ static int make_arguments(const struct cli *cli, const struct cluster *c, const 
 }
 
 /* A removed host that still has the Raft secret can have joined again. */
-static int confirm(const struct cli *cli, const struct cluster *c)
+static int confirm(const struct cli *cli, const struct cluster *c, const bool parts[ROTATION_PARTS])
 {
     const json_t *member;
-    bool yes = cli_flag(cli, "force") || cli_flag(cli, "done-by-hand");
+    bool yes = false;
     size_t i;
 
-    if (yes)
+    if (cli_flag(cli, "done-by-hand"))
+        return 0;
+    if (parts[PART_DATABASE] || parts[PART_AUTHORITY]) /* it may use no slot, or be disconnected just now */
+        cli_say(cli, "Warning: this cuts off any standby cluster that follows this one, until you give it the new roles "
+                     "and authority; see docs/standby-cluster.md#after-a-rotation");
+    if (cli_flag(cli, "force"))
         return 0;
     cli_say(cli, "These members get the new secrets. Remove first any that you do not know:");
     json_array_foreach(cluster_members(c), i, member)
@@ -210,7 +215,7 @@ int rotate_verb(struct cli *cli)
         rv = cli_error(cli, "a witness may not know the database's secrets; run this command on a database host");
     else if (!cli_flag(cli, "done-by-hand"))
         rv = check_ownership(cli, parts);
-    if (rv == 0 && (rv = confirm(cli, &c)) == 0 && (rv = make_arguments(cli, &c, parts, arguments)) == 0)
+    if (rv == 0 && (rv = confirm(cli, &c, parts)) == 0 && (rv = make_arguments(cli, &c, parts, arguments)) == 0)
         rv = procedure_run(cli, &c, PROCEDURE_ROTATE, arguments,
                            "the rotation has not finished. The cluster works, but the old secrets may still be valid: "
                            "remove the cause and run the command again");

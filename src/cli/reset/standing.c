@@ -81,9 +81,9 @@ static bool answered_cb(void *ctx, struct http_call *call)
 }
 
 /* The record goes first, and the vote some time later. */
-static enum standing standing_of_removed(const struct inquiry *inquiry)
+static enum standing standing_of_removed(const struct inquiry *inquiry, const struct cli *cli)
 {
-    json_auto_t *raft = cli_get_json(inquiry->s->cli, inquiry->informant, "/raft");
+    json_auto_t *raft = cli_get_json(cli, inquiry->informant, "/raft");
     const json_t *servers = json_object_get(raft, "servers"), *server;
     enum standing standing = servers != NULL ? STANDING_REMOVED : STANDING_UNKNOWN;
     size_t i;
@@ -109,9 +109,38 @@ static void add_members(struct inquiry *inquiry, const struct state *state)
     }
 }
 
+/* Leaves in `bases` the members whose certificate is not trusted, now with plain HTTP. */
+static enum standing ask(struct inquiry *inquiry, const struct cli *cli)
+{
+    unsigned asked = inquiry->nr;
+    enum standing standing;
+
+    for (unsigned i = 0; i < asked; i++) {
+        snprintf(inquiry->urls[i], sizeof(inquiry->urls[i]), "%.*s" CONSISTENT_STATE, URL_LEN - 1, inquiry->bases[i]);
+        inquiry->calls[i] = (struct http_call){.url = inquiry->urls[i]};
+    }
+    request_run(cli, inquiry->calls, asked, CLI_CALL_MS, answered_cb, inquiry);
+    standing = inquiry->standing == STANDING_REMOVED ? standing_of_removed(inquiry, cli) : inquiry->standing;
+    inquiry->nr = 0;
+    for (unsigned i = 0; i < asked; i++) {
+        const char *address = strstr(inquiry->calls[i].url, "://");
+
+        if (inquiry->calls[i].err == ERR_AUTH)
+            snprintf(inquiry->bases[inquiry->nr++], URL_LEN, "http%.*s",
+                     (int)(strlen(address) - strlen(CONSISTENT_STATE)), address);
+        http_call_close(&inquiry->calls[i]);
+    }
+    return standing;
+}
+
+/* A rotation since the removal has replaced the authority that this host trusts. The incarnation then tells its cluster
+ * from another one, and plain HTTP must not get the password. */
 static enum standing ask_members(const struct setup *s, const struct identity *identity, const struct state *state)
 {
-    struct inquiry inquiry = {.s = s, .known = state_json(state, NULL), .standing = STANDING_UNKNOWN};
+    json_auto_t *known = state_json(state, NULL);
+    struct inquiry inquiry = {.s = s, .known = known, .standing = STANDING_UNKNOWN};
+    struct cli anonymous = *s->cli;
+    enum standing standing;
 
     if (identity->joined) {
         snprintf(inquiry.incarnation, sizeof(inquiry.incarnation), "%" PRIu64, identity->incarnation);
@@ -119,18 +148,13 @@ static enum standing ask_members(const struct setup *s, const struct identity *i
     }
     inquiry.nr = cluster_addresses(s->cli, inquiry.bases, MEMBERS_MAX);
     add_members(&inquiry, state);
-    for (unsigned i = 0; i < inquiry.nr; i++) {
-        size_t len = strlen(inquiry.bases[i]);
-
-        memcpy(inquiry.urls[i], inquiry.bases[i], len);
-        memcpy(inquiry.urls[i] + len, CONSISTENT_STATE, sizeof(CONSISTENT_STATE));
-        inquiry.calls[i].url = inquiry.urls[i];
-    }
-    request_run(s->cli, inquiry.calls, inquiry.nr, CLI_CALL_MS, answered_cb, &inquiry);
-    for (unsigned i = 0; i < inquiry.nr; i++)
-        http_call_close(&inquiry.calls[i]);
-    json_decref(inquiry.known);
-    return inquiry.standing == STANDING_REMOVED ? standing_of_removed(&inquiry) : inquiry.standing;
+    standing = ask(&inquiry, s->cli);
+    if (standing != STANDING_UNKNOWN || inquiry.nr == 0 || !identity->joined ||
+        http_client_new(&(struct http_client_config){0}, &anonymous.http, (char[ERRMSG_LEN]){0}) != 0)
+        return standing;
+    standing = ask(&inquiry, &anonymous);
+    http_client_free(anonymous.http);
+    return standing;
 }
 
 /* Without its Raft directory, a member may still have commits that no other has. */

@@ -18,6 +18,7 @@
 #ifndef PGQUORUM_ROTATION_H
 #define PGQUORUM_ROTATION_H
 
+#include "pgquorum/json.h"
 #include "pgquorum/state.h"
 
 #include <string.h>
@@ -45,6 +46,12 @@ enum rotation_stage { STAGE_NONE,
 static inline bool rotation_for_witness(enum rotation_part part)
 {
     return part == PART_RAFT || part == PART_API;
+}
+
+/* Of a "want" or a member's report. */
+static inline enum rotation_stage stage_in(const json_t *positions, enum rotation_part part)
+{
+    return (enum rotation_stage)member_count(json_object_get(positions, rotation_parts[part]), "stage");
 }
 
 /* NULL none. Meanwhile no host may join (S40). */

@@ -1,6 +1,7 @@
 #include "pgquorum/authority.h"
 
 #include "pgquorum/address.h"
+#include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
 
 #include <openssl/err.h>
@@ -25,6 +26,7 @@ static void identity_close(struct identity *id)
     X509_free(id->cert);
     EVP_PKEY_free(id->key);
 }
+#define identity_auto __attribute__((cleanup(identity_close))) struct identity
 
 /* A certificate, not yet signed, for the key in `id` or a new one. */
 static bool identity_new(struct identity *id, const char *organisation, const char *common_name)
@@ -91,21 +93,21 @@ static json_t *identity_export(const struct identity *id, const char *cert_field
     return pair;
 }
 
-static BIO *open_field(const json_t *authority, const char *field)
+static X509 *read_certificate(const char *pem)
 {
-    const char *pem = json_string_value(json_object_get(authority, field));
+    BIO *bio = pem != NULL ? BIO_new_mem_buf(pem, -1) : NULL;
+    X509 *cert = bio != NULL ? PEM_read_bio_X509(bio, NULL, NULL, (char[]){""}) : NULL;
 
-    return pem != NULL ? BIO_new_mem_buf(pem, -1) : NULL;
+    BIO_free(bio);
+    return cert;
 }
 
 static bool authority_import(struct identity *id, const json_t *authority)
 {
-    BIO *cert = open_field(authority, "ca_cert"), *key = open_field(authority, "ca_key");
-    char no_password[] = "";
+    BIO *key = BIO_new_mem_buf(member_text(authority, "ca_key"), -1);
 
-    id->cert = cert != NULL ? PEM_read_bio_X509(cert, NULL, NULL, no_password) : NULL;
-    id->key = key != NULL ? PEM_read_bio_PrivateKey(key, NULL, NULL, no_password) : NULL;
-    BIO_free(cert);
+    id->cert = read_certificate(member_text(authority, "ca_cert"));
+    id->key = key != NULL ? PEM_read_bio_PrivateKey(key, NULL, NULL, (char[]){""}) : NULL; /* asks for no password */
     BIO_free(key);
     return id->cert != NULL && id->key != NULL && X509_check_private_key(id->cert, id->key);
 }
@@ -123,15 +125,13 @@ static EVP_PKEY *key_of(const unsigned char seed[AUTHORITY_SEED_LEN])
 
 json_t *certificate_authority(const char *scope, const unsigned char *seed)
 {
-    struct identity ca = {.key = seed != NULL ? key_of(seed) : EVP_EC_gen("P-256")};
-    json_t *pair = NULL;
+    identity_auto ca = {.key = seed != NULL ? key_of(seed) : EVP_EC_gen("P-256")};
 
     if (ca.key != NULL && identity_new(&ca, AUTHORITY_ORGANISATION, scope) &&
         extend(ca.cert, ca.cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
         extend(ca.cert, ca.cert, NID_key_usage, "critical,keyCertSign,cRLSign") && sign(&ca, &ca))
-        pair = identity_export(&ca, "ca_cert", "ca_key");
-    identity_close(&ca);
-    return pair;
+        return identity_export(&ca, "ca_cert", "ca_key");
+    return NULL;
 }
 
 /* An IPv4 address is also listed as a DNS name, because libpq before 15 compares only those. So does pgBackRest before
@@ -148,9 +148,8 @@ static void append_name(struct buf *out, const char *name, bool peer)
 
 static json_t *issue(const json_t *authority, const char *const *names, bool peer)
 {
-    struct identity ca = {0}, server = {0};
+    identity_auto ca = {0}, server = {0};
     buf_auto alternatives = {.max = 1 << 16};
-    json_t *pair = NULL;
 
     if (names[0] == NULL)
         return NULL;
@@ -161,10 +160,8 @@ static json_t *issue(const json_t *authority, const char *const *names, bool pee
         extend(server.cert, server.cert, NID_ext_key_usage, peer ? "serverAuth,clientAuth" : "serverAuth") &&
         extend(server.cert, server.cert, NID_subject_alt_name, buf_cstr(&alternatives)) &&
         sign(&server, authority != NULL ? &ca : &server))
-        pair = identity_export(&server, "cert", "key");
-    identity_close(&ca);
-    identity_close(&server);
-    return pair;
+        return identity_export(&server, "cert", "key");
+    return NULL;
 }
 
 json_t *certificate_issue(const json_t *authority, const char *const *names)
@@ -175,15 +172,6 @@ json_t *certificate_issue(const json_t *authority, const char *const *names)
 json_t *certificate_issue_peer(const json_t *authority, const char *const *names)
 {
     return issue(authority, names, true);
-}
-
-static X509 *read_certificate(BIO *bio)
-{
-    char no_password[] = "";
-    X509 *cert = bio != NULL ? PEM_read_bio_X509(bio, NULL, NULL, no_password) : NULL;
-
-    BIO_free(bio);
-    return cert;
 }
 
 /* Also true for a name that no certificate of ours can list. */
@@ -197,8 +185,7 @@ static bool lists_name(X509 *cert, const char *name)
 
 enum certificate_verdict certificate_judge(const char *pem, const json_t *authority, const json_t *names)
 {
-    X509 *cert = read_certificate(pem != NULL ? BIO_new_mem_buf(pem, -1) : NULL);
-    X509 *ca = read_certificate(open_field(authority, "ca_cert"));
+    X509 *cert = read_certificate(pem), *ca = read_certificate(member_text(authority, "ca_cert"));
     char issuer[sizeof(AUTHORITY_ORGANISATION) + 1] = "";
     time_t renewal = time(NULL) + RENEWAL_S;
     bool ours, fit;

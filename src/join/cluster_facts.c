@@ -2,7 +2,6 @@
 
 #include "pgquorum/join_protocol.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 static bool is_running(struct agent *agent, const struct state_member *member)
@@ -39,19 +38,18 @@ static json_t *member_facts(struct agent *agent, const struct agent_member *memb
 
 json_t *cluster_facts(struct agent *agent)
 {
-    struct agent_member *members = calloc(MEMBERS_MAX, sizeof(*members));
-    unsigned members_nr = members != NULL ? agent_members(agent, members, MEMBERS_MAX) : 0;
-    json_t *rows = members != NULL ? json_array() : NULL;
+    struct agent_member members[MEMBERS_MAX];
+    unsigned members_nr = agent_members(agent, members, MEMBERS_MAX);
+    json_t *rows = json_array();
     int version = 0;
 
-    for (const struct agent_member *member = members; member != NULL && member < members + members_nr; member++) {
+    for (const struct agent_member *member = members; member < members + members_nr; member++) {
         if (member->record == NULL)
             continue;
         json_array_append_new(rows, member_facts(agent, member));
         if (member->status != NULL && member->status->server_version != 0 && (version == 0 || member->leader))
             version = member->status->server_version;
     }
-    free(members);
     return json_pack("{s:s, s:s, s:i, s:o}", "scope", agent_config(agent)->scope, "member", agent_config(agent)->name,
                      "major", version / 10000, "members", rows);
 }

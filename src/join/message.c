@@ -103,15 +103,13 @@ int join_answer_decode(const void *bytes, size_t len, json_t **ret)
 {
     struct reader reader;
     int rv = open_message(&reader, bytes, len, JOIN_ANSWER_MAX);
-    json_t *answer;
+    json_auto_t *answer = NULL;
 
     if (rv != 0)
         return rv;
     answer = json_loadb((const char *)reader.at, reader.left, JSON_REJECT_DUPLICATES, NULL);
-    if (!json_is_object(answer)) {
-        json_decref(answer);
+    if (!json_is_object(answer))
         return ERR_MALFORMED;
-    }
-    *ret = answer;
+    *ret = json_incref(answer);
     return 0;
 }

@@ -11,9 +11,7 @@
 #include <unistd.h>
 
 /* The names of the libraries that a program needs are near the start of its file. */
-enum { PROGRAM_HEAD_LEN = 2 << 20,
-       PIECE_LEN = 16 << 10,
-       OVERLAP_LEN = 32 };
+enum { PROGRAM_HEAD_LEN = 2 << 20 };
 
 static int open_postgres(const char *bin_dir)
 {
@@ -35,18 +33,15 @@ static int open_postgres(const char *bin_dir)
 static long icu_version(const char *bin_dir)
 {
     static const char library[] = "libicui18n.so.";
+    char *head = calloc(1, PROGRAM_HEAD_LEN + 1);
     int fd = open_postgres(bin_dir);
-    long version = 0;
+    ssize_t len = head != NULL && fd >= 0 ? read(fd, head, PROGRAM_HEAD_LEN) : 0;
+    const char *found = len > 0 ? memmem(head, (size_t)len, library, strlen(library)) : NULL;
+    long version = found != NULL ? strtol(found + strlen(library), NULL, 10) : 0;
 
-    for (off_t at = 0; fd >= 0 && version == 0 && at < PROGRAM_HEAD_LEN; at += PIECE_LEN) {
-        char piece[PIECE_LEN + OVERLAP_LEN + 1] = "";
-        ssize_t len = pread(fd, piece, sizeof(piece) - 1, at);
-        const char *found = len > 0 ? memmem(piece, (size_t)len, library, strlen(library)) : NULL;
-
-        version = found != NULL && found < piece + PIECE_LEN ? strtol(found + strlen(library), NULL, 10) : 0;
-    }
     if (fd >= 0)
         close(fd);
+    free(head);
     return version;
 }
 

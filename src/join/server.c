@@ -11,7 +11,6 @@
 
 #include "cluster_facts.h"
 #include "pgquorum/join_protocol.h"
-#include "pgquorum/json.h"
 #include "pgquorum/rate.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/scoped.h"
@@ -201,20 +200,19 @@ static void begin_check(struct session *session)
 static void claimed(void *ctx, int err, uint64_t index, const char *reason)
 {
     struct session *session = ctx;
-    json_t *description = session->description;
+    json_auto_t *description = session->description;
 
     (void)index;
     assert(session->phase == SESSION_CLAIMING);
     session->description = NULL;
     if (err != 0) {
-        json_decref(description);
         refuse(session, err == ERR_REJECTED,
                err == ERR_REJECTED ? reason : "the cluster did not confirm the use of the token in time");
         return;
     }
     log_info(session->server->cfg.log, "join: token %016" PRIx64 " admits %s at %s as a %s", session->token_id,
              session->use.name, session->use.raft_addr, session->witness ? "witness" : "database host");
-    answer(session, json_pack("{s:o}", "description", description));
+    answer(session, json_pack("{s:O}", "description", description));
 }
 
 static void begin_claim(struct session *session)

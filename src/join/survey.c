@@ -37,16 +37,6 @@ static uint64_t directory_bytes(char *directory, const char *prefix, uint64_t de
 }
 
 /* A tablespace has a subdirectory PG_MAJOR_CATALOGVERSION for each major version that has used it. */
-static void version_prefix(const char *data_dir, char ret[NAME_LEN])
-{
-    char path[PATH_MAX + sizeof("/PG_VERSION")], major[8];
-
-    snprintf(path, sizeof(path), "%s/PG_VERSION", data_dir);
-    (void)file_head(path, major, sizeof(major));
-    major[strspn(major, "0123456789")] = '\0';
-    snprintf(ret, NAME_LEN, "PG_%s%s", major, major[0] != '\0' ? "_" : "");
-}
-
 static json_t *list_tablespaces(const char *data_dir, uint64_t deadline_ns)
 {
     char path[PATH_MAX + sizeof("/pg_tblspc")], target[PATH_MAX], prefix[NAME_LEN];
@@ -54,7 +44,7 @@ static json_t *list_tablespaces(const char *data_dir, uint64_t deadline_ns)
     const struct dirent *entry;
     DIR *links;
 
-    version_prefix(data_dir, prefix);
+    snprintf(prefix, sizeof(prefix), "PG_%u_", data_major(data_dir));
     snprintf(path, sizeof(path), "%s/pg_tblspc", data_dir);
     links = opendir(path);
     if (links == NULL)

@@ -3,7 +3,6 @@
 #include "os/fs.h"
 #include "pgquorum/authority.h"
 #include "pgquorum/cluster_description.h"
-#include "pgquorum/json.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/scoped.h"
 #include "secret_store.h"

@@ -3,7 +3,6 @@
 #include "agent/postgres/conf/connections.h"
 #include "managed_job.h"
 #include "os/fs.h"
-#include "pgquorum/json.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/scoped.h"
 
@@ -21,11 +20,6 @@ enum login { LOGIN_QUERY,
 #define EXISTS "EXISTS (SELECT FROM pg_authid WHERE rolname = "
 
 static void next_login(struct role_check *check);
-
-static enum rotation_stage stage_of(const struct role_check *check, enum rotation_part part)
-{
-    return (enum rotation_stage)member_count(json_object_get(check->stages, rotation_parts[part]), "stage");
-}
 
 static const char *secret_of(const struct role_check *check, enum rotation_part part, const char *key)
 {
@@ -57,7 +51,7 @@ static void append_role(const struct role_check *check, bool superuser, struct b
     char role[NAME_LEN];
 
     (void)plain(test, rotation_other_role(role_name(check, superuser), superuser, role));
-    if (stage_of(check, PART_DATABASE) == STAGE_ACCEPT) {
+    if (stage_in(check->stages, PART_DATABASE) == STAGE_ACCEPT) {
         buf_printf(change, "IF NOT " EXISTS "'%s') THEN CREATE ROLE \"%s\"; END IF; ", role, role);
         buf_printf(change, "ALTER ROLE \"%s\" LOGIN %s PASSWORD '%s'; ", role,
                    superuser ? "SUPERUSER" : "REPLICATION", verifier);
@@ -73,7 +67,7 @@ static void append_role(const struct role_check *check, bool superuser, struct b
 
 static void append_query(const struct role_check *check, struct buf *out)
 {
-    enum rotation_stage stage = stage_of(check, PART_DATABASE);
+    enum rotation_stage stage = stage_in(check->stages, PART_DATABASE);
     buf_auto test = {.max = FILE_LEN_MAX};
 
     buf_printf(&test, "SELECT true");
@@ -85,7 +79,7 @@ static void append_query(const struct role_check *check, struct buf *out)
     if (stage == STAGE_USE)
         buf_printf(&test, " AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE strpos(conninfo, 'user=%s ') = 0)",
                    plain(out, role_name(check, false)));
-    if (stage_of(check, PART_POSTGRES) == STAGE_DROP) { /* clients that have the new password may be back at once */
+    if (stage_in(check->stages, PART_POSTGRES) == STAGE_DROP) { /* clients with the new password may be back at once */
         const char *verifier = plain(out, secret_of(check, PART_POSTGRES, "verifier"));
 
         buf_printf(out, "IF " EXISTS "'postgres') THEN ALTER ROLE postgres PASSWORD '%s'; END IF; ", verifier);
@@ -146,7 +140,7 @@ static bool find_leader(const struct role_check *check, struct pg_upstream *ret)
             ret->port = members[i].port;
         }
     }
-    return ret->host[0] != '\0' && stage_of(check, PART_DATABASE) == STAGE_ACCEPT &&
+    return ret->host[0] != '\0' && stage_in(check->stages, PART_DATABASE) == STAGE_ACCEPT &&
            agent_self(check->agent)->streaming;
 }
 
@@ -168,13 +162,13 @@ static void next_login(struct role_check *check)
         (void)config_split_address(config->postgresql.connect_address, 5432, to.host, sizeof(to.host), &to.port);
     if (superuser || !settings_server_params(check->pg, &to, &config->postgresql.replication, 0, &params))
         settings_local_params(check->pg, &params, "pgquorum rotate", OPTIONS);
-    if (check->login != LOGIN_QUERY && stage_of(check, PART_DATABASE) == STAGE_ACCEPT) {
+    if (check->login != LOGIN_QUERY && stage_in(check->stages, PART_DATABASE) == STAGE_ACCEPT) {
         sql_param(&params, "user", rotation_other_role(role_name(check, superuser), superuser, role));
         sql_param(&params, "password",
                   secret_of(check, PART_DATABASE, superuser ? "password" : "replication_password"));
     }
     snprintf(signer, sizeof(signer), "%s/" SECRETS_DIR "/" MANAGED_SIGNER, config->raft.data_dir);
-    if (check->login == LOGIN_REPLICATION && stage_of(check, PART_AUTHORITY) != STAGE_NONE &&
+    if (check->login == LOGIN_REPLICATION && stage_in(check->stages, PART_AUTHORITY) != STAGE_NONE &&
         managed_authority_path(config->document, REPLICATION_KEY("sslrootcert")) != NULL)
         sql_param(&params, "sslrootcert", signer);
     sql_free(check->sql);

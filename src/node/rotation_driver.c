@@ -1,6 +1,5 @@
 #include "rotation_driver.h"
 
-#include "pgquorum/json.h"
 #include "pgquorum/net_uv.h"
 #include "pgquorum/procedure_data.h"
 #include "pgquorum/rotation.h"
@@ -247,7 +246,7 @@ static const char *lack(struct rotation_driver *k, const struct state_procedure 
         return "it has not stored and loaded its secrets; see its log";
     if (procedure_at(p) == ROTATE_REVOKE)
         return tokens_revoked(k) ? NULL : "a join token is not revoked yet";
-    if (member_count(json_object_get(k->want, "raft"), "stage") == STAGE_DROP) {
+    if (stage_in(k->want, PART_RAFT) == STAGE_DROP) {
         k->renewed_ms = k->renewed_ms != 0 ? k->renewed_ms : now_ms + NET_HANDSHAKE_MS; /* some may be under way */
         if (now_ms <= k->renewed_ms || !dcs_renew_connections(agent_dcs(k->store->agent), k->renewed_ms))
             return "it still has connections by the old Raft secret";
@@ -298,14 +297,15 @@ static bool is_current(const struct dcs *dcs, const struct state_procedure *p)
 void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms)
 {
     const struct state *s = agent_state(k->store->agent);
-    uint64_t version = is_current(agent_dcs(k->store->agent), rotation_running(s)) ? s->procedures.version : 0;
-    const struct state_procedure *p = version != 0 ? rotation_running(s) : NULL;
+    bool current = is_current(agent_dcs(k->store->agent), rotation_running(s));
+    const struct state_procedure *p = current ? rotation_running(s) : NULL;
+    uint64_t version = current ? s->procedures.version : 0;
 
     if (version != k->version) {
         json_auto_t *data = p != NULL ? json_from_text(p->data) : NULL;
 
         json_decref(k->want);
-        k->want = p == NULL && version != 0 ? rotation_standing(&s->procedures) : json_incref(rotate_data_of(data).want);
+        k->want = current && p == NULL ? rotation_standing(&s->procedures) : json_incref(rotate_data_of(data).want);
         k->version = version;
         k->renewed_ms = 0;
         k->roles.lack = NULL;

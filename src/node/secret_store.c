@@ -1,13 +1,11 @@
 #include "secret_store.h"
 
 #include "os/fs.h"
-#include "pgquorum/json.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <errno.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -64,21 +62,16 @@ bool secret_store_add(struct secret_store *store, const char *content, char ret_
 
 /* ---- saving ---- */
 
-static struct secret_store *store_of(struct work *work)
-{
-    return (struct secret_store *)((char *)work - offsetof(struct secret_store, work));
-}
-
 static void save(struct work *work)
 {
-    struct secret_store *store = store_of(work);
+    struct secret_store *store = (struct secret_store *)work;
 
     store->job.err = secret_file_write(&store->job, store->state_dir, store->writing_id, store->writing);
 }
 
 static void saved(struct work *work)
 {
-    struct secret_store *store = store_of(work);
+    struct secret_store *store = (struct secret_store *)work;
 
     free(store->writing);
     store->writing = NULL;

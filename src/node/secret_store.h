@@ -14,8 +14,8 @@ enum confided { CONFIDED_SECRET = 64,
                 CONFIDED_CERTIFICATE = 65 };
 
 struct secret_store {
-    struct job job; /* first; only for its error */
-    struct work work;
+    struct work work; /* first */
+    struct job job;   /* only for its error */
     const struct port_work *port;
     struct agent *agent;
     struct log *log;

@@ -1,5 +1,6 @@
 """A rotation beside other things: replay that is held back, a cancel, a removed host, and data that was set aside."""
 
+import signal
 from pathlib import Path
 
 import psycopg2
@@ -25,12 +26,15 @@ def pause_replay(node, paused):
 def test_replay_that_is_held_back(make_cluster):
     cluster = init_cluster(make_cluster, size=2)
     standby = cluster.nodes[1]
-    standby.edit({"postgresql": {"recovery_conf": {"recovery_min_apply_delay": "1h"}}})
+    path = Path(standby.config_path)  # edit() would drop the comment that shows who wrote the file
+    path.write_text(path.read_text().replace("\npostgresql:\n",
+                                             "\npostgresql:\n  recovery_conf: {recovery_min_apply_delay: 1h}\n"))
+    standby.process.send_signal(signal.SIGHUP)
     wait_for(lambda: standby.value("show recovery_min_apply_delay") == "1h", "the delay")
     for paused, cause in ((True, "its WAL replay is paused"), (False, "recovery_min_apply_delay holds back")):
         pause_replay(standby, paused)
         said = cluster.cli(*ROTATE, check=False).stdout
-        assert f"cannot be rotated on member n2: {cause}" in said and "cuts off any standby cluster" in said
+        assert f"cannot be rotated on member n2: {cause}" in said and "cuts off any standby cluster" in said, said
     assert not Path(standby.raft, "secrets", "managed.json").exists()
     assert "standby cluster" not in cluster.cli(*ROTATE, "raft", "api").stdout
 
@@ -87,4 +91,5 @@ def test_the_keeper_gets_the_current_secrets(make_cluster, request_, major):
     assert base_backups(cluster)[1] == copies[1]
     for role in old:
         login_refused(keeper, role)
-    psycopg2.connect(keeper.dsn(user="postgres", password=first.settings()["bootstrap"]["superuser"]["password"])).close()
+    rotated = first.settings()["bootstrap"]["superuser"]["password"]
+    psycopg2.connect(keeper.dsn(user="postgres", password=rotated)).close()

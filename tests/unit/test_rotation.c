@@ -301,7 +301,7 @@ static void assert_standing(const struct state_procedures *all, const char *part
     json_auto_t *standing = rotation_standing(all);
 
     for (unsigned part = 0; part < ROTATION_PARTS; part++)
-        assert_int_equal(json_given(standing, rotation_parts[part]) != NULL, strstr(parts, rotation_parts[part]) != NULL);
+        assert_int_equal(!json_given(standing, rotation_parts[part]), !strstr(parts, rotation_parts[part]));
 }
 
 #define AT(part, stage) "\"" part "\": {\"id\": \"" ID("1") "\", \"stage\": " #stage "}"

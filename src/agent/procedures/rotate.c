@@ -45,11 +45,6 @@ const char *rotation_other_role(const char *role, bool superuser, char ret[NAME_
     return ret;
 }
 
-static enum rotation_stage stage_in(const json_t *positions, enum rotation_part part)
-{
-    return (enum rotation_stage)member_count(json_object_get(positions, rotation_parts[part]), "stage");
-}
-
 /* For each part, the ID of the procedure that made the secret in use; "offered": an authority that is only trusted. */
 static json_t *history(const struct state_procedures *all)
 {

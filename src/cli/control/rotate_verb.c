@@ -149,8 +149,8 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
     if (cli_flag(cli, "done-by-hand"))
         return 0;
     if (parts[PART_DATABASE] || parts[PART_AUTHORITY]) /* it may use no slot, or be disconnected just now */
-        cli_say(cli, "Warning: this cuts off any standby cluster that follows this one, until you give it the new roles "
-                     "and authority; see docs/standby-cluster.md#after-a-rotation");
+        cli_say(cli, "Warning: this cuts off any standby cluster that follows this one, until you give it the new "
+                     "roles and authority; see docs/standby-cluster.md#after-a-rotation");
     if (cli_flag(cli, "force"))
         return 0;
     cli_say(cli, "These members get the new secrets. Remove first any that you do not know:");

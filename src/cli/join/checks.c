@@ -2,6 +2,7 @@
 #include "joiner.h"
 
 #include "cli/setup/private.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/traits.h"
 
 #include <errno.h>
@@ -138,22 +139,20 @@ static int check_libraries(struct setup *setup, const json_t *answer)
     const json_t *server = json_object_get(answer, "server"), *databases = json_object_get(answer, "databases");
     char program[PATH_MAX], text[REASON_LEN];
     struct library_loader loader = {program, "", member_text(server, "library_path"), run_as_account, setup};
-    struct buf libdir;
-    int rv = 0;
+    buf_auto libdir = {0};
 
     snprintf(program, sizeof(program), "%s/pg_config", setup->bin_dir);
     if (run_as_account(setup, (const char *[]){program, "--pkglibdir", NULL}, &libdir))
         loader.libdir = buf_cstr(&libdir);
     snprintf(program, sizeof(program), "%s/postgres", setup->bin_dir);
     if (!libraries_load(&loader, json_object_get(server, "preloaded"), text))
-        rv = setup_fail(setup, JOIN_CHECK_FAILED,
-                        "the cluster's PostgreSQL preloads a library, but on this host %s. Install it and repeat the "
-                        "command, or use --ignore-programs",
-                        text);
-    else if (!libraries_load(&loader, json_object_get(databases, "libraries"), text))
+        return setup_fail(setup, JOIN_CHECK_FAILED,
+                          "the cluster's PostgreSQL preloads a library, but on this host %s. Install it and repeat the "
+                          "command, or use --ignore-programs",
+                          text);
+    if (!libraries_load(&loader, json_object_get(databases, "libraries"), text))
         setup_warn(setup, "an extension cannot work on this host: %s. Install it", text);
-    buf_close(&libdir);
-    return rv;
+    return 0;
 }
 
 /* ---- disk space ---- */
@@ -247,7 +246,7 @@ static int check_with_member(struct checks *checks, const json_t *member)
     struct setup *setup = &checks->joiner->setup;
     const char *raft = member_text(member, "raft");
     char errmsg[ERRMSG_LEN], api[ADDR_LEN] = "";
-    json_t *answer;
+    json_auto_t *answer = NULL;
     enum exchange_result result = join_exchange(checks->joiner, JOIN_PROBE, raft, &answer, errmsg);
     int rv;
 
@@ -259,8 +258,7 @@ static int check_with_member(struct checks *checks, const json_t *member)
         setup_warn(setup, "the checks with %s were left out: %s", member_text(member, "name"), errmsg);
         return 0;
     }
-    if (sscanf(member_text(member, "api_url"), "%*[a-z]://%255[^/]", api) != 1)
-        api[0] = 0;
+    (void)sscanf(member_text(member, "api_url"), "%*[a-z]://%255[^/]", api);
     rv = check_outbound(checks, member, JOIN_PORT_API, api);
     if (rv == 0 && !setup->witness)
         rv = check_outbound(checks, member, JOIN_PORT_POSTGRES, member_text(member, "postgres"));
@@ -285,18 +283,16 @@ static int check_with_member(struct checks *checks, const json_t *member)
         checks->certificates |= FILES_AUTHORITY | FILES_POSTGRES;
     if (json_is_true(json_object_get(answer, "api_authority")))
         checks->certificates |= FILES_AUTHORITY | FILES_API;
-    json_decref(answer);
     return rv;
 }
 
 int join_check(struct joiner *joiner)
 {
     const json_t *members = json_object_get(joiner->facts, "members");
-    struct checks checks = {.joiner = joiner};
+    json_auto_t *platform = joiner->setup.witness ? NULL : join_platform(joiner->setup.bin_dir);
+    struct checks checks = {.joiner = joiner, .platform = platform};
     int rv = 0;
 
-    if (!joiner->setup.witness)
-        checks.platform = join_platform(joiner->setup.bin_dir);
     /* A server that setup_write will stop may have a port; it then answers in our place. */
     for (int i = 0; i < JOIN_PORTS; i++)
         checks.listeners[i] = tcp_listen(joiner->setup.ip, joiner->request.ports[i]);
@@ -308,7 +304,6 @@ int join_check(struct joiner *joiner)
         if (checks.listeners[i] >= 0)
             close(checks.listeners[i]);
     }
-    json_decref(checks.platform);
     if (rv == 0)
         rv = check_disks(&checks);
     json_decref(checks.largest);

@@ -25,8 +25,7 @@ static bool is_ready(const json_t *member)
 
 static bool is_synchronous(const json_t *member)
 {
-    return strcmp(member_text(member, "role"), "quorum_standby") == 0 ||
-           strcmp(member_text(member, "role"), "sync_standby") == 0;
+    return member_is(member, "role", "quorum_standby") || member_is(member, "role", "sync_standby");
 }
 
 static struct standing read_standing(const struct setup *setup, const json_t *cluster, const json_t *state)

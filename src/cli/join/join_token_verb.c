@@ -200,8 +200,7 @@ static int claim(struct joiner *joiner, bool repeated, json_t **ret_answer)
         const json_t *member = json_array_get(members, i);
         enum exchange_result result;
 
-        if (!json_is_true(json_object_get(member, "running")) ||
-            (json_is_true(json_object_get(member, "witness")) && !joiner->setup.witness))
+        if (!member_flag(member, "running") || (member_flag(member, "witness") && !joiner->setup.witness))
             continue;
         result = join_exchange(joiner, JOIN_CLAIM, member_text(member, "raft"), ret_answer, errmsg);
         if (result == EXCHANGE_ANSWERED)
@@ -215,10 +214,10 @@ static int claim(struct joiner *joiner, bool repeated, json_t **ret_answer)
     return setup_fail(&joiner->setup, SETUP_FAILED, "%s. Repeat the command with the same token", errmsg);
 }
 
-static bool add_partners(const struct joiner *joiner, json_t *description)
+static bool add_partners(const struct joiner *joiner, json_t *config)
 {
     const json_t *members = json_object_get(joiner->facts, "members");
-    json_t *partners = json_array();
+    json_auto_t *partners = json_array();
     char own[ADDR_LEN];
 
     setup_endpoint(&joiner->setup, joiner->setup.raft_port, own);
@@ -229,18 +228,15 @@ static bool add_partners(const struct joiner *joiner, json_t *description)
             strcmp(member_text(member, "name"), joiner->request.replaces) != 0)
             json_array_append(partners, json_object_get(member, "raft"));
     }
-    if (json_array_size(partners) == 0) { /* the agent would bootstrap a cluster of its own */
-        json_decref(partners);
-        return false;
-    }
-    return json_object_set_new(json_object_get(json_object_get(description, "config"), "raft"), "partner_addrs",
-                               partners) == 0;
+    return json_array_size(partners) > 0 && /* else the agent would bootstrap a cluster of its own */
+           json_object_set(json_object_get(config, "raft"), "partner_addrs", partners) == 0;
 }
 
 static int claim_and_write(struct joiner *joiner, bool repeated)
 {
     struct setup *setup = &joiner->setup;
-    json_t *answer = NULL, *description;
+    json_auto_t *answer = NULL;
+    json_t *description;
     int rv = setup_lock(setup);
 
     if (rv == 0 && !repeated)
@@ -251,10 +247,9 @@ static int claim_and_write(struct joiner *joiner, bool repeated)
         return rv;
     setup->changed = true;
     description = json_object_get(answer, "description");
-    rv = add_partners(joiner, description) ? setup_write(setup, description)
-                                           : setup_fail(setup, SETUP_FAILED, "the member's answer is incomplete");
-    json_decref(answer);
-    return rv;
+    if (!add_partners(joiner, json_object_get(description, "config")))
+        return setup_fail(setup, SETUP_FAILED, "the member's answer is incomplete");
+    return setup_write(setup, description);
 }
 
 static int check_and_claim(struct joiner *joiner, bool repeated)

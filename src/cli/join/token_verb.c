@@ -27,7 +27,7 @@ static int create(struct cli *cli, enum format format)
     const char *uses_text = cli_text(cli, "uses"), *ttl_text = cli_text(cli, "ttl");
     int64_t uses = 1, ttl_s = JOIN_TTL_S;
     char errmsg[ERRMSG_LEN];
-    json_t *token;
+    json_auto_t *token = NULL;
 
     if (uses_text != NULL && (!value_parse_int_text(uses_text, NULL, &uses) || uses < 1 || uses > MEMBERS_MAX))
         return cli_usage_error(cli, "--uses expects a number from 1 to %d", MEMBERS_MAX);
@@ -37,14 +37,13 @@ static int create(struct cli *cli, enum format format)
     if (token == NULL)
         return cli_error(cli, "%s", errmsg);
     if (is_document(format)) {
-        objects_print(cli->io.out, format, token);
+        objects_print(cli->io.out, format, json_incref(token));
         return 0;
     }
     fprintf(cli->io.err, "Token %s admits %" PRId64 " %s host%s until %s. Run `sudo pgquorum join TOKEN` there with:\n",
             member_text(token, "id"), uses, member_text(token, "role"), uses == 1 ? "" : "s",
             member_text(token, "expires"));
     cli_say(cli, "%s", member_text(token, "token"));
-    json_decref(token);
     return 0;
 }
 
@@ -87,7 +86,7 @@ static int revoke(struct cli *cli, enum format format, const char *id_or_token)
     char path[64], errmsg[ERRMSG_LEN];
     struct join_token token;
     struct join_keys keys;
-    json_t *revoked;
+    json_auto_t *revoked = NULL;
 
     if (join_token_parse(id_or_token, &token) && join_token_keys(&token, &keys))
         snprintf(path, sizeof(path), "/tokens/%016" PRIx64, keys.id);
@@ -98,12 +97,10 @@ static int revoke(struct cli *cli, enum format format, const char *id_or_token)
     revoked = request_local(cli, "DELETE", path, NULL, errmsg);
     if (revoked == NULL)
         return cli_error(cli, "%s", errmsg);
-    if (is_document(format)) {
-        objects_print(cli->io.out, format, revoked);
-        return 0;
-    }
-    cli_say(cli, "Token %s is revoked.", member_text(revoked, "id"));
-    json_decref(revoked);
+    if (is_document(format))
+        objects_print(cli->io.out, format, json_incref(revoked));
+    else
+        cli_say(cli, "Token %s is revoked.", member_text(revoked, "id"));
     return 0;
 }
 

@@ -86,15 +86,15 @@ static int move_configuration(struct setup *s, const json_t *plan, const char *t
 /* ---- as the agent's user: these return 0 or an errno value ---- */
 
 /* readdir may skip entries while others are renamed, so it starts over until none is left. */
-static int move_listed(const json_t *directory, DIR *listing, int to)
+static int move_entries(const json_t *directory, const char *target)
 {
+    DIR *listing = opendir(member_text(directory, "from"));
+    int to = listing != NULL ? open_directory(AT_FDCWD, target) : -1;
+    int error = to >= 0 ? sync_parent_if_readable(target) : errno;
     const struct dirent *entry;
-    bool moved = true;
-    int error = 0;
 
-    while (error == 0 && moved) {
+    for (bool moved = to >= 0; error == 0 && moved; rewinddir(listing)) {
         moved = false;
-        rewinddir(listing);
         while (error == 0 && (entry = readdir(listing)) != NULL) {
             if (!reset_takes(directory, entry->d_name))
                 continue;
@@ -102,17 +102,8 @@ static int move_listed(const json_t *directory, DIR *listing, int to)
             moved = true;
         }
     }
-    return error == 0 && (fsync(to) != 0 || fsync(dirfd(listing)) != 0) ? errno : error;
-}
-
-static int move_entries(const json_t *directory, const char *target)
-{
-    DIR *listing = opendir(member_text(directory, "from"));
-    int to = listing != NULL ? open_directory(AT_FDCWD, target) : -1;
-    int error = to >= 0 ? sync_parent_if_readable(target) : errno;
-
-    if (to >= 0 && error == 0)
-        error = move_listed(directory, listing, to);
+    if (to >= 0 && error == 0 && (fsync(to) != 0 || fsync(dirfd(listing)) != 0))
+        error = errno;
     if (to >= 0)
         close(to);
     if (listing != NULL)

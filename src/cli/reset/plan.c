@@ -141,13 +141,12 @@ static int add_tablespaces(struct planner *p)
 {
     char path[PATH_MAX], prefix[32];
     const struct dirent *entry;
-    struct buf version;
+    buf_auto version = {0};
     DIR *listing;
     int rv = 0;
 
     (void)file_load_as_account(p->s, path_in(p->s->data_dir, "PG_VERSION", path), &version);
     snprintf(prefix, sizeof(prefix), "PG_%lu_", strtoul(buf_cstr(&version), NULL, 10));
-    buf_close(&version);
     listing = opendir(path_in(p->s->data_dir, "pg_tblspc", path));
     while (rv == 0 && listing != NULL && (entry = readdir(listing)) != NULL)
         rv = add_link(p, "tablespace", path_in("pg_tblspc", entry->d_name, path), prefix);
@@ -355,13 +354,13 @@ static bool was_adopted(const struct setup *s)
 json_t *reset_plan(struct setup *s, const json_t *earlier)
 {
     bool adopted = was_adopted(s);
-    struct planner p = {.s = s, .root = geteuid() == 0};
+    json_auto_t *plan = json_pack("{s:s, s:s, s:s, s:b, s:b, s:[], s:[], s:[]}", "name", s->name, "address", s->address,
+                                  "data_dir", s->data_dir, "adopted", adopted, "certificates", uses_certificates(s),
+                                  "directories", "renames", "links");
+    struct planner p = {.s = s, .plan = plan, .root = geteuid() == 0};
     struct account_scope scope;
     int rv;
 
-    p.plan = json_pack("{s:s, s:s, s:s, s:b, s:b, s:[], s:[], s:[]}", "name", s->name, "address", s->address,
-                       "data_dir", s->data_dir, "adopted", adopted, "certificates", uses_certificates(s), "directories",
-                       "renames", "links");
     if (p.plan == NULL) {
         (void)setup_fail(s, SETUP_FAILED, "a name or path in %s is too long", s->file);
         return NULL;
@@ -378,8 +377,5 @@ json_t *reset_plan(struct setup *s, const json_t *earlier)
     if (rv == 0)
         rv = add_paths(&p, adopted);
     account_leave(&scope);
-    if (rv == 0)
-        return p.plan;
-    json_decref(p.plan);
-    return NULL;
+    return rv == 0 ? json_incref(plan) : NULL;
 }

@@ -1,11 +1,11 @@
 #include "reset.h"
 
 #include "cli/setup/account.h"
+#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -166,12 +166,12 @@ static int stop_postgres(struct setup *s)
 
 static int write_plan(struct setup *s, const json_t *plan)
 {
-    char journal[PATH_MAX], *text = json_dumps(plan, JSON_INDENT(2));
+    text_auto *text = json_dumps(plan, JSON_INDENT(2));
+    char journal[PATH_MAX];
     int error;
 
     setup_reset_journal(s, journal);
     error = text != NULL ? file_store(s, journal, text, 0600) : ENOMEM;
-    free(text);
     return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", journal, strerror(error));
 }
 
@@ -241,11 +241,10 @@ static int finish_interrupted(struct setup *s, int fd)
 {
     struct stat st;
     uid_t owner = fd >= 0 && fstat(fd, &st) == 0 ? st.st_uid : 0;
-    struct buf text;
+    buf_auto text = {0};
     int error = file_drain(fd, &text) ? 0 : errno, rv = 0;
     json_auto_t *plan = json_loads(buf_cstr(&text), 0, NULL);
 
-    buf_close(&text);
     if (error != 0)
         rv = setup_fail(s, SETUP_FAILED, "cannot read the plan of the interrupted reset: %s", strerror(error));
     else if (geteuid() == 0 && owner != 0)

@@ -137,11 +137,11 @@ class LifeHost(InitHost):
         return self.terminal(*words).result(30)
 
     def run_setup(self, words, **_):
-        result = Terminal(self, words).result(60)
+        result = Terminal(self, words).result(150)
         result.stdout = result.stdout or json.dumps({"error": "no answer"})
         return result
 
-    def enter(self, *words):
+    def enter(self, *words, timeout=120):
         """Boots, runs `init` or `join`, starts the agent and repeats the command. Returns its error, or None."""
         self.kill_all()
         self.start(agent=False)
@@ -150,7 +150,7 @@ class LifeHost(InitHost):
             self.allow_agent()
             with suppress(processes.Timeout):
                 wait_for(lambda: self.status("/patroni"), f"the agent of {self}", 20)
-            result = self.setup(*words, "--address", self.address, "--timeout=25")
+            result = self.setup(*words, "--address", self.address, f"--timeout={timeout}")
         return None if result["code"] == 0 else f"exit {result['code']}: {result.get('error')}"
 
     def erase(self):
@@ -196,10 +196,12 @@ class LifeLab(Lab):
             error = self.join(host, first)
             assert not error, f"join of {host}: {error}"
 
-    def join(self, host, member):
+    def join(self, host, member, timeout=120):
         """Returns the error, or None."""
         token = member.ask("token", "create", "--format=json", *["--witness"] * (host.verb == "witness"))
-        return token.stderr or "no token" if token.returncode else host.enter("join", json.loads(token.stdout)["token"])
+        if token.returncode:
+            return token.stderr or "no token"
+        return host.enter("join", json.loads(token.stdout)["token"], timeout=timeout)
 
     def new_host(self, kind="n"):
         number = len(self.made) + 1

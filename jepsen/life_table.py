@@ -144,7 +144,7 @@ def join(owner, host):
 
     def attempt():
         members = [member for member in lab.reachable(lab.nodes) if member is not host]
-        error = lab.join(host, owner.random.choice(members)) if members else "no member runs"
+        error = lab.join(host, owner.random.choice(members), timeout=25) if members else "no member runs"
         owner.say(f"  {host}$ join" + (f" -> {error.strip()[:240]}" if error else ""))
         return not error
 

@@ -133,6 +133,7 @@ static void lead(struct world w, const char *request, int lost)
 
     decide(&w, request, lost, &step);
     assert_true(step.changed); /* L14 */
+    assert_null(step.breach);
     assert_true(lost < 0 || step.record.state == PROCEDURE_FAILED);
     data = json_from_text(step.record.data);
     wanted = json_object_get(json_object_get(data, "want"), "raft");

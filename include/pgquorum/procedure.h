@@ -106,8 +106,8 @@ struct schedule_clock {
 bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret);
 /* The version has changed, and pgBackRest's stanza-upgrade has not succeeded yet. */
 bool upgrade_stanza_due(const struct state_procedures *all);
-/* Why a restore's keeper, with this status (NULL unknown), may lack the former data; NULL if nothing says so. */
-const char *restore_keeper_loss(const struct state *s, const struct member_status *status);
+/* Why the keeper, with this status (NULL unknown), may lack the data that it kept; NULL if nothing says so. */
+const char *keeper_loss(const struct state *s, const struct member_status *status);
 /* The first record of a turn to restart, for the member with this status. Close it. */
 struct state_procedure single_restart_record(const struct member_status *status);
 

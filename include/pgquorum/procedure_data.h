@@ -130,7 +130,9 @@ JSON_STRUCT(rotate_data, ROTATE_DATA)
     X(TEXT, bin_dir) X(BOOL, new_archive) X(BOOL, check)
 JSON_STRUCT(upgrade_arguments, UPGRADE_ARGUMENTS)
 /* What the rehearsal finds out. It becomes a part of the data. */
-#define UPGRADE_FINDS(X) X(TEXT, user) X(TEXT, programs) X(TEXT, origins) X(JSON, slots_lost) X(U64, pause_s)
+#define UPGRADE_FINDS(X) \
+    X(TEXT, user) X(TEXT, programs) X(TEXT, origins) X(JSON, slots_lost) X(U64, pause_s) X(FLAG, other_icu) \
+    X(JSON, libraries) /* a key for each that the data's functions need */
 #define UPGRADE_DATA(X) \
     X(U64, epoch) X(U64, from) \
     X(JSON, checked) /* a key for each member that has passed the check */ \
@@ -147,9 +149,10 @@ JSON_STRUCT(upgrade_data, UPGRADE_DATA)
     X(ID, system_id) X(U64, stop_lsn) X(TEXT, digest) X(TEXT, sender) X(JSON, receivers)
 JSON_STRUCT(upgrade_job, UPGRADE_JOB)
 #define UPGRADE_RESULT(X) \
-    X(JSON, lines) X(JSON, refused) /* see upgrade/report.h */ \
+    X(JSON, lines) X(TEXT, refused) /* see upgrade/report.h */ \
     X(TEXT, format) UPGRADE_FINDS(X) X(ID, system_id) X(TEXT, digest) X(U64, checkpoint_lsn) \
     X(JSON, unsent) /* why, for each receiver without the bundle */ \
+    X(FLAG, lacks_programs) /* for the way back */ \
     X(FLAG, backup) /* the stanza is pgquorum's own */
 JSON_STRUCT(upgrade_result, UPGRADE_RESULT)
 /* clang-format on */

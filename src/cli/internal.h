@@ -170,6 +170,8 @@ struct progress { /* what has been printed; starts zeroed */
 void progress_show(const struct cli *cli, struct progress *shown, const json_t *log, const char *waiting);
 /* Makes a request of a procedure, and follows it until it is parked or has ended. Returns the exit code. */
 int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t *procedure, const char *request);
+/* Of a restore or an upgrade. Prints the finding, if there is one. */
+bool keeper_is_lost(const struct cli *cli, const struct cluster *c);
 /* Reads c->state again, and replaces *newest by the newest procedure of this kind, if there is one. */
 int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind, json_t **newest);
 /* Waits for a procedure that is in progress, then starts this one and follows it to its end. Returns the exit code, or

@@ -105,7 +105,10 @@ static void end_attempt(struct trial_lane *lane, enum outcome outcome, const cha
 /* They follow the first row of the session's answer. Many take turns, but a turn lasts while it shows a fault. */
 static void keep_databases(struct trials *t, const PGresult *res)
 {
-    if (t->now_ms >= t->databases_ms && agent_self(t->agent)->cannot_serve[0] == 0) {
+    const struct member_status *self = agent_self(t->agent);
+    json_auto_t *found = trial_result(self, TRIAL_databases);
+
+    if (t->now_ms >= t->databases_ms && self->cannot_serve[0] == 0 && json_given(found, "reindex") == NULL) {
         t->databases_skipped += t->databases_nr;
         t->databases_ms = t->now_ms + (uint64_t)DATABASES_MAX * SPACING_MS;
     }

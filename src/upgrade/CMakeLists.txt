@@ -13,4 +13,5 @@ target_sources(backup PRIVATE
   report.c
   scratch.c
   settings.c
-  tree.c)
+  tree.c
+  way_back.c)

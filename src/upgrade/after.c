@@ -22,7 +22,7 @@ static json_t *upgrade_own_stanza(struct report *r, const char *command)
         report_line(r, "risk", "pgBackRest's stanza has moved to PostgreSQL %u; take a full backup now", r->job->major);
     else
         return job_fail(r->job, "stanza-upgrade has failed: %s", report_complaint(buf_cstr(&r->output)));
-    return r->result;
+    return upgrade_result_json(r->found);
 }
 
 /* It also serves a rollback: the stanza takes whichever database is in the data directory. */
@@ -35,17 +35,47 @@ json_t *job_upgrade_stanza(struct backup_job *job)
     report_init(&r, job);
     if (backup_settings_parse(json_object_get(job->host, "settings"), &job->settings, b->errmsg) != 0) {
         if (!report_connect(&r))
-            return job_fail(job, "%s", member_text(r.result, "refused"));
+            return job_fail(job, "%s", r.found.refused);
         command = member_text(r.facts, "archive_command");
-        return strstr(command, "pgbackrest") != NULL ? upgrade_own_stanza(&r, command) : r.result;
+        return strstr(command, "pgbackrest") != NULL ? upgrade_own_stanza(&r, command) : upgrade_result_json(r.found);
     }
     if (!job_configure(job))
         return NULL;
     if (!pgbackrest_run(b, (const char *[]){"stanza-upgrade", "--no-online", NULL}, NULL))
         return job_fail(job, "stanza-upgrade has failed: %s", b->errmsg);
     report_line(&r, "ok", "backups continue with PostgreSQL %u", job->major);
-    json_add_true(r.result, "backup", true);
-    return r.result;
+    r.found.backup = true;
+    return upgrade_result_json(r.found);
+}
+
+/* The indexes that depend on ICU's order or on a version of Unicode, by their files, which REINDEX replaces. As a
+ * setting of the database, the list follows the data through a failover or restore. The trial "databases" reads it. */
+static void mark_indexes(struct report *r)
+{
+    static const char format[] =
+        "DO $$DECLARE files oid[]; BEGIN WITH used AS (SELECT oid, collprovider::text AS provider, "
+        "to_jsonb(c)->>'colllocale' AS locale FROM pg_collation c UNION ALL SELECT 100, datlocprovider::text, "
+        "to_jsonb(d)->>'datlocale' FROM pg_database d WHERE datname = current_database()), "
+        "changed AS (SELECT array_agg(oid) FILTER (WHERE provider = 'i') AS sorting, array_agg(oid) AS casing "
+        "FROM used WHERE (provider = 'i' AND %s) OR (provider = 'b' AND locale <> 'C')) "
+        "SELECT array_agg(relfilenode) INTO files FROM changed, pg_index JOIN pg_class c ON c.oid = indexrelid "
+        "WHERE relkind = 'i' AND c.oid >= 16384 AND (indcollation::oid[] && sorting OR EXISTS (SELECT FROM "
+        "regexp_matches(concat(indexprs, indpred), ':inputcollid ([0-9]+)', 'g') m WHERE m[1]::oid = ANY (casing)) "
+        "OR pg_get_expr(indexprs, indrelid) ~* 'normalize[(]' "
+        "OR relfilenode = ANY (nullif(current_setting('pgquorum.reindex', true), '')::oid[])); "
+        "IF files IS NOT NULL THEN EXECUTE format('ALTER DATABASE %%I SET pgquorum.reindex = %%L', "
+        "current_database(), files); PERFORM set_config('pgquorum.reindex', files::text, false); END IF; END$$; "
+        "SELECT current_database() WHERE current_setting('pgquorum.reindex', true) <> ''";
+    char sql[sizeof(format) + sizeof("false")];
+    json_t *databases;
+
+    snprintf(sql, sizeof(sql), format, upgrade_job_of(r->job->arguments).other_icu ? "true" : "false");
+    if (json_object_size(databases = report_values_everywhere(r, sql)) == 0)
+        return;
+    report_line(r, "risk", "another ICU or Unicode may have spoiled indexes in %s; `pgquorum doctor` says how to "
+                           "REINDEX them",
+                report_list(databases));
+    (void)report_values(r, "SELECT pg_reload_conf()"); /* the trials follow at once */
 }
 
 /* From 18, pg_upgrade keeps most statistics, which the first stages would replace with worse ones. */
@@ -67,7 +97,8 @@ json_t *job_upgrade_analyze(struct backup_job *job)
     report_init(&r, job);
     r.programs.bin_dir = job->bin_dir;
     if (!report_connect(&r))
-        return job_fail(job, "%s", member_text(r.result, "refused"));
+        return job_fail(job, "%s", r.found.refused);
+    mark_indexes(&r);
     updates = report_values_everywhere(&r, sql);
     job_progress(job, "rebuilding the statistics");
     login_export(job->login);
@@ -78,5 +109,5 @@ json_t *job_upgrade_analyze(struct backup_job *job)
         report_line(&r, "ok", "the statistics are rebuilt");
     for (void *at = json_object_iter(updates); at != NULL; at = json_object_iter_next(updates, at))
         report_line(&r, "risk", "extensions keep their old versions; %s", json_object_iter_key(at));
-    return r.result;
+    return upgrade_result_json(r.found);
 }

@@ -3,8 +3,6 @@
 
 #include "channel.h"
 #include "member.h"
-#include "pgquorum/json.h"
-#include "prepare.h"
 #include "tree.h"
 
 #include <errno.h>
@@ -87,8 +85,7 @@ static int complete(struct member_upgrade *m)
         return m->io.err;
     if (!control_formats_differ(m->old.format, made.format, difference))
         return upgrade_complete(&m->io, &m->paths, m->summary.system_id);
-    errmsg_set(m->io.errmsg, "%s; this member needs a base backup", difference);
-    return m->io.err = ERR_REJECTED;
+    return UPGRADE_FAIL(&m->io, ERR_REJECTED, "%s; this member needs a base backup", difference);
 }
 
 json_t *job_upgrade_receive(struct backup_job *job)
@@ -125,7 +122,7 @@ json_t *job_upgrade_build(struct backup_job *job)
 
     upgrade_paths(job->data_dir, &m->paths);
     if (upgrade_is_complete(&m->paths) || data_major(job->data_dir) == upgrade_job_of(job->arguments).to)
-        return json_pack("{s:s}", "digest", digest);
+        return upgrade_result_json((struct upgrade_result){.digest = digest});
     job_progress(job, "building the new data directory");
     if (member_begin(m, job, false, false) != 0 || open_bundle(&b, BUNDLE, "re") != 0 || start_directory(m) != 0 ||
         bundle_read(&m->io, &m->paths, true, from_file, &b, &m->summary) != 0)

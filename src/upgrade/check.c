@@ -3,7 +3,6 @@
 #include "report.h"
 
 #include "agent/postgres/io/layout.h"
-#include "pgquorum/join_protocol.h"
 #include "pgquorum/names.h"
 
 #include <errno.h>
@@ -34,12 +33,12 @@ static bool has_version(struct report *r, const char *bin_dir, char version[NAME
 }
 
 /* The agent finds them again through the record (pgquorum/programs.h). */
-static bool find_programs(struct report *r)
+static bool find_programs(struct report *r, char version[NAME_LEN])
 {
     static const char *const usual[] = {"/usr/lib/postgresql/", "/usr/pgsql-", "/usr/lib/postgresql"};
     static char place[BIN_DIR_LEN];
     const char *given = upgrade_job_of(r->job->arguments).bin_dir;
-    char version[NAME_LEN], path[PG_PATH_LEN], text[2 * PG_PATH_LEN];
+    char path[PG_PATH_LEN], text[2 * PG_PATH_LEN];
     bool found = has_version(r, r->programs.bin_dir, version);
 
     for (size_t i = 0; !found && given[0] == '\0' && i < sizeof(usual) / sizeof(usual[0]); i++) {
@@ -52,7 +51,6 @@ static bool find_programs(struct report *r)
                              r->to, given[0] != '\0' ? "in " : "installed", given, r->to);
     snprintf(path, sizeof(path), PROGRAMS_RECORD, member_text(r->job->host, "state_dir"), r->to);
     snprintf(text, sizeof(text), "%s\n%s\n", member_text(r->job->host, "configured_bin_dir"), r->programs.bin_dir);
-    json_add_text(r->result, "version", version);
     return copy_write(&r->programs, "", path, text) || report_refuse(r, "%s", r->job->repository.errmsg);
 }
 
@@ -85,22 +83,6 @@ static bool check_libraries(struct report *r)
     }
     PQfinish(conn);
     return scratch_stop(r) && ok;
-}
-
-/* Another ICU may sort in another order than the one in the indexes. */
-static void check_collations(struct report *r)
-{
-    static const char sql[] = "SELECT datname FROM pg_database d WHERE datname = current_database() AND "
-                              "(to_jsonb(d)->>'datlocprovider' = 'i' OR EXISTS (SELECT FROM pg_index, pg_collation c "
-                              "WHERE c.oid = ANY (indcollation) AND collprovider = 'i'))";
-    const char *old_dir = upgrade_old_bin_dir(r->job);
-    json_t *databases;
-
-    if (member_count(join_platform(old_dir), "icu") != member_count(join_platform(r->programs.bin_dir), "icu") &&
-        json_object_size(databases = report_values_everywhere(r, sql)) > 0)
-        report_line(r, "risk", "PostgreSQL %u uses another ICU, which may sort differently; afterwards REINDEX the "
-                               "indexes with ICU collations in %s",
-                    r->to, report_list(databases));
 }
 
 /* ---- disks ---- */
@@ -249,34 +231,34 @@ static void report_format(struct report *r)
     struct controldata data;
 
     if (copy_control(&old, &data))
-        json_add_text(r->result, "format", data.format);
+        r->found.format = strdup(data.format);
     else
         report_line(r, "refused", "%s", r->job->repository.errmsg);
 }
 
 json_t *job_upgrade_check(struct backup_job *job)
 {
+    char version[NAME_LEN];
     struct report r;
 
     report_init(&r, job);
     if (job->data_dir[0] == '\0') {
         check_archive(&r);
-        return r.result;
+        return upgrade_result_json(r.found);
     }
-    json_add(r.result, "from", json_integer(job->major));
-    if (!check_versions(&r) || !find_programs(&r) || !report_connect(&r) || !scratch_remove(&r) || !check_place(&r))
-        return r.result;
+    if (!check_versions(&r) || !find_programs(&r, version) || !report_connect(&r) || !scratch_remove(&r) ||
+        !check_place(&r))
+        return upgrade_result_json(r.found);
     check_archive(&r);
     report_format(&r);
     check_debian(&r);
-    check_collations(&r);
     if (scratch_create(&r, false)) {
         check_room(&r);
         job_progress(job, "checking libraries and settings");
         (void)(check_libraries(&r) && settings_judge(&r));
     }
-    if (scratch_remove(&r) && json_given(r.result, "refused") == NULL)
+    if (scratch_remove(&r) && r.found.refused == NULL)
         report_line(&r, "ok", "PostgreSQL %s has the extensions and accepts the settings; there is room for it",
-                    member_text(r.result, "version"));
-    return r.result;
+                    version);
+    return upgrade_result_json(r.found);
 }

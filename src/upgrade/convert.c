@@ -2,10 +2,8 @@
  * made while pg_upgrade runs, and the primary syncs while it sends. */
 
 #include "channel.h"
+#include "member.h"
 #include "os/clock.h"
-#include "pg_upgrade.h"
-#include "pgquorum/json.h"
-#include "prepare.h"
 #include "tree.h"
 
 #include <poll.h>
@@ -135,7 +133,6 @@ json_t *job_upgrade_convert(struct backup_job *job)
     uint64_t since_ms = monotonic_ms();
     struct member_upgrade m = {0};
     struct controldata made;
-    json_t *result;
 
     if (member_begin(&m, job, true, false) != 0 || bundle_list_old(&m.io, m.paths.data, &d.old) != 0)
         return member_result(&m);
@@ -151,8 +148,8 @@ json_t *job_upgrade_convert(struct backup_job *job)
     if (deliver_and_complete(&m, &d) != 0)
         return member_result(&m);
     log_time("sending the bundle and syncing", &since_ms);
-    result = member_result(&m);
-    json_add(result, "checkpoint_lsn", json_integer((json_int_t)made.control.checkpoint_lsn));
-    json_add(result, "unsent", release_receivers(&d.receivers));
-    return result;
+    return upgrade_result_json((struct upgrade_result){.system_id = m.summary.system_id,
+                                                       .digest = m.summary.digest,
+                                                       .checkpoint_lsn = made.control.checkpoint_lsn,
+                                                       .unsent = release_receivers(&d.receivers)});
 }

@@ -1,15 +1,6 @@
 #include "member.h"
 
-#include "backup/copy_private.h"
-#include "pgquorum/json.h"
-#include "prepare.h"
 #include "tree.h"
-
-int member_fail(struct member_upgrade *m, const char *errmsg)
-{
-    errmsg_set(m->io.errmsg, "%s", errmsg);
-    return m->io.err = ERR_IO;
-}
 
 int member_control(struct member_upgrade *m, const char *bin_dir, const char *data_dir, struct controldata *ret)
 {

@@ -1,14 +1,11 @@
 /* Runs pg_upgrade --link on a stopped primary. It starts both servers several times; nothing but pg_upgrade may reach
  * them, and they must not write to the tables. */
 
-#include "pg_upgrade.h"
+#include "member.h"
 
 #include "agent/postgres/slots/slots.h"
 #include "os/program.h"
 #include "os/session.h"
-#include "pgquorum/json.h"
-#include "pgquorum/text.h"
-#include "prepare.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -30,7 +27,8 @@ enum { JOBS_MAX = 8,
  * WAL and its catalog rows, so a cancel can put the original back. */
 static int disguise_slot(struct member_upgrade *m, const char *name)
 {
-    char state[PG_PATH_LEN], temporary[PG_PATH_LEN + 8], *bytes;
+    char state[PG_PATH_LEN], temporary[PG_PATH_LEN + 8];
+    text_auto *bytes = NULL;
     uint32_t checksum;
     size_t len = 0;
     bool ok;
@@ -47,7 +45,6 @@ static int disguise_slot(struct member_upgrade *m, const char *name)
         memcpy(bytes + SLOT_CHECKSUM_AT, &checksum, sizeof(checksum));
     }
     ok = ok && write_synced(temporary, bytes, len) && rename(temporary, state) == 0;
-    free(bytes);
     return ok ? 0 : file_failed(&m->io, "set aside", state);
 }
 
@@ -77,7 +74,8 @@ static int explain(struct member_upgrade *m, const char *output)
     static const char *const levels[] = {"ERROR: ", "FATAL: ", "PANIC: ", "error: "};
     const char *failure = strstr(output, "\nFailure, exiting"), *named = strstr(output, "few lines of \"");
     const char *cause = failure != NULL ? failure : output + strlen(output);
-    char path[PG_PATH_LEN] = "", *log;
+    char path[PG_PATH_LEN] = "";
+    text_auto *log = NULL;
 
     fputs(output, stderr);
     while (cause > output && cause[-1] == '\n')
@@ -92,10 +90,8 @@ static int explain(struct member_upgrade *m, const char *output)
     log = file_read(path, &(size_t){0});
     for (size_t i = sizeof(levels) / sizeof(levels[0]); log != NULL && i-- > 0;)
         cause = strstr(log, levels[i]) != NULL ? strstr(log, levels[i]) : cause;
-    errmsg_set(m->io.errmsg, "pg_upgrade has failed: %.*s (the member's log has its output)",
-               (int)strcspn(cause, "\n"), cause);
-    free(log);
-    return m->io.err = ERR_CHILD;
+    return UPGRADE_FAIL(&m->io, ERR_CHILD, "pg_upgrade has failed: %.*s (the member's log has its output)",
+                        (int)strcspn(cause, "\n"), cause);
 }
 
 static int run(struct member_upgrade *m, const char *hba)
@@ -110,7 +106,7 @@ static int run(struct member_upgrade *m, const char *hba)
                           "--old-datadir", p->data, "--new-datadir", p->other,
                           "--old-options", old_server, "--new-options", new_server,
                           "--username", upgrade_job_of(m->job->arguments).user, "--socketdir", p->work, NULL};
-    struct buf output;
+    buf_auto output = {.max = 64 << 20};
     int status;
 
     /* The new server also runs once the files are linked. A login trigger would then damage the old directory. */
@@ -122,14 +118,12 @@ static int run(struct member_upgrade *m, const char *hba)
              BOTH_SERVERS "-c autovacuum_max_workers=100 -c config_file='%s' -c archive_command= %s", hba,
              member_text(m->job->host, "config_file"), data_major(p->data) >= 15 ? "-c archive_library=" : "");
     snprintf(new_server, sizeof(new_server), BOTH_SERVERS "-c archive_mode=off", hba);
-    buf_init(&output, 64 << 20);
     status = program_run(&(struct program){.argv = argv, .input = "", .capture = CAPTURE_STDOUT | CAPTURE_STDERR},
                          &output);
     if (status < 0)
         file_failed(&m->io, "run", program);
     else if (status > 0)
         explain(m, buf_cstr(&output));
-    buf_close(&output);
     return m->io.err;
 }
 

@@ -3,6 +3,7 @@
 #include "report.h"
 
 #include "os/clock.h"
+#include "pgquorum/join_protocol.h"
 
 #include <errno.h>
 #include <glob.h>
@@ -10,6 +11,7 @@
 #include <unistd.h>
 
 #define LOGICAL_SLOTS "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NOT NULL AND NOT temporary"
+#define LIBRARIES "SELECT probin FROM pg_proc WHERE prolang = 13 AND oid >= 16384 AND probin ~ '^[!#-~]+$'"
 
 enum { CARRIES_SLOTS = 17, /* the first old version whose logical slots and subscriptions pg_upgrade keeps */
        POOLER_WAIT_S = 60, /* in conf/pgbouncer-managed.ini */
@@ -29,7 +31,7 @@ static void check_replication(struct report *r)
                     r->job->major, report_list(subscriptions));
     for (void *at = json_object_iter(slots); at != NULL; at = json_object_iter_next(slots, at))
         json_array_append_new(lost, json_string(json_object_iter_key(at)));
-    json_add(r->result, "slots_lost", lost);
+    r->found.slots_lost = lost;
     if (json_array_size(lost) > 0)
         report_line(r, "risk", "logical slots cannot be carried over %s: %s. A declared one gets a new generation; "
                                "their consumers must copy the data again",
@@ -63,8 +65,11 @@ static void check_losses(struct report *r)
     }
 }
 
-static void check_archiver(struct report *r)
+/* pg_upgrade --check does not notice these. */
+static void check_obstacles(struct report *r)
 {
+    json_t *names = report_values(r, "SELECT to_json(name) FROM (SELECT datname FROM pg_database UNION SELECT rolname "
+                                     "FROM pg_roles) AS n(name) WHERE name ~ '[\\n\\r]'");
     json_t *stuck = report_values(r, "SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > "
                                      "coalesce(last_archived_time, '-infinity') AND EXISTS (SELECT FROM "
                                      "pg_ls_archive_statusdir() WHERE name = last_failed_wal || '.ready')");
@@ -73,20 +78,38 @@ static void check_archiver(struct report *r)
         report_line(r, "refused", "archiving fails at %s, and the archive takes no WAL of the old version after the "
                                   "upgrade; see `pgquorum doctor`",
                     report_list(stuck));
+    if (json_object_size(names) > 0)
+        report_line(r, "refused", "pg_upgrade cannot handle a line break in the name of a database or role; rename %s",
+                    report_list(names));
+}
+
+/* The job "upgrade_analyze" marks the indexes. */
+static void check_icu(struct report *r)
+{
+    static const char sql[] = "SELECT datname FROM pg_database d WHERE datname = current_database() AND "
+                              "(to_jsonb(d)->>'datlocprovider' = 'i' OR EXISTS (SELECT FROM pg_index, pg_collation c "
+                              "WHERE c.oid = ANY (indcollation) AND collprovider = 'i'))";
+    const char *old_icu = member_text(join_platform(upgrade_old_bin_dir(r->job)), "icu");
+    json_t *databases;
+
+    r->found.other_icu = strcmp(old_icu, member_text(join_platform(r->programs.bin_dir), "icu")) != 0;
+    if (r->found.other_icu && json_object_size(databases = report_values_everywhere(r, sql)) > 0)
+        report_line(r, "risk", "PostgreSQL %u uses another ICU, which may sort differently; afterwards REINDEX the "
+                               "indexes with ICU collations in %s",
+                    r->to, report_list(databases));
 }
 
 /* ---- pg_upgrade --check ---- */
 
 /* It lists the objects at fault in a file, which is removed with the new directory. */
-static void refuse_with_details(struct report *r)
+static void report_details(struct report *r, const char *level)
 {
     char pattern[PG_PATH_LEN], details[REASON_LEN];
     glob_t found = {0};
 
-    report_line(r, "refused", "pg_upgrade --check fails: %s", report_complaint(buf_cstr(&r->output)));
     (void)glob(path_join(pattern, r->paths.other, "pg_upgrade_output.d/*/*.txt"), 0, NULL, &found);
     for (size_t i = 0; i < found.gl_pathc && file_head(found.gl_pathv[i], details, sizeof(details)); i++)
-        report_line(r, "refused", "%s: %s", strrchr(found.gl_pathv[i], '/') + 1, report_complaint(details));
+        report_line(r, level, "%s: %s", strrchr(found.gl_pathv[i], '/') + 1, report_complaint(details));
 }
 
 /* It must log in as the bootstrap superuser, for which the access rules may have no line. It would also start the old
@@ -97,7 +120,7 @@ static bool run_check(struct report *r)
     const char *argv[] = {"pg_upgrade", "--check", "--link", "-b", old_dir, "-B", r->programs.bin_dir, "-d",
                           r->paths.data, "-D", r->paths.other, "-U", user, "-p", member_text(r->facts, "port"), "-P",
                           SCRATCH_PORT, "-s", r->paths.work, "-O", "-c max_worker_processes=0", "-o",
-                          "-c pgquorum_must_not_start=1", NULL};
+                          "-c pgquorum_must_not_start=1", "--retain", NULL};
     bool ok;
 
     if (json_object_size(report_values(r, "SELECT 1 FROM pg_roles WHERE oid = 10 AND NOT rolcanlogin")) > 0)
@@ -114,8 +137,13 @@ static bool run_check(struct report *r)
                     user);
         ok = true;
     } else if (!ok) {
-        refuse_with_details(r);
+        report_line(r, "refused", "pg_upgrade --check fails: %s", report_complaint(buf_cstr(&r->output)));
     }
+    for (const char *at = buf_cstr(&r->output); (at = strstr(at, " warning\n")) != NULL;) {
+        at += strlen(" warning") + strspn(at + strlen(" warning"), "\n");
+        report_line(r, "risk", "pg_upgrade warns: %.*s", (int)strcspn(at, "\n"), at);
+    }
+    report_details(r, ok ? "risk" : "refused");
     return chdir("/") == 0 && ok;
 }
 
@@ -169,35 +197,35 @@ static bool rehearse_schema(struct report *r)
 
 json_t *job_upgrade_rehearse(struct backup_job *job)
 {
-    uint64_t began_ms, pause_s;
+    uint64_t began_ms;
     struct report r;
 
     report_init(&r, job);
     if (!report_connect(&r))
-        return r.result;
-    json_add_text(r.result, "user", member_text(r.facts, "user"));
-    json_add_text(r.result, "programs", r.programs.bin_dir);
+        return upgrade_result_json(r.found);
+    r.found.user = member_text(r.facts, "user");
+    r.found.programs = r.programs.bin_dir;
     if (job->major < 18 && r.to >= 18) /* see settings.c */
-        json_add_text(r.result, "origins", member_text(r.facts, "max_replication_slots"));
+        r.found.origins = member_text(r.facts, "max_replication_slots");
     check_replication(&r);
     check_losses(&r);
-    check_archiver(&r);
+    check_obstacles(&r);
+    check_icu(&r);
+    r.found.libraries = report_values_everywhere(&r, LIBRARIES);
     if (scratch_create(&r, false) && run_check(&r) && scratch_start(&r)) {
         began_ms = monotonic_ms();
         if (rehearse_schema(&r)) { /* pg_upgrade also syncs, analyzes and freezes: up to as much again */
-            pause_s = FIXED_PAUSE_S + 2 * (monotonic_ms() - began_ms) / 1000;
-            json_add(r.result, "pause_s", json_integer((json_int_t)pause_s));
+            r.found.pause_s = FIXED_PAUSE_S + 2 * (monotonic_ms() - began_ms) / 1000;
             report_line(&r, "ok", "the schema restores on PostgreSQL %u; writes will pause for about %u s", r.to,
-                        (unsigned)pause_s);
-            if (2 * pause_s >= POOLER_WAIT_S)
+                        (unsigned)r.found.pause_s);
+            if (2 * r.found.pause_s >= POOLER_WAIT_S)
                 report_line(&r, "risk", "PgBouncer fails clients that wait longer than its query_wait_timeout");
         }
         (void)scratch_stop(&r);
     }
-    if (json_given(r.result, "refused") != NULL || !upgrade_job_of(job->arguments).keep ||
-        !scratch_create(&r, true))
+    if (r.found.refused != NULL || !upgrade_job_of(job->arguments).keep || !scratch_create(&r, true))
         (void)scratch_remove(&r);
-    return r.result;
+    return upgrade_result_json(r.found);
 }
 
 /* On a standby it is a restartpoint. Slots and subscriptions may have changed while the operator was asked. */
@@ -208,9 +236,9 @@ json_t *job_upgrade_checkpoint(struct backup_job *job)
     report_init(&r, job);
     job_progress(job, "writing a checkpoint");
     if (!report_connect(&r) || report_values(&r, "CHECKPOINT") == NULL)
-        return job_fail(job, "%s", member_text(r.result, "refused"));
+        return job_fail(job, "%s", r.found.refused);
     check_replication(&r);
-    return r.result;
+    return upgrade_result_json(r.found);
 }
 
 json_t *job_upgrade_discard(struct backup_job *job)

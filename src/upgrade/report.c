@@ -36,8 +36,7 @@ const char *upgrade_old_bin_dir(const struct backup_job *job)
 
 void report_init(struct report *r, struct backup_job *job)
 {
-    *r = (struct report){
-        .job = job, .to = (unsigned)upgrade_job_of(job->arguments).to, .result = json_pack("{s:[]}", "lines")};
+    *r = (struct report){.job = job, .to = (unsigned)upgrade_job_of(job->arguments).to, .found.lines = json_array()};
     upgrade_paths(job->data_dir, &r->paths);
     copy_for_job(job, &r->programs);
     r->programs.bin_dir = upgrade_new_bin_dir(job);
@@ -53,13 +52,13 @@ void report_line(struct report *r, const char *level, const char *format, ...)
     vsnprintf(text, sizeof(text), format, args);
     va_end(args);
     utf8_sanitize(text, strlen(text));
-    first = strcmp(level, "refused") == 0 && json_given(r->result, "refused") == NULL;
+    first = strcmp(level, "refused") == 0 && r->found.refused == NULL;
     if (first)
-        json_add_text(r->result, "refused", text);
+        r->found.refused = strdup(text);
     if (full && !first)
         return;
     r->bytes += strlen(text);
-    json_array_append_new(json_object_get(r->result, "lines"),
+    json_array_append_new(r->found.lines,
                           json_pack("{s:s, s:s+}", "level", level, "text", text,
                                     r->bytes > LINES_LEN ? " (further lines are left out)" : ""));
 }

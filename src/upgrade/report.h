@@ -1,14 +1,14 @@
-/* What the jobs before and after a conversion share. They tell the operator what they find, as their result:
- * {"lines": [{"level": "ok", "risk" or "refused", "text"}], "refused": the first refusal}.
+/* What the jobs before and after a conversion share. They tell the operator what they find, in their result:
+ * `lines` is [{"level": "ok", "risk" or "refused", "text"}], and `refused` the first refusal.
  * A function that returns false or NULL has added a refusal. */
 #ifndef PGQUORUM_UPGRADE_REPORT_H
 #define PGQUORUM_UPGRADE_REPORT_H
 
 #include "agent/postgres/io/upgrade_files.h"
 #include "backup/copy_private.h"
+#include "backup/job.h"
 #include "pgquorum/json.h"
 #include "pgquorum/text.h"
-#include "prepare.h"
 
 #define SCRATCH_PORT "50431"
 
@@ -20,12 +20,15 @@ struct report {
     struct buf output;    /* of the last program */
     PGconn *conn;         /* to the member's own server */
     json_t *facts;        /* report_connect(): its row of template0 in pg_database, "user", and some parameters */
-    json_t *result;
+    struct upgrade_result found;
     size_t bytes; /* of the lines */
 };
 
 /* ---- report.c ---- */
 
+/* The argument "bin_dir", or where the job "upgrade_check" has found the programs of the version "to". */
+const char *upgrade_new_bin_dir(const struct backup_job *job);
+const char *upgrade_old_bin_dir(const struct backup_job *job); /* job->bin_dir, unless that stands for PATH */
 void report_init(struct report *r, struct backup_job *job);
 void report_line(struct report *r, const char *level, const char *format, ...) __attribute__((format(printf, 3, 4)));
 #define report_refuse(r, ...) (report_line(r, "refused", __VA_ARGS__), false)
@@ -53,6 +56,9 @@ bool scratch_remove(struct report *r);
 
 /* ---- settings.c ---- */
 
+/* Copies this member's configuration files into `new_dir`, without the parameters that the new version lacks. Nothing
+ * is synced. False with a message. */
+bool upgrade_carry_settings(struct backup_job *job, const char *new_dir);
 /* Has the new server judge this member's parameters and access rules. It overwrites those in paths.other. */
 bool settings_judge(struct report *r);
 

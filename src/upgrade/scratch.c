@@ -41,13 +41,12 @@ static bool write_parameters(struct report *r)
                                         "max_connections", "max_replication_slots", "max_prepared_transactions"};
     json_t *values = json_pack("{s:s, s:s, s:s, s:s}", "listen_addresses", "", "lc_messages", "C", "log_line_prefix",
                                "", "unix_socket_directories", r->paths.work);
-    struct buf text;
+    buf_auto text = {.max = FILE_LEN_MAX};
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         json_add_text(values, names[i], member_text(r->facts, names[i]));
     if (r->to >= 18)
         json_add_text(values, "max_active_replication_origins", member_text(r->facts, "max_replication_slots"));
-    buf_init(&text, FILE_LEN_MAX);
     pgconf_text(&(struct pgconf_in){.config_dir = r->paths.other}, values, NULL, &text);
     return copy_write(&r->programs, r->paths.other, "postgresql.conf", buf_cstr(&text)) ||
            report_refuse(r, "%s", r->job->repository.errmsg);
@@ -57,7 +56,7 @@ bool scratch_create(struct report *r, bool sync)
 {
     const char *argv[PG_ARGV_MAX] = {"initdb", "--auth-local=trust", "--auth-host=reject", "--locale=C", "--pgdata",
                                      r->paths.other};
-    struct options o = {0};
+    struct options o = {.words.max = FILE_LEN_MAX};
     struct job io = {0};
 
     job_progress(r->job, "running initdb");
@@ -65,7 +64,6 @@ bool scratch_create(struct report *r, bool sync)
         return false;
     if (upgrade_hold(&io, &r->paths) != 0)
         return report_refuse(r, "%s; the new data directory is made beside the old one", io.errmsg);
-    buf_init(&o.words, FILE_LEN_MAX);
     initdb_options(r, &o);
     if (!sync)
         ADD_OPTION(&o, "--no-sync");

@@ -60,7 +60,8 @@ static bool has_configuration(const char *directory)
 static bool copy_entry(const char *from, const char *to, const struct stat *st, bool moves)
 {
     mode_t mask = st->st_uid == geteuid() ? 0750 : 0700; /* the group may read a key only if root owns it */
-    char target[PG_PATH_LEN] = "", *bytes;
+    char target[PG_PATH_LEN] = "";
+    text_auto *bytes = NULL;
     size_t len;
     bool ok;
     int fd;
@@ -76,9 +77,7 @@ static bool copy_entry(const char *from, const char *to, const struct stat *st, 
         return true;
     bytes = file_read(from, &len);
     fd = bytes != NULL ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st->st_mode & mask) : -1;
-    ok = fd >= 0 && write_all(fd, bytes, len) == 0;
-    free(bytes);
-    return ok && close(fd) == 0;
+    return fd >= 0 && write_all(fd, bytes, len) == 0 && close(fd) == 0;
 }
 
 /* pg_basebackup leaves out links, so a file or conf.d that moves into the data directory is copied as what it names. */
@@ -132,9 +131,8 @@ static bool leave_out(struct carry *c, const char *path, unsigned number)
 {
     static const char *const places[] = {"data_directory", "hba_file", "ident_file", "external_pid_file", NULL};
     char *text = file_read(path, &(size_t){0}), *rest = text, name[NAME_LEN];
-    struct buf out;
+    buf_auto out = {.max = 2 * FILE_LEN_MAX};
 
-    buf_init(&out, 2 * FILE_LEN_MAX);
     for (unsigned n = 1; rest != NULL && *rest != '\0'; n++) {
         const char *line = strsep(&rest, "\n");
         bool left = number != 0 ? n == number : sscanf(line, " %63[a-z_]", name) == 1 && text_listed(places, name);
@@ -245,8 +243,8 @@ bool upgrade_carry_settings(struct backup_job *job, const char *new_dir)
     struct report r;
 
     report_init(&r, job);
-    return (carry(&(struct carry){.report = &r, .new_dir = new_dir}) && json_given(r.result, "refused") == NULL) ||
-           job_fail(job, "%s", member_text(r.result, "refused")) != NULL;
+    return (carry(&(struct carry){.report = &r, .new_dir = new_dir}) && r.found.refused == NULL) ||
+           job_fail(job, "%s", r.found.refused) != NULL;
 }
 
 /* ---- judging ---- */

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -95,7 +96,8 @@ def test_new_directory_is_made_like_the_old(make_member, old, new, options):
     result = member.job("rehearse", keep=True)
     assert "refused" not in result, result["refused"]
     assert (result["user"], result["slots_lost"]) == ("the owner", []) and result["pause_s"] > 0
-    assert [line["level"] for line in result["lines"]] == ["ok"], result
+    assert [line["level"] for line in result["lines"] if "another ICU" not in line["text"]] == ["ok"], result
+    assert list(result["libraries"]) == ["$libdir/hstore"]
     before, after = control(member.data, old), control(member.work / "data", new)
     for key in ("Bytes per WAL segment", "Data page checksum version"):
         assert after[key] == before[key]
@@ -302,3 +304,26 @@ def test_disks(make_member):
     assert "too little room" in member.lines("check", "refused")
     member.stop()
     mount("umount", "--lazy", small)
+
+
+def test_line_breaks_in_names(make_member):
+    member = make_member(15, 17)
+    member.sql('create database "a\nb"', 'create role "c\rd"')
+    said = member.lines("rehearse", "refused")
+    assert "a line break" in said and r'"a\nb"' in said and r'"c\rd"' in said
+
+
+def test_indexes_of_another_icu(make_member):
+    member = make_member(15, 17)
+    if len({re.search(r"libicuuc\S*", run(["ldd", f"{programs_of(n)}/postgres"]).stdout)[0] for n in (15, 17)}) == 1:
+        pytest.skip("both versions use the same ICU")
+    member.sql('create table t (a text collate "de-x-icu" primary key, b text unique)')
+    result = member.job("rehearse")
+    assert result["other_icu"] and "another ICU" in result["lines"][0]["text"]
+    assert "spoiled" not in str(member.job("analyze"))
+    assert "spoiled indexes in postgres" in member.job("analyze", other_icu=True)["lines"][0]["text"]
+    with member.connect().cursor() as cursor:
+        cursor.execute("select relname from pg_class "
+                       "where relfilenode = any (current_setting('pgquorum.reindex')::oid[])")
+        assert cursor.fetchall() == [("t_pkey",)]
+    cursor.connection.close()

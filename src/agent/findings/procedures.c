@@ -19,19 +19,24 @@ static bool job_runs(const struct judge_input *in)
     return false;
 }
 
+static const char *lost_keeper(const struct judge_input *in)
+{
+    EACH_MEMBER(in, m)
+    {
+        if (strcmp(m->shown.name, in->state->transition.keeper) == 0)
+            return keeper_loss(in->state, m->shown.status);
+    }
+    return keeper_loss(in->state, NULL);
+}
+
 static void judge_restore(struct judgement *j, const struct judge_input *in)
 {
     const struct state_transition *t = &in->state->transition;
     const struct state_procedure *p = state_running_procedure(&in->state->procedures);
-    const char *loss = restore_keeper_loss(in->state, NULL);
+    const char *loss = lost_keeper(in);
 
     if (t->phase == TRANSITION_NONE || t->upgrading || (p != NULL && p->id == t->procedure))
         return;
-    EACH_MEMBER(in, m)
-    {
-        if (strcmp(m->shown.name, t->keeper) == 0)
-            loss = restore_keeper_loss(in->state, m->shown.status);
-    }
     if (loss != NULL)
         FINDING_ADD(j, restore_keeper_lost, t->keeper, t->keeper, loss);
     else if (t->phase == TRANSITION_PREPARING)
@@ -63,17 +68,20 @@ static uint64_t retained_for(const struct judge_input *in, const char *member)
 static void judge_upgrade(struct judgement *j, const struct judge_input *in)
 {
     const struct state_transition *t = &in->state->transition;
+    const char *loss = transition_on_new_version(t) || t->phase == TRANSITION_UNDONE ? lost_keeper(in) : NULL;
 
     if (upgrade_stanza_due(&in->state->procedures))
         FINDING_ADD(j, stanza_outdated, "", t->upgrade.major)->grace_ms = 3 * GRACE_MOMENT_MS;
-    if (t->phase == TRANSITION_UNDONE)
+    if (loss != NULL)
+        FINDING_ADD(j, upgrade_keeper_lost, t->keeper, t->keeper, t->upgrade.other_major, loss);
+    else if (t->phase == TRANSITION_UNDONE)
         FINDING_ADD(j, rollback_unfinished, t->keeper, t->upgrade.major, t->keeper, t->upgrade.other_major);
     if (!transition_on_new_version(t))
         return;
-    if (t->keeper[0] != 0)
+    if (t->keeper[0] != 0 && loss == NULL)
         FINDING_ADD(j, upgrade_unfinished, t->keeper, t->upgrade.major, t->keeper, t->upgrade.other_major,
                     retained_for(in, t->keeper) >> 20);
-    else if (t->barred_nr > 0)
+    else if (t->keeper[0] == 0 && t->barred_nr > 0)
         FINDING_ADD(j, upgrade_waiting, t->barred[0], t->upgrade.major, t->barred[0])->grace_ms = GRACE_OPERATION_MS;
     EACH_MEMBER(in, m)
     {

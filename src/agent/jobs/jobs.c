@@ -111,6 +111,7 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
                                                "config_dir", pg->config_dir, "bin_dir", pg_bin_dir(pg), "major",
                                                (int)pg->major, "login", login_json(pg), "postgresql",
                                                c->postgresql.settings));
+    json_object_set(host, "dynamic", json_object_get(agent_dynconf(j->cfg.agent)->document, "postgresql"));
     json_add_text(host, "configured_bin_dir", c->postgresql.bin_dir);
     json_add_true(host, "standby_cluster", agent_dynconf(j->cfg.agent)->standby_cluster != NULL);
     if (secrets_of(request->kind) == ROLE_SECRETS)

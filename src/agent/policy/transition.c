@@ -60,6 +60,8 @@ static void set_aside(const struct ha_view *v, struct ha_plan *plan)
         plan->role = HA_LEND;
     if (v->transition.phase == TRANSITION_UNDONE && v->pg->lent) /* still by the conversion */
         reclaim(v, plan, 0);
+    else if (v->transition.upgrading && v->pg->data == PG_DATA_EMPTY)
+        say(plan, REASON_upgrade_keeper_empty, v->transition.upgrade.other_major);
     else if (v->transition.phase == TRANSITION_UNDONE)
         say(plan, REASON_upgrade_keeps_new, v->transition.upgrade.other_major);
     else if (v->transition.upgrading)

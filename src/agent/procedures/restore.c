@@ -48,7 +48,7 @@ const char *restore_request_refusal(const struct state *s, const struct state_pr
     return NULL;
 }
 
-const char *restore_keeper_loss(const struct state *s, const struct member_status *status)
+const char *keeper_loss(const struct state *s, const struct member_status *status)
 {
     const struct state_transition *t = &s->transition;
     const struct state_member *m = state_find_member(s, t->keeper);
@@ -407,7 +407,7 @@ static bool keeper_is_empty(const struct procedure_call *c)
 {
     const struct procedure_member *m = procedure_find(c->view, transition(c)->keeper);
 
-    return m == NULL || (m->set_aside && restore_keeper_loss(c->view->state, m->status) != NULL);
+    return m == NULL || (m->set_aside && keeper_loss(c->view->state, m->status) != NULL);
 }
 
 /* Without a primary the former data may be all that is left, until an undo has been tried. */

@@ -78,6 +78,7 @@ struct job_report upgrade_job(struct procedure_call *c, const struct procedure_m
     arguments.bin_dir = c->given.upgrade.bin_dir;
     arguments.new_archive = c->given.upgrade.new_archive;
     arguments.origins = c->upgrade.origins;
+    arguments.other_icu = c->upgrade.other_icu;
     arguments.user = c->upgrade.user;
     arguments.slots_lost = c->upgrade.slots_lost;
     arguments.system_id = c->upgrade.old_system_id;
@@ -94,9 +95,19 @@ static bool runs(const struct procedure_member *m)
     return m->status != NULL && m->status->state == PG_RUNNING;
 }
 
+/* Why it would not reach the primary's last checkpoint in time; NULL if it would. */
+static const char *standby_obstacle(const struct procedure_member *m)
+{
+    if (m == NULL || !runs(m) || m->status->role != ROLE_REPLICA || !m->status->streaming)
+        return "does not stream";
+    if (m->status->replay_delayed)
+        return "is delayed by recovery_min_apply_delay";
+    return m->status->replay_paused ? "has paused its replay" : NULL;
+}
+
 static bool streams(const struct procedure_member *m)
 {
-    return m != NULL && runs(m) && m->status->role == ROLE_REPLICA && m->status->streaming;
+    return standby_obstacle(m) == NULL;
 }
 
 static bool is_checked(const struct procedure_call *c, const struct procedure_member *m)
@@ -133,13 +144,6 @@ static uint64_t max_pause_s(const struct procedure_call *c)
     if (c->given.upgrade.max_pause != 0)
         return c->given.upgrade.max_pause;
     return by_estimate > MAX_PAUSE_S ? by_estimate : MAX_PAUSE_S;
-}
-
-void upgrade_say_line(struct procedure_call *c, const json_t *line, const char *member)
-{
-    if (json_dumpb(c->log, NULL, 0, JSON_COMPACT) < LOG_BYTES)
-        procedure_say(c, "%-7s %s%s%s", member_text(line, "level"), member != NULL ? member : "",
-                      member != NULL ? ": " : "", member_text(line, "text"));
 }
 
 static void say_stays_behind(struct procedure_call *c, const struct procedure_member *m, const char *why)
@@ -228,7 +232,10 @@ static bool may_go_on(struct procedure_call *c)
         return refuse(c, "maintenance mode is on; run `pgquorum resume` first");
     if (primary == NULL || (c->at != FIRST_STEP && s->lock.epoch != c->upgrade.epoch))
         return refuse(c, "there is no primary, or it has changed since the upgrade began");
-    if (keeper(c)[0] != '\0' && (!streams(kept) || !kept->may_lead || kept->barred || !is_checked(c, kept)))
+    if (keeper(c)[0] != '\0' && !streams(kept))
+        return lacks(c, json_string_value(procedure_own(c, json_sprintf("the keeper %s %s", keeper(c),
+                                                                        standby_obstacle(kept)))));
+    if (keeper(c)[0] != '\0' && (!kept->may_lead || kept->barred || !is_checked(c, kept)))
         return lacks(c, "the keeper is not a streaming standby that may become the primary");
     if (keeper(c)[0] != '\0' && primary->status->own_sync_names && names_need_keeper(c))
         return refuse(c, "with this synchronous_standby_names, commits would wait for the keeper; change it, or choose "
@@ -258,8 +265,7 @@ static bool has_line(const json_t *result, const json_t *line)
     return false;
 }
 
-/* A line that all database members have is logged once. False if a member has refused. */
-static bool say_results(struct procedure_call *c, json_t *const results[MEMBERS_MAX])
+bool upgrade_say_results(struct procedure_call *c, json_t *const results[MEMBERS_MAX])
 {
     const struct procedure_view *v = c->view;
     bool passed = true;
@@ -276,12 +282,13 @@ static bool say_results(struct procedure_call *c, json_t *const results[MEMBERS_
                 shared = shared && (results[other] == NULL || has_line(results[other], line));
                 first = first && (other >= i || results[other] == NULL);
             }
-            if (!shared || first)
-                upgrade_say_line(c, line, shared ? NULL : v->members[i].name);
+            if ((!shared || first) && json_dumpb(c->log, NULL, 0, JSON_COMPACT) < LOG_BYTES)
+                procedure_say(c, "%-7s %s%s%s", member_text(line, "level"), shared ? "" : v->members[i].name,
+                              shared ? "" : ": ", member_text(line, "text"));
         }
-        passed = passed && upgrade_result_of(results[i]).refused == NULL;
+        passed = passed && upgrade_result_of(results[i]).refused[0] == '\0';
     }
-    return passed || refuse(c, "a check has refused the upgrade");
+    return passed;
 }
 
 /* A standby keeps its own files under the primary's pg_control. Its job compares again (S67). */
@@ -303,7 +310,13 @@ static bool formats_agree(struct procedure_call *c, json_t *const results[MEMBER
                       difference);
         agree = false;
     }
-    return agree || refuse(c, "a check has refused the upgrade");
+    return agree;
+}
+
+static bool passes(struct procedure_call *c, json_t *const results[MEMBERS_MAX])
+{
+    return (upgrade_say_results(c, results) && formats_agree(c, results)) ||
+           refuse(c, "a check has refused the upgrade");
 }
 
 static void check(struct procedure_call *c)
@@ -324,14 +337,14 @@ static void check(struct procedure_call *c)
         if (report.error != NULL)
             job_failed(c, m, "the check");
     }
-    if (c->step->changed || c->lack != NULL || !say_results(c, results) || !formats_agree(c, results))
+    if (c->step->changed || c->lack != NULL || !passes(c, results))
         return;
     c->upgrade.checked = procedure_own(c, json_object());
     for (unsigned i = 0; i < v->members_nr; i++) {
         if (results[i] != NULL && (v->members[i].leader || streams(&v->members[i])))
             json_add_true(c->upgrade.checked, v->members[i].name, true);
         else
-            say_stays_behind(c, &v->members[i], "does not stream");
+            say_stays_behind(c, &v->members[i], standby_obstacle(&v->members[i]));
     }
     if (c->given.upgrade.new_archive &&
         v->state->transition.upgrade.other_major == c->given.upgrade.to)
@@ -361,7 +374,7 @@ static void rehearse(struct procedure_call *c)
     if (report.error != NULL)
         job_failed(c, &c->turn, "the rehearsal");
     results[0] = report.result;
-    if (report.result == NULL || !say_results(c, results))
+    if (report.result == NULL || !passes(c, results))
         return;
     if (!c->upgrade.confirmed) { /* what the operator has confirmed stays */
 #define ADOPT(type, name) c->upgrade.name = upgrade_result_of(report.result).name;
@@ -435,7 +448,7 @@ static void checkpoint(struct procedure_call *c)
     if (!may_go_on(c))
         return;
     r = upgrade_result_of(procedure_job(c, &c->turn, "upgrade_checkpoint", NULL).result);
-    if (r.slots_lost != NULL && (r.refused != NULL || !json_equal(r.slots_lost, c->upgrade.slots_lost)))
+    if (r.slots_lost != NULL && (r.refused[0] != '\0' || !json_equal(r.slots_lost, c->upgrade.slots_lost)))
         refuse(c, "logical slots, their consumers or subscriptions have changed since the check; run it again");
     if (c->lack != NULL || c->step->changed)
         return;

@@ -32,8 +32,8 @@ static inline bool upgrade_in_phase(const struct state *s, const struct state_pr
 /* As procedure_job(). It adds the arguments that all jobs get. */
 struct job_report upgrade_job(struct procedure_call *c, const struct procedure_member *m, const char *kind,
                               struct upgrade_job arguments);
-/* Logs a line of a job's result; `member` is NULL unless it is about only that one. */
-void upgrade_say_line(struct procedure_call *c, const json_t *line, const char *member);
+/* Logs the lines of the results, by place in the view; once if all database members have one. False after a refusal. */
+bool upgrade_say_results(struct procedure_call *c, json_t *const results[MEMBERS_MAX]);
 /* From the commit on. */
 void upgrade_trial_next(struct procedure_call *c);
 void upgrade_trial_give_up(struct procedure_call *c, const char *member);

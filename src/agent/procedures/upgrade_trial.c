@@ -5,6 +5,7 @@
 #include "pgquorum/pgparse.h"
 
 enum { RETRY_US = 10000000,
+       CHECK_MS = 60000,   /* for the members' checks of the way back */
        FACTS_MS = 10000 }; /* for a member that has just started to show its data and slots, or to stream */
 
 static const struct state_transition *transition(const struct procedure_call *c)
@@ -53,6 +54,31 @@ static bool refuse(struct procedure_call *c, const char *why)
     return false;
 }
 
+/* Can each member run the other version, as the cluster is configured now? Without a primary, only a keeper that lacks
+ * the programs is an obstacle. False: it waits, or has refused. */
+static bool other_version_runs(struct procedure_call *c)
+{
+    struct upgrade_job arguments = {.to = transition(c)->upgrade.other_major, .libraries = c->upgrade.libraries};
+    json_t *results[MEMBERS_MAX] = {0};
+    bool binding = procedure_primary(c->view) != NULL;
+
+    for (unsigned i = 0; i < c->view->members_nr; i++) {
+        const struct procedure_member *m = &c->view->members[i];
+
+        /* A member before 0.4.0 lacks the job, and publishes no clock. */
+        if (m->status != NULL && (m->status->wall_us != 0 || same_text(m->name, c->view->self)))
+            results[i] = procedure_job(c, m, "upgrade_return", upgrade_job_json(arguments)).result;
+        binding = binding || (m->set_aside && results[i] != NULL && upgrade_result_of(results[i]).lacks_programs);
+    }
+    if (c->lack != NULL && c->waited_ms < CHECK_MS)
+        return false;
+    if (upgrade_say_results(c, results))
+        return true;
+    if (!binding)
+        procedure_say(c, "%-7s going on nevertheless, because there is no primary; correct that at once", "risk");
+    return !binding || refuse(c, "a member could not run that version; correct that, and repeat the command");
+}
+
 /* ---- canceling a rollback ---- */
 
 /* Why the keeper of the new version could not become the primary, or NULL. */
@@ -85,7 +111,7 @@ static void cancel_rollback(struct procedure_call *c)
 
     if (obstacle != NULL)
         refuse(c, obstacle);
-    else
+    else if (other_version_runs(c))
         redo(c);
 }
 
@@ -133,17 +159,12 @@ static void await_primary(struct procedure_call *c)
 static bool run_on_primary(struct procedure_call *c, const char *kind, const char *what, struct job_report *ret)
 {
     const struct procedure_member *primary = procedure_primary(c->view);
-    const json_t *line;
-    size_t i;
 
     *ret = (struct job_report){0};
     if (primary == NULL)
         return procedure_wait(c, NULL, "it has no primary");
-    *ret = procedure_job(c, primary, kind, NULL);
-    json_array_foreach(upgrade_result_of(ret->result).lines, i, line)
-    {
-        upgrade_say_line(c, line, NULL);
-    }
+    *ret = upgrade_job(c, primary, kind, (struct upgrade_job){0});
+    (void)upgrade_say_results(c, (json_t *[MEMBERS_MAX]){ret->result});
     if (ret->error != NULL)
         procedure_say(c, "%-7s %s has failed; the log of member %s says why, and what to do", "risk", what,
                       primary->name);
@@ -256,6 +277,8 @@ static bool may_roll_back(struct procedure_call *c)
         return refuse(c, "maintenance mode is on; run `pgquorum resume` first");
     if (keeper == NULL || keeper->status == NULL)
         return refuse(c, "the member that keeps the old version does not answer");
+    if (keeper_loss(c->view->state, keeper->status) != NULL)
+        return refuse(c, "the member that kept the old version has lost it; run `pgquorum upgrade finish`");
     if (procedure_leader_unfenced(c->view))
         return refuse(c, "the leader was lost in maintenance mode and may still accept writes; first run "
                          "`pgquorum failover --unfenced LEADER`");
@@ -266,7 +289,7 @@ static void reserve(struct procedure_call *c)
 {
     uint32_t top = transition(c)->upgrade.other_timeline_top, own;
 
-    if (!may_roll_back(c))
+    if (!may_roll_back(c) || !other_version_runs(c))
         return;
     own = procedure_find(c->view, transition(c)->keeper)->status->timeline;
     c->step->transition = (struct transition_change){.action = TRANSITION_RESERVE,

@@ -107,17 +107,16 @@ static void explain_caveat(const struct restore *r)
         cli_say(r->cli, "%s. To avoid that, cancel and choose an earlier target.", data(r).caveat);
 }
 
-/* Prints the finding, if there is one. */
-static bool keeper_is_lost(const struct restore *r)
+bool keeper_is_lost(const struct cli *cli, const struct cluster *c)
 {
-    json_auto_t *answer = cli_get_json(r->cli, r->cluster.base, "/findings");
+    json_auto_t *answer = cli_get_json(cli, c->base, "/findings");
     const json_t *row;
     size_t i;
 
     json_array_foreach(json_object_get(answer, "findings"), i, row)
     {
-        if (member_is(row, "code", "restore_keeper_lost")) {
-            cli_say(r->cli, "%s.", member_text(row, "what"));
+        if (member_is(row, "code", "restore_keeper_lost") || member_is(row, "code", "upgrade_keeper_lost")) {
+            cli_say(cli, "%s.", member_text(row, "what"));
             return true;
         }
     }
@@ -146,7 +145,7 @@ static int status(struct restore *r)
                 "Inspect it on that host: pgquorum restore psql, or pgquorum restore dump --table NAME\n"
                 "Then: pgquorum restore switch, or pgquorum restore cancel",
                 worker(r), last_commit(r, time));
-    else if (keeper[0] != '\0' && !keeper_is_lost(r))
+    else if (keeper[0] != '\0' && !keeper_is_lost(r->cli, &r->cluster))
         cli_say(r->cli,
                 "The cluster has switched to the data of %s; %s keeps the former data.\n"
                 "When you are sure: pgquorum restore finish. To go back: pgquorum restore undo",

@@ -88,6 +88,8 @@ static int status(struct upgrade *u)
         cli_say(u->cli, "An upgrade to PostgreSQL %u was checked but not confirmed; start it again, or: pgquorum "
                         "upgrade cancel",
                 new_major(u));
+    else if (is_open(u) && keeper_is_lost(u->cli, &u->cluster))
+        cli_say(u->cli, "Bring its disk back, or: pgquorum upgrade finish");
     else if (rolling_back(u))
         cli_say(u->cli,
                 "%s keeps PostgreSQL %u until a third member has taken a base backup, or until: pgquorum upgrade finish"
@@ -179,6 +181,11 @@ static int rollback(struct upgrade *u)
 
 /* ---- the start ---- */
 
+static bool can_follow(const json_t *member)
+{
+    return member_is_ready(member) && !member_flag(member, "replay_held");
+}
+
 /* Counts the standbys that may lead, except this one, and that could confirm the new version's commits. */
 static unsigned other_standbys(const struct upgrade *u, const char *name)
 {
@@ -188,7 +195,7 @@ static unsigned other_standbys(const struct upgrade *u, const char *name)
 
     json_array_foreach(cluster_members(&u->cluster), i, member)
     {
-        n += member_is_ready(member) && !member_tag(member, "nosync") && !member_is(member, "name", name);
+        n += can_follow(member) && !member_tag(member, "nosync") && !member_is(member, "name", name);
     }
     return n;
 }
@@ -202,7 +209,7 @@ static const char *choose_keeper(const struct upgrade *u)
 
     json_array_foreach(cluster_members(&u->cluster), i, member)
     {
-        if (member_is_ready(member) && (best[0] == '\0' || other_standbys(u, member_text(member, "name")) > 0))
+        if (can_follow(member) && (best[0] == '\0' || other_standbys(u, member_text(member, "name")) > 0))
             best = member_text(member, "name");
     }
     return best;

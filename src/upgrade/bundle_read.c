@@ -74,7 +74,7 @@ static int make_directory(struct unpacker *u, const struct record *r, const char
 
 static int make_file(struct unpacker *u, const struct record *r, const char *full)
 {
-    int fd = u->build ? open(full, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, u->mode & 0666) : -1;
+    fd_auto fd = u->build ? open(full, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, u->mode & 0666) : -1;
 
     if (u->build && (fd < 0 || (r->sent < r->size && (errno = posix_fallocate(fd, 0, (off_t)r->size)) != 0)))
         file_failed(u->job, "create", full);
@@ -83,8 +83,6 @@ static int make_file(struct unpacker *u, const struct record *r, const char *ful
         if (take(u, len) == 0 && u->build && write_all(fd, u->chunk, len) != 0)
             file_failed(u->job, "write", full);
     }
-    if (fd >= 0)
-        close(fd);
     return u->job->err;
 }
 

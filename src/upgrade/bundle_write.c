@@ -119,7 +119,7 @@ static uint64_t without_zeroes(struct writer *w, int fd, uint64_t size)
 
 static int put_file(struct writer *w, const char *path, const char *full, uint64_t size)
 {
-    int fd = open(full, O_RDONLY | O_CLOEXEC);
+    fd_auto fd = open(full, O_RDONLY | O_CLOEXEC);
     uint64_t left;
 
     if (fd < 0)
@@ -129,15 +129,12 @@ static int put_file(struct writer *w, const char *path, const char *full, uint64
     while (w->job->err == 0 && left > 0) {
         ssize_t len = read(fd, w->chunk, left < BUNDLE_CHUNK ? left : BUNDLE_CHUNK);
 
-        if (len <= 0) {
-            file_failed(w->job, "read", full);
-            break;
-        }
+        if (len <= 0)
+            return file_failed(w->job, "read", full);
         buf_append(&w->out, w->chunk, (size_t)len);
         left -= (uint64_t)len;
         flush(w, BUNDLE_CHUNK);
     }
-    close(fd);
     return w->job->err;
 }
 

@@ -7,8 +7,6 @@
 #include "os/program.h"
 #include "os/session.h"
 
-#include <dirent.h>
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -52,19 +50,17 @@ static int disguise_slot(struct member_upgrade *m, const char *name)
 static int carry_generations(struct member_upgrade *m)
 {
     char path[PG_PATH_LEN], note[PG_PATH_LEN], text[48];
-    DIR *slots = opendir(path_join(path, m->paths.other, "pg_replslot"));
-    const struct dirent *entry;
+    dir_auto *slots = opendir(path_join(path, m->paths.other, "pg_replslot"));
 
     if (slots == NULL)
         return file_failed(&m->io, "open", path);
-    while (m->io.err == 0 && (entry = readdir(slots)) != NULL) {
-        snprintf(note, sizeof(note), "pg_replslot/%s/" SLOT_NOTE_FILE, entry->d_name);
-        if (entry->d_name[0] == '.' || !file_head(path_join(path, m->paths.data, note), text, sizeof(text)))
+    for (const char *name; m->io.err == 0 && (name = directory_next(slots)) != NULL;) {
+        snprintf(note, sizeof(note), "pg_replslot/%s/" SLOT_NOTE_FILE, name);
+        if (!file_head(path_join(path, m->paths.data, note), text, sizeof(text)))
             continue;
         snprintf(text, sizeof(text), "%llu 1\n", strtoull(text, NULL, 10));
         write_atomically(&m->io, path_join(path, m->paths.other, note), text, 0600, false);
     }
-    closedir(slots);
     return m->io.err;
 }
 
@@ -142,8 +138,8 @@ int pg_upgrade_run(struct member_upgrade *m)
         run(m, path) != 0)
         return m->io.err;
     for (size_t i = 0; i < sizeof(unwanted) / sizeof(unwanted[0]); i++) {
-        if (unlink(path_join(path, m->paths.work, unwanted[i])) != 0 && errno != ENOENT)
-            return file_failed(&m->io, "remove", path);
+        if (file_unlink(&m->io, path_join(path, m->paths.work, unwanted[i])) != 0)
+            return m->io.err;
     }
     return carry_generations(m);
 }

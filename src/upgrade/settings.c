@@ -11,7 +11,6 @@
 #include "pgquorum/text.h"
 #include "tree.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
@@ -100,13 +99,11 @@ static bool copy_directory(struct carry *c, const char *source, const char *targ
     bool is_data = source == job->data_dir, top = is_data || source == job->config_dir;
     bool outside = !starts_with(source, job->data_dir), moves = c->judged || outside;
     char from[PG_PATH_LEN], to[PG_PATH_LEN];
-    DIR *list = opendir(source);
+    dir_auto *list = opendir(source);
     bool ok = list != NULL || report_refuse(c->report, "cannot read %s: %s", source, strerror(errno));
     struct stat st;
 
-    for (const struct dirent *entry; ok && (entry = readdir(list)) != NULL;) {
-        const char *name = entry->d_name;
-
+    for (const char *name; ok && (name = directory_next(list)) != NULL;) {
         if (name[0] == '.' || lstat(path_join(from, source, name), &st) != 0)
             continue;
         if (S_ISLNK(st.st_mode) && outside && !c->stays && (!top || is_configuration(name, &st)))
@@ -119,8 +116,6 @@ static bool copy_directory(struct carry *c, const char *source, const char *targ
             ok = report_refuse(c->report, "cannot copy %s to %s: %s", from, to, strerror(errno));
         }
     }
-    if (list != NULL)
-        closedir(list);
     return ok;
 }
 

@@ -2,7 +2,6 @@
 
 #include "pgquorum/text.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -58,17 +57,14 @@ struct walk {
 static int walk_directory(const struct walk *w, const char *directory)
 {
     char full[PG_PATH_LEN], path[PG_PATH_LEN];
-    DIR *dir = opendir(path_join(full, w->root, directory));
-    const struct dirent *entry;
+    dir_auto *dir = opendir(path_join(full, w->root, directory));
+    const char *name;
     struct stat st;
 
     if (dir == NULL)
         return file_failed(w->job, "open", full);
-    for (errno = 0; w->job->err == 0 && (entry = readdir(dir)) != NULL; errno = 0) {
-        const char *name = entry->d_name;
-
-        if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0 ||
-            (tree_is_tablespace(directory) && !starts_with(name, w->version)))
+    for (errno = 0; w->job->err == 0 && (name = directory_next(dir)) != NULL; errno = 0) {
+        if (tree_is_tablespace(directory) && !starts_with(name, w->version))
             continue;
         if (path_join(path, directory, name)[0] == '\0' ||
             fstatat(dirfd(dir), name, &st, tree_is_tablespace(path) ? 0 : AT_SYMLINK_NOFOLLOW) != 0) {
@@ -80,7 +76,6 @@ static int walk_directory(const struct walk *w, const char *directory)
     }
     if (w->job->err == 0 && errno != 0)
         file_failed(w->job, "read", full);
-    closedir(dir);
     return w->job->err;
 }
 
@@ -120,14 +115,13 @@ bool tree_relation_length(const char *first_segment, uint64_t *ret)
     *ret = 0;
     for (unsigned segment = 0;; segment++) {
         off_t size, used;
-        int fd;
+        fd_auto fd = -1;
 
         snprintf(path, sizeof(path), "%s.%u", first_segment, segment);
         if ((fd = open(segment == 0 ? first_segment : path, O_RDONLY | O_CLOEXEC)) < 0)
             return segment > 0 && errno == ENOENT;
         size = lseek(fd, 0, SEEK_END);
         used = size >= 0 ? used_length(fd, size) : -1;
-        close(fd);
         if (used < 0)
             return false;
         if (used > 0)

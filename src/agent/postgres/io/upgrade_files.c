@@ -3,7 +3,6 @@
 #include "lock_file.h"
 #include "os/clock.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -86,13 +85,12 @@ bool upgrade_resolved(const char *data_dir)
 /* A server is shut down, since crash recovery would empty its unlogged tables. */
 static void end_holders(const struct upgrade_paths *p, const char *lock, bool kill_servers)
 {
-    const struct dirent *entry;
-    DIR *all = opendir("/proc");
+    dir_auto *all = opendir("/proc");
     uint64_t ticks;
     bool stale;
 
-    while (all != NULL && (entry = readdir(all)) != NULL) {
-        int pid = (int)strtol(entry->d_name, NULL, 10);
+    for (const char *name; (name = directory_next(all)) != NULL;) {
+        int pid = (int)strtol(name, NULL, 10);
         char path[64];
         const char *home;
 
@@ -106,8 +104,6 @@ static void end_holders(const struct upgrade_paths *p, const char *lock, bool ki
         else if (pid == server_in(home, &ticks, &stale))
             kill(pid, SIGINT);
     }
-    if (all != NULL)
-        closedir(all);
 }
 
 /* The lock belongs to the open file, so it lasts until the last process that has inherited it has ended. Returns the
@@ -138,16 +134,13 @@ static int take_lock(struct job *job, const struct upgrade_paths *p)
 
 int upgrade_hold(struct job *job, const struct upgrade_paths *p)
 {
-    int fd;
+    fd_auto fd = -1;
 
     if (mkdir(p->work, 0700) == 0 ? sync_parent(p->work) != 0 : errno != EEXIST)
         return file_failed(job, "create", p->work);
     if ((fd = take_lock(job, p)) < 0)
         return job->err;
-    if (dup2(fd, HELD_FD) < 0)
-        file_failed(job, "keep the lock in", p->work);
-    close(fd);
-    return job->err;
+    return dup2(fd, HELD_FD) < 0 ? file_failed(job, "keep the lock in", p->work) : job->err;
 }
 
 bool upgrade_is_held(const char *data_dir)
@@ -155,15 +148,11 @@ bool upgrade_is_held(const char *data_dir)
     struct flock lock = {.l_type = F_WRLCK};
     struct upgrade_paths p;
     char path[PG_PATH_LEN];
-    bool held;
-    int fd;
+    fd_auto fd = -1;
 
     upgrade_paths(data_dir, &p);
     fd = open(path_join(path, p.work, "lock"), O_RDONLY | O_CLOEXEC);
-    held = fd >= 0 && fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-    if (fd >= 0)
-        close(fd);
-    return held;
+    return fd >= 0 && fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
 }
 
 /* ---- directories ---- */
@@ -175,16 +164,14 @@ static int each_in(struct job *job, const char *parent, const char *name, const 
                    const void *ctx)
 {
     char directory[PG_PATH_LEN], path[PG_PATH_LEN];
-    DIR *dir = opendir(path_join(directory, parent, name));
-    const struct dirent *entry;
+    dir_auto *dir = opendir(path_join(directory, parent, name));
 
     if (dir == NULL)
         return errno == ENOENT ? 0 : file_failed(job, "open", directory);
-    while (job->err == 0 && (entry = readdir(dir)) != NULL) {
-        if (entry->d_name[0] != '.' && strncmp(entry->d_name, prefix, strlen(prefix)) == 0)
-            visit(job, path_join(path, directory, entry->d_name), entry->d_name, ctx);
+    for (const char *entry; job->err == 0 && (entry = directory_next(dir)) != NULL;) {
+        if (entry[0] != '.' && strncmp(entry, prefix, strlen(prefix)) == 0)
+            visit(job, path_join(path, directory, entry), entry, ctx);
     }
-    closedir(dir);
     return job->err;
 }
 
@@ -247,15 +234,13 @@ int upgrade_begin(struct job *job, const struct upgrade_paths *p, unsigned to)
 /* One call for a file system takes a fraction of the time of one for each new file. */
 static int sync_file_system(struct job *job, const char *path, const char *name, const void *synced)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    fd_auto fd = open(path, O_RDONLY | O_CLOEXEC);
     struct stat st, done;
 
     (void)name;
     if (fd < 0 || fstat(fd, &st) != 0 ||
         ((synced == NULL || stat(synced, &done) != 0 || done.st_dev != st.st_dev) && syncfs(fd) != 0))
         file_failed(job, "sync", path);
-    if (fd >= 0)
-        close(fd);
     return job->err;
 }
 
@@ -421,16 +406,16 @@ int upgrade_resolve(struct job *job, const char *data_dir, uint64_t system_id)
 {
     struct upgrade_paths p;
     char path[PG_PATH_LEN];
-    int fd;
+    fd_auto fd = -1;
 
     upgrade_paths(data_dir, &p);
-    if (!has_file(p.work, ".") || (fd = take_lock(job, &p)) < 0)
+    fd = has_file(p.work, ".") ? take_lock(job, &p) : -1;
+    if (fd < 0)
         return job->err;
     if (has_file(p.work, UNRESOLVED))
         resolve(job, &p, system_id);
     else if (!has_file(p.work, RESOLVED)) /* no job has got that far; only the rehearsal's files are left */
         write_atomically(job, path_join(path, p.work, RESOLVED), "", 0600, false);
-    close(fd);
     return job->err;
 }
 
@@ -455,16 +440,11 @@ static int discard(struct job *job, const struct upgrade_paths *p)
 int upgrade_discard(struct job *job, const char *data_dir)
 {
     struct upgrade_paths p;
-    int fd = -1;
+    fd_auto fd = -1;
 
     upgrade_paths(data_dir, &p);
-    if (!has_file(p.work, ".") || (!has_file(p.work, UNRESOLVED) && (fd = take_lock(job, &p)) < 0))
-        return job->err;
+    fd = has_file(p.work, ".") && !has_file(p.work, UNRESOLVED) ? take_lock(job, &p) : -1;
     if (has_file(p.work, UNRESOLVED))
-        UPGRADE_FAIL(job, ERR_BUSY, "%s belongs to an upgrade that has not ended on this member", p.work);
-    else
-        discard(job, &p);
-    if (fd >= 0)
-        close(fd);
-    return job->err;
+        return UPGRADE_FAIL(job, ERR_BUSY, "%s belongs to an upgrade that has not ended on this member", p.work);
+    return fd >= 0 ? discard(job, &p) : job->err;
 }

@@ -79,6 +79,7 @@ JSON_STRUCT(setup_data, SETUP_DATA)
 #define PROOF_DATA(X) \
     X(JSON, place) /* repository and stanza */ \
     X(JSON, tried) /* a key for each member */ \
+    X(FLAG, no_room) /* on one of those */ \
     X(JSON, result)
 JSON_STRUCT(proof_data, PROOF_DATA)
 

@@ -547,6 +547,24 @@ static void test_a_proof_belongs_to_one_repository(void **unused)
     assert_null(backup_proof(&state.procedures, &settings, report, true));
 }
 
+static void test_a_proof_without_a_standby_has_not_failed(void **unused)
+{
+    (void)unused;
+    s[1].state = s[2].state = PG_STOPPED;
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_RUNNING, "{}");
+    report(0, "flush", "\"result\": {}");
+    after(0);
+    assert_int_equal(newest()->state, PROCEDURE_CANCELED);
+
+    s[1].state = PG_RUNNING;
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_RUNNING, "{}");
+    report(0, "flush", "\"result\": {}");
+    assert_string_equal(after(0), "prove");
+    report(1, "prove", "\"result\": {\"no_room\": true}");
+    after(0);
+    assert_int_equal(newest()->state, PROCEDURE_FAILED);
+}
+
 /* With two members the keeper is the only other one, so the primary proves. */
 static void test_backups_are_proven_during_an_upgrade(void **unused)
 {
@@ -710,6 +728,7 @@ int main(int argc, char **argv)
         TEST(test_a_gap_starts_one_backup),
         TEST(test_a_proof_belongs_to_one_repository),
         TEST(test_backups_are_proven_during_an_upgrade),
+        TEST(test_a_proof_without_a_standby_has_not_failed),
         TEST(test_schedule),
         TEST(test_schedule_after_failures),
         TEST(test_a_leap_is_doubted_for_an_hour),

@@ -53,8 +53,10 @@ static void choose_member(struct procedure_call *c)
         procedure_go(c, PROOF_PROVE, m->name);
         return;
     }
-    procedure_say(c, "Failed: no running standby has room for a second copy of the database");
-    procedure_end(c, PROCEDURE_FAILED, "");
+    /* Without a standby nothing is known about the backup, and the schedule tries again soon. */
+    procedure_say(c, c->proof.no_room ? "Failed: no running standby has room for a second copy of the database"
+                                      : "Canceled: no standby runs that could restore the backup");
+    procedure_end(c, c->proof.no_room ? PROCEDURE_FAILED : PROCEDURE_CANCELED, "");
 }
 
 static void prove(struct procedure_call *c)
@@ -73,6 +75,7 @@ static void prove(struct procedure_call *c)
         procedure_job_failed(c, m, "the proof");
     } else if (member_flag(r.result, "no_room")) {
         procedure_say(c, "Member %s has too little room for the copy", m->name);
+        c->proof.no_room = true;
         choose_member(c);
     } else if (r.result != NULL) {
         c->proof.result = r.result;

@@ -8,7 +8,8 @@
 #define PGBACKREST_PEER "pgbackrest"  /* the common name in every member's certificate */
 #define PGBACKREST_CERTIFICATE ".pem" /* behind the authority's ID: the key, the certificate and the authority's */
 
-enum { PGBACKREST_OTHER_DATABASE = 28 }; /* status of stanza-create */
+enum { PGBACKREST_OTHER_DATABASE = 28, /* status of stanza-create */
+       PGBACKREST_LATER_LABEL = 106 }; /* of backup */
 
 struct pace { /* starts zeroed */
     uint64_t first_ms;

@@ -173,12 +173,21 @@ static bool expire(struct backup_job *job)
     return pgbackrest_run(&job->repository, (const char *[]){"expire", NULL}, NULL);
 }
 
-/* pgBackRest ends a backup only when the WAL that it needs is in the repository. */
-json_t *job_backup(struct backup_job *job)
+/* pgBackRest ends a backup only when the WAL that it needs is in the repository. Labels must increase, and begin with
+ * the date of the full backup, so only a full one can follow an incremental one from the future. */
+static bool take(struct backup_job *job, bool full, bool room)
 {
-    bool full = strcmp(member_text(job->arguments, "type"), "full") == 0;
     const char *words[] = {"backup", full ? "--type=full" : "--type=incr", "--no-expire-auto",
                            member_flag(job->arguments, "standby") ? "--backup-standby" : NULL, NULL};
+
+    if (full && !room && !full_fits(job))
+        return false;
+    return pgbackrest_run(&job->repository, words, NULL) ||
+           (!full && job->repository.code == PGBACKREST_LATER_LABEL && take(job, true, room));
+}
+
+json_t *job_backup(struct backup_job *job)
+{
     bool room = job_has_repository(job) && full_fits(job); /* known to be there */
     json_t *backups;
 
@@ -187,8 +196,7 @@ json_t *job_backup(struct backup_job *job)
         (void)expire(job);
     job->repository.progress = show_progress;
     job->repository.ctx = job;
-    if ((!room && full && !full_fits(job)) || !pgbackrest_run(&job->repository, words, NULL) ||
-        (may_expire(job) && !expire(job)))
+    if (!take(job, member_is(job->arguments, "type", "full"), room) || (may_expire(job) && !expire(job)))
         return NULL;
     job->repository.progress = NULL;
     backups = json_object_get(pgbackrest_info(&job->repository), "backups");

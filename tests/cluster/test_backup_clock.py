@@ -80,6 +80,18 @@ def test_a_leap_and_a_backup_from_the_future(make_cluster, kind):
     assert_restorable(make_cluster, cluster, repository, *options, "--stanza", words[-1])
 
 
+def test_backup_now_follows_an_incremental_backup_from_the_future(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=1)
+    clock = Clock(cluster.nodes[0], "+400d", with_pgbackrest=True)
+    backup(cluster, "now")
+    clock.set("+0")
+    insert(cluster, 1)
+    backup(cluster, "now")
+    assert [label[-1] for label in labels(cluster)] == ["F", "I", "F"]
+    gone_everywhere(cluster.nodes[0], "backup_in_future")
+    assert_restorable(make_cluster, cluster, cluster.repository)
+
+
 def test_a_standby_that_starts_with_a_wrong_clock_is_not_used(make_cluster):
     cluster = backed_up_cluster(make_cluster)
     wrong, right = cluster.standbys()

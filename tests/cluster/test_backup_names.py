@@ -63,6 +63,13 @@ def test_names_that_would_fail_later_are_refused_or_reported(make_cluster):
     cluster.settle()
 
 
+def test_two_members_never_share_a_slot_name(make_cluster):
+    cluster = init_cluster(make_cluster, 1)
+    host = Host(cluster, "second", name="N1")
+    result = host.setup("join", cluster.token)
+    assert result["code"] == 2 and "slot n1 with the member n1" in result["error"] and not host.files(), result
+
+
 def test_the_longest_directories_work(make_cluster):
     class LongHost(Host):
         def __init__(self, cluster, label):

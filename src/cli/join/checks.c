@@ -2,6 +2,7 @@
 #include "joiner.h"
 
 #include "cli/setup/private.h"
+#include "pgquorum/pgparse.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/traits.h"
 
@@ -286,6 +287,22 @@ static int check_with_member(struct checks *checks, const json_t *member)
     return rv;
 }
 
+/* Of two standbys with one replication slot, only one can stream. */
+static int check_slot_name(struct joiner *joiner, const json_t *member)
+{
+    const char *name = member_text(member, "name");
+    char own[NAME_LEN], other[NAME_LEN];
+
+    slot_name(joiner->setup.name, own);
+    slot_name(name, other);
+    if (strcmp(own, other) != 0 || joiner->setup.witness || member_flag(member, "witness") ||
+        strcmp(name, joiner->setup.name) == 0 || strcmp(name, joiner->request.replaces) == 0)
+        return 0;
+    return setup_fail(&joiner->setup, SETUP_USAGE,
+                      "this host would share the replication slot %s with the member %s; choose another --name", own,
+                      name);
+}
+
 int join_check(struct joiner *joiner)
 {
     const json_t *members = json_object_get(joiner->facts, "members");
@@ -297,7 +314,8 @@ int join_check(struct joiner *joiner)
     for (int i = 0; i < JOIN_PORTS; i++)
         checks.listeners[i] = tcp_listen(joiner->setup.ip, joiner->request.ports[i]);
     for (size_t i = 0; i < json_array_size(members) && rv == 0; i++) {
-        if (json_is_true(json_object_get(json_array_get(members, i), "running")))
+        rv = check_slot_name(joiner, json_array_get(members, i));
+        if (rv == 0 && member_flag(json_array_get(members, i), "running"))
             rv = check_with_member(&checks, json_array_get(members, i));
     }
     for (int i = 0; i < JOIN_PORTS; i++) {

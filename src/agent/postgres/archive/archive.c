@@ -53,6 +53,8 @@ void archive_status_read(struct pg *pg)
     archive_set_command(pg, command);
     archive->library = monitor_bool(pg, COL_ARCHIVE_LIBRARY);
     archive->own = backup_is_own_command(command) && !archive->library;
+    if (same_text(command, BACKUP_ENDED))
+        pg->facts.last_archived = (struct last_archived){0};
     if (archive->own != was_own && pg->archiving == NULL)
         settings_apply(pg);
 }
@@ -117,8 +119,10 @@ static void failure_read(void *ctx, int err, const PGresult *res)
 
     if (err == 0 && PQntuples(res) == 1) {
         snprintf(archive->failed, sizeof(archive->failed), "%s", PQgetvalue(res, 0, 0));
-        snprintf(last->name, sizeof(last->name), "%s", PQgetvalue(res, 0, 1));
-        last->wall_us = strtoull(PQgetvalue(res, 0, 2), NULL, 10);
+        if (!same_text(archive->command, BACKUP_ENDED)) { /* which discards the WAL */
+            snprintf(last->name, sizeof(last->name), "%s", PQgetvalue(res, 0, 1));
+            last->wall_us = strtoull(PQgetvalue(res, 0, 2), NULL, 10);
+        }
         archive->asks_left -= archive->asks_left > 0;
     }
     local_query_close(&archive->query);

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.features import s3
+from lab.features import releases, s3
 from lab.features.backups import UNSCHEDULED, archive, assert_restorable, backup, new_directory, rows
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.procedures import terminal
@@ -109,6 +109,27 @@ def test_nothing_is_created_or_archived_under_a_mount_point(make_cluster):
     assert_restorable(make_cluster, cluster, point)
 
 
+def test_a_setup_that_0_3_0_leads_does_not_stop_archiving(make_cluster):
+    cluster = init_cluster(make_cluster, 1, witness=True)
+    node, witness = cluster.nodes
+    old = releases.install(cluster, "0.3.0")
+
+    def use(member, binary):
+        member.kill_agent()
+        member.binary = binary
+        member.start()
+        cluster.settle()
+
+    use(witness, old)
+    place = Directory(cluster, "repository")
+    backup(cluster, "setup", *place.options, *UNSCHEDULED)
+    use(node, old)
+    backup(cluster, "setup", "--keep=7d")
+    use(node, cluster.binary)
+    insert(cluster, 1)
+    assert_restorable(make_cluster, cluster, place.path)
+
+
 @pytest.mark.parametrize("kind", [Directory, Bucket])
 def test_a_repository_is_emptied_and_then_hangs(make_cluster, kind):
     cluster = init_cluster(make_cluster, 1)
@@ -150,6 +171,7 @@ def test_no_wal_piles_up_after_backups_have_ended(make_cluster, kind):
     ready = waiting_segment(node)
     wait_for(lambda: ready.with_suffix(".done").exists(), "the release of later WAL")
     assert node.value("SHOW archive_mode") == "on"
+    seen_everywhere(node, "no_backups", "note")
 
     # A command of the operator's wins, also from the file that ours includes.
     base = Path(node.data, "postgresql.base.conf")

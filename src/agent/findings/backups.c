@@ -114,7 +114,7 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
         backup_keep_newer(&measured, json_given(report, "size") != NULL ? json_incref(report) : NULL);
         backup_keep_newer(&newest, report);
     }
-    if (s->type == REPOSITORY_DIRECTORY && s->repository_id[0] == '\0' && !follows)
+    if (s->type == REPOSITORY_DIRECTORY && s->repository_id[0] == '\0' && !follows && state_all_run(in->state, "0.4.0"))
         FINDING_ADD(j, repository_unmarked, NULL, s->repository);
     free_bytes = member_count(measured, "free");
     size = member_count(measured, "size");

@@ -152,7 +152,9 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
     c->setup.count = member_count(result, "count");
     c->setup.fresh = fresh;
     c->setup.mark = json_given(result, "mark") != NULL ? member_text(result, "mark") : c->setup.mark;
-    if (settings->type == REPOSITORY_DIRECTORY || !is_known(c))
+    if (!state_all_run(c->view->state, "0.4.0")) /* a later setup by 0.3.0 would replace the mark, and keep the ID */
+        json_object_del(c->given.setup.settings, "repository_id");
+    else if (settings->type == REPOSITORY_DIRECTORY || !is_known(c))
         json_add_text(c->given.setup.settings, "repository_id", c->setup.mark);
     keep_existing(c, settings, fresh ? member_count(result, "oldest") : 0);
     enter(c, REACH);

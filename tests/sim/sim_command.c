@@ -195,21 +195,23 @@ bool sim_commands_conclude(struct sim *s)
 {
     struct sim_node *n = sim_informed(s);
     const struct state_procedures *all = n != NULL ? &dcs_state(n->dcs)->procedures : NULL;
-    bool parked = false, unfinished;
+    bool parked = false, overwritten;
 
     if (all == NULL || state_running_procedure(all) != NULL)
         return false;
     for (unsigned i = 0; i < all->nr; i++)
         parked = parked || all->list[i].state == PROCEDURE_PARKED;
     /* A restore in place that has not switched may have overwritten the only data that could lead. */
-    unfinished = !parked && s->restore.overwritten != NULL && sim_primary(s) == NULL;
+    overwritten = s->restore.overwritten != NULL && sim_primary(s) == NULL;
     for (unsigned i = 0, first = (unsigned)below(s, ROWS); i < ROWS; i++) {
         const struct row *row = &rows[(first + i) % ROWS];
+        bool helps = parked ? row->concludes && !(overwritten && row->request == CANCEL_REQUEST)
+                            : overwritten && row->arguments == restore_in_place;
 
-        if (((parked && row->concludes) || (unfinished && row->arguments == restore_in_place)) && give_last(n, row))
+        if (helps && give_last(n, row))
             break;
     }
-    return !parked && !unfinished;
+    return !parked && !overwritten;
 }
 
 /* Of several restores that were proposed, the model follows the one that was accepted. */

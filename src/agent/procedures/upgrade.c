@@ -326,6 +326,10 @@ static void check(struct procedure_call *c)
 
     if (!may_go_on(c))
         return;
+    if (c->turn.status->server_version == 0) {
+        lacks(c, "the primary's status query fails, so its version is unknown");
+        return;
+    }
     for (unsigned i = 0; i < v->members_nr + v->witnesses_nr && !c->step->changed; i++) {
         const struct procedure_member *m = &v->members[i];
         struct job_report report;

@@ -214,9 +214,10 @@ static void end(struct sim_node *n)
     struct sim_job *job = &n->job;
     struct sim *s = n->sim;
     bool fails = s->restore.failing != NULL && is(job, s->restore.failing);
+    bool promotes = is(job, "restore_promote") || is(job, "upgrade_promote");
 
     job->due_ms = 0;
-    if (job->canceled || job->fails || fails || (is(job, "restore_promote") && job->data->wal.branch == 0)) {
+    if (job->canceled || job->fails || fails || (promotes && job->data->wal.branch == 0)) {
         s->restore.failing = fails ? NULL : s->restore.failing;
         report(n, "error", json_string("it has failed"));
     } else if (is(job, "restore_plan") &&
@@ -230,7 +231,7 @@ static void end(struct sim_node *n)
         report(n, "result", json_pack("{s:s}", "socket", "/"));
     } else if (is(job, "restore_promote") && job->timeline <= s->restore.foreign) {
         report(n, "result", json_pack("{s:i}", "taken", (int)s->restore.foreign));
-    } else if (is(job, "restore_promote") || is(job, "upgrade_promote")) {
+    } else if (promotes) {
         end_promotion(n, job->data, job->timeline);
         report(n, "result", json_pack("{s:I}", "lsn", (json_int_t)job->data->checkpoint_lsn));
     } else if (starts_with(job->kind, "upgrade_")) {

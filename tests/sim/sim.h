@@ -88,6 +88,7 @@ struct sim_node {
     int (*pg_order)(void *ctx, const struct pg_order *order); /* the model's own */
     char name[NAME_LEN];
     uint64_t restart_ms; /* when an operator last ordered a restart of it, 0 never */
+    uint64_t reinit_commit; /* sim_upgrade.committed when a plan's operator last had it recreated */
     struct sim_turn turn;
     struct sim_job job;
     struct config config;

@@ -653,7 +653,10 @@ static bool ordered(struct sim *s, const struct sim_item *item, struct sim_node 
         s->stats.orders++; /* most are refused, and must not excuse promotions (L5) */
         return true;
     case SIM_FAULT_REINITIALIZE:
-        return agent_reinitialize(n->agent, item->number != 0, false, errmsg) == 0;
+        if (agent_reinitialize(n->agent, item->number != 0, false, errmsg) != 0)
+            return false;
+        n->reinit_commit = s->upgrade.committed;
+        return true;
     case SIM_FAULT_PAUSE:
         undo_later(s, item, UNDO_PAUSE, n->index, 0);
         return sim_configure(n, "{\"pause\": true}");

@@ -197,6 +197,6 @@ void sim_upgrade_order(struct sim_node *n, const struct state_transition *t, con
         !may_replace_new_version(n, dcs_state(n->dcs)->cluster.system_id))
         sim_fail(n->sim, "S57: %s replaces the last data of the new version, and the old one has one copy", n->name);
     if (order->kind == PG_ORDER_CLONE && transition_on_new_version(t) && n->pg.data.kind == PG_DATA_USED &&
-        transition_supersedes(t, n->pg.data.system_id))
+        transition_supersedes(t, n->pg.data.system_id) && n->reinit_commit != t->upgrade.committed)
         sim_fail(n->sim, "S50: %s replaces data of the old version before the upgrade is finished", n->name);
 }

@@ -154,7 +154,7 @@ json_t *job_inspect(struct backup_job *job)
 
 /* A mark that exists stays, for some cluster may archive by it. Only a Raft leader of 0.3.0, which sends no "probes",
  * needs its own. */
-json_t *job_create(struct backup_job *job)
+static json_t *create_stanza(struct backup_job *job)
 {
     const char *mark = member_text(job->arguments, "mark"), *member;
     json_t *probes = json_object_get(job->arguments, "probes"), *probe, *info, *backups;
@@ -185,6 +185,22 @@ json_t *job_create(struct backup_job *job)
     return json_pack("{s:i, s:b, s:O*, s:s}", "count", (int)json_array_size(backups), "used",
                      json_given(info, "wal_max") != NULL, "oldest",
                      json_object_get(json_array_get(backups, 0), "stop"), "mark", mark);
+}
+
+/* The hosts' files stay for a repetition of this job, unless the procedure fails now. */
+json_t *job_create(struct backup_job *job)
+{
+    json_t *result = create_stanza(job), *probe;
+    bool refused = member_flag(result, "used") && member_flag(job->arguments, "must_be_unused");
+    char path[PG_PATH_LEN];
+    const char *member;
+
+    json_object_foreach(json_object_get(job->arguments, "probes"), member, probe)
+    {
+        if (result == NULL || refused)
+            (void)unlink(mark_path(&job->settings, member, path));
+    }
+    return result;
 }
 
 json_t *job_reach(struct backup_job *job)

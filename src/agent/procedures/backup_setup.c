@@ -54,11 +54,17 @@ static bool is_known(const struct procedure_call *c)
     return !is_fresh(c) && !json_is_null(json_object_get(c->given.setup.settings, "repository_id"));
 }
 
+static bool must_be_unused(const struct procedure_call *c)
+{
+    return is_fresh(c) && !c->given.setup.take_over;
+}
+
 static json_t *job_arguments(const struct procedure_call *c)
 {
     json_t *arguments = json_copy(c->arguments);
 
     json_add_true(arguments, "known", is_known(c));
+    json_add_true(arguments, "must_be_unused", must_be_unused(c));
     json_object_set(arguments, "probes", c->setup.probes);
     json_add_text(arguments, "mark", c->setup.mark);
     return arguments;
@@ -142,7 +148,7 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
     assert(primary != NULL);
     if ((holder != primary && !holder_serves(c, holder)) || (result = result_of(c, primary, "create")) == NULL)
         return;
-    if (fresh && member_flag(result, "used") && !c->given.setup.take_over) {
+    if (must_be_unused(c) && member_flag(result, "used")) {
         procedure_say(c, "Failed: the stanza %s is in use, perhaps by the cluster that this one was copied from. "
                          "Choose another with --stanza or, if nothing else archives there, add --take-over-stanza",
                       settings->stanza);

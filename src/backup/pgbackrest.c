@@ -316,7 +316,7 @@ static json_t *choose_database(const struct pgbackrest *b, const json_t *stanza)
     json_array_foreach(json_object_get(stanza, "backup"), i, row)
     {
         if (b->label != NULL ? strcmp(b->label, member_text(row, "label")) == 0
-                             : (uint64_t)json_integer_value(at(row, "timestamp", "stop")) < b->until_s)
+                             : (uint64_t)json_integer_value(at(row, "timestamp", "stop")) <= b->until_s)
             wanted = at(row, "database", "id");
     }
     json_array_foreach(json_object_get(stanza, "db"), i, row)

@@ -267,3 +267,14 @@ def test_recover_on_the_keeper_names_the_undo(make_cluster):
     restore(cluster, "undo", "--force")
     insert(cluster, 4)
     assert rows(keeper) == [1, 2, 3, 4]
+
+
+def test_a_switch_that_is_canceled_meanwhile_does_not_report_success(make_cluster):
+    cluster, target = with_an_accident(make_cluster, size=1)
+    worker = prepare(cluster, target)
+    with ThreadPoolExecutor() as pool, worker.held_at("restore_promote.before_job") as point:
+        switch = pool.submit(restore, cluster, "switch", "--force", check=False)
+        point.reached()
+        cluster.cli("procedure", "cancel", limit=120)
+    assert switch.result().returncode == 1 and "another request" in switch.result().stderr
+    assert_everywhere(cluster, [1, 2, 3])

@@ -169,6 +169,9 @@ static int request(struct restore *r, enum procedure_request what, const char *q
         return 1;
     if (data(r).failed || member_is(r->procedure, "state", "running"))
         return cli_error(r->cli, "the %s is not complete; see `pgquorum restore status`", name);
+    if ((what == SWITCH_REQUEST && data(r).switched_us == 0) || (what == UNDO_REQUEST && data(r).finished) ||
+        (what == FINISH_REQUEST && !data(r).finished))
+        return cli_error(r->cli, "another request has ended the restore before the %s", name);
     return 0;
 }
 

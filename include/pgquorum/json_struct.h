@@ -14,17 +14,21 @@
 
 enum json_key_type {
     JSON_KEY_FLAG, /* false removes the key */
-    JSON_KEY_BOOL, /* false, like a number's 0, replaces an earlier value */
-    JSON_KEY_U64,
-    JSON_KEY_ID,   /* a number, stored as json_id() does */
-    JSON_KEY_TEXT, /* reads as "" if it is missing */
+    JSON_KEY_BOOL,
+    JSON_KEY_U64,   /* 0 is written only over an earlier value */
+    JSON_KEY_COUNT, /* 0 is written too */
+    JSON_KEY_ID,    /* a number, stored as json_id() does */
+    JSON_KEY_TEXT,  /* reads as "" if it is missing, which is written only over an earlier value */
+    JSON_KEY_LINE,  /* "" is written too */
     JSON_KEY_JSON,
 };
 #define JSON_CTYPE_FLAG bool
 #define JSON_CTYPE_BOOL bool
 #define JSON_CTYPE_U64 uint64_t
+#define JSON_CTYPE_COUNT uint64_t
 #define JSON_CTYPE_ID uint64_t
 #define JSON_CTYPE_TEXT const char *
+#define JSON_CTYPE_LINE const char *
 #define JSON_CTYPE_JSON json_t *
 
 struct json_key { /* a table ends with a NULL name */

@@ -55,8 +55,8 @@ JSON_STRUCT(restart_data, RESTART_DATA)
     X(U64, gap_on) /* the timeline on which the archive has a gap */
 JSON_STRUCT(backup_arguments, BACKUP_ARGUMENTS)
 #define BACKUP_DATA(X) \
-    X(U64, attempts) X(TEXT, primary) \
-    X(TEXT, standby) /* "" none */ \
+    X(COUNT, attempts) X(TEXT, primary) \
+    X(LINE, standby) /* "" none */ \
     X(BOOL, failed) /* a job has in this attempt, and not a member */ \
     X(JSON, result)
 JSON_STRUCT(backup_data, BACKUP_DATA)
@@ -95,7 +95,7 @@ JSON_STRUCT(restore_arguments, RESTORE_ARGUMENTS)
     X(BOOL, tentative) /* the plan is tried before the primary archives */ \
     X(FLAG, ends_early) /* the target is `latest`, but the primary could not archive */ \
     X(BOOL, complete) X(JSON, plan) /* see backup/copy.h */ \
-    X(TEXT, socket) X(TEXT, user) X(TEXT, caveat) /* once the copy is ready */ \
+    X(TEXT, socket) X(TEXT, user) X(LINE, caveat) /* once the copy is ready */ \
     X(U64, taken) /* the highest timeline that was seen in the archive */ \
     X(U64, switched_us) \
     X(FLAG, failed) /* the last request has */ \

@@ -38,6 +38,14 @@ def upgrade_package(cluster, record):
         wait_for(lambda: node.rest("/cluster")[1]["quorum"] and record(cluster, node), f"the new agent of {node}")
     cluster.wait_primary()
     assert record(cluster)["data"] == row["data"]
+    return row
+
+
+def assert_same_keys(released, row):
+    """A script may index any key that the last release has shown at that step, also one with an empty value."""
+    assert row["id"] != released["id"] and row["step"] == released["step"]
+    for part in "arguments", "data":
+        assert released[part].keys() - row[part].keys() == set(), part
 
 
 @pytest.mark.parametrize("step", ["ready", "trial"])
@@ -46,13 +54,17 @@ def test_parked_restore(make_released, step):
     keeper = cluster.primary()
     prepare(cluster, target, *(["--switch"] if step == "trial" else []))
     wait_record(cluster, "parked", step)
-    upgrade_package(cluster, record)
+    released = upgrade_package(cluster, record)
     if step == "ready":
         restore(cluster, "switch", "--force")
     insert(cluster, 4)
     assert_everywhere(cluster, [1, 2, 4], but=keeper)
     restore(cluster, "undo", "--force")
     assert_everywhere(cluster, [1, 2, 3])
+    if step == "ready":
+        prepare(cluster, target)
+        wait_record(cluster, "parked", step)
+        assert_same_keys(released, record(cluster))
 
 
 @pytest.mark.parametrize("ending, major", [("finish", 18), ("rollback", 15)])
@@ -61,7 +73,12 @@ def test_upgrade_on_trial(make_released, ending, major):
     expected = fill(cluster)
     upgrade(cluster, *to(18), "--yes")
     wait_for(lambda: major_upgrade.record(cluster).get("step") == "trial", "the trial")
-    upgrade_package(cluster, major_upgrade.record)
+    released = upgrade_package(cluster, major_upgrade.record)
     upgrade(cluster, ending, "--yes")
     assert_version(cluster, major)
     assert [contents(node) for node in cluster.nodes] == [expected] * 3
+    if ending == "rollback":
+        wait_for(lambda: major_upgrade.record(cluster)["state"] not in ("running", "parked"), "the rollback's end")
+        upgrade(cluster, *to(18), "--yes")
+        wait_for(lambda: major_upgrade.record(cluster).get("step") == "trial", "the second trial")
+        assert_same_keys(released, major_upgrade.record(cluster))

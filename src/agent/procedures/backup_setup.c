@@ -229,6 +229,8 @@ static void load(struct procedure_call *c)
 
     c->setup.members = procedure_own(c, json_array());
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
+        json_auto_t *report = m->status != NULL ? json_from_text(m->status->repository) : NULL;
+
         if (m->status == NULL || m->status->state != PG_RUNNING || m->set_aside) {
             procedure_say(c, "PostgreSQL does not run on member %s; check `pgquorum doctor` once it does", m->name);
             continue;
@@ -236,7 +238,7 @@ static void load(struct procedure_call *c)
         if (!procedure_ready(c, m, NEED_SERVER))
             return;
         json_array_append_new(c->setup.members, json_string(m->name));
-        unprotected |= m->status->repository != NULL && strstr(m->status->repository, "\"unprotected\":") != NULL;
+        unprotected = unprotected || json_given(report, "unprotected") != NULL;
         pending = pending || (m->status->pending_restart_reason != NULL &&
                               strstr(m->status->pending_restart_reason, "\"archive_mode\"") != NULL);
     }

@@ -51,7 +51,7 @@ static const struct rule {
 const char *procedure_conflict(const struct state *s, const char *kind, enum procedure_request request, bool scheduled)
 {
     const struct state_transition *t = &s->transition;
-    json_auto_t *config = json_from_text(s->config.json);
+    json_auto_t *config = NULL;
     struct backup_settings settings;
     unsigned excluded = 0;
 
@@ -59,6 +59,8 @@ const char *procedure_conflict(const struct state *s, const char *kind, enum pro
         if (same_text(r->kind, kind) && r->request == request)
             excluded = scheduled ? r->postponed : r->refused;
     }
+    if ((excluded & (STANDBY_CLUSTER | NO_BACKUPS)) != 0)
+        config = json_from_text(s->config.json);
 #define CHECK(name, holds, way_forward)      \
     if ((excluded & (name)) != 0 && (holds)) \
         return way_forward;

@@ -3,6 +3,7 @@ add_library(program OBJECT
   node/certificates.c
   node/change_log.c
   node/credentials.c
+  node/damage_store.c
   node/delivery.c
   node/host.c
   node/managed_job.c

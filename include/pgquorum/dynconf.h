@@ -38,6 +38,9 @@ struct dynconf {
     bool session_switchover;        /* ours: a primary that has lost shared memory or files is replaced */
     bool member_slots_protect_disk; /* ours: an unused member slot is given up before the disk is full */
     unsigned auto_reinit_per_day;   /* ours, 0 = off: base backups that a member may begin by itself */
+    uint32_t scrub_every_ms;        /* ours, 0 = never */
+    uint64_t scrub_rate;            /* ours: bytes a second, 0 = unlimited */
+    bool auto_heal;                 /* ours: a scrub replaces a damaged member's data */
     bool slots_strict;            /* ours: nobody takes over who would lose a declared slot */
     json_t *slots;           /* object or NULL: those that this kind of cluster keeps */
     json_t *slots_elsewhere; /* ... and the others, for when it becomes a standby cluster, or ceases to be one */

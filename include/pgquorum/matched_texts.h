@@ -22,7 +22,8 @@
 
 #define TEXT_REPLAY_FAILED "PostgreSQL ended during WAL replay: " /* begins pg_facts.failure */
 
-#define TEXT_SERVING "serving " /* the progress of the job "serve", followed by the data directory */
+#define TEXT_SERVING "serving "                                                             /* the progress of the job "serve", followed by the data directory */
+#define TEXT_AWAITS_CHECKPOINT "it waits for a checkpoint, and then reads some pages again" /* the job "scrub" */
 
 /* Stored: begins the author of the first dynamic configuration if a bootstrap followed. */
 #define TEXT_AUTHOR_BOOTSTRAP "bootstrap:"

@@ -39,12 +39,15 @@ enum { FORMAT_LEN = 640 };
 struct controldata {
     struct pg_control control;
     uint32_t wal_block_size;
+    uint32_t block_size, segment_blocks; /* of the relations' files; 0 unknown */
     char format[FORMAT_LEN]; /* its lines on how the tables' files are written */
     bool in_backup;  /* recovery has not reached the end of a base backup or pg_rewind */
     bool has_limits; /* the five below were there */
     int64_t max_connections, max_worker_processes, max_wal_senders, max_prepared_transactions,
         max_locks_per_transaction;
 };
+/* Whether the page, with this number in its relation, is all zeroes or has the right checksum. It clears that field. */
+bool page_is_intact(uint8_t *page, size_t size, uint32_t block);
 /* Output of pg_controldata under LC_ALL=C. ERR_MALFORMED when a line that every version has is
  * missing or unreadable; *ret is untouched then. */
 int controldata_parse(const char *text, struct controldata *ret, char *errmsg);

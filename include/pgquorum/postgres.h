@@ -173,6 +173,14 @@ enum pg_summaries {
     SUMMARIES_RESUMED, /* and on again, less than a day ago */
 };
 
+/* The server's newest checksum failure, as a text that differs for each one. */
+#define CHECKSUM_FAILURE_QUERY                                                    \
+    "(SELECT format('PostgreSQL found a wrong checksum in %s at %s UTC',"         \
+    "  coalesce('database ' || quote_ident(datname), 'a shared catalog'),"        \
+    "  to_char(at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS'))"                  \
+    " FROM (SELECT oid, datname FROM pg_database UNION ALL SELECT 0, NULL) AS d," \
+    "  pg_stat_get_db_checksum_last_failure(d.oid) AS at WHERE at IS NOT NULL ORDER BY at DESC, datname LIMIT 1)"
+
 struct pg_facts {
     struct pg_tls tls;
     enum pg_data data;
@@ -265,6 +273,7 @@ struct pg_facts {
     char streaming_error[REASON_LEN]; /* why a standby does not stream; "" unknown. It quotes no value from a local file */
     uint64_t login_settings;          /* changes with each reload, by anybody, and with the privileged roles */
     bool logs_connections;
+    char checksum_failure[REASON_LEN]; /* CHECKSUM_FAILURE_QUERY, from PostgreSQL 15; "" none */
     struct last_archived last_archived;
     struct archive_status archive;
     enum last_wal last_wal;
@@ -368,6 +377,7 @@ struct pg_order {
     bool may_replace; /* CLONE: a used directory may be renamed aside, then removed after success;
                          configuration allowed it and the facts were checked */
     bool keep_old;    /* CLONE: it fails rather than delete the old data before the copy is whole */
+    bool heals;       /* CLONE: the old data stays at damaged_data_path(), also afterwards */
     bool again;       /* START_*: it has failed before, and was told */
     bool from_leader; /* CLONE: by pg_basebackup, whatever methods are configured */
     uint64_t system_id; /* CLONE: that the copy must have, 0 any. LEND, RECLAIM: the cluster's */

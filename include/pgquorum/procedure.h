@@ -6,6 +6,7 @@
 #ifndef PGQUORUM_PROCEDURE_H
 #define PGQUORUM_PROCEDURE_H
 
+#include "pgquorum/dynconf.h"
 #include "pgquorum/procedure_data.h"
 #include "pgquorum/state.h"
 #include "pgquorum/status.h"
@@ -16,6 +17,7 @@
 #define PROCEDURE_BACKUP_SETUP "backup_setup"
 #define PROCEDURE_BACKUP "backup"
 #define PROCEDURE_BACKUP_VERIFY "backup_verify"
+#define PROCEDURE_SCRUB "scrub"
 #define PROCEDURE_RESTORE "restore"
 #define PROCEDURE_UPGRADE "upgrade"
 #define PROCEDURE_CANCEL "cancel" /* state_procedure.request */
@@ -42,8 +44,9 @@ struct procedure_view {
     const json_t *config; /* the dynamic configuration */
     const struct state_procedures *procedures;
     const struct state *state;
-    bool session_switchover;       /* the setting */
-    const char *session_successor; /* the best standby for a switchover of those that accept sessions; NULL none */
+    const struct dynconf *dynconf;
+    const char *best_successor;    /* the best standby for a switchover; NULL none */
+    const char *session_successor; /* likewise, of those that accept sessions */
 };
 
 /* How long one node has seen the record wait. Starts zeroed. */
@@ -55,7 +58,8 @@ struct procedure_clock {
 enum procedure_task { TASK_NONE,
                       TASK_RESTART,
                       TASK_SWITCHOVER,
-                      TASK_OWN_RESTART };
+                      TASK_OWN_RESTART,
+                      TASK_RECREATE };
 
 struct job_request {             /* see jobs.h */
     uint64_t procedure, version; /* version 0: none */
@@ -68,6 +72,7 @@ struct procedure_step { /* to be closed */
     struct state_procedure record;       /* if changed: the new one */
     struct transition_change transition; /* ... and what changes with it */
     enum procedure_task task;            /* otherwise: what the member whose turn it is has to do now, ... */
+    char candidate[NAME_LEN];            /* ... in a switchover to whom, "" any, ... */
     uint32_t timeout_ms;                 /* ... within this time, 0 any, ... */
     char waiting[2 * REASON_LEN];        /* ... and what is awaited, as "member NAME: why" */
     struct job_request job;              /* what the node that asks has to run */
@@ -101,7 +106,7 @@ struct schedule_clock {
     uint32_t timeline;
     uint64_t since_ms;
 };
-/* While none runs: whether a backup, a proof or a switchover is due, or a parked upgrade has work. Then *ret is its
+/* While none runs: whether a backup, a proof, a scrub or a switchover is due, or a parked upgrade has work. Then *ret is its
  * next record, to be closed. */
 bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret);
 /* The version has changed, and pgBackRest's stanza-upgrade has not succeeded yet. */

@@ -83,6 +83,19 @@ JSON_STRUCT(setup_data, SETUP_DATA)
     X(JSON, result)
 JSON_STRUCT(proof_data, PROOF_DATA)
 
+#define SCRUB_ARGUMENTS(X) X(FLAG, fast)
+JSON_STRUCT(scrub_arguments, SCRUB_ARGUMENTS)
+#define SCRUB_DATA(X) \
+    X(JSON, read) /* for each member that has had its turn, its result or false */ \
+    X(FLAG, incomplete) X(FLAG, handed_over) \
+    X(U64, reinit_us) /* of the member whose turn it is, before its base backup */
+JSON_STRUCT(scrub_data, SCRUB_DATA)
+#define SCRUB_RESULT(X) \
+    X(FLAG, no_checksums) X(U64, ended_us) X(U64, bytes) \
+    X(U64, pages) X(TEXT, what) /* the damaged ones */ \
+    X(TEXT, obstacle) /* why the data could not be kept beside a new copy */
+JSON_STRUCT(scrub_result, SCRUB_RESULT)
+
 #define PLACE_STANDBY "standby"     /* the data directory of a standby, while the primary serves */
 #define PLACE_BESIDE "beside"       /* a new directory */
 #define PLACE_OVERWRITE "overwrite" /* the data directory of any member, also of the only one */

@@ -142,6 +142,21 @@ enum clock_doubt { /* wall_clock.h. On the wire: add at the end only. */
     CLOCK_CONTRADICTED, /* by most of the other members */
 };
 
+enum damage_state { /* damage.h. Stored, and on the wire: add at the end only. */
+    DAMAGE_NONE,
+    DAMAGE_SUSPECTED,
+    DAMAGE_CONFIRMED,
+    DAMAGE_RETURNED,
+    DAMAGE_REPLACED,
+};
+
+struct damage_status {
+    enum damage_state state;
+    char what[REASON_LEN]; /* the pages, or who has reported them; it stays after the damage has ended */
+    uint64_t scrubbed_us;  /* the end of its last scrub, or else when its data was first seen; 0 unknown */
+    uint64_t healed_us;    /* when confirmed damage last ended; 0 never */
+};
+
 struct member_status {
     char name[NAME_LEN];
     enum pg_state state;
@@ -243,6 +258,7 @@ struct member_status {
     uint64_t wall_us;              /* its clock, less than a second before the status was sent; 0 unknown */
     enum clock_doubt clock;
     bool replay_paused, replay_delayed; /* of a standby, as in struct pg_facts */
+    struct damage_status damage;
     bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
 };
 
@@ -258,7 +274,9 @@ bool member_status_differs(const struct member_status *x, const struct member_st
 /* Greater of received and replayed, or the flush position of a primary. */
 uint64_t member_status_lsn(const struct member_status *s);
 
-/* Its sync_priority, but below all others if it cannot serve the data. */
+/* It cannot serve the data correctly, or has damaged pages. */
+bool member_status_unfit(const struct member_status *s);
+/* Its sync_priority, but below all others if it is unfit. */
 int member_status_sync_priority(const struct member_status *s);
 
 /* Bytes of WAL that one of the member's slots retains there; 0 if unknown. */

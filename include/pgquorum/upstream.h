@@ -24,7 +24,7 @@ const struct ha_peer *ha_origin(const struct ha_view *v);
 bool ha_must_prove_writes(const struct ha_view *v);
 
 /* From whom an empty node is copied: a running member tagged `clonefrom`, or the holder; the holder again when
- * a copy has failed. */
+ * a copy has failed. Any clean standby takes the place of a holder with damaged pages. NULL: wait. */
 const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_peer *holder);
 /* A node that was just taken in does not know the members' tags yet: they stand in the log before its own record. Not
  * for ever. */

@@ -54,7 +54,8 @@ struct ha_peer { /* another member, known by its record or its status */
     bool data_known, data_empty, data_standby; /* of its data directory, for the first formation */
     int priority;
     bool slots_missing; /* a declared replication slot would be lost if it took over (docs/slots.md, 7) */
-    bool cannot_serve;  /* as in member_status */
+    bool cannot_serve;  /* member_status_unfit() */
+    bool bad_pages;     /* it is unfit because of damaged pages */
     bool commits_alone; /* when last heard, it acknowledged some commits without waiting for a standby */
     unsigned slots_unready; /* declared ones that it does not show as ready */
     bool slots_trailing;    /* a switchover is due, and a copy there has not reached what its consumer had confirmed by then */
@@ -175,6 +176,7 @@ struct ha_local { /* what bears on this node's fitness to lead */
 struct ha_asked { /* requests to this node */
     bool restart, reinit;
     bool start;                   /* in pause too: its container has started, and PostgreSQL has not run since */
+    bool heal;                    /* a scrub has confirmed damage here, and found the primary clean */
     bool from_leader;             /* reinitialize from nobody else */
     bool stop;                    /* the process is to end ... */
     uint64_t stop_ms, stopped_ms; /* ... since then, and since when it no longer waits for PostgreSQL */

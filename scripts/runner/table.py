@@ -55,7 +55,7 @@ for feature, patterns in {
     "failover": "fail* switchover fencing freeze hang yield unfenced quorum synchronous pause promotion_obstacles "
     "orderly_stop *_ttl watchdog storage*",
     "replication": "*slot* consumers_* archive* *timeline* history_files damage* rejoin replicas auto_reinit salvage "
-    "recovery_past_fork standby_cluster legal_settings clone_retries data_directory used_data",
+    "recovery_past_fork standby_cluster legal_settings clone_retries data_directory used_data scrub",
     "members": "init* join* *bootstrap member* replace recover *cluster* reset container* migration refusals",
     "operation": "*",
 }.items():

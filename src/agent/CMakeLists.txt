@@ -5,6 +5,7 @@ target_sources(core PRIVATE
   findings/backups.c
   findings/comparison.c
   findings/contact.c
+  findings/damage.c
   findings/fencing.c
   findings/findings.c
   findings/hangs.c
@@ -22,6 +23,7 @@ target_sources(core PRIVATE
   findings/writes.c
   policy/view.c
   policy/wall_clock.c
+  policy/damage.c
   policy/decide.c
   policy/plan.c
   policy/bootstrap.c
@@ -62,6 +64,7 @@ target_sources(core PRIVATE
   procedures/upgrade_trial.c
   procedures/rolling_restart.c
   procedures/rotate.c
+  procedures/scrub.c
   procedures/session_switchover.c
   procedures/single_restart.c
   pooler/access.c

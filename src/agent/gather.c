@@ -108,7 +108,8 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->priority = st->failover_priority;
     p->slots_missing = agent_slots_missing(a, st);
     p->slots_unready = agent_slots_unready(a, st);
-    p->cannot_serve = st->cannot_serve[0] != 0;
+    p->cannot_serve = member_status_unfit(st);
+    p->bad_pages = st->damage.state != DAMAGE_NONE;
     p->commits_alone = st->local_commits[0] != 0 || st->subscriptions != NULL;
     p->slots_trailing = agent_slots_trailing(a, st);
     p->silent_ms = from->status_ms + sync_silence_ms(a->dynconf.ttl_ms);
@@ -309,6 +310,7 @@ static void gather_postgres(const struct agent *a, struct ha_view *v)
                          v->now_ms > pg->storage_ms + a->dynconf.storage_timeout_ms;
     v->asked.reinit = a->requests.reinit_asked && !v->lock.ours;
     v->asked.from_leader = v->asked.reinit && a->requests.reinit_from_leader;
+    v->asked.heal = !v->asked.reinit && agent_must_heal(a);
     v->asked.restart = a->requests.restart_asked;
     v->asked.start = a->requests.start_asked && !pg->recovery_signal;
 }
@@ -333,7 +335,7 @@ static void gather_published(const struct agent *a, struct ha_view *v)
 {
     v->local.slots_missing = agent_slots_missing(a, &a->status);
     v->local.slots_unready = agent_slots_unready(a, &a->status);
-    v->local.cannot_serve = a->status.cannot_serve[0] != 0;
+    v->local.cannot_serve = member_status_unfit(&a->status);
 }
 
 static bool gather_job_runs(const struct agent *a)

@@ -311,6 +311,12 @@ void agent_publish_host(struct agent *a, const struct volume volumes[VOLUMES], u
     agent_touch(a);
 }
 
+void agent_publish_damage(struct agent *a, const struct damage_status *damage)
+{
+    a->shown.damage = *damage;
+    agent_touch(a);
+}
+
 void agent_publish_self_report(struct agent *a, const struct self_report *report)
 {
     a->shown.report = *report;

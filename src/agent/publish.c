@@ -191,6 +191,7 @@ static bool agent_make_status(struct agent *a)
     s->server_version = pg->server_version;
     s->postmaster_start_us = pg->run == PG_RUN_UP ? pg->postmaster_start_us : 0;
     s->pause = a->dynconf.pause;
+    s->damage = a->shown.damage;
     status_traits(a, s);
     status_pending_restart(pg, s);
     memcpy(s->local_commits, pg->local_commits, sizeof(s->local_commits));

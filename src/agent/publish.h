@@ -12,6 +12,7 @@ struct agent_shown {
     uint64_t answer_ms; /* of PostgreSQL's answer that was published last */
     uint64_t repeat_ms; /* when an answer was last published although nothing urgent had changed */
     struct self_report report;
+    struct damage_status damage;
     enum reason code;
     char reason[REASON_LEN];
     struct log_once reason_once;

@@ -12,6 +12,7 @@ add_library(backup STATIC
   proof.c
   repository.c
   restore_jobs.c
+  scrub.c
   server.c
   setup.c)
 target_link_libraries(backup PUBLIC joinprotocol agent)

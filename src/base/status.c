@@ -231,6 +231,10 @@ static const struct field fields[] = {
     URGENT(clock, FIELD_U32),
     URGENT(replay_paused, FIELD_BOOL),
     URGENT(replay_delayed, FIELD_BOOL),
+    URGENT(damage.state, FIELD_U32),
+    FIELD(damage.what, FIELD_UTF8),
+    URGENT(damage.scrubbed_us, FIELD_U64),
+    FIELD(damage.healed_us, FIELD_U64),
     {.kind = FIELD_END},
 };
 
@@ -338,9 +342,14 @@ uint64_t member_status_lsn(const struct member_status *s)
     return s->received_lsn > s->replayed_lsn ? s->received_lsn : s->replayed_lsn;
 }
 
+bool member_status_unfit(const struct member_status *s)
+{
+    return s->cannot_serve[0] != '\0' || s->damage.state != DAMAGE_NONE;
+}
+
 int member_status_sync_priority(const struct member_status *s)
 {
-    return s->cannot_serve[0] != '\0' && s->sync_priority > 0 ? s->sync_priority - INT32_MAX : s->sync_priority;
+    return member_status_unfit(s) && s->sync_priority > 0 ? s->sync_priority - INT32_MAX : s->sync_priority;
 }
 
 uint64_t member_status_retained(const struct member_status *s, const struct slot_status *slot)

@@ -47,6 +47,7 @@ add_library(cli STATIC
   control/upgrade_verb.c
   control/restart_verb.c
   control/rotate_verb.c
+  control/scrub_verb.c
   control/standby_verbs.c
   control/switchover.c
   join/checks.c

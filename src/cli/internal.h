@@ -256,6 +256,7 @@ int notify_verb(struct cli *cli);
 int restore_verb(struct cli *cli);
 int upgrade_verb(struct cli *cli);
 int rotate_verb(struct cli *cli);
+int scrub_verb(struct cli *cli);
 int restart_agent_verb(struct cli *cli);
 int reload_verb(struct cli *cli);
 int reinit_verb(struct cli *cli);

@@ -56,6 +56,11 @@ static const struct cli_option switchover_options[] = {
     GROUP_OPTION,
     OPTIONS_END,
 };
+static const struct cli_option scrub_options[] = {
+    {0, "fast", NULL, "Read as fast as the disks allow, and not at scrub_rate"},
+    OPTIONS_END,
+};
+
 static const struct cli_option rotate_options[] = {
     {0, "now", NULL, "Use the new certificate authority at once, without time for clients to trust it"},
     {0, "finish", NULL, "Use the authority that an earlier rotation has made, and withdraw the old one"},
@@ -351,6 +356,8 @@ static const struct cli_verb verbs[] = {
      "backup setup --repository /mnt/backup --keep 14d", backup_verb, backup_options},
     {"procedure", "Follow or cancel the cluster's newest procedure, such as a rolling restart",
      "[OPTIONS] {attach|cancel}", "procedure attach", procedure_verb, NULL},
+    {"scrub", "Verify every page of every member, and heal a damaged member from a clean one", "[OPTIONS]", "scrub",
+     scrub_verb, scrub_options},
     {"restore", "Restore the cluster to an earlier point, from its backups",
      "[OPTIONS] [status|psql|dump|switch|cancel|undo|finish] [-- PROGRAM_OPTIONS]", "restore --to 2030-01-01T10:30",
      restore_verb, restore_options},

@@ -2,4 +2,5 @@ target_sources(core PRIVATE
   conninfo.c
   controldata.c
   history.c
-  history_text.c)
+  history_text.c
+  page.c)

@@ -197,6 +197,8 @@ int controldata_parse(const char *text, struct controldata *ret, char *errmsg)
     }
     if (find_number32(text, "Data page checksum version", &checksums))
         control->checksums = checksums != 0;
+    if (find_number32(text, "Blocks per segment of large relation", &data.segment_blocks))
+        (void)find_number32(text, "Database block size", &data.block_size);
     if (find_value(text, "wal_log_hints setting", value))
         control->wal_log_hints = strcmp(value, "on") == 0;
     data.in_backup = !find_lsn(text, "Backup start location", &backup_lsn) || backup_lsn != 0;

@@ -24,6 +24,7 @@
 #include "pgquorum/watchdog.h"
 #include "rotation_driver.h"
 #include "secret_store.h"
+#include "damage_store.h"
 #include "self_check.h"
 #include "trials.h"
 
@@ -90,6 +91,7 @@ struct node {
     struct trials trials;
     struct notifier notifier;
     struct self_check self_check;
+    struct damage_store damage;
 
     uint64_t watchdog_ms, watchdog_due_ms; /* systemd's: how often, and when next; 0: not at all */
     uint64_t extend_due_ms;                /* when its timeout for the stop may be extended next */
@@ -197,6 +199,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
     rotation_driver_run(&n->rotation, now_ms);
     trials_run(&n->trials, now_ms);
     self_check_run(&n->self_check, &n->trials, now_ms);
+    damage_store_run(&n->damage, now_ms, n->clock.wall_us(n->clock.ctx));
     if (certificates_run(&n->certificates, n->config, server, now_ms, &n->local))
         http_notify(n->http);
     if (credentials_check_run(&n->credentials, n->dcs, &n->local))
@@ -842,6 +845,9 @@ static int node_open(struct node *n, char *errmsg)
                                            .ctx = n,
                                            .roles = {.loop = &n->loop, .pg = n->pg, .agent = n->agent, .log = n->log}};
     n->trials = (struct trials){.loop = &n->loop, .pg = n->pg, .agent = n->agent, .log = n->log};
+    n->damage = (struct damage_store){.loop = &n->loop, .agent = n->agent, .log = n->log};
+    if (n->pg != NULL)
+        damage_store_open(&n->damage, c->raft.data_dir);
     rv = node_open_join(n, errmsg);
     if (rv != 0)
         return rv;
@@ -940,6 +946,7 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
     tls_context_free(n->tls);
     change_log_close(&n->changes);
     self_check_close(&n->self_check);
+    json_decref(n->damage.record);
     secret_store_close(&n->secrets);
     rotation_driver_close(&n->rotation);
     ports_fs_close(&n->fs);

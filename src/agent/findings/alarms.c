@@ -45,7 +45,7 @@ static bool planned(const struct judge_input *in, const struct finding *f)
 {
     const struct state_procedure *p = state_running_procedure(&in->state->procedures);
     const char *const no_excuse[] = {PROCEDURE_BACKUP, PROCEDURE_BACKUP_VERIFY, PROCEDURE_SESSION_SWITCHOVER, NULL};
-    bool interrupts = p != NULL && !text_listed(no_excuse, p->kind);
+    bool interrupts = p != NULL && !text_listed(no_excuse, p->kind) && procedure_at(p) != SCRUB_READ;
 
     if (text_listed((const char *[]){"member_unreachable", "postgres_down", "no_successor", NULL}, f->code) &&
         stopped(in, f->member))
@@ -57,7 +57,7 @@ static enum finding_level level_due(const struct alarm *a)
 {
     if (a->unexplained_ms >= WRONG_MS || a->wrong_ms >= PLANNED_MS)
         return FINDING_WRONG;
-    if (strcmp(a->code, "session_switchover") == 0) /* as urgent as a failover */
+    if (text_listed((const char *[]){"session_switchover", "damage_healed", NULL}, a->code)) /* as urgent as a failover */
         return FINDING_RISK;
     if (text_listed(accepted, a->code))
         return FINDING_NOTE;

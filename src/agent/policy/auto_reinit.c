@@ -143,7 +143,8 @@ static bool primary_lost_wal(const struct ha_view *v)
 
 bool auto_reinit_needed(const struct ha_view *v)
 {
-    return v->pg->order != PG_ORDER_CLONE && (rewind_interrupted(v) || wal_unobtainable(v) || primary_lost_wal(v));
+    return v->pg->order != PG_ORDER_CLONE &&
+           (rewind_interrupted(v) || wal_unobtainable(v) || primary_lost_wal(v) || v->asked.heal);
 }
 
 struct reinit_record auto_reinit_counted(const struct ha_view *v)
@@ -170,6 +171,7 @@ bool decide_auto_reinit(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     const char *cause = rewind_interrupted(v)           ? DETAIL_rewind_interrupted
+                        : v->asked.heal                 ? DETAIL_pages_damaged
                         : v->reinit.unreadable_lsn != 0 ? DETAIL_wal_damaged
                         : primary_lost_wal(v)           ? DETAIL_primary_lost_wal
                         : own_wal_incurable(v)          ? DETAIL_wal_incurable

@@ -23,12 +23,12 @@ static bool may_delete_first(const struct ha_view *v)
                     transition_supersedes(&v->transition, v->pg->system_id);
     bool by_setting = pg_found_diverged(v->rejoin.divergence) && rejoin_may_replace_rewound(v);
 
-    return unusable || by_setting || v->asked.reinit || another_standby_streams(v);
+    return !v->asked.heal && (unusable || by_setting || v->asked.reinit || another_standby_streams(v));
 }
 
 bool clone_needs_operator(const struct ha_view *v)
 {
-    return v->last.old_data_kept && v->last.clone_failed_ms >= v->reinit.lsn_ms && !may_delete_first(v);
+    return v->last.old_data_kept && v->last.clone_failed_ms >= v->reinit.lsn_ms && !may_delete_first(v) && !v->asked.heal;
 }
 
 void decide_restore(const struct ha_view *v, struct ha_plan *plan)
@@ -72,7 +72,10 @@ void decide_clone(const struct ha_view *v, struct ha_plan *plan, const struct ha
         say(plan, REASON_waiting_for_clone_source, ha_clone_awaited(v)->name);
         return;
     }
-    from = ha_clone_source(v, leader);
+    if ((from = ha_clone_source(v, leader)) == NULL) {
+        say(plan, REASON_leaving_synchronous_set, leader->name);
+        return;
+    }
     follow_peer(plan, HA_CLONE, from);
     plan->upstream.remote = leader == &v->remote;
     plan->may_replace = may_replace;

@@ -99,18 +99,23 @@ const struct ha_peer *ha_clone_awaited(const struct ha_view *v)
 /* A member that does not stream and is far behind may be unable to catch up, and so would its copy. */
 static bool may_be_copied(const struct ha_view *v, const struct ha_peer *p, const struct ha_peer *holder)
 {
-    return p->clonefrom && p != holder && serves(v, p) && !p->primary && p->timeline == holder->timeline &&
-           (p->streaming || holder->lsn <= p->lsn + CLONE_LAG_BYTES);
+    return (p->clonefrom || holder->bad_pages) && p != holder && serves(v, p) && !p->primary && !p->bad_pages &&
+           p->timeline == holder->timeline && (p->streaming || holder->lsn <= p->lsn + CLONE_LAG_BYTES);
 }
 
 const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_peer *holder)
 {
     unsigned found = 0, wanted;
+    bool in_sync = false;
 
-    if (v->last.clone_failed_ms != 0 || v->asked.from_leader || ha_must_prove_writes(v))
+    if ((v->last.clone_failed_ms != 0 && !holder->bad_pages) || v->asked.from_leader || v->asked.heal)
         return holder;
-    for (unsigned i = 0; i < v->peers_nr; i++)
-        found += may_be_copied(v, &v->peers[i], holder);
+    for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
+        found += may_be_copied(v, p, holder);
+        in_sync = in_sync || (may_be_copied(v, p, holder) && p->sync_usable);
+    }
+    if (ha_must_prove_writes(v)) /* with another synchronous standby, the holder soon releases this one */
+        return holder->bad_pages && in_sync ? NULL : holder;
     if (found == 0)
         return holder;
     wanted = (unsigned)(v->node_id % found); /* several new nodes do not all take the same one */

@@ -35,7 +35,8 @@ static bool clock_doubted(const struct procedure_member *m)
 static bool usable(const struct procedure_member *m)
 {
     return m->status != NULL && m->status->state == PG_RUNNING && m->status->role == ROLE_REPLICA &&
-           m->status->streaming && m->status->task[0] == '\0' && !m->barred && !clock_doubted(m);
+           m->status->streaming && m->status->task[0] == '\0' && !m->barred && !clock_doubted(m) &&
+           m->status->damage.state == DAMAGE_NONE;
 }
 
 /* pgBackRest prefers the server on its own host. Otherwise it is the standby that has replayed most. */
@@ -95,7 +96,7 @@ static void choose(struct procedure_call *c, const struct backup_settings *setti
         procedure_end(c, PROCEDURE_FAILED, "");
         return;
     }
-    if (settings->authority[0] != '\0' && !own_fault) {
+    if (settings->authority[0] != '\0' && (!own_fault || primary->status->damage.state != DAMAGE_NONE)) {
         standby = choose_standby(c, holder);
         if (standby == NULL && standby_awaited(c))
             return;

@@ -75,6 +75,8 @@ static const char *type_due(const struct procedure_view *v, const struct backup_
         return resting(v, PROCEDURE_BACKUP, RETRY_S, s->full_every_s) ? NULL : "full";
     if (!any || resting(v, PROCEDURE_BACKUP, RETRY_S, every_s))
         return NULL;
+    if (member_flag(report, "page_errors") && !member_status_unfit(primary)) /* an incremental one would keep them */
+        return "full";
     return disproven(backup_proof(v->procedures, s, report, false), full_s) ? "full" : "incr";
 }
 
@@ -90,15 +92,13 @@ static bool proof_due(const struct procedure_view *v, const struct backup_settin
             !resting(v, PROCEDURE_BACKUP_VERIFY, PROOF_RETRY_S, s->verify_every_s));
 }
 
-bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret)
+static bool backup_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret)
 {
     const struct procedure_member *primary = procedure_primary(v);
     struct backup_settings settings;
     json_auto_t *report = NULL, *arguments = NULL;
     const char *type = NULL;
 
-    if (primary != NULL && (session_switchover_due(v, ret) || upgrade_due(v, ret)))
-        return true;
     if (primary == NULL || v->request_due || !clocks_trusted(v) || !backup_configured(v->config, &settings))
         return false;
     if (clock->timeline != primary->status->timeline)
@@ -113,4 +113,12 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
     *ret = (struct state_procedure){.author = "schedule", .arguments = json_dumps(arguments, JSON_COMPACT)};
     snprintf(ret->kind, sizeof(ret->kind), "%s", type != NULL ? PROCEDURE_BACKUP : PROCEDURE_BACKUP_VERIFY);
     return ret->arguments != NULL;
+}
+
+bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret)
+{
+    bool primary = procedure_primary(v) != NULL;
+
+    return (primary && (session_switchover_due(v, ret) || upgrade_due(v, ret))) || backup_due(v, clock, ret) ||
+           ((primary || v->dynconf->standby_cluster != NULL) && scrub_due(v, ret));
 }

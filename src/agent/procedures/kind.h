@@ -14,7 +14,7 @@
 enum { FAILING_MS = 15000 }; /* the wait for a member that does not answer, or fails to start */
 
 /* The parts that kinds are made of. Each has its steps (procedure_steps.def) and its data (procedure_data.h). */
-#define MACHINES(X) X(restart) X(backup) X(setup) X(proof) X(restore) X(upgrade) X(rotate)
+#define MACHINES(X) X(restart) X(backup) X(setup) X(proof) X(scrub) X(restore) X(upgrade) X(rotate)
 #define MACHINE_CONSTANT(machine) MACHINE_##machine,
 #define MACHINE_DATA(machine) struct machine##_data machine;
 enum { MACHINES(MACHINE_CONSTANT) };
@@ -31,6 +31,7 @@ struct procedure_call {
         struct restart_arguments restart;
         struct backup_arguments backup;
         struct setup_arguments setup;
+        struct scrub_arguments scrub;
         struct restore_arguments restore;
         struct upgrade_arguments upgrade;
         struct rotate_arguments rotate;
@@ -63,6 +64,10 @@ struct kind {
     void (*give_up)(struct procedure_call *c, const char *member);
 };
 
+#define EACH_MEMBER(c, m)                                         \
+    for (const struct procedure_member *(m) = (c)->view->members; \
+         (m) < (c)->view->members + (c)->view->members_nr; (m)++)
+
 /* If it does not hold, nothing that this call has decided is done, and the kind gives up. */
 #define INVARIANT(c, condition) procedure_require(c, condition, #condition)
 
@@ -82,6 +87,7 @@ const struct kind *kind_find(const char *name); /* NULL none */
 enum procedure_request request_named(const char *name);
 uint32_t procedure_timeout_ms(const json_t *arguments); /* 0 none, or not valid */
 /* Why the state of the others excludes it, with the way forward; NULL if it does not. */
+#define HEALING "healing" /* a kind for this table only: what a scrub does after it has read */
 const char *procedure_conflict(const struct state *s, const char *kind, enum procedure_request request, bool scheduled);
 
 /* ---- procedure.c ---- */
@@ -133,6 +139,10 @@ void backup_take(struct procedure_call *c, const char *type);
 bool clocks_trusted(const struct procedure_view *v); /* that of the node that asks, and the primary's */
 void backup_verify_next(struct procedure_call *c);
 const char *backup_verify_refusal(const struct state *s, json_t *arguments);
+void scrub_next(struct procedure_call *c);
+const char *scrub_refusal(const struct state *s, json_t *arguments);
+void scrub_give_up(struct procedure_call *c, const char *member);
+bool scrub_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */
 void restore_next(struct procedure_call *c);
 const char *restore_refusal(const struct state *s, json_t *arguments);
 const char *restore_request_refusal(const struct state *s, const struct state_procedure *p,

@@ -24,6 +24,11 @@ uint64_t procedure_changed_us(const struct state_procedure *p, uint64_t wall_us)
     return p == NULL || clock_in_future(p->changed_us / 1000000, wall_us) ? 0 : p->changed_us;
 }
 
+bool procedure_releases(const struct state_procedure *p, const char *member)
+{
+    return (procedure_at(p) == RESTORE_LEAVE || procedure_at(p) == SCRUB_RECREATE) && same_text(p->member, member);
+}
+
 bool procedure_job_runs(const struct member_status *status)
 {
     json_auto_t *job = json_from_text(status->job);
@@ -143,7 +148,7 @@ bool procedure_settled(struct procedure_call *c)
 const struct procedure_member *procedure_find(const struct procedure_view *v, const char *name)
 {
     for (const struct procedure_member *m = v->members; m < v->members + v->members_nr + v->witnesses_nr; m++) {
-        if (strcmp(m->name, name) == 0)
+        if (same_text(m->name, name))
             return m;
     }
     return NULL;
@@ -267,6 +272,7 @@ static void read_record(struct procedure_call *c, const json_t *data)
     c->given.restart = restart_arguments_of(c->arguments);
     c->given.backup = backup_arguments_of(c->arguments);
     c->given.setup = setup_arguments_of(c->arguments);
+    c->given.scrub = scrub_arguments_of(c->arguments);
     c->given.restore = restore_arguments_of(c->arguments);
     c->given.upgrade = upgrade_arguments_of(c->arguments);
     c->given.rotate = rotate_arguments_of(c->arguments);

@@ -60,11 +60,6 @@ const char *keeper_loss(const struct state *s, const struct member_status *statu
     return state_admission(m->node_id) > t->switched ? "has joined again since the switch" : NULL;
 }
 
-bool procedure_releases(const struct state_procedure *p, const char *member)
-{
-    return procedure_at(p) == RESTORE_LEAVE && same_text(p->member, member);
-}
-
 /* ---- what is known ---- */
 
 static const struct state_transition *transition(const struct procedure_call *c)

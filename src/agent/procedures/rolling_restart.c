@@ -12,9 +12,6 @@
 
 enum { CANDIDATE_MS = 60000 }; /* for a standby to become eligible; then the switchover fails with its own message */
 
-#define EACH_MEMBER(c, m)                                         \
-    for (const struct procedure_member *(m) = (c)->view->members; \
-         (m) < (c)->view->members + (c)->view->members_nr; (m)++)
 #define FAILED_RESTART "Failed: restart for member %s, status code=503, (restart failed: %s" TEXT_CONCEALED ")"
 
 const char *rolling_restart_refusal(const struct state *s, json_t *arguments)
@@ -118,7 +115,7 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
 
     EACH_MEMBER(c, m)
     {
-        bool worse = m->status != NULL && m->status->cannot_serve[0] != '\0' && leader->status->cannot_serve[0] == '\0';
+        bool worse = m->status != NULL && member_status_unfit(m->status) && !member_status_unfit(leader->status);
         bool left_out = c->restart_alone && !selected(c, m);
 
         candidate = candidate || (m != leader && m->may_lead && !m->set_aside && !worse && !left_out);

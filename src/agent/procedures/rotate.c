@@ -5,10 +5,6 @@
 #include "pgquorum/rotation.h"
 #include "pgquorum/secrets.h"
 
-#define EACH_MEMBER(c, m)                                         \
-    for (const struct procedure_member *(m) = (c)->view->members; \
-         (m) < (c)->view->members + (c)->view->members_nr + (c)->view->witnesses_nr; (m)++)
-
 enum { BACKUP_SERVER_MS = 2000 }; /* for the member that holds the repository to end the server of the old authority */
 
 /* By enum rotation_stage. */

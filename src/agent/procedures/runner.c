@@ -44,13 +44,13 @@ void agent_procedure_status(struct agent *a, struct member_status *s)
              a->procedure.error[0] == '\0' && starting ? v->pg->failure : a->procedure.error);
 }
 
-static const char *session_successor(const struct ha_view *v, const struct agent_member *members, unsigned n)
+static const char *best_successor(const struct ha_view *v, const struct agent_member *members, unsigned n, bool session)
 {
     const char *name = NULL;
     struct ha_peer best, candidate;
 
     for (const struct agent_member *m = members; m < members + n; m++) {
-        if (m->absent || m->status == NULL || m->status->session != SESSION_WORKS)
+        if (m->absent || m->status == NULL || (session && m->status->session != SESSION_WORKS))
             continue;
         candidate_named(v, m->name, &candidate);
         if (eligible_for(v, &candidate, LEAD_BEGIN_SWITCHOVER) &&
@@ -76,8 +76,9 @@ static void gather(const struct agent *a, struct agent_member members[MEMBERS_MA
                                    .config = a->dynconf.document,
                                    .procedures = &agent_state(a)->procedures,
                                    .state = agent_state(a),
-                                   .session_switchover = a->dynconf.session_switchover,
-                                   .session_successor = session_successor(&a->view, members, n),
+                                   .dynconf = &a->dynconf,
+                                   .best_successor = best_successor(&a->view, members, n, false),
+                                   .session_successor = best_successor(&a->view, members, n, true),
                                    .pause = a->dynconf.pause,
                                    .request_due = a->view.cluster.request_due,
                                    .successor = found && (!successor.cannot_serve || holder.cannot_serve)};
@@ -181,6 +182,13 @@ static bool has_task(const struct agent *a, enum procedure_task task)
            a->procedure.restarted_version != agent_state(a)->procedures.version;
 }
 
+/* The task is of the last call, so it counts only for the record that this saw. */
+bool agent_must_heal(const struct agent *a)
+{
+    return has_task(a, TASK_RECREATE) && a->procedure.clock.version == agent_state(a)->procedures.version &&
+           a->procedure.epoch == agent_state(a)->lock.epoch;
+}
+
 static void start_if_due(struct agent *a)
 {
     struct agent_member members[MEMBERS_MAX];
@@ -188,9 +196,7 @@ static void start_if_due(struct agent *a)
     struct procedure_view view;
     char why_not[REASON_LEN];
 
-    if (a->view.now_ms < a->jobs.schedule_ms ||
-        (json_object_get(a->dynconf.document, "backup") == NULL && a->view.transition.upgrade.committed == 0 &&
-         !a->dynconf.session_switchover))
+    if (a->view.now_ms < a->jobs.schedule_ms)
         return;
     a->jobs.schedule_ms = a->view.now_ms + SCHEDULE_MS;
     gather(a, members, &view);
@@ -218,6 +224,7 @@ void agent_run_procedure(struct agent *a)
     }
     gather(a, members, &view);
     procedure_next(&view, p, &a->procedure.clock, step);
+    a->procedure.epoch = view.state->lock.epoch;
     if (step->changed && leads)
         propose(a, &step->record, &step->transition);
     else if (step->config != NULL && leads)
@@ -227,7 +234,7 @@ void agent_run_procedure(struct agent *a)
     if (has_task(a, TASK_RESTART) && agent_restart(a, step->timeout_ms, restarted, a) == 0)
         a->procedure.restarted_version = view.version;
     if (has_task(a, TASK_SWITCHOVER))
-        switch_over(a, strcmp(p->kind, PROCEDURE_SESSION_SWITCHOVER) == 0 ? view.session_successor : "");
+        switch_over(a, step->candidate);
 }
 
 bool agent_take_turn(struct agent *a, bool scheduled)

@@ -10,6 +10,7 @@ struct agent_procedure {
     uint64_t id; /* that the rest is about */
     struct procedure_clock clock;
     struct procedure_step step; /* the newest, without its record */
+    uint64_t epoch;             /* of the lock, when `step` was decided */
     uint64_t restarted_version; /* at which this process last began a restart for it */
     uint64_t request_id;        /* of the switchover that this process has proposed for it */
     char error[REASON_LEN];     /* why either failed */
@@ -30,5 +31,7 @@ void agent_run_procedure(struct agent *a);
 /* Whether a restart that this node wants for itself may begin now. If not, it asks for a turn. A scheduled
  * restart gets one turn only. */
 bool agent_take_turn(struct agent *a, bool scheduled);
+/* A scrub wants this member's data replaced now. */
+bool agent_must_heal(const struct agent *a);
 
 #endif

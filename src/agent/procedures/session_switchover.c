@@ -9,7 +9,7 @@ enum { REST_S = 3600 };
 
 static bool allowed(const struct procedure_view *v)
 {
-    return v->session_switchover && !v->pause;
+    return v->dynconf->session_switchover && !v->pause;
 }
 
 /* A Raft leader of an earlier release could not end the procedure. */
@@ -61,6 +61,7 @@ void session_switchover_next(struct procedure_call *c)
         procedure_end(c, PROCEDURE_CANCELED, name);
     } else {
         c->step->task = c->view->session_successor != NULL ? TASK_SWITCHOVER : TASK_NONE;
+        snprintf(c->step->candidate, NAME_LEN, "%s", c->step->task != TASK_NONE ? c->view->session_successor : "");
         c->failing = true;
         procedure_wait(c, &c->turn, "no standby that accepts sessions takes over from it");
     }

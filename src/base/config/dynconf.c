@@ -64,6 +64,9 @@ static const struct field fields[] = {
     {"member_slots_ttl", NULL, FIELD_MS, AT(member_slots_ttl_ms), 1800, 0, SECONDS_MAX},
     {"member_slots_protect_disk", NULL, FIELD_BOOL, AT(member_slots_protect_disk), 0, 0, 1},
     {"auto_reinit_per_day", NULL, FIELD_UNSIGNED, AT(auto_reinit_per_day), 0, 0, 1000},
+    {"scrub_every", NULL, FIELD_MS, AT(scrub_every_ms), 0, 0, SECONDS_MAX},
+    {"scrub_rate", NULL, FIELD_BYTES, AT(scrub_rate), 32 << 20, 0, INT64_MAX},
+    {"auto_heal", NULL, FIELD_BOOL, AT(auto_heal), 0, 0, 1},
     {"slots_strict", NULL, FIELD_BOOL, AT(slots_strict), 0, 0, 1},
 };
 
@@ -74,6 +77,8 @@ const struct dynconf_default dynconf_new_defaults[] = {
     {"session_switchover", "true", "replace a primary that refuses every new session"},
     {"boot_timeout", "30", "keep the commits that one disk loses in a power cut"},
     {"member_slots_protect_disk", "true", "keep a standby that cannot stream from filling the other disks"},
+    {"scrub_every", "604800", "look for damaged pages every week"},
+    {"auto_heal", "true", "heal damaged pages from a clean member"},
     {NULL, NULL, NULL},
 };
 

@@ -114,6 +114,8 @@ static void warn_of_candidates(const struct cli *cli, const struct cluster *c, c
         const char *name = member_text(member, "name"), *cause = member_text(member, "cannot_serve");
         bool any = o->candidate[0] == '\0';
 
+        if (cause[0] == '\0' && json_given(member, "damaged_pages") != NULL)
+            cause = "it has damaged pages";
         if (cause[0] != '\0' && (any ? member_may_lead(member) : strcmp(name, o->candidate) == 0))
             cli_say(cli, "Warning: %s cannot serve the data correctly: %s.%s", name, cause,
                     any ? " It takes over if no other standby can." : "");

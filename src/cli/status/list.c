@@ -454,6 +454,8 @@ static void footer_print(const struct cluster *c, FILE *out)
         if (member_text(member, "cannot_serve")[0] != '\0')
             fprintf(out, " %s cannot serve the data correctly: %s\n", member_text(member, "name"),
                     member_text(member, "cannot_serve"));
+        if (member_text(member, "damaged_pages")[0] != '\0')
+            fprintf(out, " %s has damaged pages: %s\n", member_text(member, "name"), member_text(member, "damaged_pages"));
         if (member_text(member, "config_fallback")[0] != '\0')
             fprintf(out, " %s runs with the last working configuration: %s\n", member_text(member, "name"),
                     member_text(member, "config_fallback"));

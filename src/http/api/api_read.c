@@ -141,6 +141,7 @@ static void member_doing(json_t *row, const struct agent_member *m)
     json_add(row, "subscriptions_at_risk", json_from_text(m->status->subscriptions));
     json_add_text(row, "local_commits", m->status->local_commits);
     json_add_text(row, "cannot_serve", m->status->cannot_serve);
+    json_add_text(row, "damaged_pages", m->status->damage.state != DAMAGE_NONE ? m->status->damage.what : NULL);
     json_add_true(row, "replay_held", m->status->replay_paused || m->status->replay_delayed);
     json_add_text(row, "config_refused", m->status->config_refused);
     json_add_text(row, "config_fallback", m->status->config_fallback);

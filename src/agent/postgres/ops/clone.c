@@ -528,7 +528,11 @@ static void clone_prepare(struct pg *pg, op_next next)
     unsigned first = 0;
 
     (void)next;
-    old_data_path(pg, aside);
+    assert(!pg->op.order.heals || self(pg)->spares); /* S75 */
+    if (pg->op.order.heals)
+        damaged_data_path(pg->data_dir, aside);
+    else
+        old_data_path(pg, aside);
     if (pg->facts.data == PG_DATA_EMPTY)
         files_add(files, FILE_EXPECT_EMPTY, pg->data_dir, NULL, NULL, 0, false);
     else if (pg->facts.data == PG_DATA_HALF && !pg->facts.half_rewound)

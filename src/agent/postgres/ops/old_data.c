@@ -12,10 +12,15 @@ void old_data_path(const struct pg *pg, char ret[PG_PATH_LEN])
     snprintf(ret, PG_PATH_LEN, "%.*s.pgquorum-old", PG_PATH_LEN - 32, pg->data_dir);
 }
 
-/* The copy will be about as large as the old data without its WAL. Blocks count, for file systems that compress. */
-static bool has_room(char *data_dir)
+void damaged_data_path(const char *data_dir, char ret[PG_PATH_LEN])
 {
-    char *roots[] = {data_dir, NULL};
+    snprintf(ret, PG_PATH_LEN, "%.*s.pgquorum-damaged", PG_PATH_LEN - 32, data_dir);
+}
+
+/* The copy will be about as large as the old data without its WAL. Blocks count, for file systems that compress. */
+static bool has_room(const char *data_dir)
+{
+    char *roots[] = {(char *)data_dir, NULL};
     FTS *tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
     uint64_t bytes = 0;
 
@@ -30,22 +35,28 @@ static bool has_room(char *data_dir)
     return disk_has_room(data_dir, bytes);
 }
 
+const char *old_data_obstacle(const char *data_dir, bool damaged)
+{
+    char path[PG_PATH_LEN];
+
+    damaged_data_path(data_dir, path);
+    if (damaged && access(path, F_OK) == 0)
+        return "DATA_DIR.pgquorum-damaged still holds earlier data";
+    if (is_mount_point(data_dir) || is_mount_point(path_join(path, data_dir, "pg_wal")))
+        return "the data directory or its pg_wal is a mount point";
+    if (files_has_links(data_dir))
+        return "the data directory is a link, or has tablespaces or a linked pg_wal";
+    if (access(path_join(path, data_dir, ".."), W_OK) != 0)
+        return "the data directory's parent is not writable";
+    return has_room(data_dir) ? NULL : "the disk cannot hold both";
+}
+
 static void old_data_run(struct job *job)
 {
     struct old_data_job *old = (struct old_data_job *)(void *)job;
-    char path[PG_PATH_LEN];
 
     old->exists = old->in_place || directory_empty(old->aside) <= 0;
-    if (!old->in_place)
-        return;
-    if (is_mount_point(old->data_dir) || is_mount_point(path_join(path, old->data_dir, "pg_wal")))
-        old->obstacle = "the data directory or its pg_wal is a mount point";
-    else if (files_has_links(old->data_dir))
-        old->obstacle = "the data directory is a link, or has tablespaces or a linked pg_wal";
-    else if (access(path_join(path, old->data_dir, ".."), W_OK) != 0)
-        old->obstacle = "the data directory's parent is not writable";
-    else if (!has_room(old->data_dir))
-        old->obstacle = "the disk cannot hold both";
+    old->obstacle = old->in_place ? old_data_obstacle(old->data_dir, old->damaged) : NULL;
 }
 
 struct job *old_data_job_new(const struct pg *pg, bool in_place)
@@ -55,6 +66,7 @@ struct job *old_data_job_new(const struct pg *pg, bool in_place)
     if (old == NULL)
         return NULL;
     old->in_place = in_place;
+    old->damaged = pg->op.order.heals;
     snprintf(old->data_dir, sizeof(old->data_dir), "%s", pg->data_dir);
     old_data_path(pg, old->aside);
     return &old->job;

@@ -1,0 +1,61 @@
+/* Rules about damaged pages, and about the scrubs that look for them. */
+
+#include "rules.h"
+
+#include "pgquorum/procedure.h"
+#include "pgquorum/text.h"
+
+#include <stdio.h>
+
+static const uint64_t day_us = UINT64_C(86400000000);
+
+static void judge_scrub(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    const struct member_status *s = m->shown.status;
+    uint64_t wall_us = in->forecast->view.wall_us, every_us = in->forecast->view.dynconf->scrub_every_ms * UINT64_C(1000);
+    char date[32];
+
+    if (s->damage.healed_us != 0 && wall_us < s->damage.healed_us + day_us)
+        FINDING_ADD(j, damage_healed, s->name, s->name, s->damage.what);
+    if (every_us == 0 || s->damage.scrubbed_us == 0 || !state_all_run(in->state, "0.4.0"))
+        return;
+    if (same_text(s->traits.of[TRAIT_CHECKSUMS], "off"))
+        FINDING_ADD(j, no_checksums, s->name, s->name);
+    else if (wall_us > s->damage.scrubbed_us + 2 * every_us + day_us)
+        FINDING_ADD(j, scrub_overdue, s->name, s->name, judge_date((int64_t)(s->damage.scrubbed_us / 1000000), date));
+}
+
+static void name_backup(struct judgement *j, const struct judge_input *in)
+{
+    const struct state_procedure *proof = procedure_newest(&in->state->procedures, PROCEDURE_BACKUP_VERIFY, true);
+    json_auto_t *data = proof != NULL ? json_from_text(proof->data) : NULL;
+    const char *label = member_text(proof_data_of(data).result, "backup");
+
+    FINDING_ADD(j, no_clean_member, NULL, label[0] != '\0' ? "the newest proven backup is " : "no backup is proven", label);
+}
+
+void judge_damage(struct judgement *j, const struct judge_input *in)
+{
+    unsigned members = 0, confirmed = 0;
+
+    EACH_MEMBER(in, m)
+    {
+        const struct damage_status *d = judge_has_postgres(m) ? &m->shown.status->damage : NULL;
+        const char *name = m->shown.name;
+
+        members += !m->candidate.witness;
+        if (d == NULL)
+            continue;
+        confirmed += d->state == DAMAGE_CONFIRMED || d->state == DAMAGE_RETURNED;
+        if (d->state == DAMAGE_NONE)
+            judge_scrub(j, in, m);
+        else if (d->state == DAMAGE_REPLACED)
+            FINDING_ADD(j, copy_unscrubbed, name, name);
+        else
+            FINDING_ADD(j, pages_damaged, name, name, d->what);
+        if (d->state == DAMAGE_RETURNED)
+            FINDING_ADD(j, disk_failing, name, name, name);
+    }
+    if (members > 0 && confirmed == members)
+        name_backup(j, in);
+}

@@ -1,0 +1,336 @@
+/* Scrubs the members one at a time, and heals those whose damage that confirms.
+ *
+ *   "" (choose) ──► read ──────────────────► ""
+ *               ├─► hand_over ─────────────► ""   a damaged primary, once
+ *               └─► recreate ──► catch_up ──► ""   a damaged standby, which is then read again
+ *
+ * What a member's scrub has found is in its status (damage.h). The record only says whose scrub is fresh. */
+
+#include "kind.h"
+
+#include "pgquorum/eligibility.h"
+#include "pgquorum/wall_clock.h"
+
+#include <inttypes.h>
+
+enum { MEMBER_MS = 60000, /* for a member that reboots, and for a successor */
+       CLONE_IDLE_MS = 3600000,
+       REST_S = 600,         /* between the runs that nobody has asked for, so that backups get their turn */
+       RETRY_S = 6 * 3600 }; /* of a healing that was not possible */
+
+const char *scrub_refusal(const struct state *s, json_t *arguments)
+{
+    if (!json_struct_fit(scrub_arguments_keys(), 0, arguments))
+        return "expected {\"fast\": BOOLEAN}";
+    return state_all_run(s, "0.4.0") ? NULL : "a scrub needs pgquorum 0.4.0 or later on every member";
+}
+
+/* ---- what is known ---- */
+
+static bool runs(const struct procedure_member *m)
+{
+    return m->status != NULL && m->status->state == PG_RUNNING;
+}
+
+static bool confirmed(const struct procedure_member *m)
+{
+    return m->status != NULL &&
+           (m->status->damage.state == DAMAGE_CONFIRMED || m->status->damage.state == DAMAGE_RETURNED);
+}
+
+/* Its result in this procedure; false if it was given up, NULL before its turn. */
+static const json_t *outcome(const struct procedure_call *c, const struct procedure_member *m)
+{
+    return json_object_get(c->scrub.read, m->name);
+}
+
+static bool just_clean(const struct procedure_call *c, const struct procedure_member *m)
+{
+    return m != NULL && json_is_object(outcome(c, m)) && runs(m) && m->status->damage.state == DAMAGE_NONE;
+}
+
+static bool just_damaged(const struct procedure_call *c, const struct procedure_member *m)
+{
+    return scrub_result_of(outcome(c, m)).pages != 0;
+}
+
+/* S75. The primary then has every commit of this standby. */
+static bool follows(const struct procedure_member *m, const struct procedure_member *primary)
+{
+    uint32_t apart = OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_UNCOMPARED);
+
+    return runs(m) && m->status->role == ROLE_REPLICA && m->status->timeline == primary->status->timeline &&
+           (m->status->obstacles & apart) == 0 && m->status->known_lsn == 0 &&
+           (m->status->streaming || member_status_lsn(m->status) <= primary->status->flush_lsn);
+}
+
+static bool commits_would_wait(const struct procedure_call *c, const struct procedure_member *primary,
+                               const struct procedure_member *without)
+{
+    EACH_MEMBER(c, m)
+    {
+        if (m != without && runs(m) && m->status->streaming && !m->status->nosync && m->status->sync_priority > 0)
+            return primary->status->own_sync_names; /* which may name any number of standbys */
+    }
+    return primary->status->own_sync_names || (c->view->dynconf->sync_mode != SYNC_OFF && c->view->dynconf->sync_strict);
+}
+
+/* S74. Why nothing may be healed now; NULL if it may. */
+static const char *barred(const struct procedure_view *v)
+{
+    if (!v->dynconf->auto_heal)
+        return "auto_heal is off";
+    return v->pause ? "maintenance mode is on" : procedure_conflict(v->state, HEALING, NO_REQUEST, false);
+}
+
+/* Why this damaged member is not healed; NULL if it is. */
+static const char *obstacle(const struct procedure_call *c, const struct procedure_member *m)
+{
+    const struct procedure_member *primary = procedure_primary(c->view);
+    const char *why = barred(c->view);
+    bool clean_copy = false;
+
+    EACH_MEMBER(c, other)
+    {
+        clean_copy = clean_copy || just_clean(c, other);
+    }
+    if (!clean_copy)
+        return "no member is clean";
+    if (why != NULL || primary == NULL)
+        return why != NULL ? why : "there is no primary";
+    if (!confirmed(m))
+        return "it does not answer, or its data has been replaced meanwhile";
+    if (m == primary)
+        return c->scrub.handed_over ? "no clean member has taken over from it" : NULL;
+    if (m->status->damage.state == DAMAGE_RETURNED)
+        return "its damage has returned, so its disk is probably failing";
+    if (!just_clean(c, primary))
+        return "the primary is not clean";
+    if (c->view->dynconf->auto_reinit_per_day == 0 || m->status->replay_delayed || m->status->replay_paused)
+        return "auto_reinit_per_day is 0, or its replay is delayed or paused";
+    if (commits_would_wait(c, primary, m))
+        return "commits would wait for it meanwhile";
+    why = scrub_result_of(outcome(c, m)).obstacle;
+    return why[0] != '\0' ? why : NULL;
+}
+
+/* ---- when it is due ---- */
+
+static bool member_due(const struct procedure_view *v, const struct procedure_member *m)
+{
+    const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_SCRUB, false);
+    uint64_t every_us = v->dynconf->scrub_every_ms * UINT64_C(1000), last_us;
+
+    if (!runs(m) || m->barred || m->status->damage.scrubbed_us == 0 ||
+        !same_text(m->status->traits.of[TRAIT_CHECKSUMS], "on"))
+        return false;
+    last_us = m->status->damage.scrubbed_us;
+    if (m->status->damage.state == DAMAGE_SUSPECTED || m->status->damage.state == DAMAGE_REPLACED)
+        return true;
+    if (confirmed(m) && (m->leader || m->status->damage.state != DAMAGE_RETURNED) && barred(v) == NULL &&
+        (last == NULL || last->state != PROCEDURE_FAILED || v->wall_us >= last_us + RETRY_S * UINT64_C(1000000)))
+        return true;
+    return every_us != 0 && (v->wall_us >= last_us + every_us || clock_in_future(last_us / 1000000, v->wall_us));
+}
+
+bool scrub_due(const struct procedure_view *v, struct state_procedure *ret)
+{
+    const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_SCRUB, false);
+    uint64_t every_s = v->dynconf->scrub_every_ms / 1000, rest_s = every_s != 0 && every_s < REST_S ? every_s : REST_S;
+    bool due = false;
+
+    for (const struct procedure_member *m = v->members; m < v->members + v->members_nr; m++)
+        due = due || member_due(v, m);
+    if (!due || (every_s == 0 && !v->dynconf->auto_heal) || v->pause || v->request_due || !clocks_trusted(v) ||
+        !state_all_run(v->state, "0.4.0") || procedure_conflict(v->state, PROCEDURE_SCRUB, NO_REQUEST, true) != NULL)
+        return false;
+    if (last != NULL && (last->state != PROCEDURE_SUCCEEDED || same_text(last->author, "schedule")) &&
+        v->wall_us < procedure_changed_us(last, v->wall_us) + rest_s * 1000000)
+        return false;
+    *ret = (struct state_procedure){
+        .kind = PROCEDURE_SCRUB, .author = "schedule", .arguments = strdup("{\"scheduled\":true}")};
+    return ret->arguments != NULL;
+}
+
+/* ---- the steps ---- */
+
+static void finish(struct procedure_call *c)
+{
+    bool all_well = !c->scrub.incomplete;
+
+    EACH_MEMBER(c, m)
+    {
+        if (just_damaged(c, m))
+            procedure_say(c, "Failed: member %s was not healed: %s; see `pgquorum doctor`", m->name, obstacle(c, m));
+        all_well = all_well && !just_damaged(c, m);
+    }
+    procedure_end(c, all_well ? PROCEDURE_SUCCEEDED : PROCEDURE_FAILED, "");
+}
+
+/* The schedule reads one member, and the others only if that one is to be healed. */
+static void choose(struct procedure_call *c)
+{
+    const struct procedure_member *next = NULL, *away = NULL;
+    bool heals = false;
+
+    EACH_MEMBER(c, m)
+    {
+        heals = heals || (just_damaged(c, m) && barred(c->view) == NULL);
+        away = json_is_object(outcome(c, m)) && !runs(m) ? m : away;
+        if (just_damaged(c, m) && obstacle(c, m) == NULL && (next == NULL || m->leader))
+            next = m;
+    }
+    EACH_MEMBER(c, m)
+    {
+        bool wanted = !c->given.backup.scheduled || heals || same_text(c->turn.name, m->name) ||
+                      (json_object_size(c->scrub.read) == 0 && member_due(c->view, m));
+
+        if (outcome(c, m) == NULL && wanted && !m->set_aside) {
+            procedure_say(c, "Scrubbing member %s", m->name);
+            procedure_go(c, SCRUB_READ, m->name);
+            return;
+        }
+    }
+    if (next == NULL) {
+        if (heals && away != NULL && c->waited_ms < MEMBER_MS)
+            procedure_wait(c, away, "its PostgreSQL does not run");
+        else
+            finish(c);
+        return;
+    }
+    procedure_say(c, next->leader ? "Switching over from %s to a clean member" : "Recreating member %s from the primary",
+                  next->name);
+    c->scrub.handed_over = c->scrub.handed_over || next->leader;
+    c->scrub.reinit_us = next->status->reinit_us;
+    procedure_go(c, next->leader ? SCRUB_HAND_OVER : SCRUB_RECREATE, next->name);
+}
+
+/* The other members still get their turn. */
+void scrub_give_up(struct procedure_call *c, const char *member)
+{
+    (void)member;
+    c->scrub.incomplete = true;
+    if (c->step->breach != NULL || c->at == FIRST_STEP) {
+        procedure_end(c, PROCEDURE_FAILED, c->turn.name);
+        return;
+    }
+    json_object_set_new(c->scrub.read, c->turn.name, json_false());
+    procedure_go(c, FIRST_STEP, "");
+}
+
+static void read_member(struct procedure_call *c)
+{
+    const struct procedure_member *m = &c->turn, *primary = procedure_primary(c->view);
+    json_int_t rate = c->given.scrub.fast ? 0 : (json_int_t)c->view->dynconf->scrub_rate;
+    struct scrub_result found;
+    struct job_report report;
+
+    if (!runs(m)) {
+        c->failing = m->status == NULL || m->status->task[0] == '\0';
+        procedure_wait(c, m, m->status == NULL ? "it does not answer" : "its PostgreSQL does not run");
+        return;
+    }
+    report = procedure_job(c, m, "scrub", json_pack("{s:I}", "rate", rate));
+    found = scrub_result_of(report.result);
+    if (primary != NULL && !m->leader && same_text(report.progress, TEXT_AWAITS_CHECKPOINT)) {
+        (void)procedure_job(c, primary, "checkpoint", NULL);
+    } else if (report.error != NULL) {
+        procedure_job_failed(c, m, "the scrub");
+    } else if (found.no_checksums) {
+        procedure_say(c, "Failed: member %s has no data checksums, so a scrub cannot tell whether it is damaged. "
+                         "`pg_checksums --enable` turns them on; see docs/scrub.md#data-checksums",
+                      m->name);
+        scrub_give_up(c, m->name);
+    } else if (report.result != NULL && m->status->damage.scrubbed_us != found.ended_us) {
+        procedure_wait(c, m, "it has not noted the result");
+    } else if (report.result != NULL) {
+        if (found.pages != 0)
+            procedure_say(c, "Member %s has damaged pages: %s", m->name, found.what);
+        else
+            procedure_say(c, "Member %s is clean (%" PRIu64 " MB)", m->name, found.bytes >> 20);
+        json_object_set_new(c->scrub.read, m->name,
+                            scrub_result_json((struct scrub_result){.pages = found.pages, .obstacle = found.obstacle}));
+        procedure_go(c, FIRST_STEP, "");
+    }
+}
+
+static void hand_over(struct procedure_call *c)
+{
+    const struct procedure_member *primary = procedure_primary(c->view);
+    const struct procedure_member *to = procedure_find(c->view, c->view->best_successor);
+
+    assert(primary != NULL);
+    if (!c->turn.leader) {
+        procedure_say(c, "Member %s is the primary now", primary->name);
+        procedure_go(c, FIRST_STEP, "");
+    } else if (barred(c->view) != NULL || !confirmed(primary) || c->waited_ms > MEMBER_MS ||
+               (primary->status->procedure_version == c->view->version && primary->status->procedure_error[0] != '\0')) {
+        procedure_go(c, FIRST_STEP, "");
+    } else if (procedure_settled(c)) {
+        c->step->task = just_clean(c, to) ? TASK_SWITCHOVER : TASK_NONE;
+        snprintf(c->step->candidate, NAME_LEN, "%s", to != NULL ? to->name : "");
+        procedure_wait(c, &c->turn, "no clean standby takes over from it");
+    }
+}
+
+/* The member's own policy takes the base backup (auto_reinit.h), once it has left the synchronous set. */
+static void recreate(struct procedure_call *c)
+{
+    const struct procedure_member *m = procedure_find(c->view, c->turn.name), *primary = procedure_primary(c->view);
+
+    assert(primary != NULL);
+    if (m == NULL || m->status == NULL) {
+        procedure_wait(c, &c->turn, "it does not answer");
+    } else if (m->status->reinit_us != c->scrub.reinit_us) {
+        procedure_go(c, SCRUB_CATCH_UP, m->name);
+    } else if (m->status->state == PG_CREATING_REPLICA) {
+        procedure_wait(c, m, "it is stopping");
+    } else if (m == primary || obstacle(c, m) != NULL) {
+        procedure_go(c, FIRST_STEP, "");
+    } else if (!follows(m, primary)) {
+        procedure_wait(c, m, "it does not follow the primary");
+    } else if (procedure_settled(c)) {
+        c->step->task = TASK_RECREATE;
+        c->failing = !m->status->needs_backup || !(m->status->asks_reinit || state_sync_has(c->view->state, m->name));
+        procedure_wait(c, m, "it does not begin a base backup, perhaps because of auto_reinit_per_day");
+    }
+}
+
+static void catch_up(struct procedure_call *c)
+{
+    const struct member_status *s = c->turn.status;
+
+    if (runs(&c->turn) && (s->streaming || c->turn.leader)) {
+        json_object_del(c->scrub.read, c->turn.name);
+        procedure_go(c, FIRST_STEP, c->turn.name);
+        return;
+    }
+    c->working = s != NULL && (s->state == PG_CREATING_REPLICA || s->state == PG_STARTING) && s->task_idle_ms < CLONE_IDLE_MS;
+    procedure_wait(c, &c->turn, s != NULL && s->data_empty ? "it takes a base backup" : "it does not stream");
+}
+
+void scrub_next(struct procedure_call *c)
+{
+    static procedure_handler *const steps[UNKNOWN_STEP] = {
+        [FIRST_STEP] = choose, [SCRUB_READ] = read_member, [SCRUB_HAND_OVER] = hand_over, [SCRUB_RECREATE] = recreate, [SCRUB_CATCH_UP] = catch_up};
+    const struct procedure_member *primary = procedure_primary(c->view);
+    struct state_procedure urgent;
+
+    if (c->scrub.read == NULL)
+        c->scrub.read = procedure_own(c, json_object());
+    if (c->request != NO_REQUEST || session_switchover_due(c->view, &urgent)) {
+        procedure_say(c, c->request != NO_REQUEST ? "Canceled on request" : "Canceled: the primary must be replaced");
+        procedure_end(c, PROCEDURE_CANCELED, "");
+        return;
+    }
+    /* A job that is not asked for ends, so a change of primary has the disks to itself. */
+    if (c->view->request_due || (primary == NULL && (c->view->dynconf->standby_cluster == NULL || c->at > SCRUB_READ)))
+        procedure_wait(c, NULL, "it has no primary, or is changing it");
+    else
+        (void)procedure_dispatch(c, steps);
+    if (c->step->task == TASK_NONE)
+        return;
+    INVARIANT(c, barred(c->view) == NULL && just_damaged(c, &c->turn)); /* S74 */
+    INVARIANT(c, just_clean(c, c->turn.leader ? procedure_find(c->view, c->step->candidate) : primary));
+    INVARIANT(c, c->turn.leader ? c->step->task == TASK_SWITCHOVER : follows(&c->turn, primary)); /* S75 */
+}

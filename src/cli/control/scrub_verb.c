@@ -1,0 +1,20 @@
+/* The scrub subcommand. */
+
+#include "cli/internal.h"
+#include "pgquorum/procedure.h"
+
+int scrub_verb(struct cli *cli)
+{
+    json_auto_t *arguments = scrub_arguments_json((struct scrub_arguments){cli_flag(cli, "fast")});
+    cluster_auto c = {0};
+    int rv;
+
+    if (cli->args.texts_nr != 0)
+        return cli_usage_error(cli, "A scrub reads all members, and takes no argument.");
+    if ((rv = cluster_find(cli, NULL, &c)) != 0)
+        return rv;
+    rv = procedure_run(cli, &c, PROCEDURE_SCRUB, arguments, "not every member is known to be clean");
+    if (rv == PROCEDURE_UNAVAILABLE)
+        return cli_error(cli, "this needs pgquorum 0.4.0 or later on every member, and root or the API's password");
+    return rv;
+}

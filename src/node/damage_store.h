@@ -1,0 +1,24 @@
+/* Gathers the news for this member's damage record (damage.h), publishes it, and keeps it in raft.data_dir. */
+#ifndef PGQUORUM_NODE_DAMAGE_STORE_H
+#define PGQUORUM_NODE_DAMAGE_STORE_H
+
+#include "os/fs.h"
+#include "pgquorum/agent.h"
+
+struct damage_store {
+    uv_loop_t *loop;
+    struct agent *agent;
+    struct log *log;
+    char path[PG_PATH_LEN]; /* "" on a witness */
+    json_t *record;
+    uint64_t due_ms, retry_ms;
+    uint64_t procedures_version, backup; /* damage_news.backup, and from which records */
+    bool unsaved, saving;
+    unsigned open_handles;
+};
+
+/* It blocks. Call it before the agent first runs. */
+void damage_store_open(struct damage_store *s, const char *directory);
+void damage_store_run(struct damage_store *s, uint64_t now_ms, uint64_t wall_us);
+
+#endif

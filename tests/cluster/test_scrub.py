@@ -1,0 +1,208 @@
+"""Damaged pages: how they become known, what they change, and how a scrub heals them."""
+
+import contextlib
+from pathlib import Path
+
+import psycopg2
+import pytest
+
+from lab.features.backups import backed_up_cluster, backup, backup_json
+from lab.features.configuration import configure
+from lab.features.damaged_pages import (CONTENTS, RELATIONS, assert_clean, codes, damage, fill, kept_data, pgbench,
+                                        scrub)
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.major_upgrade import old_cluster
+from lab.features.notifications import Receiver
+from lab.features.procedures import application, assert_rows, procedures, terminal
+from lab.host import init_cluster
+from lab.plain_postgres import major
+from lab.processes import wait_for
+
+BY_HAND = ("-s", "auto_heal=false", "-s", "scrub_every=0")
+
+
+def read_fails(node):
+    """From the disk, since a restart empties shared_buffers."""
+    node.cluster.cli("restart", node.name, "--force")
+    node.cluster.settle()
+    with pytest.raises(psycopg2.Error, match="invalid page"):
+        node.value(CONTENTS)
+
+
+@pytest.mark.parametrize("size, witness, roles", [(3, False, ("primary", "standby")), (2, True, ("standby", "primary"))])
+def test_healing_under_load(make_cluster, size, witness, roles):
+    cluster = init_cluster(make_cluster, size, witness)
+    contents, hit = fill(cluster), []
+    with Receiver() as receiver, pgbench(cluster), application(cluster) as writers:
+        receiver.subscribe(cluster)
+        for role in roles:
+            primary = cluster.settle()
+            node = primary if role == "primary" else next(n for n in cluster.standbys() if n not in hit)
+            hit.append(node)
+            for kind, how in zip(RELATIONS, ("flip", "garbage", "sector", "flip")):
+                damage(node, kind, how)
+            said = scrub(cluster)
+            assert f"Member {node} has damaged pages: 4 in " in said and f"Recreating member {node}" in said, said
+            assert (cluster.settle() is primary) == (role == "standby")
+            seen_everywhere(node, "damage_healed", "risk", node)
+            wait_for(lambda: any(event[1:] == ("damage_healed", node.name) for event in receiver.events()), "a message")
+            writers.wait_writes(3)
+    assert_rows(cluster.databases(), writers)
+    assert_clean(cluster, contents)
+
+
+def test_each_kind_of_relation_is_named(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    node = cluster.nodes[0]
+    fill(cluster)
+    assert "Member n1 is clean" in scrub(cluster)
+    for kind, words in (("heap", "table public.cold"), ("index", "index public.cold_pkey of table public.cold"),
+                        ("toast", "TOAST data of table public.cold"), ("catalog", "table pg_description")):
+        damage(node, kind)
+        assert f"has damaged pages: 1 in {words} in database postgres (base/" in scrub(cluster, succeeds=False)
+        damage(node, kind)  # the bit flips back
+    assert "Member n1 is clean" in scrub(cluster)
+
+
+def test_known_damage_lasts_ranks_last_and_is_no_source(cluster):
+    configure(cluster, *BY_HAND)
+    contents, primary = fill(cluster), cluster.settle()
+    first, second = sorted(cluster.standbys(), key=str)
+    damage(first)
+    read_fails(first)
+    seen_everywhere(primary, "pages_damaged", "wrong", first, "in database postgres")
+    first.sql("select pg_stat_reset()")
+    wait_for(lambda: "wrong checksum" in Path(first.raft, "page-damage.json").read_text(), "the record on disk")
+    first.kill_all()
+    first.start()
+    cluster.settle()
+    assert ("pages_damaged", first.name) in codes(first)
+    primary.kill_all()
+    assert cluster.wait_primary(other_than=primary) is second
+    primary.start()
+    cluster.settle()
+
+    assert "auto_heal is off" in scrub(cluster, succeeds=False)
+    seen_everywhere(primary, "pages_damaged", "wrong", first, "table public.cold in database postgres")
+    assert "it has damaged pages" in cluster.cli("switchover", "--candidate", first.name, "--force").stdout
+    cluster.settle()
+    cluster.cli("reinit", second.name, "--force", "--wait")
+    assert f"from replica '{primary}'" in second.log() and "clone failed" not in second.log()
+    assert wait_for(lambda: second.value(CONTENTS), "the new copy") == contents
+
+
+def test_a_failed_read_is_healed_without_a_command_and_only_once(cluster):
+    contents, standby = fill(cluster), cluster.standbys()[0]
+    damage(standby)
+    with contextlib.suppress(AssertionError):  # the healing may begin before the cluster has settled
+        read_fails(standby)
+    wait_for(lambda: ("damage_healed", standby.name) in codes(standby), "the healing", 180)
+    assert standby.value(CONTENTS) == contents and not kept_data(standby).exists()
+
+    damage(standby, "index")
+    assert "its damage has returned" in scrub(cluster, succeeds=False)
+    seen_everywhere(standby, "disk_failing", "wrong", standby)
+    cluster.cli("reinit", standby.name, "--force", "--wait")
+    seen_everywhere(standby, "copy_unscrubbed", "risk", standby)
+    scrub(cluster)
+    gone_everywhere(standby, "disk_failing")
+
+
+def test_what_is_only_reported(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=2, witness=True)
+    fill(cluster)
+    primary, (standby,) = cluster.primary(), cluster.standbys()
+    label = backup_json(cluster, "verify")["result"]["backup"]
+    same = [node.watch_data() for node in cluster.databases()]
+    damage(standby)
+    cluster.cli("pause", "--wait")
+    assert "maintenance mode is on" in scrub(cluster, succeeds=False)
+    configure(cluster, "-s", "synchronous_mode_strict=true")
+    cluster.cli("resume", "--wait")
+    assert "commits would wait" in scrub(cluster, succeeds=False)
+    cluster.make_directory(kept_data(standby))
+    configure(cluster, "-s", "synchronous_mode_strict=false")
+    assert "cannot be kept beside a new copy" in scrub(cluster, succeeds=False)
+    damage(primary, "index")
+    kept_data(standby).rmdir()
+    assert scrub(cluster, succeeds=False).count("was not healed: no member is clean") == 2
+    seen_everywhere(primary, "no_clean_member", "wrong", words=f"the newest proven backup is {label}")
+    assert cluster.primary() is primary and all(check() for check in same)
+
+
+def test_a_backup_finds_damage_and_then_avoids_it(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=2)
+    configure(cluster, *BY_HAND)
+    fill(cluster)
+    primary, (standby,) = cluster.primary(), cluster.standbys()
+    damage(standby)
+    assert f"from the standby {standby}" in backup(cluster, "now", "--full").stdout
+    seen_everywhere(primary, "pages_damaged", "wrong", standby, "a backup found")
+    assert f"from the primary {primary}" in backup(cluster, "now").stdout
+    backup(cluster, "now", "--full")
+    gone_everywhere(primary, "backup_page_errors")
+    assert ("pages_damaged", primary.name) not in codes(primary)
+
+
+POINTS = ["scrub.after_hand_over", "clone.before_copy", "scrub.after_recreate", "scrub.after_catch_up"]
+
+
+@pytest.mark.test_build
+@pytest.mark.parametrize("victims", ["damaged", "primary", "all"])
+@pytest.mark.parametrize("point", POINTS)
+def test_power_cut_while_healing(make_cluster, point, victims):
+    cluster = init_cluster(make_cluster, size=2, witness=True)
+    contents, damaged = fill(cluster), cluster.primary()
+    with application(cluster) as writers:
+        damage(damaged)
+        with cluster.held_at(point) as held, terminal(cluster.nodes[2], "scrub", "--fast"):
+            held.reached()
+            writers.wait_writes(3)
+            nodes = {"damaged": [damaged], "primary": [cluster.wait_primary()], "all": cluster.nodes}[victims]
+            for node in nodes:
+                node.freeze_all()
+            for node in nodes:
+                node.kill_all()
+        for node in nodes:
+            node.start()
+        wait_for(lambda: procedures(cluster.nodes[2])[-1]["state"] != "running", "the end of the scrub", 300)
+        assert procedures(cluster.nodes[2])[-1]["state"] == "succeeded", procedures(cluster.nodes[2])[-1]["log"]
+        cluster.settle()
+        writers.wait_writes(3)
+    assert_rows(cluster.databases(), writers)
+    assert_clean(cluster, contents)
+
+
+def test_the_schedule_reads_each_member(cluster):
+    assert cluster.primary().rest("/config")[1]["scrub_every"] == 7 * 86400
+    configure(cluster, "-s", "scrub_every=3s")
+    lines = set()
+
+    def all_read():
+        lines.update(line.split(" (")[0] for row in procedures(cluster.nodes[0]) for line in row["log"])
+        return {f"Member {node} is clean" for node in cluster.nodes} <= lines
+
+    wait_for(all_read, "a scrub of each member")
+
+
+@pytest.mark.parametrize("version", [12, 18])
+def test_other_versions(make_cluster, version):
+    cluster = old_cluster(make_cluster, version, size=2)
+    contents, (standby,) = fill(cluster), cluster.standbys()
+    damage(standby)
+    cluster.cli("restart", standby.name, "--force")
+    with pytest.raises(psycopg2.Error, match="invalid page"):
+        wait_for(lambda: standby.value("select 1"), "a session") and standby.value(CONTENTS)
+    cluster.cli("reload", standby.name, "--force")  # which repeats the trials
+    wait_for(lambda: ("damage_healed", standby.name) in codes(standby), "the healing", 180)
+    cluster.settle()
+    assert_clean(cluster, contents)
+
+
+def test_without_data_checksums(make_cluster):
+    cluster = make_cluster(size=1)
+    cluster.nodes[0].extra = {"bootstrap": {"initdb": ["no-data-checksums"] if major() >= 18 else []}}
+    cluster.start()
+    node = cluster.wait_primary()
+    assert "cannot tell whether it is damaged. `pg_checksums --enable`" in scrub(cluster, succeeds=False)
+    seen_everywhere(node, "no_checksums", "note", node)

@@ -184,6 +184,12 @@ def test_moving_to_the_other_site_loses_no_commit(make_cluster):
     assert "Warning" not in first.cli("promote-cluster", "--force").stderr
     arrives(first.wait_primary(), new, "moved back")
 
+    first.cli("edit-config", "--force", "--pg=default_transaction_read_only=on")
+    wait_for(lambda: old.value("select true from pg_file_settings where name = 'default_transaction_read_only'"
+                               " and applied and pg_conf_load_time() >= (pg_stat_file(sourcefile)).modification"),
+             "the setting")
+    assert "the other cluster accepts writes" in second.cli("promote-cluster", "--force").stderr
+
 
 # What pg_rewind needs beside the login.
 GRANTS = (

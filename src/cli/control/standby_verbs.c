@@ -39,7 +39,7 @@ static struct site site_read(const struct cli *cli, const json_t *where)
         PGresult *mode, *id;
 
         fputs(PQerrorMessage(conn), cli->io.err);
-        mode = PQexec(conn, "SHOW transaction_read_only");
+        mode = PQexec(conn, "SHOW transaction_read_only"); /* only on a standby, since the login turns the default off */
         id = PQexec(conn, "IDENTIFY_SYSTEM");
         if (PQntuples(mode) == 1 && PQntuples(id) == 1 && PQnfields(id) > 2 && lsn_parse(PQgetvalue(id, 0, 2), &site.lsn)) {
             site.system_id = strtoull(PQgetvalue(id, 0, 0), NULL, 10);
@@ -160,15 +160,13 @@ static int standby_patch(struct cli *cli, const struct cluster *c, json_t *secti
 {
     json_auto_t *patch = json_pack("{s:O?}", "standby_cluster", section);
     text_auto *body = json_dumps(patch, 0);
-    struct http_call call = {0};
+    call_auto call = {0};
     bool answered = cluster_call(cli, c, cluster_leader(c), "PATCH", "/config", body, CLI_CALL_MS, &call);
-    int rv = 0;
 
-    if (!answered || call.status != 200)
-        rv = cli_error(cli, "Failed to %s %s cluster: %s", section != NULL ? "demote" : "promote", c->name,
-                       answered ? buf_cstr(&call.answer) : call.errmsg);
-    http_call_close(&call);
-    return rv;
+    if (answered && call.status == 200)
+        return 0;
+    return cli_error(cli, "Failed to %s %s cluster: %s", section != NULL ? "demote" : "promote", c->name,
+                     answered ? buf_cstr(&call.answer) : call.errmsg);
 }
 
 static int standby_change(struct cli *cli, const char *name, const struct cluster *c, json_t *section)

@@ -48,7 +48,8 @@ static PGconn *log_in(const struct config *config, const struct config_role *rol
     const char *keys[PAIRS + 1] = {NULL}, *values[PAIRS + 1] = {NULL};
 
     snprintf(port_text, sizeof(port_text), "%d", port);
-    session_options(replicates ? SESSION_REPLICATION : SESSION_SQL, 0, "-c statement_timeout=5000", options);
+    session_options(replicates ? SESSION_REPLICATION : SESSION_SQL, 0,
+                    "-c statement_timeout=5000 -c default_transaction_read_only=off", options);
     for (size_t i = 0; i < PAIRS; i++) {
         keys[i] = pairs[i][0];
         values[i] = pairs[i][1];

@@ -14,7 +14,8 @@
  * member_status.rotation: "id" and "stage" for each part; "version" of the procedures once the member has done all that
  *   is wanted, else "lack", and "failing" after an error; "foreign" (config.h); "knows_postgres" if its file has that
  *   role's password; "trust", a checksum of its authorities;
- *   a witness's "names", and "unfit" if it needs a certificate. */
+ *   a witness's "names", and "unfit" if it needs a certificate. A part has only "by_hand" if the operator has replaced
+ *   the secret of an unfinished switch. */
 #ifndef PGQUORUM_ROTATION_H
 #define PGQUORUM_ROTATION_H
 

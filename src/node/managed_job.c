@@ -31,7 +31,7 @@ static void store(struct managed_job *m, const char *name, const char *first, co
         m->job.err = file_failed(&m->job, "write", path);
         return;
     }
-    before = file_read(path, &(size_t){0});
+    before = file_read(path, NULL);
     if (before == NULL || strcmp(before, text) != 0) {
         m->job.err = secret_file_write(&m->job, m->state_dir, name, text);
         m->reload = true;
@@ -172,7 +172,7 @@ json_t *managed_issue(const json_t *authority, const json_t *names, const char *
 
 static enum certificate_verdict judge_file(const struct managed_job *m, const char *path)
 {
-    text_auto *pem = file_read(path, &(size_t){0});
+    text_auto *pem = file_read(path, NULL);
 
     return certificate_judge(pem, m->authority, m->names);
 }
@@ -199,7 +199,7 @@ static bool reissue(struct managed_job *m)
 /* Appends to `out`, unless NULL, the operator's own certificates in the file; true if there is one. */
 static bool find_own(const struct managed_job *m, const char *path, struct buf *out)
 {
-    text_auto *pem = path != NULL ? file_read(path, &(size_t){0}) : NULL;
+    text_auto *pem = path != NULL ? file_read(path, NULL) : NULL;
     const char *at = pem != NULL ? pem : "";
     bool found = false;
 

@@ -265,8 +265,11 @@ static void publish(struct rotation_driver *k, const struct state_procedure *p, 
     for (unsigned part = 0; p != NULL && part < ROTATION_PARTS; part++) {
         const json_t *own = json_object_get(config->managed, rotation_parts[part]);
 
-        json_add(report, rotation_parts[part],
-                 json_pack("{s:O, s:O}", "id", json_object_get(own, "id"), "stage", json_object_get(own, "stage")));
+        if (secret_replaced_by_hand(config, rotation_parts[part], member_text(own, "id")))
+            json_add(report, rotation_parts[part], json_pack("{s:b}", "by_hand", true));
+        else
+            json_add(report, rotation_parts[part],
+                     json_pack("{s:O, s:O}", "id", json_object_get(own, "id"), "stage", json_object_get(own, "stage")));
     }
     if (p != NULL && procedure_at(p) == FIRST_STEP) {
         json_object_set_new(report, "foreign", json_deep_copy(config->foreign));

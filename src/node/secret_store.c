@@ -1,8 +1,10 @@
 #include "secret_store.h"
 
 #include "os/fs.h"
+#include "pgquorum/managed.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -28,7 +30,7 @@ void secret_store_open(struct secret_store *store, const char *state_dir)
 {
     const struct dirent *entry;
     char path[PG_PATH_LEN];
-    DIR *directory;
+    dir_auto *directory = NULL;
 
     store->state_dir = strdup(state_dir);
     store->saved = json_object();
@@ -37,8 +39,6 @@ void secret_store_open(struct secret_store *store, const char *state_dir)
     directory = opendir(path);
     while (directory != NULL && (entry = readdir(directory)) != NULL) /* a damaged file is received again */
         json_object_set_new(store->saved, entry->d_name, secret_load(state_dir, entry->d_name));
-    if (directory != NULL)
-        closedir(directory);
 }
 
 void secret_store_close(struct secret_store *store)
@@ -114,6 +114,20 @@ static bool in_use(const struct state *s, const char *id)
     return names(s->config.json, id);
 }
 
+bool secret_replaced_by_hand(const struct config *config, const char *part, const char *id)
+{
+    const json_t *own = json_object_get(config->managed, part), *value;
+    bool edited = false;
+    const char *key;
+
+    json_object_foreach(json_object_get(own, "values"), key, value)
+    {
+        edited = edited || (strstr(key, ".password") != NULL &&
+                            !same_text(json_string_value(value), document_text(config->document, key)));
+    }
+    return edited && member_is(own, "id", id) && member_count(own, "stage") == STAGE_USE;
+}
+
 bool confide(struct agent *agent, const struct state_member *to, enum confided type, const json_t *value)
 {
     text_auto *text = json_dumps(value, JSON_COMPACT);
@@ -138,6 +152,8 @@ static bool send_to_all(struct secret_store *store, const char *id, bool now)
     unsigned n = agent_members(store->agent, members, MEMBERS_MAX);
     bool lacking = false;
 
+    if (secret_replaced_by_hand(agent_config(store->agent), member_text(secret, "name"), id))
+        return false; /* a member that has joined since would switch to it */
     for (const struct agent_member *m = members; m < members + n; m++) {
         if (m->self || m->absent || member_status_has_secret(m->status, id) || !may_have(m->record, secret))
             continue;

@@ -39,5 +39,7 @@ void secret_store_run(struct secret_store *store, uint64_t now_ms);
 int secret_file_write(struct job *job, const char *state_dir, const char *name, const char *text);
 /* dcs_confide() of a JSON value. */
 bool confide(struct agent *agent, const struct state_member *to, enum confided type, const json_t *value);
+/* Whether a rotation has ended after the switch to this secret, and the configuration has got another one since. */
+bool secret_replaced_by_hand(const struct config *config, const char *part, const char *id);
 
 #endif

@@ -39,19 +39,25 @@ def test_replay_that_is_held_back(make_cluster):
     assert "standby cluster" not in cluster.cli(*ROTATE, "raft", "api").stdout
 
 
+def cancel_the_switch(cluster, absent, *words):
+    """The rotation ends in the step `use`. `absent` is down, and has not taken that step."""
+    first = cluster.nodes[0]
+    with cluster.held_at("rotate.after_accept") as accept, terminal(first, *ROTATE, *words) as command:
+        accept.reached()
+        with absent.held_at("raft.before_apply"):
+            accept.release()
+            wait_for(lambda: procedures(first)[-1]["step"] == "use", "the switch")
+            absent.kill_all()
+        cluster.cli("procedure", "cancel")
+        assert command.wait() == 1
+
+
 @pytest.mark.test_build
 def test_a_cancel_then_a_join_and_a_removal(make_cluster):
     cluster = init_cluster(make_cluster, size=2)
     (first, second), third = cluster.nodes, Host(cluster, "n3")
     before = secrets_of(first.settings())
-    with cluster.held_at("rotate.after_accept") as accept, terminal(first, *ROTATE, "--now") as command:
-        accept.reached()
-        with second.held_at("raft.before_apply"):
-            accept.release()
-            wait_for(lambda: procedures(first)[-1]["step"] == "use", "the switch")
-            second.kill_all()
-        cluster.cli("procedure", "cancel")
-        assert command.wait() == 1
+    cancel_the_switch(cluster, second, "--now")
     assert secrets_of(second.settings()) == before
     second.start()
     wait_for(lambda: secrets_of(second.settings()) == secrets_of(first.settings()) != before, "n2 to switch by itself")
@@ -73,6 +79,29 @@ def test_a_cancel_then_a_join_and_a_removal(make_cluster):
     assert "no terminal to ask on" in reset(third, code=UNDECIDED)["error"]
     third.join(token(first, "create")["token"])
     assert len(list(Path(third.directory).glob("data.reset-*/PG_VERSION"))) == 1
+
+
+@pytest.mark.test_build
+def test_a_cancel_then_a_secret_by_hand_and_a_join(make_cluster):
+    cluster = init_cluster(make_cluster, size=2)
+    (first, second), third = cluster.nodes, Host(cluster, "n3")
+    cancel_the_switch(cluster, second, "raft")
+    second.start()
+    wait_for(lambda: secrets_of(second.settings()) == secrets_of(first.settings()), "n2 to switch by itself")
+    by_hand = "chosen-by-the-operator-0123456789"
+    for node in (first, second):
+        path = Path(node.config_path)
+        path.write_text(path.read_text().replace(node.file()["raft"]["password"], by_hand))
+    restart_all(cluster)
+    cluster.settle()
+    third.join(token(first, "create")["token"])
+    cluster.settle()
+    assert third.settings()["raft"]["password"] == by_hand
+    assert "pgquorum rotate raft" in cluster.doctor()
+    assert "Catching up" not in cluster.cli(*ROTATE, "raft").stdout
+    gone_everywhere(first, "rotation_unfinished")
+    restart_all(cluster)
+    cluster.settle()
 
 
 @pytest.mark.parametrize("request_, major", [("rollback", 15), ("finish", 17)])

@@ -19,6 +19,8 @@ enum { MEMBERS = 3 }; /* the last is a witness */
 enum { ROTATIONS = 3 };
 enum { VERSION = 100 };
 
+static const struct state idle;
+
 static const char *const names[MEMBERS] = {"n0", "n1", "w"};
 static const char *const secrets[ROTATIONS + 1] = {ID("0"), ID("1"), ID("2"), ID("3")}; /* each is its own ID */
 
@@ -95,9 +97,12 @@ static void change_record(struct world *w, bool running, const char *step)
 static void decide(const struct world *w, const char *request, int lost, struct procedure_step *ret)
 {
     static struct member_status statuses[MEMBERS];
-    static const struct state_procedures none;
-    struct procedure_view view = {
-        .now_ms = 1, .version = VERSION, .members_nr = MEMBERS - 1, .witnesses_nr = 1, .procedures = &none};
+    struct procedure_view view = {.now_ms = 1,
+                                  .version = VERSION,
+                                  .members_nr = MEMBERS - 1,
+                                  .witnesses_nr = 1,
+                                  .procedures = &idle.procedures,
+                                  .state = &idle};
     struct state_procedure p = {.id = w->rotations, .kind = PROCEDURE_ROTATE};
     json_t *data = json_pack("{s:{s:o*}, s:{s:o*}, s:{}}", "want", "raft", position_json(w->wanted), "earlier", "raft",
                              position_json(w->earlier), "rotated");
@@ -249,7 +254,7 @@ static void test_roles_alternate(void **unused)
 /* Runs the last step of a rotation with this ID and these arguments. */
 static void succeed(struct state_procedures *all, uint64_t id, const char *arguments)
 {
-    struct procedure_view view = {.version = id, .procedures = all};
+    struct procedure_view view = {.version = id, .procedures = all, .state = &idle};
     struct state_procedure p = {.id = id, .kind = PROCEDURE_ROTATE, .arguments = strdup(arguments)};
     struct procedure_step step;
 
@@ -330,6 +335,21 @@ static void test_an_unfinished_stage_outlasts_its_record(void **unused)
         state_procedure_close(&all.list[--all.nr]);
 }
 
+/* A member of 0.3.0 accepts the command. */
+static void test_no_rotation_begins_during_a_rollback(void **unused)
+{
+    static const struct state s = {.transition.phase = TRANSITION_UNDONE};
+    char arguments[] = "{\"database\": \"" ID("1") "\"}";
+    struct procedure_view view = {.version = 1, .procedures = &s.procedures, .state = &s};
+    struct state_procedure p = {.kind = PROCEDURE_ROTATE, .arguments = arguments};
+    struct procedure_step step;
+
+    (void)unused;
+    procedure_next(&view, &p, &(struct procedure_clock){0}, &step);
+    assert_int_equal(step.record.state, PROCEDURE_FAILED);
+    procedure_step_close(&step);
+}
+
 static void test_nothing_is_dropped_before_the_standbys_stream(void **unused)
 {
     char report[] = "{\"version\": 1}", data[] = "{\"want\": {}, \"streamed\": {\"n0\": true}}";
@@ -373,6 +393,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_roles_alternate),
         cmocka_unit_test(test_a_removal_is_covered_by_later_secrets_only),
         cmocka_unit_test(test_an_unfinished_stage_outlasts_its_record),
+        cmocka_unit_test(test_no_rotation_begins_during_a_rollback),
         cmocka_unit_test(test_nothing_is_dropped_before_the_standbys_stream),
         cmocka_unit_test(test_refusals),
     };

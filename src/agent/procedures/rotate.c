@@ -72,11 +72,12 @@ static json_t *left_over(const struct state_procedures *all)
     for (const struct state_procedure *p = all->list; p < all->list + all->nr; p++) {
         json_auto_t *data = same_text(p->kind, PROCEDURE_ROTATE) ? json_from_text(p->data) : NULL;
         json_auto_t *named = data != NULL && p->state == PROCEDURE_SUCCEEDED ? json_from_text(p->arguments) : NULL;
+        struct rotate_data stored = rotate_data_of(data);
 
-        if (rotate_data_of(data).earlier != NULL) /* 0.3.0 does not write it */
+        if (stored.earlier != NULL) /* 0.3.0 does not write it */
             json_object_clear(left);
-        json_object_update(left, rotate_data_of(data).earlier);
-        json_object_update(left, rotate_data_of(data).want);
+        json_object_update(left, stored.earlier);
+        json_object_update(left, stored.want);
         for (unsigned part = 0; part < ROTATION_PARTS; part++) {
             if (part == PART_POSTGRES && member_text(named, "postgres")[0] != '\0')
                 json_add_true(json_object_get(left, "postgres"), "done", true);
@@ -236,11 +237,16 @@ static void check(struct procedure_call *c)
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         if (new_secret(c, part)[0] == '\0')
             continue;
-        settle(c, part, c->rotate.earlier);
         EACH_MEMBER(c, m)
         {
             if (!may_begin(c, m, part))
                 return;
+            if (member_flag(json_object_get(report(c, m), rotation_parts[part]), "by_hand"))
+                json_object_del(c->rotate.earlier, rotation_parts[part]);
+        }
+        settle(c, part, c->rotate.earlier);
+        EACH_MEMBER(c, m)
+        {
             settle(c, part, report(c, m)); /* `recover` may have lost that step's record */
         }
     }
@@ -316,10 +322,12 @@ static void succeed(struct procedure_call *c)
 void rotate_next(struct procedure_call *c)
 {
     const char *backups = c->given.rotate.backups;
+    const char *conflict = NULL;
     unsigned stage = 0;
     bool any = backups[0] != '\0';
 
     if (c->at == FIRST_STEP) {
+        conflict = procedure_conflict(c->view->state, PROCEDURE_ROTATE, NO_REQUEST, false);
         c->rotate.rotated = procedure_own(c, history(c->view->procedures));
         c->rotate.want = procedure_own(c, json_object());
     }
@@ -337,6 +345,9 @@ void rotate_next(struct procedure_call *c)
     if (procedure_stopping(c)) {
         procedure_say(c, "Canceled%s", c->view->pause ? ": the cluster is paused" : "");
         procedure_end(c, PROCEDURE_CANCELED, "");
+    } else if (conflict != NULL) { /* a member of 0.3.0 has accepted the command */
+        procedure_say(c, "Failed: %s", conflict);
+        procedure_end(c, PROCEDURE_FAILED, "");
     } else if (any && (!all_done(c) || (stage == STAGE_USE && !stream_again(c)) ||
                        (stage == STAGE_DROP && !backups_switched(c, backups)))) {
         return;

@@ -3,6 +3,7 @@
 #include "upgrade.h"
 
 #include "pgquorum/pgparse.h"
+#include "pgquorum/rotation.h"
 
 enum { RETRY_US = 10000000,
        CHECK_MS = 60000,   /* for the members' checks of the way back */
@@ -65,8 +66,8 @@ static bool other_version_runs(struct procedure_call *c)
     for (unsigned i = 0; i < c->view->members_nr; i++) {
         const struct procedure_member *m = &c->view->members[i];
 
-        /* A member before 0.4.0 lacks the job, and publishes no clock. */
-        if (m->status != NULL && (m->status->wall_us != 0 || same_text(m->name, c->view->self)))
+        /* A member before 0.4.0 lacks the job. */
+        if (m->status != NULL && (state_all_run(c->view->state, "0.4.0") || same_text(m->name, c->view->self)))
             results[i] = procedure_job(c, m, "upgrade_return", upgrade_job_json(arguments)).result;
         binding = binding || (m->set_aside && results[i] != NULL && upgrade_result_of(results[i]).lacks_programs);
     }
@@ -96,8 +97,11 @@ static const char *redo_obstacle(const struct procedure_call *c)
 
 static void redo(struct procedure_call *c)
 {
+    const struct state_procedure *rotation = procedure_newest(c->view->procedures, PROCEDURE_ROTATE, true);
     const struct state_transition *t = transition(c);
 
+    if (rotation != NULL && rotation->id > t->switched) /* 0.3.0 allows it */
+        procedure_say(c, "%-7s that data has missed a rotation; see docs/runbooks/rotation-by-hand.md", "risk");
     procedure_say(c, "Returning to PostgreSQL %u on member %s", t->upgrade.other_major, t->keeper);
     c->step->transition = (struct transition_change){.action = TRANSITION_REDO, .epoch = c->view->state->lock.epoch};
     c->upgrade.rolled_back = false;

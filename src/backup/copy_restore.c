@@ -140,7 +140,7 @@ static bool restore(struct copy *c, const json_t *plan)
 static bool drop_recovery_settings(struct copy *c, const char *name)
 {
     char path[PG_PATH_LEN];
-    text_auto *text = file_read(path_join(path, c->data_dir, name), &(size_t){0});
+    text_auto *text = file_read(path_join(path, c->data_dir, name), NULL);
     buf_auto rest = {0};
 
     buf_init(&rest, FILE_LEN_MAX);

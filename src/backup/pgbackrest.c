@@ -112,7 +112,7 @@ bool pgbackrest_configure(struct pgbackrest *b, const struct pgbackrest_site *si
     snprintf(b->config, sizeof(b->config), "%s/%s", site->directory, site->file != NULL ? site->file : BACKUP_CONFIG);
     snprintf(b->stanza, sizeof(b->stanza), "%s", site->settings->stanza);
     put_all(&text, site, b->login);
-    before = file_read(b->config, &(size_t){0});
+    before = file_read(b->config, NULL);
     if (!same_text(before, buf_cstr(&text)) &&
         write_atomically(&io, b->config, buf_cstr(&text), 0600 | FILE_SECRET, true) != 0)
         errmsg_set(b->errmsg, "%s", io.errmsg);

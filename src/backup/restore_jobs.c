@@ -110,7 +110,7 @@ static bool carry_settings(struct copy *c, const char *from, const char *to)
         (void)glob("{*.conf,*/*.conf,*.d,*.d/*,server.crt,server.key}", GLOB_BRACE | GLOB_MARK, NULL, &found);
     for (size_t i = 0; ok && i < found.gl_pathc; i++) {
         const char *name = found.gl_pathv[i];
-        text_auto *text = file_read(name, &(size_t){0});
+        text_auto *text = file_read(name, NULL);
 
         if (text != NULL)
             (void)mkdir(dirname(path_join(path, to, name)), 0700);
@@ -194,8 +194,8 @@ static void append_logins(const struct backup_job *job, struct buf *out)
 
 static json_t *promote(struct backup_job *job, struct copy *c, const json_t *plan)
 {
-    struct copy_promotion promotion = {.timeline = (uint32_t)restore_job_of(job->arguments).timeline,
-                                       .replaces = (uint32_t)restore_job_of(job->arguments).replaces};
+    struct restore_job a = restore_job_of(job->arguments);
+    struct copy_promotion promotion = {.timeline = (uint32_t)a.timeline, .replaces = (uint32_t)a.replaces};
     buf_auto sql = {0};
     uint64_t lsn;
 

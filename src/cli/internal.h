@@ -22,6 +22,8 @@ enum {
 
 /* ---- arguments (options.c) ---- */
 
+#define REPEATS ". May be repeated" /* ends the help of an option of which every value counts */
+
 struct cli_args { /* texts are borrowed from argv */
     struct {
         const struct cli_option *option;

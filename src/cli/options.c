@@ -124,8 +124,7 @@ static int option_take(struct parse *p, const struct cli_option *o, const char *
 {
     struct cli *cli = p->cli;
 
-    if (value != NULL && strstr(o->help, "May be repeated") == NULL && o->name != NULL &&
-        cli_flag(cli, o->name))
+    if (value != NULL && strstr(o->help, REPEATS) == NULL && o->name != NULL && cli_flag(cli, o->name))
         fprintf(cli->io.err, "Warning: --%s is given more than once; only the last value is used\n", o->name);
     if (!option_global(o)) {
         if (cli->args.options_nr == CLI_ARGS_MAX)

@@ -32,7 +32,7 @@ static const struct cli_option init_options[] = {
     {0, "database", "NAME", "Also create this database, and a role of that name as its owner"},
     {0, "pgbouncer", NULL, "Run PgBouncer on every database host"},
     {0, "vip", "ADDRESS/PREFIX", "A virtual IP that follows the primary"},
-    {0, "allow", "NETWORK", "Also admit clients from there, such as 10.1.0.0/16. May be repeated"},
+    {0, "allow", "NETWORK", "Also admit clients from there, such as 10.1.0.0/16" REPEATS},
     {0, "locale", "LOCALE", "The locale of a new database; default C.UTF-8"},
     {0, "ttl", "SECONDS", "Replace a lost host after about this time, from 0.5; default 3"},
     {0, "strict", NULL, "Let commits wait while no standby is available, instead of keeping them on one disk"},
@@ -78,8 +78,8 @@ static const struct cli_option failover_options[] = {
 };
 static const struct cli_option edit_config_options[] = {
     {'q', "quiet", NULL, "Do not show changes"},
-    {'s', "set", "KEY=VALUE", "Set a value; null or nothing removes it. May be repeated"},
-    {'p', "pg", "NAME=VALUE", "Short for -s postgresql.parameters.NAME=VALUE. May be repeated"},
+    {'s', "set", "KEY=VALUE", "Set a value; null or nothing removes it" REPEATS},
+    {'p', "pg", "NAME=VALUE", "Short for -s postgresql.parameters.NAME=VALUE" REPEATS},
     {0, "apply", "FILE", "Merge the YAML document in FILE, - for standard input"},
     {0, "replace", "FILE", "Replace everything by the YAML document in FILE, - for standard input"},
     {0, "restore", "VERSION", "Go back to an earlier version (show-config --versions)"},
@@ -180,7 +180,7 @@ static const struct cli_option restore_options[] = {
     {0, "new-directory", NULL, "Prepare the copy beside that member's data directory"},
     {0, "switch", NULL, "Switch as soon as the copy is ready"},
     {0, "dbname", "NAME", "psql, dump: the database, default postgres"},
-    {'t', "table", "PATTERN", "dump: only these tables, with their partitions. May be repeated"},
+    {'t', "table", "PATTERN", "dump: only these tables, with their partitions" REPEATS},
     {'f', "format", "FORMAT", "status: pretty, json or yaml"},
     FORCE_OPTION,
     OPTIONS_END,
@@ -317,7 +317,7 @@ static const struct cli_option promote_options[] = {
 };
 
 static const struct cli_option recover_options[] = {
-    {0, "lost", "NAME", "A member that is permanently lost; skips the confirmation. May be repeated"},
+    {0, "lost", "NAME", "A member that is permanently lost; skips the confirmation" REPEATS},
     OPTIONS_END,
 };
 static const struct cli_option raft_options[] = {

@@ -90,24 +90,24 @@ static int complete(struct member_upgrade *m)
 
 json_t *job_upgrade_receive(struct backup_job *job)
 {
-    struct builder b = {.channel = {.host = job->host, .peer = upgrade_job_of(job->arguments).sender}};
-    bool keeper = upgrade_job_of(job->arguments).keep;
+    struct upgrade_job a = upgrade_job_of(job->arguments);
+    struct builder b = {.channel = {.host = job->host, .peer = a.sender}};
     struct member_upgrade *m = &b.m;
 
-    if (member_begin(m, job, false, keeper) != 0)
+    if (member_begin(m, job, false, a.keep) != 0)
         return member_result(m);
     if (has_file(m->paths.work, BUNDLE)) /* the commit may be on its way */
         return job_fail(job, "this member has stored its bundle already");
-    if ((keeper ? open_bundle(&b, BUNDLE ".tmp", "we") : start_directory(m)) != 0 ||
-        (!keeper && upgrade_sync(&m->io, m->paths.data) != 0)) /* while pg_upgrade runs */
+    if ((a.keep ? open_bundle(&b, BUNDLE ".tmp", "we") : start_directory(m)) != 0 ||
+        (!a.keep && upgrade_sync(&m->io, m->paths.data) != 0)) /* while pg_upgrade runs */
         return member_result(m);
     tree_prefetch(job->data_dir);
     job_progress(job, "waiting for the bundle from %s", b.channel.peer);
     if (!channel_accept(&b.channel))
         return job_fail(job, "%s", b.channel.errmsg);
-    bundle_read(&m->io, &m->paths, !keeper, from_primary, &b, &m->summary);
+    bundle_read(&m->io, &m->paths, !a.keep, from_primary, &b, &m->summary);
     channel_close(&b.channel);
-    if (m->io.err == 0 && keeper)
+    if (m->io.err == 0 && a.keep)
         store_bundle(&b);
     else if (m->io.err == 0)
         complete(m);
@@ -118,16 +118,16 @@ json_t *job_upgrade_build(struct backup_job *job)
 {
     struct builder b = {0};
     struct member_upgrade *m = &b.m;
-    const char *digest = upgrade_job_of(job->arguments).digest;
+    struct upgrade_job a = upgrade_job_of(job->arguments);
 
     upgrade_paths(job->data_dir, &m->paths);
-    if (upgrade_is_complete(&m->paths) || data_major(job->data_dir) == upgrade_job_of(job->arguments).to)
-        return upgrade_result_json((struct upgrade_result){.digest = digest});
+    if (upgrade_is_complete(&m->paths) || data_major(job->data_dir) == a.to)
+        return upgrade_result_json((struct upgrade_result){.digest = a.digest});
     job_progress(job, "building the new data directory");
     if (member_begin(m, job, false, false) != 0 || open_bundle(&b, BUNDLE, "re") != 0 || start_directory(m) != 0 ||
         bundle_read(&m->io, &m->paths, true, from_file, &b, &m->summary) != 0)
         return member_result(m);
-    if (strcmp(m->summary.digest, digest) != 0)
+    if (strcmp(m->summary.digest, a.digest) != 0)
         return job_fail(job, "%s is not the bundle of this upgrade", b.bundle);
     complete(m);
     return member_result(m);

@@ -11,16 +11,16 @@ int member_control(struct member_upgrade *m, const char *bin_dir, const char *da
 
 int member_begin(struct member_upgrade *m, struct backup_job *job, bool primary, bool keeper)
 {
-    uint64_t system_id = upgrade_job_of(job->arguments).system_id;
+    struct upgrade_job a = upgrade_job_of(job->arguments);
 
     m->job = job;
     umask(027); /* the data directory's mode decides on group access */
     upgrade_paths(job->data_dir, &m->paths);
     if ((upgrade_resolved(job->data_dir) && upgrade_discard(&m->io, job->data_dir) != 0) ||
         upgrade_hold(&m->io, &m->paths) != 0 || member_control(m, job->bin_dir, m->paths.data, &m->old) != 0 ||
-        bundle_check_stop(&m->io, &m->old.control, primary, system_id, upgrade_job_of(job->arguments).stop_lsn) != 0)
+        bundle_check_stop(&m->io, &m->old.control, primary, a.system_id, a.stop_lsn) != 0)
         return m->io.err;
-    return upgrade_begin(&m->io, &m->paths, keeper ? 0 : (unsigned)upgrade_job_of(job->arguments).to);
+    return upgrade_begin(&m->io, &m->paths, keeper ? 0 : (unsigned)a.to);
 }
 
 int member_carry(struct member_upgrade *m)

@@ -83,7 +83,7 @@ static int explain(struct member_upgrade *m, const char *output)
         named = strstr(named, " or \"");
     if (named != NULL)
         (void)sscanf(named, "%*[^\"]\"%1000[^\"]", path);
-    log = file_read(path, &(size_t){0});
+    log = file_read(path, NULL);
     for (size_t i = sizeof(levels) / sizeof(levels[0]); log != NULL && i-- > 0;)
         cause = strstr(log, levels[i]) != NULL ? strstr(log, levels[i]) : cause;
     return UPGRADE_FAIL(&m->io, ERR_CHILD, "pg_upgrade has failed: %.*s (the member's log has its output)",

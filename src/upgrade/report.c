@@ -14,11 +14,12 @@ enum { LINES_LEN = 2500, /* a member's status carries them */
 const char *upgrade_new_bin_dir(const struct backup_job *job)
 {
     static char found[BIN_DIR_LEN];
+    struct upgrade_job a = upgrade_job_of(job->arguments);
 
-    if (upgrade_job_of(job->arguments).bin_dir[0] != '\0')
-        return upgrade_job_of(job->arguments).bin_dir;
+    if (a.bin_dir[0] != '\0')
+        return a.bin_dir;
     return programs_find(member_text(job->host, "configured_bin_dir"), member_text(job->host, "state_dir"),
-                         (unsigned)upgrade_job_of(job->arguments).to, found);
+                         (unsigned)a.to, found);
 }
 
 const char *upgrade_old_bin_dir(const struct backup_job *job)

@@ -79,7 +79,7 @@ bool scratch_start(struct report *r)
     path_join(path, r->paths.work, "scratch.log");
     if (report_run(r, NULL, (const char *[]){"pg_ctl", "start", "-D", r->paths.other, "-l", path, "-o", options, NULL}))
         return true;
-    log = file_read(path, &(size_t){0});
+    log = file_read(path, NULL);
     return report_refuse(r, "PostgreSQL %u does not start with this shared_preload_libraries: %s", r->to,
                          report_complaint(log != NULL ? log : buf_cstr(&r->output)));
 }

@@ -125,7 +125,7 @@ static bool copy_directory(struct carry *c, const char *source, const char *targ
 static bool leave_out(struct carry *c, const char *path, unsigned number)
 {
     static const char *const places[] = {"data_directory", "hba_file", "ident_file", "external_pid_file", NULL};
-    char *text = file_read(path, &(size_t){0}), *rest = text, name[NAME_LEN];
+    char *text = file_read(path, NULL), *rest = text, name[NAME_LEN];
     buf_auto out = {.max = 2 * FILE_LEN_MAX};
 
     for (unsigned n = 1; rest != NULL && *rest != '\0'; n++) {
@@ -199,7 +199,7 @@ static bool allow_origins(struct carry *c)
 {
     const char *limit = upgrade_job_of(c->report->job->arguments).origins;
     char path[PG_PATH_LEN];
-    const char *text = file_read(path_join(path, c->new_dir, "postgresql.auto.conf"), &(size_t){0});
+    const char *text = file_read(path_join(path, c->new_dir, "postgresql.auto.conf"), NULL);
     char *more;
 
     return strtol(limit, NULL, 10) <= DEFAULT_ORIGINS ||

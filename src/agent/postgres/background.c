@@ -110,7 +110,7 @@ void wal_want(struct pg *pg, uint64_t lsn)
 static void history_run(struct job *job)
 {
     struct history_job *history = (struct history_job *)(void *)job;
-    char *text = file_read(history->path, &(size_t){0});
+    char *text = file_read(history->path, NULL);
 
     if (text == NULL) {
         job->err = errno == ENOENT ? ERR_NOTFOUND : ERR_IO;

@@ -307,6 +307,7 @@ static void leave(struct procedure_call *c)
 static void copy(struct procedure_call *c)
 {
     struct restore_job job = job_on(c, transition(c)->beside);
+    struct restore_result ready;
     json_t *result;
 
     job.restored = is_ready(c);
@@ -314,9 +315,10 @@ static void copy(struct procedure_call *c)
     c->failing = false; /* hours of work may wait for a reboot */
     if (result == NULL)
         return;
-    c->restore.socket = restore_result_of(result).socket;
-    c->restore.user = restore_result_of(result).user;
-    c->restore.caveat = restore_result_of(result).caveat;
+    ready = restore_result_of(result);
+    c->restore.socket = ready.socket;
+    c->restore.user = ready.user;
+    c->restore.caveat = ready.caveat;
     park(c, worker(c));
 }
 
@@ -356,6 +358,7 @@ static void promote(struct procedure_call *c)
     const struct state_transition *t = transition(c);
     bool undo = t->phase == TRANSITION_TRIAL;
     struct restore_job job = job_on(c, !c->turn.set_aside);
+    struct restore_result promoted;
     json_t *result;
 
     job.timeline = t->reserved;
@@ -364,16 +367,17 @@ static void promote(struct procedure_call *c)
     result = run(c, "restore_promote", job, undo ? "the undo" : "the switch");
     if (result == NULL || !unpaused(c) || !may_inherit(c, c->turn.name))
         return;
-    if (restore_result_of(result).taken != 0 || !state_reservation_stands(c->view->state)) {
-        if (restore_result_of(result).taken != 0)
-            c->restore.taken = restore_result_of(result).taken;
+    promoted = restore_result_of(result);
+    if (promoted.taken != 0 || !state_reservation_stands(c->view->state)) {
+        if (promoted.taken != 0)
+            c->restore.taken = promoted.taken;
         reserve(c);
         return;
     }
     procedure_say(c, "Switching to the %s data on member %s, timeline %u", undo ? "former" : "restored", c->turn.name,
                   t->reserved);
     c->step->transition.timeline = (uint32_t)member_count(c->restore.plan, "timeline");
-    c->step->transition.lsn = restore_result_of(result).lsn;
+    c->step->transition.lsn = promoted.lsn;
     c->restore.switched_us = c->view->wall_us;
     change(c, undo ? TRANSITION_UNDO : TRANSITION_SWITCH);
     procedure_go(c, RESTORE_OPEN, c->turn.name);

@@ -271,10 +271,11 @@ bool upgrade_say_results(struct procedure_call *c, json_t *const results[MEMBERS
     bool passed = true;
 
     for (unsigned i = 0; i < v->members_nr + v->witnesses_nr; i++) {
+        struct upgrade_result result = upgrade_result_of(results[i]);
         const json_t *line;
         size_t k;
 
-        json_array_foreach(upgrade_result_of(results[i]).lines, k, line)
+        json_array_foreach(result.lines, k, line)
         {
             bool shared = i < v->members_nr, first = true;
 
@@ -286,7 +287,7 @@ bool upgrade_say_results(struct procedure_call *c, json_t *const results[MEMBERS
                 procedure_say(c, "%-7s %s%s%s", member_text(line, "level"), shared ? "" : v->members[i].name,
                               shared ? "" : ": ", member_text(line, "text"));
         }
-        passed = passed && upgrade_result_of(results[i]).refused[0] == '\0';
+        passed = passed && result.refused[0] == '\0';
     }
     return passed;
 }
@@ -381,7 +382,9 @@ static void rehearse(struct procedure_call *c)
     if (report.result == NULL || !passes(c, results))
         return;
     if (!c->upgrade.confirmed) { /* what the operator has confirmed stays */
-#define ADOPT(type, name) c->upgrade.name = upgrade_result_of(report.result).name;
+        struct upgrade_result found = upgrade_result_of(report.result);
+
+#define ADOPT(type, name) c->upgrade.name = found.name;
         UPGRADE_FINDS(ADOPT)
     }
     c->upgrade.checked_us = c->view->wall_us;
@@ -622,7 +625,8 @@ void upgrade_next(struct procedure_call *c)
         c->upgrade.canceled = true;
         give_up(c, "");
     } else {
-        INVARIANT(c, procedure_dispatch(c, steps));
+        INVARIANT(c, steps[c->at] != NULL);
+        (void)procedure_dispatch(c, steps);
     }
     check_invariant(c);
 }

@@ -88,8 +88,8 @@ static int move_configuration(struct setup *s, const json_t *plan, const char *t
 /* readdir may skip entries while others are renamed, so it starts over until none is left. */
 static int move_entries(const json_t *directory, const char *target)
 {
-    DIR *listing = opendir(member_text(directory, "from"));
-    int to = listing != NULL ? open_directory(AT_FDCWD, target) : -1;
+    dir_auto *listing = opendir(member_text(directory, "from"));
+    fd_auto to = listing != NULL ? open_directory(AT_FDCWD, target) : -1;
     int error = to >= 0 ? sync_parent_if_readable(target) : errno;
     const struct dirent *entry;
 
@@ -104,10 +104,6 @@ static int move_entries(const json_t *directory, const char *target)
     }
     if (to >= 0 && error == 0 && (fsync(to) != 0 || fsync(dirfd(listing)) != 0))
         error = errno;
-    if (to >= 0)
-        close(to);
-    if (listing != NULL)
-        closedir(listing);
     return error;
 }
 

@@ -168,11 +168,9 @@ static int write_plan(struct setup *s, const json_t *plan)
 {
     text_auto *text = json_dumps(plan, JSON_INDENT(2));
     char journal[PATH_MAX];
-    int error;
 
     setup_reset_journal(s, journal);
-    error = text != NULL ? file_store(s, journal, text, 0600) : ENOMEM;
-    return error == 0 ? 0 : setup_fail(s, SETUP_FAILED, "cannot write %s: %s", journal, strerror(error));
+    return write_outcome(s, journal, text != NULL ? file_store(s, journal, text, 0600) : ENOMEM);
 }
 
 /* The first plan only finds obstacles while the node still runs. Until it has stopped, it may create files. */

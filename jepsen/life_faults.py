@@ -1,12 +1,17 @@
 """The faults and the owner's mistakes that only the life profile has. Each is made with the owner, not the lab."""
 
 import json
+import os
 import shutil
 import subprocess
+from contextlib import suppress
+from pathlib import Path
 
+import psycopg2
 from fault import Fault
 from fault_network import both_ways
 from init_lab import CLIENT_ROLE
+from life_owner import Violation
 
 
 class Mishap(Fault):
@@ -80,6 +85,45 @@ class ReadOnlyRepository(Mishap):
 
     def heal(self):
         self.change("u+w")
+
+
+class DamagedPage(Mishap):
+    """One disk overwrites a part of a table that nobody reads. The owner scrubs before the cluster counts as healthy."""
+
+    lasts = False
+    CHORE, MARK, AT = "scrub the cluster", b"damaged by the disk", 8192 + 4000
+
+    @classmethod
+    def possible(cls, owner):
+        return owner.application.primary() and len(owner.lab.nodes) > 1 and cls.CHORE not in owner.chores
+
+    def begin(self):
+        self.owner.sql("create table if not exists cold as select generate_series(1, 1000)", "vacuum freeze cold",
+                       "checkpoint")
+        self.owner.chores[self.CHORE] = self.scrub
+        self.node = self.random.choice(self.lab.nodes)
+        with suppress(OSError, psycopg2.Error), open(self.file(self.node), "r+b") as file:
+            self.node.sql("checkpoint")
+            if file.seek(self.AT) < os.fstat(file.fileno()).st_size:
+                os.pwrite(file.fileno(), self.MARK, self.AT)
+                os.fsync(file.fileno())
+                return f"{self.node}"
+        return f"{self.node} lacks the page"
+
+    @staticmethod
+    def file(node):
+        return Path(node.inside(node.data), node.value("select pg_relation_filepath(to_regclass('cold'))") or "none")
+
+    def scrub(self):
+        """A restored backup can bring the damage to every member. The runbook then has the table dropped."""
+        succeeded, said = self.owner.run("scrub", "--fast"), self.owner.output
+        if "no member is clean" in said:
+            self.owner.sql("drop table cold", "checkpoint")
+        for node in self.lab.nodes:
+            with suppress(OSError, psycopg2.Error):
+                if succeeded and f"Member {node} is clean" in said and self.MARK in self.file(node).read_bytes():
+                    raise Violation("doctor", f"a scrub calls {node} clean, but its table `cold` is damaged")
+        return succeeded
 
 
 class Damage(Mishap):

@@ -207,6 +207,7 @@ TABLE = [
     Row("restart", COMMAND, 0.5, always, lambda o: o.run("restart", o.random.choice(o.lab.nodes), "--force")),
     Row("rolling restart", COMMAND, 1, always, cli("restart", "--rolling", "--force"), True),
     Row("reinit", COMMAND, 0.5, lambda o: o.application.primary(), lambda o: o.run("reinit", standby(o), "--force")),
+    Row("scrub", COMMAND, 1.5, always, cli("scrub", "--fast"), True),
     Row("procedure cancel", COMMAND, 6, lambda o: o.running(), cli("procedure", "cancel")),
 
     Row("parameter", COMMAND, 2, always, set_parameter(PARAMETERS)),
@@ -252,6 +253,7 @@ TABLE = [
     Row("kill postmaster", FAULT, 0.7, always, general(fault_hosts.KillPostmaster), True),
     Row("isolate", FAULT, 1, always, life_faults.Isolated, True),
     Row("disk full", FAULT, 0.5, always, general(fault_disk.DiskFull), True),
+    Row("damaged page", FAULT, 1.5, life_faults.DamagedPage.possible, life_faults.DamagedPage),
     Row("wrong clock", FAULT, 1, always, life_faults.WrongClock),
     Row("wrong rule", FAULT, 0.5, lambda o: not o.chores, life_faults.WrongRule),
     Row("unmounted repository", FAULT, 1.5, backed_up, life_faults.Unmounted, True),

@@ -191,6 +191,9 @@ static void test_clocks(void **state)
     t->f.members[1].shown.age_ms = 0;
     lasts(t, 5);
     expect(t, "clocks_differ", "n1", FINDING_RISK, "12 s behind that of n0");
+    t->f.members[0].shown.leader = false;
+    lasts(t, 5);
+    expect(t, "clocks_differ", "n1", FINDING_RISK, "12 s behind that of n0");
 }
 
 int main(void)

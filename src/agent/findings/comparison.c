@@ -63,18 +63,19 @@ static void compare_clocks(struct judgement *j, const struct judge_input *in, co
 
 void judge_comparison(struct judgement *j, const struct judge_input *in)
 {
-    const struct forecast_member *leader = NULL;
+    const struct forecast_member *leader = NULL, *self = NULL;
 
     EACH_MEMBER(in, m)
     {
         leader = m->shown.leader && judge_present(m) ? m : leader;
+        self = m->shown.self && judge_present(m) ? m : self;
     }
     EACH_MEMBER(in, m)
     {
-        if (leader == NULL || m == leader || !judge_present(m))
+        if ((leader == NULL && self == NULL) || m == leader || !judge_present(m))
             continue;
-        if (!transition_sets_aside(&in->forecast->view.transition, m->shown.name))
+        if (leader != NULL && !transition_sets_aside(&in->forecast->view.transition, m->shown.name))
             compare_traits(j, &m->shown, &leader->shown);
-        compare_clocks(j, in, &m->shown, &leader->shown);
+        compare_clocks(j, in, &m->shown, &(leader != NULL ? leader : self)->shown);
     }
 }

@@ -29,18 +29,28 @@ void judge_settings(struct judgement *j, const struct judge_input *in)
                     "postgresql.agent_rules", "true");
 }
 
+/* The refusal begins with the parameter's name. */
+static const char *removal(const struct judge_input *in, const char *refused, char ret[REASON_LEN])
+{
+    const json_t *parameters = json_object_get(in->forecast->view.dynconf->postgresql, "parameters");
+    size_t len = strspn(refused, "abcdefghijklmnopqrstuvwxyz0123456789_.");
+
+    snprintf(ret, REASON_LEN, "; to remove it: pgquorum edit-config -p %.*s=", (int)len, refused);
+    return json_object_getn(parameters, refused, len) != NULL ? ret : "";
+}
+
 void judge_configuration(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const struct member_status *s = m->shown.status;
     const char *name = m->shown.name;
     json_auto_t *pending = json_from_text(s->pending_restart_reason);
     const json_t *update = json_object_get(pending, "server_version");
+    char advice[REASON_LEN];
 
-    (void)in;
     if (update != NULL)
         FINDING_ADD(j, update_pending, name, name, member_text(update, "old_value"), member_text(update, "new_value"));
     if (s->config_refused[0] != 0)
-        FINDING_ADD(j, config_refused, name, name, s->config_refused);
+        FINDING_ADD(j, config_refused, name, name, s->config_refused, removal(in, s->config_refused, advice));
     if (s->config_fallback[0] != 0)
         FINDING_ADD(j, config_fallback, name, name, s->config_fallback);
     else if (s->pending_restart && (update == NULL || json_object_size(pending) > 1))

@@ -21,7 +21,7 @@ static void check_member(struct judgement *j, const json_t *member)
     if (member_text(member, "query_error")[0] != '\0')
         FINDING_ADD(j, query_failing, name, name, member_text(member, "query_error"));
     if (member_text(member, "config_refused")[0] != '\0')
-        FINDING_ADD(j, config_refused, name, name, member_text(member, "config_refused"));
+        FINDING_ADD(j, config_refused, name, name, member_text(member, "config_refused"), "");
     if (member_text(member, "config_fallback")[0] != '\0')
         FINDING_ADD(j, config_fallback, name, name, member_text(member, "config_fallback"));
 }

@@ -16,7 +16,7 @@ enum { DAMAGE_RETURN_DAYS = 30 };
 /* The names are stored: never change one. */
 #define DAMAGE_RECORD(X) \
     X(U64, state) X(TEXT, what) X(U64, scrubbed_us) X(U64, healed_us) /* as in struct damage_status */ \
-    X(TEXT, failure) X(U64, backup) /* the newest reports that it has taken, ... */ \
+    X(TEXT, failure) X(U64, backup) X(U64, clone) /* the newest reports that it has taken, ... */ \
     X(FLAG, reported) /* ... and whether one came after the running scrub began */
 JSON_STRUCT(damage_record, DAMAGE_RECORD)
 /* clang-format on */
@@ -25,6 +25,7 @@ struct damage_news {
     uint64_t wall_us;
     const char *failure; /* CHECKSUM_FAILURE_QUERY; "" none or unknown */
     uint64_t backup;     /* the ID of the newest procedure whose backup has read bad pages here; 0 none */
+    uint64_t clone;      /* differs for each base backup of another member that has; 0 none */
     bool replacing;      /* a base backup is being written in place of the data */
     bool scrubbing;
     struct scrub_result scrub; /* of its newest job; ended_us 0: none */

@@ -8,6 +8,8 @@ struct outcomes {
     uint64_t epoch, begun_epoch; /* the newest one, and that in which the last operation began */
     uint64_t start_failed_ms, promote_failed_ms, clone_failed_ms, detach_failed_ms, other_failed_ms;
     uint64_t check_wal_failed_ms;
+    char clone_source[NAME_LEN]; /* of the last base backup, ... */
+    bool source_damaged;         /* ... which has failed on a wrong checksum */
     char clone_error[160];
     bool old_data_kept;                   /* that base backup would have had to delete the old data first */
     unsigned clone_failures;              /* in a row, since the epoch or the configuration changed */

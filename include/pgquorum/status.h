@@ -259,6 +259,8 @@ struct member_status {
     enum clock_doubt clock;
     bool replay_paused, replay_delayed; /* of a standby, as in struct pg_facts */
     struct damage_status damage;
+    char damaged_source[NAME_LEN]; /* its base backup from this member has failed on a wrong checksum, ... */
+    uint64_t damaged_source_ms;    /* ... at this time; else 0. The server does not count a file's only bad page */
     bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
 };
 

@@ -192,6 +192,8 @@ static bool agent_make_status(struct agent *a)
     s->postmaster_start_us = pg->run == PG_RUN_UP ? pg->postmaster_start_us : 0;
     s->pause = a->dynconf.pause;
     s->damage = a->shown.damage;
+    s->damaged_source_ms = v->last.source_damaged ? v->last.clone_failed_ms : 0;
+    snprintf(s->damaged_source, NAME_LEN, "%s", s->damaged_source_ms != 0 ? v->last.clone_source : "");
     status_traits(a, s);
     status_pending_restart(pg, s);
     memcpy(s->local_commits, pg->local_commits, sizeof(s->local_commits));

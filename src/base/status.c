@@ -235,6 +235,8 @@ static const struct field fields[] = {
     FIELD(damage.what, FIELD_UTF8),
     URGENT(damage.scrubbed_us, FIELD_U64),
     FIELD(damage.healed_us, FIELD_U64),
+    FIELD(damaged_source, FIELD_UTF8),
+    URGENT(damaged_source_ms, FIELD_U64),
     {.kind = FIELD_END},
 };
 

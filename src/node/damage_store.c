@@ -63,6 +63,18 @@ static uint64_t backup_with_errors(const struct state_procedures *all, const cha
     return 0;
 }
 
+static uint64_t clone_with_errors(struct agent *a)
+{
+    struct agent_member members[MEMBERS_MAX];
+    uint64_t sum = 0;
+
+    for (const struct agent_member *m = members, *end = m + agent_members(a, members, MEMBERS_MAX); m < end; m++) {
+        if (m->status != NULL && !m->absent && same_text(m->status->damaged_source, agent_self(a)->name))
+            sum += m->status->damaged_source_ms;
+    }
+    return sum;
+}
+
 static void advance(struct damage_store *s, uint64_t wall_us)
 {
     const struct member_status *self = agent_self(s->agent);
@@ -73,6 +85,7 @@ static void advance(struct damage_store *s, uint64_t wall_us)
     const struct damage_news news = {.wall_us = wall_us,
                                      .failure = server != NULL ? member_text(server, "checksum_failure") : failure,
                                      .backup = s->backup,
+                                     .clone = clone_with_errors(s->agent),
                                      .replacing = self->state == PG_CREATING_REPLICA && self->data_empty,
                                      .scrubbing = scrub && member_flag(job, "running"),
                                      .scrub = scrub_result_of(scrub ? json_object_get(job, "result") : NULL)};

@@ -91,6 +91,16 @@ def test_known_damage_lasts_ranks_last_and_is_no_source(cluster):
     assert wait_for(lambda: second.value(CONTENTS), "the new copy") == contents
 
 
+def test_a_base_backup_finds_damage_and_turns_to_a_clean_member(cluster):
+    configure(cluster, *BY_HAND)
+    contents, primary, (clean, standby) = fill(cluster), cluster.settle(), cluster.standbys()
+    damage(primary)
+    cluster.cli("reinit", standby.name, "--force")
+    seen_everywhere(clean, "pages_damaged", "wrong", primary, "a base backup for another member")
+    cluster.settle()
+    assert f"from replica '{clean}'" in standby.log() and standby.value(CONTENTS) == contents
+
+
 def test_a_failed_read_is_healed_without_a_command_and_only_once(cluster):
     contents, standby = fill(cluster), cluster.standbys()[0]
     damage(standby)

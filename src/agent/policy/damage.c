@@ -44,6 +44,10 @@ struct damage_record damage_advance(struct damage_record known, const struct dam
         d.backup = news->backup;
         take_report(&d, "a backup found wrong checksums");
     }
+    if (news->clone != 0 && news->clone != d.clone) {
+        d.clone = news->clone;
+        take_report(&d, "a base backup for another member found a wrong checksum");
+    }
     if (scrubbed)
         take_scrub(&d, &news->scrub);
     if (news->replacing && d.state != DAMAGE_NONE)

@@ -77,6 +77,7 @@ static void failed(struct outcomes *o, const struct ha_view *v, const struct ha_
     } else if (e->operation == PG_ORDER_CLONE) {
         o->clone_failed_ms = e->now_ms;
         o->old_data_kept = e->result->old_data_kept;
+        o->source_damaged = strstr(e->result->errmsg, "checksum error occurred") != NULL;
         o->clone_failures += e->result->err != ERR_CANCELED;
         snprintf(o->clone_error, sizeof(o->clone_error), "%.159s", e->result->errmsg);
         for (char *at = strchr(o->clone_error, '\n'); at != NULL; at = strchr(at, '\n'))
@@ -107,6 +108,9 @@ void outcomes_advance(struct outcomes *o, const struct ha_view *v, const struct 
         failed(o, v, e);
     } else if (e->kind == EVENT_KILLED || event_is(e, EVENT_BEGUN, PG_ORDER_STOP)) {
         o->stopped_lsn = 0;
+    } else if (event_is(e, EVENT_BEGUN, PG_ORDER_CLONE)) {
+        o->source_damaged = false;
+        memcpy(o->clone_source, e->order->upstream.name, NAME_LEN);
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_RESTART)) {
         o->restarts_primary = e->writable;
         o->restart_timed = e->order->deadline_ms != 0;

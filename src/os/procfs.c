@@ -5,6 +5,7 @@
 
 #include "fs.h"
 
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,7 +19,8 @@ enum { STAT_STATE = 3,
        STAT_MINFLT = 10, /* three more counts of faults follow */
        STAT_UTIME = 14,  /* stime, cutime and cstime follow */
        STAT_START = 22 };
-enum { DESCENDANTS_MAX = 32,
+enum { STAT_LEN = 1024,
+       DESCENDANTS_MAX = 32,
        WORKERS_MAX = 1024 };
 
 /* Reads the thread's file, since the process's own counters include its ended children. Empty if unreadable. */
@@ -102,58 +104,69 @@ bool procfs_polls(int pid)
     return strstr(waits_in, "poll") != NULL || strstr(waits_in, "select") != NULL;
 }
 
-struct stat_line { /* of /proc/PID/stat */
-    char state;
-    int parent;
-    uint64_t start_ticks; /* clock ticks since boot */
-};
-
-/* False when there is no such process. */
-static bool stat_read(int pid, struct stat_line *ret)
+/* Of the whole process. Returns `ret`, which is empty when there is no such process. */
+static const char *read_stat(int pid, char ret[STAT_LEN])
 {
-    char path[64], text[1024];
+    char path[64];
 
     snprintf(path, sizeof(path), "/proc/%d/stat", pid);
-    (void)file_head(path, text, sizeof(text));
-    if (stat_field(text, STAT_START) == NULL)
-        return false;
-    ret->state = *stat_field(text, STAT_STATE);
-    ret->parent = (int)stat_sum(text, STAT_PARENT, 1);
-    ret->start_ticks = stat_sum(text, STAT_START, 1);
-    return true;
+    (void)file_head(path, ret, STAT_LEN);
+    return ret;
 }
 
 uint64_t process_birth_ticks(int pid)
 {
-    struct stat_line line;
+    char text[STAT_LEN];
 
-    return stat_read(pid, &line) ? line.start_ticks : 0;
+    return stat_sum(read_stat(pid, text), STAT_START, 1);
 }
 
-static bool dead(const struct stat_line *line)
+static bool dead(const char *text)
 {
-    return line->state == 'Z' || line->state == 'X';
+    const char *state = stat_field(text, STAT_STATE);
+
+    return state != NULL && (*state == 'Z' || *state == 'X');
 }
 
 uint64_t process_start_ticks(int pid)
 {
-    struct stat_line line;
+    char text[STAT_LEN];
 
-    return stat_read(pid, &line) && !dead(&line) ? line.start_ticks : 0;
+    return dead(read_stat(pid, text)) ? 0 : stat_sum(text, STAT_START, 1);
 }
 
 int process_parent(int pid)
 {
-    struct stat_line line;
+    char text[STAT_LEN];
 
-    return stat_read(pid, &line) ? line.parent : 0;
+    return (int)stat_sum(read_stat(pid, text), STAT_PARENT, 1);
 }
 
 bool process_zombie(int pid)
 {
-    struct stat_line line;
+    char text[STAT_LEN];
 
-    return stat_read(pid, &line) && dead(&line);
+    return dead(read_stat(pid, text));
+}
+
+bool process_program(int pid, char *ret, size_t size)
+{
+    char path[64], target[PATH_MAX] = "";
+    const char *deleted;
+
+    snprintf(path, sizeof(path), "/proc/%d/exe", pid);
+    if (readlink(path, target, sizeof(target) - 1) < 0)
+        return false;
+    deleted = strstr(target, " (deleted)");
+    snprintf(ret, size, "%.*s", deleted != NULL ? (int)(deleted - target) : PATH_MAX, target);
+    return true;
+}
+
+bool process_signal_child(int parent, int pid, int signo)
+{
+    fd_auto pidfd = pid != 0 ? (int)syscall(SYS_pidfd_open, pid, 0) : -1;
+
+    return pidfd >= 0 && process_parent(pid) == parent && syscall(SYS_pidfd_send_signal, pidfd, signo, NULL, 0) == 0;
 }
 
 /* ---- children ---- */
@@ -212,7 +225,7 @@ int procfs_first_child(int parent)
 void procfs_add_work(int pid, bool thread, struct procfs_work *sum)
 {
     struct procfs_sample sample;
-    char path[64], text[1024];
+    char path[64], text[STAT_LEN];
 
     procfs_sample(pid, &sample);
     sum->io_waits += sample.state == 'D' ? sample.switches : 0;
@@ -224,9 +237,7 @@ void procfs_add_work(int pid, bool thread, struct procfs_work *sum)
     snprintf(path, sizeof(path), "/proc/%d/io", pid);
     (void)file_head(path, text, sizeof(text));
     sum->io_bytes += number_after(text, "rchar:", 10) + number_after(text, "wchar:", 10);
-    snprintf(path, sizeof(path), "/proc/%d/stat", pid);
-    (void)file_head(path, text, sizeof(text));
-    sum->cpu_ticks += stat_sum(text, STAT_UTIME, 4);
+    sum->cpu_ticks += stat_sum(read_stat(pid, text), STAT_UTIME, 4);
 }
 
 void procfs_add_descendants(int ancestor, struct procfs_work *sum)

@@ -2,6 +2,7 @@
 #define PGQUORUM_PROCFS_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 /* PostgreSQL's processes as /proc shows them. Reading another process's title can block: for the thread pool. */
@@ -19,11 +20,14 @@ struct procfs_sample {
 
 uint64_t number_after(const char *text, const char *label, int base); /* 0 without the label */
 
-/* These four do not block. */
+/* These do not block. */
 uint64_t process_start_ticks(int pid); /* clock ticks since boot; 0: no such live process */
 uint64_t process_birth_ticks(int pid); /* the same, also for a zombie */
 int process_parent(int pid);           /* 0: no such process */
 bool process_zombie(int pid);
+/* The path that it was started from, also if an update has replaced that file. False with errno; `ret` then stays. */
+bool process_program(int pid, char *ret, size_t size);
+bool process_signal_child(int parent, int pid, int signo); /* never a later process with that number */
 
 /* Counters of processes, with their threads and their ended children. */
 struct procfs_work {

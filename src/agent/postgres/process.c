@@ -44,27 +44,9 @@ void pg_run_move(struct pg *pg, enum pg_run next)
     assert((next == PG_RUN_NONE) == (pg->process.pid == 0));
 }
 
-/* Leaves `ret` as it is if the link cannot be read. */
-static void read_exe(int pid, char ret[PG_PATH_LEN])
-{
-    static const char deleted[] = " (deleted)";
-    const ssize_t deleted_len = sizeof(deleted) - 1;
-    char path[64], exe[PG_PATH_LEN];
-    ssize_t n;
-
-    snprintf(path, sizeof(path), "/proc/%d/exe", pid);
-    n = readlink(path, exe, sizeof(exe) - 1);
-    if (n <= 0)
-        return;
-    exe[n] = '\0';
-    if (n > deleted_len && strcmp(exe + n - deleted_len, deleted) == 0)
-        exe[n - deleted_len] = '\0';
-    snprintf(ret, PG_PATH_LEN, "%s", exe);
-}
-
 void process_server_up(struct pg *pg)
 {
-    read_exe(pg->process.pid, pg->exe);
+    (void)process_program(pg->process.pid, pg->exe, sizeof(pg->exe));
     guard_set_postmaster(pg->cfg.guard, pg->process.pid, pg->process.start_ticks, pg->real_dir, pg->data_inode, pg->exe);
 }
 
@@ -245,7 +227,7 @@ static int watch(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
         goto err_after_pidfd;
     }
     if (process->child == NULL) /* our own child may still be a wrapper script's shell */
-        read_exe(pid, pg->exe);
+        (void)process_program(pid, pg->exe, sizeof(pg->exe));
     pg->data_inode = guard_inode_of(pg->data_dir); /* cached: a job has just used the directory */
     guard_set_postmaster(pg->cfg.guard, pid, start_ticks, pg->real_dir, pg->data_inode, pg->exe);
     poll = malloc(sizeof(*poll));
@@ -312,7 +294,7 @@ int process_start(struct pg *pg, const char *const *argv, char *errmsg)
     uv_process_t *child = calloc(1, sizeof(*child));
     int rv, output;
 
-    read_exe(getpid(), program + strlen(program));
+    (void)process_program(getpid(), program + strlen(program), PG_PATH_LEN);
     assert(pg->process.pid == 0);
     pg->facts.adopted = false;
     if (child == NULL || options.env == NULL) {

@@ -1,8 +1,10 @@
 #include "generate.h"
 #include "os/fs.h"
+#include "os/procfs.h"
 #include "pgquorum/text.h"
 #include "pgquorum/timeline_archive.h"
 
+#include <libgen.h>
 #include <libpq-fe.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -87,16 +89,11 @@ static json_t *lines_read(const char *path)
 /* Where the running server's program lies: postmaster.pid names its process. */
 static void bin_dir_get(const char *data_dir, char *ret, size_t len)
 {
-    char path[PATH_MAX + 32], program[PATH_MAX] = "", head[32];
-    ssize_t size;
+    char path[PATH_MAX + 32], program[PATH_MAX], head[32];
 
     snprintf(path, sizeof(path), "%s/postmaster.pid", data_dir);
     (void)file_head(path, head, sizeof(head));
-    snprintf(path, sizeof(path), "/proc/%ld/exe", strtol(head, NULL, 10));
-    size = readlink(path, program, sizeof(program) - 1);
-    snprintf(ret, len, FIXME);
-    if (size > 0 && strrchr(program, '/') != NULL)
-        snprintf(ret, len, "%.*s", (int)(strrchr(program, '/') - program), program);
+    snprintf(ret, len, "%s", process_program(atoi(head), program, sizeof(program)) ? dirname(program) : FIXME);
 }
 
 static json_t *running_postgresql(PGconn *conn, json_t *local)

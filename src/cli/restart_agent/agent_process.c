@@ -1,6 +1,7 @@
 #include "agent_process.h"
 
 #include "cli/membership/local.h"
+#include "os/procfs.h"
 #include "os/program.h"
 #include "pgquorum/scoped.h"
 
@@ -74,15 +75,9 @@ static int read_command(const struct cli *cli, struct agent_process *agent)
 
 int agent_process_open(const struct cli *cli, pid_t pid, struct agent_process *ret)
 {
-    char path[PROC_PATH_LEN], *deleted;
-
     *ret = (struct agent_process){.pid = pid};
-    snprintf(path, sizeof(path), "/proc/%d/exe", (int)pid);
-    if (readlink(path, ret->program, sizeof(ret->program) - 1) < 0)
+    if (!process_program(pid, ret->program, sizeof(ret->program)))
         return cli_error(cli, "cannot inspect the agent (process %d): %s; run this as root", (int)pid, strerror(errno));
-    deleted = strstr(ret->program, " (deleted)");
-    if (deleted != NULL)
-        *deleted = '\0';
     if (read_command(cli, ret) != 0 || read_proc(cli, pid, "status", &ret->status) != 0 ||
         read_proc(cli, pid, "environ", &ret->environment) != 0)
         return 1;

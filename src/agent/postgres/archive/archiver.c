@@ -12,7 +12,6 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 enum {
@@ -35,19 +34,12 @@ struct archiver_job {
 
 /* ---- in the thread pool ---- */
 
-static bool signal_child(int parent, int pid, int signo)
-{
-    fd_auto pidfd = pid != 0 ? (int)syscall(SYS_pidfd_open, pid, 0) : -1;
-
-    return pidfd >= 0 && process_parent(pid) == parent && syscall(SYS_pidfd_send_signal, pidfd, signo, NULL, 0) == 0;
-}
-
 static void pause_run(struct job *job)
 {
     struct archiver_job *a = (struct archiver_job *)(void *)job;
     int archiver = procfs_auxiliary(a->postmaster, "archiver");
 
-    if (signal_child(a->postmaster, archiver, SIGTERM))
+    if (process_signal_child(a->postmaster, archiver, SIGTERM))
         a->command = procfs_first_child(archiver);
 }
 
@@ -64,7 +56,7 @@ static void stop_run(struct job *job)
     a->command = procfs_first_child(archiver);
     a->command_ticks = process_start_ticks(a->command);
     if (a->command_ticks != 0 || a->kill_idle)
-        a->killed = signal_child(a->postmaster, archiver, SIGKILL);
+        a->killed = process_signal_child(a->postmaster, archiver, SIGKILL);
 }
 
 /* ---- on the loop ---- */

@@ -27,21 +27,12 @@ static bool works_in(int pid, const char *dir, bool *ret_other)
     return same;
 }
 
-static bool runs(int pid, const char *program)
+static bool runs_postgres(int pid)
 {
-    char path[64], target[PG_PATH_LEN];
-    ssize_t n;
-    const char *at;
+    char program[PG_PATH_LEN] = "";
 
-    snprintf(path, sizeof(path), "/proc/%d/exe", pid);
-    n = readlink(path, target, sizeof(target) - 1);
-    if (n <= 0)
-        return false;
-    target[n] = '\0';
-    at = basename(target);
-    /* "postgres (deleted)" after an upgrade of the package */
-    return strncmp(at, program, strlen(program)) == 0 &&
-           (at[strlen(program)] == '\0' || at[strlen(program)] == ' ');
+    (void)process_program(pid, program, sizeof(program));
+    return strcmp(basename(program), "postgres") == 0 || strcmp(basename(program), "postmaster") == 0;
 }
 
 /* Whatever its executable is called, a server attaches a System V segment as the interlock of its data directory. */
@@ -78,7 +69,7 @@ int server_in(const char *dir, uint64_t *ret_ticks, bool *ret_stale)
         return 0;
     *ret_ticks = process_start_ticks((int)pid);
     if (works_in((int)pid, dir, &other) && *ret_ticks != 0 && pid != getpid() &&
-        (runs((int)pid, "postgres") || runs((int)pid, "postmaster") || has_interlock((int)pid)))
+        (runs_postgres((int)pid) || has_interlock((int)pid)))
         return (int)pid;
     *ret_stale = other || process_zombie((int)pid);
     return 0;

@@ -12,7 +12,6 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 enum {
@@ -39,29 +38,16 @@ static bool pages_read(int pid, uint64_t *ret)
 }
 
 /* "postgres: CLUSTER: walsender USER ADDRESS streaming LSN". False: it is none, or gone. */
-static bool child_title(int pid, const char *kind, char *ret, size_t size)
+static bool sender_title(int pid, char *ret, size_t size)
 {
     char path[64];
 
     snprintf(path, sizeof(path), "/proc/%d/cmdline", pid);
-    return file_head(path, ret, size) && strncmp(ret, "postgres: ", 10) == 0 && strstr(ret, kind) != NULL;
+    return file_head(path, ret, size) && strncmp(ret, "postgres: ", 10) == 0 && strstr(ret, " walsender ") != NULL;
 }
 
-static void sender_end(struct pg *pg, int pid, const char *title)
-{
-    int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
-
-    if (pidfd < 0)
-        return;
-    if (process_parent(pid) == pg->process.pid) { /* the pidfd holds this one, and no later of its number */
-        log_warning(pg->cfg.log, "the stop of PostgreSQL waits for a standby that does not answer; ending '%s'", title);
-        (void)syscall(SYS_pidfd_send_signal, pidfd, SIGTERM, NULL, 0);
-    }
-    close(pidfd);
-}
-
-/* Calls each() for every process of a kind; returns how far they all are. */
-static struct progress children_walk(struct pg *pg, const char *kind, void (*each)(struct pg *pg, int pid, const char *title))
+/* Returns how far all walsenders are, and with `end` ends them. */
+static struct progress senders_walk(struct pg *pg, bool end)
 {
     char path[64], title[256];
     uint64_t digest = 0;
@@ -76,7 +62,7 @@ static struct progress children_walk(struct pg *pg, const char *kind, void (*eac
     while (fscanf(file, "%d", &pid) == 1) {
         uint64_t pages = 0;
 
-        if (!child_title(pid, kind, title, sizeof(title)))
+        if (!sender_title(pid, title, sizeof(title)))
             continue;
         /* From 17 on the newest WAL is sent from wal_buffers, without a read. */
         if (strstr(title, " streaming ") == NULL && strstr(title, " START_REPLICATION") == NULL)
@@ -85,8 +71,9 @@ static struct progress children_walk(struct pg *pg, const char *kind, void (*eac
         digest = (digest ^ (uint64_t)pid) * UINT64_C(0x100000001b3) + 1;
         for (const char *at = title; *at != '\0'; at++)
             digest = (digest ^ (uint8_t)*at) * UINT64_C(0x100000001b3);
-        if (each != NULL)
-            each(pg, pid, title);
+        if (end && process_signal_child(pg->process.pid, pid, SIGTERM))
+            log_warning(pg->cfg.log, "the stop of PostgreSQL waits for a standby that does not answer; ending '%s'",
+                        title);
     }
     fclose(file);
     return (struct progress){.digest = digest, .partial = partial};
@@ -104,13 +91,13 @@ void senders_check(struct pg *pg)
         watch->senders = 0;
         return;
     }
-    progress = children_walk(pg, " walsender ", NULL);
+    progress = senders_walk(pg, false);
     if (progress.digest != watch->senders) {
         watch->senders = progress.digest;
         watch->senders_ms = now_ms;
     } else if (progress.digest != 0 &&
                now_ms - watch->senders_ms >= (progress.partial ? SENDERS_UNSEEN_MS : SENDERS_STUCK_MS)) {
-        children_walk(pg, " walsender ", sender_end);
+        senders_walk(pg, true);
         watch->senders_ms = now_ms;
     }
 }

@@ -17,9 +17,7 @@ enum { TREE_DEPTH_MAX = 64 };
 
 int file_failed(struct job *job, const char *what, const char *path)
 {
-    job->err = errno == ENOSPC ? ERR_NOSPACE : ERR_IO;
-    errmsg_set(job->errmsg, "cannot %s %s: %s", what, path, strerror(errno));
-    return job->err;
+    return job_error(job, errno == ENOSPC ? ERR_NOSPACE : ERR_IO, "cannot %s %s: %s", what, path, strerror(errno));
 }
 
 char *file_read(const char *path, size_t *ret_len)

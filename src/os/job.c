@@ -3,6 +3,8 @@
 #include "job.h"
 
 #include <assert.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -24,6 +26,16 @@ void job_free(struct job *job)
     free(job);
 }
 
+int job_error(struct job *job, int err, const char *fmt, ...)
+{
+    va_list args;
+
+    va_start(args, fmt);
+    vsnprintf(job->errmsg, sizeof(job->errmsg), fmt, args);
+    va_end(args);
+    return job->err = err;
+}
+
 static void work_cb(uv_work_t *req)
 {
     struct job *job = req->data;
@@ -36,10 +48,8 @@ static void after_cb(uv_work_t *req, int status)
 {
     struct job *job = req->data;
 
-    if (status != 0) {
-        job->err = ERR_CANCELED;
-        errmsg_set(job->errmsg, "%s", uv_strerror(status));
-    }
+    if (status != 0)
+        job_error(job, ERR_CANCELED, "%s", uv_strerror(status));
     (*job->open_handles)--;
     if (job->in_turn) { /* the next one may begin */
         assert(*job->turns == job);

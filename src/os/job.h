@@ -29,5 +29,7 @@ void *job_new(size_t size, void (*run)(struct job *job));
 void job_start(struct job *job, uv_loop_t *loop, unsigned *open_handles, struct job **turns,
                void (*ended)(struct job *job));
 void job_free(struct job *job);
+/* Sets the job's message and its error, which it returns. */
+int job_error(struct job *job, int err, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 
 #endif

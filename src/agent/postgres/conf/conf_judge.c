@@ -373,10 +373,8 @@ int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char 
         buf_append(out, text, strlen(text));
     else
         render(judge, round.values, out);
-    if (job->err == 0 && (out->failed || generated == NULL)) {
-        job->err = ERR_NOMEM;
-        errmsg_set(job->errmsg, "out of memory while checking %s", path);
-    }
+    if (job->err == 0 && (out->failed || generated == NULL))
+        job_error(job, ERR_NOMEM, "out of memory while checking %s", path);
     judge->complete = job->err == 0;
     buf_close(&round.log);
     json_decref(generated);

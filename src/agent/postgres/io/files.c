@@ -166,13 +166,10 @@ static int do_no_server(struct files *files, const struct file_action *a)
     bool stale;
     int pid = server_in(a->path, &ticks, &stale);
 
-    if (pid != 0) {
-        files->job.err = ERR_EXISTS;
-        errmsg_set(files->job.errmsg,
-                   "a manually started PostgreSQL runs in %s (pid %d): nothing was changed; checking again",
-                   a->path, pid);
-        return ERR_EXISTS;
-    }
+    if (pid != 0)
+        return job_error(&files->job, ERR_EXISTS,
+                         "a manually started PostgreSQL runs in %s (pid %d): nothing was changed; checking again",
+                         a->path, pid);
     snprintf(path, sizeof(path), "%s/postmaster.pid", a->path);
     if (!stale)
         return 0;
@@ -231,11 +228,9 @@ static int do_expect(struct files *files, const struct file_action *a)
     marker = a->kind == FILE_EXPECT_CLAIMED ? file_read(a->other, NULL) : NULL;
     if (a->kind == FILE_EXPECT_CLAIMED && (marker == NULL || claim_fits(marker, a->path, false)))
         return 0;
-    files->job.err = ERR_EXISTS;
-    errmsg_set(files->job.errmsg, "%s holds data that was not there before (mounted late?): nothing was changed; "
-                                  "checking again",
-               a->path);
-    return ERR_EXISTS;
+    return job_error(&files->job, ERR_EXISTS,
+                     "%s holds data that was not there before (mounted late?): nothing was changed; checking again",
+                     a->path);
 }
 
 static int do_action(struct files *files, const struct file_action *a)

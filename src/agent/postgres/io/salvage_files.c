@@ -117,10 +117,8 @@ int salvage_prepare(struct job *job, struct salvage_copy *copy)
     if (bytes <= room)
         return 0;
     (void)rmdir(work);
-    errmsg_set(job->errmsg, "a copy beside %.150s needs %" PRIu64 " MB of free space, and there are %" PRIu64,
-               copy->data_dir, bytes >> 20, room >> 20);
-    job->err = ERR_IO;
-    return job->err;
+    return job_error(job, ERR_IO, "a copy beside %.150s needs %" PRIu64 " MB of free space, and there are %" PRIu64,
+                     copy->data_dir, bytes >> 20, room >> 20);
 }
 
 static int finish(struct job *job, struct salvage_copy *copy, const char *work)

@@ -162,12 +162,10 @@ static void reload_run(struct job *job)
     const struct signal_job *signals = (const struct signal_job *)(void *)job;
     int startup = procfs_auxiliary(signals->postmaster, "startup");
 
-    if (startup == 0 || kill(startup, SIGHUP) != 0) {
-        job->err = ERR_NOTFOUND;
-        errmsg_set(job->errmsg, "cannot signal PostgreSQL's startup process to leave the former primary");
-    } else if (signals->backend != 0 && process_parent(signals->backend) == signals->postmaster) {
+    if (startup == 0 || kill(startup, SIGHUP) != 0)
+        job_error(job, ERR_NOTFOUND, "cannot signal PostgreSQL's startup process to leave the former primary");
+    else if (signals->backend != 0 && process_parent(signals->backend) == signals->postmaster)
         (void)kill(signals->backend, SIGHUP);
-    }
 }
 
 static void reload_sent(struct pg *pg, int err)

@@ -60,8 +60,7 @@ static int kill_server(struct files *files, const struct file_action *a)
 
     if (guard_kill_postgres(pid, ticks, a->path, guard_inode_of(a->path), a->other, KILL_ROUNDS) == 0)
         return 0;
-    errmsg_set(files->job.errmsg, "processes of PostgreSQL in %s have survived SIGKILL", a->path);
-    return files->job.err = ERR_BUSY;
+    return job_error(&files->job, ERR_BUSY, "processes of PostgreSQL in %s have survived SIGKILL", a->path);
 }
 
 /* Only the new data has the history file `text`. A repeated exchange therefore fails, and does not swap back. */
@@ -74,8 +73,8 @@ static int expect_timeline(struct files *files, const struct file_action *a)
     history = file_read(path, NULL);
     if (history != NULL && history_text_kind(history) == HISTORY_GENUINE)
         return 0;
-    errmsg_set(files->job.errmsg, "%s does not have the data of the restore: pg_wal/%s is missing", a->path, a->text);
-    return files->job.err = ERR_NOTFOUND;
+    return job_error(&files->job, ERR_NOTFOUND, "%s does not have the data of the restore: pg_wal/%s is missing",
+                     a->path, a->text);
 }
 
 static int exchange(struct files *files, const struct file_action *a)

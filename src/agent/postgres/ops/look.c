@@ -136,13 +136,11 @@ static void sweep(struct look *look)
     if (!look->swept)
         return;
     left = guard_kill_postgres(0, 0, look->real_dir, look->inode, look->exe, KILL_ROUNDS);
-    if (left == 0)
-        return;
-    look->job.err = ERR_BUSY;
-    errmsg_set(look->job.errmsg,
-               "%d processes of a PostgreSQL without postmaster survived SIGKILL: they hang in the kernel, most "
-               "likely on the disk of %s",
-               left, look->real_dir);
+    if (left != 0)
+        job_error(&look->job, ERR_BUSY,
+                  "%d processes of a PostgreSQL without postmaster survived SIGKILL: they hang in the kernel, most "
+                  "likely on the disk of %s",
+                  left, look->real_dir);
 }
 
 /* Puts the file of that name in another directory. */

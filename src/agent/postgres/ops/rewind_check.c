@@ -78,11 +78,9 @@ static void check_writable(struct target *target, const FTSENT *entry, const cha
     if (access(entry->fts_path, R_OK | W_OK) == 0 || errno == ENOENT)
         return;
     int error = errno;
-    if (entry->fts_info == FTS_F && will_be_removed(target, name))
-        return;
-    target->job.err = ERR_IO;
-    errmsg_set(target->job.errmsg, "pg_rewind cannot overwrite %s: %s; change its owner or move it", name,
-               strerror(error));
+    if (entry->fts_info != FTS_F || !will_be_removed(target, name))
+        job_error(&target->job, ERR_IO, "pg_rewind cannot overwrite %s: %s; change its owner or move it", name,
+                  strerror(error));
 }
 
 static void visit(struct target *target, FTS *tree, FTSENT *entry)
@@ -110,11 +108,9 @@ static bool fits(const char *path, int64_t bytes)
 
 static void check_fits(struct target *target, const char *path, int64_t bytes)
 {
-    if (fits(path, bytes))
-        return;
-    target->job.err = ERR_NOSPACE;
-    errmsg_set(target->job.errmsg, "pg_rewind needs at least %" PRId64 " MB of free space in %s",
-               (bytes >> 20) + 1, path);
+    if (!fits(path, bytes))
+        job_error(&target->job, ERR_NOSPACE, "pg_rewind needs at least %" PRId64 " MB of free space in %s",
+                  (bytes >> 20) + 1, path);
 }
 
 static void check_space(struct target *target)

@@ -103,9 +103,8 @@ static int expect_only(struct job *job, const char *link, const char *prefix)
         if (strcmp(name, "lost+found") == 0 || starts_with(name, prefix))
             continue;
         real_path(link, path);
-        job->err = ERR_EXISTS;
-        errmsg_set(job->errmsg, "a base backup would delete %.64s in the tablespace directory %.300s: move it away",
-                   name, path);
+        job_error(job, ERR_EXISTS, "a base backup would delete %.64s in the tablespace directory %.300s: move it away",
+                  name, path);
     }
     return job->err;
 }

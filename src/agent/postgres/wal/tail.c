@@ -35,27 +35,16 @@ struct rest_job {
     uint8_t bytes[WAL_REST_MAX];
 };
 
-static int rest_failed(struct rest_job *rest, int fd, const char *what)
+/* The segment must be whole. */
+static bool rest_opened(struct rest_job *rest, int fd)
 {
-    rest->job.err = ERR_IO;
-    errmsg_set(rest->job.errmsg, "cannot %s %s: %s", what, rest->path, strerror(errno));
-    if (fd >= 0)
-        close(fd);
-    return -1;
-}
-
-/* The segment, which must be whole; -1 with words. */
-static int rest_open(struct rest_job *rest, int flags)
-{
-    int fd = open(rest->path, flags | O_CLOEXEC);
     struct stat file;
 
     if (fd < 0 || fstat(fd, &file) != 0)
-        return rest_failed(rest, fd, "open");
-    if (S_ISREG(file.st_mode) && file.st_size == rest->segment_size)
-        return fd;
-    errno = EINVAL;
-    return rest_failed(rest, fd, "use");
+        file_failed(&rest->job, "open", rest->path);
+    else if (!S_ISREG(file.st_mode) || file.st_size != rest->segment_size)
+        job_error(&rest->job, ERR_IO, "cannot use %s: %s", rest->path, strerror(EINVAL));
+    return rest->job.err == 0;
 }
 
 static struct rest_job *rest_new(const struct pg *pg, uint32_t timeline, uint64_t lsn, uint32_t len,
@@ -81,15 +70,11 @@ static struct rest_job *rest_new(const struct pg *pg, uint32_t timeline, uint64_
 static void read_run(struct job *job)
 {
     struct rest_job *rest = (struct rest_job *)(void *)job;
-    int fd = rest_open(rest, O_RDONLY);
+    fd_auto fd = open(rest->path, O_RDONLY | O_CLOEXEC);
+    off_t at = (off_t)(rest->lsn % rest->segment_size);
 
-    if (fd < 0)
-        return;
-    if (fdatasync(fd) != 0 ||
-        pread(fd, rest->bytes, rest->len, (off_t)(rest->lsn % rest->segment_size)) != (ssize_t)rest->len)
-        rest_failed(rest, fd, "read");
-    else
-        close(fd);
+    if (rest_opened(rest, fd) && (fdatasync(fd) != 0 || pread(fd, rest->bytes, rest->len, at) != (ssize_t)rest->len))
+        file_failed(job, "read", rest->path);
 }
 
 struct job *rest_read(const struct pg *pg, uint32_t timeline, uint64_t lsn, uint64_t end_lsn)
@@ -126,21 +111,16 @@ static void add_run(struct job *job)
     off_t at = (off_t)(rest->lsn % rest->segment_size);
     uint32_t left = rest->len - rest->known;
     uint8_t here[WAL_REST_MAX];
-    int fd = rest_open(rest, O_RDWR);
+    fd_auto fd = open(rest->path, O_RDWR | O_CLOEXEC);
 
-    if (fd < 0)
+    if (!rest_opened(rest, fd))
         return;
-    if (pread(fd, here, rest->known, at) != (ssize_t)rest->known) {
-        rest_failed(rest, fd, "read");
-    } else if (memcmp(here, rest->bytes, rest->known) != 0) {
-        close(fd);
-        rest->job.err = ERR_CORRUPT;
-        errmsg_set(rest->job.errmsg, "the last WAL of the crashed primary does not continue %s", rest->path);
-    } else if (pwrite(fd, rest->bytes + rest->known, left, at + rest->known) != (ssize_t)left || fdatasync(fd) != 0) {
-        rest_failed(rest, fd, "write");
-    } else {
-        close(fd);
-    }
+    if (pread(fd, here, rest->known, at) != (ssize_t)rest->known)
+        file_failed(job, "read", rest->path);
+    else if (memcmp(here, rest->bytes, rest->known) != 0)
+        job_error(job, ERR_CORRUPT, "the last WAL of the crashed primary does not continue %s", rest->path);
+    else if (pwrite(fd, rest->bytes + rest->known, left, at + rest->known) != (ssize_t)left || fdatasync(fd) != 0)
+        file_failed(job, "write", rest->path);
 }
 
 static void add_done(struct pg *pg, struct job *job)

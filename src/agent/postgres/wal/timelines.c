@@ -24,18 +24,6 @@ enum {
     PAGE_MAX = 64 << 10, /* bytes: a page of WAL begins at each multiple, however PostgreSQL was built */
 };
 
-static int failed(struct job *job, const char *what, const char *path)
-{
-    job->err = ERR_IO;
-    errmsg_set(job->errmsg, "cannot %s %s: %s", what, path, strerror(errno));
-    return job->err;
-}
-
-static int sync_directory(struct job *job, const char *dir)
-{
-    return directory_synced(dir) ? 0 : failed(job, "sync", dir);
-}
-
 /* ---- reserve ---- */
 
 struct reserve_job {
@@ -71,17 +59,15 @@ static int begin_here(struct reserve_job *reserve, uint32_t timeline)
  * recovery: the number is used up, and it would now take the next one, which belongs to nobody. */
 static int check_free(struct reserve_job *reserve)
 {
-    char path[PG_PATH_LEN + 64];
+    char name[HISTORY_NAME_LEN];
 
-    snprintf(path, sizeof(path), "%s/%08" PRIX32 ".history", reserve->dir, reserve->number);
-    if (access(path, F_OK) != 0)
+    history_name(reserve->number, name);
+    if (!has_file(reserve->dir, name))
         return 0;
-    reserve->job.err = ERR_INVALID;
-    errmsg_set(reserve->job.errmsg,
-               "timeline %" PRIu32 " was begun by an unfinished promotion: reacquiring the leader lock to reserve "
-               "another timeline ID",
-               reserve->number);
-    return reserve->job.err;
+    return job_error(&reserve->job, ERR_INVALID,
+                     "timeline %" PRIu32 " was begun by an unfinished promotion: reacquiring the leader lock to "
+                     "reserve another timeline ID",
+                     reserve->number);
 }
 
 static void reserve_run(struct job *job)
@@ -94,8 +80,8 @@ static void reserve_run(struct job *job)
         if (history_file_placeholder(job, reserve->dir, timeline) != 0 || begin_here(reserve, timeline) != 0)
             return;
     }
-    if (reserve->from < reserve->number)
-        sync_directory(job, reserve->dir);
+    if (reserve->from < reserve->number && !directory_synced(reserve->dir))
+        file_failed(job, "sync", reserve->dir);
 }
 
 struct job *timelines_reserve(const struct pg *pg, uint32_t from, uint32_t number)
@@ -113,13 +99,11 @@ struct job *timelines_reserve(const struct pg *pg, uint32_t from, uint32_t numbe
     /* Without SQL replayed_lsn may be far behind, and received_lsn is exactly where replay ends. */
     reserve->replayed_lsn = pg->facts.files_ms > pg->facts.query_ms ? pg->facts.received_lsn : pg->facts.replayed_lsn;
     reserve->end_lsn = reserve->replayed_lsn > pg->facts.received_lsn ? reserve->replayed_lsn : pg->facts.received_lsn;
-    if (number - from > HISTORY_PLACEHOLDERS_MAX) {
-        reserve->job.err = ERR_TOOBIG; /* nothing is written */
-        errmsg_set(reserve->job.errmsg,
-                   "the ID reserved for the new timeline, %" PRIu32 ", is more than %d above %" PRIu32
-                   ": compare `pgquorum state lock` with this server's timeline",
-                   number, HISTORY_PLACEHOLDERS_MAX, from - 1);
-    }
+    if (number - from > HISTORY_PLACEHOLDERS_MAX) /* nothing is written */
+        job_error(&reserve->job, ERR_TOOBIG,
+                  "the ID reserved for the new timeline, %" PRIu32 ", is more than %d above %" PRIu32
+                  ": compare `pgquorum state lock` with this server's timeline",
+                  number, HISTORY_PLACEHOLDERS_MAX, from - 1);
     return &reserve->job;
 }
 
@@ -153,29 +137,25 @@ static int drop_torn(struct files *files, const struct file_action *action)
 {
     struct job *job = &files->job;
     const char *dir = action->path;
-    char path[PG_PATH_LEN + 300];
+    char path[PG_PATH_LEN];
     uint32_t timeline, known = 0;
-    const struct dirent *entry;
-    DIR *list = opendir(dir);
+    dir_auto *list = opendir(dir);
     uint64_t number, start, begin = 0;
     struct stat file;
 
     if (list == NULL)
-        return errno == ENOENT ? 0 : failed(job, "read", dir);
-    while (job->err == 0 && (entry = readdir(list)) != NULL) {
-        snprintf(path, sizeof(path), "%s/%s", dir, entry->d_name);
-        if (!wal_is_segment(entry->d_name) || stat(path, &file) != 0 || !S_ISREG(file.st_mode) ||
-            file.st_size < PAGE_MAX || !segment_parse(entry->d_name, (uint64_t)file.st_size, &timeline, &number))
+        return errno == ENOENT ? 0 : file_failed(job, "read", dir);
+    for (const char *name; job->err == 0 && (name = directory_next(list)) != NULL;) {
+        if (!wal_is_segment(name) || stat(path_join(path, dir, name), &file) != 0 || !S_ISREG(file.st_mode) ||
+            file.st_size < PAGE_MAX || !segment_parse(name, (uint64_t)file.st_size, &timeline, &number))
             continue;
         if (timeline != known) /* most segments are of one */
             begin = history_begin(dir, timeline);
         known = timeline;
         start = number * (uint64_t)file.st_size;
-        if (start < begin && begin < start + (uint64_t)file.st_size && torn(path, start, begin) &&
-            unlink(path) != 0 && errno != ENOENT)
-            failed(job, "remove", path);
+        if (start < begin && begin < start + (uint64_t)file.st_size && torn(path, start, begin))
+            file_unlink(job, path);
     }
-    closedir(list);
     return job->err;
 }
 

@@ -129,10 +129,8 @@ static void scan_run(struct job *job)
     struct scan_job *step = (struct scan_job *)(void *)job;
 
     step->result = wal_scan_step(&step->scan, step->dir);
-    if (step->result == WAL_END_UNKNOWN) {
-        job->err = ERR_IO;
-        errmsg_set(job->errmsg, "cannot read the WAL in %.300s", step->dir);
-    }
+    if (step->result == WAL_END_UNKNOWN)
+        job_error(job, ERR_IO, "cannot read the WAL in %.300s", step->dir);
 }
 
 static void next_step(struct pg *pg, op_next next)

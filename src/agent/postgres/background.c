@@ -90,8 +90,9 @@ void snapshot_check(struct pg *pg)
 }
 
 /* A segment with nothing in it is not ended: so a small record goes into each. */
-void wal_want(struct pg *pg, uint64_t lsn)
+void wal_want(void *ctx, uint64_t lsn)
 {
+    struct pg *pg = ctx;
     struct statement *statement = &pg->background.wal_switch;
     uint64_t segment_size = pg->control.control.wal_segment_size, flush_lsn = pg->facts.flush_lsn;
 

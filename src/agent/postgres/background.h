@@ -23,7 +23,7 @@ struct background {
 void checkpoint_want(struct pg *pg);
 void sync_wake(struct pg *pg);      /* synchronous_standby_names has changed */
 void snapshot_check(struct pg *pg); /* after each status of the server */
-void wal_want(struct pg *pg, uint64_t lsn);
+void wal_want(void *ctx, uint64_t lsn);
 void history_check(struct pg *pg);
 void leftovers_found(struct pg *pg);
 void leftovers_check(struct pg *pg);

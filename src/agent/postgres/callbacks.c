@@ -31,8 +31,9 @@ static void reload_cb(void *ctx, const struct child_result *result)
     ended(pg, result);
 }
 
-void callbacks_run(struct pg *pg, const char *action, const char *role)
+void callbacks_run(void *ctx, const char *action, const char *role)
 {
+    struct pg *pg = ctx;
     const char *command = json_string_value(json_object_get(pg_setting(pg, "callbacks"), action));
     bool reload = strcmp(action, "on_reload") == 0;
     struct child **place = reload ? &pg->callbacks.reload : &pg->callbacks.main;

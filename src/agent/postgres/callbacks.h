@@ -6,7 +6,7 @@ struct pg;
 struct callbacks {
     struct child *main, *reload;
 };
-void callbacks_run(struct pg *pg, const char *action, const char *role);
+void callbacks_run(void *ctx, const char *action, const char *role);
 void callbacks_close(struct pg *pg);
 
 #endif

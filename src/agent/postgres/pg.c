@@ -184,11 +184,6 @@ static void port_want_upstream(void *ctx, const struct pg_upstream *upstream)
     settings_apply(pg);
 }
 
-static void port_want_slots(void *ctx, const struct slot_want *slots, unsigned n)
-{
-    slots_want(ctx, slots, n);
-}
-
 static void port_want_slot_route(void *ctx, const struct slot_route *route)
 {
     struct pg *pg = ctx;
@@ -220,11 +215,6 @@ static void port_want_feedback(void *ctx, bool on)
     settings_apply(pg);
 }
 
-static void port_change_slots(void *ctx, const struct slot_step *steps, unsigned n)
-{
-    slots_change(ctx, steps, n);
-}
-
 static void port_want_sync_names(void *ctx, const char *value)
 {
     struct pg *pg = ctx;
@@ -251,36 +241,6 @@ static void port_want_checkpoint(void *ctx)
     checkpoint_want(ctx);
 }
 
-static void port_want_wal(void *ctx, uint64_t lsn)
-{
-    wal_want(ctx, lsn);
-}
-
-static void port_add_wal(void *ctx, const struct wal_rest *rest)
-{
-    rest_add(ctx, rest);
-}
-
-static void port_want_last_wal(void *ctx, bool on)
-{
-    backlog_want_last_wal(ctx, on);
-}
-
-static void port_want_storage_probe(void *ctx, bool on)
-{
-    probe_want(ctx, on);
-}
-
-static void port_want_file(void *ctx, enum pg_file which, const char *text)
-{
-    kept_file_want(ctx, which, text);
-}
-
-static void port_callback(void *ctx, const char *action, const char *role)
-{
-    callbacks_run(ctx, action, role);
-}
-
 static unsigned port_history(void *ctx, const struct pg_history_line **ret)
 {
     struct pg *pg = ctx;
@@ -289,11 +249,7 @@ static unsigned port_history(void *ctx, const struct pg_history_line **ret)
     return pg->background.history_timeline == pg->facts.timeline ? pg->history_nr : 0;
 }
 
-static void port_want_timelines(void *ctx, const struct timeline_wants *wants)
-{
-    history_files_want(ctx, wants);
-}
-
+/* In each entry, `ctx` is the struct pg. */
 void pg_port(struct pg *pg, struct port_postgres *ret)
 {
     *ret = (struct port_postgres){
@@ -306,21 +262,21 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .want_settings = port_want_settings,
         .settings_loaded = port_settings_loaded,
         .want_upstream = port_want_upstream,
-        .want_slots = port_want_slots,
+        .want_slots = slots_want,
         .want_slot_route = port_want_slot_route,
         .want_members = port_want_members,
         .want_feedback = port_want_feedback,
-        .change_slots = port_change_slots,
+        .change_slots = slots_change,
         .want_sync_names = port_want_sync_names,
         .want_checkpoint = port_want_checkpoint,
-        .want_wal = port_want_wal,
-        .add_wal = port_add_wal,
-        .want_last_wal = port_want_last_wal,
-        .want_storage_probe = port_want_storage_probe,
-        .want_file = port_want_file,
-        .callback = port_callback,
+        .want_wal = wal_want,
+        .add_wal = rest_add,
+        .want_last_wal = backlog_want_last_wal,
+        .want_storage_probe = probe_want,
+        .want_file = kept_file_want,
+        .callback = callbacks_run,
         .history = port_history,
-        .want_timelines = port_want_timelines,
+        .want_timelines = history_files_want,
     };
 }
 

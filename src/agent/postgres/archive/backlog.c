@@ -306,8 +306,9 @@ void backlog_check(struct pg *pg)
         uv_timer_start(&pg->backlog.timer, timer_cb, SCAN_MS, SCAN_MS);
 }
 
-void backlog_want_last_wal(struct pg *pg, bool on)
+void backlog_want_last_wal(void *ctx, bool on)
 {
+    struct pg *pg = ctx;
     /* Data that has not run here may belong to another cluster. */
     bool has_run = pg->facts.server_version != 0;
     bool possible = has_run && pg->archive.mode >= ARCHIVE_ON && archive_has_command(&pg->archive);

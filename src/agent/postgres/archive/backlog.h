@@ -44,7 +44,7 @@ void seq_backlog_drain(struct pg *pg, void (*after)(struct pg *pg, int err));
 /* A step before a replica method that overwrites the old files. */
 void seq_backlog_unshare(struct pg *pg, void (*after)(struct pg *pg, int err));
 /* port_postgres.want_last_wal: keeps pg_facts.last_wal up to date while it is on. */
-void backlog_want_last_wal(struct pg *pg, bool on);
+void backlog_want_last_wal(void *ctx, bool on);
 /* After each answer of the server. */
 void backlog_check(struct pg *pg);
 /* If PostgreSQL is stopped, archiving goes on for a short time: the node may never start again. */

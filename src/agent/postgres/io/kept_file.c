@@ -42,8 +42,9 @@ static void written(struct pg *pg, struct job *job)
                     pg_file_names[file - pg->kept_files], job->errmsg);
 }
 
-void kept_file_want(struct pg *pg, enum pg_file which, const char *text)
+void kept_file_want(void *ctx, enum pg_file which, const char *text)
 {
+    struct pg *pg = ctx;
     struct kept_file *file = &pg->kept_files[which];
     char path[PG_PATH_LEN];
     struct files *files;

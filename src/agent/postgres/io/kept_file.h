@@ -12,7 +12,7 @@ struct kept_file {
     struct log_once said;
 };
 /* Called again and again with what the file shall hold; NULL: the data directory must not be touched. */
-void kept_file_want(struct pg *pg, enum pg_file which, const char *text);
+void kept_file_want(void *ctx, enum pg_file which, const char *text);
 /* The data directory was replaced or rewound: what was written may be gone. */
 void kept_files_again(struct pg *pg);
 /* In the pool: patroni.dynamic.json. The text, owned by the caller; NULL when there is no file, or one that cannot be

@@ -255,8 +255,10 @@ static bool slow(const struct slot_step *step)
     return step->logical && step->action != SLOT_DROP;
 }
 
-void slots_change(struct pg *pg, const struct slot_step *steps, unsigned n)
+void slots_change(void *ctx, const struct slot_step *steps, unsigned n)
 {
+    struct pg *pg = ctx;
+
     pg->slots.doubted_nr = 0;
     for (unsigned i = 0; i < n; i++) {
         if (steps[i].action == SLOT_NOTE && steps[i].generation == 0 && pg->slots.doubted_nr < SERVER_SLOTS_MAX)
@@ -284,8 +286,9 @@ void slots_change(struct pg *pg, const struct slot_step *steps, unsigned n)
     }
 }
 
-void slots_want(struct pg *pg, const struct slot_want *slots, unsigned n)
+void slots_want(void *ctx, const struct slot_want *slots, unsigned n)
 {
+    struct pg *pg = ctx;
     struct slots *to = &pg->slots;
     bool logical = to->logical;
     char awaited[AWAITED_LEN] = "";

@@ -37,8 +37,8 @@ struct slots {
     char doubted[SERVER_SLOTS_MAX][NAME_LEN];
 };
 void slots_hurry(struct pg *pg); /* the slots of a status query are known */
-void slots_want(struct pg *pg, const struct slot_want *slots, unsigned n);
-void slots_change(struct pg *pg, const struct slot_step *steps, unsigned n);
+void slots_want(void *ctx, const struct slot_want *slots, unsigned n);
+void slots_change(void *ctx, const struct slot_step *steps, unsigned n);
 void slots_close(struct pg *pg);
 
 #endif

@@ -207,8 +207,9 @@ static void timer_cb(uv_timer_t *timer)
     probe->running = job_submit(pg, &job->job, probe_done) == 0;
 }
 
-void probe_want(struct pg *pg, bool on)
+void probe_want(void *ctx, bool on)
 {
+    struct pg *pg = ctx;
     struct probe *probe = &pg->probe;
 
     if (probe->wanted == on || pg->closing)

@@ -18,7 +18,7 @@ struct probe {
     uv_timer_t timer;
 };
 void probe_start(struct pg *pg);
-void probe_want(struct pg *pg, bool on);
+void probe_want(void *ctx, bool on);
 /* PG_EVENT_STATUS_READ: is the WAL that a primary inserts flushed? */
 void probe_wal(struct pg *pg);
 

@@ -366,8 +366,9 @@ void history_files_check(struct pg *pg)
         history_archive_run(pg);
 }
 
-void history_files_want(struct pg *pg, const struct timeline_wants *wants)
+void history_files_want(void *ctx, const struct timeline_wants *wants)
 {
+    struct pg *pg = ctx;
     struct history_files *h = &pg->history_files;
 
     h->wants.timeline = wants->timeline;

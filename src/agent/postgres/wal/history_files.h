@@ -50,7 +50,7 @@ char *history_file_read(const char *dir, uint32_t id);
 int history_file_write(struct job *job, const char *dir, uint32_t id, const char *text);
 int history_file_placeholder(struct job *job, const char *dir, uint32_t id);
 
-void history_files_want(struct pg *pg, const struct timeline_wants *wants);
+void history_files_want(void *ctx, const struct timeline_wants *wants);
 /* An operation begins. */
 void history_files_order(struct pg *pg, enum pg_order_kind kind);
 /* Before a start or a comparison with the upstream: also remove the placeholders above the newest timeline. Runs before

@@ -142,8 +142,9 @@ static void add_done(struct pg *pg, struct job *job)
     monitor_refresh(pg);
 }
 
-void rest_add(struct pg *pg, const struct wal_rest *from)
+void rest_add(void *ctx, const struct wal_rest *from)
 {
+    struct pg *pg = ctx;
     const struct pg_facts *facts = &pg->facts;
     uint64_t mine = facts->received_lsn > facts->replayed_lsn ? facts->received_lsn : facts->replayed_lsn;
     uint32_t segment_size = pg->control.control.wal_segment_size;

@@ -13,7 +13,7 @@ struct rest {
 struct job *rest_read(const struct pg *pg, uint32_t timeline, uint64_t lsn, uint64_t end_lsn);
 /* What it has read, in its callback. */
 struct wal_rest rest_found(const struct job *job);
-void rest_add(struct pg *pg, const struct wal_rest *rest);
+void rest_add(void *ctx, const struct wal_rest *rest);
 /* After each answer of the server: what was added is to be replayed at once. */
 void rest_check(struct pg *pg);
 

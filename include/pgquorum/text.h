@@ -15,10 +15,24 @@ static inline bool same_text(const char *a, const char *b)
     return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
 }
 
-/* The list ends with NULL. */
+/* These lists end with NULL. */
 static inline bool text_listed(const char *const *list, const char *text)
 {
     while (*list != NULL && strcmp(*list, text) != 0)
+        list++;
+    return *list != NULL;
+}
+
+static inline bool starts_with_any(const char *text, const char *const *list)
+{
+    while (*list != NULL && !starts_with(text, *list))
+        list++;
+    return *list != NULL;
+}
+
+static inline bool contains_any(const char *text, const char *const *list)
+{
+    while (*list != NULL && strstr(text, *list) == NULL)
         list++;
     return *list != NULL;
 }

@@ -1,4 +1,5 @@
 #include "pgquorum/pgparse.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -7,27 +8,11 @@
 
 static bool hex_parse(const char **at, uint32_t *ret)
 {
-    uint32_t value = 0;
     unsigned digits = 0;
 
-    for (;; (*at)++, digits++) {
-        char c = **at;
-        unsigned digit;
-
-        if (c >= '0' && c <= '9')
-            digit = (unsigned)(c - '0');
-        else if (c >= 'A' && c <= 'F')
-            digit = (unsigned)(c - 'A') + 10;
-        else if (c >= 'a' && c <= 'f')
-            digit = (unsigned)(c - 'a') + 10;
-        else
-            break;
-        if (digits == 8)
-            return false;
-        value = value << 4 | digit;
-    }
-    *ret = value;
-    return digits > 0;
+    for (*ret = 0; hex_digit(**at) < 16; (*at)++, digits++)
+        *ret = *ret << 4 | (uint32_t)hex_digit(**at);
+    return digits > 0 && digits <= 8;
 }
 
 bool lsn_parse(const char *text, uint64_t *ret)
@@ -80,7 +65,7 @@ bool conninfo_host(const char *hosts, const char *ports, unsigned n, char host[A
 
 void conninfo_local_host(const char *listen, char ret[ADDR_LEN])
 {
-    static const char *const any[] = {"*", "localhost", "0.0.0.0", "127.0.0.1", ""};
+    static const char *const any[] = {"*", "localhost", "0.0.0.0", "127.0.0.1", NULL};
     char list[ADDR_LEN], *at, *word;
     bool local = false;
 
@@ -89,8 +74,7 @@ void conninfo_local_host(const char *listen, char ret[ADDR_LEN])
     for (word = strtok_r(list, ", ", &at); word != NULL; word = strtok_r(NULL, ", ", &at)) {
         if (ret[0] == '\0')
             snprintf(ret, ADDR_LEN, "%s", word);
-        for (size_t i = 0; i < sizeof(any) / sizeof(any[0]); i++)
-            local = local || strcmp(word, any[i]) == 0;
+        local = local || text_listed(any, word);
     }
     if (local || ret[0] == '\0')
         snprintf(ret, ADDR_LEN, "localhost");
@@ -204,13 +188,10 @@ bool login_is_lost(const char *text)
         "  58P01: ", /* undefined_file, also for a segment of shared memory */
         "DETAIL:  The database subdirectory ",
         "\" is not a valid data directory",
+        NULL,
     };
 
-    for (size_t i = 0; i < sizeof(signs) / sizeof(signs[0]); i++) {
-        if (strstr(text, signs[i]) != NULL)
-            return true;
-    }
-    return false;
+    return contains_any(text, signs);
 }
 
 const char *login_error(const char *text)

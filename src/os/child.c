@@ -8,6 +8,7 @@
 #include "fs.h"
 #include "libpq_environment.h"
 #include "pgquorum/capabilities.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -54,19 +55,8 @@ struct child {
 /* ---- environment ---- */
 
 /* Ours, other daemons' and the password; decided by prefix. */
-static bool environ_dropped(const char *entry)
-{
-    static const char *const prefixes[] = {
-        "PATRONI_",  "PGQUORUM_",   "KUBERNETES_", "NOTIFY_SOCKET=", "LISTEN_FDS=", "LISTEN_PID=",
-        "WATCHDOG_", "PGPASSWORD=",
-    };
-
-    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++) {
-        if (strncmp(entry, prefixes[i], strlen(prefixes[i])) == 0)
-            return true;
-    }
-    return false;
-}
+static const char *const dropped[] = {"PATRONI_", "PGQUORUM_", "KUBERNETES_", "NOTIFY_SOCKET=", "LISTEN_FDS=",
+                                      "LISTEN_PID=", "WATCHDOG_", "PGPASSWORD=", NULL};
 
 static bool environ_overridden(const char *entry, const char *const *extra)
 {
@@ -96,7 +86,7 @@ static char **make_environ(const char *const *hidden, const char *const *extra, 
     if (ret == NULL)
         return NULL;
     for (char **entry = environ; *entry != NULL; entry++) {
-        if (environ_dropped(*entry) || environ_overridden(*entry, extra))
+        if (starts_with_any(*entry, dropped) || environ_overridden(*entry, extra))
             continue;
         if (c_locale &&
             (strncmp(*entry, "LC_ALL=", 7) == 0 || strncmp(*entry, "LANGUAGE=", 9) == 0))

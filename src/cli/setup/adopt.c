@@ -7,6 +7,7 @@
 #include "pgquorum/dynconf.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 #include "rules.h"
 
 #include <errno.h>
@@ -269,13 +270,9 @@ static void store_rules(struct adoption *a, const char *key, json_t *rules)
 
 static bool trusts_network(const char *rule)
 {
-    static const char *const loopback[] = {" 127.", " ::1/", " ::1 ", " localhost ", " samehost "};
+    static const char *const loopback[] = {" 127.", " ::1/", " ::1 ", " localhost ", " samehost ", NULL};
 
-    for (size_t i = 0; i < sizeof(loopback) / sizeof(loopback[0]); i++) {
-        if (strstr(rule, loopback[i]) != NULL)
-            return false;
-    }
-    return strncmp(rule, "host", strlen("host")) == 0 && strstr(rule, " trust") != NULL;
+    return starts_with(rule, "host") && strstr(rule, " trust") != NULL && !contains_any(rule, loopback);
 }
 
 /* pgquorum's own rules come first and name only its two roles, so no other login changes. */

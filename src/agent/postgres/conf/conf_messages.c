@@ -1,6 +1,7 @@
 #include "conf_messages.h"
 
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>
@@ -135,15 +136,6 @@ bool conf_access_error(const char *log, const char *path, unsigned header_lines,
         if (strstr(text, "authentication option not") != NULL)
             append(ret, "", " in name=value format");
         return true;
-    }
-    return false;
-}
-
-static bool contains_any(const char *text, const char *const *words)
-{
-    for (; *words != NULL; words++) {
-        if (strstr(text, *words) != NULL)
-            return true;
     }
     return false;
 }

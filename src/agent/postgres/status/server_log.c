@@ -45,6 +45,7 @@ static const char *const routine[] = {
     ": the database system is ",
     ": terminating ",
     "could not connect to the primary server",
+    NULL,
 };
 
 static const struct format {
@@ -148,15 +149,6 @@ static bool prefix_has_pid(const char *line, const char *end, long pid)
     return false;
 }
 
-static bool is_routine(const char *message)
-{
-    for (size_t i = 0; i < sizeof(routine) / sizeof(routine[0]); i++) {
-        if (strstr(message, routine[i]) != NULL)
-            return true;
-    }
-    return false;
-}
-
 /* "startup process (PID 123) exited with exit code 1". The translations keep the parenthesis. */
 static long exited_child(const char *log)
 {
@@ -190,7 +182,7 @@ bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN])
         bool by_pid;
 
         severity = parse_line(line, message);
-        if (severity == NULL || is_routine(message))
+        if (severity == NULL || contains_any(message, routine))
             continue;
         by_pid = prefix_has_pid(line, severity, postmaster) || prefix_has_pid(line, severity, child);
         if ((found_by_pid || postmaster == 0) && !by_pid)
@@ -261,13 +253,10 @@ static bool is_of_receiver(const char *message)
         "could not write to file \"pg_wal/",
         "terminating walreceiver due to timeout",
         "invalid connection string syntax",
+        NULL,
     };
 
-    for (size_t i = 0; i < sizeof(beginnings) / sizeof(beginnings[0]); i++) {
-        if (strncmp(strstr(message, ": ") + 2, beginnings[i], strlen(beginnings[i])) == 0)
-            return true;
-    }
-    return false;
+    return starts_with_any(strstr(message, ": ") + 2, beginnings);
 }
 
 bool server_log_streaming_error(const char *log, char ret[REASON_LEN])

@@ -10,6 +10,7 @@
 #include "monitor.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/rows.h"
+#include "pgquorum/json.h"
 #include "pgquorum/utf8.h"
 #include "pgquorum/view.h"
 
@@ -158,19 +159,13 @@ static void read_tls(struct pg *pg)
     snprintf(tls->ca_file, sizeof(tls->ca_file), "%s", on ? monitor_text(pg, COL_TLS_CA) : "");
 }
 
-static void member_text(const json_t *object, const char *key, char *ret, size_t len)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-
-    snprintf(ret, len, "%s", text != NULL ? text : "");
-}
+#define MEMBER_COPY(to, object, key) snprintf(to, sizeof(to), "%s", member_text(object, key))
 
 static uint64_t member_lsn(const json_t *object, const char *key)
 {
-    const char *text = json_string_value(json_object_get(object, key));
     uint64_t lsn;
 
-    return text != NULL && lsn_parse(text, &lsn) ? lsn : 0;
+    return lsn_parse(member_text(object, key), &lsn) ? lsn : 0;
 }
 
 static uint64_t setting_ms(const struct pg *pg, enum status_column column)
@@ -193,77 +188,52 @@ static void read_heard(struct pg *pg, uint64_t heard)
     pg->facts.upstream_silent = timeout_ms != 0 && pg_now_ms(pg) - monitor->heard_ms > timeout_ms / 4 * 3;
 }
 
-static void read_receiver(struct pg *pg, uint32_t *ret_timeline)
+/* Returns the receiver's timeline, 0 none. */
+static uint32_t read_receiver(struct pg *pg)
 {
     struct pg_facts *facts = &pg->facts;
-    json_t *receiver = rows_parse(text_or_null(pg, COL_RECEIVER));
-    const char *status = json_string_value(json_object_get(receiver, "status"));
+    json_auto_t *receiver = rows_parse(text_or_null(pg, COL_RECEIVER));
 
-    facts->receiver_streaming = status != NULL && strcmp(status, "streaming") == 0;
+    facts->receiver_streaming = member_is(receiver, "status", "streaming");
     facts->latest_end_lsn = member_lsn(receiver, "end");
-    member_text(receiver, "host", facts->receiver_host, sizeof(facts->receiver_host));
-    facts->receiver_port = (int)json_integer_value(json_object_get(receiver, "port"));
-    read_heard(pg, (uint64_t)json_integer_value(json_object_get(receiver, "heard")));
-    *ret_timeline = (uint32_t)json_integer_value(json_object_get(receiver, "tli"));
-    json_decref(receiver);
+    MEMBER_COPY(facts->receiver_host, receiver, "host");
+    facts->receiver_port = (int)member_count(receiver, "port");
+    read_heard(pg, member_count(receiver, "heard"));
+    return (uint32_t)member_count(receiver, "tli");
 }
 
 static void read_senders(struct pg *pg)
 {
     struct pg_facts *facts = &pg->facts;
-    json_t *list = rows_parse(text_or_null(pg, COL_SENDERS)), *row;
-    size_t i;
+    json_auto_t *list = rows_parse(text_or_null(pg, COL_SENDERS));
+    unsigned n;
 
     rows_trim_senders(pg, list);
     facts->sender_timeout_ms = setting_ms(pg, COL_SENDER_TIMEOUT);
-    facts->senders_nr = 0;
-    json_array_foreach(list, i, row)
-    {
-        struct pg_sender *sender = &facts->senders[facts->senders_nr];
+    for (n = 0; n < json_array_size(list) && n < MEMBERS_MAX; n++) {
+        const json_t *row = json_array_get(list, n);
+        struct pg_sender *sender = &facts->senders[n];
 
-        if (facts->senders_nr == MEMBERS_MAX)
-            break;
-        member_text(row, "name", sender->application_name, sizeof(sender->application_name));
-        member_text(row, "user", sender->usename, sizeof(sender->usename));
-        member_text(row, "addr", sender->client_addr, sizeof(sender->client_addr));
-        member_text(row, "state", sender->state, sizeof(sender->state));
-        member_text(row, "sync", sender->sync_state, sizeof(sender->sync_state));
-        sender->sync_priority = (int)json_integer_value(json_object_get(row, "prio"));
-        sender->pid = (int)json_integer_value(json_object_get(row, "pid"));
+        MEMBER_COPY(sender->application_name, row, "name");
+        MEMBER_COPY(sender->usename, row, "user");
+        MEMBER_COPY(sender->client_addr, row, "addr");
+        MEMBER_COPY(sender->state, row, "state");
+        MEMBER_COPY(sender->sync_state, row, "sync");
+        sender->sync_priority = (int)member_count(row, "prio");
+        sender->pid = (int)member_count(row, "pid");
         sender->sent_lsn = member_lsn(row, "sent");
         sender->write_lsn = member_lsn(row, "write");
         sender->flush_lsn = member_lsn(row, "flush");
         sender->replay_lsn = member_lsn(row, "replay");
-        facts->senders_nr++;
     }
-    json_decref(list);
-}
-
-/* Columns that only some versions have come as text. */
-static bool member_true(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-
-    return text != NULL && text[0] == 't';
-}
-
-/* "GENERATION TIMELINE" */
-static void read_note(const char *text, struct pg_slot *slot)
-{
-    char *end;
-
-    slot->generation = slot->timeline = 0;
-    if (text == NULL)
-        return;
-    slot->generation = strtoull(text, &end, 10);
-    slot->timeline = (uint32_t)strtoul(end, NULL, 10);
+    facts->senders_nr = n;
 }
 
 static enum slot_wal wal_of(const char *text)
 {
     enum slot_wal wal = SLOT_WALS - 1;
 
-    while (wal != SLOT_WAL_UNKNOWN && (text == NULL || strcmp(slot_wal_text(wal), text) != 0))
+    while (wal != SLOT_WAL_UNKNOWN && strcmp(slot_wal_text(wal), text) != 0)
         wal--;
     return wal;
 }
@@ -271,36 +241,33 @@ static enum slot_wal wal_of(const char *text)
 static void read_slots(struct pg *pg)
 {
     struct pg_facts *facts = &pg->facts;
-    json_t *list = rows_parse(text_or_null(pg, COL_SLOTS)), *row;
-    size_t i;
+    json_auto_t *list = rows_parse(text_or_null(pg, COL_SLOTS));
+    unsigned n;
 
     rows_trim_slots(pg, list);
-    facts->slots_nr = 0;
-    json_array_foreach(list, i, row)
-    {
-        struct pg_slot *slot = &facts->slots[facts->slots_nr];
-        const char *type = json_string_value(json_object_get(row, "type"));
+    for (n = 0; n < json_array_size(list) && n < SERVER_SLOTS_MAX; n++) {
+        const json_t *row = json_array_get(list, n);
+        struct pg_slot *slot = &facts->slots[n];
+        char *rest;
 
-        if (facts->slots_nr == SERVER_SLOTS_MAX)
-            break;
-        member_text(row, "name", slot->name, sizeof(slot->name));
-        member_text(row, "database", slot->database, sizeof(slot->database));
-        member_text(row, "plugin", slot->plugin, sizeof(slot->plugin));
-        slot->wal = wal_of(json_string_value(json_object_get(row, "status")));
-        slot->logical = type != NULL && strcmp(type, "logical") == 0;
-        slot->active = json_is_true(json_object_get(row, "active"));
-        slot->temporary = json_is_true(json_object_get(row, "temporary"));
-        slot->has_xmin = json_is_true(json_object_get(row, "xmin"));
-        slot->catalog_xmin = (uint32_t)json_integer_value(json_object_get(row, "catalog_xmin"));
-        slot->active_pid = (int)json_integer_value(json_object_get(row, "pid"));
-        slot->failover = member_true(row, "failover");
-        slot->synced = member_true(row, "synced");
-        read_note(json_string_value(json_object_get(row, "generation")), slot);
+        MEMBER_COPY(slot->name, row, "name");
+        MEMBER_COPY(slot->database, row, "database");
+        MEMBER_COPY(slot->plugin, row, "plugin");
+        slot->wal = wal_of(member_text(row, "status"));
+        slot->logical = member_is(row, "type", "logical");
+        slot->active = member_flag(row, "active");
+        slot->temporary = member_flag(row, "temporary");
+        slot->has_xmin = member_flag(row, "xmin");
+        slot->catalog_xmin = (uint32_t)member_count(row, "catalog_xmin");
+        slot->active_pid = (int)member_count(row, "pid");
+        slot->failover = member_is(row, "failover", "true"); /* columns that only some versions have come as text */
+        slot->synced = member_is(row, "synced", "true");
+        slot->generation = strtoull(member_text(row, "generation"), &rest, 10); /* "GENERATION TIMELINE" */
+        slot->timeline = (uint32_t)strtoul(rest, NULL, 10);
         slot->restart_lsn = member_lsn(row, "restart");
         slot->confirmed_lsn = member_lsn(row, "confirmed");
-        facts->slots_nr++;
     }
-    json_decref(list);
+    facts->slots_nr = n;
 }
 
 /* NULL before 13. */
@@ -335,7 +302,7 @@ static void read_status(struct pg *pg)
     facts->replay_paused = monitor_bool(pg, COL_PAUSED);
     facts->replay_delayed = monitor_bool(pg, COL_DELAYED);
     facts->replayed_us = monitor_number(pg, COL_REPLAYED_US);
-    read_receiver(pg, &received_timeline);
+    received_timeline = read_receiver(pg);
     pg->monitor.receiver_runs = text_or_null(pg, COL_RECEIVER) != NULL;
     pg->monitor.has_conninfo = monitor_bool(pg, COL_CONNINFO);
     facts->detached = facts->detached && !pg->monitor.receiver_runs && !pg->monitor.has_conninfo;
@@ -594,11 +561,8 @@ static void query(struct pg *pg)
 
     pg->monitor.prepared = text;
     pg->monitor.asked_ms = pg_now_ms(pg);
-    if (sql_query(pg->monitor.sql, prepared ? EXECUTE_STATUS : text, QUERY_MS, status_cb, pg) == 0)
-        return;
-    failed(pg, ERR_CONN);
-    pg_changed(pg);
-    ask_later(pg);
+    if (sql_query(pg->monitor.sql, prepared ? EXECUTE_STATUS : text, QUERY_MS, status_cb, pg) != 0)
+        status_cb(pg, ERR_CONN, NULL);
 }
 
 static void open_cb(void *ctx, int err, const PGresult *res)

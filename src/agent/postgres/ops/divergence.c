@@ -117,33 +117,24 @@ static void divergence_control(struct pg *pg, int err)
 {
     const struct pg_control *control = &pg->facts.control;
     struct history_position *local = &self(pg)->local;
+    bool in_recovery =
+        control->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY || control->state == PG_CONTROL_IN_ARCHIVE_RECOVERY;
 
     if (op_return_if_error(pg, err))
         return;
     *local = (struct history_position){.timeline = control->timeline};
-    switch (control->state) {
-    case PG_CONTROL_SHUTDOWN_IN_RECOVERY:
-    case PG_CONTROL_IN_ARCHIVE_RECOVERY:
-        if (control->min_recovery_lsn != 0 && control->min_recovery_timeline != 0) {
-            local->timeline = control->min_recovery_timeline;
-            local->lsn = control->min_recovery_lsn;
-            divergence_compare(pg);
-            return;
-        }
-        /* fall through: "if 0/0: treat as former primary" */
+    if (in_recovery && control->min_recovery_lsn != 0 && control->min_recovery_timeline != 0) {
+        local->timeline = control->min_recovery_timeline;
+        local->lsn = control->min_recovery_lsn;
+        divergence_compare(pg);
+    } else if (in_recovery || control->state == PG_CONTROL_SHUTDOWN) { /* at 0/0 it counts as a former primary */
         local->primary = true;
         local->lsn = control->checkpoint_lsn;
-        break;
-    case PG_CONTROL_SHUTDOWN:
-        local->primary = true;
-        local->lsn = control->checkpoint_lsn;
-        break;
-    default:
+        scan(pg, control->checkpoint_lsn, control->redo_lsn, false, divergence_checkpoint_end);
+    } else {
         local->timeline = control_timeline(control);
         divergence_wal(pg);
-        return;
     }
-    scan(pg, control->checkpoint_lsn, control->redo_lsn, false, divergence_checkpoint_end);
 }
 
 /* A running standby: only IDENTIFY_SYSTEM tells the timeline of what it has replayed. The control

@@ -180,9 +180,10 @@ void op_progress_unknown(struct pg *pg)
     pg->facts.progress_percent = 255;
 }
 
-static void aborted_cb(uv_timer_t *timer)
+/* After a cancellation too, whose error continue_with() passes on. */
+static void waited_cb(uv_timer_t *timer)
 {
-    continue_with(timer->data, ERR_CANCELED);
+    continue_with(timer->data, 0);
 }
 
 void op_cancel(struct pg *pg, int err)
@@ -204,7 +205,7 @@ void op_cancel(struct pg *pg, int err)
     }
     op->until = NULL;
     if (op->next != NULL)
-        uv_timer_start(&op->timer, aborted_cb, 0, 0);
+        uv_timer_start(&op->timer, waited_cb, 0, 0);
 }
 
 /* ---- frames ---- */
@@ -311,11 +312,11 @@ void op_job(struct pg *pg, struct job *job, op_next next)
 {
     assert(pg->op.next == NULL);
     pg->op.next = next;
-    if (job == NULL || job_submit(pg, job, job_cb) != 0) {
-        fail_later(pg, ERR_NOMEM);
-        return;
-    }
     pg->op.job = job;
+    if (job != NULL)
+        job_submit(pg, job, job_cb);
+    else
+        fail_later(pg, ERR_NOMEM);
 }
 
 void op_files(struct pg *pg, struct files *files, op_next next)
@@ -397,12 +398,9 @@ void op_sql_open_within(struct pg *pg, const struct sql_params *params, uint64_t
     op->next = next;
     sql_free(op->sql);
     op->sql = sql_new(pg->loop, &pg->open_handles);
-    if (op->abort_err != 0 || op->sql == NULL ||
-        sql_open(op->sql, params, timeout_ms, sql_step_cb, pg) != 0) {
+    op->sql_busy = op->abort_err == 0 && op->sql != NULL && sql_open(op->sql, params, timeout_ms, sql_step_cb, pg) == 0;
+    if (!op->sql_busy)
         fail_later(pg, ERR_NOMEM);
-        return;
-    }
-    op->sql_busy = true;
 }
 
 void op_sql_query(struct pg *pg, const char *text, uint64_t timeout_ms, op_next next)
@@ -411,12 +409,9 @@ void op_sql_query(struct pg *pg, const char *text, uint64_t timeout_ms, op_next 
 
     assert(op->next == NULL);
     op->next = next;
-    if (op->abort_err != 0 || op->sql == NULL ||
-        sql_query(op->sql, text, timeout_ms, sql_step_cb, pg) != 0) {
+    op->sql_busy = op->abort_err == 0 && op->sql != NULL && sql_query(op->sql, text, timeout_ms, sql_step_cb, pg) == 0;
+    if (!op->sql_busy)
         fail_later(pg, ERR_CONN);
-        return;
-    }
-    op->sql_busy = true;
 }
 
 void op_sql_close(struct pg *pg)
@@ -425,17 +420,11 @@ void op_sql_close(struct pg *pg)
     pg->op.sql = NULL;
 }
 
-static void waited_cb(uv_timer_t *timer)
-{
-    continue_with(timer->data, 0);
-}
-
 void op_wait(struct pg *pg, uint64_t ms, op_next next)
 {
     assert(pg->op.next == NULL);
     pg->op.next = next;
-    uv_timer_start(&pg->op.timer, pg->op.abort_err != 0 ? aborted_cb : waited_cb,
-                   pg->op.abort_err != 0 ? 0 : ms, 0);
+    uv_timer_start(&pg->op.timer, waited_cb, pg->op.abort_err != 0 ? 0 : ms, 0);
 }
 
 void op_until(struct pg *pg, int (*until)(struct pg *pg), uint64_t poll_ms, op_next next)
@@ -445,7 +434,7 @@ void op_until(struct pg *pg, int (*until)(struct pg *pg), uint64_t poll_ms, op_n
     assert(op->next == NULL);
     op->next = next;
     if (op->abort_err != 0) {
-        uv_timer_start(&op->timer, aborted_cb, 0, 0);
+        uv_timer_start(&op->timer, waited_cb, 0, 0);
         return;
     }
     op->until = until;

@@ -139,19 +139,14 @@ void seq_stop(struct pg *pg, bool immediate, bool checkpoint, op_next after)
     self(pg)->immediate = immediate;
     self(pg)->planned = checkpoint;
     consumers_found(pg, NULL);
-    if (pg->facts.run != PG_RUN_UP) {
+    if (pg->facts.run != PG_RUN_UP)
         op_wait(pg, 0, stop_signal);
-        return;
-    }
-    if (!checkpoint && !immediate) {
-        seq_keep_wal(pg, before_stop);
-        return;
-    }
-    if (!checkpoint) {
+    else if (checkpoint)
+        seq_archiver_pause(pg, stop_connect);
+    else if (immediate)
         before_stop(pg, 0);
-        return;
-    }
-    seq_archiver_pause(pg, stop_connect);
+    else
+        seq_keep_wal(pg, before_stop);
 }
 
 /* A stop reports the LSN of the shutdown checkpoint record. If a WAL switch precedes that, it reports the LSN of the
@@ -180,12 +175,10 @@ static void stop_checkpoint_record(struct pg *pg, int err)
 {
     const struct wal_scan *scan = op_state(pg, &reading);
 
-    if (err == 0 && scan->met) {
+    if (err == 0 && scan->met)
         read_record(pg, scan->last.link, stop_before_checkpoint);
-        return;
-    }
-    pg->op.result.errmsg[0] = '\0';
-    op_end(pg, pg->op.abort_err);
+    else
+        stop_before_checkpoint(pg, err);
 }
 
 static void stop_control(struct pg *pg, int err)

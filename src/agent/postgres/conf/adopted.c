@@ -1,4 +1,6 @@
 #include "pgquorum/adopted.h"
+#include "os/fs.h"
+#include "pgquorum/scoped.h"
 
 #include <libpq-fe.h>
 #include <stdbool.h>
@@ -10,23 +12,14 @@ enum { SOCKET_DIR_LINE = 5 }; /* of postmaster.pid: LOCK_FILE_LINE_SOCKET_DIR */
 
 static void read_socket_dir(const char *data_dir, struct adopted *ret)
 {
-    char *path, *line = NULL;
-    size_t size = 0;
-    FILE *file;
+    char path[PG_PATH_LEN];
+    text_auto *text = file_read(path_join(path, data_dir, "postmaster.pid"), NULL);
+    char *rest = text, *line = NULL;
 
-    if (asprintf(&path, "%s/postmaster.pid", data_dir) < 0)
-        return;
-    file = fopen(path, "re");
-    free(path);
-    if (file == NULL)
-        return;
-    for (int number = 1; number <= SOCKET_DIR_LINE && getline(&line, &size, file) > 0; number++) {
-        line[strcspn(line, "\n")] = '\0';
-        if (number == SOCKET_DIR_LINE && line[0] == '/' && strlen(line) < sizeof(ret->socket_dir))
-            snprintf(ret->socket_dir, sizeof(ret->socket_dir), "%s", line);
-    }
-    free(line);
-    fclose(file);
+    for (int number = 1; number <= SOCKET_DIR_LINE; number++)
+        line = strsep(&rest, "\n");
+    if (line != NULL && line[0] == '/' && strlen(line) < sizeof(ret->socket_dir))
+        snprintf(ret->socket_dir, sizeof(ret->socket_dir), "%s", line);
 }
 
 /* A quoted value of postgresql.conf. False if it is too long, or has an escape other than a doubled character. */
@@ -51,23 +44,16 @@ static bool unquote(const char *at, char *ret, size_t size)
 static void read_conninfo(const char *config_file, struct adopted *ret)
 {
     static const char name[] = "primary_conninfo";
-    FILE *file = fopen(config_file, "re");
-    char *line = NULL;
-    size_t size = 0;
+    text_auto *text = file_read(config_file, NULL);
 
-    if (file == NULL)
-        return;
-    while (getline(&line, &size, file) > 0) {
-        const char *at = line + strspn(line, " \t");
-
+    for (char *rest = text, *at; (at = strsep(&rest, "\n")) != NULL;) {
+        at += strspn(at, " \t");
         if (strncmp(at, name, strlen(name)) != 0)
             continue;
         at += strlen(name);
         if (!unquote(at + strspn(at, " \t="), ret->conninfo, sizeof(ret->conninfo)))
             ret->conninfo[0] = '\0';
     }
-    free(line);
-    fclose(file);
 }
 
 void adopted_read(const char *data_dir, const char *config_file, struct adopted *ret)

@@ -78,26 +78,14 @@ char *kept_config_read(const char *data_dir, char words[REASON_LEN])
 {
     char path[PG_PATH_LEN + 32], *text;
     struct stat st = {0};
-    FILE *file;
-    size_t n;
 
     words[0] = '\0';
     snprintf(path, sizeof(path), "%s/%s", data_dir, pg_file_names[PG_FILE_CONFIG]);
     if (stat(path, &st) != 0 && errno == ENOENT)
         return NULL;
-    file = S_ISREG(st.st_mode) ? fopen(path, "re") : NULL; /* a pipe would block */
-    text = malloc(CONFIG_LEN_MAX + 1);
-    n = file != NULL && text != NULL ? fread(text, 1, CONFIG_LEN_MAX, file) : 0;
-    if (file != NULL && text != NULL && n < CONFIG_LEN_MAX && !ferror(file)) {
-        text[n] = '\0';
-    } else {
-        snprintf(words, REASON_LEN, "expected a readable file of less than %d bytes",
-                 CONFIG_LEN_MAX);
-        free(text);
-        text = NULL;
-    }
-    if (file != NULL)
-        fclose(file);
+    text = S_ISREG(st.st_mode) && st.st_size < CONFIG_LEN_MAX ? file_read(path, NULL) : NULL; /* a pipe would block */
+    if (text == NULL)
+        snprintf(words, REASON_LEN, "expected a readable file of less than %d bytes", CONFIG_LEN_MAX);
     return text;
 }
 

@@ -3,12 +3,11 @@
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/wal_scan.h"
+#include "pgquorum/timestamp.h"
 
 #include <inttypes.h>
 #include <string.h>
 #include <time.h>
-
-enum { TIME_LEN = 32 };
 
 struct counting {
     struct wal_scan scan;
@@ -16,28 +15,18 @@ struct counting {
 };
 OP_STATE(struct counting, NULL);
 
-static const char *time_text(uint64_t us, char ret[TIME_LEN])
-{
-    time_t seconds = (time_t)(us / 1000000);
-    struct tm tm;
-
-    if (gmtime_r(&seconds, &tm) == NULL || strftime(ret, TIME_LEN, "%Y-%m-%d %H:%M:%S", &tm) == 0)
-        ret[0] = '\0';
-    return ret;
-}
-
 void commits_text(const struct wal_scan *scan, char ret[REASON_LEN])
 {
     const struct commits *commits = &scan->commits;
-    char first[TIME_LEN], last[TIME_LEN], lsn[LSN_LEN];
+    char first[TIMESTAMP_LEN], last[TIMESTAMP_LEN], lsn[LSN_LEN];
 
     lsn_text(scan->request.lsn, lsn);
     if (commits->count == 0)
         snprintf(ret, REASON_LEN, "an unknown number of commits after WAL position %s", lsn);
     else
-        snprintf(ret, REASON_LEN, "%s%" PRIu64 " commit%s after WAL position %s, written from %s to %s UTC",
+        snprintf(ret, REASON_LEN, "%s%" PRIu64 " commit%s after WAL position %s, written from %.19s to %.19s UTC",
                  commits->more ? "at least " : "", commits->count, commits->count == 1 ? "" : "s", lsn,
-                 time_text(commits->first_us, first), time_text(commits->last_us, last));
+                 timestamp_text(commits->first_us, 0, ' ', first), timestamp_text(commits->last_us, 0, ' ', last));
 }
 
 void discard_begins(struct pg *pg)

@@ -46,23 +46,6 @@ struct look {
 
 /* ---- in the pool ---- */
 
-static bool exists(const char *dir, const char *name)
-{
-    char path[PG_PATH_LEN + 64];
-    struct stat st;
-
-    snprintf(path, sizeof(path), "%s/%s", dir, name);
-    return stat(path, &st) == 0;
-}
-
-static bool read_head(const char *dir, const char *name, char *ret, size_t len)
-{
-    char path[PG_PATH_LEN + 64];
-
-    snprintf(path, sizeof(path), "%s/%s", dir, name);
-    return file_head(path, ret, len);
-}
-
 static bool marked(struct look *look, const char *marker)
 {
     char text[CLAIM_LEN];
@@ -78,7 +61,6 @@ static bool marked(struct look *look, const char *marker)
 
 static void look_at_directory(struct look *look)
 {
-    char text[64];
     bool stale;
     int empty = directory_empty(look->data_dir), error = errno;
 
@@ -94,9 +76,8 @@ static void look_at_directory(struct look *look)
         look->data = PG_DATA_EMPTY;
         return;
     }
-    if (read_head(look->real_dir, "PG_VERSION", text, sizeof(text)))
-        look->major = (unsigned)strtoul(text, NULL, 10);
-    look->standby_signal = exists(look->real_dir, "standby.signal");
+    look->major = data_major(look->real_dir);
+    look->standby_signal = has_file(look->real_dir, "standby.signal");
     look->upgraded = upgrade_resolved(look->real_dir);
     look->lent = look->upgrading = upgrade_unresolved(look->real_dir); /* S54 */
     look->converting = look->upgrading && upgrade_is_held(look->real_dir);
@@ -109,14 +90,14 @@ static void look_at_directory(struct look *look)
                  "%.60s was put here after a base backup into another directory had been interrupted: if its data "
                  "is good, remove %.80s", look->data_dir, look->foreign);
     } else if (look->data == PG_DATA_HALF) {
-    } else if (look->major == 0 || !exists(look->real_dir, "global/pg_control")) {
+    } else if (look->major == 0 || !has_file(look->real_dir, "global/pg_control")) {
         look->data = PG_DATA_UNREADABLE;
         snprintf(look->words, sizeof(look->words), "%.150s is not a PostgreSQL data directory",
                  look->data_dir);
     } else {
         look->data = PG_DATA_USED;
         look->untouched = files_untouched(look->real_dir);
-        look->recovery_signal = exists(look->real_dir, "recovery.signal");
+        look->recovery_signal = has_file(look->real_dir, "recovery.signal");
         look->dynamic_json = kept_config_read(look->real_dir, look->dynamic_words);
     }
 }
@@ -125,8 +106,9 @@ static void look_at_directory(struct look *look)
  * no server was found may be said only when none of its processes is left. */
 static void sweep(struct look *look)
 {
-    char text[32];
-    int left, single = read_head(look->real_dir, "postmaster.pid", text, sizeof(text)) ? -atoi(text) : 0;
+    char path[PG_PATH_LEN], text[32];
+    int single = file_head(path_join(path, look->real_dir, "postmaster.pid"), text, sizeof(text)) ? -atoi(text) : 0;
+    int left;
 
     if (look->pid != 0 || look->data == PG_DATA_EMPTY || look->converting)
         return;

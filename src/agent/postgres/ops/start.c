@@ -46,22 +46,19 @@ static void logical_run(struct job *job)
 {
     enum { DATABASE_AT = 80 }; /* in ReplicationSlotOnDisk: 16 bytes of header, 64 of name */
     struct logical_job *logical = (struct logical_job *)(void *)job;
-    DIR *dir = opendir(logical->dir);
-    const struct dirent *entry;
+    dir_auto *dir = opendir(logical->dir);
 
     real_path(logical->real_dir, logical->real_dir);
-    while (dir != NULL && logical->found[0] == '\0' && (entry = readdir(dir)) != NULL) {
+    for (const char *name; logical->found[0] == '\0' && (name = directory_next(dir)) != NULL;) {
         char path[PG_PATH_LEN + 320];
         uint32_t database = 0;
 
-        if (strchr(entry->d_name, '.') != NULL)
+        if (strchr(name, '.') != NULL)
             continue; /* no slot, or one that is being made */
-        snprintf(path, sizeof(path), "%s/%s/state", logical->dir, entry->d_name);
+        snprintf(path, sizeof(path), "%s/%s/state", logical->dir, name);
         if (file_read_at(path, DATABASE_AT, &database, sizeof(database)) && database != 0)
-            snprintf(logical->found, sizeof(logical->found), "%.*s", NAME_LEN - 1, entry->d_name);
+            snprintf(logical->found, sizeof(logical->found), "%.*s", NAME_LEN - 1, name);
     }
-    if (dir != NULL)
-        closedir(dir);
 }
 
 static void look_for_logical(struct pg *pg, op_next next)

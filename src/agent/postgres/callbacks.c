@@ -4,76 +4,54 @@
 
 #include "callbacks.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/scoped.h"
 
 #include <string.h>
 
-static void ended(struct pg *pg, const struct child_result *result)
+static void ended(void *ctx, const struct child_result *result)
 {
-    if (result->err == ERR_CHILD)
-        log_warning(pg->cfg.log, "callback: %s", result->errmsg);
-}
-
-static void main_cb(void *ctx, const struct child_result *result)
-{
-    struct pg *pg = ctx;
+    struct callback *callback = ctx;
 
     if (result->err != ERR_CANCELED) /* a killed one has been replaced already */
-        pg->callbacks.main = NULL;
-    ended(pg, result);
-}
-
-static void reload_cb(void *ctx, const struct child_result *result)
-{
-    struct pg *pg = ctx;
-
-    if (result->err != ERR_CANCELED)
-        pg->callbacks.reload = NULL;
-    ended(pg, result);
+        callback->child = NULL;
+    if (result->err == ERR_CHILD)
+        log_warning(callback->log, "callback: %s", result->errmsg);
 }
 
 void callbacks_run(void *ctx, const char *action, const char *role)
 {
     struct pg *pg = ctx;
     const char *command = json_string_value(json_object_get(pg_setting(pg, "callbacks"), action));
-    bool reload = strcmp(action, "on_reload") == 0;
-    struct child **place = reload ? &pg->callbacks.reload : &pg->callbacks.main;
+    struct callback *callback = &pg->callbacks[strcmp(action, "on_reload") == 0];
     const char *argv[PG_ARGV_MAX];
     struct child_options options = {.argv = argv, .inherit = true, .capable = true};
+    buf_auto words = {.max = 1 << 16};
     char errmsg[ERRMSG_LEN];
-    struct buf words;
-    unsigned n, i;
+    unsigned n;
 
     if (command == NULL || pg->closing)
         return;
-    if (strcmp(role, "promoted") == 0)
-        role = "primary";
-    if (*place != NULL) {
-        child_kill(*place);
-        *place = NULL;
-    }
-    buf_init(&words, 1 << 16);
+    if (callback->child != NULL)
+        child_kill(callback->child);
+    *callback = (struct callback){.log = pg->cfg.log};
     if (words_split(command, &words, &n) != 0 || n > PG_ARGV_MAX - 4) {
         log_error(pg->cfg.log, "callback %s: the command cannot be split into arguments", action);
-    } else {
-        i = argv_append(argv, 0, &words, n);
-        argv[i++] = action;
-        argv[i++] = role;
-        argv[i++] = pg->config->scope;
-        argv[i] = NULL;
-        if (child_start(pg->loop, &pg->open_handles, &options, reload ? reload_cb : main_cb, pg,
-                        place, errmsg) != 0) {
-            log_error(pg->cfg.log, "callback %s: %s", action, errmsg);
-            *place = NULL;
-        }
+        return;
     }
-    buf_close(&words);
+    n = argv_append(argv, 0, &words, n);
+    argv[n++] = action;
+    argv[n++] = strcmp(role, "promoted") == 0 ? "primary" : role;
+    argv[n++] = pg->config->scope;
+    argv[n] = NULL;
+    if (child_start(pg->loop, &pg->open_handles, &options, ended, callback, &callback->child, errmsg) != 0)
+        log_error(pg->cfg.log, "callback %s: %s", action, errmsg);
 }
 
 void callbacks_close(struct pg *pg)
 {
-    if (pg->callbacks.main != NULL)
-        child_detach(pg->callbacks.main);
-    if (pg->callbacks.reload != NULL)
-        child_detach(pg->callbacks.reload);
-    pg->callbacks.main = pg->callbacks.reload = NULL;
+    for (struct callback *callback = pg->callbacks; callback < pg->callbacks + CALLBACKS; callback++) {
+        if (callback->child != NULL)
+            child_detach(callback->child);
+        callback->child = NULL;
+    }
 }

@@ -3,8 +3,11 @@
 
 struct pg;
 
-struct callbacks {
-    struct child *main, *reload;
+enum { CALLBACKS = 2 }; /* the second place is that of on_reload */
+
+struct callback {
+    struct child *child; /* NULL: none runs */
+    struct log *log;
 };
 void callbacks_run(void *ctx, const char *action, const char *role);
 void callbacks_close(struct pg *pg);

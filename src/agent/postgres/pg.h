@@ -180,7 +180,7 @@ struct pg {
     struct subscriptions subscriptions;
     struct streaming_error streaming_error;
     struct consumers consumers;
-    struct callbacks callbacks;
+    struct callback callbacks[CALLBACKS];
     struct background background;
     struct control_watch control_watch;
     struct kept_file kept_files[PG_FILES];

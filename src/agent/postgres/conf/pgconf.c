@@ -2,6 +2,8 @@
 
 #include "pgquorum/backup.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <ctype.h>
@@ -21,11 +23,7 @@ static const char header[] =
 
 const json_t *pgconf_setting(const json_t *local, const json_t *dynamic, const char *key)
 {
-    const json_t *value = json_object_get(local, key);
-
-    if (value == NULL || json_is_null(value))
-        value = json_object_get(dynamic, key);
-    return value == NULL || json_is_null(value) ? NULL : value;
+    return json_given(json_given(local, key) != NULL ? local : dynamic, key);
 }
 
 const char *pgconf_setting_text(const json_t *local, const json_t *dynamic, const char *key)
@@ -181,25 +179,19 @@ static void warn(struct buf *warnings, const char *name, const char *value, cons
         buf_printf(warnings, "parameter %s = '%s': %s\n", name, value, why);
 }
 
-/* wal_keep_segments and wal_keep_size speak of the same thing: take either, in 16 MB segments. */
-static const json_t *wal_keep_other(const struct pgconf_in *in, const json_t *parameters,
-                                    const char *name, json_t **ret_made)
+/* wal_keep_segments and wal_keep_size speak of the same thing: take either, in 16 MB segments. A new reference. */
+static json_t *wal_keep_other(const json_t *parameters, const char *name)
 {
-    const json_t *other;
-    int64_t number;
+    const json_t *segments = get_any_case(parameters, "wal_keep_segments");
+    const json_t *size = get_any_case(parameters, "wal_keep_size");
+    int64_t n;
 
-    *ret_made = NULL;
-    if (strcmp(name, "wal_keep_size") == 0) {
-        other = get_any_case(parameters, "wal_keep_segments");
-        if (other != NULL && value_parse_int(other, NULL, &number) && number > 0 &&
-            number < INT32_MAX / 16)
-            *ret_made = json_sprintf("%" PRId64 "MB", number * 16);
-    } else if (strcmp(name, "wal_keep_segments") == 0 && in->major < 13) {
-        other = get_any_case(parameters, "wal_keep_size");
-        if (other != NULL && value_parse_int(other, "MB", &number) && number > 0)
-            *ret_made = json_integer((number + 15) / 16);
-    }
-    return *ret_made;
+    if (strcmp(name, "wal_keep_size") == 0 && segments != NULL && value_parse_int(segments, NULL, &n) && n > 0 &&
+        n < INT32_MAX / 16)
+        return json_sprintf("%" PRId64 "MB", n * 16);
+    if (strcmp(name, "wal_keep_segments") == 0 && size != NULL && value_parse_int(size, "MB", &n) && n > 0)
+        return json_integer((n + 15) / 16);
+    return NULL;
 }
 
 static int put(json_t *object, const char *name, const char *value)
@@ -240,13 +232,13 @@ static int put_controlled(const struct pgconf_in *in, json_t *out, struct buf *w
     for (size_t i = 0; i < CONTROLLED_NR; i++) {
         const struct controlled *parameter = &controlled[i];
         const json_t *value;
-        json_t *made = NULL;
+        json_auto_t *made = NULL;
 
         if (parameter->check == CHECK_NONE || !controlled_known(parameter, in->major))
             continue;
         value = get_any_case(parameters, parameter->name);
         if (value == NULL)
-            value = wal_keep_other(in, parameters, parameter->name, &made);
+            value = made = wal_keep_other(parameters, parameter->name);
         snprintf(text, sizeof(text), "%s", parameter->def);
         if (value != NULL && controlled_accepts(parameter, value))
             (void)controlled_text(parameter, value, text, sizeof(text));
@@ -258,7 +250,6 @@ static int put_controlled(const struct pgconf_in *in, json_t *out, struct buf *w
         if (parameter->check == CHECK_WAL_LEVEL && strcasecmp(text, "hot_standby") == 0)
             snprintf(text, sizeof(text), "replica");
         rv |= put(out, parameter->name, text);
-        json_decref(made);
     }
     return rv;
 }
@@ -389,13 +380,11 @@ json_t *pgconf_recovery(const struct pgconf_in *in)
     const json_t *sections[] = {pgconf_setting(in->local, in->dynamic, "recovery_conf"),
                                 json_object_get(in->dynamic, "parameters"),
                                 json_object_get(in->local, "parameters")};
-    json_t *out = json_object();
+    json_auto_t *out = json_object();
     const char *key;
     json_t *value;
     int rv = 0;
 
-    if (out == NULL)
-        return NULL;
     if (in->standby_cluster == NULL && (value = json_object_get(in->archiving, "restore_command")) != NULL)
         rv |= put_recovery_value(in, out, "restore_command", value);
     for (size_t i = parameters_have_recovery(in) ? 1 : 0; i < 3; i++) {
@@ -417,11 +406,7 @@ json_t *pgconf_recovery(const struct pgconf_in *in)
         if (in->primary_conninfo != NULL && in->primary_slot_name != NULL)
             rv |= put(out, "primary_slot_name", in->primary_slot_name);
     }
-    if (rv != 0) {
-        json_decref(out);
-        return NULL;
-    }
-    return out;
+    return rv == 0 ? json_incref(out) : NULL;
 }
 
 /* ---- all parameters ---- */
@@ -534,7 +519,7 @@ static void warn_local(const struct pgconf_in *in, const json_t *used, struct bu
 
 json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
 {
-    json_t *out = json_object();
+    json_auto_t *out = json_object();
     char text[32];
     int rv = 0;
 
@@ -573,19 +558,15 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
         snprintf(text, sizeof(text), "%" PRIu64, in->epoch);
         rv |= put(out, "pgquorum.epoch", text);
     }
-    if (rv != 0) {
-        json_decref(out);
-        return NULL;
-    }
-    return out;
+    return rv == 0 ? json_incref(out) : NULL;
 }
 
 /* ---- texts ---- */
 
 /* A value ends with its line: what is written over several (a YAML block) goes there as an escape. */
-static void append_quoted(struct buf *out, const char *value)
+static void append_line(struct buf *out, const char *name, const char *separator, const char *value)
 {
-    buf_append(out, "'", 1);
+    buf_printf(out, "%s%s'", name, separator);
     for (; *value != '\0'; value++) {
         if (*value == '\n') {
             buf_append(out, "\\n", 2);
@@ -595,7 +576,7 @@ static void append_quoted(struct buf *out, const char *value)
             buf_append(out, value, 1);
         buf_append(out, value, 1);
     }
-    buf_append(out, "'", 1);
+    buf_append(out, "'\n", 2);
 }
 
 static int compare_names(const void *a, const void *b)
@@ -616,11 +597,8 @@ static void append_sorted(struct buf *out, const json_t *object)
     }
     json_object_foreach((json_t *)object, key, value) names[i++] = key;
     qsort(names, n, sizeof(*names), compare_names);
-    for (i = 0; i < n; i++) {
-        buf_printf(out, "%s = ", names[i]);
-        append_quoted(out, json_string_value(json_object_get(object, names[i])));
-        buf_append(out, "\n", 1);
-    }
+    for (i = 0; i < n; i++)
+        append_line(out, names[i], " = ", json_string_value(json_object_get(object, names[i])));
     free(names);
 }
 
@@ -629,12 +607,9 @@ static void append_file(struct buf *out, const json_t *parameters, const char *n
 {
     char path[VALUE_LEN];
 
-    if (json_object_get(parameters, name) != NULL)
-        return;
     snprintf(path, sizeof(path), "%s/%s", config_dir, file);
-    buf_printf(out, "%s = ", name);
-    append_quoted(out, path);
-    buf_append(out, "\n", 1);
+    if (json_object_get(parameters, name) == NULL)
+        append_line(out, name, " = ", path);
 }
 
 void pgconf_text(const struct pgconf_in *in, const json_t *parameters, const json_t *recovery,
@@ -644,9 +619,8 @@ void pgconf_text(const struct pgconf_in *in, const json_t *parameters, const jso
     if (in->archiving_ended) /* first, so that any command of the operator's overrides it */
         buf_printf(out, "archive_command = '" BACKUP_ENDED "'\n");
     if (in->include != NULL) {
-        buf_printf(out, "include ");
-        append_quoted(out, in->include);
-        buf_append(out, "\n\n", 2);
+        append_line(out, "include", " ", in->include);
+        buf_append(out, "\n", 1);
     }
     append_sorted(out, parameters);
     append_file(out, parameters, "hba_file", in->config_dir, "pg_hba.conf");
@@ -691,9 +665,7 @@ void pgconf_plain_lines(const json_t *list, struct buf *out)
     }
 }
 
-/* Copy the lines of text except those that set a parameter which `drop` wants gone. */
-static bool filter_lines(const char *text, bool (*drop)(const char *name, const char *arg),
-                         const char *arg, struct buf *out)
+bool pgconf_filter_auto(const char *text, const char *also, struct buf *out)
 {
     bool dropped = false;
 
@@ -705,28 +677,13 @@ static bool filter_lines(const char *text, bool (*drop)(const char *name, const 
 
         len += text[len] == '\n';
         snprintf(name, sizeof(name), "%.*s", (int)(word < sizeof(name) ? word : 0), text + skip);
-        if (drop(name, arg))
+        if (pgconf_is_recovery(name) || (also != NULL && strcasecmp(name, also) == 0))
             dropped = true;
         else
             buf_append(out, text, len);
         text += len;
     }
     return dropped;
-}
-
-static bool drop_name(const char *name, const char *arg)
-{
-    return strcasecmp(name, arg) == 0;
-}
-
-static bool drop_ours(const char *name, const char *arg)
-{
-    return pgconf_is_recovery(name) || (arg != NULL && drop_name(name, arg));
-}
-
-bool pgconf_filter_auto(const char *text, const char *also, struct buf *out)
-{
-    return filter_lines(text, drop_ours, also, out);
 }
 
 bool pgconf_bad_parameter(const char *errors, char *ret_name, size_t len)

@@ -11,6 +11,7 @@
 #include "os/libpq_environment.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
+#include "pgquorum/scoped.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -63,30 +64,28 @@ void pg_members_changed(struct pg *pg, const struct state *state)
     settings_apply(pg);
 }
 
-static void add_lines(struct pg *pg, struct files *files, const json_t *parameters,
-                      const char *parameter, const char *role, const char *setting, const char *file)
+/* `setting` is "pg_hba" or "pg_ident", and `parameter` the one that names the operator's own file. */
+static void add_lines(struct pg *pg, struct files *files, const json_t *parameters, const char *parameter,
+                      const char *role, const char *setting, const char *file)
 {
     const json_t *list = settings_access_list(pg, setting, role);
+    buf_auto text = {.max = TEXT_MAX};
     char path[PG_PATH_LEN];
-    struct buf text;
 
     if (json_object_get(parameters, parameter) != NULL)
-        return; /* the operator's own file */
+        return;
     path_join(path, pg->config_dir, file);
-    buf_init(&text, TEXT_MAX);
-    if (!json_is_array(list) || json_array_size(list) == 0) {
+    if (json_array_size(list) == 0) {
         /* A copy of the data directory does not bring what is elsewhere: there each node makes its own. */
         if (strcmp(setting, "pg_hba") == 0)
             pgconf_plain_lines(json_object_get(pg->config->bootstrap, "pg_hba"), &text);
         files_add(files, FILE_ENSURE, path, NULL, text.len > 0 ? buf_cstr(&text) : NULL, 0600, true);
-        buf_close(&text);
         return;
     }
     settings_access_text(pg, pg->dynamic, setting, list, &text);
     files->failed |= text.failed;
     if (!conf_check_keeps(pg, files, setting))
         files_add_call(files, conf_check_write_access, path, setting, buf_cstr(&text));
-    buf_close(&text);
 }
 
 static void add_base(struct pg *pg, struct files *files, char ret_include[PG_PATH_LEN],
@@ -147,7 +146,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
     /* The epoch and synchronous_standby_names of an adopted primary are unknown until it answers. Its pg_hba.conf may be
      * what keeps it from answering. */
     bool access_only = !standby && pg->process.pid != 0 && pg->facts.adopted && pg->facts.query_ms == 0;
-    struct buf text, conninfo, warnings;
+    buf_auto text = {.max = TEXT_MAX}, conninfo = {.max = 1 << 16}, warnings = {.max = 1 << 16};
     struct pgconf_in in = {
         .local = pg->config->postgresql.settings,
         .dynamic = pg->dynamic,
@@ -176,9 +175,6 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
     };
     json_t *parameters, *recovery;
 
-    buf_init(&text, TEXT_MAX);
-    buf_init(&conninfo, 1 << 16);
-    buf_init(&warnings, 1 << 16);
     if (follows) {
         settings_conninfo(pg, &pg->config->postgresql.replication, &pg->upstream, true, &conninfo);
         in.primary_conninfo = buf_cstr(&conninfo);
@@ -195,12 +191,10 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
     recovery = pg->settings.restoring != NULL ? json_incref(pg->settings.restoring) : pgconf_recovery(&in);
     if (parameters != NULL && recovery != NULL) {
         conf_check_plan(pg, &in, parameters, recovery, files);
-        /* the startup process sleeps that long now and then after it has taken the promotion
-         * request */
-        if (pg->settings.promoting)
-            (void)json_object_set_new(parameters, "wal_retrieve_retry_interval",
-                                      json_string("5ms"));
-        if (pg->settings.promoting) { /* readers must not delay it; startup.c ends a wait that has begun */
+        if (pg->settings.promoting) {
+            /* the startup process sleeps that long now and then after it has taken the promotion request */
+            (void)json_object_set_new(parameters, "wal_retrieve_retry_interval", json_string("5ms"));
+            /* readers must not delay it; startup.c ends a wait that has begun */
             (void)json_object_set_new(parameters, "max_standby_streaming_delay", json_string("0"));
             (void)json_object_set_new(parameters, "max_standby_archive_delay", json_string("0"));
             (void)json_object_set_new(recovery, "archive_cleanup_command", json_string("")); /* nor the archive */
@@ -229,16 +223,12 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
     }
     if (parameters == NULL || recovery == NULL || text.failed || conninfo.failed) {
         files->failed = true;
-        files->job.err = ERR_NOMEM;
-        errmsg_set(files->job.errmsg, "out of memory while building postgresql.conf");
+        job_error(&files->job, ERR_NOMEM, "out of memory while building postgresql.conf");
     }
     remark(pg, &warnings);
     hold(&pg->settings, in.held);
     json_decref(in.refused);
     json_decref(recovery);
-    buf_close(&text);
-    buf_close(&conninfo);
-    buf_close(&warnings);
     return parameters;
 }
 
@@ -275,13 +265,6 @@ static bool of_the_standby(const char *name)
 
 static void pending_timer_cb(uv_timer_t *timer);
 
-/* No answer: asked again, for a standby may be waiting for its restart. */
-static void pending_failed(struct pg *pg)
-{
-    if (!pg->closing)
-        uv_timer_start(&pg->settings.timer, pending_timer_cb, PENDING_AGAIN_MS, 0);
-}
-
 static void pending_cb(void *ctx, int err, const PGresult *res)
 {
     struct pg *pg = ctx;
@@ -310,8 +293,8 @@ static void pending_cb(void *ctx, int err, const PGresult *res)
             facts->pending_restart ? json_dumps(reason, JSON_COMPACT | JSON_SORT_KEYS) : NULL;
         json_decref(reason);
         pg_changed(pg);
-    } else {
-        pending_failed(pg);
+    } else if (!pg->closing) { /* asked again, for a standby may be waiting for its restart */
+        uv_timer_start(&pg->settings.timer, pending_timer_cb, PENDING_AGAIN_MS, 0);
     }
     sql_free(pg->settings.sql);
     pg->settings.sql = NULL;

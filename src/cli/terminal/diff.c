@@ -9,8 +9,7 @@
 enum { CONTEXT = 3 };
 
 struct lines {
-    const char **at;
-    size_t *len;
+    const char **at; /* each ends with its newline, or with the text */
     size_t n;
 };
 
@@ -21,33 +20,19 @@ struct edit {             /* one line of the result */
 
 static bool lines_split(const char *text, struct lines *ret)
 {
-    size_t n = 0;
-
-    for (const char *at = text; *at != '\0'; at++)
-        n += *at == '\n' || at[1] == '\0';
-    ret->at = calloc(n + 1, sizeof(*ret->at));
-    ret->len = calloc(n + 1, sizeof(*ret->len));
-    ret->n = 0;
-    if (ret->at == NULL || ret->len == NULL)
-        return false;
-    while (*text != '\0') {
-        ret->at[ret->n] = text;
-        ret->len[ret->n] = strcspn(text, "\n");
-        text += ret->len[ret->n++];
-        text += *text == '\n';
+    ret->at = calloc(strlen(text) + 1, sizeof(*ret->at));
+    for (; ret->at != NULL && *text != '\0'; text += *text == '\n') {
+        ret->at[ret->n++] = text;
+        text += strcspn(text, "\n");
     }
-    return true;
-}
-
-static void lines_close(struct lines *l)
-{
-    free(l->at);
-    free(l->len);
+    return ret->at != NULL;
 }
 
 static bool lines_equal(const struct lines *a, size_t i, const struct lines *b, size_t j)
 {
-    return a->len[i] == b->len[j] && memcmp(a->at[i], b->at[j], a->len[i]) == 0;
+    size_t len = strcspn(a->at[i], "\n");
+
+    return strncmp(a->at[i], b->at[j], len) == 0 && strchr("\n", b->at[j][len]) != NULL;
 }
 
 /* table[i][j]: length of the longest common subsequence of the rests from line i and line j on. */
@@ -105,11 +90,9 @@ static void hunk_print(FILE *out, const struct lines *a, const struct lines *b,
     range_print(out, '+', edits[from].after, edits[to].after - edits[from].after);
     fputs(" @@\n", out);
     for (size_t k = from; k < to; k++) {
-        bool added = edits[k].kind == '+';
-        const struct lines *side = added ? b : a;
-        size_t line = added ? edits[k].after : edits[k].before;
+        const char *line = edits[k].kind == '+' ? b->at[edits[k].after] : a->at[edits[k].before];
 
-        fprintf(out, "%c%.*s\n", edits[k].kind, (int)side->len[line], side->at[line]);
+        fprintf(out, "%c%.*s\n", edits[k].kind, (int)strcspn(line, "\n"), line);
     }
 }
 
@@ -151,6 +134,6 @@ void diff_print(FILE *out, const char *before, const char *after)
     }
     free(edits);
     free(table);
-    lines_close(&a);
-    lines_close(&b);
+    free(a.at);
+    free(b.at);
 }

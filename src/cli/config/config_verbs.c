@@ -5,6 +5,7 @@
 #include "os/fs.h"
 #include "os/program.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -14,6 +15,28 @@
 
 /* show-config and edit-config. An edit is a compare-and-set: the version that was read goes back as
  * If-Match. */
+
+enum { TEXT_MAX = 1 << 20 };
+
+struct edit {
+    struct cli *cli;
+    struct cluster cluster;
+    struct http_call read; /* has the version */
+    json_t *old, *config;
+    struct buf before, after; /* what is shown */
+};
+
+static void edit_close(struct edit *e)
+{
+    buf_close(&e->before);
+    buf_close(&e->after);
+    json_decref(e->config);
+    json_decref(e->old);
+    http_call_close(&e->read);
+    cluster_close(&e->cluster);
+}
+
+#define edit_auto __attribute__((cleanup(edit_close))) struct edit
 
 /* version NULL: the one in use. True with *ret_config NULL: the node says that there is none. False: the error is printed. */
 static bool config_get(const struct cli *cli, const struct cluster *c, const char *version, struct http_call *ret,
@@ -30,26 +53,23 @@ static bool config_get(const struct cli *cli, const struct cluster *c, const cha
     return *ret_config != NULL;
 }
 
-/* The cluster's configuration. 0 or the exit code. */
-static int config_read(struct cli *cli, struct cluster *ret_cluster, struct http_call *ret_call,
-                       json_t **ret_config)
+/* Reads the cluster's configuration into `old` and `before`. 0 or the exit code. */
+static int edit_open(struct edit *e)
 {
-    int rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, ret_cluster);
+    struct cli *cli = e->cli;
+    int rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &e->cluster);
 
     if (rv != 0)
         return rv;
-    cluster_say_quorum(cli, ret_cluster);
-    if (json_object_get(ret_cluster->document, "scope") == NULL) /* another cluster's nodes */
-        rv = cli_error(cli, "The config key does not exist in the cluster %s", ret_cluster->name);
-    else if (!config_get(cli, ret_cluster, NULL, ret_call, ret_config))
-        rv = 1;
-    else if (*ret_config == NULL)
-        rv = cli_error(cli, "The config key does not exist in the cluster %s", ret_cluster->name);
-    if (rv != 0) {
-        http_call_close(ret_call);
-        cluster_close(ret_cluster);
-    }
-    return rv;
+    cluster_say_quorum(cli, &e->cluster);
+    if (json_object_get(e->cluster.document, "scope") != NULL && /* else they are another cluster's nodes */
+        !config_get(cli, &e->cluster, NULL, &e->read, &e->old))
+        return 1;
+    if (e->old == NULL)
+        return cli_error(cli, "The config key does not exist in the cluster %s", e->cluster.name);
+    e->before.max = e->after.max = TEXT_MAX;
+    yaml_dump(e->old, &e->before);
+    return 0;
 }
 
 /* An earlier version; NULL: the error is printed. */
@@ -85,45 +105,27 @@ static int versions_print(const struct cli *cli, const struct cluster *c)
     return 0;
 }
 
-static void config_dump(const json_t *config, struct buf *ret)
-{
-    buf_init(ret, 1 << 20);
-    if (config != NULL)
-        yaml_dump(config, ret);
-}
-
 int show_config_verb(struct cli *cli)
 {
     const char *version = cli_text(cli, "version"), *since = cli_text(cli, "diff");
-    json_t *config, *earlier = NULL;
-    struct buf text, earlier_text;
-    struct http_call call = {0};
-    struct cluster c;
-    int rv = config_read(cli, &c, &call, &config);
+    edit_auto e = {.cli = cli};
+    int rv = edit_open(&e);
 
     if (rv != 0)
         return rv;
     if (version != NULL || since != NULL)
-        earlier = config_earlier(cli, &c, version != NULL ? version : since);
-    config_dump(config, &text);
-    config_dump(earlier, &earlier_text);
+        e.config = config_earlier(cli, &e.cluster, version != NULL ? version : since);
     if (cli_flag(cli, "versions"))
-        rv = versions_print(cli, &c);
-    else if (version == NULL && since == NULL)
-        cli_say(cli, "%s", buf_cstr(&text));
-    else if (earlier == NULL)
-        rv = 1;
-    else if (version != NULL)
-        cli_say(cli, "%s", buf_cstr(&earlier_text));
+        return versions_print(cli, &e.cluster);
+    if (e.config != NULL)
+        yaml_dump(e.config, &e.after);
+    else if (version != NULL || since != NULL)
+        return 1;
+    if (version == NULL && since != NULL)
+        diff_print(cli->io.out, buf_cstr(&e.after), buf_cstr(&e.before));
     else
-        diff_print(cli->io.out, buf_cstr(&earlier_text), buf_cstr(&text));
-    buf_close(&text);
-    buf_close(&earlier_text);
-    json_decref(earlier);
-    json_decref(config);
-    http_call_close(&call);
-    cluster_close(&c);
-    return rv;
+        cli_say(cli, "%s", buf_cstr(version != NULL ? &e.after : &e.before));
+    return 0;
 }
 
 /* ---- the new document ---- */
@@ -179,32 +181,25 @@ static int pair_set(const struct cli *cli, json_t *config, const char *prefix, c
     return 0;
 }
 
-/* The YAML map in a file, "-" for standard input. 0 and *ret, or the exit code. */
-static int document_read(const struct cli *cli, const char *path, json_t **ret)
+/* The YAML map in a file, "-" for standard input. NULL: the error is printed. Close *ret_text in any case. */
+static json_t *document_read(const struct cli *cli, const char *path, struct buf *ret_text)
 {
-    bool input = strcmp(path, "-") == 0;
-    FILE *file = input ? cli->io.in : fopen(path, "re");
+    FILE *file = strcmp(path, "-") == 0 ? cli->io.in : fopen(path, "re");
     char errmsg[ERRMSG_LEN] = "";
-    struct buf text;
-    bool whole;
-    int rv = 0;
+    json_auto_t *document = NULL;
 
+    buf_close(ret_text);
     if (file == NULL)
-        return cli_error(cli, "%s: %s", path, strerror(errno));
-    whole = stream_read(file, 1 << 20, &text);
-    if (!input)
+        cli_error(cli, "%s: %s", path, strerror(errno));
+    else if (!stream_read(file, TEXT_MAX, ret_text))
+        cli_error(cli, "%s cannot be read", path);
+    else if (yaml_parse(buf_cstr(ret_text), ret_text->len, &document, errmsg) != 0)
+        cli_error(cli, "%s: %s", path, errmsg);
+    else if (!json_is_object(document))
+        cli_error(cli, "%s: not a YAML map", path);
+    if (file != NULL && file != cli->io.in)
         fclose(file);
-    *ret = NULL;
-    if (!whole)
-        rv = cli_error(cli, "%s cannot be read", path);
-    else if (yaml_parse(buf_cstr(&text), text.len, ret, errmsg) != 0)
-        rv = cli_error(cli, "%s: %s", path, errmsg);
-    else if (!json_is_object(*ret))
-        rv = cli_error(cli, "%s: not a YAML map", path);
-    buf_close(&text);
-    if (rv != 0)
-        json_decref(*ret);
-    return rv;
+    return json_is_object(document) ? json_incref(document) : NULL;
 }
 
 static bool edited_by_options(const struct cli *cli)
@@ -222,47 +217,36 @@ static bool reads_input(const struct cli *cli)
 }
 
 /* restore or replace, then apply, then the single values. 0 or the exit code. */
-static int options_apply(const struct cli *cli, const struct cluster *c, json_t **config)
+static int options_apply(struct edit *e)
 {
+    const struct cli *cli = e->cli;
     const char *restore = cli_text(cli, "restore");
     const char *apply = cli_text(cli, "apply"), *replace = cli_text(cli, "replace");
-    json_t *document;
+    json_auto_t *patch = NULL;
+    buf_auto text = {0};
     int rv = 0;
 
-    if (restore != NULL) {
-        document = config_earlier(cli, c, restore);
-        if (document == NULL)
-            return 1;
-        json_decref(*config);
-        *config = document;
+    e->config = restore != NULL ? config_earlier(cli, &e->cluster, restore) : json_deep_copy(e->old);
+    if (e->config != NULL && replace != NULL) {
+        json_decref(e->config);
+        e->config = document_read(cli, replace, &text);
     }
-    if (replace != NULL) {
-        rv = document_read(cli, replace, &document);
-        if (rv != 0)
-            return rv;
-        json_decref(*config);
-        *config = document;
-    }
-    if (apply != NULL) {
-        rv = document_read(cli, apply, &document);
-        if (rv != 0)
-            return rv;
-        dynconf_merge(*config, document);
-        json_decref(document);
-    }
+    if (e->config == NULL || (apply != NULL && (patch = document_read(cli, apply, &text)) == NULL))
+        return 1;
+    if (patch != NULL)
+        dynconf_merge(e->config, patch);
     for (unsigned i = 0; rv == 0 && i < cli->args.options_nr; i++) {
         const struct cli_option *o = cli->args.options[i].option;
 
         if (o->letter == 's' || o->letter == 'p')
-            rv = pair_set(cli, *config, o->letter == 'p' ? "postgresql.parameters." : "",
-                          cli->args.options[i].value);
+            rv = pair_set(cli, e->config, o->letter == 'p' ? "postgresql.parameters." : "", cli->args.options[i].value);
     }
     return rv;
 }
 
 /* ---- the editor ---- */
 
-static bool program_found(const struct cli *cli, const char *name)
+static bool program_found(const struct cli *cli, const char *command)
 {
     const char *path = cli_environ(cli, "PATH");
     char file[CLI_TEXT_LEN];
@@ -270,7 +254,7 @@ static bool program_found(const struct cli *cli, const char *name)
     while (path != NULL && *path != '\0') {
         size_t len = strcspn(path, ":");
 
-        snprintf(file, sizeof(file), "%.*s/%s", (int)len, path, name);
+        snprintf(file, sizeof(file), "%.*s/%.*s", (int)len, path, (int)strcspn(command, " "), command);
         if (access(file, X_OK) == 0)
             return true;
         path += len;
@@ -279,15 +263,16 @@ static bool program_found(const struct cli *cli, const char *name)
     return false;
 }
 
-static const char *editor_name(const struct cli *cli)
+/* The command in a variable, or else the first of two programs that is installed; NULL none. */
+static const char *command_for(const struct cli *cli, const char *variable, const char *first, const char *second)
 {
-    const char *editor = cli_environ(cli, "EDITOR");
+    const char *command = cli_environ(cli, variable);
 
-    if (editor != NULL && editor[0] != '\0')
-        return editor;
-    if (program_found(cli, "editor"))
-        return "editor";
-    return program_found(cli, "vi") ? "vi" : NULL;
+    if (command != NULL && command[0] != '\0')
+        return command;
+    if (program_found(cli, first))
+        return first;
+    return program_found(cli, second) ? second : NULL;
 }
 
 /* Run `command file` by the shell; the exit code, -1 when it could not be run. */
@@ -311,61 +296,33 @@ static bool file_fill(int fd, const char *text)
     return close(fd) == 0 && good;
 }
 
-/* Let the user edit the text: *ret_text is what the file held then. 0 or the exit code. */
-static int editor_run(const struct cli *cli, const struct cluster *c, const char *before,
-                      struct buf *ret_text, json_t **config)
+/* Lets the user edit the text: `after` is what the file held then. 0 or the exit code. */
+static int editor_run(struct edit *e)
 {
-    const char *editor = editor_name(cli), *dir = cli_environ(cli, "TMPDIR");
+    const struct cli *cli = e->cli;
+    const char *editor = command_for(cli, "EDITOR", "editor", "vi"), *dir = cli_environ(cli, "TMPDIR");
     char path[CLI_TEXT_LEN];
-    json_t *document;
-    FILE *file;
-    int fd, code, rv;
+    int fd, code;
 
     if (editor == NULL)
-        return cli_error(cli,
-                         "EDITOR environment variable is not set. editor or vi are not available");
-    snprintf(path, sizeof(path), "%s/%s-config-XXXXXX.yaml", dir != NULL ? dir : "/tmp", c->name);
+        return cli_error(cli, "EDITOR environment variable is not set. editor or vi are not available");
+    snprintf(path, sizeof(path), "%s/%s-config-XXXXXX.yaml", dir != NULL ? dir : "/tmp", e->cluster.name);
     fd = mkstemps(path, 5);
-    if (fd < 0 || !file_fill(fd, before))
+    if (fd < 0 || !file_fill(fd, buf_cstr(&e->before)))
         return cli_error(cli, "%s: %s", path, strerror(errno));
     fflush(cli->io.out);
     code = shell_run(editor, path);
-    if (code != 0) {
-        unlink(path);
-        return cli_error(cli, "Editor exited with return code %d", code);
-    }
-    rv = document_read(cli, path, &document);
-    file = fopen(path, "re");
-    if (file != NULL) {
-        buf_close(ret_text);
-        (void)stream_read(file, 1 << 20, ret_text);
-        fclose(file);
-    }
+    e->config = code == 0 ? document_read(cli, path, &e->after) : NULL;
     unlink(path);
-    if (rv != 0)
-        return rv;
-    json_decref(*config);
-    *config = document;
-    return 0;
+    return code != 0 ? cli_error(cli, "Editor exited with return code %d", code) : e->config == NULL;
 }
 
 /* ---- showing and storing ---- */
 
-/* NULL none */
-static const char *pager_name(const struct cli *cli)
-{
-    const char *pager = cli_environ(cli, "PAGER");
-
-    if (pager != NULL && pager[0] != '\0')
-        return pager;
-    if (program_found(cli, "less"))
-        return "less -FRX";
-    return program_found(cli, "more") ? "more" : NULL;
-}
-
 static void changes_print(const struct cli *cli, const char *before, const char *after)
 {
-    const char *pager = cli->terminal ? pager_name(cli) : NULL, *const argv[] = {"sh", "-c", pager, NULL};
+    const char *pager = cli->terminal ? command_for(cli, "PAGER", "less -FRX", "more") : NULL;
+    const char *const argv[] = {"sh", "-c", pager, NULL};
     char *diff = NULL;
     size_t len;
     FILE *paged = pager != NULL ? open_memstream(&diff, &len) : NULL;
@@ -433,17 +390,17 @@ static int edit_store(const struct cli *cli, const char *etag, const json_t *con
     return 0;
 }
 
-/* The flow after the new document is known; before and after are what is shown. */
-static int edit_finish(const struct cli *cli, const struct cluster *c, const char *etag, const json_t *old,
-                       const json_t *config, const char *before, const char *after)
+/* The flow after the new document is known. */
+static int edit_finish(struct edit *e)
 {
+    const struct cli *cli = e->cli;
     struct config_outcome outcome;
     bool dry_run = cli_flag(cli, "dry-run");
     int rv = 0;
 
     if (!cli_flag(cli, "quiet"))
-        changes_print(cli, before, after);
-    config_outcome_predict(&outcome, cli, c, old, config);
+        changes_print(cli, buf_cstr(&e->before), buf_cstr(&e->after));
+    config_outcome_predict(&outcome, cli, &e->cluster, e->old, e->config);
     if (dry_run || config_outcome_refused(&outcome))
         config_outcome_print(&outcome, false, false);
     if (config_outcome_refused(&outcome) || (dry_run && outcome.invalid))
@@ -451,50 +408,27 @@ static int edit_finish(const struct cli *cli, const struct cluster *c, const cha
     else if (dry_run)
         cli_say(cli, "Dry run: nothing was stored");
     else
-        rv = edit_store(cli, etag, config, &outcome);
+        rv = edit_store(cli, e->read.etag, e->config, &outcome);
     config_outcome_close(&outcome);
     return rv;
 }
 
 int edit_config_verb(struct cli *cli)
 {
-    struct http_call call = {0};
-    struct buf before, after;
-    json_t *old, *config;
-    struct cluster c;
-    int rv = config_read(cli, &c, &call, &old);
+    edit_auto e = {.cli = cli};
+    int rv = edit_open(&e);
 
-    if (rv != 0)
+    if (rv != 0 || (rv = cluster_need_quorum(cli, &e.cluster)) != 0) /* before anybody edits in vain */
         return rv;
-    config = json_deep_copy(old);
-    buf_init(&before, 1 << 20);
-    buf_init(&after, 1 << 20);
-    yaml_dump(old, &before);
-    rv = cluster_need_quorum(cli, &c);
-    if (rv != 0) {
-        /* said, before anybody edits in vain */
-    } else if (edited_by_options(cli)) {
-        rv = options_apply(cli, &c, &config);
-        if (rv == 0)
-            yaml_dump(config, &after);
-    } else {
-        rv = editor_run(cli, &c, buf_cstr(&before), &after, &config);
+    if ((rv = edited_by_options(cli) ? options_apply(&e) : editor_run(&e)) != 0)
+        return rv;
+    if (dynconf_expand_new_slots(e.old, e.config) || edited_by_options(cli)) {
+        buf_clear(&e.after);
+        yaml_dump(e.config, &e.after);
     }
-    if (rv == 0 && dynconf_expand_new_slots(old, config)) {
-        buf_clear(&after);
-        yaml_dump(config, &after);
-    }
-    if (rv == 0 && json_equal(old, config)) {
-        if (!cli_flag(cli, "quiet"))
-            cli_say(cli, "Not changed");
-    } else if (rv == 0) {
-        rv = edit_finish(cli, &c, call.etag, old, config, buf_cstr(&before), buf_cstr(&after));
-    }
-    buf_close(&before);
-    buf_close(&after);
-    json_decref(config);
-    json_decref(old);
-    http_call_close(&call);
-    cluster_close(&c);
-    return rv;
+    if (!json_equal(e.old, e.config))
+        return edit_finish(&e);
+    if (!cli_flag(cli, "quiet"))
+        cli_say(cli, "Not changed");
+    return 0;
 }

@@ -176,19 +176,14 @@ static int confirm(const struct cli *cli, const json_t *stored)
 
 int backup_setup(const struct cli *cli, const struct cluster *c)
 {
-    struct http_call call = {0};
     struct backup_settings settings;
     char errmsg[ERRMSG_LEN] = "Missing option --repository";
     json_auto_t *config = NULL, *section = NULL, *secret = NULL;
     json_t *stored;
     int rv;
 
-    if (cluster_need_quorum(cli, c) != 0)
-        return 1;
-    (void)cluster_read(cli, c, "/config", &call);
-    config = request_json(cli, &call, JSON_OBJECT, "the configuration");
-    http_call_close(&call);
-    if (config == NULL)
+    if (cluster_need_quorum(cli, c) != 0 ||
+        (config = request_read(cli, c, "/config", JSON_OBJECT, "the configuration")) == NULL)
         return 1;
     stored = json_object_get(config, "backup");
     section = new_section(cli, c, stored);

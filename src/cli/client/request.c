@@ -147,6 +147,16 @@ void request_change(const struct cli *cli, const char *base, struct http_call *c
         buf_printf(&call->answer, "; local agent: %s", why);
 }
 
+bool request_order(const struct cli *cli, const struct cluster *c, const char *method, const char *path,
+                   const char *body, unsigned timeout_ms, struct http_call *ret)
+{
+    if (cluster_call(cli, c, cluster_leader(c), method, path, body, timeout_ms, ret))
+        return true;
+    cli_error(cli, ret->sent ? "%s; outcome unknown, check with list" : "Can not find accessible cluster member",
+              ret->errmsg);
+    return false;
+}
+
 json_t *request_json(const struct cli *cli, struct http_call *call, json_type type, const char *what)
 {
     const char *text = buf_cstr(&call->answer);

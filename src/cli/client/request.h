@@ -17,6 +17,10 @@ void request_change(const struct cli *cli, const char *base, struct http_call *c
 void request_run(const struct cli *cli, struct http_call *calls, size_t n, unsigned timeout_ms,
                  bool (*enough)(void *ctx, struct http_call *call), void *ctx);
 
+/* cluster_call() for a change, the leader first. False: no answer came, and the error is printed. */
+bool request_order(const struct cli *cli, const struct cluster *c, const char *method, const char *path,
+                   const char *body, unsigned timeout_ms, struct http_call *ret);
+
 /* Only through that socket. The answer's document, or NULL with errmsg. */
 json_t *request_local(const struct cli *cli, const char *method, const char *path, const char *body,
                       char errmsg[ERRMSG_LEN]);

@@ -1,3 +1,4 @@
+#include "cli/client/request.h"
 #include "cli/internal.h"
 
 #include <string.h>
@@ -51,42 +52,27 @@ static void pause_wait(const struct cli *cli, const struct cluster *c, bool paus
     json_decref(left);
 }
 
-static int pause_set(const struct cli *cli, const struct cluster *c, bool pause)
-{
-    struct http_call call = {0};
-    int rv = 0;
-
-    if (cluster_paused(c) == pause)
-        return cli_error(cli, pause ? "Cluster is already paused" : "Cluster is not paused");
-    if (!cluster_call(cli, c, cluster_leader(c), "PATCH", "/config",
-                      pause ? "{\"pause\": true}" : "{\"pause\": null}", CLI_CALL_MS, &call)) {
-        rv = call.sent ? cli_error(cli, "%s; outcome unknown, check with list", call.errmsg)
-                       : cli_error(cli, "Can not find accessible cluster member");
-    } else if (call.status != 200) {
-        cli_say(cli, "Failed: %s cluster management status code=%d, (%s)",
-                pause ? "pause" : "resume", call.status, buf_cstr(&call.answer));
-        rv = 1;
-    } else if (cli_flag(cli, "wait")) {
-        pause_wait(cli, c, pause);
-    } else {
-        cli_say(cli, "Success: cluster management is %s", pause ? "paused" : "resumed");
-    }
-    http_call_close(&call);
-    return rv;
-}
-
 static int pause_run(struct cli *cli, bool pause)
 {
-    struct cluster c;
+    cluster_auto c = {0};
+    call_auto call = {0};
     int rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
 
-    if (rv != 0)
+    if (rv != 0 || (rv = cluster_need_quorum(cli, &c)) != 0)
         return rv;
-    rv = cluster_need_quorum(cli, &c);
-    if (rv == 0)
-        rv = pause_set(cli, &c, pause);
-    cluster_close(&c);
-    return rv;
+    if (cluster_paused(&c) == pause)
+        return cli_error(cli, pause ? "Cluster is already paused" : "Cluster is not paused");
+    if (!request_order(cli, &c, "PATCH", "/config", pause ? "{\"pause\": true}" : "{\"pause\": null}", CLI_CALL_MS,
+                       &call))
+        return 1;
+    if (call.status != 200)
+        cli_say(cli, "Failed: %s cluster management status code=%d, (%s)", pause ? "pause" : "resume", call.status,
+                buf_cstr(&call.answer));
+    else if (cli_flag(cli, "wait"))
+        pause_wait(cli, &c, pause);
+    else
+        cli_say(cli, "Success: cluster management is %s", pause ? "paused" : "resumed");
+    return call.status != 200;
 }
 
 int pause_verb(struct cli *cli)

@@ -1,3 +1,4 @@
+#include "cli/client/request.h"
 #include "cli/internal.h"
 #include "cli/join/joiner.h"
 #include "pgquorum/matched_texts.h"
@@ -128,18 +129,12 @@ int join_verb(struct cli *cli)
 
 static int replace_call(const struct cli *cli, const struct cluster *c, const char *method, const char *body)
 {
-    struct http_call call = {0};
-    int rv = 1;
+    call_auto call = {0};
 
-    if (!cluster_call(cli, c, cluster_leader(c), method, "/replace", body, ORDER_MS, &call))
-        rv = call.sent ? cli_error(cli, "%s; outcome unknown, check with list", call.errmsg)
-                       : cli_error(cli, "Can not find accessible cluster member");
-    else if (call.status == 200 || call.status == 202)
-        rv = 0;
-    if (call.status != 0)
-        cli_say(cli, "%s: %s", rv == 0 ? "Success" : "Failed", buf_cstr(&call.answer));
-    http_call_close(&call);
-    return rv;
+    if (!request_order(cli, c, method, "/replace", body, ORDER_MS, &call))
+        return 1;
+    cli_say(cli, "%s: %s", call.status == 200 || call.status == 202 ? "Success" : "Failed", buf_cstr(&call.answer));
+    return call.status != 200 && call.status != 202;
 }
 
 /* Until the order has ended, by the removal of the old member or because it was taken back. */

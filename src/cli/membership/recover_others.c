@@ -44,38 +44,34 @@ void others_list(struct recover *r)
     }
 }
 
-static void take_position(struct other *other, const char *answer)
+static void take_position(struct other *other, const json_t *status)
 {
-    json_t *status = json_loads(answer, 0, NULL);
-    const json_t *xlog = json_object_get(status, "xlog"), *from = status;
-    json_int_t lsn = json_integer_value(json_object_get(xlog, "location"));
+    const json_t *xlog = json_object_get(status, "xlog"), *own = json_object_get(status, "pgquorum"), *from = status;
 
-    if (lsn == 0)
-        lsn = json_integer_value(json_object_get(xlog, "received_location"));
-    other->exact = lsn != 0;
-    if (lsn == 0) { /* its PostgreSQL does not run */
-        from = json_object_get(json_object_get(status, "pgquorum"), "data");
-        lsn = json_integer_value(json_object_get(from, "location"));
-        other->exact = json_is_true(json_object_get(from, "exact"));
+    other->lsn = member_count(xlog, member_count(xlog, "location") != 0 ? "location" : "received_location");
+    other->exact = other->lsn != 0;
+    if (other->lsn == 0) { /* its PostgreSQL does not run */
+        from = json_object_get(own, "data");
+        other->lsn = member_count(from, "location");
+        other->exact = member_flag(from, "exact");
     }
-    other->timeline = (uint32_t)json_integer_value(json_object_get(from, "timeline"));
-    other->lsn = (uint64_t)lsn;
-    other->floor = (uint32_t)member_count(json_object_get(status, "pgquorum"), "timeline_floor");
+    other->timeline = (uint32_t)member_count(from, "timeline");
+    other->floor = (uint32_t)member_count(own, "timeline_floor");
     other->system_id = strtoull(member_text(status, "database_system_identifier"), NULL, 10);
-    from = json_object_get(json_object_get(status, "pgquorum"), "superseded");
+    from = json_object_get(own, "superseded");
     other->superseded_id = strtoull(member_text(from, "system_identifier"), NULL, 10);
     other->superseded_index = member_count(from, "index");
-    json_decref(status);
+}
+
+static json_t *answer_of(struct http_call *call)
+{
+    return call->err == 0 ? json_loads(buf_cstr(&call->answer), 0, NULL) : NULL;
 }
 
 /* Not the proxy that its address led to, nor what runs there now. */
-static bool is_pgquorum(struct http_call *call)
+static bool is_pgquorum(const json_t *document)
 {
-    json_t *document = call->err == 0 ? json_loads(buf_cstr(&call->answer), 0, NULL) : NULL;
-    bool is = json_is_array(json_object_get(document, "members")) || json_is_object(json_object_get(document, "pgquorum"));
-
-    json_decref(document);
-    return is;
+    return json_is_array(json_object_get(document, "members")) || json_is_object(json_object_get(document, "pgquorum"));
 }
 
 /* Somebody who is not understood, or who hangs up (on one without a client certificate, say), is somebody. */
@@ -108,79 +104,67 @@ static void others_unknown(struct recover *r, const json_t *document)
 
 void others_find(struct recover *r)
 {
-    char (*urls)[URL_LEN] = calloc(MEMBERS_MAX, sizeof(*urls));
-    struct http_call *calls = calloc(MEMBERS_MAX, sizeof(*calls));
-    unsigned n = urls == NULL || calls == NULL ? 0 : cluster_addresses(r->cli, urls, MEMBERS_MAX);
+    char bases[MEMBERS_MAX][URL_LEN], urls[MEMBERS_MAX][URL_LEN + 16];
+    struct http_call calls[MEMBERS_MAX];
+    unsigned n = cluster_addresses(r->cli, bases, MEMBERS_MAX);
 
     for (unsigned i = 0; i < n; i++) {
-        size_t len = strlen(urls[i]);
-
-        snprintf(urls[i] + len, URL_LEN - len, "/cluster");
-        calls[i].url = urls[i];
+        snprintf(urls[i], sizeof(urls[i]), "%.*s/cluster", URL_LEN, bases[i]);
+        calls[i] = (struct http_call){.url = urls[i]};
     }
     if (n > 0)
         http_client_run(r->cli->http, calls, n, ASK_MS, NULL, NULL);
     for (unsigned i = 0; i < n; i++) {
-        json_t *document = calls[i].err == 0 ? json_loads(buf_cstr(&calls[i].answer), 0, NULL) : NULL;
-        const char *scope = json_string_value(json_object_get(document, "scope"));
+        json_auto_t *document = answer_of(&calls[i]);
 
-        urls[i][strlen(urls[i]) - strlen("/cluster")] = '\0';
-        if (scope != NULL && strcmp(scope, r->cli->config->scope) == 0 && !foreign_to(r->cli, urls[i], &r->ids))
+        if (member_is(document, "scope", r->cli->config->scope) && !foreign_to(r->cli, bases[i], &r->ids))
             others_unknown(r, document);
-        json_decref(document);
         http_call_close(&calls[i]);
     }
-    free(urls);
-    free(calls);
 }
 
-/* All at once: /cluster tells of a majority, /patroni of its data. */
+/* /cluster tells of a majority, /patroni of its data. */
+static const char *const paths[] = {"/cluster", "/patroni"};
+
+static void take_answers(struct recover *r, struct other *other, struct http_call calls[2])
+{
+    json_auto_t *cluster = answer_of(&calls[0]), *status = answer_of(&calls[1]);
+    const char *scope = json_string_value(json_object_get(cluster, "scope"));
+    int err = calls[0].err;
+
+    other->answers = is_pgquorum(cluster) || is_pgquorum(status);
+    /* Where nobody is known to listen, nobody was asked. */
+    if (!other->answers && other->base[0] != '\0' && err != 0 && may_be_there(&calls[0]))
+        errmsg_set(other->doubt, "%s", calls[0].errmsg[0] != 0 ? calls[0].errmsg : err_text(err));
+    other->quorum = member_flag(cluster, "quorum");
+    other->blank = err == 0 && json_array_size(json_object_get(cluster, "voters")) == 0;
+    if (scope != NULL && strcmp(scope, r->cli->config->scope) != 0) /* another cluster has its address now */
+        other->answers = other->quorum = false;
+    if (((other->answers && err == 0) || err == ERR_AUTH) && foreign_to(r->cli, other->base, &r->ids)) {
+        cli_say(r->cli, "Another cluster answers at the address of %s, %s.", other->name, other->base);
+        other->answers = other->quorum = false;
+        other->doubt[0] = '\0';
+    }
+    /* Half an answer would read as "no majority" or as "no data". */
+    if (other->answers && !(is_pgquorum(cluster) && is_pgquorum(status)))
+        errmsg_set(other->doubt, "it did not answer %s", paths[is_pgquorum(cluster)]);
+    if (other->answers)
+        take_position(other, status);
+}
+
 void others_ask(struct recover *r)
 {
-    static const char *const paths[] = {"/cluster", "/patroni"};
-    struct http_call *calls = calloc(2 * MEMBERS_MAX, sizeof(*calls));
-    char (*urls)[URL_LEN + 16] = calloc(2 * MEMBERS_MAX, sizeof(*urls));
+    struct http_call calls[2 * MEMBERS_MAX];
+    char urls[2 * MEMBERS_MAX][URL_LEN + 16];
 
-    for (unsigned i = 0; calls != NULL && urls != NULL && i < 2 * r->others_nr; i++) {
+    for (unsigned i = 0; i < 2 * r->others_nr; i++) {
         snprintf(urls[i], sizeof(urls[i]), "%s%s", r->others[i / 2].base, paths[i % 2]);
-        calls[i].url = urls[i];
+        calls[i] = (struct http_call){.url = urls[i]};
     }
-    if (calls != NULL && urls != NULL)
-        http_client_run(r->cli->http, calls, 2 * r->others_nr, ASK_MS, NULL, NULL);
-    for (unsigned i = 0; calls != NULL && i < r->others_nr; i++) {
-        struct other *other = &r->others[i];
-        json_t *document;
-
-        other->answers = is_pgquorum(&calls[2 * i]) || is_pgquorum(&calls[2 * i + 1]);
-        /* Where nobody is known to listen, nobody was asked. */
-        if (!other->answers && other->base[0] != '\0' && calls[2 * i].err != 0 && may_be_there(&calls[2 * i]))
-            snprintf(other->doubt, sizeof(other->doubt), "%s",
-                     calls[2 * i].errmsg[0] != 0 ? calls[2 * i].errmsg : err_text(calls[2 * i].err));
-        if (calls[2 * i].err == 0) {
-            const char *scope;
-
-            document = json_loads(buf_cstr(&calls[2 * i].answer), 0, NULL);
-            scope = json_string_value(json_object_get(document, "scope"));
-            other->quorum = json_is_true(json_object_get(document, "quorum"));
-            other->blank = json_array_size(json_object_get(document, "voters")) == 0;
-            if (scope != NULL && strcmp(scope, r->cli->config->scope) != 0) /* another cluster has its address now */
-                other->answers = other->quorum = false;
-            json_decref(document);
-        }
-        if (((other->answers && calls[2 * i].err == 0) || calls[2 * i].err == ERR_AUTH) &&
-            foreign_to(r->cli, other->base, &r->ids)) {
-            cli_say(r->cli, "Another cluster answers at the address of %s, %s.", other->name, other->base);
-            other->answers = other->quorum = false;
-            other->doubt[0] = '\0';
-        }
-        /* Half an answer would read as "no majority" or as "no data". */
-        if (other->answers && !(is_pgquorum(&calls[2 * i]) && is_pgquorum(&calls[2 * i + 1])))
-            snprintf(other->doubt, sizeof(other->doubt), "it did not answer %s", paths[is_pgquorum(&calls[2 * i])]);
-        if (other->answers && calls[2 * i + 1].err == 0)
-            take_position(other, buf_cstr(&calls[2 * i + 1].answer));
+    http_client_run(r->cli->http, calls, 2 * r->others_nr, ASK_MS, NULL, NULL);
+    for (unsigned i = 0; i < r->others_nr; i++) {
+        take_answers(r, &r->others[i], &calls[2 * i]);
         http_call_close(&calls[2 * i]);
         http_call_close(&calls[2 * i + 1]);
     }
-    free(calls);
-    free(urls);
 }

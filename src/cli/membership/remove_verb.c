@@ -1,3 +1,4 @@
+#include "cli/client/request.h"
 #include "cli/internal.h"
 #include "pgquorum/backup.h"
 
@@ -31,22 +32,17 @@ void removal_warn(const struct cli *cli, const struct cluster *c, const char *na
 
 static int remove_member(const struct cli *cli, const struct cluster *c, const char *name)
 {
-    struct http_call call = {0};
+    call_auto call = {0};
     char path[sizeof "/members/" + NAME_LEN];
-    int rv = 1;
 
     snprintf(path, sizeof(path), "/members/%s", name);
-    if (!cluster_call(cli, c, cluster_leader(c), "DELETE", path, NULL, REMOVE_MS, &call))
-        rv = call.sent ? cli_error(cli, "%s; outcome unknown, check with list", call.errmsg)
-                       : cli_error(cli, "Can not find accessible cluster member");
-    else
-        rv = call.status != 200; /* whoever stops the node behind us must not take a vote away that is needed */
-    if (call.status != 0)
-        cli_say(cli, "%s: %s", rv == 0 ? "Success" : call.status == 202 ? "Not yet" : "Failed", buf_cstr(&call.answer));
+    if (!request_order(cli, c, "DELETE", path, NULL, REMOVE_MS, &call))
+        return 1;
+    cli_say(cli, "%s: %s", call.status == 200 ? "Success" : (call.status == 202 ? "Not yet" : "Failed"),
+            buf_cstr(&call.answer));
     if (call.status == 200 || call.status == 202)
         removal_warn(cli, c, name);
-    http_call_close(&call);
-    return rv;
+    return call.status != 200; /* whoever stops the node behind us must not take a vote away that is needed */
 }
 
 /* A node that has just started knows of nobody. */

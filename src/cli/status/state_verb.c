@@ -22,32 +22,23 @@ static void state_path(const char *key, char *ret, size_t len)
 
 int state_verb(struct cli *cli)
 {
-    const char *key = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
-    struct http_call call = {0};
-    char path[CLI_TEXT_LEN], *text;
-    struct cluster c;
-    json_t *value;
+    cluster_auto c = {0};
+    call_auto call = {0};
+    json_auto_t *value = NULL;
+    char path[CLI_TEXT_LEN];
     int rv = cluster_find(cli, NULL, &c);
 
     if (rv != 0)
         return rv;
-    state_path(key, path, sizeof(path));
+    state_path(cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, path, sizeof(path));
     cluster_say_quorum(cli, &c);
-    if (!cluster_read(cli, &c, path, &call)) {
-        rv = cli_error(cli, "the state cannot be read: %s", call.errmsg);
-    } else if (call.status != 200) {
-        rv = cli_error(cli, "%s", buf_cstr(&call.answer));
-    } else if ((value = request_json(cli, &call, JSON_NULL, "the state")) == NULL) {
-        rv = 1;
-    } else {
-        text = json_dumps(value, JSON_INDENT(2) | JSON_ENCODE_ANY);
-        cli_say(cli, "%s", text != NULL ? text : buf_cstr(&call.answer));
-        free(text);
-        json_decref(value);
-    }
-    http_call_close(&call);
-    cluster_close(&c);
-    return rv;
+    if (cluster_read(cli, &c, path, &call) && call.status != 200)
+        return cli_error(cli, "%s", buf_cstr(&call.answer));
+    if ((value = request_json(cli, &call, JSON_NULL, "the state")) == NULL)
+        return 1;
+    json_dumpf(value, cli->io.out, JSON_INDENT(2) | JSON_ENCODE_ANY);
+    fputc('\n', cli->io.out);
+    return 0;
 }
 
 /* ---- version ---- */

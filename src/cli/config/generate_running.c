@@ -1,6 +1,7 @@
 #include "generate.h"
 #include "os/fs.h"
 #include "os/procfs.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 #include "pgquorum/timeline_archive.h"
 
@@ -32,18 +33,13 @@ bool generate_keeps_local(const char *parameter)
     return text_listed(local_parameters, parameter);
 }
 
-/* One value of the server; "" when there is none. */
-static void value_get(PGconn *conn, const char *sql, const char *parameter, char *ret, size_t len)
-{
-    PGresult *result = PQexecParams(conn, sql, parameter != NULL ? 1 : 0, NULL, &parameter, NULL, NULL, 0);
-
-    snprintf(ret, len, "%s", PQntuples(result) == 1 && PQnfields(result) == 1 ? PQgetvalue(result, 0, 0) : "");
-    PQclear(result);
-}
-
+/* "" when the server has none. */
 static void setting_get(PGconn *conn, const char *name, char *ret, size_t len)
 {
-    value_get(conn, "SELECT pg_catalog.current_setting($1, true)", name, ret, len);
+    PGresult *result = PQexecParams(conn, "SELECT pg_catalog.current_setting($1, true)", 1, NULL, &name, NULL, NULL, 0);
+
+    snprintf(ret, len, "%s", PQntuples(result) == 1 ? PQgetvalue(result, 0, 0) : "");
+    PQclear(result);
 }
 
 static void parameters_read(PGconn *conn, json_t *dynamic, json_t *local)
@@ -64,26 +60,27 @@ static void parameters_read(PGconn *conn, json_t *dynamic, json_t *local)
     PQclear(result);
 }
 
-/* Lines of pg_hba.conf or pg_ident.conf without comments; NULL when it cannot be read here. */
-static json_t *lines_read(const char *path)
+/* If pg_hba.conf or pg_ident.conf is in its usual place, its lines without comments become the list `key`. */
+static void take_rules(PGconn *conn, const char *data_dir, const char *key, const char *parameter, json_t *local,
+                       json_t *section)
 {
-    FILE *file = fopen(path, "re");
-    json_t *lines = json_array();
-    char line[4096];
+    char path[PATH_MAX], usual[PATH_MAX + 32];
+    json_auto_t *lines = json_array();
+    text_auto *text = NULL;
 
-    while (file != NULL && fgets(line, sizeof(line), file) != NULL) {
-        char *at = line + strspn(line, " \t");
-
-        at[strcspn(at, "\r\n")] = '\0';
+    setting_get(conn, parameter, path, sizeof(path));
+    snprintf(usual, sizeof(usual), "%s/%s.conf", data_dir, key);
+    if (strcmp(path, usual) != 0)
+        return;
+    for (char *rest = text = file_read(path, NULL), *at; (at = strsep(&rest, "\n")) != NULL;) {
+        at += strspn(at, " \t");
+        at[strcspn(at, "\r")] = '\0';
         if (at[0] != '\0' && at[0] != '#')
             json_array_append_new(lines, json_string(at));
     }
-    if (file != NULL)
-        fclose(file);
     if (json_array_size(lines) > 0)
-        return lines;
-    json_decref(lines);
-    return NULL;
+        json_object_set(section, key, lines);
+    json_object_del(local, parameter);
 }
 
 /* Where the running server's program lies: postmaster.pid names its process. */
@@ -98,15 +95,13 @@ static void bin_dir_get(const char *data_dir, char *ret, size_t len)
 
 static json_t *running_postgresql(PGconn *conn, json_t *local)
 {
-    char data_dir[PATH_MAX], bin_dir[PATH_MAX], port[16], listen[CLI_TEXT_LEN], hba[PATH_MAX], ident[PATH_MAX];
+    char data_dir[PATH_MAX], bin_dir[PATH_MAX], port[16], listen[CLI_TEXT_LEN];
     char address[ADDR_LEN], wanted[PATH_MAX + 32];
     json_t *section;
 
     setting_get(conn, "data_directory", data_dir, sizeof(data_dir));
     setting_get(conn, "port", port, sizeof(port));
     setting_get(conn, "listen_addresses", listen, sizeof(listen));
-    setting_get(conn, "hba_file", hba, sizeof(hba));
-    setting_get(conn, "ident_file", ident, sizeof(ident));
     bin_dir_get(data_dir, bin_dir, sizeof(bin_dir));
     generate_address(address, sizeof(address));
     section = json_pack("{s:s++, s:s++, s:s, s:s, s:{s:{s:s, s:s}, s:{s:s, s:s}}}", "listen", listen, ":", port,
@@ -114,21 +109,10 @@ static json_t *running_postgresql(PGconn *conn, json_t *local)
                         "superuser", "username", PQuser(conn), "password",
                         PQpass(conn)[0] != '\0' ? PQpass(conn) : FIXME, "replication", "username", FIXME, "password",
                         FIXME);
-    snprintf(wanted, sizeof(wanted), "%s/pg_hba.conf", data_dir);
-    if (strcmp(hba, wanted) == 0) {
-        json_object_set_new(section, "pg_hba", lines_read(hba));
-        json_object_del(local, "hba_file");
-    }
-    snprintf(wanted, sizeof(wanted), "%s/pg_ident.conf", data_dir);
-    if (strcmp(ident, wanted) == 0) {
-        json_object_set_new(section, "pg_ident", lines_read(ident));
-        json_object_del(local, "ident_file");
-    }
+    take_rules(conn, data_dir, "pg_hba", "hba_file", local, section);
+    take_rules(conn, data_dir, "pg_ident", "ident_file", local, section);
     snprintf(wanted, sizeof(wanted), "%s/postgresql.conf", data_dir);
-    if (strcmp(json_string_value(json_object_get(local, "config_file")) != NULL
-                   ? json_string_value(json_object_get(local, "config_file"))
-                   : wanted,
-               wanted) == 0)
+    if (member_is(local, "config_file", wanted))
         json_object_del(local, "config_file");
     if (json_object_size(local) > 0)
         json_object_set(section, "parameters", local);

@@ -4,6 +4,7 @@
 #include "os/fs.h"
 #include "os/program.h"
 #include "pgquorum/programs.h"
+#include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -131,69 +132,40 @@ static void partners_check(struct findings *f, const struct config *config)
     }
 }
 
-/* The first number in the first line of PG_VERSION, or of what a program prints for --version. */
-static void version_read(const char *path, bool program, char ret[16])
+/* The first number that the program prints for --version; 0 none. */
+static unsigned program_major(const char *path)
 {
     const char *const argv[] = {path, "--version", NULL};
-    char text[128];
-    const char *digits;
-    struct buf output;
+    buf_auto output = {.max = 1 << 16};
 
-    buf_init(&output, 1 << 16);
-    if (program) {
-        (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDOUT}, &output);
-        snprintf(text, sizeof(text), "%s", buf_cstr(&output));
-    } else {
-        (void)file_head(path, text, sizeof(text));
-    }
-    buf_close(&output);
-    digits = text + strcspn(text, "0123456789\n");
-    snprintf(ret, 16, "%.*s", (int)strspn(digits, "0123456789"), digits);
-}
-
-/* Number of entries; 0 when it is not there, -1 with errno when it cannot be read. */
-static int directory_count(const char *path)
-{
-    DIR *directory = opendir(path);
-    int n = 0;
-
-    if (directory == NULL)
-        return errno == ENOENT ? 0 : -1;
-    while (readdir(directory) != NULL)
-        n++;
-    closedir(directory);
-    return n - 2; /* itself and its parent */
+    (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDOUT}, &output);
+    return (unsigned)strtoul(buf_cstr(&output) + strcspn(buf_cstr(&output), "0123456789\n"), NULL, 10);
 }
 
 /* A directory with something in it must be one of PostgreSQL's, of the version that bin_dir has. */
 static void data_check(struct findings *f, const struct config *config)
 {
-    char found[BIN_DIR_LEN];
+    char found[BIN_DIR_LEN], path[PG_PATH_LEN];
     const char *data_dir = config->postgresql.data_dir, *bin_dir = programs_of_node(config, found);
-    char path[PG_PATH_LEN], of_data[16], of_program[16];
-    int entries_nr = data_dir == NULL || config->witness ? 0 : directory_count(data_dir);
+    dir_auto *directory = NULL;
+    unsigned of_data, of_program;
 
-    if (entries_nr < 0) {
-        finding_error(f, "postgresql.data_dir %s cannot be read: %s; it must belong to the user that runs pgquorum, "
-                         "who should run this check, too", data_dir, strerror(errno));
+    if (data_dir == NULL || config->witness)
         return;
-    }
-    if (entries_nr == 0)
+    if ((directory = opendir(data_dir)) == NULL && errno != ENOENT)
+        finding_error(f,
+                      "postgresql.data_dir %s cannot be read: %s; it must belong to the user that runs pgquorum, "
+                      "who should run this check, too",
+                      data_dir, strerror(errno));
+    if (directory_next(directory) == NULL)
         return;
-    snprintf(path, sizeof(path), "%s/PG_VERSION", data_dir);
-    version_read(path, false, of_data);
-    if (of_data[0] == '\0') {
+    of_data = data_major(data_dir);
+    of_program = of_data != 0 && bin_dir != NULL ? program_major(path_join(path, bin_dir, "postgres")) : 0;
+    if (of_data == 0)
         finding_error(f, "postgresql.data_dir %s doesn't look like a valid data directory", data_dir);
-        return;
-    }
-    snprintf(path, sizeof(path), "%s/postgres", bin_dir != NULL ? bin_dir : "");
-    if (bin_dir == NULL)
-        return;
-    version_read(path, true, of_program);
-    if (of_program[0] == '\0' || strcmp(of_data, of_program) == 0)
-        return;
-    finding_error(f, "postgresql.data_dir %s is of PostgreSQL %s, but bin_dir has PostgreSQL %s", data_dir, of_data,
-                  of_program);
+    else if (of_program != 0 && of_program != of_data)
+        finding_error(f, "postgresql.data_dir %s is of PostgreSQL %u, but bin_dir has PostgreSQL %u", data_dir, of_data,
+                      of_program);
 }
 
 static void warn_of_secret(void *ctx, const char *text)

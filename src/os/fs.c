@@ -23,39 +23,23 @@ int file_failed(struct job *job, const char *what, const char *path)
 char *file_read(const char *path, size_t *ret_len)
 {
     fd_auto fd = open(path, O_RDONLY | O_CLOEXEC);
-    char *text = NULL;
-    size_t len = 0, cap = 0;
-    ssize_t n;
+    struct buf text = {.max = FILE_LEN_MAX - 1};
+    char bytes[4096];
+    ssize_t n = -1;
+    int error;
 
-    if (fd < 0)
+    while (fd >= 0 && !text.failed && (n = read(fd, bytes, sizeof(bytes))) > 0)
+        buf_append(&text, bytes, (size_t)n);
+    error = n < 0 ? errno : EFBIG;
+    buf_u8(&text, 0);
+    if (n < 0 || text.failed) {
+        buf_close(&text);
+        errno = error;
         return NULL;
-    do {
-        if (len + 1 >= cap) {
-            char *grown;
-
-            cap = cap == 0 ? 16384 : cap * 2;
-            grown = cap > FILE_LEN_MAX ? NULL : realloc(text, cap);
-            if (grown == NULL) {
-                free(text);
-                errno = EFBIG;
-                return NULL;
-            }
-            text = grown;
-        }
-        n = read(fd, text + len, cap - len - 1);
-        if (n < 0) {
-            int error = errno;
-
-            free(text);
-            errno = error;
-            return NULL;
-        }
-        len += (size_t)n;
-    } while (n > 0);
-    text[len] = '\0';
+    }
     if (ret_len != NULL)
-        *ret_len = len;
-    return text;
+        *ret_len = text.len - 1;
+    return (char *)text.bytes;
 }
 
 bool stream_read(FILE *file, size_t max, struct buf *ret)

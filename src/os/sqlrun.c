@@ -11,6 +11,7 @@
 #include "pgquorum/address.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <assert.h>
@@ -114,14 +115,20 @@ static void poll_close(struct sql *sql)
     sql->poll_fd = -1;
 }
 
+static void resolving_abandon(struct sql *sql)
+{
+    if (sql->resolving == NULL)
+        return;
+    sql->resolving->data = NULL;
+    (void)uv_cancel((uv_req_t *)sql->resolving);
+    sql->resolving = NULL;
+}
+
 void sql_free(struct sql *sql)
 {
     if (sql == NULL)
         return;
-    if (sql->resolving != NULL) {
-        sql->resolving->data = NULL;
-        (void)uv_cancel((uv_req_t *)sql->resolving);
-    }
+    resolving_abandon(sql);
     poll_close(sql); /* before PQfinish: the handle watches its socket */
     handle_close(sql, (uv_handle_t *)sql->deadline);
     PQclear(sql->result);
@@ -216,12 +223,11 @@ static void connect_step(struct sql *sql)
         connection_failed(sql);
 }
 
-static void flush(struct sql *sql)
+static bool flush(struct sql *sql)
 {
     int left = PQflush(sql->conn);
 
-    if (left < 0 || poll_watch(sql, left > 0 ? UV_READABLE | UV_WRITABLE : UV_READABLE) != 0)
-        connection_failed(sql);
+    return left >= 0 && poll_watch(sql, left > 0 ? UV_READABLE | UV_WRITABLE : UV_READABLE) == 0;
 }
 
 static void result_error(struct sql *sql, const PGresult *res)
@@ -268,7 +274,8 @@ static void collect(struct sql *sql)
         step_end(sql, err);
         return;
     }
-    flush(sql);
+    if (!flush(sql))
+        connection_failed(sql);
 }
 
 static void idle_input(struct sql *sql)
@@ -279,8 +286,7 @@ static void idle_input(struct sql *sql)
     if (PQconsumeInput(sql->conn) != 0 && PQstatus(sql->conn) == CONNECTION_OK) {
         while ((notify = PQnotifies(sql->conn)) != NULL)
             PQfreemem(notify);
-        if (PQisBusy(sql->conn) == 0)
-            return; /* a notice or a changed parameter */
+        (void)PQisBusy(sql->conn); /* parses a notice or a changed parameter */
         return;
     }
     poll_close(sql);
@@ -313,11 +319,7 @@ static void deadline_cb(uv_timer_t *timer)
 
     errmsg_set(sql->errmsg, sql->state == SQL_RUNNING ? "the query did not answer in time"
                                                       : "no connection in time");
-    if (sql->resolving != NULL) {
-        sql->resolving->data = NULL;
-        (void)uv_cancel((uv_req_t *)sql->resolving);
-        sql->resolving = NULL;
-    }
+    resolving_abandon(sql);
     step_end(sql, ERR_TIMEOUT);
 }
 
@@ -366,54 +368,40 @@ static unsigned param_find(const struct sql *sql, const char *key)
 /* host and hostaddr as lists of equal length, so that libpq tries each address. */
 static int set_addresses(struct sql *sql, const struct addrinfo *found)
 {
-    struct buf hosts, addresses;
+    buf_auto hosts = {.max = 1 << 16}, addresses = {.max = 1 << 16};
     unsigned at = param_find(sql, "host"), n = 0;
-    char text[INET6_ADDRSTRLEN];
-    int rv = ERR_NOMEM;
-    char *copy;
+    char text[INET6_ADDRSTRLEN], *copy;
 
-    buf_init(&hosts, 1 << 16);
-    buf_init(&addresses, 1 << 16);
     for (; found != NULL && n < ADDRESSES_MAX; found = found->ai_next) {
-        if (getnameinfo(found->ai_addr, found->ai_addrlen, text, sizeof(text), NULL, 0,
-                        NI_NUMERICHOST) != 0)
+        if (getnameinfo(found->ai_addr, found->ai_addrlen, text, sizeof(text), NULL, 0, NI_NUMERICHOST) != 0)
             continue;
         buf_printf(&hosts, "%s%s", n > 0 ? "," : "", sql->values[at]);
-        buf_printf(&addresses, "%s%s", n > 0 ? "," : "", text);
-        n++;
+        buf_printf(&addresses, "%s%s", n++ > 0 ? "," : "", text);
     }
-    copy = strdup(buf_cstr(&hosts));
-    if (n > 0 && copy != NULL && param_set(sql, "hostaddr", buf_cstr(&addresses)) == 0) {
-        free(sql->values[at]);
-        sql->values[at] = copy;
-        copy = NULL;
-        rv = 0;
-    }
-    free(copy);
-    buf_close(&hosts);
-    buf_close(&addresses);
-    return rv;
+    if (n == 0 || param_set(sql, "hostaddr", buf_cstr(&addresses)) != 0 || (copy = strdup(buf_cstr(&hosts))) == NULL)
+        return ERR_NOMEM;
+    free(sql->values[at]);
+    sql->values[at] = copy;
+    return 0;
 }
 
 static void resolved_cb(uv_getaddrinfo_t *req, int status, struct addrinfo *found)
 {
     struct sql *sql = req->data;
+    bool resolved = sql != NULL && status == 0 && set_addresses(sql, found) == 0;
 
-    if (sql != NULL) {
-        sql->resolving = NULL;
-        if (status != 0 || set_addresses(sql, found) != 0) {
-            errmsg_set(sql->errmsg, "cannot resolve host \"%s\": %s",
-                       sql->values[param_find(sql, "host")],
-                       status != 0 ? uv_strerror(status) : "no address");
-            uv_freeaddrinfo(found);
-            free(req);
-            step_end(sql, ERR_CONN);
-            return;
-        }
-        connect_start(sql);
-    }
     uv_freeaddrinfo(found);
     free(req);
+    if (sql == NULL)
+        return;
+    sql->resolving = NULL;
+    if (resolved) {
+        connect_start(sql);
+        return;
+    }
+    errmsg_set(sql->errmsg, "cannot resolve host \"%s\": %s", sql->values[param_find(sql, "host")],
+               status != 0 ? uv_strerror(status) : "no address");
+    step_end(sql, ERR_CONN);
 }
 
 static bool host_needs_resolving(const char *host)
@@ -471,15 +459,8 @@ int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_
 
 int sql_query(struct sql *sql, const char *text, uint64_t timeout_ms, sql_cb cb, void *ctx)
 {
-    int left;
-
     assert(cb != NULL);
-    if (sql->state != SQL_READY)
-        return ERR_CONN;
-    if (PQsendQuery(sql->conn, text) == 0)
-        return ERR_CONN;
-    left = PQflush(sql->conn);
-    if (left < 0 || poll_watch(sql, left > 0 ? UV_READABLE | UV_WRITABLE : UV_READABLE) != 0)
+    if (sql->state != SQL_READY || PQsendQuery(sql->conn, text) == 0 || !flush(sql))
         return ERR_CONN;
     sql->state = SQL_RUNNING;
     sql->cb = cb;

@@ -13,10 +13,11 @@ struct cli_option {
     char letter;       /* 0: none */
     const char *name;  /* without the dashes, NULL none */
     const char *value; /* what stands for the value in the help; NULL: a flag */
-    const char *help;
+    const char *help;  /* empty: accepted, but hidden */
 };
 
 struct cli_verb {
+    const char *task;                  /* its heading in the help */
     const char *name, *summary;
     const char *usage;                 /* what follows the name, e.g. "[OPTIONS] [CLUSTER_NAME]" */
     const char *example;               /* without the program's name */

@@ -22,6 +22,8 @@ static void roff_text(FILE *out, const char *text)
 static void roff_options(FILE *out, const struct cli_option *options)
 {
     for (const struct cli_option *o = options; o != NULL && !cli_option_ends(o); o++) {
+        if (o->help[0] == '\0')
+            continue;
         fputs(".TP\n", out);
         if (o->letter != 0)
             fprintf(out, "\\fB\\-%c\\fR%s", o->letter, o->name != NULL ? ", " : "");
@@ -84,10 +86,10 @@ int manual_verb(struct cli *cli)
 static void words_write(FILE *out, const struct cli_option *options)
 {
     for (const struct cli_option *o = options; o != NULL && !cli_option_ends(o); o++) {
-        if (o->name != NULL)
-            fprintf(out, " --%s", o->name);
-        else
+        if (o->name == NULL)
             fprintf(out, " -%c", o->letter);
+        else if (o->help[0] != '\0')
+            fprintf(out, " --%s", o->name);
     }
 }
 

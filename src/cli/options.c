@@ -59,6 +59,8 @@ static void help_options(FILE *out, const struct cli_option *options)
     for (const struct cli_option *o = options; o != NULL && !cli_option_ends(o); o++) {
         char text[64];
 
+        if (o->help[0] == '\0')
+            continue;
         snprintf(text, sizeof(text), "%c%c%s%s%s%s%s", o->letter != 0 ? '-' : ' ',
                  o->letter != 0 ? o->letter : ' ', o->letter != 0 && o->name != NULL ? ", " : "  ",
                  o->name != NULL ? "--" : "", o->name != NULL ? o->name : "",
@@ -81,11 +83,15 @@ static void help_print(const struct cli *cli)
         fprintf(out, "\nExample:\n  %s %s\n", cli->program, cli->verb->example);
         return;
     }
-    fprintf(out, "Usage: %s [OPTIONS] COMMAND [ARGS]...\n\nOptions:\n", cli->program);
-    help_options(out, cli_global_options);
-    fprintf(out, "\nCommands:\n");
-    for (size_t i = 0; i < n; i++)
+    fprintf(out, "Usage: %s [OPTIONS] COMMAND [ARGS]...\n", cli->program);
+    for (size_t i = 0; i < n; i++) {
+        if (i == 0 || strcmp(verbs[i].task, verbs[i - 1].task) != 0)
+            fprintf(out, "\n%s:\n", verbs[i].task);
         fprintf(out, "  %-22s %s\n", verbs[i].name, verbs[i].summary);
+    }
+    fprintf(out, "\nOptions:\n");
+    help_options(out, cli_global_options);
+    fprintf(out, "\nFor a command's options and an example: %s help COMMAND\n", cli->program);
 }
 
 int cli_usage_error(const struct cli *cli, const char *fmt, ...)
@@ -153,7 +159,7 @@ static int no_such_option(const struct cli *cli, const char *text, size_t len)
     search = nearest_begin(name);
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
         for (const struct cli_option *o = lists[i]; o != NULL && !cli_option_ends(o); o++)
-            if (o->name != NULL)
+            if (o->name != NULL && o->help[0] != '\0')
                 nearest_offer(&search, o->name);
     if (search.best == NULL)
         return cli_usage_error(cli, "No such option: --%s", name);

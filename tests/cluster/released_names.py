@@ -34,11 +34,13 @@ def command_names(program):
     overview = help_text()
     common = options(overview)
     yield from (f"option {option}" for option in common)
-    for command in re.findall(r"^  ([a-z][\w-]*) ", overview.partition("Commands:")[2], re.M):
+    for command in re.findall(r"^  ([a-z][\w-]*) ", overview, re.M):
         text = help_text(command)
         actions = re.findall(r"[{|] ?([a-z]+)\b", text.splitlines()[0])
         yield from (f"command {command} {action}".strip() for action in ["", *actions])
         yield from (f"option {command} {option}" for option in options(text) - common)
+        if subprocess.run([program, command, "--group=0", "--help"], capture_output=True).returncode == 0:
+            yield f"option {command} --group"  # accepted, but not in the help
 
 
 def table_names():

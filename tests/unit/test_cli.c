@@ -601,6 +601,7 @@ static void usage_errors(void **state)
     assert_non_null(strstr(f->out, "  switchover "));
     assert_int_equal(run(f, "", "switchover --help"), 0);
     assert_non_null(strstr(f->out, "--candidate NAME"));
+    assert_null(strstr(f->out, "--group"));
 }
 
 /* What is not understood is not passed over: a name could have been meant as the candidate. */
@@ -1654,7 +1655,7 @@ static void typos_and_help(void **state)
     assert_fails(f, 2, "help lsit", "Did you mean 'list'?\n");
     assert_fails(f, 2, "raft inspct", "Did you mean 'inspect'?\n");
     assert_run(f, 0, "", "help", NULL, "");
-    assert_non_null(strstr(f->out, "Commands:\n  run "));
+    assert_non_null(strstr(f->out, "Get started:\n  init "));
     assert_run(f, 0, "", "help run", NULL, "");
     assert_non_null(strstr(f->out, "Usage: pgquorum run CONFIG_FILE"));
     assert_run(f, 0, "", "failover -h", NULL, "");

@@ -5,6 +5,11 @@
 #include "pgquorum/rotation.h"
 #include "pgquorum/secrets.h"
 
+/* The witnesses have secrets too. */
+#define EACH_NODE(c, m)                                           \
+    for (const struct procedure_member *(m) = (c)->view->members; \
+         (m) < (c)->view->members + (c)->view->members_nr + (c)->view->witnesses_nr; (m)++)
+
 enum { BACKUP_SERVER_MS = 2000 }; /* for the member that holds the repository to end the server of the old authority */
 
 /* By enum rotation_stage. */
@@ -161,13 +166,13 @@ static bool all_done(struct procedure_call *c)
 {
     uint64_t trust = 0;
 
-    EACH_MEMBER(c, m)
+    EACH_NODE(c, m)
     {
         c->failing = m->status == NULL;
         if (c->failing)
             return procedure_wait(c, m, "it does not answer");
     }
-    EACH_MEMBER(c, m)
+    EACH_NODE(c, m)
     {
         const json_t *own = report(c, m);
 
@@ -217,7 +222,7 @@ static bool may_begin(struct procedure_call *c, const struct procedure_member *m
 /* The old roles and authority stay until every standby that streamed does so with the new ones. */
 static bool stream_again(struct procedure_call *c)
 {
-    EACH_MEMBER(c, m)
+    EACH_NODE(c, m)
     {
         if (member_flag(c->rotate.streamed, m->name) && !procedure_ready(c, m, NEED_STREAMING))
             return false;
@@ -228,7 +233,7 @@ static bool stream_again(struct procedure_call *c)
 static void check(struct procedure_call *c)
 {
     c->rotate.streamed = procedure_own(c, json_object());
-    EACH_MEMBER(c, m)
+    EACH_NODE(c, m)
     {
         json_add_true(c->rotate.streamed, m->name, m->status->streaming);
         if (member_flag(report(c, m), "knows_postgres"))
@@ -237,7 +242,7 @@ static void check(struct procedure_call *c)
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         if (new_secret(c, part)[0] == '\0')
             continue;
-        EACH_MEMBER(c, m)
+        EACH_NODE(c, m)
         {
             if (!may_begin(c, m, part))
                 return;
@@ -245,7 +250,7 @@ static void check(struct procedure_call *c)
                 json_object_del(c->rotate.earlier, rotation_parts[part]);
         }
         settle(c, part, c->rotate.earlier);
-        EACH_MEMBER(c, m)
+        EACH_NODE(c, m)
         {
             settle(c, part, report(c, m)); /* `recover` may have lost that step's record */
         }
@@ -284,7 +289,7 @@ static bool backups_switched(struct procedure_call *c, const char *id)
 
     if (id[0] == '\0' || !backup_configured(c->view->config, &s) || strcmp(s.authority, id) == 0)
         return true;
-    EACH_MEMBER(c, m)
+    EACH_NODE(c, m)
     {
         bool needs = !is_witness(c, m) || (s.type == REPOSITORY_MEMBER && strcmp(s.place, m->name) == 0);
 

@@ -124,6 +124,12 @@ void sim_clients_acknowledged(struct sim_pg *pg)
                           .lsn = pg->ack_lsn < of->heard_lsn ? pg->ack_lsn : of->heard_lsn};
 
     of->waiting_since_ms = 0;
+    /* The operator has discarded what this primary acknowledges until it stops. An undo must return it (S46). */
+    if (sim_restore_discarded(pg->node) && pg->epoch == s->restore.former_epoch) {
+        if (sim_wal_has(&s->wals, end, s->restore.former))
+            s->restore.former = s->restore.former_sync = end;
+        return;
+    }
     for (unsigned i = 0; i < s->nodes_nr && sim_check_unfenced(pg->node); i++) {
         const struct sim_pg *other = &s->nodes[i].pg;
 
@@ -202,7 +208,7 @@ static void read_what_shows(struct sim *s, struct sim_pg *pg)
                         */
         return;
     }
-    if (sim_check_synchronous(s) && sim_wal_has(&s->wals, end, c->read))
+    if (sim_check_synchronous(s) && !sim_restore_discarded(pg->node) && sim_wal_has(&s->wals, end, c->read))
         c->read = end;
 }
 

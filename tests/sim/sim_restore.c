@@ -334,6 +334,12 @@ static void follow_switch(struct sim *s, const struct sim_switch *due)
     c->read = due->back ? (struct sim_pos){0} : due->target;
     r->former = acked;
     r->former_sync = acked_sync;
+    r->former_epoch = due->epoch;
+}
+
+bool sim_restore_discarded(const struct sim_node *n)
+{
+    return sim_check_unfenced(n) && n->pg.epoch <= n->sim->restore.former_epoch;
 }
 
 /* A start that was under way may end after a later switch, and data may be replaced again before it has opened. */

@@ -49,6 +49,7 @@ struct sim_restore {
     /* What was acknowledged, and synchronously, when the restored data first opened. An undo brings it back. For an
      * upgrade: what was acknowledged on the other version. */
     struct sim_pos former, former_sync;
+    uint64_t former_epoch; /* the last one on that data */
 };
 
 /* Through this node, whose agent runs. False: refused at once. */
@@ -65,5 +66,7 @@ void sim_job_step(struct sim_node *n); /* after its agent has run */
 void sim_restore_applied(struct sim *s, const struct state *state);
 void sim_restore_order(struct sim_node *n, const struct pg_order *order);
 void sim_restore_opened(struct sim_node *n);
+/* It is an unfenced primary whose data a switch or undo has discarded, and a primary has opened on the other data. */
+bool sim_restore_discarded(const struct sim_node *n);
 
 #endif

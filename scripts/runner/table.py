@@ -146,7 +146,7 @@ LAYERS = [
     Layer("bench-failover", RELEASE, ALONE, "models", BENCH, benchmarks(
         "failover --only all --repeat 2 --idle-minutes 1 --json build/test-results/bench.json",
         "archive --repeat 5", "pgbouncer --calm-seconds 10")),
-    Layer("bench-backup", RELEASE, ALONE, "models", BENCH, benchmarks("backup")),
+    Layer("bench-backup", RELEASE, ALONE, "models", BENCH, benchmarks("backup", "scrub")),
     Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
     Layer("bench-network", RELEASE, ALONE, "root models node-postgres --drivers", BENCH, benchmarks(
         "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2")),

@@ -9,14 +9,14 @@ import pytest
 from lab.features.backups import backed_up_cluster, backup, backup_json
 from lab.features.configuration import configure
 from lab.features.damaged_pages import (CONTENTS, RELATIONS, assert_clean, codes, damage, fill, kept_data, pgbench,
-                                        scrub)
+                                        scrub, standbys)
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import old_cluster
 from lab.features.notifications import Receiver
 from lab.features.procedures import application, assert_rows, procedures, terminal
 from lab.host import init_cluster
-from lab.plain_postgres import major
-from lab.processes import wait_for
+from lab.plain_postgres import bin_dir, major
+from lab.processes import run, wait_for
 
 BY_HAND = ("-s", "auto_heal=false", "-s", "scrub_every=0")
 
@@ -37,7 +37,7 @@ def test_healing_under_load(make_cluster, size, witness, roles):
         receiver.subscribe(cluster)
         for role in roles:
             primary = cluster.settle()
-            node = primary if role == "primary" else next(n for n in cluster.standbys() if n not in hit)
+            node = primary if role == "primary" else next(n for n in standbys(cluster) if n not in hit)
             hit.append(node)
             for kind, how in zip(RELATIONS, ("flip", "garbage", "sector", "flip")):
                 damage(node, kind, how)
@@ -67,7 +67,7 @@ def test_each_kind_of_relation_is_named(make_cluster):
 def test_known_damage_lasts_ranks_last_and_is_no_source(cluster):
     configure(cluster, *BY_HAND)
     contents, primary = fill(cluster), cluster.settle()
-    first, second = sorted(cluster.standbys(), key=str)
+    first, second = sorted(standbys(cluster), key=str)
     damage(first)
     read_fails(first)
     seen_everywhere(primary, "pages_damaged", "wrong", first, "in database postgres")
@@ -93,7 +93,7 @@ def test_known_damage_lasts_ranks_last_and_is_no_source(cluster):
 
 def test_a_base_backup_finds_damage_and_turns_to_a_clean_member(cluster):
     configure(cluster, *BY_HAND)
-    contents, primary, (clean, standby) = fill(cluster), cluster.settle(), cluster.standbys()
+    contents, primary, (clean, standby) = fill(cluster), cluster.settle(), standbys(cluster)
     damage(primary)
     cluster.cli("reinit", standby.name, "--force")
     seen_everywhere(clean, "pages_damaged", "wrong", primary, "a base backup for another member")
@@ -102,7 +102,7 @@ def test_a_base_backup_finds_damage_and_turns_to_a_clean_member(cluster):
 
 
 def test_a_failed_read_is_healed_without_a_command_and_only_once(cluster):
-    contents, standby = fill(cluster), cluster.standbys()[0]
+    contents, standby = fill(cluster), standbys(cluster)[0]
     damage(standby)
     with contextlib.suppress(AssertionError):  # the healing may begin before the cluster has settled
         read_fails(standby)
@@ -121,7 +121,7 @@ def test_a_failed_read_is_healed_without_a_command_and_only_once(cluster):
 def test_what_is_only_reported(make_cluster):
     cluster = backed_up_cluster(make_cluster, size=2, witness=True)
     fill(cluster)
-    primary, (standby,) = cluster.primary(), cluster.standbys()
+    primary, (standby,) = cluster.primary(), standbys(cluster)
     label = backup_json(cluster, "verify")["result"]["backup"]
     same = [node.watch_data() for node in cluster.databases()]
     damage(standby)
@@ -144,7 +144,7 @@ def test_a_backup_finds_damage_and_then_avoids_it(make_cluster):
     cluster = backed_up_cluster(make_cluster, size=2)
     configure(cluster, *BY_HAND)
     fill(cluster)
-    primary, (standby,) = cluster.primary(), cluster.standbys()
+    primary, (standby,) = cluster.primary(), standbys(cluster)
     damage(standby)
     assert f"from the standby {standby}" in backup(cluster, "now", "--full").stdout
     seen_everywhere(primary, "pages_damaged", "wrong", standby, "a backup found")
@@ -195,10 +195,23 @@ def test_the_schedule_reads_each_member(cluster):
     wait_for(all_read, "a scrub of each member")
 
 
+def test_a_slow_scrub_shows_progress_and_survives_a_failover(cluster):
+    configure(cluster, "-s", "scrub_rate=100kB")
+    primary, observer = cluster.settle(), standbys(cluster)[0]
+    with terminal(observer, "scrub") as command:
+        wait_for(lambda: "the scrub is at 1 % of" in procedures(observer)[-1]["waiting"], "progress")
+        primary.kill_all()
+        cluster.wait_primary(other_than=primary)
+        configure(cluster, "-s", "scrub_rate=0")
+        said = command.stdout.read()
+    assert f"member {primary} is not ready: it does not answer" in said and said.count(" is clean") == 2, said
+    assert "not every member is known to be clean" in said
+
+
 @pytest.mark.parametrize("version", [12, 18])
 def test_other_versions(make_cluster, version):
     cluster = old_cluster(make_cluster, version, size=2)
-    contents, (standby,) = fill(cluster), cluster.standbys()
+    contents, (standby,) = fill(cluster), standbys(cluster)
     damage(standby)
     cluster.cli("restart", standby.name, "--force")
     with pytest.raises(psycopg2.Error, match="invalid page"):
@@ -212,7 +225,13 @@ def test_other_versions(make_cluster, version):
 def test_without_data_checksums(make_cluster):
     cluster = make_cluster(size=1)
     cluster.nodes[0].extra = {"bootstrap": {"initdb": ["no-data-checksums"] if major() >= 18 else []}}
+    cluster.nodes[0].write_config()
     cluster.start()
     node = cluster.wait_primary()
     assert "cannot tell whether it is damaged. `pg_checksums --enable`" in scrub(cluster, succeeds=False)
     seen_everywhere(node, "no_checksums", "note", node)
+    node.stop()
+    run([f"{bin_dir()}/pg_checksums", "--enable", "-D", node.data])
+    node.start()
+    cluster.wait_primary()
+    assert "is clean" in scrub(cluster)

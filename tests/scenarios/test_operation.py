@@ -8,6 +8,7 @@ from pathlib import Path
 import yaml
 
 from lab.features.configuration import cli, configure, edit
+from lab.features.damaged_pages import CONTENTS, damage, fill, kept_data, scrub
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.procedures import everywhere, refusal, restart_agent
 from lab.processes import environment, wait_for
@@ -33,6 +34,7 @@ def test_operation(cluster):
         edit_config_reports_each_setting,
         a_bad_local_file_is_not_loaded,
         a_standby_lacks_a_library,
+        a_damaged_standby_is_healed,
         callbacks_are_installed,
         a_switchover_is_scheduled,
         a_standby_is_restarted,
@@ -190,6 +192,14 @@ def a_standby_lacks_a_library(cluster, leader, writers):
     seen_everywhere(leader, "cannot_serve", "risk", standby, "the library plpgsql is missing")
     undo()
     gone_everywhere(leader, "cannot_serve")
+
+
+def a_damaged_standby_is_healed(cluster, leader, writers):
+    contents, standby = fill(cluster), cluster.standbys()[0]
+    damage(standby)
+    said = scrub(cluster)
+    assert f"Member {standby} has damaged pages: 1 in table public.cold in database postgres" in said, said
+    assert standby.value(CONTENTS) == contents and not kept_data(standby).exists()
 
 
 def callbacks_are_installed(cluster, leader, writers):

@@ -133,15 +133,27 @@ static bool member_due(const struct procedure_view *v, const struct procedure_me
     return every_us != 0 && (v->wall_us >= last_us + every_us || clock_in_future(last_us / 1000000, v->wall_us));
 }
 
+/* Damage comes first, and then the oldest scrub. NULL: none is due. */
+static const struct procedure_member *most_due(const struct procedure_view *v)
+{
+    const struct procedure_member *best = NULL;
+    uint64_t best_us = UINT64_MAX;
+
+    for (const struct procedure_member *m = v->members; m < v->members + v->members_nr; m++) {
+        uint64_t us = !member_due(v, m) ? UINT64_MAX : m->status->damage.scrubbed_us * (m->status->damage.state == DAMAGE_NONE);
+
+        best = us < best_us ? m : best;
+        best_us = us < best_us ? us : best_us;
+    }
+    return best;
+}
+
 bool scrub_due(const struct procedure_view *v, struct state_procedure *ret)
 {
     const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_SCRUB, false);
     uint64_t every_s = v->dynconf->scrub_every_ms / 1000, rest_s = every_s != 0 && every_s < REST_S ? every_s : REST_S;
-    bool due = false;
 
-    for (const struct procedure_member *m = v->members; m < v->members + v->members_nr; m++)
-        due = due || member_due(v, m);
-    if (!due || (every_s == 0 && !v->dynconf->auto_heal) || v->pause || v->request_due || !clocks_trusted(v) ||
+    if (most_due(v) == NULL || (every_s == 0 && !v->dynconf->auto_heal) || v->pause || v->request_due || !clocks_trusted(v) ||
         !state_all_run(v->state, "0.4.0") || procedure_conflict(v->state, PROCEDURE_SCRUB, NO_REQUEST, true) != NULL)
         return false;
     if (last != NULL && (last->state != PROCEDURE_SUCCEEDED || same_text(last->author, "schedule")) &&
@@ -183,7 +195,7 @@ static void choose(struct procedure_call *c)
     EACH_MEMBER(c, m)
     {
         bool wanted = !c->given.backup.scheduled || heals || same_text(c->turn.name, m->name) ||
-                      (json_object_size(c->scrub.read) == 0 && member_due(c->view, m));
+                      (json_object_size(c->scrub.read) == 0 && m == most_due(c->view));
 
         if (outcome(c, m) == NULL && wanted && !m->set_aside) {
             procedure_say(c, "Scrubbing member %s", m->name);

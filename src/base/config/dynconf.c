@@ -65,7 +65,7 @@ static const struct field fields[] = {
     {"member_slots_protect_disk", NULL, FIELD_BOOL, AT(member_slots_protect_disk), 0, 0, 1},
     {"auto_reinit_per_day", NULL, FIELD_UNSIGNED, AT(auto_reinit_per_day), 0, 0, 1000},
     {"scrub_every", NULL, FIELD_MS, AT(scrub_every_ms), 0, 0, SECONDS_MAX},
-    {"scrub_rate", NULL, FIELD_BYTES, AT(scrub_rate), 32 << 20, 0, INT64_MAX},
+    {"scrub_rate", NULL, FIELD_BYTES, AT(scrub_rate), 33554432, 0, INT64_MAX},
     {"auto_heal", NULL, FIELD_BOOL, AT(auto_heal), 0, 0, 1},
     {"slots_strict", NULL, FIELD_BOOL, AT(slots_strict), 0, 0, 1},
 };

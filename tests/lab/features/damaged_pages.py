@@ -16,6 +16,10 @@ RELATIONS = {"heap": "cold", "index": "cold_pkey", "toast": None, "catalog": "pg
 CONTENTS = "select md5(string_agg(md5(c::text), '' order by id)) from cold c"
 
 
+def standbys(cluster):
+    return [node for node in cluster.standbys() if node in cluster.databases()]
+
+
 def fill(cluster):
     """Makes the table `cold`, which every member has on its disk afterwards. Returns a hash of its rows."""
     primary = cluster.wait_primary()
@@ -25,7 +29,7 @@ def fill(cluster):
     primary.sql("vacuum (freeze, analyze) cold")
     primary.sql("checkpoint")
     cluster.wait_caught_up()
-    for standby in cluster.standbys():
+    for standby in standbys(cluster):
         standby.sql("checkpoint")
     return primary.value(CONTENTS)
 
@@ -67,7 +71,7 @@ def assert_clean(cluster, contents):
     for node in cluster.databases():
         assert wait_for(lambda: node.value(CONTENTS), f"the rows of {node}") == contents
         assert not kept_data(node).exists()
-    for node in [*cluster.standbys(), cluster.primary()]:
+    for node in [*standbys(cluster), cluster.primary()]:
         node.stop()
     for node in cluster.databases():
         run([f"{cluster.bin_dir or bin_dir()}/pg_checksums", "--check", "-D", node.data])

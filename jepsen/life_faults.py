@@ -88,7 +88,7 @@ class ReadOnlyRepository(Mishap):
 
 
 class DamagedPage(Mishap):
-    """One disk overwrites a part of a table that nobody reads. The owner scrubs before the cluster counts as healthy."""
+    """One disk overwrites a part of a table that nobody reads. Only a scrub makes the cluster healthy again."""
 
     lasts = False
     CHORE, MARK, AT = "scrub the cluster", b"damaged by the disk", 8192 + 4000

@@ -189,7 +189,7 @@ static bool take(struct backup_job *job, bool full, bool room)
 json_t *job_backup(struct backup_job *job)
 {
     bool room = job_has_repository(job) && full_fits(job); /* known to be there */
-    json_t *backups, *row;
+    json_t *backups, *row, *before;
 
     (void)setpriority(PRIO_PROCESS, 0, NICENESS);
     if (may_expire(job) && !room) /* a failure shows again after the backup */
@@ -201,8 +201,8 @@ json_t *job_backup(struct backup_job *job)
     job->repository.progress = NULL;
     backups = json_object_get(pgbackrest_info(&job->repository), "backups");
     row = json_array_get(backups, json_array_size(backups) - 1);
-    json_add_true(row, "new_page_errors", /* an incremental backup inherits those of its predecessor */
-                  member_flag(row, "error") && (member_is(row, "type", "full") ||
-                                                !member_flag(json_array_get(backups, json_array_size(backups) - 2), "error")));
+    /* An incremental backup inherits the errors of its predecessor. */
+    before = member_is(row, "type", "full") ? NULL : json_array_get(backups, json_array_size(backups) - 2);
+    json_add_true(row, "new_page_errors", member_flag(row, "error") && !member_flag(before, "error"));
     return row;
 }

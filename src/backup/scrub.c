@@ -81,7 +81,7 @@ static void advance(struct scrub *s, uint64_t bytes)
         s->began_ms += now_ms - due_ms;
 }
 
-/* The server may drop, truncate or extend the file meanwhile. After a read error, all pages of the chunk are suspect. */
+/* The server may drop, truncate or extend the file meanwhile. A read error makes the whole chunk suspect. */
 static bool read_file(struct scrub *s, const char *file, off_t size)
 {
     size_t page = s->control.block_size, chunk = s->rate != 0 ? CHUNK / 16 : CHUNK;
@@ -117,8 +117,8 @@ static bool walk(struct scrub *s, bool reads)
     regex_t relation;
     bool ok;
 
-    snprintf(pattern, sizeof(pattern), "^(global|(base|pg_tblspc/[0-9]+/PG_%u_[0-9]+)/[0-9]+)/[0-9]+(_[a-z]+)?([.][0-9]+)?$",
-             s->job->major);
+    snprintf(pattern, sizeof(pattern),
+             "^(global|(base|pg_tblspc/[0-9]+/PG_%u_[0-9]+)/[0-9]+)/[0-9]+(_[a-z]+)?([.][0-9]+)?$", s->job->major);
     if (tree == NULL || regcomp(&relation, pattern, REG_EXTENDED | REG_NOSUB) != 0)
         return job_fail(s->job, "%s", err_text(ERR_NOMEM)) != NULL;
     ok = true;

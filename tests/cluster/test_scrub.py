@@ -29,7 +29,8 @@ def read_fails(node):
         node.value(CONTENTS)
 
 
-@pytest.mark.parametrize("size, witness, roles", [(3, False, ("primary", "standby")), (2, True, ("standby", "primary"))])
+@pytest.mark.parametrize("size, witness, roles",
+                         [(3, False, ("primary", "standby")), (2, True, ("standby", "primary"))])
 def test_healing_under_load(make_cluster, size, witness, roles):
     cluster = init_cluster(make_cluster, size, witness)
     contents, hit = fill(cluster), []

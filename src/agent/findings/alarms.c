@@ -57,7 +57,7 @@ static enum finding_level level_due(const struct alarm *a)
 {
     if (a->unexplained_ms >= WRONG_MS || a->wrong_ms >= PLANNED_MS)
         return FINDING_WRONG;
-    if (text_listed((const char *[]){"session_switchover", "damage_healed", NULL}, a->code)) /* as urgent as a failover */
+    if (same_text(a->code, "session_switchover") || same_text(a->code, "damage_healed")) /* as urgent as a failover */
         return FINDING_RISK;
     if (text_listed(accepted, a->code))
         return FINDING_NOTE;

@@ -12,7 +12,8 @@ static const uint64_t day_us = UINT64_C(86400000000);
 static void judge_scrub(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const struct member_status *s = m->shown.status;
-    uint64_t wall_us = in->forecast->view.wall_us, every_us = in->forecast->view.dynconf->scrub_every_ms * UINT64_C(1000);
+    uint64_t wall_us = in->forecast->view.wall_us;
+    uint64_t every_us = in->forecast->view.dynconf->scrub_every_ms * UINT64_C(1000);
     char date[32];
 
     if (s->damage.healed_us != 0 && wall_us < s->damage.healed_us + day_us)
@@ -31,7 +32,8 @@ static void name_backup(struct judgement *j, const struct judge_input *in)
     json_auto_t *data = proof != NULL ? json_from_text(proof->data) : NULL;
     const char *label = member_text(proof_data_of(data).result, "backup");
 
-    FINDING_ADD(j, no_clean_member, NULL, label[0] != '\0' ? "the newest proven backup is " : "no backup is proven", label);
+    FINDING_ADD(j, no_clean_member, NULL, label[0] != '\0' ? "the newest proven backup is " : "no backup is proven",
+                label);
 }
 
 void judge_damage(struct judgement *j, const struct judge_input *in)

@@ -28,7 +28,8 @@ static bool may_delete_first(const struct ha_view *v)
 
 bool clone_needs_operator(const struct ha_view *v)
 {
-    return v->last.old_data_kept && v->last.clone_failed_ms >= v->reinit.lsn_ms && !may_delete_first(v) && !v->asked.heal;
+    return v->last.old_data_kept && v->last.clone_failed_ms >= v->reinit.lsn_ms && !may_delete_first(v) &&
+           !v->asked.heal;
 }
 
 void decide_restore(const struct ha_view *v, struct ha_plan *plan)

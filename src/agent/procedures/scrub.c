@@ -72,7 +72,8 @@ static bool commits_would_wait(const struct procedure_call *c, const struct proc
         if (m != without && runs(m) && m->status->streaming && !m->status->nosync && m->status->sync_priority > 0)
             return primary->status->own_sync_names; /* which may name any number of standbys */
     }
-    return primary->status->own_sync_names || (c->view->dynconf->sync_mode != SYNC_OFF && c->view->dynconf->sync_strict);
+    return primary->status->own_sync_names ||
+           (c->view->dynconf->sync_mode != SYNC_OFF && c->view->dynconf->sync_strict);
 }
 
 /* S74. Why nothing may be healed now; NULL if it may. */
@@ -140,10 +141,10 @@ static const struct procedure_member *most_due(const struct procedure_view *v)
     uint64_t best_us = UINT64_MAX;
 
     for (const struct procedure_member *m = v->members; m < v->members + v->members_nr; m++) {
-        uint64_t us = !member_due(v, m) ? UINT64_MAX : m->status->damage.scrubbed_us * (m->status->damage.state == DAMAGE_NONE);
-
-        best = us < best_us ? m : best;
-        best_us = us < best_us ? us : best_us;
+        if (member_due(v, m) && (m->status->damage.state != DAMAGE_NONE || m->status->damage.scrubbed_us < best_us)) {
+            best = m;
+            best_us = m->status->damage.state != DAMAGE_NONE ? 0 : m->status->damage.scrubbed_us;
+        }
     }
     return best;
 }
@@ -153,8 +154,9 @@ bool scrub_due(const struct procedure_view *v, struct state_procedure *ret)
     const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_SCRUB, false);
     uint64_t every_s = v->dynconf->scrub_every_ms / 1000, rest_s = every_s != 0 && every_s < REST_S ? every_s : REST_S;
 
-    if (most_due(v) == NULL || (every_s == 0 && !v->dynconf->auto_heal) || v->pause || v->request_due || !clocks_trusted(v) ||
-        !state_all_run(v->state, "0.4.0") || procedure_conflict(v->state, PROCEDURE_SCRUB, NO_REQUEST, true) != NULL)
+    if (most_due(v) == NULL || (every_s == 0 && !v->dynconf->auto_heal) || v->pause || v->request_due ||
+        !clocks_trusted(v) || !state_all_run(v->state, "0.4.0") ||
+        procedure_conflict(v->state, PROCEDURE_SCRUB, NO_REQUEST, true) != NULL)
         return false;
     if (last != NULL && (last->state != PROCEDURE_SUCCEEDED || same_text(last->author, "schedule")) &&
         v->wall_us < procedure_changed_us(last, v->wall_us) + rest_s * 1000000)
@@ -210,8 +212,10 @@ static void choose(struct procedure_call *c)
             finish(c);
         return;
     }
-    procedure_say(c, next->leader ? "Switching over from %s to a clean member" : "Recreating member %s from the primary",
-                  next->name);
+    if (next->leader)
+        procedure_say(c, "Switching over from %s to a clean member", next->name);
+    else
+        procedure_say(c, "Recreating member %s from the primary", next->name);
     c->scrub.handed_over = c->scrub.handed_over || next->leader;
     c->scrub.reinit_us = next->status->reinit_us;
     procedure_go(c, next->leader ? SCRUB_HAND_OVER : SCRUB_RECREATE, next->name);
@@ -276,7 +280,7 @@ static void hand_over(struct procedure_call *c)
         procedure_say(c, "Member %s is the primary now", primary->name);
         procedure_go(c, FIRST_STEP, "");
     } else if (barred(c->view) != NULL || !confirmed(primary) || c->waited_ms > MEMBER_MS ||
-               (primary->status->procedure_version == c->view->version && primary->status->procedure_error[0] != '\0')) {
+               (procedure_settled(c) && primary->status->procedure_error[0] != '\0')) {
         procedure_go(c, FIRST_STEP, "");
     } else if (procedure_settled(c)) {
         c->step->task = just_clean(c, to) ? TASK_SWITCHOVER : TASK_NONE;
@@ -317,14 +321,20 @@ static void catch_up(struct procedure_call *c)
         procedure_go(c, FIRST_STEP, c->turn.name);
         return;
     }
-    c->working = s != NULL && (s->state == PG_CREATING_REPLICA || s->state == PG_STARTING) && s->task_idle_ms < CLONE_IDLE_MS;
+    c->working = s != NULL && (s->state == PG_CREATING_REPLICA || s->state == PG_STARTING) &&
+                 s->task_idle_ms < CLONE_IDLE_MS;
     procedure_wait(c, &c->turn, s != NULL && s->data_empty ? "it takes a base backup" : "it does not stream");
 }
 
 void scrub_next(struct procedure_call *c)
 {
     static procedure_handler *const steps[UNKNOWN_STEP] = {
-        [FIRST_STEP] = choose, [SCRUB_READ] = read_member, [SCRUB_HAND_OVER] = hand_over, [SCRUB_RECREATE] = recreate, [SCRUB_CATCH_UP] = catch_up};
+        [FIRST_STEP] = choose,
+        [SCRUB_READ] = read_member,
+        [SCRUB_HAND_OVER] = hand_over,
+        [SCRUB_RECREATE] = recreate,
+        [SCRUB_CATCH_UP] = catch_up,
+    };
     const struct procedure_member *primary = procedure_primary(c->view);
     struct state_procedure urgent;
 
@@ -342,6 +352,7 @@ void scrub_next(struct procedure_call *c)
         (void)procedure_dispatch(c, steps);
     if (c->step->task == TASK_NONE)
         return;
+    assert(primary != NULL);
     INVARIANT(c, barred(c->view) == NULL && just_damaged(c, &c->turn)); /* S74 */
     INVARIANT(c, just_clean(c, c->turn.leader ? procedure_find(c->view, c->step->candidate) : primary));
     INVARIANT(c, c->turn.leader ? c->step->task == TASK_SWITCHOVER : follows(&c->turn, primary)); /* S75 */

@@ -36,7 +36,7 @@ def fill(cluster):
 
 def damage(node, kind="heap", how="flip", block=1):
     """`flip` changes one bit; `garbage` overwrites the page with its header; `sector` zeroes its first 512 bytes."""
-    relation = RELATIONS[kind] or node.value("select reltoastrelid::regclass::text from pg_class where relname = 'cold'")
+    relation = RELATIONS[kind] or node.value("select reltoastrelid::regclass from pg_class where relname = 'cold'")
     with open(Path(node.data, node.value("select pg_relation_filepath(%s)", relation)), "r+b") as file:
         file.seek(block * PAGE)
         page = bytearray(file.read(PAGE))

@@ -1,4 +1,4 @@
-# Archiving and standby creation with pgBackRest. Merge this into pgquorum.yml on every node; see docs/backup.md.
+# Archiving and standby creation with pgBackRest. Merge this into pgquorum.yml on every node; see docs/reference/methods.md.
 
 postgresql:
   parameters:

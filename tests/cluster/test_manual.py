@@ -38,6 +38,10 @@ def broken_links(page):
     return missing(links(page))
 
 
+def words(pages):
+    return sum(len(page.read_text().split()) for page in pages)
+
+
 def reference(root, mode):
     command = [root / "scripts/reference", mode, "--program", pgquorum_cluster.BINARY]
     result = subprocess.run(command, capture_output=True, text=True)
@@ -62,7 +66,8 @@ def test_every_page_is_listed():
 
 def test_the_manual_stays_short():
     pages = set(ROOT.glob("docs/*.md")) - POINTERS
-    assert len(pages) <= 28 and sum(len(page.read_text().split()) for page in pages) <= 32000
+    assert len(pages) <= 29 and words(pages) <= 27000
+    assert words(ROOT.glob("docs/**/*.md")) < 80000  # with the runbooks, the reference and the internals
 
 
 def test_examples_that_are_not_run_are_the_exception():

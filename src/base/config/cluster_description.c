@@ -1,6 +1,7 @@
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/file_head.h"
 
+#include "loading.h"
 #include "pgquorum/managed.h"
 
 #include <limits.h>
@@ -41,13 +42,6 @@ static const char *const host_keys[] = {
 };
 
 static const char *const witness_sections[] = {"scope", "namespace", "raft", "restapi", "ctl"};
-
-static void remove_key(json_t *section, const char *path)
-{
-    for (const char *dot; (dot = strchr(path, '.')) != NULL; path = dot + 1)
-        section = json_object_getn(section, path, (size_t)(dot - path));
-    json_object_del(section, path);
-}
 
 /* `sibling` has a directory. */
 static json_t *read_beside(const char *sibling, const char *name)
@@ -101,9 +95,9 @@ static json_t *describe_api(const struct config *config, bool for_witness, json_
 
     if (!cluster_issued_api_certificate(config))
         return NULL;
-    remove_key(document, "restapi.certfile");
-    remove_key(document, "restapi.keyfile");
-    remove_key(document, "restapi.cafile");
+    document_put(document, "restapi.certfile", json_null());
+    document_put(document, "restapi.keyfile", json_null());
+    document_put(document, "restapi.cafile", json_null());
     return cluster_authority_files(root, !for_witness);
 }
 
@@ -113,7 +107,7 @@ json_t *cluster_description(const struct config *config, bool for_witness)
 
     config_remove_stores(document);
     for (size_t i = 0; i < sizeof(host_keys) / sizeof(host_keys[0]); i++)
-        remove_key(document, host_keys[i]);
+        document_put(document, host_keys[i], json_null());
     if (document == NULL || !for_witness)
         return json_pack("{s:o, s:o*, s:o*}", "config", document, "tls", read_authority(config), "api", api);
     reduced = json_object();

@@ -1,13 +1,14 @@
 /* The environment layer of the configuration: one table of variable tails and the keys they set.
  * PATRONI_<tail> is read first, PGQUORUM_<tail> after it and so wins. An empty value is "not set".
  */
-#include "config_keys.h"
+#include "loading.h"
 
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/nearest.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
-#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -158,24 +159,16 @@ const char *environment_get(char *const *environ_vars, const char *tail, const c
 /* "a,b" or "[a, b]"; "{k: v}" or "k: v". NULL when it is neither, or memory is out. */
 static json_t *parse_flow(const char *text, bool list, char *errmsg)
 {
-    size_t len = strlen(text) + 3;
-    char *wrapped = malloc(len);
-    json_t *value = NULL;
     bool whole = text[strspn(text, " \t\n")] == (list ? '[' : '{');
+    buf_auto wrapped = {.max = SIZE_MAX};
+    json_auto_t *value = NULL;
 
-    if (wrapped == NULL)
+    buf_printf(&wrapped, whole ? "%s" : list ? "[%s]"
+                                             : "{%s}",
+               text);
+    if (wrapped.failed || yaml_parse(buf_cstr(&wrapped), wrapped.len, &value, whole ? errmsg : NULL) != 0)
         return NULL;
-    if (whole)
-        snprintf(wrapped, len, "%s", text);
-    else
-        snprintf(wrapped, len, list ? "[%s]" : "{%s}", text);
-    if (yaml_parse(wrapped, strlen(wrapped), &value, whole ? errmsg : NULL) != 0)
-        value = NULL;
-    free(wrapped);
-    if (list ? json_is_array(value) : json_is_object(value))
-        return value;
-    json_decref(value);
-    return NULL;
+    return (list ? json_is_array(value) : json_is_object(value)) ? json_incref(value) : NULL;
 }
 
 static json_t *variable_value(const struct config_key *key, const char *text, char *errmsg)
@@ -198,40 +191,13 @@ static json_t *variable_value(const struct config_key *key, const char *text, ch
     }
 }
 
-/* {"a": {"b": value}} for "a.b"; takes over the reference. */
-static json_t *nest(const char *path, json_t *value)
-{
-    const char *end = path + strlen(path), *dot;
-    json_t *outer;
-    char key[64];
-
-    while (value != NULL) {
-        for (dot = end; dot > path && dot[-1] != '.'; dot--)
-            ;
-        assert((size_t)(end - dot) < sizeof(key));
-        memcpy(key, dot, (size_t)(end - dot));
-        key[end - dot] = 0;
-        outer = json_object();
-        if (outer == NULL || json_object_set_new(outer, key, value) != 0) {
-            if (outer == NULL)
-                json_decref(value);
-            json_decref(outer);
-            return NULL;
-        }
-        value = outer;
-        if (dot == path)
-            break;
-        end = dot - 1;
-    }
-    return value;
-}
-
 /* One variable that is set. key NULL: a plain text. */
 static int apply(const char *prefix, const char *tail, const char *path, const struct config_key *key,
                  const char *text, json_t *document, json_t *places, struct config_report *report)
 {
     char place[128], cause[ERRMSG_LEN] = "";
-    json_t *value, *patch;
+    json_auto_t *patch = json_object();
+    json_t *value;
 
     snprintf(place, sizeof(place), "environment variable %s%s", prefix, tail);
     value = key != NULL ? variable_value(key, text, cause) : json_string(text);
@@ -241,13 +207,10 @@ static int apply(const char *prefix, const char *tail, const char *path, const s
                                           : "a list such as 'a:1','b:2', in UTF-8");
         return ERR_INVALID;
     }
-    patch = nest(path, value);
-    if (patch == NULL || json_object_set_new(places, path, json_string(place)) != 0) {
-        json_decref(patch);
+    document_put(patch, path, value);
+    if (document_value(patch, path) == NULL || json_object_set_new(places, path, json_string(place)) != 0)
         return ERR_NOMEM;
-    }
     dynconf_merge(document, patch);
-    json_decref(patch);
     return 0;
 }
 
@@ -257,7 +220,6 @@ static int apply_file(char *const *environ_vars, const char *prefix, size_t i, j
 {
     char tail[64], path[128];
     const char *text;
-    json_t *nothing;
 
     if ((config_key_find(variables[i].path)->flags & KEY_SECRET) == 0)
         return 0;
@@ -265,29 +227,22 @@ static int apply_file(char *const *environ_vars, const char *prefix, size_t i, j
     text = lookup(environ_vars, prefix, tail);
     if (text == NULL)
         return 0;
-    nothing = nest(variables[i].path, json_null());
-    if (nothing == NULL)
-        return ERR_NOMEM;
-    dynconf_merge(document, nothing);
-    json_decref(nothing);
+    document_put(document, variables[i].path, json_null());
     snprintf(path, sizeof(path), "%s_file", variables[i].path);
     (*used)++;
     return apply(prefix, tail, path, NULL, text, document, places, report);
 }
 
-static bool known_tail(const char *tail, size_t len)
+static bool known_tail(const char *tail)
 {
-    static const char *const others[] = {"CONFIGURATION", "CONFIG_FILE", "VERSION"};
+    static const char *const others[] = {"CONFIGURATION", "CONFIG_FILE", "VERSION", NULL};
 
-    if (len > 5 && strncmp(tail + len - 5, "_FILE", 5) == 0 && known_tail(tail, len - 5))
-        return true;
-    for (size_t i = 0; i < VARIABLES_NR; i++)
-        if (strlen(variables[i].tail) == len && strncmp(variables[i].tail, tail, len) == 0)
+    for (size_t i = 0; i < VARIABLES_NR; i++) {
+        if (starts_with(tail, variables[i].tail) &&
+            text_listed((const char *const[]){"", "_FILE", NULL}, tail + strlen(variables[i].tail)))
             return true;
-    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++)
-        if (strlen(others[i]) == len && strncmp(others[i], tail, len) == 0)
-            return true;
-    return false;
+    }
+    return text_listed(others, tail);
 }
 
 /* A variable that looks like one of ours with a slip of the pen. Others are left alone: Kubernetes,
@@ -300,14 +255,13 @@ static void warn_misspelt(char *const *environ_vars, struct config_report *repor
 
     for (size_t i = 0; environ_vars != NULL && environ_vars[i] != NULL; i++) {
         for (size_t p = 0; p < sizeof(prefixes) / sizeof(prefixes[0]); p++) {
-            if (strncmp(environ_vars[i], prefixes[p], strlen(prefixes[p])) != 0)
+            if (!starts_with(environ_vars[i], prefixes[p]))
                 continue;
             start = environ_vars[i] + strlen(prefixes[p]);
             len = strcspn(start, "=");
-            if (len < 4 || len >= sizeof(tail) || known_tail(start, len))
+            snprintf(tail, sizeof(tail), "%.*s", (int)len, start);
+            if (len < 4 || len >= sizeof(tail) || known_tail(tail))
                 continue;
-            memcpy(tail, start, len);
-            tail[len] = 0;
             snprintf(place, sizeof(place), "environment variable %s%s", prefixes[p], tail);
             for (size_t v = 0; v < VARIABLES_NR; v++) {
                 if (nearest_distance(tail, variables[v].tail, 2) <= 2) {

@@ -36,6 +36,8 @@ const char *config_expected(const struct config_key *key, char words[WORDS_LEN])
 /* The value at a dotted path; NULL if it is absent or null. */
 json_t *config_value(const struct loading *l, const char *path);
 json_t *document_value(const json_t *section, const char *key); /* the same in any document */
+/* Takes the value, and adds the sections that it needs; null removes the key. */
+void document_put(json_t *section, const char *key, json_t *value);
 
 /* The first host of "host[,host...]:port". */
 void config_first_host(const char *address, char host[ADDR_LEN], int *ret_port);

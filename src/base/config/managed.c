@@ -44,11 +44,10 @@ const char *document_text(const json_t *document, const char *key)
     return json_string_value(document_value(document, key));
 }
 
-/* Takes the value; null removes the key. */
-static void document_put(json_t *section, const char *key, json_t *value)
+void document_put(json_t *section, const char *key, json_t *value)
 {
     for (const char *dot; (dot = strchr(key, '.')) != NULL; key = dot + 1) {
-        if (json_object_getn(section, key, (size_t)(dot - key)) == NULL)
+        if (!json_is_null(value) && json_object_getn(section, key, (size_t)(dot - key)) == NULL)
             json_object_setn_new(section, key, (size_t)(dot - key), json_object());
         section = json_object_getn(section, key, (size_t)(dot - key));
     }

@@ -11,6 +11,8 @@ add_library(core STATIC
   traits.c
   vip_address.c
   config/value.c
+  config/config_address.c
+  config/config_keys.c
   config/dynconf.c
   config/backup_settings.c
   status.c)
@@ -26,7 +28,6 @@ add_library(base STATIC
   config/yaml_dump.c
   config/yaml_hint.c
   config/config.c
-  config/config_address.c
   config/config_check.c
   config/config_pgbouncer.c
   config/config_derive.c
@@ -34,7 +35,6 @@ add_library(base STATIC
   config/config_legacy.c
   config/config_report.c
   config/config_walk.c
-  config/config_keys.c
   config/config_changes.c
   config/config_reload.c
   config/config_source.c

@@ -4,6 +4,8 @@
  * merely too small is raised in use: the stored document always stays as the user wrote it. */
 #include "pgquorum/dynconf.h"
 
+#include "config_keys.h"
+
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/json.h"
@@ -21,10 +23,8 @@
 enum field_type {
     FIELD_BOOL,
     FIELD_MS,
-    FIELD_BYTES,
-    FIELD_SIGNED_BYTES,
-    FIELD_INT,
-    FIELD_UNSIGNED
+    FIELD_BYTES, /* 64 bits, with or without a sign */
+    FIELD_INT,   /* int or unsigned */
 };
 
 struct field {
@@ -43,9 +43,9 @@ static const struct field fields[] = {
     {"retry_timeout", NULL, FIELD_MS, AT(retry_timeout_ms), 1, 1, 3600},
     {"maximum_lag_on_failover", NULL, FIELD_BYTES, AT(maximum_lag_on_failover), 1048576, 0,
      INT64_MAX},
-    {"maximum_lag_on_syncnode", NULL, FIELD_SIGNED_BYTES, AT(maximum_lag_on_syncnode), -1, -1,
+    {"maximum_lag_on_syncnode", NULL, FIELD_BYTES, AT(maximum_lag_on_syncnode), -1, -1,
      INT64_MAX},
-    {"max_timelines_history", NULL, FIELD_UNSIGNED, AT(max_timelines_history), 0, 0, INT32_MAX},
+    {"max_timelines_history", NULL, FIELD_INT, AT(max_timelines_history), 0, 0, INT32_MAX},
     {"check_timeline", NULL, FIELD_BOOL, AT(check_timeline), 0, 0, 1},
     {"primary_start_timeout", "master_start_timeout", FIELD_MS, AT(primary_start_timeout_ms), 300,
      0, SECONDS_MAX},
@@ -63,7 +63,7 @@ static const struct field fields[] = {
     {"crash_handover", NULL, FIELD_BOOL, AT(crash_handover), 1, 0, 1},
     {"member_slots_ttl", NULL, FIELD_MS, AT(member_slots_ttl_ms), 1800, 0, SECONDS_MAX},
     {"member_slots_protect_disk", NULL, FIELD_BOOL, AT(member_slots_protect_disk), 0, 0, 1},
-    {"auto_reinit_per_day", NULL, FIELD_UNSIGNED, AT(auto_reinit_per_day), 0, 0, 1000},
+    {"auto_reinit_per_day", NULL, FIELD_INT, AT(auto_reinit_per_day), 0, 0, 1000},
     {"scrub_every", NULL, FIELD_MS, AT(scrub_every_ms), 0, 0, SECONDS_MAX},
     {"scrub_rate", NULL, FIELD_BYTES, AT(scrub_rate), 33554432, 0, INT64_MAX},
     {"auto_heal", NULL, FIELD_BOOL, AT(auto_heal), 0, 0, 1},
@@ -82,53 +82,26 @@ const struct dynconf_default dynconf_new_defaults[] = {
     {NULL, NULL, NULL},
 };
 
-/* Keys below `postgresql` whose form is known, wherever they are written. */
-enum shape {
-    SHAPE_MAP,
-    SHAPE_LINES,
-    SHAPE_LIST_OR_MAP,
-    SHAPE_NAMES,
-    SHAPE_BOOL,
-    SHAPE_SECONDS,
-    SHAPE_TEXT
+/* Keys below `postgresql` whose type is checked. A stored document must stay valid, so this list and its bounds are
+ * fixed. */
+static const struct config_key postgresql_keys[] = {
+    {.path = "parameters", .type = KEY_MAP},
+    {.path = "recovery_conf", .type = KEY_MAP},
+    {.path = "callbacks", .type = KEY_MAP},
+    {.path = "pg_hba", .type = KEY_LINES},
+    {.path = "pg_ident", .type = KEY_LINES},
+    {.path = "basebackup", .type = KEY_OPTIONS},
+    {.path = "create_replica_methods", .type = KEY_TEXTS},
+    {.path = "create_replica_method", .type = KEY_TEXTS},
+    {.path = "agent_rules", .type = KEY_BOOL},
+    {.path = "use_slots", .type = KEY_BOOL},
+    {.path = "use_pg_rewind", .type = KEY_BOOL},
+    {.path = "remove_data_directory_on_rewind_failure", .type = KEY_BOOL},
+    {.path = "remove_data_directory_on_diverged_timelines", .type = KEY_BOOL},
+    {.path = "pg_ctl_timeout", .type = KEY_SECONDS, .max = SECONDS_MAX},
+    {.path = "pre_promote", .type = KEY_TEXT},
+    {.path = "before_stop", .type = KEY_TEXT},
 };
-
-static const struct {
-    const char *key;
-    enum shape shape;
-} postgresql_shapes[] = {
-    {"parameters", SHAPE_MAP},
-    {"recovery_conf", SHAPE_MAP},
-    {"callbacks", SHAPE_MAP},
-    {"pg_hba", SHAPE_LINES},
-    {"pg_ident", SHAPE_LINES},
-    {"basebackup", SHAPE_LIST_OR_MAP},
-    {"create_replica_methods", SHAPE_NAMES},
-    {"create_replica_method", SHAPE_NAMES},
-    {"agent_rules", SHAPE_BOOL},
-    {"use_slots", SHAPE_BOOL},
-    {"use_pg_rewind", SHAPE_BOOL},
-    {"remove_data_directory_on_rewind_failure", SHAPE_BOOL},
-    {"remove_data_directory_on_diverged_timelines", SHAPE_BOOL},
-    {"pg_ctl_timeout", SHAPE_SECONDS},
-    {"pre_promote", SHAPE_TEXT},
-    {"before_stop", SHAPE_TEXT},
-};
-
-/* `postgresql` keys that belong to one node only (configuration.md 1.1), and those that are used from its files only. */
-static const char *const postgresql_local[] = {"connect_address", "proxy_address", "listen",
-                                               "config_dir",      "data_dir",      "pgpass",
-                                               "authentication",  "config_base_name", "custom_conf",
-                                               "bin_dir",         "bin_name",      "database",
-                                               "use_unix_socket", "use_unix_socket_repl", "krbsrvname"};
-
-static const char *const standby_cluster_keys[] = {"host",
-                                                   "port",
-                                                   "primary_slot_name",
-                                                   "create_replica_methods",
-                                                   "restore_command",
-                                                   "archive_cleanup_command",
-                                                   "recovery_min_apply_delay"};
 
 static void warn_value(struct buf *warnings, const char *key, int64_t value, int64_t used,
                        const char *why)
@@ -151,16 +124,10 @@ static void field_store(struct dynconf *d, const struct field *field, int64_t va
         *(uint32_t *)at = (uint32_t)value * 1000;
         break;
     case FIELD_BYTES:
-        *(uint64_t *)at = (uint64_t)value;
-        break;
-    case FIELD_SIGNED_BYTES:
         *(int64_t *)at = value;
         break;
     case FIELD_INT:
         *(int *)at = (int)value;
-        break;
-    case FIELD_UNSIGNED:
-        *(unsigned *)at = (unsigned)value;
         break;
     }
 }
@@ -176,11 +143,9 @@ static int field_expected(const struct field *field, const char *key, char *errm
                    field->max);
         break;
     case FIELD_BYTES:
-    case FIELD_SIGNED_BYTES:
         errmsg_set(errmsg, "%s: expected a size in bytes, or with a unit such as 1MB", key);
         break;
     case FIELD_INT:
-    case FIELD_UNSIGNED:
         errmsg_set(errmsg, "%s: expected an integer, at most %" PRId64, key, field->max);
         break;
     }
@@ -235,9 +200,9 @@ static int field_parse(struct dynconf *d, const struct field *field, struct buf 
         return 0;
     }
     if (!value_parse_int(value,
-                         field->type == FIELD_MS                                           ? "s"
-                         : field->type == FIELD_BYTES || field->type == FIELD_SIGNED_BYTES ? "B"
-                                                                                           : NULL,
+                         field->type == FIELD_MS      ? "s"
+                         : field->type == FIELD_BYTES ? "B"
+                                                      : NULL,
                          &number) ||
         number > field->max)
         return field_expected(field, key, errmsg);
@@ -253,21 +218,15 @@ static int field_parse(struct dynconf *d, const struct field *field, struct buf 
 static int parse_sync_mode(struct dynconf *d, char *errmsg)
 {
     const json_t *value = json_given(d->document, "synchronous_mode");
-    bool on = false;
+    bool quorum = json_is_string(value) && strcasecmp(json_string_value(value), "quorum") == 0, on = false;
 
-    d->sync_mode = SYNC_OFF;
-    if (value == NULL)
-        return 0;
-    if (value_parse_bool(value, &on)) {
-        d->sync_mode = on ? SYNC_ON : SYNC_OFF;
-        return 0;
+    if (value != NULL && !quorum && !value_parse_bool(value, &on)) {
+        errmsg_set(errmsg, "synchronous_mode: expected on, off or quorum");
+        return ERR_INVALID;
     }
-    if (json_is_string(value) && strcasecmp(json_string_value(value), "quorum") == 0) {
-        d->sync_mode = SYNC_QUORUM;
-        return 0;
-    }
-    errmsg_set(errmsg, "synchronous_mode: expected on, off or quorum");
-    return ERR_INVALID;
+    d->sync_mode = quorum ? SYNC_QUORUM : on ? SYNC_ON
+                                             : SYNC_OFF;
+    return 0;
 }
 
 static bool slot_name_valid(const char *name)
@@ -287,28 +246,13 @@ static bool text_in(const json_t *object, const char *key)
  * none (or memory is out). */
 static json_t *slot_normal(const json_t *value)
 {
-    const char *type;
-    json_t *slot;
+    bool decodable = text_in(value, "database") && text_in(value, "plugin");
+    json_auto_t *slot = json_is_null(value) ? json_object() : json_deep_copy(value);
 
-    if (json_is_null(value) || (json_is_object(value) && json_object_size(value) == 0))
-        return json_pack("{s:s}", "type", "physical");
-    if (!json_is_object(value))
-        return NULL;
-    slot = json_deep_copy(value);
-    if (slot == NULL)
-        return NULL;
     if (json_object_get(slot, "type") == NULL)
-        json_object_set_new(slot, "type",
-                            json_string(text_in(slot, "database") && text_in(slot, "plugin")
-                                            ? "logical"
-                                            : "physical"));
-    type = json_string_value(json_object_get(slot, "type"));
-    if (type != NULL && strcmp(type, "physical") == 0)
-        return slot;
-    if (type != NULL && strcmp(type, "logical") == 0 && text_in(slot, "database") &&
-        text_in(slot, "plugin"))
-        return slot;
-    json_decref(slot);
+        json_object_set_new(slot, "type", json_string(decodable ? "logical" : "physical"));
+    if (member_is(slot, "type", "physical") || (member_is(slot, "type", "logical") && decodable))
+        return json_incref(slot);
     return NULL;
 }
 
@@ -459,19 +403,18 @@ static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
 static int parse_ignore_slots(struct dynconf *d, char *errmsg)
 {
     const json_t *value = json_given(d->document, "ignore_slots");
+    bool valid = json_is_array(value);
 
     if (value == NULL)
         return 0;
-    if (!json_is_array(value))
-        goto invalid;
     for (size_t i = 0; i < json_array_size(value); i++)
-        if (!json_is_object(json_array_get(value, i)))
-            goto invalid;
+        valid = valid && json_is_object(json_array_get(value, i));
+    if (!valid) {
+        errmsg_set(errmsg, "ignore_slots: expected a list of maps with name, type, database, plugin");
+        return ERR_INVALID;
+    }
     d->ignore_slots = json_deep_copy(value);
     return d->ignore_slots == NULL ? ERR_NOMEM : 0;
-invalid:
-    errmsg_set(errmsg, "ignore_slots: expected a list of maps with name, type, database, plugin");
-    return ERR_INVALID;
 }
 
 static bool scalar_not_empty(const json_t *value)
@@ -482,8 +425,9 @@ static bool scalar_not_empty(const json_t *value)
 
 static int parse_standby_cluster(struct dynconf *d, char *errmsg)
 {
-    const json_t *value = json_given(d->document, "standby_cluster"), *item, *port;
-    json_t *known;
+    static const char section[] = "bootstrap.dcs.standby_cluster.";
+    const json_t *value = json_given(d->document, "standby_cluster"), *port;
+    const struct config_key *key;
 
     if (value == NULL)
         return 0;
@@ -503,62 +447,31 @@ static int parse_standby_cluster(struct dynconf *d, char *errmsg)
     if (!scalar_not_empty(json_given(value, "host")) && !scalar_not_empty(port) &&
         !scalar_not_empty(json_given(value, "restore_command")))
         return 0; /* there, but not active */
-    known = json_object();
-    if (known == NULL)
-        return ERR_NOMEM;
-    for (size_t i = 0; i < sizeof(standby_cluster_keys) / sizeof(standby_cluster_keys[0]); i++) {
-        item = json_given(value, standby_cluster_keys[i]);
-        if (item != NULL &&
-            json_object_set_new(known, standby_cluster_keys[i], json_deep_copy(item)) != 0) {
-            json_decref(known);
+    d->standby_cluster = json_object();
+    for (size_t i = 0; (key = config_key_at(i)) != NULL; i++) {
+        const char *name = strncmp(key->path, section, strlen(section)) == 0 ? key->path + strlen(section) : NULL;
+        const json_t *item = name != NULL ? json_given(value, name) : NULL;
+
+        if (item != NULL && json_object_set_new(d->standby_cluster, name, json_deep_copy(item)) != 0)
             return ERR_NOMEM;
-        }
     }
-    d->standby_cluster = known;
     return 0;
-}
-
-static bool all_strings(const json_t *array)
-{
-    for (size_t i = 0; i < json_array_size(array); i++)
-        if (!json_is_string(json_array_get(array, i)))
-            return false;
-    return json_is_array(array);
-}
-
-/* NULL when the value has the shape, else the words for what is expected. */
-static const char *shape_expected(const json_t *value, enum shape shape)
-{
-    int64_t number;
-    bool yes;
-
-    switch (shape) {
-    case SHAPE_MAP:
-        return json_is_object(value) ? NULL : "a map";
-    case SHAPE_LINES:
-        return all_strings(value) ? NULL : "a list of lines";
-    case SHAPE_NAMES:
-        return json_is_string(value) || all_strings(value) ? NULL : "a list of names";
-    case SHAPE_LIST_OR_MAP:
-        return json_is_object(value) || json_is_array(value) ? NULL : "a map or a list of options";
-    case SHAPE_BOOL:
-        return value_parse_bool(value, &yes) ? NULL : "a boolean (on or off)";
-    case SHAPE_SECONDS:
-        return value_parse_int(value, "s", &number) && number >= 0 && number <= SECONDS_MAX
-                   ? NULL
-                   : "seconds";
-    case SHAPE_TEXT:
-        return json_is_string(value) ? NULL : "text";
-    }
-    return NULL;
 }
 
 static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errmsg)
 {
-    const json_t *value = json_given(d->document, "postgresql"), *item;
-    const char *expected;
+    static const char *const expected[] = {
+        [KEY_MAP] = "a map",
+        [KEY_LINES] = "a list of lines",
+        [KEY_TEXTS] = "a list of names",
+        [KEY_OPTIONS] = "a map or a list of options",
+        [KEY_BOOL] = "a boolean (on or off)",
+        [KEY_SECONDS] = "seconds",
+        [KEY_TEXT] = "text",
+    };
+    const json_t *value = json_given(d->document, "postgresql");
+    const struct config_key *key;
 
-    d->use_slots = true;
     d->postgresql = value == NULL ? json_object() : json_deep_copy(value);
     if (d->postgresql == NULL)
         return ERR_NOMEM;
@@ -566,20 +479,19 @@ static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errms
         errmsg_set(errmsg, "postgresql: expected a map");
         return ERR_INVALID;
     }
-    for (size_t i = 0; i < sizeof(postgresql_shapes) / sizeof(postgresql_shapes[0]); i++) {
-        item = json_given(d->postgresql, postgresql_shapes[i].key);
-        expected = item == NULL ? NULL : shape_expected(item, postgresql_shapes[i].shape);
-        if (expected != NULL) {
-            errmsg_set(errmsg, "postgresql.%s: expected %s", postgresql_shapes[i].key, expected);
+    for (key = postgresql_keys; key < postgresql_keys + sizeof(postgresql_keys) / sizeof(*key); key++) {
+        value = json_given(d->postgresql, key->path);
+        if (value != NULL && !config_key_valid(key, value)) {
+            errmsg_set(errmsg, "postgresql.%s: expected %s", key->path, expected[key->type]);
             return ERR_INVALID;
         }
     }
-    item = json_given(d->postgresql, "use_slots");
-    if (item != NULL)
-        value_parse_bool(item, &d->use_slots);
-    for (size_t i = 0; i < sizeof(postgresql_local) / sizeof(postgresql_local[0]); i++) {
-        if (json_object_del(d->postgresql, postgresql_local[i]) == 0 && warnings != NULL)
-            buf_printf(warnings, "postgresql.%s: " TEXT_LOCAL_KEY "; ignored\n", postgresql_local[i]);
+    d->use_slots = true;
+    value_parse_bool(json_given(d->postgresql, "use_slots"), &d->use_slots);
+    for (size_t i = 0; (key = config_key_at(i)) != NULL; i++) {
+        if ((key->flags & KEY_LOCAL) != 0 && json_object_del(d->postgresql, key->path + strlen("postgresql.")) == 0 &&
+            warnings != NULL)
+            buf_printf(warnings, "%s: " TEXT_LOCAL_KEY "; ignored\n", key->path);
     }
     return 0;
 }

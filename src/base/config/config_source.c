@@ -6,6 +6,7 @@
 #include "pgquorum/config_opener.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/scoped.h"
 #include "yaml_hint.h"
 #include "yaml_read.h"
 
@@ -23,47 +24,21 @@
 
 enum { FILE_PATH_LEN = 4096 };
 
-/* Whole file as text, at most YAML_LEN_MAX bytes and one more (which the parser then refuses). */
-static int read_file(const struct config_opener *opener, const char *path, char **ret, size_t *ret_len,
-                     struct config_report *report)
+static int unreadable(const char *path, int error, struct config_report *report)
 {
-    FILE *file = opener != NULL ? opener->open(opener->ctx, path) : fopen(path, "re");
-    char *text;
-    size_t len;
-    int error;
-
-    if (file == NULL) {
-        config_error(report, path, NULL, "cannot be read: %s", strerror(errno));
-        return errno == ENOENT ? ERR_NOTFOUND : ERR_INVALID;
-    }
-    text = malloc(YAML_LEN_MAX + 1);
-    if (text == NULL) {
-        fclose(file);
-        return ERR_NOMEM;
-    }
-    len = fread(text, 1, YAML_LEN_MAX + 1, file);
-    error = ferror(file) ? errno : 0;
-    fclose(file);
-    if (error != 0) {
-        free(text);
-        config_error(report, path, NULL, "cannot be read: %s", strerror(error));
-        return ERR_INVALID;
-    }
-    *ret = text;
-    *ret_len = len;
-    return 0;
+    config_error(report, path, NULL, "cannot be read: %s", strerror(error));
+    return error == ENOENT ? ERR_NOTFOUND : ERR_INVALID;
 }
 
 /* Note the file before every line:column. A later file takes the place of an earlier one. */
-static int note_places(const char *name, const json_t *positions, json_t *places)
+static int note_places(const char *name, json_t *positions, json_t *places)
 {
-    char place[FILE_PATH_LEN + 64];
+    const char *path;
+    json_t *position;
 
-    for (void *at = json_object_iter((json_t *)(uintptr_t)positions); at != NULL;
-         at = json_object_iter_next((json_t *)(uintptr_t)positions, at)) {
-        snprintf(place, sizeof(place), "%s:%s", name,
-                 json_string_value(json_object_iter_value(at)));
-        if (json_object_set_new(places, json_object_iter_key(at), json_string(place)) != 0)
+    json_object_foreach(positions, path, position)
+    {
+        if (json_object_set_new(places, path, json_sprintf("%s:%s", name, json_string_value(position))) != 0)
             return ERR_NOMEM;
     }
     return 0;
@@ -109,7 +84,7 @@ static void warn_no_break_space(const char *name, const char *text, size_t len, 
 static int merge_text(const char *name, const char *text, size_t len, struct config_source *source,
                       struct config_report *report)
 {
-    json_t *document = NULL, *positions = NULL, *duplicates = NULL;
+    json_auto_t *document = NULL, *positions = NULL, *duplicates = NULL;
     char errmsg[ERRMSG_LEN];
     int rv = yaml_parse_positions(text, len, &document, &positions, &duplicates, errmsg);
 
@@ -119,35 +94,35 @@ static int merge_text(const char *name, const char *text, size_t len, struct con
         return rv;
     }
     warn_no_break_space(name, text, len, report);
-    if (!json_is_object(document) || json_object_size(document) == 0) {
-        config_error(report, name, NULL,
-                     "invalid config file %s: expected a map of keys such as `scope: main`", name);
-        rv = ERR_INVALID;
-    } else {
-        source->generated = json_object_size(source->document) == 0 && len > strlen(CONTAINER_SIGNATURE) &&
-                            memcmp(text, SIGNATURE, strlen(SIGNATURE)) == 0 &&
-                            memcmp(text, CONTAINER_SIGNATURE, strlen(CONTAINER_SIGNATURE)) != 0;
-        dynconf_merge(source->document, document);
-        warn_duplicates(name, duplicates, report);
-        rv = note_places(name, positions, source->places);
+    if (json_object_size(document) == 0) {
+        config_error(report, name, NULL, "invalid config file %s: expected a map of keys such as `scope: main`", name);
+        return ERR_INVALID;
     }
-    json_decref(document);
-    json_decref(positions);
-    json_decref(duplicates);
-    return rv;
+    source->generated = json_object_size(source->document) == 0 && len > strlen(CONTAINER_SIGNATURE) &&
+                        memcmp(text, SIGNATURE, strlen(SIGNATURE)) == 0 &&
+                        memcmp(text, CONTAINER_SIGNATURE, strlen(CONTAINER_SIGNATURE)) != 0;
+    dynconf_merge(source->document, document);
+    warn_duplicates(name, duplicates, report);
+    return note_places(name, positions, source->places);
 }
 
+/* Reads one byte more than YAML_LEN_MAX, which the parser then refuses. */
 static int merge_file(const char *path, struct config_source *source, struct config_report *report)
 {
-    char *text;
+    text_auto *text = malloc(YAML_LEN_MAX + 1);
+    FILE *file;
     size_t len;
-    int rv = read_file(source->opener, path, &text, &len, report);
+    int error;
 
-    if (rv != 0)
-        return rv;
-    rv = merge_text(path, text, len, source, report);
-    free(text);
-    return rv;
+    if (text == NULL)
+        return ERR_NOMEM;
+    file = source->opener != NULL ? source->opener->open(source->opener->ctx, path) : fopen(path, "re");
+    if (file == NULL)
+        return unreadable(path, errno, report);
+    len = fread(text, 1, YAML_LEN_MAX + 1, file);
+    error = ferror(file) ? errno : 0;
+    fclose(file);
+    return error != 0 ? unreadable(path, error, report) : merge_text(path, text, len, source, report);
 }
 
 static int is_yaml(const struct dirent *entry)
@@ -170,10 +145,8 @@ static int merge_directory(const char *path, struct config_source *source,
     struct stat st;
     int rv = 0, len, merged_nr = 0, n = scandir(path, &entries, is_yaml, by_name);
 
-    if (n < 0) {
-        config_error(report, path, NULL, "cannot be read: %s", strerror(errno));
-        return ERR_INVALID;
-    }
+    if (n < 0)
+        return unreadable(path, errno, report);
     for (int i = 0; i < n; i++) {
         len = snprintf(file, sizeof(file), "%s/%s", path, entries[i]->d_name);
         if (rv == 0 && len > 0 && (size_t)len < sizeof(file) && stat(file, &st) == 0 &&
@@ -191,44 +164,23 @@ static int merge_directory(const char *path, struct config_source *source,
     return rv;
 }
 
-static int set_name(struct config_source *source, const char *name)
-{
-    source->name = strdup(name);
-    return source->name == NULL ? ERR_NOMEM : 0;
-}
-
-/* File or directory, with the environment over it. */
-static int load_path(const char *path, const struct stat *st, char *const *environ_vars,
-                     struct config_source *source, struct config_report *report)
-{
-    unsigned used;
-    int rv = set_name(source, path);
-
-    if (rv == 0)
-        rv = S_ISDIR(st->st_mode) ? merge_directory(path, source, report)
-                                  : merge_file(path, source, report);
-    if (rv == 0)
-        rv = environment_read(environ_vars, source->document, source->places, &used, report);
-    return rv;
-}
-
 /* No file: the text in the environment alone, else the variables alone. */
 static int load_environment(const char *path, int path_errno, char *const *environ_vars,
                             struct config_source *source, struct config_report *report)
 {
     const char *prefix, *text = environment_get(environ_vars, "CONFIGURATION", &prefix);
-    char name[64];
+    char name[64] = "environment";
     unsigned used;
     int rv;
 
-    if (text != NULL) {
+    if (text != NULL)
         snprintf(name, sizeof(name), "%sCONFIGURATION", prefix);
-        rv = set_name(source, name);
-        return rv != 0 ? rv : merge_text(name, text, strlen(text), source, report);
-    }
-    rv = set_name(source, "environment");
-    if (rv == 0)
-        rv = environment_read(environ_vars, source->document, source->places, &used, report);
+    source->name = strdup(name);
+    if (source->name == NULL)
+        return ERR_NOMEM;
+    if (text != NULL)
+        return merge_text(name, text, strlen(text), source, report);
+    rv = environment_read(environ_vars, source->document, source->places, &used, report);
     if (rv != 0)
         return rv;
     if (path != NULL && used == 0) {
@@ -245,30 +197,36 @@ static int load_environment(const char *path, int path_errno, char *const *envir
     return 0;
 }
 
+/* A file or a directory, with the environment over it. */
+static int load(const char *path, char *const *environ_vars, struct config_source *source, struct config_report *report)
+{
+    struct stat st;
+    unsigned used;
+    int rv;
+
+    if (path == NULL || stat(path, &st) != 0) {
+        bool absent = path == NULL || errno == ENOENT || errno == ENOTDIR;
+
+        return absent ? load_environment(path, errno, environ_vars, source, report) : unreadable(path, errno, report);
+    }
+    source->name = strdup(path);
+    if (source->name == NULL)
+        return ERR_NOMEM;
+    rv = S_ISDIR(st.st_mode) ? merge_directory(path, source, report) : merge_file(path, source, report);
+    return rv != 0 ? rv : environment_read(environ_vars, source->document, source->places, &used, report);
+}
+
 int config_source_load(const struct config_opener *opener, const char *path, char *const *environ_vars,
                        struct config_source *ret, struct config_report *report)
 {
-    struct config_source source = {.opener = opener, .document = json_object(), .places = json_object()};
-    struct stat st;
-    int rv = ERR_NOMEM;
+    int rv;
 
-    if (source.document == NULL || source.places == NULL)
-        goto err_after_alloc;
-    if (path != NULL && stat(path, &st) == 0)
-        rv = load_path(path, &st, environ_vars, &source, report);
-    else if (path != NULL && errno != ENOENT && errno != ENOTDIR) {
-        config_error(report, path, NULL, "cannot be read: %s", strerror(errno));
-        rv = ERR_INVALID;
-    } else
-        rv = load_environment(path, path == NULL ? 0 : errno, environ_vars, &source, report);
+    *ret = (struct config_source){.opener = opener, .document = json_object(), .places = json_object()};
+    rv = ret->document != NULL && ret->places != NULL ? load(path, environ_vars, ret, report) : ERR_NOMEM;
     if (rv == 0)
-        rv = config_secrets_read(&source, report);
+        rv = config_secrets_read(ret, report);
     if (rv != 0)
-        goto err_after_alloc;
-    *ret = source;
-    return 0;
-err_after_alloc:
-    config_source_close(&source);
+        config_source_close(ret);
     return rv;
 }
 

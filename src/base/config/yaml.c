@@ -8,6 +8,7 @@
 #include "pgquorum/buf.h"
 #include "pgquorum/config.h"
 #include "pgquorum/err.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <ctype.h>
@@ -222,57 +223,37 @@ static bool parse_sexagesimal(const char *at, long long *ret)
 /* A number too big for 64 bits stays text: nothing here needs it as a number. */
 static json_t *int_value(const char *text)
 {
-    char digits[96];
-    const char *at;
-    char *end;
+    char digits[96], *end;
     long long number;
-    bool negative = text[0] == '-';
+    bool valid;
 
     if (!strip(skip_sign(text), digits, sizeof(digits)))
         return json_string(text);
     errno = 0;
-    at = digits;
     if (strchr(digits, ':') != NULL) {
-        if (!parse_sexagesimal(digits, &number))
-            return json_string(text);
+        valid = parse_sexagesimal(digits, &number);
     } else {
-        if (at[0] == '0' && at[1] == 'b')
-            number = strtoll(at + 2, &end, 2);
-        else if (at[0] == '0' && at[1] == 'x')
-            number = strtoll(at + 2, &end, 16);
-        else
-            number = strtoll(at, &end, at[0] == '0' ? 8 : 10);
-        if (*end != 0)
-            return json_string(text);
+        int base = digits[0] != '0' ? 10 : digits[1] == 'b' ? 2
+                                       : digits[1] == 'x'   ? 16
+                                                            : 8;
+
+        number = strtoll(digits + (base == 2 || base == 16 ? 2 : 0), &end, base);
+        valid = *end == 0;
     }
-    if (errno == ERANGE)
-        return json_string(text);
-    return json_integer(negative ? -number : number);
+    return valid && errno != ERANGE ? json_integer(text[0] == '-' ? -number : number) : json_string(text);
 }
 
 static json_t *float_value(const char *text)
 {
-    char digits[96];
-    double number, sixty;
-    char *at, *end;
+    char digits[96], *end;
+    double number;
 
-    if (strpbrk(text, "nN") != NULL || !strip(text, digits, sizeof(digits)))
+    if (strpbrk(text, "nN") != NULL || !strip(skip_sign(text), digits, sizeof(digits)))
         return json_string(text); /* .inf and .nan have no JSON form */
-    at = digits;
-    if (strchr(digits, ':') == NULL) {
-        number = strtod(digits, &end);
-    } else {
-        number = 0;
-        for (at = digits + (skip_sign(digits) - digits);; at = end + 1) {
-            sixty = strtod(at, &end);
-            number = number * 60 + sixty;
-            if (*end != ':')
-                break;
-        }
-        if (digits[0] == '-')
-            number = -number;
-    }
-    return isfinite(number) && *end == 0 ? json_real(number) : json_string(text);
+    number = strtod(digits, &end);
+    while (*end == ':')
+        number = number * 60 + strtod(end + 1, &end);
+    return isfinite(number) && *end == 0 ? json_real(text[0] == '-' ? -number : number) : json_string(text);
 }
 
 static json_t *kind_value(enum yaml_kind kind, const char *text)
@@ -326,15 +307,9 @@ static int fail_syntax(struct loader *l)
 
 static int next_event(struct loader *l, yaml_event_t *event)
 {
-    const yaml_parser_t *p = &l->parser;
-
     if (yaml_parser_parse(&l->parser, event))
         return 0;
-    if (p->error == YAML_MEMORY_ERROR) {
-        errmsg_set(l->errmsg, "%s", err_text(ERR_NOMEM));
-        return ERR_NOMEM;
-    }
-    return fail_syntax(l);
+    return l->parser.error == YAML_MEMORY_ERROR ? ERR_NOMEM : fail_syntax(l);
 }
 
 static int count_expanded(struct loader *l, yaml_mark_t mark, size_t len)
@@ -499,42 +474,23 @@ static int sequence_value(struct loader *l, json_t *array)
 }
 
 /* The key's text as written: `on: x` keeps the key "on". */
-static int key_text(struct loader *l, const yaml_event_t *event, char **ret, bool *ret_merge)
+static int key_text(struct loader *l, const yaml_event_t *event, const char **ret)
 {
-    const json_t *value;
-    const char *text;
+    if (event->type == YAML_SCALAR_EVENT) {
+        json_auto_t *anchored = NULL;
 
-    *ret_merge = false;
-    if (event->type == YAML_ALIAS_EVENT) {
-        value = json_object_get(l->anchors, (const char *)event->data.alias.anchor);
-        text = json_string_value(value);
-        if (text == NULL)
-            return fail(l, event->start_mark, "expected text as the key");
-        if (count_expanded(l, event->start_mark, strlen(text)) != 0)
-            return ERR_INVALID;
-    } else if (event->type == YAML_SCALAR_EVENT) {
-        text = (const char *)event->data.scalar.value;
-        if (strlen(text) != event->data.scalar.length)
+        *ret = (const char *)event->data.scalar.value;
+        if (strlen(*ret) != event->data.scalar.length)
             return fail(l, event->start_mark, "a NUL character is not allowed");
-        *ret_merge = event->data.scalar.plain_implicit && yaml_scalar_kind(text) == YAML_MERGE;
-    } else {
-        return fail(l, event->start_mark, "expected text as the key");
+        anchored = event->data.scalar.anchor != NULL ? json_string(*ret) : NULL;
+        return keep_anchor(l, event->data.scalar.anchor, anchored);
     }
-    *ret = strdup(text);
-    return *ret == NULL ? ERR_NOMEM : 0;
-}
-
-static int keep_scalar_anchor(struct loader *l, const yaml_event_t *event, const char *text)
-{
-    json_t *value;
-    int rv;
-
-    if (event->type != YAML_SCALAR_EVENT || event->data.scalar.anchor == NULL)
-        return 0;
-    value = json_string(text);
-    rv = value == NULL ? ERR_NOMEM : keep_anchor(l, event->data.scalar.anchor, value);
-    json_decref(value);
-    return rv;
+    *ret = event->type == YAML_ALIAS_EVENT
+               ? json_string_value(json_object_get(l->anchors, (const char *)event->data.alias.anchor))
+               : NULL;
+    if (*ret == NULL)
+        return fail(l, event->start_mark, "expected text as the key");
+    return count_expanded(l, event->start_mark, strlen(*ret));
 }
 
 /* Put what `<<` names in front of the sources: within one list the first wins, of several `<<` the
@@ -557,21 +513,20 @@ static int add_merge(struct loader *l, yaml_mark_t mark, json_t *sources, json_t
 }
 
 /* One key and its value, or one merge. */
-static int pair_value(struct loader *l, const yaml_event_t *key_event, json_t *object,
-                      json_t *sources)
+static int pair_value(struct loader *l, const yaml_event_t *key_event, json_t *object, json_t *sources)
 {
     size_t path_len = l->path.len;
+    text_auto *key = NULL; /* a copy: the value may take over the anchor that the key came from */
+    const char *text = NULL;
     json_t *value = NULL;
     yaml_event_t event;
-    char *key = NULL;
     bool merge;
-    int rv = key_text(l, key_event, &key, &merge);
+    int rv = key_text(l, key_event, &text);
 
-    if (rv != 0)
-        return rv;
-    rv = keep_scalar_anchor(l, key_event, key);
-    if (rv != 0)
-        goto err_after_key;
+    if (rv != 0 || (key = strdup(text)) == NULL)
+        return rv != 0 ? rv : ERR_NOMEM;
+    merge = key_event->type == YAML_SCALAR_EVENT && key_event->data.scalar.plain_implicit &&
+            yaml_scalar_kind(key) == YAML_MERGE;
     buf_printf(&l->path, "%s%s", path_len == 0 ? "" : ".", key);
     if (!merge && json_object_get(object, key) != NULL)
         rv = note_duplicate(l, key_event->start_mark);
@@ -580,7 +535,7 @@ static int pair_value(struct loader *l, const yaml_event_t *key_event, json_t *o
     if (rv == 0)
         rv = next_event(l, &event);
     if (rv != 0)
-        goto err_after_key;
+        return rv;
     rv = node_value(l, &event, &value);
     yaml_event_delete(&event);
     if (rv == 0 && merge)
@@ -589,33 +544,22 @@ static int pair_value(struct loader *l, const yaml_event_t *key_event, json_t *o
         rv = ERR_NOMEM;
     l->path.len = path_len;
     l->path.failed = false;
-err_after_key:
-    free(key);
     return rv;
 }
 
 static int mapping_value(struct loader *l, json_t *object)
 {
-    json_t *sources = json_array();
+    json_auto_t *sources = json_array();
     yaml_event_t event;
     int rv = sources == NULL ? ERR_NOMEM : 0;
 
-    while (rv == 0) {
-        rv = next_event(l, &event);
-        if (rv != 0)
-            break;
-        if (event.type == YAML_MAPPING_END_EVENT) {
-            yaml_event_delete(&event);
-            for (size_t i = 0; i < json_array_size(sources) && rv == 0; i++)
-                rv = json_object_update_missing(object, json_array_get(sources, i)) == 0
-                         ? 0
-                         : ERR_NOMEM;
-            break;
-        }
-        rv = pair_value(l, &event, object, sources);
-        yaml_event_delete(&event);
+    for (bool ended = false; !ended && rv == 0 && (rv = next_event(l, &event)) == 0; yaml_event_delete(&event)) {
+        ended = event.type == YAML_MAPPING_END_EVENT;
+        if (!ended)
+            rv = pair_value(l, &event, object, sources);
     }
-    json_decref(sources);
+    for (size_t i = 0; i < json_array_size(sources) && rv == 0; i++)
+        rv = json_object_update_missing(object, json_array_get(sources, i)) == 0 ? 0 : ERR_NOMEM;
     return rv;
 }
 
@@ -700,41 +644,27 @@ static int stream_value(struct loader *l, json_t **ret)
 
 static int load(struct loader *l, const char *text, size_t len, json_t **ret)
 {
-    json_t *value = NULL;
-    int rv;
-
-    l->text = text;
-    l->len = len;
-    l->anchors = json_object();
-    if (l->anchors == NULL || !yaml_parser_initialize(&l->parser)) {
-        json_decref(l->anchors);
-        return ERR_NOMEM;
-    }
-    buf_init(&l->path, PATH_LEN_MAX);
-    yaml_parser_set_input_string(&l->parser, (const unsigned char *)text, len);
-    rv = stream_value(l, &value);
-    yaml_parser_delete(&l->parser);
-    buf_close(&l->path);
-    json_decref(l->anchors);
-    if (rv != 0) {
-        json_decref(value);
-        return rv;
-    }
-    *ret = value == NULL ? json_null() : value;
-    return 0;
-}
-
-static int checked_load(struct loader *l, const char *text, size_t len, json_t **ret)
-{
-    int rv;
+    json_auto_t *anchors = json_object(), *value = NULL;
+    int rv = ERR_NOMEM;
 
     if (len > YAML_LEN_MAX) {
         errmsg_set(l->errmsg, "1:1: expected at most %d bytes", YAML_LEN_MAX);
         return ERR_INVALID;
     }
-    rv = load(l, text, len, ret);
+    l->text = text;
+    l->len = len;
+    l->anchors = anchors;
+    if (anchors != NULL && yaml_parser_initialize(&l->parser)) {
+        buf_init(&l->path, PATH_LEN_MAX);
+        yaml_parser_set_input_string(&l->parser, (const unsigned char *)text, len);
+        rv = stream_value(l, &value);
+        yaml_parser_delete(&l->parser);
+        buf_close(&l->path);
+    }
     if (rv == ERR_NOMEM)
         errmsg_set(l->errmsg, "%s", err_text(rv));
+    if (rv == 0)
+        *ret = value == NULL ? json_null() : json_incref(value);
     return rv;
 }
 
@@ -742,7 +672,7 @@ int yaml_parse(const char *text, size_t len, json_t **ret, char *errmsg)
 {
     struct loader l = {.errmsg = errmsg};
 
-    return checked_load(&l, text, len, ret);
+    return load(&l, text, len, ret);
 }
 
 int yaml_parse_positions(const char *text, size_t len, json_t **ret, json_t **ret_positions,
@@ -752,7 +682,7 @@ int yaml_parse_positions(const char *text, size_t len, json_t **ret, json_t **re
     int rv = ERR_NOMEM;
 
     if (l.positions != NULL && l.duplicates != NULL)
-        rv = checked_load(&l, text, len, ret);
+        rv = load(&l, text, len, ret);
     if (rv != 0) {
         json_decref(l.positions);
         json_decref(l.duplicates);

@@ -1,6 +1,7 @@
 #include "http/internal.h"
 #include "pgquorum/backup.h"
 #include "pgquorum/member_rules.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -16,13 +17,12 @@
 
 struct config_op {
     struct http_op op;
-    json_t *patch; /* merged into the stored object; NULL: `whole` replaces it */
-    json_t *whole;
+    json_t *given;
+    bool patch;   /* `given` is merged into the stored object, and does not replace it */
     json_t *next; /* what is being proposed */
     bool matched; /* If-Match was given */
     uint64_t expected;
     bool proposed; /* a proposal is on its way */
-    char author[NAME_LEN];
 };
 
 static void config_cb(void *ctx, int err, uint64_t index, const char *reason);
@@ -31,14 +31,13 @@ static void config_close(struct http_op *op)
 {
     struct config_op *c = (struct config_op *)op;
 
-    json_decref(c->patch);
-    json_decref(c->whole);
+    json_decref(c->given);
     json_decref(c->next);
 }
 
 static int failed_code(const struct config_op *c)
 {
-    return c->patch != NULL ? 503 : 502; /* PATCH, PUT */
+    return c->patch ? 503 : 502; /* PATCH, PUT */
 }
 
 static void config_answer(struct config_op *c, uint64_t version)
@@ -50,45 +49,6 @@ static void config_answer(struct config_op *c, uint64_t version)
     snprintf(extra, sizeof extra, "ETag: \"%llu\"\r\n", (unsigned long long)version);
     pending_end(&c->op);
     reply_json_verbatim(r, 200, extra, value);
-}
-
-/* The object to store, in c->next; false: the request was answered. */
-static bool config_make(struct config_op *c, const struct state_config *stored, bool *ret_changed)
-{
-    json_auto_t *old = stored->version == 0 ? NULL : json_from_text(stored->json);
-    bool differs;
-
-    json_decref(c->next);
-    c->next = NULL;
-    if (c->patch != NULL && !json_is_object(old)) { /* nothing to merge into */
-        op_reply_error(&c->op, 503, NULL);
-        return false;
-    }
-    c->next = json_deep_copy(c->patch != NULL ? old : c->whole);
-    if (c->next == NULL) {
-        op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
-        return false;
-    }
-    differs = c->patch == NULL || dynconf_merge(c->next, c->patch);
-    (void)dynconf_expand_new_slots(old, c->next);
-    *ret_changed = differs && !json_equal(old, c->next);
-    return true;
-}
-
-/* What runs programs on every host is changed only by somebody who has said who he is. */
-static bool config_allowed(struct config_op *c, const char *stored)
-{
-    json_auto_t *before = json_from_text(stored);
-    char path[256];
-
-    if (access_authenticated(c->op.request) || !shell_setting_changed(before, c->next, path, sizeof path))
-        return true;
-    op_reply(&c->op, 403,
-             "%s can run programs on the database hosts: change it as an authenticated caller (configure "
-             "restapi.authentication), with the pgquorum command as root or the agent's user on a member, or in the "
-             "local configuration files",
-             path);
-    return false;
 }
 
 static const char *member_requiring_watchdog(const struct http *h)
@@ -187,69 +147,73 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
     return status;
 }
 
-/* Values of known keys must make sense before anybody else sees them. */
-static bool config_check(struct config_op *c, const char *stored)
-{
-    json_auto_t *before = json_from_text(stored);
-    char errmsg[ERRMSG_LEN];
-    int status = config_refusal(c->op.request, before, c->next, errmsg);
-
-    if (status != 0)
-        op_reply(&c->op, status, "%s", errmsg);
-    return status == 0;
-}
-
-static void config_propose(struct config_op *c, char *text)
+static void config_propose(struct config_op *c, const json_t *before)
 {
     struct http *h = c->op.http;
-    json_t *before = json_from_text(agent_state(h->agent)->config.json);
+    text_auto *text = json_dumps(c->next, JSON_COMPACT);
     struct command command = {.type = COMMAND_CONFIG};
     uint64_t now_ms = http_now(h);
-    char errmsg[ERRMSG_LEN];
     struct dynconf next;
     int rv;
 
-    if (dynconf_parse(text, strlen(text), &next, NULL, errmsg) == 0) {
+    if (text == NULL) {
+        op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
+        return;
+    }
+    if (dynconf_parse(text, strlen(text), &next, NULL, NULL) == 0) {
         if (sets_fraction(before, &next))
             command.type = COMMAND_CONFIG_FRACTIONAL;
         dynconf_close(&next);
     }
-    json_decref(before);
     command.config.expected_version = c->expected;
-    memcpy(command.config.author, c->author, sizeof c->author);
+    api_author(c->op.request, command.config.author, sizeof command.config.author);
     command.config.wall_us = h->clock->wall_us(h->clock->ctx);
     command.config.json = text;
     c->proposed = true;
     c->op.callbacks++;
-    rv = dcs_propose(agent_dcs(h->agent), &command,
-                     c->op.deadline_ms > now_ms ? c->op.deadline_ms - now_ms : 1, config_cb, c);
+    rv = dcs_propose(agent_dcs(h->agent), &command, c->op.deadline_ms > now_ms ? c->op.deadline_ms - now_ms : 1,
+                     config_cb, c);
     if (rv == 0)
         return;
     c->op.callbacks--;
     op_reply_failed(&c->op, failed_code(c), "the configuration was not written", rv, NULL);
 }
 
+/* What runs programs on every host is changed only by somebody who has said who he is. Values of known keys must make
+ * sense before anybody else sees them. */
 static void config_try(struct config_op *c)
 {
     const struct state_config *stored = &agent_state(c->op.http->agent)->config;
-    bool changed = false;
-    char *text;
+    json_auto_t *before = stored->version == 0 ? NULL : json_from_text(stored->json);
+    char errmsg[ERRMSG_LEN], path[256];
+    bool differs;
+    int status;
 
     c->expected = stored->version;
-    if (!config_make(c, stored, &changed))
-        return;
-    if (!changed) {
-        config_answer(c, stored->version);
+    if (c->patch && !json_is_object(before)) { /* nothing to merge into */
+        op_reply_error(&c->op, 503, NULL);
         return;
     }
-    if (!config_allowed(c, stored->json) || !config_check(c, stored->json))
-        return;
-    text = json_dumps(c->next, JSON_COMPACT);
-    if (text != NULL)
-        config_propose(c, text);
-    else
+    json_decref(c->next);
+    c->next = json_deep_copy(c->patch ? before : c->given);
+    if (c->next == NULL) {
         op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
-    free(text);
+        return;
+    }
+    differs = !c->patch || dynconf_merge(c->next, c->given);
+    (void)dynconf_expand_new_slots(before, c->next);
+    if (!differs || json_equal(before, c->next))
+        config_answer(c, stored->version);
+    else if (!access_authenticated(c->op.request) && shell_setting_changed(before, c->next, path, sizeof path))
+        op_reply(&c->op, 403,
+                 "%s can run programs on the database hosts: change it as an authenticated caller (configure "
+                 "restapi.authentication), with the pgquorum command as root or the agent's user on a member, or in "
+                 "the local configuration files",
+                 path);
+    else if ((status = config_refusal(c->op.request, before, c->next, errmsg)) != 0)
+        op_reply(&c->op, status, "%s", errmsg);
+    else
+        config_propose(c, before);
 }
 
 static void config_conflict(struct config_op *c)
@@ -305,52 +269,45 @@ static bool etag_matches(const char *header, uint64_t version)
     return strstr(header, text) != NULL;
 }
 
-/* Takes patch or whole. */
-static void config_start(struct http_request *r, json_t *patch, json_t *whole)
+/* Takes `document`. NULL: the request was answered. */
+static void config_start(struct http_request *r, json_t *document, bool patch)
 {
-    struct http *h = r->http;
+    json_auto_t *given = document;
     struct config_op *c;
 
-    assert((patch == NULL) != (whole == NULL));
-    if (!etag_matches(r->if_match, agent_state(h->agent)->config.version)) {
-        json_decref(patch);
-        json_decref(whole);
+    if (given == NULL)
+        return;
+    if (!etag_matches(r->if_match, agent_state(r->http->agent)->config.version)) {
         reply_text(r, 412, "the configuration was changed concurrently");
         return;
     }
     c = pending_new(r, sizeof *c, config_step);
-    if (c == NULL) {
-        json_decref(patch);
-        json_decref(whole);
+    if (c == NULL)
         return;
-    }
     c->op.close = config_close;
+    c->given = json_incref(given);
     c->patch = patch;
-    c->whole = whole;
     c->matched = r->if_match != NULL;
-    api_author(r, c->author, sizeof c->author);
-    op_set_deadline(&c->op, op_write_ms(h));
+    op_set_deadline(&c->op, op_write_ms(r->http));
     config_try(c);
 }
 
 void api_patch_config(struct http_request *r)
 {
-    json_t *patch = json_body(r, false);
-
-    if (patch != NULL)
-        config_start(r, patch, NULL);
+    config_start(r, json_body(r, false), true);
 }
 
 void api_put_config(struct http_request *r)
 {
-    json_t *whole = json_body(r, false);
-
-    if (whole != NULL)
-        config_start(r, NULL, whole);
+    config_start(r, json_body(r, false), false);
 }
 
 /* Back to the defaults: the empty object. */
 void api_delete_config(struct http_request *r)
 {
-    config_start(r, NULL, json_object());
+    json_t *empty = json_object();
+
+    if (empty == NULL)
+        reply_error(r, 500, err_text(ERR_NOMEM));
+    config_start(r, empty, false);
 }

@@ -424,31 +424,12 @@ void api_state(struct http_request *r)
 
 /* ---- /raft ---- */
 
-static const char *engine_state_text(enum engine_state state)
-{
-    switch (state) {
-    case ENGINE_FOLLOWER:
-        return "follower";
-    case ENGINE_CANDIDATE:
-        return "candidate";
-    case ENGINE_LEADER:
-        return "leader";
-    default:
-        return "unavailable";
-    }
-}
-
-static const char *engine_role_text(enum engine_role role)
-{
-    switch (role) {
-    case ENGINE_VOTER:
-        return "voter";
-    case ENGINE_STANDBY:
-        return "standby";
-    default:
-        return "spare";
-    }
-}
+static const char *const engine_states[] = {[ENGINE_UNAVAILABLE] = "unavailable",
+                                            [ENGINE_FOLLOWER] = "follower",
+                                            [ENGINE_CANDIDATE] = "candidate",
+                                            [ENGINE_LEADER] = "leader"};
+static const char *const engine_roles[] = {
+    [ENGINE_STANDBY] = "standby", [ENGINE_VOTER] = "voter", [ENGINE_SPARE] = "spare"};
 
 static void raft_servers(json_t *raft, struct http *h, const struct engine *e)
 {
@@ -463,7 +444,7 @@ static void raft_servers(json_t *raft, struct http *h, const struct engine *e)
         json_add(row, "id", json_id(c->servers[i].id));
         json_add_text(row, "name", m != NULL ? m->name : NULL);
         json_add(row, "address", json_string(c->servers[i].address));
-        json_add(row, "role", json_string(engine_role_text(c->servers[i].role)));
+        json_add(row, "role", json_string(engine_roles[c->servers[i].role]));
         json_array_append_new(servers, row);
     }
     json_add(raft, "configuration_index", json_integer((json_int_t)c->index));
@@ -475,7 +456,7 @@ static void raft_engine(json_t *raft, struct http *h, const struct engine *e)
     uint64_t leader = engine_leader_id(e);
     const struct state_member *m = state_find_member_id(agent_state(h->agent), leader);
 
-    json_add(raft, "state", json_string(engine_state_text(engine_state(e))));
+    json_add(raft, "state", json_string(engine_states[engine_state(e)]));
     if (leader != 0)
         json_add(raft, "leader_id", json_id(leader));
     json_add_text(raft, "leader", m != NULL && leader != 0 ? m->name : NULL);

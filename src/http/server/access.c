@@ -468,41 +468,26 @@ enum access_verdict access_judge(struct access *a, const struct http_request *r,
     return ACCESS_UNPROTECTED;
 }
 
-static void reply_unauthenticated(struct http_request *r, const char *text)
-{
-    reply_body(r, 401, "text/html", "WWW-Authenticate: Basic realm=\"Patroni\"\r\n", text,
-               strlen(text));
-}
-
 bool access_check(struct access *a, struct http_request *r, bool member)
 {
-    switch (access_judge(a, r, member)) {
-    case ACCESS_GRANTED:
-        return true;
-    case ACCESS_DENIED:
-        reply_text(r, 403, "Access is denied");
-        return false;
-    case ACCESS_NO_TLS:
-        reply_text(r, 403, "Access is denied: changes need TLS. Use https:// with the same address and port, and "
-                           "trust the cluster's authority (for pgquorum, set ctl.cacert)");
-        return false;
-    case ACCESS_FOREIGN_PAGE:
-        reply_text(r, 403, "Access is denied: a page of another site asked for this (Origin is not Host)");
-        return false;
-    case ACCESS_NO_CERTIFICATE:
-        reply_text(r, 403, "client certificate required");
-        return false;
-    case ACCESS_NO_CREDENTIALS:
-        reply_unauthenticated(r, "no auth header received");
-        return false;
-    case ACCESS_WRONG_CREDENTIALS:
-        reply_unauthenticated(r, "not authenticated");
-        return false;
-    default:
-        reply_text(r, 403,
-                   "Access is denied: restapi.authentication is not configured, so changes "
-                   "are accepted from loopback addresses only, or from the pgquorum command of root "
-                   "or the agent's user on a member (restapi.allow_unauthenticated: true lifts this)");
-        return false;
-    }
+    static const char *const refusals[] = {
+        [ACCESS_DENIED] = "Access is denied",
+        [ACCESS_NO_TLS] = "Access is denied: changes need TLS. Use https:// with the same address and port, and "
+                          "trust the cluster's authority (for pgquorum, set ctl.cacert)",
+        [ACCESS_FOREIGN_PAGE] = "Access is denied: a page of another site asked for this (Origin is not Host)",
+        [ACCESS_NO_CERTIFICATE] = "client certificate required",
+        [ACCESS_NO_CREDENTIALS] = "no auth header received",
+        [ACCESS_WRONG_CREDENTIALS] = "not authenticated",
+        [ACCESS_UNPROTECTED] = "Access is denied: restapi.authentication is not configured, so changes are accepted "
+                               "from loopback addresses only, or from the pgquorum command of root or the agent's "
+                               "user on a member (restapi.allow_unauthenticated: true lifts this)",
+    };
+    enum access_verdict verdict = access_judge(a, r, member);
+    const char *text = refusals[verdict];
+
+    if (verdict == ACCESS_NO_CREDENTIALS || verdict == ACCESS_WRONG_CREDENTIALS)
+        reply_body(r, 401, "text/html", "WWW-Authenticate: Basic realm=\"Patroni\"\r\n", text, strlen(text));
+    else if (verdict != ACCESS_GRANTED)
+        reply_text(r, 403, text);
+    return verdict == ACCESS_GRANTED;
 }

@@ -203,24 +203,17 @@ int parser_take(struct parser *p, const char *bytes, size_t len, size_t *ret_tak
 
 static enum http_method method_of(unsigned method)
 {
-    switch (method) {
-    case HTTP_GET:
-        return HTTP_METHOD_GET;
-    case HTTP_HEAD:
-        return HTTP_METHOD_HEAD;
-    case HTTP_OPTIONS:
-        return HTTP_METHOD_OPTIONS;
-    case HTTP_POST:
-        return HTTP_METHOD_POST;
-    case HTTP_PUT:
-        return HTTP_METHOD_PUT;
-    case HTTP_PATCH:
-        return HTTP_METHOD_PATCH;
-    case HTTP_DELETE:
-        return HTTP_METHOD_DELETE;
-    default:
-        return HTTP_METHOD_OTHER;
-    }
+    static const enum http_method served[] = {
+        [HTTP_GET] = HTTP_METHOD_GET,
+        [HTTP_HEAD] = HTTP_METHOD_HEAD,
+        [HTTP_OPTIONS] = HTTP_METHOD_OPTIONS,
+        [HTTP_POST] = HTTP_METHOD_POST,
+        [HTTP_PUT] = HTTP_METHOD_PUT,
+        [HTTP_PATCH] = HTTP_METHOD_PATCH,
+        [HTTP_DELETE] = HTTP_METHOD_DELETE,
+    };
+
+    return method < sizeof served / sizeof served[0] ? served[method] : HTTP_METHOD_OTHER;
 }
 
 /* Cut "/path?query" (or "http://host/path?query") in place. */

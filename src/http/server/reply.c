@@ -1,6 +1,5 @@
 #include "http/internal.h"
 
-#include <assert.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,48 +7,29 @@
 
 static const char *reply_reason(int code)
 {
-    switch (code) {
-    case 200:
-        return "OK";
-    case 202:
-        return "Accepted";
-    case 400:
-        return "Bad Request";
-    case 401:
-        return "Unauthorized";
-    case 403:
-        return "Forbidden";
-    case 404:
-        return "Not Found";
-    case 409:
-        return "Conflict";
-    case 411:
-        return "Length Required";
-    case 412:
-        return "Precondition Failed";
-    case 413:
-        return "Request Entity Too Large";
-    case 414:
-        return "Request-URI Too Long";
-    case 421:
-        return "Misdirected Request";
-    case 422:
-        return "Unprocessable Entity";
-    case 431:
-        return "Request Header Fields Too Large";
-    case 500:
-        return "Internal Server Error";
-    case 501:
-        return "Not Implemented";
-    case 502:
-        return "Bad Gateway";
-    case 503:
-        return "Service Unavailable";
-    case 505:
-        return "HTTP Version Not Supported";
-    default:
-        return "Unknown";
-    }
+    static const char *const reasons[600] = {
+        [200] = "OK",
+        [202] = "Accepted",
+        [400] = "Bad Request",
+        [401] = "Unauthorized",
+        [403] = "Forbidden",
+        [404] = "Not Found",
+        [409] = "Conflict",
+        [411] = "Length Required",
+        [412] = "Precondition Failed",
+        [413] = "Request Entity Too Large",
+        [414] = "Request-URI Too Long",
+        [421] = "Misdirected Request",
+        [422] = "Unprocessable Entity",
+        [431] = "Request Header Fields Too Large",
+        [500] = "Internal Server Error",
+        [501] = "Not Implemented",
+        [502] = "Bad Gateway",
+        [503] = "Service Unavailable",
+        [505] = "HTTP Version Not Supported",
+    };
+
+    return code >= 0 && code < 600 && reasons[code] != NULL ? reasons[code] : "Unknown";
 }
 
 static const char *connection_line(const struct http_request *r)
@@ -61,13 +41,8 @@ static const char *connection_line(const struct http_request *r)
 
 void reply_status(struct http_request *r, int code)
 {
-    char line[160];
-    int len = snprintf(line, sizeof line, "HTTP/1.1 %d %s\r\nContent-Length: 0\r\n%s\r\n", code,
-                       reply_reason(code), connection_line(r));
-
-    assert(len > 0);
-    assert(len < (int)sizeof line);
-    buf_append(connection_out(r), line, (size_t)len);
+    buf_printf(connection_out(r), "HTTP/1.1 %d %s\r\nContent-Length: 0\r\n%s\r\n", code, reply_reason(code),
+               connection_line(r));
     connection_answered(r, code);
 }
 
@@ -75,20 +50,10 @@ void reply_body(struct http_request *r, int code, const char *content_type, cons
                 const void *body, size_t len)
 {
     struct buf *out = connection_out(r);
-    char line[384];
-    int line_len;
-
-    line_len = snprintf(
-        line, sizeof line,
-        "HTTP/1.1 %d %s\r\nDate: %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\n%s", code,
-        reply_reason(code), http_date(r->http), content_type, len, connection_line(r));
-    assert(line_len > 0);
-    assert(line_len < (int)sizeof line);
-    buf_append(out, line, (size_t)line_len);
+    buf_printf(out, "HTTP/1.1 %d %s\r\nDate: %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\n%s", code,
+               reply_reason(code), http_date(r->http), content_type, len, connection_line(r));
     buf_append(out, r->http->headers.bytes, r->http->headers.len);
-    if (extra != NULL)
-        buf_append(out, extra, strlen(extra));
-    buf_append(out, "\r\n", 2);
+    buf_printf(out, "%s\r\n", extra != NULL ? extra : "");
     buf_append(out, body, len);
     connection_answered(r, code);
 }

@@ -89,16 +89,13 @@ static void age_members(struct http *h, json_t *object)
 
 /* ---- /cluster ---- */
 
-static void member_lsn(json_t *row, const char *name, const char *lag_name, uint64_t lsn,
-                       uint64_t leader_lsn, uint64_t fork_lsn)
+static void member_lsn(json_t *row, const char *name, const char *lag_name, uint64_t lsn, uint64_t leader_lsn,
+                       uint64_t fork_lsn)
 {
-    if (lsn == 0) {
-        json_add(row, name, json_string("unknown"));
-        json_add(row, lag_name, json_string("unknown"));
-        return;
-    }
-    json_add(row, name, json_lsn(lsn));
-    json_add(row, lag_name, json_integer((json_int_t)candidate_lag(leader_lsn, lsn, fork_lsn)));
+    json_int_t lag = (json_int_t)candidate_lag(leader_lsn, lsn, fork_lsn);
+
+    json_add(row, name, lsn != 0 ? json_lsn(lsn) : json_string("unknown"));
+    json_add(row, lag_name, lsn != 0 ? json_integer(lag) : json_string("unknown"));
 }
 
 /* What a member that is not heard said last is no news: it must not look as if it had everything. */
@@ -130,34 +127,36 @@ static void member_positions(json_t *row, const struct state *state, const struc
 /* What a member is busy with, and why one that does not run, or does not stream, does not. */
 static void member_doing(json_t *row, const struct agent_member *m)
 {
-    if (m->status != NULL) /* the backlog of a lost member is a gap in the archive */
-        archive_document(row, &m->status->archive);
-    if (m->status != NULL && strcmp(m->state, "unreachable") != 0)
-        pgbouncer_document(row, m->status);
-    if (m->status == NULL || strcmp(m->state, "unreachable") == 0 || m->refusal != NULL || strcmp(m->role, "witness") == 0)
-        return; /* what it said last is no news, or there is no PostgreSQL */
-    document_task(row, m->status);
-    document_query_error(row, m->status);
-    json_add(row, "subscriptions_at_risk", json_from_text(m->status->subscriptions));
-    json_add_text(row, "local_commits", m->status->local_commits);
-    json_add_text(row, "cannot_serve", m->status->cannot_serve);
-    json_add_text(row, "damaged_pages", m->status->damage.state != DAMAGE_NONE ? m->status->damage.what : NULL);
-    json_add_true(row, "replay_held", m->status->replay_paused || m->status->replay_delayed);
-    json_add_text(row, "config_refused", m->status->config_refused);
-    json_add_text(row, "config_fallback", m->status->config_fallback);
-    if ((m->status->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0)
-        json_add(row, "disk_full", json_true());
-    json_add(row, "vip", vip_document(&m->status->vip));
-    if (m->status->state != PG_RUNNING || m->status->query_error[0] != 0 ||
-        (m->status->role == ROLE_REPLICA && !m->status->streaming && !m->status->in_archive_recovery)) {
-        json_add_text(row, "reason", m->status->reason);
-        json_add_text(row, "reason_code", m->status->reason_code);
+    const struct member_status *s = m->status;
+
+    archive_document(row, &s->archive); /* the backlog of a lost member is a gap in the archive */
+    if (strcmp(m->state, "unreachable") == 0)
+        return; /* what it said last is no news */
+    pgbouncer_document(row, s);
+    if (m->refusal != NULL || strcmp(m->role, "witness") == 0)
+        return;
+    document_task(row, s);
+    document_query_error(row, s);
+    json_add(row, "subscriptions_at_risk", json_from_text(s->subscriptions));
+    json_add_text(row, "local_commits", s->local_commits);
+    json_add_text(row, "cannot_serve", s->cannot_serve);
+    json_add_text(row, "damaged_pages", s->damage.state != DAMAGE_NONE ? s->damage.what : NULL);
+    json_add_true(row, "replay_held", s->replay_paused || s->replay_delayed);
+    json_add_text(row, "config_refused", s->config_refused);
+    json_add_text(row, "config_fallback", s->config_fallback);
+    json_add_true(row, "disk_full", (s->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0);
+    json_add(row, "vip", vip_document(&s->vip));
+    if (s->state != PG_RUNNING || s->query_error[0] != 0 ||
+        (s->role == ROLE_REPLICA && !s->streaming && !s->in_archive_recovery)) {
+        json_add_text(row, "reason", s->reason);
+        json_add_text(row, "reason_code", s->reason_code);
     }
 }
 
 static json_t *member_row(const struct state *state, const struct agent_member *m, uint64_t leader_lsn)
 {
     const struct member_status *s = m->status;
+    json_auto_t *tags = m->record != NULL ? json_from_text(m->record->tags) : NULL;
     json_t *row = json_object();
 
     json_add(row, "name", json_string(m->name));
@@ -176,18 +175,13 @@ static json_t *member_row(const struct state *state, const struct agent_member *
     }
     if (s != NULL)
         json_add(row, "scheduled_restart", json_from_text(s->scheduled_restart));
-    if (m->record != NULL) {
-        json_t *tags = json_from_text(m->record->tags);
-
-        if (json_object_size(tags) > 0)
-            json_add(row, "tags", tags);
-        else
-            json_decref(tags);
-    }
+    if (json_object_size(tags) > 0)
+        json_object_set(row, "tags", tags);
     if (!m->leader)
         member_positions(row, state, m, leader_lsn);
     json_add_text(row, "refused", m->refusal);
-    member_doing(row, m);
+    if (s != NULL)
+        member_doing(row, m);
     json_add(row, "pgquorum", member_facts_document(m));
     return row;
 }
@@ -220,20 +214,14 @@ static void cluster_refusals(struct http *h, json_t *cluster)
 
 json_t *cluster_document(struct http *h)
 {
-    struct agent_member *members = calloc(MEMBERS_MAX, sizeof *members);
+    struct agent_member members[MEMBERS_MAX];
+    unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
     uint64_t leader_lsn = agent_leader_lsn(h->agent);
-    json_t *cluster, *rows;
-    unsigned n;
+    json_t *cluster = json_object(), *rows = json_array();
 
-    if (members == NULL)
-        return NULL;
-    n = agent_members(h->agent, members, MEMBERS_MAX);
     assert(n <= MEMBERS_MAX);
-    cluster = json_object();
-    rows = json_array();
     for (unsigned i = 0; i < n; i++)
         json_array_append_new(rows, member_row(agent_state(h->agent), &members[i], leader_lsn));
-    free(members);
     json_add_text(cluster, "membership", agent_membership(h->agent));
     json_add(cluster, "members", rows);
     cluster_refusals(h, cluster);
@@ -323,13 +311,11 @@ static const struct state_config *config_find(const struct state *s, const char 
 {
     uint64_t wanted = strtoull(version, NULL, 10);
 
-    if (wanted != 0 && s->config.version == wanted)
-        return &s->config;
-    for (unsigned i = 0; i < s->config_old_nr; i++) {
-        if (wanted != 0 && s->config_old[i].version == wanted)
+    for (unsigned i = 0; i < s->config_old_nr && wanted != 0; i++) {
+        if (s->config_old[i].version == wanted)
             return &s->config_old[i];
     }
-    return NULL;
+    return wanted != 0 && s->config.version == wanted ? &s->config : NULL;
 }
 
 static void answer_config(struct http_request *r)
@@ -384,8 +370,8 @@ void api_failsafe(struct http_request *r)
 /* `key`: one member's, or "" with `value` all keys by name. */
 static void state_members(struct http *h, const char *key, json_t *value)
 {
-    struct agent_member *members = calloc(MEMBERS_MAX, sizeof *members);
-    unsigned n = members != NULL ? agent_members(h->agent, members, MEMBERS_MAX) : 0;
+    struct agent_member members[MEMBERS_MAX];
+    unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
 
     for (unsigned i = 0; i < n; i++) {
         char name[sizeof "members/" + NAME_LEN];
@@ -396,7 +382,6 @@ static void state_members(struct http *h, const char *key, json_t *value)
         else if (strcmp(key, name) == 0)
             document_member_key(value, &members[i]);
     }
-    free(members);
 }
 
 static void answer_state(struct http_request *r)

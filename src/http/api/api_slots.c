@@ -194,36 +194,27 @@ static void add_undeclared(json_t *document, const struct agent_member *leader)
 
     for (unsigned i = 0; leader->status != NULL && i < leader->status->slots_nr; i++) {
         const struct slot_status *slot = &leader->status->slots[i];
-        json_t *row, *on;
         bool ready;
 
-        if (slot->condition != SLOT_FOREIGN)
-            continue;
-        row = json_object();
-        on = json_object();
-        json_add(on, leader->name, slot_on_member(leader, slot, SLOT_ABSENT, &ready));
-        json_add(row, "type", json_string(slot->logical ? "logical" : "physical"));
-        json_add(row, "members", on);
-        json_add(slots, slot->name, row);
+        if (slot->condition == SLOT_FOREIGN)
+            json_add(slots, slot->name,
+                     json_pack("{s:s, s:{s:o}}", "type", slot->logical ? "logical" : "physical", "members",
+                               leader->name, slot_on_member(leader, slot, SLOT_ABSENT, &ready)));
     }
     json_add(document, "undeclared", slots);
 }
 
-static json_t *slots_document(struct http *h)
+void api_slots(struct http_request *r)
 {
-    struct agent_member *members = calloc(MEMBERS_MAX, sizeof *members);
-    json_t *document, *slots, *declared;
+    struct http *h = r->http;
+    struct agent_member members[MEMBERS_MAX];
+    unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
+    json_t *document = json_object(), *slots = json_object(), *declared;
     const char *name;
     struct ha_view view;
     bool all = true;
-    unsigned n;
 
-    if (members == NULL)
-        return NULL;
-    n = agent_members(h->agent, members, MEMBERS_MAX);
     agent_view(h->agent, &view);
-    document = json_object();
-    slots = json_object();
     json_object_foreach(agent_dynconf(h->agent)->slots, name, declared)
     {
         bool safe;
@@ -239,13 +230,7 @@ static json_t *slots_document(struct http *h)
         if (members[i].leader)
             add_undeclared(document, &members[i]);
     }
-    free(members);
-    return document;
-}
-
-void api_slots(struct http_request *r)
-{
-    reply_json(r, 200, NULL, slots_document(r->http));
+    reply_json(r, 200, NULL, document);
 }
 
 /* The value of the metric with this index in slots_metrics(). */

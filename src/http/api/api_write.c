@@ -21,10 +21,6 @@ void api_author(const struct http_request *r, char *ret, size_t len)
 
 /* ---- POST /restart ---- */
 
-struct restart_op {
-    struct http_op op;
-};
-
 /* "15.4" -> 150004, "9.6.3" -> 90603. 0, or an answer was sent. */
 static int version_parse(struct http_request *r, const json_t *value)
 {
@@ -155,7 +151,7 @@ static void restart_cb(void *ctx, int err, const char *words)
 static void restart_start(struct http_request *r, const struct restart_order *order)
 {
     struct http *h = r->http;
-    struct restart_op *restart;
+    struct http_op *restart;
     int rv;
 
     if (!restart_fits(order, agent_self(h->agent))) {
@@ -166,13 +162,13 @@ static void restart_start(struct http_request *r, const struct restart_order *or
     if (restart == NULL)
         return;
     if (order->timeout_ms != 0)
-        op_set_deadline(&restart->op, order->timeout_ms);
-    restart->op.callbacks++;
+        op_set_deadline(restart, order->timeout_ms);
+    restart->callbacks++;
     rv = agent_restart(h->agent, order->timeout_ms, restart_cb, restart);
     if (rv == 0)
         return;
-    restart->op.callbacks--;
-    pending_end(&restart->op);
+    restart->callbacks--;
+    pending_end(restart);
     reply_restart_refused(r, rv, NULL);
 }
 
@@ -199,29 +195,26 @@ static void restart_schedule(struct http_request *r, json_t *body, struct restar
 
 void api_restart(struct http_request *r)
 {
-    json_t *body = json_body(r, true), *value;
+    json_auto_t *body = json_body(r, true);
     struct restart_order order = {0};
+    json_t *value;
     const char *key;
 
     if (body == NULL)
         return;
     if (json_object_get(body, "schedule") != NULL && agent_dynconf(r->http->agent)->pause) {
         reply_text(r, 500, "Can't schedule restart in the paused state");
-        json_decref(body);
         return;
     }
     json_object_foreach(body, key, value)
     {
-        if (!filter_read(r, key, value, &order)) {
-            json_decref(body);
+        if (!filter_read(r, key, value, &order))
             return;
-        }
     }
     if (order.at_us != 0)
         restart_schedule(r, body, &order);
     else
         restart_start(r, &order);
-    json_decref(body);
 }
 
 void api_delete_restart(struct http_request *r)

@@ -55,6 +55,7 @@ static void pending_unlink(struct http_op *op)
 
 static void pending_free(struct http_op *op)
 {
+    pending_unlink(op);
     if (op->close != NULL)
         op->close(op);
     free(op);
@@ -69,10 +70,8 @@ void pending_end(struct http_op *op)
         connection_wait(op->request, NULL);
     op->request = NULL;
     op->ended = true;
-    if (op->callbacks > 0)
-        return;
-    pending_unlink(op);
-    pending_free(op);
+    if (op->callbacks == 0)
+        pending_free(op);
 }
 
 bool pending_called(struct http_op *op)
@@ -81,10 +80,8 @@ bool pending_called(struct http_op *op)
     op->callbacks--;
     if (!op->ended)
         return true;
-    if (op->callbacks == 0) {
-        pending_unlink(op);
+    if (op->callbacks == 0)
         pending_free(op);
-    }
     return false;
 }
 

@@ -44,8 +44,6 @@ struct http_call {
     int status;
     struct buf answer;
     char etag[HTTP_VALUE_LEN];
-    char quorum[HTTP_VALUE_LEN]; /* X-Pgquorum-Quorum */
-    char age[HTTP_VALUE_LEN];    /* X-Pgquorum-Age */
 };
 
 /* Run n requests at once; every one is `done` afterwards. `enough` (may be NULL) is called after

@@ -67,7 +67,7 @@ struct exchange {
     llhttp_settings_t settings;
     char field[64];
     char value[HTTP_VALUE_LEN];
-    bool in_value, complete;
+    bool complete;
 };
 
 /* ---- client ---- */
@@ -265,11 +265,6 @@ static void exchange_end(struct exchange *x, int err)
 
 /* ---- the answer ---- */
 
-static struct exchange *parser_exchange(llhttp_t *parser)
-{
-    return parser->data;
-}
-
 static void text_append(char *text, size_t size, const char *at, size_t len)
 {
     size_t have = strlen(text);
@@ -280,49 +275,35 @@ static void text_append(char *text, size_t size, const char *at, size_t len)
     text[have + len] = '\0';
 }
 
-static void header_end(struct exchange *x)
-{
-    struct http_call *req = x->req;
-
-    if (strcasecmp(x->field, "etag") == 0)
-        snprintf(req->etag, sizeof(req->etag), "%s", x->value);
-    else if (strcasecmp(x->field, "x-pgquorum-quorum") == 0)
-        snprintf(req->quorum, sizeof(req->quorum), "%s", x->value);
-    else if (strcasecmp(x->field, "x-pgquorum-age") == 0)
-        snprintf(req->age, sizeof(req->age), "%s", x->value);
-    x->field[0] = '\0';
-    x->value[0] = '\0';
-    x->in_value = false;
-}
-
 static int field_cb(llhttp_t *parser, const char *at, size_t len)
 {
-    struct exchange *x = parser_exchange(parser);
+    struct exchange *x = parser->data;
 
-    if (x->in_value)
-        header_end(x);
     text_append(x->field, sizeof(x->field), at, len);
     return 0;
 }
 
 static int value_cb(llhttp_t *parser, const char *at, size_t len)
 {
-    struct exchange *x = parser_exchange(parser);
+    struct exchange *x = parser->data;
 
-    x->in_value = true;
     text_append(x->value, sizeof(x->value), at, len);
     return 0;
 }
 
-static int headers_complete_cb(llhttp_t *parser)
+static int header_complete_cb(llhttp_t *parser)
 {
-    header_end(parser_exchange(parser));
+    struct exchange *x = parser->data;
+
+    if (strcasecmp(x->field, "etag") == 0)
+        snprintf(x->req->etag, sizeof(x->req->etag), "%s", x->value);
+    x->field[0] = x->value[0] = '\0';
     return 0;
 }
 
 static int body_cb(llhttp_t *parser, const char *at, size_t len)
 {
-    struct exchange *x = parser_exchange(parser);
+    struct exchange *x = parser->data;
 
     buf_append(&x->req->answer, at, len);
     return 0;
@@ -330,7 +311,7 @@ static int body_cb(llhttp_t *parser, const char *at, size_t len)
 
 static int message_complete_cb(llhttp_t *parser)
 {
-    struct exchange *x = parser_exchange(parser);
+    struct exchange *x = parser->data;
 
     if (llhttp_get_status_code(parser) >= 200) /* 1xx are followed by the real one */
         x->complete = true;
@@ -342,7 +323,7 @@ static void parser_start(struct exchange *x)
     llhttp_settings_init(&x->settings);
     x->settings.on_header_field = field_cb;
     x->settings.on_header_value = value_cb;
-    x->settings.on_headers_complete = headers_complete_cb;
+    x->settings.on_header_value_complete = header_complete_cb;
     x->settings.on_body = body_cb;
     x->settings.on_message_complete = message_complete_cb;
     llhttp_init(&x->parser, HTTP_RESPONSE, &x->settings);
@@ -684,7 +665,7 @@ static void exchange_start(struct exchange *x, const struct http_client *c, stru
     x->fd = -1;
     req->done = false;
     req->err = 0;
-    req->errmsg[0] = req->etag[0] = req->quorum[0] = req->age[0] = '\0';
+    req->errmsg[0] = req->etag[0] = '\0';
     req->status = 0;
     req->sent = req->connected = false;
     buf_init(&req->answer, HTTP_BODY_MAX);

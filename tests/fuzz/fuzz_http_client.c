@@ -101,8 +101,6 @@ static void check_call(const struct http_call *call)
     assert(call->err == 0 || call->errmsg[0] != 0);
     assert(call->err != 0 || (call->status >= 200 && call->status <= 999));
     assert(memchr(call->etag, 0, sizeof call->etag) != NULL);
-    assert(memchr(call->quorum, 0, sizeof call->quorum) != NULL);
-    assert(memchr(call->age, 0, sizeof call->age) != NULL);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
@@ -138,8 +136,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         assert(calls[0].answer.len == 0 ||
                memcmp(calls[0].answer.bytes, calls[1].answer.bytes, calls[0].answer.len) == 0);
         assert(strcmp(calls[0].etag, calls[1].etag) == 0);
-        assert(strcmp(calls[0].quorum, calls[1].quorum) == 0);
-        assert(strcmp(calls[0].age, calls[1].age) == 0);
     }
     http_call_close(&calls[0]);
     http_call_close(&calls[1]);

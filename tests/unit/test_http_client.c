@@ -151,8 +151,6 @@ static void headers_go_both_ways(void **state)
     http_call_close(&req);
     req = (struct http_call){0};
     run_one(f, &req, "/cluster", PLENTY_MS);
-    assert_string_equal(req.quorum, "true");
-    assert_string_equal(req.age, "17");
     http_call_close(&req);
 }
 

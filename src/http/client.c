@@ -83,27 +83,16 @@ static const char *tls_words(char *ret, size_t len)
     return ret;
 }
 
-static int password_cb(char *ret, int len, int writing, void *ctx)
-{
-    const char *password = ctx;
-    int password_len = password != NULL ? (int)strlen(password) : 0;
-
-    (void)writing;
-    if (password_len > len)
-        return -1;
-    memcpy(ret, password != NULL ? password : "", (size_t)password_len);
-    return password_len;
-}
-
 static int client_certificate(SSL_CTX *ctx, const struct http_client_config *cfg, char *errmsg)
 {
     const char *keyfile = cfg->keyfile != NULL ? cfg->keyfile : cfg->certfile;
+    const char *password = cfg->keyfile_password != NULL ? cfg->keyfile_password : "";
     char words[256];
 
     if (cfg->certfile == NULL)
         return 0;
-    SSL_CTX_set_default_passwd_cb(ctx, password_cb);
-    SSL_CTX_set_default_passwd_cb_userdata(ctx, (void *)(uintptr_t)cfg->keyfile_password);
+    /* OpenSSL takes this as the password, and would ask on the terminal without one. */
+    SSL_CTX_set_default_passwd_cb_userdata(ctx, (void *)(uintptr_t)password);
     if (SSL_CTX_use_certificate_chain_file(ctx, cfg->certfile) != 1) {
         errmsg_set(errmsg, "client certificate %s: %s", cfg->certfile,
                    tls_words(words, sizeof(words)));
@@ -434,36 +423,27 @@ static void request_write(struct exchange *x)
         buf_append(&x->out, req->body, strlen(req->body));
 }
 
-static void step_tls(struct exchange *x)
+static void step_connected(struct exchange *x)
 {
     unsigned char address[16];
-    bool numeric = inet_pton(x->ipv6 ? AF_INET6 : AF_INET, x->host, address) == 1;
 
-    x->step = STEP_HANDSHAKE;
+    x->req->connected = true;
+    x->step = x->tls ? STEP_HANDSHAKE : STEP_SEND;
     x->events = POLLOUT;
+    if (!x->tls)
+        return;
     x->ssl = SSL_new(x->client->ssl_ctx);
     if (x->ssl == NULL || SSL_set_fd(x->ssl, x->fd) != 1) {
         exchange_fail(x, ERR_NOMEM, "out of memory");
         return;
     }
     SSL_set_connect_state(x->ssl);
-    if (numeric) {
+    if (inet_pton(x->ipv6 ? AF_INET6 : AF_INET, x->host, address) == 1) {
         (void)X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(x->ssl), x->host);
     } else {
         (void)SSL_set1_host(x->ssl, x->host);
         (void)SSL_set_tlsext_host_name(x->ssl, x->host);
     }
-}
-
-static void step_connected(struct exchange *x)
-{
-    x->req->connected = true;
-    if (x->tls) {
-        step_tls(x);
-        return;
-    }
-    x->step = STEP_SEND;
-    x->events = POLLOUT;
 }
 
 /* Try the address that is next; the last one's failure is the request's. */
@@ -505,24 +485,34 @@ static void step_connecting(struct exchange *x)
     }
 }
 
-/* What OpenSSL waits for; false when it is an error, which ends the exchange. */
-static bool tls_wait(struct exchange *x, int rv, const char *doing)
+/* Notes what OpenSSL waits for, or ends the exchange with its error. */
+static void tls_wait(struct exchange *x, int rv, const char *doing)
 {
     int code = SSL_get_error(x->ssl, rv);
     char words[256];
 
     if (code == SSL_ERROR_WANT_READ || code == SSL_ERROR_WANT_WRITE) {
         x->events = code == SSL_ERROR_WANT_READ ? POLLIN : POLLOUT;
-        return true;
-    }
-    if (x->step == STEP_HANDSHAKE && SSL_get_verify_result(x->ssl) != X509_V_OK) {
+    } else if (x->step == STEP_HANDSHAKE && SSL_get_verify_result(x->ssl) != X509_V_OK) {
         ERR_clear_error();
         exchange_fail(x, ERR_AUTH, "certificate of %s:%s: %s", x->host, x->port,
                       X509_verify_cert_error_string(SSL_get_verify_result(x->ssl)));
     } else {
-        exchange_fail(x, ERR_CONN, "%s %s:%s: %s", doing, x->host, x->port,
-                      tls_words(words, sizeof(words)));
+        exchange_fail(x, ERR_CONN, "%s %s:%s: %s", doing, x->host, x->port, tls_words(words, sizeof(words)));
     }
+}
+
+/* Whether a read or write that returned `n` has moved bytes or met the end. If not, the exchange waits or has ended. */
+static bool moved(struct exchange *x, ssize_t n, const char *doing)
+{
+    if (n > 0 || (x->ssl == NULL && n == 0))
+        return true;
+    if (x->ssl != NULL && x->step == STEP_RECEIVE && SSL_get_error(x->ssl, (int)n) == SSL_ERROR_ZERO_RETURN)
+        return true;
+    if (x->ssl != NULL)
+        tls_wait(x, (int)n, doing);
+    else if (errno != EAGAIN && errno != EINTR)
+        exchange_fail(x, ERR_CONN, "%s %s:%s: %s", doing, x->host, x->port, strerror(errno));
     return false;
 }
 
@@ -534,7 +524,7 @@ static void step_handshake(struct exchange *x)
         x->step = STEP_SEND;
         x->events = POLLOUT;
     } else {
-        (void)tls_wait(x, rv, "TLS with");
+        tls_wait(x, rv, "TLS with");
     }
 }
 
@@ -543,23 +533,11 @@ static void step_send(struct exchange *x)
     while (x->sent < x->out.len) {
         const uint8_t *at = x->out.bytes + x->sent;
         size_t left = x->out.len - x->sent;
-        ssize_t n;
+        ssize_t n = x->ssl != NULL ? SSL_write(x->ssl, at, left > HTTP_CHUNK_LEN ? HTTP_CHUNK_LEN : (int)left)
+                                   : send(x->fd, at, left, MSG_NOSIGNAL);
 
-        if (x->ssl != NULL) {
-            n = SSL_write(x->ssl, at, left > HTTP_CHUNK_LEN ? HTTP_CHUNK_LEN : (int)left);
-            if (n <= 0) {
-                (void)tls_wait(x, (int)n, "send to");
-                return;
-            }
-        } else {
-            n = send(x->fd, at, left, MSG_NOSIGNAL);
-            if (n < 0 && (errno == EAGAIN || errno == EINTR))
-                return;
-            if (n < 0) {
-                exchange_fail(x, ERR_CONN, "send to %s:%s: %s", x->host, x->port, strerror(errno));
-                return;
-            }
-        }
+        if (!moved(x, n, "send to"))
+            return;
         x->sent += (size_t)n;
     }
     x->req->sent = true;
@@ -570,29 +548,14 @@ static void step_send(struct exchange *x)
 static void step_receive(struct exchange *x)
 {
     char bytes[HTTP_CHUNK_LEN];
-    ssize_t n;
 
-    do {
-        if (x->ssl != NULL) {
-            n = SSL_read(x->ssl, bytes, sizeof(bytes));
-            if (n <= 0 && SSL_get_error(x->ssl, (int)n) == SSL_ERROR_ZERO_RETURN)
-                n = 0;
-            else if (n <= 0) {
-                (void)tls_wait(x, (int)n, "receive from");
-                return;
-            }
-        } else {
-            n = recv(x->fd, bytes, sizeof(bytes), 0);
-            if (n < 0 && (errno == EAGAIN || errno == EINTR))
-                return;
-            if (n < 0) {
-                exchange_fail(x, ERR_CONN, "receive from %s:%s: %s", x->host, x->port,
-                              strerror(errno));
-                return;
-            }
-        }
-        parser_feed(x, bytes, (size_t)n);
-    } while (x->step == STEP_RECEIVE);
+    while (x->step == STEP_RECEIVE) {
+        ssize_t n = x->ssl != NULL ? SSL_read(x->ssl, bytes, sizeof(bytes)) : recv(x->fd, bytes, sizeof(bytes), 0);
+
+        if (!moved(x, n, "receive from"))
+            return;
+        parser_feed(x, bytes, n > 0 ? (size_t)n : 0);
+    }
 }
 
 static void lookup_poll(struct exchange *x)

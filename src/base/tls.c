@@ -145,20 +145,6 @@ static const char *openssl_text(void)
     return reason == NULL ? "unknown error of OpenSSL" : reason;
 }
 
-/* Password for a key file. Without this callback OpenSSL would ask on the terminal. */
-static int password_cb(char *dst, int size, int rwflag, void *ctx)
-{
-    const char *password = ctx;
-    size_t len = password == NULL ? 0 : strlen(password);
-
-    (void)rwflag;
-    if (size < 0 || len > (size_t)size)
-        return -1;
-    if (len > 0)
-        memcpy(dst, password, len);
-    return (int)len;
-}
-
 static int context_new(enum tls_kind kind, struct tls_context **ret, char *errmsg)
 {
     struct tls_context *c = calloc(1, sizeof *c);
@@ -240,13 +226,14 @@ static void common_name(const X509 *cert, char *ret, size_t size)
 static int load_certificate(struct tls_context *c, const struct tls_files *f, char *errmsg)
 {
     const char *keyfile = f->keyfile == NULL ? f->certfile : f->keyfile;
+    const char *password = f->keyfile_password != NULL ? f->keyfile_password : "";
 
     if (SSL_CTX_use_certificate_chain_file(c->ctx, f->certfile) != 1) {
         errmsg_set(errmsg, "cannot read the certificate %s: %s", f->certfile, openssl_text());
         return ERR_INVALID;
     }
-    SSL_CTX_set_default_passwd_cb(c->ctx, password_cb);
-    SSL_CTX_set_default_passwd_cb_userdata(c->ctx, (void *)(uintptr_t)f->keyfile_password);
+    /* OpenSSL takes this as the password, and would ask on the terminal without one. */
+    SSL_CTX_set_default_passwd_cb_userdata(c->ctx, (void *)(uintptr_t)password);
     if (SSL_CTX_use_PrivateKey_file(c->ctx, keyfile, SSL_FILETYPE_PEM) != 1) {
         errmsg_set(errmsg, "cannot read the key %s%s: %s", keyfile,
                    f->keyfile_password == NULL ? " (no password is given for it)" : "",
@@ -471,55 +458,16 @@ int tls_guest_new(uint64_t id, const uint8_t key[TLS_GUEST_KEY_LEN], struct tls_
     return 0;
 }
 
-int tls_peer_mutual_new(const struct tls_files *files, struct tls_context **ret_context,
-                        char *errmsg)
+static int context_with_files(enum tls_kind kind, const struct tls_files *files, int verify_mode, const char *ciphers,
+                              struct tls_context **ret_context, char *errmsg)
 {
     struct tls_context *c;
-    int rv;
+    int rv = context_new(kind, &c, errmsg);
 
-    if (files->certfile == NULL || files->cafile == NULL) {
-        errmsg_set(errmsg, "TLS between nodes needs both raft.certfile and raft.cafile");
-        return ERR_INVALID;
-    }
-    rv = context_new(TLS_MUTUAL, &c, errmsg);
     if (rv != 0)
         return rv;
-    rv = load_certificate(c, files, errmsg);
-    if (rv == 0)
-        rv = load_ca(c, files->cafile, errmsg);
-    if (rv != 0) {
-        tls_context_free(c);
-        return rv;
-    }
-    SSL_CTX_set_verify(c->ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-    *ret_context = c;
-    return 0;
-}
-
-int tls_server_new(const struct tls_files *files, enum tls_verify verify, const char *ciphers,
-                   struct tls_context **ret_context, char *errmsg)
-{
-    static const int modes[] = {
-        [TLS_VERIFY_NONE] = SSL_VERIFY_NONE,
-        [TLS_VERIFY_OPTIONAL] = SSL_VERIFY_PEER,
-        [TLS_VERIFY_REQUIRED] = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
-    };
-    struct tls_context *c;
-    int rv;
-
-    assert((unsigned)verify <= TLS_VERIFY_REQUIRED);
-    if (files->certfile == NULL) {
-        errmsg_set(errmsg, "an HTTPS server needs a certfile");
-        return ERR_INVALID;
-    }
-    if (verify != TLS_VERIFY_NONE && files->cafile == NULL) {
-        errmsg_set(errmsg, "verify_client needs a cafile");
-        return ERR_INVALID;
-    }
-    rv = context_new(TLS_SERVER, &c, errmsg);
-    if (rv != 0)
-        return rv;
-    rv = load_certificate(c, files, errmsg);
+    if (files->certfile != NULL)
+        rv = load_certificate(c, files, errmsg);
     if (rv == 0 && files->cafile != NULL)
         rv = load_ca(c, files->cafile, errmsg);
     if (rv == 0 && ciphers != NULL && SSL_CTX_set_cipher_list(c->ctx, ciphers) != 1) {
@@ -530,32 +478,51 @@ int tls_server_new(const struct tls_files *files, enum tls_verify verify, const 
         tls_context_free(c);
         return rv;
     }
-    SSL_CTX_set_verify(c->ctx, modes[verify], NULL);
+    SSL_CTX_set_verify(c->ctx, verify_mode, NULL);
     *ret_context = c;
     return 0;
+}
+
+int tls_peer_mutual_new(const struct tls_files *files, struct tls_context **ret_context, char *errmsg)
+{
+    if (files->certfile == NULL || files->cafile == NULL) {
+        errmsg_set(errmsg, "TLS between nodes needs both raft.certfile and raft.cafile");
+        return ERR_INVALID;
+    }
+    return context_with_files(TLS_MUTUAL, files, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL, ret_context,
+                              errmsg);
+}
+
+int tls_server_new(const struct tls_files *files, enum tls_verify verify, const char *ciphers,
+                   struct tls_context **ret_context, char *errmsg)
+{
+    static const int modes[] = {
+        [TLS_VERIFY_NONE] = SSL_VERIFY_NONE,
+        [TLS_VERIFY_OPTIONAL] = SSL_VERIFY_PEER,
+        [TLS_VERIFY_REQUIRED] = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
+    };
+
+    assert((unsigned)verify <= TLS_VERIFY_REQUIRED);
+    if (files->certfile == NULL) {
+        errmsg_set(errmsg, "an HTTPS server needs a certfile");
+        return ERR_INVALID;
+    }
+    if (verify != TLS_VERIFY_NONE && files->cafile == NULL) {
+        errmsg_set(errmsg, "verify_client needs a cafile");
+        return ERR_INVALID;
+    }
+    return context_with_files(TLS_SERVER, files, modes[verify], ciphers, ret_context, errmsg);
 }
 
 int tls_client_new(const struct tls_files *files, bool insecure, struct tls_context **ret_context,
                    char *errmsg)
 {
-    struct tls_context *c;
-    int rv = context_new(TLS_CLIENT, &c, errmsg);
+    int verify_mode = insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER;
+    int rv = context_with_files(TLS_CLIENT, files, verify_mode, NULL, ret_context, errmsg);
 
-    if (rv != 0)
-        return rv;
-    if (files->certfile != NULL)
-        rv = load_certificate(c, files, errmsg);
-    if (rv == 0 && files->cafile != NULL)
-        rv = load_ca(c, files->cafile, errmsg);
-    else if (rv == 0 && !insecure)
-        SSL_CTX_set_default_verify_paths(c->ctx);
-    if (rv != 0) {
-        tls_context_free(c);
-        return rv;
-    }
-    SSL_CTX_set_verify(c->ctx, insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, NULL);
-    *ret_context = c;
-    return 0;
+    if (rv == 0 && files->cafile == NULL && !insecure)
+        SSL_CTX_set_default_verify_paths((*ret_context)->ctx);
+    return rv;
 }
 
 /* ---- streams ---- */

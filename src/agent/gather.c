@@ -15,26 +15,14 @@
 
 enum { FRESH_MS = 2000 }; /* a status this young beats the record */
 
-/* "postgres://host:port/db" of a member record. */
-static void gather_address(const char *conn_url, struct pg_upstream *ret)
+void gather_address(const char *conn_url, char ret_host[ADDR_LEN], int *ret_port)
 {
     const char *from = strstr(conn_url, "://");
-    const char *end;
     char address[ADDR_LEN];
-    size_t len;
 
-    ret->host[0] = 0;
-    if (from == NULL)
-        return;
-    from += 3;
-    end = strchr(from, '/');
-    len = end == NULL ? strlen(from) : (size_t)(end - from);
-    if (len >= sizeof(address))
-        return;
-    memcpy(address, from, len);
-    address[len] = 0;
-    if (config_split_address(address, 5432, ret->host, sizeof(ret->host), &ret->port) != 0)
-        ret->host[0] = 0;
+    if (from == NULL || snprintf(address, sizeof(address), "%.*s", (int)strcspn(from + 3, "/"), from + 3) >= ADDR_LEN ||
+        config_split_address(address, 5432, ret_host, ADDR_LEN, ret_port) != 0)
+        ret_host[0] = 0;
 }
 
 /* In containers an address changes with every restart, and DNS may still have the former one. */
@@ -83,7 +71,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     snprintf(p->name, sizeof(p->name), "%s",
              record != NULL ? record->name : st != NULL ? st->name : from->info->name);
     if (record != NULL) {
-        gather_address(record->conn_url, &p->address);
+        gather_address(record->conn_url, p->address.host, &p->address.port);
         gather_ip(a, from->info, &p->address);
         gather_tags(record, p);
         p->led_timeline = record->led_timeline;

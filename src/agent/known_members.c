@@ -1,4 +1,5 @@
 #include "pgquorum/known_members.h"
+#include "pgquorum/json.h"
 
 #include <jansson.h>
 #include <string.h>
@@ -20,13 +21,6 @@ char *known_members_text(const struct state *s, const char *scope, const char *n
     return text;
 }
 
-static bool is_text(const json_t *object, const char *key, const char *text)
-{
-    const char *value = json_string_value(json_object_get(object, key));
-
-    return value != NULL && strcmp(value, text) == 0;
-}
-
 unsigned known_members_read(const char *path, const char *scope, const char *namespace_, const char *name,
                             char ret[VOTERS_MAX][ADDR_LEN])
 {
@@ -34,7 +28,7 @@ unsigned known_members_read(const char *path, const char *scope, const char *nam
     const char *other;
     unsigned n = 0;
 
-    if (is_text(all, "scope", scope) && is_text(all, "namespace", namespace_)) {
+    if (member_is(all, "scope", scope) && member_is(all, "namespace", namespace_)) {
         json_object_foreach(json_object_get(all, "members"), other, address) {
             size_t len = json_string_length(address);
 

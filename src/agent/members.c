@@ -1,8 +1,9 @@
 #include "agent_private.h"
-#include "pgquorum/json.h"
-#include "pgquorum/utf8.h"
+#include "gather.h"
 #include "pgquorum/eligibility.h"
 #include "pgquorum/jobs.h"
+#include "pgquorum/json.h"
+#include "pgquorum/utf8.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,62 +18,43 @@ static bool member_is_witness(const struct agent_member *m)
     return m->record != NULL && m->record->role == MEMBER_WITNESS;
 }
 
-static void member_state(const struct agent *a, struct agent_member *m, bool connected)
+static const char *member_state(const struct agent_member *m)
 {
     const struct member_status *s = m->status;
 
-    m->absent = !m->self && (!connected || m->age_ms > UNREACHABLE_MS);
-    if (s == NULL) {
-        snprintf(m->state, sizeof(m->state), "unreachable");
-        return;
-    }
-    if (m->absent && (s->state != PG_STOPPED || member_is_witness(m))) {
-        snprintf(m->state, sizeof(m->state), "unreachable");
-        return;
-    }
-    (void)a;
-    if (member_is_witness(m)) {
-        snprintf(m->state, sizeof(m->state), "running");
-        return;
-    }
+    if (s == NULL || (m->absent && (s->state != PG_STOPPED || member_is_witness(m))))
+        return "unreachable";
+    if (member_is_witness(m))
+        return "running";
     if (s->state == PG_RUNNING && (s->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) != 0)
-        snprintf(m->state, sizeof(m->state), "unknown");
-    else if (s->state == PG_RUNNING && s->role != ROLE_PRIMARY && s->streaming)
-        snprintf(m->state, sizeof(m->state), "streaming");
-    else if (s->state == PG_RUNNING && s->role != ROLE_PRIMARY && s->in_archive_recovery)
-        snprintf(m->state, sizeof(m->state), "in archive recovery");
-    else
-        snprintf(m->state, sizeof(m->state), "%s", pg_state_text(s->state));
+        return "unknown";
+    if (s->state == PG_RUNNING && s->role != ROLE_PRIMARY && (s->streaming || s->in_archive_recovery))
+        return s->streaming ? "streaming" : "in archive recovery";
+    return pg_state_text(s->state);
+}
+
+static const char *member_role(const struct agent *a, const struct agent_member *m)
+{
+    if (m->leader)
+        return m->status != NULL && m->status->role == ROLE_STANDBY_LEADER ? "standby_leader" : "leader";
+    if (member_is_witness(m))
+        return "witness";
+    if (a->dynconf.sync_mode != SYNC_OFF && sync_trusts(dcs_state(a->cfg.dcs), m->name))
+        return a->dynconf.sync_mode == SYNC_QUORUM ? "quorum_standby" : "sync_standby";
+    return "replica";
 }
 
 static void member_fill(const struct agent *a, struct agent_member *m, bool connected)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    const char *conn_url = m->record != NULL ? m->record->conn_url : "";
-    const char *from = strstr(conn_url, "://");
-    char address[ADDR_LEN];
 
     m->self = strcmp(m->name, a->config->name) == 0;
     m->leader = s->lock.phase == LOCK_HELD && strcmp(s->lock.holder, m->name) == 0;
-    member_state(a, m, connected);
-    if (m->leader)
-        snprintf(m->role, sizeof(m->role), m->status != NULL && m->status->role == ROLE_STANDBY_LEADER ? "standby_leader" : "leader");
-    else if (member_is_witness(m))
-        snprintf(m->role, sizeof(m->role), "witness");
-    else if (sync_trusts(s, m->name) && a->dynconf.sync_mode == SYNC_QUORUM)
-        snprintf(m->role, sizeof(m->role), "quorum_standby");
-    else if (sync_trusts(s, m->name) && a->dynconf.sync_mode == SYNC_ON)
-        snprintf(m->role, sizeof(m->role), "sync_standby");
-    else
-        snprintf(m->role, sizeof(m->role), "replica");
+    m->absent = !m->self && (!connected || m->age_ms > UNREACHABLE_MS);
+    snprintf(m->state, sizeof(m->state), "%s", member_state(m));
+    snprintf(m->role, sizeof(m->role), "%s", member_role(a, m));
     m->lsn = m->status != NULL ? member_status_lsn(m->status) : 0;
-    m->host[0] = 0;
-    m->port = 0;
-    if (from != NULL) {
-        snprintf(address, sizeof(address), "%.*s", (int)strcspn(from + 3, "/"), from + 3);
-        if (config_split_address(address, 5432, m->host, sizeof(m->host), &m->port) != 0)
-            m->host[0] = 0;
-    }
+    gather_address(m->record->conn_url, m->host, &m->port);
 }
 
 static int member_compare(const void *x, const void *y)

@@ -259,18 +259,10 @@ static bool url_host(const char *url, char *ret, size_t len)
 {
     const char *at = strstr(url, "://");
     char address[URL_LEN];
-    size_t n;
     int port;
 
-    if (at == NULL)
-        return false;
-    at += 3;
-    n = strcspn(at, "/");
-    if (n == 0 || n >= sizeof address)
-        return false;
-    memcpy(address, at, n);
-    address[n] = 0;
-    return config_split_address(address, 8008, ret, len, &port) == 0;
+    return at != NULL && snprintf(address, sizeof address, "%.*s", (int)strcspn(at + 3, "/"), at + 3) < URL_LEN &&
+           config_split_address(address, 8008, ret, len, &port) == 0;
 }
 
 static bool host_has(const struct host *host, const uint8_t address[16])

@@ -140,7 +140,6 @@ struct log_file *log_file_open(const char *dir, unsigned file_num, uint64_t file
                                char *errmsg)
 {
     struct log_file *file = calloc(1, sizeof(*file));
-    pthread_condattr_t monotonic;
     struct stat st;
     int rv;
 
@@ -165,10 +164,7 @@ struct log_file *log_file_open(const char *dir, unsigned file_num, uint64_t file
     if (fstat(file->fd, &st) == 0 && st.st_size > 0)
         file->size = (uint64_t)st.st_size;
     pthread_mutex_init(&file->mutex, NULL);
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_cond_init(&file->changed, &monotonic);
-    pthread_condattr_destroy(&monotonic);
+    pthread_cond_init(&file->changed, NULL);
     rv = start_writer(file);
     if (rv != 0) {
         errmsg_set(errmsg, "log.dir: cannot start the writer thread: %s", strerror(rv));
@@ -186,13 +182,11 @@ err_after_alloc:
 
 bool log_file_write(struct log_file *file, const char *line, size_t len)
 {
-    char *copy = malloc(len + 1);
+    char *copy = strndup(line, len);
     bool queued;
 
     if (copy == NULL)
         return false;
-    memcpy(copy, line, len);
-    copy[len] = 0;
     pthread_mutex_lock(&file->mutex);
     assert(!file->stopping);
     queued = file->lines_nr < LINES_MAX;
@@ -225,6 +219,6 @@ void log_file_close(struct log_file *file, unsigned wait_ms)
     file->stopping = true;
     pthread_cond_broadcast(&file->changed);
     while (wait_ms > 0 && !file->ended && rv == 0)
-        rv = pthread_cond_timedwait(&file->changed, &file->mutex, &deadline);
+        rv = pthread_cond_clockwait(&file->changed, &file->mutex, CLOCK_MONOTONIC, &deadline);
     drop_owner(file);
 }

@@ -68,11 +68,7 @@ struct ports_fs {
 static int fs_open(void *ctx, const char *path, int flags, int mode)
 {
     struct ports_fs *fs = ctx;
-    int fd;
-
-    do
-        fd = openat(fs->dir_fd, path, flags | O_CLOEXEC, (mode_t)mode);
-    while (fd < 0 && errno == EINTR);
+    int fd = (int)TEMP_FAILURE_RETRY(openat(fs->dir_fd, path, flags | O_CLOEXEC, (mode_t)mode));
     return fd < 0 ? -errno : fd;
 }
 
@@ -91,10 +87,7 @@ static int64_t fs_pread(void *ctx, int fd, void *bytes, size_t len, uint64_t off
 
     (void)ctx;
     while (done < len) {
-        ssize_t n = pread(fd, (uint8_t *)bytes + done, len - done, (off_t)(offset + done));
-
-        if (n < 0 && errno == EINTR)
-            continue;
+        ssize_t n = TEMP_FAILURE_RETRY(pread(fd, (uint8_t *)bytes + done, len - done, (off_t)(offset + done)));
         if (n < 0)
             return -errno;
         if (n == 0)
@@ -111,10 +104,7 @@ static int64_t fs_pwrite(void *ctx, int fd, const void *bytes, size_t len, uint6
 
     (void)ctx;
     while (done < len) {
-        ssize_t n = pwrite(fd, (const uint8_t *)bytes + done, len - done, (off_t)(offset + done));
-
-        if (n < 0 && errno == EINTR)
-            continue;
+        ssize_t n = TEMP_FAILURE_RETRY(pwrite(fd, (const uint8_t *)bytes + done, len - done, (off_t)(offset + done)));
         if (n < 0)
             return -errno;
         if (n == 0)
@@ -137,13 +127,8 @@ static int fs_fallocate(void *ctx, int fd, uint64_t offset, uint64_t len)
 
 static int fs_ftruncate(void *ctx, int fd, uint64_t len)
 {
-    int rv;
-
     (void)ctx;
-    do
-        rv = ftruncate(fd, (off_t)len);
-    while (rv < 0 && errno == EINTR);
-    return rv < 0 ? -errno : 0;
+    return TEMP_FAILURE_RETRY(ftruncate(fd, (off_t)len)) < 0 ? -errno : 0;
 }
 
 /* Not repeated on EINTR of a failing device: a second fsync may report success for lost pages.
@@ -180,13 +165,8 @@ static int fs_unlink(void *ctx, const char *path)
 static int fs_lock(void *ctx, int fd)
 {
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
-    int rv;
-
     (void)ctx;
-    do
-        rv = fcntl(fd, F_SETLK, &lock);
-    while (rv < 0 && errno == EINTR);
-    if (rv < 0)
+    if (TEMP_FAILURE_RETRY(fcntl(fd, F_SETLK, &lock)) < 0)
         return errno == EACCES ? -EAGAIN : -errno;
     return 0;
 }

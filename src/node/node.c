@@ -251,11 +251,6 @@ static void node_check_cb(uv_check_t *check)
 
 /* ---- end ---- */
 
-static void node_handle_closed(uv_handle_t *handle)
-{
-    (void)handle;
-}
-
 static void node_pg_closed(void *ctx)
 {
     struct node *n = ctx;
@@ -298,11 +293,11 @@ static void node_close(struct node *n, int code)
     else
         n->pg_closed = true;
     vip_close(n->vip);
-    uv_close((uv_handle_t *)&n->timer, node_handle_closed);
-    uv_close((uv_handle_t *)&n->prepare, node_handle_closed);
-    uv_close((uv_handle_t *)&n->check, node_handle_closed);
+    uv_close((uv_handle_t *)&n->timer, NULL);
+    uv_close((uv_handle_t *)&n->prepare, NULL);
+    uv_close((uv_handle_t *)&n->check, NULL);
     for (int i = 0; i < SIGNALS; i++)
-        uv_close((uv_handle_t *)&n->signals[i], node_handle_closed);
+        uv_close((uv_handle_t *)&n->signals[i], NULL);
 }
 
 /* ---- hooks ---- */

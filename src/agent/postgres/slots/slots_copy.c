@@ -20,9 +20,10 @@
 #include "agent/postgres/slots/slot_state.h"
 #include "agent/postgres/slots/slots_wal.h"
 #include "agent/postgres/wal/segment.h"
+#include "os/fs.h"
 #include "os/group_access.h"
+#include "pgquorum/text.h"
 
-#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -86,13 +87,13 @@ static uint8_t *unhex(const char *text, size_t max, size_t *ret_len)
     uint8_t *bytes = len == 0 || len > max ? NULL : malloc(len);
 
     for (size_t i = 0; bytes != NULL && i < len; i++) {
-        char pair[3] = {text[2 * i], text[2 * i + 1], 0};
+        int high = hex_digit(text[2 * i]), low = hex_digit(text[2 * i + 1]);
 
-        if (!isxdigit((unsigned char)pair[0]) || !isxdigit((unsigned char)pair[1])) {
+        if (high > 15 || low > 15) {
             free(bytes);
             return NULL;
         }
-        bytes[i] = (uint8_t)strtoul(pair, NULL, 16);
+        bytes[i] = (uint8_t)(high * 16 + low);
     }
     *ret_len = len;
     return bytes;
@@ -156,17 +157,12 @@ static void read_states(struct copies *copies, const PGresult *res)
 
 static void remove_flat(const char *path)
 {
-    DIR *dir = opendir(path);
-    const struct dirent *entry;
-    char child[PG_PATH_LEN + 512];
+    dir_auto *dir = opendir(path);
 
-    while (dir != NULL && (entry = readdir(dir)) != NULL) {
-        snprintf(child, sizeof(child), "%s/%s", path, entry->d_name);
-        if (entry->d_name[0] != '.')
-            unlink(child);
+    for (const char *name; (name = directory_next(dir)) != NULL;) {
+        if (name[0] != '.')
+            unlinkat(dirfd(dir), name, 0);
     }
-    if (dir != NULL)
-        closedir(dir);
     rmdir(path);
 }
 
@@ -182,14 +178,11 @@ static uint64_t noted_generation(const char *slot_dir)
 /* PostgreSQL refuses to start with more slots than max_replication_slots. */
 static unsigned count_slots(const char *replslot)
 {
-    DIR *dir = opendir(replslot);
-    const struct dirent *entry;
+    dir_auto *dir = opendir(replslot);
     unsigned n = 0;
 
-    while (dir != NULL && (entry = readdir(dir)) != NULL)
-        n += entry->d_name[0] != '.' && strchr(entry->d_name, '.') == NULL;
-    if (dir != NULL)
-        closedir(dir);
+    for (const char *name; (name = directory_next(dir)) != NULL;)
+        n += strchr(name, '.') == NULL;
     return n;
 }
 

@@ -5,6 +5,7 @@
 #include "slots_wal.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
+#include "os/fs.h"
 #include "os/group_access.h"
 
 #include <dirent.h>
@@ -41,18 +42,15 @@ static void wal_job_close(struct job *job)
 /* Whatever its timeline: a standby has the primary's history. */
 static bool segment_exists(const char *dir, uint64_t segment, uint64_t segment_size)
 {
-    const struct dirent *entry;
+    dir_auto *list = opendir(dir);
     char wanted[WAL_NAME_LEN];
-    bool found = false;
-    DIR *list = opendir(dir);
 
     wal_name(0, segment, segment_size, wanted);
-    while (!found && list != NULL && (entry = readdir(list)) != NULL)
-        found = strlen(entry->d_name) == WAL_NAME_LEN - 1 &&
-                strcmp(entry->d_name + TIMELINE_LEN, wanted + TIMELINE_LEN) == 0;
-    if (list != NULL)
-        closedir(list);
-    return found;
+    for (const char *name; (name = directory_next(list)) != NULL;) {
+        if (strlen(name) == WAL_NAME_LEN - 1 && strcmp(name + TIMELINE_LEN, wanted + TIMELINE_LEN) == 0)
+            return true;
+    }
+    return false;
 }
 
 bool slots_wal_exists(const char *data_dir, uint64_t lsn, uint64_t segment_size)

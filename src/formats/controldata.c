@@ -79,11 +79,11 @@ static const struct {
     {"in production", PG_CONTROL_IN_PRODUCTION},
 };
 
-static bool find_state(const char *text, enum pg_control_state *ret)
+static bool find_state(const char *text, const char *label, enum pg_control_state *ret)
 {
     char value[VALUE_LEN];
 
-    if (!find_value(text, "Database cluster state", value))
+    if (!find_value(text, label, value))
         return false;
     *ret = PG_CONTROL_UNKNOWN;
     for (size_t i = 0; i < sizeof(states) / sizeof(states[0]); i++) {
@@ -151,9 +151,10 @@ bool control_formats_differ(const char *own, const char *primarys, char ret[REAS
     return false;
 }
 
-static bool power_of_two(uint32_t value)
+/* A power of two. */
+static bool find_size(const char *text, const char *label, uint32_t *ret)
 {
-    return value != 0 && (value & (value - 1)) == 0;
+    return find_number32(text, label, ret) && *ret != 0 && (*ret & (*ret - 1)) == 0;
 }
 
 int controldata_parse(const char *text, struct controldata *ret, char *errmsg)
@@ -161,7 +162,7 @@ int controldata_parse(const char *text, struct controldata *ret, char *errmsg)
     struct controldata data = {.control.valid = true};
     struct pg_control *control = &data.control;
     char value[VALUE_LEN];
-    const char *missing = NULL;
+    const char *label;
     uint32_t checksums = 0;
     uint64_t backup_lsn;
 
@@ -170,29 +171,17 @@ int controldata_parse(const char *text, struct controldata *ret, char *errmsg)
         errmsg_set(errmsg, "pg_control is damaged: its checksum does not match");
         return ERR_MALFORMED;
     }
-    if (!find_number(text, "Database system identifier", &control->system_id))
-        missing = "Database system identifier";
-    else if (!find_state(text, &control->state))
-        missing = "Database cluster state";
-    else if (!find_lsn(text, "Latest checkpoint location", &control->checkpoint_lsn))
-        missing = "Latest checkpoint location";
-    else if (!find_lsn(text, "Latest checkpoint's REDO location", &control->redo_lsn))
-        missing = "Latest checkpoint's REDO location";
-    else if (!find_number32(text, "Latest checkpoint's TimeLineID", &control->timeline))
-        missing = "Latest checkpoint's TimeLineID";
-    else if (!find_lsn(text, "Minimum recovery ending location", &control->min_recovery_lsn))
-        missing = "Minimum recovery ending location";
-    else if (!find_number32(text, "Min recovery ending loc's timeline",
-                            &control->min_recovery_timeline))
-        missing = "Min recovery ending loc's timeline";
-    else if (!find_number32(text, "Bytes per WAL segment", &control->wal_segment_size) ||
-             !power_of_two(control->wal_segment_size))
-        missing = "Bytes per WAL segment";
-    else if (!find_number32(text, "WAL block size", &data.wal_block_size) ||
-             !power_of_two(data.wal_block_size))
-        missing = "WAL block size";
-    if (missing != NULL) {
-        errmsg_set(errmsg, "pg_controldata printed no usable \"%s\"", missing);
+    /* `label` is left at the first line that is not usable. */
+    if (!find_number(text, label = "Database system identifier", &control->system_id) ||
+        !find_state(text, label = "Database cluster state", &control->state) ||
+        !find_lsn(text, label = "Latest checkpoint location", &control->checkpoint_lsn) ||
+        !find_lsn(text, label = "Latest checkpoint's REDO location", &control->redo_lsn) ||
+        !find_number32(text, label = "Latest checkpoint's TimeLineID", &control->timeline) ||
+        !find_lsn(text, label = "Minimum recovery ending location", &control->min_recovery_lsn) ||
+        !find_number32(text, label = "Min recovery ending loc's timeline", &control->min_recovery_timeline) ||
+        !find_size(text, label = "Bytes per WAL segment", &control->wal_segment_size) ||
+        !find_size(text, label = "WAL block size", &data.wal_block_size)) {
+        errmsg_set(errmsg, "pg_controldata printed no usable \"%s\"", label);
         return ERR_MALFORMED;
     }
     if (find_number32(text, "Data page checksum version", &checksums))

@@ -51,6 +51,7 @@ def test_backup_and_proof(cluster):
                     file.write(b"damage")
             backup(cluster, "now")
             assert "checksum verification failed" in failed_proof(cluster)
+            assert "The last proof has FAILED" in (listed := backup(cluster, "list").stdout), listed
             seen_everywhere(primary, "backup_proof_failed", "wrong")
             primary.sql("drop table t; create extension amcheck")
             label = backup_json(cluster, "now", "--full")["result"]["label"]

@@ -109,7 +109,9 @@ static void print_list(const struct cli *cli, const json_t *list)
         cli_say(cli, "These are the newest of %u backups.", (unsigned)member_count(list, "count"));
     if (json_given(list, "restorable_from") != NULL)
         cli_say(cli, "%s from %s to about %s.",
-                worth(list) == LIST_CHECKED ? "Restorable" : "The primary has not checked the files. The backups reach",
+                json_given(list, "proof_failed") != NULL ? "The last proof has FAILED. The backups reach"
+                : worth(list) == LIST_CHECKED            ? "Restorable"
+                                                         : "The primary has not checked the files. The backups reach",
                 member_text(list, "restorable_from"), member_text(list, "restorable_to"));
     else if (json_given(list, "unprotected") != NULL)
         cli_say(cli, "NOT restorable: %s.", member_text(list, "unprotected"));

@@ -74,11 +74,15 @@ json_t *backups_document(struct http *h)
     const json_t *last = json_array_get(gaps, json_array_size(gaps) - 1);
     uint64_t ended_s = member_count(report, "ended"), to_s = member_count(report, "archived");
     uint64_t from_s = member_count(window, "from");
+    const struct state_procedure *proof;
     struct backup_settings settings;
     json_t *document;
 
     if (!backup_configured(agent_dynconf(h->agent)->document, &settings))
         return NULL;
+    proof = backup_proof(&agent_state(h->agent)->procedures, &settings, report, false);
+    if (proof != NULL && (proof->state != PROCEDURE_FAILED || proof->member[0] == '\0')) /* none had room for it */
+        proof = NULL;
     to_s = ended_s != 0 && to_s > ended_s ? to_s : ended_s;
     document = json_pack("{s:s, s:s, s:b}", "repository", settings.repository, "stanza", settings.stanza, "encrypted",
                          settings.encrypted);
@@ -93,6 +97,8 @@ json_t *backups_document(struct http *h)
                   is_current(h, window) && json_given(window, "cost") != NULL && json_given(window, "error") == NULL);
     json_add(document, "last_backup", time_of(ended_s));
     json_add(document, "last_proof", time_of(member_count(report, "proven")));
+    if (proof != NULL && proof->changed_us / 1000000 >= ended_s)
+        json_add(document, "proof_failed", time_of(proof->changed_us / 1000000));
     return document;
 }
 

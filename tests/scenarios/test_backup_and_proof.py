@@ -7,6 +7,7 @@ from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 from lab.features.backups import archive, backup, backup_json, failed_proof, new_directory, proof_copies
+from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.procedures import application, assert_rows, fail_over
 from lab.processes import preload, wait_for
@@ -42,6 +43,7 @@ def test_backup_and_proof(cluster):
             assert cluster.cli("doctor").returncode == 0
 
         with step("the proof finds a page that was damaged before the backup"):
+            configure(cluster, "-s", "auto_heal=false", "-s", "scrub_every=0")  # or a scrub would begin
             primary.sql("create table t with (autovacuum_enabled = off) as select generate_series(1, 1000) n")
             for node in (primary, *cluster.standbys()):
                 cluster.wait_caught_up()
@@ -54,6 +56,8 @@ def test_backup_and_proof(cluster):
             assert "The last proof has FAILED" in (listed := backup(cluster, "list").stdout), listed
             seen_everywhere(primary, "backup_proof_failed", "wrong")
             primary.sql("drop table t; create extension amcheck")
+            cluster.wait_caught_up()
+            cluster.cli("scrub", "--fast")
             label = backup_json(cluster, "now", "--full")["result"]["label"]
             wait_listed(cluster, "type", ["full", "incr", "full"])
 

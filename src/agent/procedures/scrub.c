@@ -15,6 +15,7 @@
 
 enum { MEMBER_MS = 60000, /* for a member that reboots, and for a successor */
        CLONE_IDLE_MS = 3600000,
+       LINGER_S = 5,         /* after any procedure, whose terminal still reads its error from a member's last job */
        REST_S = 600,         /* between the runs that nobody has asked for, so that backups get their turn */
        RETRY_S = 6 * 3600 }; /* of a healing that was not possible */
 
@@ -161,6 +162,10 @@ bool scrub_due(const struct procedure_view *v, struct state_procedure *ret)
     if (last != NULL && (last->state != PROCEDURE_SUCCEEDED || same_text(last->author, "schedule")) &&
         v->wall_us < procedure_changed_us(last, v->wall_us) + rest_s * 1000000)
         return false;
+    for (const struct state_procedure *p = v->procedures->list; p < v->procedures->list + v->procedures->nr; p++) {
+        if (v->wall_us < procedure_changed_us(p, v->wall_us) + LINGER_S * UINT64_C(1000000))
+            return false;
+    }
     *ret = (struct state_procedure){
         .kind = PROCEDURE_SCRUB, .author = "schedule", .arguments = strdup("{\"scheduled\":true}")};
     return ret->arguments != NULL;

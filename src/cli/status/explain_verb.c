@@ -13,13 +13,10 @@ static json_t *explain_rows(const json_t *members)
     {
         const json_t *may = json_object_get(member, "may_take_over");
         const char *obstacle = member_text(member, "obstacle");
-        json_t *row = json_array();
 
-        json_array_append_new(row, json_string(member_text(member, "name")));
-        json_array_append_new(row, json_string(may == NULL ? "leader" : json_is_true(may) ? "yes" : "no"));
-        json_array_append_new(row, obstacle[0] != '\0' ? json_string(obstacle) : json_null());
-        json_array_append_new(row, json_string(member_text(member, "if_lost")));
-        json_array_append_new(rows, row);
+        json_array_append_new(rows, json_pack("[s, s, s?, s]", member_text(member, "name"),
+                                              may == NULL ? "leader" : json_is_true(may) ? "yes" : "no",
+                                              obstacle[0] != '\0' ? obstacle : NULL, member_text(member, "if_lost")));
     }
     return rows;
 }

@@ -16,10 +16,7 @@ static json_t *history_rows(const json_t *history)
         for (size_t j = 0; j < 5; j++) {
             json_t *cell = json_array_get(line, j);
 
-            if (cell == NULL || json_is_null(cell))
-                json_array_append_new(row, json_string(""));
-            else
-                json_array_append(row, cell);
+            json_array_append_new(row, cell == NULL || json_is_null(cell) ? json_string("") : json_incref(cell));
         }
         json_array_append_new(rows, row);
     }

@@ -1,5 +1,6 @@
 #include "cli/internal.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <ctype.h>
@@ -8,45 +9,43 @@
 
 /* list and topology, and the cluster's table that the other verbs print. */
 
-enum { AGE_SHOWN_MS = 2000, REASON_SHOWN = 50, WATCH_MS = 2000, LIST_COLUMNS_MAX = 16 };
+enum { AGE_SHOWN_MS = 2000, REASON_SHOWN = 50, WATCH_MS = 2000, LIST_COLUMNS_MAX = 16, CELL_MAX = 1 << 16 };
 
 /* Columns that appear only where a member has a value, or with -e; the last is for programs, to whom
  * the other formats speak: for people it is part of the state. */
 enum { EXTRA_PENDING, EXTRA_REASON, EXTRA_SCHEDULED, EXTRA_TAGS, EXTRA_PROGRESS, EXTRA_NR };
 
+static bool is_pretty(enum format format)
+{
+    return format == FORMAT_PRETTY || format == FORMAT_TOPOLOGY;
+}
+
 /* "sync_standby" -> "Sync Standby" */
 static json_t *role_cell(const char *role)
 {
     char text[NAME_LEN];
-    bool start = true;
-    size_t i;
 
-    for (i = 0; role[i] != '\0' && i < sizeof(text) - 1; i++) {
-        text[i] = role[i] == '_' ? ' ' : role[i];
-        if (start)
-            text[i] = (char)toupper((unsigned char)text[i]);
-        start = text[i] == ' ';
+    snprintf(text, sizeof(text), "%s", role);
+    for (char *at = text; *at != '\0'; at++) {
+        if (*at == '_')
+            *at = ' ';
+        else if (at == text || at[-1] == ' ')
+            *at = (char)toupper((unsigned char)*at);
     }
-    text[i] = '\0';
     return json_string(text);
 }
 
 /* Ports matter when one is unusual or two members share a host. */
 static bool ports_shown(const json_t *members)
 {
-    const json_t *one, *other;
-    size_t i, j;
-
-    json_array_foreach(members, i, one)
-    {
-        const json_t *port = json_object_get(one, "port");
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *one = json_array_get(members, i), *port = json_object_get(one, "port");
+        const char *host = member_text(one, "host");
 
         if (json_is_integer(port) && json_integer_value(port) != 5432)
             return true;
-        json_array_foreach(members, j, other)
-        {
-            if (i < j && member_text(one, "host")[0] != '\0' &&
-                strcmp(member_text(one, "host"), member_text(other, "host")) == 0)
+        for (size_t j = 0; j < i && host[0] != '\0'; j++) {
+            if (member_is(json_array_get(members, j), "host", host))
                 return true;
         }
     }
@@ -86,37 +85,37 @@ static void position_cells(json_t *row, const json_t *member, bool receive)
         lsn = lag = NULL;
     else if (old && receive == (strcmp(member_text(member, "state"), "streaming") == 0))
         lsn = json_object_get(member, "lsn"), lag = json_object_get(member, "lag");
-    json_array_append_new(row,
-                          json_is_string(lsn) ? json_string(json_string_value(lsn)) : json_null());
+    json_array_append_new(row, json_pack("s?", json_string_value(lsn)));
     json_array_append_new(row, lag_cell(lag));
+}
+
+static const char *without_newlines(struct buf *text)
+{
+    while (text->len > 0 && text->bytes[text->len - 1] == '\n')
+        text->len--;
+    return buf_cstr(text);
 }
 
 static json_t *buf_cell(struct buf *text)
 {
-    json_t *cell;
+    json_t *cell = text->len > 0 ? json_string(without_newlines(text)) : NULL;
 
-    while (text->len > 0 && text->bytes[text->len - 1] == '\n')
-        text->len--;
-    cell = text->len > 0 ? json_string(buf_cstr(text)) : json_null();
-    buf_close(text);
     return cell != NULL ? cell : json_null();
 }
 
 static json_t *reason_cell(const json_t *member, enum format format)
 {
-    bool pretty = format == FORMAT_PRETTY || format == FORMAT_TOPOLOGY;
     const char *gap = "", *next_gap = format == FORMAT_TSV ? ", " : "\n"; /* a member is one line there */
     json_t *reasons = json_object_get(member, "pending_restart_reason"), *change;
     const char *name;
-    struct buf text;
+    buf_auto text = {.max = CELL_MAX};
 
-    buf_init(&text, 1 << 16);
     json_object_foreach(reasons, name, change)
     {
         const char *old_value = member_text(change, "old_value");
         const char *new_value = member_text(change, "new_value");
 
-        if (pretty && strlen(name) + 2 + strlen(old_value) + 2 + strlen(new_value) > REASON_SHOWN)
+        if (is_pretty(format) && strlen(name) + 2 + strlen(old_value) + 2 + strlen(new_value) > REASON_SHOWN)
             buf_printf(&text, "%s%s: [hidden - too long]", gap, name);
         else
             buf_printf(&text, "%s%s: %s->%s", gap, name, old_value, new_value);
@@ -136,45 +135,29 @@ static json_t *scheduled_cell(const json_t *member)
     return json_sprintf("%s%s%s", schedule, version[0] != '\0' ? " if version < " : "", version);
 }
 
-/* {a: 1, b: x} */
-static json_t *tags_flow(json_t *tags)
-{
-    const char *name, *gap = "";
-    struct buf text;
-    json_t *value;
-
-    buf_init(&text, 1 << 16);
-    buf_printf(&text, "{");
-    json_object_foreach(tags, name, value)
-    {
-        json_t *pair = json_object();
-
-        json_object_set(pair, name, value);
-        buf_printf(&text, "%s", gap);
-        yaml_dump(pair, &text);
-        while (text.len > 0 && text.bytes[text.len - 1] == '\n')
-            text.len--;
-        json_decref(pair);
-        gap = ", ";
-    }
-    buf_printf(&text, "}");
-    return buf_cell(&text);
-}
-
+/* One tag a line, or on one line as {a: 1, b: x}. */
 static json_t *tags_cell(const json_t *member, enum format format)
 {
-    json_t *tags = json_object_get(member, "tags");
-    struct buf text;
+    json_t *tags = json_object_get(member, "tags"), *value;
+    buf_auto text = {.max = CELL_MAX};
+    const char *name;
 
     if (json_object_size(tags) == 0)
         return json_null();
     if (format == FORMAT_JSON || format == FORMAT_YAML)
         return json_incref(tags);
-    if (format != FORMAT_PRETTY)
-        return tags_flow(tags);
-    buf_init(&text, 1 << 16);
-    yaml_dump(tags, &text);
-    return buf_cell(&text);
+    if (format == FORMAT_PRETTY) {
+        yaml_dump(tags, &text);
+        return buf_cell(&text);
+    }
+    json_object_foreach(tags, name, value)
+    {
+        json_auto_t *pair = json_pack("{s:O}", name, value);
+
+        buf_printf(&text, "%s", without_newlines(&text)[0] == '\0' ? "{" : ", ");
+        yaml_dump(pair, &text);
+    }
+    return json_sprintf("%s}", without_newlines(&text));
 }
 
 /* "creating replica (42%)" for people, the bare state for programs. */
@@ -206,141 +189,85 @@ static json_t *progress_cell(const json_t *member, enum format format)
                      json_object_get(member, "task_total_bytes"));
 }
 
-static json_t *member_row(const struct cluster *c, const json_t *member, const char *shown,
-                          enum format format, bool with_port)
-{
-    bool pretty = format == FORMAT_PRETTY || format == FORMAT_TOPOLOGY;
-    const json_t *timeline = json_object_get(member, "timeline");
-    json_t *row = json_array();
+/* ---- the table ---- */
 
-    if (!pretty)
-        json_array_append_new(row, json_string(c->name));
-    json_array_append_new(row, json_string(shown));
-    json_array_append_new(row, host_cell(member, with_port));
-    json_array_append_new(row, role_cell(member_text(member, "role")));
-    json_array_append_new(row, state_cell(member, pretty));
-    json_array_append_new(
-        row, json_is_integer(timeline) ? json_integer(json_integer_value(timeline)) : json_null());
+struct listing {
+    const struct cluster *cluster;
+    enum format format;
+    json_t *members, *rows; /* the members are sorted by name */
+    json_t *done;           /* the names of those that have a row, as keys */
+};
+
+/* `depth` is 0 outside a branch of the topology. */
+static void row_append(struct listing *l, const json_t *member, unsigned depth)
+{
+    const char *name = member_text(member, "name");
+    const json_t *timeline = json_object_get(member, "timeline");
+    json_t *row = json_pack("[o, o, o, o, O?]",
+                            depth > 0 ? json_sprintf("%*s %s", 2 * (int)depth - 1, "+", name) : json_string(name),
+                            host_cell(member, ports_shown(l->members)), role_cell(member_text(member, "role")),
+                            state_cell(member, is_pretty(l->format)), json_is_integer(timeline) ? timeline : NULL);
+
     position_cells(row, member, true);
     position_cells(row, member, false);
-    json_array_append_new(row, json_is_true(json_object_get(member, "pending_restart"))
-                                   ? json_string("*")
-                                   : json_null());
-    json_array_append_new(row, reason_cell(member, format));
+    json_array_append_new(row, member_flag(member, "pending_restart") ? json_string("*") : json_null());
+    json_array_append_new(row, reason_cell(member, l->format));
     json_array_append_new(row, scheduled_cell(member));
-    json_array_append_new(row, tags_cell(member, format));
-    if (!pretty)
-        json_array_append_new(row, progress_cell(member, format));
-    return row;
+    json_array_append_new(row, tags_cell(member, l->format));
+    if (!is_pretty(l->format)) {
+        json_array_insert_new(row, 0, json_string(l->cluster->name));
+        json_array_append_new(row, progress_cell(member, l->format));
+    }
+    json_array_append_new(l->rows, row);
+    json_add_true(l->done, name, true);
 }
 
-/* ---- order of the rows ---- */
-
-static void branch_append(const json_t *members, const char *parent, bool leader_branch,
-                          unsigned depth, bool *done, json_t *ret)
+/* The standbys that stream from the standby `parent`, or with NULL from the leader, each followed by its own. */
+static void branch_append(struct listing *l, const json_t *parent, unsigned depth)
 {
     const json_t *member;
     size_t i;
 
-    json_array_foreach(members, i, member)
+    json_array_foreach(l->members, i, member)
     {
-        const char *from = member_text(json_object_get(member, "tags"), "replicatefrom");
-        const char *name = member_text(member, "name");
-        const json_t *other;
-        bool cascades = false;
-        size_t j;
+        const json_t *from = json_find_named(l->members, member_text(json_object_get(member, "tags"), "replicatefrom"));
 
-        if (done[i] || member_is_leader(member))
-            continue;
-        json_array_foreach(members, j, other)
-        {
-            if (i != j && !member_is_leader(other) && strcmp(member_text(other, "name"), from) == 0)
-                cascades = true;
+        if (from == member || member_is_leader(from))
+            from = NULL;
+        if (from == parent && !member_flag(l->done, member_text(member, "name"))) {
+            row_append(l, member, depth);
+            branch_append(l, member, depth + 1);
         }
-        if (cascades ? strcmp(from, parent) != 0 : !leader_branch)
-            continue;
-        done[i] = true;
-        json_array_append_new(ret, json_pack("[O,s+]", member, "+ ", name));
-        json_array_append_new(json_array_get(ret, json_array_size(ret) - 1),
-                              json_integer((json_int_t)depth));
-        branch_append(members, name, false, depth + 1, done, ret);
     }
 }
-
-/* Pairs [member, name as shown]; members is sorted by name. */
-static json_t *rows_order(const json_t *members, enum format format)
-{
-    json_t *ordered = json_array();
-    const json_t *member;
-    bool done[MEMBERS_MAX * 2] = {false};
-    size_t i;
-
-    if (format != FORMAT_TOPOLOGY || json_array_size(members) > sizeof(done)) {
-        json_array_foreach(members, i, member)
-            json_array_append_new(ordered, json_pack("[O,s]", member, member_text(member, "name")));
-        return ordered;
-    }
-    json_array_foreach(members, i, member)
-    {
-        if (!member_is_leader(member))
-            continue;
-        done[i] = true;
-        json_array_append_new(ordered, json_pack("[O,s]", member, member_text(member, "name")));
-    }
-    branch_append(members, "", true, 0, done, ordered);
-    json_array_foreach(members, i, member) /* those that name each other as upstream */
-    {
-        if (!done[i])
-            json_array_append_new(ordered,
-                                  json_pack("[O,s+]", member, "+ ", member_text(member, "name")));
-    }
-    return ordered;
-}
-
-static int name_compare(const void *a, const void *b)
-{
-    return strcmp(member_text(*(json_t *const *)a, "name"),
-                  member_text(*(json_t *const *)b, "name"));
-}
-
-static json_t *members_sorted(const json_t *members)
-{
-    size_t n = json_array_size(members);
-    json_t **list = calloc(n > 0 ? n : 1, sizeof(*list));
-    json_t *sorted = json_array();
-
-    for (size_t i = 0; list != NULL && i < n; i++)
-        list[i] = json_array_get(members, i);
-    if (list != NULL)
-        qsort(list, n, sizeof(*list), name_compare);
-    for (size_t i = 0; list != NULL && i < n; i++)
-        json_array_append(sorted, list[i]);
-    free(list);
-    return sorted;
-}
-
-/* ---- the table ---- */
 
 static json_t *rows_build(const struct cluster *c, enum format format)
 {
-    json_t *sorted = members_sorted(cluster_members(c));
-    json_t *ordered = rows_order(sorted, format), *rows = json_array(), *entry;
-    bool with_port = ports_shown(sorted);
+    json_auto_t *sorted = json_array(), *done = json_object();
+    struct listing l = {.cluster = c, .format = format, .members = sorted, .rows = json_array(), .done = done};
+    json_t *member;
     size_t i;
 
-    json_array_foreach(ordered, i, entry)
+    json_array_foreach(cluster_members(c), i, member)
     {
-        char shown[CLI_TEXT_LEN];
-        json_int_t depth = json_integer_value(json_array_get(entry, 2));
+        size_t at = 0;
 
-        snprintf(shown, sizeof(shown), "%*s%s", (int)(2 * depth), "",
-                 json_string_value(json_array_get(entry, 1)));
-        json_array_append_new(rows,
-                              member_row(c, json_array_get(entry, 0), shown, format, with_port));
+        while (at < i && strcmp(member_text(json_array_get(sorted, at), "name"), member_text(member, "name")) <= 0)
+            at++;
+        json_array_insert(sorted, at, member);
     }
-    json_decref(ordered);
-    json_decref(sorted);
-    return rows;
+    json_array_foreach(sorted, i, member)
+    {
+        if (format != FORMAT_TOPOLOGY || member_is_leader(member))
+            row_append(&l, member, 0);
+    }
+    branch_append(&l, NULL, 1);
+    json_array_foreach(sorted, i, member) /* those that name each other as upstream */
+    {
+        if (!member_flag(done, member_text(member, "name")))
+            row_append(&l, member, 1);
+    }
+    return l.rows;
 }
 
 /* Drop those columns, from the first optional one on, that are empty; returns how many are left. */
@@ -361,18 +288,6 @@ static size_t columns_drop(struct column *columns, size_t n, size_t first, json_
     return n;
 }
 
-static void title_make(const struct cluster *c, char *ret, size_t len)
-{
-    const json_t *system_id = json_object_get(c->state, "initialize");
-    const char *text = json_string_value(system_id);
-
-    if (text == NULL)
-        text = "uninitialized";
-    else if (text[0] == '\0')
-        text = "initializing";
-    snprintf(ret, len, " Cluster: %s (%s) ", c->name, text);
-}
-
 /* Above the table: who decides, and how much what follows can be trusted. Beside a format for programs only the
  * latter. */
 static void trust_print(const struct cluster *c, bool pretty, FILE *out)
@@ -389,10 +304,7 @@ static void trust_print(const struct cluster *c, bool pretty, FILE *out)
         fputs("\n", out);
     }
     if (!c->quorum)
-        fprintf(
-            out,
-            "no quorum: %s of %s reaches no majority of the voters; this is what it knew last\n",
-            from, c->name);
+        fprintf(out, "no quorum: %s of %s reaches no majority of the voters; this is what it knew last\n", from, c->name);
     if (c->age_ms > AGE_SHOWN_MS)
         fprintf(out, "age: %" JSON_INTEGER_FORMAT ".%" JSON_INTEGER_FORMAT " s, according to %s\n",
                 (json_int_t)(c->age_ms / 1000), (json_int_t)(c->age_ms % 1000 / 100), from);
@@ -418,7 +330,8 @@ void refusals_print(const struct cluster *c, FILE *out)
 /* As the nodes take it. */
 static uint32_t configured_ttl_ms(const struct cluster *c)
 {
-    char *text = json_dumps(json_object_get(c->state, "config"), JSON_COMPACT), errmsg[ERRMSG_LEN];
+    text_auto *text = json_dumps(json_object_get(c->state, "config"), JSON_COMPACT);
+    char errmsg[ERRMSG_LEN];
     bool fractions = json_is_true(json_object_get(json_object_get(c->state, "cluster"), "fractional_ttl"));
     uint32_t ttl_ms = UINT32_MAX;
     struct dynconf parsed;
@@ -427,12 +340,15 @@ static uint32_t configured_ttl_ms(const struct cluster *c)
         ttl_ms = dynconf_lease_ms(&parsed, fractions);
         dynconf_close(&parsed);
     }
-    free(text);
     return ttl_ms;
 }
 
 static void footer_print(const struct cluster *c, FILE *out)
 {
+    static const char *const troubles[][2] = {{"cannot_serve", "cannot serve the data correctly:"},
+                                              {"damaged_pages", "has damaged pages:"},
+                                              {"config_fallback", "runs with the last working configuration:"},
+                                              {"config_refused", "refuses"}};
     const json_t *scheduled = json_object_get(c->document, "scheduled_switchover");
     const json_t *replacing = json_object_get(c->document, "replacing");
     const json_t *procedure = json_object_get(c->document, "procedure");
@@ -440,7 +356,6 @@ static void footer_print(const struct cluster *c, FILE *out)
     const json_t *lock = json_object_get(c->state, "lock");
     json_int_t lock_ttl_ms = json_integer_value(json_object_get(lock, "ttl_ms"));
     uint32_t ttl_ms = configured_ttl_ms(c);
-
     const json_t *member;
     size_t i;
 
@@ -451,16 +366,10 @@ static void footer_print(const struct cluster *c, FILE *out)
             fprintf(out, " %s: %s\n", member_text(member, "name"), member_text(member, "reason"));
         if (json_is_true(json_object_get(member, "disk_full")))
             fprintf(out, " %s: its data or WAL disk is full\n", member_text(member, "name"));
-        if (member_text(member, "cannot_serve")[0] != '\0')
-            fprintf(out, " %s cannot serve the data correctly: %s\n", member_text(member, "name"),
-                    member_text(member, "cannot_serve"));
-        if (member_text(member, "damaged_pages")[0] != '\0')
-            fprintf(out, " %s has damaged pages: %s\n", member_text(member, "name"), member_text(member, "damaged_pages"));
-        if (member_text(member, "config_fallback")[0] != '\0')
-            fprintf(out, " %s runs with the last working configuration: %s\n", member_text(member, "name"),
-                    member_text(member, "config_fallback"));
-        if (member_text(member, "config_refused")[0] != '\0')
-            fprintf(out, " %s refuses %s\n", member_text(member, "name"), member_text(member, "config_refused"));
+        for (size_t k = 0; k < sizeof(troubles) / sizeof(troubles[0]); k++) {
+            if (member_text(member, troubles[k][0])[0] != '\0')
+                fprintf(out, " %s %s %s\n", member_text(member, "name"), troubles[k][1], member_text(member, troubles[k][0]));
+        }
     }
     refusals_print(c, out);
     if (member_text(c->document, "membership")[0] != '\0')
@@ -508,7 +417,8 @@ static const char *role_colour(const char *text)
 void cluster_print(const struct cli *cli, const struct cluster *c, enum format format,
                    bool extended)
 {
-    bool pretty = format == FORMAT_PRETTY || format == FORMAT_TOPOLOGY;
+    const char *system_id = json_string_value(json_object_get(c->state, "initialize"));
+    bool pretty = is_pretty(format);
     struct column columns[LIST_COLUMNS_MAX] = {
         {"Cluster", false, NULL},
         {"Member", false, NULL},
@@ -528,15 +438,15 @@ void cluster_print(const struct cli *cli, const struct cluster *c, enum format f
     };
     struct column *shown = pretty ? columns + 1 : columns;
     size_t n = pretty ? 13 : 15, first = pretty ? 13 - EXTRA_PROGRESS : 15 - EXTRA_NR;
-    json_t *rows = rows_build(c, format);
+    json_auto_t *rows = rows_build(c, format);
     char title[CLI_TEXT_LEN];
 
-    title_make(c, title, sizeof(title));
+    snprintf(title, sizeof(title), " Cluster: %s (%s) ", c->name,
+             system_id == NULL ? "uninitialized" : system_id[0] == '\0' ? "initializing" : system_id);
     if (!extended)
         n = columns_drop(shown, n, first, rows);
     trust_print(c, pretty, pretty ? cli->io.out : cli->io.err);
     table_print(cli->io.out, format, title, shown, n, rows);
-    json_decref(rows);
     if (pretty)
         footer_print(c, cli->io.out);
 }
@@ -553,13 +463,12 @@ static int list_once(struct cli *cli, enum format format)
         cli_say(cli, "%s", stamp);
     }
     for (unsigned i = 0; i < (n > 0 ? n : 1); i++) {
-        struct cluster c;
+        cluster_auto c = {0};
         int rv = cluster_find(cli, n > 0 ? cli->args.texts[i] : NULL, &c);
 
         if (rv != 0)
             return rv;
         cluster_print(cli, &c, format, cli_flag(cli, "extended"));
-        cluster_close(&c);
     }
     return 0;
 }
@@ -582,20 +491,18 @@ int watch_get(const struct cli *cli, unsigned *ret_ms)
 }
 
 /* On a terminal each look is written over the last one: the screen does not flicker. */
-static int list_repaint(struct cli *cli, enum format format)
+static void list_repaint(struct cli *cli, enum format format)
 {
     FILE *terminal = cli->io.out;
-    char *text = NULL;
+    text_auto *text = NULL;
     size_t len = 0;
-    int rv;
+    FILE *memory = open_memstream(&text, &len);
 
-    cli->io.out = open_memstream(&text, &len);
-    if (cli->io.out == NULL) {
-        cli->io.out = terminal;
-        return list_once(cli, format);
-    }
-    rv = list_once(cli, format);
-    fclose(cli->io.out);
+    if (memory == NULL)
+        return;
+    cli->io.out = memory;
+    (void)list_once(cli, format);
+    fclose(memory);
     cli->io.out = terminal;
     fputs("\033[H", terminal);
     for (size_t i = 0; i < len; i++) {
@@ -604,8 +511,6 @@ static int list_repaint(struct cli *cli, enum format format)
         fputc(text[i], terminal);
     }
     fputs("\033[J", terminal);
-    free(text);
-    return rv;
 }
 
 static int list_run(struct cli *cli, enum format format)
@@ -620,7 +525,10 @@ static int list_run(struct cli *cli, enum format format)
     if (cli->terminal)
         fputs("\033[2J", cli->io.out);
     for (;;) { /* a failed look is not the end of watching */
-        (void)(cli->terminal ? list_repaint(cli, format) : list_once(cli, format));
+        if (cli->terminal)
+            list_repaint(cli, format);
+        else
+            (void)list_once(cli, format);
         fflush(cli->io.out);
         cli_sleep_ms(watch_ms);
     }

@@ -33,17 +33,6 @@ static void add_rows(json_t *rows, const json_t *slots)
     }
 }
 
-/* Clause 10: what the WAL that the primary keeps for a slot is coming to. */
-static void say_wal(const struct cli *cli, const char *name, const char *status)
-{
-    if (strcmp(status, "extended") == 0)
-        cli_say(cli, "%s keeps more WAL than max_wal_size: its consumer has stopped or is too slow.", name);
-    else if (strcmp(status, "unreserved") == 0)
-        cli_say(cli, "%s will be lost at the next checkpoint: start its consumer now, or raise max_slot_wal_keep_size.", name);
-    else if (strcmp(status, "lost") == 0)
-        cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs. It will be recreated.", name);
-}
-
 static void say_notes(const struct cli *cli, const json_t *slots)
 {
     const char *name;
@@ -57,7 +46,12 @@ static void say_notes(const struct cli *cli, const json_t *slots)
             cli_say(cli, "%s keeps more WAL than its keep_max: start its consumer, or remove it from `slots`.", name);
         if (json_is_true(json_object_get(slot, "consumer_missing")))
             cli_say(cli, "%s has had no consumer since the last promotion: see docs/runbooks/slot-consumer.md.", name);
-        say_wal(cli, name, member_text(slot, "wal_status"));
+        if (member_is(slot, "wal_status", "extended"))
+            cli_say(cli, "%s keeps more WAL than max_wal_size: its consumer has stopped or is too slow.", name);
+        if (member_is(slot, "wal_status", "unreserved"))
+            cli_say(cli, "%s will be lost at the next checkpoint: start its consumer now, or raise max_slot_wal_keep_size.", name);
+        if (member_is(slot, "wal_status", "lost"))
+            cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs. It will be recreated.", name);
         if (gap != NULL)
             cli_say(cli, "%s was recreated at %s, %s: %s. What was not read between %s and %s is not delivered.", name,
                     member_text(slot, "since"), member_text(gap, "to"), member_text(gap, "reason"),
@@ -68,8 +62,7 @@ static void say_notes(const struct cli *cli, const json_t *slots)
 /* The leader's position of the slot, "" unknown. */
 static const char *served_position(const struct cluster *c, const json_t *slot)
 {
-    const json_t *leader = cluster_leader(c);
-    const json_t *on = json_object_get(json_object_get(slot, "members"), leader != NULL ? member_text(leader, "name") : "");
+    const json_t *on = json_object_get(json_object_get(slot, "members"), member_text(cluster_leader(c), "name"));
 
     return json_object_get(on, "confirmed_lsn") != NULL ? member_text(on, "confirmed_lsn") : member_text(on, "restart_lsn");
 }
@@ -119,13 +112,12 @@ static bool is_lossless(const json_t *changes, const json_t *fork)
 /* Leaves only the forks that may have discarded WAL. */
 static void remove_lossless_forks(const struct cli *cli, const struct cluster *c, json_t *forks)
 {
-    json_t *changes = json_array_size(forks) > 0 ? cli_get_json(cli, c->base, "/changes") : NULL;
+    json_auto_t *changes = json_array_size(forks) > 0 ? cli_get_json(cli, c->base, "/changes") : NULL;
 
     for (size_t i = json_array_size(forks); i-- > 0;) {
         if (is_lossless(changes, json_array_get(forks, i)))
             json_array_remove(forks, i);
     }
-    json_decref(changes);
 }
 
 /* The end of a timeline that the consumer's position has passed and the slot has not; NULL none. A position names no
@@ -231,12 +223,11 @@ static int slots_print(const struct cli *cli, const json_t *answer, enum format 
                                             {"Generation", true, NULL}, {"WAL kept", true, NULL},
                                             {"Condition", false, NULL}};
     const json_t *slots = json_object_get(answer, "slots");
-    json_t *rows = json_array();
+    json_auto_t *rows = json_array();
 
     add_rows(rows, slots);
     add_rows(rows, json_object_get(answer, "undeclared"));
     table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
-    json_decref(rows);
     if (format != FORMAT_PRETTY)
         return 0;
     say_notes(cli, slots);
@@ -254,7 +245,7 @@ static json_t *slots_get(const struct cli *cli, const struct cluster *c)
 /* What the slot waits for, "" nothing: it has a generation, and whoever takes over serves its consumer. */
 static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
 {
-    const char *member, *reason;
+    const char *member;
     json_t *on;
 
     ret[0] = '\0';
@@ -266,9 +257,8 @@ static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
                               "known to all members", name);
     json_object_foreach(json_object_get(slot, "members"), member, on)
     {
-        reason = json_string_value(json_object_get(on, "reason"));
-        if (reason != NULL)
-            snprintf(ret, REASON_LEN, "%s on %s: %s", name, member, reason);
+        if (json_is_string(json_object_get(on, "reason")))
+            snprintf(ret, REASON_LEN, "%s on %s: %s", name, member, member_text(on, "reason"));
     }
 }
 
@@ -280,7 +270,8 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
     json_t *slot;
 
     for (;;) {
-        json_t *answer = slots_get(cli, c), *slots = json_object_get(answer, "slots");
+        json_auto_t *answer = slots_get(cli, c);
+        json_t *slots = json_object_get(answer, "slots");
 
         if (answer == NULL)
             return 1;
@@ -292,7 +283,6 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
             if (only == NULL && words[0] == '\0')
                 missing(name, slot, words);
         }
-        json_decref(answer);
         if (words[0] == '\0') {
             cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every declared slot");
             return 0;
@@ -321,27 +311,17 @@ int slots_verb(struct cli *cli)
 {
     const char *first = cli->args.texts_nr > 0 ? cli->args.texts[0] : "";
     bool checks = strcmp(first, "check") == 0, waits = strcmp(first, "wait") == 0;
-    json_t *answer;
+    json_auto_t *answer = NULL;
     enum format format;
-    struct cluster c;
+    cluster_auto c = {0};
     int rv = format_get(cli, &format);
 
-    if (rv == 0)
-        rv = check_usage(cli, checks, waits);
-    if (rv != 0)
-        return rv;
-    rv = cluster_find(cli, checks || waits || first[0] == '\0' ? NULL : first, &c);
-    if (rv != 0)
+    if (rv != 0 || (rv = check_usage(cli, checks, waits)) != 0 ||
+        (rv = cluster_find(cli, checks || waits || first[0] == '\0' ? NULL : first, &c)) != 0)
         return rv;
     cluster_say_quorum(cli, &c);
-    if (waits) {
-        rv = wait_ready(cli, &c);
-        cluster_close(&c);
-        return rv;
-    }
+    if (waits)
+        return wait_ready(cli, &c);
     answer = checks ? slots_get_told(cli, &c) : slots_get(cli, &c);
-    rv = answer == NULL ? 1 : checks ? check(cli, &c, answer) : slots_print(cli, answer, format);
-    json_decref(answer);
-    cluster_close(&c);
-    return rv;
+    return answer == NULL ? 1 : checks ? check(cli, &c, answer) : slots_print(cli, answer, format);
 }

@@ -46,9 +46,9 @@ int state_verb(struct cli *cli)
 static void version_print(const struct cli *cli, const json_t *member)
 {
     const char *name = member_text(member, "name");
-    struct http_call call = {0};
+    call_auto call = {0};
     char base[URL_LEN], postgres[48] = "";
-    json_t *status = NULL;
+    json_auto_t *status = NULL;
     const char *version, *own;
     int number;
 
@@ -74,14 +74,12 @@ static void version_print(const struct cli *cli, const json_t *member)
         cli_say(cli, "%s: pgquorum %s%s", name, own, postgres);
     else
         cli_say(cli, "%s: Patroni %s%s", name, version, postgres);
-    json_decref(status);
-    http_call_close(&call);
 }
 
 int version_verb(struct cli *cli)
 {
     const json_t *member;
-    struct cluster c;
+    cluster_auto c = {0};
     size_t i;
     int rv;
 
@@ -99,6 +97,5 @@ int version_verb(struct cli *cli)
         if (member_given(cli, member, cli->args.texts_nr))
             version_print(cli, member);
     }
-    cluster_close(&c);
     return 0;
 }

@@ -24,6 +24,8 @@ add_library(cli STATIC
   client/members.c
   client/request.c
   client/request_local.c
+  client/superuser.c
+  config/allow_verb.c
   config/config_outcome.c
   config/config_owner.c
   config/config_verbs.c
@@ -102,6 +104,7 @@ add_library(cli STATIC
   status/history_phases.c
   status/history_verb.c
   status/list.c
+  status/logs_verb.c
   status/query_verb.c
   status/slots_verb.c
   status/state_verb.c

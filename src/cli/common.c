@@ -81,6 +81,8 @@ static int config_path(const struct cli *cli, char *ret_path, size_t len)
             return 0;
         if (errno == EACCES)
             return cli_error(cli, PERMISSION_DENIED, given);
+        if (strcmp(given, CLI_NODE_FILE) == 0)
+            return cli_error(cli, CLI_NO_CLUSTER);
         return cli_error(cli,
                          "Provided config file %s not existing or no read rights. Check the "
                          "-c/--config-file parameter",
@@ -143,6 +145,14 @@ static int config_without_file(struct cli *cli, struct config_report *report)
     return rv;
 }
 
+bool cli_has_no_cluster(const struct cli *cli)
+{
+    const json_t *document = cli->config->document;
+
+    return cli->nodes == NULL && cli_environ(cli, "DCS_URL") == NULL && json_object_get(document, "restapi") == NULL &&
+           json_object_get(document, "raft") == NULL && access(CLI_NODE_FILE, F_OK) != 0 && errno == ENOENT;
+}
+
 int cli_open(struct cli *cli)
 {
     struct config_owner owner = {0};
@@ -163,6 +173,8 @@ int cli_open(struct cli *cli)
     fputs(buf_cstr(&report.errors), cli->io.err);
     if (rv != 0)
         rv = cli_error(cli, "%s cannot be used", path[0] != '\0' ? path : "the environment");
+    else if (path[0] == '\0' && cli_has_no_cluster(cli) && cli->verb->run != health_verb) /* it tries the usual port */
+        rv = cli_error(cli, CLI_NO_CLUSTER ". For a cluster on other hosts, name a member with -d HOST");
     config_report_close(&report);
     if (rv == 0)
         rv = client_open(cli);

@@ -23,6 +23,7 @@ enum {
 /* ---- arguments (options.c) ---- */
 
 #define REPEATS ". May be repeated" /* ends the help of an option of which every value counts */
+#define PASSED_ON "[PSQL_ARGUMENTS]..." /* the usage of a command that takes no options of ours */
 
 struct cli_args { /* texts are borrowed from argv */
     struct {
@@ -68,6 +69,9 @@ int cli_error(const struct cli *cli, const char *fmt, ...)
 void cli_say(const struct cli *cli, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 const char *cli_environ(const struct cli *cli, const char *name);
 #define CLI_NODE_FILE "/etc/pgquorum/pgquorum.yml"
+bool cli_has_no_cluster(const struct cli *cli); /* nothing names a node */
+#define CLI_NO_CLUSTER "this host has no cluster yet. Start one with `sudo pgquorum init`, or add this host to one " \
+                       "with `sudo pgquorum join TOKEN`"
 /* The configuration file of this host's node, when the verb names none. NULL: the environment holds it. */
 const char *cli_node_file(const struct cli *cli);
 /* Configuration and HTTP client; 0 or the exit code (the error is printed). */
@@ -144,6 +148,8 @@ json_t *member_get_json(const struct cli *cli, const json_t *member, const char 
 /* -r of the verb, default `fallback`. 0 or the exit code. */
 int role_get(const struct cli *cli, const char *fallback, const char **ret);
 bool member_has_role(const json_t *member, const char *role);
+/* Its PostgreSQL is that of --member, or without that option has the role. */
+bool member_is_asked_for(const struct cli *cli, const json_t *member, const char *role);
 /* It is among the names args.texts[1 .. last), or there are none. */
 bool member_given(const struct cli *cli, const json_t *member, unsigned last);
 /* Prints the table, and selects the given members that have the role. 0 or the exit code; free *ret in any case. */
@@ -242,6 +248,9 @@ int switchover_verb(struct cli *cli);
 int failover_verb(struct cli *cli);
 int show_config_verb(struct cli *cli);
 int edit_config_verb(struct cli *cli);
+/* Lets `change` edit the dynamic configuration, and stores the result as `edit-config --force` does. */
+int config_change(struct cli *cli, int (*change)(const struct cli *cli, const struct cluster *c, json_t *config));
+int allow_verb(struct cli *cli);
 int history_verb(struct cli *cli);
 int history_phases(const struct cli *cli, const struct cluster *c, enum format format);
 int explain_verb(struct cli *cli);
@@ -279,7 +288,10 @@ int replace_verb(struct cli *cli);
 int readdress_verb(struct cli *cli);
 int resume_verb(struct cli *cli);
 int doctor_verb(struct cli *cli);
+int logs_verb(struct cli *cli);
 int query_verb(struct cli *cli);
+int psql_verb(struct cli *cli);
+int database_verb(struct cli *cli);
 int demote_cluster_verb(struct cli *cli);
 int promote_cluster_verb(struct cli *cli);
 int validate_config_verb(struct cli *cli);

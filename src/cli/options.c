@@ -76,8 +76,8 @@ static void help_print(const struct cli *cli)
     FILE *out = cli->io.out;
 
     if (cli->verb != NULL) {
-        fprintf(out, "Usage: %s %s %s\n\n  %s\n\nOptions:\n", cli->program, cli->verb->name,
-                cli->verb->usage, cli->verb->summary);
+        fprintf(out, "Usage: %s %s %s\n\n  %s\n\nOptions%s:\n", cli->program, cli->verb->name, cli->verb->usage,
+                cli->verb->summary, strcmp(cli->verb->usage, PASSED_ON) == 0 ? ", before the command" : "");
         help_options(out, cli->verb->options);
         help_options(out, cli_global_options);
         fprintf(out, "\nExample:\n  %s %s\n", cli->program, cli->verb->example);
@@ -121,11 +121,6 @@ struct parse {
     bool only_texts; /* after "--" */
 };
 
-static int usage_exit(int code)
-{
-    return code + 1; /* 0 means: go on */
-}
-
 static int option_take(struct parse *p, const struct cli_option *o, const char *value)
 {
     struct cli *cli = p->cli;
@@ -134,7 +129,7 @@ static int option_take(struct parse *p, const struct cli_option *o, const char *
         fprintf(cli->io.err, "Warning: --%s is given more than once; only the last value is used\n", o->name);
     if (!option_global(o)) {
         if (cli->args.options_nr == CLI_ARGS_MAX)
-            return usage_exit(cli_usage_error(cli, "Too many options"));
+            return cli_usage_error(cli, "Too many options");
         cli->args.options[cli->args.options_nr].option = o;
         cli->args.options[cli->args.options_nr++].value = value;
     } else if (o->letter == 'c') {
@@ -173,15 +168,15 @@ static int option_long(struct parse *p, const char *text)
     const struct cli_option *o = option_find(p->cli, 0, text, len);
 
     if (o == NULL)
-        return usage_exit(no_such_option(p->cli, text, len));
+        return no_such_option(p->cli, text, len);
     if (o->value == NULL && equals != NULL)
-        return usage_exit(cli_usage_error(p->cli, "Option '--%s' does not take a value.", o->name));
+        return cli_usage_error(p->cli, "Option '--%s' does not take a value.", o->name);
     if (o->value == NULL)
         return option_take(p, o, NULL);
     if (equals != NULL)
         return option_take(p, o, equals + 1);
     if (p->at >= p->argc)
-        return usage_exit(cli_usage_error(p->cli, "Option '--%s' requires an argument.", o->name));
+        return cli_usage_error(p->cli, "Option '--%s' requires an argument.", o->name);
     return option_take(p, o, p->argv[p->at++]);
 }
 
@@ -193,9 +188,9 @@ static int option_letters(struct parse *p, const char *text)
         int rv;
 
         if (o == NULL)
-            return usage_exit(cli_usage_error(p->cli, "No such option: -%c", *text));
+            return cli_usage_error(p->cli, "No such option: -%c", *text);
         if (o->value != NULL && text[1] == '\0' && p->at >= p->argc)
-            return usage_exit(cli_usage_error(p->cli, "Option '-%c' requires an argument.", *text));
+            return cli_usage_error(p->cli, "Option '-%c' requires an argument.", *text);
         if (o->value != NULL)
             return option_take(p, o, text[1] != '\0' ? text + 1 : p->argv[p->at++]);
         rv = option_take(p, o, NULL);
@@ -244,11 +239,14 @@ static int verb_take(struct parse *p, const char *name)
     const struct cli_verb *verb = verb_find(p->cli, name);
 
     if (verb == NULL)
-        return usage_exit(2);
+        return 2;
     if (verb->run == NULL)
-        return usage_exit(cli_usage_error(p->cli, "'%s' comes first: %s %s %s", name, p->cli->program, name,
-                                          verb->usage));
+        return cli_usage_error(p->cli, "'%s' comes first: %s %s %s", name, p->cli->program, name, verb->usage);
     p->cli->verb = verb;
+    if (strcmp(verb->usage, PASSED_ON) == 0 && p->at < p->argc && strcmp(p->argv[p->at], "--help") != 0) {
+        p->only_texts = true;
+        p->at += strcmp(p->argv[p->at], "--") == 0;
+    }
     return 0;
 }
 
@@ -281,7 +279,7 @@ static int text_take(struct parse *p, const char *text)
     if (p->cli->verb == NULL)
         return verb_take(p, text);
     if (args->texts_nr == texts_max(p->cli->verb->usage))
-        return usage_exit(cli_usage_error(p->cli, "Got unexpected extra argument (%s)", text));
+        return cli_usage_error(p->cli, "Got unexpected extra argument (%s)", text);
     args->texts[args->texts_nr++] = text;
     return 0;
 }
@@ -305,13 +303,13 @@ int options_parse(struct cli *cli, int argc, char **argv)
             rv = option_letters(p, text + 1);
     }
     if (rv != 0)
-        return rv;
+        return rv + 1;
     if (p->help || argc <= 1) {
         help_print(cli);
-        return usage_exit(0);
+        return 1;
     }
     if (cli->verb == NULL)
-        return usage_exit(cli_usage_error(cli, "Missing command."));
+        return cli_usage_error(cli, "Missing command.") + 1;
     return 0;
 }
 

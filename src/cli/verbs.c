@@ -266,11 +266,23 @@ static const struct cli_option replace_options[] = {
     OPTIONS_END,
 };
 
+static const struct cli_option logs_options[] = {
+    {'f', "follow", NULL, "Keep printing new lines"},
+    {'n', "lines", "NUMBER", "How many lines of each log; default 50"},
+    OPTIONS_END,
+};
+static const struct cli_option database_options[] = {
+    {0, "owner", "ROLE", "The owner of a new database; default a role with the database's name"},
+    {0, "read-only-user", "ROLE", "Let this role read all tables, also those that the owner creates later"},
+    {'f', "format", "FORMAT", "Output format: pretty or json"},
+    OPTIONS_END,
+};
+static const struct cli_option allow_options[] = {{0, "remove", NULL, "Remove these networks' rules"}, OPTIONS_END};
 static const struct cli_option query_options[] = {
     {'c', "command", "SQL", "The statement to run"},
     {'f', "file", "FILE", "Read it from FILE, - for standard input"},
     {'d', "dbname", "NAME", "Database"},
-    {'U', "username", "NAME", "User"},
+    {'U', "username", "NAME", "User; default libpq's, or else on a database host the superuser"},
     {0, "password", NULL, "Ask for the password"},
     ROLE_OPTION,
     {'m', "member", "NAME", "Name of a member"},
@@ -345,6 +357,10 @@ static const struct cli_verb verbs[] = {
      "[OPTIONS] [TOKEN]...", "join --token-file token.txt", join_verb, join_options},
     {START, "token", "Create, list or revoke join tokens", "[OPTIONS] {create|list|revoke ID}", "token create --uses 2",
      token_verb, token_options},
+    {WATCH, "status", "Show on one screen whether all is well, the members and the last backup", "", "status",
+     doctor_verb, NULL},
+    {WATCH, "logs", "Print the logs of this host's agent and PostgreSQL", "[OPTIONS]", "logs -f", logs_verb,
+     logs_options},
     {WATCH, "list", "List the members of a cluster", "[OPTIONS] [CLUSTER_NAMES]...", "list -W", list_verb,
      list_options},
     {WATCH, "doctor", "Report problems and risks, with advice", "[OPTIONS] [CLUSTER_NAME]", "doctor", doctor_verb,
@@ -358,6 +374,12 @@ static const struct cli_verb verbs[] = {
      "notify mail dba@example.com --server smtps://mail.example.com --user dba", notify_verb, notify_options},
     {WATCH, "health", "Ask this host's agent one question, for scripts and probes: exit 0 for yes, 1 for no",
      "[OPTIONS] [ready|settled|alive|primary|may-stop]", "health may-stop", health_verb, health_options},
+    {USE, "psql", "Run psql as a superuser on the primary, with any arguments of psql", PASSED_ON,
+     "psql -d app <script.sql", psql_verb, NULL},
+    {USE, "database", "Create a database with its owner, or add a user who may only read it", "[OPTIONS] create NAME",
+     "database create shop --read-only-user shop_reader", database_verb, database_options},
+    {USE, "allow", "Admit clients from a network; without one, list the access rules", "[OPTIONS] [NETWORK]...",
+     "allow 10.1.0.0/16", allow_verb, allow_options},
     {USE, "dsn", "Print a connection string", "[OPTIONS] [CLUSTER_NAME]", "dsn -f uri --dbname app", dsn_verb,
      dsn_options},
     {USE, "query", "Run SQL on a member", "[OPTIONS] [CLUSTER_NAME]", "query -r replica -c 'SELECT now()'", query_verb,
@@ -377,7 +399,7 @@ static const struct cli_verb verbs[] = {
      restore_verb, restore_options},
     {PROTECT, "scrub", "Verify every page of every member, and heal a damaged member from a clean one", "[OPTIONS]",
      "scrub", scrub_verb, scrub_options},
-    {MAINTAIN, "switchover", "Hand over to a replica", "[OPTIONS] [CLUSTER_NAME]",
+    {MAINTAIN, "switchover", "Hand over to a replica: the best one, or a named candidate", "[OPTIONS] [CLUSTER_NAME]",
      "switchover --candidate node2 --scheduled 2030-01-01T03:00", switchover_verb, switchover_options},
     {MAINTAIN, "restart", "Restart PostgreSQL of members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",
      "restart main --pending --role replica", restart_verb, restart_options},

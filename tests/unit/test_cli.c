@@ -901,6 +901,8 @@ static void switchover_errors(void **state)
         "Error: Unable to parse scheduled timestamp (yesterday). It should be in an unambiguous "
         "format (e.g. ISO 8601), or like '10 minutes ago', 'in 2 hours' or 'yesterday 14:00 Europe/Berlin'\n");
     assert_run(f, 1, "", "switchover other --force", NULL, NOT_OTHER "Error: This cluster has no leader\n");
+    assert_int_equal(run(f, "", "switchover n2 --force"), 2);
+    assert_non_null(strstr(f->err, "Did you mean `pgquorum switchover --candidate n2`?"));
     assert_null(request_seen(f, "POST"));
 }
 

@@ -20,6 +20,7 @@ static const struct {
     {"FATAL:  Befehl »KEY=SECRET getkey« fehlgeschlagen", "FATAL: Befehl »KEY ..."},
     {"[41] FATAL:  the database system is starting up\n[40] LOG:  shut down\n", NULL},
     {"[40] FATAL:  could not load pg_hba.conf\n", "FATAL: could not load pg_hba.conf"},
+    {"[40] FATAL:  no memory\n[41] app40@db_40 FATAL:  no such role\n", "FATAL: no memory"},
     {"PANIC:  no checkpoint\nFATAL:  the database system is starting up", "PANIC: no checkpoint"},
     {"10:00:39.001 [42] PANIK:  kein Checkpoint\n"
      "10:42:40.042 [43] FATAL:  das Datenbanksystem startet\n"

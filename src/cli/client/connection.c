@@ -27,7 +27,7 @@ const char *cluster_vip(const struct cluster *c)
 }
 
 /* The members require it of each other. A witness, or a host outside the cluster, sees that only in the rules. */
-static bool uses_tls(const struct cli *cli, const struct cluster *c)
+bool cluster_uses_tls(const struct cli *cli, const struct cluster *c)
 {
     const char *mode = cli->config->postgresql.replication.sslmode;
     const json_t *rules = json_object_get(json_object_get(json_object_get(c->state, "config"), "postgresql"), "pg_hba");
@@ -166,12 +166,12 @@ bool connection_write(const struct cli *cli, const struct cluster *c, const stru
     bool any = json_array_size(servers) > 0;
 
     if (any && how->driver == FOR_NODE)
-        write_node(out, how, json_array_get(servers, 0), dbname, uses_tls(cli, c));
+        write_node(out, how, json_array_get(servers, 0), dbname, cluster_uses_tls(cli, c));
     else if (any && how->driver == FOR_JDBC)
         write_jdbc(out, c, how, servers, dbname);
     else if (any)
         write_libpq(out, c, how, servers, dbname);
-    if (any && how->driver != FOR_NODE && uses_tls(cli, c))
+    if (any && how->driver != FOR_NODE && cluster_uses_tls(cli, c))
         buf_printf(out, "&sslmode=require");
     return any;
 }

@@ -23,6 +23,7 @@ struct connection {
 
 /* With its prefix length; "" if the cluster has none that works. */
 const char *cluster_vip(const struct cluster *c);
+bool cluster_uses_tls(const struct cli *cli, const struct cluster *c);
 /* A URI, or for node-postgres its configuration as JSON. False if no member offers that route. */
 bool connection_write(const struct cli *cli, const struct cluster *c, const struct connection *how, struct buf *out);
 

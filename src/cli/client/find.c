@@ -43,23 +43,22 @@ struct search {
 
 /* ---- whom to ask ---- */
 
-static void base_make(const char *scheme, const char *host, int port, char ret[URL_LEN])
+static const char *base_make(const char *scheme, const char *host, int port, char ret[URL_LEN])
 {
     snprintf(ret, URL_LEN, strchr(host, ':') != NULL ? "%s://[%s]:%d" : "%s://%s:%d", scheme, host, port);
+    return ret;
 }
 
-static void node_add(struct search *s, const char *scheme, const char *host, int port)
+static void node_add(struct search *s, const char *base)
 {
     struct node *node = &s->nodes[s->nodes_nr];
-    char base[URL_LEN];
 
     if (s->nodes_nr == NODES_MAX)
         return;
-    base_make(scheme, host, port, base);
     for (size_t i = 0; i < s->nodes_nr; i++)
         if (strcasecmp(s->nodes[i].base, base) == 0)
             return;
-    memcpy(node->base, base, sizeof(base));
+    snprintf(node->base, sizeof(node->base), "%s", base);
     snprintf(node->cluster_url, sizeof(node->cluster_url), "%s/cluster", base);
     snprintf(node->state_url, sizeof(node->state_url), "%s/state", base);
     s->nodes_nr++;
@@ -80,7 +79,7 @@ static const char *own_host(const char *host)
 /* "[scheme://]host[:port][/...]" */
 static int given_add(const struct cli *cli, struct search *s, const char *text, size_t len)
 {
-    char address[ADDR_LEN], host[ADDR_LEN];
+    char address[ADDR_LEN], host[ADDR_LEN], base[URL_LEN];
     const char *scheme = own_scheme(cli), *at;
     int port;
 
@@ -89,21 +88,15 @@ static int given_add(const struct cli *cli, struct search *s, const char *text, 
     memcpy(address, text, len);
     address[len] = '\0';
     at = strstr(address, "://");
-    if (at != NULL) {
-        if (strncmp(address, "https://", 8) == 0)
-            scheme = "https";
-        else if (strncmp(address, "http://", 7) == 0)
-            scheme = "http";
-        else
-            return cli_error(cli, "Unknown dcs scheme: %.*s", (int)(at - address), address);
-        at += 3;
-    } else {
-        at = address;
-    }
+    if (at != NULL && !starts_with(address, "https://") && !starts_with(address, "http://"))
+        return cli_error(cli, "Unknown dcs scheme: %.*s", (int)(at - address), address);
+    if (at != NULL)
+        scheme = starts_with(address, "https") ? "https" : "http";
+    at = at != NULL ? at + strlen("://") : address;
     address[(at - address) + (ptrdiff_t)strcspn(at, "/")] = '\0';
     if (config_split_address(at, CLI_PORT, host, sizeof(host), &port) != 0)
         return cli_error(cli, "%s: not an address; expected host[:port]", at);
-    node_add(s, scheme, own_host(host), port);
+    node_add(s, base_make(scheme, own_host(host), port, base));
     return 0;
 }
 
@@ -135,28 +128,25 @@ bool cluster_own_base(const struct cli *cli, char ret[URL_LEN])
     char host[ADDR_LEN];
     int port;
 
-    if (!own_address(cli, host, &port))
-        return false;
-    base_make(own_scheme(cli), own_host(host), port, ret);
-    return true;
+    return own_address(cli, host, &port) && base_make(own_scheme(cli), own_host(host), port, ret) != NULL;
 }
 
 static void nodes_configured(const struct cli *cli, struct search *s)
 {
     const struct config *config = cli->config;
     int port = CLI_PORT, raft_port;
-    char host[ADDR_LEN];
+    char host[ADDR_LEN], base[URL_LEN];
 
     s->for_host = true;
     s->has_local = own_address(cli, host, &port);
     if (s->has_local)
-        node_add(s, own_scheme(cli), own_host(host), port);
+        node_add(s, base_make(own_scheme(cli), own_host(host), port, base));
     else
         port = CLI_PORT;
     for (size_t i = 0; i < config->raft.partner_addrs.n; i++)
         if (config_split_address(config->raft.partner_addrs.items[i], CLI_PORT, host, sizeof(host),
                                  &raft_port) == 0)
-            node_add(s, own_scheme(cli), host, port);
+            node_add(s, base_make(own_scheme(cli), host, port, base));
 }
 
 static int nodes_first(const struct cli *cli, struct search *s)
@@ -177,14 +167,11 @@ static int nodes_first(const struct cli *cli, struct search *s)
 
 unsigned cluster_addresses(const struct cli *cli, char (*ret)[URL_LEN], unsigned max)
 {
-    struct search *s = calloc(1, sizeof(*s));
+    struct search s = {0};
     unsigned n = 0;
 
-    if (s != NULL && nodes_first(cli, s) == 0) {
-        for (; n < max && n < s->nodes_nr; n++)
-            memcpy(ret[n], s->nodes[n].base, URL_LEN);
-    }
-    free(s);
+    for (bool known = nodes_first(cli, &s) == 0; known && n < max && n < s.nodes_nr; n++)
+        memcpy(ret[n], s.nodes[n].base, URL_LEN);
     return n;
 }
 
@@ -199,22 +186,18 @@ static bool has_state(const struct search *s, size_t i)
 static const json_t *node_document(struct search *s, size_t i)
 {
     struct http_call *cluster = &s->calls[2 * i];
-    json_t *document, *state;
+    json_auto_t *document = NULL, *state = NULL;
 
     if (s->documents[i] != NULL || !s->nodes[i].asked)
         return s->documents[i];
     if (!cluster->done || cluster->err != 0 || cluster->status != 200 || !s->calls[2 * i + 1].done)
         return NULL;
     document = json_loads(buf_cstr(&cluster->answer), 0, NULL);
-    if (!json_is_array(json_object_get(document, "members"))) {
-        json_decref(document);
+    if (!json_is_array(json_object_get(document, "members")))
         return NULL;
-    }
     state = has_state(s, i) ? json_loads(buf_cstr(&s->calls[2 * i + 1].answer), 0, NULL) : NULL;
     s->nodes[i].ids = cluster_ids_of_answers(document, state);
-    json_decref(state);
-    s->documents[i] = document;
-    return document;
+    return s->documents[i] = json_incref(document);
 }
 
 static bool document_quorum(const json_t *document)
@@ -348,6 +331,20 @@ static void search_ask(const struct cli *cli, struct search *s, unsigned timeout
         s->nodes[i].unverified = foreign_identify(cli, &s->calls[2 * i], timeout_ms);
 }
 
+/* Forgets the answers, but not the addresses. */
+static void search_close(struct search *s)
+{
+    for (size_t i = 0; i < s->nodes_nr; i++) {
+        json_decref(s->documents[i]);
+        s->documents[i] = NULL;
+        s->nodes[i].asked = false;
+    }
+    for (size_t i = 0; i < 2 * s->nodes_nr; i++) {
+        http_call_close(&s->calls[i]);
+        s->calls[i] = (struct http_call){0};
+    }
+}
+
 /* Nobody has answered in time: on a machine that is that busy an operator needs an answer all the more. */
 static void search_patiently(const struct cli *cli, struct search *s)
 {
@@ -360,14 +357,7 @@ static void search_patiently(const struct cli *cli, struct search *s)
     fprintf(cli->io.err, "No node has answered within %d ms: asking again, for at most %d s\n", CLI_FIND_MS,
             CLI_PATIENT_MS / 1000);
     fflush(cli->io.err);
-    for (size_t i = 0; i < s->nodes_nr; i++) {
-        http_call_close(&s->calls[2 * i]);
-        http_call_close(&s->calls[2 * i + 1]);
-        s->calls[2 * i] = s->calls[2 * i + 1] = (struct http_call){0};
-        json_decref(s->documents[i]);
-        s->documents[i] = NULL;
-        s->nodes[i].asked = false;
-    }
+    search_close(s);
     search_ask(cli, s, CLI_PATIENT_MS);
 }
 
@@ -377,27 +367,22 @@ static bool document_blank(const json_t *document)
     return json_array_size(json_object_get(document, "members")) == 0;
 }
 
-static bool search_better(const json_t *one, const json_t *other)
-{
-    if (document_quorum(one) != document_quorum(other))
-        return document_quorum(one);
-    if (document_blank(one) != document_blank(other))
-        return document_blank(other);
-    return member_count(one, "age_ms") < member_count(other, "age_ms");
-}
-
 /* The first complete answer with a quorum cancels the other calls, and some of those nodes had answered /cluster only. */
 static bool node_better(struct search *s, size_t one, size_t other)
 {
+    const json_t *a = s->documents[one], *b = s->documents[other];
+
     if (node_trust(s, one) != node_trust(s, other))
         return node_trust(s, one) > node_trust(s, other);
-    if (document_quorum(s->documents[one]) && document_quorum(s->documents[other])) {
-        if (has_state(s, one) != has_state(s, other))
-            return has_state(s, one);
-        if (s->has_local && other == 0 && !document_blank(s->documents[0]))
-            return false;
-    }
-    return search_better(s->documents[one], s->documents[other]);
+    if (document_quorum(a) != document_quorum(b))
+        return document_quorum(a);
+    if (document_quorum(a) && has_state(s, one) != has_state(s, other))
+        return has_state(s, one);
+    if (document_quorum(a) && s->has_local && other == 0 && !document_blank(b))
+        return false;
+    if (document_blank(a) != document_blank(b))
+        return document_blank(b);
+    return member_count(a, "age_ms") < member_count(b, "age_ms");
 }
 
 /* Index of the best answer, nodes_nr when there is none. */
@@ -406,33 +391,20 @@ static size_t search_best(struct search *s)
     size_t best = s->nodes_nr;
 
     for (size_t i = 0; i < s->nodes_nr; i++) {
-        const json_t *document = node_document(s, i);
-
-        if (document != NULL &&
-            (best == s->nodes_nr || node_better(s, i, best)))
+        if (node_document(s, i) != NULL && (best == s->nodes_nr || node_better(s, i, best)))
             best = i;
     }
     return best;
 }
 
 /* Members that an answer names: nodes on one host have different REST ports. */
-static void nodes_named(struct search *s, const json_t *document)
+static void nodes_named(struct search *s, const json_t *members)
 {
-    const json_t *member;
-    size_t i;
+    char base[URL_LEN];
 
-    json_array_foreach(json_object_get(document, "members"), i, member)
-    {
-        char base[URL_LEN], host[ADDR_LEN];
-        int port;
-        bool tls;
-
-        if (!member_base(member, base))
-            continue;
-        tls = strncmp(base, "https://", 8) == 0;
-        if (config_split_address(base + (tls ? 8 : 7), tls ? 443 : 80, host, sizeof(host), &port) ==
-            0)
-            node_add(s, tls ? "https" : "http", host, port);
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        if (member_base(json_array_get(members, i), base))
+            node_add(s, base);
     }
 }
 
@@ -501,6 +473,18 @@ static int search_note_foreign(struct cli *cli, struct search *s, size_t best)
     return 0;
 }
 
+/* `switchover node3`: the argument names the cluster, but the user has meant a member. */
+static int refuse_member_name(const struct cli *cli, const char *name, const char *scope)
+{
+    for (const struct cli_option *o = cli->verb->options; o != NULL && !cli_option_ends(o); o++) {
+        if (same_text(o->name, "candidate") || same_text(o->name, "member"))
+            return cli_usage_error(cli, "%s is a member, not a cluster. Did you mean `%s %s --%s %s`?", name,
+                                   cli->program, cli->verb->name, o->name, name);
+    }
+    return cli_usage_error(cli, "%s is a member, but this argument names the whole cluster, %s, and can be left out",
+                           name, scope);
+}
+
 static int search_finish(struct cli *cli, struct search *s, const char *name, struct cluster *ret)
 {
     size_t best = search_best(s);
@@ -508,6 +492,9 @@ static int search_finish(struct cli *cli, struct search *s, const char *name, st
 
     if (best == s->nodes_nr || s->nodes[best].unverified)
         return search_failed(cli, s, name);
+    if (name != NULL && !in_scope(s, best) &&
+        json_find_named(json_object_get(s->documents[best], "members"), name) != NULL)
+        return refuse_member_name(cli, name, member_text(s->documents[best], "scope"));
     /* cluster_take reports a cluster with another name than the one asked for. */
     if (name == NULL || in_scope(s, best))
         rv = cluster_ids_compare(&s->ours, &s->nodes[best].ids) == CLUSTER_OTHER ? search_failed(cli, s, name)
@@ -520,45 +507,30 @@ static int search_finish(struct cli *cli, struct search *s, const char *name, st
 
 static int cluster_search(struct cli *cli, const char *name, struct cluster *ret)
 {
-    uint64_t start_ms = monotonic_ms(), now_ms;
-    struct search *s;
+    __attribute__((cleanup(search_close))) struct search search = {.cli = cli};
+    struct search *s = &search;
+    uint64_t end_ms = monotonic_ms() + CLI_TOTAL_MS, now_ms;
     size_t best;
-    int rv;
+    int rv = nodes_first(cli, s);
 
-    s = calloc(1, sizeof(*s));
-    if (s == NULL)
-        return cli_error(cli, "out of memory");
-    rv = nodes_first(cli, s);
     if (rv != 0)
-        goto out;
-    s->cli = cli;
+        return rv;
     s->scope = name == NULL && s->for_host ? cli->config->scope : name;
-    s->for_host = s->for_host && s->scope != NULL && cli->config->scope != NULL && strcmp(s->scope, cli->config->scope) == 0;
+    s->for_host = s->for_host && s->scope != NULL && same_text(s->scope, cli->config->scope);
     search_ask(cli, s, CLI_FIND_MS);
     choose_by_host(s);
     best = search_best(s);
     if (best == s->nodes_nr || node_match(s, best) == CLUSTER_OTHER)
         search_patiently(cli, s);
-    rv = choose_cluster(s);
-    if (rv != 0)
-        goto out;
+    if ((rv = choose_cluster(s)) != 0)
+        return rv;
     best = search_best(s);
     if (best < s->nodes_nr && node_match(s, best) != CLUSTER_OTHER && !document_quorum(s->documents[best])) {
-        nodes_named(s, s->documents[best]);
+        nodes_named(s, json_object_get(s->documents[best], "members"));
         now_ms = monotonic_ms();
-        search_ask(cli, s,
-                   now_ms < start_ms + CLI_TOTAL_MS ? (unsigned)(start_ms + CLI_TOTAL_MS - now_ms)
-                                                    : 1);
+        search_ask(cli, s, now_ms < end_ms ? (unsigned)(end_ms - now_ms) : 1);
     }
-    rv = search_finish(cli, s, name, ret);
-out:
-    for (size_t i = 0; i < s->nodes_nr; i++) {
-        json_decref(s->documents[i]);
-        http_call_close(&s->calls[2 * i]);
-        http_call_close(&s->calls[2 * i + 1]);
-    }
-    free(s);
-    return rv;
+    return search_finish(cli, s, name, ret);
 }
 
 int cluster_find(struct cli *cli, const char *name, struct cluster *ret)
@@ -769,13 +741,10 @@ bool cluster_call(const struct cli *cli, const struct cluster *c, const json_t *
 
 json_t *cli_get_json(const struct cli *cli, const char *base, const char *path)
 {
-    struct http_call call = {0};
-    json_t *json = NULL;
+    call_auto call = {0};
+    bool good = cli_call(cli, base, "GET", path, NULL, CLI_CALL_MS, &call) && call.status == 200;
 
-    if (cli_call(cli, base, "GET", path, NULL, CLI_CALL_MS, &call) && call.status == 200)
-        json = json_loads(buf_cstr(&call.answer), 0, NULL);
-    http_call_close(&call);
-    return json;
+    return good ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
 }
 
 json_t *member_get_json(const struct cli *cli, const json_t *member, const char *path)

@@ -1,4 +1,4 @@
-#include "cli/internal.h"
+#include "cli/client/foreign.h"
 #include "pgquorum/text.h"
 
 #include <string.h>
@@ -101,20 +101,21 @@ int members_confirm(const struct cli *cli, const json_t *members, const char *ac
 int member_call(const struct cli *cli, const json_t *member, const char *method, const char *path,
                 const char *body, unsigned timeout_ms, char *ret_text, size_t len)
 {
-    struct http_call call = {0};
+    call_auto call = {.errmsg = "it has no api_url"};
     char base[URL_LEN];
-    int status = 0;
 
-    if (!member_base(member, base)) {
-        snprintf(ret_text, len, "it has no api_url");
-        return 0;
-    }
-    if (cli_call(cli, base, method, path, body, timeout_ms, &call)) {
-        status = call.status;
+    if (member_base(member, base) && cli_call(cli, base, method, path, body, timeout_ms, &call)) {
         snprintf(ret_text, len, "%s", buf_cstr(&call.answer));
-    } else {
-        snprintf(ret_text, len, "%s%s", call.errmsg, call.sent ? "; outcome unknown" : "");
+        return call.status;
     }
-    http_call_close(&call);
-    return status;
+    snprintf(ret_text, len, "%s%s", call.errmsg, call.sent ? "; outcome unknown" : "");
+    return 0;
+}
+
+bool member_is_asked_for(const struct cli *cli, const json_t *member, const char *role)
+{
+    const char *name = cli_text(cli, "member");
+
+    return (name != NULL ? member_is(member, "name", name) : member_has_role(member, role)) &&
+           member_text(member, "host")[0] != '\0' && !foreign_at_member(cli, member);
 }

@@ -53,11 +53,11 @@ static bool config_get(const struct cli *cli, const struct cluster *c, const cha
     return *ret_config != NULL;
 }
 
-/* Reads the cluster's configuration into `old` and `before`. 0 or the exit code. */
-static int edit_open(struct edit *e)
+/* Reads the cluster's configuration into `old` and `before`. `named`: an argument may name the cluster. */
+static int edit_open(struct edit *e, bool named)
 {
     struct cli *cli = e->cli;
-    int rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &e->cluster);
+    int rv = cluster_find(cli, named && cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &e->cluster);
 
     if (rv != 0)
         return rv;
@@ -109,7 +109,7 @@ int show_config_verb(struct cli *cli)
 {
     const char *version = cli_text(cli, "version"), *since = cli_text(cli, "diff");
     edit_auto e = {.cli = cli};
-    int rv = edit_open(&e);
+    int rv = edit_open(&e, true);
 
     if (rv != 0)
         return rv;
@@ -416,7 +416,7 @@ static int edit_finish(struct edit *e)
 int edit_config_verb(struct cli *cli)
 {
     edit_auto e = {.cli = cli};
-    int rv = edit_open(&e);
+    int rv = edit_open(&e, true);
 
     if (rv != 0 || (rv = cluster_need_quorum(cli, &e.cluster)) != 0) /* before anybody edits in vain */
         return rv;
@@ -431,4 +431,20 @@ int edit_config_verb(struct cli *cli)
     if (!cli_flag(cli, "quiet"))
         cli_say(cli, "Not changed");
     return 0;
+}
+
+int config_change(struct cli *cli, int (*change)(const struct cli *cli, const struct cluster *c, json_t *config))
+{
+    static const struct cli_option force = {0, "force", NULL, ""};
+    edit_auto e = {.cli = cli};
+    int rv = edit_open(&e, false);
+
+    e.config = json_deep_copy(e.old);
+    if (rv != 0 || (rv = change(cli, &e.cluster, e.config)) != 0 || json_equal(e.old, e.config) ||
+        (rv = cluster_need_quorum(cli, &e.cluster)) != 0)
+        return rv;
+    yaml_dump(e.config, &e.after);
+    cli->terminal = false; /* no pager */
+    cli->args = (struct cli_args){.options = {{&force, NULL}}, .options_nr = 1};
+    return edit_finish(&e);
 }

@@ -2,18 +2,14 @@
  * the work (agent/procedures/restore.c). */
 
 #include "backup/copy.h"
-#include "cli/internal.h"
-#include "cli/membership/local.h"
-#include "cli/setup/account.h"
+#include "cli/client/superuser.h"
 #include "os/session.h"
+#include "pgquorum/pgparse.h"
 #include "pgquorum/procedure.h"
-#include "pgquorum/programs.h"
 
-#include <errno.h>
 #include <libpq-fe.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 enum { WORDS_MAX = 1 << 16 }; /* of pg_dump */
 
@@ -317,15 +313,12 @@ static int add_dump_options(const struct cli *cli, const char **argv, unsigned *
     return 0;
 }
 
-/* Replaces this process. The agent's user chooses the program, so root becomes that user. */
+/* Replaces this process. */
 static int run_client(struct restore *r)
 {
     const struct cli *cli = r->cli;
     bool dumps = strcmp(cli->args.texts[0], "dump") == 0;
-    const char *program = dumps ? "pg_dump" : "psql";
     static const char *argv[WORDS_MAX + CLI_ARGS_MAX];
-    char path[2 * BIN_DIR_LEN], bin_dir[BIN_DIR_LEN];
-    struct account_scope scope;
     unsigned n = 1;
 
     if (!is_at(r, RESTORE_READY))
@@ -336,27 +329,20 @@ static int run_client(struct restore *r)
         return 1;
     if (!copy_answers(r) && data(r).caveat[0] != '\0')
         return cli_error(cli, "%s", data(r).caveat);
-    if (!local_enter(cli, &scope))
-        return cli_error(cli, "cannot switch to the user that runs pgquorum: %s", strerror(errno));
-    account_keep(&scope);
+    if (become_agent_user(cli) != 0)
+        return 1;
     setenv("PGHOST", data(r).socket, 1);
     setenv("PGPORT", COPY_PORT, 1);
     setenv("PGUSER", data(r).user, 1);
     setenv("PGDATABASE", cli_text(cli, "dbname") != NULL ? cli_text(cli, "dbname") : "postgres", 1);
     if (getenv("PGOPTIONS") == NULL)
         session_export(SESSION_OPERATOR, 0, "-c " COPY_LOCK_TIMEOUT);
-    unsetenv("PGHOSTADDR"); /* these two would lead to another server */
-    unsetenv("PGSERVICE");
-    argv[0] = program;
+    argv[0] = dumps ? "pg_dump" : "psql";
     if (dumps && add_dump_options(cli, argv, &n) != 0)
         return 1;
     for (unsigned i = 1; i < cli->args.texts_nr; i++)
         argv[n++] = cli->args.texts[i];
-    (void)programs_of_node(cli->config, bin_dir);
-    snprintf(path, sizeof(path), "%s%s%s", bin_dir, bin_dir[0] != '\0' ? "/" : "", program);
-    fflush(NULL);
-    execvp(path, (char *const *)argv);
-    return cli_error(cli, "cannot run %s: %s", path, strerror(errno));
+    return client_exec(cli, argv);
 }
 
 /* ---- the start ---- */

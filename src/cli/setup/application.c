@@ -1,4 +1,5 @@
-/* An application's database and owner, and the connection strings that `init`, `join` and `pgbouncer setup` print. */
+/* An application's database and roles, for `init` and `database create`, and the connection strings that those, `join`
+ * and `pgbouncer setup` print. */
 
 #include "account.h"
 #include "init.h"
@@ -7,6 +8,7 @@
 #include "cli/migrate/migrate.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
+#include "pgquorum/utf8.h"
 
 #include <errno.h>
 #include <libpq-fe.h>
@@ -17,115 +19,172 @@ bool role_reserved(const char *name)
            same_text(name, "pgbouncer") || same_text(name, "public");
 }
 
-int application_check_name(struct setup *s)
+static int check_name(struct setup *s, const char *what, const char *name)
 {
     static const char *const taken[] = {"postgres", "template0", "template1", NULL};
-    const char *name = cli_text(s->cli, "database");
 
-    if (name == NULL)
-        return 0;
-    if (setup_check_name(s, "database", name) != 0)
-        return SETUP_USAGE;
-    if (role_reserved(name) || text_listed(taken, name))
-        return setup_fail(s, SETUP_USAGE, "--database: the name %s is reserved; choose another", name);
+    if (name != NULL && (name[0] == '\0' || !utf8_valid(name) || !config_name_valid(name)))
+        return setup_fail(s, SETUP_USAGE, "%s: expected 1 to %d bytes without slashes and control characters", what,
+                          NAME_LEN - 1);
+    if (name != NULL && (role_reserved(name) || text_listed(taken, name)))
+        return setup_fail(s, SETUP_USAGE, "%s: the name %s is reserved; choose another", what, name);
     return 0;
 }
 
-/* As the agent's user, since libpq reads files that the configuration names. */
-static PGconn *connect_leader(struct setup *s, const struct cluster *c)
+int application_check_name(struct setup *s)
+{
+    return check_name(s, "--database", cli_text(s->cli, "database"));
+}
+
+/* As the agent's user, since libpq reads files that the configuration names. `database` NULL: the agent's. */
+static PGconn *connect_leader(struct setup *s, const struct cluster *c, const char *database)
 {
     const json_t *leader = cluster_leader(c);
+    struct config config = *s->cli->config;
     struct account_scope scope;
     PGconn *conn = NULL;
 
-    if (account_enter(s, &scope))
-        conn = connect_as(s->cli->config, &s->cli->config->postgresql.superuser, member_text(leader, "host"),
+    if (database != NULL)
+        config.postgresql.database = (char *)database;
+    if (leader != NULL && account_enter(s, &scope)) {
+        conn = connect_as(&config, &config.postgresql.superuser, member_text(leader, "host"),
                           (int)member_count(leader, "port"));
-    account_leave(&scope);
+        account_leave(&scope);
+    }
     return conn;
 }
 
-/* The number of rows, -1 on failure. */
-static int execute(PGconn *conn, const char *sql, const char *parameter)
-{
-    PGresult *rows = PQexecParams(conn, sql, parameter != NULL, NULL, &parameter, NULL, NULL, 0);
-    int n = PQresultStatus(rows) == PGRES_TUPLES_OK || PQresultStatus(rows) == PGRES_COMMAND_OK ? PQntuples(rows) : -1;
+/* A session that changes the leader. After its first error, it runs nothing more. */
+struct session {
+    struct setup *setup;
+    PGconn *conn;
+    int rv;
+};
 
+/* The first value of the result, NULL none. `one` and `two` are $1 and $2, unless NULL. */
+static json_t *ask(struct session *db, const char *sql, const char *one, const char *two)
+{
+    const char *names[] = {one, two};
+    int n = (one != NULL) + (two != NULL);
+    PGresult *rows = db->rv == 0 ? PQexecParams(db->conn, sql, n, NULL, names, NULL, NULL, 0) : NULL;
+    const char *error = db->conn != NULL ? PQerrorMessage(db->conn) : "the cluster has no primary now";
+    json_t *value = PQntuples(rows) > 0 ? json_string(PQgetvalue(rows, 0, 0)) : NULL;
+
+    if (db->rv == 0 && PQresultStatus(rows) != PGRES_TUPLES_OK && PQresultStatus(rows) != PGRES_COMMAND_OK)
+        db->rv = setup_fail(db->setup, SETUP_FAILED, "cannot create the database or a role: %.*s. Repeat the command",
+                            (int)strcspn(error, "\n"), error);
     PQclear(rows);
-    return n;
+    return value;
 }
 
-static int fail_sql(struct setup *s, const PGconn *conn, const char *what)
+/* Runs the statement that the query `sql` returns. So the server quotes the names. */
+static void execute(struct session *db, const char *sql, const char *one, const char *two)
 {
-    const char *error = PQerrorMessage(conn);
+    json_auto_t *statement = ask(db, sql, one, two);
 
-    return setup_fail(s, SETUP_FAILED, "cannot create the %s: %.*s. Repeat the command", what,
-                      (int)strcspn(error, "\n"), error);
+    if (statement != NULL)
+        json_decref(ask(db, json_string_value(statement), NULL, NULL));
+}
+
+/* A lone member in strict mode would wait for the first standby, which needs the token that `init` prints afterwards.
+ * A slow CREATE ROLE must not bring its verifier into the log. */
+static void session_open(struct session *db, const struct cluster *c, const char *database)
+{
+    PQfinish(db->conn);
+    db->conn = connect_leader(db->setup, c, database);
+    json_decref(ask(db, "SELECT set_config(name, value, false) FROM (VALUES ('synchronous_commit', $1::text),"
+                        " ('client_encoding', 'UTF8'), ('statement_timeout', '2min'), ('log_statement', 'none'),"
+                        " ('log_min_duration_statement', '-1'), ('log_min_error_statement', 'panic')) t(name, value)",
+                    json_array_size(cluster_members(c)) == 1 ? "local" : "on", NULL));
+}
+
+static const char *password_path(const struct setup *s, const char *role, char ret[PATH_MAX])
+{
+    snprintf(ret, PATH_MAX, "%s/database-%s.password", s->directory, role);
+    return ret;
+}
+
+static bool role_exists(struct session *db, const char *role)
+{
+    json_auto_t *found = ask(db, "SELECT rolname FROM pg_roles WHERE rolname = $1", role, NULL);
+
+    return found != NULL;
 }
 
 /* The file comes first and is never replaced, so an interrupted run loses no password. */
-static int create_owner(struct setup *s, PGconn *conn, const char *name, const char *quoted, const char *path)
+static void create_role(struct session *db, const char *role)
 {
-    json_auto_t *secret = new_secret(), *sql = NULL;
+    struct setup *s = db->setup;
+    json_auto_t *secret = new_secret();
     buf_auto stored = {0};
-    int rv = 0, error = file_load_as_account(s, path, &stored) ? 0 : errno;
-    char *verifier;
+    char path[PATH_MAX], *verifier;
+    int error;
 
+    if (role_exists(db, role) || db->rv != 0)
+        return;
+    error = file_load_as_account(s, password_path(s, role, path), &stored) ? 0 : errno;
     if (error == ENOENT && secret != NULL) {
         buf_printf(&stored, "%s\n", json_string_value(secret));
         error = file_store(s, path, buf_cstr(&stored), 0600);
     }
     stored.len = strcspn(buf_cstr(&stored), "\r\n");
-    verifier = PQencryptPasswordConn(conn, buf_cstr(&stored), name, INIT_METHOD);
-    sql = json_sprintf("CREATE ROLE %s LOGIN PASSWORD '%s'", quoted, verifier != NULL ? verifier : "");
-    if (error != 0 || stored.len == 0)
-        rv = setup_fail(s, SETUP_FAILED, "cannot keep a password in %s: %s", path,
-                        error != 0 ? strerror(error) : "its first line is empty");
-    else if (verifier == NULL || execute(conn, json_string_value(sql), NULL) < 0)
-        rv = fail_sql(s, conn, "database's owner");
+    verifier = PQencryptPasswordConn(db->conn, buf_cstr(&stored), role, INIT_METHOD);
+    if (error != 0 || stored.len == 0 || verifier == NULL)
+        db->rv = setup_fail(s, SETUP_FAILED, "cannot keep a password in %s: %s", path,
+                            error != 0 ? strerror(error) : "its first line is empty");
+    execute(db, "SELECT format('CREATE ROLE %I LOGIN PASSWORD %L', $1::text, $2::text)", role, verifier);
+    s->changed = s->changed || db->rv == 0;
     PQfreemem(verifier);
-    return rv;
 }
+
+/* One transaction. Default privileges cover what the owner, or the role of `pgquorum psql`, creates later. */
+static const char reader_sql[] =
+    "SELECT format('DO %L', 'BEGIN ' || string_agg(format(template, name, $1::text), '') || ' END') FROM ("
+    " SELECT 'GRANT CONNECT ON DATABASE %I TO %I;', current_database()"
+    " UNION SELECT 'GRANT ' || what || ' SCHEMA %I TO %I;', nspname FROM pg_namespace,"
+    "  unnest('{USAGE ON, SELECT ON ALL TABLES IN, SELECT ON ALL SEQUENCES IN}'::text[]) what"
+    "  WHERE nspname !~ '^pg_' AND nspname <> 'information_schema'"
+    " UNION SELECT 'ALTER DEFAULT PRIVILEGES FOR ROLE %I GRANT ' || what || ' TO %I;', rolname FROM pg_roles,"
+    "  unnest('{USAGE ON SCHEMAS, SELECT ON TABLES, SELECT ON SEQUENCES}'::text[]) what"
+    "  WHERE oid = 10 OR rolname = $2) t(template, name)";
 
 int application_create(struct setup *s, const char *name)
 {
     cluster_auto c = {.document = setup_get(s, "/cluster")};
-    PGconn *conn = connect_leader(s, &c);
-    char path[PATH_MAX], *quoted = NULL;
-    /* In strict mode it would wait for the first standby, which needs the token that `init` prints afterwards. */
-    bool alone = json_array_size(json_object_get(c.document, "members")) == 1;
-    int roles = -1, databases = -1, rv = 0;
-    json_auto_t *sql = NULL;
+    const char *owner = cli_text(s->cli, "owner"), *reader = cli_text(s->cli, "read-only-user"), *present;
+    struct session db = {.setup = s};
+    json_auto_t *found = NULL;
+    char path[PATH_MAX];
 
-    snprintf(path, sizeof(path), "%s/database-%s.password", s->directory, name);
-    if (PQsetClientEncoding(conn, "UTF8") == 0 && execute(conn, "SET statement_timeout = '2min'", NULL) == 0 &&
-        (alone || execute(conn, "SET synchronous_commit = on", NULL) == 0)) {
-        quoted = PQescapeIdentifier(conn, name, strlen(name));
-        roles = execute(conn, "SELECT FROM pg_roles WHERE rolname = $1", name);
-        databases = execute(conn, "SELECT FROM pg_database WHERE datname = $1", name);
+    session_open(&db, &c, NULL);
+    found = ask(&db, "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = $1", name, NULL);
+    present = json_string_value(found);
+    if (owner == NULL)
+        owner = present != NULL && !same_text(s->command, "init") ? present : name;
+    if (present != NULL && !same_text(present, owner) && (cli_flag(s->cli, "owner") || !role_exists(&db, owner)))
+        db.rv = setup_fail(s, SETUP_FAILED, "the database %s has another owner, so it was left as it is", name);
+    else if (same_text(reader, owner))
+        db.rv = setup_fail(s, SETUP_USAGE, "--read-only-user: %s is the owner; choose another name", reader);
+    create_role(&db, owner);
+    if (present == NULL)
+        execute(&db, "SELECT format('CREATE DATABASE %I OWNER %I', $1::text, $2::text)", name, owner);
+    s->changed = s->changed || (present == NULL && db.rv == 0);
+    if (reader != NULL) {
+        session_open(&db, &c, name);
+        create_role(&db, reader);
+        execute(&db, reader_sql, reader, owner);
     }
-    if (quoted == NULL || roles < 0 || databases < 0)
-        rv = fail_sql(s, conn, "database");
-    else if (roles == 0 && databases > 0)
-        rv = setup_fail(s, SETUP_FAILED, "the database %s exists and has another owner, so it was left as it is", name);
-    else if (roles == 0)
-        rv = create_owner(s, conn, name, quoted, path);
-    if (rv == 0 && databases == 0) {
-        sql = json_sprintf("CREATE DATABASE %s OWNER %s", quoted, quoted);
-        rv = execute(conn, json_string_value(sql), NULL) == 0 ? 0 : fail_sql(s, conn, "database");
-        s->changed = true;
-    }
-    if (rv == 0 && account_can(s, "-f", path))
+    json_object_set_new(s->result, "owner", json_string(owner));
+    if (db.rv == 0 && account_can(s, "-f", password_path(s, owner, path)))
         json_object_set_new(s->result, "password_file", json_string(path));
-    PQfreemem(quoted);
-    PQfinish(conn);
-    return rv;
+    PQfinish(db.conn);
+    return db.rv;
 }
 
 /* The only database that has its owner's name; "" if there is none, or several. */
 static void find_application(struct setup *s, const struct cluster *c, char ret[NAME_LEN])
 {
-    PGconn *conn = connect_leader(s, c);
+    PGconn *conn = connect_leader(s, c, NULL);
     PGresult *rows = PQexec(conn, "SELECT datname FROM pg_database WHERE datname = pg_get_userbyid(datdba) "
                                   "AND datname <> 'postgres'");
 
@@ -145,7 +204,7 @@ static void show_route(struct setup *s, const struct cluster *c, const struct co
     }
 }
 
-void application_show(struct setup *s, const char *name)
+static void show_routes(struct setup *s, const char *name, const char *role, const char *field, const char *pooled)
 {
     cluster_auto c = {.document = setup_get(s, "/cluster"), .state = setup_get(s, "/state")};
     struct connection how = {.route = cluster_vip(&c)[0] != '\0' ? VIA_VIP : VIA_MEMBERS};
@@ -153,11 +212,66 @@ void application_show(struct setup *s, const char *name)
 
     if (name == NULL && !same_text(s->command, "init"))
         find_application(s, &c, found);
-    how.dbname = how.username = found[0] != '\0' ? found : name;
-    show_route(s, &c, &how, "uri", "clients");
-    if (how.route == VIA_MEMBERS)
+    how.dbname = found[0] != '\0' ? found : name;
+    how.username = role != NULL ? role : how.dbname;
+    show_route(s, &c, &how, field, "clients");
+    if (how.route == VIA_MEMBERS && role == NULL)
         setup_say(s, "                This names today's members; each `pgquorum join` prints the new string.");
     how.route = VIA_PGBOUNCER;
-    show_route(s, &c, &how, "pgbouncer_uri", "PgBouncer");
+    show_route(s, &c, &how, pooled, "PgBouncer");
+}
+
+void application_show(struct setup *s, const char *name)
+{
+    show_routes(s, name, NULL, "uri", "pgbouncer_uri");
     setup_say(s, "                For Java and Node.js: see `pgquorum help dsn`");
+}
+
+/* ---- database create ---- */
+
+static void show_role(struct setup *s, const char *name, const char *role, bool reads)
+{
+    char path[PATH_MAX];
+    bool here = account_can(s, "-f", password_path(s, role, path));
+
+    setup_say(s, "\nThe %s %s:", reads ? "read-only user" : "owner", role);
+    show_routes(s, name, role, reads ? "read_only_uri" : "uri", reads ? "read_only_pgbouncer_uri" : "pgbouncer_uri");
+    setup_say(s, "    password    %s %s", here ? "in" : "unchanged; if pgquorum made it, the host that did has", path);
+    if (reads && here)
+        json_object_set_new(s->result, "read_only_password_file", json_string(path));
+}
+
+static int create_database(struct setup *s)
+{
+    const struct cli_args *args = &s->cli->args;
+    const char *name = args->texts[1], *reader = cli_text(s->cli, "read-only-user");
+    int rv;
+
+    if (args->texts_nr != 2 || !same_text(args->texts[0], "create"))
+        return setup_fail(s, SETUP_USAGE, "expected `pgquorum database create NAME`");
+    if ((rv = check_name(s, "NAME", name)) != 0 || (rv = check_name(s, "--owner", cli_text(s->cli, "owner"))) != 0 ||
+        (rv = check_name(s, "--read-only-user", reader)) != 0)
+        return rv;
+    if (!s->resumed)
+        return setup_fail(s, SETUP_FAILED, CLI_NO_CLUSTER);
+    if (s->witness)
+        return setup_fail(s, SETUP_FAILED, "a witness has no database passwords; run this on a database host");
+    if ((rv = application_create(s, name)) != 0)
+        return rv;
+    s->running = true;
+    setup_say(s, "The database %s is ready.", name);
+    show_role(s, name, member_text(s->result, "owner"), false);
+    if (reader != NULL)
+        show_role(s, name, reader, true);
+    return 0;
+}
+
+int database_verb(struct cli *cli)
+{
+    struct setup s;
+    int rv;
+
+    cli->config_file = cli_node_file(cli);
+    rv = setup_open(&s, cli, "database");
+    return setup_close(&s, rv == 0 ? create_database(&s) : rv);
 }

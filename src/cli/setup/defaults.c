@@ -5,6 +5,7 @@
 #include "pgquorum/authority.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
+#include "pgquorum/scoped.h"
 
 #include <arpa/inet.h>
 #include <langinfo.h>
@@ -51,18 +52,22 @@ static const char *next_allowed(const struct setup *s, unsigned *at)
     return NULL;
 }
 
-static bool is_network(const char *text)
+bool network_parse(const char *text, char ret[NAME_LEN])
 {
     size_t len = strcspn(text, "/"), digits = text[len] == '/' ? strspn(text + len + 1, "0123456789") : 0;
-    bool v6 = strchr(text, ':') != NULL;
+    int family = strchr(text, ':') != NULL ? AF_INET6 : AF_INET;
+    unsigned long bits = family == AF_INET6 ? 128 : 32, prefix = digits > 0 ? strtoul(text + len + 1, NULL, 10) : bits;
     char host[INET6_ADDRSTRLEN];
-    struct in6_addr address;
+    uint8_t address[sizeof(struct in6_addr)];
 
-    if (digits == 0 || text[len + 1 + digits] != '\0' || len >= sizeof(host))
-        return false;
     snprintf(host, sizeof(host), "%.*s", (int)len, text);
-    return inet_pton(v6 ? AF_INET6 : AF_INET, host, &address) == 1 &&
-           strtoul(text + len + 1, NULL, 10) <= (v6 ? 128 : 32);
+    if (text[len + (digits > 0) + digits] != '\0' || len >= sizeof(host) || prefix > bits ||
+        inet_pton(family, host, address) != 1)
+        return false;
+    for (unsigned long bit = prefix; bit < bits; bit++)
+        address[bit / 8] &= (uint8_t)(0xff00 >> bit % 8);
+    snprintf(ret, NAME_LEN, "%s/%lu", inet_ntop(family, address, host, sizeof(host)), prefix);
+    return true;
 }
 
 const char *defaults_scope(const struct setup *s)
@@ -82,17 +87,12 @@ static json_t *chosen_ttl(const struct setup *s)
     return ms % 1000 == 0 ? json_integer(ms / 1000) : json_real((double)ms / 1000);
 }
 
-static int check_ttl(struct setup *s)
-{
-    json_auto_t *ttl = chosen_ttl(s);
-
-    return ttl != NULL ? 0 : setup_fail(s, SETUP_USAGE, "--ttl: expected 0.5 to 3600 seconds");
-}
-
 int defaults_check_flags(struct setup *s)
 {
     const char *vip = cli_text(s->cli, "vip"), *network;
     struct vip_address parsed;
+    json_auto_t *ttl = chosen_ttl(s);
+    char plain[NAME_LEN];
     unsigned at = 0;
 
     if (setup_check_name(s, "scope", defaults_scope(s)) != 0)
@@ -100,14 +100,39 @@ int defaults_check_flags(struct setup *s)
     if (vip != NULL && vip_address_parse(vip, &parsed) != NULL)
         return setup_fail(s, SETUP_USAGE, "--vip: expected %s", vip_address_parse(vip, &parsed));
     while ((network = next_allowed(s, &at)) != NULL) {
-        if (!is_network(network))
+        if (strchr(network, '/') == NULL || !network_parse(network, plain))
             return setup_fail(s, SETUP_USAGE, "--allow: expected a network such as 10.1.0.0/16, not '%s'", network);
     }
     if ((cli_flag(s->cli, "adopt") || cli_flag(s->cli, "from-backup")) &&
         (cli_flag(s->cli, "ttl") || cli_flag(s->cli, "strict")))
         return setup_fail(s, SETUP_USAGE, "--%s is for a new database; set it afterwards with `pgquorum edit-config`",
                           cli_flag(s->cli, "ttl") ? "ttl" : "strict");
-    return cli_flag(s->cli, "ttl") ? check_ttl(s) : 0;
+    if (cli_flag(s->cli, "ttl") && ttl == NULL)
+        return setup_fail(s, SETUP_USAGE, "--ttl: expected 0.5 to 3600 seconds");
+    return 0;
+}
+
+/* Scripts repeat `init`, and must not undo the owner's later changes. So a flag is compared with the first run. */
+int defaults_warn_of_new_flags(struct setup *s)
+{
+    const json_t *first = json_object_get(s->cli->config->bootstrap, "dcs"), *pg = json_object_get(first, "postgresql");
+    text_auto *rules = json_dumps(json_object_get(pg, "pg_hba"), 0);
+    json_auto_t *ttl = chosen_ttl(s);
+    const char *network;
+
+    for (unsigned at = 0; (network = next_allowed(s, &at)) != NULL;) {
+        json_auto_t *rule = json_sprintf(" all all %s ", network);
+
+        if (rules == NULL || strstr(rules, json_string_value(rule)) == NULL)
+            setup_warn(s, NOT_APPLIED "pgquorum allow %s", "allow", network);
+    }
+    if (ttl != NULL && !json_equal(ttl, json_object_get(first, "ttl")))
+        setup_warn(s, NOT_APPLIED "pgquorum edit-config -s ttl=%g", "ttl", json_number_value(ttl));
+    if (cli_flag(s->cli, "strict") && !member_flag(first, "synchronous_mode_strict"))
+        setup_warn(s, NOT_APPLIED "pgquorum edit-config -s synchronous_mode_strict=true", "strict");
+    if (!cli_flag(s->cli, "memory") || cli_flag(s->cli, "adopt") || cli_flag(s->cli, "from-backup"))
+        return 0;
+    return memory_warn_of_change(s, json_object_get(pg, "parameters"));
 }
 
 static const char *chosen_locale(const struct setup *s)
@@ -271,6 +296,8 @@ json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
     json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "pg_hba", new_rules(s));
     parameters = section_at(description, "config.bootstrap.dcs.postgresql.parameters");
     json_object_set_new(parameters, "password_encryption", json_string(INIT_METHOD));
+    json_object_set_new(parameters, "log_line_prefix", json_string("%m [%p] %q%u@%d "));
+    json_object_set_new(parameters, "log_min_duration_statement", json_string("1s"));
     defaults_bound_slots(s, parameters);
     memory_size(s, memory_mb, parameters);
     return description;

@@ -100,7 +100,7 @@ static int check_repeated(struct setup *s, const char *adopted)
         if (rv != 0)
             return rv;
     }
-    return 0;
+    return defaults_warn_of_new_flags(s);
 }
 
 /* ---- waiting ---- */
@@ -156,7 +156,6 @@ static void show_connection(struct setup *s)
     const struct config_postgresql *pg = &config->postgresql;
     const char *ca = pg->replication.sslrootcert, *database = cli_text(s->cli, "database");
     bool own_roles = json_object_get(config->bootstrap, "initdb") != NULL;
-    bool peer = own_roles && strcmp(s->user, "postgres") == 0;
     char api[URL_LEN] = "";
 
     (void)cluster_own_base(s->cli, api);
@@ -164,10 +163,7 @@ static void show_connection(struct setup *s)
     json_object_set_new(s->result, "dashboard", json_sprintf("%s/dashboard", api));
     json_object_set_new(s->result, "api_ca_file", json_pack("s?", config->restapi.cafile));
     setup_say(s, "\nConnect:");
-    if (peer && s->port == DEFAULT_PORT)
-        setup_say(s, "    here        sudo -u %s psql", s->user);
-    else if (peer)
-        setup_say(s, "    here        sudo -u %s psql -p %d", s->user, s->port);
+    setup_say(s, "    here        sudo pgquorum psql");
     application_show(s, database);
     if (json_object_get(s->result, "password_file") != NULL)
         setup_say(s, "    password    of %s: in %s", database, member_text(s->result, "password_file"));

@@ -14,6 +14,10 @@
 
 /* Checks --scope, --allow and --vip. */
 int defaults_check_flags(struct setup *s);
+/* For a repeated `init`: names the command that applies a changed --allow, --ttl, --strict or --memory. */
+int defaults_warn_of_new_flags(struct setup *s);
+/* ADDRESS[/PREFIX], written in one way: with the prefix, and without the host's bits. */
+bool network_parse(const char *text, char ret[NAME_LEN]);
 int defaults_check_locale(struct setup *s);
 const char *defaults_scope(const struct setup *s);
 /* What a new and an adopted cluster have in common, with new secrets. NULL on failure. */

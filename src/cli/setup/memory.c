@@ -5,6 +5,7 @@
 #include "os/procfs.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/file_head.h"
+#include "pgquorum/scoped.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -54,7 +55,7 @@ int memory_available(struct setup *s, uint64_t *ret_mb)
     return 0;
 }
 
-void memory_size(struct setup *s, uint64_t mb, json_t *parameters)
+static json_t *sizes_for(uint64_t mb)
 {
     /* Beyond 16 GB shared_buffers wants huge pages. Each of three autovacuum workers may use maintenance_work_mem, and
      * each of 100 sessions several times work_mem. */
@@ -69,12 +70,40 @@ void memory_size(struct setup *s, uint64_t mb, json_t *parameters)
     };
     json_t *chosen = json_object();
 
+    for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++)
+        json_object_set_new(chosen, sizes[i].name, json_sprintf("%uMB", (unsigned)sizes[i].mb));
+    return chosen;
+}
+
+int memory_warn_of_change(struct setup *s, const json_t *parameters)
+{
+    uint64_t mb = 0;
+    int rv = memory_available(s, &mb);
+    json_auto_t *chosen = sizes_for(mb);
+    buf_auto options = {.max = CLI_TEXT_LEN};
+    bool differs = false;
+    const char *name;
+    json_t *size;
+
+    json_object_foreach(chosen, name, size)
+    {
+        differs = differs || !json_equal(size, json_object_get(parameters, name));
+        buf_printf(&options, " -p %s=%s", name, json_string_value(size));
+    }
+    if (rv == 0 && differs)
+        setup_warn(s, NOT_APPLIED "pgquorum edit-config%s", "memory", buf_cstr(&options));
+    return rv;
+}
+
+void memory_size(struct setup *s, uint64_t mb, json_t *parameters)
+{
+    json_t *chosen = sizes_for(mb), *size;
+    const char *name;
+
     setup_say(s, "Sized for %llu MB of memory; change that with --memory, or later with `pgquorum edit-config`:",
               (unsigned long long)mb);
-    for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
-        json_object_set_new(chosen, sizes[i].name, json_sprintf("%uMB", (unsigned)sizes[i].mb));
-        setup_say(s, "    %s = %s", sizes[i].name, member_text(chosen, sizes[i].name));
-    }
+    json_object_foreach(chosen, name, size)
+        setup_say(s, "    %s = %s", name, json_string_value(size));
     json_object_update(parameters, chosen);
     json_object_set_new(s->result, "memory", chosen);
 }

@@ -57,7 +57,9 @@ static int run(struct setup *s)
 
     if (s->cli->args.texts_nr != 1 || !same_text(s->cli->args.texts[0], "setup"))
         return setup_fail(s, SETUP_USAGE, "expected `pgquorum pgbouncer setup`");
-    if (!s->resumed || s->witness)
+    if (!s->resumed)
+        return setup_fail(s, SETUP_FAILED, CLI_NO_CLUSTER);
+    if (s->witness)
         return setup_fail(s, SETUP_FAILED, "%s is not the file of a database host; run this command on one", s->file);
     node = setup_get(s, "/patroni");
     s->running = node != NULL;

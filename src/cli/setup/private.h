@@ -118,6 +118,9 @@ int setup_check_raft_dir(struct setup *s, const char *scope, char ret[SETUP_PATH
 /* --memory, or what the kernel and this process's control groups leave. */
 int memory_available(struct setup *s, uint64_t *ret_mb);
 void memory_size(struct setup *s, uint64_t mb, json_t *parameters);
+#define NOT_APPLIED "the cluster exists, so --%s was not applied. To apply it: sudo "
+/* Warns if --memory gives other sizes than these. */
+int memory_warn_of_change(struct setup *s, const json_t *parameters);
 /* Sizes them anew if those of a backup are too large for this host. */
 void memory_fit(struct setup *s, json_t *parameters);
 /* `shared_buffers` is the cluster's value, NULL none. */

@@ -269,7 +269,8 @@ static int inspect_file(struct setup *s)
         return setup_fail(s, SETUP_FAILED, "cannot read %s: %s%s", s->file, strerror(error),
                           error == EACCES ? access_hint(s->file) : "");
     s->founder = signed_by(buf_cstr(&text), "init");
-    if (s->founder || signed_by(buf_cstr(&text), "join") || strcmp(s->command, "pgbouncer") == 0)
+    if (s->founder || signed_by(buf_cstr(&text), "join") || strcmp(s->command, "pgbouncer") == 0 ||
+        strcmp(s->command, "database") == 0)
         return resume(s, owner);
     if (!resets)
         return setup_already_configured(s);

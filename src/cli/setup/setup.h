@@ -40,7 +40,7 @@ struct debian_cluster {
 
 struct setup {
     struct cli *cli;
-    const char *command; /* "init", "join", "reset", "pgbouncer" or "container" */
+    const char *command; /* "init", "join", "reset", "pgbouncer", "database" or "container" */
     bool json, interactive, quiet;
     bool witness;   /* set it before setup_find_postgres; from the file if resumed */
     bool resumed;   /* `init` or `join` wrote the file earlier; cli->config and the values below come from it */

@@ -1,10 +1,15 @@
-/* doctor: prints the agents' findings (GET /findings), and those that only a client can make. Exits 1 if one is wrong. */
+/* doctor: prints the agents' findings (GET /findings), and those that only a client can make. Exits 1 if one is wrong.
+ * status: the same judgement in short, with the members and the last backup. */
 
 #include "cli/client/foreign.h"
 #include "cli/config/validate.h"
 #include "doctor.h"
 
 #include <string.h>
+
+enum { STATUS_FINDINGS = 5 };
+
+static const char *const colours[] = {[FINDING_NOTE] = "36", [FINDING_RISK] = "33", [FINDING_WRONG] = "31"};
 
 struct doctor {
     const struct cli *cli;
@@ -49,14 +54,12 @@ static void take_answer(struct judgement *j, const json_t *answer, const char *m
 /* A node knows best about itself, above all when it is cut off from the others. Returns the HTTP status, 0 for none. */
 static int ask_node(struct doctor *d, const char *base, unsigned timeout_ms, bool *ret_taken)
 {
-    struct http_call call = {.by_network = true};
+    call_auto call = {.by_network = true};
     int status = cli_call(d->cli, base, "GET", "/findings", NULL, timeout_ms, &call) ? call.status : 0;
-    json_t *answer = status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
+    json_auto_t *answer = status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
 
     *ret_taken = json_is_array(json_object_get(answer, "findings"));
     take_answer(&d->judgement, answer, d->judged ? member_text(answer, "node") : NULL);
-    json_decref(answer);
-    http_call_close(&call);
     return status;
 }
 
@@ -116,8 +119,6 @@ static void print_line(const struct cli *cli, const char *level, const char *col
 
 static void print_pretty(const struct cli *cli, const struct judgement *j)
 {
-    static const char *const colours[] = {[FINDING_NOTE] = "36", [FINDING_RISK] = "33", [FINDING_WRONG] = "31"};
-
     for (unsigned i = 0; i < j->nr; i++) {
         const struct finding *f = &j->list[i];
 
@@ -132,7 +133,7 @@ static void print_table(const struct cli *cli, const struct judgement *j, enum f
 {
     static const struct column columns[] = {{"Level", false, NULL}, {"Finding", false, NULL}, {"Advice", false, NULL},
                                             {"Code", false, NULL},  {"Member", false, NULL},  {"Runbook", false, NULL}};
-    json_t *rows = json_array();
+    json_auto_t *rows = json_array();
 
     for (unsigned i = 0; i < j->nr; i++) {
         const struct finding *f = &j->list[i];
@@ -143,7 +144,6 @@ static void print_table(const struct cli *cli, const struct judgement *j, enum f
     for (size_t i = 0; i < json_array_size(j->passed); i++)
         json_array_append_new(rows, json_pack("[s,s,n,n,n,n]", "ok", member_text(json_array_get(j->passed, i), "what")));
     table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
-    json_decref(rows);
 }
 
 /* The list is sorted, so the notes are at its end. */
@@ -154,11 +154,32 @@ static void keep_what_needs_action(struct judgement *j)
     json_array_clear(j->passed);
 }
 
+/* `j` has only what needs action. */
+static void print_status(const struct cli *cli, const struct cluster *c, const struct judgement *j)
+{
+    const json_t *backups = json_given(c->document, "backups");
+
+    if (j->nr == 0)
+        cli_say(cli, "The cluster %s is healthy.", c->name);
+    else
+        cli_say(cli, "The cluster %s %s. For details and advice: pgquorum doctor", c->name,
+                judgement_level(j) == FINDING_WRONG ? "NEEDS ATTENTION" : "works, but with risks");
+    for (unsigned i = 0; i < j->nr && i < STATUS_FINDINGS; i++)
+        print_line(cli, finding_level_name(j->list[i].level), colours[j->list[i].level], j->list[i].what);
+    if (j->nr > STATUS_FINDINGS)
+        cli_say(cli, "       and %u more", j->nr - STATUS_FINDINGS);
+    cluster_print(cli, c, FORMAT_PRETTY, false);
+    if (json_given(backups, "last_backup") != NULL)
+        cli_say(cli, "Last backup: %s, in %s", member_text(backups, "last_backup"), member_text(backups, "repository"));
+    else
+        cli_say(cli, "Last backup: none by pgquorum; run `pgquorum backup %s`", backups != NULL ? "now" : "setup");
+}
+
 static int report(struct cli *cli, struct cluster *c)
 {
     struct doctor d = {.cli = cli, .cluster = c};
     enum format format;
-    bool taken, quiet = cli_flag(cli, "quiet");
+    bool taken, status = strcmp(cli->verb->name, "status") == 0, quiet = status || cli_flag(cli, "quiet");
     int rv = format_get(cli, &format);
 
     if (rv == 0)
@@ -176,7 +197,9 @@ static int report(struct cli *cli, struct cluster *c)
     judgement_sort(&d.judgement);
     if (quiet)
         keep_what_needs_action(&d.judgement);
-    if (format == FORMAT_PRETTY)
+    if (status)
+        print_status(cli, c, &d.judgement);
+    else if (format == FORMAT_PRETTY)
         print_pretty(cli, &d.judgement);
     else if (!quiet || d.judgement.nr > 0)
         print_table(cli, &d.judgement, format);
@@ -187,9 +210,7 @@ static int report(struct cli *cli, struct cluster *c)
 
 int doctor_verb(struct cli *cli)
 {
-    struct cluster c = {0};
-    int rv = cli_text(cli, "bundle") != NULL ? doctor_bundle(cli, cli_text(cli, "bundle"), report) : report(cli, &c);
+    cluster_auto c = {0};
 
-    cluster_close(&c);
-    return rv;
+    return cli_text(cli, "bundle") != NULL ? doctor_bundle(cli, cli_text(cli, "bundle"), report) : report(cli, &c);
 }

@@ -1,28 +1,12 @@
 #include "cli/client/connection.h"
-#include "cli/client/foreign.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 /* dsn: how to connect. As Patroni, host and port of one member; or what a driver needs to find the right server itself,
  * also after a failover. */
 
 enum { ANSWER_TIMEOUT_MAX_S = 86400 };
-
-static const json_t *member_find(const struct cli *cli, const struct cluster *c, const char *role)
-{
-    const char *name = cli_text(cli, "member");
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(cluster_members(c), i, member)
-    {
-        bool suits = name != NULL ? strcmp(member_text(member, "name"), name) == 0 : member_has_role(member, role);
-
-        if (suits && member_text(member, "host")[0] != '\0' && !foreign_at_member(cli, member))
-            return member;
-    }
-    return NULL;
-}
 
 /* The index of the option's value among three; -1 if it is none of them. */
 static int choice(const char *value, const char *const names[3])
@@ -85,8 +69,7 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
         [VIA_VIP] = "the cluster has no working virtual IP",
         [VIA_PGBOUNCER] = "no PgBouncer was found; run `pgquorum pgbouncer setup` on each database host",
     };
-    struct buf text;
-    int rv = 0;
+    buf_auto text = {.max = 1 << 16};
 
     if (!cli_flag(cli, "via") && how->driver == FOR_NODE && how->only == NULL && !how->prefer_standby &&
         cluster_vip(c)[0] != '\0')
@@ -96,17 +79,13 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
     if (how->driver == FOR_NODE && how->route != VIA_VIP && how->only == NULL)
         return cli_error(cli, "node-postgres takes only one host. Give the cluster a virtual IP, or choose a host with "
                               "--member; with --via pgbouncer that leads to the primary");
-    buf_init(&text, 1 << 16);
     if (!connection_write(cli, c, how, &text))
-        rv = cli_error(cli, "%s", missing[how->route]);
-    else if (text.failed)
-        rv = cli_error(cli, "--dbname and --username: expected names in UTF-8");
-    if (rv == 0) {
-        cli_say(cli, "%s", buf_cstr(&text));
-        say_cost(cli, how);
-    }
-    buf_close(&text);
-    return rv;
+        return cli_error(cli, "%s", missing[how->route]);
+    if (text.failed)
+        return cli_error(cli, "--dbname and --username: expected names in UTF-8");
+    cli_say(cli, "%s", buf_cstr(&text));
+    say_cost(cli, how);
+    return 0;
 }
 
 int dsn_verb(struct cli *cli)
@@ -114,8 +93,8 @@ int dsn_verb(struct cli *cli)
     const char *format = cli_text(cli, "format"), *role;
     bool one = format == NULL || strcmp(format, "host") == 0;
     struct connection how = {0};
-    const json_t *member;
-    struct cluster c;
+    const json_t *member = NULL;
+    cluster_auto c = {0};
     int rv;
 
     if (cli_text(cli, "member") != NULL && cli_text(cli, "role") != NULL)
@@ -126,7 +105,10 @@ int dsn_verb(struct cli *cli)
         (rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c)) != 0)
         return rv;
     cluster_say_quorum(cli, &c);
-    member = member_find(cli, &c, role);
+    for (size_t i = 0; member == NULL && i < json_array_size(cluster_members(&c)); i++) {
+        if (member_is_asked_for(cli, json_array_get(cluster_members(&c), i), role))
+            member = json_array_get(cluster_members(&c), i);
+    }
     how.only = cli_text(cli, "member") != NULL ? member : NULL;
     how.prefer_standby = strcmp(role, "replica") == 0 || strcmp(role, "standby") == 0;
     if (member == NULL && (one || cli_text(cli, "member") != NULL))
@@ -135,6 +117,5 @@ int dsn_verb(struct cli *cli)
         cli_say(cli, "host=%s port=%d", member_text(member, "host"), (int)member_count(member, "port"));
     else
         rv = print_connection(cli, &c, &how);
-    cluster_close(&c);
     return rv;
 }

@@ -47,7 +47,9 @@ static void say_no(const struct cli *cli, const struct check *check, struct http
     const char *text = buf_cstr(&call->answer);
     json_auto_t *status = json_loads(text, 0, NULL);
 
-    if (call->err != 0)
+    if (call->err != 0 && cli->config_file == NULL && cli_has_no_cluster(cli))
+        cli_say(cli, "no: " CLI_NO_CLUSTER);
+    else if (call->err != 0)
         cli_say(cli, "no: the agent does not answer: %s", call->errmsg);
     else if (call->status != 503)
         cli_say(cli, "no: the answer has status %d", call->status);

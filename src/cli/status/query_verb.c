@@ -1,12 +1,13 @@
 #include "cli/client/foreign.h"
-#include "cli/internal.h"
+#include "cli/client/superuser.h"
 
 #include <errno.h>
 #include <libpq-fe.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* query: SQL on the leader or a member of a role. The connection is kept while --watch repeats. */
+/* query: SQL on the leader or a member of a role. The connection is kept while --watch repeats.
+ * psql: the same for a person. */
 
 struct query {
     struct cli *cli;
@@ -39,8 +40,15 @@ static PGconn *member_connect(const struct query *q, const json_t *member)
                           "fallback_application_name", NULL};
     const char *values[] = {member_text(member, "host"), port, cli_text(q->cli, "dbname"),
                             cli_text(q->cli, "username"), q->password, "5", "Patroni ctl", NULL};
+    PGconn *conn;
 
-    snprintf(port, sizeof(port), "%d", (int)json_integer_value(json_object_get(member, "port")));
+    snprintf(port, sizeof(port), "%d", (int)member_count(member, "port"));
+    conn = PQconnectdbParams(keys, values, 0);
+    /* A member's superuser stands in only if the caller has chosen no login. */
+    if (PQstatus(conn) == CONNECTION_OK || cli_flag(q->cli, "username") || getenv("PGUSER") != NULL ||
+        PQpass(conn)[0] != '\0' || q->cli->config->raft.data_dir == NULL || superuser_export(q->cli, member) != 0)
+        return conn;
+    PQfinish(conn);
     return PQconnectdbParams(keys, values, 0);
 }
 
@@ -62,40 +70,30 @@ static bool recovery_fits(const struct query *q, PGconn *conn)
 /* A connection to the first suitable member that answers; NULL none. */
 static PGconn *query_connect(const struct query *q)
 {
-    const char *name = cli_text(q->cli, "member");
-    PGconn *conn = NULL;
-    const json_t *member;
-    struct cluster c;
-    size_t i;
+    cluster_auto c = {0};
 
     if (cluster_find(q->cli, q->cli->args.texts_nr > 0 ? q->cli->args.texts[0] : NULL, &c) != 0)
         return NULL;
-    json_array_foreach(cluster_members(&c), i, member)
-    {
-        bool suits = name != NULL ? strcmp(member_text(member, "name"), name) == 0
-                                  : member_has_role(member, q->role);
+    for (size_t i = 0; i < json_array_size(cluster_members(&c)); i++) {
+        const json_t *member = json_array_get(cluster_members(&c), i);
+        PGconn *conn = member_is_asked_for(q->cli, member, q->role) ? member_connect(q, member) : NULL;
 
-        if (conn != NULL || !suits || member_text(member, "host")[0] == '\0' || foreign_at_member(q->cli, member))
-            continue;
-        conn = member_connect(q, member);
         if (PQstatus(conn) == CONNECTION_OK && recovery_fits(q, conn))
-            continue;
-        if (PQstatus(conn) != CONNECTION_OK)
+            return conn;
+        if (conn != NULL && PQstatus(conn) != CONNECTION_OK)
             fprintf(q->cli->io.err, "%s", PQerrorMessage(conn));
         PQfinish(conn);
-        conn = NULL;
     }
-    cluster_close(&c);
-    return conn;
+    return NULL;
 }
 
 /* One line with the time instead of a result; returns the exit code. */
-static int query_failed(const struct query *q, const char *text)
+static int query_failed(const struct query *q, const char *before, const char *text, const char *after)
 {
     char stamp[64];
 
     cli_timestamp(q->cli, 0, stamp, sizeof(stamp));
-    cli_say(q->cli, "%s\t%s", stamp, text);
+    cli_say(q->cli, "%s\t%s%.*s%s", stamp, before, (int)strcspn(text, "\n"), text, after);
     return 1;
 }
 
@@ -128,7 +126,7 @@ static void result_print(const struct query *q, const PGresult *result)
     const char *delimiter = cli_text(q->cli, "delimiter");
     int n = PQnfields(result);
     struct column *columns = calloc((size_t)n + 1, sizeof(*columns));
-    json_t *rows = json_array(), *objects = json_array();
+    json_auto_t *rows = json_array(), *objects = json_array();
 
     for (int i = 0; i < PQntuples(result); i++) {
         json_t *row = json_array(), *object = json_object();
@@ -150,37 +148,28 @@ static void result_print(const struct query *q, const PGresult *result)
         objects_print(q->cli->io.out, q->format, json_incref(objects));
     else if (n > 0)
         table_print(q->cli->io.out, q->format, NULL, columns, (size_t)n, rows);
-    json_decref(objects);
-    json_decref(rows);
     free(columns);
 }
 
 static int query_once(struct query *q)
 {
     const char *name = cli_text(q->cli, "member"), *state;
-    char text[CLI_TEXT_LEN];
     PGresult *result;
     int rv = 0;
 
     if (q->conn == NULL)
         q->conn = query_connect(q);
-    if (q->conn == NULL) {
-        if (name != NULL)
-            snprintf(text, sizeof(text), "No connection to member %s is available", name);
-        else
-            snprintf(text, sizeof(text), "No connection to role '%s' is available", q->role);
-        return query_failed(q, text);
-    }
+    if (q->conn == NULL && name != NULL)
+        return query_failed(q, "No connection to member ", name, " is available");
+    if (q->conn == NULL)
+        return query_failed(q, "No connection to role '", q->role, "' is available");
     result = PQexec(q->conn, q->sql);
     if (PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK) {
         result_print(q, result);
     } else {
         state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
-        snprintf(text, sizeof(text), state != NULL ? "ERROR, SQLSTATE: %s" : "%s",
-                 state != NULL ? state : PQerrorMessage(q->conn));
-        text[strcspn(text, "\n")] = '\0';
         fprintf(q->cli->io.err, "%s", PQerrorMessage(q->conn));
-        rv = query_failed(q, text);
+        rv = query_failed(q, state != NULL ? "ERROR, SQLSTATE: " : "", state != NULL ? state : PQerrorMessage(q->conn), "");
     }
     PQclear(result);
     if (PQstatus(q->conn) != CONNECTION_OK) {
@@ -202,10 +191,7 @@ static int query_options(struct query *q)
         return cli_error(cli, "--file and --command are mutually exclusive options");
     if (command == NULL && file == NULL)
         return cli_error(cli, "You need to specify either --command or --file");
-    rv = role_get(cli, "leader", &q->role);
-    if (rv == 0)
-        rv = format_get(cli, &q->format);
-    if (rv != 0)
+    if ((rv = role_get(cli, "leader", &q->role)) != 0 || (rv = format_get(cli, &q->format)) != 0)
         return rv;
     if (cli_text(cli, "format") == NULL)
         q->format = FORMAT_TSV;
@@ -236,4 +222,19 @@ int query_verb(struct cli *cli)
     free(q.sql);
     free(q.password);
     return rv;
+}
+
+int psql_verb(struct cli *cli)
+{
+    const char *argv[CLI_ARGS_MAX + 2] = {"psql"};
+    cluster_auto c = {0};
+    int rv = cluster_find(cli, NULL, &c);
+
+    if (rv != 0)
+        return rv;
+    cluster_say_quorum(cli, &c);
+    if (cluster_leader(&c) == NULL || foreign_at_member(cli, cluster_leader(&c)))
+        return cli_error(cli, "the cluster has no primary now; see `pgquorum status`");
+    memcpy((void *)&argv[1], (void *)cli->args.texts, cli->args.texts_nr * sizeof(argv[0]));
+    return superuser_export(cli, cluster_leader(&c)) != 0 ? 1 : client_exec(cli, argv);
 }

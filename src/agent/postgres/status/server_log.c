@@ -133,7 +133,7 @@ static const char *parse_line(const char *line, char ret[REASON_LEN])
     return first;
 }
 
-/* The fields of a timestamp do not count: PIDs in a container are as small as they are. */
+/* Digits of a timestamp, a user or a database do not count: PIDs in a container are as small as they are. */
 static bool prefix_has_pid(const char *line, const char *end, long pid)
 {
     for (const char *at = line; at < end && pid > 0; at++) {
@@ -142,7 +142,7 @@ static bool prefix_has_pid(const char *line, const char *end, long pid)
         if (!isdigit((unsigned char)*at))
             continue;
         if (strtol(at, &next, 10) == pid && *next != '.' && *next != ':' &&
-            (at == line || (at[-1] != '.' && at[-1] != '-')))
+            (at == line || (strchr(".-_", at[-1]) == NULL && !isalpha((unsigned char)at[-1]))))
             return true;
         at = next - 1;
     }

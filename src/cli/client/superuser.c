@@ -1,0 +1,73 @@
+#include "superuser.h"
+
+#include "cli/membership/local.h"
+#include "cli/migrate/migrate.h"
+#include "cli/setup/account.h"
+#include "pgquorum/programs.h"
+#include "pgquorum/text.h"
+
+#include <errno.h>
+#include <libpq-fe.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+int become_agent_user(const struct cli *cli)
+{
+    struct account_scope scope;
+
+    if (!local_enter(cli, &scope))
+        return cli_error(cli, "cannot switch to the user that runs pgquorum: %s", strerror(errno));
+    if (scope.entered)
+        unsetenv("HOME"); /* psql then takes that user's, for its history */
+    account_keep(&scope);
+    unsetenv("PGHOSTADDR"); /* these two would lead to another server */
+    unsetenv("PGSERVICE");
+    return 0;
+}
+
+/* The session takes the role that initdb made, so that new objects and \password do not go to the agent's role. */
+int superuser_export(const struct cli *cli, const json_t *member)
+{
+    static const char role_sql[] = "SELECT format('-c role=%s %s', regexp_replace(rolname, '[\\\\ ]', '\\\\\\&', 'g'),"
+                                   " $1::text) FROM pg_roles WHERE oid = 10";
+    static const char *const left_out[] = {"options", "application_name", NULL};
+    const struct config *config = cli->config;
+    const char *given = getenv("PGOPTIONS");
+    PQconninfoOption *login;
+    PGresult *role;
+    PGconn *conn;
+    int rv;
+
+    if (config->postgresql.data_dir == NULL || cli->nodes != NULL || cli_environ(cli, "DCS_URL") != NULL)
+        return cli_error(cli, "only a database host has the superuser's password. Run this on one, with sudo and "
+                              "without naming nodes");
+    if ((rv = become_agent_user(cli)) != 0)
+        return rv;
+    conn = connect_as(config, &config->postgresql.superuser, member_text(member, "host"),
+                      (int)member_count(member, "port"));
+    role = PQexecParams(conn, role_sql, 1, NULL, &given, NULL, NULL, 0);
+    login = PQntuples(role) == 1 ? PQconninfo(conn) : NULL;
+    if (login == NULL)
+        rv = cli_error(cli, "cannot log in to %s: %s", member_text(member, "name"), PQerrorMessage(conn));
+    else
+        setenv("PGOPTIONS", PQgetvalue(role, 0, 0), 1);
+    for (const PQconninfoOption *o = login; o != NULL && o->keyword != NULL; o++) {
+        if (o->envvar != NULL && o->val != NULL && !text_listed(left_out, o->keyword))
+            setenv(o->envvar, o->val, !same_text(o->keyword, "dbname"));
+    }
+    PQconninfoFree(login);
+    PQclear(role);
+    PQfinish(conn);
+    return rv;
+}
+
+int client_exec(const struct cli *cli, const char **argv)
+{
+    char path[2 * BIN_DIR_LEN], bin_dir[BIN_DIR_LEN];
+
+    (void)programs_of_node(cli->config, bin_dir);
+    snprintf(path, sizeof(path), "%s%s%s", bin_dir, bin_dir[0] != '\0' ? "/" : "", argv[0]);
+    fflush(NULL);
+    execvp(path, (char *const *)argv);
+    return cli_error(cli, "cannot run %s: %s", path, strerror(errno));
+}

@@ -1,0 +1,132 @@
+/* logs: the newest lines of this host's agent and PostgreSQL, each marked with its source. They come from the journal,
+ * or else from the agent's memory, and from the files of log.dir and of the logging collector. */
+
+#include "backup/copy.h"
+#include "cli/client/request.h"
+#include "os/program.h"
+#include "pgquorum/dynconf.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/support.h"
+#include "pgquorum/text.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum { LINES_DEFAULT = 50,
+       LINES_MAX = 1000000,
+       FOLLOW_MS = 1000,
+       OVERLAP_BYTES = 512 };
+
+struct logs {
+    const struct cli *cli;
+    int64_t lines;
+    json_t *shown; /* "cursor" of the journal, and by source the end of the text that is printed */
+};
+
+/* Clients choose parts of PostgreSQL's lines, so no control character reaches the terminal. */
+static void print_line(const struct logs *l, const char *source, const char *before, const char *text, size_t len)
+{
+    fprintf(l->cli->io.out, "%-8s | %s", source, before);
+    for (size_t i = 0; i < len; i++)
+        fputc(iscntrl((unsigned char)text[i]) && text[i] != '\t' ? '?' : text[i], l->cli->io.out);
+    fputc('\n', l->cli->io.out);
+}
+
+/* PostgreSQL's lines pass through tee (start_log.c), and have their own time and level. */
+static void print_entry(const void *ctx, const char *line, size_t len)
+{
+    static const char *const of_postgres[] = {"tee", "cat", "postgres", NULL};
+    const struct logs *l = ctx;
+    json_auto_t *entry = json_loadb(line, len, 0, NULL);
+    const json_t *bytes = json_object_get(entry, "MESSAGE"); /* an array, unless it is printable */
+    const char *program = member_text(entry, "_COMM"), *source = same_text(program, "systemd") ? "systemd" : "agent";
+    char time[COPY_TIME_LEN], before[2 * COPY_TIME_LEN] = "", priority = member_text(entry, "PRIORITY")[0];
+    buf_auto text = {.max = len + 1};
+
+    if (entry == NULL)
+        return;
+    buf_printf(&text, "%s", member_text(entry, "MESSAGE"));
+    for (size_t i = 0; i < json_array_size(bytes); i++)
+        buf_append(&text, &(char){(char)json_integer_value(json_array_get(bytes, i))}, 1);
+    if (text_listed(of_postgres, program))
+        source = "postgres";
+    else
+        snprintf(before, sizeof(before), "%s %s%s",
+                 copy_time_text(strtoull(member_text(entry, "__REALTIME_TIMESTAMP"), NULL, 10), time),
+                 priority == '2' || priority == '3' ? "ERROR: " : "", priority == '4' ? "WARNING: " : "");
+    print_line(l, source, before, buf_cstr(&text), text.len);
+    json_object_set(l->shown, "cursor", json_object_get(entry, "__CURSOR"));
+}
+
+/* Returns whether the journal has ever had a line of the unit. */
+static bool print_journal(const struct logs *l)
+{
+    const char *cursor = member_text(l->shown, "cursor");
+    json_auto_t *from = cursor[0] != '\0' ? json_sprintf("--after-cursor=%s", cursor)
+                                          : json_sprintf("--lines=%d", (int)l->lines);
+    const char *const argv[] = {"journalctl", "--unit=pgquorum", "--output=json", "--all", "--quiet",
+                                json_string_value(from), NULL};
+    buf_auto errors = {.max = ERRMSG_LEN};
+
+    (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDERR, .line = print_entry, .ctx = l},
+                      &errors);
+    return json_object_get(l->shown, "cursor") != NULL;
+}
+
+/* `text` is the end of a log. Prints the whole lines after those of the last call, or at first the newest ones. */
+static void print_new(const struct logs *l, const char *name, const char *text)
+{
+    const char *shown = json_string_value(json_object_get(l->shown, name)), *end = strrchr(text, '\n');
+    const char *at = shown != NULL ? strstr(text, shown) : NULL;
+    size_t whole = end != NULL ? (size_t)(end + 1 - text) : 0, kept = whole < OVERLAP_BYTES ? whole : OVERLAP_BYTES;
+    int64_t left = 0;
+
+    for (const char *next = text; (next = strchr(next, '\n')) != NULL; next++)
+        left++;
+    for (at = at != NULL ? at + strlen(shown) : text; at < text + whole; at = strchr(at, '\n') + 1) {
+        if (shown != NULL || left-- <= l->lines)
+            print_line(l, starts_with(name, "agent") ? "agent" : "postgres", "", at, strcspn(at, "\n"));
+    }
+    json_object_set_new(l->shown, name, json_stringn_nocheck(text + whole - kept, kept));
+}
+
+/* False, with errmsg, if there is no log to read. */
+static bool print_logs(const struct logs *l, char errmsg[ERRMSG_LEN])
+{
+    const struct cli *cli = l->cli;
+    bool journal = print_journal(l);
+    json_auto_t *texts = journal ? NULL : request_local(cli, "GET", "/logs", NULL, errmsg);
+    const char *name;
+    json_t *text;
+
+    texts = texts != NULL ? texts : json_object();
+    support_read_logs(texts, cli->config->log.dir, cli->config->postgresql.data_dir,
+                      cli->config_owner != 0 ? cli->config_owner : geteuid());
+    if (json_object_get(texts, "agent_file") != NULL)
+        json_object_del(texts, "agent");
+    json_object_foreach(texts, name, text)
+        print_new(l, name, member_text(texts, name));
+    return journal || json_object_size(texts) > 0;
+}
+
+int logs_verb(struct cli *cli)
+{
+    json_auto_t *shown = json_object();
+    struct logs l = {.cli = cli, .lines = LINES_DEFAULT, .shown = shown};
+    const char *lines = cli_text(cli, "lines");
+    char errmsg[ERRMSG_LEN] = "";
+    int rv;
+
+    if (lines != NULL && (!value_parse_int_text(lines, NULL, &l.lines) || l.lines < 1 || l.lines > LINES_MAX))
+        return cli_usage_error(cli, "--lines: expected 1 to %d", LINES_MAX);
+    if ((rv = cli_open(cli)) != 0)
+        return rv;
+    if (!print_logs(&l, errmsg))
+        return cli_error(cli, "the journal has no line of pgquorum that this user may read, and: %s", errmsg);
+    while (cli_flag(cli, "follow") && fflush(cli->io.out) == 0) {
+        cli_sleep_ms(FOLLOW_MS);
+        (void)print_logs(&l, errmsg);
+    }
+    return 0;
+}

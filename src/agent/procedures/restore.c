@@ -325,10 +325,11 @@ static void copy(struct procedure_call *c)
 static void cancel(struct procedure_call *c)
 {
     const struct state_transition *t = transition(c);
+    const struct state_member *m = state_find_member(c->view->state, worker(c));
+    bool has_copy = is_ready(c) && m != NULL && state_admission(m->node_id) < c->record->id; /* not on a new host */
 
     procedure_say(c, "Canceled on request");
-    if (has_begun(c) && t->phase == TRANSITION_PREPARING && t->reserved == 0 &&
-        is_ready(c) && !t->beside)
+    if (has_begun(c) && t->phase == TRANSITION_PREPARING && t->reserved == 0 && has_copy && !t->beside)
         change(c, TRANSITION_RETURN);
     clean_up_and_end(c);
 }

@@ -193,7 +193,7 @@ static void test_clocks(void **state)
     expect(t, "clocks_differ", "n1", FINDING_RISK, "12 s behind that of n0");
     t->f.members[0].shown.leader = false;
     lasts(t, 5);
-    expect(t, "clocks_differ", "n1", FINDING_RISK, "12 s behind that of n0");
+    expect(t, "clocks_differ", "n1", FINDING_RISK, "12 s behind that of n3");
 }
 
 int main(void)

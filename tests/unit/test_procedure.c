@@ -443,10 +443,12 @@ static void test_a_later_releases_procedure_can_be_canceled(void **unused)
 /* The record claims a turn that the leader never gets: a restart in place that nothing called for. */
 static void test_a_breach_fails_the_procedure_and_does_nothing(void **unused)
 {
-    char data[100];
+    char data[200];
 
     (void)unused;
-    snprintf(data, sizeof(data), "{\"leads\":true,\"started\":%llu,\"unknown\":[1]}",
+    snprintf(data, sizeof(data),
+             "{\"leads\":true,\"started\":%llu,\"unknown\":[1],"
+             "\"streaming\":false,\"in_place\":false,\"lowered\":false}",
              (unsigned long long)s[0].postmaster_start_us);
     begin_record(PROCEDURE_ROLLING_RESTART, "restart", "{}", data);
     procedure_next(&view, newest(), &watch, &step);

@@ -284,8 +284,10 @@ static void read_record(struct procedure_call *c, const json_t *data)
 /* The call still borrows from `data`, so the changes go into a copy. */
 static char *data_text(const struct procedure_call *c, unsigned machines, json_t *data)
 {
-    json_auto_t *next = json_struct_write(common_data_keys(), &c->common, json_copy(data));
+    json_auto_t *next = json_copy(data);
 
+    if (machines != 0) /* otherwise the record is of a later release */
+        json_struct_write(common_data_keys(), &c->common, next);
 #define WRITE(machine)                        \
     if (machines & (1U << MACHINE_##machine)) \
         json_struct_write(machine##_data_keys(), &c->machine, next);

@@ -17,6 +17,7 @@ add_library(sim STATIC
   sim_upgrade.c
   sim_run.c
   sim_scenario.c
+  sim_scrub.c
   sim_setup.c
   sim_shrink.c
   sim_slots.c
@@ -54,12 +55,12 @@ function(sim_test name source)
 endfunction()
 sim_test(test_sim test_sim.c)
 sim_test(test_sim_pg test_sim_pg.c)
-foreach(topic arrival fork membership failsafe ttl histories formats format_switch procedure reinit restore upgrade stop hang sessions yield damage serving)
+foreach(topic arrival fork membership failsafe ttl histories formats format_switch procedure reinit scrub restore upgrade stop hang sessions yield damage serving)
   sim_test(test_sim_${topic} test_${topic}.c)
 endforeach()
 sim_test(test_sim_many_members test_many_members.c)
 target_link_options(test_sim_many_members PRIVATE -Wl,--wrap=agent_run,--wrap=peers_send)
 target_link_options(test_sim_formats PRIVATE -Wl,--wrap=state_apply)
 explorations(test_sim test_sim_procedure test_sim_restore test_sim_upgrade test_sim_membership test_sim_failsafe
-  test_sim_histories test_sim_formats test_sim_damage test_sim_ttl test_sim_sessions)
+  test_sim_histories test_sim_formats test_sim_damage test_sim_ttl test_sim_sessions test_sim_scrub)
 set_tests_properties(test_sim_many_members PROPERTIES LABELS exploration-long) # it compares averages of many runs

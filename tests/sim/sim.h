@@ -91,6 +91,7 @@ struct sim_node {
     uint64_t reinit_commit; /* sim_upgrade.committed when a plan's operator last had it recreated */
     struct sim_turn turn;
     struct sim_job job;
+    struct sim_damage damage;
     struct config config;
     struct port_clock clock;
     struct fake_fs *fs;
@@ -142,6 +143,7 @@ struct sim {
     struct sim_stop stop;
     struct sim_restore restore;
     struct sim_upgrade upgrade;
+    struct sim_scrub scrub;
     uint64_t procedures_version; /* the newest that any node has applied */
     unsigned branches_nr;
     struct sim_agenda *agenda; /* sim_fault.h */

@@ -579,6 +579,7 @@ static void check_newest(struct sim_node *n, const struct state *state)
     note_lock(s, &state->lock);
     sim_commands_applied(s, state);
     sim_restore_applied(s, state);
+    sim_scrub_applied(s, state);
     c->lock = state->lock;
     check_request(s, state);
     if (state->request.last_id != 0 && strncmp(state->request.last_reason, "done", 4) == 0)

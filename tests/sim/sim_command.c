@@ -105,6 +105,8 @@ static const struct row {
     {"upgrade-rollback", PROCEDURE_UPGRADE, NULL, ROLLBACK_REQUEST, 4, true},
     {"upgrade-redo", PROCEDURE_UPGRADE, NULL, REDO_REQUEST, 6, true},
     {"upgrade-finish", PROCEDURE_UPGRADE, NULL, FINISH_REQUEST, 2, true},
+    {"scrub", PROCEDURE_SCRUB, no_arguments, NO_REQUEST, 4, false},
+    {"scrub-cancel", PROCEDURE_SCRUB, NULL, CANCEL_REQUEST, 1, false},
 };
 enum { ROWS = sizeof(rows) / sizeof(rows[0]) };
 _Static_assert((int)ROWS <= (int)SIM_STATS_COMMANDS, "the statistics have room for every command");

@@ -407,6 +407,7 @@ static int order_seen(void *ctx, const struct pg_order *order)
     sim_check_order(n, order);
     sim_procedure_order(n, order);
     sim_restore_order(n, order);
+    sim_scrub_order(n, order);
     sim_stop_order(n, order);
     return 0;
 }
@@ -502,6 +503,7 @@ void sim_start_agent(struct sim_node *n)
         return;
     }
     open_agent(n);
+    sim_scrub_publish(n);
     n->agent_up = true;
     sim_touch(n);
 }
@@ -574,6 +576,7 @@ void sim_wipe(struct sim_node *n)
 {
     assert(!n->up);
     fake_fs_wipe(n->fs);
+    sim_scrub_wiped(n);
     sim_check_wiped(n, true);
 }
 
@@ -639,6 +642,7 @@ void sim_heal(struct sim *s)
         n->agent_frozen_until_ms = n->guard.frozen_until_ms = 0;
         n->stopped_ms = RESTART_MS;
         sim_pg_heal(&n->pg);
+        n->pg.data.pages = SIM_PAGES_CLEAN;
         sim_touch(n);
         if (!n->up)
             sim_power_on(n);
@@ -788,7 +792,9 @@ static void run_agent(struct sim_node *n)
     }
     sim_check_node(n);
     sim_slots_check_node(n);
+    sim_scrub_check(n);
     sim_job_step(n);
+    sim_scrub_step(n);
     if (n->exited || n->fatal) {
         node_stop_agent(n);
         n->start_ms = n->sim->world.now_ms + n->stopped_ms;

@@ -2,6 +2,7 @@
 #define PGQUORUM_TESTS_SIM_PG_H
 
 #include "sim_pg_sync.h"
+#include "sim_scrub.h"
 #include "sim_slots.h"
 #include "sim_pg_wal.h"
 
@@ -102,6 +103,7 @@ struct sim_pg_slot {
 
 struct sim_data {
     enum pg_data kind;
+    enum sim_pages pages;
     bool half_rewound, standby_signal, lent;
     bool untouched;                  /* KEPT_UNTOUCHED_FILE */
     bool unresolved, control_hidden; /* lent to a major upgrade; pg_upgrade has renamed pg_control */

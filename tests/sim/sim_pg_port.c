@@ -771,6 +771,7 @@ static void step_clone(struct sim_pg *pg)
             return;
         }
         sim_clients_destroyed(pg, (struct sim_pos){0}, "replaced by a copy");
+        pg->node->damage.kept = pg->node->damage.kept || pg->order.heals;
         pg->data = (struct sim_data){.kind = PG_DATA_HALF};
         set_data(pg, PG_DATA_HALF, false);
         next_phase(pg, pg_takes(pg, CLONE_MS));
@@ -798,6 +799,10 @@ static void step_clone(struct sim_pg *pg)
         .vacuum_at_lsn = from->data.vacuum_at_lsn,
     };
     next.flush_lsn = next.replay_lsn = next.consistent_lsn = next.min_recovery_lsn = next.wal.lsn;
+    if (!sim_scrub_copy(pg->node, from->node, &next.pages)) {
+        order_end(pg, ERR_CHILD, "pg_basebackup: error: checksum error occurred");
+        return;
+    }
     pg->data = next;
     set_data(pg, PG_DATA_USED, false);
     pg->facts.standby_signal = true;

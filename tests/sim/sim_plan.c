@@ -449,6 +449,12 @@ static void draw_procedures(struct draw *d, struct sim_plan *plan, uint64_t run_
 
         sim_plan_add(plan, &item);
     }
+    for (uint64_t at_ms = from_ms; at_ms < end_ms; at_ms += below(d, 60000)) {
+        struct sim_item item = {.at_ms = at_ms + 1, .fault = SIM_FAULT_BAD_PAGE, .target = draw_target(d)};
+
+        item.number = SIM_PAGES_BAD + below(d, SIM_PAGES_NR - SIM_PAGES_BAD);
+        sim_plan_add(plan, &item);
+    }
 }
 
 void sim_plan_draw(struct sim_plan *plan, uint64_t seed)

@@ -1,5 +1,6 @@
 #include "pgquorum/jobs.h"
 #include "pgquorum/json.h"
+#include "pgquorum/matched_texts.h"
 #include "pgquorum/text.h"
 #include "sim_check.h"
 #include "sim_members.h"
@@ -148,6 +149,8 @@ static void begin(struct sim_node *n, const struct job_request *wanted)
     check_lent(n);
     if (starts_with(job->kind, "upgrade_"))
         sim_upgrade_begin(n, wanted->arguments);
+    if (is(job, "scrub"))
+        sim_scrub_begin(n);
     job->counts = json_is_true(json_object_get(wanted->arguments, "counts"));
     job->writes_ms = 0;
     if (is(job, "restore_copy") && !(s->restore.failing != NULL && s->restore.fails_early) &&
@@ -209,6 +212,18 @@ static void end_upgrade_job(struct sim_node *n)
         report(n, result != NULL ? "result" : "error", result != NULL ? result : json_string("it has failed"));
 }
 
+static void end_scrub(struct sim_node *n)
+{
+    bool waited = n->damage.patience_ms != 0;
+    json_t *result = sim_scrub_end(n);
+
+    n->job.due_ms = result != NULL ? 0 : n->sim->world.now_ms + 20;
+    if (result != NULL)
+        report(n, "result", result);
+    else if (!waited)
+        report(n, "progress", json_string(TEXT_AWAITS_CHECKPOINT));
+}
+
 static void end(struct sim_node *n)
 {
     struct sim_job *job = &n->job;
@@ -236,7 +251,10 @@ static void end(struct sim_node *n)
         report(n, "result", json_pack("{s:I}", "lsn", (json_int_t)job->data->checkpoint_lsn));
     } else if (starts_with(job->kind, "upgrade_")) {
         end_upgrade_job(n);
+    } else if (is(job, "scrub")) {
+        end_scrub(n);
     } else {
+        s->scrub.checkpoints += is(job, "checkpoint");
         if (is(job, "restore_release"))
             *job->data = (struct sim_data){0};
         report(n, "result", json_object());

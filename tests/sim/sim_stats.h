@@ -40,6 +40,8 @@
     X(RESTORE_UNDONE, "a restore was undone")                                                                  \
     X(UPGRADE_COMMITTED, "a major upgrade was committed")                                                      \
     X(VERSION_RETURNED, "an upgrade was rolled back, or its rollback canceled")                                \
+    X(DAMAGED_HANDED_OVER, "a primary with damaged pages handed over")                                         \
+    X(DAMAGED_RECREATED, "a standby with damaged pages was recreated")                                         \
     X(FROZEN_PAST_LEASE, "a host was frozen for longer than its lease")
 
 enum sim_situation {

@@ -25,6 +25,7 @@ static struct procedure_clock watch;
 static struct schedule_clock schedule;
 static struct procedure_step step;
 static json_t *config;
+static const struct dynconf dynconf;
 
 static void lead(unsigned member)
 {
@@ -46,6 +47,7 @@ static int setup(void **unused)
     view = (struct procedure_view){
         .now_ms = 1000, .members_nr = MEMBERS, .self = "n1", .config = config, .procedures = &state.procedures};
     view.state = &state;
+    view.dynconf = &dynconf;
     watch = (struct procedure_clock){0};
     schedule = (struct schedule_clock){0};
     for (unsigned i = 0; i < MEMBERS; i++) {
@@ -257,6 +259,21 @@ static void test_falls_back_to_the_primary_and_then_fails(void **unused)
     after(3000);
     assert_int_equal(newest()->state, PROCEDURE_FAILED);
     assert_null(strstr(newest()->log, "a secret"));
+}
+
+/* S76 */
+static void test_a_damaged_member_is_not_backed_up(void **unused)
+{
+    (void)unused;
+    s[0].damage.state = s[1].damage.state = DAMAGE_SUSPECTED;
+    add(PROCEDURE_BACKUP, PROCEDURE_RUNNING, "{\"type\": \"full\"}");
+    after(0);
+    expect_said("from the standby n2");
+    report(0, "serve", SERVING);
+    report(2, "backup", "\"error\": \"no space\"");
+    after(0);
+    after(3000);
+    expect_said("from the standby n2");
 }
 
 static void begin_with_standbys_on_the_archive(void)
@@ -719,6 +736,7 @@ int main(int argc, char **argv)
         TEST(test_the_authority_changes_once_all_have_it),
         TEST(test_a_long_backup_has_no_deadline),
         TEST(test_falls_back_to_the_primary_and_then_fails),
+        TEST(test_a_damaged_member_is_not_backed_up),
         TEST(test_a_standby_that_has_just_started_is_awaited),
         TEST(test_a_standby_that_never_streams_is_given_up),
         TEST(test_a_failover_is_no_fault_of_the_standby),

@@ -115,6 +115,45 @@ static void test_clone_source(void **state)
     assert_string_equal(copied(&s), "n2");
 }
 
+/* S76 */
+static void test_damaged_member_is_no_source(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    setup(&s);
+    s.v.peers[1].clonefrom = s.v.peers[1].bad_pages = true;
+    assert_string_equal(copied(&s), "n2");
+    s.v.peers[0].bad_pages = true;
+    assert_string_equal(copied(&s), "n4");
+    s.v.last.clone_failed_ms = NOW;
+    s.v.last.clone_failures = 1;
+    assert_string_equal(copied(&s), "n4");
+    s.v.peers[1].bad_pages = false; /* the attempts take turns */
+    assert_string_equal(copied(&s), "n4");
+    s.v.last.clone_failures = 2;
+    assert_string_equal(copied(&s), "n3");
+    s.v.asked.from_leader = true;
+    assert_string_equal(copied(&s), "n2");
+    s.v.asked.from_leader = false;
+    s.v.peers[1].bad_pages = s.v.peers[2].bad_pages = true;
+    assert_string_equal(copied(&s), "n2");
+}
+
+/* Only the primary's copy has all that this node has confirmed, so it first leaves the set, if it can be replaced there. */
+static void test_listed_node_beside_a_damaged_leader(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    setup(&s);
+    s.v.sync.active = s.v.sync.member = s.v.peers[0].bad_pages = true;
+    s.v.peers[1].sync_usable = s.v.peers[2].sync_usable = false;
+    assert_string_equal(copied(&s), "n2");
+    s.v.peers[2].sync_usable = true;
+    assert_null(ha_clone_source(&s.v, &s.v.peers[0]));
+}
+
 /* A node that counts as complete lost its data: a copy that could lack a confirmed write must not count as it. */
 static void test_listed_node_is_copied_from_the_leader(void **state)
 {
@@ -315,6 +354,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_cascade),
         cmocka_unit_test(test_clone_source),
+        cmocka_unit_test(test_damaged_member_is_no_source),
+        cmocka_unit_test(test_listed_node_beside_a_damaged_leader),
         cmocka_unit_test(test_listed_node_is_copied_from_the_leader),
         cmocka_unit_test(test_restore_without_leader),
         cmocka_unit_test(test_standby_leader),

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-enum { HEARD_MS = 2000 }; /* by then every member that lives has said how it is */
+enum { HEARD_MS = 2000 };             /* by then every member that lives has said how it is */
 enum { CLONE_LAG_BYTES = 128 << 20 }; /* the default of wal_keep_size */
 
 static bool serves(const struct ha_view *v, const struct ha_peer *p)
@@ -116,9 +116,7 @@ const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_p
     }
     if (ha_must_prove_writes(v)) /* with another synchronous standby, the holder soon releases this one */
         return holder->bad_pages && in_sync ? NULL : holder;
-    if (found == 0)
-        return holder;
-    wanted = (unsigned)(v->node_id % found); /* several new nodes do not all take the same one */
+    wanted = found != 0 ? (unsigned)((v->node_id + v->last.clone_failures) % found) : 0; /* varies by node and try */
     for (unsigned i = 0; i < v->peers_nr; i++) {
         if (may_be_copied(v, &v->peers[i], holder) && wanted-- == 0)
             return &v->peers[i];

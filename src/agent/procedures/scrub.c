@@ -195,7 +195,7 @@ static void choose(struct procedure_call *c)
     EACH_MEMBER(c, m)
     {
         heals = heals || (just_damaged(c, m) && barred(c->view) == NULL);
-        away = json_is_object(outcome(c, m)) && !runs(m) ? m : away;
+        away = json_is_object(outcome(c, m)) && !(runs(m) && (m->leader || m->status->streaming)) ? m : away;
         if (just_damaged(c, m) && obstacle(c, m) == NULL && (next == NULL || m->leader))
             next = m;
     }
@@ -210,20 +210,19 @@ static void choose(struct procedure_call *c)
             return;
         }
     }
-    if (next == NULL) {
-        if (heals && away != NULL && c->waited_ms < MEMBER_MS)
-            procedure_wait(c, away, "its PostgreSQL does not run");
-        else
-            finish(c);
-        return;
-    }
-    if (next->leader)
+    if (next == NULL && heals && away != NULL && c->waited_ms < MEMBER_MS) {
+        procedure_wait(c, away, "it does not stream"); /* as after the handover */
+    } else if (next == NULL) {
+        finish(c);
+    } else if (next->leader) {
         procedure_say(c, "Switching over from %s to a clean member", next->name);
-    else
+        c->scrub.handed_over = true;
+        procedure_go(c, SCRUB_HAND_OVER, next->name);
+    } else {
         procedure_say(c, "Recreating member %s from the primary", next->name);
-    c->scrub.handed_over = c->scrub.handed_over || next->leader;
-    c->scrub.reinit_us = next->status->reinit_us;
-    procedure_go(c, next->leader ? SCRUB_HAND_OVER : SCRUB_RECREATE, next->name);
+        c->scrub.reinit_us = next->status->reinit_us;
+        procedure_go(c, SCRUB_RECREATE, next->name);
+    }
 }
 
 /* The other members still get their turn. */

@@ -15,6 +15,7 @@ from init_lab import CLIENT_ROLE, InitHost
 from lab import plain_postgres, processes
 from lab.backends import namespaces
 from lab.cluster import PASSWORD
+from lab.features.reboot import stand_in
 from lab.processes import wait_for
 from lab.sql import query
 from lab.writer import CREATE
@@ -130,7 +131,10 @@ class LifeHost(InitHost):
             self.execute("umount", "--lazy", place.path, as_root=True)
 
     def terminal(self, *words):
-        return Terminal(self, [self.cluster.binary, "-c", self.config_path, *words])
+        # `reboot` must never reach this machine's systemd.
+        user = [] if self.clock_offset else namespaces.as_owner()  # with a wrong clock, Terminal drops root
+        harmless = [*user, "env", f"PATH={stand_in(self)}"] if "reboot" in words else []
+        return Terminal(self, [*harmless, self.cluster.binary, "-c", self.config_path, *words])
 
     def ask(self, *words):
         """The result of a command that only reads."""

@@ -195,6 +195,18 @@ def reinstall(owner):
     return join(owner, host)
 
 
+def reboot(owner):
+    """The host's systemctl is a stand-in, so the owner switches it off and on."""
+    host = owner.random.choice(owner.lab.hosts)
+    if not owner.run("reboot", "--timeout=15", host=host):
+        owner.chores["end the turn to reboot"] = lambda: not owner.open("reboot") or owner.run("reboot", "--cancel")
+        return False
+    host.cut_power()
+    owner.last_fault = time.monotonic()
+    host.start()
+    return True
+
+
 def general(fault):
     """A fault of the other profiles."""
     return lambda owner: fault(owner.lab, owner.random, 0)
@@ -206,6 +218,7 @@ TABLE = [
     Row("resume", COMMAND, 8, lambda o: o.paused, cli("resume", "--wait")),
     Row("restart", COMMAND, 0.5, always, lambda o: o.run("restart", o.random.choice(o.lab.nodes), "--force")),
     Row("rolling restart", COMMAND, 1, always, cli("restart", "--rolling", "--force"), True),
+    Row("reboot", COMMAND, 1.5, lambda o: not o.faults and not o.paused, reboot),
     Row("reinit", COMMAND, 0.5, lambda o: o.application.primary(), lambda o: o.run("reinit", standby(o), "--force")),
     Row("scrub", COMMAND, 1.5, always, cli("scrub", "--fast"), True),
     Row("procedure cancel", COMMAND, 6, lambda o: o.running(), cli("procedure", "cancel")),

@@ -41,6 +41,10 @@ struct dynconf {
     uint32_t scrub_every_ms;        /* ours, 0 = never */
     uint64_t scrub_rate;            /* ours: bytes a second, 0 = unlimited */
     bool auto_heal;                 /* ours: a scrub replaces a damaged member's data */
+    struct {
+        unsigned days;              /* on which it opens: a bit for each, from Sunday; 0 all */
+        unsigned start_s, length_s; /* UTC */
+    } window;                       /* ours: maintenance_window; zero = none */
     bool slots_strict;            /* ours: nobody takes over who would lose a declared slot */
     json_t *slots;           /* object or NULL: those that this kind of cluster keeps */
     json_t *slots_elsewhere; /* ... and the others, for when it becomes a standby cluster, or ceases to be one */

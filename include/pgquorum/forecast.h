@@ -3,9 +3,12 @@
 
 #include "pgquorum/agent.h"
 #include "pgquorum/eligibility.h"
+#include "pgquorum/procedure.h"
 
 /* What would follow the loss of a member, as one node sees the cluster now. It is the source of
  * `explain`, `doctor`, the dashboard and the metrics. */
+
+enum { EXPLAIN_LEN = 640 };
 
 struct forecast_member {
     struct agent_member shown;
@@ -17,6 +20,7 @@ struct forecast {
     struct ha_view view;
     bool failsafe; /* a failsafe record is in force */
     bool membership_changing;
+    const struct state_procedure *reboot; /* the open turn to reboot; NULL none */
     unsigned sync_standbys;
     unsigned voters, voters_reachable, voters_needed;
     char missing[REASON_LEN]; /* the unreachable voters */
@@ -41,5 +45,8 @@ bool forecast_successor(const struct forecast *f, struct ha_peer *ret);
 unsigned forecast_failures_tolerated(const struct forecast *f);
 /* Whether the lock holder runs as a writable primary or as the standby leader. */
 bool forecast_leader_ready(const struct forecast *f);
+/* Whether writes would go on, or resume automatically, if any one member stopped now. The text says why not. It leaves
+ * turns to reboot aside. */
+enum stop_verdict forecast_stop(const struct forecast *f, char ret[EXPLAIN_LEN]);
 
 #endif

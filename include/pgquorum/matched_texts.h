@@ -20,9 +20,12 @@
 #define TEXT_FORMAT_LACKING "has not reported support for command format" /* dcs_supports() */
 #define TEXT_LOCAL_KEY "belongs in the local configuration file"          /* a warning of dynconf_parse() */
 
+#define TEXT_NO_SPARE "this cluster cannot spare a member: " /* begins GET /may-stop for STOP_NEVER_SAFE */
+
 #define TEXT_REPLAY_FAILED "PostgreSQL ended during WAL replay: " /* begins pg_facts.failure */
 
-#define TEXT_SERVING "serving "                                                             /* the progress of the job "serve", followed by the data directory */
+#define TEXT_SERVING "serving " /* the progress of the job "serve", followed by the data directory */
+
 #define TEXT_AWAITS_CHECKPOINT "it waits for a checkpoint, and then reads some pages again" /* the job "scrub" */
 
 /* Stored: begins the author of the first dynamic configuration if a bootstrap followed. */

@@ -18,9 +18,11 @@
 #define PROCEDURE_BACKUP "backup"
 #define PROCEDURE_BACKUP_VERIFY "backup_verify"
 #define PROCEDURE_SCRUB "scrub"
+#define PROCEDURE_REBOOT "reboot"
 #define PROCEDURE_RESTORE "restore"
 #define PROCEDURE_UPGRADE "upgrade"
 #define PROCEDURE_CANCEL "cancel" /* state_procedure.request */
+#define AUTHOR_WINDOW "maintenance_window"
 
 struct procedure_member {
     const char *name;
@@ -28,6 +30,10 @@ struct procedure_member {
     bool leader, may_lead;
     bool barred, set_aside; /* by a transition (state_transition.h) */
 };
+
+enum stop_verdict { STOP_NOT_NOW,
+                    STOP_NEVER_SAFE, /* all is at rest, but this cluster cannot spare every member */
+                    STOP_SAFE };
 
 struct procedure_view {
     uint64_t now_ms;
@@ -47,6 +53,7 @@ struct procedure_view {
     const struct dynconf *dynconf;
     const char *best_successor;    /* the best standby for a switchover; NULL none */
     const char *session_successor; /* likewise, of those that accept sessions */
+    enum stop_verdict stop;        /* judged only during a turn to reboot, and in the maintenance window */
 };
 
 /* How long one node has seen the record wait. Starts zeroed. */
@@ -106,9 +113,15 @@ struct schedule_clock {
     uint32_t timeline;
     uint64_t since_ms;
 };
-/* While none runs: whether a backup, a proof, a scrub or a switchover is due, or a parked upgrade has work. Then *ret is its
- * next record, to be closed. */
+/* While none runs: whether a backup, a proof, a scrub, a restart or a switchover is due, or a parked upgrade has work.
+ * Then *ret is its next record, to be closed. */
 bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret);
+/* The turn to reboot that runs or is parked; NULL none. */
+const struct state_procedure *reboot_turn(const struct state_procedures *all);
+/* Whether the parked turn is over. Then *ret is its last record, to be closed. */
+bool reboot_over(const struct procedure_view *v, struct state_procedure *ret);
+/* When the maintenance window opened; 0 if it is closed. */
+uint64_t window_opened_us(const struct dynconf *d, uint64_t wall_us);
 /* The version has changed, and pgBackRest's stanza-upgrade has not succeeded yet. */
 bool upgrade_stanza_due(const struct state_procedures *all);
 /* Why the keeper, with this status (NULL unknown), may lack the data that it kept; NULL if nothing says so. */

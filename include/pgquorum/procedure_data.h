@@ -96,6 +96,11 @@ JSON_STRUCT(scrub_data, SCRUB_DATA)
     X(TEXT, obstacle) /* why the data could not be kept beside a new copy */
 JSON_STRUCT(scrub_result, SCRUB_RESULT)
 
+#define REBOOT_ARGUMENTS(X) X(TEXT, member) X(FLAG, force) /* also with STOP_NEVER_SAFE */
+JSON_STRUCT(reboot_arguments, REBOOT_ARGUMENTS)
+#define REBOOT_DATA(X) X(U64, agent_started_us) /* of the member, when it was told to reboot */
+JSON_STRUCT(reboot_data, REBOOT_DATA)
+
 #define PLACE_STANDBY "standby"     /* the data directory of a standby, while the primary serves */
 #define PLACE_BESIDE "beside"       /* a new directory */
 #define PLACE_OVERWRITE "overwrite" /* the data directory of any member, also of the only one */

@@ -51,7 +51,7 @@ LONG = pytest_files("cluster", "endurance large_data")
 OVERLOAD = pytest_files("cluster", "overload")
 FEATURES: dict[str, tuple[str, ...]] = {}
 for feature, patterns in {
-    "procedures": "*backup* restore* proof copy pgbackrest *upgrade* release* rotat* procedures",
+    "procedures": "*backup* restore* proof copy pgbackrest *upgrade* release* rotat* procedures reboot",
     "failover": "fail* switchover fencing freeze hang yield unfenced quorum synchronous pause promotion_obstacles "
     "orderly_stop *_ttl watchdog storage*",
     "replication": "*slot* consumers_* archive* *timeline* history_files damage* rejoin replicas auto_reinit salvage "
@@ -151,7 +151,7 @@ LAYERS = [
     Layer("bench-network", RELEASE, ALONE, "root models node-postgres --drivers", BENCH, benchmarks(
         "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2")),
     Layer("bench-hosts", RELEASE, ALONE, f"root models {HOSTS} --deploy kubernetes", BENCH, benchmarks(
-        "setup --repeat 1", "members --repeat 1", "chart --repeat 2")),
+        "setup --repeat 1", "reboot --repeat 1", "members --repeat 1", "chart --repeat 2")),
     # It tests the last commit, not the working tree.
     Layer("fresh-host", RELEASE, ALONE, "root --packages", "HEAD", each(
         "scripts/dev/chroot-test trixie --user --remove sh -c 'scripts/demo && scripts/demo --stop && scripts/test'")),

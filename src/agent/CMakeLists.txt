@@ -58,7 +58,9 @@ target_sources(core PRIVATE
   procedures/backup_verify.c
   procedures/conflicts.c
   procedures/kinds.c
+  procedures/maintenance_window.c
   procedures/procedure.c
+  procedures/reboot.c
   procedures/restore.c
   procedures/upgrade.c
   procedures/upgrade_trial.c
@@ -112,9 +114,11 @@ add_library(sequencing STATIC
   execute.c
   failsafe.c
   fencing/fence.c
+  forecast.c
   gather.c
   known_members.c
   leader_lock.c
+  may_stop.c
   members.c
   observe.c
   primary_tasks.c

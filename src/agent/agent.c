@@ -170,6 +170,7 @@ int agent_new(const struct agent_config *cfg, struct agent **ret)
     if (page.armed)
         a->memory.guard = (struct guard_state){.phase = GUARD_ENFORCING, .maybe_promoting = true};
     member_status_init(&a->status);
+    a->status.agent_started_us = cfg->clock->wall_us(cfg->clock->ctx);
     member_status_init(&a->slots.primary);
     rv = dynconf_init(&a->dynconf);
     if (rv != 0) {

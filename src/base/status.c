@@ -237,6 +237,7 @@ static const struct field fields[] = {
     FIELD(damage.healed_us, FIELD_U64),
     FIELD(damaged_source, FIELD_UTF8),
     URGENT(damaged_source_ms, FIELD_U64),
+    FIELD(agent_started_us, FIELD_U64),
     {.kind = FIELD_END},
 };
 

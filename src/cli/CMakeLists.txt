@@ -113,6 +113,7 @@ add_library(cli STATIC
   terminal/table.c
   terminal/when.c
   restart_agent/agent_process.c
+  restart_agent/reboot_verb.c
   restart_agent/restart_agent_verb.c
   restart_agent/service_unit.c)
 # Most verbs are clients of the REST API; those for a broken cluster work on the Raft directory itself.

@@ -176,6 +176,9 @@ struct progress { /* what has been printed; starts zeroed */
 };
 /* Prints the new lines of a procedure's log and, now and then, what it waits for. */
 void progress_show(const struct cli *cli, struct progress *shown, const json_t *log, const char *waiting);
+enum procedure_outcome { OUTCOME_SUCCEEDED /* or parked */, OUTCOME_STOPPED /* failed or canceled */, OUTCOME_LOST };
+/* Shows its progress until it no longer runs. ret_last may be NULL; see procedure_run_for(). */
+enum procedure_outcome procedure_follow(const struct cli *cli, const struct cluster *c, uint64_t id, json_t **ret_last);
 /* Makes a request of a procedure, and follows it until it is parked or has ended. Returns the exit code. */
 int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t *procedure, const char *request);
 /* Of a restore or an upgrade. Prints the finding, if there is one. */
@@ -269,6 +272,7 @@ int upgrade_verb(struct cli *cli);
 int rotate_verb(struct cli *cli);
 int scrub_verb(struct cli *cli);
 int restart_agent_verb(struct cli *cli);
+int reboot_verb(struct cli *cli);
 int reload_verb(struct cli *cli);
 int reinit_verb(struct cli *cli);
 int flush_verb(struct cli *cli);

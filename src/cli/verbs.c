@@ -199,6 +199,12 @@ static const struct cli_option upgrade_options[] = {
     FORCE_OPTION,
     OPTIONS_END,
 };
+static const struct cli_option reboot_options[] = {
+    {0, "timeout", "SECONDS", "How long to wait for this host's turn (3600)"},
+    {0, "cancel", NULL, "End the turn of a host that has not rebooted, or does not return"},
+    {0, "force", NULL, "Do not ask if this cluster can never spare a member"},
+    OPTIONS_END,
+};
 static const struct cli_option restart_agent_options[] = {
     {0, "timeout", "SECONDS", "How long to wait for a running operation, and then for the new agent (60)"},
     {0, "supervised", NULL, "Do not check the systemd unit: a supervisor starts the new agent at once"},
@@ -401,6 +407,8 @@ static const struct cli_verb verbs[] = {
      "scrub", scrub_verb, scrub_options},
     {MAINTAIN, "switchover", "Hand over to a replica: the best one, or a named candidate", "[OPTIONS] [CLUSTER_NAME]",
      "switchover --candidate node2 --scheduled 2030-01-01T03:00", switchover_verb, switchover_options},
+    {MAINTAIN, "reboot", "Reboot this host in its turn, after a switchover if it is the primary", "[OPTIONS]", "reboot",
+     reboot_verb, reboot_options},
     {MAINTAIN, "restart", "Restart PostgreSQL of members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",
      "restart main --pending --role replica", restart_verb, restart_options},
     {MAINTAIN, "restart-agent", "Replace this host's agent with the installed program; PostgreSQL keeps running",

@@ -20,7 +20,6 @@ add_library(http STATIC
   dashboard/activity.c
   dashboard/events.c
   explain/explain.c
-  explain/forecast.c
   explain/remedy.c
   explain/timeline_gaps.c
   relay/relay.c

@@ -326,7 +326,6 @@ const char *health_replication_state(const struct pg_facts *facts);
 bool health_standby_listed(struct http *h);
 
 /* ---- explain.c ---- */
-enum { EXPLAIN_LEN = 640 };
 /* The member's obstacle in an election, and its description ("" for none). */
 enum obstacle explain_obstacle(const struct forecast *f, const struct forecast_member *m, char ret[EXPLAIN_LEN]);
 /* What clients would notice if the member were gone from one moment to the next. */
@@ -358,7 +357,7 @@ const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN]);
 bool remedy_commits_wait(const struct forecast *f);
 
 /* ---- may_stop.c ---- */
-/* Whether writes would go on, or resume automatically, if any one member stopped now. The text says why not. */
+/* forecast_stop() says yes, and no host has the turn to reboot. The text says why not. */
 bool may_stop(const struct forecast *f, char ret[EXPLAIN_LEN]);
 bool has_settled(struct http *h, bool leader, char ret[EXPLAIN_LEN]);
 

@@ -13,6 +13,7 @@ import pytest
 from lab.backends.systemd import ROOT, SUBNET, Host, Site, boot, wait_streaming
 from lab.features.appliance import start_bucket
 from lab.features.application import Application
+from lab.features.reboot import is_off, switch_on
 from lab.features.s3 import KEY, SECRET
 from lab.processes import PATIENCE, wait_for
 
@@ -30,7 +31,7 @@ class Controller:
         self.variables = {"pgquorum_package": str(deb), "pgquorum_database": "app", "ansible_user": "root",
                           "pgquorum_host_options": ["--memory", "512MB"],
                           "ansible_python_interpreter": "/usr/bin/python3"}
-        self.witnesses = []
+        self.witnesses, self.rebooted, self.playbook = [], [], "playbook.yml"
 
     def start(self, arguments, log):
         shutil.rmtree(self.directory, ignore_errors=True)
@@ -44,7 +45,7 @@ class Controller:
                        "ANSIBLE_SSH_EXECUTABLE": ROOT / "tests/deploy/ssh", "ANSIBLE_SSH_ARGS": "",
                        "ANSIBLE_PIPELINING": "true", "ANSIBLE_SSH_TRANSFER_METHOD": "piped",
                        "ANSIBLE_LOCAL_TEMP": self.directory / "tmp", "ANSIBLE_INTERNAL_POLL_INTERVAL": "0.02"}
-        command = ["ansible-playbook", "-vvv", "--diff", "-i", inventory, ROOT / "deploy/ansible/playbook.yml"]
+        command = ["ansible-playbook", "-vvv", "--diff", "-i", inventory, ROOT / "deploy/ansible" / self.playbook]
         return subprocess.Popen([*command, *arguments], env=environment, stdin=subprocess.DEVNULL, stdout=log,
                                 stderr=log)
 
@@ -60,6 +61,11 @@ class Controller:
         with open(self.site.directory / "log", "w+") as log:
             process = self.start(arguments, log)
             while process.poll() is None and time.monotonic() < deadline:
+                for host in filter(is_off, self.site.running()):
+                    (self.directory / host.name).write_text("")
+                    switch_on(host)
+                    (self.directory / host.name).write_text(str(host.pid))
+                    self.rebooted.append(host)
                 seen.update(self.command_lines())
                 time.sleep(0.5)
             process.kill()
@@ -139,6 +145,21 @@ def test_life_of_a_cluster(controller):
         app.check()
         assert VIP in first.text("ip address")
         first.run("pgquorum backup now")
+
+
+def test_patching(controller):
+    hosts = controller.site.hosts
+    controller.play()
+    primary = wait_streaming(hosts)
+    controller.playbook = "patch.yml"
+    with Application(lambda: ",".join(host.address for host in controller.site.running()), password(primary),
+                     target_session_attrs="read-write"):
+        primary.run("pgquorum edit-config --force -p max_connections=123")
+        for host in hosts[:2]:
+            host.run("touch /run/reboot-required")
+        controller.play()
+    assert controller.rebooted == hosts[:2]
+    assert [host.sql("show max_connections") for host in hosts] == ["123"] * 3
 
 
 def test_a_witness_a_failed_init_and_later_changes(controller):

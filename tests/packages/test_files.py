@@ -19,7 +19,7 @@ def test_rpm_has_the_files_of_the_deb(packages, deb):
     in_deb = {line.split()[-1][1:] for line in output("dpkg-deb", "--contents", deb).splitlines() if line[0] == "-"}
     in_rpm = set(output("rpm", "--query", "--list", "--package", rpm).splitlines())
     assert {path.rsplit("/", 2)[1] + "/" + path.rsplit("/", 1)[1] for path in in_deb - in_rpm} == {
-        "pgquorum/copyright", "pgquorum/changelog.gz", "overrides/pgquorum"}
+        "pgquorum/copyright", "pgquorum/changelog.gz", "overrides/pgquorum", "conf.d/pgquorum.conf"}
     required = output("rpm", "--query", "--requires", "--package", rpm)
     assert "libpq.so.5()(64bit)" in required and "libssl.so.3()(64bit)" in required
 

@@ -13,6 +13,7 @@ add_library(sim STATIC
   sim_pg_wal.c
   sim_plan.c
   sim_procedure.c
+  sim_reboot.c
   sim_restore.c
   sim_upgrade.c
   sim_run.c
@@ -25,7 +26,6 @@ add_library(sim STATIC
   sim_stop.c
   sim_stuck.c
   sim_world.c
-  ${CMAKE_SOURCE_DIR}/src/http/explain/forecast.c
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_fs.c
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_net.c)
 target_include_directories(sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_SOURCE_DIR}/tests/unit)
@@ -58,6 +58,7 @@ sim_test(test_sim_pg test_sim_pg.c)
 foreach(topic arrival fork membership failsafe ttl histories formats format_switch procedure reinit scrub restore upgrade stop hang sessions yield damage serving)
   sim_test(test_sim_${topic} test_${topic}.c)
 endforeach()
+sim_test(test_sim_reboot test_reboot.c)
 sim_test(test_sim_many_members test_many_members.c)
 target_link_options(test_sim_many_members PRIVATE -Wl,--wrap=agent_run,--wrap=peers_send)
 target_link_options(test_sim_formats PRIVATE -Wl,--wrap=state_apply)

@@ -3,6 +3,7 @@
 
 #include "sim_client.h"
 #include "sim_pg.h"
+#include "sim_reboot.h"
 #include "sim_restore.h"
 #include "sim_setup.h"
 #include "sim_stats.h"
@@ -141,6 +142,7 @@ struct sim {
     struct sim_clients clients;
     struct sim_consumer consumer; /* sim_slots.h */
     struct sim_stop stop;
+    struct sim_reboot reboot;
     struct sim_restore restore;
     struct sim_upgrade upgrade;
     struct sim_scrub scrub;

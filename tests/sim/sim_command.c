@@ -91,6 +91,8 @@ static const struct row {
 } rows[] = {
     {"rolling-restart", PROCEDURE_ROLLING_RESTART, no_arguments, NO_REQUEST, 2, false},
     {"rolling-restart-cancel", PROCEDURE_ROLLING_RESTART, NULL, CANCEL_REQUEST, 2, false},
+    {"reboot", PROCEDURE_REBOOT, sim_reboot_arguments, NO_REQUEST, 5, false},
+    {"reboot-cancel", PROCEDURE_REBOOT, NULL, CANCEL_REQUEST, 1, true},
     {"restore", PROCEDURE_RESTORE, restore_on_standby, NO_REQUEST, 2, false},
     {"restore-beside", PROCEDURE_RESTORE, restore_beside, NO_REQUEST, 2, false},
     {"restore-overwrite", PROCEDURE_RESTORE, restore_in_place, NO_REQUEST, 1, false},
@@ -238,6 +240,7 @@ void sim_commands_applied(struct sim *s, const struct state *state)
         return;
     s->procedures_version = state->procedures.version;
     sim_moment(s, SIM_STEPPED);
+    sim_reboot_applied(s, state);
     if (p == NULL) {
         sim_note(s, NULL, "PROCEDURE none runs");
         return;

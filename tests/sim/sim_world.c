@@ -201,6 +201,7 @@ bool sim_step(struct sim *s, uint64_t end_ms)
         sim_node_step(&s->nodes[i]);
     sim_check_step(s);
     sim_agenda_step(s);
+    sim_reboot_step(s);
     sim_clients_step(s);
     sim_mix(s, s->world.now_ms);
     return s->failure[0] == 0;

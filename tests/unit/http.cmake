@@ -2,7 +2,8 @@
 # once more so that the tests do not depend on the agent and the DCS.
 get_target_property(http_sources http SOURCES)
 list(TRANSFORM http_sources PREPEND ${CMAKE_SOURCE_DIR}/src/http/)
-add_library(http_rig STATIC ${http_sources} fake_agent.c http_rig.c)
+add_library(http_rig STATIC ${http_sources} fake_agent.c http_rig.c
+  ${CMAKE_SOURCE_DIR}/src/agent/forecast.c ${CMAKE_SOURCE_DIR}/src/agent/may_stop.c)
 target_link_libraries(http_rig PUBLIC joinprotocol support dep_llhttp dashboard m)
 
 unit_test(test_http_server http_rig fail_calloc)

@@ -95,6 +95,8 @@ static void test_may_stop(void **state)
     STOP((f.view.request.id = 1, f.view.request.scheduled_at_us = 59000000), "switchover");
     STOP((f.view.request.id = 1, f.view.request.scheduled_at_us = 61000000), NULL);
     STOP(f.membership_changing = true, "membership");
+    STOP(f.reboot = &(struct state_procedure){.member = "n2"}, "n2 has the turn to reboot");
+    STOP((f.voters = f.voters_reachable = 2, p[2].streaming = false), "n2 is not streaming"); /* not "cannot spare" */
     STOP(f.voters_reachable = 2, "not all voters");
     STOP(f.voters = f.voters_reachable = 2, "1 of 2 voters would be left");
     STOP(p[3].fresh = false, "n3 is unreachable");

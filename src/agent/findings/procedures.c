@@ -109,6 +109,20 @@ void judge_procedures(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, session_switchover, replaced->member, replaced->member);
 }
 
+/* What may be an ordinary transition lasts longer in a reboot. */
+void judge_reboot(struct judgement *j, const struct judge_input *in)
+{
+    const struct state_procedure *p = in->forecast->reboot;
+
+    if (p == NULL || p->member[0] == '\0')
+        return;
+    FINDING_ADD(j, reboot_unfinished, p->member, p->member)->grace_ms = GRACE_REBOOT_MS;
+    for (struct finding *f = j->list; f < j->list + j->nr && p->state == PROCEDURE_PARKED; f++) {
+        if (f->grace_ms != 0 && (strcmp(f->member, p->member) == 0 || strcmp(f->code, "no_successor") == 0))
+            f->grace_ms = GRACE_REBOOT_MS;
+    }
+}
+
 /* A member that only got a new Raft directory is the same host as before. */
 void judge_removed_secrets(struct judgement *j, const struct judge_input *in)
 {

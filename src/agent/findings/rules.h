@@ -12,6 +12,7 @@
 enum {
     GRACE_MOMENT_MS = 5000,     /* a reconnection, a Raft election, a status on its way */
     GRACE_OPERATION_MS = 60000, /* a switchover, a restart, a rewind */
+    GRACE_REBOOT_MS = 600000,
 };
 
 #define NODE(name) void name(struct judgement *j, const struct judge_input *in);

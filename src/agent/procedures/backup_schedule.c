@@ -119,6 +119,6 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
 {
     bool primary = procedure_primary(v) != NULL;
 
-    return (primary && (session_switchover_due(v, ret) || upgrade_due(v, ret))) || backup_due(v, clock, ret) ||
-           ((primary || v->dynconf->standby_cluster != NULL) && scrub_due(v, ret));
+    return (primary && (session_switchover_due(v, ret) || upgrade_due(v, ret))) || window_restart_due(v, ret) ||
+           backup_due(v, clock, ret) || ((primary || v->dynconf->standby_cluster != NULL) && scrub_due(v, ret));
 }

@@ -21,6 +21,8 @@
       "an upgrade has not ended; run `pgquorum upgrade finish` or `pgquorum upgrade rollback`")                      \
     X(ROLLED_BACK, t->phase == TRANSITION_UNDONE,                                                                    \
       "the rollback of an upgrade has not ended; wait for a second copy, or run `pgquorum upgrade finish`")          \
+    X(REBOOTING, reboot_turn(&s->procedures) != NULL,                                                                \
+      "a host has the turn to reboot; wait for it, or run `pgquorum reboot --cancel`")                               \
     X(STANZA_OUTDATED, upgrade_stanza_due(&s->procedures),                                                           \
       "pgBackRest's stanza has not followed the upgrade yet; see `pgquorum doctor`")
 
@@ -38,16 +40,18 @@ static const struct rule {
     unsigned refused;
     unsigned postponed; /* the agent does not start it by itself then */
 } rules[] = {
+    {PROCEDURE_ROLLING_RESTART, NO_REQUEST, REBOOTING, REBOOTING | REPLACING_DATA},
+    {PROCEDURE_REBOOT, NO_REQUEST, REPLACING_DATA, 0},
     {PROCEDURE_SESSION_SWITCHOVER, NO_REQUEST, 0, REPLACING_DATA},
     {PROCEDURE_BACKUP_SETUP, NO_REQUEST, STANDBY_CLUSTER, 0},
     {PROCEDURE_BACKUP, NO_REQUEST, NO_BACKUPS | STANZA_OUTDATED, 0},
     {PROCEDURE_BACKUP_VERIFY, NO_REQUEST, NO_BACKUPS | STANZA_OUTDATED, RESTORING | STANZA_OUTDATED},
     {PROCEDURE_SCRUB, NO_REQUEST, UNINITIALIZED, REPLACING_DATA},
-    {HEALING, NO_REQUEST, STANDBY_CLUSTER | REPLACING_DATA, 0},
+    {HEALING, NO_REQUEST, STANDBY_CLUSTER | REPLACING_DATA | REBOOTING, 0},
     {PROCEDURE_RESTORE, NO_REQUEST, UNINITIALIZED | STANDBY_CLUSTER | REPLACING_DATA, 0},
-    {PROCEDURE_UPGRADE, NO_REQUEST, UNINITIALIZED | STANDBY_CLUSTER | REPLACING_DATA, 0},
+    {PROCEDURE_UPGRADE, NO_REQUEST, UNINITIALIZED | STANDBY_CLUSTER | REPLACING_DATA | REBOOTING, 0},
     {PROCEDURE_ROTATE, NO_REQUEST, ROLLED_BACK, 0}, /* `upgrade cancel` starts the new version's data as it is */
-    {PROCEDURE_UPGRADE, CONFIRM_REQUEST, STANDBY_CLUSTER | REPLACING_DATA, 0},
+    {PROCEDURE_UPGRADE, CONFIRM_REQUEST, STANDBY_CLUSTER | REPLACING_DATA | REBOOTING, 0},
 };
 
 const char *procedure_conflict(const struct state *s, const char *kind, enum procedure_request request, bool scheduled)

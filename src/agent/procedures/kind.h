@@ -14,7 +14,7 @@
 enum { FAILING_MS = 15000 }; /* the wait for a member that does not answer, or fails to start */
 
 /* The parts that kinds are made of. Each has its steps (procedure_steps.def) and its data (procedure_data.h). */
-#define MACHINES(X) X(restart) X(backup) X(setup) X(proof) X(scrub) X(restore) X(upgrade) X(rotate)
+#define MACHINES(X) X(restart) X(backup) X(setup) X(proof) X(scrub) X(reboot) X(restore) X(upgrade) X(rotate)
 #define MACHINE_CONSTANT(machine) MACHINE_##machine,
 #define MACHINE_DATA(machine) struct machine##_data machine;
 enum { MACHINES(MACHINE_CONSTANT) };
@@ -32,6 +32,7 @@ struct procedure_call {
         struct backup_arguments backup;
         struct setup_arguments setup;
         struct scrub_arguments scrub;
+        struct reboot_arguments reboot;
         struct restore_arguments restore;
         struct upgrade_arguments upgrade;
         struct rotate_arguments rotate;
@@ -143,6 +144,9 @@ void scrub_next(struct procedure_call *c);
 const char *scrub_refusal(const struct state *s, json_t *arguments);
 void scrub_give_up(struct procedure_call *c, const char *member);
 bool scrub_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */
+void reboot_next(struct procedure_call *c);
+const char *reboot_refusal(const struct state *s, json_t *arguments);
+bool window_restart_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */
 void restore_next(struct procedure_call *c);
 const char *restore_refusal(const struct state *s, json_t *arguments);
 const char *restore_request_refusal(const struct state *s, const struct state_procedure *p,

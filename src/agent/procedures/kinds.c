@@ -14,6 +14,7 @@ static const struct kind kinds[] = {
     {PROCEDURE_BACKUP, RUNS(backup), backup_next, backup_refusal, NULL, NULL},
     {PROCEDURE_BACKUP_VERIFY, RUNS(proof), backup_verify_next, backup_verify_refusal, NULL, NULL},
     {PROCEDURE_SCRUB, RUNS(scrub), scrub_next, scrub_refusal, NULL, scrub_give_up},
+    {PROCEDURE_REBOOT, RUNS(reboot), reboot_next, reboot_refusal, NULL, NULL},
     {PROCEDURE_RESTORE, RUNS(restore), restore_next, restore_refusal, restore_request_refusal, restore_give_up},
     {PROCEDURE_UPGRADE, RUNS(upgrade) | RUNS(backup), upgrade_next, upgrade_refusal, upgrade_request_refusal,
      upgrade_give_up},

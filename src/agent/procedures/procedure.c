@@ -273,6 +273,7 @@ static void read_record(struct procedure_call *c, const json_t *data)
     c->given.backup = backup_arguments_of(c->arguments);
     c->given.setup = setup_arguments_of(c->arguments);
     c->given.scrub = scrub_arguments_of(c->arguments);
+    c->given.reboot = reboot_arguments_of(c->arguments);
     c->given.restore = restore_arguments_of(c->arguments);
     c->given.upgrade = upgrade_arguments_of(c->arguments);
     c->given.rotate = rotate_arguments_of(c->arguments);

@@ -120,7 +120,8 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
 
         candidate = candidate || (m != leader && m->may_lead && !m->set_aside && !worse && !left_out);
     }
-    if (due(c, leader) && !in_place && !candidate && !c->restart_alone) {
+    if (due(c, leader) && !in_place && !candidate && !c->restart_alone &&
+        !same_text(c->record->author, AUTHOR_WINDOW)) {
         procedure_say(c, "Failed: no standby can take over from %s; restart it without --rolling", leader->name);
         return procedure_end(c, PROCEDURE_FAILED, leader->name);
     }

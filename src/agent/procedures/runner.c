@@ -2,6 +2,7 @@
 
 #include "agent/agent_private.h"
 #include "pgquorum/eligibility.h"
+#include "pgquorum/forecast.h"
 #include "pgquorum/jobs.h"
 #include "pgquorum/json.h"
 
@@ -62,7 +63,18 @@ static const char *best_successor(const struct ha_view *v, const struct agent_me
     return name;
 }
 
-static void gather(const struct agent *a, struct agent_member members[MEMBERS_MAX], struct procedure_view *ret)
+static enum stop_verdict judge_stop(struct agent *a)
+{
+    bool needed = reboot_turn(&agent_state(a)->procedures) != NULL ||
+                  (agent_procedure(a) == NULL && window_opened_us(&a->dynconf, a->view.wall_us) != 0);
+    struct forecast *f = needed ? forecast_new(a) : NULL;
+    enum stop_verdict verdict = f != NULL ? forecast_stop(f, (char[EXPLAIN_LEN]){0}) : STOP_NOT_NOW;
+
+    free(f);
+    return verdict;
+}
+
+static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], struct procedure_view *ret)
 {
     unsigned n = agent_members(a, members, MEMBERS_MAX);
     struct ha_peer successor, holder;
@@ -79,6 +91,7 @@ static void gather(const struct agent *a, struct agent_member members[MEMBERS_MA
                                    .dynconf = &a->dynconf,
                                    .best_successor = best_successor(&a->view, members, n, false),
                                    .session_successor = best_successor(&a->view, members, n, true),
+                                   .stop = judge_stop(a),
                                    .pause = a->dynconf.pause,
                                    .request_due = a->view.cluster.request_due,
                                    .successor = found && (!successor.cannot_serve || holder.cannot_serve)};
@@ -189,7 +202,8 @@ bool agent_must_heal(const struct agent *a)
            a->procedure.epoch == agent_state(a)->lock.epoch;
 }
 
-static void start_if_due(struct agent *a)
+/* `idle`: no procedure runs. */
+static void propose_if_due(struct agent *a, bool idle)
 {
     struct agent_member members[MEMBERS_MAX];
     struct state_procedure record;
@@ -200,7 +214,8 @@ static void start_if_due(struct agent *a)
         return;
     a->jobs.schedule_ms = a->view.now_ms + SCHEDULE_MS;
     gather(a, members, &view);
-    if (!dcs_supports(a->cfg.dcs, COMMAND_PROCEDURE, why_not) || !procedure_due(&view, &a->jobs.schedule, &record))
+    if (!dcs_supports(a->cfg.dcs, COMMAND_PROCEDURE, why_not) ||
+        !(reboot_over(&view, &record) || (idle && procedure_due(&view, &a->jobs.schedule, &record))))
         return;
     propose(a, &record, NULL);
     state_procedure_close(&record);
@@ -214,9 +229,9 @@ void agent_run_procedure(struct agent *a)
     struct procedure_view view;
     bool leads = a->view.raft.ready && engine_leader_id(dcs_engine(a->cfg.dcs)) == a->view.node_id;
 
+    if (leads && a->view.raft.quorum)
+        propose_if_due(a, p == NULL);
     if (p == NULL) {
-        if (leads && a->view.raft.ready && a->view.raft.quorum)
-            start_if_due(a);
         want_job(a, NULL);
         a->procedure.clock.version = 0; /* time without a majority does not count */
         step->waiting[0] = '\0';

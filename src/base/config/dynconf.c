@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
 
 enum field_type {
     FIELD_BOOL,
@@ -227,6 +228,25 @@ static int parse_sync_mode(struct dynconf *d, char *errmsg)
     d->sync_mode = quorum ? SYNC_QUORUM : on ? SYNC_ON
                                              : SYNC_OFF;
     return 0;
+}
+
+/* "[DAY[,DAY]... ]HH:MM-HH:MM". It may end on the next day. */
+static int parse_window(struct dynconf *d, char *errmsg)
+{
+    const json_t *value = json_given(d->document, "maintenance_window");
+    const char *at = json_is_string(value) ? json_string_value(value) : "", *next;
+    struct tm from = {0}, to = {0};
+
+    for (; (next = strptime(at, "%a", &from)) != NULL; at = next + strspn(next, ", "))
+        d->window.days |= 1U << from.tm_wday;
+    if ((at = strptime(at, "%R-", &from)) != NULL && (at = strptime(at, "%R", &to)) != NULL && *at == '\0') {
+        d->window.start_s = (unsigned)(from.tm_hour * 3600 + from.tm_min * 60);
+        d->window.length_s = ((unsigned)((to.tm_hour + 24) * 3600 + to.tm_min * 60) - d->window.start_s) % (24 * 3600);
+    }
+    if (value == NULL || d->window.length_s > 0)
+        return 0;
+    errmsg_set(errmsg, "maintenance_window: expected days and times in UTC, such as \"Sat,Sun 03:00-05:00\"");
+    return ERR_INVALID;
 }
 
 static bool slot_name_valid(const char *name)
@@ -543,6 +563,8 @@ static int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warni
         rv = field_parse(&d, &fields[i], warnings, errmsg);
     if (rv == 0)
         rv = parse_sync_mode(&d, errmsg);
+    if (rv == 0)
+        rv = parse_window(&d, errmsg);
     if (rv == 0)
         rv = parse_standby_cluster(&d, errmsg);
     if (rv == 0)

@@ -12,9 +12,6 @@ enum { PROGRESS_MS = 10000,
        SILENCE_MS = 60000,
        POLL_MIN_MS = 20,
        ATTEMPTS = 50 };
-enum end { SUCCEEDED,
-           STOPPED /* failed or canceled */,
-           LOST /* from sight */ };
 
 void progress_show(const struct cli *cli, struct progress *shown, const json_t *log, const char *waiting)
 {
@@ -62,7 +59,7 @@ static unsigned poll_ms(uint64_t begun_ms)
 }
 
 /* Any node may be lost meanwhile, so another member is asked when one fails to answer. */
-static enum end follow(const struct cli *cli, const struct cluster *c, uint64_t id, json_t **ret_last)
+enum procedure_outcome procedure_follow(const struct cli *cli, const struct cluster *c, uint64_t id, json_t **ret_last)
 {
     const json_t *members = cluster_members(c);
     uint64_t begun_ms = monotonic_ms(), answered_ms = begun_ms;
@@ -85,10 +82,11 @@ static enum end follow(const struct cli *cli, const struct cluster *c, uint64_t 
             continue;
         if (ret_last != NULL)
             *ret_last = json_incref(p);
-        return member_is(p, "state", "succeeded") || member_is(p, "state", "parked") ? SUCCEEDED : STOPPED;
+        return member_is(p, "state", "succeeded") || member_is(p, "state", "parked") ? OUTCOME_SUCCEEDED
+                                                                                     : OUTCOME_STOPPED;
     }
     cli_error(cli, "no member with a majority answers; the procedure may go on: see `pgquorum procedure attach`");
-    return LOST;
+    return OUTCOME_LOST;
 }
 
 /* Sends one request, and returns its status; 0 without an answer. */
@@ -112,7 +110,7 @@ static bool await_other(const struct cli *cli, const struct cluster *c)
     if (!member_is(other, "state", "running") || member_flag(json_object_get(other, "arguments"), "scheduled"))
         return true;
     cli_say(cli, "Waiting for the %s that %s has started", member_text(other, "kind"), member_text(other, "author"));
-    return follow(cli, c, member_count(other, "id"), NULL) == SUCCEEDED ||
+    return procedure_follow(cli, c, member_count(other, "id"), NULL) == OUTCOME_SUCCEEDED ||
            member_is(other, "kind", PROCEDURE_SINGLE_RESTART);
 }
 
@@ -129,7 +127,7 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
     text_auto *body = json_dumps(request, 0);
     char text[CLI_TEXT_LEN] = "the one before it has not succeeded";
     int status = 409;
-    enum end end;
+    enum procedure_outcome end;
 
     for (unsigned i = 0; status == 409 && i < ATTEMPTS && await_other(cli, c); i++)
         status = send_request(cli, c, "POST", "/procedures", body, text);
@@ -140,10 +138,10 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
     if (cli->terminal)
         fputs("The cluster goes on if you leave; see `pgquorum procedure attach` and `... cancel`\n", cli->io.err);
     answer = json_loads(text, 0, NULL);
-    end = follow(cli, c, member_count(answer, "id"), ret_last);
-    if (end == STOPPED)
+    end = procedure_follow(cli, c, member_count(answer, "id"), ret_last);
+    if (end == OUTCOME_STOPPED)
         cli_error(cli, "%s", stopped);
-    return end != SUCCEEDED;
+    return end != OUTCOME_SUCCEEDED;
 }
 
 int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t *procedure, const char *request)
@@ -162,7 +160,7 @@ int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t
     if (status != 202)
         return cli_error(cli, "cannot %s: %s", request, text);
     (void)cluster_read(cli, c, "/state", &call); /* else the node might still show it parked */
-    return follow(cli, c, member_count(procedure, "id"), NULL) == LOST;
+    return procedure_follow(cli, c, member_count(procedure, "id"), NULL) == OUTCOME_LOST;
 }
 
 /* The consistent read comes first, so that the node has applied the last step. */
@@ -200,7 +198,7 @@ static int cancel(const struct cli *cli, const struct cluster *c, uint64_t id)
         status = send_request(cli, c, "DELETE", path, NULL, text);
     if (status != 202)
         return cli_error(cli, "cannot cancel the procedure: %s", text);
-    return follow(cli, c, id, NULL) == LOST;
+    return procedure_follow(cli, c, id, NULL) == OUTCOME_LOST;
 }
 
 int procedure_verb(struct cli *cli)
@@ -219,5 +217,5 @@ int procedure_verb(struct cli *cli)
         return cluster_need_quorum(cli, &c) != 0 ? 1 : cli_error(cli, "the cluster has run no procedure");
     if (strcmp(action, "cancel") == 0)
         return cancel(cli, &c, member_count(p, "id"));
-    return follow(cli, &c, member_count(p, "id"), NULL) != SUCCEEDED;
+    return procedure_follow(cli, &c, member_count(p, "id"), NULL) != OUTCOME_SUCCEEDED;
 }

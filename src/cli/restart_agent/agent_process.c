@@ -3,6 +3,7 @@
 #include "cli/membership/local.h"
 #include "os/procfs.h"
 #include "os/program.h"
+#include "pgquorum/dynconf.h"
 #include "pgquorum/scoped.h"
 
 #include <errno.h>
@@ -13,6 +14,7 @@
 
 enum { GROUPS_MAX = 1024,
        VALIDATE_S = 60,
+       TIMEOUT_MAX_S = 86400,
        OUTPUT_MAX = 16 << 20,
        PROC_PATH_LEN = 64 };
 
@@ -71,6 +73,30 @@ static int read_command(const struct cli *cli, struct agent_process *agent)
         rv = cli_error(cli, "process %d has locked the Raft directory, but is not an agent", (int)agent->pid);
     free((void *)argv);
     return rv;
+}
+
+int agent_process_find(struct cli *cli, uint64_t *timeout_ms, char ret_base[URL_LEN], pid_t *ret_pid)
+{
+    const char *timeout = cli_text(cli, "timeout");
+    int64_t seconds = (int64_t)(*timeout_ms / 1000);
+    int rv;
+
+    *ret_pid = 0;
+    if (cli->args.texts_nr > 0)
+        return cli_usage_error(cli, "%s takes no member name: run it on the member's host", cli->verb->name);
+    if (timeout != NULL && (!value_parse_int_text(timeout, "s", &seconds) || seconds < 1 || seconds > TIMEOUT_MAX_S))
+        return cli_usage_error(cli, "--timeout must be 1 to %d seconds", TIMEOUT_MAX_S);
+    *timeout_ms = (uint64_t)seconds * 1000;
+    cli->config_file = cli_node_file(cli); /* not a client's patronictl.yaml */
+    rv = cli_open(cli);
+    if (rv != 0)
+        return rv;
+    if (cli->config->raft.data_dir == NULL || !cluster_own_base(cli, ret_base))
+        return cli_error(cli, "this command is for a member's host: name the node's configuration file with -c");
+    *ret_pid = local_agent_pid(cli);
+    if (*ret_pid <= 0)
+        return cli_error(cli, "no agent runs in %s, or this user may not read it", cli->config->raft.data_dir);
+    return 0;
 }
 
 int agent_process_open(const struct cli *cli, pid_t pid, struct agent_process *ret)

@@ -15,6 +15,9 @@ struct agent_process {
     struct buf status, environment, cgroup; /* the files of these names */
 };
 
+/* For a subcommand about this host: opens its configuration, and finds its agent. *timeout_ms is replaced by --timeout.
+ * 0, or the exit code with the error printed. */
+int agent_process_find(struct cli *cli, uint64_t *timeout_ms, char ret_base[URL_LEN], pid_t *ret_pid);
 /* 0, or the exit code with the error printed. Close *ret in either case. */
 int agent_process_open(const struct cli *cli, pid_t pid, struct agent_process *ret);
 void agent_process_close(struct agent_process *agent);

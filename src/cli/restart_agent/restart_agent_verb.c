@@ -7,7 +7,6 @@
 #include "agent_process.h"
 #include "cli/membership/local.h"
 #include "os/clock.h"
-#include "pgquorum/dynconf.h"
 #include "service_unit.h"
 
 #include <errno.h>
@@ -16,8 +15,8 @@
 
 enum { POLL_MS = 50,
        ANSWER_MS = 2000,
-       DEFAULT_TIMEOUT_S = 60,
-       TIMEOUT_MAX_S = 86400 };
+       VOTERS_MS = 10000,
+       DEFAULT_TIMEOUT_MS = 60000 };
 
 /* What the agent's REST API shows. All empty if it does not answer. */
 struct report {
@@ -93,6 +92,24 @@ static int wait_until_idle(struct restart *r)
     }
 }
 
+/* Another agent may be restarting, and two at once can cost the majority. A host that stays down is no reason to keep
+ * an old agent. The pauses differ, so that commands that wait for the same voter do not go on together. */
+static void wait_for_voters(const struct restart *r)
+{
+    uint64_t deadline_ms = monotonic_ms() + VOTERS_MS;
+
+    for (bool announced = false; monotonic_ms() < deadline_ms; announced = true) {
+        json_auto_t *explained = cli_get_json(r->cli, r->base, "/explain");
+        const json_t *voters = json_object_get(explained, "voters");
+
+        if (member_count(voters, "reachable") == member_count(voters, "all"))
+            return;
+        if (!announced)
+            cli_say(r->cli, "Waiting up to %d s for another voter, which is down", VOTERS_MS / 1000);
+        cli_sleep_ms(POLL_MS + (unsigned)(cli_wall_us(r->cli) % 1000));
+    }
+}
+
 /* The first thing that the old agent had and the new one lacks; NULL if there is none. */
 static const char *lacking(const struct report *before, const struct report *now)
 {
@@ -155,6 +172,8 @@ static int restart(struct restart *r)
     /* Twice: half a base backup is no valid data directory, and an operation may begin during the validation. */
     if (!cli_flag(cli, "force") && (wait_until_idle(r) != 0 || agent_process_validate(cli, &r->agent) != 0))
         return 1;
+    if (r->before.answered)
+        wait_for_voters(r);
     if (wait_until_idle(r) != 0)
         return 1;
     /* A new agent can neither use nor renew a lease that rests on the failsafe record, even on a standby. */
@@ -173,27 +192,12 @@ static int restart(struct restart *r)
 
 int restart_agent_verb(struct cli *cli)
 {
-    const char *timeout = cli_text(cli, "timeout");
-    int64_t seconds = DEFAULT_TIMEOUT_S;
-    struct restart r = {.cli = cli};
+    struct restart r = {.cli = cli, .timeout_ms = DEFAULT_TIMEOUT_MS};
     pid_t pid;
-    int rv;
+    int rv = agent_process_find(cli, &r.timeout_ms, r.base, &pid);
 
-    if (cli->args.texts_nr > 0)
-        return cli_usage_error(cli, "restart-agent takes no member name: run it on the member's host");
-    if (timeout != NULL && (!value_parse_int_text(timeout, "s", &seconds) || seconds < 1 || seconds > TIMEOUT_MAX_S))
-        return cli_usage_error(cli, "--timeout must be 1 to %d seconds", TIMEOUT_MAX_S);
-    r.timeout_ms = (uint64_t)seconds * 1000;
-    cli->config_file = cli_node_file(cli); /* not a client's patronictl.yaml */
-    rv = cli_open(cli);
-    if (rv != 0)
-        return rv;
-    if (cli->config->raft.data_dir == NULL || !cluster_own_base(cli, r.base))
-        return cli_error(cli, "this command is for a member's host: name the node's configuration file with -c");
-    pid = local_agent_pid(cli);
-    if (pid <= 0)
-        return cli_error(cli, "no agent runs in %s, or this user may not read it", cli->config->raft.data_dir);
-    rv = agent_process_open(cli, pid, &r.agent);
+    if (rv == 0)
+        rv = agent_process_open(cli, pid, &r.agent);
     if (rv == 0)
         rv = restart(&r);
     agent_process_close(&r.agent);

@@ -1,155 +1,22 @@
-/* GET /may-stop: may any one member stop now, so that writes go on or resume without an operator? A script asks between
- * two steps of a rolling restart, so the answer is no while anything is in motion or unknown. The judgement is pure. */
+/* GET /may-stop. agent/may_stop.c judges the members; this adds the turns to reboot. */
 
 #include "http/internal.h"
-#include "pgquorum/trials.h"
 
-#include <stdarg.h>
 #include <stdlib.h>
-#include <string.h>
-
-enum { SCHEDULED_SOON_US = 60000000 };
-
-__attribute__((format(printf, 2, 3))) static bool refuse(char ret[EXPLAIN_LEN], const char *fmt, ...)
-{
-    va_list args;
-
-    va_start(args, fmt);
-    vsnprintf(ret, EXPLAIN_LEN, fmt, args);
-    va_end(args);
-    return false;
-}
-
-static bool cluster_at_rest(const struct forecast *f, char ret[EXPLAIN_LEN])
-{
-    const struct ha_view *v = &f->view;
-
-    if (!v->raft.quorum || !forecast_leader_ready(f)) {
-        explain_leader(f, ret);
-        return false;
-    }
-    if (v->dynconf->pause || v->lock.unenforced)
-        return refuse(ret, "maintenance mode is on, so no member would take over");
-    if (v->request.id != 0 && v->request.scheduled_at_us <= v->wall_us + SCHEDULED_SOON_US)
-        return refuse(ret, "a switchover or failover is in progress, or scheduled within a minute");
-    if (f->membership_changing)
-        return refuse(ret, "the membership is changing; see `pgquorum list`");
-    if (f->voters_reachable < f->voters)
-        return refuse(ret, "not all voters are connected; missing: %s", f->missing);
-    if (f->voters - 1 < f->voters_needed)
-        return refuse(ret, "%u of %u voters would be left, and %u are needed", f->voters - 1, f->voters,
-                      f->voters_needed);
-    return true;
-}
-
-static bool member_at_rest(const struct forecast *f, const struct forecast_member *m, char ret[EXPLAIN_LEN])
-{
-    static const enum obstacle obstacles[] = {
-        OBSTACLE_STOPPING, OBSTACLE_RAFT_FULL, OBSTACLE_RAFT_BEHIND, OBSTACLE_NO_MAJORITY, OBSTACLE_CONTACTING_PEERS,
-        OBSTACLE_REINIT, OBSTACLE_DIVERGED, OBSTACLE_DISK_FULL, OBSTACLE_STALE_POSITION};
-    const struct forecast_member *holder = forecast_holder(f);
-    const struct member_status *s = m->shown.status;
-    const struct ha_peer *p = &m->candidate;
-
-    if (s == NULL || !p->fresh)
-        return refuse(ret, "%s is unreachable", m->shown.name);
-    if (s->unlinked[0] != 0)
-        return refuse(ret, "%s has no connection to %s", p->name, s->unlinked);
-    for (size_t i = 0; i < sizeof(obstacles) / sizeof(obstacles[0]); i++) {
-        if ((p->obstacles & OBSTACLE_BIT(obstacles[i])) != 0)
-            return refuse(ret, "%s is not ready: %s", p->name, obstacle_text(obstacles[i]));
-    }
-    if (p->witness)
-        return true;
-    if (s->state != PG_RUNNING)
-        return refuse(ret, "the state of %s is: %s", p->name, pg_state_text(s->state));
-    if (s->hang_ms >= HTTP_FRESH_MS)
-        return refuse(ret, "the postmaster of %s does not answer", p->name);
-    if (s->stalled != NULL)
-        return refuse(ret, "a standby confirms none of the WAL that %s sends; see `pgquorum doctor`", p->name);
-    if (m != holder && !p->streaming && !p->nostream)
-        return refuse(ret, "%s is not streaming", p->name);
-    if (p->streaming && p->timeline != holder->candidate.timeline)
-        return refuse(ret, "%s is not on the leader's timeline yet", p->name);
-    return true;
-}
-
-/* Either end of a connection can report it, so one member may be too old to. */
-static bool members_at_rest(const struct forecast *f, char ret[EXPLAIN_LEN])
-{
-    const char *silent = NULL;
-
-    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
-        if (!member_at_rest(f, m, ret))
-            return false;
-        if (m->shown.status->reports_links || m->shown.self)
-            continue;
-        if (silent != NULL)
-            return refuse(ret, "%s and %s are too old to report whether they are connected", silent, m->shown.name);
-        silent = m->shown.name;
-    }
-    return true;
-}
-
-static unsigned least(unsigned a, unsigned b)
-{
-    return a < b ? a : b;
-}
-
-/* Whether the record is the one at which sync_plan.c arrives with these standbys. On the way there, it can
- * happen that no standby is eligible. */
-static bool synchronous_set_at_rest(const struct forecast *f, char ret[EXPLAIN_LEN])
-{
-    const struct forecast_member *holder = forecast_holder(f);
-    const struct dynconf *d = f->view.dynconf;
-    unsigned count = d->sync_node_count > 0 ? (unsigned)d->sync_node_count : d->sync_strict;
-    unsigned usable = 0, listed = 0;
-    int lowest_listed = INT32_MAX, highest_other = INT32_MIN;
-    bool complete = true;
-
-    if (holder->shown.status->own_sync_names)
-        return refuse(ret, "synchronous_standby_names is set without synchronous_mode, so commits may "
-                           "wait for any standby");
-    if (d->sync_mode == SYNC_OFF || d->standby_cluster != NULL)
-        return !f->view.sync.active || refuse(ret, "synchronous replication is being turned off");
-    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
-        const struct member_status *s = m->shown.status;
-
-        if (m == holder || !m->candidate.streaming || s->nosync || strcmp(s->upstream, holder->shown.name) != 0)
-            continue;
-        usable++;
-        listed += m->candidate.in_sync;
-        if (m->candidate.in_sync && member_status_sync_priority(s) < lowest_listed)
-            lowest_listed = member_status_sync_priority(s);
-        if (!m->candidate.in_sync && member_status_sync_priority(s) > highest_other)
-            highest_other = member_status_sync_priority(s);
-        complete = complete && (m->candidate.in_sync || m->candidate.nofailover);
-    }
-    if (d->sync_mode == SYNC_ON)
-        complete = listed <= count && highest_other <= lowest_listed;
-    if (!f->view.sync.active || !holder->candidate.sync_primary || !complete || listed != f->sync_standbys ||
-        listed < least(count, usable) || f->view.sync.quorum != listed - least(count, listed))
-        return refuse(ret, "the synchronous set has not settled");
-    if (d->sync_strict && usable < 2)
-        return refuse(ret, "with synchronous_mode_strict, commits would wait: fewer than two standbys "
-                           "can be synchronous");
-    return true;
-}
 
 bool may_stop(const struct forecast *f, char ret[EXPLAIN_LEN])
 {
-    struct ha_peer next;
+    bool yes = forecast_stop(f, ret) == STOP_SAFE;
+    char cause[EXPLAIN_LEN];
 
-    if (!cluster_at_rest(f, ret) || !members_at_rest(f, ret) || !synchronous_set_at_rest(f, ret))
-        return false;
-    if (!forecast_successor(f, &next))
-        return refuse(ret, "no member may take over from %s; see `pgquorum explain`", f->view.lock.holder);
-    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
-        if (!trials_allow_stop(f, m, ret, EXPLAIN_LEN))
-            return false;
-    }
-    snprintf(ret, EXPLAIN_LEN, "any one member may stop");
-    return true;
+    if (!f->view.raft.quorum || !forecast_leader_ready(f))
+        explain_leader(f, ret);
+    if (f->reboot == NULL)
+        return yes;
+    memcpy(cause, ret, sizeof(cause));
+    snprintf(ret, EXPLAIN_LEN, "%s has the turn to reboot%s%.500s",
+             f->reboot->member[0] != '\0' ? f->reboot->member : "a member", yes ? "" : "; ", yes ? "" : cause);
+    return false;
 }
 
 /* A readiness probe both paces a rolling update and routes clients. So a member waits for may_stop() only once, and

@@ -66,10 +66,10 @@ def init_and_join(databases, witnesses=(), options=""):
         host.run(f"sudo pgquorum join {new_token(databases[0], '--witness')}")
 
 
-def application(primary, databases):
+def application(primary, databases, eager=False):
     """Creates the role. The application uses those of `databases` that run; the list may change."""
     primary.sql(f"create role app login password $${PASSWORD}$$; grant all on schema public to app")
-    return Application(lambda: ",".join(host.address for host in databases if host.running()), PASSWORD,
+    return Application(lambda: ",".join(host.address for host in databases if host.running()), PASSWORD, eager,
                        dbname="postgres", target_session_attrs="read-write")
 
 

@@ -22,3 +22,7 @@ pgquorum_backup: {}  # options of `backup setup`, such as {repository: /mnt/back
 pgquorum_s3_key: ""
 pgquorum_s3_secret: ""
 pgquorum_backup_passphrase: ""  # encrypts a new repository
+
+# For patch.yml.
+pgquorum_reboot: required  # if an update asks for it; or always, or never
+pgquorum_reboot_force: false  # also in a cluster that can never spare a member, where writes may stop meanwhile

@@ -72,6 +72,7 @@ struct forecast *forecast_new(struct agent *agent)
     f->view.raft.quorum = agent_quorum(agent);
     f->failsafe = s->failsafe.ids_nr > 0;
     f->membership_changing = agent_membership(agent)[0] != 0 || s->replace.old_name[0] != 0;
+    f->reboot = reboot_turn(&s->procedures);
     f->sync_standbys = s->sync.standbys_nr;
     /* A lowered ttl applies once the lock record has followed it. */
     f->ttl_ms = s->lock.ttl_ms > ttl_ms ? s->lock.ttl_ms : ttl_ms;

@@ -1,0 +1,23 @@
+# ansible-playbook -i inventory.yml patch.yml (docs/deploy.md#ansible)
+- name: Patch the hosts of a pgquorum cluster, one at a time
+  hosts: pgquorum
+  become: true
+  gather_facts: false
+  serial: 1
+  any_errors_fatal: true
+  tasks:
+    - name: Patch
+      ansible.builtin.import_role:
+        name: pgquorum
+        tasks_from: patch.yml
+
+- name: Apply pending restarts, such as a minor update of PostgreSQL
+  hosts: pgquorum
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Restart the members that need it, with a switchover
+      ansible.builtin.command: pgquorum restart --rolling --pending --force
+      run_once: true
+      register: pgquorum_restart
+      changed_when: "'Step 1' in pgquorum_restart.stdout"

@@ -1,0 +1,94 @@
+/* reboot: waits until any member may stop, takes the turn (agent/procedures/reboot.c), and reboots this host.
+ *
+ * The long wait is here, because a procedure that waited would hold up the backups. */
+
+#include "agent_process.h"
+#include "os/clock.h"
+#include "os/program.h"
+#include "pgquorum/matched_texts.h"
+#include "pgquorum/procedure.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
+
+enum { POLL_MS = 500,
+       DEFAULT_TIMEOUT_MS = 3600000 };
+
+/* Returns the status of POST /procedures; without that request, 409 to wait and 503 to give up. */
+static int ask_for_turn(const struct cli *cli, const struct cluster *c, bool *agreed, struct http_call *call)
+{
+    json_auto_t *request = NULL;
+    text_auto *body = NULL;
+    bool yes = cli_call(cli, c->base, "GET", "/may-stop", NULL, CLI_CALL_MS, call) && call->status == 200;
+    const char *why = buf_cstr(&call->answer);
+
+    if (!yes && !starts_with(why, TEXT_NO_SPARE))
+        return 409;
+    if (!yes && !*agreed)
+        (void)prompt_confirm(cli, agreed, "Writes may stop until this host is back, because %.*s. Reboot it anyway?",
+                             (int)strcspn(why, "\n"), why);
+    if (!yes && !*agreed)
+        return 503;
+    request = json_pack("{s:s, s:o}", "kind", PROCEDURE_REBOOT, "arguments",
+                        reboot_arguments_json((struct reboot_arguments){cli->config->name, *agreed}));
+    body = json_dumps(request, 0);
+    http_call_close(call);
+    *call = (struct http_call){0};
+    return cli_call(cli, c->base, "POST", "/procedures", body, 2 * CLI_CALL_MS, call) ? call->status : 0;
+}
+
+/* Returns 0 once the turn is parked, or the exit code with the error printed. */
+static int take_turn(const struct cli *cli, const struct cluster *c, uint64_t deadline_ms)
+{
+    char why[CLI_TEXT_LEN], shown[CLI_TEXT_LEN] = "";
+
+    for (bool agreed = cli_flag(cli, "force");; cli_sleep_ms(POLL_MS)) {
+        call_auto call = {0};
+        int status = ask_for_turn(cli, c, &agreed, &call);
+        const char *text = call.err != 0 ? call.errmsg : buf_cstr(&call.answer);
+        json_auto_t *started = status == 202 ? json_loads(text, 0, NULL) : NULL, *turn = NULL;
+
+        if (started != NULL) {
+            (void)procedure_follow(cli, c, member_count(started, "id"), &turn);
+            return member_is(turn, "state", "parked") ? 0 : cli_error(cli, "this host was not rebooted");
+        }
+        snprintf(why, sizeof(why), "%.*s", (int)strcspn(text, "\n"), text);
+        if (status != 409 || monotonic_ms() >= deadline_ms)
+            return cli_error(cli, "this host was not rebooted: %s", why);
+        if (strcmp(why, shown) != 0)
+            cli_say(cli, "Waiting: %s", why);
+        memcpy(shown, why, sizeof(shown));
+        fflush(cli->io.out);
+    }
+}
+
+int reboot_verb(struct cli *cli)
+{
+    const struct program reboot = {.argv = (const char *[]){"systemctl", "reboot", NULL}};
+    uint64_t timeout_ms = DEFAULT_TIMEOUT_MS;
+    json_auto_t *turn = NULL;
+    cluster_auto c = {0};
+    char base[URL_LEN];
+    bool open;
+    int rv = agent_process_find(cli, &timeout_ms, base, &(pid_t){0});
+
+    if (rv != 0 || (rv = cluster_find(cli, NULL, &c)) != 0)
+        return rv;
+    memcpy(c.base, base, sizeof(base)); /* the other hosts may reboot meanwhile */
+    if (procedure_refresh(cli, &c, PROCEDURE_REBOOT, &turn) != 0)
+        return 1;
+    open = member_is(turn, "state", "parked") || member_is(turn, "state", "running");
+    if (cli_flag(cli, "cancel") && !open)
+        cli_say(cli, "No host has the turn to reboot");
+    if (cli_flag(cli, "cancel"))
+        return open ? procedure_steer(cli, &c, turn, PROCEDURE_CANCEL) : 0;
+    if (open && member_is(turn, "member", cli->config->name))
+        return cli_error(cli, "this host has the turn already; if it is not rebooting, run `pgquorum reboot --cancel`");
+    if (take_turn(cli, &c, monotonic_ms() + timeout_ms) != 0)
+        return 1;
+    cli_say(cli, "Rebooting %s", cli->config->name);
+    fflush(cli->io.out);
+    /* The shutdown itself can make systemctl fail, so the turn must last. */
+    if (program_run(&reboot, NULL) != 0)
+        return cli_error(cli, "`systemctl reboot` failed; unless this host reboots, run `pgquorum reboot --cancel`");
+    return 0;
+}

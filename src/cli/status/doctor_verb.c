@@ -77,7 +77,8 @@ static void ask_members(struct doctor *d)
         unsigned timeout_ms = strcmp(member_text(member, "state"), "unreachable") == 0 ? CLI_FIND_MS : CLI_PATIENT_MS;
         int status;
 
-        if (!member_base(member, base)) /* it was admitted a moment ago */
+        /* It was admitted a moment ago, or the agents judge its absence in a reboot. */
+        if (!member_base(member, base) || judgement_find(j, "reboot_unfinished", name) != NULL)
             continue;
         status = ask_node(d, base, timeout_ms, &taken);
         if (status == 0 && foreign_at_member(d->cli, member))

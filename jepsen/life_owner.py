@@ -175,7 +175,7 @@ class Owner:
         self.note(f"{' '.join(words[:2])} ended with {result.returncode}\n{self.output}")
         last = self.output.strip().rpartition("\n")[2][:160]
         self.say(f"  {host}$ {' '.join(words)}" + (f" -> {result.returncode}: {last}" if result.returncode else ""))
-        if self.place and (printed := re.search(r"stanza +(\S+)\n +passphrase +(\S+)", self.output)):
+        if self.place and (printed := re.search(r"stanza +(\S+)\n +passphrase +([^(\s]\S*)", self.output)):
             self.place.passphrases[printed[1]] = self.lab.secret_file(printed[2])
         if permit:
             permit.promised = result.returncode == 0

@@ -232,6 +232,23 @@ static void test_the_schedule_reads_one_member_at_a_time(void **state)
     finish();
 }
 
+static void test_a_failing_member_does_not_keep_its_turn(void **state)
+{
+    char first[NAME_LEN];
+
+    (void)state;
+    start(&three, 1);
+    sim.restore.failing = "scrub";
+    skip_time(7 * DAY_S);
+    await(one_runs);
+    expect_end(PROCEDURE_FAILED, "the scrub on member");
+    memcpy(first, newest()->member, sizeof(first));
+    skip_time(HOUR_S);
+    await(one_runs);
+    assert_string_not_equal(newest()->member, first);
+    finish();
+}
+
 /* ---- when nothing is healed ---- */
 
 static void test_not_without_the_setting_or_in_pause(void **state)
@@ -499,6 +516,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_reconnecting_standby_is_awaited),
         cmocka_unit_test(test_a_report_is_healed_without_a_command),
         cmocka_unit_test(test_the_schedule_reads_one_member_at_a_time),
+        cmocka_unit_test(test_a_failing_member_does_not_keep_its_turn),
         cmocka_unit_test(test_not_without_the_setting_or_in_pause),
         cmocka_unit_test(test_not_during_a_restore),
         cmocka_unit_test(test_not_without_a_clean_member),

@@ -135,16 +135,19 @@ static bool member_due(const struct procedure_view *v, const struct procedure_me
     return every_us != 0 && (v->wall_us >= last_us + every_us || clock_in_future(last_us / 1000000, v->wall_us));
 }
 
-/* Damage comes first, and then the oldest scrub. NULL: none is due. */
-static const struct procedure_member *most_due(const struct procedure_view *v)
+/* Damage comes first, then the oldest scrub, and last a member whose job has just failed. NULL: none is due. */
+static const struct procedure_member *most_due(const struct procedure_view *v, const char *failed)
 {
     const struct procedure_member *best = NULL;
     uint64_t best_us = UINT64_MAX;
 
     for (const struct procedure_member *m = v->members; m < v->members + v->members_nr; m++) {
-        if (member_due(v, m) && (m->status->damage.state != DAMAGE_NONE || m->status->damage.scrubbed_us < best_us)) {
+        uint64_t us = m->status != NULL && m->status->damage.state == DAMAGE_NONE ? m->status->damage.scrubbed_us : 0;
+
+        us = same_text(m->name, failed) ? UINT64_MAX : us;
+        if (member_due(v, m) && (best == NULL || us < best_us)) {
             best = m;
-            best_us = m->status->damage.state != DAMAGE_NONE ? 0 : m->status->damage.scrubbed_us;
+            best_us = us;
         }
     }
     return best;
@@ -154,8 +157,9 @@ bool scrub_due(const struct procedure_view *v, struct state_procedure *ret)
 {
     const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_SCRUB, false);
     uint64_t every_s = v->dynconf->scrub_every_ms / 1000, rest_s = every_s != 0 && every_s < REST_S ? every_s : REST_S;
+    const struct procedure_member *m = most_due(v, last != NULL ? last->member : "");
 
-    if (most_due(v) == NULL || (every_s == 0 && !v->dynconf->auto_heal) || v->pause || v->request_due ||
+    if (m == NULL || (every_s == 0 && !v->dynconf->auto_heal) || v->pause || v->request_due ||
         !clocks_trusted(v) || !state_all_run(v->state, "0.4.0") ||
         procedure_conflict(v->state, PROCEDURE_SCRUB, NO_REQUEST, true) != NULL)
         return false;
@@ -168,6 +172,7 @@ bool scrub_due(const struct procedure_view *v, struct state_procedure *ret)
     }
     *ret = (struct state_procedure){
         .kind = PROCEDURE_SCRUB, .author = "schedule", .arguments = strdup("{\"scheduled\":true}")};
+    snprintf(ret->member, NAME_LEN, "%s", m->name);
     return ret->arguments != NULL;
 }
 
@@ -201,8 +206,7 @@ static void choose(struct procedure_call *c)
     }
     EACH_MEMBER(c, m)
     {
-        bool wanted = !c->given.backup.scheduled || heals || same_text(c->turn.name, m->name) ||
-                      (json_object_size(c->scrub.read) == 0 && m == most_due(c->view));
+        bool wanted = !c->given.backup.scheduled || heals || same_text(c->turn.name, m->name);
 
         if (outcome(c, m) == NULL && wanted && !m->set_aside) {
             procedure_say(c, "Scrubbing member %s", m->name);

@@ -74,6 +74,7 @@ static void fill(struct member_status *s)
     s->damage = (struct damage_status){DAMAGE_RETURNED, "1 in table t", 5, 4};
     strcpy(s->damaged_source, "node2");
     s->damaged_source_ms = 6;
+    s->agent_started_us = 7;
     s->stalled = strdup("{\"n2\":true}");
     strcpy(s->commits_await, "n2");
     s->login_settings = 77;

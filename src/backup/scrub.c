@@ -226,6 +226,8 @@ static void describe_all(struct scrub *s, PGconn *conn, char ret[REASON_LEN])
     if (snprintf(ret, REASON_LEN, "%s%u in %s", s->overflow ? "more than " : "", s->suspects_nr, buf_cstr(&text)) >=
         REASON_LEN)
         memcpy(ret + REASON_LEN - sizeof("..."), "...", sizeof("..."));
+    for (char *at = ret; *at != '\0'; at++) /* any user may name a table, and terminals show this */
+        *at = (unsigned char)*at < ' ' ? ' ' : *at;
     utf8_sanitize(ret, strlen(ret));
 }
 

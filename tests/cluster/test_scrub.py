@@ -11,12 +11,12 @@ from lab.features.configuration import configure
 from lab.features.damaged_pages import (CONTENTS, RELATIONS, assert_clean, codes, damage, fill, kept_data, pgbench,
                                         scrub, standbys)
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.major_upgrade import old_cluster
+from lab.features.major_upgrade import old_cluster, refused, to
 from lab.features.notifications import Receiver
 from lab.features.procedures import application, assert_rows, procedures, terminal
 from lab.host import init_cluster
 from lab.plain_postgres import bin_dir, major
-from lab.processes import run, wait_for
+from lab.processes import freeze, run, wait_for
 
 BY_HAND = ("-s", "auto_heal=false", "-s", "scrub_every=0")
 
@@ -63,6 +63,9 @@ def test_each_kind_of_relation_is_named(make_cluster):
         assert f"has damaged pages: 1 in {words} in database postgres (base/" in scrub(cluster, succeeds=False)
         damage(node, kind)  # the bit flips back
     assert "Member n1 is clean" in scrub(cluster)
+    damage(node)
+    node.sql('alter table cold rename to "two\nlines\x1b[2J"')
+    assert '1 in table public."two lines [2J" in database' in scrub(cluster, succeeds=False)
 
 
 def test_known_damage_lasts_ranks_last_and_is_no_source(cluster):
@@ -139,6 +142,40 @@ def test_what_is_only_reported(make_cluster):
     assert scrub(cluster, succeeds=False).count("was not healed: no member is clean") == 2
     seen_everywhere(primary, "no_clean_member", "wrong", words=f"the newest proven backup is {label}")
     assert cluster.primary() is primary and all(check() for check in same)
+
+
+def test_the_last_clean_copy_is_not_replaced(make_cluster):
+    """The only standby has diverged, and a setting allows a base backup. That would pass this overwritten page."""
+    cluster = init_cluster(make_cluster, size=2, witness=True)
+    configure(cluster, *BY_HAND, "-s", "postgresql.use_pg_rewind=false",
+              "-s", "postgresql.remove_data_directory_on_diverged_timelines=true")
+    fill(cluster)
+    clean, (damaged,) = cluster.settle(), standbys(cluster)
+    same_data = clean.watch_data()
+    damage(damaged, how="garbage")
+    scrub(cluster, succeeds=False)
+    freeze(lambda: clean.backends("walsender"))
+    clean.sql("set synchronous_commit = local; create table diverged ()")
+    clean.kill_all()
+    assert cluster.wait_primary(other_than=clean) is damaged
+    clean.start()
+    wait_for(lambda: f"its only source {damaged} has damaged pages" in clean.log() or not same_data(), "the decision")
+    assert same_data()
+    damaged.sql("drop table cold")
+    damaged.sql("checkpoint")
+    assert f"Member {damaged} is clean" in cluster.cli("scrub", "--fast", check=False, limit=400).stdout
+    cluster.settle()
+    assert not same_data()
+
+
+def test_a_damaged_primary_is_not_upgraded(make_cluster):
+    """The clean keeper would be deleted for a copy of it."""
+    cluster = old_cluster(make_cluster, 12, size=2)
+    configure(cluster, *BY_HAND)
+    fill(cluster)
+    damage(cluster.primary())
+    scrub(cluster, succeeds=False)
+    assert "the primary has damaged pages" in refused(cluster, *to(major()), "--keeper", "n2", "--force")
 
 
 def test_a_backup_finds_damage_and_then_avoids_it(make_cluster):

@@ -174,6 +174,19 @@ static void test_only_standby_keeps_its_old_data(void **state)
     assert_true(after(0).role == HA_CLONE && !after(0).keep_old);
 }
 
+static void test_damaged_source_replaces_no_data(void **state)
+{
+    (void)state;
+    primary->bad_pages = true;
+    assert_string_equal(confirm(true, false).upstream.name, "n3");
+    other->bad_pages = true;
+    assert_int_equal(after(0).code, REASON_source_damaged);
+    interrupt_rewind();
+    assert_int_equal(after(0).code, REASON_source_damaged);
+    s.v.asked.reinit = true;
+    assert_int_equal(after(0).role, HA_CLONE);
+}
+
 static struct ha_plan compare_damaged(uint64_t unreadable_lsn)
 {
     struct pg_result result = {.finding = PG_FOUND_SAME, .unreadable_lsn = unreadable_lsn};
@@ -322,6 +335,7 @@ int main(void)
         cmocka_unit_test_setup(test_data_that_is_spared, setup),
         cmocka_unit_test_setup(test_synchronous_standby_keeps_its_data, setup),
         cmocka_unit_test_setup(test_only_standby_keeps_its_old_data, setup),
+        cmocka_unit_test_setup(test_damaged_source_replaces_no_data, setup),
         cmocka_unit_test_setup(test_damaged_standby, setup),
         cmocka_unit_test_setup(test_needs_the_primarys_leave, setup),
         cmocka_unit_test_setup(test_daily_limit, setup),

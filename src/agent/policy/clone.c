@@ -32,6 +32,13 @@ bool clone_needs_operator(const struct ha_view *v)
            !v->asked.heal;
 }
 
+/* S66. This may be the last good copy of some rows, and a base backup does not notice every bad page. */
+static bool outlives_damaged_source(const struct ha_view *v)
+{
+    return (v->pg->data == PG_DATA_USED || v->pg->half_rewound) && !v->asked.reinit && !ha_view_outdated(v) &&
+           !transition_supersedes(&v->transition, v->pg->system_id);
+}
+
 void decide_restore(const struct ha_view *v, struct ha_plan *plan)
 {
     if (ha_clone_backs_off(v)) {
@@ -75,6 +82,10 @@ void decide_clone(const struct ha_view *v, struct ha_plan *plan, const struct ha
     }
     if ((from = ha_clone_source(v, leader)) == NULL) {
         say(plan, REASON_leaving_synchronous_set, leader->name);
+        return;
+    }
+    if (from->bad_pages && outlives_damaged_source(v)) {
+        say(plan, REASON_source_damaged, from->name);
         return;
     }
     follow_peer(plan, HA_CLONE, from);

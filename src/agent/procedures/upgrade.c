@@ -232,6 +232,8 @@ static bool may_go_on(struct procedure_call *c)
         return refuse(c, "maintenance mode is on; run `pgquorum resume` first");
     if (primary == NULL || (c->at != FIRST_STEP && s->lock.epoch != c->upgrade.epoch))
         return refuse(c, "there is no primary, or it has changed since the upgrade began");
+    if (primary->status->damage.state != DAMAGE_NONE) /* the keeper's data would give way to a copy of it */
+        return refuse(c, "the primary has damaged pages; run `pgquorum scrub` first");
     if (keeper(c)[0] != '\0' && !streams(kept))
         return lacks(c, json_string_value(procedure_own(c, json_sprintf("the keeper %s %s", keeper(c),
                                                                         standby_obstacle(kept)))));

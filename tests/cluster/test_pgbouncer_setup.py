@@ -8,25 +8,16 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from lab.features.drivers import PooledHost
+from lab.features.drivers import LoopbackPooledHost
 from lab.features.releases import install, use
 from lab.features.reset import reset
 from lab.host import token
-from lab.ports import free_ports
 from lab.processes import wait_for
 from lab.sql import query
 from lab.writer import Writers
 
 
-class Host(PooledHost):
-    def __init__(self, cluster, name):
-        super().__init__(cluster, name)
-        self.pooler_port, = free_ports(1)
-
-    def setup(self, *arguments, **more):
-        port = ["--pgbouncer-port", self.pooler_port] if self.binary == self.cluster.binary else []
-        return super().setup(*arguments, *port, **more)
-
+class Host(LoopbackPooledHost):
     def pooled(self, **more):
         words = {"host": self.address, "port": self.pooler_port, "dbname": "app", "user": "app", "connect_timeout": 30,
                  "password": self.cluster.password, "sslmode": "require", **more}

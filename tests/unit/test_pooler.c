@@ -554,35 +554,51 @@ static void a_closed_pooler_reopens_without_its_timeouts(void **state)
 
 /* ---- files ---- */
 
-static void assert_rule(const char *rule, const char *expected)
+/* `expected` has ' for a double quote. */
+static void assert_rule(const char *rule, bool exact, const char *expected)
 {
-    char include[] = "/d/databases.ini";
+    char include[] = "/d/databases.ini", found[256];
     json_t *dynamic = json_pack("{s:[s]}", "pg_hba", rule), *hosts = json_pack("[s]", "10.0.0.1/32");
-    json_t *files = access_files(&(struct config){.pgbouncer.include_file = include}, dynamic, hosts, false);
+    unsigned inexact;
+    json_t *files = access_files(&(struct config){.pgbouncer.include_file = include}, dynamic, hosts, false, &inexact);
 
-    assert_string_equal(strchr(member_text(files, ACCESS_RULES), '\n') + 1, expected);
+    snprintf(found, sizeof(found), "%s", strchr(member_text(files, ACCESS_RULES), '\n') + 1);
+    for (char *quote; (quote = strchr(found, '"')) != NULL;)
+        *quote = '\'';
+    assert_string_equal(found, expected);
+    assert_int_equal(inexact, !exact);
     json_decref(json_pack("[o, o, o]", files, dynamic, hosts));
 }
 
 static void admits_no_client_that_the_primary_refuses(void **state)
 {
+    static const char nobody[] = "host all all 0.0.0.0/0 reject\nhost all all ::/0 reject\n";
+    static const char not_u[] = "host all 'u' 0.0.0.0/0 reject\nhost all 'u' ::/0 reject\n";
+
     (void)state;
-    assert_rule("hostssl all all {members} scram-sha-256", "hostssl all all 10.0.0.1/32 scram-sha-256\n");
-    assert_rule("host a, \"b c\" u 10.0.0.0 255.0.0.0 trust # x", "host a, \"b c\" u 10.0.0.0 255.0.0.0 md5\n");
-    assert_rule("host all all all md5", "host all all 0.0.0.0/0 md5\nhost all all ::/0 md5\n");
-    assert_rule("host all all samehost md5", "host all all 127.0.0.1/32 md5\nhost all all ::1/128 md5\n");
-    assert_rule("local all all peer", "");
-    assert_rule("host replication all all reject", "");
-    assert_rule("host all +staff 10.0.0.0/8 md5", "");
-    assert_rule("host all all .example.com md5", "");
-    assert_rule("host", "host all all 0.0.0.0/0 reject\nhost all all ::/0 reject\n");
-    assert_rule("host app +guests 10.0.0.0/8 reject", "host app all 10.0.0.0/8 reject\n");
-    assert_rule("host all u samenet reject", "host all u 0.0.0.0/0 reject\nhost all u ::/0 reject\n");
-    assert_rule("host all u samehost ldap ldapserver=x", "host all u 0.0.0.0/0 reject\nhost all u ::/0 reject\n");
-    assert_rule("host all replication_user 10.0.5.7/22 cert", "host all replication_user 10.0.4.0/22 reject\n");
-    assert_rule("host all u 10.0.5.7 255.255.0.0 reject", "host all u 10.0.0.0 255.255.0.0 reject\n");
-    assert_rule("include_dir more", "host all all 0.0.0.0/0 reject\nhost all all ::/0 reject\n");
-    assert_rule("hostssl all u ::1/128 md5 clientcert=verify-ca", "hostssl all u ::1/128 reject\n");
+    assert_rule("hostssl all all {members} scram-sha-256", true, "hostssl all all 10.0.0.1/32 scram-sha-256\n");
+    assert_rule("host a, \"b c\" u 10.0.0.0 255.0.0.0 trust # x", false, "host 'a','b c' 'u' 10.0.0.0 255.0.0.0 md5\n");
+    assert_rule("host all all all md5 # clientcert=", true, "host all all 0.0.0.0/0 md5\nhost all all ::/0 md5\n");
+    assert_rule("host all all samehost md5\n", true, "host all all 127.0.0.1/32 md5\nhost all all ::1/128 md5\n");
+    assert_rule("local all all peer", true, "");
+    assert_rule("", true, "");
+    assert_rule("host replication all all reject", true, "");
+    assert_rule("host replication,a eve@corp,\"a\"\"b\" ::/0 reject", true, "host 'a' 'eve@corp','a''b' ::/0 reject\n");
+    assert_rule("host sameuser sameuser,\"+x\" ::/0 md5", true, "host sameuser 'sameuser','+x' ::/0 md5\n");
+    assert_rule("host all +staff 10.0.0.0/8 md5", false, "");
+    assert_rule("host all u,@file,\"/^a\" 10.0.0.0/8 md5", false, "host all 'u' 10.0.0.0/8 md5\n");
+    assert_rule("host all all .example.com md5", false, "");
+    assert_rule("host all all \"all\" md5", false, "");
+    assert_rule("host", false, nobody);
+    assert_rule("host app +guests 10.0.0.0/8 reject", false, "host 'app' all 10.0.0.0/8 reject\n");
+    assert_rule("host all u samenet reject", false, not_u);
+    assert_rule("host all u samehost ldap ldapserver=x", false, not_u);
+    assert_rule("host all replication 10.0.5.7/22 cert", false, "host all 'replication' 10.0.4.0/22 reject\n");
+    assert_rule("host all u 10.0.5.7 255.255.0.0 reject", true, "host all 'u' 10.0.0.0 255.255.0.0 reject\n");
+    assert_rule("include_dir more", false, nobody);
+    assert_rule("# two lines\nhost all u all reject", false, nobody);
+    assert_rule("host all u, \\", false, nobody);
+    assert_rule("hostssl all u ::1/128 md5 clientcert=verify-ca", false, "hostssl all 'u' ::1/128 reject\n");
 }
 
 static void replaces_only_a_wildcard_that_it_wrote(void **state)

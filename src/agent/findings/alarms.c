@@ -19,7 +19,8 @@ enum {
 /* Risks that the owner has chosen, or that another finding implies. They raise no alarm. */
 static const char *const accepted[] = {
     "asynchronous", "local_commits", "own_synchronous_names", "slow_failover", "default_missing", "slot_wal_unlimited",
-    "too_few_voters", "even_voters", "no_standby", "watchdog_nowayout", "no_spare_voter", "catching_up", NULL};
+    "too_few_voters", "even_voters", "no_standby", "watchdog_nowayout", "no_spare_voter", "catching_up",
+    "pgbouncer_rule_inexact", NULL};
 /* Risks that are a part of planned work, until somebody forgets to finish it. */
 static const char *const unfinished[] = {
     "paused", "pending_restart", "agent_restart_needed", "versions_differ", "restore_unfinished", "upgrade_unfinished",

@@ -52,6 +52,8 @@ static void judge_member_poolers(struct judgement *j, const struct forecast_memb
         const json_t *pooler = json_array_get(poolers, i);
         const char *address = member_text(pooler, "address"), *state = member_text(pooler, "state");
 
+        if (member_count(pooler, "inexact_rule") != 0)
+            FINDING_ADD(j, pgbouncer_rule_inexact, name, name, (unsigned)member_count(pooler, "inexact_rule"));
         if (member_text(pooler, "error")[0] != 0)
             FINDING_ADD(j, pgbouncer_failing, name, name, address, member_text(pooler, "error"));
         else if (strcmp(state, "paused_by_operator") == 0)

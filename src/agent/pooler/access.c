@@ -1,5 +1,6 @@
 #include "access.h"
 
+#include "pgquorum/json.h"
 #include "pgquorum/member_rules.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/scoped.h"
@@ -11,9 +12,14 @@
 
 #define NOTICE " Written by pgquorum, which overwrites changes. See pgbouncer.manage_access.\n"
 
-/* The owner of a database chooses its search_path, so every name and operator is qualified. */
+/* The owner of a database chooses its search_path, so every name and operator is qualified. It can also set a role
+ * that may not read pg_authid. Privileges are checked before a query runs, so that table is read by a second query,
+ * which ts_stat() runs once the role is reset. No text of the client gets into it. */
 static const char auth_query[] =
-    "SELECT rolname, rolpassword FROM pg_catalog.pg_authid WHERE rolname OPERATOR(pg_catalog.=) $1 AND rolcanlogin "
+    "SELECT rolname, (SELECT word FROM pg_catalog.ts_stat(pg_catalog.format('SELECT pg_catalog.array_to_tsvector("
+    "ARRAY[rolpassword]) FROM pg_catalog.pg_authid WHERE rolpassword IS NOT NULL AND oid OPERATOR(pg_catalog.=) %L', "
+    "oid, pg_catalog.set_config('role', 'none', true)))) FROM pg_catalog.pg_roles "
+    "WHERE rolname OPERATOR(pg_catalog.=) $1 AND rolcanlogin "
     "AND (rolvaliduntil OPERATOR(pg_catalog.<) pg_catalog.now()) IS NOT TRUE";
 
 enum { TEXT_MAX = 1 << 20 };
@@ -47,73 +53,140 @@ static void write_network(const char *address, const char *mask_text, char ret[2
              *slash != '\0' ? slash : " ", mask_text);
 }
 
-/* False for names that PgBouncer reads differently: groups, files, regular expressions and some keywords. */
-static bool names_are_plain(const char *names)
-{
-    bool plain = names[0] != '\0' && strpbrk(names, "+@/") == NULL;
-    char word[HBA_FIELD_LEN + 2];
-
-    for (const char *at = names; *(at += strspn(at, ", \t")) != '\0'; at += strcspn(at, ", \t")) {
-        snprintf(word, sizeof(word), " %.*s ", (int)strcspn(at, ", \t"), at);
-        plain = plain && strstr(" samerole samegroup replication ", word) == NULL;
-    }
-    return plain;
-}
-
-/* PgBouncer skips a rule that it cannot read, and it can pass on only passwords. So a rule with another method
- * rejects, and a rejection is widened until PgBouncer can read it. An included file may hold any rejection. */
-static void add_rule(struct buf *out, const char *rule)
-{
-    static const char *const everywhere[] = {"0.0.0.0/0", "::/0"}, *const loopback[] = {"127.0.0.1/32", "::1/128"};
-    char f[HBA_FIELDS][HBA_FIELD_LEN], address[2 * HBA_FIELD_LEN] = "", method[HBA_FIELD_LEN + 2];
-    const char *const *addresses = NULL;
-    bool masked, admits, plain_database, plain_user;
-
-    hba_split(starts_with(rule + strspn(rule, " \t"), "include") ? "host all all all reject" : rule, f);
-    if (!starts_with(f[HBA_TYPE], "host") || same_text(f[HBA_TYPE], "hostgssenc") ||
-        same_text(f[HBA_DATABASE], "replication"))
-        return;
-    masked = is_address(f[HBA_METHOD]);
-    if (is_address(f[HBA_ADDRESS]))
-        write_network(f[HBA_ADDRESS], masked ? f[HBA_METHOD] : "", address);
-    snprintf(method, sizeof(method), " %s ", f[masked ? HBA_NEXT : HBA_METHOD]);
-    admits = strstr(" scram-sha-256 md5 password trust ", method) != NULL && strstr(rule, "clientcert=") == NULL;
-    plain_database = names_are_plain(f[HBA_DATABASE]);
-    plain_user = names_are_plain(f[HBA_USER]);
-    if (admits && same_text(f[HBA_ADDRESS], "samehost"))
-        addresses = loopback;
-    else if (same_text(f[HBA_ADDRESS], "all") || (!admits && !is_address(f[HBA_ADDRESS])))
-        addresses = everywhere;
-    if (admits && (!plain_database || !plain_user || (addresses == NULL && !is_address(f[HBA_ADDRESS]))))
-        return;
-    for (unsigned i = 0; i < (addresses != NULL ? 2 : 1); i++) /* md5 uses SCRAM if the stored password allows it */
-        buf_printf(out, "%s %s %s %s %s\n", same_text(f[HBA_TYPE], "hostnogssenc") ? "host" : f[HBA_TYPE],
-                   plain_database ? f[HBA_DATABASE] : "all", plain_user ? f[HBA_USER] : "all",
-                   addresses != NULL ? addresses[i] : address,
-                   !admits ? "reject" : (same_text(method, " scram-sha-256 ") ? "scram-sha-256" : "md5"));
-}
-
-static void add_rules(struct buf *out, const struct config *config, const json_t *dynamic, const json_t *hosts)
-{
-    const json_t *local = config->postgresql.settings, *own = pgconf_setting(local, dynamic, "pg_hba_primary");
-    const json_t *list = own != NULL ? own : pgconf_setting(local, dynamic, "pg_hba");
-    json_auto_t *all = member_rules_complete(config, dynamic, list, MEMBERS_WORD, false);
-    json_auto_t *rules = all != NULL ? member_rules_expand(all, hosts) : NULL;
-
-    buf_printf(out, "#" NOTICE);
-    for (size_t i = 0; i < json_array_size(rules); i++) {
-        if (json_is_string(json_array_get(rules, i)))
-            add_rule(out, json_string_value(json_array_get(rules, i)));
-    }
-    out->failed |= rules == NULL;
-}
-
 static void add_quoted(struct buf *out, const char *text, char end)
 {
     buf_printf(out, "\"");
     for (; text != NULL && *text != '\0'; text++)
         buf_printf(out, *text == '"' ? "\"%c" : "%c", *text);
     buf_printf(out, "\"%c", end);
+}
+
+/* The next field of a rule, as PostgreSQL reads it: {"text", "quoted"} for each item. Empty at the end of the line. */
+static json_t *take_field(const char **rule)
+{
+    json_t *items = json_array();
+    const char *at = *rule;
+
+    while (*(at += strspn(at, ", \t\r\n")) != '\0' && *at != '#') {
+        buf_auto text = {.max = TEXT_MAX};
+        const char *begin = at;
+
+        for (bool quoted = false; *at != '\0' && (quoted || strchr(", \t\r\n#", *at) == NULL); at++) {
+            if (*at != '"' || (quoted && at[1] == '"'))
+                buf_append(&text, at, 1);
+            quoted ^= *at == '"';
+        }
+        json_array_append_new(items, json_pack("{s:s, s:b}", "text", buf_cstr(&text), "quoted", *begin == '"'));
+        if (*at != ',')
+            break;
+    }
+    *rule = at;
+    return items;
+}
+
+/* False if it is quoted, and so no keyword. */
+static bool take_word(const char **rule, char ret[HBA_FIELD_LEN])
+{
+    json_auto_t *items = take_field(rule);
+
+    snprintf(ret, HBA_FIELD_LEN, "%s", member_text(json_array_get(items, 0), "text"));
+    return !member_flag(json_array_get(items, 0), "quoted");
+}
+
+/* Writes the names that PgBouncer reads alike, each followed by a comma. False if there are others: groups, files and
+ * regular expressions. Names are quoted, since PgBouncer takes the keywords of databases for those of roles too. */
+static bool take_names(const char **rule, bool databases, struct buf *out)
+{
+    json_auto_t *items = take_field(rule);
+    bool all = false, exact = json_array_size(items) > 0;
+
+    for (size_t i = 0; i < json_array_size(items); i++) {
+        const char *name = member_text(json_array_get(items, i), "text");
+        const char *bare = member_flag(json_array_get(items, i), "quoted") ? "" : name;
+        const char *keyword = databases ? bare : "";
+
+        all |= same_text(bare, "all");
+        if (name[0] == '/' || bare[0] == '@' || (!databases && bare[0] == '+') || same_text(keyword, "samerole") ||
+            same_text(keyword, "samegroup"))
+            exact = false;
+        else if (same_text(bare, "all") || same_text(keyword, "sameuser"))
+            buf_printf(out, "%s,", name);
+        else if (!same_text(keyword, "replication"))
+            add_quoted(out, name, ',');
+    }
+    return exact || all;
+}
+
+/* PgBouncer skips a rule that it cannot read, and it can pass on only passwords. So a rule with another method
+ * rejects, a rejection is widened until PgBouncer can read it, and an admission is narrowed (S56). An included file
+ * may hold any rejection. Returns false if PgBouncer then refuses more than PostgreSQL. */
+static bool add_rule(struct buf *out, const char *rule)
+{
+    static const char *const everywhere[] = {"0.0.0.0/0", "::/0"}, *const loopback[] = {"127.0.0.1/32", "::1/128"};
+    char type[HBA_FIELD_LEN], host[HBA_FIELD_LEN], mask[HBA_FIELD_LEN] = "", method[HBA_FIELD_LEN];
+    buf_auto databases = {.max = TEXT_MAX}, users = {.max = TEXT_MAX};
+    const char *const *addresses = NULL, *keyword, *line_end = rule + strcspn(rule, "\n");
+    char network[2 * HBA_FIELD_LEN] = "";
+    bool exact_databases, exact_users, exact_address, admits, certified = false;
+
+    take_word(&rule, type);
+    if (starts_with(type, "include") || line_end[strspn(line_end, "\n")] != '\0' ||
+        (type[0] != '\0' && line_end[-1] == '\\')) /* several lines */
+        return !add_rule(out, "host all all all reject");
+    if (!starts_with(type, "host") || same_text(type, "hostgssenc"))
+        return true;
+    exact_databases = take_names(&rule, true, &databases);
+    exact_users = take_names(&rule, false, &users);
+    if (exact_databases && databases.len == 0) /* only for replication */
+        return true;
+    keyword = take_word(&rule, host) ? host : "";
+    if (is_address(host) && strchr(host, '/') == NULL)
+        take_word(&rule, mask);
+    if (is_address(host))
+        write_network(host, mask, network);
+    take_word(&rule, method);
+    for (char option[HBA_FIELD_LEN] = "?"; option[0] != '\0'; certified |= starts_with(option, "clientcert="))
+        take_word(&rule, option);
+    admits = !certified && text_listed((const char *[]){"scram-sha-256", "md5", "password", "trust", NULL}, method);
+    if (same_text(keyword, "all") || (admits && same_text(keyword, "samehost")))
+        addresses = same_text(keyword, "all") ? everywhere : loopback;
+    exact_address = addresses != NULL || network[0] != '\0';
+    if (!admits && !exact_databases)
+        buf_printf(&databases, "all,");
+    if (!admits && !exact_users)
+        buf_printf(&users, "all,");
+    if (!admits && !exact_address)
+        addresses = everywhere;
+    out->failed |= databases.failed || users.failed;
+    for (unsigned i = 0; databases.len > 0 && users.len > 0 && i < (addresses != NULL ? 2U : exact_address); i++)
+        buf_printf(out, "%s %.*s %.*s %s %s\n", same_text(type, "hostnogssenc") ? "host" : type, (int)databases.len - 1,
+                   buf_cstr(&databases), (int)users.len - 1, buf_cstr(&users),
+                   addresses != NULL ? addresses[i] : network,
+                   !admits ? "reject" : (same_text(method, "scram-sha-256") ? method : "md5")); /* md5 allows SCRAM */
+    return exact_databases && exact_users && (exact_address || same_text(host, MEMBERS_WORD)) &&
+           (admits ? !same_text(method, "trust") : same_text(method, "reject"));
+}
+
+/* Returns the number of the operator's first rule that PgBouncer cannot follow exactly, 0 none. */
+static unsigned add_rules(struct buf *out, const struct config *config, const json_t *dynamic, const json_t *hosts)
+{
+    const json_t *local = config->postgresql.settings, *own = pgconf_setting(local, dynamic, "pg_hba_primary");
+    const json_t *list = own != NULL ? own : pgconf_setting(local, dynamic, "pg_hba");
+    json_auto_t *all = member_rules_complete(config, dynamic, list, MEMBERS_WORD, false);
+    json_auto_t *rules = all != NULL ? member_rules_expand(all, hosts) : NULL;
+    buf_auto unused = {.max = TEXT_MAX};
+
+    buf_printf(out, "#" NOTICE);
+    for (size_t i = 0; i < json_array_size(rules); i++) {
+        if (json_is_string(json_array_get(rules, i)))
+            (void)add_rule(out, json_string_value(json_array_get(rules, i)));
+    }
+    out->failed |= rules == NULL;
+    for (unsigned i = 0; i < json_array_size(list); i++) {
+        if (json_is_string(json_array_get(list, i)) && !add_rule(&unused, json_string_value(json_array_get(list, i))))
+            return i + 1;
+    }
+    return 0;
 }
 
 static void add_settings(struct buf *out, const struct config *config, const json_t *dynamic)
@@ -137,7 +210,8 @@ static void add_settings(struct buf *out, const struct config *config, const jso
     buf_printf(out, "client_tls_ca_file = %s\n", role->sslrootcert != NULL ? role->sslrootcert : cert);
 }
 
-json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off)
+json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off,
+                     unsigned *ret_inexact)
 {
     buf_auto settings = {.max = TEXT_MAX}, users = {.max = TEXT_MAX}, rules = {.max = TEXT_MAX};
 
@@ -148,7 +222,7 @@ json_t *access_files(const struct config *config, const json_t *dynamic, const j
     buf_printf(&users, ";" NOTICE);
     add_quoted(&users, config->postgresql.superuser.username, ' ');
     add_quoted(&users, config->postgresql.superuser.password, '\n');
-    add_rules(&rules, config, dynamic, hosts);
+    *ret_inexact = add_rules(&rules, config, dynamic, hosts);
     if (settings.failed || users.failed || rules.failed)
         return NULL;
     return json_pack("{s:s, s:s, s:s}", PGBOUNCER_SETTINGS_FILE, buf_cstr(&settings), ACCESS_USERS, buf_cstr(&users),

@@ -19,6 +19,7 @@ from lab.backends.vip import CabledHost, Machine, VipCluster
 from lab.checkers import OK, Op
 from lab.features.pgbouncers import PROGRAM
 from lab.host import Host, init_cluster
+from lab.ports import free_ports
 from lab.processes import environment, popen_user, wait_for
 from lab.sql import query
 from lab.writer import Ledger
@@ -56,6 +57,16 @@ class PooledHost(Host):
             self.pooler.kill()
             self.pooler.wait()
         super().kill_all()
+
+
+class LoopbackPooledHost(PooledHost):
+    def __init__(self, cluster, name):
+        super().__init__(cluster, name)
+        self.pooler_port, = free_ports(1)
+
+    def setup(self, *arguments, **more):
+        port = ["--pgbouncer-port", self.pooler_port] if self.binary == self.cluster.binary else []
+        return super().setup(*arguments, *port, **more)
 
 
 class ApplicationHost(CabledHost, PooledHost):

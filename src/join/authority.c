@@ -9,7 +9,8 @@
 #include <openssl/x509v3.h>
 #include <string.h>
 
-enum { DAYS_VALID = 3650,
+enum { DAYS_VALID = 3650,      /* for what no agent reissues */
+       SERVER_DAYS = 800,      /* Apple's clients refuse more than 825 */
        RENEWAL_S = 30 * 86400, /* before `doctor` warns */
        CLOCK_SKEW_S = 86400,
        SERIAL_BITS = 127,
@@ -29,7 +30,7 @@ static void identity_close(struct identity *id)
 #define identity_auto __attribute__((cleanup(identity_close))) struct identity
 
 /* A certificate, not yet signed, for the key in `id` or a new one. */
-static bool identity_new(struct identity *id, const char *organisation, const char *common_name)
+static bool identity_new(struct identity *id, const char *organisation, const char *common_name, int days)
 {
     BIGNUM *serial = BN_new();
     X509_NAME *subject;
@@ -42,7 +43,7 @@ static bool identity_new(struct identity *id, const char *organisation, const ch
          BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
          BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(id->cert)) != NULL &&
          X509_gmtime_adj(X509_getm_notBefore(id->cert), -CLOCK_SKEW_S) != NULL &&
-         X509_time_adj_ex(X509_getm_notAfter(id->cert), DAYS_VALID, 0, NULL) != NULL &&
+         X509_time_adj_ex(X509_getm_notAfter(id->cert), days, 0, NULL) != NULL &&
          X509_NAME_add_entry_by_txt(subject, "O", MBSTRING_UTF8, (const unsigned char *)organisation, -1, -1, 0) &&
          X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_UTF8, (const unsigned char *)common_name,
                                     (int)strnlen(common_name, COMMON_NAME_MAX), -1, 0) &&
@@ -127,7 +128,7 @@ json_t *certificate_authority(const char *scope, const unsigned char *seed)
 {
     identity_auto ca = {.key = seed != NULL ? key_of(seed) : EVP_EC_gen("P-256")};
 
-    if (ca.key != NULL && identity_new(&ca, AUTHORITY_ORGANISATION, scope) &&
+    if (ca.key != NULL && identity_new(&ca, AUTHORITY_ORGANISATION, scope, DAYS_VALID) &&
         extend(ca.cert, ca.cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
         extend(ca.cert, ca.cert, NID_key_usage, "critical,keyCertSign,cRLSign") && sign(&ca, &ca))
         return identity_export(&ca, "ca_cert", "ca_key");
@@ -155,7 +156,8 @@ static json_t *issue(const json_t *authority, const char *const *names, bool pee
         return NULL;
     for (const char *const *name = names; *name != NULL; name++)
         append_name(&alternatives, *name, peer);
-    if ((authority == NULL || authority_import(&ca, authority)) && identity_new(&server, "pgquorum", names[0]) &&
+    if ((authority == NULL || authority_import(&ca, authority)) &&
+        identity_new(&server, "pgquorum", names[0], peer || authority == NULL ? DAYS_VALID : SERVER_DAYS) &&
         extend(server.cert, server.cert, NID_basic_constraints, "critical,CA:FALSE") &&
         extend(server.cert, server.cert, NID_ext_key_usage, peer ? "serverAuth,clientAuth" : "serverAuth") &&
         extend(server.cert, server.cert, NID_subject_alt_name, buf_cstr(&alternatives)) &&

@@ -162,7 +162,7 @@ def test_certificates_are_reissued(make_cluster):
         serial = presented(node, port, authority)["serialNumber"]
         shorten(node, name, first)
         node.process.send_signal(signal.SIGHUP)
-        wait_for(lambda: presented(node, port, authority)["serialNumber"] != serial and years_left(node, port) == 10,
+        wait_for(lambda: presented(node, port, authority)["serialNumber"] != serial and years_left(node, port) == 2,
                  f"a new certificate of {node}")
 
     for node, port in ((first, first.rest_port), (witness, witness.rest_port)):

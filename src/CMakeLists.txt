@@ -6,6 +6,7 @@ add_library(program OBJECT
   node/damage_store.c
   node/delivery.c
   node/host.c
+  node/installed.c
   node/managed_job.c
   node/node.c
   node/notifier.c

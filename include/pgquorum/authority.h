@@ -24,4 +24,14 @@ enum certificate_verdict {
 /* Judges the first certificate in `pem`, which may be NULL. `authority` needs no key. */
 enum certificate_verdict certificate_judge(const char *pem, const json_t *authority, const json_t *names);
 
+/* ---- the operator's certificates, which `pgquorum certificate` installs ----
+ *
+ * The key INSTALLED of the dynamic configuration is the ID of a secret (secrets.h) with a list of them: "pem" (chain
+ * and key), "root", "names", "expires" in Unix time, and "shared" if it is for every member. */
+#define INSTALLED "certificate"
+enum { INSTALLED_MARGIN_S = 300 }; /* it is withdrawn so long before it expires, since clocks differ */
+
+/* The first that is for the member of this name and address; borrowed, NULL none. */
+json_t *installed_for(const json_t *list, const char *member, const char *host);
+
 #endif

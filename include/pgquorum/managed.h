@@ -6,10 +6,12 @@
 #ifndef PGQUORUM_MANAGED_H
 #define PGQUORUM_MANAGED_H
 
+#include "pgquorum/config.h"
 #include "pgquorum/secrets.h"
 
 #define MANAGED_FILE "managed.json"
-#define MANAGED_PEM "server.pem" /* a reissued certificate with its key, so that one rename replaces both */
+#define MANAGED_PEM "server.pem"      /* a reissued certificate with its key, so that one rename replaces both */
+#define MANAGED_INSTALLED "installed" /* the group of `pgquorum certificate`, which lies over the others */
 #define SUPERUSER_KEY(leaf) "postgresql.authentication.superuser." leaf
 #define REPLICATION_KEY(leaf) "postgresql.authentication.replication." leaf
 
@@ -21,5 +23,14 @@ const char *document_text(const json_t *document, const char *key);
 json_t *managed_group(json_t *managed, const char *name);
 /* Takes the value; NULL hides the written one. `written` is config->written. */
 void managed_set(json_t *managed, const json_t *written, const char *key, json_t *value);
+/* Replaces the group MANAGED_INSTALLED. */
+void managed_install(json_t *managed, const json_t *written, json_t *state, json_t *values);
+/* The state of that group as it is loaded (node/installed.h); borrowed, NULL none. */
+static inline json_t *installed_state(const struct config *config)
+{
+    return json_object_get(json_object_get(config->managed, MANAGED_INSTALLED), "state");
+}
+/* A copy of config->document as it would be without that group. */
+json_t *managed_without_installed(const struct config *config);
 
 #endif

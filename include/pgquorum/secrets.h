@@ -12,7 +12,7 @@
 #define SECRET_EVERY_WITNESS "*"
 
 enum { SECRET_ID_LEN = 33 };
-enum { SECRET_TEXT_MAX = 16384 };
+enum { SECRET_TEXT_MAX = 65536 };
 
 /* The content of a new secret's file, to be freed; NULL on failure. */
 char *secret_wrap(const char *name, const char *text, const char *witness);

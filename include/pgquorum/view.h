@@ -163,6 +163,7 @@ struct ha_local { /* what bears on this node's fitness to lead */
     bool cannot_serve;     /* as it has published */
     bool slots_suspect;    /* logical slot copies must be checked by SQL before a promotion */
     bool led_here;         /* its member record says that it was a primary on its present timeline */
+    bool lacks_roots; /* of `pgquorum certificate`, without which it cannot verify the other members */
     uint32_t led_timeline; /* the newest one on which it was, by that record; 0 none */
     uint64_t led_fork_lsn; /* where the cluster's history leaves that one; 0 unknown */
     struct promise promise; /* the next one that its data has not been checked against */

@@ -1,7 +1,9 @@
 #include "gather.h"
 #include "agent_private.h"
+#include "pgquorum/authority.h"
 #include "pgquorum/eligibility.h"
 #include "pgquorum/json.h"
+#include "pgquorum/managed.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/rotation.h"
@@ -285,8 +287,10 @@ static void gather_postgres(const struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = a->cfg.postgres.facts(a->cfg.postgres.ctx);
     const struct state_member *self = state_find_member(dcs_state(a->cfg.dcs), v->name);
+    const char *installed = member_text(a->dynconf.document, INSTALLED);
 
     v->pg = pg;
+    v->local.lacks_roots = installed[0] != 0 && !member_is(installed_state(a->config), "trusts", installed);
     v->local.led_here = self != NULL && self->led_timeline >= pg->timeline;
     v->local.led_timeline = self != NULL ? self->led_timeline : 0;
     v->local.led_fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), v->local.led_timeline);

@@ -62,6 +62,7 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
 
     (void)json_object_del(backup, "pause");
     (void)json_object_del(backup, "notify");          /* no backup has its secrets */
+    (void)json_object_del(backup, "certificate");     /* likewise */
     (void)json_object_del(backup, "standby_cluster"); /* the restore has ended its recovery */
     document = json_deep_copy(backup);
     if (overrides && document != NULL)

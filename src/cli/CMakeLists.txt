@@ -40,6 +40,8 @@ add_library(cli STATIC
   container/hold.c
   container/scale.c
   container/variables.c
+  control/certificate_files.c
+  control/certificate_verb.c
   control/members_verbs.c
   control/notify_verb.c
   control/pause_verb.c

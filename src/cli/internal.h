@@ -267,6 +267,7 @@ int restart_verb(struct cli *cli);
 int procedure_verb(struct cli *cli);
 int backup_verb(struct cli *cli);
 int notify_verb(struct cli *cli);
+int certificate_verb(struct cli *cli);
 int restore_verb(struct cli *cli);
 int upgrade_verb(struct cli *cli);
 int rotate_verb(struct cli *cli);

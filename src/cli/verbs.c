@@ -62,6 +62,10 @@ static const struct cli_option scrub_options[] = {
     OPTIONS_END,
 };
 
+static const struct cli_option certificate_options[] = {
+    {0, "name", "NAME", "install: clients reach every member by this name or address, so all present this certificate"},
+    OPTIONS_END,
+};
 static const struct cli_option rotate_options[] = {
     {0, "now", NULL, "Use the new certificate authority at once, without time for clients to trust it"},
     {0, "finish", NULL, "Use the authority that an earlier rotation has made, and withdraw the old one"},
@@ -396,6 +400,9 @@ static const struct cli_verb verbs[] = {
      show_config_verb, show_config_options},
     {CONFIGURE, "edit-config", "Edit the dynamic configuration", "[OPTIONS] [CLUSTER_NAME]",
      "edit-config -s synchronous_mode=quorum -p work_mem=16MB", edit_config_verb, edit_config_options},
+    {CONFIGURE, "certificate", "Show the certificates that clients see, or install or renew your own",
+     "[OPTIONS] [install FILE...|remove]", "certificate install --name db.example.com fullchain.pem privkey.pem",
+     certificate_verb, certificate_options},
     {CONFIGURE, "rotate", "Replace the cluster's secrets: all of them, or those named",
      "[OPTIONS] [raft|api|database|authority]...", "rotate --now", rotate_verb, rotate_options},
     {PROTECT, "backup", "Set up backups, take one, list them, or prove the newest", "[OPTIONS] {setup|now|list|verify}",

@@ -3,6 +3,7 @@
 #include "pgquorum/address.h"
 #include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -203,4 +204,33 @@ enum certificate_verdict certificate_judge(const char *pem, const json_t *author
     ERR_clear_error();
     return fit ? CERTIFICATE_FIT : ours ? CERTIFICATE_UNFIT
                                         : CERTIFICATE_FOREIGN;
+}
+
+/* A host without a domain matches in any domain. */
+static bool name_covers(const char *listed, const char *host)
+{
+    const char *domain = strchr(host, '.');
+
+    if (strcasecmp(listed, host) == 0 || is_ip(host))
+        return strcasecmp(listed, host) == 0;
+    if (starts_with(listed, "*."))
+        return domain == NULL || strcasecmp(listed + 1, domain) == 0;
+    return domain == NULL && strcspn(listed, ".") == strlen(host) && strncasecmp(listed, host, strlen(host)) == 0;
+}
+
+json_t *installed_for(const json_t *list, const char *member, const char *host)
+{
+    json_t *entry, *name;
+    size_t i, k;
+
+    json_array_foreach(list, i, entry)
+    {
+        json_array_foreach(json_object_get(entry, "names"), k, name)
+        {
+            if (member_flag(entry, "shared") || name_covers(json_string_value(name), host) ||
+                name_covers(json_string_value(name), member))
+                return entry;
+        }
+    }
+    return NULL;
 }

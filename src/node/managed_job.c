@@ -265,6 +265,38 @@ static void keep_certificates(struct managed_job *m, json_t *managed)
                      "postgresql.parameters.ssl_key_file");
 }
 
+/* Each role that verifies the server trusts the installed roots beside its own file. The API never does. */
+static void keep_installed(struct managed_job *m, json_t *managed)
+{
+    json_t *roles = json_object_get(json_object_get(m->document, "postgresql"), "authentication"), *item;
+    json_auto_t *values = json_object();
+    buf_auto roots = {.max = FILE_LEN_MAX};
+    const char *name;
+
+    json_object_foreach(json_object_get(m->installed, "roots"), name, item)
+        buf_printf(&roots, "\n%s", name);
+    json_object_foreach(roles, name, item)
+    {
+        char key[PG_PATH_LEN], file[PG_PATH_LEN];
+        text_auto *own = NULL;
+
+        if (roots.len == 0 || json_given(item, "sslrootcert") == NULL)
+            continue;
+        own = file_read(member_text(item, "sslrootcert"), NULL);
+        snprintf(key, sizeof(key), "postgresql.authentication.%s.sslrootcert", name);
+        snprintf(file, sizeof(file), "./%s-roots.crt", name);
+        store(m, file + strlen("./"), own != NULL ? own : "", buf_cstr(&roots));
+        json_add_text(values, key, file);
+    }
+    if (m->pem != NULL)
+        store(m, INSTALLED_PEM, json_string_value(m->pem), "");
+    if (member_flag(m->installed, "presents")) {
+        json_add_text(values, "postgresql.parameters.ssl_cert_file", "./" INSTALLED_PEM);
+        json_add_text(values, "postgresql.parameters.ssl_key_file", "./" INSTALLED_PEM);
+    }
+    managed_install(managed, m->written, m->installed, values);
+}
+
 /* ---- the job ---- */
 
 /* The stage is durable before the files that follow from it, and a file before the configuration names it. */
@@ -281,6 +313,8 @@ static void update(struct managed_job *m, json_t *managed)
     m->authority = read_authority(m, managed);
     if (m->authority != NULL)
         keep_certificates(m, managed);
+    if (m->installed != NULL)
+        keep_installed(m, managed);
     store_managed(m, managed);
 }
 
@@ -308,7 +342,8 @@ void managed_job_run(struct managed_job *m)
 
 void managed_job_close(struct managed_job *m)
 {
-    json_t *owned[] = {m->document, m->written, m->loaded, m->stages, m->obsolete, m->names, m->delivery, m->authority};
+    json_t *owned[] = {m->document, m->written, m->loaded, m->stages, m->obsolete, m->names, m->delivery, m->authority,
+                       m->installed, m->pem};
 
     for (size_t i = 0; i < sizeof(owned) / sizeof(owned[0]); i++)
         json_decref(owned[i]);

@@ -6,17 +6,19 @@
 #include "os/job.h"
 #include "pgquorum/managed.h"
 
+#define INSTALLED_PEM "installed.pem"
 #define MANAGED_SIGNER "signer.crt" /* only the authority that issues */
 
 struct managed_job {
     struct job job; /* only for its error */
     const char *state_dir;
     bool witness;
-    json_t *document, *written, *loaded; /* config->document, ->written and ->managed */
+    json_t *document, *written, *loaded; /* managed_without_installed(), config->written and ->managed */
     json_t *stages;                      /* part -> {"id", "stage", "secret"} */
     json_t *obsolete;                    /* IDs of secrets to delete */
     json_t *names;                       /* that the certificate must have */
     json_t *delivery;                    /* a witness: the leader's authorities, with "cert" and "key"; NULL none */
+    json_t *installed, *pem;             /* of installed_plan() */
     /* Results: */
     bool reload;       /* the files differ from what is loaded */
     bool unfit;        /* a witness needs a new certificate */

@@ -1,5 +1,7 @@
 #include "rotation_driver.h"
 
+#include "installed.h"
+#include "pgquorum/authority.h"
 #include "pgquorum/net_uv.h"
 #include "pgquorum/procedure_data.h"
 #include "pgquorum/rotation.h"
@@ -61,9 +63,10 @@ static json_t *own_names(const struct config *config)
     return names;
 }
 
-/* Once a part's old secret is dropped, no member needs an earlier one of that part. */
-static json_t *take_obsolete(struct secret_store *store, const json_t *stages)
+/* Once a part's old secret is dropped, no member needs an earlier one of that part. Replaced keys go too. */
+static json_t *take_obsolete(struct secret_store *store, const json_t *stages, const json_t *installed)
 {
+    const json_t *loaded = installed_state(agent_config(store->agent));
     json_t *ids = json_array(), *secret;
     const char *id;
     void *next;
@@ -72,11 +75,14 @@ static json_t *take_obsolete(struct secret_store *store, const json_t *stages)
     {
         const json_t *wanted = json_object_get(stages, member_text(secret, "name"));
 
-        if (member_count(wanted, "stage") == STAGE_DROP && strcmp(member_text(wanted, "id"), id) != 0) {
+        if ((member_count(wanted, "stage") == STAGE_DROP && strcmp(member_text(wanted, "id"), id) != 0) ||
+            (member_is(loaded, "trusts", id) && !member_is(installed, "trusts", id))) {
             json_array_append_new(ids, json_string(id));
             json_object_del(store->saved, id);
         }
     }
+    if (loaded != NULL && !member_flag(loaded, "presents") && !member_flag(installed, "presents"))
+        json_array_append_new(ids, json_string(INSTALLED_PEM));
     return ids;
 }
 
@@ -110,25 +116,28 @@ static void job_done(struct work *work)
     managed_job_close(m);
 }
 
-static void run_job(struct rotation_driver *k, bool rotating, uint64_t now_ms)
+static void run_job(struct rotation_driver *k, bool current, bool rotating, uint64_t now_ms)
 {
     const struct config *config = agent_config(k->store->agent);
-    json_auto_t *stages = wanted_stages(k, true);
-    bool staged = json_object_size(stages) > 0;
+    json_auto_t *stages = wanted_stages(k, true), *pem = NULL;
+    json_auto_t *installed = installed_plan(k->store, current, &pem);
+    bool staged = json_object_size(stages) > 0 || (installed && !json_equal(installed, installed_state(config)));
 
     if (k->working || (now_ms < k->job_ms && !(k->settled && staged)))
         return;
     k->job_ms = now_ms + JOB_EVERY_MS;
-    k->settled = !rotating && !staged && managed_authority_path(config->document, NULL) == NULL; /* needs no thread */
-    if (k->settled)
+    k->settled = !rotating && !staged && installed == NULL && managed_authority_path(config->document, NULL) == NULL;
+    if (k->settled) /* needs no thread */
         return;
     k->job = (struct managed_job){.state_dir = k->store->state_dir,
                                   .witness = config->witness,
-                                  .document = json_deep_copy(config->document),
+                                  .document = managed_without_installed(config),
                                   .written = json_deep_copy(config->written),
                                   .loaded = json_deep_copy(config->managed),
                                   .stages = json_incref(stages),
-                                  .obsolete = take_obsolete(k->store, stages),
+                                  .obsolete = take_obsolete(k->store, stages, installed),
+                                  .installed = json_incref(installed),
+                                  .pem = json_incref(pem),
                                   .names = own_names(config),
                                   .delivery = k->delivery};
     k->delivery = NULL;
@@ -288,6 +297,8 @@ static void publish(struct rotation_driver *k, const struct state_procedure *p, 
         json_add(report, "names", own_names(config));
         json_add_true(report, "unfit", k->unfit);
     }
+    json_add(report, INSTALLED, json_copy(installed_state(config)));
+    json_object_del(json_object_get(report, INSTALLED), "roots");
     agent_publish_rotation(k->store->agent, report);
 }
 
@@ -319,7 +330,7 @@ void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms)
         return;
     }
     k->idle_ms = now_ms + IDLE_MS;
-    run_job(k, p != NULL, now_ms);
+    run_job(k, current, p != NULL, now_ms);
     serve_witnesses(k, now_ms);
     publish(k, p, now_ms);
 }

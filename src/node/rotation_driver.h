@@ -1,4 +1,4 @@
-/* This member's part in a rotation (rotation.h), and the reissue of its certificate.
+/* This member's part in a rotation (rotation.h), the reissue of its certificate, and installed.h.
  *
  * For each stage: managed_job.c writes the files, the node reloads its configuration, the effect is observed, and the
  * member's status reports it. The job also runs at the start, after each reload and every hour. */

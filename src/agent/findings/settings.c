@@ -2,6 +2,8 @@
 
 #include "rules.h"
 
+#include "pgquorum/authority.h"
+
 #include <stdio.h>
 
 enum {
@@ -88,6 +90,22 @@ void judge_records(struct judgement *j, const struct judge_input *in)
             }
         }
     }
+}
+
+void judge_certificate(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    const char *id = member_text(in->forecast->view.dynconf->document, INSTALLED), *name = m->shown.name;
+    json_auto_t *report = id[0] != '\0' ? json_from_text(m->shown.status->rotation) : NULL;
+    const json_t *own = json_object_get(report, INSTALLED);
+    int64_t end_s = (int64_t)member_count(own, "expires");
+    char date[32];
+
+    if (id[0] != '\0' && !member_is(own, "uses", id))
+        FINDING_ADD(j, certificate_missing, name, name, "it has not loaded them")->grace_ms = GRACE_OPERATION_MS;
+    else if (id[0] != '\0' && end_s == 0)
+        FINDING_ADD(j, certificate_missing, name, name, "none has its name or address");
+    else if (id[0] != '\0' && !member_flag(own, "presents"))
+        FINDING_ADD(j, certificate_expired, name, name, "`pgquorum certificate`", judge_date(end_s, date));
 }
 
 void judge_own_file(struct judgement *j, const struct judge_input *in)

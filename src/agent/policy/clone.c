@@ -75,6 +75,11 @@ void decide_clone(const struct ha_view *v, struct ha_plan *plan, const struct ha
         say(plan, REASON_waiting_for_member_list);
         return;
     }
+    if (v->local.lacks_roots) {
+        wake_at(plan, v->now_ms + 100);
+        say(plan, REASON_waiting_for_roots);
+        return;
+    }
     if (ha_clone_awaited(v) != NULL) {
         wake_at(plan, v->now_ms + 100);
         say(plan, REASON_waiting_for_clone_source, ha_clone_awaited(v)->name);

@@ -70,9 +70,9 @@ json_t *cluster_authority_files(const char *root, bool with_key)
 }
 
 /* NULL unless PostgreSQL uses the authority, and both files are there. */
-static json_t *read_authority(const struct config *config)
+static json_t *read_authority(const json_t *document)
 {
-    const char *root = config->postgresql.replication.sslrootcert;
+    const char *root = document_text(document, REPLICATION_KEY("sslrootcert"));
 
     if (!file_is_named(root, CLUSTER_CA_CERT))
         return NULL;
@@ -103,13 +103,13 @@ static json_t *describe_api(const struct config *config, bool for_witness, json_
 
 json_t *cluster_description(const struct config *config, bool for_witness)
 {
-    json_t *document = json_deep_copy(config->document), *api = describe_api(config, for_witness, document), *reduced;
+    json_t *document = managed_without_installed(config), *api = describe_api(config, for_witness, document), *reduced;
 
     config_remove_stores(document);
     for (size_t i = 0; i < sizeof(host_keys) / sizeof(host_keys[0]); i++)
         document_put(document, host_keys[i], json_null());
     if (document == NULL || !for_witness)
-        return json_pack("{s:o, s:o*, s:o*}", "config", document, "tls", read_authority(config), "api", api);
+        return json_pack("{s:o, s:o*, s:o*}", "config", document, "tls", read_authority(document), "api", api);
     reduced = json_object();
     for (size_t i = 0; i < sizeof(witness_sections) / sizeof(witness_sections[0]); i++)
         json_object_set(reduced, witness_sections[i], json_object_get(document, witness_sections[i]));

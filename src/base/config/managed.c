@@ -28,6 +28,10 @@ static const struct group {
     {"api_certificate", {"restapi.certfile", "restapi.keyfile"}, {NULL}},
     {"postgresql_authority", {SUPERUSER_KEY("sslrootcert"), REPLICATION_KEY("sslrootcert")}, {NULL}},
     {"postgresql_certificate", {"postgresql.parameters.ssl_cert_file", "postgresql.parameters.ssl_key_file"}, {NULL}},
+    {MANAGED_INSTALLED, /* the last, since it covers two others */
+     {"postgresql.parameters.ssl_cert_file", "postgresql.parameters.ssl_key_file", SUPERUSER_KEY("sslrootcert"),
+      REPLICATION_KEY("sslrootcert"), "postgresql.authentication.rewind.sslrootcert"},
+     {NULL}},
 };
 enum { GROUPS = sizeof(groups) / sizeof(groups[0]) };
 enum { SECRET_GROUPS = 3 }; /* the first ones; the cluster must agree on their values */
@@ -108,6 +112,13 @@ void managed_set(json_t *managed, const json_t *written, const char *key, json_t
     assert(false && "every managed key is in a group");
 }
 
+void managed_install(json_t *managed, const json_t *written, json_t *state, json_t *values)
+{
+    (void)follows(managed_group(managed, MANAGED_INSTALLED), &groups[GROUPS - 1], written, true);
+    json_object_set(managed_group(managed, MANAGED_INSTALLED), "state", state);
+    json_object_set(managed_group(managed, MANAGED_INSTALLED), "values", values);
+}
+
 /* ---- loading ---- */
 
 static json_t *why_foreign(const struct loading *l, const struct group *group)
@@ -149,22 +160,37 @@ static void refuse_withdrawn(struct loading *l, const struct group *group, const
     }
 }
 
-static void apply(struct loading *l, const struct group *group, const char *state_dir)
+/* False if the file was edited since. */
+static bool apply(const struct config *c, const struct group *group, const char *state_dir, json_t *document)
 {
-    json_t *stored = json_object_get(l->config->managed, group->name), *values = json_object_get(stored, "values");
+    json_t *stored = json_object_get(c->managed, group->name), *values = json_object_get(stored, "values");
 
-    if (values != NULL && !follows(stored, group, l->config->written, false)) {
-        refuse_withdrawn(l, group, stored);
-        return;
-    }
+    if (values != NULL && !follows(stored, group, c->written, false))
+        return false;
     for (const char *const *key = group->keys; *key != NULL; key++) {
         const char *text = member_text(values, *key);
 
         if (strncmp(text, "./", 2) == 0 && strchr(text + 2, '/') == NULL)
-            document_put(l->source.document, *key, json_sprintf("%s/" SECRETS_DIR "%s", state_dir, text + 1));
+            document_put(document, *key, json_sprintf("%s/" SECRETS_DIR "%s", state_dir, text + 1));
         else if (json_object_get(values, *key) != NULL)
-            document_put(l->source.document, *key, json_deep_copy(json_object_get(values, *key)));
+            document_put(document, *key, json_deep_copy(json_object_get(values, *key)));
     }
+    return true;
+}
+
+json_t *managed_without_installed(const struct config *c)
+{
+    json_t *document = json_deep_copy(c->document), *value;
+    const char *key;
+
+    json_object_foreach(json_object_get(json_object_get(c->managed, MANAGED_INSTALLED), "values"), key, value)
+    {
+        value = document_value(c->written, key);
+        document_put(document, key, value != NULL ? json_deep_copy(value) : json_null());
+    }
+    for (const struct group *group = groups + SECRET_GROUPS; group < groups + GROUPS - 1; group++)
+        (void)apply(c, group, c->raft.data_dir, document);
+    return document;
 }
 
 int config_apply_managed(struct loading *l)
@@ -184,7 +210,8 @@ int config_apply_managed(struct loading *l)
         config_problem(l, "raft.data_dir", "cannot read " SECRETS_DIR "/" MANAGED_FILE " in it: %s", strerror(errno));
     for (const struct group *group = groups; group < groups + GROUPS; group++) {
         json_add(c->foreign, group->name, why_foreign(l, group));
-        apply(l, group, state_dir);
+        if (!apply(c, group, state_dir, l->source.document))
+            refuse_withdrawn(l, group, json_object_get(c->managed, group->name));
     }
     free(state_dir);
     return c->written != NULL && c->foreign != NULL ? 0 : ERR_NOMEM;

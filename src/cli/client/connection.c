@@ -41,8 +41,7 @@ bool cluster_uses_tls(const struct cli *cli, const struct cluster *c)
     return tls;
 }
 
-/* 0 if the member has no PgBouncer of its own. */
-static int pooler_port(const json_t *member)
+int pooler_port(const json_t *member)
 {
     const json_t *poolers = json_object_get(member, "pgbouncer");
 

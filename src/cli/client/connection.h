@@ -24,6 +24,8 @@ struct connection {
 /* With its prefix length; "" if the cluster has none that works. */
 const char *cluster_vip(const struct cluster *c);
 bool cluster_uses_tls(const struct cli *cli, const struct cluster *c);
+/* 0 if the member has no PgBouncer of its own. */
+int pooler_port(const json_t *member);
 /* A URI, or for node-postgres its configuration as JSON. False if no member offers that route. */
 bool connection_write(const struct cli *cli, const struct cluster *c, const struct connection *how, struct buf *out);
 

@@ -190,6 +190,8 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
                 member_is(arguments, "backups", backup.authority) ? "Rotated" : "Not rotated");
     if (member_text(arguments, "authority")[0] != '\0' && json_given(arguments, "trust_only") == NULL)
         cli_say(cli, "Clients should now trust only %s/" SECRETS_DIR "/" CLUSTER_CA_CERT ".", state_dir);
+    if (json_given(json_object_get(c->state, "config"), INSTALLED) != NULL)
+        cli_say(cli, "Clients of the database go on seeing the certificates that you have installed.");
     if (cli->config->pgbouncer.manage_access)
         cli_say(cli, "The agents give PgBouncer the password and the certificate in use.");
     cli_say(cli, "Never rotated: other roles, %sthe passphrase and S3 keys of backups, your own certificates.",

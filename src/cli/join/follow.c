@@ -1,6 +1,7 @@
 /* Follows the new node through its own REST API: admission, the base backup, streaming and the vote. */
 #include "joiner.h"
 
+#include "cli/control/certificate_files.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/matched_texts.h"
 
@@ -121,7 +122,7 @@ static void report(struct setup *setup, const struct standing *standing)
 static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
 {
     json_auto_t *raft = setup_get(setup, "/raft"), *cluster = setup_get(setup, "/cluster");
-    json_auto_t *state = setup_get(setup, "/state");
+    json_auto_t *state = setup_get(setup, "/state"), *installed = NULL;
     struct standing standing = read_standing(setup, cluster, state);
     const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft);
     int rv = SETUP_WAITING;
@@ -141,6 +142,9 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
         rv = 0;
     if (rv == 0)
         report(setup, &standing);
+    if (rv == 0 && (installed = certificates_installed(setup->cli, state)) != NULL &&
+        installed_for(installed, setup->name, setup->address) == NULL)
+        setup_warn(setup, CERTIFICATE_NEEDED, setup->name, setup->address);
     return rv;
 }
 

@@ -256,6 +256,8 @@ static int describe(struct recovery *r)
     json_object_del(config, "standby_cluster");
     if (json_object_del(config, "notify") == 0)
         setup_warn(r->s, "no backup has the secrets of notifications: set them up again with `pgquorum notify`");
+    if (json_object_del(config, "certificate") == 0)
+        setup_warn(r->s, "no backup has the keys of your certificates: run `pgquorum certificate install` again");
     detach_from_archive(r, config);
     if (!cli_flag(r->s->cli, "original-gone"))
         drop_hooks(r->s, section_at(config, "postgresql"));

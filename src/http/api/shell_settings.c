@@ -28,6 +28,7 @@ static const char *const parameters[] = {
 
 static const char *const sections[] = {
     "backup", /* where all data is sent */
+    "certificate", /* whom the members trust */
     "notify", /* it names a command, and could silence the alarms */
     "postgresql.callbacks",
     "postgresql.pre_promote",

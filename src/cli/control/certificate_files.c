@@ -1,0 +1,159 @@
+#include "certificate_files.h"
+
+#include "os/fs.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/secrets.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+
+enum { SECURITY_LEVEL = 2 }; /* Debian's default, below which PostgreSQL would not load a certificate */
+
+json_t *certificates_installed(const struct cli *cli, const json_t *state)
+{
+    text_auto *text = secret_read(cli->config->raft.data_dir, member_text(json_object_get(state, "config"), INSTALLED));
+
+    return json_from_text(text);
+}
+
+/* Frees the BIO. */
+static json_t *take_text(BIO *bio)
+{
+    char *bytes;
+    long len = BIO_get_mem_data(bio, &bytes);
+    json_t *text = json_stringn(bytes, (size_t)len);
+
+    BIO_free(bio);
+    return text;
+}
+
+json_t *certificate_describe(X509 *cert)
+{
+    GENERAL_NAMES *all = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+    BIO *pem = BIO_new(BIO_s_mem()), *issuer = BIO_new(BIO_s_mem());
+    char address[INET6_ADDRSTRLEN];
+    json_t *names = json_array();
+    struct tm end = {0};
+
+    for (int i = 0, type; i < sk_GENERAL_NAME_num(all); i++) {
+        const ASN1_STRING *name = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(all, i), &type);
+
+        if (type == GEN_DNS)
+            json_array_append_new(names, json_stringn((const char *)name->data, (size_t)name->length));
+        if (type == GEN_IPADD && (name->length == 4 || name->length == 16))
+            json_array_append_new(names, json_string(inet_ntop(name->length == 4 ? AF_INET : AF_INET6, name->data,
+                                                               address, sizeof(address))));
+    }
+    GENERAL_NAMES_free(all);
+    (void)PEM_write_bio_X509(pem, cert);
+    (void)X509_NAME_print_ex(issuer, X509_get_issuer_name(cert), 0, XN_FLAG_RFC2253);
+    (void)ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end);
+    return json_pack("{s:o, s:o, s:o, s:I}", "pem", take_text(pem), "names", names, "issuer", take_text(issuer),
+                     "expires", (json_int_t)timegm(&end));
+}
+
+/* The chain expires with the first of its certificates. Servers leave out the root, which clients must have. */
+static json_t *describe_chain(STACK_OF(X509) * chain, EVP_PKEY *key)
+{
+    json_t *entry = certificate_describe(sk_X509_value(chain, 0));
+    BIO *pem = BIO_new(BIO_s_mem());
+
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        json_auto_t *link = certificate_describe(sk_X509_value(chain, i));
+
+        if (i == 0 || i < sk_X509_num(chain) - 1)
+            (void)BIO_puts(pem, member_text(link, "pem"));
+        if (member_count(link, "expires") < member_count(entry, "expires"))
+            json_object_set(entry, "expires", json_object_get(link, "expires"));
+        json_object_set(entry, "root", json_object_get(link, "pem"));
+    }
+    (void)PEM_write_bio_PrivateKey(pem, key, NULL, NULL, 0, NULL, NULL);
+    json_object_set_new(entry, "pem", take_text(pem));
+    return entry;
+}
+
+/* Verifies it as the members will. A root may be among the given certificates, or be one of this host's. */
+static const char *add_checked(const char *name, X509 *cert, EVP_PKEY *key, STACK_OF(X509) * given, json_t *list)
+{
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    X509_STORE *roots = X509_STORE_new();
+    const char *flaw = NULL;
+    int digest = NID_undef;
+
+    (void)X509_STORE_set_default_paths(roots);
+    for (int i = 0; i < sk_X509_num(given); i++) {
+        if (X509_self_signed(sk_X509_value(given, i), 0) == 1)
+            (void)X509_STORE_add_cert(roots, sk_X509_value(given, i));
+    }
+    (void)X509_STORE_set_purpose(roots, X509_PURPOSE_SSL_SERVER);
+    X509_VERIFY_PARAM_set_auth_level(X509_STORE_get0_param(roots), SECURITY_LEVEL);
+    if (!X509_STORE_CTX_init(check, roots, cert, given) || X509_verify_cert(check) != 1)
+        flaw = X509_STORE_CTX_get_error(check) == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
+                   ? "its chain is incomplete; also give the intermediate certificates and the root"
+                   : X509_verify_cert_error_string(X509_STORE_CTX_get_error(check));
+    else if (!X509_get_signature_info(cert, &digest, NULL, NULL, NULL) || digest == NID_undef)
+        flaw = "its signature has no digest, which logins by SCRAM need; have it signed with RSA or ECDSA";
+    else if (name != NULL && X509_check_ip_asc(cert, name, 0) != 1 &&
+             X509_check_host(cert, name, 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, NULL) != 1)
+        flaw = "the name of --name is not among its subject alternative names";
+    else if (json_array_append_new(list, describe_chain(X509_STORE_CTX_get0_chain(check), key)) == 0)
+        json_add_true(json_array_get(list, json_array_size(list) - 1), "shared", name != NULL);
+    X509_STORE_CTX_free(check);
+    X509_STORE_free(roots);
+    return flaw;
+}
+
+static EVP_PKEY *find_key(const char *pem, X509 *cert)
+{
+    BIO *bio = BIO_new_mem_buf(pem, -1);
+    EVP_PKEY *key;
+
+    while ((key = PEM_read_bio_PrivateKey(bio, NULL, NULL, (char[]){""})) != NULL && !X509_check_private_key(cert, key))
+        EVP_PKEY_free(key);
+    BIO_free(bio);
+    return key;
+}
+
+static int add_all(const struct cli *cli, const char *pem, json_t *list)
+{
+    STACK_OF(X509) *given = sk_X509_new_null();
+    BIO *bio = BIO_new_mem_buf(pem, -1);
+    char subject[ADDR_LEN];
+    int rv = 0;
+
+    for (X509 *cert; (cert = PEM_read_bio_X509(bio, NULL, NULL, (char[]){""})) != NULL;)
+        (void)sk_X509_push(given, cert);
+    for (int i = 0; i < sk_X509_num(given) && rv == 0; i++) {
+        X509 *cert = sk_X509_value(given, i);
+        EVP_PKEY *key = find_key(pem, cert);
+        const char *flaw = X509_check_ca(cert) == 0 ? "its key is not among the files" : NULL;
+
+        if (key != NULL)
+            flaw = add_checked(cli_text(cli, "name"), cert, key, given, list);
+        if (flaw != NULL)
+            rv = cli_error(cli, "nothing was changed: the certificate %s cannot be used: %s",
+                           X509_NAME_oneline(X509_get_subject_name(cert), subject, sizeof(subject)), flaw);
+        EVP_PKEY_free(key);
+    }
+    sk_X509_pop_free(given, X509_free);
+    BIO_free(bio);
+    return rv != 0 || json_array_size(list) > 0 ? rv : cli_error(cli, "expected a certificate and its key");
+}
+
+int certificates_read(const struct cli *cli, json_t *list)
+{
+    buf_auto pem = {.max = (size_t)CLI_ARGS_MAX * FILE_LEN_MAX};
+
+    for (const char *const *path = cli->args.texts + 1; path < cli->args.texts + cli->args.texts_nr; path++) {
+        text_auto *text = file_read(*path, NULL);
+
+        if (text == NULL)
+            return cli_error(cli, "cannot read %s: %s", *path, strerror(errno));
+        if (strstr(text, "-----BEGIN ") == NULL || strstr(text, "ENCRYPTED") != NULL)
+            return cli_error(cli, "%s is not in PEM format, or has a passphrase; convert it with openssl", *path);
+        buf_printf(&pem, "%s\n", text);
+    }
+    return add_all(cli, buf_cstr(&pem), list);
+}

@@ -226,6 +226,7 @@ struct member_status {
     bool asks_reinit;              /* auto_reinit.h: it waits for the primary's leave, ... */
     char reinit_granted[NAME_LEN]; /* ... the primary names who has it, ... */
     uint64_t reinit_us;            /* ... and when this member last began one */
+    bool reinits_spent;            /* auto_reinit_per_day allows it no other now */
     bool reports_links;               /* false before 0.3.0, where the next two are unknown */
     char unlinked[REASON_LEN];        /* the members to which it has no connection: "a, b"; may be cut */
     bool own_sync_names;              /* a primary whose synchronous_standby_names is the user's */

@@ -242,6 +242,7 @@ static bool agent_make_status(struct agent *a)
     s->asks_reinit = auto_reinit_asks(v);
     memcpy(s->reinit_granted, v->reinit.granted, sizeof(s->reinit_granted));
     s->reinit_us = pg->reinits.last_us;
+    s->reinits_spent = auto_reinit_counted(v).count > v->dynconf->auto_reinit_per_day;
     agent_vip_status(a, &s->vip);
     s->task_percent = pg->progress_percent;
     s->task_bytes = pg->progress_bytes;

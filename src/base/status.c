@@ -238,6 +238,7 @@ static const struct field fields[] = {
     FIELD(damaged_source, FIELD_UTF8),
     URGENT(damaged_source_ms, FIELD_U64),
     FIELD(agent_started_us, FIELD_U64),
+    FIELD(reinits_spent, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

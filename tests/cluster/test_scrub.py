@@ -1,6 +1,7 @@
 """Damaged pages: how they become known, what they change, and how a scrub heals them."""
 
 import contextlib
+import time
 from pathlib import Path
 
 import psycopg2
@@ -142,6 +143,20 @@ def test_what_is_only_reported(make_cluster):
     assert scrub(cluster, succeeds=False).count("was not healed: no member is clean") == 2
     seen_everywhere(primary, "no_clean_member", "wrong", words=f"the newest proven backup is {label}")
     assert cluster.primary() is primary and all(check() for check in same)
+
+
+def test_a_standby_stays_synchronous_if_its_base_backups_are_used_up(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, witness=True)
+    configure(cluster, "-s", "auto_reinit_per_day=1")
+    fill(cluster)
+    (standby,), now_us = standbys(cluster), time.time_ns() // 1000
+    standby.stop()
+    Path(standby.raft, "auto-reinit").write_text(f"1 {now_us} {now_us}\n")
+    standby.start()
+    cluster.settle()
+    damage(standby)
+    said = scrub(cluster, succeeds=False)
+    assert "auto_reinit_per_day allows it no base backup" in said and "Recreating" not in said, said
 
 
 def test_the_last_clean_copy_is_not_replaced(make_cluster):

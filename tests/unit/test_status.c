@@ -75,6 +75,7 @@ static void fill(struct member_status *s)
     strcpy(s->damaged_source, "node2");
     s->damaged_source_ms = 6;
     s->agent_started_us = 7;
+    s->reinits_spent = true;
     s->stalled = strdup("{\"n2\":true}");
     strcpy(s->commits_await, "n2");
     s->login_settings = 77;

@@ -108,8 +108,11 @@ static const char *obstacle(const struct procedure_call *c, const struct procedu
         return "its damage has returned, so its disk is probably failing";
     if (!just_clean(c, primary))
         return "the primary is not clean";
-    if (c->view->dynconf->auto_reinit_per_day == 0 || m->status->replay_delayed || m->status->replay_paused)
-        return "auto_reinit_per_day is 0, or its replay is delayed or paused";
+    if (c->view->dynconf->auto_reinit_per_day == 0 ||
+        (m->status->reinits_spent && c->view->dynconf->sync_mode != SYNC_OFF)) /* it would leave the set for nothing */
+        return "auto_reinit_per_day allows it no base backup now";
+    if (m->status->replay_delayed || m->status->replay_paused)
+        return "its replay is delayed or paused";
     if (commits_would_wait(c, primary, m))
         return "commits would wait for it meanwhile";
     why = scrub_result_of(outcome(c, m)).obstacle;

@@ -20,7 +20,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
-#include <sys/time.h>
 #include <unistd.h>
 
 enum { CHUNK = 4 << 20,
@@ -115,13 +114,12 @@ static bool walk(struct scrub *s, bool reads)
     FTS *tree = fts_open((char *[]){"global", "base", "pg_tblspc", NULL}, FTS_LOGICAL | FTS_NOCHDIR, NULL);
     char pattern[PG_PATH_LEN];
     regex_t relation;
-    bool ok;
+    bool ok = true;
 
     snprintf(pattern, sizeof(pattern),
              "^(global|(base|pg_tblspc/[0-9]+/PG_%u_[0-9]+)/[0-9]+)/[0-9]+(_[a-z]+)?([.][0-9]+)?$", s->job->major);
     if (tree == NULL || regcomp(&relation, pattern, REG_EXTENDED | REG_NOSUB) != 0)
         return job_fail(s->job, "%s", err_text(ERR_NOMEM)) != NULL;
-    ok = true;
     for (const FTSENT *e; ok && (e = fts_read(tree)) != NULL;) {
         bool failed = e->fts_info == FTS_DNR || e->fts_info == FTS_NS || e->fts_info == FTS_ERR;
 
@@ -236,7 +234,7 @@ json_t *job_scrub(struct backup_job *job)
     static struct scrub s;
     char what[REASON_LEN] = "", damaged[PG_PATH_LEN];
     const char *obstacle;
-    struct timeval now;
+    struct timespec now;
     struct copy c;
     PGconn *conn;
 
@@ -265,9 +263,9 @@ json_t *job_scrub(struct backup_job *job)
     obstacle = s.suspects_nr > 0 ? old_data_obstacle(job->data_dir, true) : NULL;
     if (obstacle != NULL)
         obstacle = json_string_value(json_sprintf("its data cannot be kept beside a new copy: %s", obstacle));
-    gettimeofday(&now, NULL);
+    clock_gettime(CLOCK_REALTIME, &now);
     return scrub_result_json((struct scrub_result){
-        .ended_us = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_usec,
+        .ended_us = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000,
         .bytes = s.done,
         .pages = s.suspects_nr,
         .what = what,

@@ -5,8 +5,6 @@
 #include "pgquorum/procedure.h"
 #include "pgquorum/text.h"
 
-#include <stdio.h>
-
 static const uint64_t day_us = UINT64_C(86400000000);
 
 static void judge_scrub(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)

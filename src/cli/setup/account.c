@@ -15,6 +15,8 @@ enum { NO_GROUP = 65534 }; /* for a user ID without an entry in the user databas
 
 bool account_enter(const struct setup *s, struct account_scope *scope)
 {
+    if (geteuid() == 0 && s->uid != 0) /* libpq looks for certificates there, and fails if it may not */
+        (void)setenv("HOME", s->home, 1);
     return account_enter_uid(s->uid, scope);
 }
 

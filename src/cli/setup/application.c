@@ -66,7 +66,8 @@ static json_t *ask(struct session *db, const char *sql, const char *one, const c
 {
     const char *names[] = {one, two};
     int n = (one != NULL) + (two != NULL);
-    PGresult *rows = db->rv == 0 ? PQexecParams(db->conn, sql, n, NULL, names, NULL, NULL, 0) : NULL;
+    bool usable = db->rv == 0 && PQstatus(db->conn) == CONNECTION_OK; /* a query would replace the login's error */
+    PGresult *rows = usable ? PQexecParams(db->conn, sql, n, NULL, names, NULL, NULL, 0) : NULL;
     const char *error = db->conn != NULL ? PQerrorMessage(db->conn) : "the cluster has no primary now";
     json_t *value = PQntuples(rows) > 0 ? json_string(PQgetvalue(rows, 0, 0)) : NULL;
 

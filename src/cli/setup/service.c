@@ -219,8 +219,6 @@ int setup_wait(struct setup *s, setup_check check, void *ctx)
 
     if (rv != 0)
         return rv;
-    if (scope.entered) /* libpq looks for certificates there, and fails if it may not */
-        (void)setenv("HOME", s->home, 1);
     rv = poll_until_done(s, check, ctx);
     account_leave(&scope);
     return rv;

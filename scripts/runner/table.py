@@ -68,7 +68,7 @@ ON_EVERY_VERSION = pytest_files("scenarios", "crashes lost_hosts replication")
 BY_VERSION = pytest_files("cluster", "slot_copies slot_positions")  # with branches for PostgreSQL 17 and newer
 PACKAGE_FILES = pytest_files("packages", "files host quick_start")
 PACKAGE_DATA = pytest_files("packages", "backups major_upgrade")
-EXAMPLES = pytest_files("packages", "examples")
+EXAMPLES = pytest_files("packages", "examples everyday")
 
 WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
 SHORT = "PGQUORUM_TEST_SHORT=1"

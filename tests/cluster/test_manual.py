@@ -66,7 +66,7 @@ def test_every_page_is_listed():
 
 def test_the_manual_stays_short():
     pages = set(ROOT.glob("docs/*.md")) - POINTERS
-    assert len(pages) <= 29 and words(pages) <= 27000
+    assert len(pages) <= 30 and words(pages) <= 27000
     assert words(ROOT.glob("docs/**/*.md")) < 80000  # with the runbooks, the reference and the internals
 
 

@@ -11,19 +11,16 @@ import pytest
 import yaml
 
 from lab.backends.systemd import Site, boot, output, wait_streaming
-from lab.features.appliance import in_a_terminal
+from lab.features.appliance import ADD_DBA, HOME, as_dba
 from lab.features.examples import PAGES, examples
 from lab.processes import wait_for
 
 FIRST = ["tutorial.md", "install.md"]  # they install the packages
 LAST = ["security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
-ORDER = FIRST + [page for page in PAGES if page not in FIRST + LAST and any(e.hosts for e in examples(page))] + LAST
-HOME = "/home/dba"
+APART = [*FIRST, *LAST, "everyday.md"]  # test_everyday.py runs that one
+ORDER = FIRST + [page for page in PAGES if page not in APART and any(e.hosts for e in examples(page))] + LAST
 RAFT_BACKUP = "/var/lib/postgresql/main.raft"
-PREPARE = f"""
-useradd --create-home --shell /bin/bash dba
-chmod 755 {HOME}
-printf 'dba ALL=(ALL) NOPASSWD: ALL\\nDefaults env_keep += "DEBIAN_FRONTEND PAGER"\\n' >/etc/sudoers.d/dba
+PREPARE = ADD_DBA + """
 mkdir -p /srv/shared/backup /mnt/backup
 echo '/srv/shared/backup /mnt/backup none bind' >>/etc/fstab
 mount /mnt/backup
@@ -70,14 +67,10 @@ class Reader:
         return primary if name == "primary" else next(host for host in self.members if host is not primary)
 
     def type(self, host, example):
-        """Exported variables stay for the page's next example."""
         commands = example.commands
         for name, value in self.placeholders.items():
             commands = re.sub(rf"\b{name}\b", lambda _: value, commands)
-        host.path(f"{HOME}/.example").write_text(
-            "stty rows 1000 cols 200; export PAGER=cat; cd; touch .variables; . ./.variables\n"
-            f"set -e -o pipefail\n{commands}\nexport -p >~/.variables\n")
-        return in_a_terminal(host, f"runuser -u dba -- bash {HOME}/.example", example.declines)
+        return as_dba(host, commands, example.declines)
 
     def read(self, page):
         for example in examples(page):

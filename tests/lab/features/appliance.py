@@ -12,6 +12,12 @@ from lab.processes import PATIENCE, wait_for
 
 ROWS = "select count(*), sum(id) from writes"
 DROPPED = "select to_regclass('writes') is null"
+HOME = "/home/dba"
+ADD_DBA = f"""
+useradd --create-home --shell /bin/bash dba
+chmod 755 {HOME}
+printf 'dba ALL=(ALL) NOPASSWD: ALL\\nDefaults env_keep += "DEBIAN_FRONTEND PAGER"\\n' >/etc/sudoers.d/dba
+"""
 
 
 def everywhere(hosts, command):
@@ -40,6 +46,14 @@ def in_a_terminal(host, command, declined=None):
             elif phrase := re.search(rb"To go on, type: (.*) \[no\]: \Z", said):
                 terminal.stdin.write(phrase[1] + b"\n")
     return subprocess.CompletedProcess(command, terminal.returncode, re.sub(r"\r\n?", "\n", said.decode()).strip())
+
+
+def as_dba(host, commands, declined=None):
+    """Types the commands as the user of ADD_DBA. Exported variables stay for the next call."""
+    host.path(f"{HOME}/.example").write_text(
+        "stty rows 1000 cols 200; export PAGER=cat; cd; touch .variables; . ./.variables\n"
+        f"set -e -o pipefail\n{commands}\nexport -p >~/.variables\n")
+    return in_a_terminal(host, f"runuser -u dba -- bash {HOME}/.example", declined)
 
 
 def at_a_terminal(host, command):

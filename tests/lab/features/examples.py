@@ -15,6 +15,7 @@ MARKER = re.compile(r'run on ([\w ]+)(?:; given ([^;]+))?(?:; declines "([^"]+)"
 @dataclasses.dataclass
 class Example:
     line: int
+    heading: str
     commands: str
     hosts: list
     given: str | None
@@ -45,7 +46,8 @@ def parse(text):
         commands = typed(body) if block[2] == "console" else body
         if not commands:
             raise ValueError(f"line {line}: no command; use ```text for output")
-        yield Example(line, commands, (marker[1] or "").split(), *marker.groups()[1:])
+        *_, heading = "", *re.findall(r"^#+ (.*)", text[:block.start()], re.M)
+        yield Example(line, heading, commands, (marker[1] or "").split(), *marker.groups()[1:])
 
 
 def examples(page):

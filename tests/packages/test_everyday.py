@@ -1,0 +1,187 @@
+"""docs/everyday.md as printed, on one cluster with a writer whose acknowledged rows are checked after each task."""
+
+import datetime
+import re
+
+import psycopg2
+import pytest
+
+from lab.backends.namespaces import inside
+from lab.backends.systemd import Site, boot, output, wait_streaming
+from lab.features.appliance import ADD_DBA, HOME, as_dba, init_and_join, install
+from lab.features.application import Application
+from lab.features.examples import examples
+from lab.processes import wait_for
+from lab.sql import query
+
+NAME = "db.example.com"
+
+
+class Reader:
+    def __init__(self, site, deb):
+        self.site, self.hosts = site, site.add(3)
+        install(deb, self.hosts)
+        init_and_join(self.hosts, options="--database app --pgbouncer --memory 512MB")
+        for host in self.hosts:
+            host.run(ADD_DBA)
+        self.password = self.hosts[0].text("cat /etc/pgquorum/database-app.password")
+        self.writer = Application(lambda: ",".join(host.address for host in self.hosts), self.password,
+                                  target_session_attrs="read-write")
+
+    def settle(self):
+        """Returns the primary."""
+        wait_for(lambda: all(host.succeeds("pgquorum health may-stop") for host in self.hosts), "a healthy cluster")
+        return wait_streaming(self.hosts)
+
+    def standby(self):
+        primary = self.settle()
+        return next(host for host in self.hosts if host is not primary)
+
+    def type(self, host, example):
+        result = as_dba(host, example.commands)
+        print(f"everyday.md:{example.line} on {host}:\n{example.commands}\n{result.stdout}", flush=True)
+        assert result.returncode == 0, result.stdout
+        return result.stdout
+
+    def login(self, **parameters):
+        return query("user=app dbname=app connect_timeout=10", "select 1", password=self.password, **parameters)
+
+
+@pytest.fixture(scope="module")
+def reader(deb):
+    with Site("bookworm", prefix="node", subnet="10.0.0") as site:
+        made = Reader(site, deb)
+        made.settle()
+        with made.writer:
+            yield made
+
+
+def status(reader, example):
+    printed = reader.type(reader.standby(), example)
+    assert all(host.name in printed for host in reader.hosts) and "backup" in printed
+
+
+def logs(reader, example):
+    reader.writer.sql("select pg_sleep(1.1)")
+    slow = r"postgres .*app@app.*duration: .*pg_sleep"
+    primary = reader.settle()
+    wait_for(lambda: re.search(slow, reader.type(primary, example)), "the slow statement")
+    assert re.search(r"^agent .*the leader with the lock", primary.text("pgquorum logs -n 500"), re.M)
+
+
+def psql(reader, example):
+    standby = reader.standby()
+    assert "(1 row)" in reader.type(standby, example)
+    standby.path(f"{HOME}/script.sql").write_text("select pg_is_in_recovery(), current_setting('is_superuser')")
+    assert as_dba(standby, "sudo pgquorum psql -At <script.sql").stdout == "f|on"
+
+
+def allow(reader, add, remove):
+    """The hosts and this process get addresses in the other network."""
+    addresses = [f"10.1.0.{number}" for number in (1, 2, 3)]
+    output("ip", "address", "add", "10.1.0.254/16", "dev", "lab")
+    for host, address in zip(reader.hosts, addresses):
+        output(*inside(host.pid, "net"), "ip", "address", "add", f"{address}/16", "dev", "eth0")
+
+    def admitted(address):
+        try:
+            return reader.login(host=address) == [(1,)]
+        except psycopg2.OperationalError as error:
+            assert "no pg_hba.conf entry" in str(error)
+            return False
+
+    assert not any(map(admitted, addresses))
+    for _ in range(2):
+        assert "10.1.0.0/16" in reader.type(reader.standby(), add)
+        assert all(map(admitted, addresses))
+    reader.type(reader.standby(), remove)
+    assert not any(map(admitted, addresses))
+
+
+def database(reader, example):
+    standby = reader.standby()
+    printed = reader.type(standby, example)
+    owner, _, *read_only = re.findall(r"postgresql://\S+", printed)  # each directly, and through PgBouncer
+    passwords = [standby.text(f"cat {file}") for file in re.findall(r"/\S+\.password", printed)]
+    reader.type(standby, example)
+    query(owner, "create table items as select 7", password=passwords[0])
+    assert [query(uri, "table items", password=passwords[1]) for uri in read_only] == [[(7,)], [(7,)]]
+    for statement in ("insert into items values (8)", "create table other ()"):
+        with pytest.raises(psycopg2.errors.InsufficientPrivilege):
+            query(read_only[0], statement, password=passwords[1])
+
+
+def certificate(reader, example):
+    standby = reader.standby()
+    home = standby.path(HOME)
+    output("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "90", "-subj", f"/CN={NAME}", "-addext",
+           f"subjectAltName=DNS:{NAME}", "-keyout", home / "privkey.pem", "-out", home / "fullchain.pem")
+    standby.run(f"chown dba {HOME}/*.pem")
+    verified = {"host": NAME, "sslmode": "verify-full", "sslrootcert": str(home / "fullchain.pem")}
+    with pytest.raises(psycopg2.OperationalError, match="certificate verify failed"):
+        reader.login(hostaddr=standby.address, **verified)
+    assert NAME in reader.type(standby, example)
+    for host in reader.hosts:
+        for port in (5432, 6432):
+            assert reader.login(hostaddr=host.address, port=port, **verified) == [(1,)]
+
+
+def reboot(reader, example):
+    """A lab host ends when it reboots, and its terminal with it."""
+    primary = reader.settle()
+    print(as_dba(primary, example.commands).stdout)
+    primary.wait_off()
+    reader.writer.check()
+    boot([primary])
+    assert reader.settle() is not primary
+    causes = primary.text("pgquorum history --phases")
+    assert "switchover" in causes and "lease_expired" not in causes
+
+
+def maintenance_window(reader, example):
+    """The printed window is rarely open, so the same command then names the present hours."""
+    standby = reader.standby()
+    reader.type(standby, example)
+    (window,) = re.findall(r"maintenance_window=([^']+)", example.commands)
+    assert window in standby.text("pgquorum show-config")
+    standby.run("pgquorum edit-config -p max_connections=110 --force")
+    now, hour = datetime.datetime.now(datetime.timezone.utc), datetime.timedelta(hours=1)
+    present = example.commands.replace(window, f"{now - hour:%H:%M}-{now + hour:%H:%M}")
+    assert as_dba(standby, present).returncode == 0
+    restarted = "cd /; sudo -u postgres psql -Atc 'show max_connections' | grep -x 110"
+    wait_for(lambda: all(host.succeeds(restarted) for host in reader.hosts), "the restart of every member", 180)
+
+
+def automatic_updates(reader, example):
+    """The hosts have no source of updates, so the test leaves the file with which an update asks for a reboot."""
+    for host in reader.hosts:
+        reader.type(host, example)
+    primary, standby = reader.settle(), reader.standby()
+    standby.run("systemctl start apt-daily-upgrade")
+    assert primary.succeeds("pgquorum health may-stop")
+    standby.run("touch /run/reboot-required; systemctl start --no-block apt-daily-upgrade", check=False)
+    standby.wait_off()
+    assert "has the turn to reboot" in primary.run("pgquorum health may-stop", check=False).stdout
+    boot([standby])
+
+
+TASKS = {
+    "See whether all is well": status,
+    "Read the logs": logs,
+    "Run SQL as a superuser": psql,
+    "Admit clients from another network": allow,
+    "Create a database and a read-only user": database,
+    "Use your own certificate": certificate,
+    "Reboot a host": reboot,
+    "Restart PostgreSQL in a maintenance window": maintenance_window,
+    "Install updates automatically": automatic_updates,
+}
+EXAMPLES = examples("everyday.md")
+
+
+@pytest.mark.parametrize("heading", dict.fromkeys(example.heading for example in EXAMPLES))
+def test_task(reader, heading):
+    TASKS[heading](reader, *(example for example in EXAMPLES if example.heading == heading))
+    primary = reader.settle()
+    reader.writer.check()
+    assert primary.succeeds("pgquorum doctor"), primary.run("pgquorum doctor", check=False).stdout

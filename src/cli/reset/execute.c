@@ -48,7 +48,7 @@ static int sync_parent_if_readable(const char *path)
 static int move_beside_file(struct setup *s, const char *path, const char *target)
 {
     const char *name = strrchr(path, '/') + 1;
-    struct place place;
+    place_auto place;
     int from = place_open(s, s->directory, &place) ? open_directory(place.fd, ".") : -1;
     int to = from >= 0 ? open_directory(from, strrchr(target, '/') + 1) : -1;
     int error = to >= 0 ? 0 : errno;
@@ -61,7 +61,6 @@ static int move_beside_file(struct setup *s, const char *path, const char *targe
         close(to);
     if (from >= 0)
         close(from);
-    place_close(&place);
     return error == 0 ? 0 : step_failed(s, path, target, error);
 }
 
@@ -132,12 +131,10 @@ static int relink(const char *path, const char *target)
 
 static bool is_accounts(const struct setup *s, const char *path)
 {
-    struct place place;
+    place_auto place;
     struct stat st;
-    bool owned = place_open(s, path, &place) && fstat(place.fd, &st) == 0 && S_ISDIR(st.st_mode) && st.st_uid == s->uid;
 
-    place_close(&place);
-    return owned;
+    return place_open(s, path, &place) && fstat(place.fd, &st) == 0 && S_ISDIR(st.st_mode) && st.st_uid == s->uid;
 }
 
 /* Root is needed only if the parent is not the account's. On NFS it may have fewer permissions. */
@@ -155,7 +152,7 @@ static int make_target(struct setup *s, const char *from, const char *target)
 static int move_directory(struct setup *s, const json_t *plan, const json_t *directory)
 {
     const char *from = member_text(directory, "from");
-    struct account_scope scope;
+    account_auto scope = {0};
     char target[PATH_MAX];
     int rv, error;
 
@@ -164,7 +161,6 @@ static int move_directory(struct setup *s, const json_t *plan, const json_t *dir
     if (rv != 0)
         return rv;
     error = account_enter(s, &scope) ? move_entries(directory, target) : errno;
-    account_leave(&scope);
     return error == 0 ? 0 : step_failed(s, from, target, error);
 }
 
@@ -173,10 +169,9 @@ static int each_pair(struct setup *s, const json_t *list, const char *first, con
 {
     for (size_t i = 0; i < json_array_size(list); i++) {
         const char *a = member_text(json_array_get(list, i), first), *b = member_text(json_array_get(list, i), second);
-        struct account_scope scope;
+        account_auto scope = {0};
         int error = account_enter(s, &scope) ? step(a, b) : errno;
 
-        account_leave(&scope);
         if (error != 0)
             return step_failed(s, a, b, error);
     }

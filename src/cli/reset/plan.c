@@ -358,7 +358,7 @@ json_t *reset_plan(struct setup *s, const json_t *earlier)
                                   "data_dir", s->data_dir, "adopted", adopted, "certificates", uses_certificates(s),
                                   "directories", "renames", "links");
     struct planner p = {.s = s, .plan = plan, .root = geteuid() == 0};
-    struct account_scope scope;
+    account_auto scope = {0};
     int rv;
 
     if (p.plan == NULL) {
@@ -376,6 +376,5 @@ json_t *reset_plan(struct setup *s, const json_t *earlier)
     rv = account_require(s, &scope);
     if (rv == 0)
         rv = add_paths(&p, adopted);
-    account_leave(&scope);
     return rv == 0 ? json_incref(plan) : NULL;
 }

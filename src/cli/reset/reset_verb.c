@@ -90,14 +90,13 @@ static json_t *show_moves(const struct setup *s, const json_t *plan, const char 
 
 static void warn_of_backlog(struct setup *s, const char *raft_dir)
 {
-    struct account_scope scope;
+    account_auto scope = {0};
     char pattern[2 * PATH_MAX];
     glob_t found = {0};
 
     snprintf(pattern, sizeof(pattern), "%s/unarchived-*/*", raft_dir);
     if (account_enter(s, &scope) && glob(pattern, GLOB_NOSORT, NULL, &found) == 0)
         setup_warn(s, "%s/unarchived-* holds WAL that the archive lacks; archive it before you delete it", raft_dir);
-    account_leave(&scope);
     globfree(&found);
 }
 
@@ -133,12 +132,11 @@ static void report(struct setup *s, const json_t *plan)
 static int exclude_agent(struct setup *s, int *ret_fd)
 {
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
-    struct account_scope scope;
+    account_auto scope = {0};
     char path[PATH_MAX];
 
     snprintf(path, sizeof(path), "%s/lock", s->raft_dir);
     *ret_fd = account_enter(s, &scope) ? open(path, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC) : -1;
-    account_leave(&scope);
     if (*ret_fd < 0)
         return errno == ENOENT ? 0 : setup_fail(s, SETUP_FAILED, "cannot open %s: %s", path, strerror(errno));
     if (fcntl(*ret_fd, F_SETLK, &lock) == 0)

@@ -186,9 +186,7 @@ static enum standing find_standing(const struct setup *s)
 
 enum standing reset_standing(const struct setup *s)
 {
-    struct account_scope scope;
-    enum standing standing = account_enter(s, &scope) ? find_standing(s) : STANDING_UNKNOWN;
+    account_auto scope = {0};
 
-    account_leave(&scope);
-    return standing;
+    return account_enter(s, &scope) ? find_standing(s) : STANDING_UNKNOWN;
 }

@@ -23,6 +23,7 @@ bool account_enter_uid(uid_t uid, struct account_scope *scope);
 int account_require(struct setup *s, struct account_scope *scope);
 /* Keeps errno. Harmless after a failed account_enter. */
 void account_leave(struct account_scope *scope);
+#define account_auto __attribute__((cleanup(account_leave))) struct account_scope /* start it as {0} (scoped.h) */
 /* Instead of account_leave: the process stays that user for good, and may run programs. */
 void account_keep(struct account_scope *scope);
 
@@ -35,6 +36,7 @@ struct place {
  * place_close, as the agent's user. False with errno set. Call place_close in any case; it keeps errno. */
 bool place_open(const struct setup *s, const char *path, struct place *ret);
 void place_close(struct place *place);
+#define place_auto __attribute__((cleanup(place_close))) struct place /* open it before any return */
 /* The owner of the first link in the path that is not root's; 0 if there is none. */
 uid_t foreign_link_owner(const char *path);
 /* The user as whom root may use a path: that owner, or else the file's. For a missing file, it is the owner of the

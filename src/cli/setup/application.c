@@ -41,17 +41,14 @@ static PGconn *connect_leader(struct setup *s, const struct cluster *c, const ch
 {
     const json_t *leader = cluster_leader(c);
     struct config config = *s->cli->config;
-    struct account_scope scope;
-    PGconn *conn = NULL;
+    account_auto scope = {0};
 
     if (database != NULL)
         config.postgresql.database = (char *)database;
-    if (leader != NULL && account_enter(s, &scope)) {
-        conn = connect_as(&config, &config.postgresql.superuser, member_text(leader, "host"),
-                          (int)member_count(leader, "port"));
-        account_leave(&scope);
-    }
-    return conn;
+    if (leader == NULL || !account_enter(s, &scope))
+        return NULL;
+    return connect_as(&config, &config.postgresql.superuser, member_text(leader, "host"),
+                      (int)member_count(leader, "port"));
 }
 
 /* A session that changes the leader. After its first error, it runs nothing more. */

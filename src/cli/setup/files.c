@@ -17,15 +17,12 @@ enum { FILE_MAX = 4 << 20 };
 int file_open(const struct setup *s, const char *path)
 {
     char own[sizeof("/proc/self/fd/-2147483648")];
-    struct place place;
-    int fd = -1;
+    place_auto place;
 
-    if (place_open(s, path, &place)) {
-        snprintf(own, sizeof(own), "/proc/self/fd/%d", place.fd);
-        fd = open(own, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    }
-    place_close(&place);
-    return fd;
+    if (!place_open(s, path, &place))
+        return -1;
+    snprintf(own, sizeof(own), "/proc/self/fd/%d", place.fd);
+    return open(own, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 }
 
 bool file_drain(int fd, struct buf *ret)
@@ -52,11 +49,9 @@ bool file_load(const struct setup *s, const char *path, struct buf *ret)
 
 bool file_load_as_account(const struct setup *s, const char *path, struct buf *ret)
 {
-    struct account_scope scope;
-    int fd = account_enter(s, &scope) ? open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
+    account_auto scope = {0};
 
-    account_leave(&scope);
-    return file_drain(fd, ret);
+    return file_drain(account_enter(s, &scope) ? open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1, ret);
 }
 
 static const char *last_name(const char *path)
@@ -88,11 +83,9 @@ static int commit_in(int directory, const char *from, const char *to)
 
 int file_commit(const struct setup *s, const char *from, const char *to)
 {
-    struct place parent;
-    int error = parent_open(s, to, &parent) ? commit_in(parent.fd, last_name(from), last_name(to)) : errno;
+    place_auto parent;
 
-    place_close(&parent);
-    return error;
+    return parent_open(s, to, &parent) ? commit_in(parent.fd, last_name(from), last_name(to)) : errno;
 }
 
 static int store_in(const struct setup *s, int directory, const char *name, const char *text, mode_t mode)
@@ -119,11 +112,9 @@ static int store_in(const struct setup *s, int directory, const char *name, cons
 
 int file_store(const struct setup *s, const char *path, const char *text, mode_t mode)
 {
-    struct place parent;
-    int error = parent_open(s, path, &parent) ? store_in(s, parent.fd, last_name(path), text, mode) : errno;
+    place_auto parent;
 
-    place_close(&parent);
-    return error;
+    return parent_open(s, path, &parent) ? store_in(s, parent.fd, last_name(path), text, mode) : errno;
 }
 
 int write_outcome(struct setup *s, const char *path, int error)
@@ -133,11 +124,9 @@ int write_outcome(struct setup *s, const char *path, int error)
 
 bool file_remove(const struct setup *s, const char *path)
 {
-    struct place parent;
-    bool removed = parent_open(s, path, &parent) && unlinkat(parent.fd, last_name(path), 0) == 0;
+    place_auto parent;
 
-    place_close(&parent);
-    return removed;
+    return parent_open(s, path, &parent) && unlinkat(parent.fd, last_name(path), 0) == 0;
 }
 
 static bool is_empty(DIR *directory, const char *except)
@@ -175,14 +164,13 @@ static bool hand_over(const struct setup *s, int parent, const char *name, bool 
 static bool make_one(const struct setup *s, const char *path, bool private, bool last)
 {
     const char *name = last_name(path)[0] != '\0' ? last_name(path) : ".";
-    struct place parent;
+    place_auto parent;
     bool ok = parent_open(s, path, &parent);
 
     if (ok)
         ok = mkdirat(parent.fd, name, 0755) == 0 ? hand_over(s, parent.fd, name, private, 0755) : errno == EEXIST;
     if (ok && private && last)
         ok = hand_over(s, parent.fd, name, true, 0700);
-    place_close(&parent);
     return ok;
 }
 

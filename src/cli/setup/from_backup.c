@@ -305,12 +305,11 @@ static int read_flags(struct recovery *r)
 
 static int make_home(struct recovery *r)
 {
-    struct account_scope scope;
+    account_auto scope = {0};
     int rv = account_require(r->s, &scope);
 
     if (rv == 0 && mkdtemp(r->home) == NULL)
         rv = setup_fail(r->s, SETUP_FAILED, "cannot create %s", r->home);
-    account_leave(&scope);
     path_join(r->repository.config, r->home, BACKUP_CONFIG);
     snprintf(r->repository.stanza, sizeof(r->repository.stanza), "%s", r->settings.stanza);
     return rv;

@@ -194,7 +194,7 @@ static void show_join_command(struct setup *s, unsigned missing)
 
 static int finish(struct setup *s, json_t *secret)
 {
-    struct account_scope scope;
+    account_auto scope = {0};
     size_t members = 0;
     int rv = setup_wait(s, check_writable, &members);
 
@@ -217,7 +217,6 @@ static int finish(struct setup *s, json_t *secret)
     rv = account_require(s, &scope);
     if (rv == 0)
         show_join_command(s, (unsigned)(TOLERANT_MEMBERS - members));
-    account_leave(&scope);
     return rv;
 }
 

@@ -204,13 +204,10 @@ json_t *rules_read(const struct setup *s, const char *path, char *errmsg)
 {
     struct reading r = {.s = s, .errmsg = errmsg};
     json_auto_t *lines = json_array();
-    struct account_scope scope;
-    bool ok = account_enter(s, &scope);
+    account_auto scope = {0};
 
-    if (ok)
-        ok = read_file(&r, path, true, lines);
-    else
-        errmsg_set(errmsg, "cannot read %s: %s", path, strerror(errno));
-    account_leave(&scope);
-    return ok ? json_incref(lines) : NULL;
+    if (account_enter(s, &scope))
+        return read_file(&r, path, true, lines) ? json_incref(lines) : NULL;
+    errmsg_set(errmsg, "cannot read %s: %s", path, strerror(errno));
+    return NULL;
 }

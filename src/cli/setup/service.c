@@ -16,14 +16,10 @@ enum { POLL_MS = 200 };
 
 json_t *setup_get(const struct setup *s, const char *path)
 {
-    struct account_scope scope;
+    account_auto scope = {0};
     char base[URL_LEN];
-    json_t *answer = NULL;
 
-    if (account_enter(s, &scope) && cluster_own_base(s->cli, base))
-        answer = cli_get_json(s->cli, base, path);
-    account_leave(&scope);
-    return answer;
+    return account_enter(s, &scope) && cluster_own_base(s->cli, base) ? cli_get_json(s->cli, base, path) : NULL;
 }
 
 static void own_program(char ret[PATH_MAX])
@@ -214,12 +210,10 @@ static int poll_until_done(struct setup *s, setup_check check, void *ctx)
 
 int setup_wait(struct setup *s, setup_check check, void *ctx)
 {
-    struct account_scope scope;
+    account_auto scope = {0};
     int rv = account_require(s, &scope);
 
     if (rv != 0)
         return rv;
-    rv = poll_until_done(s, check, ctx);
-    account_leave(&scope);
-    return rv;
+    return poll_until_done(s, check, ctx);
 }

@@ -144,7 +144,7 @@ int setup_load(struct setup *s)
     static char *const no_variables[] = {NULL}; /* the service does not get the caller's */
     char *const *variables = s->cli->io.environ_vars;
     const char *given = s->cli->config_file;
-    struct account_scope scope;
+    account_auto scope = {0};
     int rv = account_require(s, &scope); /* the file names other files, such as a password_file */
 
     if (rv != 0)
@@ -153,7 +153,6 @@ int setup_load(struct setup *s)
     s->cli->config_file = s->file;
     s->cli->io.environ_vars = no_variables;
     rv = cli_open(s->cli);
-    account_leave(&scope);
     s->cli->io.environ_vars = variables;
     s->cli->config_file = given;
     return rv == 0 ? 0 : setup_fail(s, SETUP_FAILED, "correct %s and repeat the command", s->file);

@@ -338,7 +338,7 @@ int setup_write_draft(struct setup *s, struct buf *text, const char *path, mode_
     static char *const no_variables[] = {NULL};
     struct config_report report;
     struct config *config = NULL;
-    struct account_scope scope;
+    account_auto scope = {0};
     int rv = write_text(s, path, text, mode);
 
     if (rv != 0)
@@ -350,7 +350,6 @@ int setup_write_draft(struct setup *s, struct buf *text, const char *path, mode_
         return rv;
     if (config_load(path, no_variables, s->witness ? CONFIG_WITNESS : CONFIG_RUN, &config, &report) != 0)
         rv = setup_fail(s, SETUP_FAILED, "the configuration would be invalid:\n%s", buf_cstr(&report.errors));
-    account_leave(&scope);
     config_free(config);
     config_report_close(&report);
     return rv;

@@ -225,14 +225,12 @@ static bool read_histories(struct archive *a, uint32_t oldest)
 static bool read_sizes(struct archive *a)
 {
     uint32_t sizes[2] = {0};
-    int fd = archived_fetch(a, member_text(a->info, "wal_max"));
+    fd_auto fd = archived_fetch(a, member_text(a->info, "wal_max"));
 
     if (fd >= 0 && pread(fd, sizes, sizeof(sizes), SIZES_AT) == sizeof(sizes)) {
         a->segment_size = sizes[0];
         a->block_size = sizes[1];
     }
-    if (fd >= 0)
-        close(fd);
     return a->segment_size != 0 || (!a->failed && copy_fail(a->copy, "the archive has no readable WAL"));
 }
 

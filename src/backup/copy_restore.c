@@ -5,9 +5,9 @@
 #include "os/child.h"
 #include "pgquorum/kept_files.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
-#include <dirent.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,20 +47,16 @@ static bool read_link(const char *path, char ret[PG_PATH_LEN])
 static bool clear_tablespace(struct copy *c, const char *location)
 {
     char path[PG_PATH_LEN], prefix[32];
-    const struct dirent *entry;
-    DIR *list = opendir(location);
-    bool ok = true;
+    dir_auto *list = opendir(location);
 
     snprintf(prefix, sizeof(prefix), "PG_%u_", data_major(c->data_dir));
     if (unlink(path_join(path, c->data_dir, "global/pg_control")) == 0) /* it must never start without them */
         (void)sync_parent(path);
-    while (ok && list != NULL && (entry = readdir(list)) != NULL) {
-        if (strncmp(entry->d_name, prefix, strlen(prefix)) == 0)
-            ok = copy_remove_tree(c, path_join(path, location, entry->d_name));
+    for (const char *name; (name = directory_next(list)) != NULL;) {
+        if (starts_with(name, prefix) && !copy_remove_tree(c, path_join(path, location, name)))
+            return false;
     }
-    if (list != NULL)
-        closedir(list);
-    return ok;
+    return true;
 }
 
 /* The WAL and the tablespaces stay where this member has them, whichever member the backup is from. Those that the
@@ -68,25 +64,22 @@ static bool clear_tablespace(struct copy *c, const char *location)
 static bool keep_links(struct copy *c, const char *label, struct options *o)
 {
     char directory[PG_PATH_LEN], path[PG_PATH_LEN], location[PG_PATH_LEN];
-    DIR *list = opendir(path_join(directory, c->data_dir, "pg_tblspc"));
-    const struct dirent *entry;
+    dir_auto *list = opendir(path_join(directory, c->data_dir, "pg_tblspc"));
     json_auto_t *backed_up = label != NULL ? NULL : json_object();
     bool ok = true;
 
     if (read_link(path_join(path, c->data_dir, "pg_wal"), location))
         ADD_OPTION(o, "--link-map=pg_wal=%s", location);
-    while (ok && list != NULL && (entry = readdir(list)) != NULL) {
-        if (!read_link(path_join(path, directory, entry->d_name), location))
+    for (const char *name; ok && (name = directory_next(list)) != NULL;) {
+        if (!read_link(path_join(path, directory, name), location))
             continue;
         if (backed_up == NULL && (backed_up = backup_tablespaces(c, label)) == NULL)
             ok = false;
-        else if (json_object_get(backed_up, entry->d_name) != NULL)
-            ADD_OPTION(o, "--tablespace-map=%s=%s", entry->d_name, location);
+        else if (json_object_get(backed_up, name) != NULL)
+            ADD_OPTION(o, "--tablespace-map=%s=%s", name, location);
         else
             ok = clear_tablespace(c, location);
     }
-    if (list != NULL)
-        closedir(list);
     return ok && (o->n <= LINKS_MAX || copy_fail(c, "more than %d tablespaces cannot be restored in place", LINKS_MAX));
 }
 

@@ -58,14 +58,13 @@ static bool listens(const json_t *endpoint)
 {
     struct addrinfo *to = NULL;
     bool connected;
-    int fd;
+    fd_auto fd = -1;
 
     if (getaddrinfo(member_text(endpoint, "host"), member_text(endpoint, "port"),
                     &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &to) != 0)
         return false;
     fd = socket(to->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     connected = connect(fd, to->ai_addr, to->ai_addrlen) == 0;
-    close(fd);
     freeaddrinfo(to);
     return connected;
 }

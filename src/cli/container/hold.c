@@ -5,6 +5,7 @@
 
 #include "cli/client/request.h"
 #include "cli/membership/local.h"
+#include "pgquorum/file_head.h"
 
 #include <fcntl.h>
 #include <libgen.h>
@@ -23,12 +24,9 @@ static int open_directory(const struct cli *cli)
 
 bool container_held(const struct cli *cli, bool wait)
 {
-    int fd = open_directory(cli);
-    bool held = fd >= 0 && flock(fd, wait ? LOCK_SH : LOCK_SH | LOCK_NB) != 0;
+    fd_auto fd = open_directory(cli);
 
-    if (fd >= 0)
-        close(fd);
-    return held;
+    return fd >= 0 && flock(fd, wait ? LOCK_SH : LOCK_SH | LOCK_NB) != 0;
 }
 
 /* Why the running agent must not be stopped; NULL if it may. */

@@ -2,6 +2,7 @@
 #include "joiner.h"
 
 #include "cli/setup/private.h"
+#include "pgquorum/file_head.h"
 #include "pgquorum/pgparse.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/traits.h"
@@ -45,15 +46,12 @@ static int blocked(struct checks *checks, const json_t *member, enum join_port p
 static int check_outbound(struct checks *checks, const json_t *member, enum join_port port, const char *address)
 {
     char errmsg[ERRMSG_LEN];
-    int fd;
+    fd_auto fd = -1;
 
     if (address[0] == 0)
         return 0;
     fd = tcp_connect(address, errmsg);
-    if (fd < 0)
-        return blocked(checks, member, port, address, errmsg);
-    close(fd);
-    return 0;
+    return fd >= 0 ? 0 : blocked(checks, member, port, address, errmsg);
 }
 
 static int check_inbound(struct checks *checks, const json_t *member, const json_t *errors)

@@ -6,6 +6,7 @@
 
 #include "cli/reset/reset.h"
 #include "cli/setup/private.h"
+#include "pgquorum/file_head.h"
 #include "pgquorum/scoped.h"
 
 #include <errno.h>
@@ -114,7 +115,7 @@ static int find_route(struct joiner *joiner, unsigned *ret_first, char ret_host[
     char errmsg[ERRMSG_LEN] = "";
 
     for (unsigned i = 0; i < joiner->token.addresses_nr; i++) {
-        int fd = tcp_connect(joiner->token.addresses[i], i == 0 ? errmsg : (char[ERRMSG_LEN]){0});
+        fd_auto fd = tcp_connect(joiner->token.addresses[i], i == 0 ? errmsg : (char[ERRMSG_LEN]){0});
         struct sockaddr_storage local;
         socklen_t len = sizeof(local);
 
@@ -123,7 +124,6 @@ static int find_route(struct joiner *joiner, unsigned *ret_first, char ret_host[
         if (getsockname(fd, (struct sockaddr *)&local, &len) != 0 ||
             getnameinfo((struct sockaddr *)&local, len, ret_host, JOIN_HOST_LEN, NULL, 0, NI_NUMERICHOST) != 0)
             ret_host[0] = 0;
-        close(fd);
         *ret_first = i;
         return 0;
     }

@@ -49,18 +49,14 @@ static int move_beside_file(struct setup *s, const char *path, const char *targe
 {
     const char *name = strrchr(path, '/') + 1;
     place_auto place;
-    int from = place_open(s, s->directory, &place) ? open_directory(place.fd, ".") : -1;
-    int to = from >= 0 ? open_directory(from, strrchr(target, '/') + 1) : -1;
+    fd_auto from = place_open(s, s->directory, &place) ? open_directory(place.fd, ".") : -1;
+    fd_auto to = from >= 0 ? open_directory(from, strrchr(target, '/') + 1) : -1;
     int error = to >= 0 ? 0 : errno;
     struct stat st;
 
     if (error == 0 && fstatat(from, name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
         (error = rename_new(from, name, to, name)) == 0 && (fsync(to) != 0 || fsync(from) != 0))
         error = errno;
-    if (to >= 0)
-        close(to);
-    if (from >= 0)
-        close(from);
     return error == 0 ? 0 : step_failed(s, path, target, error);
 }
 

@@ -13,9 +13,7 @@
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -73,25 +71,22 @@ static bool is_within(const char *path, const char *directory)
 static int inspect_entries(struct planner *p, const json_t *directory, bool *ret_any)
 {
     const char *from = member_text(directory, "from");
-    DIR *listing = opendir(from);
-    const struct dirent *entry;
+    dir_auto *listing = opendir(from);
     char path[PATH_MAX];
-    int rv = 0;
 
     if (listing == NULL)
         return setup_fail(p->s, SETUP_FAILED, "cannot read %s: %s. Nothing was changed", from, strerror(errno));
-    while (rv == 0 && (entry = readdir(listing)) != NULL) {
-        if (!reset_takes(directory, entry->d_name))
+    for (const char *name; (name = directory_next(listing)) != NULL;) {
+        if (!reset_takes(directory, name))
             continue;
         *ret_any = true;
-        if (is_mount_point(path_in(from, entry->d_name, path)))
-            rv = setup_fail(p->s, SETUP_FAILED,
-                            "%s is a mount point, which cannot be moved. Nothing was changed. Stop the agent, unmount "
-                            "it and repeat the command",
-                            path);
+        if (is_mount_point(path_in(from, name, path)))
+            return setup_fail(p->s, SETUP_FAILED,
+                              "%s is a mount point, which cannot be moved. Nothing was changed. Stop the agent, "
+                              "unmount it and repeat the command",
+                              path);
     }
-    closedir(listing);
-    return rv;
+    return 0;
 }
 
 static int add_directory(struct planner *p, const char *what, const char *path, const char *prefix)
@@ -140,18 +135,14 @@ static int add_link(struct planner *p, const char *what, const char *name, const
 static int add_tablespaces(struct planner *p)
 {
     char path[PATH_MAX], prefix[32];
-    const struct dirent *entry;
+    dir_auto *listing = opendir(path_in(p->s->data_dir, "pg_tblspc", path));
     buf_auto version = {0};
-    DIR *listing;
     int rv = 0;
 
     (void)file_load_as_account(p->s, path_in(p->s->data_dir, "PG_VERSION", path), &version);
     snprintf(prefix, sizeof(prefix), "PG_%lu_", strtoul(buf_cstr(&version), NULL, 10));
-    listing = opendir(path_in(p->s->data_dir, "pg_tblspc", path));
-    while (rv == 0 && listing != NULL && (entry = readdir(listing)) != NULL)
-        rv = add_link(p, "tablespace", path_in("pg_tblspc", entry->d_name, path), prefix);
-    if (listing != NULL)
-        closedir(listing);
+    for (const char *name; rv == 0 && (name = directory_next(listing)) != NULL;)
+        rv = add_link(p, "tablespace", path_in("pg_tblspc", name, path), prefix);
     return rv;
 }
 
@@ -221,17 +212,13 @@ static void add_aside(struct planner *p, const char *path)
 
 static void add_matching(struct planner *p, const char *directory, const char *prefix, const char *word)
 {
-    DIR *listing = opendir(directory);
-    const struct dirent *entry;
+    dir_auto *listing = opendir(directory);
     char path[PATH_MAX];
 
-    while (listing != NULL && (entry = readdir(listing)) != NULL) {
-        if (starts_with(entry->d_name, prefix) && strstr(entry->d_name, word) != NULL &&
-            strstr(entry->d_name, "." MARK) == NULL)
-            add_aside(p, path_in(directory, entry->d_name, path));
+    for (const char *name; (name = directory_next(listing)) != NULL;) {
+        if (starts_with(name, prefix) && strstr(name, word) != NULL && strstr(name, "." MARK) == NULL)
+            add_aside(p, path_in(directory, name, path));
     }
-    if (listing != NULL)
-        closedir(listing);
 }
 
 /* They hold the superuser's password, and would let PgBouncer serve the cluster with outdated rules and routes. */

@@ -1,6 +1,7 @@
 #include "reset.h"
 
 #include "cli/setup/account.h"
+#include "pgquorum/file_head.h"
 #include "pgquorum/scoped.h"
 
 #include <errno.h>
@@ -174,7 +175,8 @@ static int write_plan(struct setup *s, const json_t *plan)
 /* The first plan only finds obstacles while the node still runs. Until it has stopped, it may create files. */
 static int stop_and_move(struct setup *s, json_t **plan)
 {
-    int agent_lock = -1, rv;
+    fd_auto agent_lock = -1;
+    int rv;
 
     if ((rv = setup_lock_directory(s)) == 0 && (rv = setup_stop(s)) == 0 && (rv = exclude_agent(s, &agent_lock)) == 0 &&
         (rv = stop_postgres(s)) == 0) {
@@ -187,8 +189,6 @@ static int stop_and_move(struct setup *s, json_t **plan)
         rv = reset_execute(s, *plan);
     if (rv == 0)
         report(s, *plan);
-    if (agent_lock >= 0)
-        close(agent_lock);
     return rv;
 }
 

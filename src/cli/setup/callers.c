@@ -3,6 +3,7 @@
 
 #include "init.h"
 #include "os/clock.h"
+#include "pgquorum/file_head.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -78,8 +79,7 @@ static bool wait_for_call(int listener, char ret_caller[SETUP_HOST_LEN])
 int init_check_callers(struct setup *s)
 {
     char address[ADDR_LEN], caller[SETUP_HOST_LEN];
-    bool called;
-    int listener;
+    fd_auto listener = -1;
 
     if (cli_flag(s->cli, "ignore-callers"))
         return 0;
@@ -88,9 +88,7 @@ int init_check_callers(struct setup *s)
     if (listener < 0)
         return setup_fail(s, SETUP_FAILED, "cannot listen on %s: %s", address, strerror(errno));
     setup_say(s, "Checking for %d s that no existing cluster contacts %s.", LISTEN_MS / 1000, address);
-    called = wait_for_call(listener, caller);
-    close(listener);
-    if (!called)
+    if (!wait_for_call(listener, caller))
         return 0;
     json_object_set_new(s->result, "caller", json_string(caller));
     return setup_fail(s, SETUP_UNDECIDED,

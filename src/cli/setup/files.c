@@ -1,9 +1,10 @@
 /* Every path is resolved by place_open here; see account.h. */
 
 #include "account.h"
+#include "os/fs.h"
+#include "pgquorum/text.h"
 #include "private.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -69,16 +70,12 @@ static bool parent_open(const struct setup *s, const char *path, struct place *r
 
 static int commit_in(int directory, const char *from, const char *to)
 {
-    int fd, error;
+    fd_auto fd = -1;
 
     if (renameat(directory, from, directory, to) != 0)
         return errno;
     fd = openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return errno;
-    error = fsync(fd) == 0 ? 0 : errno;
-    close(fd);
-    return error;
+    return fd >= 0 && fsync(fd) == 0 ? 0 : errno;
 }
 
 int file_commit(const struct setup *s, const char *from, const char *to)
@@ -131,12 +128,8 @@ bool file_remove(const struct setup *s, const char *path)
 
 static bool is_empty(DIR *directory, const char *except)
 {
-    const struct dirent *entry;
-
-    while ((entry = readdir(directory)) != NULL) {
-        if (except != NULL && strncmp(entry->d_name, except, strlen(except)) == 0)
-            continue;
-        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
+    for (const char *name; (name = directory_next(directory)) != NULL;) {
+        if (except == NULL || !starts_with(name, except))
             return false;
     }
     return true;
@@ -146,8 +139,7 @@ static bool is_empty(DIR *directory, const char *except)
 static bool hand_over(const struct setup *s, int parent, const char *name, bool to_account, mode_t mode)
 {
     int fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    DIR *directory = fd >= 0 ? fdopendir(fd) : NULL;
-    bool ok;
+    dir_auto *directory = fd >= 0 ? fdopendir(fd) : NULL;
 
     if (fd < 0)
         return errno == ENOTDIR || errno == ELOOP; /* the target of a link stays as its owner made it */
@@ -155,10 +147,8 @@ static bool hand_over(const struct setup *s, int parent, const char *name, bool 
         close(fd);
         return false;
     }
-    ok = !is_empty(directory, NULL) ||
-         ((!to_account || geteuid() != 0 || fchown(fd, s->uid, s->gid) == 0) && fchmod(fd, mode) == 0);
-    closedir(directory);
-    return ok;
+    return !is_empty(directory, NULL) ||
+           ((!to_account || geteuid() != 0 || fchown(fd, s->uid, s->gid) == 0) && fchmod(fd, mode) == 0);
 }
 
 static bool make_one(const struct setup *s, const char *path, bool private, bool last)
@@ -215,12 +205,7 @@ bool directory_unused(const char *path)
 
 bool directory_holds_only(const char *path, const char *prefix)
 {
-    DIR *directory = opendir(path);
-    bool empty;
+    dir_auto *directory = opendir(path);
 
-    if (directory == NULL)
-        return errno == ENOENT;
-    empty = is_empty(directory, prefix);
-    closedir(directory);
-    return empty;
+    return directory != NULL ? is_empty(directory, prefix) : errno == ENOENT;
 }

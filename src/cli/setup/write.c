@@ -4,6 +4,7 @@
 #include "private.h"
 
 #include "cli/config/validate.h"
+#include "os/fs.h"
 #include "pgquorum/authority.h"
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/dynconf.h"
@@ -11,7 +12,6 @@
 #include "pgquorum/scoped.h"
 #include "pgquorum/storage.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -47,28 +47,24 @@ static int write_text(struct setup *s, const char *path, struct buf *text, mode_
 /* The certificates have fixed names, so those of another node in this directory would be overwritten. */
 static int check_neighbours(struct setup *s, const char *name)
 {
-    DIR *directory = opendir(s->directory);
-    const struct dirent *entry;
-    int rv = 0;
+    dir_auto *directory = opendir(s->directory);
 
-    while (rv == 0 && directory != NULL && (entry = readdir(directory)) != NULL) {
-        const char *suffix = strrchr(entry->d_name, '.');
+    for (const char *entry; (entry = directory_next(directory)) != NULL;) {
+        const char *suffix = strrchr(entry, '.');
         char path[PATH_MAX], certificate[PATH_MAX];
         buf_auto text = {0};
 
         if (suffix == NULL || (strcmp(suffix, ".yml") != 0 && strcmp(suffix, ".yaml") != 0))
             continue;
-        snprintf(path, sizeof(path), "%s/%s", s->directory, entry->d_name);
+        snprintf(path, sizeof(path), "%s/%s", s->directory, entry);
         snprintf(certificate, sizeof(certificate), "%s%s", s->directory, name);
         if (file_load(s, path, &text) && strstr(buf_cstr(&text), name) != NULL && access(certificate, F_OK) == 0)
-            rv = setup_fail(s, SETUP_FAILED,
-                            "%s uses the certificates in %s. Give the new node a directory of its own with -c, or move "
-                            "that file away if it is no longer used",
-                            path, s->directory);
+            return setup_fail(s, SETUP_FAILED,
+                              "%s uses the certificates in %s. Give the new node a directory of its own with -c, or "
+                              "move that file away if it is no longer used",
+                              path, s->directory);
     }
-    if (directory != NULL)
-        closedir(directory);
-    return rv;
+    return 0;
 }
 
 static bool is_container(const struct setup *s)
@@ -402,7 +398,7 @@ static int write_permit(struct setup *s, const char *raft_dir)
     return 0;
 }
 
-static int write_all(struct setup *s, const json_t *description, json_t *document, const char *draft)
+static int write_files(struct setup *s, const json_t *description, json_t *document, const char *draft)
 {
     char raft_dir[SETUP_PATH_LEN], managed[PATH_MAX];
     int rv;
@@ -463,7 +459,7 @@ int setup_write(struct setup *s, const json_t *description)
     document = new_document(s, description);
     warn_of_loopback(s, document);
     snprintf(draft, sizeof(draft), "%s.new", s->file);
-    rv = write_all(s, description, document, draft);
+    rv = write_files(s, description, document, draft);
     if (rv != 0) {
         (void)file_remove(s, draft);
         return rv;

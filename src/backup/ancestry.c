@@ -2,6 +2,7 @@
 
 #include "agent/postgres/wal/segment.h"
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <inttypes.h>
@@ -130,7 +131,7 @@ uint32_t timeline_head(const json_t *files, const json_t *backup, uint32_t segme
     const json_t *value;
     const char *name;
     uint64_t stop = 0;
-    struct buf list;
+    buf_auto list = {.max = ERRMSG_LEN};
 
     (void)lsn_parse(member_text(backup, "lsn_stop"), &stop);
     if (all != NULL)
@@ -148,7 +149,6 @@ uint32_t timeline_head(const json_t *files, const json_t *backup, uint32_t segme
         else
             free(all[n].lines);
     }
-    buf_init(&list, ERRMSG_LEN);
     for (unsigned i = 0; i < n; i++) {
         bool ended = false;
 
@@ -163,7 +163,6 @@ uint32_t timeline_head(const json_t *files, const json_t *backup, uint32_t segme
     errmsg_set(errmsg, "the archive branches after the newest backup, as when a restored copy has archived into it; "
                        "name the cluster's timeline with --timeline: %s",
                buf_cstr(&list));
-    buf_close(&list);
     while (n > 0)
         free(all[--n].lines);
     free(all);

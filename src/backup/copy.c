@@ -141,10 +141,9 @@ bool copy_verify(struct copy *c, const json_t *plan)
     const char *label = member_text(plan, "backup");
     char set[2 * NAME_LEN], valid[2 * NAME_LEN];
     pid_t heartbeat = start_heartbeat(c, "pgbackrest verify");
-    buf_auto text = {0};
+    buf_auto text = {.max = FILE_LEN_MAX};
     bool ran;
 
-    buf_init(&text, FILE_LEN_MAX);
     snprintf(set, sizeof(set), "--set=%s", label);
     snprintf(valid, sizeof(valid), "backup: %s, status: valid", label);
     copy_say(c, "checking the files of the backup %s", label);

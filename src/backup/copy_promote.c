@@ -44,7 +44,7 @@ static bool note_restore(struct copy *c, const char *wal, uint32_t timeline, con
     char lsn[LSN_LEN];
     struct job io = {0};
     struct timeval now;
-    buf_auto noted = {0};
+    buf_auto noted = {.max = FILE_LEN_MAX};
 
     if (text == NULL || !history_text_origin(text, &origin) ||
         (plan != NULL && origin.lsn != member_count(plan, "end_lsn"))) {
@@ -52,7 +52,6 @@ static bool note_restore(struct copy *c, const char *wal, uint32_t timeline, con
         return copy_fail(c, "the copy has ended its recovery at %s, which is not its target", lsn);
     }
     gettimeofday(&now, NULL);
-    buf_init(&noted, FILE_LEN_MAX);
     history_of_restore(text, origin.lsn, replaces, (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_usec, &noted);
     return history_file_write(&io, wal, timeline, buf_cstr(&noted)) == 0 || copy_fail(c, "%s", io.errmsg);
 }

@@ -22,10 +22,9 @@ json_t *backup_tablespaces(struct copy *c, const char *label)
     static const char target[] = "\npg_tblspc/";
     char path[PG_PATH_LEN];
     json_t *oids = NULL;
-    buf_auto text = {0};
+    buf_auto text = {.max = MANIFEST_MAX};
 
     snprintf(path, sizeof(path), "backup/%s/%s/backup.manifest", c->repository->stanza, label);
-    buf_init(&text, MANIFEST_MAX);
     if (pgbackrest_run(c->repository, (const char *[]){"repo-get", path, NULL}, &text))
         oids = json_object();
     for (const char *at = buf_cstr(&text); (at = strstr(at, target)) != NULL;) {
@@ -109,11 +108,10 @@ static bool restore(struct copy *c, const json_t *plan)
     /* Without a timeline, as with --type=none, pgBackRest 2.55 refuses a backup that the latest one lacks. */
     const char *argv[PG_ARGV_MAX] = {"restore", "--target-timeline=current"}, *label = member_text(plan, "backup");
     struct pgbackrest b = *c->repository;
-    struct options o = {0};
+    struct options o = {.words.max = FILE_LEN_MAX};
     char path[PG_PATH_LEN];
     bool ok;
 
-    buf_init(&o.words, FILE_LEN_MAX);
     ok = c->beside ? remove_copy(c, plan) : keep_links(c, label, &o);
     ADD_OPTION(&o, "--set=%s", label);
     ADD_OPTION(&o, "--pg1-path=%s", c->data_dir);
@@ -134,9 +132,8 @@ static bool drop_recovery_settings(struct copy *c, const char *name)
 {
     char path[PG_PATH_LEN];
     text_auto *text = file_read(path_join(path, c->data_dir, name), NULL);
-    buf_auto rest = {0};
+    buf_auto rest = {.max = FILE_LEN_MAX};
 
-    buf_init(&rest, FILE_LEN_MAX);
     return text == NULL || !pgconf_filter_auto(text, NULL, &rest) || copy_write(c, c->data_dir, name, buf_cstr(&rest));
 }
 

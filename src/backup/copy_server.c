@@ -69,8 +69,7 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
 {
     char lsn[LSN_LEN];
 
-    *ret = (struct options){0};
-    buf_init(&ret->words, FILE_LEN_MAX);
+    *ret = (struct options){.words.max = FILE_LEN_MAX};
     ADD_OPTION(ret, "-D%s", c->data_dir);
     for (size_t i = 0; i < sizeof(fixed_settings) / sizeof(fixed_settings[0]); i++)
         ADD_OPTION(ret, "--%s", fixed_settings[i]);

@@ -196,10 +196,9 @@ static json_t *promote(struct backup_job *job, struct copy *c, const json_t *pla
 {
     struct restore_job a = restore_job_of(job->arguments);
     struct copy_promotion promotion = {.timeline = (uint32_t)a.timeline, .replaces = (uint32_t)a.replaces};
-    buf_auto sql = {0};
+    buf_auto sql = {.max = FILE_LEN_MAX};
     uint64_t lsn;
 
-    buf_init(&sql, FILE_LEN_MAX);
     append_logins(job, &sql);
     promotion.sql = buf_cstr(&sql);
     lsn = sql.failed ? copy_fail(c, "the agent's roles cannot be used in a statement")

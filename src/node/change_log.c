@@ -49,14 +49,13 @@ static void written(struct work *work)
 
 static void save(struct change_log *c)
 {
-    char *text = json_dumps(c->changes, JSON_COMPACT);
+    text_auto *text = json_dumps(c->changes, JSON_COMPACT);
 
     c->unsaved = false;
     if (text == NULL)
         return;
     buf_clear(&c->text);
     buf_append(&c->text, text, strlen(text));
-    free(text);
     c->writing = true;
     c->work = (struct work){.run = write_file, .done = written};
     c->port->submit(c->port->ctx, &c->work);

@@ -158,7 +158,7 @@ int backup_verb(struct cli *cli)
         int (*run)(const struct cli *cli, const struct cluster *c);
     } actions[] = {{"setup", backup_setup}, {"now", backup_now}, {"list", backup_list}, {"verify", backup_verify}};
     const struct action *action = NULL;
-    struct cluster c;
+    cluster_auto c = {0};
     int rv;
 
     for (size_t i = 0; cli->args.texts_nr == 1 && i < sizeof(actions) / sizeof(actions[0]); i++)
@@ -167,9 +167,6 @@ int backup_verb(struct cli *cli)
         return cli_usage_error(cli, "Expected setup, now, list or verify.");
     if (cli_text(cli, "format") != NULL && !wants_json(cli) && strcmp(cli_text(cli, "format"), "pretty") != 0)
         return cli_usage_error(cli, "--format: expected pretty or json.");
-    if ((rv = cluster_find(cli, NULL, &c)) != 0)
-        return rv;
-    rv = action->run(cli, &c);
-    cluster_close(&c);
-    return rv;
+    rv = cluster_find(cli, NULL, &c);
+    return rv != 0 ? rv : action->run(cli, &c);
 }

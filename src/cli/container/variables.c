@@ -129,7 +129,7 @@ static int stretch_secret(struct container *c)
 
 int container_open(struct container *c, struct cli *cli)
 {
-    json_t *entries;
+    json_auto_t *entries = NULL;
     int rv = 0;
 
     *c = (struct container){.setup = {.cli = cli, .command = "container", .quiet = true, .result = json_object()},
@@ -141,7 +141,6 @@ int container_open(struct container *c, struct cli *cli)
     entries = container_words(c, "PGQUORUM_MEMBERS", MEMBER_SEPARATORS);
     for (size_t i = 0; rv == 0 && i < json_array_size(entries); i++)
         rv = add_member(c, json_string_value(json_array_get(entries, i)));
-    json_decref(entries);
     if (rv == 0 && (json_object_size(c->members) == 0 || json_object_size(c->members) > PROMOTED_VOTERS_MAX))
         rv = setup_fail(&c->setup, SETUP_USAGE, "set PGQUORUM_MEMBERS to the host names of all members (1 to %d), "
                                                 "such as pg1,pg2,pg3",

@@ -203,7 +203,7 @@ int rotate_verb(struct cli *cli)
 {
     bool parts[ROTATION_PARTS] = {false};
     json_auto_t *arguments = NULL, *last = NULL;
-    struct cluster c;
+    cluster_auto c = {0};
     int rv = choose_parts(cli, parts);
 
     if (rv != 0 || (rv = cluster_find(cli, NULL, &c)) != 0)
@@ -225,6 +225,5 @@ int rotate_verb(struct cli *cli)
         rv = cli_error(cli, "nothing was changed: every member must run pgquorum 0.3.0 or later");
     if (rv == 0 && !cli_flag(cli, "done-by-hand") && (rv = procedure_refresh(cli, &c, PROCEDURE_ROTATE, &last)) == 0)
         conclude(cli, &c, arguments);
-    cluster_close(&c);
     return rv;
 }

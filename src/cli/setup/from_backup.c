@@ -392,15 +392,13 @@ int from_backup_take_over(struct setup *s, json_t *secret)
     json_auto_t *section = json_object();
     struct backup_settings settings;
     struct cli cli = *s->cli;
-    struct cluster c;
+    cluster_auto c = {0};
     int rv;
 
     json_object_update(section, json_object_get(json_object_get(cli.config->bootstrap, "dcs"), "backup"));
     cli.io.out = s->json ? cli.io.err : cli.io.out;
-    if ((rv = read_repository(s, section, secret, &settings)) == 0 && (rv = cluster_find(&cli, NULL, &c)) == 0) {
-        if (json_given(c.document, "backups") == NULL)
-            rv = backup_setup_run(&cli, &c, section, secret, true);
-        cluster_close(&c);
-    }
+    if ((rv = read_repository(s, section, secret, &settings)) == 0 && (rv = cluster_find(&cli, NULL, &c)) == 0 &&
+        json_given(c.document, "backups") == NULL)
+        rv = backup_setup_run(&cli, &c, section, secret, true);
     return rv == 0 ? 0 : setup_fail(s, SETUP_FAILED, "the cluster runs, but takes no backups yet; repeat the command");
 }

@@ -156,9 +156,8 @@ static int refuse_written(struct writer *w, const char *path, const struct stat 
                   (st->st_mtim.tv_sec != control.st_ctim.tv_sec ? st->st_mtim.tv_sec > control.st_ctim.tv_sec
                                                                 : st->st_mtim.tv_nsec > control.st_ctim.tv_nsec);
 
-    errmsg_set(w->job->errmsg, "%s was written while pg_upgrade ran; find what writes to a server without clients%s",
-               path, by_new ? ". It was the new version, so this copy is damaged: switch over, and run `reinit`" : "");
-    return w->job->err = ERR_REJECTED;
+    return UPGRADE_FAIL(w->job, ERR_REJECTED, "%s was written while pg_upgrade ran; find what writes to a server without clients%s",
+                        path, by_new ? ". It was the new version, so this copy is damaged: switch over, and run `reinit`" : "");
 }
 
 static int put_entry(void *ctx, const char *path, const struct stat *st)

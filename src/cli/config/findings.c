@@ -12,7 +12,7 @@ print_finding(const struct findings *f, const char *level, const char *fmt, va_l
     fputc('\n', f->cli->io.err);
 }
 
-void finding_error(struct findings *f, const char *fmt, ...)
+bool finding_error(struct findings *f, const char *fmt, ...)
 {
     va_list args;
 
@@ -20,6 +20,7 @@ void finding_error(struct findings *f, const char *fmt, ...)
     print_finding(f, "error", fmt, args);
     va_end(args);
     f->errors++;
+    return false;
 }
 
 void finding_warning(struct findings *f, const char *fmt, ...)

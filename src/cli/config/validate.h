@@ -12,7 +12,7 @@ struct findings {
     unsigned errors, warnings;
 };
 
-void finding_error(struct findings *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+bool finding_error(struct findings *f, const char *fmt, ...) __attribute__((format(printf, 2, 3))); /* false */
 void finding_warning(struct findings *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void findings_add_report(struct findings *f, struct config_report *report);
 /* Prints "SUBJECT: GOOD (0 errors, 1 warning)", or BAD if there is an error. Returns the exit code. */

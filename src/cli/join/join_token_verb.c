@@ -99,12 +99,10 @@ static void attempt_remove(const struct setup *setup)
 static int attempt_write(struct joiner *joiner)
 {
     char path[ATTEMPT_PATH_LEN], text[TOKEN_HASH_LEN + 1] = "";
-    int error;
 
     attempt_path(&joiner->setup, path);
     memcpy(text, joiner->request.attempt, TOKEN_HASH_LEN);
-    error = file_store(&joiner->setup, path, text, 0600);
-    return error == 0 ? 0 : setup_fail(&joiner->setup, SETUP_FAILED, "cannot write %s: %s", path, strerror(error));
+    return write_outcome(&joiner->setup, path, file_store(&joiner->setup, path, text, 0600));
 }
 
 /* ---- asking ---- */

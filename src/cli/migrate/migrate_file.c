@@ -124,8 +124,8 @@ static bool save(struct migration *m, const char *path, const char *text)
         error = errno;
     if (error != 0) {
         (void)unlink(temporary);
-        finding_error(&m->findings, "cannot write %s: %s; run as root, or name another file", path, strerror(error));
-        return false;
+        return finding_error(&m->findings, "cannot write %s: %s; run as root, or name another file", path,
+                             strerror(error));
     }
     cli_say(m->cli, "Wrote %s", path);
     return true;
@@ -139,15 +139,12 @@ static bool ensure_password(struct migration *m)
 
     if (access(m->password_file, F_OK) == 0)
         return true;
-    if (m->self != m->leader) {
-        finding_error(&m->findings, "%s is missing; run this command on the leader, %s, first and copy the file here",
-                      m->password_file, member_text(m->leader, "name"));
-        return false;
-    }
-    if (getrandom(bytes, sizeof(bytes), 0) != (ssize_t)sizeof(bytes)) {
-        finding_error(&m->findings, "cannot generate a password: %s", strerror(errno));
-        return false;
-    }
+    if (m->self != m->leader)
+        return finding_error(&m->findings,
+                             "%s is missing; run this command on the leader, %s, first and copy the file here",
+                             m->password_file, member_text(m->leader, "name"));
+    if (getrandom(bytes, sizeof(bytes), 0) != (ssize_t)sizeof(bytes))
+        return finding_error(&m->findings, "cannot generate a password: %s", strerror(errno));
     for (size_t i = 0; i < sizeof(bytes); i++)
         snprintf(text + 2 * i, sizeof(text) - 2 * i, "%02x\n", bytes[i]);
     return save(m, m->password_file, text);

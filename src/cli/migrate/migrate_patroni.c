@@ -89,10 +89,8 @@ bool migrate_read_patroni(struct migration *m)
 {
     char base[URL_LEN];
 
-    if (!cluster_own_base(m->cli, base)) {
-        finding_error(&m->findings, "restapi.listen is missing, so Patroni cannot be asked");
-        return false;
-    }
+    if (!cluster_own_base(m->cli, base))
+        return finding_error(&m->findings, "restapi.listen is missing, so Patroni cannot be asked");
     return check_identity(m, base) && read_members(m, base) && read_config(m, base);
 }
 

@@ -51,17 +51,13 @@ static bool check_patroni_file(struct migration *m)
         finding_error(&m->findings, "--output names Patroni's own file, which you need to go back");
     if (json_object_get(config->document, "citus") != NULL)
         finding_error(&m->findings, "pgquorum does not manage Citus clusters");
-    if (config->scope == NULL || config->name == NULL || data_dir == NULL) {
-        finding_error(&m->findings, "scope, name or postgresql.data_dir is missing or not text; if Patroni gets it "
-                                    "from PATRONI_* variables, set them for this command too");
-        return false;
-    }
-    if (stat(data_dir, &st) != 0) {
-        finding_error(&m->findings, "postgresql.data_dir %s: %s; run this command on that host, as root or as the "
-                                    "owner, in Patroni's working directory",
-                      data_dir, strerror(errno));
-        return false;
-    }
+    if (config->scope == NULL || config->name == NULL || data_dir == NULL)
+        return finding_error(&m->findings, "scope, name or postgresql.data_dir is missing or not text; if Patroni gets "
+                                           "it from PATRONI_* variables, set them for this command too");
+    if (stat(data_dir, &st) != 0)
+        return finding_error(&m->findings, "postgresql.data_dir %s: %s; run this command on that host, as root or as "
+                                           "the owner, in Patroni's working directory",
+                             data_dir, strerror(errno));
     if (st.st_uid == 0 && m->cli->config_owner != 0) /* the checks would run its bin_dir as root */
         finding_error(&m->findings, "postgresql.data_dir %s belongs to root, so PostgreSQL cannot run in it", data_dir);
     m->owner = st.st_uid;
@@ -91,8 +87,7 @@ static bool become_owner(struct migration *m)
     if (geteuid() == 0 && (user != NULL ? initgroups(user->pw_name, m->group) : setgroups(0, NULL)) == 0 &&
         setgid(m->group) == 0 && setuid(m->owner) == 0)
         return true;
-    finding_error(&m->findings, "the checks must run as the owner of postgresql.data_dir, or as root");
-    return false;
+    return finding_error(&m->findings, "the checks must run as the owner of postgresql.data_dir, or as root");
 }
 
 /* A copy made by hand often gets the default mode. */

@@ -165,11 +165,9 @@ bool copy_control(struct copy *c, struct controldata *ret)
 
 bool copy_has_promoted(const struct copy *c, const struct controldata *data)
 {
-    char path[PG_PATH_LEN];
-
     return data->control.state != PG_CONTROL_IN_ARCHIVE_RECOVERY &&
            data->control.state != PG_CONTROL_SHUTDOWN_IN_RECOVERY &&
-           access(path_join(path, c->data_dir, "backup_label"), F_OK) != 0;
+           !has_file(c->data_dir, "backup_label");
 }
 
 bool copy_has_room(struct copy *c, uint64_t bytes)

@@ -95,16 +95,20 @@ static bool streams_elsewhere(const struct agent *a, const struct state_member *
     return a->view.lock.ours && p != NULL && st != NULL && cascades(&a->view, p, st);
 }
 
+static bool has_slot(const struct agent *a, const char *name)
+{
+    for (unsigned i = 0; i < a->view.pg->slots_nr; i++) {
+        if (strcmp(a->view.pg->slots[i].name, name) == 0)
+            return true;
+    }
+    return false;
+}
+
 /* A member that has just been taken in says what it is when it has the replicated state: it may be a witness. Until
  * then no slot is made for it; one that is there stays, for it may have lost its Raft directory only. */
 static bool may_have_postgres(const struct agent *a, const struct state_member *m, const char *slot)
 {
-    const struct pg_facts *pg = a->view.pg;
-    bool there = false;
-
-    for (unsigned i = 0; i < pg->slots_nr; i++)
-        there = there || strcmp(pg->slots[i].name, slot) == 0;
-    return m->role != MEMBER_WITNESS && (m->role != MEMBER_ROLE_UNSET || there);
+    return m->role != MEMBER_WITNESS && (m->role != MEMBER_ROLE_UNSET || has_slot(a, slot));
 }
 
 static bool follows(const struct agent *a, const struct state_member *m)
@@ -565,15 +569,6 @@ static bool own_slot_dropped(const struct agent *a, const char *self)
 
     return (a->slots.heard_ms == 0 || a->view.now_ms > a->slots.heard_ms + kept_ms) && status->slots_nr > 0 &&
            !slots_promised(status, self);
-}
-
-static bool has_slot(const struct agent *a, const char *name)
-{
-    for (unsigned i = 0; i < a->view.pg->slots_nr; i++) {
-        if (strcmp(a->view.pg->slots[i].name, name) == 0)
-            return true;
-    }
-    return false;
 }
 
 static bool has_superseded_copy(const struct agent *a)

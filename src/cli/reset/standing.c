@@ -5,6 +5,7 @@
 #include "cli/client/request.h"
 #include "cli/membership/local.h"
 #include "cli/setup/account.h"
+#include "os/fs.h"
 #include "pgquorum/kept_files.h"
 
 #include <inttypes.h>
@@ -160,10 +161,7 @@ static enum standing ask_members(const struct setup *s, const struct identity *i
 /* Without its Raft directory, a member may still have commits that no other has. */
 static bool has_members_data(const struct setup *s)
 {
-    char path[PATH_MAX];
-
-    snprintf(path, sizeof(path), "%s/" KEPT_MEMBERS_FILE, s->data_dir);
-    return !s->witness && access(path, F_OK) == 0;
+    return !s->witness && has_file(s->data_dir, KEPT_MEMBERS_FILE);
 }
 
 static enum standing find_standing(const struct setup *s)

@@ -381,7 +381,7 @@ int adopt(struct setup *s)
         rv = setup_lock(s);
     if (rv == 0 && (rv = take_over(&a)) != 0 && access(s->file, F_OK) != 0)
         existing_restore(s, &a.server);
-    existing_close(&a.server);
+    json_decref(a.server.options);
     json_decref(a.hba);
     json_decref(a.ident);
     json_decref(a.facts);

@@ -207,11 +207,6 @@ int existing_inspect(struct setup *s, struct existing *e)
     return rv == 0 ? read_locations(s, e) : rv;
 }
 
-void existing_close(struct existing *e)
-{
-    json_decref(e->options);
-}
-
 bool existing_pins(const struct setup *s, const char *name)
 {
     char path[PATH_MAX], line[NAME_LEN];

@@ -198,11 +198,6 @@ bool same_directory(const char *a, const char *b)
     return realpath(a, real_a) != NULL && realpath(b, real_b) != NULL && strcmp(real_a, real_b) == 0;
 }
 
-bool directory_unused(const char *path)
-{
-    return directory_holds_only(path, NULL);
-}
-
 bool directory_holds_only(const char *path, const char *prefix)
 {
     dir_auto *directory = opendir(path);

@@ -79,7 +79,7 @@ int setup_check_raft_dir(struct setup *s, const char *scope, char ret[SETUP_PATH
 
 static int check_data_dir(struct setup *s)
 {
-    if (directory_unused(s->data_dir))
+    if (directory_holds_only(s->data_dir, NULL))
         return 0;
     if (has_file(s->data_dir, KEPT_COPY_FILE))
         return setup_fail(s, SETUP_FAILED, "%s holds an unfinished restore; empty it and repeat the command",

@@ -51,9 +51,8 @@ struct existing {
     char ssl_cert_file[SETUP_PATH_LEN];
 };
 
-/* Reads s->data_dir, and sets the account and the programs in `s`. It changes nothing. Call existing_close. */
+/* Reads s->data_dir, and sets the account and the programs in `s`. It changes nothing. The caller owns e->options. */
 int existing_inspect(struct setup *s, struct existing *e);
-void existing_close(struct existing *e);
 /* Did ALTER SYSTEM set this parameter? */
 bool existing_pins(const struct setup *s, const char *name);
 int existing_stop(struct setup *s, const struct existing *e);

@@ -58,7 +58,7 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
     char errmsg[ERRMSG_LEN];
     buf_auto changes = {.max = ERRMSG_LEN};
     json_t *document;
-    char *text;
+    text_auto *text = NULL;
 
     (void)json_object_del(backup, "pause");
     (void)json_object_del(backup, "notify");          /* no backup has its secrets */
@@ -70,7 +70,6 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
     text = json_dumps(document, JSON_COMPACT);
     json_decref(document);
     document = text != NULL ? usable_document(text, errmsg) : NULL;
-    free(text);
     if (document == NULL) /* the two contradict each other */
         document = json_deep_copy(stored);
     name_changes(backup, document, "", &changes);

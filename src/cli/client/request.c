@@ -1,6 +1,7 @@
 #include "request.h"
 
 #include "pgquorum/api_socket.h"
+#include "pgquorum/file_head.h"
 #include "pgquorum/matched_texts.h"
 
 #include <string.h>
@@ -11,13 +12,11 @@ enum { VERIFY_CLIENT_REQUIRED = 2 }; /* of config_restapi */
 /* Nodes that the user names may belong to another cluster, with other rules. */
 static bool has_local_agent(const struct cli *cli)
 {
-    int fd;
+    fd_auto fd = -1;
 
     if (cli->config->raft.data_dir == NULL || cli->nodes != NULL || cli_environ(cli, "DCS_URL") != NULL)
         return false;
     fd = api_socket_connect(cli->config->raft.data_dir);
-    if (fd >= 0)
-        close(fd);
     return fd >= 0;
 }
 

@@ -3,6 +3,7 @@
 
 #include "validate.h"
 
+#include "pgquorum/file_head.h"
 #include "pgquorum/pgparse.h"
 #include "pgquorum/scoped.h"
 
@@ -28,12 +29,9 @@ static bool is_own_host(const char *host)
     if (getaddrinfo(host, NULL, &hints, &list) != 0)
         return false;
     for (const struct addrinfo *at = list; at != NULL && !own; at = at->ai_next) {
-        int fd = socket(at->ai_family, at->ai_socktype | SOCK_CLOEXEC, at->ai_protocol);
+        fd_auto fd = socket(at->ai_family, at->ai_socktype | SOCK_CLOEXEC, at->ai_protocol);
 
-        if (fd < 0)
-            continue;
-        own = bind(fd, at->ai_addr, at->ai_addrlen) == 0;
-        close(fd);
+        own = fd >= 0 && bind(fd, at->ai_addr, at->ai_addrlen) == 0;
     }
     freeaddrinfo(list);
     return own;

@@ -38,15 +38,12 @@ int files_write(struct files *files, const struct file_action *a, bool sync)
 static int do_ensure(struct files *files, const struct file_action *a, int flags)
 {
     struct stat st;
-    int fd;
+    fd_auto fd = -1;
 
     if (a->text != NULL && (stat(a->path, &st) != 0 ? errno == ENOENT : st.st_size == 0))
         return write_atomically(&files->job, a->path, a->text, a->mode, false);
     fd = group_access_open(a->path, O_WRONLY | flags);
-    if (fd < 0)
-        return file_failed(&files->job, "create", a->path);
-    close(fd);
-    return 0;
+    return fd >= 0 ? 0 : file_failed(&files->job, "create", a->path);
 }
 
 /* The operator's own postgresql.conf is moved away once; a generated one is not worth keeping. */

@@ -2,6 +2,7 @@
 
 #include "agent/postgres/pg.h"
 #include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <stdlib.h>
@@ -15,15 +16,12 @@ enum relevance { RELEVANCE_NONE,
 
 json_t *rows_parse(const char *text)
 {
-    char *copy = text != NULL ? strdup(text) : NULL;
-    json_t *rows;
+    text_auto *copy = text != NULL ? strdup(text) : NULL;
 
     if (copy == NULL)
         return NULL;
     utf8_sanitize(copy, strlen(copy));
-    rows = json_loads(copy, 0, NULL);
-    free(copy);
-    return rows;
+    return json_loads(copy, 0, NULL);
 }
 
 static enum relevance sender_relevance(const struct pg *pg, const json_t *row)

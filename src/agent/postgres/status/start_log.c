@@ -236,7 +236,7 @@ static int copy_open(struct start_log *log)
 
 int start_log_open(struct pg *pg)
 {
-    int copy = pg->start_log != NULL ? copy_open(pg->start_log) : -1;
+    fd_auto copy = pg->start_log != NULL ? copy_open(pg->start_log) : -1;
     int ends[2], output = -1;
 
     if (copy < 0)
@@ -249,7 +249,6 @@ int start_log_open(struct pg *pg)
             close(ends[1]);
         close(ends[0]);
     }
-    close(copy);
     return output;
 }
 

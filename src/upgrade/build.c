@@ -85,7 +85,7 @@ static int complete(struct member_upgrade *m)
         return m->io.err;
     if (!control_formats_differ(m->old.format, made.format, difference))
         return upgrade_complete(&m->io, &m->paths, m->summary.system_id);
-    return UPGRADE_FAIL(&m->io, ERR_REJECTED, "%s; this member needs a base backup", difference);
+    return job_error(&m->io, ERR_REJECTED, "%s; this member needs a base backup", difference);
 }
 
 json_t *job_upgrade_receive(struct backup_job *job)

@@ -49,7 +49,7 @@ void bundle_digest_text(const uint8_t digest[DIGEST_BYTES], char ret[DIGEST_LEN]
 
 static int damaged(struct unpacker *u, const char *how)
 {
-    return UPGRADE_FAIL(u->job, ERR_CORRUPT, "the bundle from the primary is damaged: %s", how);
+    return job_error(u->job, ERR_CORRUPT, "the bundle from the primary is damaged: %s", how);
 }
 
 /* The next `len` bytes, in u->chunk. */
@@ -108,10 +108,10 @@ static int link_relation(struct unpacker *u, const struct record *r, const char 
     if (!tree_relation_length(path_join(own, u->paths->data, r->source), &length))
         return file_failed(u->job, "read", own);
     if (length != r->size)
-        return UPGRADE_FAIL(u->job, ERR_REJECTED,
-                            "%s has data up to byte %" PRIu64 " here, but up to byte %" PRIu64 " on the primary; this member "
-                            "needs a base backup",
-                            r->source, length, r->size);
+        return job_error(u->job, ERR_REJECTED,
+                         "%s has data up to byte %" PRIu64 " here, but up to byte %" PRIu64 " on the primary; this "
+                         "member needs a base backup",
+                         r->source, length, r->size);
     if (u->build && link_fork(u, own, full, "") == 0 && link_fork(u, own, full, "_fsm") == 0)
         link_fork(u, own, full, "_vm");
     return u->job->err;

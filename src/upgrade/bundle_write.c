@@ -5,7 +5,6 @@
 #include "pgquorum/text.h"
 #include "tree.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
@@ -156,8 +155,9 @@ static int refuse_written(struct writer *w, const char *path, const struct stat 
                   (st->st_mtim.tv_sec != control.st_ctim.tv_sec ? st->st_mtim.tv_sec > control.st_ctim.tv_sec
                                                                 : st->st_mtim.tv_nsec > control.st_ctim.tv_nsec);
 
-    return UPGRADE_FAIL(w->job, ERR_REJECTED, "%s was written while pg_upgrade ran; find what writes to a server without clients%s",
-                        path, by_new ? ". It was the new version, so this copy is damaged: switch over, and run `reinit`" : "");
+    return job_error(w->job, ERR_REJECTED,
+                     "%s was written while pg_upgrade ran; find what writes to a server without clients%s", path,
+                     by_new ? ". It was the new version, so this copy is damaged: switch over, and run `reinit`" : "");
 }
 
 static int put_entry(void *ctx, const char *path, const struct stat *st)

@@ -19,7 +19,7 @@ int member_begin(struct member_upgrade *m, struct backup_job *job, bool primary,
 int member_control(struct member_upgrade *m, const char *bin_dir, const char *data_dir, struct controldata *ret);
 /* Gives the new directory this member's configuration and other files. */
 int member_carry(struct member_upgrade *m);
-#define member_fail(m, text) UPGRADE_FAIL(&(m)->io, ERR_IO, "%s", text)
+#define member_fail(m, text) job_error(&(m)->io, ERR_IO, "%s", text)
 /* {"system_id", "digest"}, or the job's failure. */
 json_t *member_result(struct member_upgrade *m);
 /* Leaves the new directory unsynced, and without configuration files. After an error, upgrade_resolve() cleans up. */

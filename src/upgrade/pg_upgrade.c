@@ -86,8 +86,8 @@ static int explain(struct member_upgrade *m, const char *output)
     log = file_read(path, NULL);
     for (size_t i = sizeof(levels) / sizeof(levels[0]); log != NULL && i-- > 0;)
         cause = strstr(log, levels[i]) != NULL ? strstr(log, levels[i]) : cause;
-    return UPGRADE_FAIL(&m->io, ERR_CHILD, "pg_upgrade has failed: %.*s (the member's log has its output)",
-                        (int)strcspn(cause, "\n"), cause);
+    return job_error(&m->io, ERR_CHILD, "pg_upgrade has failed: %.*s (the member's log has its output)",
+                     (int)strcspn(cause, "\n"), cause);
 }
 
 static int run(struct member_upgrade *m, const char *hba)

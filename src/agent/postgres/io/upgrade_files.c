@@ -191,8 +191,8 @@ static int refuse_foreign(struct job *job, const char *path, const char *name, c
     (void)name;
     (void)ctx;
     real_path(path, real);
-    return UPGRADE_FAIL(job, ERR_EXISTS,
-                        "the tablespace directory %s of the new version exists already; move it away", real);
+    return job_error(job, ERR_EXISTS,
+                     "the tablespace directory %s of the new version exists already; move it away", real);
 }
 
 struct version {
@@ -223,7 +223,7 @@ int upgrade_begin(struct job *job, const struct upgrade_paths *p, unsigned to)
     bool ours = marker_read(p, UNRESOLVED, &earlier) && earlier.to != 0;
 
     if (earlier.system_id != 0) /* the commit may be on its way */
-        return UPGRADE_FAIL(job, ERR_REJECTED, "the new data directory %s is complete already", p->other);
+        return job_error(job, ERR_REJECTED, "the new data directory %s is complete already", p->other);
     if (!ours && each_of_version(job, p->data, to, refuse_foreign) != 0)
         return job->err;
     if (marker_write(job, p, &(struct marker){data_major(p->data), ours ? earlier.to : to, 0}) != 0)
@@ -384,7 +384,7 @@ static int resolve(struct job *job, const struct upgrade_paths *p, uint64_t syst
     if (!marker_read(p, UNRESOLVED, &marker))
         return file_failed(job, "read the marker file in", p->work);
     if (server_in(p->data, &ticks, &stale) != 0)
-        return UPGRADE_FAIL(job, ERR_EXISTS, "PostgreSQL runs in %s, whose upgrade has not ended; stop it", p->data);
+        return job_error(job, ERR_EXISTS, "PostgreSQL runs in %s, whose upgrade has not ended; stop it", p->data);
     if (major == 0 && (has_file(p->data, "PG_VERSION") || errno != ENOENT)) /* else the data has been removed */
         return file_failed(job, "read the version of", p->data);
     if (major == marker.from && marker.system_id != 0 && marker.system_id == system_id) { /* S54 */
@@ -445,6 +445,6 @@ int upgrade_discard(struct job *job, const char *data_dir)
     upgrade_paths(data_dir, &p);
     fd = has_file(p.work, ".") && !has_file(p.work, UNRESOLVED) ? take_lock(job, &p) : -1;
     if (has_file(p.work, UNRESOLVED))
-        return UPGRADE_FAIL(job, ERR_BUSY, "%s belongs to an upgrade that has not ended on this member", p.work);
+        return job_error(job, ERR_BUSY, "%s belongs to an upgrade that has not ended on this member", p.work);
     return fd >= 0 ? discard(job, &p) : job->err;
 }

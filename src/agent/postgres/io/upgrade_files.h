@@ -13,8 +13,6 @@
 #include <stdint.h>
 
 #define UPGRADE_SUFFIX ".upgrade"
-/* Sets the job's message, and returns its error. */
-#define UPGRADE_FAIL(job, code, ...) (errmsg_set((job)->errmsg, __VA_ARGS__), (job)->err = (code))
 
 struct upgrade_paths {
     char data[PG_PATH_LEN];  /* the data directory, without links */

@@ -6,7 +6,6 @@
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>

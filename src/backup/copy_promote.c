@@ -4,7 +4,6 @@
 #include "copy_private.h"
 
 #include "agent/postgres/wal/history_files.h"
-#include "agent/postgres/wal/segment.h"
 #include "os/child.h"
 #include "os/session.h"
 

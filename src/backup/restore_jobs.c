@@ -11,7 +11,6 @@
 #include <errno.h>
 #include <glob.h>
 #include <libgen.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>

@@ -8,7 +8,6 @@
 #include "pgquorum/text.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>

@@ -2,8 +2,6 @@
 
 #include "report.h"
 
-#include <stdlib.h>
-
 #define PUSH "archive-push"
 
 /* The operator's own archive_command names the stanza and the configuration, so it is run with another subcommand. */

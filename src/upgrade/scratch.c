@@ -6,7 +6,6 @@
 #include "pgquorum/pgconf.h"
 
 #include <stdlib.h>
-#include <unistd.h>
 
 /* pg_upgrade fails if one of these differs, and initdb's defaults change with the version. */
 static void initdb_options(const struct report *r, struct options *o)

@@ -4,7 +4,6 @@
 #include "report.h"
 
 #include "agent/postgres/conf/conf_messages.h"
-#include "agent/postgres/conf/conf_trial.h"
 #include "agent/postgres/io/layout.h"
 #include "agent/postgres/io/server_program.h"
 #include "pgquorum/kept_files.h"

@@ -5,7 +5,6 @@
 #include "pgquorum/matched_texts.h"
 
 #include <string.h>
-#include <unistd.h>
 
 enum { VERIFY_CLIENT_REQUIRED = 2 }; /* of config_restapi */
 

@@ -10,7 +10,6 @@
 
 #include <inttypes.h>
 #include <string.h>
-#include <unistd.h>
 
 #define CONSISTENT_STATE "/state?consistent=true"
 

@@ -5,7 +5,6 @@
 #include <libpq-fe.h>
 #include <stdbool.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { SOCKET_DIR_LINE = 5 }; /* of postmaster.pid: LOCK_FILE_LINE_SOCKET_DIR */

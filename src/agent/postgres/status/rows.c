@@ -5,7 +5,6 @@
 #include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 

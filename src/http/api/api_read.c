@@ -376,7 +376,7 @@ static void state_members(struct http *h, const char *key, json_t *value)
     for (unsigned i = 0; i < n; i++) {
         char name[sizeof "members/" + NAME_LEN];
 
-        snprintf(name, sizeof name, "members/%s", members[i].name);
+        snprintf(name, sizeof name, "members/%.*s", NAME_LEN - 1, members[i].name);
         if (key[0] == 0)
             document_member_key(json_object_get(value, name), &members[i]);
         else if (strcmp(key, name) == 0)

@@ -56,7 +56,9 @@ def primary_symptoms(owner, place):
         yield Symptom("no write is acknowledged", "no_primary|commits_wait|_down|refused|full|procedure_waiting")
         return
     data = primary.inside(primary.data)
-    if not re.search(r"^host\w*\s+replication", Path(data, "pg_hba.conf").read_text(), re.M):
+    needed = any(os.path.exists(f"{node.inside(node.data)}/postmaster.pid")
+                 for node in owner.lab.reachable(owner.lab.nodes) if node is not primary)  # a keeper runs no server
+    if needed and not re.search(r"^host\w*\s+replication", Path(data, "pg_hba.conf").read_text(), re.M):
         yield Symptom(f"the primary {primary} admits no standby", "login|stream|config")
     if place and (waiting := sorted(glob.glob("*.ready", root_dir=f"{data}/pg_wal/archive_status"))):
         yield Symptom(f"the primary {primary} does not archive {waiting[0]}", REPOSITORY)

@@ -1,24 +1,14 @@
 """A list of access rules that leaves out the members."""
 
-import json
 from pathlib import Path
 
-from lab.features.configuration import cli, configure, edit
+from lab.features.configuration import cli, configure, edit, send
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.host import init_cluster
-from lab.processes import run, wait_for
+from lab.features.releases import install
+from lab.host import Host, init_cluster
+from lab.processes import wait_for
 
 SUBNET = "hostssl all all 10.1.0.0/16 scram-sha-256"
-
-
-def send(node, method, document):
-    """With TLS and credentials, as `init` requires them for a change."""
-    api = node.file()["restapi"]
-    login = "{username}:{password}".format(**api["authentication"])
-    answer = run(["curl", "-s", "--noproxy", "*", "--cacert", api["cafile"], "-u", login, "-X", method,
-                  "-w", "\n%{http_code}", "-d", json.dumps(document),
-                  f"https://{node.address}:{node.rest_port}/config"]).stdout
-    return int(answer[-3:]), answer[:-3]
 
 
 def test_a_new_cluster_keeps_the_members_rules(cluster):
@@ -56,3 +46,17 @@ def test_an_older_cluster_refuses_the_list(make_cluster):
     cluster.switchover()
     status, text = cli(cluster, "edit-config", "--force", "-s", "postgresql.agent_rules=false")
     assert status == 1 and "would refuse the login" in text, text
+
+
+def test_a_primary_of_0_3_0_does_not_get_a_list_that_a_member_refuses(make_cluster):
+    cluster = make_cluster(size=0)
+    old, new = Host(cluster, "n1"), Host(cluster, "n2")
+    old.binary = install(cluster, "0.3.0")
+    new.join(old.complete("init", "--address", "127.0.0.1")["token"])
+    cluster.wait_healthy()
+    rules = ["local all all scram-sha-256", "hostssl replication replicator 127.0.0.0/8 scram-sha-256",
+             "hostssl all all 127.0.0.0/8 scram-sha-256"]
+    cluster.cli("edit-config", "--force", "-s", f"postgresql.pg_hba={rules}", node=new)
+    result = cluster.cli("allow", "--remove", "127.0.0.0/8", node=new, check=False)
+    assert result.returncode == 1 and "would refuse the login" in result.stdout, result
+    assert old.rest("/config")[1]["postgresql"]["pg_hba"] == rules

@@ -10,6 +10,7 @@ struct config_outcome {
     json_t *changes; /* of config_changes(), with "result", "detail" and "members" */
     json_t *notes;   /* lines that concern no single setting, as keys */
     bool invalid;    /* pgquorum itself does not accept the document */
+    bool rejected;   /* ... as a member has said; the leader may be too old to refuse it */
     bool asked;      /* a member has given its verdict */
 };
 

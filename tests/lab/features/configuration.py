@@ -1,10 +1,11 @@
 """Changes of the dynamic configuration, and the waits for their effect."""
 
+import json
 from pathlib import Path
 
 import yaml
 
-from lab.processes import wait_for
+from lab.processes import run, wait_for
 
 
 def started(make_cluster, size=1, **parameters):
@@ -34,6 +35,16 @@ def store(cluster, **postgresql):
     node = cluster.nodes[0]
     headers = {"Authorization": "Basic YWRtaW46YWRtaW4="}
     assert node.rest("/config", "PATCH", {"postgresql": postgresql}, headers=headers)[0] == 200
+
+
+def send(node, method, document):
+    """With TLS and credentials, as `init` requires them for a change."""
+    api = node.file()["restapi"]
+    login = "{username}:{password}".format(**api["authentication"])
+    answer = run(["curl", "-s", "--noproxy", "*", "--cacert", api["cafile"], "-u", login, "-X", method,
+                  "-w", "\n%{http_code}", "-d", json.dumps(document),
+                  f"https://{node.address}:{node.rest_port}/config"]).stdout
+    return int(answer[-3:]), answer[:-3]
 
 
 def start_again(cluster, node):

@@ -1,11 +1,13 @@
 """`pgquorum certificate` on clusters made by `init` and `join`."""
 
 import datetime
+import json
 import os
 import signal
 import ssl
 from pathlib import Path
 
+from lab.features.configuration import send
 from lab.features.drivers import LoopbackPooledHost
 from lab.features.findings import in_api
 from lab.features.rotation import presented
@@ -154,6 +156,7 @@ def test_each_host_its_own_and_expiry(make_cluster):
     assert "no installed certificate is for n2" in second.join(token(first, "create")["token"])["stderr"]
     wait_for(lambda: codes(first) == {("certificate_missing", "n2")}, "the finding")
     assert presented(second, second.pg_port, ours(second))
+    earlier = first.rest("/config")[1]
     assert "verify failed" not in second.whole_log() and "(wrong)" not in second.whole_log()
     cluster.cli("certificate", "install", *company.issue("n2.example.com"), node=second)
     assert all(presented(node, node.pg_port, root, f"{node.name}.example.com") for node in (first, second))
@@ -161,9 +164,24 @@ def test_each_host_its_own_and_expiry(make_cluster):
     assert "CN=company" in cluster.cli("certificate", node=witness).stdout
     assert not Path(witness.raft, "secrets").exists()
 
+    # The keys that an earlier configuration names are deleted, and one without them would delete the present ones.
+    present = first.rest("/config")[1]
+    for document in (earlier, {key: value for key, value in earlier.items() if key != "certificate"}):
+        assert "Not changed" in cluster.cli("edit-config", "--force", "--replace=-", input=json.dumps(document)).stdout
+        assert send(first, "PUT", document)[0] == 200 and first.rest("/config")[1] == present
+
     # The members withdraw a certificate five minutes before it expires.
     left = datetime.timedelta(days=90) - datetime.timedelta(minutes=5, seconds=20)
     cluster.cli("certificate", "install", *company.issue("n1.example.com", clock=f"-{left.total_seconds():.0f}"))
     wait_for(lambda: ("certificate_expired", "n1") in codes(second) and presented(first, first.pg_port, ours(first)),
              "the cluster's own certificate")
     reconnect(cluster)
+
+
+def test_a_cluster_without_tls(make_cluster):
+    cluster = make_cluster(size=1, ttl=20).start()
+    node, company = cluster.wait_healthy(), Company(cluster, "company")
+    result = cluster.cli("certificate", "install", "--name", SHARED, *company.issue(SHARED), check=False)
+    assert result.returncode == 1 and "whether the setting ssl is on" in result.stderr, result
+    cluster.cli("edit-config", "-p", "ssl=on", "--force")
+    assert presented(node, node.pg_port, company.root, SHARED)

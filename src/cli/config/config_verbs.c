@@ -338,14 +338,13 @@ static void changes_print(const struct cli *cli, const char *before, const char 
 static int config_put(const struct cli *cli, const struct cluster *c, const char *etag,
                       const json_t *config, uint64_t *ret_version)
 {
-    struct http_call call = {.if_match = etag[0] != '\0' ? etag : NULL};
+    call_auto call = {.if_match = etag[0] != '\0' ? etag : NULL};
     bool empty = json_object_size(config) == 0; /* PUT takes no empty document */
-    char *body = empty ? NULL : json_dumps(config, 0);
+    text_auto *body = empty ? NULL : json_dumps(config, 0);
     const char *path = cli_flag(cli, "no-check") ? "/config?no_check=true" : "/config";
     int rv = 0;
 
     (void)cluster_call(cli, c, cluster_leader(c), empty ? "DELETE" : "PUT", path, body, CLI_CALL_MS, &call);
-    free(body);
     if (call.err != 0)
         rv = cli_error(cli, "Config modification %s: %s",
                        call.sent ? "may or may not have happened, check with show-config" : "failed",
@@ -358,7 +357,6 @@ static int config_put(const struct cli *cli, const struct cluster *c, const char
     else
         cli_say(cli, "Configuration changed");
     *ret_version = strtoull(call.etag + strcspn(call.etag, "0123456789"), NULL, 10);
-    http_call_close(&call);
     return rv;
 }
 
@@ -422,6 +420,8 @@ int edit_config_verb(struct cli *cli)
         return rv;
     if ((rv = edited_by_options(cli) ? options_apply(&e) : editor_run(&e)) != 0)
         return rv;
+    json_object_del(e.config, "certificate"); /* the agent keeps the present one */
+    json_add(e.config, "certificate", json_deep_copy(json_object_get(e.old, "certificate")));
     if (dynconf_expand_new_slots(e.old, e.config) || edited_by_options(cli)) {
         buf_clear(&e.after);
         yaml_dump(e.config, &e.after);

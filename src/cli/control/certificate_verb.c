@@ -17,6 +17,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#define NOT_SHOWN "it is stored, but %s does not show it; see `pgquorum doctor`, and whether the setting ssl is on"
 enum { ANSWER_S = 3,
        POLL_MS = 500,
        WAIT_MS = 60000 };
@@ -105,7 +106,7 @@ static int show(const struct cli *cli, const struct cluster *c, const json_t *fo
         if (list != NULL && member_count(member, "port") != 0 && entry_for(list, member) == NULL)
             cli_say(cli, "Warning: " CERTIFICATE_NEEDED, member_text(member, "name"), member_text(member, "host"));
     }
-    return late == NULL ? 0 : cli_error(cli, "it is stored, but %s does not show it; see `pgquorum doctor`", late);
+    return late == NULL ? 0 : cli_error(cli, NOT_SHOWN, late);
 }
 
 static bool is_used(const struct cluster *c, const json_t *list, const json_t *entry)

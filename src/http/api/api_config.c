@@ -112,7 +112,8 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
 {
     const struct http *h = r->http;
     struct dynconf parsed = {0};
-    char path[256], *text;
+    text_auto *text = json_dumps(next, JSON_COMPACT);
+    char path[256];
     int rv, status = 0;
 
     errmsg[0] = 0;
@@ -125,14 +126,11 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
         errmsg_set(errmsg, "%s is given in two spellings, which are one name: set all but one of them to null", path);
         return 400;
     }
-    text = json_dumps(next, JSON_COMPACT);
     if (text != NULL && strlen(text) >= CONFIG_LEN_MAX) {
-        free(text);
         errmsg_set(errmsg, "the configuration would be larger than %d bytes", CONFIG_LEN_MAX);
         return 413;
     }
     rv = text != NULL ? dynconf_parse(text, strlen(text), &parsed, NULL, errmsg) : ERR_NOMEM;
-    free(text);
     if (rv != 0) {
         if (errmsg[0] == 0)
             errmsg_set(errmsg, "%s", err_text(rv));
@@ -200,6 +198,9 @@ static void config_try(struct config_op *c)
         op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
         return;
     }
+    /* Only a patch changes this ID: an earlier one names deleted keys, and none would delete the present ones. */
+    json_object_del(c->next, "certificate");
+    json_add(c->next, "certificate", json_deep_copy(json_object_get(before, "certificate")));
     differs = !c->patch || dynconf_merge(c->next, c->given);
     (void)dynconf_expand_new_slots(before, c->next);
     if (!differs || json_equal(before, c->next))

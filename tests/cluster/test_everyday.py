@@ -95,6 +95,10 @@ def database(primary, standby, witness):
     assert primary.value("SELECT string_agg(rolpassword, ',' ORDER BY oid) FROM pg_authid") == verifiers
     assert "another owner" in say(primary, "database", "create", name, "--owner", "other", code=1)
     assert "is the owner" in say(primary, "database", "create", "app", "--read-only-user", "app", code=2)
+    primary.sql("CREATE ROLE boss SUPERUSER; CREATE ROLE team; CREATE ROLE mate IN ROLE team")
+    for role in ("boss", "mate"):
+        text = say(primary, "database", "create", "app", "--owner", "team", "--read-only-user", role, code=2)
+        assert "has its rights" in text
     assert "reserved" in say(primary, "database", "create", "app", "--read-only-user", "pgquorum", code=2)
     assert "database host" in say(witness, "database", "create", "app", code=1)
     assert "The owner keeper:" in say(primary, "database", "create", "app", "--owner", "keeper")
@@ -136,6 +140,7 @@ def test_everyday_tasks(make_cluster):
     say(witness, "switchover", "--candidate", "n2", "--force")
     assert say(primary, "psql", "-Atc", "SELECT inet_server_port()") == f"{standby.pg_port}\n"
     primary.kill_all()
+    assert "another member with -d HOST" in say(primary, "status", code=1)
     wait_for(lambda: "NEEDS ATTENTION" in cluster.cli("status", node=witness, check=False).stdout, "the verdict")
     assert "wrong  " in say(witness, "status", code=1)
 
@@ -153,3 +158,13 @@ def test_the_journal_is_read_without_an_agent(make_cluster):
     systemd, agent, postgres = text.stdout.splitlines()
     assert systemd.startswith("systemd  | 1970-01-02") and postgres == "postgres | LOG:  ?[2J"
     assert agent.startswith("agent    | 1970-01-02") and agent.endswith(" ERROR: lost")
+
+
+def test_a_standby_cluster_gives_no_advice_that_fails(make_cluster):
+    remote = make_cluster(size=1, ttl=20).start().wait_healthy()
+    follows = {"standby_cluster": {"host": "127.0.0.1", "port": remote.pg_port}}
+    (node,) = make_cluster(size=1, ttl=20, scope="second", dcs=follows).start().nodes
+    wait_for(lambda: node.status("/standby-leader") == 200, "the standby leader")
+    assert "cluster that it follows" in say(node, "database", "create", "shop", code=1)
+    assert not list(Path(node.directory).glob("*.password"))
+    assert "backup setup" not in say(node, "status")

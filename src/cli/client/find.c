@@ -422,6 +422,8 @@ static int search_failed(const struct cli *cli, const struct search *s, const ch
         else
             fprintf(cli->io.err, "  %s: %s\n", s->nodes[i].base, call->errmsg);
     }
+    if (s->has_local)
+        fputs("If this host's agent is down, see `pgquorum logs`, or ask another member with -d HOST\n", cli->io.err);
     return 1;
 }
 

@@ -102,9 +102,12 @@ static const char *password_path(const struct setup *s, const char *role, char r
     return ret;
 }
 
-static bool role_exists(struct session *db, const char *role)
+/* Whether `role` exists and has the rights of `like`, as that role itself and each superuser do. */
+static bool has_rights(struct session *db, const char *role, const char *like)
 {
-    json_auto_t *found = ask(db, "SELECT rolname FROM pg_roles WHERE rolname = $1", role, NULL);
+    json_auto_t *found = ask(db, "SELECT 1 FROM pg_roles r, pg_roles o WHERE r.rolname = $1 AND (r.rolsuper OR"
+                                 " o.rolname = $2 AND pg_has_role(r.oid, o.oid, 'MEMBER'))",
+                             role, like);
 
     return found != NULL;
 }
@@ -118,7 +121,7 @@ static void create_role(struct session *db, const char *role)
     char path[PATH_MAX], *verifier;
     int error;
 
-    if (role_exists(db, role) || db->rv != 0)
+    if (has_rights(db, role, role) || db->rv != 0)
         return;
     error = file_load_as_account(s, password_path(s, role, path), &stored) ? 0 : errno;
     if (error == ENOENT && secret != NULL) {
@@ -154,15 +157,17 @@ int application_create(struct setup *s, const char *name)
     json_auto_t *found = NULL;
     char path[PATH_MAX];
 
+    if (member_is(cluster_leader(&c), "role", "standby_leader"))
+        return setup_fail(s, SETUP_FAILED, "a standby cluster is read-only; run this on the cluster that it follows");
     session_open(&db, &c, NULL);
     found = ask(&db, "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = $1", name, NULL);
     present = json_string_value(found);
     if (owner == NULL)
         owner = present != NULL && !same_text(s->command, "init") ? present : name;
-    if (present != NULL && !same_text(present, owner) && (cli_flag(s->cli, "owner") || !role_exists(&db, owner)))
+    if (present != NULL && !same_text(present, owner) && (cli_flag(s->cli, "owner") || !has_rights(&db, owner, owner)))
         db.rv = setup_fail(s, SETUP_FAILED, "the database %s has another owner, so it was left as it is", name);
-    else if (same_text(reader, owner))
-        db.rv = setup_fail(s, SETUP_USAGE, "--read-only-user: %s is the owner; choose another name", reader);
+    else if (reader != NULL && (same_text(reader, owner) || has_rights(&db, reader, owner)))
+        db.rv = setup_fail(s, SETUP_USAGE, "--read-only-user: %s is the owner, or has its rights", reader);
     create_role(&db, owner);
     if (present == NULL)
         execute(&db, "SELECT format('CREATE DATABASE %I OWNER %I', $1::text, $2::text)", name, owner);

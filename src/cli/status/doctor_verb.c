@@ -172,7 +172,7 @@ static void print_status(const struct cli *cli, const struct cluster *c, const s
     cluster_print(cli, c, FORMAT_PRETTY, false);
     if (json_given(backups, "last_backup") != NULL)
         cli_say(cli, "Last backup: %s, in %s", member_text(backups, "last_backup"), member_text(backups, "repository"));
-    else
+    else if (!member_is(cluster_leader(c), "role", "standby_leader")) /* it takes no backups */
         cli_say(cli, "Last backup: none by pgquorum; run `pgquorum backup %s`", backups != NULL ? "now" : "setup");
 }
 

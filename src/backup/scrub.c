@@ -11,6 +11,7 @@
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/utf8.h"
 
+#include <aio.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
@@ -19,11 +20,12 @@
 #include <regex.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
-enum { CHUNK = 4 << 20,
-       ALIGNMENT = 4096,
+enum { CHUNK = 2 << 20,
+       BUFFER = 2 * CHUNK,
        SUSPECTS_MAX = 1000,
        NICE = 10,
        CHECKPOINT_MS = 60000,
@@ -83,18 +85,29 @@ static void advance(struct scrub *s, uint64_t bytes)
 /* The server may drop, truncate or extend the file meanwhile. A read error makes the whole chunk suspect. */
 static bool read_file(struct scrub *s, const char *file, off_t size)
 {
-    size_t page = s->control.block_size, chunk = s->rate != 0 ? CHUNK / 16 : CHUNK;
-    int fd = open_uncached(file);
+    size_t page = s->control.block_size, chunk = s->rate != 0 ? CHUNK / 8 : CHUNK;
+    struct aiocb next = {.aio_fildes = open_uncached(file),
+                         .aio_buf = s->buffer,
+                         .aio_sigevent.sigev_notify = SIGEV_NONE};
 
-    if (fd < 0)
-        return errno == ENOENT || job_fail(s->job, "cannot open %s: %s", file, strerror(errno)) != NULL;
-    for (off_t at = 0; at < size; at += (off_t)chunk) {
-        ssize_t got = pread(fd, s->buffer, chunk, at);
+    next.aio_nbytes = chunk = (size_t)size < chunk ? (size_t)size / page * page : chunk;
+    if (next.aio_fildes < 0 || (chunk > 0 && aio_read(&next) != 0))
+        return errno == ENOENT || job_fail(s->job, "cannot read %s: %s", file, strerror(errno)) != NULL;
+    for (off_t at = 0; chunk > 0 && at < size; at += (off_t)chunk) {
+        uint8_t *pages = (uint8_t *)next.aio_buf;
+        ssize_t got;
 
+        while (aio_error(&next) == EINPROGRESS)
+            (void)aio_suspend((const struct aiocb *[]){&next}, 1, NULL);
+        got = aio_return(&next);
+        next.aio_offset += (off_t)chunk; /* the disk reads on while these pages are checked */
+        next.aio_buf = pages == s->buffer ? s->buffer + CHUNK : s->buffer;
+        if (next.aio_offset < size && aio_read(&next) != 0)
+            return job_fail(s->job, "cannot read %s: %s", file, strerror(errno)) != NULL;
         for (size_t i = 0; i < (got < 0 ? chunk : (size_t)got) / page; i++) {
             uint32_t block = (uint32_t)((size_t)at / page + i);
 
-            if (got >= 0 && intact(s, file, s->buffer + i * page, block))
+            if (got >= 0 && intact(s, file, pages + i * page, block))
                 continue;
             if (s->suspects_nr < SUSPECTS_MAX)
                 s->suspects[s->suspects_nr++] = (struct page){strdup(file), block};
@@ -104,7 +117,7 @@ static bool read_file(struct scrub *s, const char *file, off_t size)
         if (got > 0)
             advance(s, (uint64_t)got);
     }
-    close(fd);
+    close(next.aio_fildes);
     return true;
 }
 
@@ -238,7 +251,7 @@ json_t *job_scrub(struct backup_job *job)
     struct copy c;
     PGconn *conn;
 
-    s = (struct scrub){job, .buffer = aligned_alloc(ALIGNMENT, CHUNK), .rate = member_count(job->arguments, "rate")};
+    s = (struct scrub){job, .buffer = aligned_alloc(CHUNK, BUFFER), .rate = member_count(job->arguments, "rate")};
     (void)setpriority(PRIO_PROCESS, 0, NICE); /* the I/O priority follows it */
     copy_for_job(job, &c);
     if (!copy_control(&c, &s.control))
@@ -247,6 +260,7 @@ json_t *job_scrub(struct backup_job *job)
         return scrub_result_json((struct scrub_result){.no_checksums = true});
     if (s.buffer == NULL || s.control.block_size == 0 || chdir(job->data_dir) != 0)
         return job_fail(job, "cannot read %s: %s", job->data_dir, strerror(errno));
+    (void)madvise(s.buffer, BUFFER, MADV_HUGEPAGE); /* direct I/O then needs far fewer requests */
     if (!walk(&s, false) || (s.began_ms = monotonic_ms(), !walk(&s, true)))
         return NULL;
     if (s.suspects_nr > 0) {

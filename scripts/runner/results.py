@@ -66,7 +66,7 @@ def count_junit(name: str, path: Path, result: Result) -> None:
 
 
 def count_last_line(name: str, output: str, result: Result) -> None:
-    if counts := re.findall(r"^(\d+) passed, (\d+) failed, ", output, re.MULTILINE):
+    if counts := re.findall(r"^(\d+) passed, (\d+) failed(?:, |$)", output, re.MULTILINE):
         result.passed, failed = map(int, counts[-1])
         if failed:
             result.fail(name, *quote(output)).failed = failed

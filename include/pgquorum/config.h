@@ -124,6 +124,7 @@ struct config_watchdog {
 struct config {
     char *scope, *name;
     char *namespace_; /* default "/service" */
+    char *site;       /* NULL none */
     struct config_restapi restapi;
     struct config_ctl ctl;
     struct config_postgresql postgresql;

@@ -10,6 +10,8 @@
 
 enum sync_mode { SYNC_OFF, SYNC_ON, SYNC_QUORUM };
 
+enum site_mode { SITES_LABELS, SITES_STANDBY, SITES_SYNCHRONOUS }; /* see sites_mode() */
+
 enum { FRACTIONAL_TTL_MIN_MS = 500, FRACTIONAL_TTL_MAX_MS = 3600000 };
 
 struct dynconf {
@@ -41,6 +43,10 @@ struct dynconf {
     uint32_t scrub_every_ms;        /* ours, 0 = never */
     uint64_t scrub_rate;            /* ours: bytes a second, 0 = unlimited */
     bool auto_heal;                 /* ours: a scrub replaces a damaged member's data */
+    bool warm_standbys;             /* ours: the likely successors keep the primary's blocks in their caches */
+    uint64_t warm_rate;             /* ours: bytes a second, 0 = unlimited */
+    enum site_mode site_mode;       /* ours */
+    bool vote_follows_primary;      /* ours: of two members, only the lock holder votes */
     struct {
         unsigned days;              /* on which it opens: a bit for each, from Sunday; 0 all */
         unsigned start_s, length_s; /* UTC */

@@ -50,5 +50,7 @@ bool errno_is_shortage(int number);
 /* Format into an errmsg buffer of ERRMSG_LEN bytes; always NUL-terminated, cut when too long.
  * errmsg may be NULL. */
 void errmsg_set(char *errmsg, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Sets the message, and has the value `result`: return errmsg_fail(ERR_IO, errmsg, "cannot read %s", path); */
+#define errmsg_fail(result, errmsg, ...) (errmsg_set(errmsg, __VA_ARGS__), (result))
 
 #endif

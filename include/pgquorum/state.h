@@ -90,6 +90,7 @@ struct state_member {
     char version[NAME_LEN];
     uint32_t format_max;
     char *tags; /* JSON object text */
+    char site[NAME_LEN];   /* from the tags (sites.h); "" none */
     enum member_role role; /* wanted, as the node itself said it */
     uint64_t turn;         /* newest one of its Raft directory, 0 none yet */
     uint32_t led_timeline; /* newest one that it has written on as the holder, 0 none */

@@ -24,6 +24,7 @@
 struct ha_peer { /* another member, known by its record or its status */
     char name[NAME_LEN];
     uint64_t id; /* in Raft */
+    char site[NAME_LEN]; /* "" none */
     struct pg_upstream address; /* how to reach its PostgreSQL; host "" unknown */
     bool fresh;        /* its newest status is at most 2 s old */
     bool fresh_at_free;/* it was fresh when the lock became free */
@@ -129,6 +130,8 @@ struct ha_cluster {
     bool config_bootstrapping; /* stored by a node that was about to run initdb */
     bool config_provisional;   /* that of a backup, which bootstrap.method restores, is still to follow */
     bool request_due;          /* the request's scheduled time is reached, or it has none */
+    enum site_mode site_mode;  /* sites_mode() */
+    char home[NAME_LEN];       /* sites_home() */
 };
 
 struct ha_sync {
@@ -185,7 +188,7 @@ struct ha_asked { /* requests to this node */
 
 struct ha_view {
     uint64_t now_ms, wall_us;
-    char name[NAME_LEN];
+    char name[NAME_LEN], site[NAME_LEN];
     uint64_t node_id;
 
     struct ha_raft raft;

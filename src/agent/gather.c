@@ -7,6 +7,7 @@
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/rotation.h"
+#include "pgquorum/sites.h"
 #include "pgquorum/text.h"
 
 #include <stddef.h>
@@ -77,6 +78,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
         gather_ip(a, from->info, &p->address);
         gather_tags(record, p);
         p->led_timeline = record->led_timeline;
+        memcpy(p->site, record->site, sizeof(p->site));
     }
     p->in_sync = sync_trusts_node(s, p->name, p->id);
     p->sync_primary = p->in_sync && strcmp(s->sync.primary, p->name) == 0;
@@ -233,6 +235,9 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
     v->cluster.config_bootstrapping =
         strncmp(state_first_config(s)->author, TEXT_AUTHOR_BOOTSTRAP, strlen(TEXT_AUTHOR_BOOTSTRAP)) == 0;
     v->dynconf = &a->dynconf;
+    v->cluster.site_mode = sites_mode(s, &a->dynconf);
+    snprintf(v->cluster.home, sizeof(v->cluster.home), "%s", sites_home(s));
+    snprintf(v->site, sizeof(v->site), "%s", site_of(s, v->name));
     v->cluster.config_provisional = v->cluster.config_bootstrapping && agent_awaits_restored_config(a);
     v->request = s->request;
     v->transition = s->transition;

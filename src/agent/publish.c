@@ -1,6 +1,7 @@
 #include "agent_private.h"
 #include "pgquorum/eligibility.h"
 #include "pgquorum/json.h"
+#include "pgquorum/sites.h"
 #include "pgquorum/utf8.h"
 
 #include <inttypes.h>
@@ -375,6 +376,7 @@ void agent_set_member(struct agent *a)
     const struct config *c = a->config;
     struct command m = {.type = COMMAND_MEMBER};
     const char *database = c->postgresql.database != NULL ? c->postgresql.database : "postgres";
+    json_auto_t *tags = json_copy(c->tags.published);
 
     snprintf(m.member.name, sizeof(m.member.name), "%s", c->name);
     m.member.node_id = dcs_identity(a->cfg.dcs)->id;
@@ -390,7 +392,9 @@ void agent_set_member(struct agent *a)
                  c->postgresql.proxy_address, database);
     snprintf(m.member.version, sizeof(m.member.version), "%s", PGQUORUM_VERSION);
     m.member.format_max = COMMAND_FORMAT;
-    m.member.tags = c->tags.published == NULL ? NULL : json_dumps(c->tags.published, JSON_COMPACT | JSON_SORT_KEYS);
+    json_object_del(tags, SITE_TAG);
+    json_add_text(tags, SITE_TAG, c->site);
+    m.member.tags = json_dumps(tags, JSON_COMPACT | JSON_SORT_KEYS);
     dcs_set_member(a->cfg.dcs, &m);
     free(m.member.tags);
 }

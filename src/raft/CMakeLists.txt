@@ -1,5 +1,6 @@
 target_sources(core PRIVATE
   state/command.c
+  state/sites.c
   state/state.c
   state/state_lock.c
   state/state_records.c

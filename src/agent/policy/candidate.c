@@ -110,6 +110,7 @@ void candidate_self(const struct ha_view *v, struct ha_peer *ret)
         ret->known_lsn = v->own_wal.known_lsn > ret->lsn ? v->own_wal.known_lsn : 0;
     }
     memcpy(ret->name, v->name, sizeof(ret->name));
+    memcpy(ret->site, v->site, sizeof(ret->site));
 }
 
 void candidate_named(const struct ha_view *v, const char *name, struct ha_peer *ret)

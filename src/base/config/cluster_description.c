@@ -13,6 +13,7 @@ enum { PEM_LEN = 8192 };
 /* What describes one host rather than the cluster. */
 static const char *const host_keys[] = {
     "name",
+    "site",
     "tags",
     "log",
     "watchdog",

@@ -104,6 +104,11 @@ static void check_identity(struct loading *l)
 {
     if (l->config->name != NULL && !config_name_valid(l->config->name))
         config_problem(l, "name", "expected at most %d bytes without slashes and control characters", NAME_LEN - 1);
+    if (l->config->site != NULL && !config_name_valid(l->config->site)) { /* earlier releases ignored the key */
+        config_remark(l, "site", "ignored; expected at most %d bytes without slashes and control characters",
+                      NAME_LEN - 1);
+        l->config->site[0] = '\0';
+    }
     if (l->config->scope != NULL && !scope_valid(l->config->scope))
         config_problem(l, "scope", "expected at most %d bytes without control characters", NAME_LEN - 1);
     if (l->config->name != NULL &&

@@ -47,6 +47,7 @@ static const struct config_key keys[] = {
     /* path, type, flags, place, default, min, max, words, example */
     {"name", KEY_TEXT, BOTH | KEY_NO_RELOAD, AT(name), 0, 0, 0, NULL, "name: node1"},
     {"scope", KEY_TEXT, BOTH | KEY_NO_RELOAD, AT(scope), 0, 0, 0, NULL, "scope: main"},
+    {"site", KEY_TEXT, 0, AT(site), 0, 0, 0, NULL, NULL},
     {"namespace", KEY_TEXT, KEY_NO_RELOAD, AT(namespace_), 0, 0, 0, "/service", NULL},
     {"thread_pool_size", KEY_INT, KEY_UNUSED, NONE, 5, 5, INT_MAX, NULL, NULL},
     {"thread_stack_size", KEY_SIZE, KEY_UNUSED, NONE, 0, 0, INT64_MAX, NULL, NULL},
@@ -268,6 +269,10 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.scrub_every", KEY_SCALAR, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.scrub_rate", KEY_SCALAR, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.auto_heal", KEY_BOOL, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.warm_standbys", KEY_BOOL, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.warm_rate", KEY_SCALAR, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.site_mode", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.vote_follows_primary", KEY_BOOL, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.returning_members", KEY_LIST, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.slots_strict", KEY_BOOL, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.slots", KEY_MAP, 0, NONE, 0, 0, 0, NULL, NULL},

@@ -68,6 +68,9 @@ static const struct field fields[] = {
     {"scrub_every", NULL, FIELD_MS, AT(scrub_every_ms), 0, 0, SECONDS_MAX},
     {"scrub_rate", NULL, FIELD_BYTES, AT(scrub_rate), 33554432, 0, INT64_MAX},
     {"auto_heal", NULL, FIELD_BOOL, AT(auto_heal), 0, 0, 1},
+    {"warm_standbys", NULL, FIELD_BOOL, AT(warm_standbys), 0, 0, 1},
+    {"warm_rate", NULL, FIELD_BYTES, AT(warm_rate), 134217728, 0, INT64_MAX},
+    {"vote_follows_primary", NULL, FIELD_BOOL, AT(vote_follows_primary), 0, 0, 1},
     {"slots_strict", NULL, FIELD_BOOL, AT(slots_strict), 0, 0, 1},
 };
 
@@ -228,6 +231,19 @@ static int parse_sync_mode(struct dynconf *d, char *errmsg)
     d->sync_mode = quorum ? SYNC_QUORUM : on ? SYNC_ON
                                              : SYNC_OFF;
     return 0;
+}
+
+static int parse_site_mode(struct dynconf *d, char *errmsg)
+{
+    static const char *const words[] = {
+        [SITES_LABELS] = "labels", [SITES_STANDBY] = "standby", [SITES_SYNCHRONOUS] = "synchronous"};
+
+    for (d->site_mode = SITES_LABELS; d->site_mode <= SITES_SYNCHRONOUS; d->site_mode++) {
+        if (json_given(d->document, "site_mode") == NULL || member_is(d->document, "site_mode", words[d->site_mode]))
+            return 0;
+    }
+    errmsg_set(errmsg, "site_mode: expected labels, standby or synchronous");
+    return ERR_INVALID;
 }
 
 /* "[DAY[,DAY]... ]HH:MM-HH:MM". It may end on the next day. */
@@ -563,6 +579,8 @@ static int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warni
         rv = field_parse(&d, &fields[i], warnings, errmsg);
     if (rv == 0)
         rv = parse_sync_mode(&d, errmsg);
+    if (rv == 0)
+        rv = parse_site_mode(&d, errmsg);
     if (rv == 0)
         rv = parse_window(&d, errmsg);
     if (rv == 0)

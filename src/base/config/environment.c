@@ -38,6 +38,7 @@ static const struct {
     {"NAME", "name"},
     {"NAMESPACE", "namespace"},
     {"SCOPE", "scope"},
+    {"SITE", "site"},
     {"THREAD_POOL_SIZE", "thread_pool_size"},
     {"THREAD_STACK_SIZE", "thread_stack_size"},
     {"LOGLEVEL", "log.level"}, /* the old names first: the new ones win */

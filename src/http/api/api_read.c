@@ -1,5 +1,6 @@
 #include "http/internal.h"
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/sites.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -175,6 +176,8 @@ static json_t *member_row(const struct state *state, const struct agent_member *
     }
     if (s != NULL)
         json_add(row, "scheduled_restart", json_from_text(s->scheduled_restart));
+    json_add_text(row, "site", m->record != NULL ? m->record->site : "");
+    json_object_del(tags, SITE_TAG);
     if (json_object_size(tags) > 0)
         json_object_set(row, "tags", tags);
     if (!m->leader)

@@ -1,10 +1,13 @@
 #include "state_private.h"
 
 #include "pgquorum/err.h"
+#include "pgquorum/json.h"
+#include "pgquorum/sites.h"
 #include "pgquorum/text.h"
 
 #include <assert.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -181,6 +184,13 @@ static bool member_equal(const struct state_member *m, const struct command *c)
            same_text(m->tags, c->member.tags);
 }
 
+void state_member_read_site(struct state_member *m)
+{
+    json_auto_t *tags = json_from_text(m->tags);
+
+    snprintf(m->site, sizeof(m->site), "%s", member_text(tags, SITE_TAG));
+}
+
 static void member_write(struct state_member *m, struct command *c)
 {
     enum member_role role = m->role;
@@ -202,6 +212,7 @@ static void member_write(struct state_member *m, struct command *c)
     memcpy(m->conn_url, c->member.conn_url, sizeof m->conn_url);
     memcpy(m->proxy_url, c->member.proxy_url, sizeof m->proxy_url);
     memcpy(m->version, c->member.version, sizeof m->version);
+    state_member_read_site(m);
 }
 
 static bool member_allowed(const struct state *s, const struct command *c, struct state_result *ret)

@@ -95,6 +95,7 @@ state_rule state_rule_member, state_rule_member_remove, state_rule_admit, state_
     state_rule_replaced;
 /* Before a recovery drops the member records: a mark keeps what state_first_founder() returns. */
 void state_keep_founder(struct state *s, uint64_t survivor);
+void state_member_read_site(struct state_member *m);
 /* Index of the first member whose name is not less. */
 unsigned state_member_place(const struct state *s, const char *name);
 

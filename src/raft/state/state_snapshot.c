@@ -458,6 +458,8 @@ int state_restore(struct state *s, const void *bytes, size_t len)
         state_close(&fresh);
         return rv;
     }
+    for (unsigned i = 0; i < fresh.members_nr; i++)
+        state_member_read_site(&fresh.members[i]);
     state_close(s);
     *s = fresh;
     return 0;

@@ -1,0 +1,18 @@
+/* Where the members are, and what the owner has asked of that (docs/sites.md). Pure. */
+#ifndef PGQUORUM_SITES_H
+#define PGQUORUM_SITES_H
+
+#include "pgquorum/dynconf.h"
+#include "pgquorum/state.h"
+
+/* A member's site is stored among the tags of its record, where earlier releases keep and ignore it. */
+#define SITE_TAG "pgquorum.site"
+
+/* "" if the member has none, or is unknown. */
+const char *site_of(const struct state *s, const char *member);
+/* The site of the lock holder, or of the last one while the lock is free. */
+const char *sites_home(const struct state *s);
+/* The promise in force. Sites stay labels in a standby cluster, and until every member knows them. */
+enum site_mode sites_mode(const struct state *s, const struct dynconf *d);
+
+#endif

@@ -21,6 +21,7 @@ add_library(sim STATIC
   sim_scrub.c
   sim_setup.c
   sim_shrink.c
+  sim_sites.c
   sim_slots.c
   sim_stats.c
   sim_stop.c

@@ -4,6 +4,7 @@
 #include "sim_command.h"
 #include "sim_procedure.h"
 #include "sim_members.h"
+#include "sim_sites.h"
 
 #include "raft/transport/frame.h"
 
@@ -318,6 +319,7 @@ static void links_of(struct sim *s, unsigned at, const struct sim_item *item)
             struct fake_link *link = way == 0 ? &s->world.links[i][at] : &s->world.links[at][i];
 
             link->latency_ms = fault == SIM_FAULT_SLOW_LINK ? (unsigned)item->number : 0;
+            link->latency_ms += sim_site_latency_ms(&s->setup, i, at);
             link->loss_permille = fault == SIM_FAULT_LOSSY_LINK ? (unsigned)item->number : s->setup.loss_permille;
             link->doubles = fault == SIM_FAULT_DOUBLING_LINK ? is_message : NULL;
         }

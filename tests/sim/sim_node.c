@@ -2,6 +2,7 @@
 
 #include "sim_check.h"
 #include "sim_procedure.h"
+#include "sim_sites.h"
 
 #include "pgquorum/state.h"
 
@@ -625,7 +626,7 @@ void sim_heal(struct sim *s)
         for (unsigned k = 0; k < s->nodes_nr; k++) {
             struct fake_link *link = &s->world.links[i][k];
 
-            link->latency_ms = 0;
+            link->latency_ms = sim_site_latency_ms(&s->setup, i, k);
             link->doubles = NULL;
             link->loss_permille = s->setup.loss_permille;
             if (i != k)
@@ -674,6 +675,7 @@ static void make_config(struct sim_node *n)
     c->scope = strdup("sim");
     c->name = strdup(n->name);
     c->namespace_ = strdup("/service");
+    c->site = sim_site_name(setup, n->index)[0] != 0 ? strdup(sim_site_name(setup, n->index)) : NULL;
     c->raft.self_addr = text_of("127.0.0.1:%u", PORT + n->index);
     c->witness = (setup->witnesses >> n->index & 1) != 0;
     c->raft.voter = sim_setup_votes(setup, n->index);
@@ -700,6 +702,9 @@ static void make_config(struct sim_node *n)
                              (int)setup->sync_strict, "failsafe_mode", (int)setup->failsafe);
     assert(c->bootstrap != NULL);
     json_object_set_new(json_object_get(c->bootstrap, "dcs"), "auto_reinit_per_day", json_integer(4));
+    if (setup->site_mode != SITES_LABELS)
+        json_object_set_new(json_object_get(c->bootstrap, "dcs"), "site_mode",
+                            json_string(setup->site_mode == SITES_STANDBY ? "standby" : "synchronous"));
     if (setup->slots)
         json_object_set_new(json_object_get(c->bootstrap, "dcs"), "slots",
                             json_pack("{s:{s:s, s:s, s:s}}", "cdc", "type", "logical", "database", "app", "plugin",
@@ -711,6 +716,7 @@ static void free_config(struct config *c)
     free(c->scope);
     free(c->name);
     free(c->namespace_);
+    free(c->site);
     free(c->raft.self_addr);
     for (size_t i = 0; i < c->raft.partner_addrs.n; i++)
         free(c->raft.partner_addrs.items[i]);

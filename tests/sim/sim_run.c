@@ -37,7 +37,7 @@ static bool broken(const struct sim *s, unsigned index)
 static uint64_t recovery_bound_ms(const struct sim *s)
 {
     const struct sim_setup *setup = &s->setup;
-    uint64_t ttl_ms = 0, rtt_ms = 2 * (setup->latency_ms + setup->jitter_ms), loop_ms = 0;
+    uint64_t ttl_ms = 0, rtt_ms = 2 * (setup->latency_ms + setup->site_ms + setup->jitter_ms), loop_ms = 0;
 
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         const struct dynconf *dynconf = s->nodes[i].agent_up ? agent_dynconf(s->nodes[i].agent) : NULL;

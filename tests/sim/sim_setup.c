@@ -95,6 +95,8 @@ const char *sim_setup_flaw(const struct sim_setup *setup)
         return "nodes must be 1 to 7";
     if (setup->heartbeat_ms == 0 || setup->write_ms == 0)
         return "heartbeat_ms and write_ms must be at least 1";
+    if (setup->site_mode > SITES_SYNCHRONOUS)
+        return "site_mode must be 0 (labels), 1 (standby) or 2 (synchronous)";
     all = (1u << setup->nodes) - 1;
     voters = all & ~setup->nonvoters;
     lost = setup->end == SIM_END_HEAL ? 0 : voters & setup->end_mask;
@@ -195,6 +197,11 @@ static const struct {
     {"nofailover", FORM_NUMBER, offsetof(struct sim_setup, nofailover)},
     {"witnesses", FORM_NUMBER, offsetof(struct sim_setup, witnesses)},
     {"nonvoters", FORM_NUMBER, offsetof(struct sim_setup, nonvoters)},
+    {"east", FORM_NUMBER, offsetof(struct sim_setup, east)},
+    {"west", FORM_NUMBER, offsetof(struct sim_setup, west)},
+    {"north", FORM_NUMBER, offsetof(struct sim_setup, north)},
+    {"site_ms", FORM_NUMBER, offsetof(struct sim_setup, site_ms)},
+    {"site_mode", FORM_NUMBER, offsetof(struct sim_setup, site_mode)},
     {"grown", FORM_BOOL, offsetof(struct sim_setup, grown)},
     {"failsafe", FORM_BOOL, offsetof(struct sim_setup, failsafe)},
     {"crash_handover", FORM_BOOL, offsetof(struct sim_setup, crash_handover)},

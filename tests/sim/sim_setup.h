@@ -49,6 +49,9 @@ struct sim_setup {
     unsigned write_ms;                             /* between two rounds of writes */
     unsigned nofailover;                           /* bit per node */
     unsigned witnesses, nonvoters;                 /* bit per node */
+    unsigned east, west, north;                    /* bit per node: the sites (sim_sites.h) */
+    unsigned site_ms;                              /* more latency between two places, each way */
+    unsigned site_mode;                            /* enum site_mode */
     bool grown; /* by `init` on the first node and `join` on the others, whose files are never edited */
     bool failsafe;
     bool crash_handover;

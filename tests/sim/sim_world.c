@@ -3,6 +3,7 @@
 #include "sim_check.h"
 #include "sim_fault.h"
 #include "sim_members.h"
+#include "sim_sites.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -97,6 +98,7 @@ void sim_open(struct sim *s, const struct sim_setup *setup)
     s->check = sim_check_new();
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         for (unsigned k = 0; k < s->nodes_nr; k++) {
+            s->world.links[i][k].latency_ms = sim_site_latency_ms(setup, i, k);
             s->world.links[i][k].jitter_ms = setup->jitter_ms;
             s->world.links[i][k].loss_permille = setup->loss_permille;
         }

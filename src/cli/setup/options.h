@@ -7,6 +7,7 @@
 #define PGBOUNCER_PORT_OPTION {0, "pgbouncer-port", "PORT", "PgBouncer's port; default 6432"}
 #define SETUP_OPTIONS                                                                                                  \
     {0, "name", "NAME", "This member's name; default: the host name"},                                                 \
+    {0, "site", "NAME", "Where this host stands, such as a data centre; default: none"},                               \
     {0, "address", "ADDRESS", "The IP address or DNS name at which the other hosts reach this one"},                   \
     {0, "port", "PORT", "PostgreSQL's port; default 5432"},                                                            \
     {0, "raft-port", "PORT", "The Raft port; default 7008"},                                                           \

@@ -71,6 +71,7 @@ void setup_warn_of_options(struct setup *s)
 {
     char port[16], raft_port[16], api_port[16];
     const char *const options[][2] = {{"--name", s->name},
+                                      {"--site", s->site},
                                       {"--address", s->address},
                                       {"--raft-port", raft_port},
                                       {"--api-port", api_port},

@@ -68,9 +68,9 @@ int setup_check_name(struct setup *s, const char *flag, const char *name)
                       NAME_LEN - 1);
 }
 
-static int read_name(struct setup *s)
+static int read_names(struct setup *s)
 {
-    const char *name = cli_text(s->cli, "name");
+    const char *name = cli_text(s->cli, "name"), *site = cli_text(s->cli, "site");
     char host[HOST_NAME_MAX + 1] = "";
 
     if (name == NULL) {
@@ -78,8 +78,9 @@ static int read_name(struct setup *s)
         host[strcspn(host, ".")] = '\0';
         name = host;
     }
-    if (setup_check_name(s, "name", name) != 0)
+    if (setup_check_name(s, "name", name) != 0 || (site != NULL && setup_check_name(s, "site", site) != 0))
         return SETUP_USAGE;
+    snprintf(s->site, sizeof(s->site), "%s", site != NULL ? site : "");
     snprintf(s->name, sizeof(s->name), "%.*s", NAME_LEN - 1, name);
     return 0;
 }
@@ -105,7 +106,7 @@ static int read_flags(struct setup *s)
     s->timeout_s = (unsigned)timeout_s;
     snprintf(s->directory, sizeof(s->directory), "%s", s->file);
     strrchr(s->directory, '/')[strrchr(s->directory, '/') == s->directory] = '\0';
-    return read_name(s);
+    return read_names(s);
 }
 
 /* ---- the account ---- */
@@ -208,6 +209,7 @@ static int resume(struct setup *s, uid_t owner)
     (void)config_split_address(config->raft.self_addr, s->raft_port, host, sizeof(host), &port);
     snprintf(s->address, sizeof(s->address), "%s", address != NULL ? address : "");
     if ((rv = resume_text(s, "name", config->name, s->name, sizeof(s->name))) != 0 ||
+        (rv = resume_text(s, "site", config->site, s->site, sizeof(s->site))) != 0 ||
         (rv = resume_text(s, "address", host, s->address, sizeof(s->address))) != 0 ||
         (rv = resume_text(s, "raft-data-dir", config->raft.data_dir, s->raft_dir, sizeof(s->raft_dir))) != 0 ||
         (rv = resume_port(s, "raft-port", config->raft.self_addr, &s->raft_port)) != 0 ||

@@ -8,6 +8,7 @@
 #include "pgquorum/authority.h"
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/json.h"
 #include "pgquorum/managed.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/storage.h"
@@ -31,6 +32,7 @@ static const struct {
     {"scope", "The cluster's name and this member's. Neither can change."},
     {"namespace", NULL},
     {"name", NULL},
+    {"site", "Where this host stands."},
     {"raft", "Consensus between the members, encrypted with the shared password."},
     {"restapi", "Health checks, metrics and the dashboard. Changes need the password."},
     {"postgresql", "This host's server. Settings for all members: pgquorum edit-config"},
@@ -190,6 +192,7 @@ static void add_host(const struct setup *s, json_t *document)
     merge(document, json_pack("{s:s, s:{s:s, s:s*, s:b}, s:{s:s, s:s}}", "name", s->name, "raft", "self_addr", raft,
                               "data_dir", s->raft_dir[0] != '\0' ? s->raft_dir : NULL, "auto_bootstrap", false,
                               "restapi", "listen", api, "connect_address", api));
+    json_add_text(document, "site", s->site);
     if (strcmp(s->address, s->ip) != 0) /* a name may resolve late, and a published address is not the container's */
         merge(document, json_pack("{s:{s:o}, s:{s:o, s:n}}", "raft", "bind_addr", json_sprintf("*:%d", s->raft_port),
                                   "restapi", "listen", json_sprintf("*:%d", s->api_port), "listen_loopback"));

@@ -6,7 +6,7 @@ from lab.features.configuration import cli, configure, edit, send
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.releases import install
 from lab.host import Host, init_cluster
-from lab.processes import wait_for
+from lab.processes import run, wait_for
 
 SUBNET = "hostssl all all 10.1.0.0/16 scram-sha-256"
 
@@ -58,5 +58,9 @@ def test_a_primary_of_0_3_0_does_not_get_a_list_that_a_member_refuses(make_clust
              "hostssl all all 127.0.0.0/8 scram-sha-256"]
     cluster.cli("edit-config", "--force", "-s", f"postgresql.pg_hba={rules}", node=new)
     result = cluster.cli("allow", "--remove", "127.0.0.0/8", node=new, check=False)
-    assert result.returncode == 1 and "would refuse the login" in result.stdout, result
+    assert result.returncode == 1 and "would refuse the login" in result.stderr, result
     assert old.rest("/config")[1]["postgresql"]["pg_hba"] == rules
+    twice = ["edit-config", "--force", "-q", "-p", "work_mem=1MB", "-p", "WORK_MEM=2MB"]
+    before, now = (run([host.binary, "-c", host.config_path, *twice], check=False) for host in (old, new))
+    assert "two spellings" in before.stderr
+    assert (now.returncode, now.stdout, now.stderr) == (before.returncode, before.stdout, before.stderr)

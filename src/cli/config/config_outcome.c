@@ -182,9 +182,11 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
         status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX);
     }
     report = status == 200 ? json_loads(text, 0, NULL) : NULL;
-    outcome->invalid = outcome->rejected = status == 400 || status == 413; /* as PUT /config would answer */
+    outcome->invalid = status == 400 || status == 413; /* as PUT /config would answer */
+    outcome->rejected = outcome->invalid ? status : 0;
+    errmsg_set(outcome->rejection, "%s", outcome->invalid ? text : "");
     if (outcome->invalid)
-        note(outcome, json_sprintf("refused: %.*s", ERRMSG_LEN, text));
+        note(outcome, json_sprintf("refused: %s", outcome->rejection));
     else if (report == NULL)
         note(outcome, json_sprintf("not checked on %s: %.*s", member_text(member, "name"), REASON_LEN,
                                    status == 501 ? "it runs an older pgquorum" : text));
@@ -199,7 +201,7 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
     json_t *member, *change;
     size_t i, j;
 
-    *outcome = (struct config_outcome){cli, cluster, config_changes(before, after), json_object(), false, false, false};
+    *outcome = (struct config_outcome){cli, cluster, .changes = config_changes(before, after), .notes = json_object()};
     judge_document(outcome, before, after);
     json_array_foreach(cluster_members(cluster), i, member)
     {
@@ -279,7 +281,7 @@ static bool any_is(const struct config_outcome *outcome, enum result result)
 
 bool config_outcome_refused(const struct config_outcome *outcome)
 {
-    return outcome->rejected || any_is(outcome, RESULT_REFUSED);
+    return any_is(outcome, RESULT_REFUSED);
 }
 
 static const char *label(const struct config_outcome *outcome, const json_t *change, bool stored)

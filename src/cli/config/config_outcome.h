@@ -10,8 +10,9 @@ struct config_outcome {
     json_t *changes; /* of config_changes(), with "result", "detail" and "members" */
     json_t *notes;   /* lines that concern no single setting, as keys */
     bool invalid;    /* pgquorum itself does not accept the document */
-    bool rejected;   /* ... as a member has said; the leader may be too old to refuse it */
+    int rejected;    /* ... as a member has said, with this status; the leader may be too old to refuse it */
     bool asked;      /* a member has given its verdict */
+    char rejection[ERRMSG_LEN];
 };
 
 /* Before the edit is stored: judges it, with the help of the members' PostgreSQL unless --no-check is given. */

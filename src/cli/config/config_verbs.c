@@ -17,6 +17,7 @@
  * If-Match. */
 
 enum { TEXT_MAX = 1 << 20 };
+#define NOT_STORED "Config modification failed: status code=%d, (%s)"
 
 struct edit {
     struct cli *cli;
@@ -352,8 +353,7 @@ static int config_put(const struct cli *cli, const struct cluster *c, const char
     else if (call.status == 412 || call.status == 409)
         rv = cli_error(cli, "Config modification aborted due to concurrent changes");
     else if (call.status != 200)
-        rv = cli_error(cli, "Config modification failed: status code=%d, (%s)", call.status,
-                       buf_cstr(&call.answer));
+        rv = cli_error(cli, NOT_STORED, call.status, buf_cstr(&call.answer));
     else
         cli_say(cli, "Configuration changed");
     *ret_version = strtoull(call.etag + strcspn(call.etag, "0123456789"), NULL, 10);
@@ -403,6 +403,8 @@ static int edit_finish(struct edit *e)
         config_outcome_print(&outcome, false, false);
     if (config_outcome_refused(&outcome) || (dry_run && outcome.invalid))
         rv = cli_error(cli, "the change is refused, and nothing was stored");
+    else if (outcome.rejected != 0) /* in the words that the leader's refusal would have */
+        rv = cli_error(cli, NOT_STORED, outcome.rejected, outcome.rejection);
     else if (dry_run)
         cli_say(cli, "Dry run: nothing was stored");
     else

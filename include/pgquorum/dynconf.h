@@ -11,6 +11,7 @@
 enum sync_mode { SYNC_OFF, SYNC_ON, SYNC_QUORUM };
 
 enum site_mode { SITES_LABELS, SITES_STANDBY, SITES_SYNCHRONOUS }; /* see sites_mode() */
+extern const char *const site_mode_names[SITES_SYNCHRONOUS + 1];
 
 enum { FRACTIONAL_TTL_MIN_MS = 500, FRACTIONAL_TTL_MAX_MS = 3600000 };
 

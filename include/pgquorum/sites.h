@@ -12,7 +12,9 @@
 const char *site_of(const struct state *s, const char *member);
 /* The site of the lock holder, or of the last one while the lock is free. */
 const char *sites_home(const struct state *s);
-/* The promise in force. Sites stay labels in a standby cluster, and until every member knows them. */
+/* Sites stay labels in a standby cluster, and until every member knows them. */
+bool sites_usable(const struct state *s, const struct dynconf *d);
+/* The promise in force. */
 enum site_mode sites_mode(const struct state *s, const struct dynconf *d);
 
 #endif

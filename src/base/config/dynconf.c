@@ -233,13 +233,13 @@ static int parse_sync_mode(struct dynconf *d, char *errmsg)
     return 0;
 }
 
+const char *const site_mode_names[] = {"labels", "standby", "synchronous"};
+
 static int parse_site_mode(struct dynconf *d, char *errmsg)
 {
-    static const char *const words[] = {
-        [SITES_LABELS] = "labels", [SITES_STANDBY] = "standby", [SITES_SYNCHRONOUS] = "synchronous"};
-
     for (d->site_mode = SITES_LABELS; d->site_mode <= SITES_SYNCHRONOUS; d->site_mode++) {
-        if (json_given(d->document, "site_mode") == NULL || member_is(d->document, "site_mode", words[d->site_mode]))
+        if (json_given(d->document, "site_mode") == NULL ||
+            member_is(d->document, "site_mode", site_mode_names[d->site_mode]))
             return 0;
     }
     errmsg_set(errmsg, "site_mode: expected labels, standby or synchronous");

@@ -10,6 +10,7 @@
 #include "pgquorum/state.h"
 #include "pgquorum/status.h"
 #include "pgquorum/trace.h"
+#include "pgquorum/votes.h"
 
 /* The built-in distributed configuration store, composed: replicated state, lease, engine, storage,
  * peer channel, formation, forwarding of proposals. Knows nothing of PostgreSQL. */
@@ -99,6 +100,9 @@ bool dcs_admission_refused(const struct dcs *d);              /* dcs_waiting() s
 const struct engine *dcs_engine(const struct dcs *d);         /* NULL before ready */
 /* As Raft leader: what is being changed in the membership, or what that waits for. Else "". */
 const char *dcs_membership(const struct dcs *d);
+struct votes dcs_votes(const struct dcs *d);
+bool dcs_votes_moving(const struct dcs *d); /* votes_moving(), also by a membership that is not committed yet */
+bool dcs_vote_leaves(const struct dcs *d);  /* this node's vote is to move, or will if another member takes the lock */
 /* By its newest status: does the PostgreSQL of that node lead, or stream from the primary? */
 bool dcs_has_data(const struct dcs *d, uint64_t id);
 /* By its newest status: has that other node no space left in its Raft directory? */

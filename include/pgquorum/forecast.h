@@ -20,6 +20,7 @@ struct forecast {
     struct ha_view view;
     bool failsafe; /* a failsafe record is in force */
     bool membership_changing;
+    bool votes_moving, pair; /* as in votes.h */
     const struct state_procedure *reboot; /* the open turn to reboot; NULL none */
     unsigned sync_standbys;
     unsigned voters, voters_reachable, voters_needed;

@@ -53,6 +53,7 @@ struct procedure_view {
     const struct dynconf *dynconf;
     const char *best_successor;    /* the best standby for a switchover; NULL none */
     const char *session_successor; /* likewise, of those that accept sessions */
+    bool votes_moving;             /* they have not followed the leader yet (votes.h) */
     enum stop_verdict stop;        /* judged only during a turn to reboot, and in the maintenance window */
 };
 

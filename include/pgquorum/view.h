@@ -82,6 +82,7 @@ struct ha_raft {
     bool replays_past; /* the applied state is older than this node's admission */
     bool joined;   /* this node belonged to a formed cluster already when the agent started */
     bool quorum, caught_up, has_space;
+    bool vote_leaves;      /* dcs_vote_leaves(), while this agent stops */
     uint64_t no_quorum_ms; /* since when this node sees no quorum, 0 it does */
     bool superseded; /* the cluster was recovered without this node */
     bool barred;     /* the failsafe record does not allow this node the lock */

@@ -111,7 +111,7 @@ uint64_t agent_due_ms(const struct agent *a)
 void agent_dcs_changed(struct agent *a, unsigned what)
 {
     if (what & (STATE_LOCK | STATE_CONFIG | STATE_MEMBERS | STATE_REQUEST | STATE_HISTORY | STATE_SYNC |
-                STATE_CLUSTER | STATE_SLOTS | STATE_PROCEDURES | DCS_PEERS))
+                STATE_CLUSTER | STATE_SLOTS | STATE_PROCEDURES | DCS_PEERS | DCS_QUORUM))
         a->cfg.notify(a->cfg.ctx);
     if (what & STATE_SLOTS)
         agent_say_generations(a);

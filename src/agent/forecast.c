@@ -72,6 +72,8 @@ struct forecast *forecast_new(struct agent *agent)
     f->view.raft.quorum = agent_quorum(agent);
     f->failsafe = s->failsafe.ids_nr > 0;
     f->membership_changing = agent_membership(agent)[0] != 0 || s->replace.old_name[0] != 0;
+    f->votes_moving = dcs_votes_moving(agent_dcs(agent));
+    f->pair = dcs_votes(agent_dcs(agent)).pair;
     f->reboot = reboot_turn(&s->procedures);
     f->sync_standbys = s->sync.standbys_nr;
     /* A lowered ttl applies once the lock record has followed it. */

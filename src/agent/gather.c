@@ -364,6 +364,7 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     v->raft.unmet = !dcs_met(d);
     v->raft.barred = !state_failsafe_allows(dcs_state(d), v->node_id);
     v->raft.has_space = dcs_has_space(d);
+    v->raft.vote_leaves = a->requests.stopping && dcs_vote_leaves(d);
     dcs_waiting(d, v->raft.waiting, sizeof(v->raft.waiting));
     if (v->raft.waiting[0] == 0 && !v->raft.ready)
         gather_waiting(a, v);

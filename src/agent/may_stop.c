@@ -32,7 +32,7 @@ static bool cluster_at_rest(const struct forecast *f, char ret[EXPLAIN_LEN])
         return refuse(ret, "maintenance mode is on, so no member would take over");
     if (v->request.id != 0 && v->request.scheduled_at_us <= v->wall_us + SCHEDULED_SOON_US)
         return refuse(ret, "a switchover or failover is in progress, or scheduled within a minute");
-    if (f->membership_changing)
+    if (f->membership_changing || f->votes_moving)
         return refuse(ret, "the membership is changing; see `pgquorum list`");
     if (f->voters_reachable < f->voters)
         return refuse(ret, "not all voters are connected; missing: %s", f->missing);
@@ -136,7 +136,7 @@ static bool can_spare_any(const struct forecast *f, unsigned successors, char re
 
     for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++)
         usable += may_be_synchronous(f, m);
-    if (f->voters - 1 < f->voters_needed)
+    if (f->voters - 1 < f->voters_needed && !f->pair)
         return refuse(ret, TEXT_NO_SPARE "%u of %u voters would be left, and %u are needed", f->voters - 1, f->voters,
                       f->voters_needed);
     if (forecast_holder(f)->shown.status->own_sync_names)
@@ -162,10 +162,12 @@ enum stop_verdict forecast_stop(const struct forecast *f, char ret[EXPLAIN_LEN])
     }
     if (!can_spare_any(f, successors, ret))
         return STOP_NEVER_SAFE;
-    if (!forecast_successor(f, &next)) {
+    /* The primary of a pair hands its vote over as it stops. */
+    if (!eligibility_successor(&f->view, LEAD_ELECTION, &next)) {
         refuse(ret, "no member may take over from %s; see `pgquorum explain`", f->view.lock.holder);
         return STOP_NOT_NOW;
     }
-    snprintf(ret, EXPLAIN_LEN, "any one member may stop");
+    snprintf(ret, EXPLAIN_LEN, "any one member may stop%s",
+             f->pair ? ", but the primary only by an orderly stop of its agent" : "");
     return STOP_SAFE;
 }

@@ -15,6 +15,7 @@ target_sources(core PRIVATE
   membership/membership.c
   membership/replace.c
   membership/token_votes.c
+  membership/votes.c
   engine/engine_configuration.c
   state/state_json.c
   state/state_snapshot.c

@@ -836,7 +836,7 @@ static const struct member_status *status_of(const struct dcs *d, uint64_t id)
 
 static bool status_has_data(const struct member_status *s)
 {
-    return s->state == PG_RUNNING && (s->role == ROLE_PRIMARY || s->streaming);
+    return s->state == PG_RUNNING && (s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER || s->streaming);
 }
 
 bool dcs_has_data(const struct dcs *d, uint64_t id)

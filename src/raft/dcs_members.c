@@ -122,22 +122,12 @@ bool members_foreign(const struct dcs_members *m, uint64_t id, uint64_t incarnat
     return known != 0 && known != incarnation;
 }
 
-static bool members_sole_voter(const struct dcs_members *m)
-{
-    const struct engine_configuration *c = engine_latest_configuration(*m->engine);
-
-    for (unsigned i = 0; i < c->n; i++) {
-        if (c->servers[i].role == ENGINE_VOTER && c->servers[i].id != m->identity->id)
-            return false;
-    }
-    return c->n > 0;
-}
-
 /* Taken in after all that this node has applied: the id is the index of its ADMIT. Whoever was away while others
  * were replaced hears of that from them only. Nothing is committed without a sole voter, so it has missed no ADMIT. */
 static bool members_later(const struct dcs_members *m, uint64_t id)
 {
-    return (id & PEER_FIRST_LIST) == 0 && id > m->state->index && !members_sole_voter(m);
+    return (id & PEER_FIRST_LIST) == 0 && id > m->state->index &&
+           !engine_configuration_sole_voter(engine_latest_configuration(*m->engine), m->identity->id);
 }
 
 enum hello_verdict members_judge(const struct dcs_members *m, uint64_t id, uint64_t incarnation, uint64_t turn,
@@ -520,10 +510,8 @@ static void members_trace(const struct dcs_members *m, const struct membership_p
 
 /* A host without power looks connected until its silence ends the connection. A change that counted on its vote would
  * stop the Raft group: who is silent is heard, or gone, before there is one. NULL: nobody is. */
-static const char *members_silent(const struct dcs_members *m, uint64_t now_ms)
+static const char *members_silent(const struct dcs_members *m, const struct engine_configuration *c, uint64_t now_ms)
 {
-    const struct engine_configuration *c = engine_latest_configuration(*m->engine);
-
     for (unsigned i = 0; i < c->n; i++) {
         const struct peer_info *peer = peers_find(m->peers, c->servers[i].id);
 
@@ -531,6 +519,15 @@ static const char *members_silent(const struct dcs_members *m, uint64_t now_ms)
             return peer->name;
     }
     return NULL;
+}
+
+/* The Raft leader cannot remove its own vote. The engine's choice of a successor may be about to lose its vote too. */
+static bool members_pass_to_holder(const struct dcs_members *m)
+{
+    uint64_t id = state_find_member(m->state, m->state->lock.holder)->node_id;
+
+    return engine_configuration_votes(engine_latest_configuration(*m->engine), id) &&
+           engine_transfer(*m->engine, id) == 0;
 }
 
 static void members_drive(struct dcs_members *m, uint64_t now_ms)
@@ -542,6 +539,7 @@ static void members_drive(struct dcs_members *m, uint64_t now_ms)
         .state = m->state,
         .applied = applied,
         .latest = latest,
+        .votes = dcs_votes(m->dcs),
         .self_id = m->identity->id,
         .leading = engine_state(*m->engine) == ENGINE_LEADER && engine_own_term_applied(*m->engine),
         .changing = m->changing,
@@ -558,12 +556,12 @@ static void members_drive(struct dcs_members *m, uint64_t now_ms)
     m->due_ms = UINT64_MAX; /* until something happens */
     m->reason[0] = 0;
     if (engine_state(*m->engine) != ENGINE_LEADER ||
-        (!membership_wishes(m->state, latest) && m->state->replace.old_name[0] == 0))
+        (!membership_wishes(m->state, &v.votes, latest) && m->state->replace.old_name[0] == 0))
         return;
     m->due_ms = now_ms + LOOK_MS;
     v.peers_nr = members_peers(m, peers);
     membership_next(&v, &plan);
-    silent = plan.change ? members_silent(m, now_ms) : NULL;
+    silent = plan.change ? members_silent(m, &plan.next, now_ms) : NULL;
     if (silent != NULL) {
         plan.change = false;
         snprintf(plan.reason, sizeof(plan.reason), "the membership change waits for an answer from %s", silent);
@@ -573,6 +571,9 @@ static void members_drive(struct dcs_members *m, uint64_t now_ms)
     if (m->reason[0] != 0 && !m->changing && log_changed(&m->said, now_ms, 60000, m->reason))
         log_info(m->log, "membership: %s", m->reason);
     if (!plan.change)
+        return;
+    if (votes_withheld(&v.votes, v.self_id) && !engine_configuration_votes(&plan.next, v.self_id) &&
+        members_pass_to_holder(m))
         return;
     known = engine_configuration_find(latest, plan.id) != NULL;
     rv = engine_change(*m->engine, &plan.next, members_changed, m, errmsg);

@@ -275,6 +275,7 @@ void dcs_free(struct dcs *d)
         member_status_close(&d->known[i].status);
     state_close(&d->state);
     state_close(&d->stored);
+    dynconf_close(&d->dynconf);
     member_status_close(&d->own);
     buf_close(&d->status);
     free(d->member_tags);

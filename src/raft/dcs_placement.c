@@ -77,10 +77,63 @@ static void set_timers(struct dcs *d)
     engine_set_timers(d->engine, election_timeout_ms, heartbeat_ms);
 }
 
+/* ---- the votes (votes.h) ---- */
+
+struct votes dcs_votes(const struct dcs *d)
+{
+    return votes_place(&d->state, &d->dynconf);
+}
+
+bool dcs_votes_moving(const struct dcs *d)
+{
+    struct votes votes = dcs_votes(d);
+
+    return d->engine != NULL && (votes_moving(&votes, engine_applied_configuration(d->engine)) ||
+                                 votes_moving(&votes, engine_latest_configuration(d->engine)));
+}
+
+bool dcs_vote_leaves(const struct dcs *d)
+{
+    struct votes votes = dcs_votes(d);
+
+    return dcs_lease_facts(d).voter && (votes_withheld(&votes, d->identity.id) || (votes.pair && votes.undecided));
+}
+
+/* Read here, and not taken from the agent, so that no membership change precedes it. */
+static void read_dynconf(struct dcs *d)
+{
+    const char *text = d->state.config.json;
+    struct dynconf next = {0};
+
+    if (d->dynconf_version == d->state.config.version)
+        return;
+    d->dynconf_version = d->state.config.version;
+    if (text == NULL || dynconf_parse(text, strlen(text), &next, NULL, NULL) != 0)
+        return; /* the agent reports it */
+    dynconf_close(&d->dynconf);
+    d->dynconf = next;
+    members_kick(&d->members);
+}
+
+/* While votes move, both sides may be needed. Each step waits for two renewals (M2), so these go at once. */
+static void hasten_move(struct dcs *d, uint64_t now_ms)
+{
+    uint64_t progress =
+        engine_applied_configuration(d->engine)->index + d->holder_lease.renewed + d->voter_lease.heard_renewed;
+
+    if (progress != d->move_progress && dcs_votes_moving(d)) {
+        lease_holder_hurry(&d->holder_lease, now_ms);
+        members_kick(&d->members);
+    }
+    d->move_progress = progress;
+}
+
 void dcs_run_placement(struct dcs *d, uint64_t now_ms)
 {
     if (d->engine == NULL)
         return;
+    read_dynconf(d);
+    hasten_move(d, now_ms);
     pass_leadership_on(d, now_ms);
     set_timers(d);
 }

@@ -54,6 +54,9 @@ struct dcs {
     struct lease_holder holder_lease;
     struct lease_taker taker;
     struct lease_placement placement;
+    struct dynconf dynconf;   /* for the votes, ... */
+    uint64_t dynconf_version; /* ... as of this version of the configuration */
+    uint64_t move_progress;   /* dcs_placement.c */
     struct dcs_members members;
     bool counted;
 

@@ -137,7 +137,7 @@ static void test_nothing_to_do(void **unused)
     struct world *w = three();
 
     (void)unused;
-    assert_false(membership_wishes(&w->s, &w->c));
+    assert_false(membership_wishes(&w->s, &w->v.votes, &w->c));
     expect_nothing(w, "");
     w = three();
     w->s.members_nr = 1; /* nodes of the first list that have not written their record yet */
@@ -153,7 +153,7 @@ static void test_join(void **unused)
 
     (void)unused;
     record(w, "n4", 57, MEMBER_ROLE_UNSET);
-    assert_true(membership_wishes(&w->s, &w->c));
+    assert_true(membership_wishes(&w->s, &w->v.votes, &w->c));
     expect_change(w, 4, 57, ENGINE_STANDBY, "adding n4");
     w = three();
     record(w, "n4", 57, MEMBER_ROLE_UNSET);
@@ -391,7 +391,7 @@ static void test_moved(void **unused)
 
     (void)unused;
     strcpy(w->s.members[1].raft_addr, "10.0.0.2:7008"); /* the holder may move, too */
-    assert_true(membership_wishes(&w->s, &w->c));
+    assert_true(membership_wishes(&w->s, &w->v.votes, &w->c));
     plan = ask(w);
     assert_string_equal(find(&plan.next, B)->address, "10.0.0.2:7008");
     expect_change(w, 3, B, ENGINE_VOTER, "n2 has moved to 10.0.0.2:7008");

@@ -162,8 +162,8 @@ static void stopping_in_pause(const struct ha_view *v, struct ha_plan *plan, boo
             return;
         }
     }
-    plan->role = HA_EXIT;
-    say(plan, REASON_paused_stopped);
+    if (!decide_exit(v, plan))
+        say(plan, REASON_paused_stopped);
 }
 
 static void decide_stopping(const struct ha_view *v, struct ha_plan *plan)
@@ -198,8 +198,8 @@ static void decide_stopping(const struct ha_view *v, struct ha_plan *plan)
         wake_at(plan, v->asked.stopped_ms + STOP_RELEASE_MS);
         return;
     }
-    plan->role = HA_EXIT;
-    say(plan, REASON_stopped);
+    if (!decide_exit(v, plan))
+        say(plan, REASON_stopped);
 }
 
 /* ---- safety ---- */

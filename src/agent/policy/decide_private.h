@@ -154,6 +154,8 @@ bool decide_yield(const struct ha_view *v, struct ha_plan *plan);
 void decide_restore_set(const struct ha_view *v, struct ha_plan *plan);
 /* True: the stopped primary's WAL is being passed on, and the plan is complete. */
 bool decide_stop_handover(const struct ha_view *v, struct ha_plan *plan);
+/* Ends a stopping agent, once its vote is no longer needed. False: the plan has no reason yet. */
+bool decide_exit(const struct ha_view *v, struct ha_plan *plan);
 /* Releases the lock at the end of the stopped primary's WAL. */
 void decide_release_stopped(const struct ha_view *v, struct ha_plan *plan);
 

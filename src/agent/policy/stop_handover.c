@@ -7,10 +7,12 @@
 #include "decide_private.h"
 
 #include <assert.h>
+#include <string.h>
 
 enum {
     HANDOVER_MS = 60000, /* from the end of the shutdown */
     STALLED_MS = 10000,  /* without progress: twice the default wal_retrieve_retry_interval */
+    VOTE_MS = 60000,     /* for a successor to be promoted and to get the vote */
 };
 
 /* The members that could take over once they have the WAL. */
@@ -255,4 +257,30 @@ bool decide_stop_handover(const struct ha_view *v, struct ha_plan *plan)
             say(plan, REASON_stop_recovery_timed_out);
     }
     return true;
+}
+
+/* The member that holds the lock, or may take it, and so needs this node's vote until it has its own. */
+static bool vote_is_awaited(const struct ha_view *v)
+{
+    for (const struct ha_peer *p = v->peers; v->raft.vote_leaves && p < v->peers + v->peers_nr; p++) {
+        if (v->lock.phase == LOCK_HELD ? p->fresh && strcmp(p->name, v->lock.holder) == 0
+                                       : !v->dynconf->pause && is_successor(v, p))
+            return true;
+    }
+    return false;
+}
+
+bool decide_exit(const struct ha_view *v, struct ha_plan *plan)
+{
+    bool awaited = vote_is_awaited(v);
+
+    if (awaited && v->now_ms < v->asked.stopped_ms + VOTE_MS) { /* S80 */
+        wake_at(plan, v->asked.stopped_ms + VOTE_MS);
+        say(plan, REASON_stop_awaits_vote);
+        return true;
+    }
+    plan->role = HA_EXIT;
+    if (awaited)
+        say(plan, REASON_stopped_with_vote);
+    return awaited;
 }

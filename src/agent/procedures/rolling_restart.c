@@ -65,6 +65,8 @@ static bool cluster_ready(struct procedure_call *c)
     }
     if (serving_leader(c) == NULL || c->view->request_due)
         return procedure_wait(c, NULL, "it has no leader, or is changing it");
+    if (c->view->votes_moving)
+        return procedure_wait(c, NULL, "the votes have not followed the leader; see `pgquorum list`");
     return procedure_settled(c);
 }
 

@@ -91,6 +91,7 @@ static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], st
                                    .dynconf = &a->dynconf,
                                    .best_successor = best_successor(&a->view, members, n, false),
                                    .session_successor = best_successor(&a->view, members, n, true),
+                                   .votes_moving = dcs_votes_moving(a->cfg.dcs),
                                    .stop = judge_stop(a),
                                    .pause = a->dynconf.pause,
                                    .request_due = a->view.cluster.request_due,

@@ -46,7 +46,8 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
         if (strcmp(name, setup->name) == 0)
             standing.own = member;
         standing.voters_up += names_have(voters, name) && strcmp(member_text(member, "state"), "unreachable") != 0;
-        standing.candidates += is_ready(member) && strcmp(member_text(record, "raft_role"), "nonvoter") != 0;
+        standing.candidates += is_ready(member) && !member_is(record, "raft_role", "nonvoter") &&
+                               !member_flag(member, "vote_withheld");
         if (member_is_leader(member)) {
             standing.standby_cluster = strcmp(member_text(member, "role"), "standby_leader") == 0;
         } else if (strcmp(member_text(member, "state"), "streaming") == 0) {
@@ -65,7 +66,7 @@ static bool is_settled(const struct setup *setup, const struct standing *standin
     if (standing->voters < 3 && standing->candidates >= 3)
         return false;
     return standing->votes || standing->voters == 1 || standing->voters >= PROMOTED_VOTERS_MAX ||
-           !setup->cli->config->raft.voter;
+           !setup->cli->config->raft.voter || member_flag(standing->own, "vote_withheld");
 }
 
 /* In synchronous mode, a standby outside the set would not be promoted. */

@@ -84,7 +84,8 @@ static int join_look(struct follower *f, const char *base)
              (cluster = cli_get_json(f->cli, base, "/cluster")) != NULL) {
         if (names_have(json_object_get(cluster, "voters"), config->name))
             rv = 0;
-        else if (!config->raft.voter && member_text(cluster, "membership")[0] == '\0')
+        else if (member_flag(json_find_named(json_object_get(cluster, "members"), config->name), "vote_withheld") ||
+                 (!config->raft.voter && member_text(cluster, "membership")[0] == '\0'))
             rv = 0;
         else
             follow_say(f, member_text(cluster, "membership"));

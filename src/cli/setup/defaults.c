@@ -193,6 +193,7 @@ json_t *defaults_description(struct setup *s, const char *replicator)
     json_object_set_new(section_at(config, "bootstrap.dcs.postgresql"), "use_pg_rewind", json_true());
     json_object_set_new(section_at(config, "bootstrap.dcs.postgresql"), "agent_rules", json_true());
     json_object_set_new(section_at(config, "bootstrap.dcs"), "auto_reinit_per_day", json_integer(4));
+    json_object_set_new(section_at(config, "bootstrap.dcs"), "vote_follows_primary", json_true());
     json_object_set_new(section_at(config, "raft"), "auto_reseed", json_true());
     if (cli_flag(s->cli, "ttl"))
         json_object_set_new(section_at(config, "bootstrap.dcs"), "ttl", chosen_ttl(s));

@@ -220,17 +220,23 @@ json_t *cluster_document(struct http *h)
     struct agent_member members[MEMBERS_MAX];
     unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
     uint64_t leader_lsn = agent_leader_lsn(h->agent);
+    struct votes votes = dcs_votes(agent_dcs(h->agent));
     json_t *cluster = json_object(), *rows = json_array();
 
     assert(n <= MEMBERS_MAX);
-    for (unsigned i = 0; i < n; i++)
-        json_array_append_new(rows, member_row(agent_state(h->agent), &members[i], leader_lsn));
+    for (const struct agent_member *m = members; m < members + n; m++) {
+        json_t *row = member_row(agent_state(h->agent), m, leader_lsn);
+
+        json_add_true(row, "vote_withheld", m->record != NULL && votes_withheld(&votes, m->record->node_id));
+        json_array_append_new(rows, row);
+    }
     json_add_text(cluster, "membership", agent_membership(h->agent));
     json_add(cluster, "members", rows);
     cluster_refusals(h, cluster);
     json_add(cluster, "scope", json_string(h->config->scope));
     document_cluster_identity(h, cluster);
     json_add(cluster, "voters", members_voters(h));
+    json_add_true(cluster, "votes_moving", dcs_votes_moving(agent_dcs(h->agent)));
     json_add(cluster, "replacing", state_json(agent_state(h->agent), "replace"));
     json_add(cluster, "procedure", procedure_document(h));
     json_add(cluster, "backups", backups_document(h));

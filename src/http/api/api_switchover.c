@@ -176,11 +176,14 @@ static bool order_read(struct http_request *r, const json_t *body, struct order 
 
 /* ---- what becomes of it ---- */
 
-static void answer_switched(struct switchover_op *s, const char *holder)
+static void answer_switched(struct switchover_op *s, const char *holder, bool votes_moving)
 {
     const struct order *o = &s->order;
 
-    if (o->candidate[0] == 0 || strcmp(o->candidate, holder) == 0)
+    if (votes_moving)
+        op_reply(&s->op, 503, "\"%s\" is the leader now, but the votes have not followed it after %u seconds: keep every "
+                              "agent running, and see `pgquorum list`", holder, s->wait_s);
+    else if (o->candidate[0] == 0 || strcmp(o->candidate, holder) == 0)
         op_reply(&s->op, 200, "Successfully %s over to \"%s\"", o->failover ? "failed" : "switched", holder);
     else
         op_reply(&s->op, 200, "%s over to \"%s\" instead of \"%s\"", o->failover ? "Failed" : "Switched", holder,
@@ -238,8 +241,9 @@ static void switchover_step(struct http_op *op, bool expired)
     f = moved || expired ? forecast_new(op->http->agent) : NULL;
     if (s->written && s->order.scheduled_at_us != 0)
         op_reply(op, 202, "Switchover scheduled");
-    else if (s->written && moved && f != NULL && f->view.lock.epoch == lock->epoch && forecast_leader_ready(f))
-        answer_switched(s, lock->holder);
+    else if (s->written && moved && f != NULL && f->view.lock.epoch == lock->epoch && forecast_leader_ready(f) &&
+             (!f->votes_moving || expired))
+        answer_switched(s, lock->holder, f->votes_moving);
     else if (s->written && gone && s->new_holder[0] != 0 && held && !moved)
         answer_not_promoted(s);
     else if (s->written && gone && s->new_holder[0] == 0 && (held || s->old_holder[0] == 0))

@@ -88,11 +88,16 @@ const struct engine_server *engine_configuration_find(const struct engine_config
     return NULL;
 }
 
-bool engine_configuration_sole_voter(const struct engine_configuration *c, uint64_t id)
+bool engine_configuration_votes(const struct engine_configuration *c, uint64_t id)
 {
     const struct engine_server *server = engine_configuration_find(c, id);
 
-    return server != NULL && server->role == ENGINE_VOTER && engine_configuration_voters(c) == 1;
+    return server != NULL && server->role == ENGINE_VOTER;
+}
+
+bool engine_configuration_sole_voter(const struct engine_configuration *c, uint64_t id)
+{
+    return engine_configuration_votes(c, id) && engine_configuration_voters(c) == 1;
 }
 
 bool engine_configuration_valid(const struct engine_configuration *c)

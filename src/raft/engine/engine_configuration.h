@@ -10,6 +10,7 @@ bool engine_configuration_valid(const struct engine_configuration *c);
 unsigned engine_configuration_voters(const struct engine_configuration *c);
 const struct engine_server *engine_configuration_find(const struct engine_configuration *c,
                                                       uint64_t id); /* NULL: not in it */
+bool engine_configuration_votes(const struct engine_configuration *c, uint64_t id);
 bool engine_configuration_sole_voter(const struct engine_configuration *c, uint64_t id);
 /* May `to` follow `from`? ERR_INVALID with words. */
 int engine_configuration_check_change(const struct engine_configuration *from,

@@ -1,5 +1,6 @@
 #include "membership.h"
 
+#include "pgquorum/sites.h"
 #include "raft/engine/engine_configuration.h"
 
 #include <assert.h>
@@ -18,9 +19,10 @@
  *  M3 the holder of the lock is neither demoted nor removed;
  *  M4 a new voter is reachable and has caught up, and there are at most PROMOTED_VOTERS_MAX (one more while it
  *     replaces another);
- *  M5 of the voters afterwards a majority is reachable and has space for what is to be confirmed. */
+ *  M5 of the voters afterwards a majority is reachable and has space for what is to be confirmed;
+ *  M7 votes begin to follow a holder only when its PostgreSQL runs, and none is withheld before one has arrived. */
 
-enum wish { WISH_DROP_LOST, WISH_MOVE, WISH_ADD, WISH_PROMOTE, WISH_DEMOTE, WISH_DROP, WISH_NR };
+enum wish { WISH_DROP_LOST, WISH_MOVE, WISH_ADD, WISH_PROMOTE, WISH_DEMOTE, WISH_DROP, WISH_WITHHOLD, WISH_NR };
 
 static void say(struct membership_plan *plan, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
@@ -108,6 +110,29 @@ static bool has_moved(const struct engine_server *server, const struct state_mem
 bool membership_wants_vote(const struct state_member *m)
 {
     return m != NULL && (m->role == MEMBER_VOTER || m->role == MEMBER_WITNESS);
+}
+
+bool membership_due_vote(const struct votes *votes, const struct state_member *m)
+{
+    return membership_wants_vote(m) && !votes->undecided && !votes_withheld(votes, m->node_id);
+}
+
+bool membership_has_data(const struct membership_view *v, const struct state_member *m)
+{
+    const struct membership_peer *peer = membership_find_peer(v, m->node_id);
+
+    return m->role == MEMBER_WITNESS || (peer != NULL ? peer->has_data : v->self_has_data);
+}
+
+/* Votes are to move, and none is with the holder or in its site yet. */
+static bool move_is_ahead(const struct membership_view *v)
+{
+    for (const struct state_member *m = v->state->members; m < v->state->members + v->state->members_nr; m++) {
+        if (membership_due_vote(&v->votes, m) && engine_configuration_votes(v->latest, m->node_id) &&
+            strcmp(m->site, sites_home(v->state)) == 0)
+            return false;
+    }
+    return votes_moving(&v->votes, v->latest);
 }
 
 static const char *name_of(const struct state *s, uint64_t id)
@@ -254,13 +279,17 @@ static bool promote(const struct membership_view *v, const struct state_member *
         say(plan, "%s waits: it is still catching up", what);
         return false;
     }
-    obstacle = token_vote_obstacle(v, m, peer);
+    /* A holder that fails to promote gives the lock back. */
+    if (move_is_ahead(v) && !membership_has_data(v, state_find_member(v->state, v->state->lock.holder)))
+        obstacle = "the new leader's PostgreSQL does not run yet";
+    else
+        obstacle = token_vote_obstacle(v, m);
     if (obstacle != NULL) {
         say(plan, "%s waits: %s", what, obstacle);
         return false;
     }
     /* Until then the vote of a new machine that fails while it copies would only weaken the cluster. */
-    if (strcmp(v->state->replace.new_name, m->name) == 0 && m->role != MEMBER_WITNESS && !peer->has_data) {
+    if (strcmp(v->state->replace.new_name, m->name) == 0 && !membership_has_data(v, m)) {
         say(plan, "%s waits: its PostgreSQL does not stream yet", what);
         return false;
     }
@@ -287,7 +316,9 @@ static bool demote(const struct membership_view *v, const struct state_member *m
     if (!quorum_stays(v, plan, what))
         return false;
     plan->reason[0] = 0;
-    say(plan, "%s, as its configuration requests: %u voters remain", what, engine_configuration_voters(&plan->next));
+    say(plan, "%s, as %s: %u voters remain", what,
+        m->role == MEMBER_NONVOTER ? "its configuration requests" : "the votes follow the leader",
+        engine_configuration_voters(&plan->next));
     return true;
 }
 
@@ -309,10 +340,12 @@ static bool wish_of_server(const struct membership_view *v, const struct engine_
     }
     if (wish == WISH_MOVE && m != NULL && has_moved(server, m))
         return move(v, m, plan);
-    if (wish == WISH_PROMOTE && membership_wants_vote(m) && server->role != ENGINE_VOTER)
+    if (wish == WISH_PROMOTE && membership_due_vote(&v->votes, m) && server->role != ENGINE_VOTER)
         return promote(v, m, plan);
     if (wish == WISH_DEMOTE && m != NULL && m->role == MEMBER_NONVOTER && server->role == ENGINE_VOTER)
         return demote(v, m, plan);
+    if (wish == WISH_WITHHOLD && m != NULL && votes_withheld(&v->votes, server->id) && server->role == ENGINE_VOTER)
+        return !move_is_ahead(v) && demote(v, m, plan);
     return false;
 }
 
@@ -333,7 +366,7 @@ static bool try_wish(const struct membership_view *v, enum wish wish, struct mem
     return false;
 }
 
-bool membership_wishes(const struct state *s, const struct engine_configuration *c)
+bool membership_wishes(const struct state *s, const struct votes *votes, const struct engine_configuration *c)
 {
     for (unsigned i = 0; i < s->members_nr; i++) {
         const struct state_member *m = &s->members[i];
@@ -341,7 +374,8 @@ bool membership_wishes(const struct state *s, const struct engine_configuration 
 
         if (m->node_id == 0)
             continue;
-        if (server == NULL || has_moved(server, m) || (membership_wants_vote(m) && server->role != ENGINE_VOTER) ||
+        if (server == NULL || has_moved(server, m) ||
+            (membership_due_vote(votes, m) && server->role != ENGINE_VOTER) ||
             (m->role == MEMBER_NONVOTER && server->role == ENGINE_VOTER))
             return true;
     }
@@ -349,7 +383,7 @@ bool membership_wishes(const struct state *s, const struct engine_configuration 
         if (to_go(s, &c->servers[i]))
             return true;
     }
-    return false;
+    return votes_moving(votes, c);
 }
 
 void membership_next(const struct membership_view *v, struct membership_plan *ret)
@@ -357,7 +391,7 @@ void membership_next(const struct membership_view *v, struct membership_plan *re
     ret->change = false;
     ret->id = 0;
     ret->reason[0] = 0;
-    if (!v->leading || v->latest->n == 0 || !membership_wishes(v->state, v->latest))
+    if (!v->leading || v->latest->n == 0 || !membership_wishes(v->state, &v->votes, v->latest))
         return;
     if (v->changing || v->applied->index != v->latest->index) {
         say(ret, "the membership is being changed");

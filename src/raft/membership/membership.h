@@ -1,8 +1,7 @@
 #ifndef PGQUORUM_RAFT_MEMBERSHIP_H
 #define PGQUORUM_RAFT_MEMBERSHIP_H
 
-#include "pgquorum/engine.h"
-#include "pgquorum/state.h"
+#include "pgquorum/votes.h"
 
 /* The next change of the Raft membership, or none: what the replicated records wish (who is a member, in
  * which role, who was removed) against the membership as it is. One server at a time. Pure; the Raft
@@ -19,6 +18,7 @@ struct membership_peer { /* what the Raft leader knows of another server */
 struct membership_view {
     const struct state *state;
     const struct engine_configuration *applied, *latest;
+    struct votes votes;
     uint64_t self_id;
     bool leading;     /* Raft leader that has applied an entry of its own term */
     bool changing;    /* a change was handed to the engine and has not ended */
@@ -37,13 +37,16 @@ struct membership_plan {
 
 void membership_next(const struct membership_view *v, struct membership_plan *ret);
 /* Does the membership differ from what the records wish? Cheap enough for every event. */
-bool membership_wishes(const struct state *s, const struct engine_configuration *c);
+bool membership_wishes(const struct state *s, const struct votes *votes, const struct engine_configuration *c);
 
 bool membership_wants_vote(const struct state_member *m); /* NULL: no */
+/* It wants a vote, and may have one where it is. */
+bool membership_due_vote(const struct votes *votes, const struct state_member *m);
+/* As it said last. A witness needs none. */
+bool membership_has_data(const struct membership_view *v, const struct state_member *m);
 
 /* Why a member that joined by token gets no vote yet, or NULL (token_votes.c). */
-const char *token_vote_obstacle(const struct membership_view *view, const struct state_member *member,
-                                const struct membership_peer *peer);
+const char *token_vote_obstacle(const struct membership_view *view, const struct state_member *member);
 
 /* The order of replacement in the state (replace.c): may the old member go now? Words: what is done or waited
  * for, "" when there is no order. */

@@ -7,7 +7,8 @@
 #include <string.h>
 
 /* Invariant: a member is removed for its successor's sake only when that one has its vote (if the old one
- * has one) and its data. So the voters are never fewer than before the order, and neither are the copies. */
+ * has one, and its site may vote) and its data. So the voters are never fewer than before the order, and neither are the
+ * copies. */
 
 static bool wait_for(char ret_words[REASON_LEN], const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
@@ -21,13 +22,6 @@ static bool wait_for(char ret_words[REASON_LEN], const char *fmt, ...)
     return false;
 }
 
-static bool votes(const struct engine_configuration *c, const struct state_member *m)
-{
-    const struct engine_server *server = engine_configuration_find(c, m->node_id);
-
-    return server != NULL && server->role == ENGINE_VOTER;
-}
-
 static bool is_there(const struct membership_view *v, const struct state_member *m)
 {
     const struct membership_peer *peer = membership_find_peer(v, m->node_id);
@@ -35,19 +29,12 @@ static bool is_there(const struct membership_view *v, const struct state_member 
     return peer != NULL ? peer->reachable : m->node_id == v->self_id;
 }
 
-/* What it said last, so only of one that is there. */
-static bool has_data(const struct membership_view *v, const struct state_member *m)
-{
-    const struct membership_peer *peer = membership_find_peer(v, m->node_id);
-
-    return m->role == MEMBER_WITNESS || (peer != NULL ? peer->has_data : v->self_has_data);
-}
-
 bool replace_next(const struct membership_view *v, char ret_words[REASON_LEN])
 {
     const struct state *s = v->state;
     const char *old_name = s->replace.old_name, *new_name = s->replace.new_name;
     const struct state_member *old, *next;
+    bool old_votes;
 
     ret_words[0] = 0;
     if (old_name[0] == 0)
@@ -60,17 +47,19 @@ bool replace_next(const struct membership_view *v, char ret_words[REASON_LEN])
                         "raft.partner_addrs", new_name, old_name);
     if (next->role == MEMBER_ROLE_UNSET || engine_configuration_find(v->latest, next->node_id) == NULL)
         return wait_for(ret_words, "%s replaces %s: it is joining", new_name, old_name);
-    if (votes(v->applied, old) && next->role == MEMBER_NONVOTER)
+    old_votes = engine_configuration_votes(v->applied, old->node_id);
+    if (old_votes && next->role == MEMBER_NONVOTER)
         return wait_for(ret_words, "%s cannot replace %s, which has a vote: remove raft.voter: false there",
                         new_name, old_name);
     if (next->role == MEMBER_WITNESS && (old->role == MEMBER_VOTER || old->role == MEMBER_NONVOTER))
         return wait_for(ret_words, "%s cannot replace %s: it is a witness, so a copy of the data would be lost; use "
                                    "replace --cancel", new_name, old_name);
-    if (votes(v->applied, old) && !votes(v->applied, next))
+    if (old_votes && !engine_configuration_votes(v->applied, next->node_id) &&
+        !votes_withheld(&v->votes, next->node_id))
         return wait_for(ret_words, "%s replaces %s: it has no vote yet", new_name, old_name);
     if (!is_there(v, next)) /* it may have died since: OLD is the better one then */
         return wait_for(ret_words, "%s replaces %s: it cannot be reached", new_name, old_name);
-    if (!has_data(v, next))
+    if (!membership_has_data(v, next))
         return wait_for(ret_words, "%s replaces %s: its PostgreSQL does not stream yet", new_name, old_name);
     if (s->lock.phase != LOCK_FREE && strcmp(s->lock.holder, old_name) == 0)
         return wait_for(ret_words, "%s replaces %s, which is the leader: switch over to another member",

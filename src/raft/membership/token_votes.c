@@ -6,19 +6,14 @@
 
 #include <string.h>
 
-static bool has_data_or_needs_none(const struct membership_peer *peer, const struct state_member *member)
-{
-    return member->role == MEMBER_WITNESS || peer->has_data;
-}
-
 static bool another_is_ready(const struct membership_view *view, uint64_t except_id)
 {
     for (unsigned i = 0; i < view->peers_nr; i++) {
         const struct membership_peer *peer = &view->peers[i];
         const struct state_member *member = state_find_member_id(view->state, peer->id);
 
-        if (peer->id != except_id && membership_wants_vote(member) && peer->reachable && peer->caught_up &&
-            !peer->full && has_data_or_needs_none(peer, member))
+        if (peer->id != except_id && membership_due_vote(&view->votes, member) && peer->reachable && peer->caught_up &&
+            !peer->full && membership_has_data(view, member))
             return true;
     }
     return false;
@@ -29,7 +24,8 @@ static bool only_voter_leaves(const struct membership_view *view)
 {
     const struct state_member *voter = state_find_member_id(view->state, view->self_id);
 
-    return voter == NULL || voter->role == MEMBER_NONVOTER || strcmp(voter->name, view->state->replace.old_name) == 0;
+    return voter == NULL || voter->role == MEMBER_NONVOTER || votes_withheld(&view->votes, view->self_id) ||
+           strcmp(voter->name, view->state->replace.old_name) == 0;
 }
 
 /* A removed host still has the secret. With an empty Raft directory it returns without a token. */
@@ -42,15 +38,15 @@ static bool counts_as_joiner(const struct state *state, const char *name)
     return state_joined_by_token(state, name);
 }
 
-const char *token_vote_obstacle(const struct membership_view *view, const struct state_member *member,
-                                const struct membership_peer *peer)
+const char *token_vote_obstacle(const struct membership_view *view, const struct state_member *member)
 {
     unsigned voters = engine_configuration_voters(view->latest);
 
-    /* A vote that is added to an even number leaves the majority as it is. */
-    if (!counts_as_joiner(view->state, member->name) || voters % 2 == 0)
+    /* A vote that is added to an even number leaves the majority as it is. Where the vote follows the primary, the
+     * first host may be the one without it. */
+    if (!(view->votes.follow || counts_as_joiner(view->state, member->name)) || voters % 2 == 0)
         return NULL;
     if (voters == 1 && !only_voter_leaves(view) && !another_is_ready(view, member->node_id))
         return "two voters tolerate no failure; both votes are given when a third host or a witness is ready";
-    return has_data_or_needs_none(peer, member) ? NULL : "its PostgreSQL does not stream yet";
+    return membership_has_data(view, member) ? NULL : "its PostgreSQL does not stream yet";
 }

@@ -1,0 +1,91 @@
+#include "pgquorum/votes.h"
+
+#include "membership.h"
+#include "pgquorum/sites.h"
+#include "raft/engine/engine_configuration.h"
+
+#include <string.h>
+
+static bool is_in(const struct state_member *m, const char *site)
+{
+    return strcmp(m->site, site) == 0;
+}
+
+/* A member's site is not known before its record has a version. */
+static bool is_third_place(const struct state *s, const struct state_member *m)
+{
+    for (unsigned i = 0; m->site[0] != 0 && i < s->members_nr; i++) {
+        if (is_in(&s->members[i], m->site) && s->members[i].role != MEMBER_WITNESS)
+            return false;
+    }
+    return m->role == MEMBER_WITNESS && m->version[0] != 0;
+}
+
+/* S79. One third place makes an even number odd, which leaves the majority in the primary's site. */
+static void keep_at_home(const struct state *s, struct votes *v)
+{
+    const char *home = sites_home(s);
+    unsigned voters = 0;
+
+    for (unsigned i = 0; home[0] != 0 && i < s->members_nr; i++)
+        voters += membership_wants_vote(&s->members[i]) && is_in(&s->members[i], home);
+    for (const struct state_member *m = s->members; voters > 0 && m < s->members + s->members_nr; m++) {
+        if (!membership_wants_vote(m) || is_in(m, home))
+            continue;
+        if (voters % 2 == 0 && is_third_place(s, m))
+            voters++;
+        else
+            v->withheld[v->withheld_nr++] = m->node_id;
+    }
+}
+
+/* S80. Two voters would both be needed. */
+static void keep_with_holder(const struct state *s, struct votes *v)
+{
+    const struct state_member *holder = state_find_member(s, s->lock.holder), *other = NULL;
+    unsigned voters = 0;
+
+    for (const struct state_member *m = s->members; m < s->members + s->members_nr; m++) {
+        if (!membership_wants_vote(m) || votes_withheld(v, m->node_id))
+            continue;
+        voters++;
+        other = m != holder ? m : other;
+    }
+    v->pair = voters == 2 && membership_wants_vote(holder) && state_all_run(s, "0.4.0");
+    if (v->pair && other != NULL)
+        v->withheld[v->withheld_nr++] = other->node_id;
+}
+
+struct votes votes_place(const struct state *s, const struct dynconf *d)
+{
+    struct votes v = {.follow = d->vote_follows_primary};
+    bool by_site = sites_mode(s, d) == SITES_STANDBY;
+
+    if (by_site)
+        keep_at_home(s, &v);
+    if (v.follow)
+        keep_with_holder(s, &v);
+    /* After a recovery the last holder is in the site that was lost. */
+    v.undecided = (by_site || v.pair) && s->lock.phase != LOCK_HELD;
+    if (v.undecided)
+        v.withheld_nr = 0;
+    return v;
+}
+
+bool votes_withheld(const struct votes *v, uint64_t id)
+{
+    for (unsigned i = 0; i < v->withheld_nr; i++) {
+        if (v->withheld[i] == id)
+            return true;
+    }
+    return false;
+}
+
+bool votes_moving(const struct votes *v, const struct engine_configuration *c)
+{
+    for (unsigned i = 0; i < v->withheld_nr; i++) {
+        if (engine_configuration_votes(c, v->withheld[i]))
+            return true;
+    }
+    return false;
+}

@@ -118,8 +118,7 @@ static void read_dynconf(struct dcs *d)
 /* While votes move, both sides may be needed. Each step waits for two renewals (M2), so these go at once. */
 static void hasten_move(struct dcs *d, uint64_t now_ms)
 {
-    uint64_t progress =
-        engine_applied_configuration(d->engine)->index + d->holder_lease.renewed + d->voter_lease.heard_renewed;
+    uint64_t progress = engine_applied_index(d->engine) + d->holder_lease.renewed + d->voter_lease.heard_renewed;
 
     if (progress != d->move_progress && dcs_votes_moving(d)) {
         lease_holder_hurry(&d->holder_lease, now_ms);

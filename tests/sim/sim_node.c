@@ -676,6 +676,7 @@ static void make_config(struct sim_node *n)
     c->name = strdup(n->name);
     c->namespace_ = strdup("/service");
     c->site = sim_site_name(setup, n->index)[0] != 0 ? strdup(sim_site_name(setup, n->index)) : NULL;
+    c->tags.published = c->site != NULL ? json_object() : NULL; /* the site is stored among them */
     c->raft.self_addr = text_of("127.0.0.1:%u", PORT + n->index);
     c->witness = (setup->witnesses >> n->index & 1) != 0;
     c->raft.voter = sim_setup_votes(setup, n->index);
@@ -717,6 +718,7 @@ static void free_config(struct config *c)
     free(c->name);
     free(c->namespace_);
     free(c->site);
+    json_decref(c->tags.published);
     free(c->raft.self_addr);
     for (size_t i = 0; i < c->raft.partner_addrs.n; i++)
         free(c->raft.partner_addrs.items[i]);

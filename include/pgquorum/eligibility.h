@@ -66,6 +66,7 @@ enum obstacle {
     OBSTACLE_DISCARDED,
     OBSTACLE_WAL_DAMAGED,
     OBSTACLE_UNHEARD,
+    OBSTACLE_STANDBY_SITE,
 };
 
 /* The bit of a local obstacle. */
@@ -89,8 +90,8 @@ const char *obstacle_code(enum obstacle obstacle);
 bool eligible_without_copies(const struct ha_view *v, const struct ha_peer *candidate, enum lead_purpose purpose);
 /* Its description; NULL if that depends on the candidate. Not for OBSTACLE_NONE. */
 const char *obstacle_text(enum obstacle obstacle);
-/* The order of an election: ranking_before(), but more WAL does not put a member that cannot serve the data before one
- * that is proven to have every acknowledged commit. */
+/* The order of an election: ranking_before(), but more WAL does not put a member that cannot serve the data, or is in
+ * another site, before one that is proven to have every acknowledged commit. */
 bool eligibility_ranks_before(const struct ha_view *v, const struct ha_peer *a, const struct ha_peer *b);
 /* Finds the eligible member of the highest rank, this node included. False if there is none. */
 bool eligibility_successor(const struct ha_view *v, enum lead_purpose purpose, struct ha_peer *ret);
@@ -112,15 +113,20 @@ uint64_t candidate_fork_lsn(const struct state *s, uint32_t timeline);
 /* The bytes up to leader_lsn that a member at lsn lacks. WAL past fork_lsn does not count. */
 uint64_t candidate_lag(uint64_t leader_lsn, uint64_t lsn, uint64_t fork_lsn);
 
+/* ---- placement.c ---- */
+
+/* Sets `away` and `standby_site`, from `site` and `in_sync`. */
+void candidate_place(const struct ha_view *v, struct ha_peer *p);
+
 /* ---- ranking.c ---- */
 
 /* Compares by timeline, then by LSN. Positive if a has more WAL. */
 int ranking_compare_wal(const struct ha_peer *a, const struct ha_peer *b);
-/* Whether a is preferred to b regardless of WAL: by cannot_serve, replication slots, then failover_priority. */
+/* Whether a is preferred to b regardless of WAL: by cannot_serve, replication slots, site, then failover_priority. */
 bool ranking_preferred(const struct ha_peer *a, const struct ha_peer *b);
 /* Whether a ranks before b: by free disk space, WAL, ranking_preferred(), replayed WAL and name. */
 bool ranking_before(const struct ha_peer *a, const struct ha_peer *b);
-/* The same for a planned handover. Every standby receives all WAL, so cannot_serve and slots come first. */
+/* The same for a planned handover. Every standby receives all WAL, so cannot_serve, slots and site come first. */
 bool ranking_before_planned(const struct ha_peer *a, const struct ha_peer *b);
 
 #endif

@@ -14,6 +14,7 @@
 #define PROCEDURE_ROLLING_RESTART "rolling_restart"
 #define PROCEDURE_SINGLE_RESTART "single_restart"
 #define PROCEDURE_SESSION_SWITCHOVER "session_switchover"
+#define PROCEDURE_SITE_SWITCHOVER "site_switchover"
 #define PROCEDURE_BACKUP_SETUP "backup_setup"
 #define PROCEDURE_BACKUP "backup"
 #define PROCEDURE_BACKUP_VERIFY "backup_verify"
@@ -29,6 +30,7 @@ struct procedure_member {
     const struct member_status *status; /* NULL: it does not answer */
     bool leader, may_lead;
     bool barred, set_aside; /* by a transition (state_transition.h) */
+    bool standby_site;      /* no switchover goes there, except one to its site */
 };
 
 enum stop_verdict { STOP_NOT_NOW,
@@ -53,6 +55,7 @@ struct procedure_view {
     const struct dynconf *dynconf;
     const char *best_successor;    /* the best standby for a switchover; NULL none */
     const char *session_successor; /* likewise, of those that accept sessions */
+    const char *site_successor;    /* likewise, of those that a switchover to a site may go to */
     bool votes_moving;             /* they have not followed the leader yet (votes.h) */
     enum stop_verdict stop;        /* judged only during a turn to reboot, and in the maintenance window */
 };
@@ -121,6 +124,8 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
 const struct state_procedure *reboot_turn(const struct state_procedures *all);
 /* Whether the parked turn is over. Then *ret is its last record, to be closed. */
 bool reboot_over(const struct procedure_view *v, struct state_procedure *ret);
+/* The site to which a procedure is moving the primary, and the member that the operator has named; "" none. */
+void site_switchover_destination(const struct state *s, char ret_site[NAME_LEN], char ret_candidate[NAME_LEN]);
 /* When the maintenance window opened; 0 if it is closed. */
 uint64_t window_opened_us(const struct dynconf *d, uint64_t wall_us);
 /* The version has changed, and pgBackRest's stanza-upgrade has not succeeded yet. */

@@ -49,6 +49,9 @@ JSON_STRUCT(restart_arguments, RESTART_ARGUMENTS)
     X(BOOL, leads) /* the member whose turn it is led when it began */
 JSON_STRUCT(restart_data, RESTART_DATA)
 
+#define SITE_ARGUMENTS(X) X(TEXT, site) X(TEXT, candidate) /* "" any */
+JSON_STRUCT(site_arguments, SITE_ARGUMENTS)
+
 #define BACKUP_ARGUMENTS(X) \
     X(TEXT, type) /* "full" or "incr" */ \
     X(FLAG, scheduled) /* of any kind; only the agent gives this and the next */ \

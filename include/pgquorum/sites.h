@@ -16,5 +16,10 @@ const char *sites_home(const struct state *s);
 bool sites_usable(const struct state *s, const struct dynconf *d);
 /* The promise in force. */
 enum site_mode sites_mode(const struct state *s, const struct dynconf *d);
+/* Both are sites, and not the same. A member without a site is never counted as remote. */
+bool sites_differ(const char *a, const char *b);
+/* S82. The synchronous set proves that members in other sites have every acknowledged commit, so that one of them may
+ * take over if this site is lost. For a moment after a standby has left the set, it proves less than is true. */
+bool sites_commits_survive(const struct state *s, const char *site);
 
 #endif

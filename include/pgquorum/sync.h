@@ -24,7 +24,10 @@
  *    PostgreSQL used its present value (confirmed: flushed the primary's position of that moment), or the
  *    name enters and `quorum` rises by one;
  *  - PostgreSQL's value is changed only while the applied record is one that this agent published in
- *    this epoch and no other can still take effect (fenced). */
+ *    this epoch and no other can still take effect (fenced).
+ *
+ * Invariant S82, with SITES_SYNCHRONOUS: a value is ordered only if the standbys in the primary's site cannot satisfy it
+ * alone, unless no remote standby counts and none is required. */
 
 #define SYNC_PLACEHOLDER "__patroni_strict_sync_replica_placeholder__"
 
@@ -80,6 +83,9 @@ struct sync_view {
     bool strict;
     int count;       /* synchronous_node_count */
     int64_t max_lag; /* maximum_lag_on_syncnode */
+    enum site_mode site_mode;
+    struct sync_rule remote; /* its names: the members in other sites than ours */
+    bool remote_required;    /* SITES_SYNCHRONOUS: commits wait even while none of those streams */
     const struct state_sync *record; /* as applied */
     bool out;        /* a proposal of ours is on its way */
     bool fenced;     /* the applied record is ours, of this epoch, and no other can still take effect */

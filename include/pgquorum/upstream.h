@@ -10,6 +10,8 @@
  * fork_gate.h holds it back. False: not known at
  * present, what is followed stays. */
 bool ha_upstream(const struct ha_view *v, struct pg_upstream *ret);
+/* In each standby site one member streams over the link. Sets `replicatefrom` of the others, unless their tag does. */
+void ha_assign_relays(struct ha_view *v, struct ha_peer *self);
 
 /* The last holder's PostgreSQL may still run, and this standby's confirmations could let it acknowledge commits that
  * the election does not see. */
@@ -23,8 +25,9 @@ const struct ha_peer *ha_origin(const struct ha_view *v);
  * the holder only: a copy from anywhere else could lack some, and the node would still count as complete. */
 bool ha_must_prove_writes(const struct ha_view *v);
 
-/* From whom an empty node is copied: a running member tagged `clonefrom`, or the holder; the holder again when
- * a copy has failed. Any clean standby takes the place of a holder with damaged pages. NULL: wait. */
+/* From whom an empty node is copied: a standby in its own site if the holder is in another, a running member tagged
+ * `clonefrom`, or the holder; the holder again when a copy has failed. Any clean standby takes the place of a holder
+ * with damaged pages. NULL: wait. */
 const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_peer *holder);
 /* A node that was just taken in does not know the members' tags yet: they stand in the log before its own record. Not
  * for ever. */

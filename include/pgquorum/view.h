@@ -25,6 +25,8 @@ struct ha_peer { /* another member, known by its record or its status */
     char name[NAME_LEN];
     uint64_t id; /* in Raft */
     char site[NAME_LEN]; /* "" none */
+    bool away;           /* its site is not the primary's, and site_mode gives that a meaning */
+    bool standby_site;   /* ... namely that it neither leads nor confirms commits */
     struct pg_upstream address; /* how to reach its PostgreSQL; host "" unknown */
     bool fresh;        /* its newest status is at most 2 s old */
     bool fresh_at_free;/* it was fresh when the lock became free */
@@ -41,7 +43,8 @@ struct ha_peer { /* another member, known by its record or its status */
     bool standby_leader;
     bool restores;     /* it does not stream, and has a restore_command */
     bool clonefrom, nostream; /* tags */
-    char replicatefrom[NAME_LEN];
+    char replicatefrom[NAME_LEN]; /* its tag, or the relay of its standby site */
+    char upstream[NAME_LEN];      /* as in member_status */
     bool running;      /* its PostgreSQL is up */
     bool in_sync;      /* listed in the sync record (or its primary) */
     uint64_t silent_ms; /* without a newer status it stops being sync_usable then */
@@ -133,6 +136,7 @@ struct ha_cluster {
     bool request_due;          /* the request's scheduled time is reached, or it has none */
     enum site_mode site_mode;  /* sites_mode() */
     char home[NAME_LEN];       /* sites_home() */
+    char destination[NAME_LEN], destined[NAME_LEN]; /* site_switchover_destination() */
 };
 
 struct ha_sync {
@@ -247,6 +251,8 @@ uint64_t ha_view_stop_lsn(const struct ha_view *v);
 /* A transition bars this node, or has discarded its data. The same for another member. */
 bool ha_view_outdated(const struct ha_view *v);
 bool ha_peer_outdated(const struct ha_view *v, const struct ha_peer *p);
+/* A switchover to a site may go to this member. */
+bool ha_view_destined(const struct ha_view *v, const char *name, const char *site);
 /* The bar can be lifted: this standby has all that the primary had a moment ago. */
 bool ha_view_caught_up(const struct ha_view *v);
 /* This node's restore in place has ended without a switch, and there is no primary to catch up with. */

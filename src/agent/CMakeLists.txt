@@ -31,6 +31,7 @@ target_sources(core PRIVATE
   policy/fork_gate.c
   policy/candidate.c
   policy/eligibility.c
+  policy/placement.c
   policy/ranking.c
   policy/detach.c
   policy/race.c
@@ -69,6 +70,7 @@ target_sources(core PRIVATE
   procedures/scrub.c
   procedures/session_switchover.c
   procedures/single_restart.c
+  procedures/site_switchover.c
   pooler/access.c
   pooler/cut_off.c
   pooler/include_file.c

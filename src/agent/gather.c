@@ -6,10 +6,13 @@
 #include "pgquorum/managed.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
+#include "pgquorum/procedure.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/sites.h"
 #include "pgquorum/text.h"
+#include "pgquorum/upstream.h"
 
+#include <limits.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
@@ -86,6 +89,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->barred = !state_failsafe_allows(s, from->info->id);
     p->restoring = transition_bars(&s->transition, p->name);
     p->fresh_at_free = agent_fresh_at_free(a, from->info->id);
+    candidate_place(v, p);
     if (st == NULL)
         return;
     p->fresh = from->info->connected && v->now_ms - from->status_ms <= FRESH_MS;
@@ -110,6 +114,9 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     if (st->watchdog_required && fraction_defeats_watchdog(a))
         p->sync_usable = false; /* it could neither lead nor vote, and would block the others' election */
     p->sync_priority = member_status_sync_priority(st);
+    if (ha_view_destined(v, p->name, p->site) && !p->nofailover && (!p->cannot_serve || v->cluster.destined[0] != 0))
+        p->sync_priority = INT_MAX;
+    memcpy(p->upstream, st->upstream, sizeof(p->upstream));
     p->streaming = st->streaming;
     p->restores = st->in_archive_recovery;
     p->running = st->state == PG_RUNNING;
@@ -137,7 +144,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->lag_reference_lsn = st->lag_reference_lsn;
     p->epoch = st->epoch;
     p->holder_lsn = st->seen_epoch == v->lock.epoch ? st->holder_lsn : 0;
-    if (ha_peer_outdated(v, p))
+    if (ha_peer_outdated(v, p) || p->standby_site)
         p->sync_usable = false;
     if (st->state == PG_RUNNING && st->role == ROLE_PRIMARY && st->archive.pending_files == 0)
         p->archived_timeline = st->timeline;
@@ -161,6 +168,27 @@ static void gather_replaced(const struct state *s, struct ha_view *v)
         old->sync_usable = false;
 }
 
+/* This node judges itself by the status that it has published, as the others do. */
+static void gather_relays(const struct agent *a, struct ha_view *v)
+{
+    const struct config_tags *tags = &a->config->tags;
+    struct ha_peer self = {.in_sync = sync_trusts_node(dcs_state(a->cfg.dcs), v->name, v->node_id),
+                           .nostream = tags->nostream,
+                           .streaming = a->status.streaming,
+                           .timeline = a->status.timeline,
+                           .lsn = member_status_lsn(&a->status),
+                           .running = a->status.state == PG_RUNNING,
+                           .fresh = true};
+
+    memcpy(self.name, v->name, NAME_LEN);
+    memcpy(self.site, v->site, NAME_LEN);
+    memcpy(self.upstream, a->status.upstream, NAME_LEN);
+    snprintf(self.replicatefrom, NAME_LEN, "%s", tags->replicatefrom != NULL ? tags->replicatefrom : "");
+    candidate_place(v, &self);
+    ha_assign_relays(v, &self);
+    memcpy(v->config.replicatefrom, self.replicatefrom, NAME_LEN);
+}
+
 static void gather_peers(const struct agent *a, struct ha_view *v)
 {
     struct dcs_peer list[MEMBERS_MAX];
@@ -170,6 +198,7 @@ static void gather_peers(const struct agent *a, struct ha_view *v)
     for (unsigned i = 0; i < n; i++)
         gather_peer(a, v, &list[i], &v->peers[v->peers_nr++]);
     gather_replaced(dcs_state(a->cfg.dcs), v);
+    gather_relays(a, v);
 }
 
 static void gather_lock(const struct agent *a, struct ha_view *v)
@@ -237,7 +266,8 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
     v->dynconf = &a->dynconf;
     v->cluster.site_mode = sites_mode(s, &a->dynconf);
     snprintf(v->cluster.home, sizeof(v->cluster.home), "%s", sites_home(s));
-    snprintf(v->site, sizeof(v->site), "%s", site_of(s, v->name));
+    snprintf(v->site, sizeof(v->site), "%s", a->config->site != NULL ? a->config->site : "");
+    site_switchover_destination(s, v->cluster.destination, v->cluster.destined);
     v->cluster.config_provisional = v->cluster.config_bootstrapping && agent_awaits_restored_config(a);
     v->request = s->request;
     v->transition = s->transition;
@@ -384,8 +414,6 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     v->config.initial_primary = config_is_initial_primary(c);
     v->config.initial_primary_other = c->raft.initial_primary != NULL && !v->config.initial_primary;
     v->config.nostream = c->tags.nostream;
-    snprintf(v->config.replicatefrom, sizeof(v->config.replicatefrom), "%s",
-             c->tags.replicatefrom != NULL ? c->tags.replicatefrom : "");
     v->config.has_backup = (v->lock.phase == LOCK_FREE || a->dynconf.standby_cluster != NULL) && gather_has_backup(a);
     v->config.use_pg_rewind = a->settings.use_pg_rewind;
     /* The operator has given up the data of a transition's worker, and what lies below the floor. */

@@ -91,6 +91,7 @@ static bool members_at_rest(const struct forecast *f, char ret[EXPLAIN_LEN])
 static bool may_be_synchronous(const struct forecast *f, const struct forecast_member *m)
 {
     return m != forecast_holder(f) && m->candidate.streaming && !m->shown.status->nosync &&
+           !(m->candidate.away && f->view.cluster.site_mode == SITES_STANDBY) &&
            strcmp(m->shown.status->upstream, f->view.lock.holder) == 0;
 }
 
@@ -101,7 +102,7 @@ static bool synchronous_set_at_rest(const struct forecast *f, char ret[EXPLAIN_L
     const struct forecast_member *holder = forecast_holder(f);
     const struct dynconf *d = f->view.dynconf;
     unsigned count = d->sync_node_count > 0 ? (unsigned)d->sync_node_count : d->sync_strict;
-    unsigned usable = 0, listed = 0;
+    unsigned usable = 0, listed = 0, home = 0, away = 0;
     int lowest_listed = INT32_MAX, highest_other = INT32_MIN;
     bool complete = true;
 
@@ -114,14 +115,18 @@ static bool synchronous_set_at_rest(const struct forecast *f, char ret[EXPLAIN_L
             continue;
         usable++;
         listed += m->candidate.in_sync;
+        home += m->candidate.in_sync && !m->candidate.away;
+        away += m->candidate.away;
         if (m->candidate.in_sync && member_status_sync_priority(s) < lowest_listed)
             lowest_listed = member_status_sync_priority(s);
         if (!m->candidate.in_sync && member_status_sync_priority(s) > highest_other)
             highest_other = member_status_sync_priority(s);
         complete = complete && (m->candidate.in_sync || m->candidate.nofailover);
     }
+    if (away > 0) /* S82 */
+        count = MAX(count, d->sync_mode == SYNC_ON ? 1U + (usable > away) : home + 1);
     if (d->sync_mode == SYNC_ON)
-        complete = listed <= count && highest_other <= lowest_listed;
+        complete = listed <= count && (away > 0 ? listed > home : highest_other <= lowest_listed);
     if (!f->view.sync.active || !holder->candidate.sync_primary || !complete || listed != f->sync_standbys ||
         listed < MIN(count, usable) || f->view.sync.quorum != listed - MIN(count, listed))
         return refuse(ret, "the synchronous set has not settled");
@@ -132,10 +137,11 @@ static bool synchronous_set_at_rest(const struct forecast *f, char ret[EXPLAIN_L
 static bool can_spare_any(const struct forecast *f, unsigned successors, char ret[EXPLAIN_LEN])
 {
     const struct dynconf *d = f->view.dynconf;
+    bool two_sites = f->view.cluster.site_mode == SITES_SYNCHRONOUS && f->view.cluster.home[0] != 0;
     unsigned usable = 0;
 
     for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++)
-        usable += may_be_synchronous(f, m);
+        usable += may_be_synchronous(f, m) && (m->candidate.away || !two_sites);
     if (f->voters - 1 < f->voters_needed && !f->pair)
         return refuse(ret, TEXT_NO_SPARE "%u of %u voters would be left, and %u are needed", f->voters - 1, f->voters,
                       f->voters_needed);
@@ -158,7 +164,7 @@ enum stop_verdict forecast_stop(const struct forecast *f, char ret[EXPLAIN_LEN])
     for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
         if (!trials_allow_stop(f, m, ret, EXPLAIN_LEN))
             return STOP_NOT_NOW;
-        successors += m != forecast_holder(f) && !m->candidate.witness && !m->candidate.nofailover;
+        successors += m != forecast_holder(f) && eligible_for(&f->view, &m->candidate, LEAD_EVER);
     }
     if (!can_spare_any(f, successors, ret))
         return STOP_NEVER_SAFE;

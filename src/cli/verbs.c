@@ -52,6 +52,7 @@ static const struct cli_option switchover_options[] = {
     {0, "leader", "NAME", "Name of the current leader"},
     {0, "primary", "NAME", "The same"},
     {0, "candidate", "NAME", "Name of the new leader"},
+    {0, "site", "NAME", "Move the primary to this site, and wait until the votes have followed"},
     {0, "scheduled", "TIME", "When, such as 2030-01-01T03:00, 'tomorrow 3:00' or 'in 2 hours'"},
     FORCE_OPTION,
     GROUP_OPTION,

@@ -60,6 +60,7 @@ foreach(topic arrival fork membership failsafe ttl histories formats format_swit
   sim_test(test_sim_${topic} test_${topic}.c)
 endforeach()
 sim_test(test_sim_reboot test_reboot.c)
+sim_test(test_sim_sites test_sites.c)
 sim_test(test_sim_votes test_votes.c)
 sim_test(test_sim_many_members test_many_members.c)
 target_link_options(test_sim_many_members PRIVATE -Wl,--wrap=agent_run,--wrap=peers_send)

@@ -4,6 +4,7 @@
 #include "sim_command.h"
 #include "sim_fault.h"
 #include "pgquorum/sync.h"
+#include "sim_sites.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -574,6 +575,8 @@ static void check_newest(struct sim_node *n, const struct state *state)
     if (state->lock.granted_index == state->index && state->sync.active && !c->failover_requested &&
         sync_admission(state, state->lock.holder) > state->sync.version)
         sim_fail(s, "S13: %s was elected as synchronous after it had lost its Raft directory", state->lock.holder);
+    if (state->lock.granted_index == state->index && !c->failover_requested)
+        sim_sites_granted(s, state, dynconf, c->lock.holder);
     c->failover_requested = state->request.id != 0 && state->request.kind == REQUEST_FAILOVER;
     check_fractional_ttl(s, state);
     note_lock(s, &state->lock);

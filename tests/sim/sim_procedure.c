@@ -44,6 +44,17 @@ bool sim_rolling_restart(struct sim_node *n, const char *arguments)
     return propose(n, &c);
 }
 
+bool sim_site_switchover(struct sim_node *n, const char *site)
+{
+    struct command c = {.type = COMMAND_PROCEDURE, .procedure.expected_version = dcs_state(n->dcs)->procedures.version};
+    json_auto_t *arguments = json_pack("{s:s}", "site", site);
+    char text[REASON_LEN];
+
+    snprintf(text, sizeof(text), "{\"site\": \"%s\"}", site);
+    c.procedure.record = (struct state_procedure){.kind = PROCEDURE_SITE_SWITCHOVER, .arguments = text};
+    return procedure_refusal(dcs_state(n->dcs), PROCEDURE_SITE_SWITCHOVER, arguments) == NULL && propose(n, &c);
+}
+
 bool sim_cancel_procedure(struct sim_node *n)
 {
     const struct state_procedure *p = state_running_procedure(&dcs_state(n->dcs)->procedures);

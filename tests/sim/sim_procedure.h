@@ -6,6 +6,7 @@
 
 /* Through this node, whose agent runs. False: it was refused at once. */
 bool sim_rolling_restart(struct sim_node *n, const char *arguments);
+bool sim_site_switchover(struct sim_node *n, const char *site); /* false also if the API would refuse it */
 bool sim_cancel_procedure(struct sim_node *n);
 bool sim_schedule_restart(struct sim_node *n, uint64_t in_ms);
 

@@ -2,6 +2,9 @@
 
 #include "sim_fault.h"
 
+#include "pgquorum/procedure.h"
+#include "pgquorum/sites.h"
+
 #include <ctype.h>
 #include <string.h>
 
@@ -55,4 +58,16 @@ void sim_cut_link(struct sim *s, unsigned nodes, unsigned others, uint64_t ms)
                 sim_fault_apply(s, &(struct sim_item){.fault = SIM_FAULT_CUT, .target = i, .second = k, .ms = ms});
         }
     }
+}
+
+void sim_sites_granted(struct sim *s, const struct state *state, const struct dynconf *dynconf, const char *former)
+{
+    const struct state_procedure *move = procedure_newest(&state->procedures, PROCEDURE_SITE_SWITCHOVER, false);
+    const char *holder = state->lock.holder;
+
+    if (sites_mode(state, dynconf) != SITES_STANDBY || (move != NULL && move->state != PROCEDURE_SUCCEEDED) ||
+        state_sync_has(state, holder) || state->transition.phase != TRANSITION_NONE)
+        return;
+    if (sites_differ(site_of(state, holder), site_of(state, former)))
+        sim_fail(s, "S81: %s in a standby site has taken over from %s, and nobody ordered it", holder, former);
 }

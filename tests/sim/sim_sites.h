@@ -17,4 +17,7 @@ void sim_lose_site(struct sim *s, unsigned nodes, uint64_t ms);
 /* Between these two sets only; ~nodes as the second isolates the first. */
 void sim_cut_link(struct sim *s, unsigned nodes, unsigned others, uint64_t ms);
 
+/* S81, for a grant that no manual failover has asked for. */
+void sim_sites_granted(struct sim *s, const struct state *state, const struct dynconf *dynconf, const char *former);
+
 #endif

@@ -537,6 +537,87 @@ static void test_new_holder(void **unused)
     expect_first(&s, "", 0, "ANY 1 (" SYNC_PLACEHOLDER ")");
 }
 
+/* n1 is the primary; n2 and n3 are in its site, and n4 and n5 in another. */
+static void scene_sites(struct scene *s, enum sync_mode mode, enum site_mode sites, const char *streaming)
+{
+    scene_init(s, mode);
+    s->v.site_mode = sites;
+    s->v.remote = rule_of(0, "n4", "n5", NULL);
+    for (; *streaming != 0; streaming++)
+        scene_peer(s, (char[]){'n', *streaming, 0}, "");
+}
+
+static void test_two_sites(void **unused)
+{
+    static const struct {
+        enum sync_mode mode;
+        int count;
+        const char *streaming, *names;
+    } cases[] = {
+        {SYNC_QUORUM, 1, "245", "ANY 2 (n2,n4,n5)"},
+        {SYNC_QUORUM, 3, "245", "ANY 3 (n2,n4,n5)"},
+        {SYNC_QUORUM, 1, "2345", "ANY 3 (n2,n3,n4,n5)"},
+        {SYNC_QUORUM, 0, "24", "ANY 2 (n2,n4)"},
+        {SYNC_QUORUM, 1, "45", "ANY 1 (n4,n5)"},
+        {SYNC_QUORUM, 1, "23", "ANY 1 (n2,n3)"}, /* the promise has lapsed */
+        {SYNC_ON, 1, "2345", "2 (n2,n4)"},
+        {SYNC_ON, 3, "2345", "3 (n2,n3,n4)"},
+        {SYNC_ON, 1, "45", "n4"},
+        {SYNC_ON, 1, "23", "n2"},
+    };
+    struct scene s;
+
+    (void)unused;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        scene_sites(&s, cases[i].mode, SITES_SYNCHRONOUS, cases[i].streaming);
+        s.v.count = cases[i].count;
+        expect_set(&s, cases[i].names);
+    }
+    scene_sites(&s, SYNC_QUORUM, SITES_SYNCHRONOUS, "245");
+    s.v.peers[1].nofailover = s.v.peers[2].nofailover = true;
+    expect_set(&s, "ANY 2 (n2,n4)");
+
+    scene_sites(&s, SYNC_QUORUM, SITES_SYNCHRONOUS, "2");
+    s.v.strict = s.v.remote_required = true;
+    scene_listed(&s, "n2", NULL, 0);
+    scene_loaded(&s, "ANY 1 (n2)");
+    expect_set(&s, "ANY 2 (" SYNC_PLACEHOLDER ",n2)");
+    scene_listed(&s, "n2", "n4", 0);
+    scene_loaded(&s, "ANY 2 (n2,n4)");
+    expect_keep(&s);
+
+    scene_sites(&s, SYNC_QUORUM, SITES_SYNCHRONOUS, "");
+    s.v.fenced = false;
+    s.v.wanted = NULL;
+    s.v.standby = true;
+    snprintf(s.record.primary, NAME_LEN, "n4");
+    scene_listed(&s, "n1", "n2", 1);
+    expect_first(&s, "n2,n4", 1, "ANY 2 (n2,n4)");
+    snprintf(s.record.primary, NAME_LEN, "n1");
+    s.v.reopen = s.v.remote_required = true;
+    expect_first(&s, "", 0, "ANY 1 (" SYNC_PLACEHOLDER ")");
+}
+
+static void test_standby_site_leaves_last(void **unused)
+{
+    struct scene s;
+
+    (void)unused;
+    scene_sites(&s, SYNC_ON, SITES_STANDBY, "245");
+    expect_set(&s, "n2");
+    scene_listed(&s, "n4", NULL, 0);
+    scene_loaded(&s, "n4");
+    expect_set(&s, "2 (n2,n4)");
+    scene_loaded(&s, "2 (n2,n4)");
+    expect_keep(&s);
+    s.v.peers[0].waited = true;
+    expect_publish(&s, "n2,n4", 0);
+    scene_listed(&s, "n2", "n4", 0);
+    expect_publish(&s, "n2", 0);
+    scene_listed(&s, "n2", NULL, 0);
+    expect_set(&s, "n2");
+}
+
 /* ---- S13, exhaustively ----
  *
  * Every state of a small cluster that the steps above can lead to. What is acknowledged is tracked
@@ -580,6 +661,7 @@ struct mode {
     enum sync_mode mode;
     bool strict;
     int count;
+    enum site_mode sites; /* n0 and n1 are in one site, the others in another */
 };
 
 enum mutant {
@@ -661,6 +743,11 @@ static bool same_rule(struct rule a, struct rule b)
     return memcmp(&a, &b, sizeof(a)) == 0;
 }
 
+static unsigned remote_nodes(const struct walk *k, const struct world *w)
+{
+    return w->primary < 2 ? (1u << k->nodes) - 4 : 3;
+}
+
 static void look(const struct walk *k, const struct world *w, struct eyes *e)
 {
     const struct mode *mode = &k->modes[w->mode];
@@ -692,6 +779,12 @@ static void look(const struct walk *k, const struct world *w, struct eyes *e)
                                  .wanted = w->wanted_known ? e->wanted : NULL,
                                  .loaded_lsn = k->mutant == NOT_CONFIRMED ? 1 : w->loaded_lsn,
                                  .flush_lsn = w->pos[w->primary].lsn + 1u};
+    e->view.site_mode = mode->sites;
+    e->view.remote_required = mode->sites == SITES_SYNCHRONOUS && (mode->strict || !w->open);
+    for (unsigned i = 0; i < k->nodes; i++) {
+        if (remote_nodes(k, w) & 1u << i)
+            snprintf(e->view.remote.names[e->view.remote.names_nr++], NAME_LEN, "%s", node_names[i]);
+    }
     for (unsigned i = 0; w->open && i < k->nodes; i++) {
         struct sync_peer *p = &e->view.peers[e->view.peers_nr];
 
@@ -818,6 +911,37 @@ static void order_names(struct walk *k, struct world w, const struct sync_step *
     seen(k, w);
 }
 
+static bool has_successor(const struct record *r)
+{
+    return (unsigned)__builtin_popcount(r->standbys) > r->quorum;
+}
+
+/* S81 and S82, judged by the bits and not by the policy's own counting. */
+static void check_sites(const struct walk *k, const struct world *w, const struct sync_step *step)
+{
+    const struct mode *mode = &k->modes[w->mode];
+    unsigned remote = remote_nodes(k, w), home = (1u << k->nodes) - 1 - remote - (1u << w->primary);
+    struct rule r = rule_from(step->names);
+    struct record next = record_from(&step->record);
+    bool sets = step->action == SYNC_SET && !step->user;
+
+    if (sets && mode->sites == SITES_SYNCHRONOUS && (mode->strict || !w->open || (w->streaming & remote) != 0))
+        assert_true(r.n > __builtin_popcount(r.names & home));
+    if (mode->sites != SITES_STANDBY || !w->open)
+        return;
+    if (sets)
+        assert_int_equal(r.names & remote & ~w->record.standbys, 0);
+    /* While all stream and have caught up, dropping the standby site never leaves the record without a successor. */
+    for (unsigned i = 0; i < k->nodes; i++) {
+        if (i != w->primary && (!(w->streaming & 1u << i) || pos_compare(w->pos[i], w->pos[w->primary]) != 0))
+            return;
+    }
+    if (step->action == SYNC_PUBLISH && home != 0 && (w->record.standbys & remote & ~next.standbys) != 0 &&
+        has_successor(&w->record) && (w->loaded.names & ~w->record.standbys) == 0 &&
+        w->loaded.n + w->record.quorum >= __builtin_popcount(w->record.standbys))
+        assert_true(has_successor(&next));
+}
+
 static void act(struct walk *k, const struct world *w)
 {
     struct sync_step step, more;
@@ -829,6 +953,8 @@ static void act(struct walk *k, const struct world *w)
         sync_decide(&e.view, &step);
     else
         sync_prepare(&e.view, &step);
+    if (k->mutant == NONE)
+        check_sites(k, w, &step);
     if (step.action == SYNC_SET && k->mutant == PUBLISH_FIRST && w->open && !step.user) {
         struct rule r = rule_from(step.names);
 
@@ -1023,9 +1149,18 @@ static size_t explore(struct walk *k, size_t states_max, bool *ret_broken)
     return k->states_nr;
 }
 
-static const struct mode modes_on[] = {{SYNC_ON, false, 1}, {SYNC_ON, true, 2}, {SYNC_OFF, false, 1}};
-static const struct mode modes_quorum[] = {{SYNC_QUORUM, false, 1}, {SYNC_QUORUM, true, 2}, {SYNC_OFF, false, 1}};
-static const struct mode modes_mixed[] = {{SYNC_QUORUM, false, 1}, {SYNC_ON, false, 1}, {SYNC_QUORUM, true, 2}};
+static const struct mode modes_on[] = {
+    {SYNC_ON, false, 1, SITES_LABELS}, {SYNC_ON, true, 2, SITES_LABELS}, {SYNC_OFF, false, 1, SITES_LABELS}};
+static const struct mode modes_quorum[] = {
+    {SYNC_QUORUM, false, 1, SITES_LABELS}, {SYNC_QUORUM, true, 2, SITES_LABELS}, {SYNC_OFF, false, 1, SITES_LABELS}};
+static const struct mode modes_mixed[] = {
+    {SYNC_QUORUM, false, 1, SITES_LABELS}, {SYNC_ON, false, 1, SITES_LABELS}, {SYNC_QUORUM, true, 2, SITES_LABELS}};
+static const struct mode sites_on[] = {
+    {SYNC_ON, false, 1, SITES_SYNCHRONOUS}, {SYNC_ON, false, 1, SITES_STANDBY}, {SYNC_ON, true, 1, SITES_SYNCHRONOUS}};
+static const struct mode sites_quorum[] = {{SYNC_QUORUM, false, 1, SITES_SYNCHRONOUS},
+                                           {SYNC_QUORUM, false, 1, SITES_STANDBY},
+                                           {SYNC_QUORUM, true, 1, SITES_SYNCHRONOUS},
+                                           {SYNC_QUORUM, false, 1, SITES_LABELS}};
 
 struct space {
     const char *what;
@@ -1040,6 +1175,9 @@ static const struct space spaces_small[] = {
     {"quorum", 3, 2, 1, 1, modes_quorum, 3},
     {"quorum, new holder", 3, 2, 2, 1, modes_quorum, 1},
     {"on and quorum", 3, 2, 1, 1, modes_mixed, 2},
+    {"sites, on", 3, 2, 1, 1, sites_on, 3},
+    {"sites, quorum", 3, 2, 1, 1, sites_quorum, 4},
+    {"sites, new holder", 3, 2, 2, 1, sites_quorum, 1},
 };
 
 /* Minutes and gigabytes: with the argument `deep`. */
@@ -1050,6 +1188,8 @@ static const struct space spaces_deep[] = {
     {"on, 4 nodes", 4, 2, 1, 1, modes_on, 2},
     {"quorum, 4 nodes", 4, 2, 1, 1, modes_quorum, 2},
     {"on and quorum, 4 nodes", 4, 2, 1, 1, modes_mixed, 2},
+    {"sites, on, 4 nodes", 4, 2, 1, 1, sites_on, 3},
+    {"sites, quorum, 4 nodes", 4, 2, 1, 1, sites_quorum, 3},
 };
 
 static struct walk walk_of(const struct space *space, enum mutant mutant)
@@ -1150,6 +1290,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_unknown_outcome),
         cmocka_unit_test(test_off),
         cmocka_unit_test(test_new_holder),
+        cmocka_unit_test(test_two_sites),
+        cmocka_unit_test(test_standby_site_leaves_last),
         cmocka_unit_test(test_readmitted_member),
         cmocka_unit_test(test_every_state),
         cmocka_unit_test(test_mutants),

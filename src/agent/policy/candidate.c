@@ -111,6 +111,7 @@ void candidate_self(const struct ha_view *v, struct ha_peer *ret)
     }
     memcpy(ret->name, v->name, sizeof(ret->name));
     memcpy(ret->site, v->site, sizeof(ret->site));
+    candidate_place(v, ret);
 }
 
 void candidate_named(const struct ha_view *v, const char *name, struct ha_peer *ret)

@@ -92,7 +92,8 @@ static bool may_take_over(const struct ha_view *v, const struct ha_peer *p)
  * is not to be waited for. */
 static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
 {
-    const struct ha_peer *to = NULL;
+    const struct ha_peer *to = NULL, *first = ha_view_peer(v, v->crash.standby);
+    bool home_first = first != NULL && !first->away && v->now_ms < v->crash.tail_ms + REST_MS / 2;
 
     if (v->crash.phase != CRASH_SENDING_TAIL)
         return false;
@@ -100,7 +101,7 @@ static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
         const struct ha_peer *p = &v->peers[i];
 
         if (may_take_over(v, p) && p->after_crash && p->timeline == v->crash.tail_timeline &&
-            p->replayed_lsn >= v->crash.tail_lsn && (to == NULL || ranking_before(p, to)))
+            p->replayed_lsn >= v->crash.tail_lsn && !(home_first && p->away) && (to == NULL || ranking_before(p, to)))
             to = p;
     }
     if (to != NULL) {
@@ -128,7 +129,7 @@ static const struct ha_peer *best_answer(const struct ha_view *v, uint64_t *ret_
             continue;
         if (!p->after_crash)
             answers_missing = true;
-        else if (best == NULL || ranking_before(p, best))
+        else if (best == NULL || (p->away != best->away ? best->away : ranking_before(p, best))) /* S84 */
             best = p;
     }
     *ret_until_ms = answers_missing ? v->crash.down_ms + (best != NULL ? CRASH_ANSWERS_MS : CRASH_ANSWER_MS) : 0;

@@ -34,6 +34,8 @@ static const struct rule {
     {OBSTACLE_UNREACHABLE, NOW, "unreachable", "it is unreachable"},
     {OBSTACLE_NOFAILOVER, ALWAYS, "nofailover",
      "it is tagged nofailover, or its failover_priority is 0 or less"},
+    {OBSTACLE_STANDBY_SITE, AUTOMATIC | YIELD | BEGIN_SWITCHOVER | SWITCHOVER | 1 << LEAD_EVER, "standby_site",
+     "it is in a standby site; `pgquorum switchover --site` moves the primary there"},
     {OBSTACLE_DISCARDED, NOW, "discarded", "a restore has discarded its data"},
     {OBSTACLE_WATCHDOG, NOW, "watchdog", "its guard or the required watchdog is not usable"},
     {OBSTACLE_REINIT, ACTING & ~FAILOVER, "reinit", "its data directory is being reinitialized"},
@@ -156,6 +158,8 @@ static bool has_obstacle(const struct ha_view *v, const struct ha_peer *p,
         return !p->fresh;
     case OBSTACLE_NOFAILOVER:
         return p->nofailover;
+    case OBSTACLE_STANDBY_SITE:
+        return p->standby_site;
     case OBSTACLE_WATCHDOG:
         return p->watchdog_failed;
     case OBSTACLE_NOT_RUNNING:
@@ -384,7 +388,9 @@ bool eligible_without_copies(const struct ha_view *v, const struct ha_peer *cand
  * Without a synchronous set there is none: a candidate, too, releases the lock with its position. */
 static bool may_pass_over(const struct ha_view *v, const struct ha_peer *p, const struct ha_peer *other)
 {
-    if (p->cannot_serve || !other->cannot_serve || v->lock.phase != LOCK_FREE || p->timeline != other->timeline ||
+    bool better = !p->cannot_serve && (other->cannot_serve || (other->away && !p->away && ranking_preferred(p, other)));
+
+    if (!better || v->lock.phase != LOCK_FREE || p->timeline != other->timeline ||
         (p->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0)
         return false;
     for (unsigned i = 0; i < v->peers_nr; i++) {

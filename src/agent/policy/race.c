@@ -13,6 +13,7 @@ enum {
                                  started, it first calls the lost primary for three seconds */
     RACE_DETACH_MS = 10000,   /* for a standby that restarts in order to detach, where no vote enforces the wait */
     RACE_RESTART_MS = 20000,  /* for a standby that has stopped for a major upgrade */
+    RACE_HOME_MS = 1500,      /* head start of the primary's site, whose answers and proposals may cross a slow link */
     SUCCESSOR_MS = 1000,      /* head start of a named successor */
 };
 
@@ -130,7 +131,7 @@ static bool race_awaits_restart(const struct ha_view *v, const struct ha_peer *p
 static bool race_won(const struct ha_view *v, struct ha_plan *plan)
 {
     enum lead_purpose purpose = race_purpose(v, v->name);
-    uint64_t overdue_ms = 0, turn_ms;
+    uint64_t overdue_ms = 0, home_ms = 0, turn_ms;
     unsigned rank = 0;
     const struct ha_peer *ahead = NULL;
     char text[REASON_LEN];
@@ -192,15 +193,17 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
             overdue_ms = RACE_ANSWER_MS;
         if (!eligible_for(v, p, LEAD_RIVAL))
             continue;
+        if (self.away && !p->away && !p->cannot_serve) /* S84 */
+            home_ms = RACE_HOME_MS;
         if (eligibility_ranks_before(v, p, &self)) {
             rank++;
             if (ranking_compare_wal(p, &self) > 0)
                 ahead = p;
         } else if (ranking_before(p, &self)) {
-            assert(p->cannot_serve && eligibility_has_all_commits(v, &self)); /* S70 */
+            assert((p->cannot_serve || p->away) && eligibility_has_all_commits(v, &self)); /* S70 */
         }
     }
-    turn_ms = race_start_ms(v) + overdue_ms + (uint64_t)rank * RACE_RANK_MS + (ahead != NULL ? RACE_BEHIND_MS : 0);
+    turn_ms = race_start_ms(v) + overdue_ms + (uint64_t)rank * RACE_RANK_MS + (ahead != NULL ? RACE_BEHIND_MS : home_ms);
     /* A better candidate may have waited for the last answer, too. It may also have seen the lock free only just before
      * its own answer, and waits for a missing one from then on. */
     if (rank > 0 && turn_ms < v->lock.answered_ms + overdue_ms + (uint64_t)rank * RACE_RANK_MS)

@@ -21,6 +21,8 @@ bool ranking_preferred(const struct ha_peer *a, const struct ha_peer *b)
         return b->slots_missing;
     if (a->slots_unready != b->slots_unready)
         return a->slots_unready < b->slots_unready;
+    if (a->away != b->away)
+        return b->away;
     return a->priority > b->priority;
 }
 
@@ -46,7 +48,7 @@ bool ranking_before(const struct ha_peer *a, const struct ha_peer *b)
 
 bool ranking_before_planned(const struct ha_peer *a, const struct ha_peer *b)
 {
-    bool differ = a->cannot_serve != b->cannot_serve || a->slots_missing != b->slots_missing;
+    bool differ = a->cannot_serve != b->cannot_serve || a->slots_missing != b->slots_missing || a->away != b->away;
 
     return differ ? ranking_preferred(a, b) : ranking_before(a, b);
 }

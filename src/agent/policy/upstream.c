@@ -1,5 +1,6 @@
 #include "pgquorum/upstream.h"
 #include "decide_private.h"
+#include "pgquorum/sites.h"
 
 #include <string.h>
 
@@ -96,10 +97,17 @@ const struct ha_peer *ha_clone_awaited(const struct ha_view *v)
     return NULL;
 }
 
+static bool across_link(const struct ha_view *v, const struct ha_peer *p)
+{
+    return v->cluster.site_mode != SITES_LABELS && sites_differ(v->site, p->site);
+}
+
 /* A member that does not stream and is far behind may be unable to catch up, and so would its copy. */
 static bool may_be_copied(const struct ha_view *v, const struct ha_peer *p, const struct ha_peer *holder)
 {
-    return (p->clonefrom || holder->bad_pages) && p != holder && serves(v, p) && !p->primary && !p->bad_pages &&
+    bool wanted = across_link(v, holder) ? strcmp(p->site, v->site) == 0 : p->clonefrom && !across_link(v, p);
+
+    return (wanted || holder->bad_pages) && p != holder && serves(v, p) && !p->primary && !p->bad_pages &&
            p->timeline == holder->timeline && (p->streaming || holder->lsn <= p->lsn + CLONE_LAG_BYTES);
 }
 

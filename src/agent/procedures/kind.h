@@ -17,7 +17,7 @@ enum { FAILING_MS = 15000 }; /* the wait for a member that does not answer, or f
 #define MACHINES(X) X(restart) X(backup) X(setup) X(proof) X(scrub) X(reboot) X(restore) X(upgrade) X(rotate)
 #define MACHINE_CONSTANT(machine) MACHINE_##machine,
 #define MACHINE_DATA(machine) struct machine##_data machine;
-enum { MACHINES(MACHINE_CONSTANT) };
+enum { MACHINES(MACHINE_CONSTANT) MACHINE_site /* has no data */ };
 
 /* One call of a kind's function, which ends in procedure_wait(), procedure_go() or procedure_end(). */
 struct procedure_call {
@@ -29,6 +29,7 @@ struct procedure_call {
     json_t *arguments;
     struct {
         struct restart_arguments restart;
+        struct site_arguments site;
         struct backup_arguments backup;
         struct setup_arguments setup;
         struct scrub_arguments scrub;
@@ -109,6 +110,9 @@ void procedure_say(struct procedure_call *c, const char *format, ...) __attribut
 /* These return true, or wait. */
 bool procedure_ready(struct procedure_call *c, const struct procedure_member *m, enum need need);
 bool procedure_settled(struct procedure_call *c); /* every member that answers has the record, and is not restarting */
+/* Has the leader, whose turn it is, switch over, and waits with `lack`. The procedure fails if the switchover does.
+ * `candidate`: "" any; NULL none can take over yet. */
+void procedure_hand_over(struct procedure_call *c, const char *candidate, const char *lack);
 /* Notes how a member runs before its restart, and compares with that. */
 void procedure_note_server(struct procedure_call *c, const struct member_status *status);
 bool procedure_restarted(const struct procedure_call *c, const struct member_status *status);
@@ -131,6 +135,8 @@ const char *rolling_restart_refusal(const struct state *s, json_t *arguments);
 void single_restart_next(struct procedure_call *c);
 void session_switchover_next(struct procedure_call *c);
 bool session_switchover_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */
+void site_switchover_next(struct procedure_call *c);
+const char *site_switchover_refusal(const struct state *s, json_t *arguments);
 void backup_setup_next(struct procedure_call *c);
 const char *backup_setup_refusal(const struct state *s, json_t *arguments);
 void backup_next(struct procedure_call *c);

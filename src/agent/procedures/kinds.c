@@ -9,6 +9,7 @@ static const struct kind kinds[] = {
     {PROCEDURE_ROLLING_RESTART, RUNS(restart), rolling_restart_next, rolling_restart_refusal, NULL, NULL},
     {PROCEDURE_SINGLE_RESTART, RUNS(restart), single_restart_next, NULL, NULL, NULL},
     {PROCEDURE_SESSION_SWITCHOVER, RUNS(restart), session_switchover_next, NULL, NULL, NULL},
+    {PROCEDURE_SITE_SWITCHOVER, RUNS(site), site_switchover_next, site_switchover_refusal, NULL, NULL},
     {PROCEDURE_BACKUP_SETUP, RUNS(setup) | RUNS(restart) | RUNS(backup), backup_setup_next, backup_setup_refusal, NULL,
      NULL},
     {PROCEDURE_BACKUP, RUNS(backup), backup_next, backup_refusal, NULL, NULL},

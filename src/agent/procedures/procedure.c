@@ -145,6 +145,22 @@ bool procedure_settled(struct procedure_call *c)
     return true;
 }
 
+/* Until all have the record, the leader's error may be that of an earlier procedure. */
+void procedure_hand_over(struct procedure_call *c, const char *candidate, const char *lack)
+{
+    assert(c->turn.leader && c->turn.status != NULL);
+    if (!procedure_settled(c))
+        return;
+    if (c->turn.status->procedure_error[0] != '\0') {
+        procedure_say(c, "Failed: Switchover failed: " TEXT_CONCEALED);
+        procedure_end(c, PROCEDURE_FAILED, c->turn.name);
+        return;
+    }
+    c->step->task = candidate != NULL ? TASK_SWITCHOVER : TASK_NONE;
+    snprintf(c->step->candidate, NAME_LEN, "%s", candidate != NULL ? candidate : "");
+    procedure_wait(c, &c->turn, lack);
+}
+
 const struct procedure_member *procedure_find(const struct procedure_view *v, const char *name)
 {
     for (const struct procedure_member *m = v->members; m < v->members + v->members_nr + v->witnesses_nr; m++) {
@@ -270,6 +286,7 @@ static void read_record(struct procedure_call *c, const json_t *data)
     c->request = request_named(p->request);
     c->turn = turn != NULL ? *turn : (struct procedure_member){.name = p->member};
     c->given.restart = restart_arguments_of(c->arguments);
+    c->given.site = site_arguments_of(c->arguments);
     c->given.backup = backup_arguments_of(c->arguments);
     c->given.setup = setup_arguments_of(c->arguments);
     c->given.scrub = scrub_arguments_of(c->arguments);

@@ -63,22 +63,17 @@ static bool may_go(struct procedure_call *c)
 static void prepare(struct procedure_call *c)
 {
     const struct procedure_member *m = &c->turn;
-    bool standby = false;
+    bool standby = false, failed = m->leader && m->status != NULL && m->status->procedure_error[0] != '\0';
 
     EACH_MEMBER(c, other)
     {
-        standby = standby || (!other->leader && other->may_lead);
+        standby = standby || (!other->leader && other->may_lead && !other->standby_site);
     }
-    if (m->leader && m->status != NULL && m->status->procedure_version == c->view->version &&
-        m->status->procedure_error[0] != '\0') {
-        procedure_say(c, "Failed: Switchover failed: " TEXT_CONCEALED);
-        procedure_end(c, PROCEDURE_FAILED, m->name);
-    } else if (!may_go(c)) {
+    if (!(failed && standby) && !may_go(c))
         return;
-    } else if (m->leader && standby) {
-        c->step->task = c->view->successor ? TASK_SWITCHOVER : TASK_NONE;
+    if (m->leader && standby) {
         c->failing = !c->view->successor;
-        procedure_wait(c, m, "no standby has taken over from it");
+        procedure_hand_over(c, c->view->successor ? "" : NULL, "no standby has taken over from it");
     } else {
         INVARIANT(c, !m->leader || c->given.reboot.force);
         procedure_say(c, "The leader is %s", c->view->state->lock.holder);

@@ -120,7 +120,7 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
         bool worse = m->status != NULL && member_status_unfit(m->status) && !member_status_unfit(leader->status);
         bool left_out = c->restart_alone && !selected(c, m);
 
-        candidate = candidate || (m != leader && m->may_lead && !m->set_aside && !worse && !left_out);
+        candidate |= (m != leader && m->may_lead && !m->standby_site && !m->set_aside && !worse && !left_out);
     }
     if (due(c, leader) && !in_place && !candidate && !c->restart_alone &&
         !same_text(c->record->author, AUTHOR_WINDOW)) {

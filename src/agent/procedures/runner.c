@@ -45,13 +45,26 @@ void agent_procedure_status(struct agent *a, struct member_status *s)
              a->procedure.error[0] == '\0' && starting ? v->pg->failure : a->procedure.error);
 }
 
-static const char *best_successor(const struct ha_view *v, const struct agent_member *members, unsigned n, bool session)
+static bool accepts_sessions(const struct ha_view *v, const struct agent_member *m)
+{
+    (void)v;
+    return m->status->session == SESSION_WORKS;
+}
+
+static bool is_destined(const struct ha_view *v, const struct agent_member *m)
+{
+    return ha_view_destined(v, m->name, m->record->site);
+}
+
+/* `fits`: NULL any. */
+static const char *best_successor(const struct ha_view *v, const struct agent_member *members, unsigned n,
+                                  bool (*fits)(const struct ha_view *v, const struct agent_member *m))
 {
     const char *name = NULL;
     struct ha_peer best, candidate;
 
     for (const struct agent_member *m = members; m < members + n; m++) {
-        if (m->absent || m->status == NULL || (session && m->status->session != SESSION_WORKS))
+        if (m->absent || m->status == NULL || (fits != NULL && !fits(v, m)))
             continue;
         candidate_named(v, m->name, &candidate);
         if (eligible_for(v, &candidate, LEAD_BEGIN_SWITCHOVER) &&
@@ -77,7 +90,7 @@ static enum stop_verdict judge_stop(struct agent *a)
 static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], struct procedure_view *ret)
 {
     unsigned n = agent_members(a, members, MEMBERS_MAX);
-    struct ha_peer successor, holder;
+    struct ha_peer successor, holder, candidate;
     bool found = eligibility_successor(&a->view, LEAD_BEGIN_SWITCHOVER, &successor);
 
     candidate_named(&a->view, a->view.lock.holder, &holder);
@@ -89,18 +102,21 @@ static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], st
                                    .procedures = &agent_state(a)->procedures,
                                    .state = agent_state(a),
                                    .dynconf = &a->dynconf,
-                                   .best_successor = best_successor(&a->view, members, n, false),
-                                   .session_successor = best_successor(&a->view, members, n, true),
+                                   .best_successor = best_successor(&a->view, members, n, NULL),
+                                   .session_successor = best_successor(&a->view, members, n, accepts_sessions),
+                                   .site_successor = best_successor(&a->view, members, n, is_destined),
                                    .votes_moving = dcs_votes_moving(a->cfg.dcs),
                                    .stop = judge_stop(a),
                                    .pause = a->dynconf.pause,
                                    .request_due = a->view.cluster.request_due,
                                    .successor = found && (!successor.cannot_serve || holder.cannot_serve)};
     for (const struct agent_member *m = members; m < members + n; m++) {
+        candidate_named(&a->view, m->name, &candidate);
         if (m->record->role != MEMBER_WITNESS)
             ret->members[ret->members_nr++] = (struct procedure_member){
                 m->name, m->absent ? NULL : m->status, m->leader, m->status == NULL || !m->status->nofailover,
-                transition_bars(&a->view.transition, m->name), transition_sets_aside(&a->view.transition, m->name)};
+                transition_bars(&a->view.transition, m->name), transition_sets_aside(&a->view.transition, m->name),
+                candidate.standby_site};
     }
     for (const struct agent_member *m = members; m < members + n; m++) {
         if (m->record->role == MEMBER_WITNESS)

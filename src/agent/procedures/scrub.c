@@ -293,10 +293,8 @@ static void hand_over(struct procedure_call *c)
     } else if (barred(c->view) != NULL || !confirmed(primary) || c->waited_ms > MEMBER_MS ||
                (procedure_settled(c) && primary->status->procedure_error[0] != '\0')) {
         procedure_go(c, FIRST_STEP, "");
-    } else if (procedure_settled(c)) {
-        c->step->task = just_clean(c, to) ? TASK_SWITCHOVER : TASK_NONE;
-        snprintf(c->step->candidate, NAME_LEN, "%s", to != NULL ? to->name : "");
-        procedure_wait(c, &c->turn, "no clean standby takes over from it");
+    } else {
+        procedure_hand_over(c, just_clean(c, to) ? to->name : NULL, "no clean standby takes over from it");
     }
 }
 

@@ -53,17 +53,12 @@ void session_switchover_next(struct procedure_call *c)
         procedure_wait(c, &c->turn, "no member has taken over from it");
     } else if (!procedure_settled(c)) {
         return; /* the primary's error may still be that of an earlier procedure */
-    } else if (primary->status->procedure_error[0] != '\0') {
-        procedure_say(c, "Failed: Switchover failed: " TEXT_CONCEALED);
-        procedure_end(c, PROCEDURE_FAILED, name);
-    } else if (primary->status->session != SESSION_LOST) {
+    } else if (primary->status->session != SESSION_LOST && primary->status->procedure_error[0] == '\0') {
         procedure_say(c, "Canceled: %s has restarted, or no longer lacks shared memory or files", name);
         procedure_end(c, PROCEDURE_CANCELED, name);
     } else {
-        c->step->task = c->view->session_successor != NULL ? TASK_SWITCHOVER : TASK_NONE;
-        snprintf(c->step->candidate, NAME_LEN, "%s", c->step->task != TASK_NONE ? c->view->session_successor : "");
         c->failing = true;
-        procedure_wait(c, &c->turn, "no standby that accepts sessions takes over from it");
+        procedure_hand_over(c, c->view->session_successor, "no standby that accepts sessions takes over from it");
     }
     INVARIANT(c, c->step->task == TASK_NONE || may_replace(c));
 }

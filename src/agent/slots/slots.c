@@ -118,6 +118,13 @@ static bool follows(const struct agent *a, const struct state_member *m)
     return p != NULL && strcmp(p->replicatefrom, a->view.name) == 0;
 }
 
+static bool in_standby_site(const struct agent *a, const struct state_member *m)
+{
+    const struct ha_peer *p = ha_view_peer(&a->view, m->name);
+
+    return p != NULL && p->standby_site;
+}
+
 /* The declared slot of this name is a member's own. */
 static bool permanent(const struct agent *a, const char *slot)
 {
@@ -165,7 +172,7 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
         want = name[0] != 0 ? add(a, wants, name) : NULL;
         if (want == NULL)
             continue;
-        want->awaited = st != NULL && !st->nofailover && !unused && !keeper;
+        want->awaited = st != NULL && !st->nofailover && !unused && !keeper && !in_standby_site(a, m);
         want->permanent = kept;
         want->unused = unused;
         want->needs_backup = needs_no_wal(&s->transition, m->name, st);

@@ -38,6 +38,11 @@ static bool rule_has(const struct sync_rule *rule, const char *name)
     return has((char(*)[NAME_LEN])(uintptr_t)rule->names, rule->names_nr, name);
 }
 
+static bool record_has(const struct state_sync *record, const char *name)
+{
+    return has((char(*)[NAME_LEN])(uintptr_t)record->standbys, record->standbys_nr, name);
+}
+
 /* Insert in order, once. */
 static void add(char names[][NAME_LEN], unsigned *n, const char *name)
 {
@@ -221,6 +226,28 @@ bool sync_agree(const struct state_sync *record, const struct sync_rule *rule)
     return record->standbys_nr == 0 || record->quorum >= least_quorum(record, rule);
 }
 
+static unsigned home_names(const struct sync_view *v, const struct sync_rule *rule)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < rule->names_nr; i++)
+        n += !rule_has(&v->remote, rule->names[i]) && strcmp(rule->names[i], SYNC_PLACEHOLDER) != 0;
+    return n;
+}
+
+/* S82. Waiting for more of the same names, or for a name that never confirms, agrees with every record that did. */
+static void require_remote(const struct sync_view *v, struct sync_rule *rule)
+{
+    unsigned home = home_names(v, rule);
+
+    if (v->site_mode != SITES_SYNCHRONOUS)
+        return;
+    if (rule->names_nr == home && v->remote_required)
+        add(rule->names, &rule->names_nr, SYNC_PLACEHOLDER);
+    if (rule->names_nr > home && rule->n <= home)
+        rule->n = home + 1;
+}
+
 /* What PostgreSQL must wait for so that the record's promises hold. */
 static void rule_of_record(const struct sync_view *v, const struct state_sync *record, struct sync_rule *ret)
 {
@@ -232,6 +259,7 @@ static void rule_of_record(const struct sync_view *v, const struct state_sync *r
         add(ret->names, &ret->names_nr, SYNC_PLACEHOLDER);
     if (v->strict && ret->n == 0)
         ret->n = 1;
+    require_remote(v, ret);
     if (ret->n == 0)
         ret->names_nr = 0;
 }
@@ -322,7 +350,7 @@ static unsigned candidates(const struct sync_view *v, const struct sync_peer *re
     unsigned n = 0, kept = 0;
 
     for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (counts(v, &v->peers[i]))
+        if (counts(v, &v->peers[i]) && (v->site_mode != SITES_STANDBY || !rule_has(&v->remote, v->peers[i].name)))
             ret[n++] = &v->peers[i];
     }
     for (unsigned i = 0; i < n; i++) {
@@ -340,6 +368,38 @@ static unsigned candidates(const struct sync_view *v, const struct sync_peer *re
     return kept;
 }
 
+/* Adds the best candidate in another site, or the best in ours. One that may be promoted comes first. */
+static void add_best(const struct sync_view *v, const struct sync_peer **list, unsigned n, bool remote,
+                     struct sync_rule *rule)
+{
+    const struct sync_peer *best = NULL;
+
+    for (unsigned i = 0; i < n; i++) {
+        if (rule_has(&v->remote, list[i]->name) == remote && (best == NULL || best->nofailover > list[i]->nofailover))
+            best = list[i];
+    }
+    if (best != NULL)
+        add(rule->names, &rule->names_nr, best->name);
+}
+
+/* S81. Listed standbys of a standby site leave only when the record would have a successor without them. Until then
+ * commits wait for them in addition. */
+static void keep_leaving(const struct sync_view *v, const struct state_sync *base, struct sync_rule *rule)
+{
+    unsigned staying = 0;
+
+    for (unsigned i = 0; i < base->standbys_nr; i++)
+        staying += rule_has(rule, base->standbys[i]);
+    if (staying > base->quorum)
+        return;
+    for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
+        if (rule_has(&v->remote, p->name) && counts(v, p) && record_has(base, p->name)) {
+            add(rule->names, &rule->names_nr, p->name);
+            rule->n++;
+        }
+    }
+}
+
 /* What PostgreSQL should wait for. */
 static void goal(const struct sync_view *v, const struct state_sync *base, struct sync_rule *ret,
                  struct sync_step *step)
@@ -347,10 +407,16 @@ static void goal(const struct sync_view *v, const struct state_sync *base, struc
     const struct sync_peer *list[MEMBERS_MAX];
     unsigned n = candidates(v, list);
     unsigned count = v->count > 0 ? (unsigned)v->count : 0;
+    bool remote;
 
     memset(ret, 0, sizeof(*ret));
     if (v->strict && count == 0)
         count = 1;
+    if (v->site_mode == SITES_SYNCHRONOUS)
+        add_best(v, list, n, true, ret);
+    remote = ret->names_nr > 0;
+    if (remote && v->mode == SYNC_ON) /* so that the loss of a host leaves the primary in its site */
+        add_best(v, list, n, false, ret);
     for (unsigned pass = 0; pass < 2; pass++) {
         for (unsigned i = 0; i < n; i++) {
             if (v->mode == SYNC_ON ? ret->names_nr < count
@@ -358,13 +424,17 @@ static void goal(const struct sync_view *v, const struct state_sync *base, struc
                 add(ret->names, &ret->names_nr, list[i]->name);
         }
     }
-    ret->n = ret->names_nr < count ? ret->names_nr : count;
-    if (ret->n == 0 && v->strict) {
+    ret->n = ret->names_nr < count || v->mode == SYNC_ON ? ret->names_nr : count;
+    require_remote(v, ret);
+    if ((ret->n == 0 && v->strict) || (!remote && v->remote_required)) {
         rule_of_record(v, base, ret);
         step->blocked = true;
     } else if (ret->n == 0) {
         ret->names_nr = 0;
+    } else if (v->site_mode == SITES_STANDBY) {
+        keep_leaving(v, base, ret);
     }
+    assert(!(remote || v->remote_required) || ret->n > home_names(v, ret)); /* S82 */
     for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++)
         assert(!p->suspect || p->waited || step->blocked || !rule_has(ret, p->name)); /* L21 */
 }

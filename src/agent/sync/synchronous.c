@@ -1,5 +1,6 @@
 #include "agent/agent_private.h"
 #include "pgquorum/eligibility.h"
+#include "pgquorum/sites.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -204,6 +205,22 @@ static void note_loaded(struct agent *a, const struct ha_view *v, bool open)
                 sync->loaded_lsn);
 }
 
+/* During a switchover to a site commits wait for two sites, but never for a site that is lost. In a primary that is
+ * about to open they also wait for a remote standby that is about to follow. */
+static void view_sites(const struct ha_view *v, bool open, struct sync_view *s)
+{
+    bool promised = v->cluster.site_mode == SITES_SYNCHRONOUS && v->cluster.home[0] != 0, follows = false;
+
+    s->site_mode = v->cluster.destination[0] != 0 ? SITES_SYNCHRONOUS : v->cluster.site_mode;
+    for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
+        if (!sites_differ(p->site, v->cluster.home))
+            continue;
+        memcpy(s->remote.names[s->remote.names_nr++], p->name, NAME_LEN);
+        follows = follows || may_follow(v, p);
+    }
+    s->remote_required = promised && (s->strict || (follows && !open));
+}
+
 static void view_init(struct agent *a, const struct ha_view *v, bool open, struct sync_view *s)
 {
     struct agent_sync *sync = &a->sync;
@@ -234,6 +251,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
     s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
                 sync->published_epoch == v->lock.epoch && !outdated;
     s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->lock.epoch;
+    view_sites(v, open, s);
     if (open) {
         view_peers(a, v, s);
         view_expected(a, v, s);
@@ -241,7 +259,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
         return;
     }
     if (v->pg->order != PG_ORDER_PROMOTE)
-        sync->follow_ms = v->pg->standby_signal ? UINT64_MAX : 0;
+        sync->follow_ms = v->pg->standby_signal || s->remote_required ? UINT64_MAX : 0;
     s->no_standby = true;
     for (unsigned i = 0; i < v->peers_nr; i++)
         s->no_standby = s->no_standby && !may_follow(v, &v->peers[i]);

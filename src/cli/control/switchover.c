@@ -1,5 +1,6 @@
 #include "cli/internal.h"
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/procedure.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -235,6 +236,37 @@ static int order_send(const struct cli *cli, const struct cluster *c, const stru
     return rv;
 }
 
+static int order_site(const struct cli *cli, const struct cluster *c, struct order *o)
+{
+    json_auto_t *arguments =
+        json_pack("{s:s, s:s*}", "site", cli_text(cli, "site"), "candidate", cli_text(cli, "candidate"));
+    int rv;
+
+    if (arguments == NULL)
+        return cli_usage_error(cli, "The names of sites and members are UTF-8.");
+    if (cli_text(cli, "scheduled") != NULL)
+        return cli_usage_error(cli, "A switchover to a site cannot be scheduled.");
+    if (order_confirm(cli, c, o) != 0)
+        return 1;
+    rv = procedure_run(cli, c, PROCEDURE_SITE_SWITCHOVER, arguments, "the switchover to the site is not complete");
+    return rv == PROCEDURE_UNAVAILABLE ? cli_error(cli, "this needs root or the API's password") : rv;
+}
+
+static int order_member(const struct cli *cli, const struct cluster *c, struct order *o)
+{
+    int rv;
+
+    if (order_candidate(cli, c, o) != 0 || order_unfenced(cli, c, o) != 0)
+        return 1;
+    warn_of_candidates(cli, c, o);
+    if (order_data_loss(cli, c, o) != 0)
+        return 1;
+    rv = o->failover ? 0 : when_ask(cli, c, "switchover", o->scheduled, sizeof(o->scheduled));
+    if (rv == 0)
+        rv = order_confirm(cli, c, o);
+    return rv == 0 ? order_send(cli, c, o) : rv;
+}
+
 static int order_run(struct cli *cli, bool failover)
 {
     const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
@@ -250,19 +282,7 @@ static int order_run(struct cli *cli, bool failover)
     if (rv == 0)
         rv = order_leader(cli, &c, &order);
     if (rv == 0)
-        rv = order_candidate(cli, &c, &order);
-    if (rv == 0)
-        rv = order_unfenced(cli, &c, &order);
-    if (rv == 0)
-        warn_of_candidates(cli, &c, &order);
-    if (rv == 0)
-        rv = order_data_loss(cli, &c, &order);
-    if (rv == 0 && !order.failover)
-        rv = when_ask(cli, &c, "switchover", order.scheduled, sizeof(order.scheduled));
-    if (rv == 0)
-        rv = order_confirm(cli, &c, &order);
-    if (rv == 0)
-        rv = order_send(cli, &c, &order);
+        rv = !failover && cli_text(cli, "site") != NULL ? order_site(cli, &c, &order) : order_member(cli, &c, &order);
     cluster_close(&c);
     if (rv == 0)
         rv = cluster_find(cli, name, &c);

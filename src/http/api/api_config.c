@@ -108,6 +108,16 @@ static bool notify_refused(const json_t *before, json_t *section, char errmsg[ER
     return true;
 }
 
+/* A standby cluster has neither promise. A document that is in this state already can still be changed. */
+static bool site_mode_refused(const struct dynconf *now, const struct dynconf *next, char errmsg[ERRMSG_LEN])
+{
+    if (next->site_mode != SITES_SYNCHRONOUS || next->sync_mode != SYNC_OFF || next->standby_cluster != NULL ||
+        (now->site_mode == SITES_SYNCHRONOUS && now->sync_mode == SYNC_OFF))
+        return false;
+    errmsg_set(errmsg, "site_mode: synchronous needs synchronous_mode quorum or on; change both keys together");
+    return true;
+}
+
 int config_refusal(const struct http_request *r, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
 {
     const struct http *h = r->http;
@@ -137,6 +147,7 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
         return rv == ERR_INVALID ? 400 : 500;
     }
     if (ttl_refused(h, before, &parsed, errmsg) || notify_refused(before, json_given(next, "notify"), errmsg) ||
+        site_mode_refused(agent_dynconf(h->agent), &parsed, errmsg) ||
         (!query_flag(r->query, "no_check") &&
          member_rules_lock_out(h->config, agent_state(h->agent), json_object_get(before, "postgresql"),
                                parsed.postgresql, errmsg)))

@@ -62,6 +62,7 @@ static const char *impossible(struct http *h, const struct order *o, const struc
     bool sync_on = agent_dynconf(h->agent)->sync_mode == SYNC_ON;
     unsigned considered_nr = 0;
     bool good = false;
+    struct ha_peer named;
 
     if (o->leader[0] != 0 &&
         (lock_of(h)->phase == LOCK_FREE || strcmp(lock_of(h)->holder, o->leader) != 0))
@@ -71,6 +72,9 @@ static const char *impossible(struct http *h, const struct order *o, const struc
                "lease ends; repeat without it";
     if (o->unfenced[0] != 0 && strcmp(lock_of(h)->holder, o->unfenced) != 0)
         return "unfenced must name the holder of the lock";
+    candidate_named(&f->view, o->candidate, &named);
+    if (!o->failover && named.standby_site)
+        return "%s is not possible: the candidate is in a standby site; use `pgquorum switchover --site`";
     if (o->candidate[0] != 0 && strcmp(o->action, "switchover") == 0 && sync_on &&
         !in_sync(&agent_state(h->agent)->sync, o->candidate))
         return "candidate name does not match with sync_standby";

@@ -28,3 +28,17 @@ enum site_mode sites_mode(const struct state *s, const struct dynconf *d)
 {
     return sites_usable(s, d) ? d->site_mode : SITES_LABELS;
 }
+
+bool sites_differ(const char *a, const char *b)
+{
+    return a[0] != 0 && b[0] != 0 && strcmp(a, b) != 0;
+}
+
+bool sites_commits_survive(const struct state *s, const char *site)
+{
+    unsigned outside = 0;
+
+    for (unsigned i = 0; i < s->sync.standbys_nr; i++)
+        outside += sites_differ(site_of(s, s->sync.standbys[i]), site);
+    return s->sync.active && (outside > s->sync.quorum || sites_differ(site_of(s, s->sync.primary), site));
+}

@@ -1,0 +1,70 @@
+/* What its site means for a member: whether it may lead, and from whom it streams (docs/sites.md). */
+
+#include "decide_private.h"
+#include "pgquorum/sites.h"
+#include "pgquorum/upstream.h"
+
+#include <assert.h>
+#include <string.h>
+
+enum { NEAR_BYTES = 64 << 20 }; /* half the default of wal_keep_size */
+
+/* S81. A listed member may be the only one with every commit, so it keeps its rights until it has left the set. */
+void candidate_place(const struct ha_view *v, struct ha_peer *p)
+{
+    bool moving = v->cluster.destination[0] != 0;
+
+    p->away = v->cluster.site_mode != SITES_LABELS && sites_differ(p->site, v->cluster.home);
+    p->standby_site = p->away && v->cluster.site_mode == SITES_STANDBY && !moving && !p->in_sync;
+}
+
+bool ha_view_destined(const struct ha_view *v, const char *name, const char *site)
+{
+    return site[0] != 0 && strcmp(site, v->cluster.destination) == 0 &&
+           (v->cluster.destined[0] == 0 || strcmp(name, v->cluster.destined) == 0);
+}
+
+static bool streams_from(const struct ha_peer *p, const char *name)
+{
+    return p->streaming && strcmp(p->upstream, name) == 0;
+}
+
+static bool may_cascade(const struct ha_peer *p)
+{
+    return p->standby_site && !p->nostream && p->replicatefrom[0] == 0;
+}
+
+/* Of two members that stream over the link, the first by name stays there. A member that is far behind or ahead of
+ * the relay would find its WAL gone there, or wait for it. */
+static bool relays_for(const struct ha_view *v, const struct ha_peer *relay, const struct ha_peer *p)
+{
+    bool near = relay->lsn < p->lsn + NEAR_BYTES && p->lsn < relay->lsn + NEAR_BYTES && relay->timeline == p->timeline;
+
+    if (relay == p || strcmp(relay->site, p->site) != 0 || !relay->fresh || !relay->running || relay->damaged ||
+        !streams_from(relay, v->lock.holder) || (relay->obstacles & OBSTACLE_BIT(OBSTACLE_STOPPING)) != 0)
+        return false;
+    if (streams_from(p, v->lock.holder) && strcmp(p->name, relay->name) < 0)
+        return false;
+    return near || streams_from(p, relay->name);
+}
+
+/* L26 */
+void ha_assign_relays(struct ha_view *v, struct ha_peer *self)
+{
+    struct ha_peer *members[MEMBERS_MAX + 1];
+    unsigned n = 0;
+
+    for (unsigned i = 0; i <= v->peers_nr; i++) {
+        members[n] = i < v->peers_nr ? &v->peers[i] : self;
+        n += may_cascade(members[n]);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        char *from = members[i]->replicatefrom;
+
+        for (unsigned k = 0; k < n; k++) {
+            if (relays_for(v, members[k], members[i]) && (from[0] == 0 || strcmp(members[k]->name, from) < 0))
+                memcpy(from, members[k]->name, NAME_LEN);
+        }
+        assert(strcmp(from, members[i]->name) != 0);
+    }
+}

@@ -247,10 +247,7 @@ static void test_mode_is_switched_on(void **unused)
         struct sim_node *primary = start(300 + seed, "eeeww", SITES_LABELS, seed % 2 ? SYNC_ON : SYNC_QUORUM, false);
         unsigned home = site_nodes(primary) & ~(1u << primary->index);
 
-        if (site_nodes(primary) != sim.setup.east) {
-            sim_close(&sim); /* two voters cannot lose one */
-            continue;
-        }
+        assert_int_equal(site_nodes(primary), sim.setup.east);
         for (unsigned i = 0; i < sim.nodes_nr; i++) {
             if (home >> i & 1)
                 sim_lose_site(&sim, 1u << i, SETTLE_MS);
@@ -258,8 +255,8 @@ static void test_mode_is_switched_on(void **unused)
         run(SETTLE_MS);
         heal();
         assert_true(state_sync_has(state(), "n4") || state_sync_has(state(), "n5"));
-        assert_true(sim_configure(primary, "{\"site_mode\": \"standby\"}"));
-        run(seed * seed * 4);
+        assert_true(sim_configure(sim_raft_leader(&sim), "{\"site_mode\": \"standby\"}"));
+        run(100 + seed * seed * 2);
         sim_power_off(primary);
         await_successor(primary);
         heal();
@@ -306,6 +303,12 @@ static void test_link_is_lost(void **unused)
         run(FAILOVER_MS);
         assert_int_equal(commits_flow(), !strict);
         assert_int_equal(sites_commits_survive(state(), sites_home(state())), strict);
+        if (strict) {
+            primary = sim_primary(&sim);
+            sim_lose_site(&sim, site_nodes(primary), 0);
+            if (seed >= 4) /* the witness reaches the other site */
+                await_successor(primary);
+        }
         finish();
     }
 }

@@ -16,6 +16,7 @@
 enum { HURRY_MS = 100, SETTLE_MS = 5000 };
 enum { EXPECTED_MS = 15000 }; /* for the standby of a major upgrade to start */
 enum { FOLLOW_MS = 3000 };    /* for a standby to be compared with a new primary, and to stream from it */
+enum { APART_MS = 1200 };     /* more than the time between two statuses */
 
 static bool holds(const struct ha_view *v)
 {
@@ -221,6 +222,23 @@ static void view_sites(const struct ha_view *v, bool open, struct sync_view *s)
     s->remote_required = promised && (s->strict || (follows && !open));
 }
 
+/* A lost link silences the remote standbys a moment apart. Strict mode keeps the set as it is then, since a set that is
+ * half changed would prove nothing if this site were lost next. */
+static void view_link(const struct ha_view *v, struct sync_view *s)
+{
+    uint64_t lost_ms = 0;
+
+    for (const struct ha_peer *p = v->peers; s->remote_required && p < v->peers + v->peers_nr; p++) {
+        if (p->away && p->in_sync && p->silent_ms <= v->now_ms && p->silent_ms > lost_ms)
+            lost_ms = p->silent_ms;
+    }
+    for (struct sync_peer *p = s->peers; lost_ms != 0 && p < s->peers + s->peers_nr; p++) {
+        const struct ha_peer *peer = ha_view_peer(v, p->name);
+
+        p->usable = p->usable && (!peer->away || peer->silent_ms > lost_ms + APART_MS);
+    }
+}
+
 static void view_init(struct agent *a, const struct ha_view *v, bool open, struct sync_view *s)
 {
     struct agent_sync *sync = &a->sync;
@@ -255,6 +273,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
     if (open) {
         view_peers(a, v, s);
         view_expected(a, v, s);
+        view_link(v, s);
         view_confirming(a, v, s);
         return;
     }

@@ -521,11 +521,15 @@ static const char *members_silent(const struct dcs_members *m, const struct engi
     return NULL;
 }
 
-/* The Raft leader cannot remove its own vote. The engine's choice of a successor may be about to lose its vote too. */
+/* The Raft leader cannot remove its own vote. The engine's choice of a successor may be about to lose its vote too.
+ * True also if the holder is lost: nothing is proposed during a transfer, so its lock would never be revoked. */
 static bool members_pass_to_holder(const struct dcs_members *m)
 {
     uint64_t id = state_find_member(m->state, m->state->lock.holder)->node_id;
+    const struct peer_info *peer = peers_find(m->peers, id);
 
+    if (peer == NULL || !peer->connected)
+        return true;
     return engine_configuration_votes(engine_latest_configuration(*m->engine), id) &&
            engine_transfer(*m->engine, id) == 0;
 }

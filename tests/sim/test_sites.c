@@ -149,8 +149,8 @@ static void finish(void)
 static struct sim_node *await_successor(const struct sim_node *former)
 {
     run(FAILOVER_MS);
-    assert_non_null(sim_primary(&sim));
-    assert_ptr_not_equal(sim_primary(&sim), former);
+    if (sim_primary(&sim) == NULL || sim_primary(&sim) == former)
+        fail_msg("seed %u: no member has taken over", (unsigned)sim.setup.seed);
     return sim_primary(&sim);
 }
 

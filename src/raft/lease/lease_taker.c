@@ -187,7 +187,10 @@ static enum taker_todo run_ask(struct lease_taker *t, const struct lease_voter *
                                const struct state *s, const uint64_t *voters, unsigned voters_nr,
                                uint64_t self_id, uint64_t now_ms)
 {
+    const struct state_member *holder = state_find_member(s, s->lock.holder);
     unsigned majority = voters_nr / 2 + 1, holding = 0;
+    /* Without the link between two sites, only the voter in the third place answers for the holder's side. */
+    unsigned enough = holder != NULL && holder->site[0] != 0 ? 1 : majority;
     uint64_t target;
 
     if (t->phase != TAKER_ASK || t->epoch != s->lock.epoch)
@@ -205,8 +208,7 @@ static enum taker_todo run_ask(struct lease_taker *t, const struct lease_voter *
         t->due_ms = UINT64_MAX;
         return TAKER_PROPOSE_SEAL;
     }
-    if (hearing(t, s, voters, voters_nr, self_id, &target) >= majority &&
-        transfer_due(t, s, now_ms)) {
+    if (hearing(t, s, voters, voters_nr, self_id, &target) >= enough && transfer_due(t, s, now_ms)) {
         t->transfer_ms = now_ms == 0 ? 1 : now_ms;
         t->target = target;
         t->due_ms = ask_again_ms(t);

@@ -154,17 +154,13 @@ int log_reconfigure(struct log *log, const struct log_config *cfg, char *errmsg)
 
     if (cfg == NULL)
         cfg = &defaults;
-    if (log_format_set(&log->format, cfg) != 0) {
-        errmsg_set(errmsg, "%s", err_text(ERR_NOMEM));
-        return ERR_NOMEM;
-    }
+    if (log_format_set(&log->format, cfg) != 0)
+        return errmsg_fail(ERR_NOMEM, errmsg, "%s", err_text(ERR_NOMEM));
     if (!same_file(log, cfg)) {
         if (cfg->dir != NULL) {
             dir = strdup(cfg->dir);
-            if (dir == NULL) {
-                errmsg_set(errmsg, "%s", err_text(ERR_NOMEM));
-                return ERR_NOMEM;
-            }
+            if (dir == NULL)
+                return errmsg_fail(ERR_NOMEM, errmsg, "%s", err_text(ERR_NOMEM));
             file = log_file_open(dir, cfg->file_num, cfg->file_size, cfg->file_mode, errmsg);
             if (file == NULL) {
                 free(dir);
@@ -202,10 +198,8 @@ struct log *log_new(const struct log_config *cfg, char *errmsg)
     struct log *log = calloc(1, sizeof(*log));
 
     tzset(); /* reads its file now, not at the first line */
-    if (log == NULL) {
-        errmsg_set(errmsg, "%s", err_text(ERR_NOMEM));
-        return NULL;
-    }
+    if (log == NULL)
+        return errmsg_fail(NULL, errmsg, "%s", err_text(ERR_NOMEM));
     for (int i = 0; i < LOG_SOURCES; i++)
         buf_init(&log->recent[i], LOG_RECENT_BYTES + LOG_RECENT_BYTES / 4);
     log->journal = stderr_is_journal();

@@ -143,10 +143,8 @@ struct log_file *log_file_open(const char *dir, unsigned file_num, uint64_t file
     struct stat st;
     int rv;
 
-    if (file == NULL) {
-        errmsg_set(errmsg, "%s", err_text(ERR_NOMEM));
-        return NULL;
-    }
+    if (file == NULL)
+        return errmsg_fail(NULL, errmsg, "%s", err_text(ERR_NOMEM));
     file->file_num = file_num;
     file->file_size = file_size;
     file->mode = mode;

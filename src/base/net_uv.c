@@ -1016,18 +1016,14 @@ static int listen_text(const char *bind_addr, int rv, char *errmsg)
 {
     switch (rv) {
     case UV_EADDRINUSE:
-        errmsg_set(errmsg, "cannot listen on %s: the port is in use by another program", bind_addr);
-        return ERR_EXISTS;
+        return errmsg_fail(ERR_EXISTS, errmsg, "cannot listen on %s: the port is in use by another program", bind_addr);
     case UV_EADDRNOTAVAIL:
-        errmsg_set(errmsg, "cannot listen on %s: this host has no such address (raft.bind_addr)",
-                   bind_addr);
-        return ERR_INVALID;
+        return errmsg_fail(ERR_INVALID, errmsg, "cannot listen on %s: this host has no such address (raft.bind_addr)",
+                           bind_addr);
     case UV_ENOMEM:
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     default:
-        errmsg_set(errmsg, "cannot listen on %s: %s", bind_addr, uv_strerror(rv));
-        return ERR_IO;
+        return errmsg_fail(ERR_IO, errmsg, "cannot listen on %s: %s", bind_addr, uv_strerror(rv));
     }
 }
 
@@ -1040,13 +1036,10 @@ static int listen_address(struct net_uv *net, const char *bind_addr, struct sock
 
     if (*listening == LISTENERS_MAX)
         return 0;
-    if (net->tls == NULL && !is_loopback(address)) {
-        errmsg_set(errmsg,
-                   "cannot listen on %s: nodes on other hosts need raft.password or raft.certfile; "
-                   "without them only loopback addresses are allowed",
-                   bind_addr);
-        return ERR_AUTH;
-    }
+    if (net->tls == NULL && !is_loopback(address))
+        return errmsg_fail(ERR_AUTH, errmsg,
+                           "cannot listen on %s: nodes on other hosts need raft.password or raft.certfile; "
+                           "without them only loopback addresses are allowed", bind_addr);
     rv = listen_on(net, address);
     if (rv == 0) {
         ++*listening;
@@ -1065,11 +1058,9 @@ static int listen_all(struct net_uv *net, const char *bind_addr, char *errmsg)
     unsigned port, listening = 0;
     int rv, last_rv = UV_EADDRNOTAVAIL;
 
-    if (address_split(bind_addr, host, &port) != 0) {
-        errmsg_set(errmsg, "\"%s\" is not an address (host:port, [IPv6]:port or *:port)",
-                   bind_addr);
-        return ERR_INVALID;
-    }
+    if (address_split(bind_addr, host, &port) != 0)
+        return errmsg_fail(ERR_INVALID, errmsg, "\"%s\" is not an address (host:port, [IPv6]:port or *:port)",
+                           bind_addr);
     if (host[0] == 0 || strcmp(host, "*") == 0) {
         uv_ip6_addr("::", (int)port, (struct sockaddr_in6 *)(void *)&numeric);
         rv = listen_address(net, bind_addr, (struct sockaddr *)&numeric, &listening, &last_rv,
@@ -1084,10 +1075,8 @@ static int listen_all(struct net_uv *net, const char *bind_addr, char *errmsg)
                             errmsg);
     } else {
         rv = uv_getaddrinfo(net->loop, &resolve, NULL, host, NULL, &hints);
-        if (rv != 0) {
-            errmsg_set(errmsg, "cannot listen on %s: %s", bind_addr, uv_strerror(rv));
-            return ERR_INVALID;
-        }
+        if (rv != 0)
+            return errmsg_fail(ERR_INVALID, errmsg, "cannot listen on %s: %s", bind_addr, uv_strerror(rv));
         for (struct addrinfo *at = resolve.addrinfo; at != NULL && rv == 0; at = at->ai_next) {
             set_port(at->ai_addr, port);
             rv = listen_address(net, bind_addr, at->ai_addr, &listening, &last_rv, errmsg);
@@ -1105,10 +1094,8 @@ int net_uv_new(uv_loop_t *loop, const struct net_uv_config *cfg, struct net_uv *
     struct net_uv *net = calloc(1, sizeof *net);
     int rv;
 
-    if (net == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (net == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     net->loop = loop;
     net->tls = cfg->tls;
     net->clock = *cfg->clock;
@@ -1140,10 +1127,9 @@ int net_uv_listen(struct net_uv *net, const char *bind_addr, char *errmsg)
     int rv;
 
     if (address_split(bind_addr, host, &port) == 0 && host[0] != 0 && strcmp(host, "*") != 0 &&
-        !numeric_address(host, port, &numeric)) {
-        errmsg_set(errmsg, "%s is a host name, which is resolved only at startup: restart pgquorum", bind_addr);
-        return ERR_INVALID;
-    }
+        !numeric_address(host, port, &numeric))
+        return errmsg_fail(ERR_INVALID, errmsg,
+                           "%s is a host name, which is resolved only at startup: restart pgquorum", bind_addr);
     net->moving = true;
     rv = listen_all(net, bind_addr, errmsg);
     net->moving = false;

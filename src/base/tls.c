@@ -180,8 +180,7 @@ static int context_new(enum tls_kind kind, struct tls_context **ret, char *errms
 err_after_alloc:
     tls_context_free(c);
 err:
-    errmsg_set(errmsg, "TLS cannot be set up: %s", openssl_text());
-    return ERR_NOMEM;
+    return errmsg_fail(ERR_NOMEM, errmsg, "TLS cannot be set up: %s", openssl_text());
 }
 
 void tls_context_free(struct tls_context *c)
@@ -228,24 +227,17 @@ static int load_certificate(struct tls_context *c, const struct tls_files *f, ch
     const char *keyfile = f->keyfile == NULL ? f->certfile : f->keyfile;
     const char *password = f->keyfile_password != NULL ? f->keyfile_password : "";
 
-    if (SSL_CTX_use_certificate_chain_file(c->ctx, f->certfile) != 1) {
-        errmsg_set(errmsg, "cannot read the certificate %s: %s", f->certfile, openssl_text());
-        return ERR_INVALID;
-    }
+    if (SSL_CTX_use_certificate_chain_file(c->ctx, f->certfile) != 1)
+        return errmsg_fail(ERR_INVALID, errmsg, "cannot read the certificate %s: %s", f->certfile, openssl_text());
     /* OpenSSL takes this as the password, and would ask on the terminal without one. */
     SSL_CTX_set_default_passwd_cb_userdata(c->ctx, (void *)(uintptr_t)password);
-    if (SSL_CTX_use_PrivateKey_file(c->ctx, keyfile, SSL_FILETYPE_PEM) != 1) {
-        errmsg_set(errmsg, "cannot read the key %s%s: %s", keyfile,
-                   f->keyfile_password == NULL ? " (no password is given for it)" : "",
-                   openssl_text());
-        return ERR_INVALID;
-    }
+    if (SSL_CTX_use_PrivateKey_file(c->ctx, keyfile, SSL_FILETYPE_PEM) != 1)
+        return errmsg_fail(ERR_INVALID, errmsg, "cannot read the key %s%s: %s", keyfile,
+                           f->keyfile_password == NULL ? " (no password is given for it)" : "", openssl_text());
     SSL_CTX_set_default_passwd_cb_userdata(c->ctx, NULL);
-    if (SSL_CTX_check_private_key(c->ctx) != 1) {
-        errmsg_set(errmsg, "the key %s does not belong to the certificate %s", keyfile,
-                   f->certfile);
-        return ERR_INVALID;
-    }
+    if (SSL_CTX_check_private_key(c->ctx) != 1)
+        return errmsg_fail(ERR_INVALID, errmsg, "the key %s does not belong to the certificate %s", keyfile,
+                           f->certfile);
     note_file(c, f->certfile, &c->facts.certificate);
     common_name(SSL_CTX_get0_certificate(c->ctx), c->facts.name, sizeof c->facts.name);
     return 0;
@@ -255,10 +247,8 @@ static int load_ca(struct tls_context *c, const char *cafile, char *errmsg)
 {
     STACK_OF(X509_NAME) * names;
 
-    if (SSL_CTX_load_verify_locations(c->ctx, cafile, NULL) != 1) {
-        errmsg_set(errmsg, "cannot read the CA certificates %s: %s", cafile, openssl_text());
-        return ERR_INVALID;
-    }
+    if (SSL_CTX_load_verify_locations(c->ctx, cafile, NULL) != 1)
+        return errmsg_fail(ERR_INVALID, errmsg, "cannot read the CA certificates %s: %s", cafile, openssl_text());
     if (c->kind == TLS_CLIENT)
         return 0;
     note_file(c, cafile, &c->facts.ca);
@@ -423,10 +413,8 @@ int tls_peer_psk_accept(struct tls_context *c, const char *password, const char 
 {
     assert(c->kind == TLS_PSK);
     assert(c->accepted.session == NULL);
-    if (psk_session_new(c, password, scope, &c->accepted) != 0) {
-        errmsg_set(errmsg, "the second shared secret cannot be used: %s", openssl_text());
-        return ERR_INVALID;
-    }
+    if (psk_session_new(c, password, scope, &c->accepted) != 0)
+        return errmsg_fail(ERR_INVALID, errmsg, "the second shared secret cannot be used: %s", openssl_text());
     SSL_CTX_set_client_hello_cb(c->ctx, psk_hello_cb, c);
     return 0;
 }
@@ -470,10 +458,8 @@ static int context_with_files(enum tls_kind kind, const struct tls_files *files,
         rv = load_certificate(c, files, errmsg);
     if (rv == 0 && files->cafile != NULL)
         rv = load_ca(c, files->cafile, errmsg);
-    if (rv == 0 && ciphers != NULL && SSL_CTX_set_cipher_list(c->ctx, ciphers) != 1) {
-        errmsg_set(errmsg, "ciphers: OpenSSL knows none of \"%s\"", ciphers);
-        rv = ERR_INVALID;
-    }
+    if (rv == 0 && ciphers != NULL && SSL_CTX_set_cipher_list(c->ctx, ciphers) != 1)
+        rv = errmsg_fail(ERR_INVALID, errmsg, "ciphers: OpenSSL knows none of \"%s\"", ciphers);
     if (rv != 0) {
         tls_context_free(c);
         return rv;
@@ -485,10 +471,8 @@ static int context_with_files(enum tls_kind kind, const struct tls_files *files,
 
 int tls_peer_mutual_new(const struct tls_files *files, struct tls_context **ret_context, char *errmsg)
 {
-    if (files->certfile == NULL || files->cafile == NULL) {
-        errmsg_set(errmsg, "TLS between nodes needs both raft.certfile and raft.cafile");
-        return ERR_INVALID;
-    }
+    if (files->certfile == NULL || files->cafile == NULL)
+        return errmsg_fail(ERR_INVALID, errmsg, "TLS between nodes needs both raft.certfile and raft.cafile");
     return context_with_files(TLS_MUTUAL, files, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL, ret_context,
                               errmsg);
 }
@@ -503,14 +487,10 @@ int tls_server_new(const struct tls_files *files, enum tls_verify verify, const 
     };
 
     assert((unsigned)verify <= TLS_VERIFY_REQUIRED);
-    if (files->certfile == NULL) {
-        errmsg_set(errmsg, "an HTTPS server needs a certfile");
-        return ERR_INVALID;
-    }
-    if (verify != TLS_VERIFY_NONE && files->cafile == NULL) {
-        errmsg_set(errmsg, "verify_client needs a cafile");
-        return ERR_INVALID;
-    }
+    if (files->certfile == NULL)
+        return errmsg_fail(ERR_INVALID, errmsg, "an HTTPS server needs a certfile");
+    if (verify != TLS_VERIFY_NONE && files->cafile == NULL)
+        return errmsg_fail(ERR_INVALID, errmsg, "verify_client needs a cafile");
     return context_with_files(TLS_SERVER, files, modes[verify], ciphers, ret_context, errmsg);
 }
 
@@ -630,16 +610,13 @@ static int tls_fail(struct tls *tls)
     if (text == NULL)
         text = "connection damaged";
     if (tls->in.failed || tls->out.failed) {
-        errmsg_set(tls->errmsg, "out of memory");
-        rv = ERR_NOMEM;
+        rv = errmsg_fail(ERR_NOMEM, tls->errmsg, "out of memory");
     } else if (tls->established && !alert) {
-        errmsg_set(tls->errmsg, "damaged TLS stream: %s", text);
-        rv = ERR_MALFORMED;
+        rv = errmsg_fail(ERR_MALFORMED, tls->errmsg, "damaged TLS stream: %s", text);
     } else if (reason == SSL_R_WRONG_VERSION_NUMBER || reason == SSL_R_HTTP_REQUEST ||
                reason == SSL_R_UNSUPPORTED_PROTOCOL || reason == SSL_R_HTTPS_PROXY_REQUEST ||
                reason == SSL_R_UNKNOWN_PROTOCOL || reason == SSL_R_BAD_RECORD_TYPE) {
-        errmsg_set(tls->errmsg, "%s", not_tls_text(tls));
-        rv = ERR_MALFORMED;
+        rv = errmsg_fail(ERR_MALFORMED, tls->errmsg, "%s", not_tls_text(tls));
     } else if (tls->guest) {
         errmsg_set(tls->errmsg, "its join token is not one of this cluster");
     } else if (tls->context->kind == TLS_PSK && alert) {
@@ -663,8 +640,7 @@ static int tls_fail(struct tls *tls)
     } else if (alert) {
         errmsg_set(tls->errmsg, "the other end refuses the connection: %s", text);
     } else {
-        errmsg_set(tls->errmsg, "TLS handshake failed: %s", text);
-        rv = ERR_MALFORMED;
+        rv = errmsg_fail(ERR_MALFORMED, tls->errmsg, "TLS handshake failed: %s", text);
     }
     ERR_clear_error();
     return rv;
@@ -678,8 +654,7 @@ static int tls_handshake(struct tls *tls)
         return SSL_get_error(tls->ssl, rv) == SSL_ERROR_WANT_READ ? 0 : tls_fail(tls);
     if (tls->context->kind == TLS_PSK && !SSL_session_reused(tls->ssl)) {
         tls->failed = true;
-        errmsg_set(tls->errmsg, "peer does not know the shared secret (" TEXT_SECRET_KEY ")");
-        return ERR_AUTH;
+        return errmsg_fail(ERR_AUTH, tls->errmsg, "peer does not know the shared secret (" TEXT_SECRET_KEY ")");
     }
     tls->established = true;
     note_peer(tls);
@@ -722,8 +697,7 @@ int tls_read(struct tls *tls, void *bytes, size_t max, size_t *ret_len)
     case SSL_ERROR_WANT_READ:
         return 0;
     case SSL_ERROR_ZERO_RETURN:
-        errmsg_set(tls->errmsg, "the other end closed the connection");
-        return ERR_CONN;
+        return errmsg_fail(ERR_CONN, tls->errmsg, "the other end closed the connection");
     default:
         return tls_fail(tls);
     }

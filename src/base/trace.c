@@ -44,10 +44,8 @@ struct trace *trace_new(const char *path, const char *node, const struct port_cl
 {
     struct trace *t = calloc(1, sizeof *t);
 
-    if (t == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return NULL;
-    }
+    if (t == NULL)
+        return errmsg_fail(NULL, errmsg, "out of memory");
     t->fd = -1;
     buf_init(&t->node, 1024);
     buf_init(&t->line, LINE_LEN_MAX);

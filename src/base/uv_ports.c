@@ -209,10 +209,8 @@ int ports_fs_open(const char *dir, struct port_fs *ret, char *errmsg)
     struct ports_fs *fs = malloc(sizeof *fs);
     int rv;
 
-    if (fs == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (fs == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     rv = make_directories(dir);
     if (rv < 0) {
         errmsg_set(errmsg, "cannot create directory %s: %s", dir, strerror(-rv));

@@ -93,16 +93,12 @@ static int client_certificate(SSL_CTX *ctx, const struct http_client_config *cfg
         return 0;
     /* OpenSSL takes this as the password, and would ask on the terminal without one. */
     SSL_CTX_set_default_passwd_cb_userdata(ctx, (void *)(uintptr_t)password);
-    if (SSL_CTX_use_certificate_chain_file(ctx, cfg->certfile) != 1) {
-        errmsg_set(errmsg, "client certificate %s: %s", cfg->certfile,
-                   tls_words(words, sizeof(words)));
-        return ERR_INVALID;
-    }
-    if (SSL_CTX_use_PrivateKey_file(ctx, keyfile, SSL_FILETYPE_PEM) != 1) {
-        errmsg_set(errmsg, "key of the client certificate %s: %s", keyfile,
-                   tls_words(words, sizeof(words)));
-        return ERR_INVALID;
-    }
+    if (SSL_CTX_use_certificate_chain_file(ctx, cfg->certfile) != 1)
+        return errmsg_fail(ERR_INVALID, errmsg, "client certificate %s: %s", cfg->certfile,
+                           tls_words(words, sizeof(words)));
+    if (SSL_CTX_use_PrivateKey_file(ctx, keyfile, SSL_FILETYPE_PEM) != 1)
+        return errmsg_fail(ERR_INVALID, errmsg, "key of the client certificate %s: %s", keyfile,
+                           tls_words(words, sizeof(words)));
     SSL_CTX_set_default_passwd_cb_userdata(ctx, NULL);
     return 0;
 }
@@ -129,10 +125,8 @@ static int client_tls(struct http_client *c, const struct http_client_config *cf
     char words[256];
 
     c->ssl_ctx = SSL_CTX_new(TLS_client_method());
-    if (c->ssl_ctx == NULL) {
-        errmsg_set(errmsg, "TLS: %s", tls_words(words, sizeof(words)));
-        return ERR_NOMEM;
-    }
+    if (c->ssl_ctx == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "TLS: %s", tls_words(words, sizeof(words)));
     SSL_CTX_set_min_proto_version(c->ssl_ctx, TLS1_2_VERSION);
     SSL_CTX_set_mode(c->ssl_ctx,
                      SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
@@ -140,10 +134,8 @@ static int client_tls(struct http_client *c, const struct http_client_config *cf
      * whole. */
     SSL_CTX_set_options(c->ssl_ctx, SSL_OP_IGNORE_UNEXPECTED_EOF);
     SSL_CTX_set_verify(c->ssl_ctx, cfg->insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, verify_cb);
-    if (cfg->cacert != NULL && SSL_CTX_load_verify_locations(c->ssl_ctx, cfg->cacert, NULL) != 1) {
-        errmsg_set(errmsg, "CA certificate %s: %s", cfg->cacert, tls_words(words, sizeof(words)));
-        return ERR_INVALID;
-    }
+    if (cfg->cacert != NULL && SSL_CTX_load_verify_locations(c->ssl_ctx, cfg->cacert, NULL) != 1)
+        return errmsg_fail(ERR_INVALID, errmsg, "CA certificate %s: %s", cfg->cacert, tls_words(words, sizeof(words)));
     /* The system's directory is searched when a certificate is met; its one big file takes longer
      * to read than a whole command. */
     if (cfg->cacert == NULL && !cfg->insecure) {

@@ -122,8 +122,8 @@ int backup_settings_parse(const json_t *section, struct backup_settings *ret, ch
     for (const struct key *key = keys; key < keys + sizeof(keys) / sizeof(keys[0]); key++) {
         if (parse_key(key, json_given(section, key->name), (char *)ret + key->at))
             continue;
-        errmsg_set(errmsg, "backup.%s: expected %s", key->name, key->expected != NULL ? key->expected : "one line");
-        return ERR_INVALID;
+        return errmsg_fail(ERR_INVALID, errmsg, "backup.%s: expected %s", key->name,
+                           key->expected != NULL ? key->expected : "one line");
     }
     wrong = derive(ret);
     if (wrong != NULL)

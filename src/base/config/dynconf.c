@@ -224,10 +224,8 @@ static int parse_sync_mode(struct dynconf *d, char *errmsg)
     const json_t *value = json_given(d->document, "synchronous_mode");
     bool quorum = json_is_string(value) && strcasecmp(json_string_value(value), "quorum") == 0, on = false;
 
-    if (value != NULL && !quorum && !value_parse_bool(value, &on)) {
-        errmsg_set(errmsg, "synchronous_mode: expected on, off or quorum");
-        return ERR_INVALID;
-    }
+    if (value != NULL && !quorum && !value_parse_bool(value, &on))
+        return errmsg_fail(ERR_INVALID, errmsg, "synchronous_mode: expected on, off or quorum");
     d->sync_mode = quorum ? SYNC_QUORUM : on ? SYNC_ON
                                              : SYNC_OFF;
     return 0;
@@ -242,8 +240,7 @@ static int parse_site_mode(struct dynconf *d, char *errmsg)
             member_is(d->document, "site_mode", site_mode_names[d->site_mode]))
             return 0;
     }
-    errmsg_set(errmsg, "site_mode: expected labels, standby or synchronous");
-    return ERR_INVALID;
+    return errmsg_fail(ERR_INVALID, errmsg, "site_mode: expected labels, standby or synchronous");
 }
 
 /* "[DAY[,DAY]... ]HH:MM-HH:MM". It may end on the next day. */
@@ -261,8 +258,8 @@ static int parse_window(struct dynconf *d, char *errmsg)
     }
     if (value == NULL || d->window.length_s > 0)
         return 0;
-    errmsg_set(errmsg, "maintenance_window: expected days and times in UTC, such as \"Sat,Sun 03:00-05:00\"");
-    return ERR_INVALID;
+    return errmsg_fail(ERR_INVALID, errmsg,
+                       "maintenance_window: expected days and times in UTC, such as \"Sat,Sun 03:00-05:00\"");
 }
 
 static bool slot_name_valid(const char *name)
@@ -394,18 +391,14 @@ static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
 
     for (size_t i = 0; i < 3 && (value == NULL || json_object_size(value) == 0); i++) {
         value = json_given(d->document, keys[i]);
-        if (value != NULL && !json_is_object(value)) {
-            errmsg_set(errmsg, "%s: expected a map of slot names", keys[i]);
-            return ERR_INVALID;
-        }
+        if (value != NULL && !json_is_object(value))
+            return errmsg_fail(ERR_INVALID, errmsg, "%s: expected a map of slot names", keys[i]);
         key = keys[i];
     }
     if (value == NULL || json_object_size(value) == 0)
         return 0;
-    if (json_object_size(value) > SLOTS_MAX) {
-        errmsg_set(errmsg, "%s: expected at most %d slots", key, SLOTS_MAX);
-        return ERR_INVALID;
-    }
+    if (json_object_size(value) > SLOTS_MAX)
+        return errmsg_fail(ERR_INVALID, errmsg, "%s: expected at most %d slots", key, SLOTS_MAX);
     d->slots = json_object();
     d->slots_elsewhere = json_object();
     if (d->slots == NULL || d->slots_elsewhere == NULL)
@@ -445,10 +438,9 @@ static int parse_ignore_slots(struct dynconf *d, char *errmsg)
         return 0;
     for (size_t i = 0; i < json_array_size(value); i++)
         valid = valid && json_is_object(json_array_get(value, i));
-    if (!valid) {
-        errmsg_set(errmsg, "ignore_slots: expected a list of maps with name, type, database, plugin");
-        return ERR_INVALID;
-    }
+    if (!valid)
+        return errmsg_fail(ERR_INVALID, errmsg,
+                           "ignore_slots: expected a list of maps with name, type, database, plugin");
     d->ignore_slots = json_deep_copy(value);
     return d->ignore_slots == NULL ? ERR_NOMEM : 0;
 }
@@ -467,19 +459,15 @@ static int parse_standby_cluster(struct dynconf *d, char *errmsg)
 
     if (value == NULL)
         return 0;
-    if (!json_is_object(value)) {
-        errmsg_set(errmsg, "standby_cluster: expected a map with host, port or restore_command");
-        return ERR_INVALID;
-    }
+    if (!json_is_object(value))
+        return errmsg_fail(ERR_INVALID, errmsg, "standby_cluster: expected a map with host, port or restore_command");
     port = json_given(value, "port"); /* a list, like the hosts', is text */
     if (port != NULL &&
         !(json_is_integer(port) && json_integer_value(port) >= 0 &&
           json_integer_value(port) <= 65535) &&
         !(json_is_string(port) &&
-          strspn(json_string_value(port), "0123456789, ") == json_string_length(port))) {
-        errmsg_set(errmsg, "standby_cluster.port: expected a port number, 1 to 65535");
-        return ERR_INVALID;
-    }
+          strspn(json_string_value(port), "0123456789, ") == json_string_length(port)))
+        return errmsg_fail(ERR_INVALID, errmsg, "standby_cluster.port: expected a port number, 1 to 65535");
     if (!scalar_not_empty(json_given(value, "host")) && !scalar_not_empty(port) &&
         !scalar_not_empty(json_given(value, "restore_command")))
         return 0; /* there, but not active */
@@ -511,16 +499,12 @@ static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errms
     d->postgresql = value == NULL ? json_object() : json_deep_copy(value);
     if (d->postgresql == NULL)
         return ERR_NOMEM;
-    if (!json_is_object(d->postgresql)) {
-        errmsg_set(errmsg, "postgresql: expected a map");
-        return ERR_INVALID;
-    }
+    if (!json_is_object(d->postgresql))
+        return errmsg_fail(ERR_INVALID, errmsg, "postgresql: expected a map");
     for (key = postgresql_keys; key < postgresql_keys + sizeof(postgresql_keys) / sizeof(*key); key++) {
         value = json_given(d->postgresql, key->path);
-        if (value != NULL && !config_key_valid(key, value)) {
-            errmsg_set(errmsg, "postgresql.%s: expected %s", key->path, expected[key->type]);
-            return ERR_INVALID;
-        }
+        if (value != NULL && !config_key_valid(key, value))
+            return errmsg_fail(ERR_INVALID, errmsg, "postgresql.%s: expected %s", key->path, expected[key->type]);
     }
     d->use_slots = true;
     value_parse_bool(json_given(d->postgresql, "use_slots"), &d->use_slots);
@@ -619,20 +603,15 @@ int dynconf_parse(const char *text, size_t len, struct dynconf *ret, struct buf 
     json_error_t error;
     json_t *document;
 
-    if (len > CONFIG_LEN_MAX) {
-        errmsg_set(errmsg, "configuration: expected at most %d bytes", CONFIG_LEN_MAX);
-        return ERR_INVALID;
-    }
+    if (len > CONFIG_LEN_MAX)
+        return errmsg_fail(ERR_INVALID, errmsg, "configuration: expected at most %d bytes", CONFIG_LEN_MAX);
     document = json_loadb(text, len, 0, &error);
-    if (document == NULL) {
-        errmsg_set(errmsg, "configuration: expected JSON: line %d column %d: %s", error.line,
-                   error.column, error.text);
-        return ERR_INVALID;
-    }
+    if (document == NULL)
+        return errmsg_fail(ERR_INVALID, errmsg, "configuration: expected JSON: line %d column %d: %s", error.line,
+                           error.column, error.text);
     if (!json_is_object(document)) {
         json_decref(document);
-        errmsg_set(errmsg, "configuration: expected a map");
-        return ERR_INVALID;
+        return errmsg_fail(ERR_INVALID, errmsg, "configuration: expected a map");
     }
     return dynconf_from(document, ret, warnings, errmsg);
 }

@@ -276,8 +276,7 @@ static json_t *kind_value(enum yaml_kind kind, const char *text)
 
 static int fail(struct loader *l, yaml_mark_t mark, const char *what)
 {
-    errmsg_set(l->errmsg, "%zu:%zu: %s", mark.line + 1, mark.column + 1, what);
-    return ERR_INVALID;
+    return errmsg_fail(ERR_INVALID, l->errmsg, "%zu:%zu: %s", mark.line + 1, mark.column + 1, what);
 }
 
 static int fail_after_end(struct loader *l, yaml_mark_t mark)
@@ -300,9 +299,8 @@ static int fail_syntax(struct loader *l)
     if (l->end_line != 0)
         return fail_after_end(l, p->problem_mark);
     hint = yaml_hint(l->text, l->len, p->context != NULL ? p->context_mark.line : place.line, &place);
-    errmsg_set(l->errmsg, "%zu:%zu: %s%s%s", place.line + 1, place.column + 1, problem, hint != NULL ? "; " : "",
-               hint != NULL ? hint : "");
-    return ERR_INVALID;
+    return errmsg_fail(ERR_INVALID, l->errmsg, "%zu:%zu: %s%s%s", place.line + 1, place.column + 1, problem,
+                       hint != NULL ? "; " : "", hint != NULL ? hint : "");
 }
 
 static int next_event(struct loader *l, yaml_event_t *event)
@@ -647,10 +645,8 @@ static int load(struct loader *l, const char *text, size_t len, json_t **ret)
     json_auto_t *anchors = json_object(), *value = NULL;
     int rv = ERR_NOMEM;
 
-    if (len > YAML_LEN_MAX) {
-        errmsg_set(l->errmsg, "1:1: expected at most %d bytes", YAML_LEN_MAX);
-        return ERR_INVALID;
-    }
+    if (len > YAML_LEN_MAX)
+        return errmsg_fail(ERR_INVALID, l->errmsg, "1:1: expected at most %d bytes", YAML_LEN_MAX);
     l->text = text;
     l->len = len;
     l->anchors = anchors;

@@ -217,8 +217,7 @@ bool foreign_allows(const struct cli *cli, const char *base, unsigned timeout_ms
     if (address == NULL || address->verdict != VERDICT_FOREIGN)
         return true;
     call->err = ERR_NOTFOUND;
-    errmsg_set(call->errmsg, "another cluster answers at %s, so the request was not sent", base);
-    return false;
+    return errmsg_fail(false, call->errmsg, "another cluster answers at %s, so the request was not sent", base);
 }
 
 bool foreign_at_member(const struct cli *cli, const json_t *member)

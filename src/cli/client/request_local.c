@@ -27,10 +27,8 @@ json_t *request_local(const struct cli *cli, const char *method, const char *pat
     call_auto call = {0};
     json_t *document = NULL;
 
-    if (cli->config->raft.data_dir == NULL || !cluster_own_base(cli, base)) {
-        errmsg_set(errmsg, "run this command on a member, as root; name its configuration file with -c");
-        return NULL;
-    }
+    if (cli->config->raft.data_dir == NULL || !cluster_own_base(cli, base))
+        return errmsg_fail(NULL, errmsg, "run this command on a member, as root; name its configuration file with -c");
     snprintf(url, sizeof(url), "%s%s", base, path);
     for (int i = 0;; i++) {
         call = (struct http_call){.url = url, .method = method, .body = body, .socket_dir = cli->config->raft.data_dir};

@@ -104,8 +104,7 @@ static bool notify_refused(const json_t *before, json_t *section, char errmsg[ER
         refused |= !json_is_string(id) || strspn(json_string_value(id), "0123456789abcdef") != SECRET_ID_LEN - 1;
     if (!refused || json_equal(section, json_object_get(before, "notify")))
         return false;
-    errmsg_set(errmsg, "the section notify holds only the IDs of secrets: use `pgquorum notify`");
-    return true;
+    return errmsg_fail(true, errmsg, "the section notify holds only the IDs of secrets: use `pgquorum notify`");
 }
 
 /* A standby cluster has neither promise. A document that is in this state already can still be changed. */
@@ -132,14 +131,11 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
     if (!json_equal(json_object_get(before, "backup"), json_object_get(next, "backup")) &&
         backup_settings_parse(json_object_get(next, "backup"), &(struct backup_settings){0}, errmsg) == ERR_INVALID)
         return 400;
-    if (parameter_named_twice(next, path, sizeof path)) {
-        errmsg_set(errmsg, "%s is given in two spellings, which are one name: set all but one of them to null", path);
-        return 400;
-    }
-    if (text != NULL && strlen(text) >= CONFIG_LEN_MAX) {
-        errmsg_set(errmsg, "the configuration would be larger than %d bytes", CONFIG_LEN_MAX);
-        return 413;
-    }
+    if (parameter_named_twice(next, path, sizeof path))
+        return errmsg_fail(400, errmsg,
+                           "%s is given in two spellings, which are one name: set all but one of them to null", path);
+    if (text != NULL && strlen(text) >= CONFIG_LEN_MAX)
+        return errmsg_fail(413, errmsg, "the configuration would be larger than %d bytes", CONFIG_LEN_MAX);
     rv = text != NULL ? dynconf_parse(text, strlen(text), &parsed, NULL, errmsg) : ERR_NOMEM;
     if (rv != 0) {
         if (errmsg[0] == 0)

@@ -251,11 +251,9 @@ static int setup_listen(struct setup *s)
         if (rv != 0 && listener_try(h, (const struct sockaddr *)&old, &h->listener) == 0)
             memcpy(h->listener->address, old_address, sizeof old_address);
     }
-    if (rv != 0) {
-        errmsg_set(s->errmsg, "restapi.listen: cannot listen on %.200s: %s", s->listen,
-                   uv_strerror(rv));
-        return ERR_CONN;
-    }
+    if (rv != 0)
+        return errmsg_fail(ERR_CONN, s->errmsg, "restapi.listen: cannot listen on %.200s: %s", s->listen,
+                           uv_strerror(rv));
     snprintf(next->address, sizeof next->address, "%s", s->listen);
     listener_close(h->listener);
     h->listener = next;
@@ -321,10 +319,8 @@ int listener_start(struct http *h, char *errmsg)
     struct setup *s = h->config->restapi.listen != NULL ? setup_new(h) : NULL;
     int rv;
 
-    if (s == NULL) {
-        errmsg_set(errmsg, "restapi.listen is missing");
-        return ERR_INVALID;
-    }
+    if (s == NULL)
+        return errmsg_fail(ERR_INVALID, errmsg, "restapi.listen is missing");
     setup_run(s);
     setup_apply(s);
     rv = s->err;

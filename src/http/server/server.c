@@ -163,10 +163,8 @@ int http_new(const struct http_config *cfg, struct http **ret, char *errmsg)
 
     assert(cfg->agent != NULL);
     assert(cfg->config != NULL);
-    if (h == NULL) {
-        errmsg_set(errmsg, "%s", err_text(ERR_NOMEM));
-        return ERR_NOMEM;
-    }
+    if (h == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "%s", err_text(ERR_NOMEM));
     h->loop = cfg->loop;
     h->clock = cfg->clock;
     h->config = cfg->config;
@@ -184,8 +182,7 @@ int http_new(const struct http_config *cfg, struct http **ret, char *errmsg)
     rv = access_new(h, &h->access);
     if (rv != 0) {
         free(h);
-        errmsg_set(errmsg, "%s", err_text(rv));
-        return rv;
+        return errmsg_fail(rv, errmsg, "%s", err_text(rv));
     }
     uv_timer_init(h->loop, &h->timer);
     uv_idle_init(h->loop, &h->turn);

@@ -280,21 +280,14 @@ static int change_allowed(struct engine *e, const struct engine_configuration *n
 {
     int rv = may_propose(e);
 
-    if (rv != 0) {
-        errmsg_set(errmsg, "%s",
-                   rv == ERR_BUSY ? "Raft leadership is being handed over" : err_text(rv));
-        return rv;
-    }
-    if (!engine_own_term_applied(e)) {
-        errmsg_set(errmsg, "this Raft leader has not yet committed an entry of its term");
-        return ERR_BUSY;
-    }
+    if (rv != 0)
+        return errmsg_fail(rv, errmsg, "%s", rv == ERR_BUSY ? "Raft leadership is being handed over" : err_text(rv));
+    if (!engine_own_term_applied(e))
+        return errmsg_fail(ERR_BUSY, errmsg, "this Raft leader has not yet committed an entry of its term");
     if (e->change.waiting || e->raft.configuration_uncommitted_index != 0 ||
         e->latest_configuration.index != e->applied_configuration.index ||
-        e->raft.leader_state.promotee_id != 0) {
-        errmsg_set(errmsg, "another membership change is running");
-        return ERR_BUSY;
-    }
+        e->raft.leader_state.promotee_id != 0)
+        return errmsg_fail(ERR_BUSY, errmsg, "another membership change is running");
     return engine_configuration_check_change(&e->latest_configuration, next, errmsg);
 }
 
@@ -331,11 +324,10 @@ int engine_change(struct engine *e, const struct engine_configuration *next, eng
     if (!keeps_own_vote(e, next, errmsg))
         return ERR_BUSY;
     id = promoted(&e->latest_configuration, next, &known);
-    if (id != 0 && !known) {
-        errmsg_set(errmsg, "a server is added as spare or standby first, and promoted when it has "
+    if (id != 0 && !known)
+        return errmsg_fail(ERR_INVALID, errmsg,
+                           "a server is added as spare or standby first, and promoted when it has "
                            "caught up");
-        return ERR_INVALID;
-    }
     if (id == 0 ||
         (raft_match_index(&e->raft, id, &match) == 0 && match == raft_last_index(&e->raft)))
         return submit_change(e, next, cb, ctx);
@@ -483,10 +475,8 @@ static int check_loaded(struct engine *e, const struct storage_loaded *l, char *
     if (l->has_snapshot) {
         if (engine_configuration_decode(l->snapshot.configuration, l->snapshot.configuration_len,
                                         &configuration) != 0 ||
-            l->snapshot.data_len == 0) {
-            errmsg_set(errmsg, "the stored snapshot's membership is malformed");
-            return ERR_CORRUPT;
-        }
+            l->snapshot.data_len == 0)
+            return errmsg_fail(ERR_CORRUPT, errmsg, "the stored snapshot's membership is malformed");
         configuration.index = l->snapshot.configuration_index;
         e->applied_configuration = e->latest_configuration = configuration;
         term = l->snapshot.term;
@@ -497,21 +487,17 @@ static int check_loaded(struct engine *e, const struct storage_loaded *l, char *
         if (entry->type < ENTRY_COMMAND || entry->type > ENTRY_CHANGE || entry->len == 0 ||
             (entry->index == 1 && entry->type != ENTRY_CHANGE) ||
             (entry->type == ENTRY_CHANGE &&
-             engine_configuration_decode(entry->bytes, entry->len, &configuration) != 0)) {
-            errmsg_set(errmsg, "stored entry %llu is malformed", (unsigned long long)entry->index);
-            return ERR_CORRUPT;
-        }
+             engine_configuration_decode(entry->bytes, entry->len, &configuration) != 0))
+            return errmsg_fail(ERR_CORRUPT, errmsg, "stored entry %llu is malformed", (unsigned long long)entry->index);
         if (entry->type == ENTRY_CHANGE && entry->index > e->latest_configuration.index) {
             e->latest_configuration = configuration;
             e->latest_configuration.index = entry->index;
         }
         term = entry->term > term ? entry->term : term;
     }
-    if (term > l->term) {
-        errmsg_set(errmsg, "the log holds entries of term %llu, but its term is %llu",
-                   (unsigned long long)term, (unsigned long long)l->term);
-        return ERR_CORRUPT;
-    }
+    if (term > l->term)
+        return errmsg_fail(ERR_CORRUPT, errmsg, "the log holds entries of term %llu, but its term is %llu",
+                           (unsigned long long)term, (unsigned long long)l->term);
     return 0;
 }
 
@@ -599,10 +585,8 @@ static int start_from_storage(struct engine *e, const struct engine_config *cfg,
     rv = check_loaded(e, l, errmsg);
     if (rv != 0)
         return rv;
-    if (first && !engine_configuration_valid(bootstrap)) {
-        errmsg_set(errmsg, "the first membership is not valid");
-        return ERR_INVALID;
-    }
+    if (first && !engine_configuration_valid(bootstrap))
+        return errmsg_fail(ERR_INVALID, errmsg, "the first membership is not valid");
     rv = take_loaded(e, l);
     storage_loaded_free(cfg->storage);
     if (rv != 0)
@@ -612,10 +596,8 @@ static int start_from_storage(struct engine *e, const struct engine_config *cfg,
         return rv;
     if (s != NULL) {
         rv = e->hooks.restore(e->hooks.ctx, s->index, s->data, s->data_len);
-        if (rv != 0) {
-            errmsg_set(errmsg, "the stored snapshot cannot be restored: %s", err_text(rv));
-            return rv;
-        }
+        if (rv != 0)
+            return errmsg_fail(rv, errmsg, "the stored snapshot cannot be restored: %s", err_text(rv));
     }
     rv = first ? bootstrap_write(e, bootstrap) : new_term_write(e);
     if (rv == 0 && e->start_writes == 0)
@@ -639,11 +621,9 @@ static int start(const struct engine_config *cfg, const struct engine_configurat
     assert(cfg->heartbeat_ms > 0);
     if (errmsg != NULL)
         errmsg[0] = 0;
-    if (raft_version_number() != RAFT_VERSION_NUMBER) {
-        errmsg_set(errmsg, "linked with libraft %d, built for %d: install libraft 0.22.1",
-                   raft_version_number(), RAFT_VERSION_NUMBER);
-        return ERR_INVALID;
-    }
+    if (raft_version_number() != RAFT_VERSION_NUMBER)
+        return errmsg_fail(ERR_INVALID, errmsg, "linked with libraft %d, built for %d: install libraft 0.22.1",
+                           raft_version_number(), RAFT_VERSION_NUMBER);
     e = calloc(1, sizeof *e);
     if (e == NULL)
         return ERR_NOMEM;

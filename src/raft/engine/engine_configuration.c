@@ -140,14 +140,10 @@ int engine_configuration_check_change(const struct engine_configuration *from,
 {
     unsigned changed = 0;
 
-    if (!engine_configuration_valid(to)) {
-        errmsg_set(errmsg, "membership needs a voter, and unique ids and addresses");
-        return ERR_INVALID;
-    }
-    if (engine_configuration_voters(to) > VOTERS_MAX) {
-        errmsg_set(errmsg, "at most %d voters", VOTERS_MAX);
-        return ERR_INVALID;
-    }
+    if (!engine_configuration_valid(to))
+        return errmsg_fail(ERR_INVALID, errmsg, "membership needs a voter, and unique ids and addresses");
+    if (engine_configuration_voters(to) > VOTERS_MAX)
+        return errmsg_fail(ERR_INVALID, errmsg, "at most %d voters", VOTERS_MAX);
     if (to->n == from->n + 1 ? one_more(from, to) : from->n == to->n + 1 && one_more(to, from))
         return 0;
     for (unsigned i = 0; i < from->n && from->n == to->n; i++) {
@@ -161,6 +157,5 @@ int engine_configuration_check_change(const struct engine_configuration *from,
     }
     if (changed == 1)
         return 0;
-    errmsg_set(errmsg, "exactly one server may be added, removed, or changed in role or address");
-    return ERR_INVALID;
+    return errmsg_fail(ERR_INVALID, errmsg, "exactly one server may be added, removed, or changed in role or address");
 }

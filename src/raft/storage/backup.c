@@ -45,15 +45,11 @@ int backup_encode(const struct storage_look *look, struct buf *out, char *errmsg
     struct replay replay;
     int rv;
 
-    if (look->damage[0] != 0) {
-        errmsg_set(errmsg, "%s", look->damage);
-        return ERR_CORRUPT;
-    }
+    if (look->damage[0] != 0)
+        return errmsg_fail(ERR_CORRUPT, errmsg, "%s", look->damage);
     rv = replay_run(&look->loaded, NULL, NULL, &replay, errmsg);
-    if (rv == 0 && (!look->has_identity || replay.configuration.n == 0)) {
-        errmsg_set(errmsg, "it holds no cluster state yet");
-        rv = ERR_NOTFOUND;
-    }
+    if (rv == 0 && (!look->has_identity || replay.configuration.n == 0))
+        rv = errmsg_fail(ERR_NOTFOUND, errmsg, "it holds no cluster state yet");
     buf_init(&identity, STORAGE_LEN_MAX);
     buf_init(&snapshot, STORAGE_LEN_MAX);
     if (rv == 0) {
@@ -97,10 +93,8 @@ int backup_decode(const void *bytes, size_t len, struct identity *ret_identity, 
     state_init(&ret->state);
     reader_init(&r, bytes, len < 4 ? 0 : len - 4);
     reader_init(&crc, (const uint8_t *)bytes + r.left, len - r.left);
-    if (reader_u32(&r) != BACKUP_MAGIC) {
-        errmsg_set(errmsg, "this file was not written by 'pgquorum raft backup'");
-        return ERR_CORRUPT;
-    }
+    if (reader_u32(&r) != BACKUP_MAGIC)
+        return errmsg_fail(ERR_CORRUPT, errmsg, "this file was not written by 'pgquorum raft backup'");
     if (reader_u32(&crc) == crc32c(0, bytes, len - 4))
         rv = reader_u32(&r) > BACKUP_FORMAT ? ERR_NEWER : take_parts(&r, ret_identity, &loaded.snapshot);
     if (rv != 0)

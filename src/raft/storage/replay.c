@@ -12,10 +12,9 @@ static int replay_snapshot(const struct storage_snapshot *s, struct replay *r, c
 
     if (rv == 0)
         rv = state_restore(&r->state, s->data, s->data_len);
-    if (rv != 0) {
-        errmsg_set(errmsg, "the snapshot cannot be restored: %s", err_text(rv));
-        return rv == ERR_MALFORMED ? ERR_CORRUPT : rv;
-    }
+    if (rv != 0)
+        return errmsg_fail(rv == ERR_MALFORMED ? ERR_CORRUPT : rv, errmsg, "the snapshot cannot be restored: %s",
+                           err_text(rv));
     r->configuration.index = s->configuration_index;
     r->last_index = s->index;
     r->last_term = s->term;
@@ -63,10 +62,8 @@ int replay_run(const struct storage_loaded *loaded, replay_cb cb, void *ctx, str
     for (size_t i = 0; i < loaded->entries_nr && rv == 0; i++) {
         if (loaded->entries[i].index <= ret->last_index)
             continue; /* kept for slow followers */
-        if (loaded->entries[i].index != ret->last_index + 1) {
-            errmsg_set(errmsg, "the log does not continue where the snapshot ends");
-            return ERR_CORRUPT;
-        }
+        if (loaded->entries[i].index != ret->last_index + 1)
+            return errmsg_fail(ERR_CORRUPT, errmsg, "the log does not continue where the snapshot ends");
         rv = replay_entry(&loaded->entries[i], ret, &result, errmsg);
         if (rv == 0 && cb != NULL)
             cb(ctx, &loaded->entries[i], &result);

@@ -200,8 +200,7 @@ static int log_rebuild(const struct port_fs *fs, const struct log_file *old, uin
             goto err;
         rv = record_read_entry(bytes, span.len, &entry);
         if (rv != 0 || entry.index != start_index + i) {
-            errmsg_set(errmsg, "log changed on disk at byte %llu", (unsigned long long)span.offset);
-            rv = ERR_CORRUPT;
+            rv = errmsg_fail(ERR_CORRUPT, errmsg, "log changed on disk at byte %llu", (unsigned long long)span.offset);
             goto err;
         }
         next->spans[next->spans_nr++] = (struct record_span){out->len, span.len};
@@ -697,15 +696,13 @@ void storage_poke(struct storage *s)
 
 static int corrupt(struct storage *s, char *errmsg, const char *path, const char *reason)
 {
-    errmsg_set(errmsg, "%s/%s is damaged: %s. %s", s->directory, path, reason, reseed);
-    return ERR_CORRUPT;
+    return errmsg_fail(ERR_CORRUPT, errmsg, "%s/%s is damaged: %s. %s", s->directory, path, reason, reseed);
 }
 
 static int newer(struct storage *s, char *errmsg, const char *path)
 {
-    errmsg_set(errmsg, "%s/%s was written by a newer version of this program: run that version",
-               s->directory, path);
-    return ERR_NEWER;
+    return errmsg_fail(ERR_NEWER, errmsg, "%s/%s was written by a newer version of this program: run that version",
+                       s->directory, path);
 }
 
 /* Prefix the words of a lower layer with the directory. */
@@ -716,8 +713,7 @@ static int wrapped(struct storage *s, char *errmsg, int rv)
     if (rv == ERR_CORRUPT || rv == ERR_NEWER)
         return rv;
     errmsg_set(words, "%s", errmsg != NULL && errmsg[0] != 0 ? errmsg : err_text(rv));
-    errmsg_set(errmsg, "%s: %s", s->directory, words);
-    return rv;
+    return errmsg_fail(rv, errmsg, "%s: %s", s->directory, words);
 }
 
 static int open_lock(struct storage *s, char *errmsg)
@@ -728,11 +724,9 @@ static int open_lock(struct storage *s, char *errmsg)
     if (s->lock_fd < 0)
         return wrapped(s, errmsg, fs_failed(errmsg, "open", "lock", s->lock_fd));
     rv = s->fs->lock(s->fs->ctx, s->lock_fd);
-    if (rv == -EAGAIN || rv == -EACCES) {
-        errmsg_set(errmsg, "%s is in use by another process: one pgquorum per directory",
-                   s->directory);
-        return ERR_LOCKED;
-    }
+    if (rv == -EAGAIN || rv == -EACCES)
+        return errmsg_fail(ERR_LOCKED, errmsg, "%s is in use by another process: one pgquorum per directory",
+                           s->directory);
     if (rv < 0)
         return wrapped(s, errmsg, fs_failed(errmsg, "lock", "lock", rv));
     return 0;

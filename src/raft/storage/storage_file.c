@@ -72,8 +72,7 @@ int fs_read_file(const struct port_fs *fs, const char *path, uint8_t **ret, size
         goto out;
     }
     if (size > STORAGE_LEN_MAX) {
-        errmsg_set(errmsg, "%s is larger than it can be", path);
-        rv = ERR_CORRUPT;
+        rv = errmsg_fail(ERR_CORRUPT, errmsg, "%s is larger than it can be", path);
         goto out;
     }
     bytes = malloc((size_t)size + 1);

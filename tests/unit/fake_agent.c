@@ -164,6 +164,18 @@ bool dcs_removed(const struct dcs *d)
     return d->removed;
 }
 
+struct votes dcs_votes(const struct dcs *d)
+{
+    (void)d;
+    return (struct votes){0};
+}
+
+bool dcs_votes_moving(const struct dcs *d)
+{
+    (void)d;
+    return false;
+}
+
 bool dcs_caught_up(const struct dcs *d)
 {
     return d->has_engine;

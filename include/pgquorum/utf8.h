@@ -3,7 +3,10 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
+/* The length of the well-formed sequence at `bytes`, and its character; or 0 and the first byte. A NUL ends it too. */
+size_t utf8_decode(const void *bytes, size_t left, uint32_t *ret_code);
 /* Is the text well-formed UTF-8? */
 bool utf8_valid(const char *text);
 /* Replace each byte that is not part of a well-formed sequence with a question mark. */

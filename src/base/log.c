@@ -204,8 +204,7 @@ struct log *log_new(const struct log_config *cfg, char *errmsg)
         buf_init(&log->recent[i], LOG_RECENT_BYTES + LOG_RECENT_BYTES / 4);
     log->journal = stderr_is_journal();
     if (log_reconfigure(log, cfg, errmsg) != 0) {
-        log_format_close(&log->format);
-        free(log);
+        log_free(log);
         return NULL;
     }
     return log;

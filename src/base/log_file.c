@@ -82,17 +82,22 @@ static void put_line(struct log_file *file, const char *line)
         file->size += (uint64_t)written;
 }
 
+static void file_free(struct log_file *file)
+{
+    if (file->fd >= 0)
+        close(file->fd);
+    pthread_cond_destroy(&file->changed);
+    pthread_mutex_destroy(&file->mutex);
+    free(file);
+}
+
 static void drop_owner(struct log_file *file)
 {
     unsigned left = --file->owners_nr;
 
     pthread_mutex_unlock(&file->mutex);
-    if (left > 0)
-        return;
-    close(file->fd);
-    pthread_cond_destroy(&file->changed);
-    pthread_mutex_destroy(&file->mutex);
-    free(file);
+    if (left == 0)
+        file_free(file);
 }
 
 static void *writer(void *arg)
@@ -136,45 +141,35 @@ static int start_writer(struct log_file *file)
     return rv;
 }
 
+static bool file_start(struct log_file *file, const char *dir, char *errmsg)
+{
+    struct stat st;
+    int rv = snprintf(file->path, sizeof(file->path), "%s/pgquorum.log", dir);
+
+    if (rv < 0 || (size_t)rv >= sizeof(file->path))
+        return errmsg_fail(false, errmsg, "log.dir: the path is too long");
+    file->fd = open_log(file->path, file->mode);
+    if (file->fd < 0)
+        return errmsg_fail(false, errmsg, "log.dir: cannot write %s: %s", file->path, strerror(errno));
+    if (fstat(file->fd, &st) == 0 && st.st_size > 0)
+        file->size = (uint64_t)st.st_size;
+    rv = start_writer(file);
+    return rv == 0 || errmsg_fail(false, errmsg, "log.dir: cannot start the writer thread: %s", strerror(rv));
+}
+
 struct log_file *log_file_open(const char *dir, unsigned file_num, uint64_t file_size, int mode,
                                char *errmsg)
 {
-    struct log_file *file = calloc(1, sizeof(*file));
-    struct stat st;
-    int rv;
+    struct log_file *file = malloc(sizeof(*file));
 
     if (file == NULL)
         return errmsg_fail(NULL, errmsg, "%s", err_text(ERR_NOMEM));
-    file->file_num = file_num;
-    file->file_size = file_size;
-    file->mode = mode;
-    file->owners_nr = 2;
-    rv = snprintf(file->path, sizeof(file->path), "%s/pgquorum.log", dir);
-    if (rv < 0 || (size_t)rv >= sizeof(file->path)) {
-        errmsg_set(errmsg, "log.dir: the path is too long");
-        goto err_after_alloc;
-    }
-    file->fd = open_log(file->path, mode);
-    if (file->fd < 0) {
-        errmsg_set(errmsg, "log.dir: cannot write %s: %s", file->path, strerror(errno));
-        goto err_after_alloc;
-    }
-    if (fstat(file->fd, &st) == 0 && st.st_size > 0)
-        file->size = (uint64_t)st.st_size;
+    *file = (struct log_file){.file_num = file_num, .file_size = file_size, .mode = mode, .owners_nr = 2, .fd = -1};
     pthread_mutex_init(&file->mutex, NULL);
     pthread_cond_init(&file->changed, NULL);
-    rv = start_writer(file);
-    if (rv != 0) {
-        errmsg_set(errmsg, "log.dir: cannot start the writer thread: %s", strerror(rv));
-        goto err_after_open;
-    }
-    return file;
-err_after_open:
-    pthread_cond_destroy(&file->changed);
-    pthread_mutex_destroy(&file->mutex);
-    close(file->fd);
-err_after_alloc:
-    free(file);
+    if (file_start(file, dir, errmsg))
+        return file;
+    file_free(file);
     return NULL;
 }
 

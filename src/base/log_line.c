@@ -1,6 +1,7 @@
 #include "log_line.h"
 
 #include "pgquorum/err.h"
+#include "pgquorum/utf8.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -37,23 +38,10 @@ static void line_print(struct line *line, const char *text)
 /* Length of a UTF-8 sequence that is safe to show, 0 for control characters and damaged bytes. */
 static size_t shown_len(const unsigned char *s)
 {
-    size_t len = s[0] < 0x80                   ? 1
-                 : s[0] >= 0xc2 && s[0] < 0xe0 ? 2
-                 : s[0] >= 0xe0 && s[0] < 0xf0 ? 3
-                                               : 4;
+    uint32_t code;
+    size_t len = utf8_decode(s, SIZE_MAX, &code);
 
-    if (len == 1)
-        return s[0] >= 0x20 && s[0] != 0x7f ? 1 : 0;
-    if (s[0] < 0xc2 || s[0] > 0xf4)
-        return 0;
-    for (size_t i = 1; i < len; i++)
-        if ((s[i] & 0xc0) != 0x80)
-            return 0;
-    if ((s[0] == 0xc2 && s[1] < 0xa0) || (s[0] == 0xe0 && s[1] < 0xa0) ||
-        (s[0] == 0xed && s[1] > 0x9f) || (s[0] == 0xf0 && s[1] < 0x90) ||
-        (s[0] == 0xf4 && s[1] > 0x8f))
-        return 0;
-    return len;
+    return code < 0x20 || (code >= 0x7f && code < 0xa0) ? 0 : len;
 }
 
 /* The message on one line: nothing in it can forge a second one or reach the terminal. */

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/queue.h>
 #include <sys/socket.h>
 
 /* Life of a connection:
@@ -48,7 +49,7 @@ struct known_name { /* where a host's name led the last time that it was reached
 
 struct net_conn {
     struct net_uv *net;
-    struct net_conn *prev, *next;
+    TAILQ_ENTRY(net_conn) list;
     uv_tcp_t tcp;
     uv_timer_t timer; /* deadline before OPEN; afterwards a failure told later */
     uv_getaddrinfo_t resolve;
@@ -93,7 +94,7 @@ struct net_uv {
     uv_timer_t again; /* accept what is waiting */
     bool again_open;
     bool moving; /* inside net_uv_listen */
-    struct net_conn *first, *last; /* oldest first */
+    TAILQ_HEAD(, net_conn) conns;  /* oldest first */
     bool gathering;                /* one of them at least */
     unsigned half_open, inbound, outbound;
     unsigned resolved; /* rotates the first address tried of a name */
@@ -127,24 +128,21 @@ static bool is_loopback(const struct sockaddr *address)
     return false;
 }
 
+static unsigned port_of(const struct sockaddr *address)
+{
+    return ntohs(address->sa_family == AF_INET ? ((const struct sockaddr_in *)(const void *)address)->sin_port
+                                               : ((const struct sockaddr_in6 *)(const void *)address)->sin6_port);
+}
+
 static void address_text(const struct sockaddr *address, char ret[ADDR_LEN])
 {
     char host[INET6_ADDRSTRLEN] = "?";
-    unsigned port = 0;
 
-    if (address->sa_family == AF_INET) {
-        const struct sockaddr_in *v4 = (const struct sockaddr_in *)(const void *)address;
-
-        uv_ip4_name(v4, host, sizeof host);
-        port = ntohs(v4->sin_port);
-        snprintf(ret, ADDR_LEN, "%s:%u", host, port);
-    } else {
-        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)(const void *)address;
-
-        uv_ip6_name(v6, host, sizeof host);
-        port = ntohs(v6->sin6_port);
-        snprintf(ret, ADDR_LEN, "[%s]:%u", host, port);
-    }
+    if (address->sa_family == AF_INET)
+        uv_ip4_name((const struct sockaddr_in *)(const void *)address, host, sizeof host);
+    else
+        uv_ip6_name((const struct sockaddr_in6 *)(const void *)address, host, sizeof host);
+    snprintf(ret, ADDR_LEN, address->sa_family == AF_INET ? "%s:%u" : "[%s]:%u", host, port_of(address));
 }
 
 static void set_port(struct sockaddr *address, unsigned port)
@@ -168,7 +166,7 @@ static void net_release(struct net_uv *net)
     void (*cb)(void *ctx) = net->close_cb;
     void *ctx = net->close_ctx;
 
-    if (!net->closing || net->listeners_open > 0 || net->again_open || net->first != NULL)
+    if (!net->closing || net->listeners_open > 0 || net->again_open || !TAILQ_EMPTY(&net->conns))
         return;
     free(net);
     if (cb != NULL)
@@ -183,16 +181,8 @@ static void conn_release(struct net_conn *c)
     if (--c->holds > 0)
         return;
     assert(c->closing);
-    if (c->prev == NULL)
-        net->first = c->next;
-    else
-        c->prev->next = c->next;
-    if (c->next == NULL)
-        net->last = c->prev;
-    else
-        c->next->prev = c->prev;
-    if (c->addresses != NULL)
-        uv_freeaddrinfo(c->addresses);
+    TAILQ_REMOVE(&net->conns, c, list);
+    uv_freeaddrinfo(c->addresses);
     tls_free(c->tls);
     buf_close(&c->out);
     buf_close(&c->flight);
@@ -421,7 +411,7 @@ void net_uv_flush(struct net_uv *net)
     if (!net->gathering)
         return;
     net->gathering = false;
-    for (struct net_conn *c = net->first; c != NULL; c = c->next) {
+    for (struct net_conn *c = TAILQ_FIRST(&net->conns); c != NULL; c = TAILQ_NEXT(c, list)) {
         if (c->gathering)
             conn_flush(c);
     }
@@ -534,8 +524,8 @@ static void read_cb(uv_stream_t *stream, ssize_t nread, const uv_buf_t *buf)
         c->user.received(c->user.ctx, c, buf->base, (size_t)nread);
 }
 
-/* The TCP connection stands. False: it was closed. */
-static bool conn_established(struct net_conn *c)
+/* The TCP connection stands. */
+static void conn_established(struct net_conn *c)
 {
     struct net_uv *net = c->net;
     int rv;
@@ -545,21 +535,15 @@ static bool conn_established(struct net_conn *c)
     rv = uv_read_start((uv_stream_t *)&c->tcp, alloc_cb, read_cb);
     if (rv != 0) {
         conn_fail(c, uv_strerror(rv));
-        return false;
-    }
-    if (net->tls == NULL) {
+    } else if (net->tls == NULL) {
         conn_open(c);
-        return !c->closing;
-    }
-    c->tls = tls_new(net->tls, c->inbound, NULL);
-    if (c->tls == NULL) {
+    } else if ((c->tls = tls_new(net->tls, c->inbound, NULL)) == NULL) {
         conn_fail(c, "out of memory");
-        return false;
+    } else {
+        if (c->inbound)
+            tls_allow_guests(c->tls, net->guests.find, net->guests.ctx);
+        conn_flush(c);
     }
-    if (c->inbound)
-        tls_allow_guests(c->tls, net->guests.find, net->guests.ctx);
-    conn_flush(c);
-    return true;
 }
 
 static struct net_conn *conn_new(struct net_uv *net, bool inbound)
@@ -577,12 +561,7 @@ static struct net_conn *conn_new(struct net_uv *net, bool inbound)
     c->tcp.data = c;
     c->timer.data = c;
     c->holds = 2;
-    c->prev = net->last;
-    if (net->last == NULL)
-        net->first = c;
-    else
-        net->last->next = c;
-    net->last = c;
+    TAILQ_INSERT_TAIL(&net->conns, c, list);
     return c;
 }
 
@@ -591,7 +570,7 @@ static struct net_conn *conn_new(struct net_uv *net, bool inbound)
 /* The oldest gives way: a node's handshake takes milliseconds, a stranger's never ends. */
 static void drop_oldest_half_open(struct net_uv *net)
 {
-    for (struct net_conn *c = net->first; c != NULL; c = c->next) {
+    for (struct net_conn *c = TAILQ_FIRST(&net->conns); c != NULL; c = TAILQ_NEXT(c, list)) {
         if (c->inbound && !c->closing && c->state == CONN_HANDSHAKE) {
             conn_fail(c, "too many unfinished handshakes");
             return;
@@ -713,13 +692,11 @@ static void connect_cb(uv_connect_t *req, int status)
     if (status == 0) {
         remember_name(c);
         conn_established(c);
-        return;
-    }
-    if (c->addresses_tried >= c->addresses_nr) {
+    } else if (c->addresses_tried >= c->addresses_nr) {
         conn_fail(c, uv_strerror(status));
-        return;
+    } else {
+        conn_try(c);
     }
-    conn_try(c);
 }
 
 static void reopened_cb(uv_handle_t *handle)
@@ -978,7 +955,7 @@ void net_uv_close(struct net_uv *net, void (*cb)(void *ctx), void *ctx)
     net->closing = true;
     net->close_cb = cb;
     net->close_ctx = ctx;
-    for (struct net_conn *c = net->first; c != NULL; c = c->next)
+    for (struct net_conn *c = TAILQ_FIRST(&net->conns); c != NULL; c = TAILQ_NEXT(c, list))
         conn_close(c);
     listeners_close(net, false);
     if (net->again_open)
@@ -1096,6 +1073,7 @@ int net_uv_new(uv_loop_t *loop, const struct net_uv_config *cfg, struct net_uv *
 
     if (net == NULL)
         return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
+    TAILQ_INIT(&net->conns);
     net->loop = loop;
     net->tls = cfg->tls;
     net->clock = *cfg->clock;
@@ -1160,9 +1138,7 @@ int net_uv_port(const struct net_uv *net)
         i++;
     if (uv_tcp_getsockname(&net->listeners[i].tcp, (struct sockaddr *)&address, &len) != 0)
         return 0;
-    return address.ss_family == AF_INET
-               ? ntohs(((struct sockaddr_in *)(void *)&address)->sin_port)
-               : ntohs(((struct sockaddr_in6 *)(void *)&address)->sin6_port);
+    return (int)port_of((struct sockaddr *)&address);
 }
 
 struct net_uv_counts net_uv_counts(const struct net_uv *net)

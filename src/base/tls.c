@@ -15,7 +15,6 @@
 #include <openssl/ssl.h>
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -157,10 +156,9 @@ static int context_new(enum tls_kind kind, struct tls_context **ret, char *errms
     c->kind = kind;
     c->method = bio_method_new();
     c->ctx = SSL_CTX_new(TLS_method());
-    if (c->method == NULL || c->ctx == NULL)
-        goto err_after_alloc;
-    if (SSL_CTX_set_min_proto_version(c->ctx, peer ? TLS1_3_VERSION : TLS1_2_VERSION) != 1)
-        goto err_after_alloc;
+    if (c->method == NULL || c->ctx == NULL ||
+        SSL_CTX_set_min_proto_version(c->ctx, peer ? TLS1_3_VERSION : TLS1_2_VERSION) != 1)
+        goto err;
     SSL_CTX_set_mode(c->ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_options(c->ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_NO_TICKET |
                                     SSL_OP_CIPHER_SERVER_PREFERENCE);
@@ -173,13 +171,12 @@ static int context_new(enum tls_kind kind, struct tls_context **ret, char *errms
     /* both ends are ours: small key shares, whatever the library's default is */
     if (peer && SSL_CTX_set1_groups_list(c->ctx, "X25519:P-256") != 1 &&
         SSL_CTX_set1_groups_list(c->ctx, "P-256") != 1)
-        goto err_after_alloc;
+        goto err;
     *ret = c;
     return 0;
 
-err_after_alloc:
-    tls_context_free(c);
 err:
+    tls_context_free(c);
     return errmsg_fail(ERR_NOMEM, errmsg, "TLS cannot be set up: %s", openssl_text());
 }
 

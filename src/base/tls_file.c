@@ -1,12 +1,12 @@
 /* Reads the certificates of a PEM file without using them. */
 #include "pgquorum/buf.h"
+#include "pgquorum/file_head.h"
 #include "pgquorum/tls.h"
 
 #include <fcntl.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <time.h>
-#include <unistd.h>
 
 /* A longer file is a bundle of public authorities, of which some have always expired. */
 enum { PRIVATE_BUNDLE_MAX = 16 };
@@ -27,7 +27,7 @@ static void add_certificate(const X509 *certificate, struct tls_file_facts *fact
 struct tls_file_facts tls_file_read(const char *path)
 {
     struct tls_file_facts facts = {0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a FIFO must not block the thread */
+    fd_auto fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a FIFO must not block the thread */
     BIO *bio = fd >= 0 ? BIO_new_fd(fd, BIO_NOCLOSE) : NULL;
     unsigned count = 0;
 
@@ -43,8 +43,6 @@ struct tls_file_facts tls_file_read(const char *path)
     if (count > PRIVATE_BUNDLE_MAX)
         facts.expires_s = 0;
     BIO_free(bio);
-    if (fd >= 0)
-        close(fd);
     ERR_clear_error();
     return facts;
 }

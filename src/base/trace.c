@@ -53,18 +53,12 @@ struct trace *trace_new(const char *path, const char *node, const struct port_cl
         return t;
     t->clock = *clock;
     quote(&t->node, node);
-    if (t->node.failed) {
+    if (t->node.failed)
         errmsg_set(errmsg, "out of memory");
-        goto err_after_alloc;
-    }
-    t->fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640);
-    if (t->fd < 0) {
+    else if ((t->fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640)) < 0)
         errmsg_set(errmsg, "cannot open trace file %s: %s", path, strerror(errno));
-        goto err_after_alloc;
-    }
-    return t;
-
-err_after_alloc:
+    else
+        return t;
     trace_free(t);
     return NULL;
 }

@@ -3,10 +3,10 @@
 #include <stdint.h>
 #include <string.h>
 
-/* Length of the well-formed sequence at s, 0 if there is none. */
-static size_t utf8_len(const unsigned char *s, size_t left)
+size_t utf8_decode(const void *bytes, size_t left, uint32_t *ret_code)
 {
     static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
+    const unsigned char *s = bytes;
     size_t len = s[0] < 0x80                   ? 1
                  : s[0] >= 0xc2 && s[0] < 0xe0 ? 2
                  : s[0] >= 0xe0 && s[0] < 0xf0 ? 3
@@ -14,6 +14,7 @@ static size_t utf8_len(const unsigned char *s, size_t left)
                                                : 0;
     uint32_t code;
 
+    *ret_code = s[0];
     if (len < 2 || len > left)
         return len < 2 ? len : 0;
     code = s[0] & (0xffu >> (len + 1));
@@ -22,7 +23,10 @@ static size_t utf8_len(const unsigned char *s, size_t left)
             return 0;
         code = code << 6 | (s[i] & 0x3fu);
     }
-    return code < least[len] || code > 0x10ffff || (code >= 0xd800 && code < 0xe000) ? 0 : len;
+    if (code < least[len] || code > 0x10ffff || (code >= 0xd800 && code < 0xe000))
+        return 0;
+    *ret_code = code;
+    return len;
 }
 
 /* Length of the ASCII prefix: the fast path for nearly every text. */
@@ -46,7 +50,7 @@ bool utf8_valid(const char *text)
     size_t left = strlen(text), len = ascii_len((const unsigned char *)text, left);
 
     for (left -= len, text += len; left > 0; left -= len, text += len) {
-        len = utf8_len((const unsigned char *)text, left);
+        len = utf8_decode(text, left, &(uint32_t){0});
         if (len == 0)
             return false;
     }
@@ -58,7 +62,7 @@ void utf8_sanitize(void *bytes, size_t len)
     unsigned char *text = bytes;
 
     for (size_t at = ascii_len(text, len); at < len;) {
-        size_t valid = utf8_len(text + at, len - at);
+        size_t valid = utf8_decode(text + at, len - at, &(uint32_t){0});
 
         if (valid == 0)
             text[at++] = '?';

@@ -16,24 +16,25 @@
 
 /* ---- clock ---- */
 
-static uint64_t clock_now_ms(void *ctx)
+static uint64_t clock_us(clockid_t clock)
 {
     struct timespec now;
-    int rv = clock_gettime(CLOCK_BOOTTIME, &now);
+    int rv = clock_gettime(clock, &now);
 
-    (void)ctx;
     assert(rv == 0);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+}
+
+static uint64_t clock_now_ms(void *ctx)
+{
+    (void)ctx;
+    return clock_us(CLOCK_BOOTTIME) / 1000;
 }
 
 static uint64_t clock_wall_us(void *ctx)
 {
-    struct timespec now;
-    int rv = clock_gettime(CLOCK_REALTIME, &now);
-
     (void)ctx;
-    assert(rv == 0);
-    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+    return clock_us(CLOCK_REALTIME);
 }
 
 static void clock_random(void *ctx, void *bytes, size_t len)
@@ -206,21 +207,20 @@ static int make_directories(const char *dir)
 
 int ports_fs_open(const char *dir, struct port_fs *ret, char *errmsg)
 {
-    struct ports_fs *fs = malloc(sizeof *fs);
-    int rv;
+    struct ports_fs *fs;
+    int rv = make_directories(dir), fd;
 
-    if (fs == NULL)
+    if (rv < 0)
+        return errmsg_fail(ERR_IO, errmsg, "cannot create directory %s: %s", dir, strerror(-rv));
+    fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return errmsg_fail(ERR_IO, errmsg, "cannot open directory %s: %s", dir, strerror(errno));
+    fs = malloc(sizeof *fs);
+    if (fs == NULL) {
+        close(fd);
         return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
-    rv = make_directories(dir);
-    if (rv < 0) {
-        errmsg_set(errmsg, "cannot create directory %s: %s", dir, strerror(-rv));
-        goto err_after_alloc;
     }
-    fs->dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fs->dir_fd < 0) {
-        errmsg_set(errmsg, "cannot open directory %s: %s", dir, strerror(errno));
-        goto err_after_alloc;
-    }
+    fs->dir_fd = fd;
     *ret = (struct port_fs){.ctx = fs,
                             .open = fs_open,
                             .size = fs_size,
@@ -235,10 +235,6 @@ int ports_fs_open(const char *dir, struct port_fs *ret, char *errmsg)
                             .lock = fs_lock,
                             .close = fs_close};
     return 0;
-
-err_after_alloc:
-    free(fs);
-    return ERR_IO;
 }
 
 void ports_fs_close(struct port_fs *port)

@@ -51,7 +51,6 @@ def table_names():
     for path, _, _ in reference["keys"]():
         if ".ROLE." in path:
             yield from (("key", path.replace("ROLE", role)) for role in ("superuser", "replication", "rewind"))
-    yield from (("variable", variable[0]) for variable in c_array("environment.c", "variables"))
     health = "".join(re.findall(r"\b(?:is|has)\(path, (.*?)\)", reference["source"]("http/status/health.c")))
     yield from (("route", f"GET /{path}") for path in re.findall(r'"/?([\w-]*)"', health))
     findings = Path(ROOT, "include/pgquorum/findings.def").read_text()
@@ -62,11 +61,20 @@ def table_names():
         yield from ((kind, row[0].strip("`")) for row in table.rows)
 
 
+def variable_names(program):
+    """The program names each variable that it reads and cannot use."""
+    suffixes = [suffix for suffix, _ in runpy.run_path(f"{ROOT}/scripts/reference")["variable_names"]()]
+    invalid = {f"PGQUORUM_{suffix}".encode(): b"\xff" for suffix in suffixes}
+    said = subprocess.run([program, "validate-config", "/nonexistent"], env=invalid, capture_output=True, text=True)
+    read = re.findall(r"^error: environment variable PGQUORUM_(\w+):", said.stderr, re.M)
+    return (f"variable {suffix}" for suffix in read)
+
+
 def present(program):
     """A table's entry counts only if the built program contains it as a string."""
     built = Path(program).read_bytes()
     linked = {f"{kind} {name}" for kind, name in table_names() if name.rpartition("/")[2].encode() + b"\0" in built}
-    return linked | set(command_names(program))
+    return linked | set(command_names(program)) | set(variable_names(program))
 
 
 if __name__ == "__main__":

@@ -3,17 +3,14 @@
 #include "pgquorum/err.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 /* One to five digits and nothing else; 0: it is no number. */
 static int parse_port(const char *digits)
 {
-    int port = 0;
-
-    for (unsigned i = 0; i < 5 && *digits >= '0' && *digits <= '9'; i++)
-        port = port * 10 + (*digits++ - '0');
-    return *digits == 0 ? port : 0;
+    return strlen(digits) <= 5 && digits[strspn(digits, "0123456789")] == 0 ? (int)strtol(digits, NULL, 10) : 0;
 }
 
 static bool may_be_in_host(char c)

@@ -220,17 +220,12 @@ static void check_restapi(struct loading *l)
 
 static void check_tags(struct loading *l)
 {
-    static const char *const names[] = {"nofailover", "noloadbalance", "clonefrom", "nosync",
-                                        "nostream"};
-    char path[PATH_LEN];
-    const json_t *value;
+    static const char *const paths[] = {"tags.nofailover", "tags.noloadbalance", "tags.clonefrom", "tags.nosync",
+                                        "tags.nostream"};
 
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        snprintf(path, sizeof(path), "tags.%s", names[i]);
-        value = config_value(l, path);
-        if (json_is_string(value) && json_string_length(value) > 0)
-            config_remark(l, path,
-                          "any text counts as true; expected true or false without quotes");
+    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
+        if (json_string_length(config_value(l, paths[i])) > 0)
+            config_remark(l, paths[i], "any text counts as true; expected true or false without quotes");
     }
 }
 
@@ -274,23 +269,21 @@ static bool dcs_problem(struct loading *l, json_t *dcs, char *errmsg)
 static void check_dcs(struct loading *l)
 {
     const json_t *given = config_value(l, "bootstrap.dcs");
-    char errmsg[ERRMSG_LEN], *text;
+    char errmsg[ERRMSG_LEN];
     struct dynconf dynconf;
     buf_auto warnings = {.max = REPORT_LEN_MAX};
-    json_t *dcs;
+    json_auto_t *dcs = json_deep_copy(given);
     int rv;
 
     if (!json_is_object(given) || l->dcs_errors_nr > 0)
         return;
-    dcs = json_deep_copy(given);
     (void)dynconf_expand_new_slots(NULL, dcs);
     do {
-        text = dcs != NULL ? json_dumps(dcs, JSON_COMPACT) : NULL;
+        text_auto *text = json_dumps(dcs, JSON_COMPACT);
+
         buf_clear(&warnings);
         rv = text != NULL ? dynconf_parse(text, strlen(text), &dynconf, &warnings, errmsg) : ERR_NOMEM;
-        free(text);
     } while (rv == ERR_INVALID && dcs_problem(l, dcs, errmsg));
-    json_decref(dcs);
     if (rv == ERR_NOMEM) {
         l->out_of_memory = true;
     } else if (rv == 0) {

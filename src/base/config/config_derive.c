@@ -9,15 +9,6 @@
 #include <strings.h>
 #include <unistd.h>
 
-static char *print_address(const char *host, int port)
-{
-    char *text;
-
-    if (asprintf(&text, strchr(host, ':') != NULL ? "[%s]:%d" : "%s:%d", host, port) < 0)
-        return NULL;
-    return text;
-}
-
 /* Without doubled and trailing slashes and "." parts, as PostgreSQL stores a path. It takes another spelling of
  * hba_file for a change that needs a restart. */
 static void normalize_directory(char *path)
@@ -103,7 +94,8 @@ static void default_connect_address(struct loading *l, const char *path, char **
             config_remark(l, path, "is not given; %s:%d is used, after raft.self_addr", host, port);
         }
     }
-    *at = checked(l, print_address(host, port));
+    if (asprintf(at, strchr(host, ':') != NULL ? "[%s]:%d" : "%s:%d", host, port) < 0)
+        *at = checked(l, NULL);
 }
 
 /* Without brackets, "fd00::1:5441" is an address, and also an address with a port. It is the latter if it cannot be the
@@ -235,11 +227,8 @@ static void collect_settings(struct loading *l)
 /* Truth as Patroni sees it: numbers but 0, text but the empty one. */
 static bool truthy(const json_t *value)
 {
-    if (json_is_integer(value))
-        return json_integer_value(value) != 0;
-    if (json_is_string(value))
-        return json_string_length(value) > 0;
-    return json_is_true(value) || json_is_real(value);
+    return json_integer_value(value) != 0 || json_string_length(value) > 0 || json_is_true(value) ||
+           json_is_real(value);
 }
 
 /* nofailover and failover_priority, nosync and sync_priority: the boolean wins, a contradiction is

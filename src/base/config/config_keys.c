@@ -365,7 +365,6 @@ static void expected_words(const char *words, struct buf *out)
 {
     size_t len;
 
-    buf_printf(out, "one of");
     for (; *words != 0; words += len + (words[len] == '|')) {
         len = strcspn(words, "|");
         buf_printf(out, " %.*s", (int)strcspn(words, ",|"), words);
@@ -374,51 +373,53 @@ static void expected_words(const char *words, struct buf *out)
     }
 }
 
+/* What a key's place in struct config holds. The numbers come last. */
+enum holder { HOLDS_NOTHING, HOLDS_JSON, HOLDS_TEXT, HOLDS_LIST, HOLDS_BOOL, HOLDS_INT, HOLDS_SIZE };
+
+static const struct {
+    enum holder holder;
+    const char *expected;
+} types[] = {
+    [KEY_SECTION] = {HOLDS_JSON, "a map"},
+    [KEY_TEXT] = {HOLDS_TEXT, "text"},
+    [KEY_CHOICE] = {HOLDS_TEXT, "one of"},
+    [KEY_ENUM] = {HOLDS_INT, "one of"},
+    [KEY_BOOL] = {HOLDS_BOOL, "a boolean (on or off)"},
+    [KEY_INT] = {HOLDS_INT, "an integer"},
+    [KEY_SIZE] = {HOLDS_SIZE, "a size in bytes, or with a unit such as 25MB"},
+    [KEY_SECONDS] = {HOLDS_INT, "seconds, or a time with a unit such as 1min"},
+    [KEY_MS] = {HOLDS_INT, "seconds such as 0.5, or a time with a unit such as 500ms"},
+    [KEY_ADDRESS] = {HOLDS_TEXT, "host:port"},
+    [KEY_LISTEN] = {HOLDS_TEXT, "host:port, several hosts separated by commas"},
+    [KEY_TEXTS] = {HOLDS_LIST, "a list of texts"},
+    [KEY_ADDRESSES] = {HOLDS_LIST, "a list of host:port"},
+    [KEY_LINES] = {HOLDS_NOTHING, "a list of lines (texts)"},
+    [KEY_MAP] = {HOLDS_JSON, "a map"},
+    [KEY_LIST] = {HOLDS_NOTHING, "a list"},
+    [KEY_OPTIONS] = {HOLDS_NOTHING, "a map or a list"},
+    [KEY_SCALAR] = {HOLDS_NOTHING, "text, a number or a boolean"},
+    [KEY_ANY] = {HOLDS_JSON, "a value"},
+};
+
+static enum holder holder_of(const struct config_key *key)
+{
+    assert(key->at == KEY_NOWHERE || types[key->type].holder != HOLDS_NOTHING);
+    return key->at == KEY_NOWHERE ? HOLDS_NOTHING : types[key->type].holder;
+}
+
 void config_key_expected(const struct config_key *key, struct buf *out)
 {
-    static const char *const words[] = {
-        [KEY_SECTION] = "a map",
-        [KEY_TEXT] = "text",
-        [KEY_BOOL] = "a boolean (on or off)",
-        [KEY_INT] = "an integer",
-        [KEY_SIZE] = "a size in bytes, or with a unit such as 25MB",
-        [KEY_SECONDS] = "seconds, or a time with a unit such as 1min",
-        [KEY_MS] = "seconds such as 0.5, or a time with a unit such as 500ms",
-        [KEY_TEXTS] = "a list of texts",
-        [KEY_ADDRESSES] = "a list of host:port",
-        [KEY_LINES] = "a list of lines (texts)",
-        [KEY_MAP] = "a map",
-        [KEY_LIST] = "a list",
-        [KEY_OPTIONS] = "a map or a list",
-        [KEY_SCALAR] = "text, a number or a boolean",
-        [KEY_ANY] = "a value",
-    };
-
-    switch (key->type) {
-    case KEY_CHOICE:
-    case KEY_ENUM:
+    buf_printf(out, "%s", types[key->type].expected);
+    if (key->type == KEY_CHOICE || key->type == KEY_ENUM)
         expected_words(key->words, out);
-        return;
-    case KEY_ADDRESS:
-        buf_printf(out, key->dflt == 0 ? "host:port" : "host:port or host");
-        return;
-    case KEY_LISTEN:
-        buf_printf(out, "host:port, several hosts separated by commas");
-        return;
-    case KEY_INT:
-    case KEY_SECONDS:
-        buf_printf(out, "%s", words[key->type]);
-        if (strcmp(key->path, "log.mode") == 0)
-            buf_printf(out, " such as 0640");
-        else if (key->max != 0)
-            buf_printf(out, ", %" PRId64 " to %" PRId64, key->min, key->max);
-        return;
-    case KEY_MS:
-        buf_printf(out, "%s, %" PRId64 "ms to %" PRId64 "ms", words[key->type], key->min, key->max);
-        return;
-    default:
-        buf_printf(out, "%s", words[key->type]);
-    }
+    else if (key->type == KEY_ADDRESS && key->dflt != 0)
+        buf_printf(out, " or host");
+    else if (key->type == KEY_MS)
+        buf_printf(out, ", %" PRId64 "ms to %" PRId64 "ms", key->min, key->max);
+    else if (strcmp(key->path, "log.mode") == 0)
+        buf_printf(out, " such as 0640");
+    else if ((key->type == KEY_INT || key->type == KEY_SECONDS) && key->max != 0)
+        buf_printf(out, ", %" PRId64 " to %" PRId64, key->min, key->max);
 }
 
 /* Index of the choice that text names, -1 when it names none. The choice itself is *ret (len
@@ -596,49 +597,34 @@ static int store_list(struct config_list *at, const json_t *value)
     return 0;
 }
 
-static int store_word(const struct config_key *key, const json_t *value, char **at)
-{
-    const char *word = "";
-    size_t len = 0;
-
-    find_word(key->words, word_text(value), &word, &len);
-    return store_text(at, word, len);
-}
-
 static int store(const struct config_key *key, json_t *value, int64_t number, void *at)
 {
-    switch (key->type) {
-    case KEY_SECTION:
-    case KEY_MAP:
-    case KEY_ANY:
+    const char *text = json_string_value(value);
+    size_t len = json_string_length(value);
+
+    switch (holder_of(key)) {
+    case HOLDS_JSON:
         json_decref(*(json_t **)at);
         *(json_t **)at = json_incref(value);
         return 0;
-    case KEY_TEXT:
-    case KEY_ADDRESS:
-    case KEY_LISTEN:
-        return store_text(at, json_string_value(value), json_string_length(value));
-    case KEY_CHOICE:
-        return store_word(key, value, at);
-    case KEY_BOOL:
+    case HOLDS_TEXT:
+        if (key->type == KEY_CHOICE)
+            find_word(key->words, word_text(value), &text, &len);
+        return store_text(at, text, len);
+    case HOLDS_LIST:
+        return store_list(at, value);
+    case HOLDS_BOOL:
         *(bool *)at = number != 0;
         return 0;
-    case KEY_ENUM:
-    case KEY_INT:
-    case KEY_SECONDS:
-    case KEY_MS:
+    case HOLDS_INT:
         assert(number >= INT_MIN);
         assert(number <= INT_MAX);
         *(int *)at = (int)number;
         return 0;
-    case KEY_SIZE:
+    case HOLDS_SIZE:
         *(uint64_t *)at = (uint64_t)number;
         return 0;
-    case KEY_TEXTS:
-    case KEY_ADDRESSES:
-        return store_list(at, value);
     default:
-        assert(false); /* keys of the other types have no place */
         return ERR_INVALID;
     }
 }
@@ -663,59 +649,25 @@ int config_key_store(const struct config_key *key, json_t *value, struct config 
 
 int config_key_defaults(struct config *config)
 {
-    void *at;
     int rv = 0;
 
-    for (size_t i = 0; i < KEYS_NR && rv == 0; i++) {
-        if (keys[i].at == KEY_NOWHERE)
-            continue;
-        at = (char *)config + keys[i].at;
-        switch (keys[i].type) {
-        case KEY_TEXT:
-            if (keys[i].words != NULL)
-                rv = store_text(at, keys[i].words, strlen(keys[i].words));
-            break;
-        case KEY_BOOL:
-        case KEY_ENUM:
-        case KEY_INT:
-        case KEY_SECONDS:
-        case KEY_MS:
-        case KEY_SIZE:
-            rv = store(&keys[i], NULL, keys[i].dflt, at);
-            break;
-        default:
-            break;
-        }
+    for (const struct config_key *key = keys; key < keys + KEYS_NR && rv == 0; key++) {
+        if (holder_of(key) >= HOLDS_BOOL)
+            rv = store(key, NULL, key->dflt, (char *)config + key->at);
+        else if (holder_of(key) == HOLDS_TEXT && key->type == KEY_TEXT && key->words != NULL)
+            rv = store_text((char **)((char *)config + key->at), key->words, strlen(key->words));
     }
     return rv;
 }
 
 void config_key_free(struct config *config)
 {
-    void *at;
-
-    for (size_t i = 0; i < KEYS_NR; i++) {
-        if (keys[i].at == KEY_NOWHERE)
-            continue;
-        at = (char *)config + keys[i].at;
-        switch (keys[i].type) {
-        case KEY_SECTION:
-        case KEY_MAP:
-        case KEY_ANY:
-            json_decref(*(json_t **)at);
-            break;
-        case KEY_TEXT:
-        case KEY_ADDRESS:
-        case KEY_LISTEN:
-        case KEY_CHOICE:
-            free(*(char **)at);
-            break;
-        case KEY_TEXTS:
-        case KEY_ADDRESSES:
-            list_free(at);
-            break;
-        default:
-            break;
-        }
+    for (const struct config_key *key = keys; key < keys + KEYS_NR; key++) {
+        if (holder_of(key) == HOLDS_JSON)
+            json_decref(*(json_t **)((char *)config + key->at));
+        else if (holder_of(key) == HOLDS_TEXT)
+            free(*(char **)((char *)config + key->at));
+        else if (holder_of(key) == HOLDS_LIST)
+            list_free((struct config_list *)((char *)config + key->at));
     }
 }

@@ -111,9 +111,9 @@ int environment_read(char *const *environ_vars, json_t *document, json_t *places
 /* Value of PGQUORUM_<tail>, else PATRONI_<tail>; NULL when neither is set to something. */
 const char *environment_get(char *const *environ_vars, const char *tail, const char **ret_prefix);
 
-void config_error(struct config_report *report, const char *place, const char *path,
-                  const char *fmt, ...) __attribute__((format(printf, 4, 5)));
-void config_warning(struct config_report *report, const char *place, const char *path,
-                    const char *fmt, ...) __attribute__((format(printf, 4, 5)));
+void config_report_add(struct config_report *report, bool error, const char *place, const char *path, const char *fmt,
+                       ...) __attribute__((format(printf, 5, 6)));
+#define config_error(report, ...) config_report_add(report, true, __VA_ARGS__)
+#define config_warning(report, ...) config_report_add(report, false, __VA_ARGS__)
 
 #endif

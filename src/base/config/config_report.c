@@ -20,26 +20,15 @@ static void report_line(struct buf *lines, const char *place, const char *path, 
     buf_append(lines, "\n", 1);
 }
 
-void config_error(struct config_report *report, const char *place, const char *path,
-                  const char *fmt, ...)
+void config_report_add(struct config_report *report, bool error, const char *place, const char *path, const char *fmt,
+                       ...)
 {
     va_list args;
 
     va_start(args, fmt);
-    report_line(&report->errors, place, path, fmt, args);
+    report_line(error ? &report->errors : &report->warnings, place, path, fmt, args);
     va_end(args);
-    report->errors_nr++;
-}
-
-void config_warning(struct config_report *report, const char *place, const char *path,
-                    const char *fmt, ...)
-{
-    va_list args;
-
-    va_start(args, fmt);
-    report_line(&report->warnings, place, path, fmt, args);
-    va_end(args);
-    report->warnings_nr++;
+    (*(error ? &report->errors_nr : &report->warnings_nr))++;
 }
 
 void config_report_close(struct config_report *report)
@@ -67,14 +56,4 @@ void config_problem(struct loading *l, const char *path, const char *fmt, ...)
         l->report->errors_nr++;
     if (strncmp(path, "bootstrap.dcs", 13) == 0)
         l->dcs_errors_nr++;
-}
-
-void config_remark(struct loading *l, const char *path, const char *fmt, ...)
-{
-    va_list args;
-
-    va_start(args, fmt);
-    report_line(&l->report->warnings, config_source_place(&l->source, path), path, fmt, args);
-    va_end(args);
-    l->report->warnings_nr++;
 }

@@ -44,30 +44,14 @@ static int note_places(const char *name, json_t *positions, json_t *places)
     return 0;
 }
 
-static void warn_duplicates(const char *name, const json_t *duplicates,
-                            struct config_report *report)
+/* Of "line:column: rest": puts the place into `ret`, and returns the rest. */
+static const char *split_place(const char *name, const char *text, char ret[FILE_PATH_LEN + 64])
 {
-    const char *text, *path;
-    char place[FILE_PATH_LEN + 64];
+    const char *end = strstr(text, ": ");
 
-    for (size_t i = 0; i < json_array_size(duplicates); i++) {
-        text = json_string_value(json_array_get(duplicates, i)); /* "line:column: path" */
-        path = strstr(text, ": ");
-        assert(path != NULL);
-        snprintf(place, sizeof(place), "%s:%.*s", name, (int)(path - text), text);
-        config_warning(report, place, path + 2, "given twice; this value is used");
-    }
-}
-
-/* errmsg is "line:column: words". */
-static void syntax_error(const char *name, const char *errmsg, struct config_report *report)
-{
-    const char *words = strstr(errmsg, ": ");
-    char place[FILE_PATH_LEN + 64];
-
-    assert(words != NULL);
-    snprintf(place, sizeof(place), "%s:%.*s", name, (int)(words - errmsg), errmsg);
-    config_error(report, place, NULL, "%s", words + 2);
+    assert(end != NULL);
+    snprintf(ret, FILE_PATH_LEN + 64, "%s:%.*s", name, (int)(end - text), text);
+    return end + 2;
 }
 
 static void warn_no_break_space(const char *name, const char *text, size_t len, struct config_report *report)
@@ -85,12 +69,12 @@ static int merge_text(const char *name, const char *text, size_t len, struct con
                       struct config_report *report)
 {
     json_auto_t *document = NULL, *positions = NULL, *duplicates = NULL;
-    char errmsg[ERRMSG_LEN];
+    char errmsg[ERRMSG_LEN], place[FILE_PATH_LEN + 64];
     int rv = yaml_parse_positions(text, len, &document, &positions, &duplicates, errmsg);
 
     if (rv != 0) {
         if (rv != ERR_NOMEM)
-            syntax_error(name, errmsg, report);
+            config_error(report, place, NULL, "%s", split_place(name, errmsg, place));
         return rv;
     }
     warn_no_break_space(name, text, len, report);
@@ -102,7 +86,9 @@ static int merge_text(const char *name, const char *text, size_t len, struct con
                         memcmp(text, SIGNATURE, strlen(SIGNATURE)) == 0 &&
                         memcmp(text, CONTAINER_SIGNATURE, strlen(CONTAINER_SIGNATURE)) != 0;
     dynconf_merge(source->document, document);
-    warn_duplicates(name, duplicates, report);
+    for (size_t i = 0; i < json_array_size(duplicates); i++)
+        config_warning(report, place, split_place(name, json_string_value(json_array_get(duplicates, i)), place),
+                       "given twice; this value is used");
     return note_places(name, positions, source->places);
 }
 

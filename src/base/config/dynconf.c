@@ -16,7 +16,6 @@
 #include <inttypes.h>
 #include <stddef.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <time.h>
@@ -138,22 +137,14 @@ static void field_store(struct dynconf *d, const struct field *field, int64_t va
 
 static int field_expected(const struct field *field, const char *key, char *errmsg)
 {
-    switch (field->type) {
-    case FIELD_BOOL:
-        errmsg_set(errmsg, "%s: expected a boolean (on or off)", key);
-        break;
-    case FIELD_MS:
-        errmsg_set(errmsg, "%s: expected seconds, %" PRId64 " to %" PRId64, key, field->min,
-                   field->max);
-        break;
-    case FIELD_BYTES:
-        errmsg_set(errmsg, "%s: expected a size in bytes, or with a unit such as 1MB", key);
-        break;
-    case FIELD_INT:
-        errmsg_set(errmsg, "%s: expected an integer, at most %" PRId64, key, field->max);
-        break;
-    }
-    return ERR_INVALID;
+    if (field->type == FIELD_BOOL)
+        return errmsg_fail(ERR_INVALID, errmsg, "%s: expected a boolean (on or off)", key);
+    if (field->type == FIELD_MS)
+        return errmsg_fail(ERR_INVALID, errmsg, "%s: expected seconds, %" PRId64 " to %" PRId64, key, field->min,
+                           field->max);
+    if (field->type == FIELD_BYTES)
+        return errmsg_fail(ERR_INVALID, errmsg, "%s: expected a size in bytes, or with a unit such as 1MB", key);
+    return errmsg_fail(ERR_INVALID, errmsg, "%s: expected an integer, at most %" PRId64, key, field->max);
 }
 
 bool dynconf_lacks_default(const json_t *document, const struct dynconf_default *setting)
@@ -362,19 +353,17 @@ bool dynconf_new_slots_valid(const json_t *before, const json_t *after, char *er
     for (size_t i = 0; i < 3; i++) {
         json_object_foreach(json_object_get(after, slots_keys[i]), name, value)
         {
-            json_t *slot = slot_name_valid(name) ? slot_normal(value) : NULL;
-            bool valid = slot != NULL;
+            json_auto_t *slot = slot_name_valid(name) ? slot_normal(value) : NULL;
 
-            json_decref(slot);
-            if (valid || slot_is_stored(before, slots_keys[i], name, value))
+            if (slot != NULL || slot_is_stored(before, slots_keys[i], name, value))
                 continue;
             if (slot_name_valid(name))
-                errmsg_set(errmsg, "%s.%s: expected {type: physical} or {type: logical, database: NAME, plugin: NAME}",
-                           slots_keys[i], name);
-            else
-                errmsg_set(errmsg, "%s: a slot name has 1 to %d of the characters a-z, 0-9 and _, unlike \"%s\"",
-                           slots_keys[i], NAME_LEN - 1, name);
-            return false;
+                return errmsg_fail(false, errmsg,
+                                   "%s.%s: expected {type: physical} or {type: logical, database: NAME, plugin: NAME}",
+                                   slots_keys[i], name);
+            return errmsg_fail(false, errmsg,
+                               "%s: a slot name has 1 to %d of the characters a-z, 0-9 and _, unlike \"%s\"",
+                               slots_keys[i], NAME_LEN - 1, name);
         }
     }
     return true;
@@ -384,18 +373,17 @@ bool dynconf_new_slots_valid(const json_t *before, const json_t *after, char *er
  * alive. */
 static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
 {
-    const char *const *keys = slots_keys;
     const json_t *value = NULL;
-    const char *key = "slots", *name;
+    const char *key = NULL, *name;
     json_t *slot;
 
-    for (size_t i = 0; i < 3 && (value == NULL || json_object_size(value) == 0); i++) {
-        value = json_given(d->document, keys[i]);
+    for (size_t i = 0; i < 3 && json_object_size(value) == 0; i++) {
+        key = slots_keys[i];
+        value = json_given(d->document, key);
         if (value != NULL && !json_is_object(value))
-            return errmsg_fail(ERR_INVALID, errmsg, "%s: expected a map of slot names", keys[i]);
-        key = keys[i];
+            return errmsg_fail(ERR_INVALID, errmsg, "%s: expected a map of slot names", key);
     }
-    if (value == NULL || json_object_size(value) == 0)
+    if (json_object_size(value) == 0)
         return 0;
     if (json_object_size(value) > SLOTS_MAX)
         return errmsg_fail(ERR_INVALID, errmsg, "%s: expected at most %d slots", key, SLOTS_MAX);
@@ -553,10 +541,9 @@ static void settle(struct dynconf *d, struct buf *warnings)
     }
 }
 
-/* Takes over the reference to document, also on failure. */
 static int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warnings, char *errmsg)
 {
-    struct dynconf d = {.document = document};
+    struct dynconf d = {.document = json_incref(document)};
     int rv = 0;
 
     for (size_t i = 0; i < FIELDS_NR && rv == 0; i++)
@@ -592,7 +579,7 @@ static int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warni
 
 int dynconf_init(struct dynconf *d)
 {
-    json_t *document = json_object();
+    json_auto_t *document = json_object();
 
     return document == NULL ? ERR_NOMEM : dynconf_from(document, d, NULL, NULL);
 }
@@ -600,8 +587,8 @@ int dynconf_init(struct dynconf *d)
 int dynconf_parse(const char *text, size_t len, struct dynconf *ret, struct buf *warnings,
                   char *errmsg)
 {
+    json_auto_t *document = NULL;
     json_error_t error;
-    json_t *document;
 
     if (len > CONFIG_LEN_MAX)
         return errmsg_fail(ERR_INVALID, errmsg, "configuration: expected at most %d bytes", CONFIG_LEN_MAX);
@@ -609,10 +596,8 @@ int dynconf_parse(const char *text, size_t len, struct dynconf *ret, struct buf 
     if (document == NULL)
         return errmsg_fail(ERR_INVALID, errmsg, "configuration: expected JSON: line %d column %d: %s", error.line,
                            error.column, error.text);
-    if (!json_is_object(document)) {
-        json_decref(document);
+    if (!json_is_object(document))
         return errmsg_fail(ERR_INVALID, errmsg, "configuration: expected a map");
-    }
     return dynconf_from(document, ret, warnings, errmsg);
 }
 
@@ -627,35 +612,28 @@ void dynconf_close(struct dynconf *d)
     *d = (struct dynconf){0};
 }
 
-/* Do two values have the same text form? Python's str(), on which the reference's comparison rests:
+/* Python's str() of a scalar; NULL for a list or a map. */
+static const char *text_form(const json_t *value, char ret[NAME_LEN])
+{
+    if (json_is_boolean(value) || json_is_null(value))
+        return json_is_null(value) ? "None" : json_is_true(value) ? "True" : "False";
+    if (!json_is_number(value))
+        return json_string_value(value);
+    if (json_is_integer(value))
+        snprintf(ret, NAME_LEN, "%" JSON_INTEGER_FORMAT, json_integer_value(value));
+    else if (snprintf(ret, NAME_LEN, "%.15g", json_real_value(value)) > 0 && strpbrk(ret, ".en") == NULL)
+        strcat(ret, ".0");
+    return ret;
+}
+
+/* Do two values have the same text form? The reference's comparison rests on it:
  * 2 and "2" are alike, true and "True" are, lists and maps are alike only when all inside is. */
 static bool same_text(const json_t *a, const json_t *b)
 {
-    const json_t *values[2] = {a, b};
-    char forms[2][64];
-    const char *texts[2];
+    char forms[2][NAME_LEN];
+    const char *of_a = text_form(a, forms[0]), *of_b = text_form(b, forms[1]);
 
-    if (json_equal(a, b))
-        return true;
-    if (json_is_array(a) || json_is_object(a) || json_is_array(b) || json_is_object(b))
-        return false;
-    for (int i = 0; i < 2; i++) {
-        texts[i] = forms[i];
-        if (json_is_string(values[i]))
-            texts[i] = json_string_value(values[i]);
-        else if (json_is_integer(values[i]))
-            snprintf(forms[i], sizeof(forms[i]), "%" JSON_INTEGER_FORMAT,
-                     json_integer_value(values[i]));
-        else if (json_is_real(values[i])) {
-            snprintf(forms[i], sizeof(forms[i]), "%.15g", json_real_value(values[i]));
-            if (strpbrk(forms[i], ".en") == NULL)
-                strcat(forms[i], ".0");
-        } else
-            texts[i] = json_is_null(values[i])   ? "None"
-                       : json_is_true(values[i]) ? "True"
-                                                 : "False";
-    }
-    return strcmp(texts[0], texts[1]) == 0;
+    return json_equal(a, b) || (of_a != NULL && of_b != NULL && strcmp(of_a, of_b) == 0);
 }
 
 bool dynconf_merge(json_t *target, const json_t *patch)

@@ -1,4 +1,4 @@
-/* The environment layer of the configuration: one table of variable tails and the keys they set.
+/* The environment layer of the configuration: variable tails, and the keys that they set.
  * PATRONI_<tail> is read first, PGQUORUM_<tail> after it and so wins. An empty value is "not set".
  */
 #include "loading.h"
@@ -9,81 +9,27 @@
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
+#include <assert.h>
+#include <ctype.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 static const char *const prefixes[] = {"PATRONI_", "PGQUORUM_"};
 
-#define ROLE_VARIABLES(TAIL, role)                                                                 \
-    {TAIL "_USERNAME", "postgresql.authentication." role ".username"},                             \
-        {TAIL "_PASSWORD", "postgresql.authentication." role ".password"},                         \
-        {TAIL "_SSLMODE", "postgresql.authentication." role ".sslmode"},                           \
-        {TAIL "_SSLCERT", "postgresql.authentication." role ".sslcert"},                           \
-        {TAIL "_SSLKEY", "postgresql.authentication." role ".sslkey"},                             \
-        {TAIL "_SSLPASSWORD", "postgresql.authentication." role ".sslpassword"},                   \
-        {TAIL "_SSLROOTCERT", "postgresql.authentication." role ".sslrootcert"},                   \
-        {TAIL "_SSLCRL", "postgresql.authentication." role ".sslcrl"},                             \
-        {TAIL "_SSLCRLDIR", "postgresql.authentication." role ".sslcrldir"},                       \
-        {TAIL "_GSSENCMODE", "postgresql.authentication." role ".gssencmode"},                     \
-        {TAIL "_CHANNEL_BINDING", "postgresql.authentication." role ".channel_binding"},           \
-    {                                                                                              \
-        TAIL "_SSLNEGOTIATION", "postgresql.authentication." role ".sslnegotiation"                \
-    }
-
-/* clang-format off */
-static const struct {
+/* A path that ends in "*" stands for each key in that section; the tail then ends with the key in upper case. */
+static const struct family {
     const char *tail, *path;
-} variables[] = {
-    {"NAME", "name"},
-    {"NAMESPACE", "namespace"},
-    {"SCOPE", "scope"},
-    {"SITE", "site"},
-    {"THREAD_POOL_SIZE", "thread_pool_size"},
-    {"THREAD_STACK_SIZE", "thread_stack_size"},
+} families[] = {
+    {"", "*"},
     {"LOGLEVEL", "log.level"}, /* the old names first: the new ones win */
     {"LOGFORMAT", "log.format"},
     {"LOG_DATEFMT", "log.dateformat"},
-    {"LOG_TYPE", "log.type"},
-    {"LOG_LEVEL", "log.level"},
-    {"LOG_TRACEBACK_LEVEL", "log.traceback_level"},
-    {"LOG_FORMAT", "log.format"},
-    {"LOG_DATEFORMAT", "log.dateformat"},
-    {"LOG_STATIC_FIELDS", "log.static_fields"},
-    {"LOG_MAX_QUEUE_SIZE", "log.max_queue_size"},
-    {"LOG_DIR", "log.dir"},
-    {"LOG_MODE", "log.mode"},
-    {"LOG_FILE_SIZE", "log.file_size"},
-    {"LOG_FILE_NUM", "log.file_num"},
-    {"LOG_LOGGERS", "log.loggers"},
-    {"LOG_DEDUPLICATE_HEARTBEAT_LOGS", "log.deduplicate_heartbeat_logs"},
-    {"LOG_TRACE", "log.trace"},
-    {"RESTAPI_LISTEN", "restapi.listen"},
-    {"RESTAPI_LISTEN_LOOPBACK", "restapi.listen_loopback"},
-    {"RESTAPI_CONNECT_ADDRESS", "restapi.connect_address"},
+    {"LOG_", "log.*"},
+    {"RESTAPI_", "restapi.*"},
     {"RESTAPI_USERNAME", "restapi.authentication.username"},
     {"RESTAPI_PASSWORD", "restapi.authentication.password"},
-    {"RESTAPI_CERTFILE", "restapi.certfile"},
-    {"RESTAPI_KEYFILE", "restapi.keyfile"},
-    {"RESTAPI_KEYFILE_PASSWORD", "restapi.keyfile_password"},
-    {"RESTAPI_CAFILE", "restapi.cafile"},
-    {"RESTAPI_CIPHERS", "restapi.ciphers"},
-    {"RESTAPI_VERIFY_CLIENT", "restapi.verify_client"},
-    {"RESTAPI_ALLOW_HTTP", "restapi.allow_http"},
-    {"RESTAPI_ALLOWLIST", "restapi.allowlist"},
-    {"RESTAPI_ALLOWLIST_INCLUDE_MEMBERS", "restapi.allowlist_include_members"},
-    {"RESTAPI_ALLOW_UNAUTHENTICATED", "restapi.allow_unauthenticated"},
-    {"RESTAPI_HTTP_EXTRA_HEADERS", "restapi.http_extra_headers"},
-    {"RESTAPI_HTTPS_EXTRA_HEADERS", "restapi.https_extra_headers"},
-    {"RESTAPI_REQUEST_QUEUE_SIZE", "restapi.request_queue_size"},
-    {"RESTAPI_SERVER_TOKENS", "restapi.server_tokens"},
-    {"CTL_USERNAME", "ctl.authentication.username"},
-    {"CTL_PASSWORD", "ctl.authentication.password"},
-    {"CTL_INSECURE", "ctl.insecure"},
-    {"CTL_CACERT", "ctl.cacert"},
-    {"CTL_CERTFILE", "ctl.certfile"},
-    {"CTL_KEYFILE", "ctl.keyfile"},
-    {"CTL_KEYFILE_PASSWORD", "ctl.keyfile_password"},
+    {"CTL_", "ctl.authentication.*"},
+    {"CTL_", "ctl.*"},
     {"POSTGRESQL_LISTEN", "postgresql.listen"},
     {"POSTGRESQL_CONNECT_ADDRESS", "postgresql.connect_address"},
     {"POSTGRESQL_PROXY_ADDRESS", "postgresql.proxy_address"},
@@ -91,44 +37,48 @@ static const struct {
     {"POSTGRESQL_DATA_DIR", "postgresql.data_dir"},
     {"POSTGRESQL_PGPASS", "postgresql.pgpass"},
     {"POSTGRESQL_BIN_DIR", "postgresql.bin_dir"},
-    {"POSTGRESQL_BIN_PG_CTL", "postgresql.bin_name.pg_ctl"},
-    {"POSTGRESQL_BIN_INITDB", "postgresql.bin_name.initdb"},
-    {"POSTGRESQL_BIN_PG_CONTROLDATA", "postgresql.bin_name.pg_controldata"},
-    {"POSTGRESQL_BIN_PG_BASEBACKUP", "postgresql.bin_name.pg_basebackup"},
-    {"POSTGRESQL_BIN_POSTGRES", "postgresql.bin_name.postgres"},
-    {"POSTGRESQL_BIN_PG_ISREADY", "postgresql.bin_name.pg_isready"},
-    {"POSTGRESQL_BIN_PG_REWIND", "postgresql.bin_name.pg_rewind"},
-    ROLE_VARIABLES("SUPERUSER", "superuser"),
-    ROLE_VARIABLES("REPLICATION", "replication"),
-    ROLE_VARIABLES("REWIND", "rewind"),
-    {"VIP_ADDRESS", "vip.address"},
-    {"VIP_INTERFACE", "vip.interface"},
-    {"RAFT_SELF_ADDR", "raft.self_addr"},
-    {"RAFT_BIND_ADDR", "raft.bind_addr"},
-    {"RAFT_PARTNER_ADDRS", "raft.partner_addrs"},
-    {"RAFT_DATA_DIR", "raft.data_dir"},
-    {"RAFT_PASSWORD", "raft.password"},
-    {"RAFT_ACCEPTED_PASSWORD", "raft.accepted_password"},
-    {"RAFT_CERTFILE", "raft.certfile"},
-    {"RAFT_KEYFILE", "raft.keyfile"},
-    {"RAFT_KEYFILE_PASSWORD", "raft.keyfile_password"},
-    {"RAFT_CAFILE", "raft.cafile"},
-    {"RAFT_VOTER", "raft.voter"},
-    {"RAFT_AUTO_BOOTSTRAP", "raft.auto_bootstrap"},
-    {"RAFT_AUTO_RESEED", "raft.auto_reseed"},
-    {"RAFT_INITIAL_PRIMARY", "raft.initial_primary"},
-    {"RAFT_ELECTION_TIMEOUT", "raft.election_timeout"},
-    {"RAFT_HEARTBEAT", "raft.heartbeat"},
-    {"RAFT_MIN_TIMEOUT", "raft.min_timeout"},
-    {"RAFT_MAX_TIMEOUT", "raft.max_timeout"},
-    {"RAFT_CONNECTION_TIMEOUT", "raft.connection_timeout"},
-    {"RAFT_APPEND_ENTRIES_PERIOD", "raft.append_entries_period"},
-    {"RAFT_CONNECTION_RETRY_TIME", "raft.connection_retry_time"},
-    {"RAFT_LEADER_FALLBACK_TIMEOUT", "raft.leader_fallback_timeout"},
+    {"POSTGRESQL_BIN_", "postgresql.bin_name.*"},
+    {"SUPERUSER_", "postgresql.authentication.superuser.*"},
+    {"REPLICATION_", "postgresql.authentication.replication.*"},
+    {"REWIND_", "postgresql.authentication.rewind.*"},
+    {"VIP_", "vip.*"},
+    {"RAFT_", "raft.*"},
 };
-/* clang-format on */
 
-#define VARIABLES_NR (sizeof(variables) / sizeof(variables[0]))
+enum { VARIABLES_MAX = 200 };
+
+struct variable { /* a list ends with one without a key */
+    char tail[NAME_LEN];
+    const struct config_key *key;
+};
+
+static bool family_has(const struct family *family, const struct config_key *key)
+{
+    size_t len = strcspn(family->path, "*");
+
+    if (family->path[len] == 0)
+        return strcmp(key->path, family->path) == 0;
+    return strncmp(key->path, family->path, len) == 0 && strchr(key->path + len, '.') == NULL &&
+           key->type != KEY_SECTION && (key->flags & (KEY_STORE | KEY_LATER)) == 0 &&
+           strcmp(key->path, "restapi.thread_pool_size") != 0; /* a value meant for Patroni could stop the start */
+}
+
+static void list_variables(struct variable ret[VARIABLES_MAX])
+{
+    struct variable *v = ret;
+
+    for (const struct family *family = families; family < families + sizeof(families) / sizeof(*family); family++) {
+        for (size_t i = 0; (v->key = config_key_at(i)) != NULL; i++) {
+            if (!family_has(family, v->key))
+                continue;
+            snprintf(v->tail, sizeof(v->tail), "%s%s", family->tail, v->key->path + strcspn(family->path, "*"));
+            for (char *at = v->tail; *at != 0; at++)
+                *at = (char)toupper((unsigned char)*at);
+            v++;
+            assert(v < ret + VARIABLES_MAX);
+        }
+    }
+}
 
 /* Value of <prefix><tail>, NULL when unset or empty. */
 static const char *lookup(char *const *environ_vars, const char *prefix, const char *tail)
@@ -216,31 +166,28 @@ static int apply(const char *prefix, const char *tail, const char *path, const s
 }
 
 /* X_PASSWORD_FILE names the file of a secret. The file takes the place of a value from the file below. */
-static int apply_file(char *const *environ_vars, const char *prefix, size_t i, json_t *document, json_t *places, unsigned *used,
-                      struct config_report *report)
+static int apply_file(char *const *environ_vars, const char *prefix, const struct variable *v, json_t *document,
+                      json_t *places, unsigned *used, struct config_report *report)
 {
-    char tail[64], path[128];
+    char tail[NAME_LEN + 8], path[128];
     const char *text;
 
-    if ((config_key_find(variables[i].path)->flags & KEY_SECRET) == 0)
-        return 0;
-    snprintf(tail, sizeof(tail), "%s_FILE", variables[i].tail);
+    snprintf(tail, sizeof(tail), "%.*s_FILE", NAME_LEN, v->tail);
     text = lookup(environ_vars, prefix, tail);
-    if (text == NULL)
+    if (text == NULL || (v->key->flags & KEY_SECRET) == 0)
         return 0;
-    document_put(document, variables[i].path, json_null());
-    snprintf(path, sizeof(path), "%s_file", variables[i].path);
+    document_put(document, v->key->path, json_null());
+    snprintf(path, sizeof(path), "%s_file", v->key->path);
     (*used)++;
     return apply(prefix, tail, path, NULL, text, document, places, report);
 }
 
-static bool known_tail(const char *tail)
+static bool known_tail(const struct variable *variables, const char *tail)
 {
     static const char *const others[] = {"CONFIGURATION", "CONFIG_FILE", "VERSION", NULL};
 
-    for (size_t i = 0; i < VARIABLES_NR; i++) {
-        if (starts_with(tail, variables[i].tail) &&
-            text_listed((const char *const[]){"", "_FILE", NULL}, tail + strlen(variables[i].tail)))
+    for (const struct variable *v = variables; v->key != NULL; v++) {
+        if (starts_with(tail, v->tail) && text_listed((const char *const[]){"", "_FILE", NULL}, tail + strlen(v->tail)))
             return true;
     }
     return text_listed(others, tail);
@@ -248,9 +195,10 @@ static bool known_tail(const char *tail)
 
 /* A variable that looks like one of ours with a slip of the pen. Others are left alone: Kubernetes,
  * for one, makes PATRONI_* variables of its own. */
-static void warn_misspelt(char *const *environ_vars, struct config_report *report)
+static void warn_misspelt(const struct variable *variables, char *const *environ_vars, struct config_report *report)
 {
     char tail[64], place[128];
+    const struct variable *v;
     const char *start;
     size_t len;
 
@@ -261,17 +209,14 @@ static void warn_misspelt(char *const *environ_vars, struct config_report *repor
             start = environ_vars[i] + strlen(prefixes[p]);
             len = strcspn(start, "=");
             snprintf(tail, sizeof(tail), "%.*s", (int)len, start);
-            if (len < 4 || len >= sizeof(tail) || known_tail(tail))
+            if (len < 4 || len >= sizeof(tail) || known_tail(variables, tail))
                 continue;
             snprintf(place, sizeof(place), "environment variable %s%s", prefixes[p], tail);
-            for (size_t v = 0; v < VARIABLES_NR; v++) {
-                if (nearest_distance(tail, variables[v].tail, 2) <= 2) {
-                    config_warning(report, place, tail,
-                                   "unknown variable, ignored; did you mean %s%s?", prefixes[p],
-                                   variables[v].tail);
-                    break;
-                }
-            }
+            for (v = variables; v->key != NULL && nearest_distance(tail, v->tail, 2) > 2;)
+                v++;
+            if (v->key != NULL)
+                config_warning(report, place, tail, "unknown variable, ignored; did you mean %s%s?", prefixes[p],
+                               v->tail);
         }
     }
 }
@@ -279,27 +224,28 @@ static void warn_misspelt(char *const *environ_vars, struct config_report *repor
 int environment_read(char *const *environ_vars, json_t *document, json_t *places,
                      unsigned *ret_used, struct config_report *report)
 {
+    struct variable variables[VARIABLES_MAX];
     const char *text;
     int rv = 0, one;
 
     *ret_used = 0;
+    list_variables(variables);
     for (size_t p = 0; p < sizeof(prefixes) / sizeof(prefixes[0]); p++) {
-        for (size_t i = 0; i < VARIABLES_NR; i++) {
-            text = lookup(environ_vars, prefixes[p], variables[i].tail);
+        for (const struct variable *v = variables; v->key != NULL; v++) {
+            text = lookup(environ_vars, prefixes[p], v->tail);
             if (text == NULL) {
-                one = apply_file(environ_vars, prefixes[p], i, document, places, ret_used, report);
+                one = apply_file(environ_vars, prefixes[p], v, document, places, ret_used, report);
                 if (one != 0)
                     return one;
                 continue;
             }
-            one = apply(prefixes[p], variables[i].tail, variables[i].path, config_key_find(variables[i].path), text,
-                        document, places, report);
+            one = apply(prefixes[p], v->tail, v->key->path, v->key, text, document, places, report);
             if (one == ERR_NOMEM)
                 return one;
             rv = one != 0 ? one : rv;
             (*ret_used)++;
         }
     }
-    warn_misspelt(environ_vars, report);
+    warn_misspelt(variables, environ_vars, report);
     return rv;
 }

@@ -31,7 +31,8 @@ void config_check_vip(struct loading *l); /* also fills config->vip.parsed */
 
 /* A problem makes the configuration unusable, except for the CLI, which needs little of it. A remark is a warning. */
 void config_problem(struct loading *l, const char *path, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
-void config_remark(struct loading *l, const char *path, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+#define config_remark(l, path, ...) \
+    config_warning((l)->report, config_source_place(&(l)->source, path), path, __VA_ARGS__)
 const char *config_expected(const struct config_key *key, char words[WORDS_LEN]);
 /* The value at a dotted path; NULL if it is absent or null. */
 json_t *config_value(const struct loading *l, const char *path);

@@ -40,16 +40,11 @@ struct decimal {
     int exponent;
 };
 
-static bool is_space(char c)
-{
-    return c == ' ' || c == '\t' || c == '\n' || c == '\r';
-}
+#define SPACES " \t\n\r"
 
 static const char *skip_space(const char *at)
 {
-    while (is_space(*at))
-        at++;
-    return at;
+    return at + strspn(at, SPACES);
 }
 
 /* Append one digit; false when the number leaves the range of int64_t. */
@@ -205,7 +200,7 @@ static bool parse_text(const char *text, const char *base_unit, int64_t parts, i
         return false;
     text = skip_space(text);
     end = text + strlen(text);
-    while (end > text && is_space(end[-1]))
+    while (end > text && strchr(SPACES, end[-1]) != NULL)
         end--;
     if (end == text)
         return scale(&number, parts, 1, ret);
@@ -249,25 +244,16 @@ bool value_parse_ms(const json_t *value, int64_t *ret)
 
 bool value_parse_bool(const json_t *value, bool *ret)
 {
-    static const char *const words[][2] = {
-        {"off", "on"}, {"false", "true"}, {"no", "yes"}, {"0", "1"}};
+    static const char *const words[] = {"off", "on", "false", "true", "no", "yes", "0", "1"};
 
-    if (json_is_boolean(value)) {
-        *ret = json_is_true(value);
+    if (json_is_boolean(value) || (json_is_integer(value) && (json_integer_value(value) | 1) == 1)) {
+        *ret = json_is_true(value) || json_integer_value(value) == 1;
         return true;
     }
-    if (json_is_integer(value) && (json_integer_value(value) | 1) == 1) {
-        *ret = json_integer_value(value) == 1;
-        return true;
-    }
-    if (!json_is_string(value))
-        return false;
-    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
-        for (int yes = 0; yes < 2; yes++) {
-            if (strcasecmp(json_string_value(value), words[i][yes]) == 0) {
-                *ret = yes == 1;
-                return true;
-            }
+    for (size_t i = 0; json_is_string(value) && i < sizeof(words) / sizeof(words[0]); i++) {
+        if (strcasecmp(json_string_value(value), words[i]) == 0) {
+            *ret = i % 2 == 1;
+            return true;
         }
     }
     return false;

@@ -10,17 +10,17 @@
 #include "pgquorum/err.h"
 #include "pgquorum/scoped.h"
 
-#include <assert.h>
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 #include <yaml.h>
 
 enum { PATH_LEN_MAX = 4096 };
+
+#define event_auto __attribute__((cleanup(yaml_event_delete))) yaml_event_t
 
 struct loader {
     yaml_parser_t parser;
@@ -117,18 +117,12 @@ static bool is_float(const char *text)
     const char *at = skip_sign(text);
     size_t digits;
 
-    if (at[0] == '.' && (is_word(at + 1, "inf") || strcmp(at + 1, "INF") == 0))
+    if (at[0] == '.' && is_word(at + 1, "inf"))
         return true;
-    if (text[0] == '.' &&
-        (strcmp(text, ".nan") == 0 || strcmp(text, ".NaN") == 0 || strcmp(text, ".NAN") == 0))
+    if (strcmp(text, ".nan") == 0 || strcmp(text, ".NaN") == 0 || strcmp(text, ".NAN") == 0)
         return true;
-    if (at[0] == '.') {
-        if (at != text ||
-            !isdigit((unsigned char)at[1])) /* no sign before ".5", says the resolver */
-            return false;
-    } else if (!isdigit((unsigned char)at[0])) {
+    if (!isdigit((unsigned char)at[text[0] == '.'])) /* no sign before ".5", says the resolver */
         return false;
-    }
     digits = strspn(at, "0123456789_");
     if (at[digits] == ':')
         return is_sexagesimal_tail(at + digits, true);
@@ -145,10 +139,9 @@ static bool is_float(const char *text)
 /* Step over min to max digits; false when there are fewer or more. */
 static bool skip_digits(const char **at, unsigned min, unsigned max)
 {
-    unsigned n = 0;
+    size_t n = strspn(*at, "0123456789");
 
-    for (; isdigit((unsigned char)**at) && n <= max; (*at)++)
-        n++;
+    *at += n;
     return n >= min && n <= max;
 }
 
@@ -205,19 +198,14 @@ static bool strip(const char *text, char *digits, size_t size)
 
 static bool parse_sexagesimal(const char *at, long long *ret)
 {
-    long long total = 0;
     char *end;
 
-    for (;; at = end + 1) {
-        long long part = strtoll(at, &end, 10);
-        if (__builtin_mul_overflow(total, 60, &total) ||
-            __builtin_add_overflow(total, part, &total))
+    for (*ret = 0;; at = end + 1) {
+        if (__builtin_mul_overflow(*ret, 60, ret) || __builtin_add_overflow(*ret, strtoll(at, &end, 10), ret))
             return false;
         if (*end != ':')
-            break;
+            return true;
     }
-    *ret = total;
-    return true;
 }
 
 /* A number too big for 64 bits stays text: nothing here needs it as a number. */
@@ -274,18 +262,12 @@ static json_t *kind_value(enum yaml_kind kind, const char *text)
 
 /* ---- events ---- */
 
+#define fail_with(l, mark, format, ...) \
+    errmsg_fail(ERR_INVALID, (l)->errmsg, "%zu:%zu: " format, (mark).line + 1, (mark).column + 1, __VA_ARGS__)
+
 static int fail(struct loader *l, yaml_mark_t mark, const char *what)
 {
-    return errmsg_fail(ERR_INVALID, l->errmsg, "%zu:%zu: %s", mark.line + 1, mark.column + 1, what);
-}
-
-static int fail_after_end(struct loader *l, yaml_mark_t mark)
-{
-    char what[128];
-
-    snprintf(what, sizeof(what), "this comes after the \"...\" on line %zu, which ends the document: remove that line",
-             l->end_line);
-    return fail(l, mark, what);
+    return fail_with(l, mark, "%s", what);
 }
 
 static int fail_syntax(struct loader *l)
@@ -297,10 +279,11 @@ static int fail_syntax(struct loader *l)
     if (p->error == YAML_READER_ERROR) /* encoding errors carry an offset only; the mark is then near it */
         return fail(l, p->mark, problem);
     if (l->end_line != 0)
-        return fail_after_end(l, p->problem_mark);
+        return fail_with(l, p->problem_mark,
+                         "this comes after the \"...\" on line %zu, which ends the document: remove that line",
+                         l->end_line);
     hint = yaml_hint(l->text, l->len, p->context != NULL ? p->context_mark.line : place.line, &place);
-    return errmsg_fail(ERR_INVALID, l->errmsg, "%zu:%zu: %s%s%s", place.line + 1, place.column + 1, problem,
-                       hint != NULL ? "; " : "", hint != NULL ? hint : "");
+    return fail_with(l, place, "%s%s%s", problem, hint != NULL ? "; " : "", hint != NULL ? hint : "");
 }
 
 static int next_event(struct loader *l, yaml_event_t *event)
@@ -312,14 +295,11 @@ static int next_event(struct loader *l, yaml_event_t *event)
 
 static int count_expanded(struct loader *l, yaml_mark_t mark, size_t len)
 {
-    char what[128];
-
     l->expanded += len;
     if (l->expanded <= YAML_EXPANDED_MAX)
         return 0;
-    snprintf(what, sizeof(what), "the document expands to more than %d MB (aliases count as often as they are used)",
-             YAML_EXPANDED_MAX >> 20);
-    return fail(l, mark, what);
+    return fail_with(l, mark, "the document expands to more than %d MB (aliases count as often as they are used)",
+                     YAML_EXPANDED_MAX >> 20);
 }
 
 static int count_node(struct loader *l, yaml_mark_t mark)
@@ -329,26 +309,20 @@ static int count_node(struct loader *l, yaml_mark_t mark)
     return 0;
 }
 
-static int count_copied(struct loader *l, yaml_mark_t mark, const json_t *value, unsigned depth)
+static int count_copied(struct loader *l, yaml_mark_t mark, json_t *value, unsigned depth)
 {
-    const json_t *item;
     int rv = count_node(l, mark);
 
     if (rv == 0 && l->depth + depth > YAML_DEPTH_MAX)
         return fail(l, mark, "nested too deeply");
-    if (rv == 0 && json_is_string(value)) {
-        rv = count_expanded(l, mark, json_string_length(value));
-    } else if (json_is_array(value)) {
-        for (size_t i = 0; i < json_array_size(value) && rv == 0; i++)
-            rv = count_copied(l, mark, json_array_get(value, i), depth + 1);
-    } else if (json_is_object(value)) {
-        for (void *at = json_object_iter((json_t *)(uintptr_t)value); at != NULL && rv == 0;
-             at = json_object_iter_next((json_t *)(uintptr_t)value, at)) {
-            item = json_object_iter_value(at);
-            rv = count_expanded(l, mark, strlen(json_object_iter_key(at)));
-            if (rv == 0)
-                rv = count_copied(l, mark, item, depth + 1);
-        }
+    if (rv == 0 && json_is_string(value))
+        return count_expanded(l, mark, json_string_length(value));
+    for (size_t i = 0; i < json_array_size(value) && rv == 0; i++)
+        rv = count_copied(l, mark, json_array_get(value, i), depth + 1);
+    for (void *at = json_object_iter(value); at != NULL && rv == 0; at = json_object_iter_next(value, at)) {
+        rv = count_expanded(l, mark, strlen(json_object_iter_key(at)));
+        if (rv == 0)
+            rv = count_copied(l, mark, json_object_iter_value(at), depth + 1);
     }
     return rv;
 }
@@ -356,7 +330,7 @@ static int count_copied(struct loader *l, yaml_mark_t mark, const json_t *value,
 /* A copy of what `*name` stands for. */
 static int alias_value(struct loader *l, const yaml_event_t *event, json_t **ret)
 {
-    const json_t *value = json_object_get(l->anchors, (const char *)event->data.alias.anchor);
+    json_t *value = json_object_get(l->anchors, (const char *)event->data.alias.anchor);
     int rv;
 
     if (value == NULL)
@@ -415,16 +389,14 @@ static int scalar_value(struct loader *l, const yaml_event_t *event, json_t **re
 
 static int note_position(struct loader *l, yaml_mark_t mark)
 {
-    char text[48];
+    json_t *text;
 
     if (l->positions == NULL)
         return 0;
     if (count_expanded(l, mark, l->path.len) != 0)
         return ERR_INVALID;
-    snprintf(text, sizeof(text), "%zu:%zu", mark.line + 1, mark.column + 1);
-    return json_object_set_new(l->positions, buf_cstr(&l->path), json_string(text)) == 0
-               ? 0
-               : ERR_NOMEM;
+    text = json_sprintf("%zu:%zu", mark.line + 1, mark.column + 1);
+    return json_object_set_new(l->positions, buf_cstr(&l->path), text) == 0 ? 0 : ERR_NOMEM;
 }
 
 static int note_duplicate(struct loader *l, yaml_mark_t mark)
@@ -444,28 +416,19 @@ static int node_value(struct loader *l, yaml_event_t *event, json_t **ret);
 static int sequence_value(struct loader *l, json_t *array)
 {
     size_t path_len = l->path.len;
-    yaml_event_t event;
-    json_t *item;
-    int rv;
 
     for (;;) {
-        rv = next_event(l, &event);
-        if (rv != 0)
+        event_auto event = {0};
+        json_auto_t *item = NULL;
+        int rv = next_event(l, &event);
+
+        if (rv != 0 || event.type == YAML_SEQUENCE_END_EVENT)
             return rv;
-        if (event.type == YAML_SEQUENCE_END_EVENT) {
-            yaml_event_delete(&event);
-            return 0;
-        }
         buf_printf(&l->path, "[%zu]", json_array_size(array));
-        rv = note_position(l, event.start_mark);
-        item = NULL;
-        if (rv == 0)
-            rv = node_value(l, &event, &item);
-        yaml_event_delete(&event);
-        if (rv == 0 && json_array_append_new(array, item) != 0)
-            rv = ERR_NOMEM;
-        if (rv != 0)
+        if ((rv = note_position(l, event.start_mark)) != 0 || (rv = node_value(l, &event, &item)) != 0)
             return rv;
+        if (json_array_append(array, item) != 0)
+            return ERR_NOMEM;
         l->path.len = path_len;
         l->path.failed = false;
     }
@@ -492,22 +455,20 @@ static int key_text(struct loader *l, const yaml_event_t *event, const char **re
 }
 
 /* Put what `<<` names in front of the sources: within one list the first wins, of several `<<` the
- * last. Takes over the reference. */
+ * last. */
 static int add_merge(struct loader *l, yaml_mark_t mark, json_t *sources, json_t *value)
 {
     size_t n = json_is_array(value) ? json_array_size(value) : 1;
-    json_t *source;
-    int rv = 0;
 
-    for (size_t i = 0; i < n && rv == 0; i++) {
-        source = json_is_array(value) ? json_array_get(value, i) : value;
+    for (size_t i = 0; i < n; i++) {
+        json_t *source = json_is_array(value) ? json_array_get(value, i) : value;
+
         if (!json_is_object(source))
-            rv = fail(l, mark, "expected a map, or a list of maps, to merge");
-        else if (json_array_insert(sources, i, source) != 0)
-            rv = ERR_NOMEM;
+            return fail(l, mark, "expected a map, or a list of maps, to merge");
+        if (json_array_insert(sources, i, source) != 0)
+            return ERR_NOMEM;
     }
-    json_decref(value);
-    return rv;
+    return 0;
 }
 
 /* One key and its value, or one merge. */
@@ -516,8 +477,8 @@ static int pair_value(struct loader *l, const yaml_event_t *key_event, json_t *o
     size_t path_len = l->path.len;
     text_auto *key = NULL; /* a copy: the value may take over the anchor that the key came from */
     const char *text = NULL;
-    json_t *value = NULL;
-    yaml_event_t event;
+    json_auto_t *value = NULL;
+    event_auto event = {0};
     bool merge;
     int rv = key_text(l, key_event, &text);
 
@@ -532,13 +493,11 @@ static int pair_value(struct loader *l, const yaml_event_t *key_event, json_t *o
         rv = note_position(l, key_event->start_mark);
     if (rv == 0)
         rv = next_event(l, &event);
-    if (rv != 0)
-        return rv;
-    rv = node_value(l, &event, &value);
-    yaml_event_delete(&event);
+    if (rv == 0)
+        rv = node_value(l, &event, &value);
     if (rv == 0 && merge)
         rv = add_merge(l, key_event->start_mark, sources, value);
-    else if (rv == 0 && json_object_set_new(object, key, value) != 0)
+    else if (rv == 0 && json_object_set(object, key, value) != 0)
         rv = ERR_NOMEM;
     l->path.len = path_len;
     l->path.failed = false;
@@ -568,7 +527,6 @@ static int collection_value(struct loader *l, const yaml_event_t *event, json_t 
         sequence ? event->data.sequence_start.anchor : event->data.mapping_start.anchor;
     const yaml_char_t *tag =
         sequence ? event->data.sequence_start.tag : event->data.mapping_start.tag;
-    json_t *value;
     int rv;
 
     if (tag != NULL &&
@@ -576,23 +534,16 @@ static int collection_value(struct loader *l, const yaml_event_t *event, json_t 
         return fail(l, event->start_mark, "unknown tag");
     if (l->depth >= YAML_DEPTH_MAX)
         return fail(l, event->start_mark, "nested too deeply");
-    value = sequence ? json_array() : json_object();
-    if (value == NULL)
+    *ret = sequence ? json_array() : json_object();
+    if (*ret == NULL)
         return ERR_NOMEM;
     l->depth++;
-    rv = sequence ? sequence_value(l, value) : mapping_value(l, value);
+    rv = sequence ? sequence_value(l, *ret) : mapping_value(l, *ret);
     l->depth--;
-    if (rv == 0)
-        rv = keep_anchor(l, anchor, value);
-    if (rv != 0) {
-        json_decref(value);
-        return rv;
-    }
-    *ret = value;
-    return 0;
+    return rv != 0 ? rv : keep_anchor(l, anchor, *ret);
 }
 
-/* The node that starts with this event; *ret is a new reference on success. */
+/* The node that starts with this event. *ret is NULL before, and the caller's to release even after an error. */
 static int node_value(struct loader *l, yaml_event_t *event, json_t **ret)
 {
     int rv;
@@ -605,13 +556,7 @@ static int node_value(struct loader *l, yaml_event_t *event, json_t **ret)
     if (event->type != YAML_SCALAR_EVENT)
         return collection_value(l, event, ret);
     rv = scalar_value(l, event, ret);
-    if (rv == 0)
-        rv = keep_anchor(l, event->data.scalar.anchor, *ret);
-    if (rv != 0) {
-        json_decref(*ret);
-        *ret = NULL;
-    }
-    return rv;
+    return rv != 0 ? rv : keep_anchor(l, event->data.scalar.anchor, *ret);
 }
 
 /* Stream start, at most one document, stream end. */
@@ -674,17 +619,13 @@ int yaml_parse(const char *text, size_t len, json_t **ret, char *errmsg)
 int yaml_parse_positions(const char *text, size_t len, json_t **ret, json_t **ret_positions,
                          json_t **ret_duplicates, char *errmsg)
 {
-    struct loader l = {.errmsg = errmsg, .positions = json_object(), .duplicates = json_array()};
-    int rv = ERR_NOMEM;
+    json_auto_t *positions = json_object(), *duplicates = json_array();
+    struct loader l = {.errmsg = errmsg, .positions = positions, .duplicates = duplicates};
+    int rv = positions != NULL && duplicates != NULL ? load(&l, text, len, ret) : ERR_NOMEM;
 
-    if (l.positions != NULL && l.duplicates != NULL)
-        rv = load(&l, text, len, ret);
-    if (rv != 0) {
-        json_decref(l.positions);
-        json_decref(l.duplicates);
+    if (rv != 0)
         return rv;
-    }
-    *ret_positions = l.positions;
-    *ret_duplicates = l.duplicates;
+    *ret_positions = json_incref(positions);
+    *ret_duplicates = json_incref(duplicates);
     return 0;
 }

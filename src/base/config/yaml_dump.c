@@ -2,6 +2,7 @@
  * writes it: keys sorted, text plain wherever YAML 1.1 reads it back as the same text. Unlike
  * there, long lines are not folded and text with line breaks is double-quoted. */
 #include "pgquorum/config.h"
+#include "pgquorum/utf8.h"
 #include "yaml_read.h"
 
 #include <assert.h>
@@ -11,18 +12,6 @@
 #include <string.h>
 
 enum { KEY_PLAIN_MAX = 250 }; /* bytes, each up to 4 when escaped; libyaml's bound for a key on one line is 1024 */
-
-static uint32_t code_point(const char *text, size_t *ret_len)
-{
-    const unsigned char *s = (const unsigned char *)text;
-    size_t len = s[0] < 0x80 ? 1 : s[0] < 0xe0 ? 2 : s[0] < 0xf0 ? 3 : 4;
-    uint32_t code = len == 1 ? s[0] : s[0] & (0xffu >> (len + 1));
-
-    for (size_t i = 1; i < len; i++)
-        code = code << 6 | (s[i] & 0x3fu);
-    *ret_len = len;
-    return code;
-}
 
 /* May stand in a plain or single-quoted scalar on one line. */
 static bool printable(uint32_t code)
@@ -35,11 +24,13 @@ static bool printable(uint32_t code)
 
 static bool needs_escapes(const char *text)
 {
-    size_t len;
+    uint32_t code;
 
-    for (; *text != 0; text += len)
-        if (!printable(code_point(text, &len)))
+    for (size_t len; *text != 0; text += len) {
+        len = utf8_decode(text, SIZE_MAX, &code);
+        if (len == 0 || !printable(code))
             return true;
+    }
     return false;
 }
 
@@ -74,7 +65,8 @@ static void dump_double_quoted(const char *text, struct buf *out)
 
     buf_append(out, "\"", 1);
     for (; *text != 0; text += len) {
-        code = code_point(text, &len);
+        len = utf8_decode(text, SIZE_MAX, &code);
+        len += len == 0;
         special = code < 0x80 ? strchr(plain, (int)code) : NULL;
         if (special != NULL)
             buf_printf(out, "\\%c", letters[special - plain]);
@@ -123,18 +115,6 @@ static void dump_real(double value, struct buf *out)
         buf_printf(out, "%.*s.0%s", (int)(exponent - text), text, exponent);
 }
 
-static void indent(unsigned depth, struct buf *out)
-{
-    for (unsigned i = 0; i < depth; i++)
-        buf_append(out, "  ", 2);
-}
-
-static bool is_block(const json_t *value)
-{
-    return (json_is_object(value) && json_object_size(value) > 0) ||
-           (json_is_array(value) && json_array_size(value) > 0);
-}
-
 static void dump_scalar(const json_t *value, struct buf *out)
 {
     switch (json_typeof(value)) {
@@ -159,20 +139,11 @@ static void dump_scalar(const json_t *value, struct buf *out)
     }
 }
 
-static void dump_block(const json_t *value, unsigned depth, bool first_inline, struct buf *out);
+static void dump_value(const json_t *value, unsigned depth, bool first_inline, struct buf *out);
 
 static int compare_keys(const void *a, const void *b)
 {
     return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
-static void dump_key(const char *key, struct buf *out)
-{
-    bool explicit_key = strlen(key) > KEY_PLAIN_MAX;
-
-    buf_printf(out, explicit_key ? "? " : "");
-    dump_text(key, out);
-    buf_printf(out, explicit_key ? "\n" : "");
 }
 
 static void dump_object(const json_t *object, unsigned depth, bool first_inline, struct buf *out)
@@ -192,58 +163,42 @@ static void dump_object(const json_t *object, unsigned depth, bool first_inline,
     qsort(keys, n, sizeof(*keys), compare_keys);
     for (size_t i = 0; i < n; i++) {
         value = json_object_get(object, keys[i]);
-        if (i > 0 || !first_inline)
-            indent(depth, out);
-        dump_key(keys[i], out);
+        buf_printf(out, "%*s%s", i > 0 || !first_inline ? 2 * (int)depth : 0, "",
+                   strlen(keys[i]) > KEY_PLAIN_MAX ? "? " : "");
+        dump_text(keys[i], out);
         if (strlen(keys[i]) > KEY_PLAIN_MAX)
-            indent(depth, out);
-        if (is_block(value)) {
-            buf_append(out, ":\n", 2);
-            dump_block(value, json_is_array(value) ? depth : depth + 1, false, out);
-        } else {
-            buf_append(out, ": ", 2);
-            dump_scalar(value, out);
-            buf_append(out, "\n", 1);
-        }
+            buf_printf(out, "\n%*s", 2 * (int)depth, "");
+        buf_printf(out, json_object_size(value) + json_array_size(value) > 0 ? ":\n" : ": ");
+        dump_value(value, json_is_array(value) ? depth : depth + 1, false, out);
     }
     free(keys);
 }
 
 static void dump_array(const json_t *array, unsigned depth, bool first_inline, struct buf *out)
 {
-    const json_t *value;
-
     for (size_t i = 0; i < json_array_size(array); i++) {
-        value = json_array_get(array, i);
-        if (i > 0 || !first_inline)
-            indent(depth, out);
-        buf_append(out, "- ", 2);
-        if (is_block(value)) {
-            dump_block(value, depth + 1, true, out);
-        } else {
-            dump_scalar(value, out);
-            buf_append(out, "\n", 1);
-        }
+        buf_printf(out, "%*s- ", i > 0 || !first_inline ? 2 * (int)depth : 0, "");
+        dump_value(json_array_get(array, i), depth + 1, true, out);
     }
 }
 
-/* first_inline: the cursor already stands where the first line begins ("- " before it). */
-static void dump_block(const json_t *value, unsigned depth, bool first_inline, struct buf *out)
+/* With the end of its last line. first_inline: the cursor already stands where a block's first line begins ("- "
+ * before it). */
+static void dump_value(const json_t *value, unsigned depth, bool first_inline, struct buf *out)
 {
     if (out->failed)
         return;
-    if (json_is_object(value))
+    if (json_object_size(value) > 0) {
         dump_object(value, depth, first_inline, out);
-    else
+    } else if (json_array_size(value) > 0) {
         dump_array(value, depth, first_inline, out);
+    } else {
+        dump_scalar(value, out);
+        buf_append(out, "\n", 1);
+    }
 }
 
 void yaml_dump(const json_t *value, struct buf *out)
 {
-    if (is_block(value)) {
-        dump_block(value, 0, false, out);
-        return;
-    }
-    dump_scalar(value, out);
-    buf_append(out, "\n", 1);
+    dump_value(value, 0, false, out);
 }

@@ -7,7 +7,8 @@
 #include <stdlib.h>
 
 enum { TICK_MS = 200,
-       RETRY_MS = 60000 };
+       RETRY_MS = 60000,
+       REFRESH_US = 10000000 }; /* also without a change, in case memory was short */
 
 struct saving {
     struct job job;
@@ -75,6 +76,21 @@ static uint64_t clone_with_errors(struct agent *a)
     return sum;
 }
 
+/* The same news twice changes no record, so its JSON need not be parsed again. */
+static bool sources_changed(struct damage_store *s, uint64_t wall_us)
+{
+    const struct member_status *self = agent_self(s->agent);
+    const char *texts[] = {self->job, self->trials, agent_facts(s->agent)->checksum_failure};
+    const uint64_t numbers[] = {wall_us / REFRESH_US, s->backup, clone_with_errors(s->agent), self->state,
+                                self->data_empty, (uint64_t)self->server_version};
+    uint32_t before = s->sources;
+
+    s->sources = crc32c(0, numbers, sizeof(numbers));
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
+        s->sources = crc32c(s->sources, texts[i], texts[i] != NULL ? strlen(texts[i]) + 1 : 0);
+    return s->sources != before;
+}
+
 static void advance(struct damage_store *s, uint64_t wall_us)
 {
     const struct member_status *self = agent_self(s->agent);
@@ -111,7 +127,8 @@ void damage_store_run(struct damage_store *s, uint64_t now_ms, uint64_t wall_us)
         s->procedures_version = all->version;
         s->backup = backup_with_errors(all, agent_self(s->agent)->name);
     }
-    advance(s, wall_us);
+    if (sources_changed(s, wall_us))
+        advance(s, wall_us);
     if (!s->unsaved || s->saving || now_ms < s->retry_ms || (w = job_new(sizeof(*w), save)) == NULL)
         return;
     w->store = s;

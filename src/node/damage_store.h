@@ -13,6 +13,7 @@ struct damage_store {
     json_t *record;
     uint64_t due_ms, retry_ms;
     uint64_t procedures_version, backup; /* damage_news.backup, and from which records */
+    uint32_t sources;                    /* checksum of what the last news was made from */
     bool unsaved, saving;
     unsigned open_handles;
 };

@@ -4,7 +4,6 @@
 #include "internal.h"
 #include "pgquorum/utf8.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>

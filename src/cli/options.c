@@ -2,9 +2,7 @@
 
 #include "pgquorum/nearest.h"
 
-#include <assert.h>
 #include <stdarg.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* Options may stand before or after positional arguments and, for the global ones, before or after
@@ -313,27 +311,24 @@ int options_parse(struct cli *cli, int argc, char **argv)
     return 0;
 }
 
-static bool option_named(const struct cli_option *o, const char *name)
+/* The place of the last one with this name among the given options; -1 none. */
+static int option_given(const struct cli *cli, const char *name)
 {
-    if (o->name != NULL)
-        return strcmp(o->name, name) == 0;
-    return name[0] == o->letter && name[1] == '\0';
+    for (unsigned i = cli->args.options_nr; i-- > 0;) {
+        const struct cli_option *o = cli->args.options[i].option;
+
+        if (o->name != NULL ? strcmp(o->name, name) == 0 : name[0] == o->letter && name[1] == '\0')
+            return (int)i;
+    }
+    return -1;
 }
 
 bool cli_flag(const struct cli *cli, const char *name)
 {
-    for (unsigned i = 0; i < cli->args.options_nr; i++)
-        if (option_named(cli->args.options[i].option, name))
-            return true;
-    return false;
+    return option_given(cli, name) >= 0;
 }
 
 const char *cli_text(const struct cli *cli, const char *name)
 {
-    const char *value = NULL;
-
-    for (unsigned i = 0; i < cli->args.options_nr; i++)
-        if (option_named(cli->args.options[i].option, name))
-            value = cli->args.options[i].value;
-    return value;
+    return cli_flag(cli, name) ? cli->args.options[option_given(cli, name)].value : NULL;
 }

@@ -3,11 +3,11 @@
 #include "os/clock.h"
 #include "pgquorum/api_socket.h"
 #include "pgquorum/authority.h"
+#include "pgquorum/scoped.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <llhttp.h>
 #include <netdb.h>
 #include <openssl/err.h>
@@ -36,7 +36,7 @@ enum {
 
 struct http_client {
     SSL_CTX *ssl_ctx;
-    char *authorization; /* value of the header, NULL none */
+    char *authorization; /* the credentials in base64, NULL none */
 };
 
 enum http_step { STEP_RESOLVE, STEP_CONNECT, STEP_HANDSHAKE, STEP_SEND, STEP_RECEIVE, STEP_END };
@@ -64,10 +64,10 @@ struct exchange {
     struct buf out;
     size_t sent;
     llhttp_t parser;
-    llhttp_settings_t settings;
     char field[64];
     char value[HTTP_VALUE_LEN];
     bool complete;
+    bool told; /* `enough` has been called for it */
 };
 
 /* ---- client ---- */
@@ -149,23 +149,16 @@ static int client_tls(struct http_client *c, const struct http_client_config *cf
 static int client_authorization(struct http_client *c, const struct http_client_config *cfg)
 {
     const char *password = cfg->password != NULL ? cfg->password : "";
-    size_t len;
-    char *plain;
+    text_auto *plain = NULL;
+    int len;
 
     if (cfg->username == NULL)
         return 0;
-    len = strlen(cfg->username) + 1 + strlen(password);
-    plain = malloc(len + 1);
-    c->authorization = malloc(len / 3 * 4 + 16);
-    if (plain == NULL || c->authorization == NULL) {
-        free(plain);
+    len = asprintf(&plain, "%s:%s", cfg->username, password);
+    if (len < 0 || (c->authorization = malloc((size_t)len / 3 * 4 + 16)) == NULL)
         return ERR_NOMEM;
-    }
-    snprintf(plain, len + 1, "%s:%s", cfg->username, password);
-    memcpy(c->authorization, "Basic ", 6);
-    EVP_EncodeBlock((unsigned char *)c->authorization + 6, (const unsigned char *)plain, (int)len);
-    OPENSSL_cleanse(plain, len);
-    free(plain);
+    EVP_EncodeBlock((unsigned char *)c->authorization, (const unsigned char *)plain, len);
+    OPENSSL_cleanse(plain, (size_t)len);
     return 0;
 }
 
@@ -246,30 +239,26 @@ static void exchange_end(struct exchange *x, int err)
 
 /* ---- the answer ---- */
 
-static void text_append(char *text, size_t size, const char *at, size_t len)
+static int text_append(char *text, size_t size, const char *at, size_t len)
 {
     size_t have = strlen(text);
 
-    if (len > size - 1 - have)
-        len = size - 1 - have;
-    memcpy(text + have, at, len);
-    text[have + len] = '\0';
+    snprintf(text + have, size - have, "%.*s", (int)len, at);
+    return 0;
 }
 
 static int field_cb(llhttp_t *parser, const char *at, size_t len)
 {
     struct exchange *x = parser->data;
 
-    text_append(x->field, sizeof(x->field), at, len);
-    return 0;
+    return text_append(x->field, sizeof(x->field), at, len);
 }
 
 static int value_cb(llhttp_t *parser, const char *at, size_t len)
 {
     struct exchange *x = parser->data;
 
-    text_append(x->value, sizeof(x->value), at, len);
-    return 0;
+    return text_append(x->value, sizeof(x->value), at, len);
 }
 
 static int header_complete_cb(llhttp_t *parser)
@@ -299,17 +288,13 @@ static int message_complete_cb(llhttp_t *parser)
     return x->complete ? HPE_PAUSED : 0;
 }
 
-static void parser_start(struct exchange *x)
-{
-    llhttp_settings_init(&x->settings);
-    x->settings.on_header_field = field_cb;
-    x->settings.on_header_value = value_cb;
-    x->settings.on_header_value_complete = header_complete_cb;
-    x->settings.on_body = body_cb;
-    x->settings.on_message_complete = message_complete_cb;
-    llhttp_init(&x->parser, HTTP_RESPONSE, &x->settings);
-    x->parser.data = x;
-}
+static const llhttp_settings_t parser_settings = {
+    .on_header_field = field_cb,
+    .on_header_value = value_cb,
+    .on_header_value_complete = header_complete_cb,
+    .on_body = body_cb,
+    .on_message_complete = message_complete_cb,
+};
 
 static void exchange_start(struct exchange *x, const struct http_client *c, struct http_call *req, bool challenged);
 
@@ -377,18 +362,13 @@ static bool url_parse(struct exchange *x)
     }
     if (len == 0 || len >= sizeof(x->host))
         return false;
-    memcpy(x->host, at, len);
-    x->host[len] = '\0';
+    snprintf(x->host, sizeof(x->host), "%.*s", (int)len, at);
     snprintf(x->port, sizeof(x->port), "%s", x->tls ? "443" : "80");
-    if (colon != NULL) {
-        size_t port_len = (size_t)(end - colon - 1);
-
-        if (port_len == 0 || port_len > 5 || strspn(colon + 1, "0123456789") < port_len)
-            return false;
-        memcpy(x->port, colon + 1, port_len);
-        x->port[port_len] = '\0';
-    }
-    return true;
+    if (colon == NULL)
+        return true;
+    len = (size_t)(end - colon - 1);
+    snprintf(x->port, sizeof(x->port), "%.*s", (int)len, colon + 1);
+    return len > 0 && len <= 5 && strspn(colon + 1, "0123456789") >= len;
 }
 
 static void request_write(struct exchange *x)
@@ -404,15 +384,13 @@ static void request_write(struct exchange *x)
     if (req->socket_dir != NULL && !req->to_self)
         buf_printf(&x->out, API_SOCKET_MEMBER_HEADER ": %.*s\r\n", (int)(x->path - req->url), req->url);
     if (x->with_password)
-        buf_printf(&x->out, "Authorization: %s\r\n", x->client->authorization);
+        buf_printf(&x->out, "Authorization: Basic %s\r\n", x->client->authorization);
     if (req->if_match != NULL)
         buf_printf(&x->out, "If-Match: %s\r\n", req->if_match);
     if (req->body != NULL)
         buf_printf(&x->out, "Content-Type: application/json\r\nContent-Length: %zu\r\n",
                    strlen(req->body));
-    buf_printf(&x->out, "\r\n");
-    if (req->body != NULL)
-        buf_append(&x->out, req->body, strlen(req->body));
+    buf_printf(&x->out, "\r\n%s", req->body != NULL ? req->body : "");
 }
 
 static void step_connected(struct exchange *x)
@@ -571,7 +549,7 @@ static void step_resolve(struct exchange *x)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM,
                              .ai_flags = AI_NUMERICHOST | AI_NUMERICSERV};
-    struct gaicb *list[1];
+    struct http_lookup *lookup;
 
     if (getaddrinfo(x->host, x->port, &hints, &x->addresses) == 0) {
         x->next = x->addresses;
@@ -579,20 +557,17 @@ static void step_resolve(struct exchange *x)
         return;
     }
     x->addresses = NULL;
-    x->lookup = calloc(1, sizeof(*x->lookup));
-    if (x->lookup == NULL) {
+    x->lookup = lookup = calloc(1, sizeof(*lookup));
+    if (lookup == NULL) {
         exchange_fail(x, ERR_NOMEM, "out of memory");
         return;
     }
-    memcpy(x->lookup->host, x->host, sizeof(x->host));
-    memcpy(x->lookup->port, x->port, sizeof(x->port));
-    x->lookup->hints = (struct addrinfo){.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
-    x->lookup->gai.ar_name = x->lookup->host;
-    x->lookup->gai.ar_service = x->lookup->port;
-    x->lookup->gai.ar_request = &x->lookup->hints;
-    list[0] = &x->lookup->gai;
-    if (getaddrinfo_a(GAI_NOWAIT, list, 1, NULL) != 0) {
-        free(x->lookup);
+    memcpy(lookup->host, x->host, sizeof(x->host));
+    memcpy(lookup->port, x->port, sizeof(x->port));
+    lookup->hints = (struct addrinfo){.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
+    lookup->gai = (struct gaicb){.ar_name = lookup->host, .ar_service = lookup->port, .ar_request = &lookup->hints};
+    if (getaddrinfo_a(GAI_NOWAIT, &(struct gaicb *){&lookup->gai}, 1, NULL) != 0) {
+        free(lookup);
         x->lookup = NULL;
         exchange_fail(x, ERR_CONN, "%s: cannot resolve the host name", x->host);
     }
@@ -635,35 +610,21 @@ static void exchange_start(struct exchange *x, const struct http_client *c, stru
         exchange_fail(x, ERR_TOOBIG, "the request is too long");
         return;
     }
-    parser_start(x);
+    llhttp_init(&x->parser, HTTP_RESPONSE, &parser_settings);
+    x->parser.data = x;
     if (req->socket_dir != NULL)
         step_local(x);
     else
         step_resolve(x);
 }
 
-static void exchange_step(struct exchange *x)
-{
-    switch (x->step) {
-    case STEP_RESOLVE:
-        lookup_poll(x);
-        break;
-    case STEP_CONNECT:
-        step_connecting(x);
-        break;
-    case STEP_HANDSHAKE:
-        step_handshake(x);
-        break;
-    case STEP_SEND:
-        step_send(x);
-        break;
-    case STEP_RECEIVE:
-        step_receive(x);
-        break;
-    case STEP_END:
-        break;
-    }
-}
+static void (*const steps[])(struct exchange *x) = {
+    [STEP_RESOLVE] = lookup_poll,
+    [STEP_CONNECT] = step_connecting,
+    [STEP_HANDSHAKE] = step_handshake,
+    [STEP_SEND] = step_send,
+    [STEP_RECEIVE] = step_receive,
+};
 
 /* ---- all of them ---- */
 
@@ -698,9 +659,8 @@ void http_client_run(const struct http_client *c, struct http_call *calls, size_
     uint64_t deadline_ms = monotonic_ms() + timeout_ms, now_ms;
     struct exchange *exchanges = calloc(n > 0 ? n : 1, sizeof(*exchanges));
     struct pollfd *fds = calloc(n > 0 ? n : 1, sizeof(*fds));
-    bool *told = calloc(n > 0 ? n : 1, sizeof(*told));
 
-    if (exchanges == NULL || fds == NULL || told == NULL) {
+    if (exchanges == NULL || fds == NULL) {
         for (size_t i = 0; i < n; i++)
             calls[i].done = true, calls[i].err = ERR_NOMEM;
         goto out;
@@ -712,9 +672,9 @@ void http_client_run(const struct http_client *c, struct http_call *calls, size_
 
         for (size_t i = 0; i < n; i++) {
             running += !calls[i].done;
-            if (!calls[i].done || told[i])
+            if (!calls[i].done || exchanges[i].told)
                 continue;
-            told[i] = true;
+            exchanges[i].told = true;
             if (enough != NULL && enough(ctx, &calls[i])) {
                 exchanges_end(exchanges, n, ERR_CANCELED, "no longer needed");
                 goto out;
@@ -725,14 +685,13 @@ void http_client_run(const struct http_client *c, struct http_call *calls, size_
             break;
         exchanges_wait(exchanges, fds, n, deadline_ms - now_ms);
         for (size_t i = 0; i < n; i++)
-            if (exchanges[i].step == STEP_RESOLVE || fds[i].revents != 0)
-                exchange_step(&exchanges[i]);
+            if (exchanges[i].step == STEP_RESOLVE || (exchanges[i].step != STEP_END && fds[i].revents != 0))
+                steps[exchanges[i].step](&exchanges[i]);
     }
     exchanges_end(exchanges, n, ERR_TIMEOUT, "no answer in time");
 out:
     free(exchanges);
     free(fds);
-    free(told);
 }
 
 void http_call_close(struct http_call *req)

@@ -4,7 +4,6 @@
 
 #include <openssl/crypto.h>
 #include <stdio.h>
-#include <string.h>
 
 enum { READ_EVERY_MS = 60000 };
 

@@ -7,7 +7,6 @@
 #include "pgquorum/scoped.h"
 #include "secret_store.h"
 
-#include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -6,8 +6,6 @@
 #include "pgquorum/dynconf.h"
 #include "pgquorum/text.h"
 
-#include <assert.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -102,16 +100,11 @@ static int given_add(const struct cli *cli, struct search *s, const char *text, 
 
 static int nodes_given(const struct cli *cli, struct search *s, const char *list)
 {
-    while (*list != '\0') {
-        size_t len = strcspn(list, ",");
-        int rv = len > 0 ? given_add(cli, s, list, len) : 0;
+    int rv = 0;
 
-        if (rv != 0)
-            return rv;
-        list += len;
-        list += *list == ',';
-    }
-    return 0;
+    for (; rv == 0 && *(list += strspn(list, ",")) != '\0'; list += strcspn(list, ","))
+        rv = given_add(cli, s, list, strcspn(list, ","));
+    return rv;
 }
 
 static bool own_address(const struct cli *cli, char ret_host[ADDR_LEN], int *ret_port)
@@ -608,9 +601,7 @@ int64_t cluster_setting(const struct cluster *c, const char *key, int64_t fallba
 
 bool member_is_leader(const json_t *member)
 {
-    const char *role = member_text(member, "role");
-
-    return strcmp(role, "leader") == 0 || strcmp(role, "standby_leader") == 0;
+    return member_is(member, "role", "leader") || member_is(member, "role", "standby_leader");
 }
 
 bool member_tag(const json_t *member, const char *tag)

@@ -6,6 +6,7 @@
 #include "os/program.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -76,12 +77,11 @@ static int edit_open(struct edit *e, bool named)
 /* An earlier version; NULL: the error is printed. */
 static json_t *config_earlier(const struct cli *cli, const struct cluster *c, const char *version)
 {
-    struct http_call call = {0};
+    call_auto call = {0};
     json_t *config = NULL;
 
     if (config_get(cli, c, version, &call, &config) && config == NULL)
         (void)cli_error(cli, "There is no version %s; show-config --versions lists them", version);
-    http_call_close(&call);
     return config;
 }
 
@@ -164,7 +164,7 @@ static int pair_set(const struct cli *cli, json_t *config, const char *prefix, c
 {
     const char *equals = strchr(pair, '=');
     char path[CLI_TEXT_LEN], errmsg[ERRMSG_LEN] = "";
-    json_t *value = NULL;
+    json_auto_t *value = NULL;
     size_t len;
 
     if (equals == NULL)
@@ -178,7 +178,6 @@ static int pair_set(const struct cli *cli, json_t *config, const char *prefix, c
         yaml_parse(equals, strlen(equals), &value, errmsg) != 0)
         return cli_error(cli, "Invalid parameter setting %s: %s", pair, errmsg);
     path_set(config, path, value, 0, false);
-    json_decref(value);
     return 0;
 }
 
@@ -211,10 +210,7 @@ static bool edited_by_options(const struct cli *cli)
 
 static bool reads_input(const struct cli *cli)
 {
-    const char *apply = cli_text(cli, "apply"), *replace = cli_text(cli, "replace");
-
-    return (apply != NULL && strcmp(apply, "-") == 0) ||
-           (replace != NULL && strcmp(replace, "-") == 0);
+    return same_text(cli_text(cli, "apply"), "-") || same_text(cli_text(cli, "replace"), "-");
 }
 
 /* restore or replace, then apply, then the single values. 0 or the exit code. */
@@ -324,7 +320,7 @@ static void changes_print(const struct cli *cli, const char *before, const char 
 {
     const char *pager = cli->terminal ? command_for(cli, "PAGER", "less -FRX", "more") : NULL;
     const char *const argv[] = {"sh", "-c", pager, NULL};
-    char *diff = NULL;
+    text_auto *diff = NULL;
     size_t len;
     FILE *paged = pager != NULL ? open_memstream(&diff, &len) : NULL;
 
@@ -333,7 +329,6 @@ static void changes_print(const struct cli *cli, const char *before, const char 
     if (paged == NULL || fclose(paged) != 0 ||
         program_run(&(struct program){.argv = argv, .path = "/bin/sh", .input = diff}, NULL) < 0)
         diff_print(cli->io.out, before, after);
-    free(diff);
 }
 
 static int config_put(const struct cli *cli, const struct cluster *c, const char *etag,

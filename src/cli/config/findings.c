@@ -3,34 +3,18 @@
 #include <stdarg.h>
 #include <string.h>
 
-static void __attribute__((format(printf, 3, 0)))
-print_finding(const struct findings *f, const char *level, const char *fmt, va_list args)
+bool findings_note(struct findings *f, bool error, const char *fmt, ...)
 {
+    va_list args;
+
     fflush(f->cli->io.out);
-    fprintf(f->cli->io.err, "%s: ", level);
+    fputs(error ? "error: " : "warning: ", f->cli->io.err);
+    va_start(args, fmt);
     vfprintf(f->cli->io.err, fmt, args);
+    va_end(args);
     fputc('\n', f->cli->io.err);
-}
-
-bool finding_error(struct findings *f, const char *fmt, ...)
-{
-    va_list args;
-
-    va_start(args, fmt);
-    print_finding(f, "error", fmt, args);
-    va_end(args);
-    f->errors++;
+    (*(error ? &f->errors : &f->warnings))++;
     return false;
-}
-
-void finding_warning(struct findings *f, const char *fmt, ...)
-{
-    va_list args;
-
-    va_start(args, fmt);
-    print_finding(f, "warning", fmt, args);
-    va_end(args);
-    f->warnings++;
 }
 
 static void add_lines(struct findings *f, struct buf *lines, bool errors)
@@ -40,10 +24,7 @@ static void add_lines(struct findings *f, struct buf *lines, bool errors)
     while (*at != '\0') {
         int len = (int)strcspn(at, "\n");
 
-        if (errors)
-            finding_error(f, "%.*s", len, at);
-        else
-            finding_warning(f, "%.*s", len, at);
+        findings_note(f, errors, "%.*s", len, at);
         at += len + (at[len] == '\n');
     }
 }

@@ -2,13 +2,13 @@
 
 #include "os/fs.h"
 #include "pgquorum/dynconf.h"
+#include "pgquorum/scoped.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <ifaddrs.h>
 #include <net/if.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -80,7 +80,8 @@ static json_t *environment_document(const struct cli *cli)
 
 static void section_write(struct buf *out, json_t *document, const char *name)
 {
-    json_t *value = json_object_get(document, name), *one;
+    json_t *value = json_object_get(document, name);
+    json_auto_t *one = json_pack("{s:O}", name, value);
 
     if (value == NULL)
         return;
@@ -92,10 +93,7 @@ static void section_write(struct buf *out, json_t *document, const char *name)
                         "# Local settings below win over dynamic ones.\n");
     if (strcmp(name, "raft") == 0)
         buf_printf(out, "# This node and the others, for the built-in store; `password` is shared by all.\n");
-    one = json_object();
-    json_object_set(one, name, value);
     yaml_dump(one, out);
-    json_decref(one);
     json_object_del(document, name);
 }
 
@@ -123,48 +121,38 @@ void generate_text(json_t *document, struct buf *out)
 
 int generate_file(const char *path, const char *text)
 {
-    int fd, error;
+    fd_auto fd = -1;
 
     parents_make(path);
     fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600); /* passwords will stand in it */
-    if (fd < 0)
-        return errno;
-    error = write_all(fd, text, strlen(text)) == 0 ? 0 : errno;
-    close(fd);
-    return error;
+    return fd >= 0 && write_all(fd, text, strlen(text)) == 0 ? 0 : errno;
 }
 
 int generate_write(const struct cli *cli, json_t *document)
 {
     const char *path = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
-    json_t *environment = environment_document(cli);
-    struct buf out;
+    json_auto_t *environment = environment_document(cli);
+    buf_auto out = {.max = 4 << 20};
     int error = 0;
 
     if (environment != NULL)
         dynconf_merge(document, environment);
-    json_decref(environment);
-    buf_init(&out, 4 << 20);
     generate_text(document, &out);
     if (path == NULL)
         fputs(buf_cstr(&out), cli->io.out);
     else
         error = generate_file(path, buf_cstr(&out));
-    buf_close(&out);
     return error != 0 ? cli_error(cli, "%s: %s", path, strerror(error)) : 0;
 }
 
 static json_t *sample_postgresql(void)
 {
-    static const char *const hba[] = {"local all all peer", "host all all 127.0.0.1/32 scram-sha-256",
-                                      "host replication replicator samenet scram-sha-256",
-                                      "host all all samenet scram-sha-256"};
+    json_t *lines = json_pack("[s, s, s, s]", "local all all peer", "host all all 127.0.0.1/32 scram-sha-256",
+                              "host replication replicator samenet scram-sha-256",
+                              "host all all samenet scram-sha-256");
     char address[ADDR_LEN];
-    json_t *lines = json_array();
 
     generate_address(address, sizeof(address));
-    for (size_t i = 0; i < sizeof(hba) / sizeof(hba[0]); i++)
-        json_array_append_new(lines, json_string(hba[i]));
     return json_pack("{s:s+, s:s+, s:s, s:s, s:{s:{s:s, s:s}, s:{s:s, s:s}, s:{s:s, s:s}}, s:o, s:{s:s}}", "listen",
                      address, ":5432", "connect_address", address, ":5432", "data_dir", FIXME, "bin_dir", FIXME,
                      "authentication", "superuser", "username", "postgres", "password", FIXME, "replication", "username",

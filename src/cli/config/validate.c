@@ -22,8 +22,7 @@ static bool node_runs(const struct config *config)
 {
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     char path[CLI_TEXT_LEN];
-    bool runs;
-    int fd;
+    fd_auto fd = -1;
 
     if (config->raft.data_dir == NULL)
         return false;
@@ -31,9 +30,7 @@ static bool node_runs(const struct config *config)
     fd = open(path, O_RDWR | O_CLOEXEC);
     if (fd < 0)
         return errno == EACCES; /* nobody knows, and a wrong alarm helps nobody */
-    runs = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-    close(fd);
-    return runs;
+    return fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
 }
 
 bool port_taken(const char *host, int port)
@@ -204,17 +201,15 @@ int validate_config_verb(struct cli *cli)
     struct findings findings = {.cli = cli};
     struct config *config = validate_file(&findings, path, cli_flag(cli, "witness") ? CONFIG_WITNESS : CONFIG_CHECK);
     bool print = cli_flag(cli, "print");
-    struct buf text;
+    buf_auto text = {.max = 4 << 20};
 
     if (config != NULL && !cli_flag(cli, "ignore-listen-port"))
         validate_ports(&findings, config, false);
     if (config != NULL)
         partners_check(&findings, config);
     if (config != NULL && findings.errors == 0 && print) {
-        buf_init(&text, 4 << 20);
         yaml_dump(config->document, &text);
         fputs(buf_cstr(&text), cli->io.out);
-        buf_close(&text);
     }
     config_free(config);
     return findings_verdict(&findings, print ? cli->io.err : cli->io.out, path != NULL ? path : "environment", "valid",

@@ -12,8 +12,9 @@ struct findings {
     unsigned errors, warnings;
 };
 
-bool finding_error(struct findings *f, const char *fmt, ...) __attribute__((format(printf, 2, 3))); /* false */
-void finding_warning(struct findings *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+bool findings_note(struct findings *f, bool error, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+#define finding_error(f, ...) findings_note(f, true, __VA_ARGS__) /* false */
+#define finding_warning(f, ...) (void)findings_note(f, false, __VA_ARGS__)
 void findings_add_report(struct findings *f, struct config_report *report);
 /* Prints "SUBJECT: GOOD (0 errors, 1 warning)", or BAD if there is an error. Returns the exit code. */
 int findings_verdict(const struct findings *f, FILE *out, const char *subject, const char *good, const char *bad);

@@ -12,7 +12,6 @@
 #include <signal.h>
 #include <string.h>
 #include <sys/file.h>
-#include <unistd.h>
 
 enum { HOLD_S = 600,
        POLL_MS = 50 };

@@ -1,6 +1,5 @@
-#include "cli/internal.h"
+#include "restart_sequence.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 /* reload, reinit, flush: one request per member, one after the other. Exit 1 when one of
@@ -67,13 +66,11 @@ static void reinit_progress(const struct cli *cli, const json_t *member, const j
 /* The order is carried out a moment later: what runs until then is the old copy, known by its start. */
 static bool reinit_running(const struct cli *cli, const json_t *member)
 {
-    json_t *status = member_get_json(cli, member, "/patroni");
-    bool running = strcmp(member_text(status, "state"), "running") != 0 ||
-                   strcmp(member_text(status, "postmaster_start_time"), member_text(member, "old_start")) == 0;
+    json_auto_t *status = member_get_json(cli, member, "/patroni");
 
     reinit_progress(cli, member, status);
-    json_decref(status);
-    return running;
+    return !member_is(status, "state", "running") ||
+           member_is(status, "postmaster_start_time", member_text(member, "old_start"));
 }
 
 static void reinit_wait(const struct cli *cli, json_t *members)
@@ -133,19 +130,16 @@ static int reinit_member(const struct cli *cli, const json_t *member)
 static int reinit_ask(const struct cli *cli, json_t *members)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)], question[sizeof(names) + 64], name[NAME_LEN] = "";
-    bool found = false;
 
     members_names(members, names, sizeof(names));
     snprintf(question, sizeof(question), "Which member do you want to reinitialize [%s]?", names);
     if (!cli_flag(cli, "force") && prompt_text(cli, question, "", name, sizeof(name)) != 0)
         return 1;
     for (size_t i = json_array_size(members); i-- > 0;) {
-        if (strcmp(member_text(json_array_get(members, i), "name"), name) == 0)
-            found = true;
-        else
+        if (!member_is(json_array_get(members, i), "name", name))
             json_array_remove(members, i);
     }
-    if (found || cli_flag(cli, "force"))
+    if (json_array_size(members) > 0 || cli_flag(cli, "force"))
         return 0;
     return cli_error(cli, "%s is not a member of cluster", name);
 }
@@ -161,11 +155,10 @@ static int reinit_members(const struct cli *cli, json_t *members)
         return rv;
     while (i < json_array_size(members)) {
         json_t *member = json_array_get(members, i);
-        json_t *status = cli_flag(cli, "wait") ? member_get_json(cli, member, "/patroni") : NULL;
+        json_auto_t *status = cli_flag(cli, "wait") ? member_get_json(cli, member, "/patroni") : NULL;
         bool unknown = cli_flag(cli, "wait") && status == NULL; /* the old server would pass for the new one */
 
         json_object_set_new(member, "old_start", json_string(member_text(status, "postmaster_start_time")));
-        json_decref(status);
         if (unknown)
             cli_say(cli, "Failed: reinitialize for member %s, it does not answer /patroni", member_text(member, "name"));
         if (!unknown && reinit_member(cli, member) == 0) {
@@ -198,6 +191,17 @@ bool restart_is_scheduled(const json_t *member)
     return json_is_object(json_object_get(member, "scheduled_restart"));
 }
 
+bool restart_flush(const struct cli *cli, const json_t *member)
+{
+    char text[CLI_TEXT_LEN];
+    int status = member_call(cli, member, "DELETE", "/restart", NULL, CLI_CALL_MS, text, sizeof(text));
+
+    if (status != 200)
+        cli_say(cli, "Failed: flush scheduled restart for member %s, status code=%d, (%s)",
+                member_text(member, "name"), status, text);
+    return status == 200;
+}
+
 static int flush_restart(const struct cli *cli, const json_t *members)
 {
     const json_t *member;
@@ -206,54 +210,36 @@ static int flush_restart(const struct cli *cli, const json_t *members)
 
     json_array_foreach(members, i, member)
     {
-        const char *name = member_text(member, "name");
-        char text[CLI_TEXT_LEN];
-        int status;
-
-        if (!restart_is_scheduled(member)) {
-            cli_say(cli, "No scheduled restart for member %s", name);
-            continue;
-        }
-        status =
-            member_call(cli, member, "DELETE", "/restart", NULL, CLI_CALL_MS, text, sizeof(text));
-        if (status == 200) {
-            cli_say(cli, "Success: flush scheduled restart for member %s", name);
-        } else {
-            cli_say(cli, "Failed: flush scheduled restart for member %s, status code=%d, (%s)",
-                    name, status, text);
+        if (!restart_is_scheduled(member))
+            cli_say(cli, "No scheduled restart for member %s", member_text(member, "name"));
+        else if (restart_flush(cli, member))
+            cli_say(cli, "Success: flush scheduled restart for member %s", member_text(member, "name"));
+        else
             rv = 1;
-        }
     }
     return rv;
 }
 
 static int flush_switchover(const struct cli *cli, const struct cluster *c)
 {
-    struct http_call call = {0};
-    int rv = 1;
+    const json_t *leader = cluster_leader(c);
+    call_auto call = {0};
 
     if (json_object_get(c->document, "scheduled_switchover") == NULL) {
         cli_say(cli, "No pending scheduled switchover");
         return 0;
     }
-    if (!cluster_call(cli, c, cluster_leader(c), "DELETE", "/switchover", NULL, CLI_CALL_MS,
-                      &call)) {
-        (void)cli_error(cli, "Could not find any accessible member of cluster %s: %s", c->name,
-                        call.errmsg);
-    } else if (call.status == 200) {
+    if (!cluster_call(cli, c, leader, "DELETE", "/switchover", NULL, CLI_CALL_MS, &call))
+        return cli_error(cli, "Could not find any accessible member of cluster %s: %s", c->name, call.errmsg);
+    if (call.status == 200)
         cli_say(cli, "Success: scheduled switchover deleted");
-        rv = 0;
-    } else if (call.status == 404) {
+    else if (call.status == 404)
         cli_say(cli, "Failed: no switchover is scheduled");
-    } else {
-        const json_t *leader = cluster_leader(c);
-
+    else
         cli_say(cli, "Failed: member=%s, status_code=%d, (%s)",
                 leader != NULL ? member_text(leader, "name") : c->base, call.status,
                 buf_cstr(&call.answer));
-    }
-    http_call_close(&call);
-    return rv;
+    return call.status != 200;
 }
 
 int flush_verb(struct cli *cli)

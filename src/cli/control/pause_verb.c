@@ -1,8 +1,6 @@
 #include "cli/client/request.h"
 #include "cli/internal.h"
 
-#include <string.h>
-
 /* pause and resume. */
 
 enum { PAUSE_POLL_MS = 200 };
@@ -10,27 +8,21 @@ enum { PAUSE_POLL_MS = 200 };
 /* Nothing more is to be waited for: it has noticed, or it is silent and the cluster knows it to be down. */
 static bool member_settled(const struct cli *cli, const json_t *member, bool pause)
 {
-    struct http_call call = {0};
+    call_auto call = {0};
+    json_auto_t *status = NULL;
     char base[URL_LEN];
-    const char *state = member_text(member, "state");
-    bool settled = strcmp(state, "unreachable") == 0 || strcmp(state, "stopped") == 0;
 
-    if (member_base(member, base) &&
-        cli_call(cli, base, "GET", "/patroni", NULL, CLI_FIND_MS, &call)) {
-        json_t *status = json_loads(buf_cstr(&call.answer), 0, NULL);
-
-        settled = json_is_object(status) && json_is_true(json_object_get(status, "pause")) == pause;
-        json_decref(status);
-    }
-    http_call_close(&call);
-    return settled;
+    if (!member_base(member, base) || !cli_call(cli, base, "GET", "/patroni", NULL, CLI_FIND_MS, &call))
+        return member_is(member, "state", "unreachable") || member_is(member, "state", "stopped");
+    status = json_loads(buf_cstr(&call.answer), 0, NULL);
+    return json_is_object(status) && member_flag(status, "pause") == pause;
 }
 
 /* Until every member has noticed, except those that the cluster knows to be down. */
 static void pause_wait(const struct cli *cli, const struct cluster *c, bool pause)
 {
     int64_t seconds = cluster_setting(c, "loop_wait", 1) + 1;
-    json_t *left = json_copy((json_t *)(uintptr_t)cluster_members(c));
+    json_auto_t *left = json_copy((json_t *)(uintptr_t)cluster_members(c));
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
 
     cli_say(cli, "'%s' request sent, waiting until it is recognized by all nodes",
@@ -49,7 +41,6 @@ static void pause_wait(const struct cli *cli, const struct cluster *c, bool paus
                 (int)seconds);
     else
         cli_say(cli, "Success: cluster management is %s", pause ? "paused" : "resumed");
-    json_decref(left);
 }
 
 static int pause_run(struct cli *cli, bool pause)

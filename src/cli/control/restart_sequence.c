@@ -74,18 +74,24 @@ enum outcome { RESTARTED,
                SKIPPED,
                FAILED };
 
-static enum outcome request_restart(const struct cli *cli, const json_t *member, const char *body)
+bool restart_request(const struct cli *cli, const json_t *member, const char *body, int wanted, char ret[CLI_TEXT_LEN])
 {
     const char *name = member_text(member, "name");
-    char text[CLI_TEXT_LEN];
-    int status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, text, sizeof(text));
+    int status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, ret, CLI_TEXT_LEN);
 
-    if (status == 200)
-        return RESTARTED;
     if (status == 409)
         cli_say(cli, "Failed: another restart is already scheduled on member %s", name);
-    else
-        cli_say(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, text);
+    else if (status != wanted)
+        cli_say(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, ret);
+    return status == wanted;
+}
+
+static enum outcome request_restart(const struct cli *cli, const json_t *member, const char *body)
+{
+    char text[CLI_TEXT_LEN];
+
+    if (restart_request(cli, member, body, 200, text))
+        return RESTARTED;
     return strcmp(text, TEXT_RESTART_UNFIT) == 0 ? SKIPPED : FAILED;
 }
 

@@ -82,25 +82,14 @@ static char *restart_body(const struct cli *cli, const char *scheduled, const ch
 
 static int restart_schedule(const struct cli *cli, const json_t *member, const char *body)
 {
-    const char *name = member_text(member, "name");
     char text[CLI_TEXT_LEN];
-    int status;
 
-    if (cli_flag(cli, "force") && restart_is_scheduled(member)) {
-        status =
-            member_call(cli, member, "DELETE", "/restart", NULL, CLI_CALL_MS, text, sizeof(text));
-        if (status != 200)
-            cli_say(cli, "Failed: flush scheduled restart for member %s, status code=%d, (%s)",
-                    name, status, text);
-    }
-    status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, text, sizeof(text));
-    if (status == 202)
-        cli_say(cli, "Success: restart scheduled on member %s", name);
-    else if (status == 409)
-        cli_say(cli, "Failed: another restart is already scheduled on member %s", name);
-    else
-        cli_say(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, text);
-    return status == 202 ? 0 : 1;
+    if (cli_flag(cli, "force") && restart_is_scheduled(member))
+        (void)restart_flush(cli, member);
+    if (!restart_request(cli, member, body, 202, text))
+        return 1;
+    cli_say(cli, "Success: restart scheduled on member %s", member_text(member, "name"));
+    return 0;
 }
 
 /* With --any one of them, and with --pending (at once) those where one is pending. */

@@ -101,7 +101,7 @@ static void standby_wait(struct cli *cli, const char *name, bool demote, const c
     char stamp[64];
 
     for (bool done = false; !done;) {
-        struct cluster c;
+        cluster_auto c = {0};
         const json_t *leader, *previous;
         char more[96] = "";
 
@@ -124,7 +124,6 @@ static void standby_wait(struct cli *cli, const char *name, bool demote, const c
             cli_say(cli, "%s cluster is successfully %s", stamp, demote ? "demoted" : "promoted");
             cluster_print(cli, &c, FORMAT_PRETTY, false);
         }
-        cluster_close(&c);
     }
 }
 
@@ -199,7 +198,7 @@ static int standby_run(struct cli *cli, bool demote)
 {
     const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
     json_auto_t *section = demote ? section_from_options(cli) : NULL;
-    struct cluster c;
+    cluster_auto c = {0};
     int rv;
 
     if (!ports_valid(cli_text(cli, "port")))
@@ -211,13 +210,10 @@ static int standby_run(struct cli *cli, bool demote)
     if (rv != 0)
         return rv;
     if (cluster_leader(&c) == NULL)
-        rv = cli_error(cli, "Cluster has no leader, %s is not possible", demote ? "demotion" : "promotion");
-    else if (member_is(cluster_leader(&c), "role", "standby_leader") == demote)
-        rv = cli_error(cli, "Cluster is already in the required state");
-    else
-        rv = standby_change(cli, name, &c, section);
-    cluster_close(&c);
-    return rv;
+        return cli_error(cli, "Cluster has no leader, %s is not possible", demote ? "demotion" : "promotion");
+    if (member_is(cluster_leader(&c), "role", "standby_leader") == demote)
+        return cli_error(cli, "Cluster is already in the required state");
+    return standby_change(cli, name, &c, section);
 }
 
 int demote_cluster_verb(struct cli *cli)

@@ -3,8 +3,6 @@
 #include "pgquorum/member_rules.h"
 #include "pgquorum/scoped.h"
 
-#include <assert.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* Changes of the dynamic configuration (rest-api.md 4.4, 4.5; decisions.md "Reads, writes,

@@ -1,6 +1,6 @@
 #include "http/internal.h"
+#include "raft/engine/engine_configuration.h"
 
-#include <stdio.h>
 #include <string.h>
 
 /* DELETE /members/NAME: put a member out (docs/membership.md). A synchronous standby is let go first: the primary does
@@ -19,13 +19,8 @@ struct remove_op {
 static bool still_server(const struct remove_op *m)
 {
     const struct engine *e = dcs_engine(agent_dcs(m->op.http->agent));
-    const struct engine_configuration *c = e == NULL ? NULL : engine_applied_configuration(e);
 
-    for (unsigned i = 0; c != NULL && i < c->n; i++) {
-        if (c->servers[i].id == m->node_id)
-            return true;
-    }
-    return false;
+    return e != NULL && engine_configuration_find(engine_applied_configuration(e), m->node_id) != NULL;
 }
 
 static void remove_cb(void *ctx, int err, uint64_t index, const char *reason)
@@ -88,21 +83,16 @@ void api_delete_member(struct http_request *r)
     struct agent *agent = r->http->agent;
     const struct state *s = agent_state(agent);
     const struct state_member *member = strlen(name) < NAME_LEN ? state_find_member(s, name) : NULL;
-    struct remove_op *m;
+    struct remove_op *m = NULL;
 
-    if (member == NULL && !dcs_caught_up(agent_dcs(agent))) { /* it has just started */
+    if (member == NULL && !dcs_caught_up(agent_dcs(agent))) /* it has just started */
         reply_textf(r, 503, "this node does not know the members yet: repeat the request, or send it to another node");
-        return;
-    }
-    if (member == NULL) {
+    else if (member == NULL)
         reply_textf(r, 404, "there is no member %.60s", name);
-        return;
-    }
-    if (is_last_voter(r->http, member)) { /* its record would be gone for good, and its vote could never follow */
+    else if (is_last_voter(r->http, member)) /* its record would be gone for good, and its vote could never follow */
         reply_textf(r, 409, "%s is the last voter: set raft.voter: true on another member first", name);
-        return;
-    }
-    m = pending_new(r, sizeof *m, remove_step);
+    else
+        m = pending_new(r, sizeof *m, remove_step);
     if (m == NULL)
         return;
     memcpy(m->name, member->name, sizeof m->name);

@@ -53,7 +53,7 @@ static const char *name_of(const json_t *body, const char *key)
 void api_replace(struct http_request *r)
 {
     const struct state_replace *now = &agent_state(r->http->agent)->replace;
-    json_t *body = json_body(r, false);
+    json_auto_t *body = json_body(r, false);
     const char *old_name = name_of(body, "old"), *new_name = name_of(body, "new");
 
     if (body == NULL)
@@ -64,7 +64,6 @@ void api_replace(struct http_request *r)
         reply_textf(r, 202, RECORDED, new_name, old_name, old_name); /* asked again */
     else
         replace_propose(r, old_name, new_name);
-    json_decref(body);
 }
 
 void api_delete_replace(struct http_request *r)

@@ -3,7 +3,6 @@
 #include "pgquorum/pgparse.h"
 #include "pgquorum/slots_members.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 /* GET /slots: every declared replication slot on every member, and whether a failover now would be safe for its
@@ -34,10 +33,9 @@ static bool strictly_excluded(const struct ha_view *view, const struct agent_mem
 /* A logical slot cannot have the name of a member's own one: what is there serves no consumer. */
 static bool name_in_use(const char *name, const json_t *declared, const struct agent_member *members, unsigned n)
 {
-    const char *type = json_string_value(json_object_get(declared, "type"));
     char own[NAME_LEN];
 
-    for (unsigned i = 0; i < n && type != NULL && strcmp(type, "logical") == 0; i++) {
+    for (unsigned i = 0; i < n && member_is(declared, "type", "logical"); i++) {
         slot_name(members[i].name, own);
         if (members[i].record != NULL && strcmp(own, name) == 0)
             return true;
@@ -92,20 +90,16 @@ static const struct state_slot *generation_of(const struct state *s, const char 
 
 static void add_generation(json_t *row, const struct state_slot *recorded)
 {
-    json_t *gap;
-
     json_add(row, "generation", json_integer((json_int_t)recorded->generation));
     json_add(row, "since", json_time(recorded->wall_us, 'T'));
     json_add(row, "since_lsn", json_lsn(recorded->lsn));
     json_add(row, "gaps", json_integer(recorded->gaps));
     if (recorded->previous == 0)
         return;
-    gap = json_object();
-    json_add(gap, "from", json_lsn(recorded->lost_lsn));
-    json_add(gap, "to", json_lsn(recorded->lsn));
-    json_add(gap, "previous_generation", json_integer((json_int_t)recorded->previous));
-    json_add_text(gap, "reason", recorded->reason);
-    json_add(row, "last_gap", gap);
+    json_add(row, "last_gap",
+             json_pack("{s:o, s:o, s:I}", "from", json_lsn(recorded->lost_lsn), "to", json_lsn(recorded->lsn),
+                       "previous_generation", (json_int_t)recorded->previous));
+    json_add_text(json_object_get(row, "last_gap"), "reason", recorded->reason);
 }
 
 /* Clause 12: it keeps more WAL than it may. */

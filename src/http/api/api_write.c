@@ -1,7 +1,7 @@
 #include "http/internal.h"
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/scoped.h"
 
-#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -69,34 +69,29 @@ static bool role_parse(const json_t *value, enum pg_role *ret)
 static bool filter_read(struct http_request *r, const char *key, const json_t *value,
                         struct restart_order *order)
 {
-    int64_t timeout_ms;
+    int64_t seconds;
 
     if (strcmp(key, "schedule") == 0)
         return schedule_get(r, value, "restart", &order->at_us);
-    if (strcmp(key, "role") == 0) {
-        if (role_parse(value, &order->role))
-            return true;
-        reply_text(r, 400, "PostgreSQL role should be either primary, standby_leader, or replica");
-        return false;
-    }
-    if (strcmp(key, "postgres_version") == 0) {
-        order->older_than = version_parse(r, value);
-        return order->older_than != 0;
-    }
-    if (strcmp(key, "timeout") == 0) {
-        if (value_parse_int(value, "s", &timeout_ms) && timeout_ms > 0 &&
-            timeout_ms <= UINT32_MAX / 1000) {
-            order->timeout_ms = (uint32_t)timeout_ms * 1000;
-            return true;
-        }
-        reply_text(r, 400, "Timeout should be a positive number of seconds");
-        return false;
-    }
+    if (strcmp(key, "postgres_version") == 0)
+        return (order->older_than = version_parse(r, value)) != 0;
     if (strcmp(key, "restart_pending") == 0) {
         order->pending = true;
         return true;
     }
-    reply_textf(r, 400, "Unknown filter for the scheduled restart: %.200s", key);
+    if (strcmp(key, "role") == 0 && role_parse(value, &order->role))
+        return true;
+    if (strcmp(key, "timeout") == 0 && value_parse_int(value, "s", &seconds) && seconds > 0 &&
+        seconds <= UINT32_MAX / 1000) {
+        order->timeout_ms = (uint32_t)seconds * 1000;
+        return true;
+    }
+    if (strcmp(key, "role") == 0)
+        reply_text(r, 400, "PostgreSQL role should be either primary, standby_leader, or replica");
+    else if (strcmp(key, "timeout") == 0)
+        reply_text(r, 400, "Timeout should be a positive number of seconds");
+    else
+        reply_textf(r, 400, "Unknown filter for the scheduled restart: %.200s", key);
     return false;
 }
 
@@ -176,7 +171,7 @@ static void restart_start(struct http_request *r, const struct restart_order *or
 static void restart_schedule(struct http_request *r, json_t *body, struct restart_order *order)
 {
     struct agent *agent = r->http->agent;
-    char *shown;
+    text_auto *shown = NULL;
     int rv;
 
     order->postmaster_start_us = agent_self(agent)->postmaster_start_us;
@@ -184,7 +179,6 @@ static void restart_schedule(struct http_request *r, json_t *body, struct restar
     json_add(body, "postmaster_start_time", json_time(order->postmaster_start_us, ' '));
     shown = json_dumps(body, JSON_COMPACT);
     rv = shown == NULL ? ERR_NOMEM : agent_schedule_restart(agent, order, shown);
-    free(shown);
     if (rv == ERR_EXISTS)
         reply_text(r, 409, "Another restart is already scheduled");
     else if (rv != 0)
@@ -249,29 +243,20 @@ void api_reinitialize(struct http_request *r)
 {
     struct http *h = r->http;
     const struct state_lock *lock = &agent_state(h->agent)->lock;
-    json_t *body = json_body(r, true);
+    json_auto_t *body = json_body(r, true);
     char errmsg[ERRMSG_LEN] = "";
-    bool force, from_leader, flags;
+    bool force, from_leader;
     int rv;
 
     if (body == NULL)
         return;
-    flags = get_flag(body, "force", &force) && get_flag(body, "from_leader", &from_leader);
-    json_decref(body);
-    if (!flags) {
+    if (!get_flag(body, "force", &force) || !get_flag(body, "from_leader", &from_leader))
         reply_text(r, 400, "force and from_leader are booleans");
-        return;
-    }
-    if (lock->phase == LOCK_FREE || agent_cluster_unlocked(h->agent)) {
+    else if (lock->phase == LOCK_FREE || agent_cluster_unlocked(h->agent))
         reply_text(r, 503, "Cluster has no leader, can not reinitialize");
-        return;
-    }
-    if (strcmp(lock->holder, h->config->name) == 0) {
+    else if (strcmp(lock->holder, h->config->name) == 0)
         reply_text(r, 503, "I am the leader, can not reinitialize");
-        return;
-    }
-    rv = agent_reinitialize(h->agent, force, from_leader, errmsg);
-    if (rv == 0)
+    else if ((rv = agent_reinitialize(h->agent, force, from_leader, errmsg)) == 0)
         reply_text(r, 200, "reinitialize started");
     else if (rv == ERR_BUSY && errmsg[0] == 0)
         reply_textf(r, 503, "%s already in progress", task_in_progress(h));
@@ -291,23 +276,17 @@ void api_post_failsafe(struct http_request *r)
     struct http *h = r->http;
     const struct member_status *self = agent_self(h->agent);
     char extra[64] = "";
-    json_t *body;
-    uint64_t lsn;
+    json_auto_t *body = NULL;
+    uint64_t lsn = member_status_lsn(self);
 
-    if (!agent_dynconf(h->agent)->failsafe_mode) {
-        reply_error(r, 502, NULL);
-        return;
-    }
-    body = json_body(r, false);
-    if (body == NULL)
-        return;
-    json_decref(body);
-    if (self->role == ROLE_PRIMARY && self->state == PG_RUNNING) {
-        reply_text(r, 500, "Running as a leader");
-        return;
-    }
-    lsn = member_status_lsn(self);
     if (lsn != 0)
         snprintf(extra, sizeof extra, "lsn: %llu\r\n", (unsigned long long)lsn);
-    reply_body(r, 200, "text/html", extra, "Accepted", 8);
+    if (!agent_dynconf(h->agent)->failsafe_mode)
+        reply_error(r, 502, NULL);
+    else if ((body = json_body(r, false)) == NULL)
+        return;
+    else if (self->role == ROLE_PRIMARY && self->state == PG_RUNNING)
+        reply_text(r, 500, "Running as a leader");
+    else
+        reply_body(r, 200, "text/html", extra, "Accepted", 8);
 }

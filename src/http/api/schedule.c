@@ -21,20 +21,15 @@ bool schedule_get(struct http_request *r, const json_t *value, const char *actio
 {
     const struct port_clock *clock = r->http->clock;
     const char *text = json_string_value(value);
+    enum schedule_problem problem = schedule_parse(text != NULL ? text : "", clock->wall_us(clock->ctx), ret_us);
 
-    switch (schedule_parse(text != NULL ? text : "", clock->wall_us(clock->ctx), ret_us)) {
-    case SCHEDULE_OK:
-        return true;
-    case SCHEDULE_NO_ZONE:
+    if (problem == SCHEDULE_NO_ZONE)
         reply_textf(r, 400, "Timezone information is mandatory for the scheduled %s", action);
-        return false;
-    case SCHEDULE_PAST:
+    else if (problem == SCHEDULE_PAST)
         reply_textf(r, 422, "Cannot schedule %s in the past", action);
-        return false;
-    default:
+    else if (problem != SCHEDULE_OK)
         reply_text(r, 422,
                    "Unable to parse scheduled timestamp. It should be in an unambiguous "
                    "format, e.g. ISO 8601");
-        return false;
-    }
+    return problem == SCHEDULE_OK;
 }

@@ -53,23 +53,17 @@ static const char *const sections[] = {
 
 static const json_t *at_path(const json_t *document, const char *path)
 {
-    while (document != NULL && *path != 0) {
-        char key[64];
-        size_t len = strcspn(path, ".");
-
-        snprintf(key, sizeof key, "%.*s", (int)len, path);
-        document = json_object_get(document, key);
-        path += len;
-        path += *path == '.';
-    }
-    return document;
+    for (const char *dot; (dot = strchr(path, '.')) != NULL; path = dot + 1)
+        document = json_object_getn(document, path, (size_t)(dot - path));
+    return json_object_get(document, path);
 }
+
+/* Writes the dotted path, and is true. */
+#define found(ret, len, ...) (snprintf(ret, len, __VA_ARGS__), true)
 
 static bool differs(const json_t *before, const json_t *after)
 {
-    if (before == NULL || after == NULL)
-        return before != after;
-    return !json_equal(before, after);
+    return before != after && !json_equal(before, after);
 }
 
 /* Names of parameters do not depend on case: one that `to` has in any spelling and `from` has not, or not so. */
@@ -91,10 +85,8 @@ static bool parameters_differ(const json_t *before, const json_t *after, const c
     const json_t *from = at_path(before, where), *to = at_path(after, where);
 
     for (size_t i = 0; i < sizeof parameters / sizeof parameters[0]; i++) {
-        if (!parameter_new(from, to, parameters[i]) && !parameter_new(to, from, parameters[i]))
-            continue;
-        snprintf(ret, len, "%s.%s", where, parameters[i]);
-        return true;
+        if (parameter_new(from, to, parameters[i]) || parameter_new(to, from, parameters[i]))
+            return found(ret, len, "%s.%s", where, parameters[i]);
     }
     return false;
 }
@@ -106,10 +98,8 @@ static bool source_differs(const json_t *before, const json_t *after, char *ret,
     const json_t *from = json_object_get(before, "standby_cluster"), *to = json_object_get(after, "standby_cluster");
 
     for (size_t i = 0; i < sizeof keys / sizeof keys[0] && json_is_object(to); i++) {
-        if (!differs(json_object_get(from, keys[i]), json_object_get(to, keys[i])))
-            continue;
-        snprintf(ret, len, "standby_cluster.%s", keys[i]);
-        return true;
+        if (differs(json_object_get(from, keys[i]), json_object_get(to, keys[i])))
+            return found(ret, len, "standby_cluster.%s", keys[i]);
     }
     return false;
 }
@@ -123,10 +113,8 @@ static bool methods_differ(const json_t *before, const json_t *after, char *ret,
 
     json_object_foreach((json_t *)(uintptr_t)to, key, value)
     {
-        if (json_object_get(value, "command") == NULL || !differs(json_object_get(from, key), value))
-            continue;
-        snprintf(ret, len, "postgresql.%.100s.command", key);
-        return true;
+        if (json_object_get(value, "command") != NULL && differs(json_object_get(from, key), value))
+            return found(ret, len, "postgresql.%.100s.command", key);
     }
     return false;
 }
@@ -142,13 +130,10 @@ static bool plugins_differ(const json_t *before, const json_t *after, char *ret,
         json_object_foreach(json_object_get(after, keys[i]), name, slot)
         {
             const json_t *plugin = json_object_get(slot, "plugin");
-            const char *text = json_string_value(plugin);
 
-            if (text == NULL || strchr(text, '/') == NULL ||
-                !differs(json_object_get(json_object_get(json_object_get(before, keys[i]), name), "plugin"), plugin))
-                continue;
-            snprintf(ret, len, "%s.%.64s.plugin", keys[i], name);
-            return true;
+            if (strchr(member_text(slot, "plugin"), '/') != NULL &&
+                differs(json_object_get(json_object_get(json_object_get(before, keys[i]), name), "plugin"), plugin))
+                return found(ret, len, "%s.%.64s.plugin", keys[i], name);
         }
     }
     return false;
@@ -161,9 +146,9 @@ static const char *const maps[] = {"postgresql.parameters",         "postgresql.
 bool parameter_named_twice(const json_t *document, char *ret, size_t len)
 {
     for (size_t i = 0; i < sizeof maps / sizeof maps[0]; i++) {
-        json_t *seen = json_object(), *value;
-        bool twice = false;
+        json_auto_t *seen = json_object();
         const char *key;
+        json_t *value;
 
         json_object_foreach((json_t *)(uintptr_t)at_path(document, maps[i]), key, value)
         {
@@ -174,16 +159,10 @@ bool parameter_named_twice(const json_t *document, char *ret, size_t len)
                 continue;
             for (size_t at = 0; at <= n; at++)
                 name[at] = (char)tolower((unsigned char)key[at]);
-            twice = json_object_get(seen, name) != NULL;
-            if (twice) {
-                snprintf(ret, len, "%s.%s", maps[i], name);
-                break;
-            }
+            if (json_object_get(seen, name) != NULL)
+                return found(ret, len, "%s.%s", maps[i], name);
             json_object_set_new(seen, name, json_true());
         }
-        json_decref(seen);
-        if (twice)
-            return true;
     }
     return false;
 }
@@ -195,10 +174,8 @@ bool shell_setting_changed(const json_t *before, const json_t *after, char *ret,
             return true;
     }
     for (size_t i = 0; i < sizeof sections / sizeof sections[0]; i++) {
-        if (differs(at_path(before, sections[i]), at_path(after, sections[i]))) {
-            snprintf(ret, len, "%s", sections[i]);
-            return true;
-        }
+        if (differs(at_path(before, sections[i]), at_path(after, sections[i])))
+            return found(ret, len, "%s", sections[i]);
     }
     return source_differs(before, after, ret, len) || methods_differ(before, after, ret, len) ||
            plugins_differ(before, after, ret, len);

@@ -27,7 +27,7 @@ struct host {
     struct host *next;
     char name[ADDR_LEN];
     bool member; /* of a member's api_url, else of the allowlist */
-    bool wanted; /* mark of members_changed() */
+    bool wanted; /* from host_add() until the next hosts_sweep() */
     bool busy;
     uint64_t asked_ms; /* when the newest look-up began */
     uv_getaddrinfo_t lookup;
@@ -55,50 +55,33 @@ static void address_from_ip4(const void *ip4, uint8_t ret[16])
 
 bool access_address(const struct sockaddr *sa, uint8_t ret[16])
 {
-    if (sa->sa_family == AF_INET) {
+    if (sa->sa_family == AF_INET)
         address_from_ip4(&((const struct sockaddr_in *)sa)->sin_addr, ret);
-        return true;
-    }
-    if (sa->sa_family == AF_INET6) {
+    else if (sa->sa_family == AF_INET6)
         memcpy(ret, &((const struct sockaddr_in6 *)sa)->sin6_addr, 16);
-        return true;
-    }
-    return false;
+    return sa->sa_family == AF_INET || sa->sa_family == AF_INET6;
 }
 
 bool access_parse_net(const char *text, struct access_net *ret)
 {
-    const char *slash = strchr(text, '/');
     char address[INET6_ADDRSTRLEN + 2];
-    size_t len = slash != NULL ? (size_t)(slash - text) : strlen(text);
-    unsigned bits = 0, offset = 96, most = 32;
+    size_t len = strcspn(text, "/"), digits = text[len] == '/' ? strspn(text + len + 1, "0123456789") : 0;
     struct access_net net = {0};
+    unsigned offset = 0;
     struct in_addr ip4;
 
-    if (len == 0 || len >= sizeof address)
+    if (len >= sizeof address || (text[len] == '/' && (digits == 0 || digits > 3 || text[len + 1 + digits] != 0)))
         return false;
-    memcpy(address, text, len);
-    address[len] = 0;
+    snprintf(address, sizeof address, "%.*s", (int)len, text);
     if (inet_pton(AF_INET, address, &ip4) == 1) {
         address_from_ip4(&ip4, net.bytes);
-    } else if (inet_pton(AF_INET6, address, net.bytes) == 1) {
-        offset = 0;
-        most = 128;
-    } else {
+        offset = 96;
+    } else if (inet_pton(AF_INET6, address, net.bytes) != 1) {
         return false;
     }
-    if (slash == NULL) {
-        bits = most;
-    } else {
-        size_t digits = strspn(slash + 1, "0123456789");
-
-        if (digits == 0 || digits > 3 || slash[1 + digits] != 0)
-            return false;
-        bits = (unsigned)strtoul(slash + 1, NULL, 10);
-        if (bits > most)
-            return false;
-    }
-    net.bits = offset + bits;
+    net.bits = digits == 0 ? 128 : offset + (unsigned)strtoul(text + len + 1, NULL, 10);
+    if (net.bits > 128)
+        return false;
     *ret = net;
     return true;
 }
@@ -234,23 +217,16 @@ static void host_add(struct access *a, const char *name, bool member)
     host_resolve(host);
 }
 
+/* Drops the hosts of this kind that were not added again since the last sweep. */
 static void hosts_sweep(struct access *a, bool member)
 {
-    struct host **at = &a->hosts;
-
-    while (*at != NULL) {
-        if ((*at)->member == member && !(*at)->wanted)
+    for (struct host **at = &a->hosts, *host; (host = *at) != NULL;) {
+        if (host->member == member && !host->wanted) {
             host_drop(a, at);
-        else
-            at = &(*at)->next;
-    }
-}
-
-static void hosts_unmark(struct access *a, bool member)
-{
-    for (struct host *host = a->hosts; host != NULL; host = host->next) {
-        if (host->member == member)
+        } else {
             host->wanted = false;
+            at = &host->next;
+        }
     }
 }
 
@@ -296,7 +272,6 @@ void access_configure(struct access *a)
     a->nets = nets;
     a->nets_nr = 0;
     a->listed = list->n > 0;
-    hosts_unmark(a, false);
     for (size_t i = 0; i < list->n && nets != NULL; i++) {
         if (access_parse_net(list->items[i], &nets[a->nets_nr]))
             a->nets_nr++;
@@ -317,7 +292,6 @@ void access_members_changed(struct access *a)
     struct access_net net;
     char host[ADDR_LEN];
 
-    hosts_unmark(a, true);
     if (a->http->config->restapi.allowlist_include_members) {
         for (unsigned i = 0; i < s->members_nr; i++) {
             if (url_host(s->members[i].api_url, host, sizeof host) && !access_parse_net(host, &net))

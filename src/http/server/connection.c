@@ -402,9 +402,7 @@ static void connection_continue(struct connection *c)
         return;
     if (c->eof) {
         connection_close(c); /* nothing is on its way any more */
-        return;
-    }
-    if (!c->reading) {
+    } else if (!c->reading) {
         c->reading = true;
         if (uv_read_start((uv_stream_t *)&c->tcp, connection_alloc_cb, connection_read_cb) != 0)
             connection_close(c);
@@ -428,11 +426,10 @@ static void connection_drained(struct connection *c)
         return;
     c->shut = true;
     c->shutdown.data = c;
-    if (c->eof || uv_shutdown(&c->shutdown, (uv_stream_t *)&c->tcp, connection_shutdown_cb) != 0) {
+    if (c->eof || uv_shutdown(&c->shutdown, (uv_stream_t *)&c->tcp, connection_shutdown_cb) != 0)
         connection_close(c);
-        return;
-    }
-    connection_set_deadline(c);
+    else
+        connection_set_deadline(c);
 }
 
 static void connection_write_cb(uv_write_t *write, int status)
@@ -444,11 +441,10 @@ static void connection_write_cb(uv_write_t *write, int status)
     if (c->state == CONNECTION_CLOSING)
         return;
     connection_set_deadline(c); /* it was us who did not read meanwhile */
-    if (status != 0) {
+    if (status != 0)
         connection_close(c);
-        return;
-    }
-    connection_flush(c);
+    else
+        connection_flush(c);
     if (c->state != CONNECTION_CLOSING)
         connection_continue(c);
 }
@@ -524,18 +520,16 @@ static void connection_flush(struct connection *c)
     }
     bytes = uv_buf_init((char *)(uintptr_t)wire, (unsigned)len);
     written = uv_try_write((uv_stream_t *)&c->tcp, &bytes, 1);
-    if (written < 0 && written != UV_EAGAIN) {
-        connection_close(c);
-        return;
-    }
     if (written > 0)
         connection_wire_sent(c, (size_t)written);
-    if (written == (int)len) {
+    if (written < 0 && written != UV_EAGAIN) {
+        connection_close(c);
+    } else if (written == (int)len) {
         connection_drained(c);
-        return;
+    } else {
+        len = connection_wire(c, &wire);
+        connection_write_rest(c, wire, len);
     }
-    len = connection_wire(c, &wire);
-    connection_write_rest(c, wire, len);
 }
 
 /* ---- life ---- */
@@ -611,8 +605,6 @@ static void connection_name_peer(struct connection *c)
         uv_ip6_name((struct sockaddr_in6 *)&c->peer, c->peer_text, sizeof c->peer_text);
     else
         memcpy(c->peer_text, "?", 2);
-    c->request.peer = (const struct sockaddr *)&c->peer;
-    c->request.peer_text = c->peer_text;
 }
 
 static struct connection *connection_new(struct http *h, bool tls)
@@ -638,6 +630,8 @@ static struct connection *connection_new(struct http *h, bool tls)
     buf_init(&c->writing, HTTP_OUT_MAX);
     buf_init(&c->rest, 2 * HTTP_BODY_MAX);
     c->request.http = h;
+    c->request.peer = (const struct sockaddr *)&c->peer;
+    c->request.peer_text = c->peer_text;
     parser_init(&c->parser);
     h->open++;
     h->connections_nr++;
@@ -672,12 +666,11 @@ bool connection_accept(struct http *h, uv_stream_t *listener)
         connection_close(c);
         return true;
     }
-    if (h->connections_nr > connections_max()) {
+    if (h->connections_nr > connections_max())
         connection_evict(h);
-        if (h->connections_nr > connections_max()) {
-            connection_close(c);
-            return true;
-        }
+    if (h->connections_nr > connections_max()) {
+        connection_close(c);
+        return true;
     }
     uv_tcp_nodelay(&c->tcp, 1);
     uv_tcp_keepalive(&c->tcp, 1, 10);
@@ -704,8 +697,6 @@ void connection_adopt(struct http *h, int fd, enum http_via via, const char *use
         uv_ip6_addr(member, 0, (struct sockaddr_in6 *)&c->peer) != 0)
         c->peer.ss_family = AF_UNSPEC;
     c->request.user = c->user;
-    c->request.peer = (const struct sockaddr *)&c->peer;
-    c->request.peer_text = c->peer_text;
     if (h->connections_nr > connections_max())
         connection_evict(h);
     connection_continue(c);

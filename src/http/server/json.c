@@ -1,16 +1,13 @@
 #include "http/internal.h"
 
-#include <ctype.h>
 #include <math.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 json_t *json_lsn(uint64_t lsn)
 {
-    char text[32];
-
-    snprintf(text, sizeof text, "%X/%X", (unsigned)(lsn >> 32), (unsigned)lsn);
-    return json_string(text);
+    return json_sprintf("%X/%X", (unsigned)(lsn >> 32), (unsigned)lsn);
 }
 
 void json_add_nonzero(json_t *object, const char *key, uint64_t number)
@@ -22,41 +19,26 @@ void json_add_nonzero(json_t *object, const char *key, uint64_t number)
 /* A float as Python prints it: shortest form, always with a point or an exponent. */
 static void real_text(double value, char *ret, size_t len)
 {
-    for (int digits = 1; digits <= 17; digits++) {
-        char text[40];
-        double again;
+    char text[40];
+    int digits = 1;
 
+    do
         snprintf(text, sizeof text, "%.*g", digits, value);
-        if (sscanf(text, "%lf", &again) != 1 || fabs(again - value) > 0)
-            continue;
-        snprintf(ret, len, "%s%s", text, strpbrk(text, ".en") == NULL ? ".0" : "");
-        return;
-    }
-    snprintf(ret, len, "%.17g", value);
+    while (++digits <= 17 && fabs(strtod(text, NULL) - value) > 0);
+    snprintf(ret, len, "%s%s", text, strpbrk(text, ".en") == NULL ? ".0" : "");
 }
 
 void json_scalar_text(const json_t *value, char *ret, size_t len)
 {
     ret[0] = 0;
-    switch (json_typeof(value)) {
-    case JSON_STRING:
+    if (json_is_string(value))
         strncat(ret, json_string_value(value), len - 1);
-        break;
-    case JSON_INTEGER:
+    else if (json_is_integer(value))
         snprintf(ret, len, "%" JSON_INTEGER_FORMAT, json_integer_value(value));
-        break;
-    case JSON_REAL:
+    else if (json_is_real(value))
         real_text(json_real_value(value), ret, len);
-        break;
-    case JSON_TRUE:
-        snprintf(ret, len, "true");
-        break;
-    case JSON_FALSE:
-        snprintf(ret, len, "false");
-        break;
-    default:
-        break;
-    }
+    else if (json_is_boolean(value))
+        snprintf(ret, len, json_is_true(value) ? "true" : "false");
 }
 
 /* Jansson's cause is followed by a piece of the body, which must not get into an HTML page. */
@@ -72,8 +54,8 @@ static void reply_malformed(struct http_request *r, const json_error_t *error)
 
 json_t *json_body(struct http_request *r, bool optional)
 {
+    json_auto_t *body = NULL;
     json_error_t error;
-    json_t *body;
 
     if (!r->has_length || r->body_len == 0) {
         if (optional)
@@ -82,15 +64,13 @@ json_t *json_body(struct http_request *r, bool optional)
         return NULL;
     }
     body = json_loadb(r->body, r->body_len, JSON_REJECT_DUPLICATES | JSON_DECODE_ANY, &error);
-    if (body == NULL) {
+    if (body == NULL)
         reply_malformed(r, &error);
-        return NULL;
-    }
-    if (!json_is_object(body) || (!optional && json_object_size(body) == 0)) {
-        reply_error(r, 400, json_is_object(body) ? "Bad Request: the JSON object is empty"
-                                                 : "Bad Request: the body must be a JSON object");
-        json_decref(body);
-        return NULL;
-    }
-    return body;
+    else if (!json_is_object(body))
+        reply_error(r, 400, "Bad Request: the body must be a JSON object");
+    else if (!optional && json_object_size(body) == 0)
+        reply_error(r, 400, "Bad Request: the JSON object is empty");
+    else
+        return json_incref(body);
+    return NULL;
 }

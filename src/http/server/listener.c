@@ -2,7 +2,6 @@
 
 #include "pgquorum/tls.h"
 
-#include <assert.h>
 #include <netdb.h>
 #include <openssl/crypto.h>
 #include <stdlib.h>
@@ -79,27 +78,20 @@ static void setup_free(struct setup *s)
     free(s);
 }
 
-static void setup_resolve(struct setup *s)
+static int setup_resolve(struct setup *s)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
     char host[ADDR_LEN], service[16];
     int rv;
 
-    if (config_split_address(s->listen, REST_PORT, host, sizeof host, &s->port) != 0) {
-        s->err = ERR_INVALID;
-        errmsg_set(s->errmsg, "restapi.listen: '%s' is not host:port", s->listen);
-        return;
-    }
+    if (config_split_address(s->listen, REST_PORT, host, sizeof host, &s->port) != 0)
+        return errmsg_fail(ERR_INVALID, s->errmsg, "restapi.listen: '%s' is not host:port", s->listen);
     s->any = host[0] == 0 || strcmp(host, "*") == 0;
-    if (s->any)
-        return;
     snprintf(service, sizeof service, "%d", s->port);
-    rv = getaddrinfo(host, service, &hints, &s->found);
-    if (rv != 0) {
-        s->found = NULL;
-        s->err = ERR_CONN;
-        errmsg_set(s->errmsg, "restapi.listen: cannot resolve %s: %s", host, gai_strerror(rv));
-    }
+    if (s->any || (rv = getaddrinfo(host, service, &hints, &s->found)) == 0)
+        return 0;
+    s->found = NULL;
+    return errmsg_fail(ERR_CONN, s->errmsg, "restapi.listen: cannot resolve %s: %s", host, gai_strerror(rv));
 }
 
 static void setup_run(struct setup *s)
@@ -113,14 +105,12 @@ static void setup_run(struct setup *s)
     char words[ERRMSG_LEN] = "";
 
     if (s->listen != NULL)
-        setup_resolve(s);
+        s->err = setup_resolve(s);
     if (s->certfile == NULL || s->err != 0)
         return;
     s->err = tls_server_new(&files, (enum tls_verify)s->verify_client, s->ciphers, &s->tls, words);
-    if (s->err != 0) {
-        s->tls = NULL;
+    if (s->err != 0)
         errmsg_set(s->errmsg, "restapi: %.480s", words);
-    }
 }
 
 /* ---- the socket ---- */

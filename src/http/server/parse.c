@@ -3,7 +3,6 @@
 #include "pgquorum/api_socket.h"
 
 #include <assert.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 

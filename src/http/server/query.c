@@ -45,11 +45,8 @@ bool query_get(const char *query, const char *key, char *ret, size_t ret_len)
     char name[NAME_LEN], value[512];
 
     while (query_next(&query, name, sizeof name, value, sizeof value)) {
-        if (strcmp(name, key) != 0)
-            continue;
-        ret[0] = 0;
-        strncat(ret, value, ret_len - 1);
-        return true;
+        if (strcmp(name, key) == 0)
+            return snprintf(ret, ret_len, "%s", value) >= 0;
     }
     return false;
 }
@@ -57,14 +54,8 @@ bool query_get(const char *query, const char *key, char *ret, size_t ret_len)
 bool query_flag(const char *query, const char *key)
 {
     char text[16];
-    json_t *value;
-    bool flag = false;
+    json_auto_t *value = query_get(query, key, text, sizeof text) ? json_string(text) : NULL;
+    bool flag;
 
-    if (!query_get(query, key, text, sizeof text))
-        return false;
-    value = json_string(text);
-    if (value == NULL || !value_parse_bool(value, &flag))
-        flag = false;
-    json_decref(value);
-    return flag;
+    return value_parse_bool(value, &flag) && flag;
 }

@@ -1,8 +1,8 @@
 #include "http/internal.h"
+#include "pgquorum/scoped.h"
 
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 static const char *reply_reason(int code)
@@ -87,24 +87,20 @@ static void append_cause(const struct http_request *r, const char *text, struct 
 
 void reply_verdict(struct http_request *r, bool yes, const char *text)
 {
-    struct buf line;
+    buf_auto line = {.max = HTTP_OUT_MAX};
 
-    buf_init(&line, HTTP_OUT_MAX);
     append_cause(r, text, &line);
     buf_append(&line, "\n", 1);
     reply_body(r, yes ? 200 : 503, "text/plain; charset=utf-8", only_text, line.bytes, line.len);
-    buf_close(&line);
 }
 
 void reply_failure(struct http_request *r, int code, const char *what, const char *cause)
 {
-    struct buf text;
+    buf_auto text = {.max = HTTP_OUT_MAX};
 
-    buf_init(&text, HTTP_OUT_MAX);
     buf_printf(&text, "%s", what);
     append_cause(r, cause, &text);
     reply_text(r, code, buf_cstr(&text));
-    buf_close(&text);
 }
 
 void reply_json(struct http_request *r, int code, const char *extra, json_t *value)
@@ -114,16 +110,13 @@ void reply_json(struct http_request *r, int code, const char *extra, json_t *val
 
 void reply_json_verbatim(struct http_request *r, int code, const char *extra, json_t *value)
 {
-    char *text =
-        value == NULL ? NULL : json_dumps(value, JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
+    text_auto *text = value == NULL ? NULL : json_dumps(value, JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
 
     json_decref(value);
-    if (text == NULL) {
+    if (text == NULL)
         reply_error(r, 500, err_text(ERR_NOMEM));
-        return;
-    }
-    reply_body(r, code, "application/json", extra, text, strlen(text));
-    free(text);
+    else
+        reply_body(r, code, "application/json", extra, text, strlen(text));
 }
 
 void reply_error(struct http_request *r, int code, const char *message)

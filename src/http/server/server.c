@@ -112,11 +112,9 @@ void http_notify(struct http *h)
 
 static bool header_safe(const char *text)
 {
-    for (; *text != 0; text++) {
-        if ((unsigned char)*text < 0x20 || *text == 0x7f)
-            return false;
-    }
-    return true;
+    while ((unsigned char)*text >= 0x20 && *text != 0x7f)
+        text++;
+    return *text == 0;
 }
 
 static void headers_extra(struct http *h, json_t *extra)
@@ -129,11 +127,10 @@ static void headers_extra(struct http *h, json_t *extra)
         char text[512];
 
         json_scalar_text(value, text, sizeof text);
-        if (!header_safe(key) || !header_safe(text) || strpbrk(key, ": ") != NULL) {
+        if (!header_safe(key) || !header_safe(text) || strpbrk(key, ": ") != NULL)
             log_warning(h->log, "restapi: extra header %s is not usable, left out", key);
-            continue;
-        }
-        buf_printf(&h->headers, "%s: %s\r\n", key, text);
+        else
+            buf_printf(&h->headers, "%s: %s\r\n", key, text);
     }
 }
 
